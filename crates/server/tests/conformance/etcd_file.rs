@@ -1,4 +1,4 @@
-//! etcd 3.7.1 and its tools read databases that `quorate-etcd-file` writes, and the other way round.
+//! etcd 3.7.4 and its tools read databases that `quorate-etcd-file` writes, and the other way round.
 //! `cargo xtask etcd-file` runs this test, and fails if Go is missing.
 
 use std::fs::File;

@@ -1,4 +1,4 @@
-//! Builds etcd's own programs, v3.7.1, from their Go modules in `tools/etcd`. They are kept with
+//! Builds etcd's own programs, v3.7.4, from their Go modules in `tools/etcd`. They are kept with
 //! Cargo's other artifacts, and Go's cache makes later builds fast.
 
 use std::path::{Path, PathBuf};
@@ -23,7 +23,8 @@ pub(crate) fn etcd() -> PathBuf {
     PROGRAM.get_or_init(|| build("etcd", "go.etcd.io/etcd/server/v3")).clone()
 }
 
-fn build(name: &str, package: &str) -> PathBuf {
+/// Builds a program that `tools/etcd` lists as a tool.
+pub(crate) fn build(name: &str, package: &str) -> PathBuf {
     let program = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
     let module = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tools/etcd");
     let status = Command::new("go")

@@ -1,4 +1,4 @@
-//! The real etcdctl, v3.7.1, against a cluster of three members. It must print what it prints for
+//! The real etcdctl, v3.7.4, against a cluster of three members. It must print what it prints for
 //! etcd. `cargo xtask etcdctl` runs these tests, and fails if Go is missing.
 
 use std::io::{BufRead as _, Write as _};
