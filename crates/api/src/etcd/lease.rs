@@ -120,7 +120,7 @@ pub(super) async fn grant(
     loop {
         let lease = if id == 0 { random_lease() } else { LeaseId(id) };
         let grant = LeaseGrantRequest { lease, ttl_seconds: ttl_seconds.max(ttl_seconds_min) };
-        grant.validate()?;
+        // The store checks the duration, after the alarms as in etcd.
         match gate.apply(author, grant).await {
             // Our choice was taken.
             Err(ApiError::Kv(KvError::LeaseExists)) if id == 0 => {}

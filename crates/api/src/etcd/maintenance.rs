@@ -133,9 +133,11 @@ impl Maintenance for MaintenanceService {
             (info.quarantined, QUARANTINED),
         ];
         let problems = problems.into_iter().filter(|(exists, _)| *exists);
-        let alarms = alarms
-            .iter()
-            .map(|alarm| format!("memberID:{} alarm:{}", alarm.member, alarm_name(alarm.kind)));
+        let alarms = alarms.iter().map(|alarm| match alarm.member {
+            // etcd prints a protobuf message, which omits zeros.
+            0 => format!("alarm:{}", alarm_name(alarm.kind)),
+            member => format!("memberID:{member} alarm:{}", alarm_name(alarm.kind)),
+        });
         Ok(Response::new(wire::StatusResponse {
             header: self.gate.header(revision),
             version: info.emulated_version.clone(),
