@@ -25,7 +25,7 @@ pub struct Alarm {
 pub enum AlarmKind {
     /// Its database is full. Puts and new leases are refused.
     NoSpace,
-    /// Its data differs from that of other members. All requests for keys and leases are refused.
+    /// Its data differs from that of other members. All changes of keys and leases are refused.
     Corrupt,
 }
 
@@ -117,16 +117,10 @@ impl Alarms {
             Command::Txn(request) => has_put(request),
             Command::DeleteRange(_) | Command::Compact(_) | Command::LeaseRevoke(_) => false,
         };
-        self.check_read()?;
+        if self.has(AlarmKind::Corrupt) {
+            return Err(KvError::Corrupt);
+        }
         if adds && self.has(AlarmKind::NoSpace) { Err(KvError::NoSpace) } else { Ok(()) }
-    }
-
-    /// Checks that the alarms allow to read keys and leases.
-    ///
-    /// # Errors
-    /// `Corrupt`.
-    pub fn check_read(&self) -> Result<(), KvError> {
-        if self.has(AlarmKind::Corrupt) { Err(KvError::Corrupt) } else { Ok(()) }
     }
 }
 

@@ -80,13 +80,13 @@ impl Guard {
         }
     }
 
-    /// Checks that a client may read a range.
+    /// Checks that a client may read a range. As in etcd, no alarm refuses reads: operators need
+    /// them to find a corrupt member and to save the data.
     pub(super) fn check_range(
         &self,
         requester: Option<&Requester>,
         range: &KeyRange,
     ) -> Result<(), KvError> {
-        self.alarms().check_read()?;
         Ok(self.auth().check_read(requester, range)?)
     }
 
@@ -97,7 +97,6 @@ impl Guard {
         requester: Option<&Requester>,
         request: &TxnRequest,
     ) -> Result<(), KvError> {
-        self.alarms().check_read()?;
         Ok(self.auth().check_transaction(kv, requester, request)?)
     }
 

@@ -203,7 +203,7 @@ fn a_full_database_takes_only_what_makes_room() {
 }
 
 #[test]
-fn a_corrupt_cluster_serves_neither_keys_nor_leases() {
+fn a_corrupt_cluster_changes_neither_keys_nor_leases() {
     let (_disk, mut machine) = fresh();
     for command in [put("a", "1"), grant(1), grant(2)] {
         apply(&mut machine, &command).expect("it can be done");
@@ -215,7 +215,7 @@ fn a_corrupt_cluster_serves_neither_keys_nor_leases() {
     for command in [put("a", "2"), delete("a"), txn, compact(2), grant(3), revoke] {
         assert_eq!(apply(&mut machine, &command), Err(KvError::Corrupt), "{command:?}");
     }
-    assert_eq!(read_as(&mut machine, &Author::Anonymous), Err(KvError::Corrupt));
+    assert!(read_as(&mut machine, &Author::Anonymous).is_ok());
     // Without this, the leader would propose it again and again.
     assert!(apply(&mut machine, &expire(1, 2)).is_ok());
     assert_eq!(machine.kv().leases().count(), 1);

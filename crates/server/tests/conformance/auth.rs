@@ -340,10 +340,45 @@ async fn an_alarm_is_shown_everywhere_and_restricts_requests() {
     cluster.put(0, "key", "value").await;
 
     change(Activate, corrupt).await;
-    check_refused(cluster.kv(0).range(range("key")).await, Code::DataLoss, "corrupt cluster");
+    let refused = cluster.kv(0).put(put("key".to_owned(), String::new())).await;
+    check_refused(refused, Code::DataLoss, "corrupt cluster");
     assert_eq!(get(&address, "/readyz/data_corruption").await.status, 503);
     change(Deactivate, corrupt).await;
     assert_eq!(cluster.get(0, "key").await.expect("it serves"), Some(b"value".to_vec()));
+}
+
+/// One member with a key, and then this alarm.
+async fn with_alarm(member_id: u64, alarm: wire::AlarmType) -> Cluster {
+    let cluster = Cluster::start(1).await;
+    cluster.put(0, "key", "value").await;
+    let action = wire::alarm_request::AlarmAction::Activate.into();
+    let request = wire::AlarmRequest { action, member_id, alarm: alarm.into() };
+    cluster.maintenance(0).alarm(request).await.expect("it leads");
+    cluster
+}
+
+#[tokio::test]
+async fn keys_and_hashes_can_be_read_during_a_corruption_alarm() {
+    let cluster = with_alarm(9, wire::AlarmType::Corrupt).await;
+    assert_eq!(cluster.get(0, "key").await.expect("a range"), Some(b"value".to_vec()));
+    let success = vec![wire::RequestOp { request: Some(Operation::RequestRange(range("key"))) }];
+    let txn = wire::TxnRequest { success, ..Default::default() };
+    cluster.kv(0).txn(txn).await.expect("it only reads");
+    cluster.maintenance(0).hash_kv(wire::HashKvRequest::default()).await.expect("a hash");
+}
+
+#[tokio::test]
+async fn an_alarm_counts_before_the_duration_of_a_lease() {
+    let cluster = with_alarm(9, wire::AlarmType::Nospace).await;
+    let refused =
+        cluster.lease(0).lease_grant(wire::LeaseGrantRequest { id: 1, ttl: i64::MAX }).await;
+    check_refused(refused, Code::ResourceExhausted, "mvcc: database space exceeded");
+}
+
+#[tokio::test]
+async fn the_status_names_no_member_for_an_alarm_without_one() {
+    let cluster = with_alarm(0, wire::AlarmType::Nospace).await;
+    assert_eq!(cluster.status(0).await.expect("it is up").errors, ["alarm:NOSPACE"]);
 }
 
 #[tokio::test]

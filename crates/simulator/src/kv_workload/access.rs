@@ -226,7 +226,8 @@ impl AccessModel {
     ) -> Result<(), KvError> {
         let (author, operation) = operation.author_and_deed();
         let Some(needs) = Needs::of(operation, keys_of) else { return Ok(()) };
-        if self.has(AlarmKind::Corrupt) {
+        let only_reads = !needs.reads.is_empty() && needs.writes.is_empty() && !needs.adds;
+        if !only_reads && self.has(AlarmKind::Corrupt) {
             return Err(KvError::Corrupt);
         }
         if needs.adds && self.has(AlarmKind::NoSpace) {
