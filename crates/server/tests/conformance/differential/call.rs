@@ -3,8 +3,10 @@
 use bytes::Bytes;
 use tonic::Status;
 
+use super::auth::{AuthAnswer, AuthCall, Caller};
 use super::watch::{Settled, WatchCall, WatchRequest};
 use crate::cluster::proto::etcdserverpb as wire;
+use wire::alarm_request::AlarmAction;
 use wire::compare::TargetUnion;
 use wire::request_op::Request;
 
@@ -25,7 +27,11 @@ pub(super) enum Call {
     LeaseKeepAlive(wire::LeaseKeepAliveRequest),
     Status,
     HashKv(wire::HashKvRequest),
+    Alarm(wire::AlarmRequest),
+    Auth(AuthCall),
     Watch(WatchCall),
+    /// Creates a watcher on a stream of its own, which is closed after the first response.
+    WatchOnce(wire::WatchCreateRequest),
     /// Waits until every watch stream has received everything, and compares the responses.
     Settle,
 }
@@ -45,6 +51,8 @@ pub(super) enum Answer {
     LeaseKeepAlive(wire::LeaseKeepAliveResponse),
     Status(wire::StatusResponse),
     HashKv(wire::HashKvResponse),
+    Alarm(wire::AlarmResponse),
+    Auth(Option<wire::ResponseHeader>, AuthAnswer),
     /// A streamed range, combined, and errors in its responses.
     RangeStream(wire::RangeResponse, Vec<&'static str>),
     /// The response to the creation or cancellation of a watcher; `None` if there is none.
@@ -60,11 +68,19 @@ pub(super) enum Answer {
 
 pub(super) type Outcome = Result<Answer, Status>;
 
-/// A call, and the member that receives it.
+/// A call, who makes it, and the member that receives it.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Step {
     pub(super) call: Call,
+    pub(super) caller: Caller,
     pub(super) member: usize,
+}
+
+impl Step {
+    /// A call without a token.
+    pub(super) fn new(call: Call, member: usize) -> Self {
+        Self { call, caller: Caller::Anonymous, member }
+    }
 }
 
 impl Call {
@@ -83,6 +99,13 @@ impl Call {
             Call::LeaseKeepAlive(_) => "LeaseKeepAlive",
             Call::Status => "Status",
             Call::HashKv(_) => "HashKV",
+            Call::Alarm(alarm) => match alarm.action() {
+                AlarmAction::Get => "Alarm list",
+                AlarmAction::Activate => "Alarm activate",
+                AlarmAction::Deactivate => "Alarm disarm",
+            },
+            Call::Auth(call) => call.kind(),
+            Call::WatchOnce(_) => "Watch create",
             Call::Settle => "(watch responses)",
             Call::Watch(call) => match call.request {
                 WatchRequest::Create(_) => "Watch create",
@@ -106,7 +129,8 @@ impl Call {
             }
             // The revision in their headers is the member's own.
             Call::LeaseTimeToLive(_) | Call::LeaseLeases | Call::LeaseKeepAlive(_) => true,
-            Call::Status | Call::HashKv(_) => true,
+            Call::Status | Call::HashKv(_) | Call::WatchOnce(_) => true,
+            Call::Alarm(_) | Call::Auth(_) => false,
             Call::Put(_) | Call::DeleteRange(_) | Call::Compact(_) => false,
             Call::LeaseGrant(_) | Call::LeaseRevoke(_) | Call::Watch(_) | Call::Settle => false,
         }
@@ -118,6 +142,8 @@ impl Call {
             Call::Txn(txn) => !is_read_only(txn),
             Call::Put(_) | Call::DeleteRange(_) | Call::Compact(_) => true,
             Call::LeaseGrant(_) | Call::LeaseRevoke(_) => true,
+            Call::Alarm(alarm) => alarm.action() != AlarmAction::Get,
+            Call::Auth(call) => call.is_change(),
             _ => false,
         }
     }
@@ -142,7 +168,8 @@ impl Call {
             Call::Txn(txn) => anchors.resolve_txn(txn),
             Call::Compact(compaction) => anchors.resolve(&mut compaction.revision),
             Call::HashKv(hash) => anchors.resolve(&mut hash.revision),
-            Call::Watch(WatchCall { request: WatchRequest::Create(create), .. }) => {
+            Call::Watch(WatchCall { request: WatchRequest::Create(create), .. })
+            | Call::WatchOnce(create) => {
                 anchors.resolve(&mut create.start_revision);
             }
             _ => {}
@@ -166,6 +193,8 @@ impl Answer {
             Answer::LeaseKeepAlive(renewed) => &renewed.header,
             Answer::Status(status) => &status.header,
             Answer::HashKv(hash) => &hash.header,
+            Answer::Alarm(alarms) => &alarms.header,
+            Answer::Auth(header, _) => header,
             Answer::RangeStream(range, _) => &range.header,
             Answer::Watch(_) | Answer::Progress { .. } | Answer::Settled(_) => return None,
         };

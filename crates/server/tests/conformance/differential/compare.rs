@@ -2,6 +2,8 @@
 //! counts, also in errors. [`Meant`] lists the few intended differences, which
 //! `docs/etcd-compatibility.md` describes.
 
+mod auth;
+
 use std::cmp::Ordering;
 
 use tonic::Code;
@@ -32,6 +34,14 @@ pub(super) enum Meant {
     /// the compacted revision before each. Hashes of quorate do not depend on compactions, and only
     /// the last compacted revision has one.
     HashOfCompactRevision,
+    /// A request lacks both a permission and a valid argument, and quorate names the permission.
+    PermissionBeforeArgument,
+    /// A login of a user without a password. etcd's error reveals that the user exists.
+    UserWithoutPassword,
+    /// A transaction that names no key, from a client without a user. Only etcd runs it.
+    EmptyTransactionWithoutUser,
+    /// Permissions with the same first key. quorate sorts them by their end, and etcd does not.
+    OrderOfPermissions,
 }
 
 /// The result of a comparison.
@@ -53,7 +63,12 @@ pub(super) fn verdict_of(exchange: &Exchange) -> Verdict {
         (Call::HashKv(asked), Some(kept)) if is_kept_hash(asked, *kept, etcd, quorate) => {
             Verdict::Meant(Meant::HashOfCompactRevision)
         }
-        _ => verdict(call, etcd, quorate),
+        _ => match verdict(call, etcd, quorate) {
+            Verdict::Different => {
+                auth::meant(call, etcd, quorate).map_or(Verdict::Different, Verdict::Meant)
+            }
+            verdict => verdict,
+        },
     }
 }
 
@@ -153,7 +168,7 @@ fn masked(answer: &Answer) -> Answer {
                 version: std::mem::take(&mut status.version),
                 leader: status.leader.min(1),
                 raft_term: status.raft_term.min(1),
-                errors: std::mem::take(&mut status.errors),
+                errors: comparable_errors(&status.errors),
                 is_learner: status.is_learner,
                 storage_version: std::mem::take(&mut status.storage_version),
                 db_size_quota: 0,
@@ -166,6 +181,12 @@ fn masked(answer: &Answer) -> Answer {
             // The hash covers other data than etcd's; see `docs/etcd-compatibility.md`.
             hash.hash = 0;
         }
+        Answer::Alarm(list) => {
+            mask(&mut list.header);
+            // etcd lists them in random order.
+            list.alarms.sort_by_key(|alarm| (alarm.alarm, alarm.member_id));
+        }
+        Answer::Auth(header, _) => mask(header),
         Answer::RangeStream(range, _) => mask(&mut range.header),
         Answer::Watch(response) => {
             if let Some(response) = response {
@@ -178,6 +199,13 @@ fn masked(answer: &Answer) -> Answer {
         Answer::Txn(txn) => mask(&mut txn.header),
     }
     answer
+}
+
+/// etcd lists alarms in random order, and some of its builds put two spaces between their fields.
+fn comparable_errors(errors: &[String]) -> Vec<String> {
+    let mut errors: Vec<String> = errors.iter().map(|error| error.replace("  ", " ")).collect();
+    errors.sort();
+    errors
 }
 
 fn mask(header: &mut Option<wire::ResponseHeader>) {
@@ -283,6 +311,7 @@ fn same_range(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::differential::auth::Caller;
     use tonic::Status;
 
     fn kv(key: usize, version: i64) -> KeyValue {
@@ -334,7 +363,14 @@ mod tests {
             let kept =
                 kept.map(|(compacted_before, is_last)| KeptHash { compacted_before, is_last });
             let (etcd, quorate) = (etcd.clone(), quorate.clone());
-            verdict_of(&Exchange { call, member: 0, etcd, quorate, kept })
+            verdict_of(&Exchange {
+                call,
+                caller: Caller::Anonymous,
+                member: 0,
+                etcd,
+                quorate,
+                kept,
+            })
         };
         let (last, earlier) = (Some((4, true)), Some((4, false)));
         let meant = Verdict::Meant(Meant::HashOfCompactRevision);

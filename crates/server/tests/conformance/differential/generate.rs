@@ -11,11 +11,14 @@
 //! - A compaction at the revision of such a transaction. etcd keeps the deletion but drops the put,
 //!   which its index still contains, and exits when a client reads the key. So no sequence has both.
 
+mod alarms;
+mod auth;
 mod leases;
 mod watch;
 
 use bytes::Bytes;
 
+use super::auth::{AuthCall, Caller, ROOT};
 use super::call::{Call, Step, everything, from_begin, from_compacted, from_now, operations};
 use crate::cluster::proto::etcdserverpb as wire;
 use wire::compare::TargetUnion;
@@ -65,23 +68,40 @@ impl Rng {
 /// Generates the sequence of a seed. Without `compactions`, it has no compaction.
 pub(super) fn sequence(seed: u64, members: usize, compactions: bool) -> Vec<Step> {
     let mut rng = Rng::new(seed);
-    let mut generator = Generator { style: Style::draw(&mut rng), rng, compactions };
+    let style = Style::draw(&mut rng);
+    let has_users = style.has_users();
+    let mut generator = Generator { style, rng, compactions, users: auth::Users::default() };
     let long = if generator.rng.chance(50) { LONG } else { 1 };
     let count = 3 + generator.rng.below(CALLS_MAX * long - 2);
     let mut calls = generator.many_puts();
+    if has_users {
+        calls.extend(generator.set_up_users());
+    }
     for _ in 0..count {
-        let call = generator.call();
-        let settles = generator.settles_after(&call);
-        calls.push(call);
-        calls.extend(settles.then_some(Call::Settle));
+        for call in generator.calls() {
+            let settles = generator.settles_after(&call);
+            calls.push(call);
+            calls.extend(settles.then_some(Call::Settle));
+        }
     }
     let puts_what_it_deletes =
         |call: &Call| matches!(call, Call::Txn(txn) if may_put_what_it_deletes(txn));
     if !compactions || calls.iter().any(puts_what_it_deletes) {
         calls.retain(|call| !matches!(call, Call::Compact(_)));
     }
+    let first_at_the_end = calls.len();
     calls.extend(generator.everything_at_the_end());
-    calls.into_iter().map(|call| Step { call, member: generator.rng.below(members) }).collect()
+    let step = |(index, call)| {
+        let caller = if !has_users {
+            Caller::Anonymous
+        } else if index < first_at_the_end {
+            generator.caller(&call)
+        } else {
+            Caller::User(ROOT)
+        };
+        Step { call, caller, member: generator.rng.below(members) }
+    };
+    calls.into_iter().enumerate().map(step).collect()
 }
 
 /// Whether the transaction may crash etcd; see the module. Errs on the safe side, so that removing
@@ -117,8 +137,9 @@ fn any_operation(txn: &wire::TxnRequest, is: &impl Fn(&Request) -> bool) -> bool
 struct Style {
     keys: Vec<Bytes>,
     values: Vec<Bytes>,
-    /// Weights of the kinds of calls: range, put, delete, transaction, compaction, lease and watch.
-    weights: [usize; 7],
+    /// Weights of the kinds of calls: range, put, delete, transaction, compaction, lease, watch,
+    /// users and alarms.
+    weights: [usize; 9],
     /// Probability that a put names a lease, in thousandths.
     leases: usize,
     /// Probability of each option, in thousandths.
@@ -128,6 +149,10 @@ struct Style {
 }
 
 impl Style {
+    fn has_users(&self) -> bool {
+        self.weights[7] > 0
+    }
+
     fn draw(rng: &mut Rng) -> Self {
         let families = [plain_keys(), odd_keys(), paths(), many_keys(), long_keys()];
         let mut keys = match rng.below(12) {
@@ -164,6 +189,8 @@ impl Style {
             weight(rng, 10),
             // Watches are slow in etcd, so many sequences have none.
             if rng.chance(650) { weight(rng, 25) } else { 0 },
+            if rng.chance(500) { 5 + weight(rng, 30) } else { 0 },
+            if rng.chance(300) { 25 + weight(rng, 15) } else { 0 },
         ];
         // A missing lease fails the whole transaction, so most puts name none.
         let leases = if weights[5] == 0 { 6 } else { rng.pick(&[6, 60, 200]) };
@@ -233,25 +260,30 @@ struct Generator {
     style: Style,
     /// Whether the sequence has compactions.
     compactions: bool,
+    users: auth::Users,
 }
 
 impl Generator {
-    fn call(&mut self) -> Call {
+    /// The next call, with those that belong to it.
+    fn calls(&mut self) -> Vec<Call> {
         let mut draw = self.rng.below(self.style.weights.iter().sum());
         let kind = self.style.weights.iter().position(|&weight| {
             let chosen = draw < weight;
             draw = draw.saturating_sub(weight);
             chosen
         });
-        match kind {
+        let call = match kind {
             Some(0) => self.read(),
             Some(2) => Call::DeleteRange(self.delete_range()),
             Some(3) => Call::Txn(self.txn()),
             Some(4) => Call::Compact(self.compaction()),
             Some(5) => self.lease_call(),
             Some(6) => self.watch_call(),
+            Some(7) => return self.auth_calls(),
+            Some(8) => self.alarm_call(),
             _ => Call::Put(self.put()),
-        }
+        };
+        vec![call]
     }
 
     /// Puts all keys if there are many, so that ranges have long answers.
@@ -283,6 +315,10 @@ impl Generator {
             let offset = self.offset(12);
             calls.push(everything(from_now(-offset), self.rng.chance(500)));
         }
+        if self.style.has_users() {
+            // Its revision counts the changes.
+            calls.push(Call::Auth(AuthCall::AuthStatus(wire::AuthStatusRequest {})));
+        }
         calls
     }
 
@@ -305,7 +341,15 @@ impl Generator {
         if self.seldom() { Bytes::new() } else { self.rng.pick(&self.style.keys) }
     }
 
+    /// With users, no range ends before it begins. Whether etcd permits such a range, which has no
+    /// keys, depends on the shape of its tree of permissions.
     fn key_range(&mut self) -> (Bytes, Bytes) {
+        let (key, end) = self.any_key_range();
+        let is_inverted = end < key && !matches!(*end, [] | [0]);
+        if is_inverted && self.style.has_users() { (end, key) } else { (key, end) }
+    }
+
+    fn any_key_range(&mut self) -> (Bytes, Bytes) {
         let zero = Bytes::from_static(&[0]);
         let key = self.key();
         match self.rng.below(12) {

@@ -1,4 +1,4 @@
-//! Compares quorate with etcd, v3.7.1: the same calls on both, and every field of every answer and
+//! Compares quorate with etcd, v3.7.4: the same calls on both, and every field of every answer and
 //! error must be equal. A client that cannot distinguish them needs no further promise of
 //! compatibility.
 //!
@@ -8,7 +8,9 @@
 //!
 //! `cargo xtask differential` runs these tests, and fails if Go is missing.
 
+mod auth;
 mod call;
+mod clients;
 mod command_lines;
 mod compare;
 mod edges;
@@ -16,17 +18,20 @@ mod generate;
 mod leases;
 mod pair;
 mod shrink;
+mod tally;
 mod watch;
 mod watch_edges;
 
-use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::thread::{self, Scope};
 use std::time::Instant;
 
 use tonic::Code;
 
-use call::{Answer, Call, Outcome, Step, everything, from_begin, from_now, shown, shown_outcome};
-use compare::{Meant, Verdict, verdict_of};
+use call::{Call, Outcome, Step, everything, from_begin, from_now, shown, shown_outcome};
+use compare::{Verdict, verdict_of};
 use pair::{Exchange, Pair};
+use tally::Tally;
 
 use crate::number;
 
@@ -41,44 +46,16 @@ const REPEATS_MAX: usize = 3;
 /// Number of sequences with differences after which the test stops.
 const DIFFERENT_MAX: usize = 10;
 
-/// Statistics, which also show whether the test compares anything.
-#[derive(Default)]
-struct Tally {
-    /// Names of the sequences with a difference.
-    different: Vec<String>,
-    calls: BTreeMap<(&'static str, String), usize>,
-    meant: BTreeMap<Meant, usize>,
-    /// Number of watch events.
-    events: usize,
-}
+/// Members of quorate in a pair.
+const MEMBERS: usize = 3;
+/// A pair mostly waits, because watchers of etcd catch up only ten times a second. So several pairs
+/// share the seeds: one for this many sequences, up to [`PAIRS_MAX`].
+const SEQUENCES_PER_PAIR: usize = 100;
+const PAIRS_MAX: usize = 8;
 
-impl Tally {
-    fn note(&mut self, exchange: &Exchange, verdict: Verdict) {
-        let outcome = match &exchange.etcd {
-            Ok(_) => "done".to_owned(),
-            // The message of a decoding error in this test is long.
-            Err(error) if error.code() == Code::Internal => "cannot be read here".to_owned(),
-            Err(error) => format!("{:?}: {}", error.code(), error.message()),
-        };
-        *self.calls.entry((exchange.call.kind(), outcome)).or_default() += 1;
-        if let Ok(Answer::Settled(settled)) = &exchange.etcd {
-            let responses = settled.received.values().flatten();
-            self.events += responses.map(|response| response.events.len()).sum::<usize>();
-        }
-        if let Verdict::Meant(meant) = verdict {
-            *self.meant.entry(meant).or_default() += 1;
-        }
-    }
-
-    fn print(&self) {
-        for ((kind, outcome), count) in &self.calls {
-            println!("{count:>9}  {kind:<25}  {outcome}");
-        }
-        println!("{:>9}  watch events", self.events);
-        for (meant, count) in &self.meant {
-            println!("{count:>9}  intended differences: {meant:?}");
-        }
-    }
+fn locked(tally: &Mutex<Tally>) -> MutexGuard<'_, Tally> {
+    // The counts are still right if another pair has failed.
+    tally.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// The result of a sequence.
@@ -95,18 +72,20 @@ async fn run(
     name: &str,
     steps: &[Step],
     compactions: bool,
-    tally: &mut Tally,
+    tally: &Mutex<Tally>,
 ) -> Run {
     pair.clean(compactions).await;
     let mut steps = steps.iter();
-    while let Some(exchange) = pair.next(&mut steps).await {
+    loop {
+        let began = Instant::now();
+        let Some(exchange) = pair.next(&mut steps).await else { return Run::Same };
         let verdict = verdict_of(&exchange);
-        tally.note(&exchange, verdict);
+        locked(tally).note(&exchange, verdict, began.elapsed());
         if verdict != Verdict::Different {
             continue;
         }
         if is_unanswered(&exchange.etcd) {
-            show(&exchange);
+            println!("{}", described(&exchange));
             panic!("{name}: etcd does not answer; does it survive these calls?");
         }
         if is_unanswered(&exchange.quorate) {
@@ -114,7 +93,6 @@ async fn run(
         }
         return Run::Different(Box::new(exchange));
     }
-    Run::Same
 }
 
 /// Whether the outcome of the call is unknown.
@@ -133,15 +111,15 @@ async fn compare(
     name: &str,
     steps: Vec<Step>,
     compactions: bool,
-    tally: &mut Tally,
+    tally: &Mutex<Tally>,
 ) {
     for _ in 0..REPEATS_MAX {
         match run(pair, name, &steps, compactions, tally).await {
             Run::Same => return,
             Run::Different(exchange) => {
-                println!("{name}: quorate does not answer as etcd does");
-                show(&exchange);
+                println!("{name}: quorate does not answer as etcd does\n{}", described(&exchange));
                 print_smallest(pair, name, steps, compactions).await;
+                let mut tally = locked(tally);
                 tally.different.push(name.to_owned());
                 let count = tally.different.len();
                 assert!(count < DIFFERENT_MAX, "{count} sequences show differences already");
@@ -153,63 +131,88 @@ async fn compare(
     panic!("{name}: no answer, {REPEATS_MAX} times");
 }
 
-fn show(exchange: &Exchange) {
-    println!("  call    {}", shown(&exchange.call));
-    println!("  etcd    {}", shown_outcome(&exchange.etcd));
-    println!("  quorate {} (m{})", shown_outcome(&exchange.quorate), exchange.member);
+fn described(exchange: &Exchange) -> String {
+    let Exchange { call, caller, member, etcd, quorate, .. } = exchange;
+    let (call, etcd, quorate) = (shown(call), shown_outcome(etcd), shown_outcome(quorate));
+    format!("  call    {call} by {caller:?}\n  etcd    {etcd}\n  quorate {quorate} (m{member})")
 }
 
 /// Finds the shortest sequence with a difference, and prints all its answers.
 async fn print_smallest(pair: &mut Pair, name: &str, steps: Vec<Step>, compactions: bool) {
-    let mut unused = Tally::default();
+    let unused = Mutex::default();
     let smallest = shrink::smallest(steps, async |steps: &[Step]| {
-        matches!(run(pair, name, steps, compactions, &mut unused).await, Run::Different(_))
+        matches!(run(pair, name, steps, compactions, &unused).await, Run::Different(_))
     });
     let smallest = smallest.await;
     pair.clean(compactions).await;
-    println!("the shortest sequence that shows a difference, from no keys at all:");
+    // One text, because other pairs print too.
+    let mut text = format!("{name}: the shortest sequence with a difference, from no keys at all:");
     let mut steps = smallest.iter();
     while let Some(exchange) = pair.next(&mut steps).await {
-        let verdict = verdict_of(&exchange);
-        show(&exchange);
-        println!("  verdict {verdict:?}");
+        text += &format!("\n{}\n  verdict {:?}", described(&exchange), verdict_of(&exchange));
+    }
+    println!("{text}");
+}
+
+/// Starts a pair of stores on a thread of its own.
+fn with_pair<'scope>(
+    scope: &'scope Scope<'scope, '_>,
+    work: impl AsyncFnOnce(&mut Pair) + Send + 'scope,
+) {
+    scope.spawn(|| {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+        let work = Box::pin(async { work(&mut Pair::start(MEMBERS).await).await });
+        runtime.expect("a runtime").block_on(work);
+    });
+}
+
+#[test]
+#[ignore = "needs Go: cargo xtask differential"]
+fn sequences() {
+    let (count, first_seed) = (number("QUORATE_SEQUENCES", 300), number("QUORATE_SEED", 1));
+    let pairs = count.div_ceil(SEQUENCES_PER_PAIR).min(PAIRS_MAX);
+    let tally = &Mutex::default();
+    let began = Instant::now();
+    thread::scope(|scope| {
+        for first in 0..pairs {
+            with_pair(scope, async move |pair| {
+                for index in (first..count).step_by(pairs) {
+                    let seed = u64::try_from(first_seed + index).expect("a usize fits");
+                    let compactions = index >= count / ONE_IN_NEVER_COMPACTED;
+                    let steps = generate::sequence(seed, MEMBERS, compactions);
+                    compare(pair, &format!("seed {seed}"), steps, compactions, tally).await;
+                    count_sequence(tally, began);
+                }
+            });
+        }
+    });
+    let last_seed = first_seed + count - 1;
+    conclude(tally, &format!("{count} sequences (seeds {first_seed} to {last_seed})"), began);
+}
+
+fn count_sequence(tally: &Mutex<Tally>, began: Instant) {
+    let mut tally = locked(tally);
+    tally.sequences += 1;
+    if tally.sequences.is_multiple_of(PROGRESS) {
+        println!("{} sequences, {:.0} s", tally.sequences, began.elapsed().as_secs_f64());
     }
 }
 
-#[tokio::test]
-#[ignore = "needs Go: cargo xtask differential"]
-async fn sequences() {
-    const MEMBERS: usize = 3;
-    let (count, first_seed) = (number("QUORATE_SEQUENCES", 300), number("QUORATE_SEED", 1));
-    let mut pair = Pair::start(MEMBERS).await;
-    let mut tally = Tally::default();
-    let began = Instant::now();
-    let never_compacted = count / ONE_IN_NEVER_COMPACTED;
-    for index in 0..count {
-        if index == never_compacted {
-            edge_cases(&mut pair, &mut tally).await;
-        }
-        let seed = u64::try_from(first_seed + index).expect("a usize fits");
-        let compactions = index >= never_compacted;
-        let steps = generate::sequence(seed, pair.member_count(), compactions);
-        compare(&mut pair, &format!("seed {seed}"), steps, compactions, &mut tally).await;
-        if (index + 1) % PROGRESS == 0 {
-            println!("{} sequences, {:.0} s", index + 1, began.elapsed().as_secs_f64());
-        }
-    }
+fn conclude(tally: &Mutex<Tally>, what: &str, began: Instant) {
+    let tally = locked(tally);
+    // Keeps the lines of other tests out of the table.
+    let _output = std::io::stdout().lock();
     tally.print();
     assert!(tally.different.is_empty(), "differences in: {}", tally.different.join(", "));
-    let last_seed = first_seed + count - 1;
-    println!(
-        "{count} sequences (seeds {first_seed} to {last_seed}) and {} edge cases: no difference, \
-         {:.1} s",
-        edges::all().len() + watch_edges::all().len(),
-        began.elapsed().as_secs_f64()
-    );
+    println!("{what}: no difference, {:.1} s", began.elapsed().as_secs_f64());
 }
 
 /// Runs the fixed sequences. The first one needs a store without compactions.
-async fn edge_cases(pair: &mut Pair, tally: &mut Tally) {
+#[tokio::test]
+#[ignore = "needs Go: cargo xtask differential"]
+async fn edge_cases() {
+    let pair = &mut Pair::start(MEMBERS).await;
+    let (tally, began) = (&Mutex::default(), Instant::now());
     for (index, (story, calls)) in edges::all().into_iter().enumerate() {
         let at_the_end = [everything(0, false), everything(from_begin(1), true)];
         let more = [everything(from_now(-1), false)];
@@ -219,9 +222,11 @@ async fn edge_cases(pair: &mut Pair, tally: &mut Tally) {
     for (story, calls) in watch_edges::all() {
         compare(pair, story, at_members_in_turn(pair, calls), true, tally).await;
     }
+    let count = edges::all().len() + watch_edges::all().len();
+    conclude(tally, &format!("{count} edge cases"), began);
 }
 
 fn at_members_in_turn(pair: &Pair, calls: impl IntoIterator<Item = Call>) -> Vec<Step> {
     let members = (0..pair.member_count()).cycle();
-    calls.into_iter().zip(members).map(|(call, member)| Step { call, member }).collect()
+    calls.into_iter().zip(members).map(|(call, member)| Step::new(call, member)).collect()
 }

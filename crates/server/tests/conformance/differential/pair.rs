@@ -2,6 +2,7 @@
 //! calls, so their revisions are always equal.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
@@ -9,23 +10,23 @@ use tempfile::TempDir;
 use tonic::Status;
 use tonic::transport::{Channel, Endpoint};
 
-use super::call::{Anchors, Answer, Call, Outcome, Step, everything};
-use super::generate::LEASES;
+use super::auth::{Caller, Logins};
+use super::call::{Anchors, Answer, Call, Outcome, Step};
+use super::clients::{Clients, advance};
 use super::leases::Chosen;
 use super::watch::WatchRequest::{Cancel, Create, Progress, Unknown};
 use super::watch::{Comparison, Settled, Stream, WatchCall};
 use crate::cluster::Cluster;
 use crate::cluster::proto::etcdserverpb as wire;
-use crate::cluster::proto::etcdserverpb::kv_client::KvClient;
-use crate::cluster::proto::etcdserverpb::lease_client::LeaseClient;
-use crate::cluster::proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use crate::etcd_programs;
 use crate::process::{Process, free_port, until};
 
 /// How long a call may take before it counts as unanswered.
 const CALL_TIMEOUT: Duration = Duration::from_secs(20);
-/// Maximum size of an answer in bytes.
-pub(super) const MESSAGE_BYTES_MAX: usize = 256 << 20;
+/// Passwords would otherwise take most of the time.
+const QUICK_HASHES: &str = "--bcrypt-cost=4";
+/// The version in `tools/etcd`.
+const SAME_VERSION: &str = "--emulated-version=3.7.4";
 
 /// A running etcd, with its data in a temporary directory. Its durability is not tested, so it need
 /// not sync its disk.
@@ -43,6 +44,7 @@ impl Etcd {
         let mut command = Command::new(etcd_programs::etcd());
         command
             .args(["--name", "reference", "--log-level", "error", "--unsafe-no-fsync"])
+            .arg(QUICK_HASHES)
             .arg("--data-dir")
             .arg(directory.path())
             .args(["--listen-client-urls", &endpoint, "--advertise-client-urls", &endpoint])
@@ -54,8 +56,8 @@ impl Etcd {
             .stdout(Stdio::null());
         let process = Process::start(&mut command);
         let etcd = Etcd { _process: process, endpoint, _directory: directory };
-        let mut client = client(etcd.channel());
-        until("etcd to serve", async || client.range(any_key()).await.is_ok()).await;
+        let clients = Clients::of(etcd.channel());
+        until("etcd to serve", async || clients.catch_up().await.is_ok()).await;
         etcd
     }
 
@@ -72,20 +74,11 @@ impl Etcd {
     }
 }
 
-fn client(channel: Channel) -> KvClient<Channel> {
-    KvClient::new(channel)
-        .max_decoding_message_size(MESSAGE_BYTES_MAX)
-        .max_encoding_message_size(MESSAGE_BYTES_MAX)
-}
-
-fn any_key() -> wire::RangeRequest {
-    wire::RangeRequest { key: "any".into(), ..Default::default() }
-}
-
 /// A call and both answers.
 #[derive(Debug)]
 pub(super) struct Exchange {
     pub(super) call: Call,
+    pub(super) caller: Caller,
     /// The member of quorate that received the call.
     pub(super) member: usize,
     pub(super) etcd: Outcome,
@@ -120,6 +113,11 @@ pub(super) struct Pair {
     compactions: Vec<i64>,
     /// The lease IDs that each side has chosen.
     chosen: [Chosen; 2],
+    logins: [Logins; 2],
+    /// Whether the sequence has made calls for users or alarms.
+    may_be_restricted: bool,
+    /// Members that may not know yet which tokens are valid, or who has the role `root`.
+    admits_wrongly: Vec<bool>,
     watches: Watches,
     /// Calls to make before the next one of the sequence.
     next: VecDeque<Step>,
@@ -142,10 +140,16 @@ struct Watched {
 }
 
 impl Pair {
-    /// Starts both stores.
+    /// Starts both stores. `QUORATE_PROGRAM` can name another build of quorate.
     pub(super) async fn start(member_count: usize) -> Self {
         let etcd = Etcd::start().await;
-        let cluster = Cluster::start(member_count).await;
+        let program = std::env::var_os("QUORATE_PROGRAM").map(PathBuf::from);
+        let mut cluster = Cluster::prepare(member_count, &[QUICK_HASHES, SAME_VERSION]);
+        for index in 0..member_count {
+            cluster.install(index, program.as_deref());
+            cluster.start_member(index);
+        }
+        cluster.leader().await;
         Self {
             etcd_client: Clients::of(etcd.channel()),
             _etcd: etcd,
@@ -155,6 +159,9 @@ impl Pair {
             anchors: Anchors { begin: 1, now: 1, compacted: -1 },
             compactions: Vec::new(),
             chosen: Default::default(),
+            logins: Default::default(),
+            may_be_restricted: false,
+            admits_wrongly: vec![false; member_count],
             watches: Watches::default(),
             next: VecDeque::new(),
         }
@@ -178,7 +185,7 @@ impl Pair {
     }
 
     fn plan(&mut self, step: Option<&Step>) {
-        let settle = Step { call: Call::Settle, member: 0 };
+        let settle = Step::new(Call::Settle, 0);
         match step {
             Some(step) if step.call.needs_settled() && !self.watches.streams.is_empty() => {
                 self.next.extend([settle, step.clone()]);
@@ -192,7 +199,7 @@ impl Pair {
                 for (&stream, watched) in &self.watches.streams {
                     let cancel = |id| Call::Watch(WatchCall { stream, request: Cancel(id) });
                     let silent = watched.etcd.silent(now).into_iter();
-                    self.next.extend(silent.map(|id| Step { call: cancel(id), member: 0 }));
+                    self.next.extend(silent.map(|id| Step::new(cancel(id), 0)));
                 }
                 self.next.push_back(settle);
             }
@@ -208,22 +215,37 @@ impl Pair {
             _ => {}
         }
         let member = self.member_for(step, &call);
-        let [of_etcd, of_quorate] = &self.chosen;
-        let (etcd, quorate) = tokio::join!(
-            make(self.etcd_client.clone(), of_etcd.named(&call)),
-            make(self.members[member].clone(), of_quorate.named(&call)),
-        );
-        let [of_etcd, of_quorate] = &mut self.chosen;
-        let unnamed = |chosen: &mut Chosen, outcome: Outcome| {
-            outcome.map(|answer| {
-                chosen.note(&call, &answer);
-                chosen.unnamed(answer)
-            })
+        let has_token = self.logins[0].token(step.caller).is_some();
+        let caller = if has_token { step.caller } else { Caller::Anonymous };
+        let ready = if std::mem::take(&mut self.admits_wrongly[member]) {
+            self.catch_up(member).await
+        } else {
+            Ok(())
         };
-        let (etcd, quorate) = (unnamed(of_etcd, etcd), unnamed(of_quorate, quorate));
+        let make = async |clients: &Clients, side: Side| {
+            let side = side as usize;
+            clients.make(self.chosen[side].named(&call), self.logins[side].token(caller)).await
+        };
+        let (etcd, quorate) = tokio::join!(
+            make(&self.etcd_client, Side::Etcd),
+            make(&self.members[member], Side::Quorate)
+        );
+        let etcd = etcd.map(|answer| self.translated(Side::Etcd, &call, answer));
+        let quorate =
+            ready.and(quorate).map(|answer| self.translated(Side::Quorate, &call, answer));
         self.note(&call, member, &etcd, quorate.is_ok());
         let kept = if let Call::HashKv(hash) = &call { self.kept(hash.revision) } else { None };
-        Exchange { call, member, etcd, quorate, kept }
+        Exchange { call, caller, member, etcd, quorate, kept }
+    }
+
+    /// The answer without the lease IDs and tokens that this side has chosen.
+    fn translated(&mut self, side: Side, call: &Call, mut answer: Answer) -> Answer {
+        let side = side as usize;
+        if let (Call::Auth(call), Answer::Auth(_, answer)) = (call, &mut answer) {
+            self.logins[side].note(call, answer);
+        }
+        self.chosen[side].note(call, &answer);
+        self.chosen[side].unnamed(answer)
     }
 
     fn kept(&self, revision: i64) -> Option<KeptHash> {
@@ -240,6 +262,10 @@ impl Pair {
     }
 
     fn note(&mut self, call: &Call, member: usize, etcd: &Outcome, answered: bool) {
+        self.may_be_restricted |= matches!(call, Call::Auth(_) | Call::Alarm(_));
+        if answered && matches!(call, Call::Auth(call) if call.changes_admission()) {
+            self.admits_wrongly.fill(true);
+        }
         if answered && call.is_proposed() {
             self.caught_up.fill(false);
         }
@@ -262,15 +288,16 @@ impl Pair {
             Ok(()) => self.ask_streams(call, member).await,
             Err(error) => (Ok(Answer::Watch(None)), Err(error)),
         };
-        Exchange { call: Call::Watch(call.clone()), member, etcd, quorate, kept: None }
+        let call = Call::Watch(call.clone());
+        Exchange { call, caller: Caller::Anonymous, member, etcd, quorate, kept: None }
     }
 
     async fn ask_streams(&mut self, call: &WatchCall, member: usize) -> (Outcome, Outcome) {
         let now = self.anchors.now;
         let Watched { etcd, quorate, .. } =
             self.watches.streams.entry(call.stream).or_insert_with(|| Watched {
-                etcd: Stream::open(self.etcd_client.channel.clone()),
-                quorate: Stream::open(self.members[member].channel.clone()),
+                etcd: Stream::open(self.etcd_client.channel.clone(), None),
+                quorate: Stream::open(self.members[member].channel.clone(), None),
                 member,
             });
         match &call.request {
@@ -307,7 +334,7 @@ impl Pair {
     /// Makes sure that a member has applied everything.
     async fn catch_up(&mut self, member: usize) -> Result<(), Status> {
         if !self.caught_up[member] {
-            self.members[member].kv.range(any_key()).await?;
+            self.members[member].catch_up().await?;
             self.caught_up[member] = true;
         }
         Ok(())
@@ -355,17 +382,30 @@ impl Pair {
             Err((Side::Etcd, error)) => etcd = Err(error),
             Err((Side::Quorate, error)) => quorate = Err(error),
         }
-        Exchange { call: Call::Settle, member: 0, etcd, quorate, kept: None }
+        Exchange {
+            call: Call::Settle,
+            caller: Caller::Anonymous,
+            member: 0,
+            etcd,
+            quorate,
+            kept: None,
+        }
     }
 
-    /// Brings both stores to the same revision without keys. With `compactions`, also compacts the
-    /// history.
+    /// Brings both stores to the same revision without keys, users or alarms. With `compactions`,
+    /// also compacts the history.
     pub(super) async fn clean(&mut self, compactions: bool) {
         self.watches = Watches::default();
         self.next.clear();
         let clean = async {
             let of_etcd = |error| ("etcd", error);
             let of_quorate = |error| ("quorate", error);
+            if std::mem::take(&mut self.may_be_restricted) {
+                let [at_etcd, at_quorate] = &mut self.logins;
+                self.etcd_client.lift_restrictions(at_etcd).await.map_err(of_etcd)?;
+                self.members[0].lift_restrictions(at_quorate).await.map_err(of_quorate)?;
+                self.admits_wrongly.fill(true);
+            }
             let [by_etcd, by_quorate] = &mut self.chosen;
             let etcd = self.etcd_client.empty(by_etcd.take()).await.map_err(of_etcd)?;
             let quorate = self.members[0].empty(by_quorate.take()).await.map_err(of_quorate)?;
@@ -398,6 +438,8 @@ impl Pair {
     }
 }
 
+/// Also the index of what is kept for each side.
+#[derive(Clone, Copy)]
 enum Side {
     Etcd,
     Quorate,
@@ -409,108 +451,4 @@ impl Settled {
         self.received.extend(received.into_iter().map(|(id, received)| ((stream, id), received)));
         self.remarks.extend(remarks.into_iter().map(|text| format!("stream {stream}: {text}")));
     }
-}
-
-/// Clients for the services of a server.
-#[derive(Clone)]
-struct Clients {
-    channel: Channel,
-    kv: KvClient<Channel>,
-    lease: LeaseClient<Channel>,
-    maintenance: MaintenanceClient<Channel>,
-}
-
-impl Clients {
-    fn of(channel: Channel) -> Self {
-        Self {
-            kv: client(channel.clone()),
-            lease: LeaseClient::new(channel.clone()),
-            maintenance: MaintenanceClient::new(channel.clone()),
-            channel,
-        }
-    }
-
-    /// Revokes the leases of sequences, deletes all keys, and returns the revision.
-    async fn empty(&mut self, chosen: Option<i64>) -> Result<i64, Status> {
-        for id in LEASES.into_iter().chain(chosen) {
-            // Most of these leases do not exist.
-            let _ = self.lease.lease_revoke(wire::LeaseRevokeRequest { id }).await;
-        }
-        empty(&mut self.kv).await
-    }
-}
-
-/// Deletes all keys, and returns the revision.
-async fn empty(client: &mut KvClient<Channel>) -> Result<i64, Status> {
-    let Call::Range(all) = everything(0, false) else { unreachable!("it is a range") };
-    let delete =
-        wire::DeleteRangeRequest { key: all.key, range_end: all.range_end, prev_kv: false };
-    let answer = client.delete_range(delete).await?.into_inner();
-    Ok(answer.header.map_or(0, |header| header.revision))
-}
-
-async fn advance(client: &mut KvClient<Channel>, from: i64, to: i64) -> Result<(), Status> {
-    for _ in from..to - 1 {
-        client.put(wire::PutRequest { key: "pad".into(), ..Default::default() }).await?;
-    }
-    let arrived = empty(client).await?;
-    assert_eq!(arrived, to, "each put and the delete make one revision");
-    Ok(())
-}
-
-async fn make(clients: Clients, call: Call) -> Outcome {
-    let Clients { kv: mut client, mut lease, mut maintenance, .. } = clients;
-    Ok(match call {
-        Call::Range(range) => Answer::Range(client.range(range).await?.into_inner()),
-        Call::Put(put) => Answer::Put(client.put(put).await?.into_inner()),
-        Call::DeleteRange(delete) => {
-            Answer::DeleteRange(client.delete_range(delete).await?.into_inner())
-        }
-        Call::Txn(txn) => Answer::Txn(client.txn(txn).await?.into_inner()),
-        Call::Compact(compaction) => {
-            Answer::Compact(client.compact(compaction).await?.into_inner())
-        }
-        Call::LeaseGrant(grant) => Answer::LeaseGrant(lease.lease_grant(grant).await?.into_inner()),
-        Call::LeaseRevoke(revoke) => {
-            Answer::LeaseRevoke(lease.lease_revoke(revoke).await?.into_inner())
-        }
-        Call::LeaseTimeToLive(asked) => {
-            Answer::LeaseTimeToLive(lease.lease_time_to_live(asked).await?.into_inner())
-        }
-        Call::LeaseLeases => {
-            let request = wire::LeaseLeasesRequest::default();
-            Answer::LeaseLeases(lease.lease_leases(request).await?.into_inner())
-        }
-        Call::LeaseKeepAlive(renewal) => {
-            let requests = tokio_stream::once(renewal);
-            let mut renewed = lease.lease_keep_alive(requests).await?.into_inner();
-            let renewed = renewed.message().await?;
-            Answer::LeaseKeepAlive(renewed.ok_or_else(|| Status::aborted("no answer"))?)
-        }
-        Call::Status => {
-            let request = wire::StatusRequest::default();
-            Answer::Status(maintenance.status(request).await?.into_inner())
-        }
-        Call::HashKv(hash) => Answer::HashKv(maintenance.hash_kv(hash).await?.into_inner()),
-        Call::RangeStream(range) => streamed_range(client, range).await?,
-        Call::Watch(_) | Call::Settle => unreachable!("streams are the pair's"),
-    })
-}
-
-/// Combines a streamed range, and checks its responses.
-async fn streamed_range(mut client: KvClient<Channel>, range: wire::RangeRequest) -> Outcome {
-    let mut pieces = client.range_stream(range).await?.into_inner();
-    let (mut whole, mut wrong) = (wire::RangeResponse::default(), Vec::new());
-    while let Some(piece) = pieces.message().await? {
-        if whole.header.is_some() || whole.count != 0 || whole.more {
-            wrong.push("a response after the last one");
-        }
-        let Some(piece) = piece.range_response else {
-            wrong.push("an empty response");
-            continue;
-        };
-        whole.kvs.extend(piece.kvs);
-        (whole.header, whole.count, whole.more) = (piece.header, piece.count, piece.more);
-    }
-    Ok(Answer::RangeStream(whole, wrong))
 }

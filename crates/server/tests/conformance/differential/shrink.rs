@@ -4,7 +4,7 @@ use super::call::{Call, Step};
 use crate::cluster::proto::etcdserverpb as wire;
 use wire::request_op::Request;
 
-/// Maximum number of sequences to try.
+/// Maximum number of sequences to try, unless `QUORATE_SHRINK_TRIES` sets another.
 const TRIES_MAX: usize = 600;
 
 /// Returns the smallest sequence found for which `differs` is true.
@@ -17,7 +17,7 @@ pub(super) async fn smallest(
     'smaller: loop {
         for candidate in smaller(&smallest) {
             tries += 1;
-            if tries > TRIES_MAX {
+            if tries > crate::number("QUORATE_SHRINK_TRIES", TRIES_MAX) {
                 return smallest;
             }
             if differs(&candidate).await {
@@ -111,7 +111,7 @@ mod tests {
             ..Default::default()
         };
         let mut steps: Vec<Step> = (0..9)
-            .map(|number| Step { call: Call::DeleteRange(delete(&number.to_string())), member: 0 })
+            .map(|number| Step::new(Call::DeleteRange(delete(&number.to_string())), 0))
             .collect();
         steps[7].call = Call::Txn(outer);
         let shows = |steps: &[Step]| steps.iter().any(|step| format!("{step:?}").contains("bad"));
@@ -121,6 +121,6 @@ mod tests {
             failure: vec![wire::RequestOp { request: Some(Request::RequestTxn(inner)) }],
             ..Default::default()
         };
-        assert_eq!(found, [Step { call: Call::Txn(outer), member: 0 }]);
+        assert_eq!(found, [Step::new(Call::Txn(outer), 0)]);
     }
 }

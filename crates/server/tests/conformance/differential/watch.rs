@@ -23,7 +23,8 @@ use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::Status;
 use tonic::transport::Channel;
 
-use super::pair::MESSAGE_BYTES_MAX;
+use super::auth::signed;
+use super::clients::MESSAGE_BYTES_MAX;
 use crate::cluster::proto::etcdserverpb as wire;
 use crate::cluster::proto::etcdserverpb::watch_client::WatchClient;
 use crate::cluster::proto::etcdserverpb::watch_request::RequestUnion;
@@ -110,15 +111,16 @@ impl Drop for Stream {
 
 impl Stream {
     /// Opens a stream. Responses are read at once, so that the server never has to wait.
-    pub(super) fn open(channel: Channel) -> Self {
+    pub(super) fn open(channel: Channel, token: Option<&str>) -> Self {
         let (requests, receiver) = mpsc::unbounded_channel();
         let (sender, responses) = mpsc::unbounded_channel();
+        let request = signed(token, UnboundedReceiverStream::new(receiver));
         let reader = tokio::spawn(async move {
             let mut client = WatchClient::new(channel)
                 .max_decoding_message_size(MESSAGE_BYTES_MAX)
                 .max_encoding_message_size(MESSAGE_BYTES_MAX);
             // etcd sends not even headers before its first response.
-            let opened = client.watch(UnboundedReceiverStream::new(receiver)).await;
+            let opened = client.watch(request).await;
             let mut stream = match opened {
                 Ok(response) => response.into_inner(),
                 Err(error) => return drop(sender.send(Err(error))),

@@ -13,11 +13,16 @@ const STREAMS: usize = 3;
 impl Generator {
     /// Whether to wait for watchers after this call, if there are any.
     pub(super) fn settles_after(&mut self, call: &Call) -> bool {
-        let watches = self.style.weights[6] > 0 && !matches!(call, Call::Watch(_));
+        let watches =
+            self.style.weights[6] > 0 && !self.style.has_users() && !matches!(call, Call::Watch(_));
         watches && self.rng.chance(self.style.settles)
     }
 
     pub(super) fn watch_call(&mut self) -> Call {
+        // Open streams differ on purpose when users change, and probes must read all keys.
+        if self.style.has_users() {
+            return Call::WatchOnce(self.create());
+        }
         let stream = self.rng.below(STREAMS);
         let request = match self.rng.below(20) {
             0..=9 => WatchRequest::Create(self.create()),
