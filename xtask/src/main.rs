@@ -50,8 +50,9 @@ Usage: cargo xtask COMMAND
   catch-up [...]             measure puts while a member catches up
   watch-load [...]           check that 1,020 watchers receive all changes at 1,000 puts a second
   watch-stalled [...]        measure puts with and without watchers that never read
+  versus-etcd [...]          measure throughput, latency, processor time and memory beside a real etcd
 
-The options of the last five are in crates/server/benches/measure/main.rs.
+The options of the last six are in crates/server/benches/measure/main.rs.
 ";
 
 fn main() -> ExitCode {
@@ -110,9 +111,11 @@ fn execute(name: &str, options: &[&str]) -> Option<Result<()>> {
         ("differential", _) => {
             suites::differential(PROFILE, value("--sequences", SEQUENCES)?, SEED)
         }
-        ("big-store" | "steady-store" | "catch-up" | "watch-load" | "watch-stalled", _) => {
-            measure::run(name, options)
-        }
+        (
+            "big-store" | "steady-store" | "catch-up" | "watch-load" | "watch-stalled"
+            | "versus-etcd",
+            _,
+        ) => measure::run(name, options),
         _ => return None,
     })
 }

@@ -3,7 +3,12 @@
 struct Bar {
     what: String,
     measured: f64,
-    most: f64,
+    limit: Limit,
+}
+
+enum Limit {
+    AtMost(f64),
+    AtLeast(f64),
 }
 
 /// The limits of a command, with the measured figures.
@@ -13,7 +18,12 @@ pub(crate) struct Bars(Vec<Bar>);
 impl Bars {
     /// Requires that `measured` does not exceed `most`.
     pub(crate) fn at_most(&mut self, what: impl Into<String>, measured: f64, most: f64) {
-        self.0.push(Bar { what: what.into(), measured, most });
+        self.0.push(Bar { what: what.into(), measured, limit: Limit::AtMost(most) });
+    }
+
+    /// Requires that `measured` reaches `least`.
+    pub(crate) fn at_least(&mut self, what: impl Into<String>, measured: f64, least: f64) {
+        self.0.push(Bar { what: what.into(), measured, limit: Limit::AtLeast(least) });
     }
 
     pub(crate) fn all_hold(&self) -> bool {
@@ -24,7 +34,11 @@ impl Bars {
         println!();
         for bar in &self.0 {
             let verdict = if bar.holds() { "PASS" } else { "FAIL" };
-            println!("{verdict}  {}: {:.2}, at most {:.2}", bar.what, bar.measured, bar.most);
+            let (bound, limit) = match bar.limit {
+                Limit::AtMost(most) => ("at most", most),
+                Limit::AtLeast(least) => ("at least", least),
+            };
+            println!("{verdict}  {}: {:.2}, {bound} {limit:.2}", bar.what, bar.measured);
         }
     }
 }
@@ -32,6 +46,9 @@ impl Bars {
 impl Bar {
     /// False for NaN.
     fn holds(&self) -> bool {
-        self.measured <= self.most
+        match self.limit {
+            Limit::AtMost(most) => self.measured <= most,
+            Limit::AtLeast(least) => self.measured >= least,
+        }
     }
 }

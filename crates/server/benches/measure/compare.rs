@@ -72,7 +72,7 @@ async fn page(
 }
 
 /// The number of all keys, and the revision.
-async fn counted(cluster: &Cluster, member: usize, revision: i64) -> Result<(u64, i64)> {
+pub(crate) async fn counted(cluster: &Cluster, member: usize, revision: i64) -> Result<(u64, i64)> {
     let request = RangeRequest {
         key: vec![0].into(),
         range_end: vec![0].into(),

@@ -60,6 +60,8 @@ fn file_system(path: &Path) -> Result<String> {
 #[derive(Clone, Copy)]
 pub(crate) struct Memory {
     pub(crate) resident_bytes: u64,
+    /// The part of it that is not in mapped files.
+    pub(crate) anonymous_bytes: u64,
     /// Peak since the start of the process.
     pub(crate) peak_bytes: u64,
 }
@@ -71,12 +73,39 @@ pub(crate) fn memory(process: u32) -> Result<Memory> {
         let kibibytes: u64 = text.trim_end_matches(" kB").parse().context("VmRSS")?;
         Ok(kibibytes * 1024)
     };
-    Ok(Memory { resident_bytes: bytes("VmRSS")?, peak_bytes: bytes("VmHWM")? })
+    Ok(Memory {
+        resident_bytes: bytes("VmRSS")?,
+        anonymous_bytes: bytes("RssAnon")?,
+        peak_bytes: bytes("VmHWM")?,
+    })
 }
 
 /// Bytes that a process has read from the disk, not from the page cache.
 pub(crate) fn disk_read_bytes(process: u32) -> Result<u64> {
     field(&format!("/proc/{process}/io"), "read_bytes")?.parse().context("read_bytes")
+}
+
+/// Bytes that a process has caused to be written to the disk.
+pub(crate) fn disk_written_bytes(process: u32) -> Result<u64> {
+    field(&format!("/proc/{process}/io"), "write_bytes")?.parse().context("write_bytes")
+}
+
+/// Processor time of all threads of a process. The ticks in `/proc` are too coarse for a second.
+pub(crate) fn processor_microseconds(process: u32) -> Result<u64> {
+    let id = libc::pid_t::try_from(process)?;
+    let (mut clock, mut time) = (0, libc::timespec { tv_sec: 0, tv_nsec: 0 });
+    // SAFETY: each call writes only to the variable that it is given.
+    let is_known = unsafe {
+        libc::clock_getcpuclockid(id, &raw mut clock) == 0
+            && libc::clock_gettime(clock, &raw mut time) == 0
+    };
+    ensure!(is_known, "process {process} has ended");
+    Ok(u64::try_from(time.tv_sec * 1_000_000 + time.tv_nsec / 1000)?)
+}
+
+/// Processor time of this process and of its ended children.
+pub(crate) fn own_processor_seconds() -> Result<f64> {
+    Ok(our_ticks(&[])? as f64 / ticks_a_second())
 }
 
 /// Disk usage by allocated blocks.

@@ -33,7 +33,8 @@ mod statistics;
 mod steady_store;
 /// Tables in Markdown.
 mod table;
-
+/// Ratios to etcd, under the same loads.
+mod versus;
 /// Puts with many watchers, some of which never read.
 mod watch_load;
 /// Watchers that check whether they receive every event.
@@ -43,6 +44,14 @@ mod watchers;
 #[allow(dead_code, reason = "the tests use more of it")]
 #[path = "../../tests/conformance/cluster.rs"]
 mod cluster;
+/// Builds etcd's programs.
+#[allow(dead_code, reason = "the tests use more of it")]
+#[path = "../../tests/conformance/etcd_programs.rs"]
+mod etcd_programs;
+/// Reads the pages of members.
+#[allow(dead_code, reason = "the tests use more of it")]
+#[path = "../../tests/conformance/http_client.rs"]
+mod http_client;
 /// Runs the program as a child process.
 #[allow(dead_code, reason = "the tests use more of it")]
 #[path = "../../tests/conformance/process.rs"]
@@ -80,6 +89,15 @@ both of these
   --keyed N (1000)    --streams N (12)    keys, each with a watcher; the streams that these share
   --whole N (20)      watchers of everything, each on a stream of its own
   --rate N (1000)     --value-bytes N (256)                puts a second
+versus-etcd    ratios to etcd under the same loads, in alternating blocks; needs Go, and strace
+  --rows NAME,... (load)                  load: put-1 put rate-75 get serializable range txn watch lease
+                                          raw: raw-put raw-get raw-serializable
+                                          all: also rate-25 rate-50 rate-90 footprint failover
+  --pairs N (20)      --block-ms N (5000) pairs of blocks in each row; average time of a block
+  --keys N (1000000)                      for the row footprint
+  --program PATH (this build)             --server-flags are for this side only
+  --against PATH (etcd)                   --against-flags TEXT ()   it runs under the name etcd
+  --output DIRECTORY (target/versus-etcd) for blocks.csv and ratios.svg
 every command
   --connections N (8) --in-flight N (32)  of the load at full speed; in flight on each connection
   --server-flags TEXT ()                  more flags for every member
@@ -113,6 +131,7 @@ fn run(words: Vec<String>) -> Result<ExitCode> {
         "catch-up" => runtime.block_on(catch_up::run(&mut arguments))?,
         "watch-load" => runtime.block_on(watch_load::run(&mut arguments))?,
         "watch-stalled" => runtime.block_on(watch_load::run_stalled(&mut arguments))?,
+        "versus-etcd" => runtime.block_on(versus::run(&mut arguments))?,
         _ => {
             eprint!("{USAGE}");
             return Ok(ExitCode::from(2));

@@ -1,0 +1,67 @@
+//! Memory and start time of one member with many keys. Each block loads a new member.
+
+use std::time::Instant;
+
+use anyhow::{Result, ensure};
+
+use super::figures::{Figure, Figures};
+use super::members::{Members, Program};
+use super::rows::VALUE_BYTES;
+use super::{Options, order};
+use crate::cluster::proto::etcdserverpb::request_op::Request;
+use crate::cluster::proto::etcdserverpb::{RequestOp, TxnRequest};
+use crate::compare::counted;
+use crate::content::{Content, KeyShape};
+use crate::load::{self, Client};
+use crate::machine;
+
+const CONTENT: Content =
+    Content { shape: KeyShape::Random, key_bytes: 64, value_bytes: VALUE_BYTES };
+const PUTS_A_TRANSACTION: u64 = 100;
+
+pub(super) async fn measure(options: &Options) -> Result<Vec<[Figures; 2]>> {
+    println!("  a block: {} random keys of {} bytes", options.keys, CONTENT.key_bytes);
+    let mut pairs = vec![[Figures::new(), Figures::new()]; options.pairs];
+    for (number, pair) in pairs.iter_mut().enumerate() {
+        for side in order(number) {
+            pair[side] = block(&options.programs[side], options).await?;
+        }
+    }
+    Ok(pairs)
+}
+
+async fn block(program: &Program, options: &Options) -> Result<Figures> {
+    let mut member = Members::start(program, 1).await?;
+    let (empty, _) = member.memory()?;
+    fill(&member, options).await?;
+    let (loaded, resident) = member.memory()?;
+    machine::until_quiet(&member.process_ids(), &member.cluster.data_directory(0)).await?;
+    let (idle, _) = member.memory()?;
+
+    member.stop(0).await;
+    let began = Instant::now();
+    member.start_member(0, None)?;
+    member.until_all_serve().await?;
+    let start_ms = began.elapsed().as_secs_f64() * 1e3;
+    let (keys, _) = counted(&member.cluster, 0, 0).await?;
+    ensure!(keys == options.keys, "{} has {keys} keys after its restart", program.name);
+    Ok(Figures::from([
+        (Figure::MemoryEmpty, empty),
+        (Figure::Memory, loaded),
+        (Figure::Resident, resident),
+        (Figure::MemoryIdle, idle),
+        (Figure::Start, start_ms),
+    ]))
+}
+
+async fn fill(member: &Members, &Options { keys, width, .. }: &Options) -> Result<()> {
+    let clients = width.connect(&member.cluster, &[0]).await?;
+    let send = move |mut client: Client, transaction: u64| async move {
+        let first = transaction * PUTS_A_TRANSACTION;
+        let success = (first..keys.min(first + PUTS_A_TRANSACTION))
+            .map(|key| RequestOp { request: Some(Request::RequestPut(load::put(&CONTENT, key))) })
+            .collect();
+        client.txn(TxnRequest { success, ..Default::default() }).await.map(drop)
+    };
+    load::full_speed(&clients, width, 0..keys.div_ceil(PUTS_A_TRANSACTION), send).await.map(drop)
+}
