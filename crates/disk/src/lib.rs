@@ -121,6 +121,15 @@ pub trait File: Send + Sync {
     /// After an error, any part of the unsynced data may be lost.
     fn sync(&self) -> Result<(), DiskError>;
 
+    /// Lets the disk begin with earlier writes, so that a later `sync` has less to wait for. Makes
+    /// nothing durable. The default implementation does nothing.
+    ///
+    /// # Errors
+    /// As `sync`.
+    fn begin_writeback(&self) -> Result<(), DiskError> {
+        Ok(())
+    }
+
     /// Syncs the file and drops the system's cached copy, so that later reads return what the disk
     /// holds. After a failed write or sync, the cache may hold data that the disk never received,
     /// so a starting process calls this before it reads a file.

@@ -141,6 +141,20 @@ impl File for RealFile {
     }
 
     #[cfg(target_os = "linux")]
+    fn begin_writeback(&self) -> Result<(), DiskError> {
+        use std::os::fd::AsRawFd;
+        let descriptor = self.file.as_raw_fd();
+        // SAFETY: the call takes only numbers, and the descriptor is open while `self` is borrowed.
+        if unsafe { libc::sync_file_range(descriptor, 0, 0, libc::SYNC_FILE_RANGE_WRITE) } == 0 {
+            return Ok(());
+        }
+        match io::Error::last_os_error() {
+            error if durable_write::is_unsupported(&error) => Ok(()),
+            error => Err(self.failed(Operation::Sync)(error)),
+        }
+    }
+
+    #[cfg(target_os = "linux")]
     fn drop_cache(&self) -> Result<(), DiskError> {
         self.sync()?;
         crate::page_cache::drop_pages(&self.file, &self.path).map_err(self.failed(Operation::Read))
@@ -194,7 +208,7 @@ mod durable_write {
         usize::try_from(count).map_err(|_| io::Error::last_os_error())
     }
 
-    fn is_unsupported(error: &io::Error) -> bool {
+    pub(super) fn is_unsupported(error: &io::Error) -> bool {
         matches!(
             error.raw_os_error(),
             Some(libc::EOPNOTSUPP | libc::ENOSYS | libc::EINVAL | libc::EPERM)

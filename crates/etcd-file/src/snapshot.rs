@@ -1,6 +1,6 @@
 //! Snapshot files: a database, followed by its SHA-256.
 
-use std::io::{self, Read, Seek, SeekFrom, Write};
+use std::io::{self, BufReader, Read, Seek, SeekFrom, Write};
 
 use sha2::{Digest, Sha256};
 
@@ -10,6 +10,8 @@ use crate::error::Error;
 const CHECKSUM_BYTES: u64 = 32;
 /// Databases have whole sectors, so a file with more has a checksum.
 const SECTOR_BYTES: u64 = 512;
+/// Bytes that are read at a time.
+const READ_BYTES: usize = 256 << 10;
 
 /// Verifies the checksum at the end of a snapshot file. Returns whether there is one: a copied
 /// database file has none.
@@ -20,7 +22,8 @@ pub fn verify_snapshot(file: &mut (impl Read + Seek)) -> Result<bool, Error> {
         return Ok(false);
     }
     let mut sum = Summed { out: io::sink(), sum: Sha256::new() };
-    io::copy(&mut file.take(bytes - CHECKSUM_BYTES), &mut sum).map_err(Error::Read)?;
+    let mut database = BufReader::with_capacity(READ_BYTES, file.take(bytes - CHECKSUM_BYTES));
+    io::copy(&mut database, &mut sum).map_err(Error::Read)?;
     let mut expected = [0; CHECKSUM_BYTES as usize];
     file.read_exact(&mut expected).map_err(Error::Read)?;
     if sum.sum.finalize()[..] != expected {

@@ -13,7 +13,7 @@ mod pages;
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::ops::ControlFlow;
+use std::ops::{Bound, ControlFlow};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, OnceLock};
@@ -226,6 +226,15 @@ impl Tables<'_> {
             return Err(Fault::Store(self.engine.corrupt(part, Damage::Misplaced)));
         }
         Ok(())
+    }
+
+    /// Adds records in order, after all others. Each page is built once, not once for each row.
+    pub(crate) fn append(&mut self, rows: &[(Key, Vec<u8>)]) -> Result<(), Fault> {
+        let mut end = self.records.upper_bound_mut(Bound::<&Key>::Unbounded)?;
+        for (key, row) in rows {
+            end.insert_before(key, row.as_slice())?;
+        }
+        Ok(end.close()?)
     }
 
     /// Removes a record. Returns the length of its row, if it existed.

@@ -1,27 +1,34 @@
 //! Creates the store of a new member from the content of a backup.
 
+mod bulk_file;
+
 use std::collections::BTreeMap;
 use std::fmt;
 use std::path::Path;
 use std::sync::Arc;
 
 use quorate_disk::Disk;
-use quorate_kv::{KeptLease, KvEvent, KvState, LeaseId, RecordId};
+use quorate_kv::{KeptLease, KvEvent, KvState, LeaseId, RecordId, Revision};
 
 use crate::config::StoreConfig;
 use crate::directory::{Directory, Incoming, StateName};
 use crate::engine::{Commit, Engine};
 use crate::error::StoreError;
 use crate::lease::{self, lease_number};
-use crate::position::{Identity, Position, PositionRow, SystemSum};
+use crate::position::{Identity, POSITION_ROW, Position, PositionRow, SystemSum};
 use crate::record::{Key, encode, key_of};
 use crate::store::{Store, Written, seal_system};
 use crate::tally::Tally;
+use bulk_file::BulkFile;
+
+/// Pages are written once and not read again, so the cache only has to hold one commit.
+const CACHED_COMMITS: usize = 4;
 
 /// A new store that is being filled. If it is dropped before the end, its file is removed.
 pub struct Import {
     directory: Arc<Directory>,
     incoming: Incoming,
+    file: BulkFile,
     engine: Arc<Engine>,
     name: StateName,
     identity: Identity,
@@ -55,10 +62,14 @@ impl Import {
         }
         let name = StateName { index: position.index, term: position.term };
         let (incoming, file) = directory.begin_incoming()?;
-        let engine = Engine::open(file, &directory.records(name), config.cache_bytes, true)?;
+        let file = BulkFile::new(file);
+        let cache_bytes = config.snapshot_commit_bytes.saturating_mul(CACHED_COMMITS);
+        let engine =
+            Engine::open(Box::new(file.clone()), &directory.records(name), cache_bytes, true)?;
         Ok(Self {
             directory,
             incoming,
+            file,
             engine,
             name,
             identity,
@@ -127,8 +138,22 @@ impl Import {
             marks: BTreeMap::new(),
         };
         Store::new(&self.directory, self.engine, Written { row, system }).write_first()?;
+        self.file.finish()?;
         self.incoming.publish(self.name)?;
         Ok(())
+    }
+
+    /// Raises the revision of a store that was just imported and flushed, and counts all earlier
+    /// revisions as compacted. Only the file changes: open the store again before any other use.
+    ///
+    /// # Errors
+    /// Errors of the disk.
+    pub fn raise_revision(store: &Store, revision: Revision) -> Result<(), StoreError> {
+        let mut row = store.written().row.clone();
+        let revision = revision.max(row.state.revision);
+        row.state = KvState { revision, compact_revision: revision, ..row.state };
+        let engine = Arc::clone(store.view()?.engine());
+        engine.commit(Commit::Quick, |tables| tables.set_system(POSITION_ROW, Some(&row.encode())))
     }
 
     /// Encodes a record, which ends its revision unless `next` has the same.
@@ -150,9 +175,7 @@ impl Import {
         }
         self.rows_bytes = 0;
         let rows = std::mem::take(&mut self.record_rows);
-        self.engine.commit(Commit::Plain, |tables| {
-            rows.iter().try_for_each(|(key, row)| tables.insert(key, row))
-        })
+        self.engine.commit(Commit::Plain, |tables| tables.append(&rows))
     }
 }
 

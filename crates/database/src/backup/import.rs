@@ -8,14 +8,15 @@ use quorate_disk::Disk;
 use quorate_etcd_file as etcd;
 use quorate_etcd_file::log::{Change, Entry};
 use quorate_kv::auth::{Auth, AuthCommand, AuthError, PasswordHash};
-use quorate_kv::{KeptLease, KeyValue, KvEvent, KvState, LeaseId, RecordId, Revision};
+use quorate_kv::{KeptLease, KeyValue, KvEvent, KvState, LeaseId, LoadError, RecordId, Revision};
 use quorate_raft::{EntryId, Recovered, RequestId, SnapshotMeta};
 use quorate_replica::StateMachine as _;
 use quorate_store::{Identity, Import, StoreError};
 use thiserror::Error;
 
+use super::check::{Checked, RecordIds};
 use super::replay;
-use crate::command::FORMAT_LEVEL;
+use crate::command::{Command, FORMAT_LEVEL};
 use crate::database::{Database, DatabaseConfig};
 use crate::error::MachineError;
 use crate::guard::Guard;
@@ -23,6 +24,10 @@ use crate::rows::{self, MEMBERS_ROW, Members};
 
 /// The revision of a store without records.
 const FIRST_REVISION: i64 = 1;
+/// Memory for values while the entries of etcd's log are applied, which read few of them.
+const CACHED_BYTES_MAX: usize = 16 << 20;
+/// A revision is not raised beyond this, so that later writes cannot run out of revisions.
+const RAISED_REVISION_MAX: i64 = i64::MAX / 2;
 
 /// The database to create.
 pub struct NewDatabase<'a> {
@@ -65,6 +70,12 @@ pub enum ImportError {
         /// The number of the change in that revision.
         sub: i64,
     },
+    /// A lease is invalid or missing.
+    #[error(transparent)]
+    Lease(#[from] LoadError),
+    /// The revision cannot be raised so far.
+    #[error("the revision cannot be raised beyond {RAISED_REVISION_MAX}: choose a smaller number")]
+    RevisionTooHigh,
     /// A user or role is invalid.
     #[error("user or role {name:?}: {error}")]
     Auth {
@@ -81,60 +92,74 @@ pub enum ImportError {
     Inconsistent(#[source] MachineError),
 }
 
-/// Creates a database with the content of `file`, verifies it, and applies `later`: the entries of
-/// etcd's log that the file lacks. Equal input makes equal databases on all members.
+/// Creates a durable database with the content of `source`, and applies `later`: the entries of
+/// etcd's log that the file lacks. Equal input makes equal databases on all members. `progress`
+/// receives the number of written records, and of all.
 ///
 /// # Errors
-/// The file is damaged, or the disk failed.
+/// The file has changed since its check, or the disk failed.
 pub fn import<F: Read + Seek>(
-    file: &mut etcd::Database<F>,
+    source: Checked<'_, F>,
     new: &NewDatabase<'_>,
-    later: impl IntoIterator<Item = Result<Entry, etcd::Error>>,
+    later: Vec<Entry>,
+    progress: &mut dyn FnMut(u64, u64),
 ) -> Result<Imported, ImportError> {
-    let NewDatabase { disk, root, identity, start, raise_revision_by } = new;
-    let (metadata, position) = (file.metadata()?, rows::position(start));
-    let config = DatabaseConfig::default();
+    let Checked { file, status, metadata, auth, leases, keys, records } = source;
+    let NewDatabase { disk, root, identity, start, .. } = new;
+    let later = later.into_iter().filter_map(|entry| match entry.change {
+        Change::Request(request) => replay::command(*request),
+        _ => None,
+    });
+    let later: Vec<Command> = later.collect();
+    let mut state = state(&metadata, status.revision);
+    // Later entries name the revisions of the old cluster, so the revision rises after them.
+    if let Some(revision) = new.raised(state.revision)?.filter(|_| later.is_empty()) {
+        state = KvState { revision, compact_revision: revision, ..state };
+    }
+    let (config, position) = (DatabaseConfig::default(), rows::position(start));
     let mut store = Import::begin(Arc::clone(disk), root, *identity, &position, &config.store)?;
-    let mut revision = FIRST_REVISION;
-    for record in file.key_records()? {
+    let mut ids = RecordIds::default();
+    for (number, record) in (1..).zip(file.key_records()?) {
         let record = record?;
-        revision = revision.max(record.revision.main);
-        // A raised revision is marked by a record without a key.
-        if !record.kv.key.is_empty() {
-            let (id, event) = key_event(record)?;
-            store.record(id, event)?;
+        if let Some(id) = ids.of(&record)? {
+            store.record(id, key_event(record))?;
         }
+        progress(number, records);
     }
     let granted_at = start.last.index.0;
-    let leases = file.leases()?.map(|lease| {
-        let etcd::Lease { id, ttl, .. } = lease?;
-        Ok((LeaseId(id), KeptLease { ttl_seconds: ttl, granted_at }))
-    });
-    let leases: Vec<_> = leases.collect::<Result<_, etcd::Error>>()?;
-    store.leases(&leases)?;
-    let mut system = Guard::rows_of(auth(&metadata)?);
+    let kept = |(id, ttl_seconds)| (id, KeptLease { ttl_seconds, granted_at });
+    store.leases(&leases.into_iter().map(kept).collect::<Vec<_>>())?;
+    let mut system = Guard::rows_of(auth);
     if !system.is_empty() {
         // Earlier programs would ignore the users, so this row makes them refuse the store. The
         // members need the latest format for requests of users.
         let members = Members { format_level: FORMAT_LEVEL, ..Members::default() };
         system.push((MEMBERS_ROW, members.encode(true)));
     }
-    store.finish(position, state(&metadata, revision, *raise_revision_by), &system)?;
-    verify_and_apply(new, config, later)
+    store.finish(position, state, &system)?;
+    if later.is_empty() {
+        return Ok(Imported { keys, revision: state.revision, last: start.last });
+    }
+    apply(new, config, &later)
 }
 
-fn state(metadata: &etcd::Metadata, revision: i64, raise_by: u64) -> KvState {
+impl NewDatabase<'_> {
+    /// What `revision` is raised to, if at all.
+    fn raised(&self, revision: Revision) -> Result<Option<Revision>, ImportError> {
+        match revision.0.saturating_add_unsigned(self.raise_revision_by) {
+            _ if self.raise_revision_by == 0 => Ok(None),
+            raised @ ..=RAISED_REVISION_MAX => Ok(Some(Revision(raised))),
+            _ => Err(ImportError::RevisionTooHigh),
+        }
+    }
+}
+
+fn state(metadata: &etcd::Metadata, revision: i64) -> KvState {
     let finished = metadata.finished_compaction;
     let compacted = finished.max(metadata.scheduled_compaction).unwrap_or(-1);
-    let mut revision = revision.max(compacted);
-    let mut compact_revision = compacted;
-    if raise_by > 0 {
-        revision = revision.saturating_add_unsigned(raise_by);
-        compact_revision = revision;
-    }
     KvState {
-        revision: Revision(revision),
-        compact_revision: Revision(compact_revision),
+        revision: Revision(revision.max(compacted).max(FIRST_REVISION)),
+        compact_revision: Revision(compacted),
         compacted_before: RecordId::first_of(Revision(finished.unwrap_or(0).max(0))),
         digest: 0,
         checkpoint_min: Revision(0),
@@ -142,11 +167,12 @@ fn state(metadata: &etcd::Metadata, revision: i64, raise_by: u64) -> KvState {
 }
 
 /// Opens the new database, which reads all of it, and applies the later entries.
-fn verify_and_apply(
+fn apply(
     new: &NewDatabase<'_>,
-    config: DatabaseConfig,
-    later: impl IntoIterator<Item = Result<Entry, etcd::Error>>,
+    mut config: DatabaseConfig,
+    later: &[Command],
 ) -> Result<Imported, ImportError> {
+    config.kv.cached_bytes_max = CACHED_BYTES_MAX;
     let mut last = new.start.last;
     let recovered =
         Recovered { snapshot: new.start.clone(), last: last.index, ..Recovered::default() };
@@ -154,46 +180,39 @@ fn verify_and_apply(
     let (mut database, _, _) =
         Database::<()>::open(disk, new.root, new.identity, &recovered, config)
             .map_err(ImportError::Inconsistent)?;
-    for entry in later {
-        let Change::Request(request) = entry?.change else { continue };
-        if let Some(command) = replay::command(*request) {
-            last.index = last.index.next();
-            // A request that fails now has failed in etcd, too.
-            let _ = database
-                .apply(last, RequestId::default(), &command.encode())
-                .map_err(ImportError::Inconsistent)?;
-        }
+    for command in later {
+        last.index = last.index.next();
+        // A request that fails now has failed in etcd, too.
+        let _ = database
+            .apply(last, RequestId::default(), &command.encode())
+            .map_err(ImportError::Inconsistent)?;
     }
-    if last != new.start.last {
-        let at = SnapshotMeta { last, configuration: new.start.configuration.clone() };
-        let flush = database.take_flush(&at).expect("a database can always be flushed");
-        flush.run().map_err(ImportError::Inconsistent)?;
-        database.flushed();
+    let at = SnapshotMeta { last, configuration: new.start.configuration.clone() };
+    let flush = database.take_flush(&at).expect("a database can always be flushed");
+    flush.run().map_err(ImportError::Inconsistent)?;
+    database.flushed();
+    let mut revision = database.kv().revision();
+    if let Some(raised) = new.raised(revision)? {
+        Import::raise_revision(database.store(), raised)?;
+        revision = raised;
     }
-    let kv = database.kv();
-    Ok(Imported { keys: kv.key_count(), revision: kv.revision(), last })
+    Ok(Imported { keys: database.kv().key_count(), revision, last })
 }
 
-fn key_event(record: etcd::KeyRecord) -> Result<(RecordId, KvEvent), ImportError> {
-    let etcd::KeyRecord { revision: etcd::Revision { main, sub }, is_tombstone, kv } = record;
-    let invalid = ImportError::Record { main, sub };
-    let Ok(place) = u32::try_from(sub) else { return Err(invalid) };
-    let mod_revision = Revision(main);
-    let id = RecordId { main: mod_revision, sub: place };
+fn key_event(record: etcd::KeyRecord) -> KvEvent {
+    let etcd::KeyRecord { revision, is_tombstone, kv } = record;
+    let mod_revision = Revision(revision.main);
     if is_tombstone {
-        return Ok((id, KvEvent::Delete { key: kv.key.into(), mod_revision }));
-    }
-    if kv.mod_revision != main {
-        return Err(invalid);
+        return KvEvent::Delete { key: kv.key.into(), mod_revision };
     }
     let etcd::KeyValue { key, create_revision, version, value, lease, .. } = kv;
     let (create_revision, lease) = (Revision(create_revision), LeaseId(lease));
     let record = KeyValue { key, create_revision, mod_revision, version, value, lease };
-    Ok((id, KvEvent::Put(Arc::new(record))))
+    KvEvent::Put(Arc::new(record))
 }
 
 /// Makes the users and roles with the commands that made them in etcd.
-fn auth(metadata: &etcd::Metadata) -> Result<Auth, ImportError> {
+pub(super) fn auth(metadata: &etcd::Metadata) -> Result<Auth, ImportError> {
     let text = |name: &[u8]| String::from_utf8_lossy(name).into_owned();
     let mut auth = Auth::default();
     let mut run = |name: &str, command: AuthCommand| {

@@ -4,12 +4,14 @@
 //! Keys with their whole history, leases, users and roles are kept. Alarms and members are not
 //! restored, because they belong to the old cluster.
 
+mod check;
 mod export;
 mod import;
 mod replay;
 #[cfg(test)]
 mod tests;
 
+pub use check::Checked;
 pub use export::{Backup, BackupError, ClusterInfo};
 pub use quorate_etcd_file::Member;
 

@@ -16,7 +16,7 @@ use quorate_raft::{Configuration, EntryId, NodeId, Recovered, RequestId, Snapsho
 use quorate_replica::StateMachine as _;
 use quorate_store::Identity;
 
-use super::{Backup, ClusterInfo, ImportError, Imported, NewDatabase, import};
+use super::{Backup, Checked, ClusterInfo, ImportError, Imported, NewDatabase, import};
 use crate::author::Author;
 use crate::command::Command;
 use crate::database::{Database, DatabaseConfig};
@@ -110,7 +110,8 @@ fn restore(
         start: &meta(1),
         raise_revision_by,
     };
-    import(&mut etcd::Database::open(Cursor::new(bytes))?, &new, later.into_iter().map(Ok))
+    let mut file = etcd::Database::open(Cursor::new(bytes))?;
+    import(Checked::new(&mut file, &mut |_, _| {})?, &new, later, &mut |_, _| {})
 }
 
 fn everything(database: &Database<()>, revision: i64) -> RangeResponse {
@@ -170,12 +171,13 @@ fn a_raised_revision_compacts_all_earlier_ones() {
     assert_eq!(restored.kv().revision(), imported.revision.next());
 }
 
+fn entry(request: etcd_log::Request) -> Entry {
+    let request = LoggedRequest { request: Some(request), ..Default::default() };
+    Entry { index: 9, term: 2, change: Change::Request(Box::new(request)) }
+}
+
 #[test]
 fn later_entries_of_the_log_are_applied() {
-    let entry = |request| {
-        let request = LoggedRequest { request: Some(request), ..Default::default() };
-        Entry { index: 9, term: 2, change: Change::Request(Box::new(request)) }
-    };
     let put = |key: &str, lease| {
         let (key, value) = (key.into(), "late".into());
         etcd_log::Request::Put(etcd_log::PutRequest { key, value, lease, ..Default::default() })
@@ -190,4 +192,104 @@ fn later_entries_of_the_log_are_applied() {
     let restored = open(&disk, meta(3));
     let keys = everything(&restored, 0).kvs;
     assert!(keys.iter().any(|kv| kv.key == b"late") && keys.iter().all(|kv| kv.key != b"refused"));
+}
+
+/// Kubernetes makes every update in this way.
+#[test]
+fn later_entries_compare_revisions_before_they_are_raised() {
+    let original = filled();
+    let written_at = original.kv().revision().0 + 1;
+    let put = |value: &str| etcd_log::PutRequest {
+        key: "z".into(),
+        value: value.into(),
+        ..Default::default()
+    };
+    let update = etcd_log::TxnRequest {
+        compare: vec![etcd_log::Compare {
+            key: "z".into(),
+            target: etcd_log::CompareTarget::Mod.into(),
+            target_union: Some(etcd_log::TargetUnion::ModRevision(written_at)),
+            ..Default::default()
+        }],
+        success: vec![etcd_log::RequestOp { request: Some(etcd_log::Operation::Put(put("new"))) }],
+        failure: Vec::new(),
+    };
+    let later = [etcd_log::Request::Put(put("old")), etcd_log::Request::Txn(update)].map(entry);
+    let disk: Arc<dyn Disk> = Arc::new(MemoryDisk::new(2));
+    let imported = restore(&disk, &file(&original), later.into(), 1000).expect("it is whole");
+    let restored = open(&disk, meta(3));
+    assert_eq!(everything(&restored, 0).kvs.last().expect("there are keys").value, b"new");
+    let revisions = [imported.revision, restored.kv().revision(), restored.kv().compact_revision()];
+    assert_eq!(revisions, [Revision(written_at + 1001); 3]);
+}
+
+#[test]
+fn a_raised_revision_leaves_room_for_writes() {
+    let disk: Arc<dyn Disk> = Arc::new(MemoryDisk::new(2));
+    let refused = restore(&disk, &file(&filled()), Vec::new(), u64::MAX);
+    assert!(matches!(refused, Err(ImportError::RevisionTooHigh)), "{refused:?}");
+}
+
+#[test]
+fn a_restored_database_survives_a_crash() {
+    let original = filled();
+    for seed in 0..8 {
+        let memory = MemoryDisk::new(seed);
+        let disk: Arc<dyn Disk> = Arc::new(memory.clone());
+        restore(&disk, &file(&original), Vec::new(), 0).expect("it is whole");
+        memory.crash();
+        assert_eq!(everything(&open(&disk, meta(1)), 0), everything(&original, 0));
+    }
+}
+
+#[test]
+fn every_failed_write_fails_the_restore() {
+    let bytes = file(&filled());
+    for write in 0.. {
+        let memory = MemoryDisk::new(1);
+        memory.fail_write(write);
+        let disk: Arc<dyn Disk> = Arc::new(memory.clone());
+        if restore(&disk, &bytes, Vec::new(), 0).is_ok() {
+            let other = disk.open(Path::new("/data/other"), quorate_disk::OpenOptions::Create);
+            assert!(
+                other.expect("a new file").write_at(0, b"x").is_err(),
+                "write {write} was lost"
+            );
+            return;
+        }
+    }
+}
+
+fn record(key: &str, main: i64, lease: i64) -> etcd::KeyRecord {
+    let kv = etcd::KeyValue { key: key.into(), mod_revision: main, lease, ..Default::default() };
+    etcd::KeyRecord { revision: etcd::Revision { main, sub: 0 }, is_tombstone: false, kv }
+}
+
+/// Checks a file with these records and lease 1, and returns its number of keys.
+fn check(records: &[etcd::KeyRecord], ttl: i64) -> Result<usize, String> {
+    let fill = |writer: &mut etcd::Writer<'_>| -> Result<(), etcd::Error> {
+        let leases = [Ok(etcd::Lease { id: 1, ttl, remaining_ttl: 0 })];
+        writer.write_etcd(&etcd::Metadata::default(), records.iter().cloned().map(Ok), leases)
+    };
+    let mut bytes = Vec::new();
+    let layout = etcd::Layout::measure(fill).expect("it fits");
+    layout.write_snapshot(&mut bytes, fill).expect("there is room");
+    let mut file = etcd::Database::open(Cursor::new(bytes)).expect("its pages are whole");
+    let checked = Checked::new(&mut file, &mut |_, _| {});
+    checked.map(|checked| checked.keys).map_err(|error| error.to_string())
+}
+
+#[test]
+fn content_that_a_start_would_refuse_fails_the_check() {
+    assert_eq!(check(&[record("a", 2, 9), record("a", 3, 1), record("", 99, 0)], 60), Ok(1));
+    let tombstone = etcd::KeyRecord { is_tombstone: true, ..record("a", 2, 0) };
+    for (records, ttl, reason) in [
+        (vec![record("a", 2, 9)], 60, "lease 9, which does not exist"),
+        (vec![], 0, "lease 1 is invalid"),
+        (vec![record("a", 0, 0)], 60, "revision 0.0 is invalid"),
+        (vec![record("a", 2, 0), tombstone], 60, "revision 2.0 is invalid"),
+    ] {
+        let refused = check(&records, ttl).expect_err(reason);
+        assert!(refused.contains(reason), "{refused}");
+    }
 }

@@ -28,6 +28,14 @@ pub struct Status {
 impl<F: Read + Seek> Database<F> {
     /// Reads all records. Takes about 50 bytes of memory for each key.
     pub fn status(&mut self) -> Result<Status, Error> {
+        self.status_with(|_| Ok(()))
+    }
+
+    /// As [`status`](Self::status), and passes each change of a key to `visit`, in order.
+    pub fn status_with<E: From<Error>>(
+        &mut self,
+        mut visit: impl FnMut(KeyRecord) -> Result<(), E>,
+    ) -> Result<Status, E> {
         let mut status = Status { total_size: self.bytes(), ..Status::default() };
         let mut keys = BTreeSet::new();
         let buckets: Vec<Vec<u8>> = self.buckets().map(<[u8]>::to_vec).collect();
@@ -50,12 +58,13 @@ impl<F: Read + Seek> Database<F> {
                 // Half of a SHA-256 takes less memory than most keys, and is as distinct.
                 let digest: [u8; 32] = Sha256::digest(&change.kv.key).into();
                 let (digest, _) = digest.split_at(16);
-                let digest: [u8; 16] = digest.try_into().expect("half of the digest");
+                let digest = u128::from_le_bytes(digest.try_into().expect("half of the digest"));
                 if change.is_tombstone {
                     keys.remove(&digest);
                 } else {
                     keys.insert(digest);
                 }
+                visit(change)?;
             }
         }
         status.total_key = keys.len() as u64;

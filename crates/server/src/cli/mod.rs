@@ -2,6 +2,7 @@
 
 mod client;
 mod etcdctl;
+mod progress;
 mod raft_node;
 mod recover;
 mod server;

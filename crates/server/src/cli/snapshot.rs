@@ -2,15 +2,17 @@
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
+use std::{panic, thread};
 
 use clap::{Args, ValueEnum};
-use quorate_etcd_file::log::Entry;
+use quorate_database::backup::{Checked, ImportError};
 use quorate_etcd_file::{DataDirectory, Database, Error, Status, verify_snapshot};
 use serde_json::json;
 
-use super::{counted, say};
+use super::progress::Progress;
+use super::{complain, counted, say};
 use crate::config::{ConfigError, Flags, ServerConfig};
-use crate::member::{RestoreError, restore as restore_member};
+use crate::member::{RestoreError, restore as restore_member, survive_file_size_limit};
 
 #[derive(Debug, Args)]
 pub(super) struct StatusArguments {
@@ -71,7 +73,7 @@ pub(super) struct RestoreArguments {
 #[derive(Debug, thiserror::Error)]
 pub(super) enum SnapshotError {
     #[error("{}: {error}", file.display())]
-    File { file: PathBuf, error: Error },
+    File { file: PathBuf, error: Box<ImportError> },
     #[error(
         "{}: the file has no checksum, so it may be incomplete. If it is a copy of etcd's database, \
          add --skip-hash-check",
@@ -86,11 +88,22 @@ pub(super) enum SnapshotError {
 
 pub(super) fn status(arguments: &StatusArguments) -> Result<(), SnapshotError> {
     let StatusArguments { file, write_out } = arguments;
-    let status = File::open(file).map_err(Error::Read).and_then(|mut opened| {
-        verify_snapshot(&mut opened)?;
-        Database::open(opened)?.status()
-    });
-    let status = status.map_err(|error| SnapshotError::File { file: file.clone(), error })?;
+    let (status, has_checksum) = while_verifying(file, || {
+        let mut database = open(file)?;
+        let (mut progress, mut bytes, total) = (Progress::new("Checking"), 0, database.bytes());
+        database.status_with(|record| {
+            bytes += (record.kv.key.len() + record.kv.value.len()) as u64;
+            progress.show(bytes, total);
+            Ok(())
+        })
+    })?;
+    if !has_checksum {
+        let file = file.display();
+        complain(
+            "snapshot",
+            format_args!("{file} has no checksum, so its values were not checked"),
+        );
+    }
     say(match write_out {
         Format::Table => table(&status),
         Format::Json => json(&status),
@@ -100,9 +113,11 @@ pub(super) fn status(arguments: &StatusArguments) -> Result<(), SnapshotError> {
 
 pub(super) fn restore(arguments: &RestoreArguments) -> Result<(), SnapshotError> {
     let source = &arguments.source;
-    let failed = |error| SnapshotError::File { file: source.clone(), error };
+    let failed = |error: Error| in_file(source, error);
+    survive_file_size_limit();
     let (mut directory, mut file);
-    let (database, later) = if source.is_dir() {
+    let mut later = Vec::new();
+    let database = if source.is_dir() {
         let wal = arguments.source_wal_dir.as_deref();
         directory = DataDirectory::open(source, wal).map_err(failed)?;
         // The commit index on disk lags behind. As a leader, the member would commit the rest.
@@ -111,31 +126,22 @@ pub(super) fn restore(arguments: &RestoreArguments) -> Result<(), SnapshotError>
             "The log of this etcd member ends at term {term}, index {index}. Of several members, import \
              the one with the highest term, then index.\n"
         ));
-        let later = directory.entries_up_to(index).and_then(Iterator::collect);
-        let later: Vec<Entry> = later.map_err(failed)?;
-        (directory.database(), later)
+        later = directory.entries_up_to(index).and_then(Iterator::collect).map_err(failed)?;
+        directory.database()
     } else {
-        let has_checksum = match arguments.skip_hash_check {
-            Some(true) => true,
-            _ => File::open(source)
-                .map_err(Error::Read)
-                .and_then(|mut opened| verify_snapshot(&mut opened))
-                .map_err(failed)?,
-        };
-        if !has_checksum {
-            return Err(SnapshotError::NoChecksum { file: source.clone() });
-        }
         file = open(source).map_err(failed)?;
-        (&mut file, Vec::new())
+        &mut file
     };
-    // This reads every page once, so that a damaged file is refused before anything is written.
-    let status = database.status().map_err(failed)?;
+    let checked = check(arguments, database)?;
     let token = match &arguments.initial_cluster_token {
         Some(token) => token.clone(),
-        None => format!("restored-{:08x}", status.hash),
+        None => format!("restored-{:08x}", checked.hash()),
     };
     let config = arguments.config(&token)?;
-    let restored = restore_member(&config, database, later, arguments.bump_revision)?;
+    let mut progress = Progress::new("Restoring");
+    let show = &mut |done, total| progress.show(done, total);
+    let restored = restore_member(&config, checked, later, arguments.bump_revision, show)?;
+    drop(progress);
     say(format_args!(
         "Restored {} at revision {} to {}, for member {} ({:x}) of cluster {:x}.\n\
          Do the same for every member, from the same source, then start them with these data directories.\n",
@@ -149,6 +155,47 @@ pub(super) fn restore(arguments: &RestoreArguments) -> Result<(), SnapshotError>
     Ok(())
 }
 
+/// Reads the whole source, so that a damaged one is refused before anything is written.
+fn check<'a>(
+    arguments: &RestoreArguments,
+    database: &'a mut Database<File>,
+) -> Result<Checked<'a, File>, SnapshotError> {
+    let source = &arguments.source;
+    let mut progress = Progress::new("Checking");
+    let show = &mut |done, total| progress.show(done, total);
+    if source.is_dir() || arguments.skip_hash_check == Some(true) {
+        return Checked::new(database, show).map_err(|error| in_file(source, error));
+    }
+    match while_verifying(source, || Checked::new(database, show))? {
+        (checked, true) => Ok(checked),
+        (_, false) => Err(SnapshotError::NoChecksum { file: source.clone() }),
+    }
+}
+
+/// Calls `read` while another thread verifies the checksum of `file`, which takes about as long.
+/// Returns also whether the file has a checksum.
+fn while_verifying<T>(
+    file: &Path,
+    read: impl FnOnce() -> Result<T, ImportError>,
+) -> Result<(T, bool), SnapshotError> {
+    let verify = || verify_snapshot(&mut File::open(file).map_err(Error::Read)?);
+    let both = thread::scope(|scope| -> Result<_, ImportError> {
+        let verifying = thread::Builder::new().spawn_scoped(scope, verify);
+        let content = read();
+        // A wrong checksum explains any other damage, so it is reported first.
+        let has_checksum = match verifying {
+            Ok(thread) => thread.join().unwrap_or_else(|cause| panic::resume_unwind(cause))?,
+            Err(_no_thread) => verify()?,
+        };
+        Ok((content?, has_checksum))
+    });
+    both.map_err(|error| in_file(file, error))
+}
+
+fn in_file(file: &Path, error: impl Into<ImportError>) -> SnapshotError {
+    SnapshotError::File { file: file.to_owned(), error: Box::new(error.into()) }
+}
+
 fn open(file: &Path) -> Result<Database<File>, Error> {
     Database::open(File::open(file).map_err(Error::Read)?)
 }
@@ -160,12 +207,14 @@ impl RestoreArguments {
         let own = members.filter(|(name, _)| name.trim() == self.name).map(|(_, url)| url);
         let urls = self.initial_advertise_peer_urls.clone();
         let urls = urls.unwrap_or_else(|| own.collect::<Vec<_>>().join(","));
+        if urls.is_empty() {
+            return Err(ConfigError::OwnNameMissing(self.name.clone()));
+        }
         let mut flags = vec![
             format!("--name={}", self.name),
             format!("--initial-cluster={}", self.initial_cluster),
             format!("--initial-cluster-token={token}"),
             format!("--initial-advertise-peer-urls={urls}"),
-            format!("--listen-peer-urls={urls}"),
         ];
         let directories = [("data-dir", &self.data_dir), ("wal-dir", &self.wal_dir)];
         for (flag, directory) in directories {
@@ -213,7 +262,7 @@ fn table(status: &Status) -> String {
 }
 
 /// A length with two or three digits, such as `9.5 MB` or `74 kB`.
-fn rounded(bytes: u64) -> String {
+pub(crate) fn rounded(bytes: u64) -> String {
     const UNITS: [&str; 7] = ["B", "kB", "MB", "GB", "TB", "PB", "EB"];
     if bytes < 10 {
         return format!("{bytes} B");

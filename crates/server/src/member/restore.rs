@@ -11,9 +11,8 @@ use std::io::{self, Read, Seek};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use quorate_database::backup::{ImportError, Imported, NewDatabase, import};
+use quorate_database::backup::{Checked, ImportError, Imported, NewDatabase, import};
 use quorate_disk::{Disk, DiskError, RealDisk};
-use quorate_etcd_file::Database;
 use quorate_etcd_file::log::Entry;
 use quorate_node::identity::Incarnation;
 use quorate_raft::{EntryId, HardState, Persist, SnapshotMeta, Term, WriteId};
@@ -62,21 +61,23 @@ pub enum RestoreError {
 }
 
 /// Creates the data directory of the member that `config` describes. `later` are the entries of
-/// etcd's log that its database lacks. See [`NewDatabase`] for `raise_revision_by`.
+/// etcd's log that its database lacks. See [`NewDatabase`] for `raise_revision_by`, and
+/// [`import`] for `progress`.
 ///
 /// # Errors
 /// The directory has content, the backup is damaged, or the disk failed.
 pub fn restore<F: Read + Seek>(
     config: &ServerConfig,
-    backup: &mut Database<F>,
+    backup: Checked<'_, F>,
     later: Vec<Entry>,
     raise_revision_by: u64,
+    progress: &mut dyn FnMut(u64, u64),
 ) -> Result<Imported, RestoreError> {
     let directories = config.directories();
     let both = [directories.data, directories.log_parent];
     both.iter().try_for_each(|directory| check_empty(directory))?;
     let missing = both.map(|directory| (directory, !directory.exists()));
-    let restored = create(config, backup, later, raise_revision_by);
+    let restored = create(config, backup, later, raise_revision_by, progress);
     if restored.is_err() {
         // If this fails, a later restore names the directory.
         for name in [LOG_DIRECTORY, NEW_LOG_DIRECTORY, STORE_DIRECTORY] {
@@ -102,9 +103,10 @@ fn check_empty(directory: &Path) -> Result<(), RestoreError> {
 
 fn create<F: Read + Seek>(
     config: &ServerConfig,
-    backup: &mut Database<F>,
+    backup: Checked<'_, F>,
     later: Vec<Entry>,
     raise_revision_by: u64,
+    progress: &mut dyn FnMut(u64, u64),
 ) -> Result<Imported, RestoreError> {
     let disk: Arc<dyn Disk> = Arc::new(RealDisk);
     let directories = config.directories();
@@ -120,7 +122,7 @@ fn create<F: Read + Seek>(
         start: &start,
         raise_revision_by,
     };
-    let imported = import(backup, &new, later.into_iter().map(Ok))?;
+    let imported = import(backup, &new, later, progress)?;
     let start = SnapshotMeta { last: imported.last, ..start };
     let [log, new_log] =
         [LOG_DIRECTORY, NEW_LOG_DIRECTORY].map(|name| directories.log_parent.join(name));

@@ -1,6 +1,7 @@
 //! `quorate snapshot` with real processes: from a running cluster to a new one.
 
 use std::fs;
+use std::os::unix::process::CommandExt as _;
 use std::process::Command;
 
 use crate::bad_input::QUICK;
@@ -79,5 +80,70 @@ async fn a_truncated_backup_leaves_nothing_behind() {
         assert_eq!(refused.status, Some(1), "{length}");
         assert!(refused.stderr.starts_with("quorate snapshot: "), "{}", refused.stderr);
         assert!(!new.data_directory(0).exists(), "{length}");
+        if length == bytes.len() / 2 {
+            assert!(refused.stderr.contains("is truncated"), "{}", refused.stderr);
+        }
     }
+}
+
+/// A cluster with one key, and its backup.
+async fn saved() -> (Cluster, String) {
+    let old = Cluster::start_with(1, QUICK).await;
+    old.put(0, "key", &"v".repeat(300_000)).await;
+    let file = old.directory().join("backup.db").display().to_string();
+    let mut save = quorate();
+    save.args(["--endpoints", &old.client_address(0), "snapshot", "save", &file]);
+    assert_eq!(run(save).await.status, Some(0));
+    (old, file)
+}
+
+#[tokio::test]
+async fn a_changed_value_is_refused() {
+    let (_old, file) = saved().await;
+    let mut bytes = fs::read(&file).expect("it was saved");
+    let middle = bytes.len() / 2;
+    bytes[middle] ^= 1;
+    fs::write(&file, bytes).expect("there is room");
+    let new = Cluster::prepare(1, QUICK);
+    let refused = run(restore(&new, 0, &file)).await;
+    assert!(refused.stderr.contains("checksum of the snapshot is wrong"), "{}", refused.stderr);
+    assert!(!new.data_directory(0).exists());
+}
+
+#[tokio::test]
+async fn a_restore_without_room_leaves_nothing_behind() {
+    const BYTES_MAX: u64 = 200_000;
+    let (_old, file) = saved().await;
+    let new = Cluster::prepare(1, QUICK);
+    let mut limited = restore(&new, 0, &file);
+    let limit = libc::rlimit { rlim_cur: BYTES_MAX, rlim_max: BYTES_MAX };
+    // SAFETY: the closure makes one call, which is async-signal-safe and reads only `limit`.
+    unsafe {
+        limited.pre_exec(move || match libc::setrlimit(libc::RLIMIT_FSIZE, &limit) {
+            0 => Ok(()),
+            _ => Err(std::io::Error::last_os_error()),
+        });
+    }
+    let refused = run(limited).await;
+    assert_eq!(refused.status, Some(1), "{}", refused.stderr);
+    assert!(!new.data_directory(0).exists());
+}
+
+#[tokio::test]
+async fn a_restore_for_members_with_tls_needs_no_certificates() {
+    let (old, file) = saved().await;
+    let mut command = quorate();
+    command.args(["snapshot", "restore", &file, "--data-dir"]).arg(old.directory().join("new"));
+    command.args(["--name=a", "--initial-cluster=a=https://127.0.0.1:1"]);
+    let restored = run(command).await;
+    assert_eq!(restored.status, Some(0), "{}", restored.stderr);
+}
+
+#[tokio::test]
+async fn a_name_that_the_list_of_members_lacks_is_reported() {
+    let (old, file) = saved().await;
+    let mut command = quorate();
+    command.args(["snapshot", "restore", &file, "--name=a"]).current_dir(old.directory());
+    let refused = run(command).await;
+    assert!(refused.stderr.contains("--initial-cluster"), "{}", refused.stderr);
 }

@@ -2,7 +2,7 @@
 
 use std::ffi::OsString;
 use std::fs::{self, File, OpenOptions};
-use std::io::{self, IsTerminal as _, Write as _};
+use std::io::{self, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
@@ -11,6 +11,7 @@ use quorate_etcd_file::verify_snapshot;
 
 use super::{Arguments, ClientOptions, EXIT_HELP};
 use crate::cli::finish;
+use crate::cli::progress::Progress;
 use crate::cli::snapshot::{RestoreArguments, StatusArguments, restore, status};
 use crate::client::{Client, ClientError, Result};
 
@@ -81,21 +82,13 @@ async fn receive(client: &Client, part: &Path) -> Result<u64> {
     let mut options = OpenOptions::new();
     options.read(true).write(true).create(true).truncate(true).mode(0o600);
     let mut out = options.open(part).map_err(failed(part))?;
-    let shows_progress = io::stderr().is_terminal();
-    let (mut bytes, mut shown) = (0, 0);
+    let (mut bytes, mut progress) = (0, Progress::new("Saving"));
     while let Some(message) = messages.message().await.map_err(|error| ClientError::Refused {
         text: format!("the snapshot was interrupted: {}", error.message()),
     })? {
         out.write_all(&message.blob).map_err(failed(part))?;
         bytes += message.blob.len() as u64;
-        let percent = 100 * bytes / (bytes + message.remaining_bytes).max(1);
-        if shows_progress && percent > shown {
-            shown = percent;
-            eprint!("\rquorate: {percent} %");
-        }
-    }
-    if shows_progress {
-        eprintln!();
+        progress.show(bytes, message.remaining_bytes.saturating_add(bytes));
     }
     out.sync_all().map_err(failed(part))?;
     match verify_snapshot(&mut out) {

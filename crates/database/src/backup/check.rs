@@ -1,0 +1,104 @@
+//! Reads a database file of etcd before anything is written, and refuses content with which a
+//! member could not start.
+
+use std::collections::BTreeMap;
+use std::io::{Read, Seek};
+
+use quorate_etcd_file as etcd;
+use quorate_kv::auth::Auth;
+use quorate_kv::{LEASE_TTL_SECONDS_MAX, LeaseId, LoadError, RecordId, Revision};
+
+use super::import::{ImportError, auth};
+
+/// A database file that can be [imported](super::import).
+#[derive(Debug)]
+pub struct Checked<'a, F> {
+    pub(super) file: &'a mut etcd::Database<F>,
+    pub(super) status: etcd::Status,
+    pub(super) metadata: etcd::Metadata,
+    pub(super) auth: Auth,
+    /// The seconds of each lease.
+    pub(super) leases: BTreeMap<LeaseId, i64>,
+    pub(super) keys: usize,
+    pub(super) records: u64,
+}
+
+impl<'a, F: Read + Seek> Checked<'a, F> {
+    /// Reads all of `file`. `progress` receives the bytes of keys and values so far, and the length
+    /// of the file.
+    ///
+    /// # Errors
+    /// The file is damaged, or contradicts itself.
+    pub fn new(
+        file: &'a mut etcd::Database<F>,
+        progress: &mut dyn FnMut(u64, u64),
+    ) -> Result<Self, ImportError> {
+        let metadata = file.metadata()?;
+        let auth = auth(&metadata)?;
+        let leases = leases(file)?;
+        let (file_bytes, mut bytes, mut records) = (file.bytes(), 0, 0);
+        let mut ids = RecordIds::default();
+        let mut counts_empty_key = false;
+        // Only old versions of a key may name a lease that has ended.
+        let mut without_lease = BTreeMap::new();
+        let status = file.status_with(|record| {
+            records += 1;
+            bytes += (record.kv.key.len() + record.kv.value.len()) as u64;
+            progress(bytes, file_bytes);
+            let lease = LeaseId(record.kv.lease);
+            if ids.of(&record)?.is_none() {
+                counts_empty_key = !record.is_tombstone;
+            } else if record.is_tombstone || lease == LeaseId(0) || leases.contains_key(&lease) {
+                without_lease.remove(&record.kv.key);
+            } else {
+                without_lease.insert(record.kv.key, lease);
+            }
+            Ok::<_, ImportError>(())
+        })?;
+        if let Some((_, lease)) = without_lease.pop_first() {
+            return Err(LoadError::UnknownLease { lease }.into());
+        }
+        let keys = status.total_key as usize - usize::from(counts_empty_key);
+        Ok(Self { file, status, metadata, auth, leases, keys, records })
+    }
+
+    /// A checksum of the content.
+    pub fn hash(&self) -> u32 {
+        self.status.hash
+    }
+}
+
+fn leases<F: Read + Seek>(
+    file: &mut etcd::Database<F>,
+) -> Result<BTreeMap<LeaseId, i64>, ImportError> {
+    let mut leases = BTreeMap::new();
+    for lease in file.leases()? {
+        let etcd::Lease { id, ttl, .. } = lease?;
+        let is_valid = id != 0 && (1..=LEASE_TTL_SECONDS_MAX).contains(&ttl);
+        if !is_valid || leases.insert(LeaseId(id), ttl).is_some() {
+            return Err(LoadError::InvalidLease { lease: LeaseId(id) }.into());
+        }
+    }
+    Ok(leases)
+}
+
+/// Gives the records of a file their IDs, which must rise.
+#[derive(Default)]
+pub(super) struct RecordIds {
+    last: RecordId,
+}
+
+impl RecordIds {
+    /// The ID of the next record. `None` for one without a key, which marks a raised revision.
+    pub(super) fn of(&mut self, record: &etcd::KeyRecord) -> Result<Option<RecordId>, ImportError> {
+        if record.kv.key.is_empty() {
+            return Ok(None);
+        }
+        let etcd::Revision { main, sub } = record.revision;
+        let fits = main > 0 && (record.is_tombstone || record.kv.mod_revision == main);
+        let id = u32::try_from(sub).ok().map(|sub| RecordId { main: Revision(main), sub });
+        let id = id.filter(|id| fits && *id > self.last);
+        self.last = id.ok_or(ImportError::Record { main, sub })?;
+        Ok(id)
+    }
+}
