@@ -1,6 +1,10 @@
 //! etcd 3.7.1 and its tools read databases that `quorate-etcd-file` writes, and the other way round.
 //! `cargo xtask etcd-file` runs this test, and fails if Go is missing.
 
+mod content;
+mod round_trip;
+mod session;
+
 use std::fs::File;
 use std::path::Path;
 use std::process::{Command, Stdio};
