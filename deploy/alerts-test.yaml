@@ -91,3 +91,52 @@ tests:
             exp_annotations:
               summary: "Quorate member m1: 1 % of log writes take longer than 1.014s"
               description: "Every write waits for the log. Another program may use the disk, or the disk is failing."
+
+  - name: disks, quota and alarms
+    interval: 1m
+    input_series:
+      - series: 'quorate_disk_free_bytes{job="quorate", instance="m1", directory="log"}'
+        values: "1e9x10"
+      - series: 'quorate_disk_total_bytes{job="quorate", instance="m1", directory="log"}'
+        values: "20e9x10"
+      - series: 'quorate_disk_free_bytes{job="quorate", instance="m2", directory="log"}'
+        values: "50e9x10"
+      - series: 'quorate_disk_total_bytes{job="quorate", instance="m2", directory="log"}'
+        values: "4000e9x10"
+      - series: 'quorate_quota_nearly_full{job="quorate", instance="m1"}'
+        values: "1x10"
+      - series: 'quorate_quota_nearly_full{job="quorate", instance="m2"}'
+        values: "0x10"
+      - series: 'quorate_alarm_nospace{job="quorate", instance="m1"}'
+        values: "1x10"
+      - series: 'quorate_alarm_corrupt{job="quorate", instance="m1"}'
+        values: "1x10"
+    alert_rule_test:
+      - alertname: QuorateDiskNearlyFull
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: { directory: log, instance: m1, job: quorate, severity: warning }
+            exp_annotations:
+              summary: "Quorate member m1 has 1GB left on its log disk"
+              description: "A member with a full disk stops. Free space, or move the directory to a larger disk."
+      - alertname: QuorateQuotaNearlyFull
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: { instance: m1, job: quorate, severity: warning }
+            exp_annotations:
+              summary: "Quorate member m1 uses at least 80 % of its quota"
+              description: "At 100 %, the cluster refuses puts. Delete keys and compact, or raise --quota-backend-bytes."
+      - alertname: QuorateNoSpace
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: { severity: critical }
+            exp_annotations:
+              summary: "Quorate has the alarm NOSPACE"
+              description: "Puts and new leases are refused. Delete keys and compact, or raise --quota-backend-bytes."
+      - alertname: QuorateCorrupt
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: { severity: critical }
+            exp_annotations:
+              summary: "Quorate has the alarm CORRUPT"
+              description: "Compare the members with quorate endpoint hashkv --cluster, and replace the one that differs."

@@ -74,3 +74,33 @@ groups:
         annotations:
           summary: "Quorate member {{ $labels.instance }} uses {{ $value | humanizePercentage }} of its file descriptors"
           description: "At the limit, it refuses connections. Raise LimitNOFILE, or find the clients that open so many."
+
+      - alert: QuorateDiskNearlyFull
+        expr: quorate_disk_free_bytes{job="quorate"} < quorate_disk_total_bytes{job="quorate"} / 10 < 16 * 1024 ^ 3
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Quorate member {{ $labels.instance }} has {{ $value | humanize }}B left on its {{ $labels.directory }} disk"
+          description: "A member with a full disk stops. Free space, or move the directory to a larger disk."
+
+      - alert: QuorateQuotaNearlyFull
+        expr: quorate_quota_nearly_full{job="quorate"} == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Quorate member {{ $labels.instance }} uses at least 80 % of its quota"
+          description: "At 100 %, the cluster refuses puts. Delete keys and compact, or raise --quota-backend-bytes."
+
+      - alert: QuorateNoSpace
+        expr: max by (cluster) (quorate_alarm_nospace{job="quorate"}) == 1
+        labels: { severity: critical }
+        annotations:
+          summary: "Quorate has the alarm NOSPACE"
+          description: "Puts and new leases are refused. Delete keys and compact, or raise --quota-backend-bytes."
+
+      - alert: QuorateCorrupt
+        expr: max by (cluster) (quorate_alarm_corrupt{job="quorate"}) == 1
+        labels: { severity: critical }
+        annotations:
+          summary: "Quorate has the alarm CORRUPT"
+          description: "Compare the members with quorate endpoint hashkv --cluster, and replace the one that differs."

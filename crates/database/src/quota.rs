@@ -73,6 +73,11 @@ impl Quota {
         }
     }
 
+    /// Whether so much of a quota is used that the operator is warned.
+    pub fn is_nearly_full(used_bytes: u64, bytes_max: u64) -> bool {
+        Self::new(0, bytes_max).reaches(used_bytes, WARN_PERCENT)
+    }
+
     fn reaches(&self, used_bytes: u64, percent: u64) -> bool {
         u128::from(used_bytes) * 100 >= u128::from(self.bytes_max) * u128::from(percent)
     }

@@ -10,8 +10,11 @@
 
 mod grpc;
 mod health;
+mod host;
 mod process;
 mod sampled;
+
+use std::sync::Arc;
 
 use prometheus_client::encoding::text::encode;
 use prometheus_client::metrics::gauge::Gauge;
@@ -21,6 +24,8 @@ use quorate_raft::{NodeId, Status};
 
 pub use grpc::{Call, GrpcMetrics};
 pub use health::{HealthCheck, HealthChecked, HealthMetrics};
+use host::HostMetrics;
+pub use host::{DiskSpace, Host};
 pub use sampled::Sample;
 use sampled::Sampled;
 
@@ -33,6 +38,7 @@ pub struct Metrics {
     registry: Registry,
     sampled: Sampled,
     process: process::ProcessMetrics,
+    host: Option<HostMetrics>,
     /// Health probes.
     pub health: HealthMetrics,
     /// The log, the store and proposals.
@@ -68,13 +74,24 @@ impl Metrics {
             runtime: RuntimeMetrics::register(&mut registry),
             peers: PeerMetrics::register(&mut registry, facts.member),
             grpc: GrpcMetrics::register(&mut registry, facts.extensive),
+            host: None,
             registry,
         }
+    }
+
+    /// Registers all metrics, and those of the program that runs the member.
+    pub fn with_host(host: Arc<dyn Host>, facts: &Facts) -> Self {
+        let mut metrics = Self::new(facts);
+        metrics.host = Some(HostMetrics::register(&mut metrics.registry, host));
+        metrics
     }
 
     /// Returns the current values in the text format of OpenMetrics.
     pub fn scrape(&self, status: &Status, sample: &Sample) -> String {
         self.sampled.set(status, sample);
+        if let Some(host) = &self.host {
+            host.look_up(sample);
+        }
         // Without `/proc` these metrics stay 0.
         let _ = self.process.look_up();
         let mut text = String::new();

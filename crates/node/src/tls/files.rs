@@ -98,6 +98,13 @@ fn certificates(flag: &'static str, path: &Path) -> Result<Vec<CertificateDer<'s
     read_all(flag, path, &read(flag, path)?, "certificate")
 }
 
+/// When the first certificate of a file expires, in seconds since 1970. `None` if it cannot be read.
+pub fn certificate_expires(path: &Path) -> Option<i64> {
+    let certificate = CertificateDer::from_pem_slice(&fs::read(path).ok()?).ok()?;
+    let (_, parsed) = x509_parser::parse_x509_certificate(&certificate).ok()?;
+    Some(parsed.validity().not_after.timestamp())
+}
+
 /// The trusted authorities in a file.
 pub(super) fn roots(flag: &'static str, path: &Path) -> Result<RootCertStore, TlsError> {
     let mut roots = RootCertStore::empty();

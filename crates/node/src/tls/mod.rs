@@ -40,6 +40,7 @@ pub use broken::{explain, is_closed};
 use certificate::Usage;
 pub use error::TlsError;
 use files::CertificateFiles;
+pub use files::certificate_expires;
 pub use options::{ClientTlsOptions, TlsOptions, TlsSide, TlsVersion};
 use reloading::Reloading;
 pub use self_signed::with_own_certificate;

@@ -8,6 +8,7 @@ mod connections;
 mod data_directory;
 mod discovery;
 mod first_start;
+mod host;
 mod joining;
 mod notify;
 mod pings;
@@ -159,12 +160,13 @@ pub fn run(config: &ServerConfig) -> Result<StopReason, StartError> {
         let (data, known) = open_data(config, &peers, &links).await?;
         warn_if_not_listening(config);
         let info = cluster_info(config, &data);
-        let metrics = Arc::new(Metrics::new(&Facts {
+        let facts = Facts {
             member: info.member_id,
             version: info.emulated_version.clone(),
             quota_bytes: info.limits.quota_bytes,
             extensive: config.http.extensive_metrics,
-        }));
+        };
+        let metrics = Arc::new(Metrics::with_host(Arc::new(config.clone()), &facts));
         links.metrics = metrics.peers.clone();
         let traces = Traces::start(config.traces.as_ref())?;
         let connections = (peers, links, peer_runtime.handle());

@@ -14,7 +14,9 @@ const SETTINGS: &str = include_str!("../../../../deploy/quorate.env");
 fn metrics(text: &str) -> BTreeSet<&str> {
     let words = text.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
     words
-        .filter(|word| ["etcd_", "grpc_server_", "process_"].iter().any(|p| word.starts_with(p)))
+        .filter(|word| {
+            ["etcd_", "grpc_server_", "process_", "quorate_"].iter().any(|p| word.starts_with(p))
+        })
         .collect()
 }
 
