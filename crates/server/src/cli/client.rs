@@ -174,10 +174,17 @@ pub(super) enum ClientCommand {
     /// Find what is wrong with the cluster, and what to do
     ///
     /// Asks every member for its state, and reports members that are down or slow, alarms, clocks,
-    /// certificates and versions. With --data-dir, checks the data of a member on this machine.
+    /// full disks and quotas, certificates and versions.
+    ///
+    /// Given the data directory or the flags of a member on this machine, checks that data instead,
+    /// and finds flags that contradict it. For example:
+    ///
+    ///   quorate doctor --env-file /etc/quorate.env
+    ///   quorate doctor -- --name m1 --data-dir /var/lib/quorate
+    ///
     /// Changes nothing. Exits with status 1 if something does not work.
     #[command(after_help = EXIT_HELP, verbatim_doc_comment)]
-    Doctor(Arguments<doctor::DoctorArguments>),
+    Doctor(Arguments<crate::doctor::Settings>),
     /// Check the performance of the cluster.
     Check {
         #[command(subcommand)]

@@ -18,6 +18,8 @@ use clap::{CommandFactory as _, Parser, Subcommand};
 
 use crate::config::flag_help;
 use crate::dev::{self, DevOptions};
+pub(crate) use server::{read_flags, variables};
+pub(crate) use snapshot::rounded;
 
 /// If the program is started under this name, it runs `quorate server`.
 const ETCD: &str = "etcd";

@@ -12,10 +12,7 @@ const CONFIG_FILE_VARIABLE: &str = "ETCD_CONFIG_FILE";
 
 /// Runs the member and returns the exit status.
 pub(super) fn run(arguments: Vec<String>) -> u8 {
-    // A variable that is not UTF-8 matches no flag.
-    let environment = std::env::vars_os()
-        .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
-    let flags = match read_flags(arguments, environment.collect()) {
+    let flags = match read_flags(arguments, variables()) {
         Ok(flags) => flags,
         Err(error) => return refuse(&error),
     };
@@ -83,8 +80,15 @@ fn discovered(flags: &Flags, config: ServerConfig) -> Result<ServerConfig, u8> {
     ServerConfig::from_flags(&flags.with_discovered(members)).map_err(|error| refuse(&error))
 }
 
+/// The environment of this process. A variable that is not UTF-8 matches no flag.
+pub(crate) fn variables() -> Vec<(String, String)> {
+    std::env::vars_os()
+        .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
+        .collect()
+}
+
 /// Reads the flags. As in etcd, a configuration file replaces all other flags and variables.
-fn read_flags(
+pub(crate) fn read_flags(
     arguments: Vec<String>,
     environment: Vec<(String, String)>,
 ) -> Result<Flags, ConfigError> {

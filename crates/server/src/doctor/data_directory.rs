@@ -1,67 +1,60 @@
-//! Checks the data directory of a member on this machine. Nothing is changed.
+//! Checks the data directory of a member on this machine, and its flags. Nothing is changed.
 
-use quorate_disk::Space;
+use std::time::SystemTime;
+
+use quorate_api::metrics::Host as _;
 use quorate_wal::WalError;
 
-use super::Finding;
-use crate::config::Directories;
-use crate::member::{Recovery, RecoveryError};
+use super::facts::seconds;
+use super::{Finding, Settings, flags, limits};
+use crate::cli::counted;
+use crate::config::ServerConfig;
+use crate::member::{DataDirectory, Inspection, RecoveryError};
 
-/// Free bytes on a disk, and the part of it, below both of which there is a warning.
-const FREE_BYTES_MIN: u64 = 16 << 30;
-const FREE_PART_MIN: u64 = 10;
-
-/// What a data directory contains.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Content {
-    /// A member uses it.
-    InUse,
-    /// Data with which the member can start.
-    Usable {
-        /// The member's ID.
-        member: u64,
-        /// The number of keys.
-        keys: usize,
-        /// The revision of the store.
-        revision: i64,
-    },
-    /// The member cannot start. The reason is a finding.
-    Unusable,
-}
-
-/// Checks the data of a member, and the free space on its disks.
-pub(crate) fn examine_directory(directories: Directories<'_>) -> (Content, Vec<Finding>) {
-    let mut findings = Vec::new();
-    let Directories { data, log_parent } = directories;
-    for directory in if data == log_parent { vec![data] } else { vec![data, log_parent] } {
-        if let Ok(Space { total, free }) = Space::of(directory)
-            && free < FREE_BYTES_MIN
-            && free < total / FREE_PART_MIN
-        {
-            let mib = |bytes| bytes >> 20;
-            findings.push(Finding::warning(
-                format!(
-                    "{} of {} MiB are free on the disk of {}",
-                    mib(free),
-                    mib(total),
-                    directory.display()
-                ),
-                "free space, or move the directory to a larger disk while the member is stopped. A \
-                 member with a full disk stops",
-            ));
-        }
+/// Checks the data, flags, disks and certificates of a member. Returns a summary and the findings,
+/// failures first.
+pub(crate) fn examine_directory(settings: &Settings) -> (String, Vec<Finding>) {
+    let (given, config, mut findings) = match settings.read() {
+        Ok(read) => read,
+        Err(finding) => return ("the member's flags cannot be used".to_owned(), vec![finding]),
+    };
+    let (member, now) = ("this member", seconds(SystemTime::now()));
+    findings.extend(limits::disks(&member, config.disks()));
+    for (flag, expires) in config.certificates() {
+        findings.extend(limits::certificate(&member, flag, expires - now));
     }
-    let content = match Recovery::open_in(directories, true) {
-        Ok(recovery) => {
-            let (keys, revision) = recovery.would_serve();
-            Content::Usable { member: recovery.identity().member, keys, revision }
+    let data = inspect(&config);
+    findings.extend(flags::forced(&config, data.as_ref().ok().and_then(Option::as_ref)));
+    let summary = match data {
+        Ok(Some(data)) => {
+            findings.extend(flags::examine(&given, &config, &data));
+            let (id, keys) = (data.member.0, counted(data.keys, "key"));
+            format!("member {id:x} has usable data, {keys} at revision {}", data.revision)
         }
-        Err(RecoveryError::Log(WalError::InUse { .. })) => Content::InUse,
-        Err(error) => {
+        Ok(None) => "a running member uses this directory, so its data was neither read nor \
+                     compared with the flags"
+            .to_owned(),
+        Err(problem) => {
             let remedy = "see docs/troubleshooting.md, and docs/recovery.md for a lost disk";
-            findings.push(Finding::failure(error.to_string(), remedy));
-            Content::Unusable
+            findings.push(Finding::failure(problem, remedy));
+            "no usable data was found".to_owned()
         }
     };
-    (content, findings)
+    findings.sort_by_key(|finding| !finding.is_failure);
+    (summary, findings)
+}
+
+/// The member's data, `None` if the member runs, or why the data cannot be used.
+fn inspect(config: &ServerConfig) -> Result<Option<Inspection>, String> {
+    match Inspection::of(config.directories()) {
+        Ok(data) => Ok(Some(data)),
+        Err(RecoveryError::Log(WalError::InUse { .. })) => Ok(None),
+        // A start knows the usual causes: a wrong --wal-dir, or a directory of etcd.
+        Err(error @ RecoveryError::NoLog { .. }) => match DataDirectory::has_log(config) {
+            Ok(_) => Err(error.to_string()),
+            Err(cause) => Err(cause.to_string()),
+        },
+        Err(RecoveryError::Unusable { error }) => Err(format!("the store is unusable: {error}")),
+        Err(error) => Err(error.to_string()),
+    }
 }

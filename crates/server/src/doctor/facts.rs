@@ -4,6 +4,7 @@ use std::fmt;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use quorate_api::proto::etcdserverpb::{Member, StatusResponse};
+use tokio::task::{JoinSet, LocalSet};
 
 use super::page::Page;
 use crate::client::{Client, Endpoint, Result};
@@ -40,6 +41,18 @@ pub(crate) struct StatusFacts {
     pub(crate) errors: Vec<String>,
 }
 
+impl ClusterFacts {
+    /// How much of the cluster could be examined.
+    pub(crate) fn summary(&self) -> String {
+        let up = self.members.iter().filter(|member| member.status.is_ok());
+        let answered = format!("{} of {} members answered", up.clone().count(), self.members.len());
+        match up.filter(|member| member.page.is_none()).count() {
+            0 => answered,
+            count => format!("{answered} ({count} without metrics: disks and clocks not checked)"),
+        }
+    }
+}
+
 impl MemberFacts {
     /// The leader that the member knows; 0 for none.
     pub(super) fn leader(&self) -> u64 {
@@ -63,15 +76,18 @@ impl From<StatusResponse> for StatusFacts {
     }
 }
 
-/// Asks every member at the URLs that it advertises, one after the other.
+/// Asks every member at the URLs that it advertises, all at once: the wait for one that is down
+/// would make those before it seem to lag.
 ///
 /// # Errors
 /// No member lists the others.
 pub(crate) async fn collect(client: &Client) -> Result<ClusterFacts> {
-    let mut members = Vec::new();
+    let (local, mut asked) = (LocalSet::new(), JoinSet::new());
     for member in client.known_members().await? {
-        members.push(member_facts(client, member).await);
+        asked.spawn_local_on(member_facts(client.at(&member.client_urls), member), &local);
     }
+    let mut members = local.run_until(asked.join_all()).await;
+    members.sort_by_key(|member| (member.name.clone(), member.id));
     Ok(ClusterFacts { members, now: seconds(SystemTime::now()) })
 }
 
@@ -85,15 +101,15 @@ async fn read_page(client: &Client, endpoint: &Endpoint) -> Option<Page> {
 }
 
 /// Seconds since 1970.
-fn seconds(time: SystemTime) -> i64 {
+pub(super) fn seconds(time: SystemTime) -> i64 {
     let since = time.duration_since(UNIX_EPOCH).unwrap_or(Duration::ZERO);
     i64::try_from(since.as_secs()).unwrap_or(i64::MAX)
 }
 
-async fn member_facts(client: &Client, member: Member) -> MemberFacts {
+async fn member_facts(client: Result<Client>, member: Member) -> MemberFacts {
     let Member { id, name, client_urls: urls, is_learner, .. } = member;
     let (mut status, mut page) = (Err("it advertises no client URL".to_owned()), None);
-    if let Ok(client) = client.at(&urls) {
+    if let Ok(client) = client {
         for (endpoint, answer) in client.status().await {
             match answer {
                 Ok(answer) => {

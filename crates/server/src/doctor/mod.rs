@@ -5,24 +5,24 @@
 
 mod data_directory;
 mod facts;
+mod flags;
+mod limits;
 mod page;
+mod settings;
 
 use std::collections::BTreeMap;
 use std::fmt;
 
-pub(crate) use data_directory::{Content, examine_directory};
+pub(crate) use data_directory::examine_directory;
 pub(crate) use facts::collect;
 use facts::{ClusterFacts, MemberFacts};
 use page::Histogram;
-
-use crate::cli::counted;
+pub(crate) use settings::Settings;
 
 /// Entries that a member may be behind the leader. Under load, a few thousand are on their way.
 const LAG_MAX: u64 = 5000;
 /// Part of the file descriptors from which on there is a warning.
 const FULL: f64 = 0.8;
-/// Seconds before the end of a certificate.
-const CERTIFICATE_SECONDS_MIN: i64 = 30 * 24 * 3600;
 /// Seconds by which clocks may differ. HTTP sends whole seconds, and the answers take time.
 const CLOCK_SECONDS_MAX: i64 = 3;
 /// A log write should take less, as etcd's hardware guide says.
@@ -66,9 +66,10 @@ pub(crate) fn examine(cluster: &ClusterFacts) -> Vec<Finding> {
     for member in &cluster.members {
         findings.extend(progress(member, cluster));
         findings.extend(resources(member));
-        findings.extend(certificate(member, cluster.now));
+        findings.extend(running_out(member, cluster.now));
     }
     findings.extend(versions(cluster));
+    findings.extend(builds(cluster));
     findings.extend(clocks(cluster));
     findings.sort_by_key(|finding| !finding.is_failure);
     findings
@@ -186,18 +187,42 @@ fn resources(member: &MemberFacts) -> Vec<Finding> {
     findings
 }
 
-fn certificate(member: &MemberFacts, now: i64) -> Option<Finding> {
-    let left = member.page.as_ref()?.certificate_expires? - now;
-    let days = left / (24 * 3600);
-    (left < CERTIFICATE_SECONDS_MIN).then(|| {
-        Finding::warning(
-            format!(
-                "the certificate of {member} expires in {}",
-                counted(days.max(0) as usize, "day")
-            ),
-            "replace the files of --cert-file and --key-file; a restart is not needed",
-        )
-    })
+fn running_out(member: &MemberFacts, now: i64) -> Vec<Finding> {
+    let Some(page) = &member.page else { return Vec::new() };
+    let mut findings = limits::disks(member, page.disks());
+    findings.extend(page.tight_quota().and_then(|(used, all)| limits::quota(member, used, all)));
+    for (flag, expires) in page.certificates() {
+        findings.extend(limits::certificate(member, flag, expires.saturating_sub(now)));
+    }
+    findings
+}
+
+/// Members that run another program than the others, or an older one than this.
+fn builds(cluster: &ClusterFacts) -> Option<Finding> {
+    const OWN: &str = env!("CARGO_PKG_VERSION");
+    let numbers = |version: &str| -> Vec<u64> {
+        version.split(['.', '-']).map_while(|number| number.parse().ok()).collect()
+    };
+    let mut members: BTreeMap<_, Vec<String>> = BTreeMap::new();
+    for member in &cluster.members {
+        if let Some(page) = &member.page {
+            members.entry(page.build()).or_default().push(member.to_string());
+        }
+    }
+    let is_old = members.keys().next()?.is_none_or(|(version, _)| numbers(version) < numbers(OWN));
+    let problem = match members.len() {
+        1 if is_old => format!("the members run an older program than this one ({OWN})"),
+        1 => return None,
+        _ => "the members run different programs".to_owned(),
+    };
+    let builds = members.iter().map(|(build, names)| match build {
+        Some((version, commit)) => format!("{version} (commit {commit}) on {}", names.join(", ")),
+        None => format!("an early release, or etcd, on {}", names.join(", ")),
+    });
+    Some(Finding::warning(
+        format!("{problem}: {}", builds.collect::<Vec<_>>().join("; ")),
+        "upgrade one member at a time (docs/operations.md)",
+    ))
 }
 
 fn versions(cluster: &ClusterFacts) -> Option<Finding> {
@@ -207,8 +232,8 @@ fn versions(cluster: &ClusterFacts) -> Option<Finding> {
     versions.dedup();
     (versions.len() > 1).then(|| {
         Finding::warning(
-            format!("the members have different versions: {}", versions.join(", ")),
-            "finish the upgrade (docs/operations.md)",
+            format!("the members report different versions of etcd: {}", versions.join(", ")),
+            "finish the upgrade (docs/operations.md), or give all the same --emulated-version",
         )
     })
 }

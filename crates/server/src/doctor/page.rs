@@ -3,6 +3,8 @@
 
 use std::collections::BTreeMap;
 
+use quorate_api::metrics::DiskSpace;
+
 use super::OrderedSeconds;
 
 /// The metric with the time of log writes.
@@ -15,7 +17,7 @@ pub(crate) struct Page {
     pub(crate) clock_offset_seconds: Option<i64>,
     /// When the member's certificate expires, in seconds since 1970.
     pub(crate) certificate_expires: Option<i64>,
-    /// The metrics without labels.
+    /// The metrics without labels, and Quorate's own with theirs.
     pub(crate) values: BTreeMap<String, f64>,
     /// The time of log writes.
     pub(crate) log_writes: Histogram,
@@ -46,11 +48,50 @@ impl Page {
                         page.log_writes.up_to.insert(OrderedSeconds::new(seconds), value);
                     }
                 }
-                None if name.contains('{') => {}
+                None if name.contains('{') && !name.starts_with("quorate_") => {}
                 None => _ = page.values.insert(name.to_owned(), value),
             }
         }
         page
+    }
+
+    /// The version of the member's program and its commit. The first release does not report them.
+    pub(super) fn build(&self) -> Option<(&str, &str)> {
+        self.labelled("quorate_build_info{version=").next()?.0.split_once("\",commit=\"")
+    }
+
+    pub(super) fn disks(&self) -> Vec<DiskSpace> {
+        let disk = |directory| {
+            let bytes = |what| {
+                self.number(&format!("quorate_disk_{what}_bytes{{directory=\"{directory}\"}}"))
+            };
+            Some(DiskSpace { directory, free_bytes: bytes("free")?, total_bytes: bytes("total")? })
+        };
+        ["data", "log"].into_iter().filter_map(disk).collect()
+    }
+
+    /// The used bytes and the quota, if the member enforces one and warns of it.
+    pub(super) fn tight_quota(&self) -> Option<(u64, u64)> {
+        self.number("quorate_quota_nearly_full").filter(|warns| *warns == 1)?;
+        self.number("quorate_quota_used_bytes").zip(self.number("etcd_server_quota_backend_bytes"))
+    }
+
+    /// When the certificate of each flag expires. The one that clients get counts, not its file.
+    pub(super) fn certificates(&self) -> BTreeMap<&str, i64> {
+        let files = self.labelled("quorate_certificate_expiry_seconds{flag=");
+        let served = self.certificate_expires.map(|expires| ("cert-file", expires));
+        files.map(|(flag, expires)| (flag, expires as i64)).chain(served).collect()
+    }
+
+    fn number(&self, name: &str) -> Option<u64> {
+        self.values.get(name).map(|value| *value as u64)
+    }
+
+    /// The samples that begin with `start`, each with the text between its outer quotes.
+    fn labelled(&self, start: &'static str) -> impl Iterator<Item = (&str, f64)> {
+        self.values.iter().filter_map(move |(name, value)| {
+            Some((name.strip_prefix(start)?.strip_prefix('"')?.strip_suffix("\"}")?, *value))
+        })
     }
 }
 

@@ -4,6 +4,10 @@ use super::facts::StatusFacts;
 use super::page::Page;
 use super::*;
 
+fn built(version: &str, commit: &str) -> Page {
+    Page::parse(&format!("quorate_build_info{{version=\"{version}\",commit=\"{commit}\"}} 1"))
+}
+
 fn member(id: u64) -> MemberFacts {
     let (version, errors) = ("3.7.1".to_owned(), Vec::new());
     MemberFacts {
@@ -12,7 +16,10 @@ fn member(id: u64) -> MemberFacts {
         is_learner: false,
         urls: vec![format!("http://m{id}:2379")],
         status: Ok(StatusFacts { version, leader: 1, applied: 100_000, errors }),
-        page: Some(Page { clock_offset_seconds: Some(0), ..Page::default() }),
+        page: Some(Page {
+            clock_offset_seconds: Some(0),
+            ..built(env!("CARGO_PKG_VERSION"), "aa")
+        }),
     }
 }
 
@@ -96,9 +103,54 @@ fn each_sign_of_trouble_is_found() {
     check(&|cluster| page(cluster).certificate_expires = Some(1000 + 3 * 86_400), "in 3 days");
     let full = [("process_open_fds", 900.0), ("process_max_fds", 1000.0)];
     let full: BTreeMap<_, _> = full.map(|(name, value)| (name.to_owned(), value)).into();
-    check(&|cluster| page(cluster).values = full.clone(), "900 of 1000");
+    check(&|cluster| page(cluster).values.extend(full.clone()), "900 of 1000");
     let writes = [(0.016, 150.0), (0.032, 180.0), (0.064, 200.0)];
     let up_to = writes.map(|(seconds, writes)| (OrderedSeconds::new(seconds), writes)).into();
     let writes = Histogram { count: 200.0, up_to };
     check(&|cluster| page(cluster).log_writes = writes.clone(), "10% of the log writes of m2");
+}
+
+/// The problems if m2 also has these metrics.
+fn with_metrics(text: &str) -> Vec<String> {
+    problems(|cluster| page(cluster).values.extend(Page::parse(text).values))
+}
+
+#[test]
+fn a_disk_is_nearly_full_if_little_is_free_in_part_and_in_bytes() {
+    let disks = |data: (u64, u64), log: (u64, u64)| {
+        let lines = [("data", data), ("log", log)].map(|(name, (free, total))| {
+            format!(
+                "quorate_disk_free_bytes{{directory=\"{name}\"}} {free}e9\n\
+                 quorate_disk_total_bytes{{directory=\"{name}\"}} {total}e9\n"
+            )
+        });
+        with_metrics(&lines.concat())
+    };
+    assert_eq!(disks((50, 4000), (2, 10)), [""; 0]);
+    let full = |name| [format!("the {name} disk of m2 is nearly full: 1.0 GB of 20 GB are free")];
+    assert_eq!(disks((50, 100), (1, 20)), full("log"));
+    assert_eq!(disks((1, 20), (1, 20)), full("data"));
+}
+
+#[test]
+fn only_an_enforced_quota_is_reported() {
+    let sizes = "quorate_quota_used_bytes 900\netcd_server_quota_backend_bytes 1000";
+    let found = |warns| with_metrics(&format!("{sizes}\nquorate_quota_nearly_full {warns}"));
+    assert_eq!(found(0), [""; 0]);
+    assert_eq!(found(1), ["m2 has 900 B of data, and --quota-backend-bytes is 1.0 kB"]);
+}
+
+/// All programs report the same version of etcd.
+#[test]
+fn old_and_mixed_programs_are_found() {
+    let found = problems(|cluster| *page(cluster) = built(env!("CARGO_PKG_VERSION"), "bb"));
+    assert!(found[0].contains("(commit aa) on m1, m3; "), "{found:?}");
+    let all = |page: Page| {
+        problems(|cluster| {
+            cluster.members.iter_mut().for_each(|member| member.page = Some(page.clone()));
+        })
+    };
+    assert!(all(built("0.0.9", "aa"))[0].contains("an older program"));
+    assert!(all(Page::default())[0].contains("an early release"));
+    assert_eq!(all(built("99.0.0", "aa")), [""; 0]);
 }

@@ -15,6 +15,7 @@
 
 mod dry_disk;
 pub(super) mod fresh_log;
+mod inspection;
 mod preview;
 
 use std::path::{Path, PathBuf};
@@ -31,6 +32,7 @@ use thiserror::Error;
 
 use super::data_directory::{LOG_DIRECTORY, STORE_DIRECTORY};
 use crate::config::{Directories, Url};
+pub(crate) use inspection::Inspection;
 use preview::Preview;
 
 /// Timeout for each member's answer.

@@ -22,6 +22,8 @@ mod consistency;
 mod deploy;
 /// Whether etcd gives the same answers.
 mod differential;
+/// `quorate doctor`.
+mod doctor;
 /// Databases for etcd.
 mod etcd_file;
 /// Builds etcd's own programs.

@@ -15,6 +15,7 @@ const WRITTEN_BYTES_MAX: usize = 256 << 20;
 pub(super) struct DryDisk {
     /// All files that were opened, created or removed. Removed ones are `None`.
     files: Mutex<BTreeMap<PathBuf, Option<Arc<DryFile>>>>,
+    takes_locks: bool,
 }
 
 struct DryFile {
@@ -39,6 +40,11 @@ struct NoLock;
 impl Lock for NoLock {}
 
 impl DryDisk {
+    /// For a caller that does not hold the lock of the member's log yet.
+    pub(super) fn with_locks() -> Self {
+        Self { takes_locks: true, ..Self::default() }
+    }
+
     fn files(&self) -> MutexGuard<'_, BTreeMap<PathBuf, Option<Arc<DryFile>>>> {
         self.files.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -127,9 +133,8 @@ impl Disk for DryDisk {
         Ok(())
     }
 
-    /// Does nothing: the caller already holds the lock of the member's log.
-    fn lock(&self, _path: &Path) -> Result<Box<dyn Lock>, DiskError> {
-        Ok(Box::new(NoLock))
+    fn lock(&self, path: &Path) -> Result<Box<dyn Lock>, DiskError> {
+        if self.takes_locks { RealDisk.lock(path) } else { Ok(Box::new(NoLock)) }
     }
 }
 

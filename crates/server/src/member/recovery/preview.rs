@@ -24,6 +24,10 @@ pub(super) struct Preview {
     pub(super) revision: i64,
     /// The published names of the members.
     pub(super) names: BTreeMap<NodeId, String>,
+    /// The published client URLs of this member.
+    pub(super) client_urls: Vec<String>,
+    /// Bytes that count towards the quota.
+    pub(super) used_bytes: u64,
 }
 
 impl Preview {
@@ -56,6 +60,8 @@ impl Preview {
         let ids = recovered.configuration().members.keys();
         let names = ids.filter_map(|&id| Some((id, machine.member(id)?.name.clone())));
         let (keys, revision) = (machine.kv().key_count(), machine.kv().revision().0);
-        Ok(Self { keys, revision, names: names.collect() })
+        let client_urls = machine.member(NodeId(member)).map(|own| own.client_urls.clone());
+        let (client_urls, used_bytes) = (client_urls.unwrap_or_default(), machine.used_bytes());
+        Ok(Self { keys, revision, names: names.collect(), client_urls, used_bytes })
     }
 }
