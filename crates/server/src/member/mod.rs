@@ -8,6 +8,7 @@ mod connections;
 mod data_directory;
 mod discovery;
 mod first_start;
+mod host;
 mod joining;
 mod notify;
 mod pings;
@@ -55,8 +56,10 @@ pub use discovery::{DiscoveryError, DnsError, discover};
 pub use joining::{JoinError, Joined};
 use joining::{StoredList, ask_once, join, load_joined, store_joined};
 use ports::{Bound, Ports};
+pub(crate) use reachability::{any_leads_to_same, is_served};
 use reachability::{warn_if_moved, warn_if_not_listening};
 use readiness::announce;
+pub(crate) use recovery::Inspection;
 use recovery::force_new_cluster;
 pub use recovery::{Answer, KnownMember, Recovery, RecoveryError, Up};
 pub use remedy::{after_refusal, after_stop};
@@ -159,12 +162,13 @@ pub fn run(config: &ServerConfig) -> Result<StopReason, StartError> {
         let (data, known) = open_data(config, &peers, &links).await?;
         warn_if_not_listening(config);
         let info = cluster_info(config, &data);
-        let metrics = Arc::new(Metrics::new(&Facts {
+        let facts = Facts {
             member: info.member_id,
             version: info.emulated_version.clone(),
             quota_bytes: info.limits.quota_bytes,
             extensive: config.http.extensive_metrics,
-        }));
+        };
+        let metrics = Arc::new(Metrics::with_host(Arc::new(config.clone()), &facts));
         links.metrics = metrics.peers.clone();
         let traces = Traces::start(config.traces.as_ref())?;
         let connections = (peers, links, peer_runtime.handle());
