@@ -18,6 +18,7 @@ use super::alarms::{Alarm, Alarms};
 use super::author::Author;
 use super::command::{Command, MemberAttributes, Publication};
 use super::error::MachineError;
+use super::fingerprints::{Fingerprint, Fingerprints};
 use super::guard::Guard;
 use super::hooks::Hooks;
 use super::rows::{self, MEMBERS_ROW, Members};
@@ -33,6 +34,7 @@ pub struct Database<H = ()> {
     /// Whether `members` has changed since the last flush.
     members_changed: bool,
     pub(super) guard: Guard,
+    fingerprints: Fingerprints,
     snapshots: Arc<Snapshots>,
     done: DoneJobs,
     /// Whether the store thread has a job of `background`. Later jobs wait in `jobs`.
@@ -125,6 +127,7 @@ impl<H: Hooks> Database<H> {
             members,
             members_changed: false,
             guard,
+            fingerprints: first_fingerprint(&stored),
             snapshots: Arc::new(Snapshots::new::<H>(&stored)),
             done: Arc::default(),
             job_under_way: false,
@@ -199,6 +202,11 @@ impl<H: Hooks> Database<H> {
         self.guard.alarms()
     }
 
+    /// The checksums after recent entries, to compare members.
+    pub fn fingerprints(&self) -> &Fingerprints {
+        &self.fingerprints
+    }
+
     /// The host's hooks.
     pub fn hooks(&self) -> &H {
         &self.hooks
@@ -227,6 +235,7 @@ impl<H: Hooks> Database<H> {
             Err(refused) => Ok(quorate_kv::Applied { result: Err(refused), events: Vec::new() }),
         };
         let applied = applied.map_err(|error| self.failure(error))?;
+        self.fingerprints.record(entry.index, Fingerprint::of(self.stored.kv()));
         self.hooks.applied(&mut self.stored, entry, command, &applied);
         Ok(applied.result.map(Applied::Kv))
     }
@@ -254,6 +263,12 @@ impl<H: Hooks> Database<H> {
             self.stored.done(done);
         }
     }
+}
+
+/// The fingerprints of a state that was just loaded.
+fn first_fingerprint(stored: &StoredKv) -> Fingerprints {
+    let index = LogIndex(stored.store().position().index);
+    Fingerprints::starting_at(index, Fingerprint::of(stored.kv()))
 }
 
 /// The reason why a record cannot be read.
@@ -381,6 +396,7 @@ impl<H: Hooks> StateMachine for Database<H> {
         self.job_under_way = false;
         self.jobs.clear();
         self.jobs.push_back(self.job(retire));
+        self.fingerprints = first_fingerprint(&self.stored);
         self.show_guard();
         self.hooks.installed(&mut self.stored);
         self.note_compaction();

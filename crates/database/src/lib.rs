@@ -25,6 +25,7 @@ mod command;
 mod configuration;
 mod database;
 mod error;
+mod fingerprints;
 mod guard;
 mod hooks;
 mod kv_machine;
@@ -45,6 +46,7 @@ pub use command::{
 pub use configuration::{decode_configuration, encode_configuration};
 pub use database::{Applied, Database, DatabaseConfig};
 pub use error::{CommandError, MachineError};
+pub use fingerprints::{Fingerprint, Fingerprints};
 pub use hooks::Hooks;
 pub use kv_machine::KvMachineHooks;
 pub use queries::{RangeQuery, TxnQuery, WatchQuery};

@@ -21,6 +21,8 @@ pub struct RangeQuery {
     request: Arc<RangeRequest>,
     keys_max: usize,
     counts_all: bool,
+    /// Whether permissions and alarms apply.
+    is_guarded: bool,
     begun: Option<Begun>,
 }
 
@@ -35,12 +37,17 @@ impl RangeQuery {
     /// Reads up to `keys_max` keys in a slice, and at least one.
     pub fn new(request: Arc<RangeRequest>, keys_max: usize) -> Self {
         let keys_max = keys_max.max(1);
-        Self { requester: None, request, keys_max, counts_all: true, begun: None }
+        Self { requester: None, request, keys_max, counts_all: true, is_guarded: true, begun: None }
     }
 
     /// As `new`, but ends at the request's limit and does not count the keys beyond it.
     pub fn uncounted(request: Arc<RangeRequest>, keys_max: usize) -> Self {
         Self { counts_all: false, ..Self::new(request, keys_max) }
+    }
+
+    /// As `uncounted`, for the member's own use: neither permissions nor alarms refuse it.
+    pub fn unguarded(request: Arc<RangeRequest>, keys_max: usize) -> Self {
+        Self { is_guarded: false, ..Self::uncounted(request, keys_max) }
     }
 
     /// Reads for this user. While authentication is on, a read without a user is refused.
@@ -76,7 +83,9 @@ impl<H: Hooks> Query<Database<H>> for RangeQuery {
             None => {
                 let allowed =
                     database.guard.check_range(self.requester.as_ref(), &self.request.range);
-                if let Err(refused) = allowed {
+                if self.is_guarded
+                    && let Err(refused) = allowed
+                {
                     return Ok(Step::Answer(Err(refused)));
                 }
                 let store = Arc::clone(database.store());

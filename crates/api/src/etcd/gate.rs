@@ -88,7 +88,8 @@ impl Gate {
         Ok((caller.author()?, message))
     }
 
-    /// Checks the metadata of a request, and returns its message. If the client needs a leader, waits for the next one. That can take more than an election timeout if the first vote is
+    /// Checks the metadata of a request, and returns its message. If the client needs a leader,
+    /// waits for the next one. That can take more than an election timeout if the first vote is
     /// split. etcd refuses such requests at once, and its clients retry until the election ends.
     pub(super) async fn check_metadata<T>(&self, request: Request<T>) -> Result<T, ApiError> {
         let metadata = request.metadata();
@@ -212,6 +213,15 @@ impl Gate {
         request: RangeRequest,
     ) -> Result<RangeResponse, ApiError> {
         self.query_range(author, serializable, request, RangeQuery::uncounted).await
+    }
+
+    /// As [`Gate::range_uncounted`], from this member's state and regardless of users and alarms.
+    /// The keys must not reach a client.
+    pub(super) async fn range_unguarded(
+        &self,
+        request: RangeRequest,
+    ) -> Result<RangeResponse, ApiError> {
+        self.query_range(&Author::Member, true, request, RangeQuery::unguarded).await
     }
 
     /// Runs a read-only transaction, if the author may do that.

@@ -7,7 +7,7 @@ use quorate_kv::{KeyRange, KeyValue, KvError, RangeRequest, RangeResponse, Revis
 
 use super::error::ApiError;
 use super::gate::Gate;
-use crate::machine::{Author, KvMachine};
+use crate::machine::KvMachine;
 
 /// The checksum of an empty store. JSON omits zeros, and tools expect a checksum.
 const EMPTY: u32 = 1;
@@ -27,10 +27,11 @@ pub(super) struct Hash {
 
 /// Computes the checksum of this member's store at a revision; 0 stands for the latest. Reads in
 /// small pieces, which do not delay commands. Before the first revision the checksum is 0.
+/// It also works during the alarm CORRUPT, when operators need it most.
 ///
 /// # Errors
 /// The revision is in the future, or was compacted before the last piece was read.
-pub(super) async fn hash(gate: &Gate, author: &Author, at: Revision) -> Result<Hash, ApiError> {
+pub(super) async fn hash(gate: &Gate, at: Revision) -> Result<Hash, ApiError> {
     let read = |machine: &KvMachine| (machine.kv().revision(), machine.kv().compact_revision());
     let (revision, compact_revision) = gate.read(true, read).await?;
     if at < Revision(0) {
@@ -46,7 +47,7 @@ pub(super) async fn hash(gate: &Gate, author: &Author, at: Revision) -> Result<H
     loop {
         let range = KeyRange { key: key.clone(), range_end: vec![0] };
         let request = RangeRequest { range, limit, revision: at, ..Default::default() };
-        let RangeResponse { kvs, more, .. } = gate.range_uncounted(author, true, request).await?;
+        let RangeResponse { kvs, more, .. } = gate.range_unguarded(request).await?;
         value = kvs.iter().fold(value, append);
         match kvs.last() {
             Some(last) if more => {

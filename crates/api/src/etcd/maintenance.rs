@@ -192,15 +192,15 @@ impl Maintenance for MaintenanceService {
     }
 
     async fn hash(&self, request: Request<wire::HashRequest>) -> Reply<wire::HashResponse> {
-        let (author, _) = self.gate.admit(request).await?;
-        let hash = hash(&self.gate, &author, Revision(0)).await?;
+        self.gate.admit(request).await?;
+        let hash = hash(&self.gate, Revision(0)).await?;
         let header = self.gate.header(hash.revision);
         Ok(Response::new(wire::HashResponse { header, hash: hash.value }))
     }
 
     async fn hash_kv(&self, request: Request<wire::HashKvRequest>) -> Reply<wire::HashKvResponse> {
-        let (author, request) = self.gate.admit(request).await?;
-        let hash = hash(&self.gate, &author, Revision(request.revision)).await?;
+        let (_, request) = self.gate.admit(request).await?;
+        let hash = hash(&self.gate, Revision(request.revision)).await?;
         Ok(Response::new(wire::HashKvResponse {
             header: self.gate.header(hash.revision),
             hash: hash.value,

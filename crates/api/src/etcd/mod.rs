@@ -11,6 +11,7 @@ mod backup;
 mod callers;
 mod cluster;
 mod convert;
+mod corruption;
 mod counted;
 mod downgrade;
 mod election;
@@ -54,6 +55,7 @@ pub use publish::publish_member;
 pub use watch::WatchLimits;
 
 pub use self::callers::CertificateName;
+pub use self::corruption::{CorruptionChecks, check_for_corruption};
 pub use self::counted::CountedServices;
 pub use self::format_level::support_latest_format;
 pub use self::publish::{follow_upgrade, publish};

@@ -125,6 +125,8 @@ impl Hooks for ServerHooks {
     }
 
     fn compacted(&mut self, revision: Revision) {
+        // In the words of etcd, which log-based monitors look for.
+        tracing::info!(compact_revision = revision.0, "finished scheduled compaction");
         self.compacted.send_replace(revision);
     }
 

@@ -20,7 +20,7 @@ use super::running::StopReason;
 use super::snapshots::Source;
 use super::{HostedMachine, RuntimeConfig};
 use crate::metrics::RuntimeMetrics;
-use crate::transport::{LeaseMessage, Transport};
+use crate::transport::{ChecksumQuestion, ChecksumRequest, Checksums, LeaseMessage, Transport};
 
 /// A reference to a running member. Cheap to clone. After the member stopped, calls return an error
 /// that says so.
@@ -47,6 +47,8 @@ pub(super) struct Shared<M: StateMachine> {
     pub(super) stopped: watch::Sender<Option<StopReason>>,
     /// Set by [`Handle::lease_messages`].
     pub(super) lease_messages: OnceLock<mpsc::Sender<(NodeId, LeaseMessage)>>,
+    /// Set by [`Handle::checksum_requests`].
+    pub(super) checksum_requests: OnceLock<mpsc::Sender<ChecksumRequest>>,
     /// Set after the start, because the transport is made from a handle, which it keeps.
     pub(super) transport: OnceLock<Weak<dyn Transport>>,
 }
@@ -252,6 +254,26 @@ impl<M: HostedMachine> Handle<M> {
     ) -> Option<mpsc::Receiver<(NodeId, LeaseMessage)>> {
         let (sender, receiver) = mpsc::channel(waiting_max);
         self.shared.lease_messages.set(sender).is_ok().then_some(receiver)
+    }
+
+    /// Asks a peer for the checksums of its data. The receiver fails if there will be no answer. It
+    /// has no timeout; dropping it cancels the question.
+    pub fn ask_checksums(
+        &self,
+        peer: NodeId,
+        question: ChecksumQuestion,
+    ) -> oneshot::Receiver<Checksums> {
+        let (respond, answer) = oneshot::channel();
+        if let Some(transport) = self.transport() {
+            transport.ask_checksums(peer, ChecksumRequest { question, respond });
+        }
+        answer
+    }
+
+    /// Receives the peers' requests for checksums, as [`Handle::lease_messages`] does its messages.
+    pub fn checksum_requests(&self, waiting_max: usize) -> Option<mpsc::Receiver<ChecksumRequest>> {
+        let (sender, receiver) = mpsc::channel(waiting_max);
+        self.shared.checksum_requests.set(sender).is_ok().then_some(receiver)
     }
 
     /// The member's status after the last batch of events.

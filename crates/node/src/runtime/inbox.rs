@@ -9,7 +9,9 @@ use super::input::Input;
 use super::snapshots::Incoming;
 use super::{Handle, HostedMachine, RuntimeConfig, StopReason};
 use crate::identity::Incarnation;
-use crate::transport::{Admission, Inbox, LeaseMessage, SnapshotOffer, entry_bytes};
+use crate::transport::{
+    Admission, ChecksumRequest, Inbox, LeaseMessage, SnapshotOffer, entry_bytes,
+};
 
 impl<M: HostedMachine> Inbox for Handle<M> {
     /// Dropped beyond the limits, as on a network.
@@ -29,6 +31,13 @@ impl<M: HostedMachine> Inbox for Handle<M> {
     fn deliver_lease_message(&self, from: NodeId, message: LeaseMessage) {
         if let Some(inbox) = self.shared.lease_messages.get() {
             let _ = inbox.try_send((from, message));
+        }
+    }
+
+    /// Dropped beyond the limit, and if [`Handle::checksum_requests`] was not called.
+    fn checksums_requested(&self, request: ChecksumRequest) {
+        if let Some(inbox) = self.shared.checksum_requests.get() {
+            let _ = inbox.try_send(request);
         }
     }
 

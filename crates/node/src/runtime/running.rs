@@ -157,6 +157,7 @@ where
         readiness: watch::Sender::new(replica.readiness()),
         stopped: watch::Sender::new(None),
         lease_messages: OnceLock::new(),
+        checksum_requests: OnceLock::new(),
         transport: OnceLock::new(),
     });
     let handle = Handle { shared: Arc::clone(&shared) };

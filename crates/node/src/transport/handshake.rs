@@ -54,13 +54,15 @@ pub(super) enum Purpose {
     /// Raft messages with entries and proposals, which would delay heartbeats on the same
     /// connection.
     LargeMessages,
+    /// One question for the checksums of the receiver's data.
+    Checksums,
     /// A purpose of a later version.
     Unknown(u32),
 }
 
 impl Purpose {
     /// The number of purposes that this version supports.
-    pub(super) const COUNT: u32 = 5;
+    pub(super) const COUNT: u32 = 6;
 
     fn number(self) -> u32 {
         match self {
@@ -69,6 +71,7 @@ impl Purpose {
             Self::Roster => 2,
             Self::Tell => 3,
             Self::LargeMessages => 4,
+            Self::Checksums => 5,
             Self::Unknown(number) => number,
         }
     }
@@ -220,6 +223,7 @@ impl Hello {
                 2 => Purpose::Roster,
                 3 => Purpose::Tell,
                 4 => Purpose::LargeMessages,
+                5 => Purpose::Checksums,
                 number => Purpose::Unknown(number),
             },
             cluster: from.get_u64_le(),

@@ -14,6 +14,7 @@ use tokio::sync::Semaphore;
 use tokio::task::AbortHandle;
 use tokio::time::timeout;
 
+use super::checksums;
 use super::codec::{CodecError, Received, decode};
 use super::frame::{FrameError, Unchecked, read_unchecked};
 use super::handshake::{
@@ -236,6 +237,11 @@ impl Inbound {
                 Ok(_) => {}
                 Err(error) => tracing::warn!(%remote, %error, "cannot receive the member list"),
             },
+            Purpose::Checksums => {
+                if let Err(error) = checksums::answer(stream, &self).await {
+                    tracing::debug!(%remote, %error, "cannot send checksums");
+                }
+            }
             Purpose::Messages | Purpose::LargeMessages | Purpose::Unknown(_) => {
                 self.serve_messages(stream, &hello, &remote).await;
             }

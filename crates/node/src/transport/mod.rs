@@ -25,6 +25,7 @@
 //! If a peer's URL is `https`, all of this runs over TLS. The certificate only permits a Hello, and
 //! the Hello identifies the peer.
 
+mod checksums;
 mod codec;
 mod dial;
 mod frame;
@@ -49,6 +50,7 @@ use crate::identity::Incarnation;
 use crate::metrics::PeerMetrics;
 use crate::socket::Listener;
 use crate::tls::{TlsClient, TlsServer};
+pub use checksums::{ChecksumQuestion, ChecksumRequest, Checksums};
 use inbound::Inbound;
 use known::Known;
 pub use newcomer::{Caller, answer_during, wait_for_caller};
@@ -99,6 +101,10 @@ pub trait Transport: Send + Sync + 'static {
         false
     }
 
+    /// Asks a peer for its checksums. Drops the request if the peer is not connected, or runs a
+    /// version without such requests.
+    fn ask_checksums(&self, _peer: NodeId, _request: ChecksumRequest) {}
+
     /// Cancels all snapshots being sent, without reporting their outcome.
     fn stop_snapshots(&self) {}
 }
@@ -110,6 +116,9 @@ pub trait Inbox: Send + Sync + 'static {
 
     /// A lease message from the peer that opened the connection.
     fn deliver_lease_message(&self, _from: NodeId, _message: LeaseMessage) {}
+
+    /// A peer asks for the checksums of this member's data. Must not block.
+    fn checksums_requested(&self, _request: ChecksumRequest) {}
 
     /// The connection to this peer broke. Messages sent to it may be lost.
     fn unreachable(&self, peer: NodeId);
@@ -369,6 +378,10 @@ impl Transport for PeerTransport {
 
     fn send_lease_message(&self, to: NodeId, message: LeaseMessage) -> bool {
         self.peers.send_lease_message(to, message)
+    }
+
+    fn ask_checksums(&self, peer: NodeId, request: ChecksumRequest) {
+        self.peers.ask_checksums(peer, request);
     }
 
     fn stop_snapshots(&self) {

@@ -11,6 +11,7 @@ use bytes::BytesMut;
 use quorate_raft::NodeId;
 use thiserror::Error;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use super::codec::{encode_lease, envelope_to_wire};
@@ -34,6 +35,8 @@ pub(super) struct Outbound {
     dialer: Dialer,
     queue: Arc<SendQueue>,
     inbound: Arc<Inbound>,
+    /// The peer's answer to the handshake, while it is connected.
+    accepted: watch::Sender<Option<Accepted>>,
     /// The last reported error. A retry that fails in the same way is not reported again.
     reported: Option<String>,
 }
@@ -51,7 +54,12 @@ enum OutboundError {
 
 impl Outbound {
     pub(super) fn new(dialer: Dialer, queue: Arc<SendQueue>, inbound: Arc<Inbound>) -> Self {
-        Self { dialer, queue, inbound, reported: None }
+        Self { dialer, queue, inbound, accepted: watch::Sender::new(None), reported: None }
+    }
+
+    /// Follows the peer's answer to the handshake; `None` without a connection.
+    pub(super) fn accepted(&self) -> watch::Receiver<Option<Accepted>> {
+        self.accepted.subscribe()
     }
 
     /// Connects and sends until the runtime ends.
@@ -67,6 +75,7 @@ impl Outbound {
                         peer = %hex(self.dialer.peer),
                         "connected to peer: established TCP streaming connection with remote peer"
                     );
+                    self.accepted.send_replace(Some(accepted));
                     self.queue.set_connected(true);
                     if accepted.latest < self.dialer.standing.latest() {
                         self.send_roster().await;
@@ -74,6 +83,7 @@ impl Outbound {
                     let error = self.send(stream, accepted).await;
                     self.metrics().disconnected(self.dialer.peer);
                     self.queue.set_connected(false);
+                    self.accepted.send_replace(None);
                     self.inbound.inbox.unreachable(self.dialer.peer);
                     self.report(&error);
                 }

@@ -7,10 +7,13 @@ use std::time::Duration;
 
 use quorate_raft::{Configuration, Envelope, NodeId};
 use tokio::runtime::Handle;
+use tokio::sync::watch;
 use tokio::task::AbortHandle;
 
 use super::LeaseMessage;
+use super::checksums::{self, ChecksumRequest};
 use super::dial::Dialer;
+use super::handshake::{Accepted, Purpose};
 use super::inbound::Inbound;
 use super::known::{Known, Standing};
 use super::outbound::Outbound;
@@ -30,6 +33,7 @@ pub(super) struct Peers {
 struct Peer {
     dialer: Dialer,
     queue: Arc<SendQueue>,
+    accepted: watch::Receiver<Option<Accepted>>,
     task: AbortHandle,
     /// Closes the connection of a removed member after a while.
     leaving: Option<AbortHandle>,
@@ -80,8 +84,9 @@ impl Peers {
         };
         let queue = Arc::new(SendQueue::new(&inbound.config));
         let outbound = Outbound::new(dialer.clone(), Arc::clone(&queue), Arc::clone(inbound));
+        let accepted = outbound.accepted();
         let task = self.runtime.spawn(outbound.run()).abort_handle();
-        Peer { dialer, queue, task, leaving: None }
+        Peer { dialer, queue, accepted, task, leaving: None }
     }
 
     fn disconnect_later(&self, id: NodeId) -> AbortHandle {
@@ -115,6 +120,15 @@ impl Peers {
     /// Queues a lease message, and returns whether that was possible.
     pub(super) fn send_lease_message(&self, to: NodeId, message: LeaseMessage) -> bool {
         self.lock().get(&to).is_some_and(|peer| peer.queue.push_lease_message(message))
+    }
+
+    /// Drops the request unless the peer has said that it supports it.
+    pub(super) fn ask_checksums(&self, id: NodeId, request: ChecksumRequest) {
+        if let Some(peer) = self.lock().get(&id)
+            && peer.accepted.borrow().is_some_and(|accepted| accepted.supports(Purpose::Checksums))
+        {
+            self.runtime.spawn(checksums::ask(peer.dialer.clone(), request));
+        }
     }
 
     pub(super) fn dialer(&self, id: NodeId) -> Option<Dialer> {

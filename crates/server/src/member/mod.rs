@@ -28,7 +28,8 @@ use std::time::Duration;
 
 use quorate_api::auth::{Authentication, JwtError};
 use quorate_api::etcd::{
-    ApiLimits, ClusterInfo, Health, WatchLimits, compact_by_itself, enforce_quota, routes_with,
+    ApiLimits, ClusterInfo, Health, WatchLimits, check_for_corruption, compact_by_itself,
+    enforce_quota, routes_with,
 };
 use quorate_api::http::Access;
 use quorate_api::lease::{LeaseConfig, Lessor};
@@ -383,6 +384,7 @@ async fn serve(
     if let Some(quota_bytes) = config.quota_bytes {
         chores.spawn(enforce_quota(handle.clone(), Arc::clone(&info), quota_bytes));
     }
+    chores.spawn(check_for_corruption(handle.clone(), Arc::clone(&info), config.corruption_checks));
     chores.spawn(announce(config.clone(), handle.clone(), info, health.clone()));
     tokio::select! {
         signal = stop => {

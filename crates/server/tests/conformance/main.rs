@@ -18,6 +18,8 @@ mod clients;
 mod cluster;
 /// Whether all members answer as one store.
 mod consistency;
+/// Members whose data differs.
+mod corruption;
 /// The unit, alert rules and dashboard in `deploy/`.
 mod deploy;
 /// Whether etcd gives the same answers.

@@ -62,11 +62,12 @@ const fn unsupported(name: &'static str, kind: Kind) -> Flag {
 }
 
 /// Sections of the help text: the first flag of each, and its title.
-const SECTIONS: [(&str, &str); 10] = [
+const SECTIONS: [(&str, &str); 11] = [
     ("name", "Member"),
     ("initial-cluster", "Cluster"),
     ("heartbeat-interval", "Elections and replication"),
     ("max-request-bytes", "Requests and history"),
+    ("initial-corrupt-check", "Corruption checks"),
     ("enable-grpc-gateway", "Client connections"),
     ("cert-file", "TLS for clients"),
     ("peer-cert-file", "TLS between members"),
@@ -129,6 +130,15 @@ const FLAGS: &[Flag] = &[
         "auto-compaction-retention",
         "",
         "history to keep: hours, or as 30m, or revisions (default: 0, all)",
+    ),
+    switch("initial-corrupt-check", "true", "compare checksums with all members after the start"),
+    switch("compact-hash-check-enabled", "true", "as leader, compare checksums at intervals"),
+    duration("compact-hash-check-time", "1m", "interval of these comparisons"),
+    duration("corrupt-check-time", "0s", "interval at which all keys are compared too; 0s: never"),
+    text(
+        "feature-gates",
+        "",
+        "InitialCorruptCheck=BOOL,CompactHashCheck=BOOL; others have no effect",
     ),
     switch("enable-grpc-gateway", "true", "serve the JSON API under /v3/"),
     number("max-concurrent-streams", "4294967295", "maximum concurrent requests per connection"),
@@ -208,9 +218,6 @@ const FLAGS: &[Flag] = &[
     without_effect("initial-election-tick-advance", Kind::Switch),
     without_effect("compaction-batch-limit", Kind::Number),
     without_effect("compaction-sleep-interval", Kind::Text),
-    without_effect("corrupt-check-time", Kind::Text),
-    without_effect("compact-hash-check-time", Kind::Text),
-    without_effect("feature-gates", Kind::Text),
     without_effect("enable-pprof", Kind::Switch),
     without_effect("logger", Kind::Text),
     without_effect("enable-log-rotation", Kind::Switch),
@@ -229,8 +236,6 @@ const FLAGS: &[Flag] = &[
     // Every write is synced, which is safer than what was asked for.
     without_effect("unsafe-no-fsync", Kind::Switch),
     without_effect("enable-v2", Kind::Switch),
-    without_effect("initial-corrupt-check", Kind::Switch),
-    without_effect("compact-hash-check-enabled", Kind::Switch),
     without_effect("enable-lease-checkpoint", Kind::Switch),
     without_effect("enable-lease-checkpoint-persist", Kind::Switch),
     without_effect("txn-mode-write-with-shared-buffer", Kind::Switch),

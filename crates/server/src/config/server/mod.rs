@@ -3,6 +3,7 @@
 mod auth;
 mod cluster;
 mod compaction;
+mod corruption;
 mod discovery;
 mod error;
 mod host;
@@ -26,6 +27,7 @@ use quorate_raft::NodeId;
 pub use auth::{AuthOptions, JwtOptions, TokenOptions};
 use cluster::InitialCluster;
 use compaction::auto_compaction;
+use corruption::corruption_checks;
 pub use discovery::{Discovery, DnsDiscovery, RegistryDiscovery};
 pub use error::ConfigError;
 pub use http::{ConnectionOptions, HttpOptions};
@@ -37,7 +39,7 @@ use urls::{advertise_client_urls, check_ports, listen_urls};
 use values::choose;
 
 use super::flags::Flags;
-pub use quorate_api::etcd::{AutoCompaction, SlowLimits};
+pub use quorate_api::etcd::{AutoCompaction, CorruptionChecks, SlowLimits};
 pub use quorate_node::tls::{TlsOptions, TlsSide, TlsVersion};
 
 /// Several heartbeats must fit into an election timeout, so that losing one does no harm.
@@ -123,6 +125,8 @@ pub struct ServerConfig {
     pub emulated_version: String,
     /// Bytes at which puts are refused; `None` for no quota: `--quota-backend-bytes`.
     pub quota_bytes: Option<u64>,
+    /// When to compare the members' data.
+    pub corruption_checks: CorruptionChecks,
     /// Options of the log.
     pub log: LogOptions,
     /// Requests that take longer are logged.
@@ -256,6 +260,7 @@ impl ServerConfig {
             emulated_version: emulated_version(flags)?,
             // As in etcd, a negative number means no quota.
             quota_bytes: flags.value("quota-backend-bytes").parse().ok().filter(|&bytes| bytes > 0),
+            corruption_checks: corruption_checks(flags)?,
             log: LogOptions::from_flags(flags)?,
             slow: slow_limits(flags)?,
             traces: TraceOptions::from_flags(flags)?,

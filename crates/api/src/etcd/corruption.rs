@@ -1,0 +1,173 @@
+//! Compares the members' data, and raises the alarm CORRUPT for a member whose data differs. Each
+//! member compares after its start, and the leader at intervals.
+//!
+//! Members first compare the running checksums of their changes, which costs no read. If those
+//! differ, they read and compare all keys and values. Only this second step raises the alarm,
+//! because the alarm stops the whole cluster, and different changes can lead to the same data.
+
+mod survey;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_kv::Revision;
+use quorate_node::runtime::Handle;
+use quorate_raft::{NodeId, Role};
+use tokio::time::{Instant, sleep};
+
+use self::survey::{Survey, answer_peers};
+use super::ClusterInfo;
+use super::error::ApiError;
+use super::format_level::use_latest_format;
+use super::gate::Gate;
+use crate::machine::{Alarm, AlarmAction, AlarmKind, Author, Command, KvMachine};
+
+/// How often a started member asks until all members answer. They may be starting, too.
+const START_ATTEMPTS_MAX: usize = 20;
+const START_PAUSE: Duration = Duration::from_millis(250);
+/// Running checksums that differ once differ for ever. If the contents were equal, they are read
+/// again only after this time.
+const EQUAL_CONTENTS_TRUSTED: Duration = Duration::from_secs(60 * 60);
+
+/// When a member compares its data with that of the others.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct CorruptionChecks {
+    /// Compare after the start: the feature gate `InitialCorruptCheck`.
+    pub at_start: bool,
+    /// Interval at which a leader compares running checksums: `--compact-hash-check-time`.
+    pub digests_every: Option<Duration>,
+    /// Interval at which a leader compares all keys and values, even if the running checksums are
+    /// equal: `--corrupt-check-time`.
+    pub contents_every: Option<Duration>,
+}
+
+/// Runs the checks, and answers those of other members, until the future is dropped.
+pub async fn check_for_corruption(
+    handle: Handle<KvMachine>,
+    info: Arc<ClusterInfo>,
+    checks: CorruptionChecks,
+) {
+    let gate = Arc::new(Gate::new(handle, info));
+    let digests = async {
+        let mut checker = Checker::new(&gate);
+        if checks.at_start {
+            checker.check_after_start().await;
+        }
+        let Some(interval) = checks.digests_every else { return };
+        loop {
+            next_turn_as_leader(&gate, interval).await;
+            // The next turn repeats a comparison that failed.
+            let _ = checker.compare_digests().await;
+        }
+    };
+    let contents = async {
+        let Some(interval) = checks.contents_every else { return };
+        loop {
+            next_turn_as_leader(&gate, interval).await;
+            let _ = compare_contents(&gate).await;
+        }
+    };
+    tokio::join!(answer_peers(Arc::clone(&gate)), digests, contents);
+}
+
+async fn next_turn_as_leader(gate: &Gate, interval: Duration) {
+    loop {
+        sleep(interval).await;
+        if gate.status().role.role == Role::Leader {
+            return;
+        }
+    }
+}
+
+/// Compares running checksums, and remembers what need not be repeated.
+struct Checker<'a> {
+    gate: &'a Gate,
+    /// The members whose contents were equal despite their running checksums, and when.
+    equal_contents: Option<(Vec<NodeId>, Instant)>,
+    /// The last compaction that a successful comparison covered.
+    checked_compaction: Revision,
+}
+
+impl<'a> Checker<'a> {
+    fn new(gate: &'a Gate) -> Self {
+        Self { gate, equal_contents: None, checked_compaction: Revision(0) }
+    }
+
+    async fn check_after_start(&mut self) {
+        let mut status = self.gate.handle().status_changes();
+        let _ = status.wait_for(|status| status.role.leader.is_some()).await;
+        // With an answer missing, two members that differ could not tell which of them is wrong.
+        for _ in 0..START_ATTEMPTS_MAX {
+            if Survey::of_digests(self.gate).await.is_ok_and(|survey| survey.is_complete()) {
+                break;
+            }
+            sleep(START_PAUSE).await;
+        }
+        match self.compare_digests().await {
+            Ok(survey) if !survey.suspects().is_empty() => {}
+            Ok(survey) if survey.is_complete() => {
+                tracing::info!("initial corruption check passed: all members have equal data");
+            }
+            Ok(_) | Err(_) => tracing::info!(
+                "initial corruption check is incomplete: some members are down, behind, or run an \
+                 earlier version"
+            ),
+        }
+    }
+
+    /// Also compares the contents if necessary. Returns the last answers.
+    async fn compare_digests(&mut self) -> Result<Survey, ApiError> {
+        let digests = Survey::of_digests(self.gate).await?;
+        let suspects = digests.suspects();
+        if suspects.is_empty() {
+            if digests.is_complete() && digests.compact_revision > self.checked_compaction {
+                self.checked_compaction = digests.compact_revision;
+                let compact_revision = digests.compact_revision.0;
+                tracing::info!(compact_revision, "finished compaction hash check");
+            }
+            return Ok(digests);
+        }
+        let were_equal = self.equal_contents.as_ref().is_some_and(|(members, when)| {
+            *members == suspects && when.elapsed() < EQUAL_CONTENTS_TRUSTED
+        });
+        if were_equal || suspects.iter().all(|&member| digests.has_alarm(member)) {
+            return Ok(digests);
+        }
+        let contents = compare_contents(self.gate).await?;
+        if contents.suspects().is_empty() && contents.covers(&digests) {
+            tracing::warn!(
+                checksums = %digests,
+                "members have equal keys and values, but different histories; they may have been \
+                 restored from different backups"
+            );
+            self.equal_contents = Some((suspects, Instant::now()));
+        }
+        Ok(contents)
+    }
+}
+
+/// Compares all keys and values, and raises the alarms.
+async fn compare_contents(gate: &Gate) -> Result<Survey, ApiError> {
+    let survey = Survey::of_contents(gate).await?;
+    for suspect in survey.suspects().into_iter().filter(|&member| !survey.has_alarm(member)) {
+        let member = format!("{:x}", suspect.0);
+        tracing::error!(
+            member,
+            checksums = %survey,
+            "no majority has the data of this member; raising the alarm CORRUPT: compare \
+             `quorate endpoint hashkv --cluster`, and replace the member that is wrong"
+        );
+        if let Err(status) = raise_alarm(gate, suspect).await {
+            tracing::error!(member, error = status.message(), "cannot raise the alarm CORRUPT");
+        }
+    }
+    Ok(survey)
+}
+
+async fn raise_alarm(gate: &Gate, member: NodeId) -> Result<(), tonic::Status> {
+    use_latest_format(gate, "alarms").await?;
+    let alarm = Alarm { kind: AlarmKind::Corrupt, member: member.0 };
+    let (author, action) = (Author::Member, AlarmAction::Activate);
+    gate.propose(&Command::Alarm { author, action, alarm }).await?;
+    Ok(())
+}

@@ -1,0 +1,129 @@
+//! Members compare their data. The differences come from a common mistake: members of one cluster
+//! are restored from different backups.
+
+use crate::backup::restore;
+use crate::bad_input::QUICK;
+use crate::cluster::proto::etcdserverpb::alarm_request::AlarmAction;
+use crate::cluster::proto::etcdserverpb::{
+    AlarmRequest, AlarmType, CompactionRequest, HashKvRequest, MemberRemoveRequest,
+};
+use crate::cluster::{Cluster, put};
+use crate::process::{quorate, run, until};
+
+/// The member with the other backup.
+const ODD: usize = 2;
+const NOT_AT_START: &str = "--feature-gates=InitialCorruptCheck=false";
+
+/// Starts three members from backups in which one key had these values, one after the other.
+async fn restored(usual: &[&str], odd: &[&str], flags: &[&'static str]) -> Cluster {
+    let mut cluster = Cluster::prepare(3, &[QUICK, flags].concat());
+    for (values, members) in [(usual, 0..ODD), (odd, ODD..3)] {
+        let old = Cluster::start_with(1, QUICK).await;
+        for value in values {
+            old.put(0, "key", value).await;
+        }
+        let file = old.directory().join("backup.db");
+        let file = file.to_str().expect("UTF-8");
+        let mut save = quorate();
+        save.args(["--endpoints", &old.client_address(0), "snapshot", "save", file]);
+        assert_eq!(run(save).await.status, Some(0));
+        for index in members {
+            assert_eq!(run(restore(&cluster, index, file)).await.status, Some(0));
+        }
+    }
+    // Two members that differ could not tell which of them is wrong, so the majority starts first.
+    (0..ODD).for_each(|index| cluster.start_member(index));
+    cluster.leader().await;
+    cluster.start_member(ODD);
+    until("the last member to start", async || cluster.status(ODD).await.is_ok()).await;
+    cluster
+}
+
+/// The IDs of the members with the alarm CORRUPT.
+async fn corrupt(cluster: &Cluster) -> Option<Vec<u64>> {
+    let request = AlarmRequest { alarm: AlarmType::Corrupt.into(), ..AlarmRequest::default() };
+    let alarms = cluster.maintenance(0).alarm(request).await.ok()?.into_inner().alarms;
+    Some(alarms.iter().map(|alarm| alarm.member_id).collect())
+}
+
+async fn until_only_the_odd_member_is_corrupt(cluster: &Cluster) -> u64 {
+    let odd = cluster.id(ODD).await;
+    until("the alarm", async || corrupt(cluster).await == Some(vec![odd])).await;
+    odd
+}
+
+#[tokio::test]
+async fn a_member_with_another_value_is_found_at_its_start_and_can_be_removed() {
+    let cluster = restored(&["right"], &["wrong"], &["--compact-hash-check-enabled=false"]).await;
+    let id = until_only_the_odd_member_is_corrupt(&cluster).await;
+    let refused = cluster.kv(0).put(put("a".into(), "b".into())).await.expect_err("the alarm");
+    assert_eq!(refused.message(), "etcdserver: corrupt cluster");
+    let refused = cluster.get(ODD, "key").await.expect_err("the wrong value is not served");
+    assert_eq!(refused.message(), "etcdserver: corrupt cluster");
+
+    // The alarm once refused this call too, which shows the operator what differs.
+    let hash = async |index| {
+        let answer = cluster.maintenance(index).hash_kv(HashKvRequest::default()).await;
+        answer.expect("it works during the alarm").into_inner().hash
+    };
+    assert_eq!(hash(0).await, hash(1).await);
+    assert_ne!(hash(0).await, hash(ODD).await);
+
+    cluster.cluster(0).member_remove(MemberRemoveRequest { id }).await.expect("a majority is left");
+    until("the alarm to end", async || corrupt(&cluster).await == Some(Vec::new())).await;
+    assert_eq!(cluster.get(0, "key").await.expect("no alarm"), Some(b"right".to_vec()));
+}
+
+#[tokio::test]
+async fn the_leader_finds_an_older_backup_again_after_the_alarm_was_disarmed() {
+    let flags = [NOT_AT_START, "--compact-hash-check-time=200ms"];
+    let cluster = restored(&["1", "2"], &["1"], &flags).await;
+    let member_id = until_only_the_odd_member_is_corrupt(&cluster).await;
+    let (action, alarm) = (AlarmAction::Deactivate.into(), AlarmType::Corrupt.into());
+    let disarmed = cluster.maintenance(0).alarm(AlarmRequest { action, member_id, alarm }).await;
+    assert_eq!(disarmed.expect("it is disarmed").into_inner().alarms.len(), 1);
+    until_only_the_odd_member_is_corrupt(&cluster).await;
+}
+
+#[tokio::test]
+async fn the_comparison_of_all_keys_works_alone() {
+    let flags = [NOT_AT_START, "--compact-hash-check-enabled=false", "--corrupt-check-time=200ms"];
+    until_only_the_odd_member_is_corrupt(&restored(&["right"], &["wrong"], &flags).await).await;
+}
+
+#[tokio::test]
+async fn different_histories_with_equal_contents_are_only_a_warning() {
+    let cluster = restored(&["one", "same"], &["other", "same"], &[]).await;
+    until("the warning", async || cluster.log(ODD).contains("different histories")).await;
+    assert_eq!(corrupt(&cluster).await, Some(Vec::new()));
+}
+
+#[tokio::test]
+async fn writes_compactions_and_kills_cause_no_false_alarm() {
+    let flags = ["--compact-hash-check-time=10ms", "--corrupt-check-time=10ms"];
+    let mut cluster = Cluster::start_with(3, &flags).await;
+    for _ in 0..3 {
+        let leader = cluster.leader().await;
+        let mut revision = 0;
+        for number in 0..200 {
+            let follower = (leader + 1) % 3;
+            match number {
+                50 => cluster.kill(follower),
+                100 => cluster.start_member(follower),
+                _ => {}
+            }
+            let put = put(format!("key-{}", number % 9), number.to_string());
+            let answer = cluster.kv(leader).put(put).await.expect("no alarm").into_inner();
+            revision = answer.header.expect("a header").revision;
+        }
+        let compaction = CompactionRequest { revision, physical: false };
+        cluster.kv(leader).compact(compaction).await.expect("no alarm");
+        let field = format!("\"compact_revision\":{revision}");
+        let is_check = |line: &str| line.contains("compaction hash check") && line.contains(&field);
+        let is_checked = async || (0..3).any(|index| cluster.log(index).lines().any(is_check));
+        until("a comparison of all members", is_checked).await;
+    }
+    for log in (0..3).map(|index| cluster.log(index)) {
+        assert!(!log.contains("CORRUPT") && !log.contains("different histories"), "{log}");
+    }
+}
