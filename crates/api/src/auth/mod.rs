@@ -47,6 +47,9 @@ pub struct Authentication {
     pub tokens: TokenKind,
     /// The cost of new hashes of passwords: `--bcrypt-cost`.
     pub bcrypt_cost: u32,
+    /// While authentication is off, answer logins with a token without rights instead of etcd's
+    /// error: `--accept-logins-without-auth`.
+    pub accepts_logins_while_off: bool,
 }
 
 /// The kind of tokens.
@@ -68,7 +71,11 @@ impl Authentication {
 
 impl Default for Authentication {
     fn default() -> Self {
-        Self { tokens: TokenKind::Simple { ttl: TOKEN_TTL }, bcrypt_cost: Self::BCRYPT_COST }
+        Self {
+            tokens: TokenKind::Simple { ttl: TOKEN_TTL },
+            bcrypt_cost: Self::BCRYPT_COST,
+            accepts_logins_while_off: false,
+        }
     }
 }
 

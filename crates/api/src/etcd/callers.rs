@@ -27,6 +27,9 @@ const TOKEN_HEADERS: [&str; 2] = ["token", "authorization"];
 const BEARER: &str = "Bearer ";
 /// Set by etcd's JSON gateway. The certificate of its connection is its own, not the client's.
 const GATEWAY_HEADER: &str = "grpcgateway-accept";
+/// The token for logins while authentication is off. It has the form of no real token, so clients
+/// log in again once authentication is enabled.
+const PLACEHOLDER_TOKEN: &str = "authentication-is-not-enabled";
 /// How often a password is checked again because the users changed meanwhile.
 const PASSWORD_CHECKS_MAX: usize = 5;
 
@@ -175,6 +178,9 @@ impl Callers {
         loop {
             let auth = accounts.auth();
             if !auth.is_enabled() {
+                if self.config.accepts_logins_while_off {
+                    return Ok(PLACEHOLDER_TOKEN.to_owned());
+                }
                 return Err(AuthError::NotEnabled.into());
             }
             let hash = auth.user(user).and_then(User::password).cloned();

@@ -27,7 +27,8 @@ pub(super) fn authentication(options: &AuthOptions) -> Result<Authentication, St
         );
         bcrypt_cost = Authentication::BCRYPT_COST;
     }
-    Ok(Authentication { tokens, bcrypt_cost })
+    let accepts_logins_while_off = options.accepts_logins_while_off;
+    Ok(Authentication { tokens, bcrypt_cost, accepts_logins_while_off })
 }
 
 fn keys(options: &JwtOptions) -> Result<JwtKeys, StartError> {

@@ -93,6 +93,22 @@ fn check_denied<T: std::fmt::Debug>(result: Result<T, Status>) {
     check_refused(result, Code::PermissionDenied, "permission denied");
 }
 
+/// jetcd and the `etcd3` clients give up if a login fails, even if they need none.
+#[tokio::test]
+async fn a_login_without_authentication_succeeds_on_request_and_grants_nothing() {
+    let usual = Cluster::start(1).await;
+    let refused = token(&usual, 0, (ROOT, "any")).await;
+    check_refused(refused, Code::FailedPrecondition, "authentication is not enabled");
+
+    let cluster = Cluster::start_with(1, &[QUICK_HASHES, "--accept-logins-without-auth"]).await;
+    let early = token(&cluster, 0, (ROOT, "any")).await.expect("the flag allows it");
+    cluster.kv(0).range(with(&early, range("a"))).await.expect("authentication is off");
+    set_up(&cluster).await;
+    let late = cluster.kv(0).range(with(&early, range("a"))).await;
+    check_refused(late, Code::Unauthenticated, "invalid auth token");
+    token(&cluster, 0, (ROOT, "any")).await.expect_err("passwords count now");
+}
+
 #[tokio::test]
 async fn a_token_is_valid_on_every_member_until_the_password_changes() {
     let mut cluster = Cluster::start_with(3, &[QUICK_HASHES]).await;

@@ -193,6 +193,7 @@ const FLAGS: &[Flag] = &[
     text("auth-token", "simple", "simple, or jwt,sign-method=METHOD,priv-key=FILE"),
     number("auth-token-ttl", "300", "validity of unused simple tokens in seconds"),
     number("bcrypt-cost", "10", "cost of new hashes of passwords, from 4 to 31"),
+    switch("accept-logins-without-auth", "false", "let logins succeed while authentication is off"),
     text("log-level", "info", "debug, info, warn or error"),
     text("log-format", "json", "json or console"),
     text("log-outputs", "stderr", "comma-separated: stderr, stdout or file paths"),

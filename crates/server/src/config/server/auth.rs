@@ -17,6 +17,8 @@ pub struct AuthOptions {
     pub tokens: TokenOptions,
     /// The cost of new hashes of passwords: `--bcrypt-cost`.
     pub bcrypt_cost: u32,
+    /// Whether logins succeed while authentication is off: `--accept-logins-without-auth`.
+    pub accepts_logins_while_off: bool,
 }
 
 /// The kind of tokens.
@@ -56,7 +58,8 @@ impl AuthOptions {
             _ => return Err(ConfigError::TokenKind(kind.to_owned())),
         };
         let bcrypt_cost = u32::try_from(or_default(flags, "bcrypt-cost")).unwrap_or(u32::MAX);
-        Ok(Self { tokens, bcrypt_cost })
+        let accepts_logins_while_off = flags.is_on("accept-logins-without-auth");
+        Ok(Self { tokens, bcrypt_cost, accepts_logins_while_off })
     }
 }
 
