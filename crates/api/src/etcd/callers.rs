@@ -83,7 +83,7 @@ impl Callers {
     }
 
     /// Adds the author to a request, and checks whether it may call the method.
-    async fn admit(&self, request: &mut http::Request<Body>) -> Result<(), ApiError> {
+    pub(super) async fn admit<B>(&self, request: &mut http::Request<B>) -> Result<(), ApiError> {
         let access = Access::of(request.uri().path());
         if access == Access::Open {
             return Ok(());

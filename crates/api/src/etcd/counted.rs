@@ -2,7 +2,7 @@
 //! is in the trailers, which no service sees.
 
 use std::convert::Infallible;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
@@ -10,17 +10,21 @@ use axum::Router;
 use axum::body::{Body, Bytes, HttpBody};
 use http_body::{Frame, SizeHint};
 use opentelemetry::trace::FutureExt;
-use tonic::Status;
 use tonic::codegen::http::{Request, Response};
 use tonic::codegen::{BoxFuture, Service};
+use tonic::{Code, Status};
 
+use super::callers::CertificateName;
+use super::direct::{DirectCalls, DirectRequest, Peeked, success};
+use super::transport_errors::{Deadline, within};
 use crate::metrics::{Call, Metrics};
-use crate::traces::{RequestSpan, RequestTracer};
+use crate::traces::{RequestSpan, RequestTracer, ServedAt};
 
 /// All services of the client port, with metrics and traces of their calls. Cheap to clone.
 #[derive(Clone)]
 pub struct CountedServices {
     services: Router,
+    direct: Option<Arc<DirectCalls>>,
     metrics: Arc<Metrics>,
     tracer: Option<RequestTracer>,
 }
@@ -28,13 +32,61 @@ pub struct CountedServices {
 impl CountedServices {
     /// Counts the calls of `services` in `metrics`.
     pub fn new(services: Router, metrics: Arc<Metrics>) -> Self {
-        Self { services, metrics, tracer: None }
+        Self { services, direct: None, metrics, tracer: None }
     }
 
     /// Also traces the calls.
     #[must_use]
     pub fn traced(self, tracer: Option<RequestTracer>) -> Self {
         Self { tracer, ..self }
+    }
+
+    /// Lets [`serve`](Self::serve) answer frequent calls without the router, unless calls are traced.
+    #[must_use]
+    pub fn with_direct_calls(self, direct: DirectCalls) -> Self {
+        Self { direct: Some(Arc::new(direct)), ..self }
+    }
+
+    /// Answers a gRPC request from a client's connection, within the client's deadline.
+    pub async fn serve(
+        &self,
+        request: Request<Body>,
+        served_at: &ServedAt,
+        certificate: &CertificateName,
+    ) -> Response<Body> {
+        let deadline = Deadline::of(request.headers());
+        let mut request = request.map(Peeked::new);
+        if let (Some(direct), None) = (&self.direct, &self.tracer) {
+            let read = within(deadline, pin!(DirectRequest::read(&mut request))).await;
+            if let Ok(Some((message, bytes))) = read {
+                let call = self.metrics.grpc.begin(request.uri().path());
+                call.received(bytes);
+                let answer = pin!(direct.answer(request.map(drop), certificate, message));
+                return end_direct_call(call, within(deadline, answer).await.flatten());
+            }
+        }
+        let extensions = request.extensions_mut();
+        extensions.insert(served_at.clone());
+        extensions.insert(certificate.clone());
+        if let Some(deadline) = deadline {
+            extensions.insert(deadline);
+        }
+        let Ok(response) = self.clone().call(request.map(Body::new)).await;
+        response
+    }
+}
+
+fn end_direct_call(mut call: Call, answer: Result<Bytes, Status>) -> Response<Body> {
+    match answer {
+        Ok(message) => {
+            call.sent(message.len());
+            call.end(Code::Ok);
+            success(message)
+        }
+        Err(status) => {
+            call.end(status.code());
+            status.into_http()
+        }
     }
 }
 

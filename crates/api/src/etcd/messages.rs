@@ -21,7 +21,7 @@ use super::error::ApiError;
 use super::request_bytes::RequestBytes;
 
 /// The header that names the compression of the request's messages.
-const ENCODING: &str = "grpc-encoding";
+pub(super) const ENCODING: &str = "grpc-encoding";
 /// The header that names the compressions that the client can read.
 const ACCEPTED: &str = "grpc-accept-encoding";
 const GZIP: &[u8] = b"gzip";
@@ -29,7 +29,7 @@ const GZIP: &[u8] = b"gzip";
 const IDENTITY: &[u8] = b"identity";
 
 /// Length of the prefix of a message: a flag for compression, and the message's length.
-const PREFIX_BYTES: usize = 5;
+pub(super) const PREFIX_BYTES: usize = 5;
 const COMPRESSED: u8 = 1;
 
 /// Prepares a request whose messages may be compressed. Counts them in `bytes`, one at a time.

@@ -13,6 +13,7 @@ mod cluster;
 mod convert;
 mod corruption;
 mod counted;
+mod direct;
 mod downgrade;
 mod election;
 mod error;
@@ -57,6 +58,7 @@ pub use watch::WatchLimits;
 pub use self::callers::CertificateName;
 pub use self::corruption::{CorruptionChecks, check_for_corruption};
 pub use self::counted::CountedServices;
+pub use self::direct::DirectCalls;
 pub use self::format_level::support_latest_format;
 pub use self::publish::{follow_upgrade, publish};
 
@@ -190,17 +192,18 @@ pub fn routes(
     info: Arc<ClusterInfo>,
     health: &Health,
 ) -> Routes {
-    routes_with(handle, lessor, info, health, Authentication::default())
+    routes_with(handle, lessor, info, health, Authentication::default()).0
 }
 
-/// As [`routes`], with these passwords and tokens.
+/// As [`routes`], with these passwords and tokens. Also returns the short way to the same
+/// services.
 pub fn routes_with(
     handle: Handle<KvMachine>,
     lessor: Arc<Lessor>,
     info: Arc<ClusterInfo>,
     health: &Health,
     authentication: Authentication,
-) -> Routes {
+) -> (Routes, DirectCalls) {
     let message_bytes_max =
         info.limits.request_bytes_max.saturating_add(info.limits.message_overhead_bytes);
     let gate = Arc::new(Gate::new(handle, info));
@@ -227,10 +230,10 @@ pub fn routes_with(
     let lease = served!(LeaseServer, lease);
     let cluster = served!(ClusterServer, cluster::ClusterService { gate: Arc::clone(&gate) });
     let auth = served!(AuthServer, auth::AuthService { callers: Arc::clone(&callers) });
-    let queue = queue::Queue::new(gate, watch.hub(), lessor);
+    let queue = queue::Queue::new(Arc::clone(&gate), watch.hub(), lessor);
     let lock = served!(LockServer, lock::LockService { queue: queue.clone() });
     let election = served!(ElectionServer, election::ElectionService { queue });
-    Routes::new(health)
+    let routes = Routes::new(health)
         .add_service(lock)
         .add_service(election)
         .add_service(kv)
@@ -238,7 +241,8 @@ pub fn routes_with(
         .add_service(cluster)
         .add_service(auth)
         .add_service(InEtcdWords::new(Guarded::new(watch, &callers), message_bytes_max))
-        .add_service(lease)
+        .add_service(lease);
+    (routes, DirectCalls { kv: kv::KvService { gate }, callers })
 }
 
 /// The response of a method that is not implemented yet.

@@ -13,7 +13,7 @@ use super::error::ApiError;
 /// Further ones are refused. A single request may exceed it.
 const LARGE_REQUESTS_BYTES_MAX: usize = 128 << 20;
 /// Requests up to this size do not count. The replica limits their number.
-const SMALL_REQUEST_BYTES_MAX: usize = 4 << 10;
+pub(super) const SMALL_REQUEST_BYTES_MAX: usize = 4 << 10;
 
 static LARGE_REQUESTS: Budget = Budget::new(LARGE_REQUESTS_BYTES_MAX);
 

@@ -1,11 +1,9 @@
 //! Wraps each service, so that its transport behaves as Go's gRPC library, which etcd uses. Errors
 //! of the transport get the wording that etcd's clients know: the transport itself refuses messages
 //! that are too long, and gives up a request at the client's deadline.
-//!
-//! tonic's own deadline acts outside of all services, so its response cannot be changed there.
-//! Instead, the deadline is recorded before tonic starts its timer, and so passes first.
 
 use std::convert::Infallible;
+use std::pin::pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -30,16 +28,34 @@ pub const DEADLINE_TEXT: &str = "context deadline exceeded";
 
 /// When the client of a request stops waiting.
 #[derive(Clone, Copy)]
-struct Deadline(Instant);
+pub(super) struct Deadline(Instant);
 
-/// Records the client's deadline in the request. Call it as soon as the request arrives.
+impl Deadline {
+    /// For a request that arrives now. An invalid header is ignored, as by tonic.
+    pub(super) fn of(headers: &http::HeaderMap) -> Option<Self> {
+        let patience = parse_timeout(headers.get(TIMEOUT_HEADER)?.to_str().ok()?)?;
+        Some(Self(Instant::now() + patience))
+    }
+}
+
+/// Gives up the work at the deadline, if there is one. The work is pinned by the caller, so that
+/// this future stays small.
+pub(super) async fn within<T>(
+    deadline: Option<Deadline>,
+    work: impl Future<Output = T> + Unpin,
+) -> Result<T, Status> {
+    let Some(Deadline(at)) = deadline else { return Ok(work.await) };
+    timeout_at(at, work).await.map_err(|_elapsed| Status::deadline_exceeded(DEADLINE_TEXT))
+}
+
+/// Records the client's deadline in the request, for a host that uses tonic's server. Call it as
+/// soon as the request arrives: the deadline must pass before tonic's, whose error has other words.
 ///
 /// # Errors
 /// None. An invalid header is ignored, as by tonic.
 pub fn note_deadline(mut request: Request<()>) -> Result<Request<()>, Status> {
-    let header = request.metadata().get(TIMEOUT_HEADER).and_then(|value| value.to_str().ok());
-    if let Some(patience) = header.and_then(parse_timeout) {
-        request.extensions_mut().insert(Deadline(Instant::now() + patience));
+    if let Some(deadline) = Deadline::of(request.metadata().as_ref()) {
+        request.extensions_mut().insert(deadline);
     }
     Ok(request)
 }
@@ -107,14 +123,9 @@ where
         Box::pin(async move {
             // The request counts until it is answered.
             let _bytes = bytes;
-            let response = match deadline {
-                None => answer.await?,
-                Some(Deadline(at)) => match timeout_at(at, answer).await {
-                    Ok(answer) => answer?,
-                    Err(_elapsed) => {
-                        return Ok(Status::deadline_exceeded(DEADLINE_TEXT).into_http());
-                    }
-                },
+            let response = match within(deadline, pin!(answer)).await {
+                Ok(answer) => answer?,
+                Err(late) => return Ok(late.into_http()),
             };
             // Only a call that fails at once has its status in the headers.
             let refused = Status::from_header_map(response.headers()).as_ref().and_then(reword);

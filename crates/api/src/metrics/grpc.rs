@@ -2,6 +2,7 @@
 //! the start, so that counting a call costs a lookup and an atomic.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::time::Instant;
 
 use prometheus_client::metrics::counter::Counter;
@@ -40,12 +41,12 @@ const HANDLING_SECONDS: [f64; 11] = [0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1
 /// See the module.
 #[derive(Debug)]
 pub struct GrpcMetrics {
-    methods: HashMap<String, MethodMetrics>,
+    methods: HashMap<String, Arc<MethodMetrics>>,
     received_bytes: Counter,
     sent_bytes: Counter,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 struct MethodMetrics {
     started: Counter,
     /// By status code.
@@ -56,7 +57,7 @@ struct MethodMetrics {
 /// A call in progress. If it is dropped before [`end`](Self::end), its client has cancelled it.
 #[derive(Debug)]
 pub struct Call {
-    method: Option<MethodMetrics>,
+    method: Option<Arc<MethodMetrics>>,
     received_bytes: Counter,
     sent_bytes: Counter,
     began: Instant,
@@ -87,7 +88,7 @@ impl GrpcMetrics {
                 handled: CODES.iter().map(with_code).collect(),
                 handling: extensive.then(|| handling.get_or_create_owned(&labels.to_vec())),
             };
-            by_path.insert(path, metrics);
+            by_path.insert(path, Arc::new(metrics));
         }
         registry.register("grpc_server_started", "gRPC calls started", started);
         registry.register("grpc_server_handled", "gRPC calls completed, by status code", handled);
@@ -130,6 +131,11 @@ impl Call {
         self.received_bytes.clone()
     }
 
+    /// Counts bytes from the client.
+    pub fn received(&self, bytes: usize) {
+        self.received_bytes.inc_by(bytes as u64);
+    }
+
     /// Counts bytes that were sent to the client.
     pub fn sent(&self, bytes: usize) {
         self.sent_bytes.inc_by(bytes as u64);
@@ -141,7 +147,7 @@ impl Call {
             if let Some(count) = method.handled.get(code as usize) {
                 count.inc();
             }
-            if let Some(handling) = method.handling {
+            if let Some(handling) = &method.handling {
                 handling.observe(self.began.elapsed().as_secs_f64());
             }
         }

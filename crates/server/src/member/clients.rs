@@ -2,13 +2,17 @@
 //! has its own ports. Metrics ports serve only metrics and health checks.
 
 use std::convert::Infallible;
+use std::pin::pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
 use std::time::Duration;
 
 use axum::Router;
 use axum::body::Body;
-use quorate_api::etcd::{ClusterInfo, CountedServices, Probe, note_deadline};
+use hyper::body::Incoming;
+use hyper::service::service_fn;
+use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use hyper_util::server::conn::auto::Builder;
+use quorate_api::etcd::{ClusterInfo, CountedServices, DirectCalls, Probe};
 use quorate_api::gateway;
 use quorate_api::http::{Access, Site, client_pages, metrics_pages};
 use quorate_api::machine::KvMachine;
@@ -19,13 +23,15 @@ use quorate_node::socket::Listener;
 use quorate_node::tls::TlsServer;
 use quorate_replica::Readiness;
 use tokio::sync::watch;
+use tokio::task::JoinSet;
 use tonic::Status;
+use tonic::codegen::Service as _;
 use tonic::codegen::http::{Request, Response, header};
-use tonic::codegen::{BoxFuture, Service};
-use tonic::service::{InterceptorLayer, Routes};
-use tonic::transport::Server;
+use tonic::service::Routes;
 
-use super::connections::{ConnectionInfo, ConnectionLimit, PingIntervals, accept};
+use super::connections::{
+    ClientConnection, ConnectionInfo, ConnectionLimit, PingIntervals, accept,
+};
 use crate::COMMIT;
 use crate::config::ConnectionOptions;
 
@@ -82,7 +88,7 @@ pub(super) struct ClientServices {
 impl ClientServices {
     pub(super) fn new(
         handle: Handle<KvMachine>,
-        routes: Routes,
+        (routes, direct): (Routes, DirectCalls),
         info: &Arc<ClusterInfo>,
         (metrics, tracer): (&Arc<Metrics>, Option<RequestTracer>),
         (access, gateway): (Access, bool),
@@ -91,7 +97,9 @@ impl ClientServices {
         let router = router.fallback(async || {
             Status::unimplemented("unknown service or method").into_http::<Body>()
         });
-        let services = CountedServices::new(router, Arc::clone(metrics)).traced(tracer);
+        let services = CountedServices::new(router, Arc::clone(metrics))
+            .with_direct_calls(direct)
+            .traced(tracer);
         let limits = &info.limits;
         let message_bytes_max =
             limits.request_bytes_max.saturating_add(limits.message_overhead_bytes);
@@ -101,17 +109,17 @@ impl ClientServices {
         Self { services, site, access, gateway }
     }
 
-    fn router(&self, traffic: Traffic, secure: bool) -> Router {
+    fn front(&self, traffic: Traffic, secure: bool) -> Front {
         let pages = || {
             let gateway = self.gateway.clone();
             client_pages(self.site.clone(), self.access.clone(), secure, gateway)
         };
-        let front = |pages| Front { services: self.services.clone(), pages };
+        let services = Some(self.services.clone());
         match traffic {
-            Traffic::Both => Router::new().fallback_service(front(pages())),
-            Traffic::Grpc => Router::new().fallback_service(front(Router::new())),
-            Traffic::Http => pages(),
-            Traffic::Metrics => metrics_pages(self.site.clone()),
+            Traffic::Both => Front { services, pages: pages() },
+            Traffic::Grpc => Front { services, pages: Router::new() },
+            Traffic::Http => Front { services: None, pages: pages() },
+            Traffic::Metrics => Front { services: None, pages: metrics_pages(self.site.clone()) },
         }
     }
 }
@@ -120,30 +128,77 @@ impl ClientServices {
 /// browsers use HTTP/2 as well.
 #[derive(Clone)]
 struct Front {
-    services: CountedServices,
+    services: Option<CountedServices>,
     pages: Router,
 }
 
-impl Service<Request<Body>> for Front {
-    type Response = Response<Body>;
-    type Error = Infallible;
-    type Future = BoxFuture<Self::Response, Self::Error>;
-
-    fn poll_ready(&mut self, _context: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
-        Poll::Ready(Ok(()))
-    }
-
-    fn call(&mut self, mut request: Request<Body>) -> Self::Future {
-        if let Some((served_at, name)) = request.extensions_mut().remove::<ConnectionInfo>() {
-            request.extensions_mut().insert(served_at);
-            request.extensions_mut().insert(name);
-        }
+impl Front {
+    async fn answer(
+        &self,
+        request: Request<Body>,
+        (served_at, name): &ConnectionInfo,
+    ) -> Response<Body> {
         let content = request.headers().get(header::CONTENT_TYPE);
-        if content.is_some_and(|content| content.as_bytes().starts_with(GRPC)) {
-            return self.services.call(request);
+        if let Some(services) = &self.services
+            && content.is_some_and(|content| content.as_bytes().starts_with(GRPC))
+        {
+            return services.serve(request, served_at, name).await;
         }
-        Box::pin(self.pages.call(request))
+        let Ok(page) = self.pages.clone().call(request).await;
+        page
     }
+
+    /// Serves a connection until it ends. A member that stops accepts no new requests on it.
+    async fn serve(
+        self,
+        connection: ClientConnection,
+        options: ConnectionOptions,
+        mut stopping: watch::Receiver<bool>,
+    ) {
+        let shared = Arc::new((self, connection.info()));
+        let service = service_fn(|request: Request<Incoming>| {
+            let shared = Arc::clone(&shared);
+            // Boxed, because hyper and tokio move the future several times.
+            Box::pin(async move {
+                let (front, info) = &*shared;
+                Ok::<_, Infallible>(front.answer(request.map(Body::new), info).await)
+            })
+        });
+        let protocols = protocols(options);
+        let mut serving = pin!(protocols.serve_connection(TokioIo::new(connection), service));
+        let stop = async { drop(stopping.wait_for(|&stop| stop).await) };
+        let ended = tokio::select! {
+            ended = &mut serving => ended,
+            () = stop => {
+                serving.as_mut().graceful_shutdown();
+                serving.await
+            }
+        };
+        if let Err(error) = ended {
+            tracing::debug!(%error, "client connection failed");
+        }
+    }
+}
+
+/// The settings of HTTP/1.1 and HTTP/2.
+fn protocols(options: ConnectionOptions) -> Builder<TokioExecutor> {
+    let mut protocols = Builder::new(TokioExecutor::new());
+    // With a timer, clients have 30 seconds to send the head of a request.
+    protocols.http1().timer(TokioTimer::new());
+    protocols
+        .http2()
+        .timer(TokioTimer::new())
+        .max_concurrent_streams(options.streams_max)
+        .max_header_list_size(HEADER_BYTES_MAX)
+        .max_pending_accept_reset_streams(CANCELLED_CALLS_MAX)
+        // As in tonic's server: refused requests do not end a connection.
+        .max_local_error_reset_streams(None)
+        // hyper derives its limit for waiting small messages from this. With the default, a client
+        // with thousands of concurrent requests would be disconnected.
+        .initial_connection_window_size(options.waiting_bytes_max)
+        .keep_alive_interval(Duration::from_millis(options.keepalive_interval_ms))
+        .keep_alive_timeout(Duration::from_millis(options.keepalive_timeout_ms));
+    protocols
 }
 
 /// Serves a port from when the member admits clients until it stops, then finishes the current
@@ -164,31 +219,22 @@ pub(super) async fn serve_clients(
             return;
         }
     }
-    let address = listener.address();
-    let stop = async move {
-        let _ = stopping.wait_for(|&stop| stop).await;
-    };
+    // A port with and without TLS checks host names like a plain one.
+    let front = services.front(traffic, !plain);
     let pings = traffic.ping_intervals(options.ping_interval_min_ms);
-    let accepted = accept(listener, (tls, plain, names_users), limit, pings);
-    let served = Server::builder()
-        // With HTTP/1.1, clients have 30 seconds to send the head of a request.
-        .accept_http1(true)
-        .max_concurrent_streams(options.streams_max)
-        .http2_max_header_list_size(HEADER_BYTES_MAX)
-        .http2_max_pending_accept_reset_streams(Some(CANCELLED_CALLS_MAX))
-        // hyper derives its limit for waiting small messages from this. With the default, a client
-        // with thousands of concurrent requests would be disconnected.
-        .initial_connection_window_size(options.waiting_bytes_max)
-        .http2_keepalive_interval(Some(Duration::from_millis(options.keepalive_interval_ms)))
-        .http2_keepalive_timeout(Some(Duration::from_millis(options.keepalive_timeout_ms)))
-        .layer(InterceptorLayer::new(note_deadline))
-        // A port with and without TLS checks host names like a plain one.
-        .add_routes(Routes::from(services.router(traffic, !plain)))
-        .serve_with_incoming_shutdown(accepted, stop)
-        .await;
-    if let Err(error) = served {
-        tracing::error!(?address, %error, "stopped serving clients on this address");
+    let mut accepted = accept(listener, (tls, plain, names_users), limit, pings);
+    let (mut connections, mut stop) = (JoinSet::new(), stopping.clone());
+    loop {
+        tokio::select! {
+            Some(connection) = accepted.recv() => {
+                connections.spawn(front.clone().serve(connection, options, stopping.clone()));
+            }
+            Some(_ended) = connections.join_next() => {}
+            _ = stop.wait_for(|&stop| stop) => break,
+        }
     }
+    drop(accepted);
+    while connections.join_next().await.is_some() {}
 }
 
 #[cfg(test)]

@@ -17,8 +17,6 @@ use quorate_node::tls::{Stream, TlsServer, explain, is_closed};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::time::{Instant, Sleep};
-use tokio_stream::wrappers::ReceiverStream;
-use tonic::transport::server::Connected;
 
 use super::authority::AuthorityRepair;
 use super::pings::PingPolicy;
@@ -107,7 +105,7 @@ pub(super) struct PingIntervals {
     pub(super) tls_min_ms: u64,
 }
 
-/// Returns the connections that arrive at the listener, until the stream is dropped. Connections
+/// Returns the connections that arrive at the listener, until the receiver is dropped. Connections
 /// beyond the limit are closed at once, so that their clients try another member. If `plain` is set
 /// as well as `tls`, the first byte of a connection decides.
 pub(super) fn accept(
@@ -115,7 +113,7 @@ pub(super) fn accept(
     (tls, plain, names_users): (Option<TlsServer>, bool, bool),
     limit: ConnectionLimit,
     pings: PingIntervals,
-) -> ReceiverStream<io::Result<ClientConnection>> {
+) -> mpsc::Receiver<ClientConnection> {
     let (accepted, connections) = mpsc::channel(ACCEPTED_WAITING_MAX);
     let rejections = RateLimit::default();
     let port = Arc::new(Port { tls, plain, names_users, pings, rejections, accepted });
@@ -152,7 +150,7 @@ pub(super) fn accept(
             }
         }
     });
-    ReceiverStream::new(connections)
+    connections
 }
 
 /// A port for clients. Every connection is opened in a task of its own, so that a slow TLS
@@ -166,7 +164,7 @@ struct Port {
     names_users: bool,
     pings: PingIntervals,
     rejections: RateLimit,
-    accepted: mpsc::Sender<io::Result<ClientConnection>>,
+    accepted: mpsc::Sender<ClientConnection>,
 }
 
 impl Port {
@@ -185,7 +183,7 @@ impl Port {
                 let mut connection = ClientConnection::new(stream, permit, ping_interval_min_ms);
                 connection.name = CertificateName(name.into());
                 // This fails only while the member stops.
-                let _ = self.accepted.send(Ok(connection)).await;
+                let _ = self.accepted.send(connection).await;
             }
             Ok(Err(error)) if is_closed(&error) => {
                 tracing::debug!(%remote, %error, "client closed a connection during the handshake");
@@ -231,6 +229,10 @@ impl ClientConnection {
         Self { stream, silence, pings, authority, name, _permit: permit }
     }
 
+    pub(super) fn info(&self) -> ConnectionInfo {
+        (ServedAt(self.stream.socket().local_address()), self.name.clone())
+    }
+
     /// Ends the connection of a client that pings too often. Sends the reason if that is possible
     /// at once.
     fn abort(&mut self, context: &mut Context<'_>) -> io::Error {
@@ -240,15 +242,6 @@ impl ClientConnection {
             let _ = Pin::new(stream).poll_flush(context);
         }
         io::Error::from(io::ErrorKind::ConnectionAborted)
-    }
-}
-
-impl Connected for ClientConnection {
-    type ConnectInfo = ConnectionInfo;
-
-    /// Becomes an extension of each request.
-    fn connect_info(&self) -> ConnectionInfo {
-        (ServedAt(self.stream.socket().local_address()), self.name.clone())
     }
 }
 
