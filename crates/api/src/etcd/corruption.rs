@@ -94,8 +94,8 @@ impl<'a> Checker<'a> {
     }
 
     async fn check_after_start(&mut self) {
-        let mut status = self.gate.handle().status_changes();
-        let _ = status.wait_for(|status| status.role.leader.is_some()).await;
+        let mut role = self.gate.handle().role_changes();
+        let _ = role.wait_for(|role| role.leader.is_some()).await;
         // With an answer missing, two members that differ could not tell which of them is wrong.
         for _ in 0..START_ATTEMPTS_MAX {
             if Survey::of_digests(self.gate).await.is_ok_and(|survey| survey.is_complete()) {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use quorate_kv::{RangeRequest, RangeResponse, Revision, TxnRequest, TxnResponse};
 use quorate_node::runtime::{Handle, Query};
-use quorate_raft::{ChangeRefusal, ConfigurationChange, NodeId, Role, Status};
+use quorate_raft::{ChangeRefusal, ConfigurationChange, NodeId, Role, RoleStatus, Status};
 use tokio::sync::{OnceCell, watch};
 use tokio::time::{Instant, sleep_until, timeout};
 use tonic::Request;
@@ -70,10 +70,10 @@ impl Gate {
         if !needs_leader {
             return std::future::pending().await;
         }
-        let mut status = self.handle.status_changes();
+        let mut role = self.handle.role_changes();
         // The member outlives its streams.
-        while status.wait_for(|status| status.role.leader.is_none()).await.is_ok() {
-            let found = status.wait_for(|status| status.role.leader.is_some());
+        while role.wait_for(|role| role.leader.is_none()).await.is_ok() {
+            let found = role.wait_for(|role| role.leader.is_some());
             if timeout(patience, found).await.is_err() {
                 return;
             }
@@ -100,7 +100,7 @@ impl Gate {
         }
         if Self::needs_leader(metadata) {
             let patience = Duration::from_millis(self.info.limits.leaderless_ms_max);
-            leader_within(patience, self.handle.status_changes()).await?;
+            leader_within(patience, self.handle.role_changes()).await?;
         }
         Ok(request.into_inner())
     }
@@ -280,10 +280,10 @@ impl Gate {
         if !self.read(true, is_voter).await? {
             return Err(ApiError::BadLeaderTransferee);
         }
-        let status = self.handle.status_changes();
+        let role = self.handle.role_changes();
         self.handle.transfer_leadership(to).await;
-        let leads = |status: &Status| status.role.leader == Some(to);
-        self.wait_for(status, leads, ApiError::LeaderTransferTimedOut).await
+        let leads = |role: &RoleStatus| role.leader == Some(to);
+        self.wait_for(role, leads, ApiError::LeaderTransferTimedOut).await
     }
 
     /// Waits until this member has removed everything that a compaction at `revision` made
@@ -320,9 +320,9 @@ impl Gate {
 /// Waits until the member knows a leader.
 async fn leader_within(
     patience: Duration,
-    mut status: watch::Receiver<Status>,
+    mut role: watch::Receiver<RoleStatus>,
 ) -> Result<(), ApiError> {
-    match timeout(patience, status.wait_for(|status| status.role.leader.is_some())).await {
+    match timeout(patience, role.wait_for(|role| role.leader.is_some())).await {
         Ok(Ok(_)) => Ok(()),
         Ok(Err(_stopped)) => Err(ApiError::Stopped),
         Err(_elapsed) => Err(ApiError::NoLeader),
@@ -349,22 +349,12 @@ async fn pause_after(error: ApiError, deadline: Instant) -> Result<(), ApiError>
 
 #[cfg(test)]
 mod tests {
-    use quorate_raft::{EntryId, LogIndex, RoleStatus, Term};
+    use quorate_raft::Term;
 
     use super::*;
 
-    fn status(leader: Option<NodeId>) -> Status {
-        let none = LogIndex(0);
-        Status {
-            id: NodeId(2),
-            role: RoleStatus { role: Role::Follower, term: Term(1), leader },
-            vote: None,
-            last: EntryId::default(),
-            durable: none,
-            commit: none,
-            applied: none,
-            compacted: EntryId::default(),
-        }
+    fn status(leader: Option<NodeId>) -> RoleStatus {
+        RoleStatus { role: Role::Follower, term: Term(1), leader }
     }
 
     #[tokio::test]

@@ -19,9 +19,9 @@ impl Lessor {
         asked: &[LeaseAsked],
     ) -> Result<Vec<Option<LeaseTime>>, LeaseError> {
         let deadline = self.deadline();
-        let mut status = self.handle.status_changes();
+        let mut role = self.handle.role_changes();
         loop {
-            let leader = status.borrow_and_update().role.leader;
+            let leader = role.borrow_and_update().leader;
             let answer = match leader {
                 None => Err(LeaseError::NoLeader),
                 Some(leader) if leader == self.member => {
@@ -37,7 +37,7 @@ impl Lessor {
             if wake >= deadline {
                 return Err(error);
             }
-            if let Ok(Err(_stopped)) = timeout_at(wake, status.changed()).await {
+            if let Ok(Err(_stopped)) = timeout_at(wake, role.changed()).await {
                 return Err(LeaseError::Stopped);
             }
         }

@@ -24,10 +24,10 @@ impl Lessor {
     pub(super) async fn expire(self: Arc<Self>) {
         let LeaseConfig { expired_leases_max, retry_ms, .. } = self.config;
         let mut expiry = LeaseExpiry::new(expired_leases_max, retry_ms);
-        let mut status = self.handle.status_changes();
+        let mut role = self.handle.role_changes();
         let mut under_way: UnderWay<'_> = None;
         loop {
-            status.borrow_and_update();
+            role.borrow_and_update();
             let (leads, now_ms) = (self.leads(), self.clock.now_ms());
             let step = expiry.step(&mut self.clock.deadlines(), leads, now_ms);
             let next_ms = match step {
@@ -53,7 +53,7 @@ impl Lessor {
             };
             let idle = under_way.is_none();
             tokio::select! {
-                changed = status.changed() => {
+                changed = role.changed() => {
                     if changed.is_err() {
                         return;
                     }

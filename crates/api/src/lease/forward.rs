@@ -65,8 +65,8 @@ impl Lessor {
         if !self.handle.send_lease_message(leader, request) {
             return Err(LeaseError::LeaderChanged);
         }
-        let mut status = self.handle.status_changes();
-        let another = status.wait_for(|status| status.role.leader != Some(leader));
+        let mut role = self.handle.role_changes();
+        let another = role.wait_for(|role| role.leader != Some(leader));
         // The request may be lost with its connection, so it is repeated after a while.
         let patience = Instant::now() + Duration::from_millis(self.config.leader_allowance_ms);
         let outcome = tokio::select! {

@@ -175,6 +175,7 @@ impl<M: HostedMachine> Consensus<M> {
             .readiness
             .send_if_modified(|held| std::mem::replace(held, readiness) != readiness);
         let status = replica.status();
+        let role = status.role;
         self.shared.status.send_if_modified(|held| {
             let leader = status.role.leader;
             if leader.is_some() && leader != held.role.leader {
@@ -184,6 +185,8 @@ impl<M: HostedMachine> Consensus<M> {
             *held = status;
             changed
         });
+        // After the status, which the woken tasks may read.
+        self.shared.role.send_if_modified(|held| std::mem::replace(held, role) != role);
     }
 
     fn apply(&self, entries: Vec<(Entry, Option<Waiter<M>>)>) {

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use quorate_raft::{
     Configuration, ConfigurationChange, DropReason, ElectionTimeout, Load, NodeId, ReadFailure,
-    Status,
+    RoleStatus, Status,
 };
 use quorate_replica::{Event, Readiness, StateMachine};
 use thiserror::Error;
@@ -43,6 +43,7 @@ pub(super) struct Shared<M: StateMachine> {
     pub(super) long_reads: Arc<Semaphore>,
     pub(super) source: Option<Source<M>>,
     pub(super) status: watch::Sender<Status>,
+    pub(super) role: watch::Sender<RoleStatus>,
     pub(super) readiness: watch::Sender<Readiness>,
     pub(super) stopped: watch::Sender<Option<StopReason>>,
     /// Set by [`Handle::lease_messages`].
@@ -284,6 +285,11 @@ impl<M: HostedMachine> Handle<M> {
     /// Watches the status. Intermediate values may be skipped.
     pub fn status_changes(&self) -> watch::Receiver<Status> {
         self.shared.status.subscribe()
+    }
+
+    /// Watches role, term and leader. Unlike the status, they do not change with every entry.
+    pub fn role_changes(&self) -> watch::Receiver<RoleStatus> {
+        self.shared.role.subscribe()
     }
 
     /// Watches whether the member can serve clients.

@@ -131,8 +131,9 @@ impl<T> Mailbox<T> {
         self.lock().items.len()
     }
 
-    fn wake(&self, state: MutexGuard<'_, State<T>>) {
-        let reader_waits = state.reader_waits;
+    fn wake(&self, mut state: MutexGuard<'_, State<T>>) {
+        // Only the first writer makes the system call, however long the reader takes to wake up.
+        let reader_waits = std::mem::take(&mut state.reader_waits);
         drop(state);
         if reader_waits {
             self.changed.notify_one();

@@ -154,6 +154,7 @@ where
         finishes: Mailbox::new(),
         source: machine.snapshot_source(),
         status: watch::Sender::new(replica.status()),
+        role: watch::Sender::new(replica.status().role),
         readiness: watch::Sender::new(replica.readiness()),
         stopped: watch::Sender::new(None),
         lease_messages: OnceLock::new(),

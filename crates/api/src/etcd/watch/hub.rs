@@ -136,7 +136,8 @@ async fn run(
                 None => return,
             },
             Some((stream, request)) = requests.recv() => task.take_request(stream, request),
-            changed = task.revisions.changed() => {
+            // Without streams, commands need not wake this thread.
+            changed = task.revisions.changed(), if !task.streams.is_empty() => {
                 if changed.is_err() {
                     return task.end(ApiError::Stopped);
                 }
