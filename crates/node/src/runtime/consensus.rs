@@ -16,6 +16,7 @@ use super::handle::{ProposeError, ReadError, Shared};
 use super::input::{ApplyItem, Input, LogItem, StagedState, StoreItem, Waiter};
 use super::mailbox::Taken;
 use super::query::BoxedRead;
+use super::requests::BUSY_REQUESTS_MIN;
 use super::running::StopReason;
 use super::snapshots::Outgoing;
 use crate::description::Description;
@@ -62,15 +63,30 @@ impl<M: HostedMachine> Consensus<M> {
 
     pub(super) fn run(&mut self) -> Result<(), StopReason> {
         let mut inputs = Vec::new();
+        let mut requests_taken = Instant::now();
         loop {
             // The replica has actions from the start, before any input.
             self.act()?;
             let deadline = self.host.next_deadline().and_then(|at| self.clock.instant(at));
+            let is_busy = self.is_busy();
+            let requests_due = self.shared.requests.due(requests_taken, is_busy);
+            let deadline = deadline.into_iter().chain(requests_due).min();
             if self.shared.inputs.take(&mut inputs, deadline) == Taken::Closed {
                 return Ok(());
             }
+            let now = Instant::now();
+            if self.shared.requests.due(requests_taken, is_busy).is_some_and(|due| due <= now) {
+                inputs.extend(self.shared.requests.take());
+                requests_taken = now;
+            }
             self.pass_to_host(&mut inputs);
         }
+    }
+
+    fn is_busy(&self) -> bool {
+        let reads = self.host.waiting_reads().map(drop);
+        let waiting = self.host.waiting_proposals().map(drop).chain(reads);
+        waiting.take(BUSY_REQUESTS_MIN).count() == BUSY_REQUESTS_MIN
     }
 
     fn pass_to_host(&mut self, inputs: &mut Vec<Input<M>>) {
@@ -82,6 +98,7 @@ impl<M: HostedMachine> Consensus<M> {
         }
         for input in inputs.drain(..) {
             match input {
+                Input::Requests => {}
                 Input::Event(event) => {
                     self.host.event(event);
                 }

@@ -16,6 +16,7 @@ use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 use super::input::{ApplyItem, CommandTimes, Input, LogItem, StoreItem};
 use super::mailbox::{Mailbox, Refused};
 use super::query::{BoxedRead, LongRead, Query};
+use super::requests::Requests;
 use super::running::StopReason;
 use super::snapshots::Source;
 use super::{HostedMachine, RuntimeConfig};
@@ -32,6 +33,7 @@ pub struct Handle<M: StateMachine> {
 pub(super) struct Shared<M: StateMachine> {
     pub(super) config: RuntimeConfig,
     pub(super) metrics: RuntimeMetrics,
+    pub(super) requests: Requests<Input<M>>,
     pub(super) inputs: Mailbox<Input<M>>,
     pub(super) applies: Mailbox<ApplyItem<M>>,
     pub(super) writes: Mailbox<LogItem>,
@@ -134,7 +136,7 @@ impl<M: HostedMachine> Handle<M> {
         response: oneshot::Receiver<Result<T, ProposeError>>,
     ) -> Result<T, ProposeError> {
         let _pending = self.shared.metrics.proposal_begins();
-        let outcome = match self.shared.inputs.try_push(input, self.request_limit()) {
+        let outcome = match self.request(input) {
             Ok(()) => match self.within_deadline(response).await {
                 Some(Ok(outcome)) => outcome,
                 Some(Err(_closed)) => Err(ProposeError::Stopped),
@@ -207,7 +209,7 @@ impl<M: HostedMachine> Handle<M> {
         read: BoxedRead<M>,
         response: Response<T>,
     ) -> Result<T, ReadError> {
-        self.shared.inputs.try_push(Input::Read(read), self.request_limit())?;
+        self.request(Input::Read(read))?;
         let answer = self.answer(response).await;
         if let Err(error) = &answer {
             self.shared.metrics.read_failed(*error == ReadError::TimedOut);
@@ -322,6 +324,11 @@ impl<M: HostedMachine> Handle<M> {
     /// request, and is dropped beyond their limit.
     pub(super) fn notify(&self, event: Event) {
         let _ = self.shared.inputs.try_push(Input::Event(event), self.request_limit());
+    }
+
+    fn request(&self, request: Input<M>) -> Result<(), Refused> {
+        let wake = || self.shared.inputs.push(Input::Requests);
+        self.shared.requests.push(request, self.request_limit(), wake)
     }
 
     fn request_limit(&self) -> usize {

@@ -34,6 +34,7 @@ mod log;
 mod mailbox;
 mod memory_log;
 mod query;
+mod requests;
 mod running;
 mod snapshots;
 mod store;

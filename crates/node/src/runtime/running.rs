@@ -16,6 +16,7 @@ use super::consensus::Consensus;
 use super::handle::{Handle, Shared};
 use super::log::{LogError, LogReader, LogWriter, run_reader, run_writer};
 use super::mailbox::Mailbox;
+use super::requests::Requests;
 use super::{HostedMachine, MachineError, RuntimeConfig, query, store};
 use crate::identity::Incarnation;
 use crate::metrics::RuntimeMetrics;
@@ -146,6 +147,7 @@ where
         long_reads: Arc::new(Semaphore::new(config.queries_max.min(Semaphore::MAX_PERMITS))),
         config,
         metrics,
+        requests: Requests::new(),
         inputs: Mailbox::new(),
         applies: Mailbox::new(),
         writes: Mailbox::new(),
@@ -242,6 +244,7 @@ impl<M: StateMachine> Shared<M> {
     /// Ends all threads. Keeps the first reason.
     pub(super) fn stop(&self, reason: StopReason) {
         // Closed before the reason is published, so that nothing is accepted after it.
+        self.requests.close();
         self.inputs.close();
         self.applies.close();
         self.writes.close();
