@@ -14,6 +14,22 @@ use super::database::{Database, history_failure};
 use super::error::MachineError;
 use super::hooks::Hooks;
 
+impl<H: Hooks> Database<H> {
+    /// Reads a short range for this user, in one step. `None` if a value is not in memory; a
+    /// [`RangeQuery`] reads it then.
+    ///
+    /// # Errors
+    /// As in the answer of that query.
+    pub fn range_from_memory(
+        &self,
+        requester: Option<&Requester>,
+        request: &RangeRequest,
+    ) -> Result<Option<RangeResponse>, KvError> {
+        self.guard.check_range(requester, &request.range)?;
+        self.kv().range_from_memory(request)
+    }
+}
+
 /// Reads a range in slices. All slices have the revision of the first.
 #[derive(Debug)]
 pub struct RangeQuery {

@@ -82,6 +82,19 @@ impl Kv {
         self.range_at(self.revision, request)
     }
 
+    /// As [`range`](Self::range), but returns `None` instead of reading from the history.
+    ///
+    /// # Errors
+    /// As there, except `History`.
+    pub fn range_from_memory(
+        &self,
+        request: &RangeRequest,
+    ) -> Result<Option<RangeResponse>, KvError> {
+        request.validate()?;
+        let scan = self.scan_all(self.revision, request)?;
+        Ok(if scan.cold == 0 { scan.finish(&*self.history).ok() } else { None })
+    }
+
     /// Begins a read at the requested revision, or at the latest, and pins that revision.
     ///
     /// # Errors
@@ -143,11 +156,15 @@ impl Kv {
         now: Revision,
         request: &RangeRequest,
     ) -> Result<RangeResponse, ReadError> {
+        Ok(self.scan_all(now, request)?.finish(&*self.history)?)
+    }
+
+    fn scan_all(&self, now: Revision, request: &RangeRequest) -> Result<Scan, KvError> {
         let mut scan = self.scan(now, request)?;
         for (key, history) in self.index.range(&request.range, None) {
             self.visit(&mut scan, key, history);
         }
-        Ok(scan.finish(&*self.history)?)
+        Ok(scan)
     }
 
     fn scan(&self, now: Revision, request: &RangeRequest) -> Result<Scan, KvError> {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_kv::{RangeRequest, RangeResponse, Revision, TxnRequest, TxnResponse};
-use quorate_node::runtime::{Handle, Query};
+use quorate_node::runtime::{Handle, Query, ReadError};
 use quorate_raft::{ChangeRefusal, ConfigurationChange, NodeId, Role, RoleStatus, Status};
 use tokio::sync::{OnceCell, watch};
 use tokio::time::{Instant, sleep_until, timeout};
@@ -162,6 +162,18 @@ impl Gate {
         }
     }
 
+    /// As [`Gate::read`], for a read of microseconds. A serializable one may run on this thread.
+    pub(super) async fn read_briefly<T: Send + 'static>(
+        &self,
+        serializable: bool,
+        read: impl FnOnce(&KvMachine) -> T + Send + 'static,
+    ) -> Result<T, ReadError> {
+        match serializable {
+            true => self.handle.read_local_briefly(read).await,
+            false => self.handle.read(read).await,
+        }
+    }
+
     /// The store's revision.
     pub(super) async fn revision(&self, serializable: bool) -> Result<Revision, ApiError> {
         self.read(serializable, |machine: &KvMachine| machine.kv().revision()).await
@@ -176,10 +188,23 @@ impl Gate {
         describe: impl FnOnce() -> String,
     ) -> Result<Q::Answer, ApiError> {
         let (asked, query) = (std::time::Instant::now(), Timed::new(query));
-        let (first, answer) = match serializable {
-            true => ("waiting for earlier commands", self.handle.query_local(query).await),
-            false => ("confirming the leader", self.handle.query(query).await),
+        let answer = match serializable {
+            true => self.handle.query_local(query).await,
+            false => self.handle.query(query).await,
         };
+        self.report_read(serializable, asked, answer, describe)
+    }
+
+    /// Reports the stages of a read that has just ended. Its answer says when reading began.
+    fn report_read<T>(
+        &self,
+        serializable: bool,
+        asked: std::time::Instant,
+        answer: Result<(T, std::time::Instant), ReadError>,
+        describe: impl FnOnce() -> String,
+    ) -> Result<T, ApiError> {
+        let first =
+            if serializable { "waiting for earlier commands" } else { "confirming the leader" };
         let ended = std::time::Instant::now();
         let limits = self.info.limits.slow;
         match answer {
@@ -202,7 +227,32 @@ impl Gate {
         serializable: bool,
         request: RangeRequest,
     ) -> Result<RangeResponse, ApiError> {
-        self.query_range(author, serializable, request, RangeQuery::new).await
+        let request = Arc::new(request);
+        let is_one_key = request.range.range_end.is_empty();
+        if is_one_key
+            && let Some(found) = self.key_from_memory(author, serializable, &request).await?
+        {
+            return Ok(found);
+        }
+        // The attempt above has confirmed the state already, and the state never goes back.
+        self.query_range(author, serializable || is_one_key, request, RangeQuery::new).await
+    }
+
+    /// Reads one key; `None` if its value is not in memory.
+    async fn key_from_memory(
+        &self,
+        author: &Author,
+        serializable: bool,
+        request: &Arc<RangeRequest>,
+    ) -> Result<Option<RangeResponse>, ApiError> {
+        let (requester, wanted) = (author.requester().cloned(), Arc::clone(request));
+        let read = move |machine: &KvMachine| {
+            let began = std::time::Instant::now();
+            (machine.range_from_memory(requester.as_ref(), &wanted), began)
+        };
+        let asked = std::time::Instant::now();
+        let answer = self.read_briefly(serializable, read).await;
+        Ok(self.report_read(serializable, asked, answer, || describe(request))??)
     }
 
     /// As [`Gate::range`], without counting the keys beyond the limit.
@@ -212,7 +262,7 @@ impl Gate {
         serializable: bool,
         request: RangeRequest,
     ) -> Result<RangeResponse, ApiError> {
-        self.query_range(author, serializable, request, RangeQuery::uncounted).await
+        self.query_range(author, serializable, Arc::new(request), RangeQuery::uncounted).await
     }
 
     /// As [`Gate::range_uncounted`], from this member's state and regardless of users and alarms.
@@ -221,7 +271,7 @@ impl Gate {
         &self,
         request: RangeRequest,
     ) -> Result<RangeResponse, ApiError> {
-        self.query_range(&Author::Member, true, request, RangeQuery::unguarded).await
+        self.query_range(&Author::Member, true, Arc::new(request), RangeQuery::unguarded).await
     }
 
     /// Runs a read-only transaction, if the author may do that.
@@ -239,14 +289,12 @@ impl Gate {
         &self,
         author: &Author,
         serializable: bool,
-        request: RangeRequest,
+        request: Arc<RangeRequest>,
         query: fn(Arc<RangeRequest>, usize) -> RangeQuery,
     ) -> Result<RangeResponse, ApiError> {
-        let request = Arc::new(request);
         let query = query(Arc::clone(&request), self.info.limits.range_slice_keys);
         let query = query.requested_by(author.requester().cloned());
-        let describe = || format!("range {}", slow::describe_range(&request.range));
-        Ok(self.query(serializable, query, describe).await??)
+        Ok(self.query(serializable, query, || describe(&request)).await??)
     }
 
     /// Changes the members and returns the new ones. `plan` gets the current members and the IDs of
@@ -315,6 +363,10 @@ impl Gate {
     fn deadline(&self) -> Instant {
         Instant::now() + self.request_timeout()
     }
+}
+
+fn describe(request: &RangeRequest) -> String {
+    format!("range {}", slow::describe_range(&request.range))
 }
 
 /// Waits until the member knows a leader.

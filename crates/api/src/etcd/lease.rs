@@ -49,7 +49,12 @@ impl LeaseService {
             machine.auth().check_lease_write(kv, author.requester(), lease)?;
             Ok::<_, AuthError>(kv.revision())
         };
-        let header = self.gate.header(self.gate.read(true, check).await??);
+        // With authentication, the check visits every key of the lease.
+        let revision = match self.gate.is_open() {
+            true => self.gate.read_briefly(true, check).await?,
+            false => self.gate.read(true, check).await?,
+        };
+        let header = self.gate.header(revision?);
         let time = self.lessor.renew(lease).await?;
         let ttl = time.map_or(0, |time| time.ttl_seconds);
         Ok(wire::LeaseKeepAliveResponse { header, id, ttl })

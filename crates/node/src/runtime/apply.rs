@@ -1,8 +1,8 @@
-//! The apply thread. Only it uses the state machine, so commands are applied in the order of the
+//! The apply thread. Only it changes the state machine, so commands are applied in the order of the
 //! log, and every read falls between two of them. Long work runs in steps, one of each between two
-//! batches.
+//! batches. While the thread waits, it lends the state machine to short reads on other threads.
 
-use std::sync::Arc;
+use std::sync::{Arc, PoisonError};
 use std::time::Instant;
 
 use quorate_raft::{Configuration, Entry, LogIndex, Payload};
@@ -18,7 +18,7 @@ use super::running::StopReason;
 /// The thread's state.
 pub(super) struct ApplyThread<M: HostedMachine> {
     shared: Arc<Shared<M>>,
-    machine: Applier<M>,
+    machine: Box<Applier<M>>,
     /// The last applied entry, until it is reported.
     applied: Option<LogIndex>,
     /// Reads with steps left.
@@ -27,15 +27,19 @@ pub(super) struct ApplyThread<M: HostedMachine> {
 
 impl<M: HostedMachine> ApplyThread<M> {
     pub(super) fn new(shared: Arc<Shared<M>>, machine: M) -> Self {
-        Self { shared, machine: Applier::new(machine), applied: None, reads: Vec::new() }
+        Self { shared, machine: Box::new(Applier::new(machine)), applied: None, reads: Vec::new() }
     }
 
-    pub(super) fn run(&mut self) -> Result<(), StopReason> {
+    pub(super) fn run(mut self) -> Result<(), StopReason> {
         let mut items = Vec::new();
         loop {
             // Do not wait while there are steps left.
             let busy = self.machine.is_busy() || !self.reads.is_empty();
+            let idle = || self.shared.idle_machine.lock().unwrap_or_else(PoisonError::into_inner);
+            *idle() = Some(self.machine);
             let taken = self.shared.applies.take(&mut items, busy.then(Instant::now));
+            // If anything below fails, the state machine is never lent again.
+            self.machine = idle().take().expect("readers leave the state machine in its place");
             for item in items.drain(..) {
                 self.handle(item)?;
             }

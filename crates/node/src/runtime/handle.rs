@@ -2,14 +2,14 @@
 //! one outcome, and an unknown one is never reported as a failure.
 
 use std::future::Future;
-use std::sync::{Arc, OnceLock, Weak};
+use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::Duration;
 
 use quorate_raft::{
     Configuration, ConfigurationChange, DropReason, ElectionTimeout, Load, NodeId, ReadFailure,
     RoleStatus, Status,
 };
-use quorate_replica::{Event, Readiness, StateMachine};
+use quorate_replica::{Applier, Event, Readiness, StateMachine};
 use thiserror::Error;
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 
@@ -36,6 +36,8 @@ pub(super) struct Shared<M: StateMachine> {
     pub(super) requests: Requests<Input<M>>,
     pub(super) inputs: Mailbox<Input<M>>,
     pub(super) applies: Mailbox<ApplyItem<M>>,
+    /// The state machine, while the apply thread waits for work.
+    pub(super) idle_machine: Mutex<Option<Box<Applier<M>>>>,
     pub(super) writes: Mailbox<LogItem>,
     pub(super) loads: Mailbox<Load>,
     pub(super) jobs: Mailbox<StoreItem<M>>,
@@ -174,6 +176,21 @@ impl<M: HostedMachine> Handle<M> {
     ) -> Result<T, ReadError> {
         let (read, response) = simple(read);
         self.serve_local(read, response).await
+    }
+
+    /// As [`Handle::read_local`], but on the calling thread if the apply thread is idle. `read` must
+    /// take only microseconds, and must not wait for a disk.
+    ///
+    /// # Errors
+    /// As there.
+    pub async fn read_local_briefly<T: Send + 'static>(
+        &self,
+        read: impl FnOnce(&M) -> T + Send + 'static,
+    ) -> Result<T, ReadError> {
+        if let Ok(Some(idle)) = self.shared.idle_machine.try_lock().as_deref() {
+            return Ok(read(idle.machine()));
+        }
+        self.read_local(read).await
     }
 
     /// Runs a linearizable read that may take long.

@@ -1,7 +1,7 @@
 //! Starts and stops the threads of a member.
 
 use std::io;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
@@ -150,6 +150,7 @@ where
         requests: Requests::new(),
         inputs: Mailbox::new(),
         applies: Mailbox::new(),
+        idle_machine: Mutex::new(None),
         writes: Mailbox::new(),
         loads: Mailbox::new(),
         jobs: Mailbox::new(),
@@ -167,7 +168,7 @@ where
     let transport = transport(&handle);
     let _ = shared.transport.set(Arc::downgrade(&transport));
     transport.committed(committed.version);
-    let mut apply = ApplyThread::new(Arc::clone(&shared), machine);
+    let apply = ApplyThread::new(Arc::clone(&shared), machine);
     let mut consensus = Consensus::new(shared, replica, transport, clock, incarnations, committed);
 
     let mut running = Running { handle, threads: Vec::new() };
@@ -219,7 +220,7 @@ impl<M: HostedMachine> Running<M> {
     fn spawn(
         &mut self,
         name: &'static str,
-        mut run: impl FnMut(&Shared<M>) -> Result<(), StopReason> + Send + 'static,
+        run: impl FnOnce(&Shared<M>) -> Result<(), StopReason> + Send + 'static,
     ) -> io::Result<()> {
         let shared = Arc::clone(&self.handle.shared);
         let thread = std::thread::Builder::new().name(name.to_owned()).spawn(move || {
