@@ -23,6 +23,7 @@ use super::guard::Guard;
 use super::hooks::Hooks;
 use super::rows::{self, MEMBERS_ROW, Members};
 use super::snapshots::{Snapshots, Staged};
+use super::warming::Warming;
 
 /// The key-value store as a replicated state machine, with the hooks of its host.
 #[derive(Debug)]
@@ -36,6 +37,7 @@ pub struct Database<H = ()> {
     pub(super) guard: Guard,
     fingerprints: Fingerprints,
     snapshots: Arc<Snapshots>,
+    pub(super) warming: Warming,
     done: DoneJobs,
     /// Whether the store thread has a job of `background`. Later jobs wait in `jobs`.
     job_under_way: bool,
@@ -129,6 +131,7 @@ impl<H: Hooks> Database<H> {
             guard,
             fingerprints: first_fingerprint(&stored),
             snapshots: Arc::new(Snapshots::new::<H>(&stored)),
+            warming: Warming::default(),
             done: Arc::default(),
             job_under_way: false,
             jobs: VecDeque::new(),
@@ -354,6 +357,7 @@ impl<H: Hooks> StateMachine for Database<H> {
 
     fn background(&mut self) -> Result<Background<MachineError>, MachineError> {
         self.hooks.before_background(self.stored.kv());
+        self.warming.pass_to(&mut self.stored);
         if !self.job_under_way
             && let Some(job) = self.jobs.pop_front()
         {

@@ -36,6 +36,7 @@ mod shared_row;
 mod snapshots;
 #[cfg(test)]
 mod tests;
+mod warming;
 
 pub use alarms::{Alarm, AlarmAction, AlarmKind, Alarms};
 pub use author::Author;

@@ -13,6 +13,7 @@ use quorate_store::Store;
 use super::database::{Database, history_failure};
 use super::error::MachineError;
 use super::hooks::Hooks;
+use super::warming::Warming;
 
 impl<H: Hooks> Database<H> {
     /// Reads a short range for this user, in one step. `None` if a value is not in memory; a
@@ -47,6 +48,7 @@ struct Begun {
     cursor: RangeCursor,
     /// For records that are not in memory.
     store: Arc<Store>,
+    warming: Warming,
 }
 
 impl RangeQuery {
@@ -85,7 +87,7 @@ impl RangeQuery {
     /// # Panics
     /// If no step has returned [`Step::Finish`].
     pub fn finish(self) -> Result<Result<RangeResponse, KvError>, MachineError> {
-        self.begun.expect("a query ends after its last step").finish()
+        self.begun.expect("a query ends after its last step").finish(&self.request)
     }
 }
 
@@ -111,7 +113,7 @@ impl<H: Hooks> Query<Database<H>> for RangeQuery {
                     database.stored.begin_range_uncounted(&self.request)
                 };
                 match begin {
-                    Ok(cursor) => Begun { cursor, store },
+                    Ok(cursor) => Begun { cursor, store, warming: database.warming.clone() },
                     Err(refused) => return Ok(Step::Answer(Err(refused))),
                 }
             }
@@ -119,7 +121,7 @@ impl<H: Hooks> Query<Database<H>> for RangeQuery {
         let more = database.kv().range_slice(&mut begun.cursor, self.keys_max);
         if is_first && !more && begun.cursor.cold_count() == 0 {
             // One slice, all of it in memory, needs no other thread.
-            return Ok(Step::Answer(begun.finish()?));
+            return Ok(Step::Answer(begun.finish(&self.request)?));
         }
         self.begun = Some(begun);
         Ok(if more { Step::More } else { Step::Finish })
@@ -135,9 +137,16 @@ impl<H: Hooks> Query<Database<H>> for RangeQuery {
 }
 
 impl Begun {
-    fn finish(self) -> Result<Result<RangeResponse, KvError>, MachineError> {
-        let Self { cursor, store } = self;
+    fn finish(
+        self,
+        request: &Arc<RangeRequest>,
+    ) -> Result<Result<RangeResponse, KvError>, MachineError> {
+        let Self { cursor, store, warming } = self;
+        let reads_disk = cursor.cold_count() > 0;
         let answer = cursor.finish(&*store).map_err(|error| history_failure(&store, error))?;
+        if reads_disk {
+            warming.offer(request, &answer);
+        }
         Ok(Ok(answer))
     }
 }

@@ -372,6 +372,31 @@ fn a_damaged_record_stops_the_machine_with_the_stores_own_words() {
     assert!(matches!(failed, MachineError::Store(StoreError::Corrupt { .. })), "{failed}");
 }
 
+/// After a restart, every read of a key went to the disk until the key was written again.
+#[test]
+fn values_from_the_disk_are_cached_unless_they_have_changed_since() {
+    let (disk, mut machine) = fresh();
+    for key in ["a", "b"] {
+        apply(&mut machine, &put(key, "old")).expect("a put");
+    }
+    flush(&mut machine, 2);
+    drop(machine);
+    let mut config = cold();
+    // Room for two short values. The long one below pushes them out.
+    config.kv.cached_bytes_max = 300;
+    let opened = Machine::open(Arc::new(disk), &root(), IDENTITY, &log(0, 2), config);
+    let (mut machine, ..) = opened.expect("it was flushed");
+    apply(&mut machine, &put("b", &"long".repeat(100))).expect("a put");
+    apply(&mut machine, &put("b", "old")).expect("a put");
+    let everything = RangeRequest { range: all_keys(), ..RangeRequest::default() };
+    assert_eq!(machine.range_from_memory(None, &everything), Ok(None));
+    assert_eq!(read(&mut machine, 0, 10).0, "a=old b=old");
+    apply(&mut machine, &put("b", "new")).expect("a put");
+    settle(&mut machine);
+    let cached = machine.range_from_memory(None, &everything).expect("a valid request");
+    assert_eq!(cached.as_ref().map(said).as_deref(), Some("a=old b=new"));
+}
+
 fn lease_command(command: quorate_kv::Command) -> Command {
     Command::Kv(command)
 }

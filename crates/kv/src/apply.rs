@@ -70,7 +70,7 @@ impl Kv {
             Err(ReadError::History(error)) => return Err(error),
         };
         self.compact_in_passing(events.len())?;
-        self.sweep_step();
+        self.sweep_after(events.len());
         self.ring.shrink(self.config.ring_bytes_max);
         Ok(Applied { result, events })
     }

@@ -31,6 +31,15 @@ impl Kv {
         for record in &response.kvs {
             self.index.warm(record);
         }
-        self.sweep_step();
+        self.sweep_after(response.kvs.len());
+    }
+
+    /// Runs up to one slice for each new value, and at least one, so that the sweep keeps pace.
+    pub(crate) fn sweep_after(&mut self, new_values: usize) {
+        for _ in 0..new_values.max(1) {
+            if !self.sweep_step() {
+                break;
+            }
+        }
     }
 }

@@ -14,7 +14,7 @@ pub struct KvConfig {
     /// Size of the cached values in bytes, after a full round of the sweep. Values that are also in
     /// the ring count in both, but use memory once.
     pub cached_bytes_max: usize,
-    /// Keys that the sweep visits after each command while there are too many cached values. At
+    /// Keys that the sweep visits for each new value while there are too many cached values. At
     /// least 1.
     pub sweep_slice_keys: usize,
 }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use quorate_disk::Disk;
 use quorate_kv::{
     Applied, CheckpointCursor, Command, HistoryError, Kv, KvConfig, KvError, MemoryHistory,
-    RangeCursor, RangeRequest, Revision, WatchRead,
+    RangeCursor, RangeRequest, RangeResponse, Revision, WatchRead,
 };
 
 use crate::checkpoint::CheckpointWriter;
@@ -158,6 +158,11 @@ impl StoredKv {
         request: &RangeRequest,
     ) -> Result<RangeCursor, KvError> {
         self.kv.begin_range_uncounted(request)
+    }
+
+    /// As [`Kv::warm`]: caches values that were read from the disk.
+    pub fn warm(&mut self, request: &RangeRequest, response: &RangeResponse) {
+        self.kv.warm(request, response);
     }
 
     /// As [`WatchRead::step`]: continues a read for watchers. Records that are not in memory can be

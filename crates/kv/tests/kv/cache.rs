@@ -286,3 +286,15 @@ fn a_record_of_another_revision_is_corrupt() {
     let error = HistoryError { at, failure: HistoryFailure::Corrupt };
     assert_eq!(kv.range(&range(0)), Err(ReadError::History(error)));
 }
+
+/// The sweep ran one slice for each command, so transactions with more puts outran it.
+#[test]
+fn large_transactions_keep_the_cache_within_its_budget() {
+    const BUDGET: usize = 100_000;
+    let (mut kv, _) = store(0, 0, BUDGET);
+    for first in (0..2560).step_by(128) {
+        let success = (first..first + 128).map(|number| RequestOp::Put(put(number))).collect();
+        kv.apply(&Command::Txn(TxnRequest { success, ..TxnRequest::default() })).unwrap();
+        assert!(kv.cached_bytes() <= BUDGET, "{} after key {first}", kv.cached_bytes());
+    }
+}

@@ -10,8 +10,8 @@ pub(crate) use server::SAMPLES_MAX;
 pub use server::{
     AuthOptions, AutoCompaction, ClusterMember, ConfigError, ConnectionOptions, CorruptionChecks,
     Directories, Discovery, DnsDiscovery, HttpOptions, InitialState, JwtOptions, LeaseMode,
-    LogFormat, LogOptions, LogOutput, RegistryDiscovery, ServerConfig, SlowLimits, TlsOptions,
-    TlsSide, TlsVersion, TokenOptions, TraceOptions,
+    LogFormat, LogOptions, LogOutput, MemoryBudget, RegistryDiscovery, ServerConfig, SlowLimits,
+    TlsOptions, TlsSide, TlsVersion, TokenOptions, TraceOptions,
 };
 
 pub use quorate_node::url::{Url, UrlError};

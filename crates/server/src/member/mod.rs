@@ -270,6 +270,7 @@ fn start_member(
         read_timeout_ms: request_timeout_ms,
         catch_up_bytes_per_second_max: config.catch_up_bytes_per_second,
         command_bytes_max: config.request_bytes_max.saturating_add(COMMAND_OVERHEAD_BYTES),
+        memory_bytes_max: config.memory_budget.log_bytes(),
         ..Config::new(member, random_u64())
     };
     let parts = Parts {
@@ -315,7 +316,13 @@ fn open_machine(
              all members run this version with such a limit, and delay other requests"
         );
     }
-    let machine = data.open_machine(&config.data_directory, DatabaseConfig::default())?;
+    let budget = config.memory_budget;
+    tracing::info!(bytes = budget.bytes, "memory budget for caches");
+    let mut limits = DatabaseConfig::default();
+    limits.kv.cached_bytes_max = budget.value_bytes();
+    limits.kv.ring_bytes_max = budget.ring_bytes();
+    limits.store.cache_bytes = budget.page_bytes();
+    let machine = data.open_machine(&config.data_directory, limits)?;
     data.check_owner(config, |id| Some(machine.member(id)?.name.clone()))?;
     if !config.ignored_flags.is_empty() {
         tracing::info!(

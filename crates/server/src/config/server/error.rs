@@ -136,6 +136,9 @@ pub enum ConfigError {
         /// Its value.
         value: String,
     },
+    /// Not a size, or too small.
+    #[error("--memory-budget: {0:?} is not a size of at least 8MiB, such as 512MiB or 2GB")]
+    MemoryBudget(String),
     /// Not a number of revisions.
     #[error(
         "--{flag}: {value:?} is not a number of revisions: use a number, or set \

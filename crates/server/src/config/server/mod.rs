@@ -9,6 +9,7 @@ mod error;
 mod host;
 mod http;
 mod logs;
+mod memory;
 #[cfg(test)]
 mod tests;
 mod tls;
@@ -32,6 +33,7 @@ pub use discovery::{Discovery, DnsDiscovery, RegistryDiscovery};
 pub use error::ConfigError;
 pub use http::{ConnectionOptions, HttpOptions};
 pub use logs::{LogFormat, LogOptions, LogOutput};
+pub use memory::MemoryBudget;
 use tls::{check_urls, tls_options};
 pub(crate) use traces::SAMPLES_MAX;
 pub use traces::TraceOptions;
@@ -127,6 +129,8 @@ pub struct ServerConfig {
     pub quota_bytes: Option<u64>,
     /// When to compare the members' data.
     pub corruption_checks: CorruptionChecks,
+    /// Memory for caches: `--memory-budget`.
+    pub memory_budget: MemoryBudget,
     /// Options of the log.
     pub log: LogOptions,
     /// Requests that take longer are logged.
@@ -221,10 +225,7 @@ impl ServerConfig {
             ("listen-client-http-urls", &http.listen_urls),
             ("listen-metrics-urls", &http.metrics_urls),
         ])?;
-        let client_tls = tls_options(flags, TlsSide::Client)?;
-        check_urls(&client_tls, "listen-client-urls", &listen_client_urls)?;
-        check_urls(&client_tls, "listen-client-http-urls", &http.listen_urls)?;
-        check_urls(&client_tls, "listen-metrics-urls", &http.metrics_urls)?;
+        let client_tls = client_tls(flags, &listen_client_urls, &http)?;
         let peer_tls = tls_options(flags, TlsSide::Peer)?;
         check_urls(&peer_tls, "listen-peer-urls", &listen_peer_urls)?;
         let initial_state = initial_state(flags)?;
@@ -261,6 +262,7 @@ impl ServerConfig {
             // As in etcd, a negative number means no quota.
             quota_bytes: flags.value("quota-backend-bytes").parse().ok().filter(|&bytes| bytes > 0),
             corruption_checks: corruption_checks(flags)?,
+            memory_budget: MemoryBudget::from_flags(flags)?,
             log: LogOptions::from_flags(flags)?,
             slow: slow_limits(flags)?,
             traces: TraceOptions::from_flags(flags)?,
@@ -303,6 +305,15 @@ impl ServerConfig {
         let more = self.more_peer_urls.get(&member).into_iter().flatten().cloned();
         first.into_iter().chain(more).collect()
     }
+}
+
+/// The TLS options for clients, which must suit all their URLs.
+fn client_tls(flags: &Flags, urls: &[Url], http: &HttpOptions) -> Result<TlsOptions, ConfigError> {
+    let options = tls_options(flags, TlsSide::Client)?;
+    check_urls(&options, "listen-client-urls", urls)?;
+    check_urls(&options, "listen-client-http-urls", &http.listen_urls)?;
+    check_urls(&options, "listen-metrics-urls", &http.metrics_urls)?;
+    Ok(options)
 }
 
 /// The given flags that only matter to a member without data.

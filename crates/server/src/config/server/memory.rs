@@ -1,0 +1,133 @@
+//! The memory for a member's caches: `--memory-budget`.
+
+use std::path::Path;
+
+use super::super::flags::Flags;
+use super::error::ConfigError;
+
+/// The smallest budget. A smaller number most likely lacks its unit.
+const BYTES_MIN: u64 = 8 << 20;
+/// The default is the memory of the machine or cgroup divided by this.
+const DEFAULT_DIVISOR: u64 = 16;
+/// The largest default. The system's page cache holds the rest of the store, and gives way to
+/// other programs.
+const DEFAULT_BYTES_MAX: u64 = 128 << 20;
+
+/// The memory for all caches of a member. The index of keys is not a cache, and comes on top.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct MemoryBudget {
+    /// The total in bytes.
+    pub bytes: usize,
+}
+
+impl MemoryBudget {
+    pub(super) fn from_flags(flags: &Flags) -> Result<Self, ConfigError> {
+        let bytes = match flags.value("memory-budget") {
+            "" => default_bytes(|path| std::fs::read_to_string(path).ok()),
+            text => parse_size(text)
+                .filter(|&bytes| bytes >= BYTES_MIN)
+                .ok_or_else(|| ConfigError::MemoryBudget(text.to_owned()))?,
+        };
+        Ok(Self { bytes: usize::try_from(bytes).unwrap_or(usize::MAX) })
+    }
+
+    /// Bytes for recent records, which serve watchers and reads of recent revisions.
+    pub fn ring_bytes(self) -> usize {
+        (self.bytes / 8).min(64 << 20)
+    }
+
+    /// Bytes for applied entries of the log, which serve slow followers.
+    pub fn log_bytes(self) -> usize {
+        (self.bytes / 16).min(32 << 20)
+    }
+
+    /// Bytes for pages of the store's file.
+    pub fn page_bytes(self) -> usize {
+        (self.bytes / 8).min(32 << 20)
+    }
+
+    /// Bytes for the latest values: all that is left.
+    pub fn value_bytes(self) -> usize {
+        self.bytes - self.ring_bytes() - self.log_bytes() - self.page_bytes()
+    }
+}
+
+/// Parses sizes such as `512MiB`, `512Mi`, `1.5 GB` or `2g`. As in Kubernetes, a unit with `i` counts
+/// in powers of 1024, and one without in powers of 1000.
+fn parse_size(text: &str) -> Option<u64> {
+    let text = text.trim().to_ascii_lowercase();
+    let text = text.strip_suffix('b').unwrap_or(&text);
+    let (number, unit) = text.split_at(text.find(char::is_alphabetic).unwrap_or(text.len()));
+    let (prefix, base) = unit.strip_suffix('i').map_or((unit, 1000_f64), |prefix| (prefix, 1024.0));
+    let (_, power) = ["", "k", "m", "g", "t"].into_iter().zip(0..).find(|&(of, _)| of == prefix)?;
+    Some((number.trim_end().parse::<f64>().ok()? * base.powi(power)) as u64)
+}
+
+fn default_bytes(read: impl Fn(&Path) -> Option<String>) -> u64 {
+    let machine = read(Path::new("/proc/meminfo")).and_then(|text| {
+        let total = text.lines().find_map(|line| line.strip_prefix("MemTotal:"))?;
+        total.trim().strip_suffix(" kB")?.parse::<u64>().ok()?.checked_mul(1024)
+    });
+    let groups = read(Path::new("/proc/self/cgroup")).unwrap_or_default();
+    let limits = groups.lines().filter_map(|line| cgroup_limit(line, &read));
+    let available = limits.chain(machine).min().unwrap_or(u64::MAX);
+    (available / DEFAULT_DIVISOR).clamp(BYTES_MIN, DEFAULT_BYTES_MAX)
+}
+
+/// The lowest memory limit of a cgroup and its parents. The line has the form `ID:controllers:path`,
+/// without controllers in version 2 (cgroups(7)).
+fn cgroup_limit(line: &str, read: impl Fn(&Path) -> Option<String>) -> Option<u64> {
+    let (controllers, path) = line.split_once(':')?.1.split_once(":/")?;
+    let (root, file) = match controllers {
+        "" => ("/sys/fs/cgroup", "memory.max"),
+        "memory" => ("/sys/fs/cgroup/memory", "memory.limit_in_bytes"),
+        _ => return None,
+    };
+    let limit = |group| read(&Path::new(root).join(group).join(file))?.trim().parse().ok();
+    Path::new(path).ancestors().filter_map(limit).min()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sizes_are_read_as_people_write_them() {
+        let budget = |text: &str| {
+            let flags = Flags::parse([format!("--memory-budget={text}")], []).unwrap();
+            MemoryBudget::from_flags(&flags).map(|budget| budget.bytes)
+        };
+        for text in ["536870912", "512MiB", "512Mi", " 512 mib ", "0.5GiB", "524288Ki"] {
+            assert_eq!(budget(text), Ok(512 << 20), "{text}");
+        }
+        assert_eq!(budget("1.5 GB"), Ok(1_500_000_000));
+        assert_eq!(budget("2g"), Ok(2_000_000_000));
+        for text in ["512", "0", "-1GiB", "GiB", "1,5G", "50%", "1 GiB RAM", "inf", "1e9"] {
+            assert_eq!(budget(text), Err(ConfigError::MemoryBudget(text.to_owned())));
+        }
+    }
+
+    #[test]
+    fn the_default_follows_the_lowest_limit() {
+        let default_mib = |files: &[(&str, &str)]| {
+            let find = |path: &Path| files.iter().find(|(name, _)| Path::new(name) == path);
+            default_bytes(|path| find(path).map(|(_, text)| (*text).to_owned())) >> 20
+        };
+        let machine = ("/proc/meminfo", "MemTotal:        1048576 kB\nMemFree: 1 kB\n");
+        assert_eq!(default_mib(&[]), 128);
+        assert_eq!(default_mib(&[machine]), 64);
+        let in_slice = [
+            machine,
+            ("/proc/self/cgroup", "0::/a.slice/b.service\n"),
+            ("/sys/fs/cgroup/a.slice/b.service/memory.max", "max\n"),
+            ("/sys/fs/cgroup/a.slice/memory.max", "536870912\n"),
+        ];
+        assert_eq!(default_mib(&in_slice), 32);
+        let in_old_container = [
+            machine,
+            ("/proc/self/cgroup", "5:cpu:/docker/1\n4:memory:/docker/1\n"),
+            ("/sys/fs/cgroup/memory/memory.limit_in_bytes", "67108864\n"),
+        ];
+        assert_eq!(default_mib(&in_old_container), 8);
+    }
+}
