@@ -6,7 +6,7 @@ use std::fmt::Display;
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use quorate_api::etcd::CertificateName;
@@ -19,6 +19,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::time::{Instant, Sleep};
 
 use super::authority::AuthorityRepair;
+use super::ping_answers::PingAnswer;
 use super::pings::PingPolicy;
 
 /// Seconds of silence before TCP probes a client, as in Go.
@@ -86,6 +87,7 @@ pub(super) struct ClientConnection {
     /// Closes the connection if the client stays silent. `None` after the first bytes.
     silence: Option<Pin<Box<Sleep>>>,
     pings: PingPolicy,
+    ping_answer: PingAnswer,
     /// Only for a Unix socket.
     authority: Option<AuthorityRepair>,
     /// Empty if the certificate names no user.
@@ -226,7 +228,15 @@ impl ClientConnection {
             Socket::Unix(_) => Some(AuthorityRepair::default()),
         };
         let (name, silence) = (CertificateName("".into()), Some(Box::pin(silence)));
-        Self { stream, silence, pings, authority, name, _permit: permit }
+        Self {
+            stream,
+            silence,
+            pings,
+            ping_answer: PingAnswer::new(),
+            authority,
+            name,
+            _permit: permit,
+        }
     }
 
     pub(super) fn info(&self) -> ConnectionInfo {
@@ -238,7 +248,7 @@ impl ClientConnection {
     fn abort(&mut self, context: &mut Context<'_>) -> io::Error {
         if let Some(frame) = self.pings.goaway() {
             let stream = &mut self.stream;
-            let _ = Pin::new(&mut *stream).poll_write(context, &frame);
+            let _ = self.ping_answer.poll_write(stream, context, &[io::IoSlice::new(&frame)]);
             let _ = Pin::new(stream).poll_flush(context);
         }
         io::Error::from(io::ErrorKind::ConnectionAborted)
@@ -272,15 +282,11 @@ impl AsyncRead for ClientConnection {
 
 impl AsyncWrite for ClientConnection {
     fn poll_write(
-        mut self: Pin<&mut Self>,
+        self: Pin<&mut Self>,
         context: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        let written = Pin::new(&mut self.stream).poll_write(context, bytes);
-        if let Poll::Ready(Ok(count)) = written {
-            self.pings.sent(bytes.get(..count).unwrap_or(bytes));
-        }
-        written
+        self.poll_write_vectored(context, &[io::IoSlice::new(bytes)])
     }
 
     fn poll_write_vectored(
@@ -288,7 +294,8 @@ impl AsyncWrite for ClientConnection {
         context: &mut Context<'_>,
         slices: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        let written = Pin::new(&mut self.stream).poll_write_vectored(context, slices);
+        let Self { stream, ping_answer, .. } = &mut *self;
+        let written = ping_answer.poll_write(stream, context, slices);
         if let Poll::Ready(Ok(mut left)) = written {
             for slice in slices {
                 let count = left.min(slice.len());
@@ -304,11 +311,14 @@ impl AsyncWrite for ClientConnection {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_flush(context)
+        let Self { stream, ping_answer, .. } = &mut *self;
+        ping_answer.poll_flush(stream, context)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_shutdown(context)
+        let Self { stream, ping_answer, .. } = &mut *self;
+        ready!(ping_answer.poll_send(stream, context, &[]))?;
+        Pin::new(stream).poll_shutdown(context)
     }
 }
 

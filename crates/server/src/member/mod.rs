@@ -11,6 +11,7 @@ mod first_start;
 mod host;
 mod joining;
 mod notify;
+mod ping_answers;
 mod pings;
 mod ports;
 mod reachability;
