@@ -3,33 +3,33 @@
 use std::fmt::{self, Display};
 use std::io;
 
-use tokio_rustls::rustls::{AlertDescription, Error};
+use tokio_rustls::rustls::{AlertDescription, CertificateError, Error};
 
-/// The error, with an explanation if the other side has rejected this member's certificate. With
-/// TLS 1.3, a client may learn of that only after the handshake.
+/// The error, with an explanation if one side has rejected the other's certificate. With TLS 1.3, a
+/// client may learn of that only after the handshake. The explanations include etcd's words for the
+/// same error, which runbooks and alerts look for.
 pub fn explain(error: &io::Error) -> impl Display {
-    fmt::from_fn(move |f| {
-        write!(f, "{error}")?;
-        if is_rejection(error) {
-            f.write_str(": the peer rejects this member's certificate; see its log")?;
-        }
-        Ok(())
-    })
-}
-
-fn is_rejection(error: &io::Error) -> bool {
-    let inner = error.get_ref().and_then(|inner| inner.downcast_ref::<Error>());
-    matches!(
-        inner,
+    let explanation = match error.get_ref().and_then(|inner| inner.downcast_ref::<Error>()) {
         Some(Error::AlertReceived(
             AlertDescription::UnknownCA
-                | AlertDescription::BadCertificate
-                | AlertDescription::UnsupportedCertificate
-                | AlertDescription::CertificateRevoked
-                | AlertDescription::CertificateExpired
-                | AlertDescription::CertificateUnknown
-        ))
-    )
+            | AlertDescription::AccessDenied
+            | AlertDescription::BadCertificate
+            | AlertDescription::UnsupportedCertificate
+            | AlertDescription::CertificateRevoked
+            | AlertDescription::CertificateExpired
+            | AlertDescription::CertificateUnknown,
+        )) => {
+            ": the peer rejects this member's certificate; see its log (remote error: tls: bad \
+             certificate)"
+        }
+        // Only the check of allowed names returns this.
+        Some(Error::InvalidCertificate(CertificateError::ApplicationVerificationFailure)) => {
+            ": its name is not in --peer-cert-allowed-cn, --peer-cert-allowed-hostname or \
+             --client-cert-allowed-hostname (client certificate authentication failed)"
+        }
+        _ => "",
+    };
+    fmt::from_fn(move |f| write!(f, "{error}{explanation}"))
 }
 
 /// Whether the other side closed the connection without a reason. Clients do so when another
@@ -42,4 +42,19 @@ pub fn is_closed(error: &io::Error) -> bool {
             | io::ErrorKind::ConnectionAborted
             | io::ErrorKind::BrokenPipe
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The logs said only "ApplicationVerificationFailure" and "AccessDenied".
+    #[test]
+    fn both_sides_explain_a_name_that_is_not_allowed() {
+        let said = |error: Error| explain(&io::Error::other(error)).to_string();
+        let refusal = CertificateError::ApplicationVerificationFailure;
+        let alert = Error::AlertReceived(refusal.clone().into());
+        assert!(said(refusal.into()).contains("not in --peer-cert-allowed-cn"));
+        assert!(said(alert).contains("the peer rejects this member's certificate"));
+    }
 }

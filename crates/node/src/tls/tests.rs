@@ -201,7 +201,7 @@ async fn one_self_signed_certificate_serves_all_members_and_is_their_authority()
     let [served, connected] = handshake(&theirs, &ours).await;
     assert_eq!(connected, Err("invalid peer certificate: UnknownIssuer".to_owned()));
     let remedy = "UnknownCA: the peer rejects this member's certificate; see its log";
-    assert!(served.as_ref().is_err_and(|error| error.ends_with(remedy)), "{served:?}");
+    assert!(served.as_ref().is_err_and(|error| error.contains(remedy)), "{served:?}");
     // It must be valid for the host, too.
     let elsewhere = Made::self_signed("etcd", &["127.0.0.2"]);
     let options = files.options(&elsewhere, "", &elsewhere);
