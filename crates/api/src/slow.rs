@@ -85,7 +85,8 @@ pub(crate) fn report(
             stages = %took,
             error,
             unreported,
-            "request took too long"
+            // The first words are those of etcd's message, which log-based monitors count.
+            "request stats: request took too long"
         );
     }
 }
