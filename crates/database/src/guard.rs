@@ -80,8 +80,8 @@ impl Guard {
         }
     }
 
-    /// Checks that a client may read a range. As in etcd, no alarm refuses reads: operators need
-    /// them to find a corrupt member and to save the data.
+    /// Checks that a client may read a range. As in etcd, the cluster serves reads during alarms:
+    /// operators need them to save the data.
     pub(super) fn check_range(
         &self,
         requester: Option<&Requester>,

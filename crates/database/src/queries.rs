@@ -10,6 +10,7 @@ use quorate_kv::{
 use quorate_replica::{Query, Step};
 use quorate_store::Store;
 
+use super::alarms::{Alarm, AlarmKind};
 use super::database::{Database, history_failure};
 use super::error::MachineError;
 use super::hooks::Hooks;
@@ -26,8 +27,24 @@ impl<H: Hooks> Database<H> {
         requester: Option<&Requester>,
         request: &RangeRequest,
     ) -> Result<Option<RangeResponse>, KvError> {
-        self.guard.check_range(requester, &request.range)?;
+        self.check_range(requester, request)?;
         self.kv().range_from_memory(request)
+    }
+
+    fn check_range(
+        &self,
+        requester: Option<&Requester>,
+        request: &RangeRequest,
+    ) -> Result<(), KvError> {
+        self.check_own_data()?;
+        self.guard.check_range(requester, &request.range)
+    }
+
+    /// A member serves no keys once the members have found its data to differ.
+    fn check_own_data(&self) -> Result<(), KvError> {
+        let alarm =
+            Alarm { kind: AlarmKind::Corrupt, member: self.stored.home().identity().member };
+        if self.alarms().clears_itself(alarm) { Err(KvError::Corrupt) } else { Ok(()) }
     }
 }
 
@@ -99,8 +116,7 @@ impl<H: Hooks> Query<Database<H>> for RangeQuery {
         let mut begun = match self.begun.take() {
             Some(begun) => begun,
             None => {
-                let allowed =
-                    database.guard.check_range(self.requester.as_ref(), &self.request.range);
+                let allowed = database.check_range(self.requester.as_ref(), &self.request);
                 if self.is_guarded
                     && let Err(refused) = allowed
                 {
@@ -177,7 +193,8 @@ impl<H: Hooks> Query<Database<H>> for TxnQuery {
 
     fn step(&mut self, database: &mut Database<H>) -> Result<Step<Self::Answer>, MachineError> {
         let (kv, requester) = (database.kv(), self.requester.as_ref());
-        if let Err(refused) = database.guard.check_transaction(kv, requester, &self.request) {
+        let permitted = database.guard.check_transaction(kv, requester, &self.request);
+        if let Err(refused) = database.check_own_data().and(permitted) {
             return Ok(Step::Answer(Err(refused)));
         }
         match kv.read_transaction(&self.request) {

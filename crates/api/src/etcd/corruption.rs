@@ -3,7 +3,7 @@
 //!
 //! Members first compare the running checksums of their changes, which costs no read. If those
 //! differ, they read and compare all keys and values. Only this second step raises the alarm,
-//! because the alarm stops the whole cluster, and different changes can lead to the same data.
+//! because the alarm stops all writes, and different changes can lead to the same data.
 
 mod survey;
 
@@ -137,8 +137,8 @@ impl<'a> Checker<'a> {
         if contents.suspects().is_empty() && contents.covers(&digests) {
             tracing::warn!(
                 checksums = %digests,
-                "members have equal keys and values, but different histories; they may have been \
-                 restored from different backups"
+                "members have equal keys and values, but different histories: old revisions or \
+                 leases may differ; replace the member whose checksum differs"
             );
             self.equal_contents = Some((suspects, Instant::now()));
         }

@@ -9,7 +9,7 @@ use crate::cluster::Cluster;
 use crate::process::{quorate, run};
 
 /// Restores a file for a member that was prepared, and not started yet.
-pub(crate) fn restore(cluster: &Cluster, index: usize, file: &str) -> Command {
+fn restore(cluster: &Cluster, index: usize, file: &str) -> Command {
     let name = |index| {
         let directory = cluster.data_directory(index);
         directory.file_name().expect("it has a name").to_string_lossy().into_owned()

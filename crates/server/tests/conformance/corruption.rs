@@ -1,7 +1,11 @@
-//! Members compare their data. The differences come from a common mistake: members of one cluster
-//! are restored from different backups.
+//! Members compare their data. To make it differ, they are restored from different backups.
 
-use crate::backup::restore;
+use std::fs::File;
+
+use quorate_database::backup::Checked;
+use quorate_etcd_file::Database;
+use quorate_server::config::{Flags, ServerConfig};
+
 use crate::bad_input::QUICK;
 use crate::cluster::proto::etcdserverpb::alarm_request::AlarmAction;
 use crate::cluster::proto::etcdserverpb::{
@@ -13,6 +17,18 @@ use crate::process::{quorate, run, until};
 /// The member with the other backup.
 const ODD: usize = 2;
 const NOT_AT_START: &str = "--feature-gates=InitialCorruptCheck=false";
+
+/// Uses the library, because `quorate snapshot restore` gives each backup its own cluster ID.
+fn restore(cluster: &Cluster, index: usize, file: &str) {
+    let command = cluster.command(index);
+    let flags = command.get_args().skip(1).map(|flag| flag.to_string_lossy().into_owned());
+    let flags = Flags::parse(flags, []).expect("known flags");
+    let config = ServerConfig::from_flags(&flags).expect("valid flags");
+    let mut backup = Database::open(File::open(file).expect("it was saved")).expect("a backup");
+    let backup = Checked::new(&mut backup, &mut |_, _| ()).expect("it is intact");
+    let restored = quorate_server::member::restore(&config, backup, Vec::new(), 0, &mut |_, _| ());
+    restored.expect("there is room");
+}
 
 /// Starts three members from backups in which one key had these values, one after the other.
 async fn restored(usual: &[&str], odd: &[&str], flags: &[&'static str]) -> Cluster {
@@ -28,7 +44,7 @@ async fn restored(usual: &[&str], odd: &[&str], flags: &[&'static str]) -> Clust
         save.args(["--endpoints", &old.client_address(0), "snapshot", "save", file]);
         assert_eq!(run(save).await.status, Some(0));
         for index in members {
-            assert_eq!(run(restore(&cluster, index, file)).await.status, Some(0));
+            restore(&cluster, index, file);
         }
     }
     // Two members that differ could not tell which of them is wrong, so the majority starts first.
@@ -60,8 +76,8 @@ async fn a_member_with_another_value_is_found_at_its_start_and_can_be_removed() 
     assert_eq!(refused.message(), "etcdserver: corrupt cluster");
     let refused = cluster.get(ODD, "key").await.expect_err("the wrong value is not served");
     assert_eq!(refused.message(), "etcdserver: corrupt cluster");
+    assert_eq!(cluster.get(0, "key").await.expect("others serve"), Some(b"right".to_vec()));
 
-    // The alarm once refused this call too, which shows the operator what differs.
     let hash = async |index| {
         let answer = cluster.maintenance(index).hash_kv(HashKvRequest::default()).await;
         answer.expect("it works during the alarm").into_inner().hash
@@ -71,7 +87,7 @@ async fn a_member_with_another_value_is_found_at_its_start_and_can_be_removed() 
 
     cluster.cluster(0).member_remove(MemberRemoveRequest { id }).await.expect("a majority is left");
     until("the alarm to end", async || corrupt(&cluster).await == Some(Vec::new())).await;
-    assert_eq!(cluster.get(0, "key").await.expect("no alarm"), Some(b"right".to_vec()));
+    cluster.put(0, "a", "b").await;
 }
 
 #[tokio::test]
