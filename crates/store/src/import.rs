@@ -4,6 +4,7 @@ mod bulk_file;
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -39,9 +40,11 @@ pub struct Import {
     digest: u32,
     /// The last record, until it is known whether it ends its revision.
     last: Option<(RecordId, KvEvent)>,
-    /// Rows that are not yet written, and their bytes.
-    record_rows: Vec<(Key, Vec<u8>)>,
-    rows_bytes: usize,
+    /// Rows that are not yet written, as places in `rows`.
+    record_rows: Vec<(Key, Range<usize>)>,
+    rows: Vec<u8>,
+    /// Room for encoding a row.
+    row: Vec<u8>,
 }
 
 impl Import {
@@ -79,7 +82,8 @@ impl Import {
             digest: 0,
             last: None,
             record_rows: Vec::new(),
-            rows_bytes: 0,
+            rows: Vec::new(),
+            row: Vec::new(),
         })
     }
 
@@ -160,22 +164,24 @@ impl Import {
     fn push(&mut self, record: Option<(RecordId, KvEvent)>, next: Option<RecordId>) {
         let Some((id, event)) = record else { return };
         let ends_revision = next.is_none_or(|next| next.main > id.main);
-        let mut row = Vec::new();
-        encode(id, &event, ends_revision, &mut row);
-        self.digest = crc32c::crc32c_append(self.digest, &row);
-        self.records.add(id, row.len());
-        self.rows_bytes += row.len();
-        self.record_rows.push((key_of(id), row));
+        encode(id, &event, ends_revision, &mut self.row);
+        self.digest = crc32c::crc32c_append(self.digest, &self.row);
+        self.records.add(id, self.row.len());
+        let start = self.rows.len();
+        self.rows.extend_from_slice(&self.row);
+        self.record_rows.push((key_of(id), start..self.rows.len()));
     }
 
     /// Writes the gathered rows if they have at least `bytes_min` bytes.
     fn commit_from(&mut self, bytes_min: usize) -> Result<(), StoreError> {
-        if self.rows_bytes < bytes_min {
+        if self.rows.len() < bytes_min {
             return Ok(());
         }
-        self.rows_bytes = 0;
-        let rows = std::mem::take(&mut self.record_rows);
-        self.engine.commit(Commit::Plain, |tables| tables.append(&rows))
+        let rows = self.record_rows.iter().map(|(key, place)| (key, &self.rows[place.clone()]));
+        self.engine.commit(Commit::Plain, |tables| tables.append(rows))?;
+        self.record_rows.clear();
+        self.rows.clear();
+        Ok(())
     }
 }
 

@@ -3,6 +3,7 @@
 mod database;
 mod meta;
 mod page;
+mod read_ahead;
 mod records;
 mod tree;
 mod writer;

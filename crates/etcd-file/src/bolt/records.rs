@@ -1,11 +1,12 @@
 //! Reads the records of a tree in order.
 
 use std::fmt;
-use std::io::{Read, Seek, SeekFrom};
+use std::io::{Read, Seek};
 use std::mem;
 
 use super::database::{Database, Root};
 use super::page::{Element, Header, Page};
+use super::read_ahead::ReadAhead;
 use crate::error::{Damage, Error};
 
 /// The most memory that the pages of a walk take at a time. A page with its overflow is as long as
@@ -25,6 +26,7 @@ pub struct Record<'a> {
 /// The records of a bucket, in the order of their keys.
 pub struct Records<'a, F> {
     database: &'a mut Database<F>,
+    ahead: ReadAhead,
     /// The flags that all elements of the leaves have.
     flags: u32,
     /// The path from the root to the current leaf.
@@ -128,10 +130,12 @@ impl<F: Read + Seek> Records<'_, F> {
             return Err(damaged(Damage::OutOfRange { pages }));
         }
         let size = self.database.meta.page_size;
-        let file = &mut self.database.file;
+        let (file_bytes, file) = (self.database.bytes(), &mut self.database.file);
+        let mut read = |page: u64, out: &mut [u8]| {
+            self.ahead.read(file, file_bytes, page * u64::from(size), out).map_err(Error::Read)
+        };
         let mut bytes = vec![0; size as usize];
-        file.seek(SeekFrom::Start(number * u64::from(size))).map_err(Error::Read)?;
-        file.read_exact(&mut bytes).map_err(Error::Read)?;
+        read(number, &mut bytes)?;
 
         let header = Header::parse(&bytes);
         if header.number != number {
@@ -151,7 +155,7 @@ impl<F: Read + Seek> Records<'_, F> {
             return Err(damaged(Damage::TooLarge { max: WALK_BYTES_MAX }));
         }
         bytes.resize(whole as usize, 0);
-        file.read_exact(&mut bytes[size as usize..]).map_err(Error::Read)?;
+        read(number + 1, &mut bytes[size as usize..])?;
         Page::parse(bytes).map_err(damaged)
     }
 }
@@ -178,7 +182,15 @@ impl<'a, F: Read + Seek> Records<'a, F> {
     pub(super) fn none(database: &'a mut Database<F>) -> Self {
         let pages_left = database.meta.pages;
         let least = LeastKey { key: Vec::new(), is_read: true };
-        Self { database, flags: 0, path: Vec::new(), least, has_ended: false, pages_left }
+        Self {
+            database,
+            ahead: ReadAhead::default(),
+            flags: 0,
+            path: Vec::new(),
+            least,
+            has_ended: false,
+            pages_left,
+        }
     }
 }
 

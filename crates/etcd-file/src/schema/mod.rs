@@ -1,5 +1,6 @@
 //! What etcd stores in the buckets of its database.
 
+mod key_count;
 mod metadata;
 mod read;
 mod records;

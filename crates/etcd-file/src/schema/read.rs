@@ -49,8 +49,29 @@ impl<F: Read + Seek> Iterator for Leases<'_, F> {
 impl KeyRecord {
     pub(super) fn decode(key: &[u8], value: &[u8]) -> Result<Self, RecordDamage> {
         let (revision, is_tombstone) = Revision::parse(key).ok_or(RecordDamage::InvalidKey)?;
-        Ok(Self { revision, is_tombstone, kv: KeyValue::decode(value)? })
+        let kv = usual_key_value(value).map_or_else(|| KeyValue::decode(value), Ok)?;
+        Ok(Self { revision, is_tombstone, kv })
     }
+}
+
+/// Decodes a message that has only the known fields; prost would copy key and value twice.
+fn usual_key_value(mut rest: &[u8]) -> Option<KeyValue> {
+    const NUMBER: u8 = 0;
+    const BYTES: u8 = 2;
+    let mut kv = KeyValue::default();
+    while let Some(tag) = rest.split_off_first() {
+        let number = prost::decode_length_delimiter(&mut rest).ok()?;
+        match (tag >> 3, tag & 7) {
+            (1, BYTES) => kv.key = rest.split_off(..number)?.to_vec(),
+            (2, NUMBER) => kv.create_revision = number as i64,
+            (3, NUMBER) => kv.mod_revision = number as i64,
+            (4, NUMBER) => kv.version = number as i64,
+            (5, BYTES) => kv.value = rest.split_off(..number)?.to_vec(),
+            (6, NUMBER) => kv.lease = number as i64,
+            _ => return None,
+        }
+    }
+    Some(kv)
 }
 
 fn next<T, F: Read + Seek>(
@@ -64,4 +85,26 @@ fn next<T, F: Read + Seek>(
     };
     let damaged = |damage| Error::Record { bucket, key: record.key.to_vec(), damage };
     Some(decode(record.key, record.value).map_err(damaged))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_shortcut_agrees_with_prost() {
+        let (key, value) = (b"key".to_vec(), vec![7; 130]);
+        let kv =
+            KeyValue { key, create_revision: 2, mod_revision: 300, version: 4, value, lease: -5 };
+        let bytes = kv.encode_to_vec();
+        assert_eq!(usual_key_value(&bytes), Some(kv));
+        for bit in 0..bytes.len() * 8 {
+            let mut flipped = bytes.clone();
+            flipped[bit / 8] ^= 1 << (bit % 8);
+            for damaged in [&flipped[..], &bytes[..bit / 8]] {
+                let found = usual_key_value(damaged);
+                assert!(found.is_none() || found == KeyValue::decode(damaged).ok(), "bit {bit}");
+            }
+        }
+    }
 }

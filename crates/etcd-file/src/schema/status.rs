@@ -1,10 +1,8 @@
 //! The figures that `etcdutl snapshot status` prints.
 
-use std::collections::BTreeSet;
 use std::io::{Read, Seek};
 
-use sha2::{Digest, Sha256};
-
+use super::key_count::KeyCount;
 use super::revision::KeyRecord;
 use super::{KEY, META, STORAGE_VERSION};
 use crate::bolt::Database;
@@ -37,7 +35,7 @@ impl<F: Read + Seek> Database<F> {
         mut visit: impl FnMut(KeyRecord) -> Result<(), E>,
     ) -> Result<Status, E> {
         let mut status = Status { total_size: self.bytes(), ..Status::default() };
-        let mut keys = BTreeSet::new();
+        let mut keys = KeyCount::default();
         let buckets: Vec<Vec<u8>> = self.buckets().map(<[u8]>::to_vec).collect();
         for bucket in buckets {
             status.hash = crc32c::crc32c_append(status.hash, &bucket);
@@ -55,19 +53,11 @@ impl<F: Read + Seek> Database<F> {
                     Error::Record { bucket: KEY, key: record.key.to_vec(), damage }
                 })?;
                 status.revision = change.revision.main;
-                // Half of a SHA-256 takes less memory than most keys, and is as distinct.
-                let digest: [u8; 32] = Sha256::digest(&change.kv.key).into();
-                let (digest, _) = digest.split_at(16);
-                let digest = u128::from_le_bytes(digest.try_into().expect("half of the digest"));
-                if change.is_tombstone {
-                    keys.remove(&digest);
-                } else {
-                    keys.insert(digest);
-                }
+                keys.change(&change.kv.key, change.is_tombstone);
                 visit(change)?;
             }
         }
-        status.total_key = keys.len() as u64;
+        status.total_key = keys.count() as u64;
         Ok(status)
     }
 }

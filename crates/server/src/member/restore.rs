@@ -6,6 +6,8 @@
 //! The log gets its name last. Without it, a start refuses the directory, so a restore that was
 //! interrupted is never taken for a complete one.
 
+mod write_behind;
+
 use std::fs;
 use std::io::{self, Read, Seek};
 use std::path::{Path, PathBuf};
@@ -21,6 +23,7 @@ use thiserror::Error;
 
 use super::data_directory::{LOG_DIRECTORY, STORE_DIRECTORY, first_configuration};
 use crate::config::ServerConfig;
+use write_behind::WriteBehind;
 
 /// The log until it is complete.
 const NEW_LOG_DIRECTORY: &str = "log.restoring";
@@ -116,7 +119,7 @@ fn create<F: Read + Seek>(
         configuration: first_configuration(config),
     };
     let new = NewDatabase {
-        disk: Arc::clone(&disk),
+        disk: Arc::new(WriteBehind(RealDisk)),
         root: &directories.data.join(STORE_DIRECTORY),
         identity: quorate_store::Identity { cluster, member },
         start: &start,
