@@ -85,9 +85,14 @@ pub(crate) fn disk_read_bytes(process: u32) -> Result<u64> {
     field(&format!("/proc/{process}/io"), "read_bytes")?.parse().context("read_bytes")
 }
 
-/// Bytes that a process has caused to be written to the disk.
-pub(crate) fn disk_written_bytes(process: u32) -> Result<u64> {
-    field(&format!("/proc/{process}/io"), "write_bytes")?.parse().context("write_bytes")
+/// Bytes that all processes have written to the device of a path; `None` if it has no device. The
+/// count of a process is useless: a small write into a large page of the cache counts as the page.
+pub(crate) fn device_written_bytes(path: &Path) -> Option<u64> {
+    const SECTORS_WRITTEN: usize = 6;
+    let device = std::fs::metadata(path).ok()?.dev();
+    let (major, minor) = (libc::major(device), libc::minor(device));
+    let fields = read(&format!("/sys/dev/block/{major}:{minor}/stat")).ok()?;
+    Some(fields.split_whitespace().nth(SECTORS_WRITTEN)?.parse::<u64>().ok()? * BLOCK_BYTES)
 }
 
 /// Processor time of all threads of a process. The ticks in `/proc` are too coarse for a second.

@@ -1,7 +1,7 @@
 //! Loads two new clusters in alternating blocks. Both get the same number of operations, so their
 //! data grows alike.
 //!
-//! Processor time, syncs and bytes are counted over the whole pair of blocks. So work that a server
+//! Processor time and syncs are counted over the whole pair of blocks. So work that a server
 //! puts off until after its answers counts too, and so do its timers while the other side is loaded.
 
 use std::sync::Arc;
@@ -88,6 +88,7 @@ async fn pair(
 ) -> Result<[Figures; 2]> {
     // Reading metrics costs processor time, so it stays outside of the other counts.
     let syncs = [sides[OURS].reported_syncs().await?, sides[RIVAL].reported_syncs().await?];
+    let used = |members: &Members| members.sum(machine::processor_microseconds);
     let before = [used(&sides[OURS])?, used(&sides[RIVAL])?];
     let mut pair = [Figures::new(), Figures::new()];
     for side in order(number) {
@@ -95,21 +96,11 @@ async fn pair(
         pair[side] = figures.context(options.programs[side].name)?;
     }
     for (side, figures) in pair.iter_mut().enumerate() {
-        for (figure, total) in used(&sides[side])? {
-            figures.insert(figure, (total - before[side][&figure]) / operations as f64);
-        }
+        figures.insert(Figure::ServerCpu, (used(&sides[side])? - before[side]) / operations as f64);
         let syncs = sides[side].reported_syncs().await? - syncs[side];
         figures.insert(Figure::Syncs, syncs / operations as f64);
     }
     Ok(pair)
-}
-
-/// What the members have used since their start.
-fn used(members: &Members) -> Result<Figures> {
-    Ok(Figures::from([
-        (Figure::ServerCpu, members.sum(machine::processor_microseconds)?),
-        (Figure::DiskBytes, members.sum(machine::disk_written_bytes)?),
-    ]))
 }
 
 async fn block(
@@ -118,6 +109,9 @@ async fn block(
     operations: usize,
     duration: Duration,
 ) -> Result<Figures> {
+    let directory = members.cluster.directory().to_owned();
+    let written = || machine::device_written_bytes(&directory).map_or(f64::NAN, |all| all as f64);
+    let written_before = written();
     let before = machine::own_processor_seconds()?;
     let mut figures = match load {
         Load::Tool(tool) => tool.run(members, operations).await?,
@@ -133,6 +127,7 @@ async fn block(
     ]);
     // A follower that lags would otherwise catch up during the other side's block.
     members.until_all_serve().await?;
+    figures.insert(Figure::DiskBytes, (written() - written_before) / operations as f64);
     Ok(figures)
 }
 

@@ -11,7 +11,7 @@ pub(super) enum Figure {
     ClientCpu,
     /// Syncs of the log and commits of the store, by the members' metrics.
     Syncs,
-    /// What the kernel charges: whole pages of its cache, also large ones.
+    /// What the device wrote during the block, also for other processes.
     DiskBytes,
     /// Anonymous memory of a member, right after the load.
     Memory,
