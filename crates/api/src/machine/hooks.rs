@@ -83,10 +83,11 @@ impl Hooks for ServerHooks {
     type Response = Result<Applied, KvError>;
 
     fn new(kv: &Kv) -> Self {
+        let compacted = if kv.compaction_is_done() { kv.compact_revision() } else { Revision(-1) };
         Self {
             leases: Arc::default(),
             accounts: Arc::default(),
-            compacted: watch::Sender::new(Revision(-1)),
+            compacted: watch::Sender::new(compacted),
             revisions: watch::Sender::new(kv.revision()),
             announced: kv.revision(),
             changes: ChangeCounts::default(),
@@ -125,9 +126,10 @@ impl Hooks for ServerHooks {
     }
 
     fn compacted(&mut self, revision: Revision) {
-        // In the words of etcd, which log-based monitors look for.
-        tracing::info!(compact_revision = revision.0, "finished scheduled compaction");
-        self.compacted.send_replace(revision);
+        if self.compacted.send_replace(revision) != revision {
+            // In the words of etcd, which log-based monitors look for.
+            tracing::info!(compact_revision = revision.0, "finished scheduled compaction");
+        }
     }
 
     fn before_background(&mut self, kv: &Kv) {

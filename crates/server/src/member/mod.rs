@@ -318,13 +318,13 @@ fn open_machine(
         );
     }
     let budget = config.memory_budget;
-    tracing::info!(bytes = budget.bytes, "memory budget for caches");
     let mut limits = DatabaseConfig::default();
     limits.kv.cached_bytes_max = budget.value_bytes();
     limits.kv.ring_bytes_max = budget.ring_bytes();
     limits.store.cache_bytes = budget.page_bytes();
     let machine = data.open_machine(&config.data_directory, limits)?;
     data.check_owner(config, |id| Some(machine.member(id)?.name.clone()))?;
+    tracing::info!(bytes = budget.bytes, "memory budget for caches");
     if !config.ignored_flags.is_empty() {
         tracing::info!(
             flags = config.ignored_flags.join(","),
