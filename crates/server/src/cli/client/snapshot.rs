@@ -15,6 +15,9 @@ use crate::cli::progress::Progress;
 use crate::cli::snapshot::{RestoreArguments, StatusArguments, restore, status};
 use crate::client::{Client, ClientError, Result};
 
+/// Received bytes after which the disk is asked to begin with them.
+const WRITEBACK_BYTES: u64 = 8 << 20;
+
 /// The commands of `quorate snapshot`.
 #[derive(Debug, Subcommand)]
 pub(in crate::cli) enum SnapshotCommand {
@@ -83,11 +86,16 @@ async fn receive(client: &Client, part: &Path) -> Result<u64> {
     options.read(true).write(true).create(true).truncate(true).mode(0o600);
     let mut out = options.open(part).map_err(failed(part))?;
     let (mut bytes, mut progress) = (0, Progress::new("Saving"));
+    let mut next_writeback = WRITEBACK_BYTES;
     while let Some(message) = messages.message().await.map_err(|error| ClientError::Refused {
         text: format!("the snapshot was interrupted: {}", error.message()),
     })? {
         out.write_all(&message.blob).map_err(failed(part))?;
         bytes += message.blob.len() as u64;
+        if bytes >= next_writeback {
+            begin_writeback(&out);
+            next_writeback = bytes + WRITEBACK_BYTES;
+        }
         progress.show(bytes, message.remaining_bytes.saturating_add(bytes));
     }
     out.sync_all().map_err(failed(part))?;
@@ -96,6 +104,17 @@ async fn receive(client: &Client, part: &Path) -> Result<u64> {
         Ok(false) | Err(_) => Err(ClientError::DamagedSnapshot),
     }
 }
+
+/// Lets the disk work while the rest arrives. This is only a hint: the final sync reports errors.
+#[cfg(target_os = "linux")]
+fn begin_writeback(file: &File) {
+    use std::os::fd::AsRawFd as _;
+    // SAFETY: the call takes only numbers, and the descriptor is open while `file` is borrowed.
+    unsafe { libc::sync_file_range(file.as_raw_fd(), 0, 0, libc::SYNC_FILE_RANGE_WRITE) };
+}
+
+#[cfg(not(target_os = "linux"))]
+fn begin_writeback(_file: &File) {}
 
 fn failed(path: &Path) -> impl Fn(io::Error) -> ClientError {
     move |error| ClientError::Write { path: path.to_owned(), error }
