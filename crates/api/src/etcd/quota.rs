@@ -28,18 +28,20 @@ pub async fn enforce_quota(handle: Handle<KvMachine>, info: Arc<ClusterInfo>, qu
     let member = info.member_id.0;
     let gate = Gate::new(handle, info);
     let mut quota = Quota::new(member, quota_bytes);
-    // The size when the alarm was last seen.
-    let mut alarmed_bytes = None;
+    // The revision when the alarm was last seen. The size would not do: a flush changes it too.
+    let mut alarmed_at = None;
     // Since when there is room although the alarm is active.
     let mut room_since = None;
     loop {
-        let read = |machine: &KvMachine| (machine.used_bytes(), Arc::clone(machine.alarms()));
+        let read = |machine: &KvMachine| {
+            (machine.used_bytes(), machine.kv().revision(), Arc::clone(machine.alarms()))
+        };
         match gate.read(true, read).await {
-            Ok((used_bytes, alarms)) => {
+            Ok((used_bytes, revision, alarms)) => {
                 if alarms.iter().any(|alarm| alarm == quota.alarm()) {
-                    alarmed_bytes = Some(used_bytes);
+                    alarmed_at = Some(revision);
                 }
-                let was_cleared = alarmed_bytes == Some(used_bytes);
+                let was_cleared = alarmed_at == Some(revision);
                 let step = quota.step(used_bytes, &alarms);
                 if step != Some(QuotaStep::Clear) {
                     room_since = None;
@@ -53,7 +55,11 @@ pub async fn enforce_quota(handle: Handle<KvMachine>, info: Arc<ClusterInfo>, qu
                     Some(QuotaStep::Warn) | None => true,
                 };
                 if let Some(step) = step.filter(|_| is_due) {
-                    take(&gate, &quota, step, (used_bytes, quota_bytes)).await;
+                    let is_done = take(&gate, &quota, step, (used_bytes, quota_bytes)).await;
+                    // A client may disarm the alarm before the next check sees it.
+                    if is_done && step == QuotaStep::Raise {
+                        alarmed_at = gate.revision(true).await.ok();
+                    }
                 }
             }
             Err(ApiError::Stopped) => return,
@@ -64,7 +70,13 @@ pub async fn enforce_quota(handle: Handle<KvMachine>, info: Arc<ClusterInfo>, qu
     }
 }
 
-async fn take(gate: &Gate, quota: &Quota, step: QuotaStep, (used_bytes, quota_bytes): (u64, u64)) {
+/// Returns whether the step succeeded.
+async fn take(
+    gate: &Gate,
+    quota: &Quota,
+    step: QuotaStep,
+    (used_bytes, quota_bytes): (u64, u64),
+) -> bool {
     let action = match step {
         QuotaStep::Warn => {
             tracing::warn!(
@@ -73,7 +85,7 @@ async fn take(gate: &Gate, quota: &Quota, step: QuotaStep, (used_bytes, quota_by
                 "the database is nearly full: compact old revisions (--auto-compaction-retention), \
                  delete keys, or raise --quota-backend-bytes"
             );
-            return;
+            return true;
         }
         QuotaStep::Raise => AlarmAction::Activate,
         QuotaStep::Clear => AlarmAction::Deactivate,
@@ -81,7 +93,7 @@ async fn take(gate: &Gate, quota: &Quota, step: QuotaStep, (used_bytes, quota_by
     if let Err(status) = change_alarm(gate, quota, action).await {
         let error = status.message();
         tracing::warn!(used_bytes, quota_bytes, error, "cannot change the alarm NOSPACE; retrying");
-        return;
+        return false;
     }
     match action {
         AlarmAction::Activate => tracing::error!(
@@ -93,6 +105,7 @@ async fn take(gate: &Gate, quota: &Quota, step: QuotaStep, (used_bytes, quota_by
             tracing::info!(used_bytes, quota_bytes, "the database has room again");
         }
     }
+    true
 }
 
 async fn change_alarm(

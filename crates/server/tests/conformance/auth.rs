@@ -412,3 +412,22 @@ async fn a_full_database_takes_puts_again_after_a_compaction() {
     until("puts to be accepted", async || fill().await.is_ok()).await;
     assert!(cluster.log(0).contains("the database is full"), "{}", cluster.log(0));
 }
+
+/// The alarm came back without a write, because a flush changes the size a little.
+#[tokio::test]
+async fn a_disarmed_alarm_returns_only_with_the_next_write() {
+    let cluster = Cluster::start_with(1, &["--quota-backend-bytes=5000"]).await;
+    let status = async || cluster.status(0).await.expect("it is up");
+    cluster.put(0, "key", &"x".repeat(10_000)).await;
+    until("the alarm", async || cluster.log(0).contains("the database is full")).await;
+    let action = wire::alarm_request::AlarmAction::Deactivate.into();
+    let (member_id, alarm) = (cluster.id(0).await, wire::AlarmType::Nospace.into());
+    let request = wire::AlarmRequest { action, member_id, alarm };
+    cluster.maintenance(0).alarm(request).await.expect("it leads");
+    until("the flush", async || status().await.db_size_in_use > 10_000).await;
+    // Time for several checks of the quota.
+    tokio::time::sleep(std::time::Duration::from_millis(500)).await;
+    assert_eq!(status().await.errors, [""; 0]);
+    cluster.put(0, "key", "more").await;
+    until("the alarm to return", async || status().await.errors.len() == 1).await;
+}
