@@ -425,9 +425,12 @@ async fn a_disarmed_alarm_returns_only_with_the_next_write() {
     let request = wire::AlarmRequest { action, member_id, alarm };
     cluster.maintenance(0).alarm(request).await.expect("it leads");
     until("the flush", async || status().await.db_size_in_use > 10_000).await;
-    // Time for several checks of the quota.
-    tokio::time::sleep(std::time::Duration::from_millis(500)).await;
-    assert_eq!(status().await.errors, [""; 0]);
+    // No event shows that the alarm stays away, so this looks during several checks of the quota.
+    let mut pace = tokio::time::interval(std::time::Duration::from_millis(50));
+    for _ in 0..10 {
+        pace.tick().await;
+        assert_eq!(status().await.errors, [""; 0]);
+    }
     cluster.put(0, "key", "more").await;
     until("the alarm to return", async || status().await.errors.len() == 1).await;
 }
