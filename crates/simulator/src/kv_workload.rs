@@ -570,11 +570,11 @@ impl Workload for KvWorkload {
     }
 
     fn model_read(model: &KvModel, operation: &KvOperation) -> KvAnswer {
-        if *operation == KvOperation::Leases {
-            return model.leases();
-        }
-        let (key, revision) = Self::key_and_revision(operation);
-        model.check(operation).map_or_else(machine::refused, |()| model.read(key, revision))
+        model.answer_read(operation, None)
+    }
+
+    fn model_read_on(model: &KvModel, operation: &KvOperation, place: usize) -> KvAnswer {
+        model.answer_read(operation, Some(place))
     }
 
     fn is_tidy(&self, machine: &KvMachine) -> bool {

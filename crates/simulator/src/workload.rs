@@ -143,6 +143,15 @@ pub trait Workload {
     /// Returns the expected answer to a read.
     fn model_read(model: &Self::Model, operation: &Self::Operation) -> Self::Response;
 
+    /// As [`model_read`](Self::model_read), if the answer depends on the place of the member.
+    fn model_read_on(
+        model: &Self::Model,
+        operation: &Self::Operation,
+        _place: usize,
+    ) -> Self::Response {
+        Self::model_read(model, operation)
+    }
+
     /// Checks what must always hold for a machine. Called after every entry and snapshot.
     ///
     /// # Errors

@@ -87,7 +87,7 @@ fn check_reads<W: Workload>(
     for &id in reads.into_iter().flatten() {
         let record = history.record(id);
         let (operation, read_at) = (&record.operation, record.read_at);
-        let expected = W::model_read(model, operation);
+        let expected = W::model_read_on(model, operation, record.member);
         if let Some((_, Outcome::Ok(found))) = &record.ended {
             CHECKER.require(*found == expected, || {
                 format!("{operation:?} at {read_at:?} was answered {found:?}, not {expected:?}")

@@ -10,11 +10,13 @@ use quorate_kv::auth::{
     Requester, User,
 };
 use quorate_kv::{KeyRange, KvError, LeaseId};
+use quorate_raft::NodeId;
 
 use super::machine::refused;
 use super::{KEYS, KvAnswer, KvOperation, everything, key_of, range_of};
 use crate::counters::{Counter, Counters};
 use crate::rng::Rng;
+use crate::simulation::place_of;
 
 const USERS: [&str; 4] = [ROOT_USER, "user1", "user2", "user3"];
 const ROLES: [&str; 3] = [ROOT_ROLE, "role1", "role2"];
@@ -216,6 +218,12 @@ impl Needs {
 impl AccessModel {
     fn has(&self, kind: AlarmKind) -> bool {
         self.alarms.keys().any(|alarm| alarm.kind == kind)
+    }
+
+    /// Whether a member, not a client, raised the alarm CORRUPT for the member at this place.
+    pub(super) fn was_found_corrupt(&self, place: usize) -> bool {
+        let alarm = Alarm { kind: AlarmKind::Corrupt, member: ALARMED_MEMBER };
+        place == place_of(NodeId(ALARMED_MEMBER)) && self.alarms.get(&alarm) == Some(&false)
     }
 
     /// Checks an operation against the alarms and the permissions of its author.

@@ -6,6 +6,7 @@ use quorate_database::MemberAttributes;
 use quorate_kv::{KeyValue, KvError, KvEvent, LeaseId, RecordId, Revision};
 use quorate_raft::{EntryId, NodeId};
 
+use super::KvWorkload;
 use super::access::AccessModel;
 use super::machine::{refused, whole_time};
 use super::{KvAnswer, KvOperation, attributes_of, key_of};
@@ -74,6 +75,18 @@ impl KvModel {
             answer.revision = self.revision;
         }
         answer
+    }
+
+    /// The expected answer to a read, from the member at this place or from any intact one.
+    pub(super) fn answer_read(&self, operation: &KvOperation, place: Option<usize>) -> KvAnswer {
+        if *operation == KvOperation::Leases {
+            return self.leases();
+        }
+        if place.is_some_and(|place| self.access.was_found_corrupt(place)) {
+            return refused(KvError::Corrupt);
+        }
+        let (key, revision) = KvWorkload::key_and_revision(operation);
+        self.check(operation).map_or_else(refused, |()| self.read(key, revision))
     }
 
     /// Checks an operation against the alarms and the permissions of its author.
