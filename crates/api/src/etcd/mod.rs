@@ -70,6 +70,7 @@ pub use self::quota::enforce_quota;
 pub(crate) use self::request_bytes::RequestBytes;
 use self::transport_errors::InEtcdWords;
 pub use self::transport_errors::{DEADLINE_TEXT, TIMEOUT_HEADER, note_deadline, parse_timeout};
+pub(crate) use self::transport_errors::{Deadline, within};
 use crate::auth::Authentication;
 use crate::lease::Lessor;
 use crate::machine::KvMachine;

@@ -28,7 +28,7 @@ pub const DEADLINE_TEXT: &str = "context deadline exceeded";
 
 /// When the client of a request stops waiting.
 #[derive(Clone, Copy)]
-pub(super) struct Deadline(Instant);
+pub(crate) struct Deadline(pub(crate) Instant);
 
 impl Deadline {
     /// For a request that arrives now. An invalid header is ignored, as by tonic.
@@ -40,7 +40,7 @@ impl Deadline {
 
 /// Gives up the work at the deadline, if there is one. The work is pinned by the caller, so that
 /// this future stays small.
-pub(super) async fn within<T>(
+pub(crate) async fn within<T>(
     deadline: Option<Deadline>,
     work: impl Future<Output = T> + Unpin,
 ) -> Result<T, Status> {

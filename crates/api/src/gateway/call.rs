@@ -8,11 +8,11 @@ use axum::body::{Body, Bytes, HttpBody};
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Request, header};
 use bytes::{Buf, BufMut, BytesMut};
 use prost_reflect::MethodDescriptor;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::Instant;
 use tonic::Status;
 use tonic::codegen::Service;
 
-use crate::etcd::{CountedServices, DEADLINE_TEXT, TIMEOUT_HEADER, parse_timeout};
+use crate::etcd::{CountedServices, Deadline, TIMEOUT_HEADER, parse_timeout, within};
 
 /// Length of the prefix of a message: a flag for compression, and the message's length.
 const PREFIX_BYTES: usize = 5;
@@ -58,22 +58,12 @@ pub(super) async fn call(
     Ok(Messages { body: response.into_body(), buffer: BytesMut::new(), deadline })
 }
 
-fn deadline(headers: &HeaderMap) -> Result<Option<Instant>, Status> {
+fn deadline(headers: &HeaderMap) -> Result<Option<Deadline>, Status> {
     let Some(given) = headers.get(TIMEOUT_HEADER) else { return Ok(None) };
     let text = String::from_utf8_lossy(given.as_bytes());
     let wrong = || Status::invalid_argument(format!("invalid grpc-timeout: {text}"));
     let patience = parse_timeout(&text).ok_or_else(wrong)?;
-    Ok(Instant::now().checked_add(patience))
-}
-
-async fn within<T>(deadline: Option<Instant>, done: impl Future<Output = T>) -> Result<T, Status> {
-    match deadline {
-        None => Ok(done.await),
-        Some(at) => {
-            let late = |_elapsed| Status::deadline_exceeded(DEADLINE_TEXT);
-            timeout_at(at, done).await.map_err(late)
-        }
-    }
+    Ok(Instant::now().checked_add(patience).map(Deadline))
 }
 
 fn metadata(headers: &HeaderMap) -> HeaderMap {
@@ -96,7 +86,7 @@ fn metadata(headers: &HeaderMap) -> HeaderMap {
 pub(super) struct Messages {
     body: Body,
     buffer: BytesMut,
-    deadline: Option<Instant>,
+    deadline: Option<Deadline>,
 }
 
 impl Messages {
