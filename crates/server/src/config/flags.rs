@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 
 use thiserror::Error;
 
+use super::duration::parse_duration;
 use numbers::parse_number;
 pub(super) use table::default_value;
 pub use table::flag_help;
@@ -23,6 +24,9 @@ pub const USAGE_HINT: &str = "run 'quorate server --help' for a list of flags";
 const ENVIRONMENT_PREFIX: &str = "ETCD_";
 /// Flags that only the command line can set. Images set `ETCD_VERSION` to the version in them.
 const COMMAND_LINE_ONLY: [&str; 2] = ["help", "version"];
+/// Commit a857804 accepts any text for these durations. So that its configurations still start, an
+/// invalid value is reported as without effect instead of refused.
+const ONCE_UNCHECKED: [&str; 2] = ["corrupt-check-time", "compact-hash-check-time"];
 
 /// The flags that were given, each with its last value.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -179,6 +183,10 @@ impl Flags {
             },
             Kind::Switch if parse_switch(&value).is_none() => {
                 return Err(invalid(value, "true or false"));
+            }
+            _ if ONCE_UNCHECKED.contains(&flag.name) && parse_duration(&value).is_none() => {
+                self.without_effect.push(flag.name);
+                return Ok(());
             }
             _ => value,
         };

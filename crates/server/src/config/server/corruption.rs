@@ -46,7 +46,13 @@ mod tests {
         assert_eq!(checks(&gates), Ok((true, None, None)));
         let switch = ["--experimental-initial-corrupt-check=false"];
         assert_eq!(checks(&switch), Ok((false, Some(60), None)));
-        let refused = checks(&["--corrupt-check-time=daily"]);
-        assert!(matches!(refused, Err(ConfigError::Duration { .. })), "{refused:?}");
+    }
+
+    #[test]
+    fn durations_that_the_release_ignored_are_still_only_reported() {
+        let arguments = ["--corrupt-check-time=1d", "--compact-hash-check-time="];
+        assert_eq!(checks(&arguments), Ok((true, Some(60), None)));
+        let flags = Flags::parse(arguments.map(str::to_owned), []).unwrap();
+        assert_eq!(flags.without_effect, ["corrupt-check-time", "compact-hash-check-time"]);
     }
 }
