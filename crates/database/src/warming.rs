@@ -1,5 +1,5 @@
-//! Carries values that a client read from the disk back to the cache. The disk is read on another
-//! thread than the one that owns the cache.
+//! Carries values that a client read from the disk back to the cache. The history thread reads the
+//! disk, but only the apply thread may change the cache.
 
 use std::sync::{Arc, Mutex};
 

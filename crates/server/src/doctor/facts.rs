@@ -76,8 +76,8 @@ impl From<StatusResponse> for StatusFacts {
     }
 }
 
-/// Asks every member at the URLs that it advertises, all at once: the wait for one that is down
-/// would make those before it seem to lag.
+/// Asks every member at the URLs that it advertises, all at once: waiting for a dead member
+/// would make the members that answered earlier seem to lag.
 ///
 /// # Errors
 /// No member lists the others.

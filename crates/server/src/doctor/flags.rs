@@ -113,7 +113,7 @@ impl Compared<'_> {
         let known = known.join(",");
         (!known.is_empty() && !is_kept).then(|| {
             Finding::warning(
-                format!("--advertise-client-urls is {given}, but clients were told {known}"),
+                format!("--advertise-client-urls is {given}, but the member list has {known}"),
                 "correct the flag, or give the clients the new URLs",
             )
         })

@@ -76,7 +76,7 @@ impl Page {
         self.number("quorate_quota_used_bytes").zip(self.number("etcd_server_quota_backend_bytes"))
     }
 
-    /// When the certificate of each flag expires. The one that clients get counts, not its file.
+    /// When the certificate of each flag expires. The served certificate outranks its file.
     pub(super) fn certificates(&self) -> BTreeMap<&str, i64> {
         let files = self.labelled("quorate_certificate_expiry_seconds{flag=");
         let served = self.certificate_expires.map(|expires| ("cert-file", expires));

@@ -7,7 +7,7 @@ use crate::bad_input::QUICK;
 use crate::cluster::Cluster;
 use crate::process::{quorate, run};
 
-/// The doctor with the flags of a member, and further ones that override them.
+/// The doctor with the flags of a member. The flags in `changed` override them.
 fn doctor(cluster: &Cluster, index: usize, changed: &str) -> Command {
     let mut command = quorate();
     command.args(["doctor", "--"]).args(cluster.command(index).get_args().skip(1));

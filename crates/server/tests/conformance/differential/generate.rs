@@ -264,7 +264,7 @@ struct Generator {
 }
 
 impl Generator {
-    /// The next call, with those that belong to it.
+    /// The next call, or a group of related calls.
     fn calls(&mut self) -> Vec<Call> {
         let mut draw = self.rng.below(self.style.weights.iter().sum());
         let kind = self.style.weights.iter().position(|&weight| {

@@ -24,7 +24,7 @@ pub(super) struct Tally {
     meant: BTreeMap<Meant, usize>,
     /// Number of watch events.
     events: usize,
-    /// Time of all calls, and of those that wait until etcd's watchers have caught up.
+    /// Time of all calls, and the part spent waiting for etcd's watchers.
     time: Duration,
     time_for_watchers: Duration,
 }
