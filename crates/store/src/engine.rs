@@ -229,13 +229,13 @@ impl Tables<'_> {
     }
 
     /// Adds records in order, after all others. Each page is built once, not once for each row.
-    pub(crate) fn append<'r>(
+    pub(crate) fn append(
         &mut self,
-        rows: impl Iterator<Item = (&'r Key, &'r [u8])>,
+        rows: impl Iterator<Item = (Key, impl AsRef<[u8]>)>,
     ) -> Result<(), Fault> {
         let mut end = self.records.upper_bound_mut(Bound::<&Key>::Unbounded)?;
         for (key, row) in rows {
-            end.insert_before(key, row)?;
+            end.insert_before(&key, row.as_ref())?;
         }
         Ok(end.close()?)
     }

@@ -177,7 +177,7 @@ impl Import {
         if self.rows.len() < bytes_min {
             return Ok(());
         }
-        let rows = self.record_rows.iter().map(|(key, place)| (key, &self.rows[place.clone()]));
+        let rows = self.record_rows.iter().map(|(key, place)| (*key, &self.rows[place.clone()]));
         self.engine.commit(Commit::Plain, |tables| tables.append(rows))?;
         self.record_rows.clear();
         self.rows.clear();

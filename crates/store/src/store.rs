@@ -203,14 +203,14 @@ impl Store {
             let mut row = Vec::new();
             let mut added = Tally::default();
             let records = &batch.flush.records;
-            for (place, (id, event)) in records.iter().enumerate() {
+            tables.append(records.iter().enumerate().map(|(place, (id, event))| {
                 let ends_revision =
                     records.get(place + 1).is_none_or(|(after, _)| after.main > id.main);
                 record::encode(*id, event, ends_revision, &mut row);
-                tables.insert(&key_of(*id), &row)?;
                 next.each_tally(*id, |tally| tally.add(*id, row.len()));
                 added.add(*id, row.len());
-            }
+                (key_of(*id), row.clone())
+            }))?;
             for id in &batch.flush.forgotten {
                 // It may already have been removed before the last start.
                 if let Some(bytes) = tables.remove(&key_of(*id))? {
