@@ -1,6 +1,8 @@
 //! The commands in the log. Each begins with a byte for its kind. An unknown kind stops the member.
 
-use quorate_kv::Command as StoreCommand;
+use std::sync::Arc;
+
+use quorate_kv::{Command as StoreCommand, PutRequest};
 use quorate_kv::auth::{AuthCommand, Requester};
 use serde::{Deserialize, Serialize};
 
@@ -196,6 +198,15 @@ impl Command {
                 bytes
             }
         }
+    }
+
+    /// Encodes a put of `value` as [`Command::Kv`], or with an author as [`Command::KvAs`]. It copies
+    /// `value` once, and ignores the value in `put`.
+    pub fn encode_put(author: Option<&Author>, put: &PutRequest, value: &[u8]) -> Arc<[u8]> {
+        let Some(author) = author else { return put.encode_with_value(&[KIND_KV], value) };
+        let mut prefix = vec![KIND_KV_AS];
+        author.encode(&mut prefix);
+        put.encode_with_value(&prefix, value)
     }
 
     /// Decodes a command from the log.

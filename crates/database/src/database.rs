@@ -231,15 +231,15 @@ impl<H: Hooks> Database<H> {
         &mut self,
         entry: EntryId,
         author: &Author,
-        command: &StoreCommand,
+        mut command: StoreCommand,
     ) -> Result<Result<Applied, KvError>, MachineError> {
-        let applied = match self.guard.check(self.stored.kv(), author, command) {
-            Ok(()) => self.stored.apply(entry.term.0, entry.index.0, command),
+        let applied = match self.guard.check(self.stored.kv(), author, &command) {
+            Ok(()) => self.stored.apply_taking(entry.term.0, entry.index.0, &mut command),
             Err(refused) => Ok(quorate_kv::Applied { result: Err(refused), events: Vec::new() }),
         };
         let applied = applied.map_err(|error| self.failure(error))?;
         self.fingerprints.record(entry.index, Fingerprint::of(self.stored.kv()));
-        self.hooks.applied(&mut self.stored, entry, command, &applied);
+        self.hooks.applied(&mut self.stored, entry, &command, &applied);
         Ok(applied.result.map(Applied::Kv))
     }
 
@@ -294,9 +294,9 @@ impl<H: Hooks> StateMachine for Database<H> {
             Command::Kv(command) => {
                 let is_own = matches!(command, StoreCommand::LeaseExpire(_));
                 let author = if is_own { Author::Member } else { Author::Anonymous };
-                self.apply_kv(entry, &author, &command)?
+                self.apply_kv(entry, &author, command)?
             }
-            Command::KvAs { author, command } => self.apply_kv(entry, &author, &command)?,
+            Command::KvAs { author, command } => self.apply_kv(entry, &author, command)?,
             Command::PublishMember(_) => {
                 self.members.publish(Publication::decode(command)?, command);
                 self.members.raise_format_level(&self.configuration);

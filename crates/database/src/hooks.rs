@@ -20,7 +20,8 @@ pub trait Hooks: Sized + 'static {
     /// Creates the hooks of a database with this content.
     fn new(kv: &Kv) -> Self;
 
-    /// Called after a command was applied, and before its sender gets the response.
+    /// Called after a command was applied, and before its sender gets the response. The values of
+    /// its puts have moved from `command` to the events.
     fn applied(
         &mut self,
         stored: &mut StoredKv,

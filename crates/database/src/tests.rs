@@ -210,6 +210,21 @@ fn commands_come_back_as_they_were() {
 }
 
 #[test]
+fn a_put_with_a_borrowed_value_has_the_same_encoding() {
+    for (flag, value_bytes) in [0, 127, 128, 70_000].into_iter().enumerate() {
+        let [previous, ignore_value, ignore_lease] = [0, 1, 2].map(|number| number == flag);
+        let (key, value, lease) = ("key".into(), vec![7; value_bytes], LeaseId(-300));
+        let put = PutRequest { key, value, lease, previous, ignore_value, ignore_lease };
+        let bare = PutRequest { value: Vec::new(), ..put.clone() };
+        let author = crate::Author::User(Requester::default());
+        let encoded = [None, Some(&author)].map(|by| Command::encode_put(by, &bare, &put.value));
+        let command = quorate_kv::Command::Put(put);
+        let expected = [Command::Kv(command.clone()), Command::KvAs { author, command }];
+        assert_eq!(encoded, expected.map(|command| command.encode().into()));
+    }
+}
+
+#[test]
 fn commands_that_are_not_known_are_refused_before_they_are_applied() {
     let (_disk, mut machine) = fresh();
     let before = machine.digest();

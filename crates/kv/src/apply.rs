@@ -41,6 +41,20 @@ impl Kv {
         index: u64,
         command: &Command,
     ) -> Result<Applied, HistoryError> {
+        self.apply_taking(term, index, &mut command.clone())
+    }
+
+    /// As [`apply_in`](Self::apply_in), but moves the values of puts out of the command instead of
+    /// copying them.
+    ///
+    /// # Errors
+    /// As there.
+    pub fn apply_taking(
+        &mut self,
+        term: u64,
+        index: u64,
+        command: &mut Command,
+    ) -> Result<Applied, HistoryError> {
         if let Some(error) = self.failed {
             return Err(error);
         }
@@ -53,7 +67,7 @@ impl Kv {
         &mut self,
         term: u64,
         index: u64,
-        command: &Command,
+        command: &mut Command,
     ) -> Result<Applied, HistoryError> {
         let done = match command {
             Command::Put(request) => self.apply_put(request),
@@ -75,7 +89,7 @@ impl Kv {
         Ok(Applied { result, events })
     }
 
-    fn apply_put(&mut self, request: &PutRequest) -> Result<Done, ReadError> {
+    fn apply_put(&mut self, request: &mut PutRequest) -> Result<Done, ReadError> {
         request.validate()?;
         self.plan_put(request)?;
         let mut writer = Writer::new(self);
@@ -90,7 +104,7 @@ impl Kv {
         Ok((Response::DeleteRange(response), writer.commit()))
     }
 
-    fn apply_transaction(&mut self, request: &TxnRequest) -> Result<Done, ReadError> {
+    fn apply_transaction(&mut self, request: &mut TxnRequest) -> Result<Done, ReadError> {
         request.validate_structure()?;
         let path = self.plan_transaction(request)?;
         let mut writer = Writer::new(self);
@@ -127,12 +141,12 @@ impl<'a> Writer<'a> {
     }
 
     /// Puts a key. The plan has checked that this is possible.
-    pub(crate) fn put(&mut self, request: &PutRequest) -> Result<PutResponse, HistoryError> {
+    pub(crate) fn put(&mut self, request: &mut PutRequest) -> Result<PutResponse, HistoryError> {
         let id = self.next_id();
         let reads = request.previous || request.ignore_value;
         let previous = if reads { self.kv.latest_record(&request.key)? } else { None };
         let kept = previous.as_ref().filter(|_| request.ignore_value);
-        let value = kept.map_or(&request.value, |previous| &previous.value).clone();
+        let value = kept.map_or_else(|| std::mem::take(&mut request.value), |kept| kept.value.clone());
         let mut lease_before = LeaseId(0);
         let record = self.kv.index.add(id, &request.key, usize::MAX, |live| {
             lease_before = live.map_or(LeaseId(0), |live| live.lease);

@@ -30,17 +30,21 @@
 
 pub(crate) mod body;
 
+use std::sync::Arc;
+
 use thiserror::Error;
 
-use self::body::{Input, Part};
+use self::body::{Input, Part, write_flags};
 use crate::auth::{AuthCommand, Requester};
 use crate::codec::Malformed;
 use crate::config::TXN_DEPTH_MAX;
-use crate::request::Command;
+use crate::request::{Command, PutRequest};
 
 /// The version that is written, and the latest supported one.
 pub const COMMAND_VERSION: u8 = 1;
 
+/// The tag of a put in the table of `body.rs`.
+const PUT_TAG: u8 = 1;
 /// Room for everything in a put besides its key and value.
 const PUT_OVERHEAD_BYTES: usize = 40;
 
@@ -116,6 +120,28 @@ impl Command {
     /// See [`DecodeError`].
     pub fn decode(bytes: &[u8]) -> Result<Command, DecodeError> {
         decode_versioned(bytes)
+    }
+}
+
+impl PutRequest {
+    /// Returns `prefix` and the encoded command, with `value` in place of the request's own. It
+    /// copies `value` once, into the form that a log entry keeps.
+    pub fn encode_with_value(&self, prefix: &[u8], value: &[u8]) -> Arc<[u8]> {
+        let mut around = Vec::with_capacity(self.key.len() + PUT_OVERHEAD_BYTES);
+        around.extend([COMMAND_VERSION, PUT_TAG]);
+        self.key.write(&mut around);
+        (value.len() as u64).write(&mut around);
+        let value_at = around.len();
+        self.lease.write(&mut around);
+        write_flags(&mut around, &[self.previous, self.ignore_value, self.ignore_lease]);
+
+        let length = prefix.len() + around.len() + value.len();
+        let mut command: Arc<[u8]> = std::iter::repeat_n(0, length).collect();
+        let mut rest = Arc::get_mut(&mut command).expect("it is not shared yet");
+        for part in [prefix, &around[..value_at], value, &around[value_at..]] {
+            rest.split_off_mut(..part.len()).expect("all parts fit").copy_from_slice(part);
+        }
+        command
     }
 }
 

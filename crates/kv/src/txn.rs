@@ -179,7 +179,7 @@ fn satisfies(result: CompareResult, ordering: Ordering) -> bool {
 impl Writer<'_> {
     pub(crate) fn transaction(
         &mut self,
-        request: &TxnRequest,
+        request: &mut TxnRequest,
         path: &[bool],
     ) -> Result<TxnResponse, HistoryError> {
         let mut path = path.iter().copied();
@@ -190,12 +190,13 @@ impl Writer<'_> {
 
     fn execute(
         &mut self,
-        request: &TxnRequest,
+        request: &mut TxnRequest,
         path: &mut impl Iterator<Item = bool>,
     ) -> Result<TxnResponse, HistoryError> {
         let succeeded = path.next().expect("each transaction on the path was planned");
-        let mut responses = Vec::new();
-        for operation in request.branch(succeeded) {
+        let branch = if succeeded { &mut request.success } else { &mut request.failure };
+        let mut responses = Vec::with_capacity(branch.len());
+        for operation in branch {
             responses.push(match operation {
                 RequestOp::Range(range) => ResponseOp::Range(self.range(range)?),
                 RequestOp::Put(put) => ResponseOp::Put(self.put(put)?),

@@ -195,6 +195,19 @@ impl StoredKv {
         self.kv.apply_in(term, index, command)
     }
 
+    /// As [`apply`](Self::apply), but moves the values of puts out of the command.
+    ///
+    /// # Errors
+    /// As there.
+    pub fn apply_taking(
+        &mut self,
+        term: u64,
+        index: u64,
+        command: &mut Command,
+    ) -> Result<Applied, HistoryError> {
+        self.kv.apply_taking(term, index, command)
+    }
+
     /// Bytes of all records that compaction has not removed, and of all leases, on disk or still to
     /// be flushed. Reads no file. The file on disk is larger, but reuses the space of removed
     /// records.
