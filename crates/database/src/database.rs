@@ -21,6 +21,7 @@ use super::error::MachineError;
 use super::fingerprints::{Fingerprint, Fingerprints};
 use super::guard::Guard;
 use super::hooks::Hooks;
+use super::recent::RecentKeys;
 use super::rows::{self, MEMBERS_ROW, Members};
 use super::snapshots::{Snapshots, Staged};
 use super::warming::Warming;
@@ -38,6 +39,7 @@ pub struct Database<H = ()> {
     fingerprints: Fingerprints,
     snapshots: Arc<Snapshots>,
     pub(super) warming: Warming,
+    recent: RecentKeys,
     done: DoneJobs,
     /// Whether the store thread has a job of `background`. Later jobs wait in `jobs`.
     job_under_way: bool,
@@ -132,6 +134,7 @@ impl<H: Hooks> Database<H> {
             fingerprints: first_fingerprint(&stored),
             snapshots: Arc::new(Snapshots::new::<H>(&stored)),
             warming: Warming::default(),
+            recent: RecentKeys::default(),
             done: Arc::default(),
             job_under_way: false,
             jobs: VecDeque::new(),
@@ -139,7 +142,7 @@ impl<H: Hooks> Database<H> {
             hooks: H::new(stored.kv()),
             stored,
         };
-        database.show_guard();
+        database.show_state();
         database.note_compaction();
         Ok((database, LogIndex(position.index), warnings))
     }
@@ -220,9 +223,25 @@ impl<H: Hooks> Database<H> {
         (&mut self.hooks, self.stored.kv())
     }
 
-    /// Passes users and alarms to the hooks.
-    fn show_guard(&mut self) {
+    /// The view of recently used keys, for reads on other threads.
+    pub fn recent_keys(&self) -> &RecentKeys {
+        &self.recent
+    }
+
+    /// Passes a state that was just loaded to the view and the hooks.
+    fn show_state(&mut self) {
+        self.recent.clear(self.kv().revision());
+        self.show_auth();
+        self.show_alarms();
+    }
+
+    fn show_auth(&mut self) {
+        self.recent.set_guard(self.auth(), self.check_own_data().is_err());
         self.hooks.auth_changed(self.guard.auth());
+    }
+
+    fn show_alarms(&mut self) {
+        self.recent.set_guard(self.auth(), self.check_own_data().is_err());
         self.hooks.alarms_changed(self.guard.alarms());
     }
 
@@ -240,6 +259,7 @@ impl<H: Hooks> Database<H> {
         let applied = applied.map_err(|error| self.failure(error))?;
         self.fingerprints.record(entry.index, Fingerprint::of(self.stored.kv()));
         self.hooks.applied(&mut self.stored, entry, &command, &applied);
+        self.recent.publish(self.kv().revision(), &applied.events);
         Ok(applied.result.map(Applied::Kv))
     }
 
@@ -306,14 +326,14 @@ impl<H: Hooks> StateMachine for Database<H> {
             Command::Auth { author, command } => {
                 let changed = self.guard.change_auth(&author, &command);
                 if changed == Ok(true) {
-                    self.hooks.auth_changed(self.guard.auth());
+                    self.show_auth();
                 }
                 changed.map(|_| Applied::Auth).map_err(KvError::Auth)
             }
             Command::Alarm { author, action, alarm } => {
                 let changed = self.guard.change_alarm(&author, action, alarm, &self.configuration);
                 if let Ok((_, true)) = changed {
-                    self.hooks.alarms_changed(self.guard.alarms());
+                    self.show_alarms();
                 }
                 changed.map(|(alarm, _)| Applied::Alarm(alarm)).map_err(KvError::Auth)
             }
@@ -334,7 +354,7 @@ impl<H: Hooks> StateMachine for Database<H> {
         self.members_changed |= self.members.keep(&self.configuration);
         self.members_changed |= self.members.raise_format_level(&self.configuration);
         if self.guard.keep(&self.configuration) {
-            self.hooks.alarms_changed(self.guard.alarms());
+            self.show_alarms();
         }
     }
 
@@ -401,7 +421,7 @@ impl<H: Hooks> StateMachine for Database<H> {
         self.jobs.clear();
         self.jobs.push_back(self.job(retire));
         self.fingerprints = first_fingerprint(&self.stored);
-        self.show_guard();
+        self.show_state();
         self.hooks.installed(&mut self.stored);
         self.note_compaction();
         Ok(())

@@ -18,7 +18,7 @@ use super::warming::Warming;
 
 impl<H: Hooks> Database<H> {
     /// Reads a short range for this user, in one step. `None` if a value is not in memory; a
-    /// [`RangeQuery`] reads it then.
+    /// [`RangeQuery`] reads it then. A single key enters the view of [recent keys](Self::recent_keys).
     ///
     /// # Errors
     /// As in the answer of that query.
@@ -28,7 +28,8 @@ impl<H: Hooks> Database<H> {
         request: &RangeRequest,
     ) -> Result<Option<RangeResponse>, KvError> {
         self.check_range(requester, request)?;
-        self.kv().range_from_memory(request)
+        let found = self.kv().range_from_memory(request)?;
+        Ok(found.inspect(|found| self.recent_keys().add_read(request, found)))
     }
 
     fn check_range(
@@ -41,7 +42,7 @@ impl<H: Hooks> Database<H> {
     }
 
     /// A member serves no keys once the members have found its data to differ.
-    fn check_own_data(&self) -> Result<(), KvError> {
+    pub(super) fn check_own_data(&self) -> Result<(), KvError> {
         let alarm =
             Alarm { kind: AlarmKind::Corrupt, member: self.stored.home().identity().member };
         if self.alarms().clears_itself(alarm) { Err(KvError::Corrupt) } else { Ok(()) }

@@ -1,6 +1,7 @@
 //! The machine on a disk in memory: commands, flushes and starts, snapshots, reads in slices.
 
 mod guard;
+mod recent;
 
 use std::path::PathBuf;
 use std::sync::Arc;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use quorate_database::{Applied, Database, DatabaseConfig, Hooks, MachineError, RangeQuery};
 use quorate_kv::auth::Requester;
 use quorate_kv::{
-    Command, History, Kv, KvConfig, KvError, KvEvent, LeaseId, LeaseTime, RangeRequest,
+    Command, History, KeyRange, Kv, KvConfig, KvError, KvEvent, LeaseId, LeaseTime, RangeRequest,
     RangeResponse, RecordId, Response, ResponseOp, Revision,
 };
 use quorate_raft::{EntryId, LogIndex, SnapshotMeta};
@@ -146,6 +146,8 @@ pub(super) struct RangeReading {
     query: Option<RangeQuery>,
     /// Whether only reads from the disk remain, which the server does on another thread.
     is_finishing: bool,
+    /// The first key of the range and its reader, until the first step.
+    first_key: Option<(Vec<u8>, Option<Requester>)>,
 }
 
 impl RangeReading {
@@ -154,14 +156,18 @@ impl RangeReading {
         slice_keys: usize,
         requester: Option<Requester>,
     ) -> Self {
+        let first_key = Some((request.range.key.clone(), requester.clone()));
         let query = RangeQuery::new(Arc::new(request), slice_keys).requested_by(requester);
-        Self { query: Some(query), is_finishing: false }
+        Self { query: Some(query), is_finishing: false, first_key }
     }
 }
 
 impl Reading<KvWorkload> for RangeReading {
     fn go_on(&mut self, machine: &mut KvMachine) -> Option<KvAnswer> {
         const WELL: &str = "simulated disks allow every read";
+        if let Some((key, requester)) = self.first_key.take() {
+            check_recent_keys(machine, key, requester.as_ref());
+        }
         let found = if self.is_finishing {
             self.query.take()?.finish().expect(WELL)
         } else {
@@ -185,6 +191,18 @@ impl Reading<KvWorkload> for RangeReading {
             }
             _ => AfterInstall::GoesOn,
         }
+    }
+}
+
+/// The server answers a get from the view of recent keys if it can, so the view must agree with the
+/// store.
+fn check_recent_keys(machine: &KvMachine, key: Vec<u8>, requester: Option<&Requester>) {
+    let get = RangeRequest { range: KeyRange { key, range_end: Vec::new() }, ..Default::default() };
+    let shown = machine.recent_keys().get(requester, &get);
+    let in_memory = machine.range_from_memory(requester, &get);
+    if shown != Ok(None) {
+        let stored = in_memory.map(|found| found.or_else(|| machine.kv().range(&get).ok()));
+        assert_eq!(shown, stored, "the view of recent keys differs from the store");
     }
 }
 

@@ -1,0 +1,192 @@
+//! A view of the keys that were recently read or written. Any thread can read it, also while a large
+//! command is applied: the view shows the state before that command until it is complete.
+
+use std::borrow::Borrow;
+use std::collections::HashSet;
+use std::hash::{Hash, Hasher};
+use std::sync::{Arc, Mutex};
+
+use quorate_kv::auth::{Auth, Requester};
+use quorate_kv::{KeyValue, KvError, KvEvent, RangeRequest, RangeResponse, Revision};
+
+use super::database::lock;
+
+/// Bytes of a generation of keys. The view has two.
+const GENERATION_BYTES_MAX: usize = 1 << 20;
+/// Bytes of the largest key with its value.
+const ENTRY_BYTES_MAX: usize = 64 << 10;
+/// Bytes of an entry besides its key and value.
+const ENTRY_OVERHEAD_BYTES: usize = 160;
+/// Changes of a command that are all added. A larger command only updates keys in the view.
+const ADDED_CHANGES_MAX: usize = 16;
+
+/// The latest values of recently used keys, as of the last applied command. Clones share the view.
+#[derive(Clone, Debug, Default)]
+pub struct RecentKeys(Arc<Mutex<View>>);
+
+/// Invariant: the entry of a key in `young`, or else in `old`, is the key's state at `revision`.
+#[derive(Debug, Default)]
+struct View {
+    revision: Revision,
+    auth: Arc<Auth>,
+    is_corrupt: bool,
+    /// Neither set is iterated, so their order has no effect.
+    young: HashSet<Entry>,
+    old: HashSet<Entry>,
+    young_bytes: usize,
+}
+
+/// A value, or a deletion for a key that does not exist. Entries of the same key are equal.
+#[derive(Clone, Debug)]
+struct Entry(KvEvent);
+
+impl RecentKeys {
+    /// Reads one key for this user. `None` if the view lacks the key, or the request asks for more
+    /// than its latest value.
+    ///
+    /// # Errors
+    /// As [`Database::range_from_memory`](super::Database::range_from_memory).
+    pub fn get(
+        &self,
+        requester: Option<&Requester>,
+        request: &RangeRequest,
+    ) -> Result<Option<RangeResponse>, KvError> {
+        if !is_plain_get(request) {
+            return Ok(None);
+        }
+        let mut view = lock(&self.0);
+        if view.is_corrupt {
+            return Err(KvError::Corrupt);
+        }
+        view.auth.check_read(requester, &request.range)?;
+        let (revision, found) = (view.revision, view.find(&request.range.key));
+        drop(view);
+        let (kvs, count) = match found {
+            None => return Ok(None),
+            Some(Entry(KvEvent::Put(record))) => (vec![KeyValue::clone(&record)], 1),
+            Some(Entry(KvEvent::Delete { .. })) => (Vec::new(), 0),
+        };
+        Ok(Some(RangeResponse { revision, kvs, more: false, count }))
+    }
+
+    /// Adds the result of a read from the current state.
+    pub(super) fn add_read(&self, request: &RangeRequest, response: &RangeResponse) {
+        let event = match response.kvs.first() {
+            _ if !is_plain_get(request) => return,
+            Some(record) if record.value.len() > ENTRY_BYTES_MAX => return,
+            Some(record) => KvEvent::Put(Arc::new(record.clone())),
+            None => {
+                let key = request.range.key.as_slice().into();
+                KvEvent::Delete { key, mod_revision: response.revision }
+            }
+        };
+        lock(&self.0).set(Entry(event));
+    }
+
+    /// Shows all changes of a command at once. It holds the lock for no more changes than the view
+    /// has keys.
+    pub(super) fn publish(&self, revision: Revision, changes: &[KvEvent]) {
+        if changes.len() <= ADDED_CHANGES_MAX {
+            return lock(&self.0).advance(revision, changes);
+        }
+        // No key can enter the view meanwhile, because that needs the database.
+        let is_shown = |change: &&KvEvent| lock(&self.0).contains(change.key());
+        let shown: Vec<KvEvent> = changes.iter().filter(is_shown).cloned().collect();
+        lock(&self.0).advance(revision, &shown);
+    }
+
+    /// Sets the users, and whether this member's data is known to differ from that of the others.
+    pub(super) fn set_guard(&self, auth: &Arc<Auth>, is_corrupt: bool) {
+        let mut view = lock(&self.0);
+        (view.auth, view.is_corrupt) = (Arc::clone(auth), is_corrupt);
+    }
+
+    /// Forgets all keys, because the state was replaced.
+    pub(super) fn clear(&self, revision: Revision) {
+        let mut view = lock(&self.0);
+        view.young.clear();
+        view.old.clear();
+        (view.revision, view.young_bytes) = (revision, 0);
+    }
+}
+
+/// Whether the response is just the latest record of one key. Limit and order do not affect that.
+fn is_plain_get(request: &RangeRequest) -> bool {
+    let revisions = [
+        request.revision,
+        request.min_mod_revision,
+        request.max_mod_revision,
+        request.min_create_revision,
+        request.max_create_revision,
+    ];
+    request.range.range_end.is_empty()
+        && !(request.keys_only || request.count_only)
+        && revisions == [Revision(0); 5]
+}
+
+impl View {
+    fn contains(&self, key: &[u8]) -> bool {
+        self.young.contains(key) || self.old.contains(key)
+    }
+
+    /// Also keeps the key for another generation.
+    fn find(&mut self, key: &[u8]) -> Option<Entry> {
+        if let Some(entry) = self.young.get(key) {
+            return Some(entry.clone());
+        }
+        let entry = self.old.take(key)?;
+        self.set(entry.clone());
+        Some(entry)
+    }
+
+    fn advance(&mut self, revision: Revision, changes: &[KvEvent]) {
+        changes.iter().for_each(|change| self.set(Entry(change.clone())));
+        self.revision = revision;
+    }
+
+    fn set(&mut self, entry: Entry) {
+        let replaced = if entry.bytes() > ENTRY_BYTES_MAX {
+            self.old.remove(&entry);
+            self.young.take(&entry)
+        } else {
+            self.young_bytes += entry.bytes();
+            self.young.replace(entry)
+        };
+        self.young_bytes -= replaced.as_ref().map_or(0, Entry::bytes);
+        if self.young_bytes >= GENERATION_BYTES_MAX {
+            std::mem::swap(&mut self.young, &mut self.old);
+            self.young.clear();
+            self.young_bytes = 0;
+        }
+    }
+}
+
+impl Entry {
+    fn bytes(&self) -> usize {
+        let value_bytes = match &self.0 {
+            KvEvent::Put(record) => record.value.len(),
+            KvEvent::Delete { .. } => 0,
+        };
+        self.0.key().len() + value_bytes + ENTRY_OVERHEAD_BYTES
+    }
+}
+
+impl Borrow<[u8]> for Entry {
+    fn borrow(&self) -> &[u8] {
+        self.0.key()
+    }
+}
+
+impl Hash for Entry {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.0.key().hash(state);
+    }
+}
+
+impl PartialEq for Entry {
+    fn eq(&self, other: &Self) -> bool {
+        self.0.key() == other.0.key()
+    }
+}
+
+impl Eq for Entry {}
