@@ -223,6 +223,11 @@ impl<H: Hooks> Database<H> {
         (&mut self.hooks, self.stored.kv())
     }
 
+    /// As [`Kv::limit_cache`]. An installed snapshot begins with the configured limit again.
+    pub fn limit_cache(&mut self, bytes_max: usize) -> bool {
+        self.stored.limit_cache(bytes_max)
+    }
+
     /// The view of recently used keys, for reads on other threads.
     pub fn recent_keys(&self) -> &RecentKeys {
         &self.recent

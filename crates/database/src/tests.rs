@@ -493,3 +493,18 @@ fn hooks_are_called_in_this_order() {
     let round = ("before background", 3);
     assert_eq!(notes, [round, ("compacted", 3), ("idle", 3), round, ("idle", 3)]);
 }
+
+#[test]
+fn the_size_of_the_index_follows_keys_revisions_and_compactions() {
+    let (_disk, mut machine) = fresh();
+    let delete = quorate_kv::DeleteRangeRequest { range: all_keys(), previous: false };
+    let delete = Command::Kv(quorate_kv::Command::DeleteRange(delete));
+    let commands = [put("a", "1"), put("b", "1"), put("a", "2"), delete, put("c", "1"), compact(6)];
+    let [one, two, with_history, _, _, compacted] = commands.map(|command| {
+        apply(&mut machine, &command).expect("it can be done");
+        settle(&mut machine);
+        machine.kv().index_bytes()
+    });
+    assert!(one > 0 && with_history > two);
+    assert_eq!((two, compacted), (2 * one, one));
+}

@@ -22,6 +22,13 @@ impl Kv {
         self.index.cached_bytes() > bytes_max
     }
 
+    /// Changes [`cached_bytes_max`](crate::KvConfig::cached_bytes_max), and then works as
+    /// [`sweep_step`](Self::sweep_step).
+    pub fn limit_cache(&mut self, bytes_max: usize) -> bool {
+        self.config.cached_bytes_max = bytes_max;
+        self.sweep_step()
+    }
+
     /// Caches the values of a response that are still the latest. Use it only for small responses:
     /// a large one would replace values that are read more often.
     pub fn warm(&mut self, request: &RangeRequest, response: &RangeResponse) {

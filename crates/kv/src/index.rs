@@ -19,6 +19,10 @@ use crate::revision::{LeaseId, RecordId, Revision};
 /// of the allocator.
 const CACHED_OVERHEAD_BYTES: usize = 128;
 
+/// Size of a key in the index besides its name, in bytes: its slot in a node that is two thirds full,
+/// and overhead of the allocator.
+const KEY_OVERHEAD_BYTES: usize = size_of::<(Box<[u8]>, KeyHistory)>() * 3 / 2 + 8;
+
 /// The list of older records is shrunk when its capacity is this many times its length.
 const SPARE_FACTOR: usize = 4;
 
@@ -93,6 +97,12 @@ impl KeyHistory {
 
     pub(crate) fn latest(&self) -> Entry {
         Entry { main: self.main, sub: self.sub, tombstone: self.tombstone }
+    }
+
+    /// The approximate size of the key in the index, without a cached value.
+    fn bytes(&self, key: &[u8]) -> usize {
+        let older = |older: &VecDeque<Entry>| size_of_val(older) + older.capacity() * size_of::<Entry>();
+        KEY_OVERHEAD_BYTES + key.len() + self.older.as_deref().map_or(0, older)
     }
 
     /// Whether the key exists now.
@@ -185,6 +195,8 @@ pub(crate) struct Index {
     keys: BTreeMap<Box<[u8]>, KeyHistory>,
     /// The number of keys that exist now. The others are tombstones.
     live: usize,
+    /// The sum of [`KeyHistory::bytes`].
+    bytes: usize,
     cached_bytes: usize,
 }
 
@@ -192,11 +204,16 @@ impl Index {
     /// Creates an index from distinct keys in order, without values.
     pub(crate) fn from_sorted(keys: Vec<(Box<[u8]>, KeyHistory)>) -> Index {
         let live = keys.iter().filter(|(_, history)| history.is_live()).count();
-        Index { keys: keys.into_iter().collect(), live, cached_bytes: 0 }
+        let bytes = keys.iter().map(|(key, history)| history.bytes(key)).sum();
+        Index { keys: keys.into_iter().collect(), live, bytes, cached_bytes: 0 }
     }
 
     pub(crate) fn live_count(&self) -> usize {
         self.live
+    }
+
+    pub(crate) fn bytes(&self) -> usize {
+        self.bytes
     }
 
     pub(crate) fn cached_bytes(&self) -> usize {
@@ -239,6 +256,7 @@ impl Index {
         let (history, record) = match self.keys.get_mut(key) {
             Some(history) => {
                 let record = record(history.live());
+                self.bytes -= history.bytes(key);
                 self.live -= usize::from(history.is_live());
                 self.cached_bytes -= history.cached.take().as_deref().map_or(0, cached_bytes);
                 history.push(Entry::new(id, record.is_none()), Numbers::of(record.as_deref()));
@@ -251,6 +269,7 @@ impl Index {
                 (self.keys.entry(Box::from(key)).or_insert(history), record)
             }
         };
+        self.bytes += history.bytes(key);
         self.live += usize::from(history.is_live());
         if let Some(record) = &record
             && self.cached_bytes.saturating_add(cached_bytes(record)) <= cached_bytes_max
@@ -270,16 +289,21 @@ impl Index {
         forgotten: &mut Vec<Entry>,
     ) {
         let Some(history) = self.keys.get_mut(key) else { return };
+        self.bytes -= history.bytes(key);
         if history.forget(id, and_tombstone, forgotten) {
             self.keys.remove(key);
+        } else {
+            self.bytes += history.bytes(key);
         }
     }
 
     /// Calls `keep` for each key, which may remove records, and removes the keys for which it
     /// returns false. These must not exist now.
     pub(crate) fn retain(&mut self, mut keep: impl FnMut(&mut KeyHistory) -> bool) {
-        self.keys.retain(|_, history| {
+        self.keys.retain(|key, history| {
+            self.bytes -= history.bytes(key);
             let kept = keep(history);
+            self.bytes += if kept { history.bytes(key) } else { 0 };
             assert!(kept || !history.is_live(), "an existing key is not forgotten");
             kept
         });

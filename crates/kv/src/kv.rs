@@ -98,6 +98,11 @@ impl Kv {
         self.index.live_count()
     }
 
+    /// The approximate size of the index of all keys and their revisions in bytes.
+    pub fn index_bytes(&self) -> usize {
+        self.index.bytes()
+    }
+
     /// The size of the cached values in bytes, even where they share memory with the ring.
     pub fn cached_bytes(&self) -> usize {
         self.index.cached_bytes()

@@ -165,6 +165,11 @@ impl StoredKv {
         self.kv.warm(request, response);
     }
 
+    /// As [`Kv::limit_cache`].
+    pub fn limit_cache(&mut self, bytes_max: usize) -> bool {
+        self.kv.limit_cache(bytes_max)
+    }
+
     /// As [`WatchRead::step`]: continues a read for watchers. Records that are not in memory can be
     /// read on another thread.
     pub fn step_watch(&mut self, read: &mut WatchRead) {
