@@ -1,6 +1,9 @@
 //! The consensus thread. It owns the replica's host, passes all inputs to it, and passes its
-//! actions to the other threads. It waits for nothing but its mailbox.
+//! actions to the other threads. The host runs as a task, so that the connections to peers can share
+//! its thread: a message then needs no second thread to enter or leave.
 
+use std::future::poll_fn;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -9,12 +12,13 @@ use quorate_raft::{
     StepDown,
 };
 use quorate_replica::{Action, Event, Host, HostConfig, Replica, StopCause};
+use tokio::time::{Sleep, sleep_until};
 
 use super::HostedMachine;
 use super::clock::Clock;
 use super::handle::{ProposeError, ReadError, Shared};
 use super::input::{ApplyItem, Input, LogItem, StagedState, StoreItem, Waiter};
-use super::mailbox::Taken;
+use super::mailbox::{Mailbox, Taken};
 use super::query::BoxedRead;
 use super::requests::BUSY_REQUESTS_MIN;
 use super::running::StopReason;
@@ -61,9 +65,10 @@ impl<M: HostedMachine> Consensus<M> {
         Self { shared, host: Host::new(replica, config), transport, clock, member }
     }
 
-    pub(super) fn run(&mut self) -> Result<(), StopReason> {
+    pub(super) async fn run(mut self) -> Result<(), StopReason> {
         let mut inputs = Vec::new();
         let mut requests_taken = Instant::now();
+        let mut timer = pin!(sleep_until(requests_taken.into()));
         loop {
             // The replica has actions from the start, before any input.
             self.act()?;
@@ -71,10 +76,11 @@ impl<M: HostedMachine> Consensus<M> {
             let is_busy = self.is_busy();
             let requests_due = self.shared.requests.due(requests_taken, is_busy);
             let deadline = deadline.into_iter().chain(requests_due).min();
-            if self.shared.inputs.take(&mut inputs, deadline) == Taken::Closed {
+            wait(&self.shared.inputs, timer.as_mut(), deadline).await;
+            let now = Instant::now();
+            if self.shared.inputs.take(&mut inputs, Some(now)) == Taken::Closed {
                 return Ok(());
             }
-            let now = Instant::now();
             if self.shared.requests.due(requests_taken, is_busy).is_some_and(|due| due <= now) {
                 inputs.extend(self.shared.requests.take());
                 requests_taken = now;
@@ -233,6 +239,20 @@ impl<M: HostedMachine> Consensus<M> {
             let event = Event::SnapshotSent { to, delivered: false };
             self.shared.inputs.push(Input::Event(event));
         }
+    }
+}
+
+/// Waits for an input or the deadline. The connections get a turn even if either is there already.
+async fn wait<T>(inputs: &Mailbox<T>, mut timer: Pin<&mut Sleep>, deadline: Option<Instant>) {
+    if inputs.waiting() > 0 || deadline.is_some_and(|deadline| deadline <= Instant::now()) {
+        return tokio::task::yield_now().await;
+    }
+    if let Some(deadline) = deadline {
+        timer.as_mut().reset(deadline.into());
+    }
+    tokio::select! {
+        () = poll_fn(|context| inputs.poll_ready(context)) => {}
+        () = timer, if deadline.is_some() => {}
     }
 }
 

@@ -11,6 +11,7 @@ use quorate_raft::{
 };
 use quorate_replica::{Applier, Event, Readiness, StateMachine};
 use thiserror::Error;
+use tokio::runtime;
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 
 use super::input::{ApplyItem, CommandTimes, Input, LogItem, StoreItem};
@@ -33,6 +34,7 @@ pub struct Handle<M: StateMachine> {
 pub(super) struct Shared<M: StateMachine> {
     pub(super) config: RuntimeConfig,
     pub(super) metrics: RuntimeMetrics,
+    pub(super) consensus_runtime: runtime::Handle,
     pub(super) requests: Requests<Input<M>>,
     pub(super) inputs: Mailbox<Input<M>>,
     pub(super) applies: Mailbox<ApplyItem<M>>,
@@ -249,6 +251,12 @@ impl<M: HostedMachine> Handle<M> {
             Some(Err(_closed)) => Err(ReadError::Stopped),
             None => Err(ReadError::TimedOut),
         }
+    }
+
+    /// The runtime of the consensus thread, for the connections to peers. Its tasks delay consensus
+    /// while they run, and end with [`Running`](super::Running).
+    pub fn consensus_runtime(&self) -> &runtime::Handle {
+        &self.shared.consensus_runtime
     }
 
     /// The other members with an open connection.

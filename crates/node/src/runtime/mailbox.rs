@@ -2,6 +2,7 @@
 //! lock, so that all items share the cost of waking it. A busy reader is not woken again.
 
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
+use std::task::{Context, Poll, Waker};
 use std::time::Instant;
 
 /// A queue with many writers and one reader.
@@ -22,6 +23,8 @@ struct State<T> {
     bytes: usize,
     closed: bool,
     reader_waits: bool,
+    /// The waiting reader, if it is a task.
+    waker: Option<Waker>,
 }
 
 /// Why an item was not accepted.
@@ -42,7 +45,8 @@ pub(crate) enum Taken {
 
 impl<T> Mailbox<T> {
     pub(crate) fn new() -> Self {
-        let state = State { items: Vec::new(), bytes: 0, closed: false, reader_waits: false };
+        let state =
+            State { items: Vec::new(), bytes: 0, closed: false, reader_waits: false, waker: None };
         Self { state: Mutex::new(state), changed: Condvar::new() }
     }
 
@@ -104,6 +108,16 @@ impl<T> Mailbox<T> {
         if state.closed { Taken::Closed } else { Taken::Open }
     }
 
+    /// Ready once [`Mailbox::take`] would not wait.
+    pub(crate) fn poll_ready(&self, context: &Context<'_>) -> Poll<()> {
+        let mut state = self.lock();
+        if state.items.is_empty() && !state.closed {
+            state.waker = Some(context.waker().clone());
+            return Poll::Pending;
+        }
+        Poll::Ready(())
+    }
+
     /// Passes each item to `handle`, until the mailbox is closed or `handle` fails.
     pub(crate) fn handle_all<E>(
         &self,
@@ -134,7 +148,11 @@ impl<T> Mailbox<T> {
     fn wake(&self, mut state: MutexGuard<'_, State<T>>) {
         // Only the first writer makes the system call, however long the reader takes to wake up.
         let reader_waits = std::mem::take(&mut state.reader_waits);
+        let waker = state.waker.take();
         drop(state);
+        if let Some(waker) = waker {
+            waker.wake();
+        }
         if reader_waits {
             self.changed.notify_one();
         }

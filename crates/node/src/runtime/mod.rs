@@ -1,5 +1,5 @@
-//! One running member: the replica on a thread of its own, so that nothing delays consensus, and a
-//! thread for each task that may take long.
+//! One running member: the replica and its connections to peers on a thread of their own, so that
+//! nothing else delays consensus, and a thread for each task that may take long.
 //!
 //! ```text
 //!   APIs --requests--> +-----------+ --writes--> log thread ----Persisted--+

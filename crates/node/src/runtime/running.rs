@@ -8,7 +8,8 @@ use std::time::Duration;
 use quorate_raft::{Configuration, Fault, LogIndex, Recovered, Role};
 use quorate_replica::{Replica, ReplicaConfig, StateMachine};
 use thiserror::Error;
-use tokio::sync::{Semaphore, watch};
+use tokio::runtime::{self, Runtime};
+use tokio::sync::{Semaphore, oneshot, watch};
 
 use super::apply::ApplyThread;
 use super::clock::Clock;
@@ -49,6 +50,8 @@ pub struct Parts<M, W, R> {
 pub struct Running<M: StateMachine> {
     handle: Handle<M>,
     threads: Vec<JoinHandle<()>>,
+    /// Dropping it closes the connections to peers. They outlive the replica, for its last messages.
+    keep_connections: Option<oneshot::Sender<()>>,
 }
 
 /// Why a member stopped.
@@ -143,7 +146,9 @@ where
     if keeps_state {
         replica.hold_clients();
     }
+    let runtime = UnusedRuntime::new()?;
     let shared = Arc::new(Shared {
+        consensus_runtime: runtime.handle.clone(),
         long_reads: Arc::new(Semaphore::new(config.queries_max.min(Semaphore::MAX_PERMITS))),
         config,
         metrics,
@@ -169,16 +174,55 @@ where
     let _ = shared.transport.set(Arc::downgrade(&transport));
     transport.committed(committed.version);
     let apply = ApplyThread::new(Arc::clone(&shared), machine);
-    let mut consensus = Consensus::new(shared, replica, transport, clock, incarnations, committed);
+    let consensus = Consensus::new(shared, replica, transport, clock, incarnations, committed);
 
-    let mut running = Running { handle, threads: Vec::new() };
+    let (keep, released) = oneshot::channel();
+    let mut running = Running { handle, threads: Vec::new(), keep_connections: Some(keep) };
     running.spawn("log", move |shared| run_writer(shared, &mut writer))?;
     running.spawn("log-reader", move |shared| run_reader(shared, &reader))?;
     running.spawn("store", store::run)?;
     running.spawn("history", query::run)?;
     running.spawn("apply", move |_| apply.run())?;
-    running.spawn("consensus", move |_| consensus.run())?;
+    running.spawn("consensus", move |shared| {
+        runtime.take().block_on(async {
+            // Spawned, because the connections wake a task without a system call.
+            let ended = tokio::spawn(consensus.run()).await;
+            if let Err(reason) = ended.unwrap_or(Err(StopReason::Panicked { thread: "consensus" }))
+            {
+                shared.stop(reason);
+            }
+            let _ = released.await;
+        });
+        Ok(())
+    })?;
     Ok(running)
+}
+
+/// A runtime on its way to its thread. A failed start may drop it within a task, where dropping a
+/// plain runtime would panic.
+struct UnusedRuntime {
+    handle: runtime::Handle,
+    runtime: Option<Runtime>,
+}
+
+impl UnusedRuntime {
+    fn new() -> io::Result<Self> {
+        let runtime =
+            runtime::Builder::new_current_thread().thread_name("peers").enable_all().build()?;
+        Ok(Self { handle: runtime.handle().clone(), runtime: Some(runtime) })
+    }
+
+    fn take(mut self) -> Runtime {
+        self.runtime.take().expect("only this call and the drop take it")
+    }
+}
+
+impl Drop for UnusedRuntime {
+    fn drop(&mut self) {
+        if let Some(runtime) = self.runtime.take() {
+            runtime.shutdown_background();
+        }
+    }
 }
 
 impl<M: HostedMachine> Running<M> {
@@ -209,6 +253,7 @@ impl<M: HostedMachine> Running<M> {
     /// Stops the threads and waits for them. The log completes its waiting writes first.
     pub fn stop(mut self) -> StopReason {
         self.handle.shared.stop(StopReason::Asked);
+        self.keep_connections = None;
         for thread in self.threads.drain(..) {
             // A panic has been reported as the reason.
             let _ = thread.join();

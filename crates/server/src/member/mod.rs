@@ -148,12 +148,6 @@ pub fn run(config: &ServerConfig) -> Result<StopReason, StartError> {
     // Must come before the log, which keeps its segments open.
     raise_file_limit();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    // Heartbeats must not wait while a long request or answer of a client is copied.
-    let peer_runtime = tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(1)
-        .thread_name("peers")
-        .enable_all()
-        .build()?;
     let running = runtime.block_on(async {
         let stop = stop_requested();
         let authentication = authentication(&config.auth)?;
@@ -173,15 +167,13 @@ pub fn run(config: &ServerConfig) -> Result<StopReason, StartError> {
         let metrics = Arc::new(Metrics::with_host(Arc::new(config.clone()), &facts));
         links.metrics = metrics.peers.clone();
         let traces = Traces::start(config.traces.as_ref())?;
-        let connections = (peers, links, peer_runtime.handle());
-        let (running, leases) = start_member(config, data, &known, connections, &metrics)?;
+        let (running, leases) = start_member(config, data, &known, (peers, links), &metrics)?;
         let observers = (metrics, traces.tracer());
         serve(config, (info, authentication), &running, leases, clients, observers, stop).await;
         traces.stop().await;
         Ok::<_, StartError>(running)
     })?;
-    // Closes all connections, so that no new requests arrive while the threads end.
-    drop(peer_runtime);
+    // Closes the clients' connections, so that no new requests arrive while the threads end.
     drop(runtime);
     Ok(running.stop())
 }
@@ -235,7 +227,7 @@ fn start_member(
     config: &ServerConfig,
     mut data: DataDirectory,
     known: &Configuration,
-    (listeners, links, peer_runtime): (Vec<PeerListener>, Links, &tokio::runtime::Handle),
+    (listeners, links): (Vec<PeerListener>, Links),
     metrics: &Metrics,
 ) -> Result<(Running<KvMachine>, Arc<LeaseClock>), StartError> {
     if data.incarnation.is_reborn() {
@@ -299,7 +291,8 @@ fn start_member(
             snapshot_bytes_per_second_max: config.catch_up_bytes_per_second,
             ..TransportConfig::default()
         };
-        let _entered = peer_runtime.enter();
+        // Heartbeats must not wait while a long request or answer of a client is copied.
+        let _entered = handle.consensus_runtime().enter();
         Arc::new(PeerTransport::start(&limits, &links, identity, known, listeners, &inbox))
     })?;
     Ok((running, leases))
