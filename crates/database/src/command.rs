@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use quorate_kv::{Command as StoreCommand, PutRequest};
 use quorate_kv::auth::{AuthCommand, Requester};
+use quorate_kv::{Command as StoreCommand, PutRequest};
 use serde::{Deserialize, Serialize};
 
 use super::alarms::{Alarm, AlarmAction};

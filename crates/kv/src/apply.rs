@@ -146,7 +146,8 @@ impl<'a> Writer<'a> {
         let reads = request.previous || request.ignore_value;
         let previous = if reads { self.kv.latest_record(&request.key)? } else { None };
         let kept = previous.as_ref().filter(|_| request.ignore_value);
-        let value = kept.map_or_else(|| std::mem::take(&mut request.value), |kept| kept.value.clone());
+        let value =
+            kept.map_or_else(|| std::mem::take(&mut request.value), |kept| kept.value.clone());
         let mut lease_before = LeaseId(0);
         let record = self.kv.index.add(id, &request.key, usize::MAX, |live| {
             lease_before = live.map_or(LeaseId(0), |live| live.lease);

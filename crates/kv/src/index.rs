@@ -101,7 +101,8 @@ impl KeyHistory {
 
     /// The approximate size of the key in the index, without a cached value.
     fn bytes(&self, key: &[u8]) -> usize {
-        let older = |older: &VecDeque<Entry>| size_of_val(older) + older.capacity() * size_of::<Entry>();
+        let older =
+            |older: &VecDeque<Entry>| size_of_val(older) + older.capacity() * size_of::<Entry>();
         KEY_OVERHEAD_BYTES + key.len() + self.older.as_deref().map_or(0, older)
     }
 

@@ -5,7 +5,10 @@ use quorate_kv::DeleteRangeRequest;
 use super::*;
 
 fn get(key: &str) -> RangeRequest {
-    RangeRequest { range: KeyRange { key: key.into(), range_end: Vec::new() }, ..Default::default() }
+    RangeRequest {
+        range: KeyRange { key: key.into(), range_end: Vec::new() },
+        ..Default::default()
+    }
 }
 
 /// Whether the view answers. If it does, the answer must be that of the store.
