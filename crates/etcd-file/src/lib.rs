@@ -40,4 +40,4 @@ pub use bolt::{Database, Layout, Record, Records, Writer, write_database};
 pub use directory::DataDirectory;
 pub use error::{Damage, EntryDamage, Error, LogDamage, RecordDamage};
 pub use schema::*;
-pub use snapshot::verify_snapshot;
+pub use snapshot::{SnapshotCheck, verify_snapshot};

@@ -32,6 +32,32 @@ pub fn verify_snapshot(file: &mut (impl Read + Seek)) -> Result<bool, Error> {
     Ok(true)
 }
 
+/// Verifies the checksum of a snapshot file that arrives in pieces.
+#[derive(Debug, Default)]
+pub struct SnapshotCheck {
+    sum: Sha256,
+    /// The bytes after the last whole sector.
+    tail: Vec<u8>,
+}
+
+impl SnapshotCheck {
+    /// Adds the next piece, of any length.
+    pub fn add(&mut self, piece: &[u8]) {
+        let tail_bytes = (self.tail.len() + piece.len()) % SECTOR_BYTES as usize;
+        let (sectors, tail) = piece.split_at(piece.len().saturating_sub(tail_bytes));
+        if !sectors.is_empty() {
+            self.sum.update(std::mem::take(&mut self.tail));
+            self.sum.update(sectors);
+        }
+        self.tail.extend_from_slice(tail);
+    }
+
+    /// Whether the pieces were a database and its checksum.
+    pub fn is_valid(self) -> bool {
+        self.sum.finalize()[..] == self.tail
+    }
+}
+
 impl Layout {
     /// The length of a snapshot file: the database and its checksum.
     pub fn snapshot_bytes(&self) -> u64 {
@@ -68,5 +94,27 @@ impl<W: Write> Write for Summed<W> {
 
     fn flush(&mut self) -> io::Result<()> {
         self.out.flush()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_in_pieces_is_valid_only_if_it_is_whole() {
+        let mut file: Vec<u8> = (0..=250).cycle().take(2048).collect();
+        file.extend(Sha256::digest(&file));
+        let mut damaged = file.clone();
+        damaged[700] ^= 1;
+        for piece_bytes in [1, 31, 500, 512, 513, 2060, 4096] {
+            let valid =
+                [&file, &damaged, &file[..2048], &file[..2079], &[]].map(|file: &[u8]| {
+                    let mut check = SnapshotCheck::default();
+                    file.chunks(piece_bytes).for_each(|piece| check.add(piece));
+                    check.is_valid()
+                });
+            assert_eq!(valid, [true, false, false, false, false], "pieces of {piece_bytes}");
+        }
     }
 }

@@ -15,8 +15,8 @@ use crate::record::{Key, key_of};
 use crate::sequence::Sequence;
 use crate::store::{Store, Written, walk_records};
 
-/// Bytes of rows that are read at a time.
-const SLICE_BYTES: usize = 1 << 20;
+/// Bytes of rows that are read at a time: few enough to stay in the processor's cache.
+const SLICE_BYTES: usize = 128 << 10;
 
 /// The content of a store as of one batch. Later batches do not change it.
 ///

@@ -20,8 +20,8 @@ use super::members::Members;
 use crate::machine::KvMachine;
 use crate::proto::etcdserverpb as wire;
 
-/// Bytes of a message, as in etcd.
-const MESSAGE_BYTES: usize = 32 << 10;
+/// Bytes of a message. etcd's have 32 KiB, but each one wakes two threads and the client.
+const MESSAGE_BYTES: usize = 256 << 10;
 /// Messages that wait for a slow client.
 const WAITING_MAX: usize = 8;
 /// Backups in progress at a time. Each delays the reuse of space in the store.
@@ -53,9 +53,10 @@ impl Backups {
         let is_local = gate.status().role.leader.is_none();
         let read = |machine: &KvMachine| (Arc::clone(machine.store()), Members::of(machine));
         let (store, members) = gate.read(is_local, read).await?;
-        let applied = gate.status().applied.0;
+        // A write is acknowledged a moment before the status counts it as applied.
+        let committed = gate.status().commit.0;
         let written = async {
-            while store.position().index < applied {
+            while store.position().index < committed {
                 sleep(POLL).await;
             }
         };
@@ -119,6 +120,7 @@ impl Write for Messages<'_> {
         let part = usize::try_from(part).unwrap_or(usize::MAX);
         let room = MESSAGE_BYTES - self.message.len();
         let count = bytes.len().min(room).min(part);
+        self.message.reserve_exact(room);
         self.message.extend_from_slice(&bytes[..count]);
         let is_checksum = self.remaining == 0;
         self.remaining = self.remaining.saturating_sub(count as u64);

@@ -83,7 +83,7 @@ impl Backup {
     fn fill(&self, writer: &mut etcd::Writer<'_>) -> Result<(), BackupError> {
         let records = self.content.records().map(|record| {
             let (id, event) = record?;
-            Ok::<_, BackupError>(key_record(id, &event))
+            Ok::<_, BackupError>(key_record(id, event))
         });
         let leases = self.leases.iter().map(|(id, kept)| {
             Ok(etcd::Lease { id: id.0, ttl: kept.ttl_seconds, remaining_ttl: 0 })
@@ -149,19 +149,22 @@ fn roles(auth: &Auth) -> Vec<etcd::Role> {
     roles.collect()
 }
 
-fn key_record(id: RecordId, event: &KvEvent) -> etcd::KeyRecord {
+fn key_record(id: RecordId, event: KvEvent) -> etcd::KeyRecord {
     let revision = etcd::Revision { main: id.main.0, sub: id.sub.into() };
+    let is_tombstone = matches!(event, KvEvent::Delete { .. });
     let kv = match event {
-        KvEvent::Put(record) => etcd::KeyValue {
-            key: record.key.clone(),
-            create_revision: record.create_revision.0,
-            mod_revision: record.mod_revision.0,
-            version: record.version,
-            value: record.value.clone(),
-            lease: record.lease.0,
-        },
+        KvEvent::Put(record) => {
+            let record = Arc::unwrap_or_clone(record);
+            etcd::KeyValue {
+                key: record.key,
+                create_revision: record.create_revision.0,
+                mod_revision: record.mod_revision.0,
+                version: record.version,
+                value: record.value,
+                lease: record.lease.0,
+            }
+        }
         KvEvent::Delete { key, .. } => etcd::KeyValue { key: key.to_vec(), ..Default::default() },
     };
-    let is_tombstone = matches!(event, KvEvent::Delete { .. });
     etcd::KeyRecord { revision, is_tombstone, kv }
 }

@@ -7,7 +7,7 @@ use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
-use quorate_etcd_file::verify_snapshot;
+use quorate_etcd_file::SnapshotCheck;
 
 use super::{Arguments, ClientOptions, EXIT_HELP};
 use crate::cli::finish;
@@ -83,14 +83,16 @@ async fn save(client: &Client, file: &Path) -> Result<u64> {
 async fn receive(client: &Client, part: &Path) -> Result<u64> {
     let mut messages = client.snapshot().await?;
     let mut options = OpenOptions::new();
-    options.read(true).write(true).create(true).truncate(true).mode(0o600);
+    options.write(true).create(true).truncate(true).mode(0o600);
     let mut out = options.open(part).map_err(failed(part))?;
     let (mut bytes, mut progress) = (0, Progress::new("Saving"));
     let mut next_writeback = WRITEBACK_BYTES;
+    let mut check = SnapshotCheck::default();
     while let Some(message) = messages.message().await.map_err(|error| ClientError::Refused {
         text: format!("the snapshot was interrupted: {}", error.message()),
     })? {
         out.write_all(&message.blob).map_err(failed(part))?;
+        check.add(&message.blob);
         bytes += message.blob.len() as u64;
         if bytes >= next_writeback {
             begin_writeback(&out);
@@ -98,11 +100,11 @@ async fn receive(client: &Client, part: &Path) -> Result<u64> {
         }
         progress.show(bytes, message.remaining_bytes.saturating_add(bytes));
     }
-    out.sync_all().map_err(failed(part))?;
-    match verify_snapshot(&mut out) {
-        Ok(true) => Ok(bytes),
-        Ok(false) | Err(_) => Err(ClientError::DamagedSnapshot),
+    if !check.is_valid() {
+        return Err(ClientError::DamagedSnapshot);
     }
+    out.sync_all().map_err(failed(part))?;
+    Ok(bytes)
 }
 
 /// Lets the disk work while the rest arrives. This is only a hint: the final sync reports errors.
