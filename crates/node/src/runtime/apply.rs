@@ -7,13 +7,18 @@ use std::time::Instant;
 
 use quorate_raft::{Configuration, Entry, LogIndex, Payload};
 use quorate_replica::{Applier, Event, Next};
+use tokio::sync::oneshot;
 
 use super::HostedMachine;
-use super::handle::Shared;
+use super::handle::{ProposeError, Shared};
 use super::input::{ApplyItem, CommandTimes, Input, StoreItem, Waiter};
 use super::mailbox::Taken;
 use super::query::{BoxedRead, Stepped};
 use super::running::StopReason;
+
+type Outcome<R> = Result<(R, CommandTimes), ProposeError>;
+/// The outcome of a command, with its caller.
+type Answer<R> = (oneshot::Sender<Outcome<R>>, Outcome<R>);
 
 /// The thread's state.
 pub(super) struct ApplyThread<M: HostedMachine> {
@@ -60,9 +65,14 @@ impl<M: HostedMachine> ApplyThread<M> {
     fn handle(&mut self, item: ApplyItem<M>) -> Result<(), StopReason> {
         match item {
             ApplyItem::Apply(entries, committed) => {
-                for (entry, waiter) in entries {
-                    self.apply(&entry, waiter, committed)?;
-                }
+                let mut answers = Vec::new();
+                let applied: Result<(), StopReason> =
+                    entries.into_iter().try_for_each(|(entry, waiter)| {
+                        answers.extend(self.apply(&entry, waiter, committed)?);
+                        Ok(())
+                    });
+                self.shared.callers.answer(answers);
+                applied?;
             }
             ApplyItem::Serve(reads) => {
                 // A read may release what the state machine kept for it.
@@ -90,32 +100,32 @@ impl<M: HostedMachine> ApplyThread<M> {
         Ok(())
     }
 
-    /// Applies one entry, and answers the caller that waits for it.
+    /// Applies one entry, and returns the answer if a caller waits for its command.
     fn apply(
         &mut self,
         entry: &Entry,
         waiter: Option<Waiter<M>>,
         committed: Instant,
-    ) -> Result<(), StopReason> {
+    ) -> Result<Option<Answer<M::Response>>, StopReason> {
         let index = entry.id.index;
         let began = Instant::now();
         let response = self
             .machine
             .apply(entry)
             .map_err(|error| StopReason::Apply { index, error: error.into() })?;
-        // The caller may have given up.
+        self.applied = Some(index);
         match (waiter, response, &entry.payload) {
             (Some(Waiter::Command(respond)), Some(response), _) => {
                 let times = CommandTimes { committed, began, applied: Instant::now() };
-                let _ = respond.send(Ok((response, times)));
+                return Ok(Some((respond, Ok((response, times)))));
             }
             (Some(Waiter::Change(respond)), _, Payload::Configuration { configuration, .. }) => {
+                // The caller may have given up.
                 let _ = respond.send(Ok(Configuration::clone(configuration)));
             }
             _ => {}
         }
-        self.applied = Some(index);
-        Ok(())
+        Ok(None)
     }
 
     /// Runs one step of each read.

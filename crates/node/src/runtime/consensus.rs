@@ -17,9 +17,8 @@ use tokio::time::{Sleep, sleep_until};
 use super::HostedMachine;
 use super::clock::Clock;
 use super::handle::{ProposeError, ReadError, Shared};
-use super::input::{ApplyItem, Input, LogItem, StagedState, StoreItem, Waiter};
+use super::input::{ApplyItem, Input, LogItem, Reader, StagedState, StoreItem, Waiter};
 use super::mailbox::{Mailbox, Taken};
-use super::query::BoxedRead;
 use super::requests::BUSY_REQUESTS_MIN;
 use super::running::StopReason;
 use super::snapshots::Outgoing;
@@ -30,7 +29,7 @@ use crate::transport::Transport;
 /// The thread's state.
 pub(super) struct Consensus<M: HostedMachine> {
     shared: Arc<Shared<M>>,
-    host: Host<Waiter<M>, BoxedRead<M>, StagedState<M::Staged>>,
+    host: Host<Waiter<M>, Reader<M>, StagedState<M::Staged>>,
     transport: Arc<dyn Transport>,
     clock: Clock,
     member: NodeId,
@@ -157,9 +156,7 @@ impl<M: HostedMachine> Consensus<M> {
                         waiter.fail(propose_error(end.outcome));
                     }
                 }
-                Action::ServeReads { waiting, .. } => {
-                    self.shared.applies.push(ApplyItem::Serve(waiting));
-                }
+                Action::ServeReads { waiting, .. } => self.serve(waiting),
                 Action::FailReads { waiting, failure, .. } => {
                     waiting.into_iter().for_each(|read| read.fail(ReadError::Failed(failure)));
                 }
@@ -219,6 +216,21 @@ impl<M: HostedMachine> Consensus<M> {
             }
         }
         self.shared.applies.push(ApplyItem::Apply(entries, Instant::now()));
+    }
+
+    /// The state machine has applied everything that these readers must see.
+    fn serve(&self, readers: Vec<Reader<M>>) {
+        let (mut reads, mut confirmations) = (Vec::new(), Vec::new());
+        for reader in readers {
+            match reader {
+                Reader::Read(read) => reads.push(read),
+                Reader::Confirm(respond) => confirmations.push((respond, Ok(()))),
+            }
+        }
+        self.shared.callers.answer(confirmations);
+        if !reads.is_empty() {
+            self.shared.applies.push(ApplyItem::Serve(reads));
+        }
     }
 
     /// Sends the latest durable state, on threads of the transport.

@@ -14,7 +14,8 @@ use thiserror::Error;
 use tokio::runtime;
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 
-use super::input::{ApplyItem, CommandTimes, Input, LogItem, StoreItem};
+use super::callers::Callers;
+use super::input::{ApplyItem, CommandTimes, Input, LogItem, Reader, StoreItem};
 use super::mailbox::{Mailbox, Refused};
 use super::query::{BoxedRead, LongRead, Query};
 use super::requests::Requests;
@@ -35,6 +36,7 @@ pub(super) struct Shared<M: StateMachine> {
     pub(super) config: RuntimeConfig,
     pub(super) metrics: RuntimeMetrics,
     pub(super) consensus_runtime: runtime::Handle,
+    pub(super) callers: Callers,
     pub(super) requests: Requests<Input<M>>,
     pub(super) inputs: Mailbox<Input<M>>,
     pub(super) applies: Mailbox<ApplyItem<M>>,
@@ -115,7 +117,7 @@ impl<M: HostedMachine> Handle<M> {
     /// As [`Handle::propose`].
     pub async fn propose_timed(
         &self,
-        command: Vec<u8>,
+        command: impl Into<Arc<[u8]>>,
     ) -> Result<(M::Response, CommandTimes), ProposeError> {
         let (respond, response) = oneshot::channel();
         self.submit(Input::Propose { command: command.into(), respond }, response).await
@@ -165,7 +167,17 @@ impl<M: HostedMachine> Handle<M> {
         read: impl FnOnce(&M) -> T + Send + 'static,
     ) -> Result<T, ReadError> {
         let (read, response) = simple(read);
-        self.serve_linearizable(read, response).await
+        self.serve_linearizable(Reader::Read(read), response).await
+    }
+
+    /// Waits until the state machine has applied every write acknowledged before this call. A local
+    /// read after that is linearizable. It does not wait for later commands.
+    ///
+    /// # Errors
+    /// As [`Handle::read`].
+    pub async fn confirm_read(&self) -> Result<(), ReadError> {
+        let (respond, response) = oneshot::channel();
+        self.serve_linearizable(Reader::Confirm(respond), response).await
     }
 
     /// Runs `read` on what this member has applied, however old, without contacting others.
@@ -201,7 +213,7 @@ impl<M: HostedMachine> Handle<M> {
     /// As [`Handle::read`]. Overload also if too many such reads are in progress.
     pub async fn query<Q: Query<M>>(&self, query: Q) -> Result<Q::Answer, ReadError> {
         let (read, response) = self.long(query)?;
-        self.serve_linearizable(read, response).await
+        self.serve_linearizable(Reader::Read(read), response).await
     }
 
     /// Runs a read that may take long on what this member has applied.
@@ -225,7 +237,7 @@ impl<M: HostedMachine> Handle<M> {
 
     async fn serve_linearizable<T>(
         &self,
-        read: BoxedRead<M>,
+        read: Reader<M>,
         response: Response<T>,
     ) -> Result<T, ReadError> {
         self.request(Input::Read(read))?;
@@ -257,6 +269,12 @@ impl<M: HostedMachine> Handle<M> {
     /// while they run, and end with [`Running`](super::Running).
     pub fn consensus_runtime(&self) -> &runtime::Handle {
         &self.shared.consensus_runtime
+    }
+
+    /// Names the runtime on which the callers run, so that their requests and answers cross threads
+    /// in batches. It must run for as long as there are callers. Only the first call has an effect.
+    pub fn set_callers_runtime(&self, runtime: runtime::Handle) {
+        let _ = self.shared.callers.0.set(runtime);
     }
 
     /// The other members with an open connection.
@@ -309,6 +327,11 @@ impl<M: HostedMachine> Handle<M> {
         self.shared.status.borrow().clone()
     }
 
+    /// Role, term and leader, without the cost of the whole status.
+    pub fn role(&self) -> RoleStatus {
+        *self.shared.role.borrow()
+    }
+
     /// Watches the status. Intermediate values may be skipped.
     pub fn status_changes(&self) -> watch::Receiver<Status> {
         self.shared.status.subscribe()
@@ -352,7 +375,10 @@ impl<M: HostedMachine> Handle<M> {
     }
 
     fn request(&self, request: Input<M>) -> Result<(), Refused> {
-        let wake = || self.shared.inputs.push(Input::Requests);
+        let wake = || {
+            let shared = Arc::clone(&self.shared);
+            self.shared.callers.after_ready_ones(move || shared.inputs.push(Input::Requests));
+        };
         self.shared.requests.push(request, self.request_limit(), wake)
     }
 

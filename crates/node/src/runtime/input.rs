@@ -10,7 +10,7 @@ use quorate_raft::{
 use quorate_replica::{Event, JobTicket, StateMachine, StoreWork};
 use tokio::sync::oneshot;
 
-use super::handle::ProposeError;
+use super::handle::{ProposeError, ReadError};
 use super::query::BoxedRead;
 use crate::identity::Incarnation;
 
@@ -41,6 +41,23 @@ impl<M: StateMachine> Waiter<M> {
         match self {
             Self::Command(respond) => drop(respond.send(Err(error))),
             Self::Change(respond) => drop(respond.send(Err(error))),
+        }
+    }
+}
+
+/// A caller on this member that waits until the state is known to be up to date.
+pub(super) enum Reader<M: StateMachine> {
+    /// Its read then runs on the apply thread.
+    Read(BoxedRead<M>),
+    /// It then reads by itself.
+    Confirm(oneshot::Sender<Result<(), ReadError>>),
+}
+
+impl<M: StateMachine> Reader<M> {
+    pub(super) fn fail(self, error: ReadError) {
+        match self {
+            Self::Read(read) => read.fail(error),
+            Self::Confirm(respond) => _ = respond.send(Err(error)),
         }
     }
 }
@@ -76,7 +93,7 @@ pub(super) enum Input<M: StateMachine> {
         respond: Respond<Configuration>,
     },
     /// A linearizable read.
-    Read(BoxedRead<M>),
+    Read(Reader<M>),
     PeerConnected {
         peer: NodeId,
         incarnation: Incarnation,

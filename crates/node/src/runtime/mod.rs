@@ -25,6 +25,7 @@
 //! panic.
 
 mod apply;
+mod callers;
 mod clock;
 mod consensus;
 mod handle;

@@ -12,6 +12,7 @@ use tokio::runtime::{self, Runtime};
 use tokio::sync::{Semaphore, oneshot, watch};
 
 use super::apply::ApplyThread;
+use super::callers::Callers;
 use super::clock::Clock;
 use super::consensus::Consensus;
 use super::handle::{Handle, Shared};
@@ -152,6 +153,7 @@ where
         long_reads: Arc::new(Semaphore::new(config.queries_max.min(Semaphore::MAX_PERMITS))),
         config,
         metrics,
+        callers: Callers::default(),
         requests: Requests::new(),
         inputs: Mailbox::new(),
         applies: Mailbox::new(),
