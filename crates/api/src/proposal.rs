@@ -3,6 +3,7 @@
 //! until the cluster uses its format level.
 
 use std::fmt::Display;
+use std::sync::Arc;
 use std::time::Instant;
 
 use quorate_kv::KvError;
@@ -21,7 +22,7 @@ pub(crate) trait Proposable {
     /// The format level that the cluster must use before the log may contain this command.
     fn format_level(&self) -> u8;
     /// Encodes the command for the log.
-    fn encode(&self) -> Vec<u8>;
+    fn encode(&self) -> Arc<[u8]>;
     /// Describes the command in the log of the program.
     fn describe(&self) -> String;
 }
@@ -31,8 +32,8 @@ impl Proposable for Command {
         Self::format_level(self)
     }
 
-    fn encode(&self) -> Vec<u8> {
-        Self::encode(self)
+    fn encode(&self) -> Arc<[u8]> {
+        Self::encode(self).into()
     }
 
     fn describe(&self) -> String {
@@ -40,21 +41,22 @@ impl Proposable for Command {
     }
 }
 
-/// A command with its author, which is only needed while authentication is on. The level was checked
+/// A command of the store. It has an author only while authentication is on. The level was checked
 /// when that was enabled, and levels never fall.
-pub(crate) struct OfAuthor(pub(crate) Command);
+pub(crate) struct EncodedCommand(pub(crate) Arc<[u8]>);
 
-impl Proposable for OfAuthor {
+impl Proposable for EncodedCommand {
     fn format_level(&self) -> u8 {
         0
     }
 
-    fn encode(&self) -> Vec<u8> {
-        self.0.encode()
+    fn encode(&self) -> Arc<[u8]> {
+        Arc::clone(&self.0)
     }
 
+    /// Decodes the command again. That is rare, and a waiting request is in memory only once.
     fn describe(&self) -> String {
-        slow::describe(&self.0)
+        Command::decode(&self.0).map_or_else(|error| error.to_string(), |it| slow::describe(&it))
     }
 }
 
@@ -64,8 +66,8 @@ impl Proposable for Publication {
         0
     }
 
-    fn encode(&self) -> Vec<u8> {
-        Self::encode(self)
+    fn encode(&self) -> Arc<[u8]> {
+        Self::encode(self).into()
     }
 
     fn describe(&self) -> String {

@@ -1,5 +1,6 @@
 //! A view of the keys that were recently read or written. Any thread can read it, also while a large
 //! command is applied: the view shows the state before that command until it is complete.
+#![expect(clippy::disallowed_types, reason = "the sets are never iterated")]
 
 use std::borrow::Borrow;
 use std::collections::HashSet;
@@ -30,7 +31,6 @@ struct View {
     revision: Revision,
     auth: Arc<Auth>,
     is_corrupt: bool,
-    /// Neither set is iterated, so their order has no effect.
     young: HashSet<Entry>,
     old: HashSet<Entry>,
     young_bytes: usize,
@@ -67,6 +67,11 @@ impl RecentKeys {
             Some(Entry(KvEvent::Delete { .. })) => (Vec::new(), 0),
         };
         Ok(Some(RangeResponse { revision, kvs, more: false, count }))
+    }
+
+    /// The store's revision.
+    pub fn revision(&self) -> Revision {
+        lock(&self.0).revision
     }
 
     /// Adds the result of a read from the current state.

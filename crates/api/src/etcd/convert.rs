@@ -6,6 +6,7 @@ use quorate_kv as kv;
 use quorate_kv::{KvError, LeaseId, Revision};
 
 use super::error::ApiError;
+use super::store_request::ReceivedPut;
 use crate::proto::etcdserverpb as wire;
 use crate::proto::mvccpb;
 
@@ -49,16 +50,22 @@ pub(super) fn range_request(request: &wire::RangeRequest) -> Result<kv::RangeReq
 }
 
 pub(super) fn put_request(request: &wire::PutRequest) -> Result<kv::PutRequest, ApiError> {
+    let ReceivedPut { put, value } = received_put(request)?;
+    Ok(kv::PutRequest { value: value.to_vec(), ..put })
+}
+
+pub(super) fn received_put(request: &wire::PutRequest) -> Result<ReceivedPut, ApiError> {
     let put = kv::PutRequest {
         key: request.key.to_vec(),
-        value: request.value.to_vec(),
+        // The check below needs the value only where it must be empty.
+        value: if request.ignore_value { request.value.to_vec() } else { Vec::new() },
         lease: LeaseId(request.lease),
         previous: request.prev_kv,
         ignore_value: request.ignore_value,
         ignore_lease: request.ignore_lease,
     };
     put.validate()?;
-    Ok(put)
+    Ok(ReceivedPut { put, value: request.value.clone() })
 }
 
 pub(super) fn delete_range_request(

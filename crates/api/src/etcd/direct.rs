@@ -20,7 +20,6 @@ use super::kv::KvService;
 use super::messages::{ENCODING, PREFIX_BYTES};
 use super::request_bytes::SMALL_REQUEST_BYTES_MAX;
 use crate::proto::etcdserverpb as wire;
-use crate::proto::etcdserverpb::kv_server::Kv as _;
 
 /// Answers frequent calls without the router: see [`CountedServices`](super::CountedServices).
 pub struct DirectCalls {
@@ -70,25 +69,25 @@ impl DirectCalls {
         }
         let (kv, head) = (&self.kv, tonic::Request::from_http(head));
         match message {
-            DirectRequest::Range(range) => encode(&kv.range(head.map(|()| range)).await?),
-            DirectRequest::Put(put) => encode(&kv.put(head.map(|()| put)).await?),
+            DirectRequest::Range(range) => encode(&kv.answer_range(head.map(|()| range)).await?),
+            DirectRequest::Put(put) => encode(&kv.answer_put(head.map(|()| put)).await?),
             DirectRequest::DeleteRange(delete) => {
-                encode(&kv.delete_range(head.map(|()| delete)).await?)
+                encode(&kv.answer_delete_range(head.map(|()| delete)).await?)
             }
-            DirectRequest::Txn(txn) => encode(&kv.txn(head.map(|()| txn)).await?),
+            DirectRequest::Txn(txn) => encode(&kv.answer_txn(head.map(|()| txn)).await?),
         }
     }
 }
 
-fn encode(response: &tonic::Response<impl Message>) -> Result<Bytes, Status> {
-    let length = response.get_ref().encoded_len();
+fn encode(response: &impl Message) -> Result<Bytes, Status> {
+    let length = response.encoded_len();
     let too_large =
         |_| Status::resource_exhausted(format!("grpc: message too large ({length} bytes)"));
     let prefix_length = u32::try_from(length).map_err(too_large)?;
     let mut bytes = Vec::with_capacity(PREFIX_BYTES + length);
     bytes.put_u8(0);
     bytes.put_u32(prefix_length);
-    response.get_ref().encode_raw(&mut bytes);
+    response.encode_raw(&mut bytes);
     Ok(bytes.into())
 }
 
@@ -193,7 +192,7 @@ mod tests {
     fn put(value_bytes: usize) -> Vec<u8> {
         let (key, value) = ("key".into(), vec![7; value_bytes].into());
         let put = wire::PutRequest { key, value, ..Default::default() };
-        encode(&tonic::Response::new(put)).unwrap().into()
+        encode(&put).unwrap().into()
     }
 
     /// Whether a put in these frames takes the short way. Either way, no byte may be lost.

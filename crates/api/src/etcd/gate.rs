@@ -4,7 +4,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_kv::{RangeRequest, RangeResponse, Revision, TxnRequest, TxnResponse};
+use quorate_database::RecentKeys;
+use quorate_kv::{KvError, RangeRequest, RangeResponse, Revision, TxnRequest, TxnResponse};
 use quorate_node::runtime::{Handle, Query, ReadError};
 use quorate_raft::{ChangeRefusal, ConfigurationChange, NodeId, Role, RoleStatus, Status};
 use tokio::sync::{OnceCell, watch};
@@ -17,8 +18,8 @@ use super::callers::Caller;
 use super::error::ApiError;
 use super::members::{Active, Members};
 use super::store_request::StoreRequest;
-use crate::machine::{Accounts, Applied, Author, Command, KvMachine, RangeQuery, TxnQuery};
-use crate::proposal::{OfAuthor, Proposable, propose};
+use crate::machine::{Accounts, Applied, Author, KvMachine, RangeQuery, TxnQuery};
+use crate::proposal::{Proposable, propose};
 use crate::proto::etcdserverpb::ResponseHeader;
 use crate::slow::{self, Timed};
 
@@ -28,23 +29,45 @@ const RETRY: Duration = Duration::from_millis(50);
 pub(super) struct Gate {
     handle: Handle<KvMachine>,
     info: Arc<ClusterInfo>,
-    accounts: OnceCell<Arc<Accounts>>,
+    published: OnceCell<Published>,
+}
+
+/// What the state machine shares with other threads.
+struct Published {
+    accounts: Arc<Accounts>,
+    recent_keys: RecentKeys,
 }
 
 impl Gate {
     pub(super) fn new(handle: Handle<KvMachine>, info: Arc<ClusterInfo>) -> Self {
-        Self { handle, info, accounts: OnceCell::new() }
+        Self { handle, info, published: OnceCell::new() }
     }
 
     /// The users and their tokens.
     pub(super) async fn accounts(&self) -> Result<&Arc<Accounts>, ApiError> {
-        let find = || self.read(true, |machine: &KvMachine| machine.hooks().accounts());
-        self.accounts.get_or_try_init(find).await
+        Ok(&self.published().await?.accounts)
+    }
+
+    /// The recently used keys and the store's revision.
+    pub(super) async fn recent_keys(&self) -> Result<&RecentKeys, ApiError> {
+        Ok(&self.published().await?.recent_keys)
+    }
+
+    async fn published(&self) -> Result<&Published, ApiError> {
+        if let Some(published) = self.published.get() {
+            return Ok(published);
+        }
+        let find = |machine: &KvMachine| Published {
+            accounts: machine.hooks().accounts(),
+            recent_keys: machine.recent_keys().clone(),
+        };
+        // Boxed, because it would enlarge the future of every request.
+        Box::pin(self.published.get_or_try_init(|| self.read(true, find))).await
     }
 
     /// Whether authentication is certainly off.
     pub(super) fn is_open(&self) -> bool {
-        self.accounts.get().is_some_and(|accounts| !accounts.is_enabled())
+        self.published.get().is_some_and(|published| !published.accounts.is_enabled())
     }
 
     pub(super) fn info(&self) -> &ClusterInfo {
@@ -98,9 +121,9 @@ impl Gate {
         {
             return Err(ApiError::InvalidClientApiVersion);
         }
-        if Self::needs_leader(metadata) {
+        if Self::needs_leader(metadata) && self.handle.role().leader.is_none() {
             let patience = Duration::from_millis(self.info.limits.leaderless_ms_max);
-            leader_within(patience, self.handle.role_changes()).await?;
+            Box::pin(leader_within(patience, self.handle.role_changes())).await?;
         }
         Ok(request.into_inner())
     }
@@ -111,7 +134,7 @@ impl Gate {
             cluster_id: self.info.cluster_id.0,
             member_id: self.info.member_id.0,
             revision: revision.0,
-            raft_term: self.status().role.term.0,
+            raft_term: self.handle.role().term.0,
         })
     }
 
@@ -135,13 +158,8 @@ impl Gate {
         author: &Author,
         request: R,
     ) -> Result<R::Response, ApiError> {
-        let command = request.into_command();
-        let applied = if self.accounts().await?.is_enabled() {
-            self.propose(&OfAuthor(Command::KvAs { author: author.clone(), command })).await?
-        } else {
-            self.propose(&Command::Kv(command)).await?
-        };
-        let response = match applied {
+        let command = request.encode(self.accounts().await?.is_enabled().then_some(author));
+        let response = match self.propose(&command).await? {
             Applied::Kv(response) => R::unpack(response),
             Applied::MemberPublished | Applied::Auth | Applied::Alarm(_) => None,
         };
@@ -159,18 +177,6 @@ impl Gate {
         match serializable {
             true => Ok(self.handle.read_local(read).await?),
             false => Ok(self.handle.read(read).await?),
-        }
-    }
-
-    /// As [`Gate::read`], for a read of microseconds. A serializable one may run on this thread.
-    pub(super) async fn read_briefly<T: Send + 'static>(
-        &self,
-        serializable: bool,
-        read: impl FnOnce(&KvMachine) -> T + Send + 'static,
-    ) -> Result<T, ReadError> {
-        match serializable {
-            true => self.handle.read_local_briefly(read).await,
-            false => self.handle.read(read).await,
         }
     }
 
@@ -227,32 +233,44 @@ impl Gate {
         serializable: bool,
         request: RangeRequest,
     ) -> Result<RangeResponse, ApiError> {
-        let request = Arc::new(request);
-        let is_one_key = request.range.range_end.is_empty();
-        if is_one_key
-            && let Some(found) = self.key_from_memory(author, serializable, &request).await?
-        {
-            return Ok(found);
+        if !request.range.range_end.is_empty() {
+            let request = Arc::new(request);
+            return Box::pin(self.query_range(author, serializable, request, RangeQuery::new))
+                .await;
         }
-        // The attempt above has confirmed the state already, and the state never goes back.
-        self.query_range(author, serializable || is_one_key, request, RangeQuery::new).await
+        let (recent_keys, asked) = (self.recent_keys().await?, std::time::Instant::now());
+        let read = async {
+            if !serializable {
+                self.handle.confirm_read().await?;
+            }
+            let began = std::time::Instant::now();
+            match recent_keys.get(author.requester(), &request).transpose() {
+                Some(found) => Ok((found, began)),
+                None => Box::pin(self.key_from_store(author, request.clone())).await,
+            }
+        };
+        let answer = read.await;
+        Ok(self.report_read(serializable, asked, answer, || describe(&request))??)
     }
 
-    /// Reads one key; `None` if its value is not in memory.
-    async fn key_from_memory(
+    /// Reads one key of this member's state, on this thread if possible. Also returns when reading
+    /// began.
+    async fn key_from_store(
         &self,
         author: &Author,
-        serializable: bool,
-        request: &Arc<RangeRequest>,
-    ) -> Result<Option<RangeResponse>, ApiError> {
-        let (requester, wanted) = (author.requester().cloned(), Arc::clone(request));
-        let read = move |machine: &KvMachine| {
+        request: RangeRequest,
+    ) -> Result<(Result<RangeResponse, KvError>, std::time::Instant), ReadError> {
+        let request = Arc::new(request);
+        let (requester, wanted) = (author.requester().cloned(), Arc::clone(&request));
+        let from_memory = move |machine: &KvMachine| {
             let began = std::time::Instant::now();
-            (machine.range_from_memory(requester.as_ref(), &wanted), began)
+            Some((machine.range_from_memory(requester.as_ref(), &wanted).transpose()?, began))
         };
-        let asked = std::time::Instant::now();
-        let answer = self.read_briefly(serializable, read).await;
-        Ok(self.report_read(serializable, asked, answer, || describe(request))??)
+        if let Some(found) = self.handle.read_local_briefly(from_memory).await? {
+            return Ok(found);
+        }
+        let query = RangeQuery::new(request, self.info.limits.range_slice_keys);
+        self.handle.query_local(Timed::new(query.requested_by(author.requester().cloned()))).await
     }
 
     /// As [`Gate::range`], without counting the keys beyond the limit.

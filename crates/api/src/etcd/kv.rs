@@ -100,14 +100,59 @@ fn is_serializable(request: &wire::TxnRequest) -> bool {
         })
 }
 
-#[tonic::async_trait]
-impl Kv for KvService {
-    async fn range(&self, request: Request<wire::RangeRequest>) -> Reply<wire::RangeResponse> {
+/// The frequent calls, without the boxed futures of tonic's trait.
+impl KvService {
+    pub(super) async fn answer_range(
+        &self,
+        request: Request<wire::RangeRequest>,
+    ) -> Result<wire::RangeResponse, ApiError> {
         let (author, request) = self.gate.admit(request).await?;
         let range = convert::range_request(&request)?;
         let response = self.gate.range(&author, request.serializable, range).await?;
         let header = self.gate.header(response.revision);
-        Ok(Response::new(wire::RangeResponse { header, ..convert::range_response(response) }))
+        Ok(wire::RangeResponse { header, ..convert::range_response(response) })
+    }
+
+    pub(super) async fn answer_put(
+        &self,
+        request: Request<wire::PutRequest>,
+    ) -> Result<wire::PutResponse, ApiError> {
+        let admitted = self.admit(request).await?;
+        let response = self.propose(convert::received_put(&admitted.message)?, admitted).await?;
+        let header = self.gate.header(response.revision);
+        Ok(wire::PutResponse { header, ..convert::put_response(response) })
+    }
+
+    pub(super) async fn answer_delete_range(
+        &self,
+        request: Request<wire::DeleteRangeRequest>,
+    ) -> Result<wire::DeleteRangeResponse, ApiError> {
+        let admitted = self.admit(request).await?;
+        let delete = convert::delete_range_request(&admitted.message)?;
+        let response = self.propose(delete, admitted).await?;
+        let header = self.gate.header(response.revision);
+        let response = convert::delete_range_response(response);
+        Ok(wire::DeleteRangeResponse { header, ..response })
+    }
+
+    pub(super) async fn answer_txn(
+        &self,
+        request: Request<wire::TxnRequest>,
+    ) -> Result<wire::TxnResponse, ApiError> {
+        let admitted = self.admit(request).await?;
+        let limits = &self.gate.info().limits.kv;
+        let txn = convert::txn_request(&admitted.message, limits.txn_operations_max)?;
+        txn.validate(limits)?;
+        let response = self.transact(txn, admitted).await?;
+        let header = self.gate.header(response.revision);
+        Ok(wire::TxnResponse { header, ..convert::txn_response(response) })
+    }
+}
+
+#[tonic::async_trait]
+impl Kv for KvService {
+    async fn range(&self, request: Request<wire::RangeRequest>) -> Reply<wire::RangeResponse> {
+        Ok(Response::new(self.answer_range(request).await?))
     }
 
     type RangeStreamStream = BoxStream<wire::RangeStreamResponse>;
@@ -121,32 +166,18 @@ impl Kv for KvService {
     }
 
     async fn put(&self, request: Request<wire::PutRequest>) -> Reply<wire::PutResponse> {
-        let admitted = self.admit(request).await?;
-        let response = self.propose(convert::put_request(&admitted.message)?, admitted).await?;
-        let header = self.gate.header(response.revision);
-        Ok(Response::new(wire::PutResponse { header, ..convert::put_response(response) }))
+        Ok(Response::new(self.answer_put(request).await?))
     }
 
     async fn delete_range(
         &self,
         request: Request<wire::DeleteRangeRequest>,
     ) -> Reply<wire::DeleteRangeResponse> {
-        let admitted = self.admit(request).await?;
-        let delete = convert::delete_range_request(&admitted.message)?;
-        let response = self.propose(delete, admitted).await?;
-        let header = self.gate.header(response.revision);
-        let response = convert::delete_range_response(response);
-        Ok(Response::new(wire::DeleteRangeResponse { header, ..response }))
+        Ok(Response::new(self.answer_delete_range(request).await?))
     }
 
     async fn txn(&self, request: Request<wire::TxnRequest>) -> Reply<wire::TxnResponse> {
-        let admitted = self.admit(request).await?;
-        let limits = &self.gate.info().limits.kv;
-        let txn = convert::txn_request(&admitted.message, limits.txn_operations_max)?;
-        txn.validate(limits).map_err(ApiError::from)?;
-        let response = self.transact(txn, admitted).await?;
-        let header = self.gate.header(response.revision);
-        Ok(Response::new(wire::TxnResponse { header, ..convert::txn_response(response) }))
+        Ok(Response::new(self.answer_txn(request).await?))
     }
 
     async fn compact(

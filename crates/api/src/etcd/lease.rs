@@ -51,7 +51,7 @@ impl LeaseService {
         };
         // With authentication, the check visits every key of the lease.
         let revision = match self.gate.is_open() {
-            true => self.gate.read_briefly(true, check).await?,
+            true => Ok(self.gate.recent_keys().await?.revision()),
             false => self.gate.read(true, check).await?,
         };
         let header = self.gate.header(revision?);

@@ -130,8 +130,8 @@ mod tests {
             1
         }
 
-        fn encode(&self) -> Vec<u8> {
-            publication(OTHER, 1).encode()
+        fn encode(&self) -> Arc<[u8]> {
+            publication(OTHER, 1).encode().into()
         }
 
         fn describe(&self) -> String {
