@@ -11,6 +11,7 @@
 mod grpc;
 mod health;
 mod host;
+mod memory;
 mod process;
 mod sampled;
 
@@ -26,6 +27,7 @@ pub use grpc::{Call, GrpcMetrics};
 pub use health::{HealthCheck, HealthChecked, HealthMetrics};
 use host::HostMetrics;
 pub use host::{DiskSpace, Host};
+pub use memory::MemoryMetrics;
 pub use sampled::Sample;
 use sampled::Sampled;
 
@@ -47,6 +49,8 @@ pub struct Metrics {
     pub peers: PeerMetrics,
     /// gRPC calls of clients.
     pub grpc: GrpcMetrics,
+    /// The memory budget.
+    pub memory: MemoryMetrics,
 }
 
 /// Metrics that do not change while a member runs.
@@ -74,6 +78,7 @@ impl Metrics {
             runtime: RuntimeMetrics::register(&mut registry),
             peers: PeerMetrics::register(&mut registry, facts.member),
             grpc: GrpcMetrics::register(&mut registry, facts.extensive),
+            memory: MemoryMetrics::register(&mut registry),
             host: None,
             registry,
         }

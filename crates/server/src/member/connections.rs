@@ -50,6 +50,11 @@ impl ConnectionLimit {
         Self::of_files(raise_file_limit())
     }
 
+    /// The number of open connections.
+    pub(super) fn open(&self) -> usize {
+        self.connections_max - self.permits.available_permits()
+    }
+
     /// The limit for this number of open files.
     fn of_files(files: u64) -> Self {
         let connections_max = usize::try_from(files)

@@ -10,6 +10,7 @@ mod discovery;
 mod first_start;
 mod host;
 mod joining;
+mod memory;
 mod notify;
 mod ping_answers;
 mod pings;
@@ -295,6 +296,7 @@ fn start_member(
         let _entered = handle.consensus_runtime().enter();
         Arc::new(PeerTransport::start(&limits, &links, identity, known, listeners, &inbox))
     })?;
+    running.handle().set_callers_runtime(tokio::runtime::Handle::current());
     Ok((running, leases))
 }
 
@@ -317,7 +319,7 @@ fn open_machine(
     limits.store.cache_bytes = budget.page_bytes();
     let machine = data.open_machine(&config.data_directory, limits)?;
     data.check_owner(config, |id| Some(machine.member(id)?.name.clone()))?;
-    tracing::info!(bytes = budget.bytes, "memory budget for caches");
+    tracing::info!(bytes = budget.bytes, "memory budget");
     if !config.ignored_flags.is_empty() {
         tracing::info!(
             flags = config.ignored_flags.join(","),
@@ -386,6 +388,8 @@ async fn serve(
         chores.spawn(enforce_quota(handle.clone(), Arc::clone(&info), quota_bytes));
     }
     chores.spawn(check_for_corruption(handle.clone(), Arc::clone(&info), config.corruption_checks));
+    let budget = config.memory_budget;
+    chores.spawn(memory::keep_budget(handle.clone(), budget, limit, metrics.memory.clone()));
     chores.spawn(announce(config.clone(), handle.clone(), info, health.clone()));
     tokio::select! {
         signal = stop => {

@@ -81,7 +81,11 @@ const FLAGS: &[Flag] = &[
     text("name", "default", "name of this member"),
     text("data-dir", "", "data directory (default: ${name}.etcd)"),
     text("wal-dir", "", "directory of the log (default: the data directory)"),
-    text("memory-budget", "", "memory for caches, as 2GiB (default: 1/16 of memory, up to 128MiB)"),
+    text(
+        "memory-budget",
+        "",
+        "for keys and caches, as 2GiB (default: 1/8 of memory, up to 256MiB)",
+    ),
     text("config-file", "", "YAML or JSON file to use instead of flags and variables"),
     text("listen-peer-urls", "http://localhost:2380", "URLs to listen on for members"),
     text("listen-client-urls", "http://localhost:2379", "URLs to listen on for clients"),

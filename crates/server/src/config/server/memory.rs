@@ -1,4 +1,4 @@
-//! The memory for a member's caches: `--memory-budget`.
+//! The memory of a member: `--memory-budget`.
 
 use std::path::Path;
 
@@ -8,12 +8,12 @@ use super::error::ConfigError;
 /// The smallest budget. A smaller number most likely lacks its unit.
 const BYTES_MIN: u64 = 8 << 20;
 /// The default is the memory of the machine or cgroup divided by this.
-const DEFAULT_DIVISOR: u64 = 16;
+const DEFAULT_DIVISOR: u64 = 8;
 /// The largest default. The system's page cache holds the rest of the store, and gives way to
 /// other programs.
-const DEFAULT_BYTES_MAX: u64 = 128 << 20;
+const DEFAULT_BYTES_MAX: u64 = 256 << 20;
 
-/// The memory for all caches of a member. The index of keys is not a cache, and comes on top.
+/// The memory for a member's index of keys, its connections and its caches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MemoryBudget {
     /// The total in bytes.
@@ -33,22 +33,33 @@ impl MemoryBudget {
 
     /// Bytes for recent records, which serve watchers and reads of recent revisions.
     pub fn ring_bytes(self) -> usize {
-        (self.bytes / 8).min(64 << 20)
+        (self.bytes / 16).min(64 << 20)
     }
 
     /// Bytes for applied entries of the log, which serve slow followers.
     pub fn log_bytes(self) -> usize {
-        (self.bytes / 16).min(32 << 20)
+        (self.bytes / 32).min(32 << 20)
     }
 
     /// Bytes for pages of the store's file.
     pub fn page_bytes(self) -> usize {
-        (self.bytes / 8).min(32 << 20)
+        (self.bytes / 16).min(32 << 20)
     }
 
-    /// Bytes for the latest values: all that is left.
+    /// Bytes for the latest values: all that is left while there are no keys and connections.
     pub fn value_bytes(self) -> usize {
         self.bytes - self.ring_bytes() - self.log_bytes() - self.page_bytes()
+    }
+
+    /// Bytes for the latest values if index and connections take `required_bytes`. A fifth of the
+    /// budget always remains, so that frequently read values stay in memory.
+    pub fn value_bytes_beside(self, required_bytes: usize) -> usize {
+        self.value_bytes().saturating_sub(required_bytes).max(self.bytes / 5)
+    }
+
+    /// Whether index and connections of this size leave too little for the caches.
+    pub fn is_exceeded_by(self, required_bytes: usize) -> bool {
+        required_bytes + self.value_bytes_beside(required_bytes) > self.value_bytes()
     }
 }
 
@@ -114,15 +125,15 @@ mod tests {
             default_bytes(|path| find(path).map(|(_, text)| (*text).to_owned())) >> 20
         };
         let machine = ("/proc/meminfo", "MemTotal:        1048576 kB\nMemFree: 1 kB\n");
-        assert_eq!(default_mib(&[]), 128);
-        assert_eq!(default_mib(&[machine]), 64);
+        assert_eq!(default_mib(&[]), 256);
+        assert_eq!(default_mib(&[machine]), 128);
         let in_slice = [
             machine,
             ("/proc/self/cgroup", "0::/a.slice/b.service\n"),
             ("/sys/fs/cgroup/a.slice/b.service/memory.max", "max\n"),
             ("/sys/fs/cgroup/a.slice/memory.max", "536870912\n"),
         ];
-        assert_eq!(default_mib(&in_slice), 32);
+        assert_eq!(default_mib(&in_slice), 64);
         let in_old_container = [
             machine,
             ("/proc/self/cgroup", "5:cpu:/docker/1\n4:memory:/docker/1\n"),

@@ -129,7 +129,7 @@ pub struct ServerConfig {
     pub quota_bytes: Option<u64>,
     /// When to compare the members' data.
     pub corruption_checks: CorruptionChecks,
-    /// Memory for caches: `--memory-budget`.
+    /// Memory for index, connections and caches: `--memory-budget`.
     pub memory_budget: MemoryBudget,
     /// Options of the log.
     pub log: LogOptions,
