@@ -17,6 +17,7 @@ use super::ClusterInfo;
 use super::callers::Caller;
 use super::error::ApiError;
 use super::members::{Active, Members};
+use super::page_counts::PageCounts;
 use super::store_request::StoreRequest;
 use crate::machine::{Accounts, Applied, Author, KvMachine, RangeQuery, TxnQuery};
 use crate::proposal::{Proposable, propose};
@@ -30,6 +31,7 @@ pub(super) struct Gate {
     handle: Handle<KvMachine>,
     info: Arc<ClusterInfo>,
     published: OnceCell<Published>,
+    page_counts: PageCounts,
 }
 
 /// What the state machine shares with other threads.
@@ -40,7 +42,7 @@ struct Published {
 
 impl Gate {
     pub(super) fn new(handle: Handle<KvMachine>, info: Arc<ClusterInfo>) -> Self {
-        Self { handle, info, published: OnceCell::new() }
+        Self { handle, info, published: OnceCell::new(), page_counts: PageCounts::default() }
     }
 
     /// The users and their tokens.
@@ -234,9 +236,7 @@ impl Gate {
         request: RangeRequest,
     ) -> Result<RangeResponse, ApiError> {
         if !request.range.range_end.is_empty() {
-            let request = Arc::new(request);
-            return Box::pin(self.query_range(author, serializable, request, RangeQuery::new))
-                .await;
+            return Box::pin(self.list(author, serializable, Arc::new(request))).await;
         }
         let (recent_keys, asked) = (self.recent_keys().await?, std::time::Instant::now());
         let read = async {
@@ -251,6 +251,20 @@ impl Gate {
         };
         let answer = read.await;
         Ok(self.report_read(serializable, asked, answer, || describe(&request))??)
+    }
+
+    async fn list(
+        &self,
+        author: &Author,
+        serializable: bool,
+        request: Arc<RangeRequest>,
+    ) -> Result<RangeResponse, ApiError> {
+        let count = self.page_counts.take(&request);
+        let query = if count.is_some() { RangeQuery::uncounted } else { RangeQuery::new };
+        let mut page = self.query_range(author, serializable, Arc::clone(&request), query).await?;
+        page.count = count.unwrap_or(page.count);
+        self.page_counts.note(&request, &page);
+        Ok(page)
     }
 
     /// Reads one key of this member's state, on this thread if possible. Also returns when reading

@@ -28,6 +28,7 @@ mod lock;
 mod maintenance;
 mod members;
 mod messages;
+mod page_counts;
 mod probe;
 mod publish;
 mod queue;
