@@ -33,6 +33,8 @@ use crate::tls::{Stream, TlsServer, explain, is_closed};
 
 /// Pause after a failed `accept`. Most likely the process has no file descriptors left.
 const ACCEPT_PAUSE_MS: u64 = 100;
+/// Room for one read, so that one system call takes all waiting small messages.
+const READ_BYTES: usize = 64 << 10;
 /// Senders whose last refusal is remembered, so that a retry is not logged again.
 const REPORTED_MAX: usize = 256;
 
@@ -428,6 +430,10 @@ impl Inbound {
                         self.inbox.deliver_lease_message(sender, message);
                     }
                 }
+            }
+            // An incomplete frame has reserved the room for its rest.
+            if buffer.len() < READ_BYTES {
+                buffer.reserve(READ_BYTES);
             }
             match stream.read_buf(&mut buffer).await? {
                 0 => return Ok(()),
