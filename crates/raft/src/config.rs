@@ -30,8 +30,8 @@ pub struct Config {
     /// this entry, and membership changes require it.
     pub entry_on_election: bool,
     /// Fast failover: milliseconds within which a follower asks for pre-votes after its start, or
-    /// after the connection to its leader broke. It repeats them until an election timeout has
-    /// passed. 0 turns it off.
+    /// after the connection to its leader broke. It repeats them, also after a split vote, until an
+    /// election timeout has passed. 0 turns it off.
     /// If the leader still works, its followers refuse and nothing changes. Requires `pre_vote`;
     /// conflicts with `lease_reads`.
     pub fast_failover_ms: u64,

@@ -62,11 +62,15 @@ impl Node {
 
     /// Shortens the election timer, by a random amount so that members do not campaign together.
     fn hurry(&mut self) {
+        self.hurry_after(0);
+    }
+
+    fn hurry_after(&mut self, pause_ms: u64) {
         if self.now < self.hurry_until {
             let longer_ms = self.rank().saturating_mul(self.config.fast_failover_ms);
             let wait_ms =
                 self.rng.below(self.config.fast_failover_ms).saturating_add(1 + longer_ms);
-            self.election_due = self.election_due.min(self.now.after(wait_ms));
+            self.election_due = self.election_due.min(self.now.after(pause_ms).after(wait_ms));
         }
     }
 
@@ -207,6 +211,10 @@ impl Node {
     pub(crate) fn handle_vote_response(&mut self, from: NodeId, granted: bool) {
         if let RoleState::Candidate { votes } = &mut self.role {
             votes.entry(from).or_insert(granted);
+            if !granted {
+                // The vote may be split. Other voters get time to answer first.
+                self.hurry_after(self.config.fast_failover_ms);
+            }
             self.count_votes();
         }
     }
