@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use quorate_disk::MemoryDisk;
-use quorate_node::identity::Incarnation;
+use quorate_node::identity::{ClusterId, Incarnation};
 use quorate_node::metrics::RuntimeMetrics;
 use quorate_node::runtime::{MemoryLog, Parts, Running, RuntimeConfig, start};
 use quorate_node::transport::Transport;
@@ -12,6 +12,7 @@ use quorate_raft::{Config, Configuration, Envelope, Member, NodeId, Recovered, S
 use quorate_replica::ReplicaConfig;
 use quorate_store::Identity;
 
+use crate::etcd::{ApiLimits, ClusterInfo, EMULATED_VERSION};
 use crate::machine::{DatabaseConfig, KvMachine};
 
 /// The ID of the member.
@@ -49,4 +50,15 @@ pub(crate) fn start_member() -> Running<KvMachine> {
         metrics: RuntimeMetrics::default(),
     };
     start(parts, |_| Arc::new(Alone)).expect("threads are to be had")
+}
+
+/// What the services know about that member.
+pub(crate) fn cluster_info() -> Arc<ClusterInfo> {
+    Arc::new(ClusterInfo {
+        cluster_id: ClusterId(1),
+        member_id: NodeId(OWN),
+        quarantined: false,
+        emulated_version: EMULATED_VERSION.to_owned(),
+        limits: ApiLimits::default(),
+    })
 }

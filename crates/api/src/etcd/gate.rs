@@ -433,9 +433,59 @@ async fn pause_after(error: ApiError, deadline: Instant) -> Result<(), ApiError>
 
 #[cfg(test)]
 mod tests {
+    use quorate_kv::{KeyRange, PutRequest};
     use quorate_raft::Term;
 
     use super::*;
+    use crate::test_member::{cluster_info, start_member};
+
+    async fn put(gate: &Gate, key: &str) {
+        let put = PutRequest { key: key.into(), ..Default::default() };
+        gate.apply(&Author::Anonymous, put).await.expect("it leads");
+    }
+
+    fn range(key: &str, end: &str) -> RangeRequest {
+        RangeRequest {
+            range: KeyRange { key: key.into(), range_end: end.into() },
+            ..Default::default()
+        }
+    }
+
+    #[tokio::test]
+    async fn a_get_of_a_recent_key_does_not_wait_for_the_apply_thread() {
+        let running = start_member();
+        let gate = Gate::new(running.handle().clone(), cluster_info());
+        put(&gate, "a").await;
+        gate.revision(false).await.expect("the put counts as applied");
+        let (began, is_busy) = tokio::sync::oneshot::channel();
+        let (release, released) = std::sync::mpsc::channel::<()>();
+        let long_work = gate.read(true, move |_| (began.send(()), released.recv()));
+        let gets = async {
+            is_busy.await.expect("the work begins");
+            for serializable in [true, false] {
+                let found = gate.range(&Author::Anonymous, serializable, range("a", "")).await;
+                assert_eq!(found.map(|found| (found.revision, found.count)), Ok((Revision(2), 1)));
+            }
+            drop(release);
+        };
+        let _ = tokio::join!(long_work, gets);
+    }
+
+    #[tokio::test]
+    async fn pages_count_the_rest_at_their_revision() {
+        let running = start_member();
+        let gate = Gate::new(running.handle().clone(), cluster_info());
+        for key in ["a", "b", "c", "d"] {
+            put(&gate, key).await;
+        }
+        for (key, revision, count) in [("a", 0, 4), ("a\0", 5, 3), ("b\0", 5, 2), ("c\0", 5, 1)] {
+            let request =
+                RangeRequest { limit: 1, revision: Revision(revision), ..range(key, "z") };
+            let page = gate.range(&Author::Anonymous, false, request).await.expect("it leads");
+            assert_eq!((page.kvs.len(), page.count, page.more), (1, count, count > 1));
+            put(&gate, "later").await;
+        }
+    }
 
     fn status(leader: Option<NodeId>) -> RoleStatus {
         RoleStatus { role: Role::Follower, term: Term(1), leader }

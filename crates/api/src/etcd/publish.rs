@@ -105,14 +105,10 @@ fn published(publication: &Publication) -> impl FnOnce(&KvMachine) -> Published 
 
 #[cfg(test)]
 mod tests {
-    use quorate_node::identity::ClusterId;
-    use quorate_raft::NodeId;
-
     use super::*;
-    use crate::etcd::{ApiLimits, EMULATED_VERSION};
     use crate::machine::Applied;
     use crate::proposal::Proposable;
-    use crate::test_member::{OTHER, OWN, start_member};
+    use crate::test_member::{OTHER, OWN, cluster_info, start_member};
 
     /// Longer than anything here takes; only a test that fails waits for it.
     const PATIENCE: Duration = Duration::from_secs(20);
@@ -143,13 +139,7 @@ mod tests {
     async fn a_newer_command_is_refused_until_every_member_was_upgraded() {
         let running = start_member();
         let handle = running.handle();
-        let info = Arc::new(ClusterInfo {
-            cluster_id: ClusterId(1),
-            member_id: NodeId(OWN),
-            quarantined: false,
-            emulated_version: EMULATED_VERSION.to_owned(),
-            limits: ApiLimits::default(),
-        });
+        let info = cluster_info();
         let gate = Gate::new(handle.clone(), Arc::clone(&info));
         let hear = async |publication: Publication| {
             gate.propose(&publication).await.expect("it leads");

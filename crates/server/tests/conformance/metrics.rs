@@ -127,3 +127,30 @@ async fn calls_are_counted_by_their_status() {
     let kind = answer.header("content-type").unwrap_or_default();
     assert!(kind.starts_with("application/openmetrics-text"), "{kind}");
 }
+
+#[tokio::test]
+async fn cached_values_give_way_to_the_index() {
+    let cluster = Cluster::start_with(1, &["--memory-budget=8MiB"]).await;
+    let mebibytes = async |part: &str| {
+        let page = get(&cluster.client_address(0), "/metrics").await.body;
+        let name = format!("quorate_memory_bytes{{part=\"{part}\"}} ");
+        let bytes = page.lines().find_map(|line| line.strip_prefix(&name));
+        bytes.map_or(0, |bytes| bytes.parse::<u64>().expect("a number") >> 20)
+    };
+    let (large, warning) = ("v".repeat(256 << 10), "do not fit into --memory-budget");
+    for number in 0..20 {
+        cluster.put(0, &number.to_string(), &large).await;
+    }
+    until("the values are cached", async || mebibytes("values").await == 5).await;
+    assert!(!cluster.log(0).contains(warning));
+    for number in 0..24 {
+        cluster.put(0, &format!("{number}{large}"), "").await;
+    }
+    until("the index has the keys", async || mebibytes("index").await == 6).await;
+    until("the cache has shrunk", async || mebibytes("values").await == 1).await;
+    until("the member warns", async || cluster.log(0).contains(warning)).await;
+    for number in 0..20 {
+        let found = cluster.everything(0, &number.to_string()).await;
+        assert_eq!(found[0].value, large);
+    }
+}
