@@ -51,6 +51,8 @@ Usage: cargo xtask COMMAND
   watch-load [...]           check that 1,020 watchers receive all changes at 1,000 puts a second
   watch-stalled [...]        measure puts with and without watchers that never read
   versus-etcd [...]          measure throughput, latency, processor time and memory beside a real etcd
+  check-perf [...]           run `etcdctl check perf` with each load, beside a real etcd
+  scale [...]                measure the cost of a key, watcher, lease and connection at large numbers
 
 The options of the last six are in crates/server/benches/measure/main.rs.
 ";
@@ -113,7 +115,7 @@ fn execute(name: &str, options: &[&str]) -> Option<Result<()>> {
         }
         (
             "big-store" | "steady-store" | "catch-up" | "watch-load" | "watch-stalled"
-            | "versus-etcd",
+            | "versus-etcd" | "check-perf" | "scale",
             _,
         ) => measure::run(name, options),
         _ => return None,

@@ -15,8 +15,8 @@ use tonic::transport::{Channel, Endpoint};
 
 use crate::arguments::Arguments;
 use crate::cluster::Cluster;
-use crate::cluster::proto::etcdserverpb::PutRequest;
 use crate::cluster::proto::etcdserverpb::kv_client::KvClient;
+use crate::cluster::proto::etcdserverpb::{PutRequest, RequestOp, TxnRequest, request_op};
 use crate::content::Content;
 use crate::latency::Sample;
 use crate::ledger::Ledger;
@@ -126,6 +126,25 @@ where
     }
     let requests = numbers.end - numbers.start;
     Ok(Done { requests, seconds: began.elapsed().as_secs_f64(), again })
+}
+
+/// Puts the first keys, in transactions.
+pub(crate) async fn fill(
+    clients: &[Client],
+    width: Width,
+    content: Content,
+    keys: u64,
+) -> Result<Done> {
+    const PUTS_A_TRANSACTION: u64 = 100;
+    let send = move |mut client: Client, transaction: u64| async move {
+        let first = transaction * PUTS_A_TRANSACTION;
+        let success = (first..keys.min(first + PUTS_A_TRANSACTION))
+            .map(|key| request_op::Request::RequestPut(put(&content, key)))
+            .map(|put| RequestOp { request: Some(put) })
+            .collect();
+        client.txn(TxnRequest { success, ..Default::default() }).await.map(drop)
+    };
+    full_speed(clients, width, 0..keys.div_ceil(PUTS_A_TRANSACTION), send).await
 }
 
 /// Retries a request until it succeeds, and returns the number of retries.

@@ -27,6 +27,8 @@ mod ledger;
 mod load;
 /// Memory, disk and processor usage.
 mod machine;
+/// The cost of keys, watchers, leases and connections at ten times their usual number.
+mod scale;
 /// Confidence intervals.
 mod statistics;
 /// A million puts over a thousand keys: memory and disk usage must not grow.
@@ -98,6 +100,10 @@ versus-etcd    ratios to etcd under the same loads, in alternating blocks; needs
   --program PATH (this build)             --server-flags are for this side only
   --against PATH (etcd)                   --against-flags TEXT ()   it runs under the name etcd
   --output DIRECTORY (target/versus-etcd) for blocks.csv and ratios.svg
+check-perf     `etcdctl check perf` with each load, on both sides; takes --program and --against
+scale          the cost of one item at these sizes, and at a tenth of them
+  --keys N (10000000) --watchers N (100000)  --leases N (100000)
+  --clients N (10000) connections; needs that `ulimit -n`   --value-bytes N (1048576)
 every command
   --connections N (8) --in-flight N (32)  of the load at full speed; in flight on each connection
   --server-flags TEXT ()                  more flags for every member
@@ -131,6 +137,8 @@ fn run(words: Vec<String>) -> Result<ExitCode> {
         "catch-up" => runtime.block_on(catch_up::run(&mut arguments))?,
         "watch-load" => runtime.block_on(watch_load::run(&mut arguments))?,
         "watch-stalled" => runtime.block_on(watch_load::run_stalled(&mut arguments))?,
+        "scale" => runtime.block_on(scale::run(&mut arguments))?,
+        "check-perf" => runtime.block_on(versus::run_check_perf(&mut arguments))?,
         "versus-etcd" => runtime.block_on(versus::run(&mut arguments))?,
         _ => {
             eprint!("{USAGE}");

@@ -8,16 +8,13 @@ use super::figures::{Figure, Figures};
 use super::members::{Members, Program};
 use super::rows::VALUE_BYTES;
 use super::{Options, order};
-use crate::cluster::proto::etcdserverpb::request_op::Request;
-use crate::cluster::proto::etcdserverpb::{RequestOp, TxnRequest};
 use crate::compare::counted;
 use crate::content::{Content, KeyShape};
-use crate::load::{self, Client};
+use crate::load;
 use crate::machine;
 
 const CONTENT: Content =
     Content { shape: KeyShape::Random, key_bytes: 64, value_bytes: VALUE_BYTES };
-const PUTS_A_TRANSACTION: u64 = 100;
 
 pub(super) async fn measure(options: &Options) -> Result<Vec<[Figures; 2]>> {
     println!("  a block: {} random keys of {} bytes", options.keys, CONTENT.key_bytes);
@@ -33,7 +30,9 @@ pub(super) async fn measure(options: &Options) -> Result<Vec<[Figures; 2]>> {
 async fn block(program: &Program, options: &Options) -> Result<Figures> {
     let mut member = Members::start(program, 1).await?;
     let (empty, _) = member.memory()?;
-    fill(&member, options).await?;
+    let clients = options.width.connect(&member.cluster, &[0]).await?;
+    load::fill(&clients, options.width, CONTENT, options.keys).await?;
+    drop(clients);
     let (loaded, resident) = member.memory()?;
     machine::until_quiet(&member.process_ids(), &member.cluster.data_directory(0)).await?;
     let (idle, _) = member.memory()?;
@@ -52,16 +51,4 @@ async fn block(program: &Program, options: &Options) -> Result<Figures> {
         (Figure::MemoryIdle, idle),
         (Figure::Start, start_ms),
     ]))
-}
-
-async fn fill(member: &Members, &Options { keys, width, .. }: &Options) -> Result<()> {
-    let clients = width.connect(&member.cluster, &[0]).await?;
-    let send = move |mut client: Client, transaction: u64| async move {
-        let first = transaction * PUTS_A_TRANSACTION;
-        let success = (first..keys.min(first + PUTS_A_TRANSACTION))
-            .map(|key| RequestOp { request: Some(Request::RequestPut(load::put(&CONTENT, key))) })
-            .collect();
-        client.txn(TxnRequest { success, ..Default::default() }).await.map(drop)
-    };
-    load::full_speed(&clients, width, 0..keys.div_ceil(PUTS_A_TRANSACTION), send).await.map(drop)
 }

@@ -5,6 +5,8 @@
 
 /// Loads both sides in alternating blocks.
 mod blocks;
+/// The loads of `etcdctl check perf`.
+mod check_perf;
 /// The time without writes after the leader is killed.
 mod failover;
 /// What is measured.
@@ -85,6 +87,12 @@ impl Options {
         };
         Ok(Self { programs: [ours, rival], pairs, block, keys, width })
     }
+}
+
+pub(crate) async fn run_check_perf(arguments: &mut Arguments) -> Result<Bars> {
+    let options = Options::from_arguments(arguments)?;
+    machine::print_surroundings(&std::env::temp_dir())?;
+    check_perf::compare(&options).await
 }
 
 pub(crate) async fn run(arguments: &mut Arguments) -> Result<Bars> {
