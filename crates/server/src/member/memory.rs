@@ -11,7 +11,7 @@ use crate::config::MemoryBudget;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 /// Bytes of an idle connection, as `cargo xtask scale` measures them.
-const CONNECTION_BYTES: usize = 32 << 10;
+const CONNECTION_BYTES: usize = 24 << 10;
 /// Slices of the cache's sweep in one interval. Commands continue the sweep too.
 const SWEEP_SLICES_MAX: usize = 4096;
 
