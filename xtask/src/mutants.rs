@@ -115,7 +115,9 @@ fn apply(tree: &Path, mutant: &Mutant, options: &[&str]) -> Result<()> {
 }
 
 /// Building takes longer than running, because most variants are detected within a few seeds.
-const QUICK_BUILD: [(&str, &str); 3] = [
+const QUICK_BUILD: [(&str, &str); 5] = [
+    ("CARGO_PROFILE_RELEASE_LTO", "false"),
+    ("CARGO_PROFILE_RELEASE_CODEGEN_UNITS", "256"),
     ("CARGO_PROFILE_RELEASE_INCREMENTAL", "true"),
     ("CARGO_PROFILE_RELEASE_OPT_LEVEL", "1"),
     ("CARGO_PROFILE_RELEASE_DEBUG", "0"),
