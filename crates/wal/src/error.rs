@@ -59,6 +59,12 @@ pub enum WalError {
         file.display()
     )]
     Corrupt { file: PathBuf, offset: u64, why: Damage },
+    /// Damage hides the last entry, or the term and vote, so the log cannot be repaired.
+    #[error(
+        "the end of the log in {} is unreadable, so the member's vote and last entry are unknown",
+        directory.display()
+    )]
+    EndUnknown { directory: PathBuf },
     /// A record is longer than the configuration allows.
     #[error("a record of {bytes} bytes exceeds the limit of {bytes_max}")]
     RecordTooLarge {

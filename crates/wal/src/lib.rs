@@ -72,13 +72,13 @@
 //!
 //! # Caveats
 //!
-//! - A damaged record is reported, not repaired from a peer, although the format has all that a
-//!   repair needs.
+//! - A damaged record is not repaired by itself: [`Promises`] replaces the whole log by the state
+//!   of a peer.
 //! - If the last batch loses a whole sector to zeros *after* it was acknowledged, it looks
 //!   interrupted and is removed. The core notices when its leader names an entry that it
 //!   acknowledged (`Fault::AcknowledgedEntryLost`).
 //! - A missing last segment is not noticed either.
-//! - Opening reads all segments, one at a time in full. Nothing is verified in the background.
+//! - Opening reads all segments, one at a time in full.
 //! - There is no direct IO, no compression and no encryption.
 #![forbid(unsafe_code)]
 
@@ -91,6 +91,7 @@ mod file_names;
 mod format;
 mod index;
 mod pending;
+mod promises;
 mod reader;
 mod record;
 mod recovery;
@@ -105,6 +106,7 @@ pub use config::{Identity, WalConfig};
 pub use decode::DecodeError;
 pub use error::{Damage, Repair, WalError};
 pub use format::FORMAT_VERSION;
+pub use promises::Promises;
 pub use reader::WalReader;
 pub use wal::{Prepared, Wal};
 

@@ -98,7 +98,7 @@ struct SegmentScan<'a> {
     last: bool,
 }
 
-fn read_segment(
+pub(crate) fn read_segment(
     file: &dyn File,
     path: &Path,
     repairs: &mut Vec<Repair>,

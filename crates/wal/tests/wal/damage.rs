@@ -5,10 +5,12 @@
 use std::path::{Path, PathBuf};
 
 use quorate_disk::{Disk, MemoryDisk, OpenOptions};
-use quorate_raft::{LogIndex, Persist};
-use quorate_wal::{Damage, Repair, WalError};
+use quorate_raft::{EntryId, HardState, LogIndex, Persist, Term};
+use quorate_wal::{Damage, Promises, Repair, WalError};
 
-use crate::support::{Model, create, directory, entry, open, persist, vote};
+use crate::support::{
+    Model, config, create, directory, entry, open, persist, shared, snapshot, vote,
+};
 
 /// Among zeros, one byte in this many is flipped.
 const ZEROS_STRIDE: usize = 61;
@@ -244,4 +246,64 @@ fn a_last_batch_with_both_directories_damaged_is_refused() {
         panic!("{error}")
     };
     assert_eq!(offset, last);
+}
+
+/// Damage never makes the promises smaller. Within the batches, one sector never hides them.
+#[test]
+fn the_promises_survive_every_damaged_sector_or_block() {
+    let (disk, mut model) = small_log();
+    disk.kill();
+    let (mut wal, _) = open(&disk).unwrap();
+    let entries = (3..24).map(|index| persist(vec![entry(3, index, &[7; 700])]));
+    for write in entries.chain([vote(4, 2)]) {
+        model.apply(&write);
+        wal.append(&[write]).unwrap();
+    }
+    wal.compact(&snapshot(3, 2)).unwrap();
+    drop(wal);
+    let segments: Vec<_> = (1..).map(segment).take_while(|it| disk.exists(it).unwrap()).collect();
+    assert!(segments.len() > 1);
+    for (path, length) in segments.iter().flat_map(|path| [(path, 512), (path, 4096)]) {
+        let used = content(&disk, path).iter().rposition(|&byte| byte != 0).unwrap();
+        for at in (0..=used).step_by(length) {
+            let rotten = disk.fork();
+            overwrite(&rotten, path, at, &vec![0xA5; length]);
+            match Promises::read(&rotten, directory()) {
+                Ok(read) => {
+                    assert_eq!((read.hard_state, read.last), (model.hard_state, model.last()));
+                }
+                Err(WalError::EndUnknown { .. }) if length == 4096 && at + length > used => {}
+                Err(error) => panic!("{length} bytes at {at} of {}: {error}", path.display()),
+            }
+        }
+    }
+}
+
+#[test]
+fn a_lost_batch_hides_the_last_entry_although_a_vote_follows() {
+    let (disk, _) = small_log();
+    disk.kill();
+    let last_batch = content(&disk, &segment(1)).iter().rposition(|&it| it != 0).unwrap() / 4096;
+    open(&disk).unwrap().0.append(&[vote(4, 2)]).unwrap();
+    overwrite(&disk, &segment(1), last_batch * 4096, &[0; 4096]);
+    assert!(matches!(Promises::read(&disk, directory()), Err(WalError::EndUnknown { .. })));
+}
+
+#[test]
+fn a_replaced_log_keeps_its_vote_unless_the_term_is_over() {
+    let (disk, model) = small_log();
+    disk.kill();
+    let promises = Promises::read(&disk, directory()).unwrap();
+    let states = [(2, 9), (3, 1), (3, 2), (4, 1)].map(|(term, index)| EntryId::new(term, index));
+    assert_eq!(states.map(|state| promises.are_kept_by(state)), [false, false, true, true]);
+    for hard_state in [model.hard_state, HardState { term: Term(5), vote: None }] {
+        let (new, snapshot) = (MemoryDisk::new(1), snapshot(3, 2));
+        promises
+            .create_log(shared(&new), directory(), (&snapshot, hard_state.term), config())
+            .unwrap();
+        new.crash();
+        let (wal, recovered) = open(&new).unwrap();
+        assert_eq!(wal.identity(), promises.identity);
+        Model { hard_state, snapshot, entries: Vec::new() }.check(&wal, &recovered);
+    }
 }
