@@ -5,6 +5,7 @@
 use std::future::poll_fn;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use quorate_raft::{
@@ -129,7 +130,9 @@ impl<M: HostedMachine> Consensus<M> {
     fn act(&mut self) -> Result<(), StopReason> {
         let mut messages = Vec::new();
         let mut stop = None;
-        for action in self.host.take_actions() {
+        let actions = self.host.take_actions();
+        self.shared.term.store(self.host.replica().status().role.term.0, Ordering::SeqCst);
+        for action in actions {
             match action {
                 Action::Send(envelope) => messages.push(envelope),
                 Action::Persist { persist, commit } => {
@@ -241,7 +244,7 @@ impl<M: HostedMachine> Consensus<M> {
                 source: Arc::clone(source),
                 from: self.member,
                 to,
-                term: self.host.replica().status().role.term,
+                term: Some(self.host.replica().status().role.term),
                 reader: None,
             };
             self.transport.send_snapshot(to, Box::new(outgoing))

@@ -2,6 +2,7 @@
 //! one outcome, and an unknown one is never reported as a failure.
 
 use std::future::Future;
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::Duration;
 
@@ -51,6 +52,8 @@ pub(super) struct Shared<M: StateMachine> {
     pub(super) long_reads: Arc<Semaphore>,
     pub(super) source: Option<Source<M>>,
     pub(super) status: watch::Sender<Status>,
+    /// Unlike `role`, it is set before any other thread works for that term.
+    pub(super) term: AtomicU64,
     pub(super) role: watch::Sender<RoleStatus>,
     pub(super) readiness: watch::Sender<Readiness>,
     pub(super) stopped: watch::Sender<Option<StopReason>>,

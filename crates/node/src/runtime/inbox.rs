@@ -6,11 +6,11 @@ use quorate_raft::{Configuration, Envelope, Message, NodeId};
 use quorate_replica::Event;
 
 use super::input::Input;
-use super::snapshots::Incoming;
+use super::snapshots::{Incoming, Outgoing};
 use super::{Handle, HostedMachine, RuntimeConfig, StopReason};
 use crate::identity::Incarnation;
 use crate::transport::{
-    Admission, ChecksumRequest, Inbox, LeaseMessage, SnapshotOffer, entry_bytes,
+    Admission, ChecksumRequest, Inbox, LeaseMessage, OutgoingSnapshot, SnapshotOffer, entry_bytes,
 };
 
 impl<M: HostedMachine> Inbox for Handle<M> {
@@ -79,6 +79,18 @@ impl<M: HostedMachine> Inbox for Handle<M> {
 
     fn snapshot_sent(&self, to: NodeId, delivered: bool) {
         self.shared.inputs.push(Input::Event(Event::SnapshotSent { to, delivered }));
+    }
+
+    fn state_requested(&self, to: NodeId) -> Option<Box<dyn OutgoingSnapshot>> {
+        let (shared, source) = (Arc::clone(&self.shared), self.shared.source.clone()?);
+        Some(Box::new(Outgoing {
+            shared,
+            source,
+            from: self.status().id,
+            to,
+            term: None,
+            reader: None,
+        }))
     }
 
     /// A snapshot that this member does not need is refused, but its announcement is delivered: the

@@ -164,6 +164,7 @@ where
         finishes: Mailbox::new(),
         source: machine.snapshot_source(),
         status: watch::Sender::new(replica.status()),
+        term: replica.status().role.term.0.into(),
         role: watch::Sender::new(replica.status().role),
         readiness: watch::Sender::new(replica.readiness()),
         stopped: watch::Sender::new(None),

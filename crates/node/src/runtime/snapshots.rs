@@ -2,6 +2,7 @@
 //! machine. All of it runs on threads of the transport.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use quorate_raft::{Envelope, GroupId, Message, NodeId, SnapshotMeta, Term};
@@ -22,7 +23,8 @@ pub(super) struct Outgoing<M: HostedMachine> {
     pub(super) source: Source<M>,
     pub(super) from: NodeId,
     pub(super) to: NodeId,
-    pub(super) term: Term,
+    /// The leader's term. `None` for a repair, which gets the member's term once the state is fixed.
+    pub(super) term: Option<Term>,
     pub(super) reader: Option<Box<dyn SnapshotReader<M>>>,
 }
 
@@ -45,13 +47,20 @@ impl<M: HostedMachine> Outgoing<M> {
 
 impl<M: HostedMachine> OutgoingSnapshot for Outgoing<M> {
     fn open(&mut self) -> Result<SnapshotOffer, SnapshotFailed> {
-        let reader = self.source.open().map_err(|error| self.stop(error))?;
+        let reader = self.source.open().map_err(|error| match self.term {
+            Some(_) => self.stop(error),
+            // A new member has no durable state yet, and a repair may ask any member.
+            None => SnapshotFailed,
+        })?;
         let message = Message::InstallSnapshot { snapshot: reader.meta().clone() };
-        let (group, from, to, term) = (GroupId(0), self.from, self.to, self.term);
+        let term = self.term.unwrap_or_else(|| Term(self.shared.term.load(Ordering::SeqCst)));
+        let (group, from, to) = (GroupId(0), self.from, self.to);
         let announcement = Envelope { group, from, to, term, message };
         let bytes_estimate = reader.bytes_estimate();
-        let measured = Event::SnapshotMeasured { to: self.to, bytes: bytes_estimate };
-        self.shared.inputs.push(Input::Event(measured));
+        if self.term.is_some() {
+            let measured = Event::SnapshotMeasured { to: self.to, bytes: bytes_estimate };
+            self.shared.inputs.push(Input::Event(measured));
+        }
         self.reader = Some(reader);
         Ok(SnapshotOffer { announcement, bytes_estimate })
     }

@@ -56,13 +56,15 @@ pub(super) enum Purpose {
     LargeMessages,
     /// One question for the checksums of the receiver's data.
     Checksums,
+    /// The sender asks for the receiver's committed state.
+    Repair,
     /// A purpose of a later version.
     Unknown(u32),
 }
 
 impl Purpose {
     /// The number of purposes that this version supports.
-    pub(super) const COUNT: u32 = 6;
+    pub(super) const COUNT: u32 = 7;
 
     fn number(self) -> u32 {
         match self {
@@ -72,6 +74,7 @@ impl Purpose {
             Self::Tell => 3,
             Self::LargeMessages => 4,
             Self::Checksums => 5,
+            Self::Repair => 6,
             Self::Unknown(number) => number,
         }
     }
@@ -224,6 +227,7 @@ impl Hello {
                 3 => Purpose::Tell,
                 4 => Purpose::LargeMessages,
                 5 => Purpose::Checksums,
+                6 => Purpose::Repair,
                 number => Purpose::Unknown(number),
             },
             cluster: from.get_u64_le(),

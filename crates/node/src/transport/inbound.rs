@@ -24,7 +24,7 @@ use super::handshake::{
 use super::known::recoveries;
 use super::off_runtime::{self, SMALL_BYTES_MAX};
 use super::roster::{self, Roster};
-use super::snapshot::SnapshotReceiver;
+use super::snapshot::{SnapshotReceiver, send_state};
 use super::{Inbox, Links, PeerIdentity, PeerListener, TransportConfig};
 use crate::identity::{ClusterId, Incarnation};
 use crate::rate_limit::RateLimit;
@@ -35,6 +35,8 @@ use crate::tls::{Stream, TlsServer, explain, is_closed};
 const ACCEPT_PAUSE_MS: u64 = 100;
 /// Room for one read, so that one system call takes all waiting small messages.
 const READ_BYTES: usize = 64 << 10;
+/// Peers that may ask for this member's state at a time.
+const REPAIRS_MAX: usize = 4;
 /// Senders whose last refusal is remembered, so that a retry is not logged again.
 const REPORTED_MAX: usize = 256;
 
@@ -46,6 +48,7 @@ pub(super) struct Inbound {
     /// Limits the log lines that strangers can cause.
     rejections: RateLimit,
     connections: Semaphore,
+    repairs: Semaphore,
     /// The version of the latest configuration known to be committed.
     committed: AtomicU64,
     senders: Mutex<Senders>,
@@ -128,6 +131,7 @@ impl Inbound {
     ) -> Arc<Self> {
         Arc::new(Self {
             connections: Semaphore::new(config.inbound_connections_max),
+            repairs: Semaphore::new(REPAIRS_MAX),
             snapshots: SnapshotReceiver::new(&config, identity.member, Arc::clone(&inbox)),
             config,
             links,
@@ -239,6 +243,7 @@ impl Inbound {
                 Ok(_) => {}
                 Err(error) => tracing::warn!(%remote, %error, "cannot receive the member list"),
             },
+            Purpose::Repair => self.serve_repair(stream, hello.sender).await,
             Purpose::Checksums => {
                 if let Err(error) = checksums::answer(stream, &self).await {
                     tracing::debug!(%remote, %error, "cannot send checksums");
@@ -247,6 +252,18 @@ impl Inbound {
             Purpose::Messages | Purpose::LargeMessages | Purpose::Unknown(_) => {
                 self.serve_messages(stream, &hello, &remote).await;
             }
+        }
+    }
+
+    async fn serve_repair(&self, stream: Stream, sender: NodeId) {
+        let Ok(_permit) = self.repairs.try_acquire() else { return };
+        let Some(state) = self.inbox.state_requested(sender) else { return };
+        let sent = send_state(stream, state, &self.config).await;
+        let peer = hex(sender);
+        match sent {
+            Ok(false) => {}
+            Ok(true) => tracing::info!(%peer, "sent the state to a peer that repairs its data"),
+            Err(error) => tracing::warn!(%peer, %error, "cannot send the state to peer"),
         }
     }
 

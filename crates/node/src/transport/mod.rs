@@ -59,7 +59,10 @@ pub(crate) use queue::entry_bytes;
 // Requests to the leader about leases share the connections of Raft's messages.
 pub use quorate_kv::{LeaseAnswer, LeaseMessage, LeaseRefusal, LeaseRequest};
 pub use roster::{Roster, RosterError, ask_roster};
-pub use snapshot::{Admission, IncomingSnapshot, OutgoingSnapshot, SnapshotFailed, SnapshotOffer};
+pub use snapshot::{
+    Admission, IncomingSnapshot, OutgoingSnapshot, PeerState, SnapshotFailed, SnapshotOffer,
+    StateError,
+};
 use snapshot::{SnapshotSender, WireLimits};
 
 /// Sends a member's messages to its peers.
@@ -170,6 +173,11 @@ pub trait Inbox: Send + Sync + 'static {
     /// The snapshot being sent to this peer ended. `delivered` says whether the peer now has that
     /// state or a later one.
     fn snapshot_sent(&self, to: NodeId, delivered: bool);
+
+    /// A peer asks for this member's committed state, to repair its own. Must not block.
+    fn state_requested(&self, _peer: NodeId) -> Option<Box<dyn OutgoingSnapshot>> {
+        None
+    }
 
     /// A peer offers a snapshot. Must not block.
     fn snapshot_offered(&self, offer: &SnapshotOffer) -> Admission;

@@ -24,6 +24,7 @@
 
 mod background;
 mod receiver;
+mod repair;
 mod sender;
 #[cfg(test)]
 mod tests;
@@ -34,6 +35,8 @@ use quorate_raft::Envelope;
 use thiserror::Error;
 
 pub(super) use receiver::SnapshotReceiver;
+pub(super) use repair::send_state;
+pub use repair::{PeerState, StateError};
 pub(super) use sender::SnapshotSender;
 pub(super) use wire::WireLimits;
 

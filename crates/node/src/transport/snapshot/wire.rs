@@ -39,7 +39,7 @@ pub(super) enum Reply {
 
 /// Why a connection for a snapshot cannot go on. Another one may.
 #[derive(Debug, Error)]
-pub(super) enum WireError {
+pub(in crate::transport) enum WireError {
     #[error("no progress for {stall_ms} ms")]
     Stalled { stall_ms: u32 },
     #[error("the peer closed the connection")]
