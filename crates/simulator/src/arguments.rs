@@ -18,7 +18,8 @@ Usage: quorate-simulate [OPTIONS]
   --watch              add clients that watch keys
   --leases             add leases
   --users              add users with permissions, alarms and quotas
-  --focus SITUATION    make a rare situation frequent: heartbeats, late-messages, lost-majorities
+  --focus SITUATION    make a rare situation frequent: heartbeats, late-messages, lost-majorities,
+                       repairs
   --twice              run each seed twice and compare the traces
   --seeds FROM..TO     run these seeds, without TO
   --count N            run this many seeds (20)

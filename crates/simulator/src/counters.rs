@@ -174,6 +174,7 @@ counters! {
     Path SnapshotsRepeated "snapshots announced that were of no use any more",
     Path SnapshotsInstalled "snapshots installed",
     Path SnapshotsWithoutRoom "snapshots that found no room",
+    Path DisksRepaired "damaged logs replaced by the state of a peer",
 }
 
 /// The values of all counters.

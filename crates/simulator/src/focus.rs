@@ -13,14 +13,17 @@ pub enum Focus {
     LateMessages,
     /// A majority of the disks is lost, and one survivor is recovered by force.
     LostMajorities,
+    /// Members restart with a damaged log, and repair it from a peer.
+    Repairs,
 }
 
 impl Focus {
     /// All situations, with their names on the command line.
-    pub const ALL: [(&str, Self); 3] = [
+    pub const ALL: [(&str, Self); 4] = [
         ("heartbeats", Self::Heartbeats),
         ("late-messages", Self::LateMessages),
         ("lost-majorities", Self::LostMajorities),
+        ("repairs", Self::Repairs),
     ];
 
     /// Adjusts the options of a seed.
@@ -55,6 +58,7 @@ impl Focus {
                 options.faults.outage_ms_max = election_ms * 3;
                 options.faults.leader_permille = 900;
             }
+            Self::Repairs => options.loses_majorities = false,
             Self::LostMajorities => {
                 options.members = options.members.max(3);
                 options.first_members = options.members;

@@ -387,6 +387,10 @@ impl Workload for KvWorkload {
     type Response = KvAnswer;
     type Model = KvModel;
 
+    fn damages_disks(&self) -> bool {
+        self.focus == Some(Focus::Repairs)
+    }
+
     fn keeps_state(&self) -> bool {
         true
     }

@@ -48,6 +48,7 @@ mod membership;
 mod nemesis;
 mod network;
 mod options;
+mod repair;
 mod rng;
 mod runner;
 mod schedule;

@@ -24,7 +24,7 @@ use crate::simulation::{Simulation, first_id_of};
 use crate::violation::{Checker, Violation};
 use crate::workload::{Home, Opened, Outcome, Workload};
 
-const LOG_DIRECTORY: &str = "wal";
+pub(crate) const LOG_DIRECTORY: &str = "wal";
 const STORE_DIRECTORY: &str = "store";
 const CLUSTER: u64 = 0xC1;
 
@@ -82,6 +82,9 @@ impl<W: Workload> Simulation<W> {
             return Ok(());
         }
         self.make_room(place);
+        if self.workload.damages_disks() {
+            self.damage_and_repair(place)?;
+        }
         let id = self.id_of(place);
         let disk = Arc::new(self.members[place].disk.clone());
         let (wal, mut recovered) = self.open_log(place, disk, "open its log")?;
@@ -131,7 +134,7 @@ impl<W: Workload> Simulation<W> {
         Ok(())
     }
 
-    fn open_machine(
+    pub(crate) fn open_machine(
         &mut self,
         place: Place,
         recovered: &Recovered,

@@ -29,6 +29,12 @@ pub trait Workload {
     /// The expected state after a sequence of operations.
     type Model: Default;
 
+    /// Whether members restart with damaged logs, and replace them by the state of a peer. Requires
+    /// [`keeps_state`](Self::keeps_state).
+    fn damages_disks(&self) -> bool {
+        false
+    }
+
     /// Whether the machine keeps its state on the member's disk. If so, the simulator flushes it,
     /// truncates the log, and sends and installs snapshots.
     fn keeps_state(&self) -> bool {

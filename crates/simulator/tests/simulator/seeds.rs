@@ -1,6 +1,6 @@
 use quorate_simulator::{
-    Checker, Comparison, Counter, Counters, KvWorkload, Length, Options, Simulation, TraceMode,
-    compare_twice, run_seed,
+    Checker, Comparison, Counter, Counters, Focus, KvWorkload, Length, Options, Simulation,
+    TraceMode, compare_twice, run_seed,
 };
 
 #[test]
@@ -84,4 +84,16 @@ fn a_group_recovers_from_a_lost_majority() {
     ] {
         assert!(counters.value(counter) > 0, "{} was reached", counter.name());
     }
+}
+
+#[test]
+fn repaired_members_keep_every_promise() {
+    let repairs = (1..=4).map(|seed| {
+        let workload = KvWorkload::default().focused(Some(Focus::Repairs));
+        let options = Options::draw(seed, Length::default());
+        let report = Simulation::new(options, workload, TraceMode::Off).run();
+        assert_eq!(report.violation, None, "seed {seed}");
+        report.counters.value(Counter::DisksRepaired)
+    });
+    assert!(repairs.sum::<u64>() > 0);
 }
