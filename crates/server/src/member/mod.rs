@@ -19,12 +19,16 @@ mod reachability;
 mod readiness;
 mod recovery;
 mod remedy;
+mod repair;
 mod restore;
+mod scrub;
 mod signals;
 mod traces;
 
+use std::cell::Cell;
 use std::io;
 use std::path::PathBuf;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -67,6 +71,7 @@ use recovery::force_new_cluster;
 pub use recovery::{Answer, KnownMember, Recovery, RecoveryError, Up};
 pub use remedy::{after_refusal, after_stop};
 pub use restore::{RestoreError, restore};
+use scrub::Scrubber;
 pub use signals::{stop_or_hangup_requested, stop_requested, survive_file_size_limit};
 use traces::Traces;
 
@@ -79,6 +84,9 @@ const STOPPED_AS_REMOVED: &str =
     "member stopped: the member has been permanently removed from the cluster";
 /// How long a stopping member waits for its current requests.
 const DRAIN_MS_MAX: u64 = 500;
+
+/// Repairs in one run of the program. After that, the disk is not trusted any more.
+const REPAIRS_MAX: u64 = 3;
 
 /// Why a member did not start. Each message is one line that names the remedy.
 #[derive(Debug, Error)]
@@ -140,7 +148,8 @@ impl StartError {
     }
 }
 
-/// Runs a member until it is asked to stop, or fails.
+/// Runs a member until it is asked to stop, or fails. If its data is damaged, it repairs the data from
+/// a peer and continues.
 ///
 /// # Errors
 /// The member did not start.
@@ -148,15 +157,58 @@ pub fn run(config: &ServerConfig) -> Result<StopReason, StartError> {
     survive_file_size_limit();
     // Must come before the log, which keeps its segments open.
     raise_file_limit();
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    // One listener for all runs and repairs, so that no signal is lost between them.
+    let (runtime, is_asked) = (new_runtime()?, Cell::new(false));
+    let signal = {
+        let _entered = runtime.enter();
+        stop_requested()
+    };
+    let mut stop = pin!(async {
+        let name = signal.await;
+        is_asked.set(true);
+        name
+    });
+    let mut links = Links::default();
+    for repairs in 0..REPAIRS_MAX {
+        let ended = run_once(config, &mut links, repairs, &mut stop);
+        let Some(damage) = repair::damage(&ended).filter(|_| config.auto_repair && !is_asked.get())
+        else {
+            return ended;
+        };
+        let repaired = runtime.block_on(async {
+            tokio::select! {
+                repaired = repair::repair(config, &links, damage) => Some(repaired),
+                _ = &mut stop => None,
+            }
+        });
+        match repaired {
+            Some(true) => {}
+            Some(false) => return ended,
+            None => return Ok(StopReason::Asked),
+        }
+    }
+    run_once(config, &mut links, REPAIRS_MAX, stop)
+}
+
+fn new_runtime() -> io::Result<tokio::runtime::Runtime> {
+    tokio::runtime::Builder::new_current_thread().enable_all().build()
+}
+
+/// Starts the member and runs it until it stops. Leaves the certificates for peers in `links`.
+fn run_once(
+    config: &ServerConfig,
+    links: &mut Links,
+    repairs: u64,
+    signal: impl Future<Output = &'static str>,
+) -> Result<StopReason, StartError> {
+    let (runtime, mut damage) = (new_runtime()?, None);
     let running = runtime.block_on(async {
-        let stop = stop_requested();
         let authentication = authentication(&config.auth)?;
         // Bind before writing anything: a member that fails to start must not leave data behind.
         let bound = Bound::bind(config).await?;
         let Ports { peers, clients, tls } = bound.secure(config)?;
-        let mut links = Links { tls, ..Links::default() };
-        let (data, known) = open_data(config, &peers, &links).await?;
+        links.tls = tls;
+        let (data, known) = open_data(config, &peers, links).await?;
         warn_if_not_listening(config);
         let info = cluster_info(config, &data);
         let facts = Facts {
@@ -167,8 +219,22 @@ pub fn run(config: &ServerConfig) -> Result<StopReason, StartError> {
         };
         let metrics = Arc::new(Metrics::with_host(Arc::new(config.clone()), &facts));
         links.metrics = metrics.peers.clone();
+        metrics.repairs.inc_by(repairs);
+        let (log, identity) = (data.log.reader(), data.log.identity());
         let traces = Traces::start(config.traces.as_ref())?;
-        let (running, leases) = start_member(config, data, &known, (peers, links), &metrics)?;
+        let (running, leases) =
+            start_member(config, data, &known, (peers, links.clone()), &metrics)?;
+        let scrubber =
+            Scrubber { handle: running.handle().clone(), log, identity, links: links.clone() };
+        let stop = async {
+            tokio::select! {
+                signal = signal => tracing::info!(signal, "stopping"),
+                reason = scrubber.find_damage(config) => {
+                    tracing::error!(%reason, "stopping, because scrubbing found damage");
+                    damage = Some(reason);
+                }
+            }
+        };
         let observers = (metrics, traces.tracer());
         serve(config, (info, authentication), &running, leases, clients, observers, stop).await;
         traces.stop().await;
@@ -176,7 +242,8 @@ pub fn run(config: &ServerConfig) -> Result<StopReason, StartError> {
     })?;
     // Closes the clients' connections, so that no new requests arrive while the threads end.
     drop(runtime);
-    Ok(running.stop())
+    let reason = running.stop();
+    Ok(damage.unwrap_or(reason))
 }
 
 /// Opens the member's data. Also returns the member list to use until the log provides one.
@@ -354,7 +421,7 @@ async fn serve(
     leases: Arc<LeaseClock>,
     clients: Vec<ClientListener>,
     (metrics, tracer): (Arc<Metrics>, Option<RequestTracer>),
-    stop: impl Future<Output = &'static str>,
+    stop: impl Future<Output = ()>,
 ) {
     let handle = running.handle();
     let info = Arc::new(info);
@@ -392,8 +459,7 @@ async fn serve(
     chores.spawn(memory::keep_budget(handle.clone(), budget, limit, metrics.memory.clone()));
     chores.spawn(announce(config.clone(), handle.clone(), info, health.clone()));
     tokio::select! {
-        signal = stop => {
-            tracing::info!(signal, "stopping");
+        () = stop => {
             health.set(false).await;
             if !handle.connected_peers().is_empty() {
                 running.hand_over(HAND_OVER_MS_MAX).await;

@@ -64,6 +64,8 @@ mod range_stream;
 mod recovery;
 /// Data directories of earlier builds.
 mod released;
+/// Damaged data is repaired from a peer.
+mod repair;
 /// Restarts of all members at once.
 mod restart;
 /// Data on disk, snapshots, and members that lost their data.

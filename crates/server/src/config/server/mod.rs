@@ -129,6 +129,10 @@ pub struct ServerConfig {
     pub quota_bytes: Option<u64>,
     /// When to compare the members' data.
     pub corruption_checks: CorruptionChecks,
+    /// Whether damaged data is replaced by that of a peer: `--auto-repair`.
+    pub auto_repair: bool,
+    /// The pause between two readings of all data; zero for none: `--scrub-interval`.
+    pub scrub_interval: Duration,
     /// Memory for index, connections and caches: `--memory-budget`.
     pub memory_budget: MemoryBudget,
     /// Options of the log.
@@ -262,6 +266,8 @@ impl ServerConfig {
             // As in etcd, a negative number means no quota.
             quota_bytes: flags.value("quota-backend-bytes").parse().ok().filter(|&bytes| bytes > 0),
             corruption_checks: corruption_checks(flags)?,
+            auto_repair: flags.is_on("auto-repair"),
+            scrub_interval: flags.duration("scrub-interval")?,
             memory_budget: MemoryBudget::from_flags(flags)?,
             log: LogOptions::from_flags(flags)?,
             slow: slow_limits(flags)?,

@@ -1,6 +1,6 @@
 //! Rewrites the log of a member that lost its data once, when it is recovered as the last survivor.
 //! Every segment of the old log has an incarnation that quarantines the member at each start. The
-//! new log has a fresh one.
+//! new log has a fresh one. A repair replaces a log in the same steps.
 //!
 //! ```text
 //!   <data-dir>/log.recovering    the new log, until it is complete and renamed to `log`
@@ -33,21 +33,33 @@ pub(super) fn replace(
     identity: Identity,
     forced: Persist,
 ) -> Result<(), WalError> {
+    replace_with(directory, |new| {
+        let disk: Arc<dyn Disk> = Arc::new(RealDisk);
+        let mut written =
+            Wal::create(disk, new, identity, &recovered.snapshot, WalConfig::default())?;
+        let mut next = recovered.snapshot.last.index.next();
+        while next <= recovered.last {
+            let entries = log.read(next, recovered.last, COPIED_BYTES)?;
+            next = entries.last().map_or(next, |entry| entry.id.index.next());
+            let (write, hard_state) = (WriteId(0), None);
+            written.append(&[Persist { write, hard_state, snapshot: None, entries }])?;
+        }
+        // This also writes the term and the vote.
+        written.append(&[forced])
+    })
+}
+
+/// Replaces the log with the log that `create` makes in a new directory.
+pub(in crate::member) fn replace_with(
+    directory: &Path,
+    create: impl FnOnce(&Path) -> Result<(), WalError>,
+) -> Result<(), WalError> {
+    finish(directory)?;
     let [new, old] = [NEW_DIRECTORY, OLD_DIRECTORY].map(|name| directory.join(name));
     // An interrupted recovery may have left them.
     remove(&new)?;
     remove(&old)?;
-    let disk: Arc<dyn Disk> = Arc::new(RealDisk);
-    let mut written = Wal::create(disk, &new, identity, &recovered.snapshot, WalConfig::default())?;
-    let mut next = recovered.snapshot.last.index.next();
-    while next <= recovered.last {
-        let entries = log.read(next, recovered.last, COPIED_BYTES)?;
-        next = entries.last().map_or(next, |entry| entry.id.index.next());
-        let (write, hard_state) = (WriteId(0), None);
-        written.append(&[Persist { write, hard_state, snapshot: None, entries }])?;
-    }
-    // This also writes the term and the vote.
-    written.append(&[forced])?;
+    create(&new)?;
     RealDisk.rename(&directory.join(LOG_DIRECTORY), &old)?;
     RealDisk.sync_directory(directory)?;
     finish(directory)?;
@@ -65,7 +77,8 @@ pub(in crate::member) fn finish(directory: &Path) -> Result<(), DiskError> {
     Ok(())
 }
 
-fn remove(directory: &Path) -> Result<(), DiskError> {
+/// Removes a directory with its content, if it exists.
+pub(in crate::member) fn remove(directory: &Path) -> Result<(), DiskError> {
     match fs::remove_dir_all(directory) {
         Err(source) if source.kind() != io::ErrorKind::NotFound => {
             let (operation, path) = (Operation::Remove, directory.to_owned());

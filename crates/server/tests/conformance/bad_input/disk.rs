@@ -46,7 +46,9 @@ async fn a_flipped_bit_in_acknowledged_data_is_reported_and_unchanged() {
         fs::write(&file, &bad).expect("written");
         let sector = format!("is damaged at byte {}", at / 512 * 512);
         let words = &[&file.display().to_string(), &sector, "checksum", "nothing was changed"];
-        refused(cluster.command(flipped), REFUSED, &words.map(|word| word as &str)).await;
+        let mut command = cluster.command(flipped);
+        command.arg("--auto-repair=false");
+        refused(command, REFUSED, &words.map(|word| word as &str)).await;
         assert!(fs::read(&file).expect("there") == bad, "the file was changed");
         fs::write(&file, &good).expect("written");
     }

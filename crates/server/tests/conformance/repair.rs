@@ -1,0 +1,119 @@
+//! A member with damaged data repairs it from a peer, and keeps its vote.
+
+use std::fs;
+use std::os::unix::fs::FileExt as _;
+
+use crate::bad_input::{REFUSED, assert_no_panic};
+use crate::cluster::Cluster;
+use crate::process::until;
+
+const FLAGS: &[&str] =
+    &["--heartbeat-interval=50", "--election-timeout=500", "--memory-budget=8MiB"];
+const REPAIRED: &str = "repaired the data of this member";
+const MARK: &str = "the value that is damaged";
+
+/// Three members with more data than their cache of pages holds, all of it flushed.
+async fn filled() -> Cluster {
+    let cluster = Cluster::start_with(3, FLAGS).await;
+    cluster.put(0, "key", MARK).await;
+    for number in 0..600 {
+        cluster.put(number % 3, &format!("key{number}"), &"x".repeat(3000)).await;
+    }
+    for member in 0..3 {
+        let is_flushed =
+            async || cluster.status(member).await.is_ok_and(|it| it.db_size_in_use > 1_800_000);
+        until("the member has flushed", is_flushed).await;
+    }
+    cluster
+}
+
+/// Flips a bit in every copy of the marked value, also if that was done before.
+fn flip(cluster: &Cluster, member: usize, part: &str) {
+    let (mut flipped, rest) = (0, &MARK.as_bytes()[1..]);
+    for entry in fs::read_dir(cluster.data_directory(member).join(part)).expect("a directory") {
+        let path = entry.expect("an entry").path();
+        let bytes = fs::read(&path).expect("a file");
+        let file = fs::File::options().write(true).open(&path).expect("a file");
+        let blocks = bytes.chunks(4096).enumerate().filter(|(_, block)| block.contains(&b'g'));
+        for (number, block) in blocks {
+            if let Some(at) = block.windows(rest.len()).position(|found| found == rest) {
+                let at = number * 4096 + at - 1;
+                file.write_all_at(&[bytes[at] ^ 1], at as u64).expect("written");
+                flipped += 1;
+            }
+        }
+    }
+    assert!(flipped > 0, "the value is in the {part}");
+}
+
+async fn until_repaired(cluster: &Cluster, member: usize, times: usize) {
+    until("the repair", async || cluster.log(member).matches(REPAIRED).count() == times).await;
+    cluster.wait_until_it_serves(member).await;
+    assert_eq!(
+        cluster.everything(member, "key").await,
+        cluster.everything((member + 1) % 3, "key").await
+    );
+    assert_no_panic(cluster);
+}
+
+/// In the end all three were repaired, so an election needs the votes of repaired members.
+#[tokio::test]
+async fn damage_is_repaired_at_the_start_and_the_member_keeps_its_vote() {
+    let mut cluster = filled().await;
+    let first = cluster.leader().await;
+    for (member, part) in [(first, "log"), ((first + 1) % 3, "store"), ((first + 2) % 3, "log")] {
+        cluster.kill(member);
+        flip(&cluster, member, part);
+        cluster.start_member(member);
+        until_repaired(&cluster, member, 1).await;
+        cluster.put(member, &format!("key after {member}"), "value").await;
+    }
+    let leader = cluster.leader().await;
+    cluster.kill(leader);
+    cluster.leader().await;
+    // As after a crash between the last two steps of a repair.
+    fs::remove_dir_all(cluster.data_directory(leader).join("store")).expect("removed");
+    cluster.start_member(leader);
+    until_repaired(&cluster, leader, 2).await;
+    assert_eq!(cluster.everything(leader, "key").await.len(), 604);
+}
+
+#[tokio::test]
+async fn scrubbing_finds_damage_in_a_running_member() {
+    let mut cluster = filled().await;
+    cluster.kill(0);
+    cluster.start_member_with(0, &["--scrub-interval=200ms".to_owned()]);
+    until("a clean pass", async || cluster.log(0).contains("no damage")).await;
+    for (repairs, part) in [(1, "log"), (2, "store")] {
+        flip(&cluster, 0, part);
+        until_repaired(&cluster, 0, repairs).await;
+    }
+    let metrics = crate::http_client::get(&cluster.client_address(0), "/metrics").await.body;
+    assert!(metrics.contains("\nquorate_repairs_total 2\n"));
+}
+
+/// With that state, it would help to elect a leader that lacks an acknowledged write (NATS 2.12.1).
+#[tokio::test]
+async fn a_peer_that_lacks_an_acknowledged_write_is_not_copied() {
+    let mut cluster = Cluster::start_with(3, FLAGS).await;
+    let leader = cluster.leader().await;
+    let (damaged, behind) = ((leader + 1) % 3, (leader + 2) % 3);
+    cluster.put(behind, "early", "value").await;
+    until("a flush", async || cluster.status(behind).await.is_ok_and(|it| it.db_size_in_use > 1))
+        .await;
+    cluster.kill(behind);
+    cluster.put(leader, "key", MARK).await;
+    cluster.kill(leader);
+    cluster.kill(damaged);
+    flip(&cluster, damaged, "log");
+    cluster.start_member(behind);
+    cluster.start_member(damaged);
+    assert_eq!(cluster.ended(damaged).await, Some(REFUSED));
+    let log = cluster.log(damaged);
+    assert!(log.contains("may have acknowledged") && log.contains("nothing was changed"), "{log}");
+
+    cluster.start_member(leader);
+    cluster.start_member(damaged);
+    until_repaired(&cluster, damaged, 1).await;
+    assert_eq!(cluster.get(damaged, "key").await.expect("it serves"), Some(MARK.into()));
+}
