@@ -19,7 +19,7 @@ Usage: quorate-simulate [OPTIONS]
   --leases             add leases
   --users              add users with permissions, alarms and quotas
   --focus SITUATION    make a rare situation frequent: heartbeats, late-messages, lost-majorities,
-                       repairs
+                       repairs, early-peers
   --twice              run each seed twice and compare the traces
   --seeds FROM..TO     run these seeds, without TO
   --count N            run this many seeds (20)

@@ -15,15 +15,18 @@ pub enum Focus {
     LostMajorities,
     /// Members restart with a damaged log, and repair it from a peer.
     Repairs,
+    /// Peers connect to a starting member before its first step, and members never restart.
+    EarlyPeers,
 }
 
 impl Focus {
     /// All situations, with their names on the command line.
-    pub const ALL: [(&str, Self); 4] = [
+    pub const ALL: [(&str, Self); 5] = [
         ("heartbeats", Self::Heartbeats),
         ("late-messages", Self::LateMessages),
         ("lost-majorities", Self::LostMajorities),
         ("repairs", Self::Repairs),
+        ("early-peers", Self::EarlyPeers),
     ];
 
     /// Adjusts the options of a seed.
@@ -57,6 +60,10 @@ impl Focus {
                 options.faults.interval_ms = election_ms;
                 options.faults.outage_ms_max = election_ms * 3;
                 options.faults.leader_permille = 900;
+            }
+            Self::EarlyPeers => {
+                options.loses_majorities = false;
+                options.faults.kinds = vec![FaultKind::StallJob];
             }
             Self::Repairs => options.loses_majorities = false,
             Self::LostMajorities => {

@@ -387,8 +387,8 @@ impl Workload for KvWorkload {
     type Response = KvAnswer;
     type Model = KvModel;
 
-    fn damages_disks(&self) -> bool {
-        self.focus == Some(Focus::Repairs)
+    fn focus(&self) -> Option<Focus> {
+        self.focus
     }
 
     fn keeps_state(&self) -> bool {

@@ -325,7 +325,7 @@ impl<W: Workload> Simulation<W> {
     }
 
     /// Reports the incarnation of a peer to a member, once for each connection.
-    fn hear(&mut self, place: Place, peer: NodeId, incarnation: u64) {
+    pub(crate) fn hear(&mut self, place: Place, peer: NodeId, incarnation: u64) {
         if !self.records_incarnations() {
             return;
         }

@@ -13,6 +13,7 @@ use quorate_wal::{Identity, Wal};
 
 use crate::checkers::Verdict;
 use crate::counters::{Counter, Counters};
+use crate::focus::Focus;
 use crate::log::do_log_work;
 use crate::member::{
     ApplyItem, Input, JobKind, Life, LogWork, PendingFaults, REBORN, WriteFailure, is_reborn,
@@ -82,7 +83,7 @@ impl<W: Workload> Simulation<W> {
             return Ok(());
         }
         self.make_room(place);
-        if self.workload.damages_disks() {
+        if self.workload.focus() == Some(Focus::Repairs) {
             self.damage_and_repair(place)?;
         }
         let id = self.id_of(place);
@@ -131,7 +132,19 @@ impl<W: Workload> Simulation<W> {
         self.members[place].life = Some(life);
         self.push_input(place, Input::Event(Event::Tick));
         self.schedule_background(place);
+        if self.workload.focus() == Some(Focus::EarlyPeers) {
+            self.connect_running_peers(place);
+        }
         Ok(())
+    }
+
+    fn connect_running_peers(&mut self, place: Place) {
+        for other in (0..self.members.len()).filter(|&other| other != place) {
+            let peer = &self.members[other];
+            if peer.life.is_some() {
+                self.hear(place, peer.id, peer.incarnation);
+            }
+        }
     }
 
     pub(crate) fn open_machine(

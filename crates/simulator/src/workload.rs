@@ -29,10 +29,9 @@ pub trait Workload {
     /// The expected state after a sequence of operations.
     type Model: Default;
 
-    /// Whether members restart with damaged logs, and replace them by the state of a peer. Requires
-    /// [`keeps_state`](Self::keeps_state).
-    fn damages_disks(&self) -> bool {
-        false
+    /// The rare situation to make frequent, where options alone cannot.
+    fn focus(&self) -> Option<crate::Focus> {
+        None
     }
 
     /// Whether the machine keeps its state on the member's disk. If so, the simulator flushes it,
