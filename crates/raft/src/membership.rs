@@ -214,7 +214,8 @@ impl Node {
         let removed = in_force <= self.log.commit() && !configuration.is_voter(self.config.id);
         let retire_by = self.now.after(self.config.election_timeout.minimum_ms());
         let RoleState::Leader(leader) = &mut self.role else { return };
-        if !removed {
+        // A later change, which is not committed yet, does not stop the retirement.
+        if !removed && leader.retire_by.is_none() {
             return;
         }
         let due = *leader.retire_by.get_or_insert(retire_by);
