@@ -168,26 +168,27 @@ pub fn run(config: &ServerConfig) -> Result<StopReason, StartError> {
         is_asked.set(true);
         name
     });
-    let mut links = Links::default();
+    let (mut config, mut links) = (config.clone(), Links::default());
     for repairs in 0..REPAIRS_MAX {
-        let ended = run_once(config, &mut links, repairs, &mut stop);
+        let ended = run_once(&config, &mut links, repairs, &mut stop);
         let Some(damage) = repair::damage(&ended).filter(|_| config.auto_repair && !is_asked.get())
         else {
             return ended;
         };
         let repaired = runtime.block_on(async {
             tokio::select! {
-                repaired = repair::repair(config, &links, damage) => Some(repaired),
+                repaired = repair::repair(&config, &links, damage) => Some(repaired),
                 _ = &mut stop => None,
             }
         });
         match repaired {
-            Some(true) => {}
+            // That flag was meant for the start by the operator only.
+            Some(true) => config.force_new_cluster = false,
             Some(false) => return ended,
             None => return Ok(StopReason::Asked),
         }
     }
-    run_once(config, &mut links, REPAIRS_MAX, stop)
+    run_once(&config, &mut links, REPAIRS_MAX, stop)
 }
 
 fn new_runtime() -> io::Result<tokio::runtime::Runtime> {
