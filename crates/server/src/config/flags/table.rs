@@ -82,7 +82,7 @@ const FLAGS: &[Flag] = &[
     text("data-dir", "", "data directory (default: ${name}.etcd)"),
     text("wal-dir", "", "directory of the log (default: the data directory)"),
     switch("auto-repair", "true", "replace a damaged log or store by the data of a peer"),
-    duration("scrub-interval", "24h", "reread log and store this often to find damage (0: never)"),
+    duration("scrub-interval", "24h", "reread all data this often to find damage (0: never)"),
     text(
         "memory-budget",
         "",
