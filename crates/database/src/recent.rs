@@ -117,16 +117,9 @@ impl RecentKeys {
 
 /// Whether the response is just the latest record of one key. Limit and order do not affect that.
 fn is_plain_get(request: &RangeRequest) -> bool {
-    let revisions = [
-        request.revision,
-        request.min_mod_revision,
-        request.max_mod_revision,
-        request.min_create_revision,
-        request.max_create_revision,
-    ];
     request.range.range_end.is_empty()
-        && !(request.keys_only || request.count_only)
-        && revisions == [Revision(0); 5]
+        && !(request.keys_only || request.count_only || request.has_filters())
+        && request.revision == Revision(0)
 }
 
 impl View {

@@ -326,19 +326,22 @@ fn found_max(request: &RangeRequest) -> usize {
         SortOrder::Descend => false,
     };
     match limit(request) {
-        Some(limit) if in_key_order && !has_filters(request) => limit.saturating_add(1),
+        Some(limit) if in_key_order && !request.has_filters() => limit.saturating_add(1),
         _ => usize::MAX,
     }
 }
 
-fn has_filters(request: &RangeRequest) -> bool {
-    let bounds = [
-        request.min_mod_revision,
-        request.max_mod_revision,
-        request.min_create_revision,
-        request.max_create_revision,
-    ];
-    bounds != [Revision(0); 4]
+impl RangeRequest {
+    /// Whether the request limits the revisions at which its keys were created or changed.
+    pub fn has_filters(&self) -> bool {
+        let bounds = [
+            self.min_mod_revision,
+            self.max_mod_revision,
+            self.min_create_revision,
+            self.max_create_revision,
+        ];
+        bounds != [Revision(0); 4]
+    }
 }
 
 fn passes_filters(request: &RangeRequest, key: &KeyValue) -> bool {

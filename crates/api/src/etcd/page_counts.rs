@@ -37,15 +37,9 @@ impl PageCounts {
     /// Remembers the rest after a response, if the response has exactly the first keys of its range.
     pub(super) fn note(&self, request: &RangeRequest, response: &RangeResponse) {
         let Some(last) = response.kvs.last().filter(|_| response.more) else { return };
-        let filters = [
-            request.min_mod_revision,
-            request.max_mod_revision,
-            request.min_create_revision,
-            request.max_create_revision,
-        ];
         if request.sort_target != SortTarget::Key
             || request.sort_order == SortOrder::Descend
-            || filters != [Revision(0); 4]
+            || request.has_filters()
             || last.key.len() + request.range.range_end.len() > RANGE_BYTES_MAX
         {
             return;

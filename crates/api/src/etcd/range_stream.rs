@@ -44,13 +44,7 @@ pub(super) fn chunks(
     if !in_key_order {
         return Err(Status::unimplemented("RangeStream does not support custom sort orders"));
     }
-    let filters = [
-        request.min_mod_revision,
-        request.max_mod_revision,
-        request.min_create_revision,
-        request.max_create_revision,
-    ];
-    if filters != [0; 4] {
+    if range.has_filters() {
         return Err(Status::unimplemented("RangeStream does not support revision filters"));
     }
     let (sender, receiver) = mpsc::channel(WAITING_MAX);
