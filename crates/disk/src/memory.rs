@@ -2,6 +2,7 @@
 //! by one, so a crash can keep any subset of them, as on a real disk. The seed and the calls made
 //! determine everything.
 
+mod inode;
 mod random;
 mod state;
 mod trace;

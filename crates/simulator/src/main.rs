@@ -14,6 +14,9 @@ use quorate_simulator::{
     compare_twice, run_seed_of, run_seeds_of,
 };
 
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 /// The results of several seeds.
 #[derive(Default)]
 struct Totals {

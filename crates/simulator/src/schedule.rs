@@ -101,8 +101,8 @@ pub(crate) enum Occurrence {
 /// The event queue, and the clock that moves with it.
 #[derive(Debug, Default)]
 pub(crate) struct Schedule {
-    /// By time in milliseconds, then by order of insertion.
-    queue: BTreeMap<(u64, u64), Occurrence>,
+    /// By time in milliseconds, then by order of insertion. Boxed, because the tree moves its values.
+    queue: BTreeMap<(u64, u64), Box<Occurrence>>,
     sequence: u64,
     now_ms: u64,
 }
@@ -115,7 +115,7 @@ impl Schedule {
 
     pub(crate) fn after(&mut self, delay_ms: u64, occurrence: Occurrence) {
         self.sequence += 1;
-        self.queue.insert((self.now_ms + delay_ms, self.sequence), occurrence);
+        self.queue.insert((self.now_ms + delay_ms, self.sequence), Box::new(occurrence));
     }
 
     /// Takes the next event due by `limit_ms`, and moves the clock to it, or else to the limit.
@@ -125,7 +125,7 @@ impl Schedule {
             return None;
         };
         self.now_ms = next.key().0;
-        Some(next.remove())
+        Some(*next.remove())
     }
 }
 

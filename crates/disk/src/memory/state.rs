@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use super::crashed;
+use super::inode::{Inode, usize_of};
 use super::random::Random;
 use super::trace::{Step, Trace};
 use crate::error::DiskError;
@@ -12,22 +13,6 @@ use crate::{SECTOR_BYTES, parent_of};
 /// Identifies a file, whatever its name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct InodeId(u64);
-
-/// Invariants:
-/// - If a sector is not in `dirty`, a crash leaves what `durable` holds, even if a failed sync made
-///   the two differ.
-/// - The lengths differ only while `length_dirty`.
-#[derive(Clone, Debug, Default)]
-struct Inode {
-    /// The content that readers see.
-    current: Vec<u8>,
-    /// The content on the disk.
-    durable: Vec<u8>,
-    /// Sectors of which a crash may leave either version.
-    dirty: BTreeSet<u64>,
-    length_dirty: bool,
-    handles: u32,
-}
 
 /// A change of names that a crash may lose: a new file, a removal, or for a rename both.
 #[derive(Clone, Debug)]
@@ -118,15 +103,11 @@ impl State {
     }
 
     pub(super) fn length(&self, inode: InodeId) -> u64 {
-        self.inodes[&inode].current.len() as u64
+        self.inodes[&inode].length()
     }
 
     pub(super) fn read(&self, inode: InodeId, offset: u64, buffer: &mut [u8]) -> usize {
-        let current = &self.inodes[&inode].current;
-        let start = usize::try_from(offset).unwrap_or(usize::MAX).min(current.len());
-        let count = buffer.len().min(current.len() - start);
-        buffer[..count].copy_from_slice(&current[start..start + count]);
-        count
+        self.inodes[&inode].read(offset, buffer)
     }
 
     /// Whether the quota lets the file grow to `end`.
@@ -136,22 +117,17 @@ impl State {
         if end <= length {
             return true;
         }
-        let used: u64 = self.inodes.values().map(|inode| inode.current.len() as u64).sum();
+        let used: u64 = self.inodes.values().map(Inode::length).sum();
         used - length + end <= quota
     }
 
     pub(super) fn flip_bit(&mut self, path: &Path, at: u64, bit: u8) -> Result<(), DiskError> {
         let inode = self.find(path)?;
         let file = self.inode(inode);
-        let offset = usize::try_from(at).unwrap_or(usize::MAX);
-        if offset >= file.current.len() {
+        if at >= file.length() {
             return Err(DiskError::NotFound { path: path.to_path_buf() });
         }
-        for bytes in [&mut file.current, &mut file.durable] {
-            if let Some(byte) = bytes.get_mut(offset) {
-                *byte ^= 1 << (bit % 8);
-            }
-        }
+        file.flip_bit(usize_of(at), bit);
         Ok(())
     }
 
@@ -185,11 +161,7 @@ impl State {
         self.begin(step);
         match step {
             Step::Write { inode, offset, bytes, durable: true } => {
-                let inode = self.inode(*inode);
-                inode.settle_length();
-                for sector in sectors(*offset, bytes.len()) {
-                    inode.settle(sector);
-                }
+                self.inode(*inode).settle_bytes(*offset, bytes.len());
             }
             Step::Sync { inode } => self.inode(*inode).settle_all(),
             Step::SyncDirectory { path } => self.settle_names(path),
@@ -246,10 +218,7 @@ impl State {
         file.write(offset, bytes);
         file.settle_length();
         for sector in sectors(offset, bytes.len()) {
-            file.dirty.remove(&sector);
-            if choices.below(2) == 0 {
-                file.settle(sector);
-            }
+            file.settle_sector(sector, choices.below(2) == 0);
         }
     }
 
@@ -268,15 +237,14 @@ impl State {
         let mut choices = self.random.split();
         let file = self.inode(inode);
         file.settle_length();
-        for sector in std::mem::take(&mut file.dirty) {
-            if choices.below(2) == 0 {
-                file.settle(sector);
-            }
+        for sector in file.dirty_sectors().collect::<Vec<_>>() {
+            file.settle_sector(sector, choices.below(2) == 0);
         }
     }
 
     pub(super) fn unsynced(&self) -> usize {
-        let files = self.inodes.values().map(|i| i.dirty.len() + usize::from(i.length_dirty));
+        let files =
+            self.inodes.values().map(|i| i.dirty_sectors().count() + usize::from(i.length_dirty));
         files.sum::<usize>() + self.name_changes.len()
     }
 
@@ -287,8 +255,8 @@ impl State {
             unit += 1;
             keep(unit - 1)
         };
-        let sectors_kept: Vec<BTreeSet<u64>> = (self.inodes.values())
-            .map(|inode| inode.dirty.iter().copied().filter(|_| ask()).collect())
+        let sectors_kept: Vec<Vec<u64>> = (self.inodes.values())
+            .map(|inode| inode.dirty_sectors().filter(|_| ask()).collect())
             .collect();
         for (inode, kept) in self.inodes.values_mut().zip(sectors_kept) {
             let length_kept = inode.length_dirty && ask();
@@ -347,67 +315,6 @@ impl State {
     }
 }
 
-impl Inode {
-    fn write(&mut self, offset: u64, bytes: &[u8]) {
-        let start = usize_of(offset);
-        let end = start + bytes.len();
-        if end > self.current.len() {
-            self.current.resize(end, 0);
-            self.length_dirty = true;
-        }
-        self.current[start..end].copy_from_slice(bytes);
-        self.dirty.extend(sectors(offset, bytes.len()));
-    }
-
-    fn set_length(&mut self, bytes: u64) {
-        let length = usize_of(bytes);
-        if length < self.current.len() {
-            // If the file grows again, these sectors are zeros, but until a sync a crash may bring
-            // back their old content.
-            self.dirty.extend(sectors(bytes, self.current.len() - length));
-        }
-        self.length_dirty |= length != self.current.len();
-        self.current.resize(length, 0);
-    }
-
-    fn settle_length(&mut self) {
-        self.durable.resize(self.current.len(), 0);
-        self.length_dirty = false;
-    }
-
-    /// Makes one sector durable, within the durable length.
-    fn settle(&mut self, sector: u64) {
-        self.dirty.remove(&sector);
-        copy_sector(&self.current, &mut self.durable, sector);
-    }
-
-    fn settle_all(&mut self) {
-        self.settle_length();
-        for sector in std::mem::take(&mut self.dirty) {
-            self.settle(sector);
-        }
-    }
-
-    /// Reads clean sectors from the disk again, which may have lost them in a failed write or sync.
-    fn evict(&mut self) {
-        for sector in sectors(0, self.current.len()).filter(|sector| !self.dirty.contains(sector)) {
-            copy_sector(&self.durable, &mut self.current, sector);
-        }
-    }
-
-    fn crash(&mut self, sectors_kept: &BTreeSet<u64>, length_kept: bool) {
-        if length_kept {
-            self.durable.resize(self.current.len(), 0);
-        }
-        for &sector in sectors_kept {
-            copy_sector(&self.current, &mut self.durable, sector);
-        }
-        self.current = self.durable.clone();
-        self.dirty.clear();
-        self.length_dirty = false;
-    }
-}
-
 impl NameChange {
     fn apply(&self, names: &mut BTreeMap<PathBuf, InodeId>) {
         if let Some(path) = &self.removed {
@@ -443,17 +350,4 @@ fn strikes(countdown: &mut Option<u64>) -> bool {
 fn sectors(offset: u64, length: usize) -> std::ops::Range<u64> {
     let end = offset + length as u64;
     if length == 0 { 0..0 } else { offset / SECTOR_BYTES as u64..end.div_ceil(SECTOR_BYTES as u64) }
-}
-
-/// Copies the part of the sector that both files have.
-fn copy_sector(from: &[u8], to: &mut [u8], sector: u64) {
-    let start = usize_of(sector * SECTOR_BYTES as u64);
-    let end = (start + SECTOR_BYTES).min(from.len()).min(to.len());
-    if start < end {
-        to[start..end].copy_from_slice(&from[start..end]);
-    }
-}
-
-fn usize_of(bytes: u64) -> usize {
-    usize::try_from(bytes).expect("a file in memory is addressable")
 }
