@@ -95,6 +95,11 @@ impl MemoryDisk {
         self.state().evict();
     }
 
+    /// Makes one read fail with an input/output error, after this many successful ones.
+    pub fn fail_read(&self, after: u64) {
+        self.state().failing_read = Some(after);
+    }
+
     /// Makes one write fail with an input/output error, after this many successful ones. It leaves
     /// any subset of its sectors. Durable writes count too; their data can be read back, as after a
     /// failed sync.
@@ -275,7 +280,11 @@ impl MemoryFile {
 
 impl File for MemoryFile {
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> Result<usize, DiskError> {
-        Ok(self.state()?.read(self.inode, offset, buffer))
+        let mut state = self.state()?;
+        if state.strikes_read() {
+            return Err(input_output_error(Operation::Read, &self.path));
+        }
+        Ok(state.read(self.inode, offset, buffer))
     }
 
     fn write_at(&self, offset: u64, bytes: &[u8]) -> Result<(), DiskError> {

@@ -112,6 +112,13 @@ pub enum Repair {
         file.display()
     )]
     HeaderCopy { file: PathBuf, offset: u64 },
+    /// One of the two directories of a batch, which hold the term and the vote.
+    #[error(
+        "a copy of term, vote and entry IDs in {} was damaged at byte {offset} and has been \
+         restored from the other copy: the disk may be failing",
+        file.display()
+    )]
+    DirectoryCopy { file: PathBuf, offset: u64 },
 }
 
 /// What is wrong with a segment.
@@ -122,6 +129,9 @@ pub enum Damage {
     /// Both copies of the segment's header are damaged.
     #[error("both copies of the segment's header are damaged")]
     Header,
+    /// A copy of a header or directory is damaged. Opening the log restores it from the other copy.
+    #[error("a copy of a header or directory is damaged")]
+    Copy,
     /// The file is shorter than its header says.
     #[error("the file has {found} bytes instead of {expected}")]
     Shortened { expected: u64, found: u64 },

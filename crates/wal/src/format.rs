@@ -209,6 +209,14 @@ impl BatchDirectory {
         self.batch_offset as usize + self.batch_bytes as usize
     }
 
+    /// The offsets of head and tail in the segment, each with its magic.
+    pub(crate) fn copies(&self) -> [(usize, [u8; 8]); 2] {
+        [
+            (self.batch_offset as usize, HEAD_MAGIC),
+            (self.end() - self.body_offset as usize, TAIL_MAGIC),
+        ]
+    }
+
     /// Sets the checksum. Returns the head, from which the tail differs only in its magic.
     fn seal(&mut self, place: &Place) -> Vec<u8> {
         let directory_bytes = Self::bytes(self.records.len(), self.body_bytes as usize);
@@ -254,11 +262,7 @@ impl BatchDirectory {
         if !directory.is_consistent(segment.len()) {
             return None;
         }
-        let copy_at = match magic {
-            HEAD_MAGIC => directory.batch_offset as usize,
-            _ => directory.end() - directory.body_offset as usize,
-        };
-        (copy_at == at).then_some(directory)
+        directory.copies().contains(&(at, magic)).then_some(directory)
     }
 
     /// The bytes of a copy of the directory, and of the batch, according to an unreadable head at

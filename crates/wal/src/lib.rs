@@ -25,7 +25,8 @@
 //! records back to back, between two copies of a *directory*. The directory lists the records with
 //! their places and checksums, has a checksum of every sector of the body, and holds the member's
 //! term and vote with a count of their changes. So term, vote and the identity of each entry are in
-//! every batch twice. Batches begin and end at blocks of 4 KiB, and are never overwritten.
+//! every batch twice. Batches begin and end at blocks of 4 KiB, and are never overwritten,
+//! except to restore one directory from the other.
 //!
 //! ```text
 //!  8192      8704        9728          11776     12288            16384

@@ -136,7 +136,8 @@ impl Survey {
 
     fn take_batch(&mut self, segment: &[u8], batch: &BatchDirectory) {
         if self.next.replace(ChainLink::after(batch)) != Some(batch.link) {
-            self.last = None;
+            // Nothing precedes the first batch of a log.
+            self.last = (batch.link.sequence == 1).then_some(EntryId::default());
         }
         self.hard_state = batch.hard_state.state;
         for record in &batch.records {

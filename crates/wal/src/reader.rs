@@ -1,6 +1,7 @@
 //! Reads entries while the writer appends. Readers share the index and the open files with the
 //! writer, and hold no lock while they wait for the disk.
 
+use std::ops::RangeInclusive;
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use quorate_raft::{Entry, EntryId, LogIndex};
@@ -10,6 +11,7 @@ use crate::error::{Damage, WalError};
 use crate::index::{Index, Location};
 use crate::pending::Extent;
 use crate::record::{RecordKind, decode_entry, record_checksum};
+use crate::recovery::verify;
 use crate::segment_files::SegmentFiles;
 
 /// Bytes that each entry counts in addition to its own, so that a limit on bytes also limits the
@@ -19,6 +21,8 @@ pub(crate) const ENTRY_OVERHEAD_BYTES: usize = 64;
 /// Shared by the writer and its readers.
 pub(crate) struct Shared {
     pub(crate) index: Index,
+    /// The segment and the offset at which the durable batches end.
+    pub(crate) end: (u32, u32),
     pub(crate) poisoned: bool,
 }
 
@@ -36,8 +40,8 @@ struct Wanted {
 }
 
 impl WalReader {
-    pub(crate) fn new(index: Index, files: SegmentFiles) -> Self {
-        let shared = Arc::new(RwLock::new(Shared { index, poisoned: false }));
+    pub(crate) fn new(index: Index, files: SegmentFiles, end: (u32, u32)) -> Self {
+        let shared = Arc::new(RwLock::new(Shared { index, end, poisoned: false }));
         Self { shared, files: Arc::new(files) }
     }
 
@@ -62,6 +66,29 @@ impl WalReader {
             self.read_run(&run, &mut entries)?;
         }
         Ok(entries)
+    }
+
+    /// The numbers of the segments that are in use.
+    pub fn segments(&self) -> RangeInclusive<u32> {
+        let Shared { index, end: (last, _), .. } = &*self.shared();
+        index.oldest_segment().unwrap_or(*last)..=*last
+    }
+
+    /// Reads a segment into memory, and checks its records and both copies of its header and
+    /// directories. Returns the bytes checked: 0 if the segment is not in use.
+    ///
+    /// # Errors
+    /// [`WalError::Corrupt`], [`WalError::Disk`].
+    pub fn scrub(&self, segment: u32) -> Result<usize, WalError> {
+        if !self.segments().contains(&segment) {
+            return Ok(0);
+        }
+        let (last, end) = self.shared().end;
+        let (path, end) = (self.files.path(segment), (segment == last).then_some(end));
+        let file = self.files.open(segment).map_err(WalError::Disk);
+        let checked = file.and_then(|file| verify(&*file, &path, end));
+        // Its file may have been recycled meanwhile.
+        if self.segments().contains(&segment) { checked } else { Ok(0) }
     }
 
     pub(crate) fn shared(&self) -> RwLockReadGuard<'_, Shared> {

@@ -46,6 +46,27 @@ pub(crate) struct Replayed {
     pub(crate) dirty_end: u32,
     /// Damage that can be repaired from a second copy.
     pub(crate) repairs: Vec<Repair>,
+    pub(crate) lost_copies: Vec<LostCopy>,
+}
+
+/// A directory that is missing or damaged, although its batch is valid. Left alone, one more damaged
+/// sector would hide the term and the vote.
+pub(crate) struct LostCopy {
+    file: PathBuf,
+    offset: u64,
+    /// What belongs there.
+    bytes: Vec<u8>,
+    /// Whether a power failure explains it.
+    is_torn: bool,
+}
+
+impl LostCopy {
+    /// Writes it again. Returns what to report.
+    pub(crate) fn restore(self, disk: &dyn Disk) -> Result<Option<Repair>, WalError> {
+        let Self { file, offset, bytes, is_torn } = self;
+        disk.open(&file, OpenOptions::ReadWrite)?.write_durable_at(offset, &bytes)?;
+        Ok((!is_torn).then_some(Repair::DirectoryCopy { file, offset }))
+    }
 }
 
 /// Reads the segments, of which there is at least one, without gaps.
@@ -57,7 +78,7 @@ pub(crate) fn replay(
     member: u64,
 ) -> Result<Replayed, WalError> {
     let mut log: Option<LogState> = None;
-    let mut repairs = Vec::new();
+    let (mut repairs, mut lost_copies) = (Vec::new(), Vec::new());
     let mut tail: Option<(OpenSegment, u32)> = None;
     for &segment in segments {
         let path = segment_path(directory, segment);
@@ -73,7 +94,7 @@ pub(crate) fn replay(
         }
         let last = Some(&segment) == segments.last();
         let scan = SegmentScan { bytes: &bytes, place, path: &path, last };
-        let end = scan.replay_into(&mut log)?;
+        let end = scan.replay_into(&mut log, &mut lost_copies)?;
         let dirty_end = to_u32(scan.dirty_end(end));
         let bytes = to_u32(bytes.len());
         tail = Some((OpenSegment { place, file, bytes, end: to_u32(end) }, dirty_end));
@@ -86,7 +107,30 @@ pub(crate) fn replay(
         let why = Damage::SegmentMissing { from, to };
         return Err(WalError::Corrupt { file, offset: 0, why });
     }
-    Ok(Replayed { log, segment, dirty_end, repairs })
+    Ok(Replayed { log, segment, dirty_end, repairs, lost_copies })
+}
+
+/// Checks everything in a segment that a start would check by itself. `end` is where the durable
+/// batches end, in the segment that is being written. Returns the bytes read.
+pub(crate) fn verify(file: &dyn File, path: &Path, end: Option<u32>) -> Result<usize, WalError> {
+    let mut repairs = Vec::new();
+    let (header, mut bytes) = read_segment(file, path, &mut repairs)?;
+    bytes.truncate(end.map_or(usize::MAX, |end| end as usize));
+    let scan = SegmentScan { bytes: &bytes, place: header.place, path, last: false };
+    let mut at = SEGMENT_HEADER_BYTES;
+    while let Some(directory) = scan.batch_at(at)? {
+        if let Some(LostCopy { file, offset, .. }) = scan.lost_copy(&directory) {
+            return Err(WalError::Corrupt { file, offset, why: Damage::Copy });
+        }
+        at = directory.end();
+    }
+    if let Some(Repair::HeaderCopy { file, offset }) = repairs.pop() {
+        return Err(WalError::Corrupt { file, offset, why: Damage::Copy });
+    }
+    if end.map_or_else(|| scan.dirty_end(at), |end| end as usize) > at {
+        return Err(scan.corrupt(at, Damage::Directories));
+    }
+    Ok(bytes.len())
 }
 
 /// One segment's bytes.
@@ -133,7 +177,7 @@ pub(crate) fn segment_owner(disk: &dyn Disk, path: &Path) -> Result<Identity, Wa
 /// Restores damaged copies of headers from the other copies.
 pub(crate) fn repair(disk: &dyn Disk, repairs: &[Repair]) -> Result<(), WalError> {
     for repair in repairs {
-        let Repair::HeaderCopy { file: path, offset } = repair;
+        let Repair::HeaderCopy { file: path, offset } = repair else { continue };
         let file = disk.open(path, OpenOptions::ReadWrite)?;
         let mut blocks = [0; SEGMENT_HEADER_BYTES];
         file.read_at(0, &mut blocks)?;
@@ -179,7 +223,11 @@ fn check_owner(
 
 impl SegmentScan<'_> {
     /// Applies every batch. Returns where the last one ends.
-    fn replay_into(&self, log: &mut Option<LogState>) -> Result<usize, WalError> {
+    fn replay_into(
+        &self,
+        log: &mut Option<LogState>,
+        lost_copies: &mut Vec<LostCopy>,
+    ) -> Result<usize, WalError> {
         let mut at = SEGMENT_HEADER_BYTES;
         while let Some(directory) = self.batch_at(at)? {
             if at == SEGMENT_HEADER_BYTES {
@@ -187,6 +235,7 @@ impl SegmentScan<'_> {
             } else if let Some(log) = log {
                 self.take_batch(&directory, log)?;
             }
+            lost_copies.extend(self.lost_copy(&directory));
             at = directory.end();
         }
         if at == SEGMENT_HEADER_BYTES {
@@ -213,6 +262,20 @@ impl SegmentScan<'_> {
         };
         let torn = self.last && self.is_torn(&directory) && !self.is_followed(directory.end(), at);
         if torn { Ok(None) } else { Err(self.corrupt(offset, damage)) }
+    }
+
+    fn lost_copy(&self, directory: &BatchDirectory) -> Option<LostCopy> {
+        let [head, tail] = directory.copies();
+        let is_lost =
+            |(at, magic)| BatchDirectory::parse(self.bytes, at, magic, &self.place).is_none();
+        let ((at, magic), (other, _)) =
+            [(head, tail), (tail, head)].into_iter().find(|&(copy, _)| is_lost(copy))?;
+        let sectors = |at: usize| &self.bytes[at..][..directory.body_offset as usize];
+        let is_torn = self.last
+            && sectors(at).chunks(SECTOR_BYTES).any(is_zero)
+            && !self.is_followed(directory.end(), head.0);
+        let bytes = [&magic, &sectors(other)[magic.len()..]].concat();
+        Some(LostCopy { file: self.path.into(), offset: at as u64, bytes, is_torn })
     }
 
     /// The tail of the batch that begins at `at`, whose head is unreadable.

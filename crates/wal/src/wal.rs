@@ -13,7 +13,7 @@ use crate::file_names::{Listing, lock, segment_path, spare_path};
 use crate::format::{ChainLink, HardStateCopy, Place, Uncommitted};
 use crate::index::Index;
 use crate::pending::{Extent, PendingBatch};
-use crate::reader::WalReader;
+use crate::reader::{Shared, WalReader};
 use crate::record::Base;
 use crate::recovery::{LogState, Replayed, location, repair, replay, segment_owner};
 use crate::segment::{OpenSegment, SegmentStart};
@@ -122,7 +122,7 @@ impl Wal {
         let listing = Listing::read(&*disk, directory)?;
         listing.check_log(directory)?;
         let (left_over, segments) = split_left_over(&listing.segments);
-        let Replayed { log, segment, dirty_end, repairs } =
+        let Replayed { log, segment, dirty_end, mut repairs, lost_copies } =
             replay(&*disk, directory, segments, cluster, member)?;
 
         if dirty_end > segment.end {
@@ -131,6 +131,9 @@ impl Wal {
             segment.file.write_durable_at(u64::from(segment.end), &zeros)?;
         }
         repair(&*disk, &repairs)?;
+        for copy in lost_copies {
+            repairs.extend(copy.restore(&*disk)?);
+        }
         for &segment in left_over {
             disk.remove(&segment_path(directory, segment))?;
         }
@@ -162,7 +165,7 @@ impl Wal {
             disk,
             directory: directory.to_path_buf(),
             config,
-            reader: WalReader::new(index, files),
+            reader: WalReader::new(index, files, (segment.place.segment, segment.end)),
             oldest_segment: segment.place.segment,
             needed_from,
             segment,
@@ -392,7 +395,8 @@ impl Wal {
         self.link = ChainLink::after(&directory);
         self.hard_state = hard_state;
         self.unprepared_bytes += 2 * u64::from(directory.batch_bytes);
-        let index = &mut self.reader.shared_mut().index;
+        let Shared { index, end, .. } = &mut *self.reader.shared_mut();
+        *end = (self.segment.place.segment, self.segment.end);
         for (change, record) in changes.into_iter().zip(&directory.records) {
             let location = location(self.segment.place.segment, &directory, record);
             change.apply(index, record.id, location);

@@ -30,6 +30,7 @@ pub(super) struct State {
     /// Operations until the power fails.
     pub(super) operations_left: Option<u64>,
     pub(super) operations: u64,
+    pub(super) failing_read: Option<u64>,
     pub(super) failing_write: Option<u64>,
     pub(super) failing_sync: Option<u64>,
     pub(super) quota_bytes: Option<u64>,
@@ -129,6 +130,10 @@ impl State {
         }
         file.flip_bit(usize_of(at), bit);
         Ok(())
+    }
+
+    pub(super) fn strikes_read(&mut self) -> bool {
+        strikes(&mut self.failing_read)
     }
 
     pub(super) fn strikes_write(&mut self) -> bool {
@@ -276,6 +281,7 @@ impl State {
         self.locks.clear();
         self.has_power = true;
         self.operations_left = None;
+        self.failing_read = None;
         self.failing_write = None;
         self.failing_sync = None;
         for inode in self.inodes.values_mut() {

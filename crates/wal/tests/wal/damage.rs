@@ -307,3 +307,50 @@ fn a_replaced_log_keeps_its_vote_unless_the_term_is_over() {
         Model { hard_state, snapshot, entries: Vec::new() }.check(&wal, &recovered);
     }
 }
+
+/// Scrubbing finds every sector that holds anything, and a start restores or refuses each of them.
+#[test]
+fn every_damaged_sector_is_reported() {
+    let (disk, model) = small_log();
+    let before = content(&disk, &segment(1));
+    let mut restored = 0;
+    for at in (0..before.len()).step_by(512).filter(|&at| before[at..at + 512] != [0; 512]) {
+        let disk = disk.fork();
+        let (wal, _) = open(&disk).unwrap();
+        wal.reader().scrub(1).unwrap();
+        overwrite(&disk, &segment(1), at, &[0xA5; 512]);
+        let Err(WalError::Corrupt { offset, why, .. }) = wal.reader().scrub(1) else {
+            panic!("the sector at {at} was not checked")
+        };
+        assert_eq!(offset, at as u64);
+        drop(wal);
+        let opened = open(&disk);
+        assert_eq!(opened.is_ok(), why == Damage::Copy);
+        if let Ok((wal, recovered)) = opened {
+            model.check(&wal, &recovered);
+            restored += wal.repairs().len();
+            disk.crash_keeping(&mut |_| false);
+            assert!(content(&disk, &segment(1)) == before, "the sector at {at} is restored");
+        }
+    }
+    assert_eq!(restored, 2 + 2 * 4, "the header and four batches");
+}
+
+/// The batch was kept with a single directory, so one damaged sector could remove it later.
+#[test]
+fn a_directory_that_a_crash_lost_is_written_without_a_report() {
+    let (disk, _) = small_log();
+    let before = content(&disk, &segment(1));
+    overwrite(&disk, &segment(1), 8192 + 3 * 4096, &[0; 512]);
+    assert_eq!(open(&disk).unwrap().0.repairs(), []);
+    assert!(content(&disk, &segment(1)) == before);
+}
+
+/// A log is like this after a repair, until the next write.
+#[test]
+fn the_promises_of_a_log_without_entries_survive_its_first_record() {
+    let disk = MemoryDisk::new(0);
+    create(&disk).append(&[vote(1, 2)]).unwrap();
+    overwrite(&disk, &segment(1), 8192 + 512, &[0xA5; 512]);
+    assert_eq!(Promises::read(&disk, directory()).unwrap().last, EntryId::default());
+}
