@@ -26,6 +26,7 @@ use crate::error::{Damage, Part, StoreError};
 use crate::lock;
 use crate::record::{Key, id_of};
 use backend::{Backend, Failure};
+pub(crate) use pages::place as page_offset;
 
 type NumberedTable = TableDefinition<'static, u64, &'static [u8]>;
 
@@ -130,6 +131,10 @@ impl Engine {
         let error = StoreError::Corrupt { file: self.file.clone(), part, damage };
         *lock(&self.damage) = Some(error.clone());
         error
+    }
+
+    pub(crate) fn scrub(&self, page: u64) -> Result<Option<usize>, StoreError> {
+        self.guarded(|| Ok(self.backend.scrub(page)?))
     }
 
     /// The rows as of the last commit.

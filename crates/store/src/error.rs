@@ -8,6 +8,8 @@ use std::sync::Arc;
 use quorate_disk::DiskError;
 use quorate_kv::{LeaseId, LoadError, RecordId};
 
+use crate::engine::page_offset;
+
 /// Why a store could not be opened, read or written, or a snapshot not be received.
 ///
 /// Cheap to clone, because [`Store::failure`](crate::Store::failure) returns the same error again.
@@ -208,7 +210,7 @@ impl fmt::Display for Part {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::File => f.write_str("the file"),
-            Self::Page(number) => write!(f, "page {number}"),
+            Self::Page(number) => write!(f, "page {number} at byte {}", page_offset(*number)),
             Self::Record(id) => write!(f, "record {id}"),
             Self::Position => f.write_str("the position"),
             Self::System(number) => write!(f, "system row {number}"),

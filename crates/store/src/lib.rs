@@ -60,7 +60,7 @@
 //! - The file never shrinks, but space freed by compaction is reused. `docs/data-directory.md` says
 //!   how much larger than its content it can be.
 //! - While a snapshot is read, space that compaction frees is not reused.
-//! - A damaged record stops its member. It is not fetched from another member.
+//! - A damaged record is not repaired by itself. The host replaces the whole state by a snapshot.
 //! - A received snapshot has no checkpoint. The first one begins at once, but a start before its
 //!   end reads every record.
 #![forbid(unsafe_code)]

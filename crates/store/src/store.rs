@@ -182,6 +182,16 @@ impl Store {
         self.engine.failure()
     }
 
+    /// Checks a page of the file, counted from 0, without the store's cache. Only pages that were
+    /// read or written since the start are checked, so read all records first. Returns the bytes
+    /// read; `None` after the last such page.
+    ///
+    /// # Errors
+    /// [`StoreError::Corrupt`], and errors of the disk.
+    pub fn scrub(&self, page: u64) -> Result<Option<usize>, StoreError> {
+        self.engine.scrub(page)
+    }
+
     /// A view of the current content, which later batches do not change.
     pub(crate) fn view(&self) -> Result<View, StoreError> {
         self.engine.view()

@@ -60,6 +60,11 @@ impl Backend {
         self.0.pages.file_bytes()
     }
 
+    /// As [`Pages::scrub`].
+    pub(crate) fn scrub(&self, block: u64) -> io::Result<Option<usize>> {
+        self.noted(self.0.pages.scrub(block))
+    }
+
     /// Refuses all writes from now on.
     pub(crate) fn latch(&self) {
         self.0.latched.store(true, Ordering::Release);

@@ -48,6 +48,8 @@ const HEADER_SUM_AT: usize = SECTOR_BYTES - 4;
 pub(crate) struct Pages {
     file: Arc<dyn File>,
     sums: Mutex<Sums>,
+    /// Locked while a block and its sum differ, so that scrubbing does not see that.
+    writing: Mutex<()>,
 }
 
 /// The sums that were read or changed so far, at most a thousandth of the file.
@@ -56,11 +58,22 @@ struct Sums {
     stripes: BTreeMap<u64, Box<[u8; BLOCK_BYTES]>>,
     /// Stripes whose sums changed since they were last written.
     changed: BTreeSet<u64>,
+    /// By block, whether it was read or written since the file was opened. Other blocks may be unused
+    /// and have wrong sums after a crash.
+    known: Vec<bool>,
+}
+
+impl Sums {
+    fn know(&mut self, block: u64) {
+        let block = block as usize;
+        self.known.resize(self.known.len().max(block + 1), false);
+        self.known[block] = true;
+    }
 }
 
 impl Pages {
     pub(crate) fn new(file: Box<dyn File>) -> Self {
-        Self { file: Arc::from(file), sums: Mutex::default() }
+        Self { file: Arc::from(file), sums: Mutex::default(), writing: Mutex::default() }
     }
 
     /// The length that the engine set.
@@ -77,7 +90,9 @@ impl Pages {
     pub(crate) fn set_length(&self, bytes: u64) -> Result<(), Failure> {
         let blocks = whole_blocks(bytes)?;
         let stripes = blocks.div_ceil(STRIPE_DATA_BLOCKS);
+        let _writing = lock(&self.writing);
         let mut sums = self.sums();
+        sums.known.truncate(blocks as usize);
         sums.stripes.retain(|stripe, _| *stripe < stripes);
         sums.changed.retain(|stripe| *stripe < stripes);
         Ok(self.file.set_length((blocks + stripes) * BLOCK_BYTES as u64)?)
@@ -100,12 +115,14 @@ impl Pages {
                 if self.stored_sum(number)? != sum_of(number, content) {
                     return Err(damaged(number, Damage::Checksum));
                 }
+                self.sums().know(number);
             }
         }
         Ok(())
     }
 
     pub(crate) fn write(&self, offset: u64, bytes: &[u8]) -> Result<(), Failure> {
+        let _writing = lock(&self.writing);
         if is_header(offset, bytes.len()) {
             return self.write_header(bytes);
         }
@@ -121,6 +138,7 @@ impl Pages {
                 let stored = self.stripe(&mut sums, stripe)?;
                 stored[at..at + 4].copy_from_slice(&sum_of(number, content).to_le_bytes());
                 sums.changed.insert(stripe);
+                sums.know(number);
             }
         }
         Ok(())
@@ -136,6 +154,30 @@ impl Pages {
         }
         drop(sums);
         Ok(self.file.sync()?)
+    }
+
+    /// Reads a known block and its sum from the file again, since the engine and this type cache them.
+    /// Returns the bytes read; `None` after the last known block.
+    pub(crate) fn scrub(&self, block: u64) -> Result<Option<usize>, Failure> {
+        let _writing = lock(&self.writing);
+        if block == 0 {
+            return self.read_header(&mut []).map(|()| Some(SECTOR_BYTES));
+        }
+        let (stripe, at) = sum_place(block);
+        let (known, is_written) = {
+            let sums = self.sums();
+            (sums.known.get(block as usize).copied(), !sums.changed.contains(&stripe))
+        };
+        if known != Some(true) {
+            return Ok(known.map(|_| 0));
+        }
+        self.read(block * BLOCK_BYTES as u64, &mut [0; BLOCK_BYTES])?;
+        let mut sum = [0; 4];
+        self.file.read_at(stripe * STRIPE_BLOCKS * BLOCK_BYTES as u64 + at as u64, &mut sum)?;
+        if is_written && u32::from_le_bytes(sum) != self.stored_sum(block)? {
+            return Err(damaged(block, Damage::Checksum));
+        }
+        Ok(Some(BLOCK_BYTES))
     }
 
     fn read_header(&self, out: &mut [u8]) -> Result<(), Failure> {
@@ -211,7 +253,7 @@ fn bytes_of(blocks: u64) -> usize {
 }
 
 /// The offset in the file of a block of the engine.
-fn place(block: u64) -> u64 {
+pub(crate) fn place(block: u64) -> u64 {
     (block + block / STRIPE_DATA_BLOCKS + 1) * BLOCK_BYTES as u64
 }
 

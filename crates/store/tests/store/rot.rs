@@ -144,3 +144,29 @@ fn a_damaged_chunk_is_refused_whatever_bit_it_is() {
         writer.write(&chunk.bytes).unwrap();
     }
 }
+
+/// The cache of pages hid such damage until the next start.
+#[test]
+fn scrubbing_finds_every_sector_whose_damage_a_start_would_find() {
+    let log = log(54, 30);
+    let disk = image(&log);
+    let (name, length) = file(&disk, ".records");
+    let read_all = |disk: &MemoryDisk| {
+        let member = Member::start(disk, 0, log.len() as u64)?;
+        let mut reader = member.stored.snapshot()?;
+        while reader.read()?.is_some() {}
+        Ok::<_, StoreError>(member)
+    };
+    let member = read_all(&disk).unwrap();
+    let store = member.stored.store();
+    let is_found = || (0..).map_while(|page| store.scrub(page).transpose()).any(|it| it.is_err());
+    let mut found = 0;
+    for offset in (0..length).step_by(4096).flat_map(|block| [block + 9, block + 4000]) {
+        assert!(!is_found());
+        disk.flip_bit(&root().join(&name), offset, 0).unwrap();
+        found += u32::from(is_found());
+        assert!(is_found() || read_all(&disk.fork()).is_ok(), "byte {offset}");
+        disk.flip_bit(&root().join(&name), offset, 0).unwrap();
+    }
+    assert!(found > 5, "only {found} flips were found");
+}
