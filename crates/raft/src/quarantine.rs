@@ -3,8 +3,8 @@
 //! Raft relies on what voters remember: their term, their vote, and the entries that they
 //! acknowledged. A voter that forgot could elect a second leader in a term, or a leader that lacks
 //! committed entries. But it can still receive data and serve reads, as long as no quorum relies on
-//! its memory. Until it is replaced it is *quarantined*, under two rules. They assume that only a
-//! minority of voters ever lost disks.
+//! its memory. Until it is reinstated or replaced it is *quarantined*, under two rules. They assume
+//! that only a minority of voters is quarantined at a time.
 //!
 //! # 1. It takes no part in elections
 //!
@@ -44,6 +44,17 @@
 //! With [`Replication::OnHeartbeat`](crate::Replication::OnHeartbeat), heartbeat messages are sent only
 //! for reads, so a quarantined member may never count there.
 //!
+//! # Reinstatement
+//!
+//! Once its answers count ([`Node::may_reinstate`]), the leader of T appends an entry that names the
+//! member's new disk. With that entry in its log, the member keeps every promise of its old disk:
+//!
+//! - Its log is more up to date than every entry that it acknowledged, since no later leader existed.
+//! - It cannot vote twice up to term T: every candidate of T has a log that ends before T.
+//! - Its forgotten votes of later terms went to candidates that lost their disks without winning.
+//!
+//! So it votes and campaigns again ([`Node::reinstate`]), even if the entry is never committed.
+//!
 //! # The host's duties
 //!
 //! A host detects the loss, because each disk of a member has its own incarnation number.
@@ -82,6 +93,26 @@ impl Node {
         if let Some(progress) = leader.progress.get_mut(&peer) {
             progress.forget(last, now);
         }
+    }
+
+    /// Whether this member takes no part in elections because it lost its disk.
+    pub fn is_quarantined(&self) -> bool {
+        self.config.quarantined
+    }
+
+    /// Whether this member leads, and may now append the entry that reinstates a member. The loss
+    /// must have been reported with [`peer_reborn`](Self::peer_reborn).
+    pub fn may_reinstate(&self, member: NodeId) -> bool {
+        let RoleState::Leader(leader) = &self.role else { return false };
+        member == self.config.id
+            || (self.has_heard_all_since_rebirth(leader) && self.has_caught_up(member))
+    }
+
+    /// Ends the quarantine of this member or of a peer. The log or its snapshot must contain the
+    /// entry that reinstates that member's current disk; see the [module](self).
+    pub fn reinstate(&mut self, member: NodeId) {
+        self.reborn.remove(&member);
+        self.config.quarantined &= member != self.config.id;
     }
 
     /// Whether a quarantined member must ignore this message.

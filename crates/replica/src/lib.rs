@@ -82,7 +82,8 @@ pub use effect::Effect;
 pub use event::Event;
 pub use flush::StoreStatus;
 pub use host::{
-    Action, Applier, Host, HostConfig, JobTicket, Next, StopCause, StoreWork, Submitted,
+    Action, Applier, Host, HostConfig, JobTicket, Next, Reinstatement, StopCause, StoreWork,
+    Submitted,
 };
 pub use machine::{
     Background, BoxedJob, Job, SnapshotReader, SnapshotSink, SnapshotSource, StateMachine,

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use quorate_raft::{
-    ConfigurationChange, DropReason, LogIndex, Millis, Node, Proposal, ProposalEnd,
+    ConfigurationChange, DropReason, LogIndex, Millis, Node, NodeId, Proposal, ProposalEnd,
     ProposalOutcome, ReadEnd, ReadFailure, ReadId, ReadOutcome, Ready, Recovered, RequestId,
     Status,
 };
@@ -100,6 +100,10 @@ impl Replica {
     /// Read access to the core.
     pub fn node(&self) -> &Node {
         &self.node
+    }
+
+    pub(crate) fn reinstate(&mut self, member: NodeId) {
+        self.node.reinstate(member);
     }
 
     /// When to send the next `Tick`; `None` if no timer runs.

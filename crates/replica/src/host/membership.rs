@@ -4,12 +4,17 @@
 //! The recorded incarnation identifies a disk. If a member returns with an empty disk and does not
 //! know it, every member that reads the log notices. Until it is recorded, shortly after a member's
 //! first start, only members that were connected to it would notice.
+//!
+//! A member that knows of its loss is quarantined, until the leader records a number that is derived
+//! from its incarnation. That entry reinstates it (`quorate_raft::quarantine`).
 
 use std::collections::BTreeMap;
 
-use quorate_raft::{Configuration, ConfigurationChange, Member, MemberChange, Millis, NodeId};
+use quorate_raft::{
+    Configuration, ConfigurationChange, Member, MemberChange, Millis, Node, NodeId,
+};
 
-use super::{HostConfig, StopCause};
+use super::{HostConfig, Reinstatement, StopCause};
 
 /// Milliseconds between two automatic changes.
 const AUTOMATIC_CHANGE_PAUSE_MS: u64 = 500;
@@ -22,6 +27,8 @@ pub(super) struct Membership {
     member: NodeId,
     promoted: fn(&Member) -> Option<Member>,
     is_reborn: fn(u64) -> bool,
+    pub(super) numbers: Option<Reinstatement>,
+    pub(super) reinstates: bool,
     /// The latest configuration, committed or not.
     configuration: Configuration,
     /// The incarnation with which each member last connected, including this one.
@@ -48,6 +55,8 @@ impl Membership {
             member,
             promoted,
             is_reborn,
+            numbers: None,
+            reinstates: false,
             configuration: Configuration::default(),
             incarnations: BTreeMap::from([(member, incarnation)]),
             automatic_change: None,
@@ -92,8 +101,7 @@ impl Membership {
 
     /// The next automatic change. There is one at a time, and a failed one is tried again.
     pub(super) fn take_automatic_change(&mut self, now: Millis) -> Option<ConfigurationChange> {
-        let settled = !self.configuration.is_joint() && self.automatic_change.is_none();
-        if !settled || now < self.automatic_change_not_before {
+        if !self.may_change(now) {
             return None;
         }
         let mut steps: Vec<_> = self.unrecorded().collect();
@@ -104,12 +112,60 @@ impl Membership {
         Some(ConfigurationChange { expected, steps, always_joint: false })
     }
 
+    fn may_change(&self, now: Millis) -> bool {
+        let settled = !self.configuration.is_joint() && self.automatic_change.is_none();
+        settled && now >= self.automatic_change_not_before
+    }
+
+    /// The members that have lost a disk, each with the number that reinstates its current one.
+    fn reborn(&self) -> impl Iterator<Item = (NodeId, &Member, u64)> {
+        let reborn = self.incarnations.iter().filter(|(_, heard)| (self.is_reborn)(**heard));
+        reborn.filter_map(|(&id, &heard)| {
+            Some((id, self.configuration.members.get(&id)?, (self.numbers?.reinstated)(heard)))
+        })
+    }
+
+    /// The members whose current disks the log has reinstated.
+    pub(super) fn reinstated(&self) -> impl Iterator<Item = NodeId> {
+        self.reborn().filter(|(_, known, number)| known.incarnation == *number).map(|(id, ..)| id)
+    }
+
+    /// The change that reinstates a member, if the core allows it.
+    pub(super) fn reinstatement(&self, now: Millis, node: &Node) -> Option<ConfigurationChange> {
+        if !self.reinstates || !self.may_change(now) {
+            return None;
+        }
+        let mut waiting =
+            self.reborn().filter(|(id, known, _)| !self.is_outdated(self.incarnations[id], known));
+        let (id, known, incarnation) = waiting.find(|(id, ..)| node.may_reinstate(*id))?;
+        let steps =
+            vec![MemberChange::Record { id, member: Member { incarnation, ..known.clone() } }];
+        let expected = Some(self.configuration.version);
+        Some(ConfigurationChange { expected, steps, always_joint: false })
+    }
+
+    /// A peer has lost its disk, so the entry that reinstated that disk no longer counts.
+    pub(super) fn peer_reborn(&mut self, peer: NodeId) {
+        if self.numbers.is_some() {
+            self.incarnations.remove(&peer);
+        }
+    }
+
+    /// Whether the log has reinstated this disk, or knows a later one.
+    fn is_outdated(&self, heard: u64, known: &Member) -> bool {
+        let numbers = self.numbers.filter(|_| (self.is_reborn)(heard));
+        numbers.is_some_and(|Reinstatement { reinstated, is_replaced_by }| {
+            reinstated(heard) == known.incarnation || is_replaced_by(heard, known.incarnation)
+        })
+    }
+
     fn unrecorded(&self) -> impl Iterator<Item = MemberChange> {
         self.configuration.members.iter().filter_map(|(&id, known)| {
             let incarnation = *self.incarnations.get(&id)?;
             let member = Member { incarnation, context: known.context.clone() };
             // Hosts without incarnations use 0.
-            (incarnation != 0 && member != *known).then_some(MemberChange::Record { id, member })
+            (incarnation != 0 && member != *known && !self.is_outdated(incarnation, known))
+                .then_some(MemberChange::Record { id, member })
         })
     }
 

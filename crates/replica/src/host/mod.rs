@@ -45,6 +45,16 @@ pub struct HostConfig {
     pub is_reborn: fn(u64) -> bool,
 }
 
+/// How a host numbers the disks of members that lost their data.
+#[derive(Clone, Copy, Debug)]
+pub struct Reinstatement {
+    /// The number that reinstates an incarnation when the configuration records it. It must be
+    /// unique, and no incarnation itself.
+    pub reinstated: fn(u64) -> u64,
+    /// Whether an incarnation is that of an earlier disk than a recorded number.
+    pub is_replaced_by: fn(u64, u64) -> bool,
+}
+
 /// A replica together with the requests that wait for it. It assigns request IDs, matches answers
 /// with waiting requests, confirms reads in batches, keeps received snapshots until they are
 /// installed or discarded, refuses work while the disk lags, and maintains the membership.
@@ -117,6 +127,22 @@ impl<P, R, S> Host<P, R, S> {
         }
     }
 
+    /// Ends the quarantine of a member when the log records that it is reinstated.
+    ///
+    /// The host must report [`Event::PeerReborn`] before [`peer_connected`](Self::peer_connected), and
+    /// refuse the earlier disks of a member.
+    #[must_use]
+    pub fn with_reinstatement(mut self, numbers: Reinstatement) -> Self {
+        self.membership.numbers = Some(numbers);
+        self
+    }
+
+    /// Sets whether this member, as the leader, reinstates members that have caught up. Off at first,
+    /// because all members must use [`with_reinstatement`](Self::with_reinstatement).
+    pub fn set_reinstating(&mut self, reinstates: bool) {
+        self.membership.reinstates = reinstates;
+    }
+
     /// Read access to the replica.
     pub fn replica(&self) -> &Replica {
         &self.replica
@@ -159,6 +185,9 @@ impl<P, R, S> Host<P, R, S> {
             && is_write(envelope)
         {
             return false;
+        }
+        if let Event::PeerReborn(peer) = event {
+            self.membership.peer_reborn(peer);
         }
         self.replica.handle(self.now, event);
         true
@@ -231,7 +260,8 @@ impl<P, R, S> Host<P, R, S> {
             submitted.read = Some(self.read_last);
         }
         if self.replica.status().role.role == Role::Leader
-            && let Some(change) = self.membership.take_automatic_change(self.now)
+            && let Some(change) = (self.membership.reinstatement(self.now, self.replica.node()))
+                .or_else(|| self.membership.take_automatic_change(self.now))
         {
             let request = self.change(change, None);
             self.membership.automatic_change = Some(request.sequence);
@@ -253,6 +283,9 @@ impl<P, R, S> Host<P, R, S> {
         let mut actions = Vec::with_capacity(effects.len());
         for effect in effects {
             self.translate(effect, commit, &mut actions);
+        }
+        for member in self.membership.reinstated() {
+            self.replica.reinstate(member);
         }
         actions.extend(mem::take(&mut self.removed).then_some(Action::Leave));
         actions.extend(self.replica.take_commit_note().map(Action::NoteCommit));
