@@ -19,7 +19,7 @@ Usage: quorate-simulate [OPTIONS]
   --leases             add leases
   --users              add users with permissions, alarms and quotas
   --focus SITUATION    make a rare situation frequent: heartbeats, late-messages, lost-majorities,
-                       repairs, early-peers
+                       repairs, every-sector, early-peers
   --twice              run each seed twice and compare the traces
   --seeds FROM..TO     run these seeds, without TO
   --count N            run this many seeds (20)
@@ -79,7 +79,7 @@ pub(crate) enum ArgumentError {
     Range,
     #[error("unknown checker: use one of {}", names())]
     Checker,
-    #[error("unknown situation: use heartbeats, late-messages or lost-majorities")]
+    #[error("unknown situation: use one of {}", Focus::ALL.map(|(name, _)| name).join(", "))]
     Focus,
     #[error("use only one of --seed, --seeds and --count")]
     SeveralSelections,

@@ -174,7 +174,15 @@ counters! {
     Path SnapshotsRepeated "snapshots announced that were of no use any more",
     Path SnapshotsInstalled "snapshots installed",
     Path SnapshotsWithoutRoom "snapshots that found no room",
-    Path DisksRepaired "damaged logs replaced by the state of a peer",
+    Fault LogsDamaged "sectors damaged in logs",
+    Fault StoresDamaged "sectors damaged in stores",
+    Fault ChunksDamaged "sectors damaged in snapshots",
+    Fault DiskReadsFailed "starts with a failed read",
+    Fault ForeignDisks "starts with the disk of another member",
+    Fault TooLarge "proposals dropped as too large",
+    Path DamageHarmless "damaged sectors that were unused, or had a second copy",
+    Path DisksRepaired "damaged disks replaced by the state of a peer",
+    Path ReinstatedLeaders "leaders that had lost a disk before",
 }
 
 /// The values of all counters.

@@ -1,6 +1,7 @@
 //! Makes rare situations frequent.
 
 use quorate_raft::{NodeId, Replication};
+use quorate_wal::WalConfig;
 
 use crate::options::{FaultKind, Options};
 
@@ -13,19 +14,23 @@ pub enum Focus {
     LateMessages,
     /// A majority of the disks is lost, and one survivor is recovered by force.
     LostMajorities,
-    /// Members restart with a damaged log, and repair it from a peer.
+    /// Members start with damaged, unreadable or foreign disks, and repair them from a peer. Members
+    /// that lost their disks regain their votes. Some commands are too large.
     Repairs,
+    /// In the end, each sector of one member of three is damaged in turn.
+    EverySector,
     /// Peers connect to a starting member before its first step, and members never restart.
     EarlyPeers,
 }
 
 impl Focus {
     /// All situations, with their names on the command line.
-    pub const ALL: [(&str, Self); 5] = [
+    pub const ALL: [(&str, Self); 6] = [
         ("heartbeats", Self::Heartbeats),
         ("late-messages", Self::LateMessages),
         ("lost-majorities", Self::LostMajorities),
         ("repairs", Self::Repairs),
+        ("every-sector", Self::EverySector),
         ("early-peers", Self::EarlyPeers),
     ];
 
@@ -65,7 +70,16 @@ impl Focus {
                 options.loses_majorities = false;
                 options.faults.kinds = vec![FaultKind::StallJob];
             }
-            Self::Repairs => options.loses_majorities = false,
+            Self::Repairs => {
+                options.loses_majorities = false;
+                options.raft.command_bytes_max = 2000;
+            }
+            Self::EverySector => {
+                (options.members, options.first_members, options.loses_majorities) = (3, 3, false);
+                options.wal.segment_bytes = WalConfig::SEGMENT_BYTES_MIN;
+                let retained = &mut options.storage.flush.log_retained_bytes;
+                *retained = (*retained).min(4096);
+            }
             Self::LostMajorities => {
                 options.members = options.members.max(3);
                 options.first_members = options.members;

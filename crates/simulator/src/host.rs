@@ -229,7 +229,11 @@ impl<W: Workload> Simulation<W> {
         self.note(format_args!("{} is {role:?} of T{term}, leader n{leader}", self.id_of(place)));
         match role {
             Role::Candidate => self.counters.count(Counter::Elections),
-            Role::Leader => self.counters.count(Counter::LeadersElected),
+            Role::Leader => {
+                self.counters.count(Counter::LeadersElected);
+                self.counters
+                    .add(Counter::ReinstatedLeaders, self.members[place].disks_lost.min(1));
+            }
             Role::Follower | Role::PreCandidate => {}
         }
     }
@@ -302,6 +306,7 @@ impl<W: Workload> Simulation<W> {
             }
             ProposalOutcome::Dropped(reason) => {
                 let overloaded = reason == DropReason::Overload;
+                self.counters.add(Counter::TooLarge, u64::from(reason == DropReason::TooLarge));
                 self.counters.add(Counter::Overloads, u64::from(overloaded));
                 (Counter::ProposalsDropped, Outcome::Failed)
             }

@@ -34,6 +34,7 @@ mod beside;
 mod checkers;
 mod clients;
 mod counters;
+mod damage;
 mod ending;
 mod explore;
 mod fade;

@@ -9,7 +9,8 @@ use quorate_raft::{
     SnapshotMeta,
 };
 use quorate_replica::{
-    Applier, Event, Host, JobTicket, Readiness, Replica, SnapshotIntake, StateMachine,
+    Applier, Event, Host, JobTicket, Readiness, Reinstatement, Replica, SnapshotIntake,
+    StateMachine,
 };
 use quorate_wal::Wal;
 
@@ -21,7 +22,7 @@ use crate::workload::{BesideEvent, BoxedReading, MachineError, OperationId, Work
 pub(crate) struct Member<W: Workload> {
     pub(crate) id: NodeId,
     pub(crate) disk: MemoryDisk,
-    /// The number of disks that it has lost. If any, it is quarantined.
+    /// The number of disks that it has lost. If any, it starts quarantined.
     pub(crate) disks_lost: u64,
     /// The incarnation of its data directory, as recorded in its log.
     pub(crate) incarnation: u64,
@@ -44,7 +45,7 @@ pub(crate) struct Member<W: Workload> {
     pub(crate) interrupted: Vec<LogWork>,
 }
 
-/// Faults that inject_fault the member's next log write, store job or batch of effects.
+/// Faults that strike the member's next log write, store job or batch of effects.
 #[derive(Debug, Default)]
 pub(crate) struct PendingFaults {
     pub(crate) stall_write_ms: Option<u64>,
@@ -85,8 +86,14 @@ pub(crate) const REBORN: u64 = 1 << 32;
 
 /// Whether a member with this incarnation knows that it lost a disk.
 pub(crate) fn is_reborn(incarnation: u64) -> bool {
-    incarnation >= REBORN
+    incarnation & REBORN != 0
 }
+
+/// The bits below `REBORN` rise with each disk.
+pub(crate) const REINSTATEMENT: Reinstatement = Reinstatement {
+    reinstated: |incarnation| incarnation + REBORN,
+    is_replaced_by: |incarnation, recorded| incarnation % REBORN < recorded % REBORN,
+};
 
 /// One life of a member, from a start to the next death. It models the threads of the server.
 pub(crate) struct Life<W: Workload> {
@@ -265,6 +272,16 @@ impl<W: Workload> Member<W> {
     /// Whether this life has not ended.
     pub(crate) fn lives(&self, number: LifeNumber) -> bool {
         self.life.as_ref().is_some_and(|life| life.number == number)
+    }
+
+    /// Whether it has lost a disk, and may start without a vote.
+    pub(crate) fn may_be_quarantined(&self) -> bool {
+        let recorded = self.life.as_ref().and_then(|life| {
+            let (node, status) = (life.replica().node(), life.replica().status());
+            let lasting = node.snapshot_at(status.commit.min(status.durable))?;
+            Some(lasting.configuration.members.get(&self.id)?.incarnation)
+        });
+        self.disks_lost > 0 && recorded != Some((REINSTATEMENT.reinstated)(self.incarnation))
     }
 
     /// Whether it runs and regards itself as the leader.

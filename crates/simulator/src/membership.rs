@@ -5,11 +5,13 @@ use std::sync::Arc;
 
 use quorate_raft::{
     Configuration, ConfigurationChange, Member as Attributes, MemberChange, Node, NodeId,
+    Replication,
 };
 
 use crate::checkers::Verdict;
 use crate::counters::Counter;
-use crate::member::{Input, Member};
+use crate::focus::Focus;
+use crate::member::{Input, Life, Member};
 use crate::schedule::Place;
 use crate::simulation::Simulation;
 use crate::violation::Checker;
@@ -30,9 +32,19 @@ impl<W: Workload> Simulation<W> {
         self.options.raft.entry_on_election && self.workload.keeps_attributes()
     }
 
+    /// Whether members that lost their disks regain their votes. That takes heartbeat messages.
+    pub(crate) fn reinstates(&self) -> bool {
+        self.workload.focus() == Some(Focus::Repairs)
+            && self.options.raft.replication == Replication::Immediate
+    }
+
     /// Whether the configuration has the current incarnation of every member.
     fn is_recorded(&self, configuration: &Configuration) -> bool {
         let is_recorded = |member: &Member<W>| {
+            if self.reinstates() && member.disks_lost > 0 {
+                let votes = |life: &Life<W>| !life.replica().node().is_quarantined();
+                return !member.may_be_quarantined() && member.life.as_ref().is_some_and(votes);
+            }
             let known = configuration.members.get(&member.id);
             known.is_some_and(|known| known.incarnation == member.incarnation)
         };

@@ -92,9 +92,9 @@ impl<W: Workload> Simulation<W> {
 
     // ---- Members
 
-    /// Destroys the member's disk, if the members that never lost one remain a majority.
+    /// Destroys the member's disk, if the members with a vote remain a majority.
     fn wipe(&mut self, place: Place) -> Verdict {
-        let has_lost = |&other: &Place| other == place || self.members[other].disks_lost > 0;
+        let has_lost = |&other: &Place| other == place || self.members[other].may_be_quarantined();
         let losers = (0..self.members.len()).filter(has_lost).count();
         if 2 * losers >= self.members.len() {
             return Ok(());

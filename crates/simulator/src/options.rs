@@ -160,7 +160,7 @@ pub enum FaultKind {
     Campaign,
     /// A member stops gracefully.
     HandOver,
-    /// A member loses its disk and returns quarantined. Only a minority ever does.
+    /// A member loses its disk and returns quarantined. Only a minority is at a time.
     WipeMember,
     /// An operator requests a change of the members. Never together with lost disks, because a
     /// member that lost its disk could become the only voter.

@@ -13,6 +13,7 @@ use crate::beside::BesideFaults;
 use crate::checkers::{Checkers, Verdict, check_linearizability};
 use crate::clients::Client;
 use crate::counters::{Counter, Counters};
+use crate::focus::Focus;
 use crate::member::{Clock, Input, Member};
 use crate::network::{Network, Sent};
 use crate::options::Options;
@@ -168,6 +169,9 @@ impl<W: Workload> Simulation<W> {
         // Before the clients' history: a wrong outcome explains what clients observed.
         self.checkers.outcomes.compare(&self.checkers.state_machine_safety)?;
         self.check_contents()?;
+        if self.workload.focus() == Some(Focus::EverySector) {
+            self.damage_every_sector()?;
+        }
         self.audit()?;
         self.checkers.outcomes.check(&self.checkers.state_machine_safety)
     }

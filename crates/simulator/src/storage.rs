@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use quorate_disk::{Disk, MemoryDisk};
 use quorate_raft::{
-    Config, Configuration, EntryId, LogIndex, Persist, Recovered, SnapshotMeta, Term,
+    Config, Configuration, Entry, EntryId, LogIndex, Persist, Recovered, SnapshotMeta, Term,
 };
 use quorate_replica::{Event, Host, HostConfig, Replica, ReplicaConfig, StateMachine};
 use quorate_wal::{Identity, Wal};
@@ -16,7 +16,8 @@ use crate::counters::{Counter, Counters};
 use crate::focus::Focus;
 use crate::log::do_log_work;
 use crate::member::{
-    ApplyItem, Input, JobKind, Life, LogWork, PendingFaults, REBORN, WriteFailure, is_reborn,
+    ApplyItem, Input, JobKind, Life, LogWork, PendingFaults, REBORN, REINSTATEMENT, WriteFailure,
+    is_reborn,
 };
 use crate::membership::promoted;
 use crate::rng::Rng;
@@ -26,7 +27,7 @@ use crate::violation::{Checker, Violation};
 use crate::workload::{Home, Opened, Outcome, Workload};
 
 pub(crate) const LOG_DIRECTORY: &str = "wal";
-const STORE_DIRECTORY: &str = "store";
+pub(crate) const STORE_DIRECTORY: &str = "store";
 const CLUSTER: u64 = 0xC1;
 
 /// How a member dies.
@@ -84,13 +85,13 @@ impl<W: Workload> Simulation<W> {
         }
         self.make_room(place);
         if self.workload.focus() == Some(Focus::Repairs) {
-            self.damage_and_repair(place)?;
+            self.try_bad_disk(place)?;
         }
         let id = self.id_of(place);
-        let disk = Arc::new(self.members[place].disk.clone());
-        let (wal, mut recovered) = self.open_log(place, disk, "open its log")?;
+        let disk = self.members[place].disk.clone();
+        let (wal, mut recovered) = self.open_log(place, Arc::new(disk.clone()), "open its log")?;
         self.check_recovery(place, &wal, &recovered)?;
-        let Opened { machine, position, reached } = self.open_machine(place, &recovered)?;
+        let Opened { machine, position, reached } = self.open_machine(place, &disk, &recovered)?;
         reached.into_iter().for_each(|counter| self.counters.count(counter));
         self.note(format_args!(
             "{id} starts with {:?}, a log after {} up to {}, a state of {:?}",
@@ -107,6 +108,7 @@ impl<W: Workload> Simulation<W> {
             committed = position.configuration;
         }
         let applied = recovered.applied;
+        self.counters.add(Counter::StartsFromStore, u64::from(applied > LogIndex(0)));
         self.life_last.0 += 1;
         let number = self.life_last;
         if number.0 > self.members.len() as u64 {
@@ -126,7 +128,11 @@ impl<W: Workload> Simulation<W> {
         }
         let incarnation = if self.records_incarnations() { member.incarnation } else { 0 };
         let config = HostConfig { boot, incarnation, committed, promoted, is_reborn };
-        let host = Host::new(replica, config);
+        let mut host = Host::new(replica, config);
+        if self.reinstates() {
+            host = host.with_reinstatement(REINSTATEMENT);
+            host.set_reinstating(true);
+        }
         let mut life = Life::new(number, boot, host, wal, machine, applied);
         self.workload.serves(life.machine.machine_mut(), life.readiness);
         self.members[place].life = Some(life);
@@ -150,11 +156,12 @@ impl<W: Workload> Simulation<W> {
     pub(crate) fn open_machine(
         &mut self,
         place: Place,
+        disk: &MemoryDisk,
         recovered: &Recovered,
     ) -> Result<Opened<W::Machine>, Violation> {
         let member = self.id_of(place);
         let home = Home {
-            disk: Arc::new(self.members[place].disk.clone()),
+            disk: Arc::new(disk.clone()),
             directory: Path::new(STORE_DIRECTORY),
             cluster: CLUSTER,
             member,
@@ -170,12 +177,24 @@ impl<W: Workload> Simulation<W> {
             Violation::new(Checker::StorePosition, evidence)
         })?;
         let index = opened.position.as_ref().map_or(LogIndex(0), |position| position.last.index);
-        self.counters.add(Counter::StartsFromStore, u64::from(index > LogIndex(0)));
         let base = recovered.snapshot.last;
         Checker::StorePosition.require(index >= base.index, || {
             format!("{member} has a state of {index}, its log is {base}")
         })?;
         Ok(opened)
+    }
+
+    pub(crate) fn read_log(
+        place: Place,
+        wal: &Wal,
+        recovered: &Recovered,
+    ) -> Result<Vec<Entry>, Violation> {
+        let base = recovered.snapshot.last.index;
+        if recovered.last == base {
+            return Ok(Vec::new());
+        }
+        wal.read(base.next(), recovered.last, usize::MAX)
+            .map_err(|error| broken(place, "read its log back", &error))
     }
 
     /// Compares a log with what its disk had acknowledged.
@@ -185,13 +204,7 @@ impl<W: Workload> Simulation<W> {
         wal: &Wal,
         recovered: &Recovered,
     ) -> Verdict {
-        let base = recovered.snapshot.last.index;
-        let entries = if recovered.last == base {
-            Vec::new()
-        } else {
-            wal.read(base.next(), recovered.last, usize::MAX)
-                .map_err(|error| broken(place, "read its log back", &error))?
-        };
+        let entries = Self::read_log(place, wal, recovered)?;
         let interrupted = std::mem::take(&mut self.members[place].interrupted);
         let survivors = self.checkers.recovered(place, recovered, &entries, &interrupted)?;
         self.counters.add(Counter::WritesRecovered, survivors as u64);

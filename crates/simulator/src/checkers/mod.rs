@@ -107,9 +107,10 @@ impl Checkers {
     }
 
     /// A member lost its disk. The new one has an empty log that begins after `base`. The member's
-    /// promises about entries no longer hold, but its votes do.
+    /// promises about entries no longer hold, but its votes for others do.
     pub(crate) fn disk_lost(&mut self, place: usize, base: &SnapshotMeta) {
         self.recovery.disk_lost(place, base);
+        self.vote_once.forget_candidate(first_id_of(place));
         self.durable_promises.disk_lost(place);
         self.freshness.disk_lost(place);
         self.store_position.disk_lost(place);

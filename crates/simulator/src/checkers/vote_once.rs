@@ -19,6 +19,11 @@ impl VoteOnce {
         self.votes.retain(|(voter, _), _| *voter != member);
     }
 
+    /// Forgets the votes for a candidate that lost its disk, since it can no longer use them.
+    pub(crate) fn forget_candidate(&mut self, member: NodeId) {
+        self.votes.retain(|_, candidate| *candidate != member);
+    }
+
     pub(crate) fn sent(&mut self, envelope: &Envelope) -> Verdict {
         let candidate = match envelope.message {
             Message::VoteRequest { .. } => envelope.from,
