@@ -66,7 +66,7 @@ impl Promises {
             let path = segment_path(directory, segment);
             let file = disk.open(&path, OpenOptions::ReadOnly)?;
             let (header, bytes) = match read_segment(&*file, &path, &mut Vec::new()) {
-                Err(WalError::Corrupt { .. }) if !is_last => continue,
+                Err(WalError::Corrupt { .. }) => continue,
                 read => read?,
             };
             let Place { identity, .. } = header.place;

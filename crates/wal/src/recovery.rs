@@ -151,9 +151,12 @@ pub(crate) fn read_segment(
     file.read_at(0, &mut blocks)?;
     let header = choose_header(&blocks, path)?;
     for (offset, block) in (0..).step_by(BLOCK_BYTES).zip(blocks.chunks(BLOCK_BYTES)) {
-        if SegmentHeader::parse(block) == ParsedHeader::Damaged {
+        if SegmentHeader::parse(block) != ParsedHeader::Whole(header) {
             repairs.push(Repair::HeaderCopy { file: path.to_path_buf(), offset });
         }
+    }
+    if header.segment_bytes < SEGMENT_HEADER_BYTES as u64 {
+        return Err(WalError::Corrupt { file: path.to_path_buf(), offset: 0, why: Damage::Header });
     }
     let found = file.length()?;
     if found < header.segment_bytes || header.segment_bytes > u64::from(u32::MAX) {
@@ -189,18 +192,21 @@ pub(crate) fn repair(disk: &dyn Disk, repairs: &[Repair]) -> Result<(), WalError
 
 /// The first intact copy.
 fn choose_header(blocks: &[u8], path: &Path) -> Result<SegmentHeader, WalError> {
-    let mut newer = None;
+    let mut newer = Vec::new();
     for block in blocks.chunks(BLOCK_BYTES) {
         match SegmentHeader::parse(block) {
             ParsedHeader::Whole(header) => return Ok(header),
-            ParsedHeader::Newer(version) => newer = Some(version),
+            ParsedHeader::Newer(version) => newer.push(version),
             ParsedHeader::Damaged => {}
         }
     }
     let file = path.to_path_buf();
-    Err(match newer {
-        Some(found) => WalError::NewerFormat { file, found, supported: FORMAT_VERSION },
-        None => WalError::Corrupt { file, offset: 0, why: Damage::Header },
+    // No checksum vouches for the version of another format, so the copies must agree.
+    Err(match newer[..] {
+        [found, copy] if found == copy => {
+            WalError::NewerFormat { file, found, supported: FORMAT_VERSION }
+        }
+        _ => WalError::Corrupt { file, offset: 0, why: Damage::Header },
     })
 }
 

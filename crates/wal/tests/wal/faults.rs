@@ -211,6 +211,21 @@ fn empty_directories_and_directories_with_other_files_are_distinguished() {
 }
 
 #[test]
+fn damaged_headers_are_not_a_newer_format() {
+    let disk = MemoryDisk::new(1);
+    drop(create(&disk));
+    let file = disk.open(&directory().join("00000001.segment"), OpenOptions::ReadWrite).unwrap();
+    file.write_durable_at(9, &[1]).unwrap();
+    assert_eq!(open(&disk).unwrap().0.repairs().len(), 1, "a damaged version is restored");
+    let file = disk.open(&directory().join("00000001.segment"), OpenOptions::ReadWrite).unwrap();
+    file.write_durable_at(0, b"?").unwrap();
+    file.write_durable_at(4096 + 9, &[1]).unwrap();
+    assert!(matches!(open(&disk), Err(WalError::Corrupt { .. })));
+    let promises = quorate_wal::Promises::read(&disk, directory());
+    assert!(matches!(promises, Err(WalError::EndUnknown { .. })));
+}
+
+#[test]
 fn a_newer_format_is_refused_by_name() {
     let disk = MemoryDisk::new(1);
     drop(create(&disk));
