@@ -29,9 +29,9 @@ pub struct Config {
     /// (paper, section 8). The first leader of a group appends its configuration. Reads wait for
     /// this entry, and membership changes require it.
     pub entry_on_election: bool,
-    /// Fast failover: milliseconds within which a follower asks for pre-votes after its start, or
-    /// after the connection to its leader broke. It repeats them, also after a split vote, until an
-    /// election timeout has passed. 0 turns it off.
+    /// Fast failover: milliseconds within which a follower asks for pre-votes after its start, after
+    /// the connection to its leader broke, or after its leader stepped down. It repeats them, also
+    /// after a split vote, until an election timeout has passed. 0 turns it off.
     /// If the leader still works, its followers refuse and nothing changes. Requires `pre_vote`;
     /// conflicts with `lease_reads`.
     pub fast_failover_ms: u64,

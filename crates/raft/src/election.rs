@@ -11,6 +11,7 @@
 
 use alloc::collections::BTreeMap;
 
+use crate::StepDown;
 use crate::config::ElectionTimeout;
 use crate::message::Message;
 use crate::node::{Node, RoleState};
@@ -60,6 +61,25 @@ impl Node {
         }
     }
 
+    /// Steps down after an election timeout of trouble. Its followers have heard it until now, and would
+    /// wait for another one. A request for pre-votes tells them at once, since a leader sends none.
+    pub(crate) fn resign(&mut self, why: StepDown) {
+        self.step_down(why);
+        if self.config.fast_failover_ms > 0 {
+            self.request_pre_votes();
+        }
+    }
+
+    pub(crate) fn notice_resignation(&mut self, from: NodeId, message: &Message) {
+        if let Message::PreVoteRequest { campaign_term, .. } = *message
+            && campaign_term > self.term()
+            && self.leader() == Some(from)
+            && self.config.fast_failover_ms > 0
+        {
+            self.doubt_leader();
+        }
+    }
+
     /// Shortens the election timer, by a random amount so that members do not campaign together.
     fn hurry(&mut self) {
         self.hurry_after(0);
@@ -105,12 +125,16 @@ impl Node {
         self.hurry();
         let votes = BTreeMap::from([(self.config.id, true)]);
         self.role = RoleState::PreCandidate { votes };
+        self.request_pre_votes();
+        self.count_votes();
+    }
+
+    fn request_pre_votes(&mut self) {
         let campaign_term = self.term().next();
         let last = self.log.last_id();
         for voter in self.other_voters() {
             self.send(voter, Message::PreVoteRequest { campaign_term, last });
         }
-        self.count_votes();
     }
 
     /// Raises the term and requests votes, once our own vote is durable. Otherwise we could win,

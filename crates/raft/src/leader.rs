@@ -113,12 +113,12 @@ impl Node {
             return;
         }
         if self.config.check_quorum && !self.hears_quorum() {
-            return self.step_down(StepDown::QuorumLost);
+            return self.resign(StepDown::QuorumLost);
         }
         // With a single voter, no other member could take over.
         let is_needed = self.log.configuration().is_sole_voter(self.config.id);
         if self.disk_is_stalled() && !is_needed {
-            return self.step_down(StepDown::DiskStalled);
+            return self.resign(StepDown::DiskStalled);
         }
         self.give_up_overdue_snapshots();
         self.hand_over_to_preferred();

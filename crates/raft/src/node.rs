@@ -210,6 +210,7 @@ impl Node {
         if self.fault.is_some() || !ours || self.abstains_from(&message) {
             return;
         }
+        self.notice_resignation(from, &message);
         if !self.check_term(from, term, &message) {
             return;
         }
