@@ -368,6 +368,19 @@ impl Cluster {
         self.restart(id);
     }
 
+    pub(crate) fn reinstate(&mut self, leader: NodeId, id: NodeId) {
+        if !self.node(leader).may_reinstate(id) {
+            return self.say(&format!("{leader} may not reinstate {id}"));
+        }
+        self.propose(leader, &["reinstated".to_owned()]);
+        self.stabilize();
+        self.member(id).config.quarantined = false;
+        for member in self.members.keys().copied().collect::<Vec<_>>() {
+            self.told.insert((member, id), self.network.losses(id));
+            self.with(member, |node| node.reinstate(id));
+        }
+    }
+
     pub(crate) fn restart(&mut self, id: NodeId) {
         let now = self.now;
         let kept = self.member(id).disk.snapshot.last.index;

@@ -155,6 +155,8 @@ pub(crate) enum Verb {
     /// Does the same, and starts the member quarantined. The others are informed before they hear
     /// it.
     Rejoin { node: u64 },
+    /// Reinstates a quarantined member by an entry, if the leader may do that now.
+    Reinstate { leader: u64, node: u64 },
 
     /// Delivers the messages that are under way now.
     Deliver {
@@ -404,6 +406,7 @@ impl Script {
             Verb::Restart { node } => cluster.restart(NodeId(*node)),
             Verb::Wipe { node } => cluster.member(NodeId(*node)).lose_disk(),
             Verb::Rejoin { node } => cluster.rejoin(NodeId(*node)),
+            Verb::Reinstate { leader, node } => cluster.reinstate(NodeId(*leader), NodeId(*node)),
             other => self.run_network(other)?,
         }
         Ok(())
