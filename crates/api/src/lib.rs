@@ -14,3 +14,7 @@ mod slow;
 #[cfg(test)]
 mod test_member;
 pub mod traces;
+
+#[cfg(test)]
+#[global_allocator]
+static ALLOCATOR: quorate_fuzz::Counting = quorate_fuzz::Counting;

@@ -55,3 +55,7 @@ pub use queries::{RangeQuery, TxnQuery, WatchQuery};
 pub use quota::{Quota, QuotaStep};
 pub use recent::RecentKeys;
 pub use snapshots::Staged;
+
+#[cfg(test)]
+#[global_allocator]
+static ALLOCATOR: quorate_fuzz::Counting = quorate_fuzz::Counting;

@@ -508,3 +508,28 @@ fn the_size_of_the_index_follows_keys_revisions_and_compactions() {
     assert!(one > 0 && with_history > two);
     assert_eq!((two, compacted), (2 * one, one));
 }
+
+#[test]
+fn fuzz_commands() {
+    use quorate_kv::{Command::Txn, RequestOp, TxnRequest, auth::AuthCommand};
+    let inner = TxnRequest {
+        success: vec![RequestOp::Range(RangeRequest::default())],
+        ..Default::default()
+    };
+    let txn = Txn(TxnRequest { failure: vec![RequestOp::Txn(inner)], ..Default::default() });
+    let grant = AuthCommand::UserGrantRole { user: "user".into(), role: "role".into() };
+    let requester = Requester { user: "user".into(), auth_revision: 1 };
+    let samples = [
+        put("key", "value"),
+        compact(3),
+        publish("name"),
+        Command::KvAs { author: super::Author::Anonymous, command: txn },
+        Command::Auth { author: super::Author::Member, command: grant },
+        Command::Token(Token { requester, digest: [1; TOKEN_DIGEST_BYTES] }),
+    ];
+    quorate_fuzz::fuzz(1, &samples.map(|command| command.encode()), |input| {
+        let Ok(command) = Command::decode(input) else { return false };
+        assert_eq!(Command::decode(&command.encode()).ok(), Some(command));
+        true
+    });
+}

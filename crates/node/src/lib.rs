@@ -13,3 +13,7 @@ pub mod transport;
 pub mod url;
 
 pub use random::random_u64;
+
+#[cfg(test)]
+#[global_allocator]
+static ALLOCATOR: quorate_fuzz::Counting = quorate_fuzz::Counting;

@@ -41,3 +41,7 @@ const COMMIT: &str = env!("QUORATE_COMMIT");
 
 pub use quorate_api::{lease, machine};
 pub use quorate_node::{identity, runtime, tls, transport};
+
+#[cfg(test)]
+#[global_allocator]
+static ALLOCATOR: quorate_fuzz::Counting = quorate_fuzz::Counting;

@@ -72,6 +72,8 @@ mod directory;
 mod engine;
 mod error;
 mod export;
+#[cfg(test)]
+mod fuzz;
 mod import;
 mod jobs;
 mod lease;
@@ -103,3 +105,7 @@ pub use stored_kv::{Background, Home, Opened, StagedKv, StoredKv};
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
+
+#[cfg(test)]
+#[global_allocator]
+static ALLOCATOR: quorate_fuzz::Counting = quorate_fuzz::Counting;

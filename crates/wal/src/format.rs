@@ -464,4 +464,6 @@ fn as_u32(bytes: usize) -> u32 {
 }
 
 #[cfg(test)]
+mod fuzz;
+#[cfg(test)]
 mod tests;

@@ -113,3 +113,7 @@ pub use wal::{Prepared, Wal};
 
 /// The only group so far. Every record names its group.
 const GROUP: GroupId = GroupId(0);
+
+#[cfg(test)]
+#[global_allocator]
+static ALLOCATOR: quorate_fuzz::Counting = quorate_fuzz::Counting;

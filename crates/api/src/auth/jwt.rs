@@ -386,4 +386,15 @@ mod tests {
         let forged = forger.sign(&alice(), NOW_S).expect("a secret");
         assert_eq!(keys.verify(&forged, NOW_S), None);
     }
+
+    #[test]
+    fn fuzz_tokens() {
+        let keys = JwtKeys::new("HS256", None, Some(b"secret"), TTL_S).expect("a good key");
+        let token = keys.sign(&alice(), NOW_S).expect("a private key");
+        quorate_fuzz::fuzz(5, &[&token], |input| {
+            let is_valid = keys.verify(&String::from_utf8_lossy(input), NOW_S).is_some();
+            assert_eq!(is_valid, input == token.as_bytes());
+            is_valid
+        });
+    }
 }

@@ -121,4 +121,23 @@ mod tests {
         assert_eq!(error(&status), b"{\"code\":5,\"message\":\"gone\"}");
         assert_eq!(error_line(&status), b"{\"error\":{\"code\":5,\"message\":\"gone\"}}\n");
     }
+
+    #[test]
+    fn fuzz_json() {
+        use super::super::values::{Value, Values};
+        let sample =
+            br#"{"compare":[{"key":"YQ==","target":"MOD","mod_revision":"3"}],"x":[1.5,"\u00e9"],
+        "success":[{"request_txn":{"failure":[{"requestRange":{"limit":2,"keys_only":true}}]}}]}"#;
+        let kind = kind("etcdserverpb.TxnRequest");
+        quorate_fuzz::fuzz(5, &[sample], |input| {
+            let mut values = Values::default();
+            for piece in input.chunks(50) {
+                values.push(piece);
+                if matches!(values.next(1000), Value::TooLong | Value::Nonsense) {
+                    break;
+                }
+            }
+            to_message(kind.clone(), input).is_ok()
+        });
+    }
 }

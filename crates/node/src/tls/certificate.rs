@@ -308,4 +308,23 @@ mod tests {
         padded[serial] = 0;
         assert_eq!(revoked_serials(&padded), Some([BigUint::from(0x5678_u32)].into()));
     }
+
+    #[test]
+    fn fuzz_certificates() {
+        let made = Made::self_signed("name", &["localhost", "127.0.0.1"]);
+        let samples = [
+            CertificateDer::from_pem_slice(made.pem.as_bytes()).unwrap().to_vec(),
+            made.version_1(&made, [ECDSA_SHA256; 2], &always()),
+            CertificateRevocationListDer::from_pem_slice(made.revoke(7).as_bytes())
+                .unwrap()
+                .to_vec(),
+        ];
+        quorate_fuzz::fuzz(3, &samples, |input| {
+            let Some(it) = Certificate::parse(input) else {
+                return revoked_serials(input).is_some();
+            };
+            let _ = (it.common_name(), it.is_authority(), it.is_for(Usage::Client), it.validity());
+            true
+        });
+    }
 }

@@ -410,4 +410,15 @@ mod tests {
         seal(&mut bytes);
         assert_eq!(decode_answer(&bytes), Err(HandshakeError::UnknownVerdict(99)));
     }
+
+    #[test]
+    fn fuzz_handshakes() {
+        quorate_fuzz::fuzz(10, &[HELLO.encode()], |input| {
+            let Some(&(mut hello)) = input.first_chunk::<HELLO_BYTES>() else { return false };
+            let mut answer = *hello.first_chunk().expect("an answer is shorter");
+            seal(&mut answer);
+            hello.chunks_mut(HEAD_BYTES).for_each(seal);
+            decode_answer(&answer).is_ok() | Hello::decode(&hello).is_ok()
+        });
+    }
 }

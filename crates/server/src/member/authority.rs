@@ -290,4 +290,19 @@ mod tests {
         AuthorityRepair::default().received(&mut received);
         assert_eq!(received, sent);
     }
+
+    #[test]
+    fn fuzz_http2_frames() {
+        let now = tokio::time::Instant::now();
+        quorate_fuzz::fuzz(5, &[connection("run%2Fq.sock")], |input| {
+            let (mut repair, mut received) = (AuthorityRepair::default(), input.to_vec());
+            let mut policy = super::super::pings::PingPolicy::new(5000);
+            for piece in received.chunks_mut(37) {
+                repair.received(piece);
+                policy.received(piece, || now);
+            }
+            assert!(input.iter().zip(&received).all(|(old, new)| old == new || *old == b'%'));
+            received != input
+        });
+    }
 }

@@ -270,22 +270,15 @@ fn a_message_with_too_many_items_is_refused_before_it_is_decoded() {
     }
 }
 
-/// Truncated or damaged bytes decode to another message or to an error.
 #[test]
-fn damaged_bytes_never_panic() {
-    for message in messages() {
-        let bytes = encode(&envelope(message));
-        for end in 0..bytes.len() {
-            let _ = decode(Bytes::copy_from_slice(&bytes[..end]));
-        }
-        for at in 0..bytes.len() {
-            for value in [0, 1, 0x7f, 0x80, 0xff, bytes[at] ^ 0x08] {
-                let mut damaged = bytes.clone();
-                damaged[at] = value;
-                let _ = decode(damaged.into());
-            }
-        }
-    }
+fn fuzz_peer_messages() {
+    let samples: Vec<_> = messages().into_iter().map(|it| encode(&envelope(it))).collect();
+    quorate_fuzz::fuzz(1, &samples, |input| {
+        let decoded = super::decode(Bytes::copy_from_slice(input), ITEMS_MAX);
+        let Ok(Received::Raft(envelope)) = decoded else { return decoded.is_ok() };
+        assert_eq!(decode(encode(&envelope).into()), Ok(envelope));
+        true
+    });
 }
 
 #[test]

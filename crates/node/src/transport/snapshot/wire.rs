@@ -221,3 +221,14 @@ fn decode_reply(frame: Bytes) -> Result<Reply, CodecError> {
 fn is_announcement(envelope: &Envelope) -> bool {
     matches!(envelope.message, Message::InstallSnapshot { .. })
 }
+
+#[cfg(test)]
+#[test]
+fn fuzz_snapshot_frames() {
+    let part = WirePart::Chunk(wire::SnapshotChunk { number: 1, data: "data".into() });
+    let sample = wire::SnapshotPart { part: Some(part) }.encode_to_vec();
+    quorate_fuzz::fuzz(10, &[sample], |input| {
+        let frame = Bytes::copy_from_slice(input);
+        decode_reply(frame.clone()).is_ok() | decode_part(frame).is_ok()
+    });
+}

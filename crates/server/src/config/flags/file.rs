@@ -260,4 +260,19 @@ mod tests {
             assert_eq!(decode(bytes), None);
         }
     }
+
+    #[test]
+    fn fuzz_configuration_files() {
+        let samples = [
+            "name: a\nheartbeat-interval: 50\nelection-timeout: 500\npre-vote: no # off\nmax-request-bytes: 9999\n",
+            "listen-client-urls: &u http://[::1]:1,unix:///s\nadvertise-client-urls: *u\ncors: ['http://a']\n",
+            "initial-cluster: default=http://localhost:2380,b=http://b:2\npeer-transport-security:\n  auto-tls: false\n",
+            "memory-budget: 2GiB\nscrub-interval: 1h0.5m\nauto-compaction-retention: '5'\nauth-token-ttl: 9\n",
+            "{\"feature-gates\": \"InitialCorruptCheck=true\", \"grpc-keepalive-timeout\": 5000000000}",
+        ];
+        quorate_fuzz::fuzz(50, &samples, |input| {
+            let flags = Flags::from_file_bytes("f", input);
+            flags.is_ok_and(|flags| crate::config::ServerConfig::from_flags(&flags).is_ok())
+        });
+    }
 }
