@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use quorate_raft::NodeId;
 use thiserror::Error;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use super::handshake::{
@@ -16,6 +17,11 @@ use super::{Links, PeerIdentity, TransportConfig};
 use crate::socket::Socket;
 use crate::tls::{Stream, explain};
 use crate::url::Url;
+
+/// The least time for an attempt to connect, before another one begins beside it.
+const ATTEMPT_MIN: Duration = Duration::from_millis(300);
+/// Maximum simultaneous attempts.
+const ATTEMPTS_MAX: usize = 16;
 
 /// Connects to one peer.
 #[derive(Clone)]
@@ -74,6 +80,29 @@ impl Dialer {
             }
         }
         result
+    }
+
+    /// As `dial`, but begins further attempts while none has ended: an attempt whose bytes were lost
+    /// would hide the end of a partition until its timeout. Also returns how long the successful attempt
+    /// took, which is `expected` for the next call, so that slow links get a single attempt.
+    pub(super) async fn dial_repeatedly(
+        &self,
+        purpose: Purpose,
+        expected: Duration,
+    ) -> Result<(Stream, Accepted, Duration), DialError> {
+        let mut attempts = JoinSet::new();
+        loop {
+            if attempts.len() < ATTEMPTS_MAX {
+                let (dialer, began) = (self.clone(), Instant::now());
+                attempts.spawn(async move {
+                    let (stream, accepted) = dialer.dial(purpose).await?;
+                    Ok((stream, accepted, began.elapsed()))
+                });
+            }
+            if let Ok(ended) = timeout(ATTEMPT_MIN.max(expected * 2), attempts.join_next()).await {
+                return ended.and_then(Result::ok).unwrap_or(Err(DialError::Late));
+            }
+        }
     }
 
     pub(super) fn addresses(&self) -> Vec<Url> {

@@ -39,6 +39,8 @@ pub(super) struct Outbound {
     accepted: watch::Sender<Option<Accepted>>,
     /// The last reported error. A retry that fails in the same way is not reported again.
     reported: Option<String>,
+    /// How long the last successful attempt to connect took.
+    handshake: Duration,
 }
 
 /// Why there is no connection.
@@ -54,7 +56,14 @@ enum OutboundError {
 
 impl Outbound {
     pub(super) fn new(dialer: Dialer, queue: Arc<SendQueue>, inbound: Arc<Inbound>) -> Self {
-        Self { dialer, queue, inbound, accepted: watch::Sender::new(None), reported: None }
+        Self {
+            dialer,
+            queue,
+            inbound,
+            accepted: watch::Sender::new(None),
+            reported: None,
+            handshake: Duration::ZERO,
+        }
     }
 
     /// Follows the peer's answer to the handshake; `None` without a connection.
@@ -66,8 +75,9 @@ impl Outbound {
     pub(super) async fn run(mut self) {
         let mut pause_ms = self.dialer.config.reconnect_ms_min;
         loop {
-            match self.dialer.dial(Purpose::Messages).await {
-                Ok((stream, accepted)) => {
+            match self.dialer.dial_repeatedly(Purpose::Messages, self.handshake).await {
+                Ok((stream, accepted, handshake)) => {
+                    self.handshake = handshake;
                     pause_ms = self.dialer.config.reconnect_ms_min;
                     self.reported = None;
                     // Scripts in images for etcd wait for its message, which is the second half.
@@ -145,10 +155,10 @@ impl Outbound {
         // A task of its own: encoding a large message must not delay the small ones either. The set
         // ends it.
         let mut large = JoinSet::new();
-        let sending_large = sending();
+        let (sending_large, handshake) = (sending(), self.handshake);
         large.spawn(async move {
-            match sending_large.dialer.dial(Purpose::LargeMessages).await {
-                Ok((stream, _)) => sending_large.run(stream, Lane::Large).await,
+            match sending_large.dialer.dial_repeatedly(Purpose::LargeMessages, handshake).await {
+                Ok((stream, ..)) => sending_large.run(stream, Lane::Large).await,
                 Err(error) => error.into(),
             }
         });
