@@ -20,7 +20,7 @@ use tokio::time::{Instant, Sleep};
 
 use super::authority::AuthorityRepair;
 use super::ping_answers::PingAnswer;
-use super::pings::PingPolicy;
+use super::pings::{PREFACE, PingPolicy};
 
 /// Seconds of silence before TCP probes a client, as in Go.
 const IDLE_PROBE_S: u32 = 15;
@@ -34,7 +34,7 @@ const ACCEPTED_WAITING_MAX: usize = 16;
 const ACCEPT_PAUSE_MS: u64 = 100;
 /// TLS handshake timeout.
 const HANDSHAKE_MS_MAX: u64 = 10_000;
-/// How long a new connection may stay silent. After that, the limits of HTTP apply.
+/// How long a new connection may take to show its protocol. After that, the limits of HTTP apply.
 const SILENCE_MS_MAX: u64 = 30_000;
 
 /// The maximum number of connections on all client ports together.
@@ -89,8 +89,10 @@ pub(super) type ConnectionInfo = (ServedAt, CertificateName);
 /// A client's connection. It counts towards the limit until it is dropped.
 pub(super) struct ClientConnection {
     stream: Stream,
-    /// Closes the connection if the client stays silent. `None` after the first bytes.
+    /// Closes the connection if the client stays silent. `None` once its protocol is known.
     silence: Option<Pin<Box<Sleep>>>,
+    /// What has not arrived of the preface of HTTP/2.
+    preface: &'static [u8],
     pings: PingPolicy,
     ping_answer: PingAnswer,
     /// Only for a Unix socket.
@@ -236,6 +238,7 @@ impl ClientConnection {
         Self {
             stream,
             silence,
+            preface: PREFACE,
             pings,
             ping_answer: PingAnswer::new(),
             authority,
@@ -274,7 +277,11 @@ impl AsyncRead for ClientConnection {
                 this.silence.as_mut().is_some_and(|sleep| sleep.as_mut().poll(context).is_ready());
             return if late { Poll::Ready(Err(io::ErrorKind::TimedOut.into())) } else { read };
         }
-        this.silence = None;
+        // hyper waits for the rest of a preface without a limit.
+        match this.preface.strip_prefix(&buffer.filled()[before..]) {
+            Some(rest) if !rest.is_empty() => this.preface = rest,
+            _ => this.silence = None,
+        }
         if let Some(authority) = &mut this.authority {
             authority.received(&mut buffer.filled_mut()[before..]);
         }
@@ -330,6 +337,22 @@ impl AsyncWrite for ClientConnection {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn part_of_a_preface_does_not_end_the_deadline() {
+        use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+        for rest in [&PREFACE[1..], b"UT"] {
+            let (mut client, socket) = tokio::net::UnixStream::pair().unwrap();
+            let permit = Arc::new(Semaphore::new(1)).try_acquire_owned().unwrap();
+            let mut connection =
+                ClientConnection::new(Stream::Plain(Socket::Unix(socket)), permit, 0);
+            for (bytes, has_deadline) in [(&b"P"[..], true), (rest, false)] {
+                client.write_all(bytes).await.unwrap();
+                connection.read_exact(&mut bytes.to_vec()).await.unwrap();
+                assert_eq!(connection.silence.is_some(), has_deadline);
+            }
+        }
+    }
 
     /// There was a maximum of 10,000, which `ulimit -n` could not raise.
     #[test]
