@@ -3,7 +3,7 @@
 
 use std::fmt;
 
-use quorate_raft::NodeId;
+use quorate_raft::{Configuration, NodeId};
 use sha1::{Digest, Sha1};
 
 use crate::random::random_u64;
@@ -24,22 +24,30 @@ impl fmt::Display for ClusterId {
 /// The number also says whether the member knows of its loss, so that this cannot be forgotten:
 ///
 /// ```text
-///   | "QRB" 24 bits | random 40 bits |   a member that knows it lost its data
-///   |         random 64 bits         |   any other; never begins with "QRB"
+///   | "QRB" 24 bits | generation 20 bits | random 20 bits |   a member that knows it lost its data
+///   |                   random 64 bits                    |   any other; never begins like that
 /// ```
+///
+/// The generation starts at a random number, and rises with each further loss. The configuration
+/// records "QRV" in place of "QRB" to give such a member its vote back.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Incarnation(pub u64);
 
 impl Incarnation {
     /// "QRB".
     const REBORN: u64 = 0x51_52_42;
+    /// "QRV".
+    const REINSTATED: u64 = 0x51_52_56;
     const RANDOM_BITS: u32 = 40;
+    const GENERATIONS: u64 = 1 << 20;
+    /// Generations further apart are unrelated: commit a857804 draws them at random.
+    const GENERATIONS_APART_MAX: u64 = 64;
 
     /// Draws the incarnation of a new member.
     pub fn fresh() -> Self {
         loop {
             let drawn = Self(random_u64());
-            if !drawn.is_reborn() {
+            if drawn.generation().is_none() {
                 return drawn;
             }
         }
@@ -50,8 +58,41 @@ impl Incarnation {
         Self(Self::REBORN << Self::RANDOM_BITS | random_u64() >> (u64::BITS - Self::RANDOM_BITS))
     }
 
+    /// Draws the incarnation of a member that has lost the data of this one.
+    #[must_use]
+    pub fn successor(self) -> Self {
+        let Some(generation) = self.generation() else { return Self::reborn() };
+        let next = (generation + 1) % Self::GENERATIONS * Self::GENERATIONS;
+        Self((Self::REBORN << Self::RANDOM_BITS) + next + random_u64() % Self::GENERATIONS)
+    }
+
+    /// Whether both have lost data before, and `other` is a later directory of the member.
+    pub fn is_replaced_by(self, other: Self) -> bool {
+        self.generation().zip(other.generation()).is_some_and(|(own, other)| {
+            let distance = other.wrapping_sub(own) % Self::GENERATIONS;
+            (1..=Self::GENERATIONS_APART_MAX).contains(&distance)
+        })
+    }
+
+    /// What the configuration records when this reborn member regains its vote.
+    #[must_use]
+    pub fn reinstated(self) -> Self {
+        Self((Self::REINSTATED << Self::RANDOM_BITS) + self.0 % (1 << Self::RANDOM_BITS))
+    }
+
+    /// Whether the member with this incarnation has lost its data, and not regained its vote.
+    pub fn is_quarantined(self, member: NodeId, configuration: &Configuration) -> bool {
+        let recorded = configuration.members.get(&member).map(|it| Self(it.incarnation));
+        self.is_reborn() && recorded != Some(self.reinstated())
+    }
+
+    fn generation(self) -> Option<u64> {
+        let has_one = matches!(self.0 >> Self::RANDOM_BITS, Self::REBORN | Self::REINSTATED);
+        has_one.then_some(self.0 / Self::GENERATIONS % Self::GENERATIONS)
+    }
+
     /// Whether the member lost its data and knows it. It may have forgotten a vote, so it must not
-    /// take part in elections.
+    /// take part in elections until it is reinstated.
     pub fn is_reborn(self) -> bool {
         self.0 >> Self::RANDOM_BITS == Self::REBORN
     }
@@ -132,6 +173,18 @@ mod tests {
         assert!(!Incarnation::fresh().is_reborn());
         assert!(Incarnation(0x5152_4200_0000_0001).is_reborn());
         assert!(!Incarnation(0x5152_4300_0000_0001).is_reborn());
+    }
+
+    #[test]
+    fn later_directories_of_a_member_replace_earlier_ones() {
+        let first = Incarnation(0x5152_42FF_FFF0_0007);
+        assert_eq!(first.reinstated(), Incarnation(0x5152_56FF_FFF0_0007));
+        let second = first.reinstated().successor();
+        assert!(second.is_reborn() && !second.reinstated().is_reborn());
+        for later in [second, second.reinstated(), second.successor()] {
+            assert!(first.is_replaced_by(later) && !later.is_replaced_by(first));
+        }
+        assert!(!first.is_replaced_by(first.reinstated()));
     }
 
     #[test]

@@ -25,6 +25,8 @@ use crate::machine::{Alarm, AlarmAction, AlarmKind, Author, Command, KvMachine};
 /// How often a started member asks until all members answer. They may be starting, too.
 const START_ATTEMPTS_MAX: usize = 20;
 const START_PAUSE: Duration = Duration::from_millis(250);
+/// Interval at which a member looks for its own alarm.
+const ALARM_POLL: Duration = Duration::from_secs(1);
 /// Running checksums that differ once differ for ever. If the contents were equal, they are read
 /// again only after this time.
 const EQUAL_CONTENTS_TRUSTED: Duration = Duration::from_secs(60 * 60);
@@ -68,6 +70,34 @@ pub async fn check_for_corruption(
         }
     };
     tokio::join!(answer_peers(Arc::clone(&gate)), digests, contents);
+}
+
+/// Resolves when members have raised the alarm CORRUPT for this one, and most voters agree on other
+/// data. Clears that alarm if they agree with this member, as they do after its rebuild.
+pub async fn until_outvoted(handle: Handle<KvMachine>, info: Arc<ClusterInfo>) {
+    let (own, gate) = (info.member_id, Gate::new(handle, info));
+    let alarm = Alarm { kind: AlarmKind::Corrupt, member: own.0 };
+    loop {
+        sleep(ALARM_POLL).await;
+        let is_raised = move |machine: &KvMachine| machine.alarms().clears_itself(alarm);
+        if gate.read(true, is_raised).await != Ok(true) {
+            continue;
+        }
+        let began = Instant::now();
+        match Survey::of_contents(&gate).await.ok().and_then(|it| it.agrees_with_majority(own)) {
+            Some(false) => return,
+            Some(true) => {
+                let (author, action) = (Author::Member, AlarmAction::Deactivate);
+                if gate.propose(&Command::Alarm { author, action, alarm }).await.is_ok() {
+                    tracing::info!(
+                        "cleared the alarm CORRUPT: this member has the data of most voters"
+                    );
+                }
+            }
+            // All members read all keys for it, so it must not take most of their time.
+            None => sleep(began.elapsed() * 4).await,
+        }
+    }
 }
 
 async fn next_turn_as_leader(gate: &Gate, interval: Duration) {
@@ -154,8 +184,8 @@ async fn compare_contents(gate: &Gate) -> Result<Survey, ApiError> {
         tracing::error!(
             member,
             checksums = %survey,
-            "no majority has the data of this member; raising the alarm CORRUPT: compare \
-             `quorate endpoint hashkv --cluster`, and replace the member that is wrong"
+            "no majority has the data of this member; raising the alarm CORRUPT. If it stays, \
+             compare `quorate endpoint hashkv --cluster`, and replace the member that is wrong"
         );
         if let Err(status) = raise_alarm(gate, suspect).await {
             tracing::error!(member, error = status.message(), "cannot raise the alarm CORRUPT");

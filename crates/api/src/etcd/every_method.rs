@@ -104,7 +104,7 @@ async fn enable(handle: &Handle<KvMachine>) {
     }
 }
 
-async fn services(handle: &Handle<KvMachine>) -> Router {
+pub(super) async fn services(handle: &Handle<KvMachine>) -> Router {
     let clock = handle.read_local(|machine: &KvMachine| machine.hooks().lease_clock());
     let clock = clock.await.expect("it runs");
     let lessor = Lessor::start(LeaseConfig::new(1000, 7000), handle.clone(), clock);
@@ -125,7 +125,7 @@ fn text(headers: &http::HeaderMap) -> String {
 }
 
 /// Makes a call without a token, and returns the first answer: a message, or the text of an error.
-async fn call(services: &mut Router, path: &str, message: &[u8]) -> String {
+pub(super) async fn call(services: &mut Router, path: &str, message: &[u8]) -> String {
     let length = u32::try_from(message.len()).expect("a short message").to_be_bytes();
     let body = [&[0], &length[..], message].concat();
     let request = http::Request::post(path).header("content-type", "application/grpc");

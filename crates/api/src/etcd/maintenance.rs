@@ -30,6 +30,9 @@ const QUARANTINED: &str = "quorate: this member lost its data once and takes no 
 /// Status of an added voter that is still catching up.
 const WAITS_FOR_VOTE: &str = "quorate: this member gets its vote once it has caught up";
 
+/// With this metadata, a status also lists solved problems. Other tools would take them for failures.
+pub const NOTES_HEADER: &str = "quorate-notes";
+
 pub(super) struct MaintenanceService {
     pub(super) gate: Arc<Gate>,
     pub(super) backups: Backups,
@@ -110,7 +113,7 @@ pub(crate) fn storage_version(version: &str) -> String {
 #[tonic::async_trait]
 impl Maintenance for MaintenanceService {
     /// Answers from this member alone, so that it works when no other member does.
-    async fn status(&self, _: Request<wire::StatusRequest>) -> Reply<wire::StatusResponse> {
+    async fn status(&self, request: Request<wire::StatusRequest>) -> Reply<wire::StatusResponse> {
         let own = self.gate.info().member_id;
         let read = move |machine: &KvMachine| {
             let members = Members::of(machine);
@@ -127,10 +130,13 @@ impl Maintenance for MaintenanceService {
         let status = self.gate.status();
         let info = self.gate.info();
         let (_code, no_leader) = ApiError::NoLeader.code_and_text();
+        let repairs = self.gate.handle().metrics().repairs.get();
+        let repaired = format!("quorate: repairs since the start: {repairs}; check the disk");
         let problems = [
             (status.role.leader.is_none(), no_leader),
             (waits_for_vote, WAITS_FOR_VOTE),
-            (info.quarantined, QUARANTINED),
+            (info.quarantined || self.gate.handle().is_quarantined(), QUARANTINED),
+            (repairs > 0 && request.metadata().contains_key(NOTES_HEADER), &repaired),
         ];
         let problems = problems.into_iter().filter(|(exists, _)| *exists);
         let alarms = alarms.iter().map(|alarm| match alarm.member {

@@ -20,6 +20,8 @@ mod error;
 #[cfg(test)]
 mod every_method;
 mod format_level;
+#[cfg(test)]
+mod fuzz;
 mod gate;
 mod hash;
 mod kv;
@@ -57,17 +59,18 @@ pub use publish::publish_member;
 pub use watch::WatchLimits;
 
 pub use self::callers::CertificateName;
-pub use self::corruption::{CorruptionChecks, check_for_corruption};
+pub use self::corruption::{CorruptionChecks, check_for_corruption, until_outvoted};
 pub use self::counted::CountedServices;
 pub use self::direct::DirectCalls;
 pub use self::format_level::support_latest_format;
+pub use self::maintenance::NOTES_HEADER;
 pub use self::publish::{follow_upgrade, publish};
 
 use self::callers::{Callers, Guarded};
 use self::gate::Gate;
 pub(crate) use self::maintenance::{alarm_name, storage_version};
 pub use self::probe::Probe;
-pub use self::quota::enforce_quota;
+pub use self::quota::{enforce_quota, enforce_space};
 pub(crate) use self::request_bytes::RequestBytes;
 use self::transport_errors::InEtcdWords;
 pub use self::transport_errors::{DEADLINE_TEXT, TIMEOUT_HEADER, note_deadline, parse_timeout};
@@ -97,7 +100,7 @@ pub struct ClusterInfo {
     pub cluster_id: ClusterId,
     /// The ID of this member.
     pub member_id: NodeId,
-    /// This member has lost its data once, and takes no part in elections.
+    /// Report this member as quarantined, even if [`Handle::is_quarantined`] does not.
     pub quarantined: bool,
     /// The version of etcd to report, [`EMULATED_VERSION`] by default.
     pub emulated_version: String,

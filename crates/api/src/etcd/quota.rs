@@ -25,6 +25,16 @@ const ROOM_MS_MIN: u64 = 5000;
 /// Enforces the quota of this many bytes until the member stops. An alarm that a client has cleared
 /// comes back with the next write, as in etcd.
 pub async fn enforce_quota(handle: Handle<KvMachine>, info: Arc<ClusterInfo>, quota_bytes: u64) {
+    enforce_space(handle, info, quota_bytes, |_| false).await;
+}
+
+/// As [`enforce_quota`]. Also raises the alarm while `is_disk_full` holds, which gets the bytes in use.
+pub async fn enforce_space(
+    handle: Handle<KvMachine>,
+    info: Arc<ClusterInfo>,
+    quota_bytes: u64,
+    mut is_disk_full: impl FnMut(u64) -> bool,
+) {
     let member = info.member_id.0;
     let gate = Gate::new(handle, info);
     let mut quota = Quota::new(member, quota_bytes);
@@ -36,13 +46,14 @@ pub async fn enforce_quota(handle: Handle<KvMachine>, info: Arc<ClusterInfo>, qu
         let read = |machine: &KvMachine| {
             (machine.used_bytes(), machine.kv().revision(), Arc::clone(machine.alarms()))
         };
-        match gate.read(true, read).await {
+        match gate.handle().read_local_briefly(read).await.map_err(ApiError::from) {
             Ok((used_bytes, revision, alarms)) => {
                 if alarms.iter().any(|alarm| alarm == quota.alarm()) {
                     alarmed_at = Some(revision);
                 }
                 let was_cleared = alarmed_at == Some(revision);
-                let step = quota.step(used_bytes, &alarms);
+                let step = quota
+                    .step(if is_disk_full(used_bytes) { u64::MAX } else { used_bytes }, &alarms);
                 if step != Some(QuotaStep::Clear) {
                     room_since = None;
                 }
@@ -96,6 +107,11 @@ async fn take(
         return false;
     }
     match action {
+        AlarmAction::Activate if used_bytes < quota_bytes => tracing::error!(
+            used_bytes,
+            "the disk is nearly full: puts and new leases are refused; free some space, or delete keys \
+             and compact"
+        ),
         AlarmAction::Activate => tracing::error!(
             used_bytes,
             quota_bytes,

@@ -18,7 +18,6 @@ mod sampled;
 use std::sync::Arc;
 
 use prometheus_client::encoding::text::encode;
-use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::{Metric, Registry};
 use quorate_node::metrics::{PeerMetrics, RuntimeMetrics};
@@ -52,8 +51,6 @@ pub struct Metrics {
     pub grpc: GrpcMetrics,
     /// The memory budget.
     pub memory: MemoryMetrics,
-    /// Repairs of the member's data.
-    pub repairs: Counter,
 }
 
 /// Metrics that do not change while a member runs.
@@ -82,11 +79,6 @@ impl Metrics {
             peers: PeerMetrics::register(&mut registry, facts.member),
             grpc: GrpcMetrics::register(&mut registry, facts.extensive),
             memory: MemoryMetrics::register(&mut registry),
-            repairs: register(
-                &mut registry,
-                "quorate_repairs",
-                "Repairs of damaged data from a peer",
-            ),
             host: None,
             registry,
         }

@@ -9,6 +9,8 @@ use prometheus_client::registry::Registry;
 /// registered.
 #[derive(Clone, Debug)]
 pub struct RuntimeMetrics {
+    /// Repairs of the member's data, which its host counts.
+    pub repairs: Counter,
     pub(crate) log_appends: Histogram,
     pub(crate) store_jobs: Histogram,
     pub(crate) leader_changes: Counter,
@@ -23,6 +25,7 @@ impl Default for RuntimeMetrics {
         // etcd's buckets: from 1 ms to 8 s.
         let disk = || Histogram::new(exponential_buckets(0.001, 2.0, 14));
         Self {
+            repairs: Counter::default(),
             log_appends: disk(),
             store_jobs: disk(),
             leader_changes: Counter::default(),
@@ -64,6 +67,8 @@ impl RuntimeMetrics {
         registry.register("etcd_server_slow_read_indexes", help, metrics.slow_reads.clone());
         let help = "Linearizable reads that failed, except timeouts";
         registry.register("etcd_server_read_indexes_failed", help, metrics.failed_reads.clone());
+        let help = "Repairs of damaged or differing data since the program started";
+        registry.register("quorate_repairs", help, metrics.repairs.clone());
         metrics
     }
 

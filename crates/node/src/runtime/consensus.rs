@@ -12,7 +12,7 @@ use quorate_raft::{
     Configuration, DropReason, Entry, Member, NodeId, Payload, ProposalOutcome, Role, RoleStatus,
     StepDown,
 };
-use quorate_replica::{Action, Event, Host, HostConfig, Replica, StopCause};
+use quorate_replica::{Action, Event, Host, HostConfig, Reinstatement, Replica, StopCause};
 use tokio::time::{Sleep, sleep_until};
 
 use super::HostedMachine;
@@ -34,6 +34,8 @@ pub(super) struct Consensus<M: HostedMachine> {
     transport: Arc<dyn Transport>,
     clock: Clock,
     member: NodeId,
+    /// Whether any member is known to have lost its data.
+    has_reborn: bool,
 }
 
 /// The new record of a learner that was added to become a voter, once it is one.
@@ -62,7 +64,11 @@ impl<M: HostedMachine> Consensus<M> {
             promoted,
             is_reborn: |incarnation| Incarnation(incarnation).is_reborn(),
         };
-        Self { shared, host: Host::new(replica, config), transport, clock, member }
+        let host = Host::new(replica, config).with_reinstatement(Reinstatement {
+            reinstated: |incarnation| Incarnation(incarnation).reinstated().0,
+            is_replaced_by: |own, other| Incarnation(own).is_replaced_by(Incarnation(other)),
+        });
+        Self { shared, host, transport, clock, member, has_reborn: incarnation.is_reborn() }
     }
 
     pub(super) async fn run(mut self) -> Result<(), StopReason> {
@@ -99,6 +105,8 @@ impl<M: HostedMachine> Consensus<M> {
         let waiting_writes = self.shared.writes.waiting();
         let log_is_behind = waiting_writes >= self.shared.config.log_writes_waiting_max;
         self.host.begin(self.clock.now(), log_is_behind);
+        let reinstates = self.has_reborn && self.shared.reinstates.load(Ordering::Relaxed);
+        self.host.set_reinstating(reinstates && self.transport.peers_know_reinstatement());
         if inputs.is_empty() {
             self.host.event(Event::Tick);
         }
@@ -118,6 +126,7 @@ impl<M: HostedMachine> Consensus<M> {
                 }
                 Input::Read(read) => self.host.read(read),
                 Input::PeerConnected { peer, incarnation } => {
+                    self.has_reborn |= incarnation.is_reborn();
                     self.host.peer_connected(peer, incarnation.0);
                 }
                 Input::Disowned => self.host.disowned(),
@@ -131,7 +140,7 @@ impl<M: HostedMachine> Consensus<M> {
         let mut messages = Vec::new();
         let mut stop = None;
         let actions = self.host.take_actions();
-        self.shared.term.store(self.host.replica().status().role.term.0, Ordering::SeqCst);
+        self.shared.term.store(self.host.replica().node().term().0, Ordering::SeqCst);
         for action in actions {
             match action {
                 Action::Send(envelope) => messages.push(envelope),
@@ -193,6 +202,10 @@ impl<M: HostedMachine> Consensus<M> {
 
     fn publish_status(&self) {
         let replica = self.host.replica();
+        if self.shared.is_quarantined.load(Ordering::Relaxed) && !replica.node().is_quarantined() {
+            self.shared.is_quarantined.store(false, Ordering::Relaxed);
+            tracing::info!("this member has caught up after the loss of its data, and votes again");
+        }
         let readiness = replica.readiness();
         self.shared
             .readiness

@@ -2,7 +2,7 @@
 //! one outcome, and an unknown one is never reported as a failure.
 
 use std::future::Future;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::Duration;
 
@@ -57,6 +57,10 @@ pub(super) struct Shared<M: StateMachine> {
     pub(super) role: watch::Sender<RoleStatus>,
     pub(super) readiness: watch::Sender<Readiness>,
     pub(super) stopped: watch::Sender<Option<StopReason>>,
+    /// The first read that failed while [`Handle::failed_read`] waited.
+    pub(super) failed_read: watch::Sender<Option<StopReason>>,
+    pub(super) is_quarantined: AtomicBool,
+    pub(super) reinstates: AtomicBool,
     /// Set by [`Handle::lease_messages`].
     pub(super) lease_messages: OnceLock<mpsc::Sender<(NodeId, LeaseMessage)>>,
     /// Set by [`Handle::checksum_requests`].
@@ -323,6 +327,31 @@ impl<M: HostedMachine> Handle<M> {
     pub fn checksum_requests(&self, waiting_max: usize) -> Option<mpsc::Receiver<ChecksumRequest>> {
         let (sender, receiver) = mpsc::channel(waiting_max);
         self.shared.checksum_requests.set(sender).is_ok().then_some(receiver)
+    }
+
+    /// Whether this member has lost its data, and not regained its vote.
+    pub fn is_quarantined(&self) -> bool {
+        self.shared.is_quarantined.load(Ordering::Relaxed)
+    }
+
+    /// Sets whether this member, as the leader, gives quarantined members their votes back once they
+    /// have caught up. Off at first.
+    pub fn set_reinstating(&self, reinstates: bool) {
+        self.shared.reinstates.store(reinstates, Ordering::Relaxed);
+    }
+
+    /// Waits until old entries or records cannot be read. That usually stops the member at once. While
+    /// this call waits, and after it has returned, only the read fails, and the caller must stop the
+    /// member. So other requests can finish first.
+    pub async fn failed_read(&self) -> StopReason {
+        let mut failed = self.shared.failed_read.subscribe();
+        let reason = failed.wait_for(Option::is_some).await.ok().and_then(|it| it.clone());
+        reason.expect("the sender lives in `self`")
+    }
+
+    /// The metrics of the member's threads.
+    pub fn metrics(&self) -> &RuntimeMetrics {
+        &self.shared.metrics
     }
 
     /// The member's status after the last batch of events.

@@ -206,7 +206,7 @@ pub(super) fn run_reader<M: StateMachine>(
             }
             // The writer failed, and stops the member with the reason.
             Err(LogError::Wal(WalError::Poisoned)) => return Ok(()),
-            Err(error) => return Err(error.into()),
+            Err(error) => return shared.read_failed(error.into()),
         };
         shared.inputs.push(Input::Event(Event::EntriesLoaded { load: id, entries }));
         Ok(())

@@ -115,7 +115,7 @@ fn answer_to<A>(
 /// The history thread.
 pub(super) fn run<M: HostedMachine>(shared: &Shared<M>) -> Result<(), StopReason> {
     shared.finishes.handle_all(|query| {
-        query.finish().map_err(StopReason::machine)?;
+        query.finish().or_else(|error| shared.read_failed(StopReason::machine(error)))?;
         // Wakes the apply thread, which may now clean up what the state machine kept for the query.
         shared.applies.push(ApplyItem::Serve(Vec::new()));
         Ok(())

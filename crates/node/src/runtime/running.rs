@@ -101,6 +101,9 @@ pub enum StopReason {
          and --initial-cluster-state existing, or replace the member"
     )]
     Forgotten,
+    /// Most voters agree on other keys or values.
+    #[error("the keys or values of this member differ from those of most voters")]
+    Differs,
     /// A thread panicked. The panic message is on standard error.
     #[error(
         "the {thread} thread panicked: this is a bug in quorate, and standard error has the details"
@@ -168,6 +171,9 @@ where
         role: watch::Sender::new(replica.status().role),
         readiness: watch::Sender::new(replica.readiness()),
         stopped: watch::Sender::new(None),
+        failed_read: watch::Sender::new(None),
+        is_quarantined: replica.node().is_quarantined().into(),
+        reinstates: false.into(),
         lease_messages: OnceLock::new(),
         checksum_requests: OnceLock::new(),
         transport: OnceLock::new(),
@@ -290,6 +296,14 @@ impl<M: StateMachine> Drop for Running<M> {
 }
 
 impl<M: StateMachine> Shared<M> {
+    /// Leaves the stop to the caller of [`Handle::failed_read`], if there is one.
+    pub(super) fn read_failed(&self, reason: StopReason) -> Result<(), StopReason> {
+        if self.failed_read.borrow().is_some() {
+            return Ok(());
+        }
+        self.failed_read.send(Some(reason.clone())).map_err(|_| reason)
+    }
+
     /// Ends all threads. Keeps the first reason.
     pub(super) fn stop(&self, reason: StopReason) {
         // Closed before the reason is published, so that nothing is accepted after it.

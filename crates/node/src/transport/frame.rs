@@ -8,6 +8,8 @@
 //! TCP's own checksum misses a flipped bit in one of a few thousand damaged packets. Undetected, it
 //! could change an index or a term.
 
+use std::time::{Duration, Instant};
+
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use thiserror::Error;
 
@@ -126,6 +128,39 @@ pub(super) fn read_unchecked(
     Ok(Some(Unchecked { payload, checksum }))
 }
 
+/// Notices a frame whose length is damaged. The checksum would show that only after so many bytes,
+/// which takes hours if only heartbeats follow. A sender pauses only between frames, so the length is
+/// wrong if a valid frame begins after a pause. If a value in a frame ever looks like that, the
+/// message is sent again.
+#[derive(Default)]
+pub(super) struct Overrun {
+    /// The time of the last call, and the bytes received by then.
+    last: Option<(Instant, usize)>,
+    /// Where the bytes after the latest pause begin.
+    resumed_at: Option<usize>,
+}
+
+impl Overrun {
+    const PAUSE_MIN: Duration = Duration::from_millis(5);
+
+    /// Call this with the bytes of an incomplete frame, whenever more have arrived.
+    pub(super) fn is_evident(&mut self, incomplete: &[u8], now: Instant) -> bool {
+        if let Some((then, bytes)) = self.last.replace((now, incomplete.len()))
+            && now - then >= Self::PAUSE_MIN
+        {
+            self.resumed_at = Some(bytes);
+        }
+        let Some(mut rest) = self.resumed_at.map(|at| &incomplete[at..]) else { return false };
+        let (Ok(length), Ok(checksum)) = (rest.try_get_u32_le(), rest.try_get_u32_le()) else {
+            return false;
+        };
+        let Some(payload) = rest.get(..length as usize) else { return false };
+        self.resumed_at = None;
+        // Zeros look like an empty frame.
+        length > 0 && crc32c::crc32c(payload) == checksum
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -167,6 +202,19 @@ mod tests {
     }
 
     #[test]
+    fn a_frame_after_a_pause_reveals_a_wrong_length() {
+        let is_evident = |pause_ms, later: &[u8]| {
+            let (mut overrun, now) = (Overrun::default(), Instant::now());
+            let first = &framed(&[1; 90])[..20];
+            assert!(!overrun.is_evident(first, now));
+            overrun.is_evident(&[first, later].concat(), now + Duration::from_millis(pause_ms))
+        };
+        assert!(is_evident(100, &framed(b"heartbeat")));
+        assert!(!is_evident(0, &framed(b"part of a value")));
+        assert!(!is_evident(100, &[0; 30]) && !is_evident(100, &[1; 30]), "a slow link");
+    }
+
+    #[test]
     fn what_is_too_long_is_refused_before_it_is_received() {
         let mut buffer = BytesMut::from(&b"GET / HTTP/1.1\r\n"[..]);
         let length = u32::from_le_bytes(*b"GET ") as usize;
@@ -175,5 +223,24 @@ mod tests {
         let refused = write(&[0; 101], 100, &mut none);
         assert_eq!(refused, Err(FrameError::TooLong { length: 101, limit: 100 }));
         assert!(none.is_empty());
+    }
+
+    #[test]
+    fn fuzz_peer_frames() {
+        quorate_fuzz::fuzz(2, &[[framed(b"one"), framed(&[7; 40])].concat()], |input| {
+            let (mut buffer, mut frames) = (BytesMut::new(), 0);
+            let (mut overrun, mut now) = (Overrun::default(), Instant::now());
+            for piece in input.chunks(11) {
+                buffer.extend_from_slice(piece);
+                while let Ok(Some(_)) =
+                    read(&mut buffer, 1000).inspect_err(|_| overrun = Overrun::default())
+                {
+                    (overrun, frames) = (Overrun::default(), frames + 1);
+                }
+                now += Overrun::PAUSE_MIN;
+                overrun.is_evident(&buffer, now);
+            }
+            frames > 1
+        });
     }
 }

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::BytesMut;
 use quorate_raft::{Configuration, Message, NodeId};
@@ -16,12 +16,12 @@ use tokio::time::timeout;
 
 use super::checksums;
 use super::codec::{CodecError, Received, decode};
-use super::frame::{FrameError, Unchecked, read_unchecked};
+use super::frame::{FrameError, Overrun, Unchecked, read_unchecked};
 use super::handshake::{
     Accepted, HEAD_BYTES, HandshakeError, Hello, MAGIC, Purpose, Refusal, TAIL_BYTES, VERSION,
     encode_answer,
 };
-use super::known::recoveries;
+use super::known::{Known, recoveries};
 use super::off_runtime::{self, SMALL_BYTES_MAX};
 use super::roster::{self, Roster};
 use super::snapshot::{SnapshotReceiver, send_state};
@@ -61,6 +61,8 @@ struct Senders {
     admitted: Configuration,
     /// The latest configuration, for members that request it.
     latest: Configuration,
+    /// The version of the configuration in the log.
+    logged: u64,
     /// The incarnation with which each peer connected last, since this process started.
     incarnations: BTreeMap<NodeId, Incarnation>,
     /// The connections of each peer. A new one replaces the old one for the same purpose, which the
@@ -77,7 +79,11 @@ impl Senders {
         let seen = self.incarnations.get(&sender).copied();
         let recorded = self.admitted.members.get(&sender).map(|member| member.incarnation);
         let recorded = recorded.filter(|&recorded| recorded != 0).map(Incarnation);
-        seen.filter(|seen| seen.is_reborn()).or(recorded).or(seen)
+        let is_news = |seen: &Incarnation| {
+            seen.is_quarantined(sender, &self.admitted)
+                && !recorded.is_some_and(|it| seen.is_replaced_by(it))
+        };
+        seen.filter(is_news).or(recorded).or(seen)
     }
 
     /// Ends the connections of this peer.
@@ -89,9 +95,15 @@ impl Senders {
         }
     }
 
-    fn other_voters(&self, own: NodeId) -> impl Iterator<Item = NodeId> {
-        let Configuration { voters, outgoing, .. } = &self.admitted;
-        voters.union(outgoing).copied().filter(move |&voter| voter != own)
+    /// Whether only a minority of the voters is quarantined if this sender is, too.
+    fn can_quarantine(&self, own: PeerIdentity, sender: NodeId) -> bool {
+        let voters = self.admitted.voters.union(&self.admitted.outgoing);
+        let others: Vec<_> = voters.copied().filter(|&voter| voter != own.member).collect();
+        let is_lost =
+            |&&id: &&NodeId| id != sender && self.expected(id).is_some_and(Incarnation::is_reborn);
+        let lost = others.iter().filter(is_lost).count()
+            + usize::from(own.incarnation.is_quarantined(own.member, &self.admitted));
+        !self.admitted.is_voter(sender) || lost < others.len() / 2
     }
 }
 
@@ -112,6 +124,8 @@ pub(super) enum InboundError {
     Refused(Refusal),
     #[error(transparent)]
     Frame(#[from] FrameError),
+    #[error("a frame is shorter than its length says: the network lost or changed bytes")]
+    Overrun,
     #[error(transparent)]
     Codec(#[from] CodecError),
     #[error("a message from {from:x} to {to:x} arrived on a connection from {sender:x}")]
@@ -149,9 +163,10 @@ impl Inbound {
     }
 
     /// Sets the members to admit, and the latest configuration.
-    pub(super) fn configure(&self, admitted: Configuration, latest: Configuration) {
+    pub(super) fn configure(&self, admitted: Configuration, known: &Known) {
         let mut senders = self.lock();
-        (senders.admitted, senders.latest) = (admitted, latest);
+        (senders.admitted, senders.latest) = (admitted, known.latest_alone().clone());
+        senders.logged = known.logged_version();
         // Ends the connection of a peer whose incarnation is not the recorded one, unless it is
         // known to have lost its data since.
         let Senders { admitted, incarnations, reported, .. } = &mut *senders;
@@ -199,8 +214,10 @@ impl Inbound {
 
     async fn serve(self: Arc<Self>, stream: Socket, tls: Option<TlsServer>, remote: Address) {
         let Ok(_permit) = self.connections.try_acquire() else {
-            let limit = self.config.inbound_connections_max;
-            tracing::warn!(%remote, limit, "rejected peer connection: too many connections");
+            if let Some(unreported) = self.rejections.report() {
+                let limit = self.config.inbound_connections_max;
+                tracing::warn!(%remote, limit, unreported, "rejected peer connection: too many connections");
+            }
             return;
         };
         let deadline = Duration::from_millis(self.config.handshake_timeout_ms);
@@ -346,7 +363,7 @@ impl Inbound {
             return Ok(());
         }
         self.admit_member(hello)?;
-        self.admit_incarnation(hello.sender, hello.incarnation)
+        self.admit_incarnation(hello)
     }
 
     fn admit_member(&self, hello: &Hello) -> Result<(), Refusal> {
@@ -365,26 +382,25 @@ impl Inbound {
     /// Admits one incarnation of a member: the recorded one, or else the first that connects. An
     /// incarnation that knows of its loss of data replaces it, and the earlier one is refused from
     /// then on.
-    fn admit_incarnation(&self, sender: NodeId, incarnation: Incarnation) -> Result<(), Refusal> {
-        let mut senders = self.lock();
+    fn admit_incarnation(&self, hello: &Hello) -> Result<(), Refusal> {
+        let (&Hello { sender, incarnation, .. }, mut senders) = (hello, self.lock());
         if let Some(expected) = senders.expected(sender)
             && expected != incarnation
-            && !incarnation.is_reborn()
+            && (!incarnation.is_reborn() || incarnation.is_replaced_by(expected))
         {
             return Err(Refusal::OtherIncarnation { theirs: expected.0 });
         }
         if incarnation.is_reborn() && senders.incarnations.get(&sender) != Some(&incarnation) {
-            let own = self.identity.member;
-            let mut lost = usize::from(self.identity.incarnation.is_reborn());
-            let minority = senders.other_voters(own).count() / 2;
-            let others = senders.other_voters(own).filter(|&voter| voter != sender);
-            lost += others.filter_map(|id| senders.expected(id)).filter(|i| i.is_reborn()).count();
-            if senders.admitted.is_voter(sender) && lost >= minority {
-                return Err(Refusal::TooManyReborn);
+            // An older log does not show which members have their votes back.
+            let is_current = hello.configuration <= senders.logged;
+            if is_current && incarnation.is_quarantined(sender, &senders.admitted) {
+                if !senders.can_quarantine(self.identity, sender) {
+                    return Err(Refusal::TooManyReborn);
+                }
+                tracing::warn!(peer = %hex(sender), "peer rejoined after losing its data");
             }
             // Messages from before the loss must not be delivered any more.
             senders.disconnect(sender);
-            tracing::warn!(peer = %hex(sender), "peer rejoined after losing its data");
             self.inbox.reborn(sender);
         }
         senders.incarnations.insert(sender, incarnation);
@@ -424,10 +440,11 @@ impl Inbound {
         sender: NodeId,
         incarnation: Incarnation,
     ) -> Result<(), InboundError> {
-        let mut buffer = BytesMut::new();
+        let (mut buffer, mut overrun) = (BytesMut::new(), Overrun::default());
         let bytes_received = self.links.metrics.received_from(sender);
         loop {
             while let Some(frame) = read_unchecked(&mut buffer, self.config.frame_bytes_max)? {
+                overrun = Overrun::default();
                 let items_max = self.config.message_items_max;
                 let received = if frame.length() <= SMALL_BYTES_MAX {
                     open(frame, items_max)?
@@ -447,6 +464,9 @@ impl Inbound {
                         self.inbox.deliver_lease_message(sender, message);
                     }
                 }
+            }
+            if !buffer.is_empty() && overrun.is_evident(&buffer, Instant::now()) {
+                return Err(InboundError::Overrun);
             }
             // An incomplete frame has reserved the room for its rest.
             if buffer.len() < READ_BYTES {

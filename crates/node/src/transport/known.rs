@@ -80,6 +80,10 @@ impl Known {
         if self.log_has_latest() { &self.logged } else { &self.received }
     }
 
+    pub(super) fn logged_version(&self) -> u64 {
+        self.logged.version
+    }
+
     fn log_has_latest(&self) -> bool {
         self.logged.version >= self.received.version && !self.logged.members.is_empty()
     }

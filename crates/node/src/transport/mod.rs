@@ -92,6 +92,11 @@ pub trait Transport: Send + Sync + 'static {
         Vec::new()
     }
 
+    /// Whether the connected members know that a member which lost its data can regain its vote.
+    fn peers_know_reinstatement(&self) -> bool {
+        false
+    }
+
     /// Starts to send a snapshot to this member, unless one is being sent already. Returns whether
     /// snapshots can be sent to it at all. [`Inbox::snapshot_sent`] reports the outcome.
     fn send_snapshot(&self, _to: NodeId, _snapshot: Box<dyn OutgoingSnapshot>) -> bool {
@@ -344,7 +349,7 @@ impl PeerTransport {
 
     fn apply(&self, known: &Known) {
         let members = known.combined();
-        self.inbound.configure(members.clone(), known.latest_alone().clone());
+        self.inbound.configure(members.clone(), known);
         self.peers.configure(known, &members);
     }
 }
@@ -375,6 +380,11 @@ impl Transport for PeerTransport {
 
     fn connected(&self) -> Vec<NodeId> {
         self.peers.connected()
+    }
+
+    fn peers_know_reinstatement(&self) -> bool {
+        // No release has one without the other.
+        self.peers.connected_support(handshake::Purpose::Repair)
     }
 
     fn send_snapshot(&self, to: NodeId, snapshot: Box<dyn OutgoingSnapshot>) -> bool {

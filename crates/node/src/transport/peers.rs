@@ -131,6 +131,13 @@ impl Peers {
         }
     }
 
+    /// Whether no connected peer lacks this purpose.
+    pub(super) fn connected_support(&self, purpose: Purpose) -> bool {
+        self.lock()
+            .values()
+            .all(|peer| peer.accepted.borrow().is_none_or(|it| it.supports(purpose)))
+    }
+
     pub(super) fn dialer(&self, id: NodeId) -> Option<Dialer> {
         self.lock().get(&id).map(|peer| peer.dialer.clone())
     }

@@ -5,6 +5,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use hyper_util::rt::TokioIo;
+use quorate_api::etcd::NOTES_HEADER;
 use quorate_api::proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use quorate_api::proto::etcdserverpb::{StatusRequest, StatusResponse};
 use quorate_node::socket::Socket;
@@ -228,7 +229,9 @@ impl Client {
     ) -> Result<Option<StatusResponse>, EndpointError> {
         let limit = Instant::now() + Duration::from_millis(self.config.probe_timeout_ms);
         let mut maintenance = MaintenanceClient::new(connection);
-        match timeout_at(limit.min(deadline), maintenance.status(StatusRequest {})).await {
+        let mut request = tonic::Request::new(StatusRequest {});
+        request.metadata_mut().insert(NOTES_HEADER, 1.into());
+        match timeout_at(limit.min(deadline), maintenance.status(request)).await {
             Ok(Ok(status)) => Ok(Some(status.into_inner())),
             Ok(Err(status)) if status.message() == NO_USER_TEXT => Ok(None),
             Ok(Err(status)) => Err(EndpointError::of_first_status(endpoint.clone(), &status)),

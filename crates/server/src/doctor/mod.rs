@@ -141,7 +141,10 @@ fn alarms(cluster: &ClusterFacts) -> Vec<Finding> {
             [member] => format!("{member} reports: {error}"),
             members => format!("{} members report: {error}", members.len()),
         };
-        Finding::failure(problem, remedy)
+        match error.contains("repairs since the start") {
+            true => Finding::warning(problem, remedy),
+            false => Finding::failure(problem, remedy),
+        }
     };
     reporters.into_iter().map(finding).collect()
 }

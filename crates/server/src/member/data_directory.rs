@@ -145,6 +145,11 @@ pub(super) fn first_configuration(config: &ServerConfig) -> Configuration {
     }
 }
 
+/// Whether the owner of this log has lost its data, and not regained its vote.
+pub(super) fn is_quarantined(owner: wal::Identity, log: &Recovered) -> bool {
+    Incarnation(owner.incarnation).is_quarantined(NodeId(owner.member), log.configuration())
+}
+
 /// A member that was added later has no name before its first start.
 fn name_and_urls(member: &Description) -> String {
     let urls = Url::list(&member.peer_urls);

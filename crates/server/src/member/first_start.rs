@@ -19,11 +19,27 @@ const ASKING_MS_MAX: u64 = 1000;
 /// A running member tries to connect more often than this.
 const CALLERS_MS: u64 = 1000;
 
-/// Checks that this member belongs to no running cluster.
+/// With fewer members, the others are no quorum.
+const REJOINING_MEMBERS_MIN: usize = 3;
+
+/// Whether this member has lost its data, and returns to the running cluster of its flags.
 ///
 /// # Errors
-/// A running cluster knows this member.
-pub(super) async fn check(
+/// A running cluster knows this member, and it cannot return by itself.
+pub(super) async fn must_rejoin(
+    config: &ServerConfig,
+    listeners: &[PeerListener],
+    links: &Links,
+) -> Result<bool, JoinError> {
+    let may = config.auto_rejoin && config.members.len() >= REJOINING_MEMBERS_MIN;
+    match check(config, listeners, links).await {
+        Err(JoinError::DataLost { cluster, .. }) if may && cluster == config.cluster => Ok(true),
+        checked => checked.map(|()| false),
+    }
+}
+
+/// Checks that this member belongs to no running cluster.
+async fn check(
     config: &ServerConfig,
     listeners: &[PeerListener],
     links: &Links,

@@ -371,7 +371,7 @@ fn find(config: &ServerConfig, roster: &Roster) -> Option<Joined> {
     let incarnation = match known.incarnation {
         0 => Incarnation::fresh(),
         // The member has run before, so its data was lost.
-        _ => Incarnation::reborn(),
+        lost => Incarnation(lost).successor(),
     };
     let (cluster, configuration) = (roster.cluster, roster.configuration.clone());
     Some(Joined { cluster, member, incarnation, configuration })

@@ -8,6 +8,7 @@ mod connections;
 mod data_directory;
 mod discovery;
 mod first_start;
+mod healing;
 mod host;
 mod joining;
 mod memory;
@@ -18,11 +19,13 @@ mod ports;
 mod reachability;
 mod readiness;
 mod recovery;
+mod rejoin;
 mod remedy;
 mod repair;
 mod restore;
 mod scrub;
 mod signals;
+mod space;
 mod traces;
 
 use std::cell::Cell;
@@ -35,7 +38,7 @@ use std::time::Duration;
 use quorate_api::auth::{Authentication, JwtError};
 use quorate_api::etcd::{
     ApiLimits, ClusterInfo, Health, WatchLimits, check_for_corruption, compact_by_itself,
-    enforce_quota, routes_with,
+    routes_with, until_outvoted,
 };
 use quorate_api::http::Access;
 use quorate_api::lease::{LeaseConfig, Lessor};
@@ -58,8 +61,10 @@ use tokio::sync::watch;
 use authentication::authentication;
 use clients::{ClientListener, ClientServices, serve_clients};
 use connections::{ConnectionLimit, raise_file_limit};
+use data_directory::is_quarantined;
 pub use data_directory::{DataDirectory, DataDirectoryError};
 pub use discovery::{DiscoveryError, DnsError, discover};
+use healing::Healer;
 pub use joining::{JoinError, Joined};
 use joining::{StoredList, ask_once, join, load_joined, store_joined};
 use ports::{Bound, Ports};
@@ -84,9 +89,6 @@ const STOPPED_AS_REMOVED: &str =
     "member stopped: the member has been permanently removed from the cluster";
 /// How long a stopping member waits for its current requests.
 const DRAIN_MS_MAX: u64 = 500;
-
-/// Repairs in one run of the program. After that, the disk is not trusted any more.
-const REPAIRS_MAX: u64 = 3;
 
 /// Why a member did not start. Each message is one line that names the remedy.
 #[derive(Debug, Error)]
@@ -148,8 +150,8 @@ impl StartError {
     }
 }
 
-/// Runs a member until it is asked to stop, or fails. If its data is damaged, it repairs the data from
-/// a peer and continues.
+/// Runs a member until it is asked to stop, or fails. If its data is damaged or its disk is full, it
+/// continues once that is mended.
 ///
 /// # Errors
 /// The member did not start.
@@ -168,27 +170,24 @@ pub fn run(config: &ServerConfig) -> Result<StopReason, StartError> {
         is_asked.set(true);
         name
     });
-    let (mut config, mut links) = (config.clone(), Links::default());
-    for repairs in 0..REPAIRS_MAX {
-        let ended = run_once(&config, &mut links, repairs, &mut stop);
-        let Some(damage) = repair::damage(&ended).filter(|_| config.auto_repair && !is_asked.get())
-        else {
+    let mut healer = Healer::new(config.clone());
+    loop {
+        let ended = run_once(&mut healer, &mut stop);
+        if is_asked.get() {
             return ended;
-        };
-        let repaired = runtime.block_on(async {
+        }
+        let healed = runtime.block_on(async {
             tokio::select! {
-                repaired = repair::repair(&config, &links, damage) => Some(repaired),
+                healed = healer.heal(&ended) => Some(healed),
                 _ = &mut stop => None,
             }
         });
-        match repaired {
-            // That flag was meant for the start by the operator only.
-            Some(true) => config.force_new_cluster = false,
+        match healed {
+            Some(true) => {}
             Some(false) => return ended,
             None => return Ok(StopReason::Asked),
         }
     }
-    run_once(&config, &mut links, REPAIRS_MAX, stop)
 }
 
 fn new_runtime() -> io::Result<tokio::runtime::Runtime> {
@@ -197,12 +196,10 @@ fn new_runtime() -> io::Result<tokio::runtime::Runtime> {
 
 /// Starts the member and runs it until it stops. Leaves the certificates for peers in `links`.
 fn run_once(
-    config: &ServerConfig,
-    links: &mut Links,
-    repairs: u64,
+    Healer { config, links, repairs, .. }: &mut Healer,
     signal: impl Future<Output = &'static str>,
 ) -> Result<StopReason, StartError> {
-    let (runtime, mut damage) = (new_runtime()?, None);
+    let (config, runtime, mut damage) = (&*config, new_runtime()?, None);
     let running = runtime.block_on(async {
         let authentication = authentication(&config.auth)?;
         // Bind before writing anything: a member that fails to start must not leave data behind.
@@ -220,21 +217,28 @@ fn run_once(
         };
         let metrics = Arc::new(Metrics::with_host(Arc::new(config.clone()), &facts));
         links.metrics = metrics.peers.clone();
-        metrics.repairs.inc_by(repairs);
+        *repairs += u64::from(!data.log.repairs().is_empty());
+        metrics.runtime.repairs.inc_by(*repairs);
         let (log, identity) = (data.log.reader(), data.log.identity());
         let traces = Traces::start(config.traces.as_ref())?;
         let (running, leases) =
             start_member(config, data, &known, (peers, links.clone()), &metrics)?;
-        let scrubber =
-            Scrubber { handle: running.handle().clone(), log, identity, links: links.clone() };
+        let handle = running.handle().clone();
+        let outvoted = until_outvoted(handle.clone(), Arc::new(info.clone()));
+        let scrubber = Scrubber { handle: handle.clone(), log, identity, links: links.clone() };
         let stop = async {
-            tokio::select! {
-                signal = signal => tracing::info!(signal, "stopping"),
-                reason = scrubber.find_damage(config) => {
-                    tracing::error!(%reason, "stopping, because scrubbing found damage");
-                    damage = Some(reason);
+            let reason = tokio::select! {
+                signal = signal => {
+                    tracing::info!(signal, "stopping");
+                    return Stop::Asked;
                 }
-            }
+                reason = handle.failed_read() => reason,
+                reason = scrubber.find_damage(config), if config.auto_repair => reason,
+                () = outvoted, if config.auto_repair => StopReason::Differs,
+            };
+            tracing::error!(%reason, "stopping, because the data of this member is unusable");
+            damage = Some(reason);
+            Stop::ForRepair
         };
         let observers = (metrics, traces.tracer());
         serve(config, (info, authentication), &running, leases, clients, observers, stop).await;
@@ -254,13 +258,14 @@ async fn open_data(
     links: &Links,
 ) -> Result<(DataDirectory, Configuration), StartError> {
     if !DataDirectory::has_log(config)? {
-        if config.initial_state == InitialState::Existing {
+        if config.initial_state == InitialState::Existing
+            || first_start::must_rejoin(config, listeners, links).await?
+        {
             let joined = join(config, listeners, links).await?;
             store_joined(&config.data_directory, &joined.configuration)
                 .map_err(DataDirectoryError::from)?;
             return Ok((DataDirectory::join(config, &joined)?, joined.configuration));
         }
-        first_start::check(config, listeners, links).await?;
     } else if config.force_new_cluster {
         force_new_cluster(config.directories()).await?;
     }
@@ -299,10 +304,11 @@ fn start_member(
     (listeners, links): (Vec<PeerListener>, Links),
     metrics: &Metrics,
 ) -> Result<(Running<KvMachine>, Arc<LeaseClock>), StartError> {
-    if data.incarnation.is_reborn() {
+    let quarantined = is_quarantined(data.log.identity(), &data.recovered);
+    if quarantined {
         tracing::warn!(
             "this member lost its data once: it replicates and serves data, but takes no part in \
-             elections until it is replaced"
+             elections until it has caught up (with --auto-rejoin=false: until it is replaced)"
         );
     }
     let identity = data.log.identity();
@@ -327,7 +333,7 @@ fn start_member(
         pre_vote: config.pre_vote,
         fast_failover_ms,
         lease_reads,
-        quarantined: incarnation.is_reborn(),
+        quarantined,
         proposal_timeout_ms: request_timeout_ms,
         read_timeout_ms: request_timeout_ms,
         catch_up_bytes_per_second_max: config.catch_up_bytes_per_second,
@@ -365,6 +371,7 @@ fn start_member(
         Arc::new(PeerTransport::start(&limits, &links, identity, known, listeners, &inbox))
     })?;
     running.handle().set_callers_runtime(tokio::runtime::Handle::current());
+    running.handle().set_reinstating(config.auto_rejoin);
     Ok((running, leases))
 }
 
@@ -414,6 +421,13 @@ fn flush_config(config: &ServerConfig) -> FlushConfig {
 /// Maximum number of bytes that encoding a command adds to a request.
 const COMMAND_OVERHEAD_BYTES: usize = 4096;
 
+/// Why a member that could still serve stops.
+#[derive(PartialEq, Eq)]
+enum Stop {
+    Asked,
+    ForRepair,
+}
+
 /// Serves clients until the member is asked to stop or fails, then finishes the current requests.
 async fn serve(
     config: &ServerConfig,
@@ -422,7 +436,7 @@ async fn serve(
     leases: Arc<LeaseClock>,
     clients: Vec<ClientListener>,
     (metrics, tracer): (Arc<Metrics>, Option<RequestTracer>),
-    stop: impl Future<Output = ()>,
+    stop: impl Future<Output = Stop>,
 ) {
     let handle = running.handle();
     let info = Arc::new(info);
@@ -452,16 +466,18 @@ async fn serve(
     }
     let mut chores = tokio::task::JoinSet::new();
     chores.spawn(compact_by_itself(handle.clone(), Arc::clone(&info), config.auto_compaction));
-    if let Some(quota_bytes) = config.quota_bytes {
-        chores.spawn(enforce_quota(handle.clone(), Arc::clone(&info), quota_bytes));
-    }
+    chores.spawn(space::enforce(config.clone(), handle.clone(), Arc::clone(&info)));
     chores.spawn(check_for_corruption(handle.clone(), Arc::clone(&info), config.corruption_checks));
     let budget = config.memory_budget;
     chores.spawn(memory::keep_budget(handle.clone(), budget, limit, metrics.memory.clone()));
     chores.spawn(announce(config.clone(), handle.clone(), info, health.clone()));
     tokio::select! {
-        () = stop => {
+        why = stop => {
             health.set(false).await;
+            if why == Stop::ForRepair {
+                // A member that hands over refuses proposals, so its clients move first.
+                drain(&stopping, &mut servers).await;
+            }
             if !handle.connected_peers().is_empty() {
                 running.hand_over(HAND_OVER_MS_MAX).await;
             }
@@ -476,7 +492,14 @@ async fn serve(
     }
     chores.abort_all();
     health.set(false).await;
-    let _ = stopping.send(true);
+    drain(&stopping, &mut servers).await;
+}
+
+/// Closes the ports for clients, and waits for the current requests.
+async fn drain(stopping: &watch::Sender<bool>, servers: &mut tokio::task::JoinSet<()>) {
+    if stopping.send_replace(true) {
+        return;
+    }
     let drained = async { while servers.join_next().await.is_some() {} };
     // Streams such as watches do not end by themselves.
     let _ = tokio::time::timeout(Duration::from_millis(DRAIN_MS_MAX), drained).await;
@@ -488,7 +511,7 @@ fn cluster_info(config: &ServerConfig, data: &DataDirectory) -> ClusterInfo {
     ClusterInfo {
         cluster_id: ClusterId(identity.cluster),
         member_id: NodeId(identity.member),
-        quarantined: data.incarnation.is_reborn(),
+        quarantined: false,
         emulated_version: config.emulated_version.clone(),
         limits: ApiLimits {
             request_bytes_max: config.request_bytes_max,

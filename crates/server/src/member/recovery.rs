@@ -30,7 +30,7 @@ use quorate_raft::{Configuration, Entry, EntryId, NodeId, Payload, Persist, Reco
 use quorate_wal::{self as wal, Wal, WalConfig, WalError};
 use thiserror::Error;
 
-use super::data_directory::{LOG_DIRECTORY, STORE_DIRECTORY};
+use super::data_directory::{LOG_DIRECTORY, STORE_DIRECTORY, is_quarantined};
 use crate::config::{Directories, Url};
 pub(crate) use inspection::Inspection;
 use preview::Preview;
@@ -222,13 +222,13 @@ impl Recovery {
         let Some(owner) = Wal::owner(&RealDisk, &log_directory)? else {
             return Err(RecoveryError::NoLog { directory: log_parent.display().to_string() });
         };
-        if Incarnation(owner.incarnation).is_reborn() && !last_survivor {
-            return Err(RecoveryError::Reborn);
-        }
         let wal::Identity { cluster, member, .. } = owner;
         let disk = Arc::new(RealDisk);
         let config = WalConfig::default();
         let (log, recovered) = Wal::open(disk, &log_directory, cluster, member, config)?;
+        if is_quarantined(owner, &recovered) && !last_survivor {
+            return Err(RecoveryError::Reborn);
+        }
         if recovered.configuration().members.is_empty() {
             return Err(RecoveryError::Empty);
         }
@@ -280,7 +280,7 @@ impl Recovery {
     pub fn check(&self, members: &[KnownMember]) -> Result<(), RecoveryError> {
         let configuration = self.recovered.configuration();
         let recoveries = configuration.recoveries();
-        let lost_its_data = Incarnation(self.log.identity().incarnation).is_reborn();
+        let lost_its_data = is_quarantined(self.log.identity(), &self.recovered);
         // A member that lost its data has no vote.
         let own = (!lost_its_data).then_some(NodeId(self.log.identity().member));
         let mut up: Vec<NodeId> = own.into_iter().collect();
@@ -324,7 +324,7 @@ impl Recovery {
         let survivor = NodeId(identity.member);
         let mut forced = self.recovered.force_sole_voter(survivor);
         let written = forced.entries.last().expect("a recovery writes an entry").id;
-        if Incarnation(identity.incarnation).is_reborn() {
+        if is_quarantined(identity, &self.recovered) {
             // The member may vote again: in the recovered cluster, its forgotten votes do not
             // matter.
             let identity = wal::Identity { incarnation: Incarnation::fresh().0, ..identity };

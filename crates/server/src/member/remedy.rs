@@ -46,6 +46,7 @@ pub fn after_stop(reason: &StopReason) -> &'static str {
         StopReason::Fault(fault) => {
             matches!(fault, Fault::AcknowledgedEntryLost { .. } | Fault::TermBehindLog { .. })
         }
+        StopReason::Differs => true,
         StopReason::Log(error) => matches!(**error, LogError::Wal(WalError::Corrupt { .. })),
         StopReason::Machine(MachineError::Store(error)) => return of_store(error),
         _ => false,

@@ -17,18 +17,13 @@ use quorate_database::{Alarm, AlarmKind, Database, DatabaseConfig, MachineError}
 use quorate_disk::{Disk, DiskError, RealDisk};
 use quorate_node::description::Description;
 use quorate_node::identity::Incarnation;
-use quorate_node::runtime::{LogError, StopReason};
 use quorate_node::transport::{Links, PeerIdentity, PeerState, StateError, TransportConfig};
 use quorate_raft::{Configuration, EntryId, NodeId, Recovered};
 use quorate_replica::StateMachine as _;
-use quorate_store::StoreError;
 use quorate_wal::{Identity, Promises, WalConfig, WalError};
 use thiserror::Error;
 
-use super::StartError;
-use super::data_directory::{
-    DataDirectoryError, LOG_DIRECTORY, STORE_DIRECTORY, first_configuration,
-};
+use super::data_directory::{STORE_DIRECTORY, first_configuration};
 use super::recovery::fresh_log::{self, remove};
 use crate::config::{ServerConfig, Url};
 
@@ -36,7 +31,7 @@ const NEW_STORE_DIRECTORY: &str = "store.repairing";
 /// Peers are asked again for this long, besides two election timeouts. They may have to elect a
 /// leader, commit this member's last entry, and flush it.
 const PATIENCE: Duration = Duration::from_secs(8);
-const PAUSE: Duration = Duration::from_millis(250);
+pub(super) const PAUSE: Duration = Duration::from_millis(250);
 
 /// Why a peer's state did not repair this member.
 #[derive(Debug, Error)]
@@ -57,26 +52,31 @@ enum RepairError {
     Disk(#[from] DiskError),
 }
 
-/// The damage that ended a member or its start, if a repair would remove it.
-pub(super) fn damage(ended: &Result<StopReason, StartError>) -> Option<&dyn std::error::Error> {
-    match ended {
-        Ok(StopReason::Log(error))
-            if matches!(**error, LogError::Wal(WalError::Corrupt { .. })) =>
-        {
-            Some(error)
+/// What happens to data that is replaced.
+#[derive(Clone, Copy)]
+pub(super) enum OldData {
+    Remove,
+    /// It may hold the only copy of something, so it stays as `NAME.discarded` until the next time.
+    Keep,
+}
+
+impl OldData {
+    /// Durably frees the name of a directory.
+    pub(super) fn clear(self, parent: &Path, name: &str) -> Result<(), DiskError> {
+        let (old, kept) = (parent.join(name), parent.join(format!("{name}.discarded")));
+        if matches!(self, Self::Keep) && RealDisk.exists(&old)? {
+            remove(&kept)?;
+            RealDisk.rename(&old, &kept)?;
+            tracing::warn!(directory = %kept.display(), "kept the old data; you can remove it");
         }
-        Err(StartError::Data(DataDirectoryError::Log(error @ WalError::Corrupt { .. }))) => {
-            Some(error)
-        }
-        Ok(StopReason::Machine(error) | StopReason::Apply { error, .. })
-        | Err(StartError::Data(DataDirectoryError::Store(error))) => match error {
-            // Not a store beyond its log: that log has lost entries, and with them its promises.
-            MachineError::Store(StoreError::BehindLog { .. }) => Some(error),
-            MachineError::Store(cause) if cause.is_corrupt() => Some(error),
-            _ => None,
-        },
-        _ => None,
+        remove(&old)?;
+        RealDisk.sync_directory(parent)
     }
+}
+
+/// How long a member waits for its peers.
+pub(super) fn patience(config: &ServerConfig) -> Duration {
+    PATIENCE + Duration::from_millis(config.election_timeout_ms) * 2
 }
 
 /// The other members and their addresses.
@@ -100,16 +100,10 @@ pub(super) async fn ask(
 pub(super) async fn repair(
     config: &ServerConfig,
     links: &Links,
-    damage: &dyn std::error::Error,
+    promises: &Promises,
+    damage: &str,
+    old: OldData,
 ) -> bool {
-    let promises =
-        match Promises::read(&RealDisk, &config.directories().log_parent.join(LOG_DIRECTORY)) {
-            Ok(promises) => promises,
-            Err(error) => {
-                tracing::error!(%error, "cannot repair the data of this member");
-                return false;
-            }
-        };
     let peers = match promises.configuration.members.is_empty() {
         true => peers(&first_configuration(config), promises.identity),
         false => peers(&promises.configuration, promises.identity),
@@ -119,13 +113,13 @@ pub(super) async fn repair(
     }
     tracing::warn!(%damage, "the data of this member is damaged; repairing it from a peer");
     let began = Instant::now();
-    let patience = PATIENCE + Duration::from_millis(config.election_timeout_ms) * 2;
     let (new_store, mut errors) =
         (config.data_directory.join(NEW_STORE_DIRECTORY), BTreeMap::new());
-    while began.elapsed() < patience {
+    while began.elapsed() < patience(config) {
         for (&id, urls) in &peers {
             let peer = format!("{:x}", id.0);
-            let Err(error) = repair_from(config, links, &promises, (id, urls), &new_store).await
+            let Err(error) =
+                repair_from(config, links, promises, (id, urls), &new_store, old).await
             else {
                 let took = began.elapsed();
                 tracing::warn!(
@@ -153,6 +147,7 @@ async fn repair_from(
     promises: &Promises,
     peer: (NodeId, &[Url]),
     new_store: &Path,
+    old: OldData,
 ) -> Result<(), RepairError> {
     let mut state = ask(links, promises.identity, peer).await?;
     if !promises.are_kept_by(state.meta.last) {
@@ -176,9 +171,8 @@ async fn repair_from(
             WalConfig::default(),
         )
     })?;
-    let store = config.data_directory.join(STORE_DIRECTORY);
-    remove(&store)?;
-    RealDisk.rename(new_store, &store)?;
+    old.clear(&config.data_directory, STORE_DIRECTORY)?;
+    RealDisk.rename(new_store, &config.data_directory.join(STORE_DIRECTORY))?;
     Ok(RealDisk.sync_directory(&config.data_directory)?)
 }
 

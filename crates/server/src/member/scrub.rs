@@ -9,22 +9,21 @@ use std::time::{Duration, Instant};
 
 use quorate_api::machine::KvMachine;
 use quorate_kv::{History as _, KvEvent, RecordId, Revision};
-use quorate_node::identity::Incarnation;
 use quorate_node::runtime::{Handle, LogError, MachineError, StopReason};
 use quorate_node::transport::Links;
-use quorate_raft::{Entry, LogIndex};
-use quorate_wal::{Identity, WalError, WalReader};
+use quorate_store::Store;
+use quorate_wal::{Identity, WalReader};
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
 use super::data_directory::{LOG_DIRECTORY, STORE_DIRECTORY};
+use super::rejoin::can_elect;
 use super::repair::{ask, peers};
 use crate::config::ServerConfig;
 
 const BYTES_PER_SECOND_MAX: f64 = 4.0 * 1024.0 * 1024.0;
-/// What one step reads of the log, and of the store.
-const STEP_LOG_BYTES: usize = 256 << 10;
-const STEP_RECORDS: usize = 64;
+/// Records or pages that one step reads.
+const STEP_ITEMS: usize = 64;
 /// The time before the first pass, and before a pass that could not finish is repeated.
 const DELAY_MAX: Duration = Duration::from_secs(600);
 
@@ -46,7 +45,7 @@ impl Scrubber {
     /// Resolves with the first damage.
     pub(super) async fn find_damage(&self, config: &ServerConfig) -> StopReason {
         let interval = config.scrub_interval;
-        if interval.is_zero() || !config.auto_repair {
+        if interval.is_zero() {
             return std::future::pending().await;
         }
         let mut pause = interval.min(DELAY_MAX);
@@ -64,11 +63,7 @@ impl Scrubber {
         let began = Instant::now();
         let members = self.handle.read(|machine| machine.configuration().clone());
         let members = members.await.map_err(not_now)?;
-        let has_vote =
-            |id| members.members.get(id).is_some_and(|it| !Incarnation(it.incarnation).is_reborn());
-        let others =
-            members.voters.iter().filter(|id| id.0 != self.identity.member && has_vote(*id));
-        if members.is_joint() || others.count() <= members.voters.len() / 2 {
+        if !can_elect(&members, |id| id.0 != self.identity.member) {
             return Err(Interrupted::NotNow);
         }
         let peers = peers(&members, self.identity);
@@ -80,40 +75,47 @@ impl Scrubber {
             [directories.log_parent.join(LOG_DIRECTORY), directories.data.join(STORE_DIRECTORY)];
         spawn_blocking(move || both.iter().for_each(|it| evict(it))).await.map_err(not_now)?;
         self.scrub_log(peers.len()).await?;
-        self.scrub_store(peers.len()).await?;
+        self.scrub_records(peers.len()).await?;
+        self.scrub_pages(peers.len()).await?;
         tracing::info!(took = ?began.elapsed(), "scrubbed log and store: no damage");
         Ok(())
     }
 
     async fn scrub_log(&self, peers: usize) -> Result<(), Interrupted> {
-        let status = self.handle.status();
-        let (mut next, last) = (LogIndex(1), status.commit.min(status.durable));
-        while next <= last {
+        for segment in self.log.segments() {
             let log = self.log.clone();
-            match spawn_blocking(move || log.read(next, last, STEP_LOG_BYTES))
-                .await
-                .map_err(not_now)?
-            {
-                Ok(entries) => {
-                    next = LogIndex(next.0 + entries.len() as u64);
-                    self.rest(entries.iter().map(Entry::size_bytes).sum(), peers).await?;
-                }
-                Err(WalError::OutOfRange { after, .. }) => next = next.max(after).next(),
-                Err(error) => return Err(Interrupted::Damage(LogError::Wal(error).into())),
+            let read = spawn_blocking(move || log.scrub(segment)).await.map_err(not_now)?;
+            let bytes = read.map_err(|error| Interrupted::Damage(LogError::Wal(error).into()))?;
+            self.rest(bytes, peers).await?;
+        }
+        Ok(())
+    }
+
+    /// Looked up for each step, because a snapshot may replace it.
+    async fn store(&self) -> Result<Arc<Store>, Interrupted> {
+        self.handle.read_local_briefly(|machine| Arc::clone(machine.store())).await.map_err(not_now)
+    }
+
+    async fn scrub_pages(&self, peers: usize) -> Result<(), Interrupted> {
+        for first in (0..).step_by(STEP_ITEMS) {
+            let store = self.store().await?;
+            let step = move || (first..).take(STEP_ITEMS).map(|page| store.scrub(page)).sum();
+            let read: Result<Option<usize>, _> = spawn_blocking(step).await.map_err(not_now)?;
+            match read.map_err(|error| Interrupted::Damage(StopReason::Machine(error.into())))? {
+                Some(bytes) => self.rest(bytes, peers).await?,
+                None => break,
             }
         }
         Ok(())
     }
 
-    async fn scrub_store(&self, peers: usize) -> Result<(), Interrupted> {
-        // Looked up for each step, because a snapshot may replace it.
-        let store = || self.handle.read_local_briefly(|machine| Arc::clone(machine.store()));
-        let through = store().await.map_err(not_now)?.state().revision;
+    async fn scrub_records(&self, peers: usize) -> Result<(), Interrupted> {
+        let through = self.store().await?.state().revision;
         let mut next = RecordId::first_of(Revision(0));
         loop {
-            let store = store().await.map_err(not_now)?;
+            let store = self.store().await?;
             let read = spawn_blocking(move || {
-                store.slice(next, through, STEP_RECORDS).map_err(|error| {
+                store.slice(next, through, STEP_ITEMS).map_err(|error| {
                     let error =
                         store.failure().map_or(MachineError::History(error), MachineError::Store);
                     Interrupted::Damage(StopReason::Machine(error))

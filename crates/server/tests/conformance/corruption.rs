@@ -32,7 +32,7 @@ fn restore(cluster: &Cluster, index: usize, file: &str) {
 
 /// Starts three members from backups in which one key had these values, one after the other.
 async fn restored(usual: &[&str], odd: &[&str], flags: &[&'static str]) -> Cluster {
-    let mut cluster = Cluster::prepare(3, &[QUICK, flags].concat());
+    let mut cluster = Cluster::prepare(3, &[QUICK, &["--auto-repair=false"], flags].concat());
     for (values, members) in [(usual, 0..ODD), (odd, ODD..3)] {
         let old = Cluster::start_with(1, QUICK).await;
         for value in values {
@@ -88,6 +88,15 @@ async fn a_member_with_another_value_is_found_at_its_start_and_can_be_removed() 
     cluster.cluster(0).member_remove(MemberRemoveRequest { id }).await.expect("a majority is left");
     until("the alarm to end", async || corrupt(&cluster).await == Some(Vec::new())).await;
     cluster.put(0, "a", "b").await;
+}
+
+#[tokio::test]
+async fn a_member_with_another_value_is_rebuilt_and_clears_its_alarm() {
+    let cluster = restored(&["right"], &["wrong"], &["--auto-repair=true"]).await;
+    until("the rebuild", async || cluster.log(ODD).contains("cleared the alarm CORRUPT")).await;
+    cluster.put(ODD, "a", "b").await;
+    assert_eq!(cluster.get(ODD, "key").await.expect("it serves"), Some(b"right".to_vec()));
+    assert!(cluster.data_directory(ODD).join("store.discarded").exists());
 }
 
 #[tokio::test]

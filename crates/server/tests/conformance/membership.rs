@@ -272,7 +272,7 @@ async fn one_member_is_enough_to_reject_a_removed_member() {
 /// logs have its incarnation.
 #[tokio::test]
 async fn a_member_that_lost_its_data_is_recognised_from_the_log() {
-    let mut cluster = Cluster::start_with(3, QUICK).await;
+    let mut cluster = Cluster::start_with(3, &[QUICK, &["--auto-rejoin=false"]].concat()).await;
     cluster.put(0, "kept", "value").await;
     wait_until_recorded(&cluster).await;
     for index in 0..3 {

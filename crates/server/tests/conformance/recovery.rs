@@ -162,7 +162,7 @@ fn three(rest: &str) -> bool {
 /// lost.
 #[tokio::test]
 async fn the_last_survivor_is_recovered_though_it_has_no_vote() {
-    let mut cluster = Cluster::start_with(3, QUICK).await;
+    let mut cluster = Cluster::start_with(3, &[QUICK, &["--auto-rejoin=false"]].concat()).await;
     for number in 0..30 {
         cluster.put(number % 3, &format!("key{number:02}"), "value").await;
     }

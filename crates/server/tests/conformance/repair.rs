@@ -5,7 +5,7 @@ use std::os::unix::fs::FileExt as _;
 
 use crate::bad_input::{REFUSED, assert_no_panic};
 use crate::cluster::Cluster;
-use crate::process::until;
+use crate::process::{quorate, run, until};
 
 const FLAGS: &[&str] =
     &["--heartbeat-interval=50", "--election-timeout=500", "--memory-budget=8MiB"];
@@ -90,6 +90,34 @@ async fn scrubbing_finds_damage_in_a_running_member() {
     }
     let metrics = crate::http_client::get(&cluster.client_address(0), "/metrics").await.body;
     assert!(metrics.contains("\nquorate_repairs_total 2\n"));
+    let mut status = quorate();
+    status.args(["--endpoints", &cluster.client_address(0), "status"]);
+    let shown = run(status).await.stdout;
+    assert!(shown.contains("repairs since the start: 2"), "{shown}");
+    assert_eq!(cluster.status(0).await.expect("it is up").errors, [""; 0], "other tools see none");
+}
+
+/// Each election after the first needs the vote of a member that lost its disk.
+#[tokio::test]
+async fn members_that_lose_their_disks_in_turn_regain_their_votes() {
+    let mut cluster = Cluster::start_with(3, FLAGS).await;
+    for round in 0..5 {
+        let member = round % 3;
+        cluster.put(member, &format!("key{round}"), "value").await;
+        cluster.kill(member);
+        fs::remove_dir_all(cluster.data_directory(member)).expect("removed");
+        cluster.start_member(member);
+        let votes = async || cluster.log(member).matches("votes again").count() > round / 3;
+        until("the vote", votes).await;
+        let leader = cluster.leader().await;
+        cluster.kill(leader);
+        cluster.leader().await;
+        cluster.start_member(leader);
+        cluster.wait_until_it_serves(leader).await;
+        cluster.wait_until_it_serves(member).await;
+        assert_eq!(cluster.everything(member, "key").await.len(), round + 1);
+    }
+    assert_no_panic(&cluster);
 }
 
 /// With that state, it would help to elect a leader that lacks an acknowledged write (NATS 2.12.1).

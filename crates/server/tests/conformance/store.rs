@@ -282,7 +282,7 @@ async fn leads(cluster: &Cluster, member: usize) -> bool {
 /// It may have forgotten its votes, so it returns without a vote.
 #[tokio::test]
 async fn a_member_that_lost_its_data_gets_it_back_from_the_others_and_never_leads() {
-    let mut cluster = Cluster::start_with(3, SHORT_LOG).await;
+    let mut cluster = Cluster::start_with(3, &[SHORT_LOG, &["--auto-rejoin=false"]].concat()).await;
     // A leader is the hardest case, because the others rely on its promises.
     let wiped = cluster.leader().await;
     for number in 0..300 {
@@ -338,7 +338,7 @@ async fn a_member_that_lost_its_data_gets_it_back_from_the_others_and_never_lead
 /// report the problem.
 #[tokio::test]
 async fn without_enough_votes_members_report_that_there_is_no_leader() {
-    let mut cluster = Cluster::start_with(3, SHORT_LOG).await;
+    let mut cluster = Cluster::start_with(3, &[SHORT_LOG, &["--auto-rejoin=false"]].concat()).await;
     cluster.put(0, "before", "value").await;
     let leader = cluster.leader().await;
     let (wiped, other) = ((leader + 1) % 3, (leader + 2) % 3);

@@ -98,12 +98,22 @@ impl Survey {
         self.alarms.iter().any(|alarm| alarm == Alarm { kind: AlarmKind::Corrupt, member })
     }
 
+    /// Whether the member has the answer of most voters. `None` without either answer.
+    pub(super) fn agrees_with_majority(&self, member: NodeId) -> Option<bool> {
+        let common = self.answers.values().find(|answer| self.has_majority(answer))?;
+        Some(self.answers.get(&member)? == common)
+    }
+
+    fn has_majority(&self, answer: &(Revision, u64)) -> bool {
+        let voters = &self.configuration.voters;
+        let votes = voters.iter().filter(|&voter| self.answers.get(voter) == Some(answer));
+        votes.count() > voters.len() / 2
+    }
+
     /// If any answers differ, the members whose answer is not that of a majority of the voters.
     pub(super) fn suspects(&self) -> Vec<NodeId> {
-        let voters = &self.configuration.voters;
         let is_trusted = |answer| {
-            let votes = voters.iter().filter(|&voter| self.answers.get(voter) == Some(answer));
-            votes.count() > voters.len() / 2 || self.answers.values().all(|other| other == answer)
+            self.has_majority(answer) || self.answers.values().all(|other| other == answer)
         };
         let suspects = self.answers.iter().filter(|&(_, answer)| !is_trusted(answer));
         suspects.map(|(&member, _)| member).collect()

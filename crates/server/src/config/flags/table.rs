@@ -81,7 +81,8 @@ const FLAGS: &[Flag] = &[
     text("name", "default", "name of this member"),
     text("data-dir", "", "data directory (default: ${name}.etcd)"),
     text("wal-dir", "", "directory of the log (default: the data directory)"),
-    switch("auto-repair", "true", "replace a damaged log or store by the data of a peer"),
+    switch("auto-repair", "true", "repair damaged data from a peer; wait out a full disk"),
+    switch("auto-rejoin", "true", "let a member that lost its data rejoin and vote again"),
     duration("scrub-interval", "24h", "reread all data this often to find damage (0: never)"),
     text(
         "memory-budget",

@@ -131,6 +131,8 @@ pub struct ServerConfig {
     pub corruption_checks: CorruptionChecks,
     /// Whether damaged data is replaced by that of a peer: `--auto-repair`.
     pub auto_repair: bool,
+    /// Whether a member that lost its data returns by itself, and regains its vote: `--auto-rejoin`.
+    pub auto_rejoin: bool,
     /// The pause between two readings of all data; zero for none: `--scrub-interval`.
     pub scrub_interval: Duration,
     /// Memory for index, connections and caches: `--memory-budget`.
@@ -216,10 +218,8 @@ impl ServerConfig {
         flags: &Flags,
         has_data: impl FnOnce(Directories<'_>) -> bool,
     ) -> Result<Self, ConfigError> {
-        let name = flags.value("name").to_owned();
-        if name.is_empty() {
-            return Err(ConfigError::NameEmpty);
-        }
+        let name = Some(flags.value("name")).filter(|name| !name.is_empty());
+        let name = name.ok_or(ConfigError::NameEmpty)?.to_owned();
         let listen_peer_urls = listen_urls(flags, "listen-peer-urls")?;
         let listen_client_urls = listen_urls(flags, "listen-client-urls")?;
         let http = HttpOptions::from_flags(flags)?;
@@ -267,6 +267,7 @@ impl ServerConfig {
             quota_bytes: flags.value("quota-backend-bytes").parse().ok().filter(|&bytes| bytes > 0),
             corruption_checks: corruption_checks(flags)?,
             auto_repair: flags.is_on("auto-repair"),
+            auto_rejoin: flags.is_on("auto-rejoin"),
             scrub_interval: flags.duration("scrub-interval")?,
             memory_budget: MemoryBudget::from_flags(flags)?,
             log: LogOptions::from_flags(flags)?,

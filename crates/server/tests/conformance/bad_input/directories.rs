@@ -94,7 +94,7 @@ async fn a_directory_in_use_is_refused_and_its_member_keeps_running() {
 /// The member may have forgotten its votes, but the others know its incarnation.
 #[tokio::test]
 async fn a_member_that_lost_its_data_is_rejected_and_the_others_keep_serving() {
-    let mut cluster = Cluster::start_with(3, QUICK).await;
+    let mut cluster = Cluster::start_with(3, &[QUICK, &["--auto-rejoin=false"]].concat()).await;
     cluster.put(0, "kept", "value").await;
     let leader = cluster.leader().await;
     let wiped = (leader + 1) % 3;

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use super::{FAULT, QUICK, REFUSED, assert_contains, assert_no_panic, refused, skipped};
+use crate::cluster::proto::etcdserverpb::DeleteRangeRequest;
 use crate::cluster::{Cluster, put};
 use crate::process::until;
 
@@ -141,12 +142,12 @@ impl Drop for SmallDisk {
 }
 
 #[tokio::test]
-async fn a_full_disk_stops_the_member_and_loses_nothing() {
+async fn without_auto_repair_a_full_disk_stops_the_member_and_loses_nothing() {
     // Less than a segment, then one segment and a part of the next.
     const TOO_SMALL: u64 = 8;
     const ONE_SEGMENT: u64 = 24;
     const ROOM: u64 = 300;
-    let mut cluster = Cluster::prepare(1, QUICK);
+    let mut cluster = Cluster::prepare(1, &[QUICK, &["--auto-repair=false"]].concat());
     let Some(disk) = SmallDisk::mount(&cluster.data_directory(0), TOO_SMALL) else {
         skipped("only root can make a small disk");
         return;
@@ -189,6 +190,35 @@ async fn a_full_disk_stops_the_member_and_loses_nothing() {
         assert!(found.as_deref() == Some(value.as_bytes()), "{key} was acknowledged");
     }
     cluster.put(0, "room", "again").await;
+    assert_no_panic(&cluster);
+    drop(cluster);
+    drop(disk);
+}
+
+#[tokio::test]
+async fn a_member_continues_when_its_full_disk_has_room_again() {
+    let mut cluster = Cluster::prepare(1, QUICK);
+    let Some(disk) = SmallDisk::mount(&cluster.data_directory(0), 200) else {
+        skipped("only root can make a small disk");
+        return;
+    };
+    cluster.start_member(0);
+    cluster.wait_until_it_serves(0).await;
+    cluster.put(0, "kept", "value").await;
+    let filler = cluster.data_directory(0).join("filler");
+    let mut file = fs::File::create(&filler).expect("a file");
+    io::copy(&mut io::repeat(0), &mut file).expect_err("the disk is full");
+    drop(file);
+    // Deletes pass the alarm, and these ones fill the log.
+    let delete = DeleteRangeRequest { key: vec![1; 1 << 20].into(), ..Default::default() };
+    until("the member to wait", async || {
+        let _ = cluster.kv(0).delete_range(delete.clone()).await;
+        cluster.log(0).contains("continues as soon as there is room")
+    })
+    .await;
+    fs::remove_file(filler).expect("removed");
+    until("a put", async || cluster.kv(0).put(put("a".into(), "b".into())).await.is_ok()).await;
+    assert_eq!(cluster.get(0, "kept").await.expect("served"), Some(b"value".to_vec()));
     assert_no_panic(&cluster);
     drop(cluster);
     drop(disk);
