@@ -6,6 +6,7 @@ use super::Member;
 use crate::cluster::proto::etcdserverpb::RangeRequest;
 use crate::content::{Content, KeyShape, mixed};
 use crate::load::{self, Client};
+use crate::machine;
 
 const GETS: u64 = 100_000;
 /// The number of keys that are read often.
@@ -17,6 +18,9 @@ const LARGE_VALUES: u64 = 1000;
 pub(super) async fn many(member: &Member, keys: u64) -> Result<()> {
     let content = Content { shape: KeyShape::Random, key_bytes: 64, value_bytes: 256 };
     member.create(keys, load::fill(&member.clients, member.width, content, keys)).await?;
+    // The page cache may keep the smaller store and not the larger one, so both start without it.
+    let forget_cached = || machine::forget_cached(&member.cluster.data_directory(0));
+    forget_cached()?;
     member.time("get of any key", GETS, get(member, content, keys)).await?;
     get(member, content, HOT_KEYS.min(keys)).await?;
     member.time("get of a hot key", GETS, get(member, content, HOT_KEYS.min(keys))).await?;
@@ -28,7 +32,9 @@ pub(super) async fn many(member: &Member, keys: u64) -> Result<()> {
     let count = client.range(RangeRequest { count_only: true, ..tenth.clone() }).await?;
     let count = count.get_ref().count.cast_unsigned();
     let pages = in_pages(client.clone(), tenth.clone(), count);
+    forget_cached()?;
     member.time("a key of a range in pages", count, pages).await?;
+    forget_cached()?;
     member.time("a key of a range as a stream", count, as_stream(client, tenth, count)).await
 }
 
