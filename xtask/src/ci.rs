@@ -9,8 +9,13 @@ use crate::run::{self, command, run_command};
 use crate::suites::{self, Profile};
 use crate::tidy;
 
-/// The number of seeds in the simulator's short run.
-const SMOKE_SEEDS: &str = "50";
+/// The simulator's runs: 1,000 seeds in all.
+const SIMULATED: [&str; 4] = [
+    "--count 600",
+    "--from 601 --count 300 --watch --leases",
+    "--from 901 --count 50 --leases --users",
+    "--from 951 --count 50 --focus repairs",
+];
 /// Adds watchers and leases. Leases are in the log, so the same seeds give different runs.
 const CLIENTS_TOO: [&str; 2] = ["--watch", "--leases"];
 /// Bounds that the explorer covers completely within seconds.
@@ -45,9 +50,9 @@ pub(crate) fn run() -> Result<()> {
     let mut doc = command("cargo", &["doc", "--workspace", "--no-deps", "--quiet"]);
     run_command(doc.env("RUSTDOCFLAGS", "-D warnings"))?;
     let simulate = ["run", "--quiet", "--release", "--package", "quorate-simulator", "--"];
-    let smoke = ["--from", "1", "--count", SMOKE_SEEDS];
-    run::run("cargo", &[&simulate[..], &smoke[..]].concat())?;
-    run::run("cargo", &[&simulate[..], &smoke[..], &CLIENTS_TOO[..]].concat())?;
+    for options in SIMULATED {
+        run::run("cargo", &[&simulate[..], &Vec::from_iter(options.split(' '))].concat())?;
+    }
     let twice = ["--seed", "1", "--twice"];
     run::run("cargo", &[&simulate[..], &twice[..], &CLIENTS_TOO[..]].concat())?;
     for bounds in EXPLORED {
@@ -59,6 +64,7 @@ pub(crate) fn run() -> Result<()> {
     suites::clients(Profile::Debug)?;
     suites::differential(Profile::Debug, SEQUENCES, "1")?;
     suites::kill_leader(Profile::Debug, KILLS)?;
+    suites::chaos(Profile::Debug, &["--faults", "kill,partition,link-lose,data-wipe,data-old"])?;
     suites::upgrade_once(Profile::Debug)?;
     // This suite depends on tenths of a second, so it may fail on a busy machine. The same
     // scenarios in simulated time, which are among the tests, are decisive.

@@ -2,6 +2,7 @@
 //! hand and in CI.
 
 mod ci;
+mod long;
 mod measure;
 mod mutants;
 mod processes;
@@ -29,6 +30,10 @@ Usage: cargo xtask COMMAND
                              only test that the patches apply and are in the manual
   explorer-mutants [--check | NAME...]
                              the same for the explorer
+  long seeds|crash-images|fuzz [--until N]
+                             continue a long run until N have passed on the present code
+  chaos [--faults NAME,...] [--rounds N | --minutes N] [--election-timeout MS] [--seed S] [--server etcd]
+                             rotate faults on three real members under load (docs/reliability.md)
   raft-node [--runs N]       run the scenarios of the RaftNode API on five processes, N times
   kill-leader [--rounds N]   kill the leader under load, N times; no acknowledged write may be lost
   consistency [--rounds N]   use all members at once; no answer may be older than an earlier one. Then
@@ -54,7 +59,7 @@ Usage: cargo xtask COMMAND
   check-perf [...]           run `etcdctl check perf` with each load, beside a real etcd
   scale [...]                measure the cost of a key, watcher, lease and connection at large numbers
 
-The options of the last six are in crates/server/benches/measure/main.rs.
+The options of the last eight are in crates/server/benches/measure/main.rs.
 ";
 
 fn main() -> ExitCode {
@@ -94,6 +99,9 @@ fn execute(name: &str, options: &[&str]) -> Option<Result<()>> {
         ("mutants", names) => mutants::run(Finder::Simulator, names),
         ("explorer-mutants", ["--check"]) => mutants::check(Finder::Explorer),
         ("explorer-mutants", names) => mutants::run(Finder::Explorer, names),
+        ("long", [name]) => long::run(name, None),
+        ("long", [name, "--until", goal]) => long::run(name, Some(goal)),
+        ("chaos", _) => suites::chaos(PROFILE, options),
         ("raft-node", _) => suites::raft_node(PROFILE, value("--runs", "1")?),
         ("kill-leader", _) => suites::kill_leader(PROFILE, value("--rounds", "20")?),
         ("consistency", _) => suites::consistency(PROFILE, value("--rounds", "50")?),

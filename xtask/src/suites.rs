@@ -1,7 +1,7 @@
 //! Runs suites with real processes that take too long for `cargo test`, or depend on the machine's
 //! load.
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 
 use crate::released;
 use crate::run::{command, exists, run_command};
@@ -62,6 +62,31 @@ pub(crate) fn consistency(profile: Profile, rounds: &str) -> Result<()> {
 pub(crate) fn kill_all(profile: Profile, rounds: &str) -> Result<()> {
     let test = "consistency::members_that_were_all_killed_answer_nothing_older";
     conformance(profile, &["--exact", test], &[("QUORATE_ROUNDS", count(rounds)?)])
+}
+
+/// Rotates faults on real members.
+pub(crate) fn chaos(profile: Profile, options: &[&str]) -> Result<()> {
+    let (mut variables, mut upgrades) = (Vec::new(), released::is_in_history());
+    for option in options.chunks(2) {
+        variables.push(match *option {
+            ["--rounds", rounds] => ("QUORATE_ROUNDS", count(rounds)?),
+            ["--minutes", minutes] => ("QUORATE_MINUTES", count(minutes)?),
+            ["--election-timeout", ms] => ("QUORATE_TIMEOUT", count(ms)?),
+            ["--seed", seed] => ("QUORATE_SEED", count(seed)?),
+            ["--faults", names] => {
+                upgrades &= names.split(',').any(|name| "upgrade".starts_with(name));
+                ("QUORATE_FAULTS", names)
+            }
+            ["--server", "etcd"] => {
+                upgrades = false;
+                ("QUORATE_SERVER", "etcd")
+            }
+            _ => bail!("`{}` is no option of chaos: see `cargo xtask`", option.join(" ")),
+        });
+    }
+    let program = upgrades.then(released::program).transpose()?;
+    variables.extend(program.iter().filter_map(|it| Some(("QUORATE_RELEASED", it.to_str()?))));
+    conformance(profile, &["--exact", "chaos::faults_rotate"], &variables)
 }
 
 /// The longest allowed pause without a successful write during an upgrade, in milliseconds.

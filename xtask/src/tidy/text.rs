@@ -100,7 +100,9 @@ fn pure_production(path: &str) -> bool {
 }
 
 fn tests_and_pure_crates(path: &str) -> bool {
-    pure_crates(path) || (rust(path) && path.contains("/tests/"))
+    // There, a sleep is the length of a fault.
+    let has_faults = path.ends_with("/chaos/mod.rs");
+    pure_crates(path) || (rust(path) && path.contains("/tests/") && !has_faults)
 }
 
 pub(crate) fn check(sources: &[Source], findings: &mut Vec<Finding>) {

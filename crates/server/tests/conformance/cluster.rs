@@ -34,6 +34,8 @@ struct Member {
     name: String,
     client_port: u16,
     peer_port: u16,
+    /// The port on which it listens for peers, if a proxy has `peer_port`.
+    hidden_port: Option<u16>,
     channel: Channel,
     process: Option<Process>,
     /// The program that it runs; `None` for this build.
@@ -53,6 +55,7 @@ impl Member {
             name: format!("m{index}"),
             client_port,
             peer_port: free_port(),
+            hidden_port: None,
             channel: endpoint.connect_lazy(),
             process: None,
             program: None,
@@ -113,6 +116,11 @@ impl Cluster {
         self.members[index].peer_port = free_port();
     }
 
+    /// Leaves the peer address of a member to a proxy. Returns the port on which the member listens.
+    pub(crate) fn hide_peer_port(&mut self, index: usize) -> u16 {
+        *self.members[index].hidden_port.insert(free_port())
+    }
+
     /// Changes the program of a member from its next start on; `None` for this build.
     pub(crate) fn install(&mut self, index: usize, program: Option<&Path>) {
         self.members[index].program = program.map(Path::to_path_buf);
@@ -160,13 +168,16 @@ impl Cluster {
         let client_url = format!("http://127.0.0.1:{client_port}");
         let peer_url = format!("http://127.0.0.1:{peer_port}");
         let mut command = member.program.as_deref().map_or_else(quorate, program);
+        let listen_url = format!("http://127.0.0.1:{}", member.hidden_port.unwrap_or(*peer_port));
+        if !Path::new(command.get_program()).ends_with("etcd") {
+            command.arg("server");
+        }
         command
-            .arg("server")
             .args(["--name", name])
             .arg("--data-dir")
             .arg(self.data_directory(index))
             .args(["--listen-client-urls", &client_url, "--advertise-client-urls", &client_url])
-            .args(["--listen-peer-urls", &peer_url, "--initial-advertise-peer-urls", &peer_url])
+            .args(["--listen-peer-urls", &listen_url, "--initial-advertise-peer-urls", &peer_url])
             .args(["--initial-cluster", &all.join(",")])
             .args(&self.flags);
         if joins {

@@ -1,6 +1,7 @@
 //! A steady load of puts, and a check that no acknowledged put is lost, whatever happens to the
 //! cluster meanwhile.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -18,13 +19,15 @@ use crate::cluster::{Cluster, put};
 const RATE: u64 = 500;
 /// Maximum number of unanswered puts. Beyond it, the load waits.
 const IN_FLIGHT_MAX: usize = 5000;
-const PREFIX: &str = "put/";
+pub(crate) const PREFIX: &str = "put/";
 
 /// The results of the load.
 #[derive(Default)]
 pub(crate) struct Record {
     /// The numbers of the acknowledged puts, with their times.
     acknowledged: Mutex<Vec<(u64, Instant)>>,
+    /// When the failed puts were sent, and their errors.
+    failed: Mutex<Vec<(Instant, String)>>,
     /// Notified at every acknowledgement.
     progress: Notify,
     stop: AtomicBool,
@@ -34,6 +37,16 @@ impl Record {
     /// Stops the load.
     pub(crate) fn stop(&self) {
         self.stop.store(true, Ordering::Relaxed);
+    }
+
+    /// The errors of the puts that were sent in this time.
+    pub(crate) fn failures(&self, during: &Range<Instant>) -> Vec<String> {
+        let failed = self.failed.lock().expect("no writer panics");
+        failed
+            .iter()
+            .filter(|(at, _)| during.contains(at))
+            .map(|(_, error)| error.clone())
+            .collect()
     }
 
     fn note(&self, number: u64) {
@@ -57,7 +70,16 @@ impl Record {
 /// Puts numbered keys at a fixed rate, each once, on all members in turn, even if some are down.
 /// Returns the number of puts.
 pub(crate) async fn load(clients: Vec<KvClient<Channel>>, record: Arc<Record>) -> u64 {
-    let mut ticks = interval(Duration::from_micros(1_000_000 / RATE));
+    load_at(RATE, clients, record).await
+}
+
+/// As [`load`], with this many puts a second.
+pub(crate) async fn load_at(
+    rate: u64,
+    clients: Vec<KvClient<Channel>>,
+    record: Arc<Record>,
+) -> u64 {
+    let mut ticks = interval(Duration::from_micros(1_000_000 / rate));
     ticks.set_missed_tick_behavior(MissedTickBehavior::Burst);
     let mut puts = JoinSet::new();
     let mut number = 0;
@@ -74,8 +96,16 @@ pub(crate) async fn load(clients: Vec<KvClient<Channel>>, record: Arc<Record>) -
         let (this, record) = (number, Arc::clone(&record));
         puts.spawn(async move {
             // A failed put may or may not have been applied.
-            if client.put(put(format!("{PREFIX}{this:09}"), this.to_string())).await.is_ok() {
-                record.note(this);
+            let sent = Instant::now();
+            match client.put(put(format!("{PREFIX}{this:09}"), this.to_string())).await {
+                Ok(_) => record.note(this),
+                // It was not sent, so a client with several endpoints would use another one.
+                Err(status) if status.message().contains("tcp connect error") => {}
+                Err(status) => record
+                    .failed
+                    .lock()
+                    .expect("no writer panics")
+                    .push((sent, status.message().to_owned())),
             }
         });
     }

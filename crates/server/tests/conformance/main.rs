@@ -12,6 +12,8 @@ mod auth;
 mod backup;
 /// Bad input and broken environments: a clear error, and no data changed or lost.
 mod bad_input;
+/// Rotating faults under load.
+mod chaos;
 /// Clients in other languages.
 mod clients;
 /// Clusters of real processes.

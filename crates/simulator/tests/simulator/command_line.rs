@@ -32,3 +32,11 @@ fn an_exploration_reports_whether_it_is_complete() {
     assert!(status == Some(1) && said.contains("vote_once did not fire"), "{said}");
     assert_eq!(explore(&["--voters", "0"]).0, Some(2));
 }
+
+#[test]
+fn damage_at_every_sector_is_repaired_or_harmless() {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_quorate-simulate"));
+    let ended =
+        command.args(["--seed", "1", "--focus", "every-sector"]).output().expect("it was built");
+    assert!(ended.status.success(), "{}", String::from_utf8_lossy(&ended.stdout));
+}

@@ -69,15 +69,17 @@ fn a_crash_leaves_the_last_flush_or_the_one_under_way() {
 }
 
 #[test]
-#[ignore = "takes minutes: every operation of several runs"]
-fn a_crash_at_any_operation_leaves_the_last_flush_or_the_one_under_way() {
-    for run in 0..4 {
+#[ignore = "cargo xtask long crash-images"]
+fn crash_images_of_a_random_store() {
+    let seed = quorate_fuzz::number("QUORATE_SEED", 0);
+    for run in seed * 4..seed * 4 + 4 {
         let log = log(100 + run, 80);
         let model = Model::new(&log);
         let (trace, durable, _) = recorded(&log);
         for at in 0..=trace.len() {
             check(&trace, &log, &model, &durable, (at, run + at as u64));
         }
+        println!("\n{} images: store", trace.len() + 1);
     }
 }
 

@@ -83,13 +83,16 @@ fn recorded(log: &[Command], chunks: &[SnapshotChunk]) -> (Trace, usize, usize, 
     (disk.trace(), begun, committed, installed)
 }
 
-fn check_crashes(step: usize, log: &[Command], seed: u64) {
+/// Returns the number of images.
+fn check_crashes(step: usize, log: &[Command], seed: u64) -> usize {
     let model = Model::new(log);
     let last = log.len() as u64;
     let sender = sender(log);
     let (trace, begun, committed, installed) =
         recorded(log, &chunks(sender.stored.snapshot().unwrap()));
-    let boots = |at: usize, is_committed: bool| {
+    let mut images = 0;
+    let mut boots = |at: usize, is_committed: bool| {
+        images += 1;
         let disk = trace.replay(at, seed + at as u64);
         disk.crash();
         let (first, log_last) = if is_committed { (last, last) } else { (0, OLD) };
@@ -107,6 +110,7 @@ fn check_crashes(step: usize, log: &[Command], seed: u64) {
     for at in (committed..=installed).step_by(step.min(2)) {
         boots(at, true);
     }
+    images
 }
 
 #[test]
@@ -115,11 +119,11 @@ fn a_crash_during_an_install_leaves_the_state_that_the_log_says() {
 }
 
 #[test]
-#[ignore = "takes a minute: every operation"]
-fn a_crash_at_any_operation_of_an_install_leaves_the_state_that_the_log_says() {
-    for seed in 0..4 {
-        check_crashes(1, &log(30 + seed, 60), seed);
-    }
+#[ignore = "cargo xtask long crash-images"]
+fn crash_images_of_a_random_install() {
+    let seed = quorate_fuzz::number("QUORATE_SEED", 0);
+    let images = (seed * 16..seed * 16 + 16).map(|run| check_crashes(1, &log(30 + run, 60), run));
+    println!("\n{} images: install", images.sum::<usize>());
 }
 
 #[test]

@@ -4,6 +4,7 @@
 //! again, and a log that mistakes damage for a torn write loses acknowledged entries.
 
 use quorate_disk::{Disk, MemoryDisk, Trace};
+use quorate_fuzz::{Random, number};
 use quorate_raft::Persist;
 use quorate_wal::{Wal, WalConfig, WalError};
 
@@ -103,6 +104,37 @@ fn record_busy() -> (Trace, Vec<Moment>) {
     (run.disk.trace(), run.moments)
 }
 
+/// Random entries, conflicts, compactions and snapshots.
+fn record_random(seed: u64) -> (Trace, Vec<Moment>) {
+    let mut random = Random::new(seed);
+    let mut run =
+        Recording::start(WalConfig { spare_segments_max: 1 + random.below(3), ..config() });
+    let mut term = 1;
+    for _ in 0..40 {
+        let model = &run.moments.last().unwrap().model;
+        let any = model.entries.get(random.below(model.entries.len())).map(|entry| entry.id);
+        let mut next = model.last().index.0 + 1;
+        match (random.below(8), any) {
+            (0 | 1, Some(id)) => run.compact(id.term.0, id.index.0),
+            (2, Some(id)) => {
+                (term, next) = (term + 1, id.index.0);
+                run.append(vote(term, 1));
+            }
+            (3, _) => {
+                run.append(Persist { snapshot: Some(snapshot(term, next)), ..persist(Vec::new()) });
+                next += 1;
+            }
+            _ => {}
+        }
+        let entries = (next..=next + random.below(3) as u64).map(|index| {
+            let bytes_max = *random.choose(&[100, 2000, 9000]);
+            entry(term, index, &vec![random.below(3) as u8; random.below(bytes_max)])
+        });
+        run.append(persist(entries.collect()));
+    }
+    (run.disk.trace(), run.moments)
+}
+
 /// Calls `boot` with every image of a crash after `count` operations.
 fn each_image(trace: &Trace, count: usize, mut boot: impl FnMut(MemoryDisk)) {
     let begun = trace.replay(count, count as u64);
@@ -155,6 +187,12 @@ fn every_image_of_a_log_that_is_cut_while_it_is_written_recovers() {
     check_images(record_busy());
 }
 
+#[test]
+#[ignore = "cargo xtask long crash-images"]
+fn crash_images_of_a_random_log() {
+    check_images(record_random(number("QUORATE_SEED", 0)));
+}
+
 fn check_images((trace, moments): (Trace, Vec<Moment>)) {
     let (mut images, mut kept) = (0_u64, 0_u64);
     for count in 0..=trace.len() {
@@ -171,6 +209,7 @@ fn check_images((trace, moments): (Trace, Vec<Moment>)) {
     // Some images must keep an unfinished write, and others must lose it.
     assert!(images > 3_000, "{images} images");
     assert!(kept > 100 && kept < images / 2, "{kept} of {images} images kept the last write");
+    println!("\n{images} images: log");
 }
 
 /// After a crash during its creation, the log is complete or can be created.

@@ -123,6 +123,20 @@ impl Clients {
         Self::start_some(cluster, &LINEARIZABLE).await
     }
 
+    /// Starts one client of each member, which writes there and reads on the next member.
+    pub(crate) async fn start_writers(cluster: &Cluster) -> Self {
+        Self::start_some(cluster, &[Task::Write]).await
+    }
+
+    /// Removes the lease of finished clients, so that others can start.
+    pub(crate) async fn revoke_lease(cluster: &Cluster) {
+        cluster
+            .lease(0)
+            .lease_revoke(wire::LeaseRevokeRequest { id: LEASE })
+            .await
+            .expect("revoked");
+    }
+
     async fn start_some(cluster: &Cluster, tasks: &[Task]) -> Self {
         let grant = wire::LeaseGrantRequest { id: LEASE, ttl: LEASE_TTL_S };
         cluster.lease(0).lease_grant(grant).await.expect("a lease");

@@ -1,0 +1,135 @@
+//! Long runs in numbered batches. A record says how many batches have passed on which code, so a run
+//! continues where the last one stopped, and begins again when the code changes.
+
+use std::path::PathBuf;
+use std::process::{Command, Stdio};
+
+use anyhow::{Context, Result, bail, ensure};
+
+use crate::run::{command, output, root};
+
+const SEEDS_PER_BATCH: u64 = 250;
+/// The options of the simulator, batch by batch in turn.
+const MIXTURES: [&str; 4] = ["--watch --leases", "", "--watch --leases --focus repairs", "--watch"];
+
+struct Run {
+    name: &'static str,
+    /// What its output counts.
+    unit: &'static str,
+    goal: u64,
+    /// The crates that it runs. Their dependencies are tested too.
+    crates: &'static [&'static str],
+}
+
+const RUNS: [Run; 3] = [
+    Run { name: "seeds", unit: "seeds,", goal: 100_000, crates: &["simulator"] },
+    Run { name: "crash-images", unit: "images:", goal: 1_000_000, crates: &["wal", "store"] },
+    Run {
+        name: "fuzz",
+        unit: "inputs:",
+        goal: 100_000_000,
+        crates: &["wal", "store", "database", "node", "api", "server"],
+    },
+];
+
+/// What has passed on one state of the code.
+#[derive(Debug, Default, PartialEq, Eq)]
+struct Progress {
+    batches: u64,
+    count: u64,
+}
+
+impl Progress {
+    fn parse(record: &str, code: &str) -> Option<Self> {
+        let value = |name| record.lines().find_map(|line| line.strip_prefix(name));
+        let (batches, count) = (value("batches ")?.parse().ok()?, value("passed ")?.parse().ok()?);
+        (value("code ")? == code).then_some(Self { batches, count })
+    }
+
+    fn record(&self, code: &str) -> String {
+        format!("code {code}\nbatches {}\npassed {}\n", self.batches, self.count)
+    }
+}
+
+impl Run {
+    fn cargo(&self, words: &str) -> Command {
+        let mut cargo = command("cargo", &["--quiet"]);
+        cargo.args(words.split_whitespace());
+        cargo.args(self.crates.iter().map(|name| format!("--package=quorate-{name}")));
+        cargo
+    }
+
+    fn batch(&self, number: u64) -> Command {
+        let (first, mixture) =
+            (number * SEEDS_PER_BATCH + 1, MIXTURES[number as usize % MIXTURES.len()]);
+        let (cargo, arguments) = match self.name {
+            "seeds" => {
+                ("run --release", &*format!("--from {first} --count {SEEDS_PER_BATCH} {mixture}"))
+            }
+            "fuzz" => ("test --profile checked --lib", "--nocapture fuzz_"),
+            _ => ("test --profile checked --test *", "--nocapture --ignored crash_images_of"),
+        };
+        let mut cargo = self.cargo(cargo);
+        cargo.arg("--").args(arguments.split_whitespace());
+        cargo.env("QUORATE_SEED", number.to_string()).env("QUORATE_INPUTS", "1000000");
+        cargo
+    }
+
+    /// A hash of the sources of our crates, and of the versions of all others.
+    fn code(&self) -> Result<String> {
+        let tree = self.cargo("tree --edges normal --prefix none").output()?;
+        ensure!(tree.status.success(), "`cargo tree` failed");
+        let (mut text, mut list) =
+            (String::new(), command("git", &["ls-files", "--cached", "--others"]));
+        for line in String::from_utf8_lossy(&tree.stdout).lines() {
+            let words: Vec<&str> = line.split(' ').take(2).collect();
+            list.args(words[0].strip_prefix("quorate-").map(|name| format!("crates/{name}/src")));
+            text.extend(words);
+        }
+        let files = String::from_utf8(list.output()?.stdout)?;
+        let mut files: Vec<&str> = files.lines().collect();
+        files.sort_unstable();
+        text += &output("git", &[&["hash-object"], &files[..]].concat())?;
+        // FNV-1a, because the hasher of std may change.
+        let mix = |hash: u64, byte| (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01B3);
+        Ok(format!("{:016x}", text.bytes().fold(0xCBF2_9CE4_8422_2325, mix)))
+    }
+
+    fn record(&self) -> PathBuf {
+        root().join(format!("xtask/passed/{}.txt", self.name))
+    }
+}
+
+/// Runs batches until `goal` items have passed on the present code.
+pub(crate) fn run(name: &str, goal: Option<&str>) -> Result<()> {
+    let Some(run) = RUNS.iter().find(|run| run.name == name) else {
+        bail!("there is no run `{name}`: choose {}", RUNS.map(|run| run.name).join(", "));
+    };
+    let goal = goal.map_or(Ok(run.goal), str::parse).context("--until needs a number")?;
+    loop {
+        let (code, record) =
+            (run.code()?, std::fs::read_to_string(run.record()).unwrap_or_default());
+        let Progress { batches, count } = Progress::parse(&record, &code).unwrap_or_default();
+        println!("==> {name}: {count} have passed on this code");
+        if count >= goal {
+            return Ok(());
+        }
+        let mut batch = run.batch(batches);
+        let ended = batch.stderr(Stdio::inherit()).output()?;
+        let text = String::from_utf8_lossy(&ended.stdout);
+        let counted =
+            |line: &str| line.split_once(run.unit)?.0.trim_matches([' ', '.']).parse::<u64>().ok();
+        let passed: u64 = text.lines().filter_map(counted).sum();
+        ensure!(ended.status.success() && passed > 0, "{text}\nto repeat this batch: {batch:?}");
+        text.lines().filter(|line| counted(line).is_some()).for_each(|line| println!("{line}"));
+        let progress = Progress { batches: batches + 1, count: count + passed };
+        std::fs::write(run.record(), progress.record(&code))?;
+    }
+}
+
+#[test]
+fn progress_counts_only_for_the_same_code() {
+    let progress = Progress { batches: 2, count: 500 };
+    assert_eq!(Progress::parse(&progress.record("ab"), "ac"), None);
+    assert_eq!(Progress::parse(&progress.record("ab"), "ab"), Some(progress));
+}
