@@ -67,6 +67,8 @@ impl Node {
         self.step_down(why);
         if self.config.fast_failover_ms > 0 {
             self.request_pre_votes();
+            // It asks again, because its late messages restart their timers when a partition ends.
+            self.doubt_leader();
         }
     }
 
