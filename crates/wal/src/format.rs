@@ -450,7 +450,7 @@ pub(crate) struct ChainLink {
 impl ChainLink {
     /// The link of the batch after this one.
     pub(crate) fn after(directory: &BatchDirectory) -> Self {
-        Self { sequence: directory.link.sequence + 1, previous: directory.checksum }
+        Self { sequence: directory.link.sequence.wrapping_add(1), previous: directory.checksum }
     }
 }
 

@@ -123,3 +123,9 @@ fn bytes_of_any_length_are_parsed_without_a_panic() {
         SegmentHeader::parse(&bytes[..length]);
     }
 }
+
+#[test]
+fn the_greatest_sequence_number_has_a_successor() {
+    let link = ChainLink { sequence: u64::MAX, previous: 0 };
+    assert_eq!(ChainLink::after(&BatchDirectory { link, ..batch().1 }).sequence, 0);
+}
