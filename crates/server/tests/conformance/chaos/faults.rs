@@ -109,7 +109,7 @@ impl Fault {
                 | Self::Wipe
                 | Self::OldCopy
                 | Self::Damage
-                | Self::Link(Condition::Corrupting)
+                | Self::Link(Condition::Losing | Condition::Corrupting)
         )
     }
 
