@@ -82,7 +82,8 @@ async fn faults_rotate() {
 /// Runs faults with new clients, and checks what the clients saw.
 async fn period(bed: &mut Testbed, faults: impl Iterator<Item = Fault>) -> Vec<Round> {
     let watchers = Watchers::start(&bed.cluster, empty_store(&bed.cluster).await);
-    let clients = Clients::start_writers(&bed.cluster).await;
+    // During a partition, etcd can list outdated keys of a lease.
+    let clients = Clients::start_writers(&bed.cluster, !bed.plan.is_etcd).await;
     let (record, began) = (Arc::new(Record::default()), Instant::now());
     let kv = MEMBERS.map(|member| bed.cluster.kv(member)).to_vec();
     let load = tokio::spawn(load_at(RATE, kv, Arc::clone(&record)));

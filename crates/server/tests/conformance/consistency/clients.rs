@@ -115,17 +115,17 @@ pub(crate) struct Clients {
 impl Clients {
     /// Starts all clients.
     pub(crate) async fn start(cluster: &Cluster) -> Self {
-        Self::start_some(cluster, &[&LINEARIZABLE[..], &LOCAL[..]].concat()).await
+        Self::start_some(cluster, &[&LINEARIZABLE[..], &LOCAL[..]].concat(), true).await
     }
 
     /// Starts only the clients with linearizable requests.
     pub(crate) async fn start_linearizable(cluster: &Cluster) -> Self {
-        Self::start_some(cluster, &LINEARIZABLE).await
+        Self::start_some(cluster, &LINEARIZABLE, true).await
     }
 
     /// Starts one client of each member, which writes there and reads on the next member.
-    pub(crate) async fn start_writers(cluster: &Cluster) -> Self {
-        Self::start_some(cluster, &[Task::Write]).await
+    pub(crate) async fn start_writers(cluster: &Cluster, lists_lease: bool) -> Self {
+        Self::start_some(cluster, &[Task::Write], lists_lease).await
     }
 
     /// Removes the lease of finished clients, so that others can start.
@@ -137,7 +137,7 @@ impl Clients {
             .expect("revoked");
     }
 
-    async fn start_some(cluster: &Cluster, tasks: &[Task]) -> Self {
+    async fn start_some(cluster: &Cluster, tasks: &[Task], lists_lease: bool) -> Self {
         let grant = wire::LeaseGrantRequest { id: LEASE, ttl: LEASE_TTL_S };
         cluster.lease(0).lease_grant(grant).await.expect("a lease");
         let record = Arc::new(Record {
@@ -169,7 +169,9 @@ impl Clients {
         }
         let members =
             (0..cluster.count()).map(|member| (cluster.kv(member), cluster.lease(member)));
-        running.spawn(attach_keys(Arc::clone(&record), members.collect()));
+        if lists_lease {
+            running.spawn(attach_keys(Arc::clone(&record), members.collect()));
+        }
         Self { record, running }
     }
 
