@@ -45,6 +45,10 @@ impl Process {
     /// Pauses it until it is resumed.
     pub(crate) fn pause(&self) {
         self.signal(libc::SIGSTOP);
+        // On a busy machine, its threads can still answer for a moment after the signal.
+        let events = libc::WSTOPPED | libc::WEXITED | libc::WNOWAIT;
+        // SAFETY: the call writes only the given structure, for which zeros are valid.
+        unsafe { libc::waitid(libc::P_PID, self.0.id(), &mut std::mem::zeroed(), events) };
     }
 
     /// Resumes it.
