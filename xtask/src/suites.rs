@@ -18,10 +18,12 @@ pub(crate) enum Profile {
 /// Runs tests of the server's conformance suite, including tests that `cargo test` ignores.
 fn conformance(profile: Profile, arguments: &[&str], variables: &[(&str, &str)]) -> Result<()> {
     let mut cargo = command("cargo", &["test", "--quiet"]);
-    if let Profile::Release = profile {
-        cargo.arg("--release");
-    }
-    cargo.args(["--package", "quorate-server", "--test", "conformance", "--"]);
+    match profile {
+        // The same packages as in `cargo test` get the same features, and are not built again.
+        Profile::Debug => cargo.arg("--workspace"),
+        Profile::Release => cargo.args(["--release", "--package", "quorate-server"]),
+    };
+    cargo.args(["--test", "conformance", "--"]);
     cargo
         .args(["--include-ignored", "--nocapture"])
         .args(arguments)
