@@ -33,6 +33,7 @@ type NumberedTable = TableDefinition<'static, u64, &'static [u8]>;
 const RECORDS: TableDefinition<'static, &'static Key, &'static [u8]> =
     TableDefinition::new("records");
 const LEASES: NumberedTable = TableDefinition::new("leases");
+const ITEMS: TableDefinition<'static, &'static [u8], &'static [u8]> = TableDefinition::new("items");
 const SYSTEM: NumberedTable = TableDefinition::new("system");
 
 /// An open file of rows.
@@ -62,6 +63,9 @@ pub(crate) struct Tables<'t> {
     records: redb::Table<'t, &'static Key, &'static [u8]>,
     system: redb::Table<'t, u64, &'static [u8]>,
     leases: redb::Table<'t, u64, &'static [u8]>,
+    /// Opened at its first use, which creates it.
+    items: Option<redb::Table<'t, &'static [u8], &'static [u8]>>,
+    transaction: &'t redb::WriteTransaction,
     engine: &'t Engine,
 }
 
@@ -161,6 +165,8 @@ impl Engine {
                     records: transaction.open_table(RECORDS)?,
                     system: transaction.open_table(SYSTEM)?,
                     leases: transaction.open_table(LEASES)?,
+                    items: None,
+                    transaction: &transaction,
                     engine: self,
                 };
                 change(&mut tables)?
@@ -255,6 +261,23 @@ impl Tables<'_> {
         replace(&mut self.system, number, row).map(drop)
     }
 
+    /// Writes an item, or removes it. Returns the length of the row that it had before.
+    pub(crate) fn set_item(
+        &mut self,
+        name: &[u8],
+        row: Option<&[u8]>,
+    ) -> Result<Option<usize>, Fault> {
+        let table = match &mut self.items {
+            Some(table) => table,
+            closed => closed.insert(self.transaction.open_table(ITEMS)?),
+        };
+        let before = match row {
+            Some(row) => table.insert(name, row)?,
+            None => table.remove(name)?,
+        };
+        Ok(before.map(|row| row.value().len()))
+    }
+
     /// Writes a lease, or removes it. Returns the length of the row that it had before.
     pub(crate) fn set_lease(
         &mut self,
@@ -338,6 +361,27 @@ impl View {
         take: impl FnMut(u64, &[u8]) -> Result<ControlFlow<()>, StoreError>,
     ) -> Result<(), StoreError> {
         self.walk_numbered(LEASES, from, take)
+    }
+
+    /// Calls `take` with the names and rows of the items from `from` on, in order, until it breaks.
+    pub(crate) fn walk_items(
+        &self,
+        from: &[u8],
+        mut take: impl FnMut(&[u8], &[u8]) -> Result<ControlFlow<()>, StoreError>,
+    ) -> Result<(), StoreError> {
+        self.engine.guarded(|| {
+            let table = match self.transaction.open_table(ITEMS) {
+                Err(redb::TableError::TableDoesNotExist(_)) => return Ok(()),
+                opened => opened?,
+            };
+            for entry in table.range::<&[u8]>(from..)? {
+                let (name, row) = entry?;
+                if take(name.value(), row.value()).map_err(Fault::Store)?.is_break() {
+                    break;
+                }
+            }
+            Ok(())
+        })
     }
 
     /// A system row.

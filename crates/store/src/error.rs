@@ -148,6 +148,8 @@ pub enum Part {
     Chunk(u64),
     /// All chunks together.
     Chunks,
+    /// The items of the host.
+    Items,
 }
 
 /// What is wrong with a part.
@@ -215,6 +217,7 @@ impl fmt::Display for Part {
             Self::Position => f.write_str("the position"),
             Self::System(number) => write!(f, "system row {number}"),
             Self::Lease(lease) => write!(f, "lease {:x}", lease.0),
+            Self::Items => f.write_str("the items"),
             Self::Leases => f.write_str("the leases"),
             Self::RecordsAfter(id) => write!(f, "the records from {id} on"),
             Self::Header => f.write_str("the header"),

@@ -9,6 +9,7 @@ use quorate_kv::{KeptLease, KvEvent, KvState, LeaseId, RecordId};
 
 use crate::engine::View;
 use crate::error::{Part, StoreError};
+use crate::items::{self, Item};
 use crate::lease::{self, lease_at};
 use crate::position::Position;
 use crate::record::{Key, key_of};
@@ -61,6 +62,14 @@ impl Export {
     /// The host's rows.
     pub fn system(&self) -> Vec<(u64, Vec<u8>)> {
         self.content.system_content()
+    }
+
+    /// The host's items, ordered by name.
+    ///
+    /// # Errors
+    /// As [`Store::export`].
+    pub fn items(&self) -> Result<Vec<Item>, StoreError> {
+        items::read(&self.view, &self.content.system)
     }
 
     /// All records, from the oldest that was not compacted.

@@ -15,6 +15,7 @@ use crate::config::StoreConfig;
 use crate::directory::{Directory, Incoming, StateName};
 use crate::engine::{Commit, Engine};
 use crate::error::StoreError;
+use crate::items::{self, Item};
 use crate::lease::{self, lease_number};
 use crate::position::{Identity, POSITION_ROW, Position, PositionRow, SystemSum};
 use crate::record::{Key, encode, key_of};
@@ -36,6 +37,8 @@ pub struct Import {
     commit_bytes: usize,
     records: Tally,
     leases: Tally,
+    /// The store's own system rows.
+    system: BTreeMap<u64, Vec<u8>>,
     /// Covers all records, so that members with different content have different digests.
     digest: u32,
     /// The last record, until it is known whether it ends its revision.
@@ -79,6 +82,7 @@ impl Import {
             commit_bytes: config.snapshot_commit_bytes,
             records: Tally::default(),
             leases: Tally::default(),
+            system: BTreeMap::new(),
             digest: 0,
             last: None,
             record_rows: Vec::new(),
@@ -117,6 +121,14 @@ impl Import {
         })
     }
 
+    /// Adds the host's items.
+    ///
+    /// # Errors
+    /// Errors of the disk.
+    pub fn items(&mut self, items: &[Item]) -> Result<(), StoreError> {
+        self.engine.commit(Commit::Plain, |tables| items::write(tables, &mut self.system, items))
+    }
+
     /// Completes the store. `digest` of the state is replaced by a checksum of the records.
     ///
     /// # Errors
@@ -131,7 +143,7 @@ impl Import {
         self.push(last, None);
         self.commit_from(0)?;
         let sealed = system.iter().map(|(number, row)| (*number, seal_system(*number, row)));
-        let system: BTreeMap<u64, Vec<u8>> = sealed.collect();
+        let system: BTreeMap<u64, Vec<u8>> = sealed.chain(self.system).collect();
         let row = PositionRow {
             identity: self.identity,
             position,

@@ -75,6 +75,7 @@ mod export;
 #[cfg(test)]
 mod fuzz;
 mod import;
+mod items;
 mod jobs;
 mod lease;
 mod load;
@@ -93,6 +94,7 @@ pub use config::StoreConfig;
 pub use error::{Damage, Part, StoreError};
 pub use export::{Export, ExportedRecords};
 pub use import::Import;
+pub use items::Item;
 pub use jobs::{StoreDone, StoreJob};
 pub use position::{FORMAT_VERSION, Identity, Position};
 pub use snapshot::{SnapshotChunk, SnapshotReader, SnapshotWriter};

@@ -17,6 +17,7 @@ use crate::codec::{CHECKSUM_BYTES, seal, unsealed, verified};
 use crate::directory::Directory;
 use crate::engine::{Commit, Engine, Fault, Tables, View};
 use crate::error::{Damage, Part, StoreError};
+use crate::items::{self, Item};
 use crate::lease;
 use crate::lock;
 use crate::position::{Identity, POSITION_ROW, Position, PositionRow, SystemSum};
@@ -55,6 +56,7 @@ pub(crate) struct Batch {
     pub(crate) flush: Flush,
     /// Rows of the host to write, or to remove if they are empty.
     pub(crate) system: Vec<(u64, Vec<u8>)>,
+    pub(crate) items: Vec<Item>,
     /// The revisions of the checkpoints in use and in the making.
     pub(crate) marks: BTreeSet<Revision>,
 }
@@ -238,6 +240,7 @@ impl Store {
                     None => next.system.remove(number),
                 };
             }
+            items::write(tables, &mut next.system, &batch.items)?;
             next.row.state = batch.flush.state;
             next.row.system = SystemSum::of(&next.system);
             tables.set_system(POSITION_ROW, Some(&next.row.encode()))?;

@@ -15,6 +15,7 @@ use crate::config::StoreConfig;
 use crate::directory::{Directory, StagedName, StateName};
 use crate::engine::Engine;
 use crate::error::StoreError;
+use crate::items::Item;
 use crate::jobs::{CheckpointStep, Done, Job, StoreDone, StoreJob};
 use crate::load::{Loaded, UsedCheckpoint, load};
 use crate::position::{Identity, Position, PositionRow};
@@ -233,13 +234,27 @@ impl StoredKv {
     /// # Panics
     /// If a flush is under way, the position is before the last one, or a row has number 0.
     pub fn take_flush(&mut self, position: Position, system: Vec<(u64, Vec<u8>)>) -> StoreJob {
+        self.take_flush_with(position, system, Vec::new())
+    }
+
+    /// As [`take_flush`](Self::take_flush), and also writes these items. The host may have any number
+    /// of items. They use the row with the number `u64::MAX`.
+    ///
+    /// # Panics
+    /// As there.
+    pub fn take_flush_with(
+        &mut self,
+        position: Position,
+        system: Vec<(u64, Vec<u8>)>,
+        items: Vec<Item>,
+    ) -> StoreJob {
         assert!(!self.is_flushing, "one flush at a time");
         self.is_flushing = true;
         let begun = self.writing.as_ref().map(|writing| writing.cursor.revision());
         let used = self.checkpoint_revision();
         let marks: BTreeSet<Revision> = begun.into_iter().chain(used).collect();
         let flush = self.kv.take_flush();
-        let batch = Batch { position, flush, system, marks };
+        let batch = Batch { position, flush, system, items, marks };
         self.job(Job::Flush(Box::new(batch)))
     }
 

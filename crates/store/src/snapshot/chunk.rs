@@ -21,6 +21,7 @@ pub(crate) enum Kind {
     Records = 2,
     LastRecords = 3,
     Leases = 4,
+    Items = 5,
 }
 
 /// Identifies the snapshot that a chunk belongs to.
@@ -46,6 +47,7 @@ pub(crate) enum Body<'a> {
     Announcement(&'a [u8]),
     Records { rows: Rows<'a>, last: bool },
     Leases(Rows<'a>),
+    Items(Rows<'a>),
 }
 
 /// The records or leases of a chunk.
@@ -125,6 +127,8 @@ impl<'a> Chunk<'a> {
             Body::Announcement(decoder.rest())
         } else if is(Kind::Records) || is(Kind::LastRecords) {
             Body::Records { rows: Rows(decoder), last: is(Kind::LastRecords) }
+        } else if is(Kind::Items) {
+            Body::Items(Rows(decoder))
         } else if is(Kind::Leases) {
             Body::Leases(Rows(decoder))
         } else {
@@ -169,6 +173,13 @@ impl ChunkWriter {
     pub(crate) fn push(&mut self, key: &[u8], row: &[u8]) {
         self.0.extend_from_slice(key);
         put_length(&mut self.0, row.len());
+        self.0.extend_from_slice(row);
+    }
+
+    pub(crate) fn push_item(&mut self, name: &[u8], row: &[u8]) {
+        put_length(&mut self.0, name.len());
+        put_length(&mut self.0, name.len() + row.len());
+        self.0.extend_from_slice(name);
         self.0.extend_from_slice(row);
     }
 

@@ -7,8 +7,10 @@ use std::sync::Arc;
 use quorate_kv::Revision;
 
 use super::chunk::{ChunkWriter, Kind, SnapshotId, encode_announcement};
+use crate::codec::verified;
 use crate::engine::View;
 use crate::error::{Part, StoreError};
+use crate::items;
 use crate::lease::{self, lease_at};
 use crate::position::Position;
 use crate::record::{Key, decode, key_of};
@@ -33,11 +35,18 @@ pub struct SnapshotReader {
     count: Option<u64>,
 }
 
-/// The first lease or record of a chunk, or a key before it.
-#[derive(Clone, Copy, Debug)]
+/// The first item, lease or record of a chunk, or a key before it.
+#[derive(Debug)]
 enum Start {
+    Item(Vec<u8>),
     Lease(u64),
     Record(Key),
+}
+
+impl Start {
+    fn after_items(content: &Written) -> Self {
+        if content.row.leases.count > 0 { Self::Lease(0) } else { Self::Record([0; 12]) }
+    }
 }
 
 /// A chunk to be sent.
@@ -57,8 +66,8 @@ impl SnapshotReader {
         let view = store.view()?;
         let content = Written::read(&view)?;
         let (snapshot, first_chunk) = encode_announcement(&content);
-        let has_leases = content.row.leases.count > 0;
-        let start = if has_leases { Start::Lease(0) } else { Start::Record([0; 12]) };
+        let has_items = items::tally(&content.system).count > 0;
+        let start = if has_items { Start::Item(Vec::new()) } else { Start::after_items(&content) };
         Ok(Self {
             view,
             content,
@@ -124,19 +133,37 @@ impl SnapshotReader {
         let place = usize::try_from(number - 1).expect("chunks that were reached fit in memory");
         let mut writer = ChunkWriter::new(self.chunk_bytes_max);
         let (kind, end) = match self.starts[place] {
+            Start::Item(ref from) => (Kind::Items, Some(self.fill_items(from, &mut writer)?)),
             Start::Lease(from) => (Kind::Leases, Some(self.fill_leases(from, &mut writer)?)),
             Start::Record(from) => match self.fill_records(&from, &mut writer)? {
                 Some(end) => (Kind::Records, Some(end)),
                 None => (Kind::LastRecords, None),
             },
         };
+        let last = end.is_none();
         match end {
             Some(end) if self.starts.len() == place + 1 => self.starts.push(end),
             Some(_) => {}
             None => self.count = Some(number + 1),
         }
         let bytes = writer.finish(self.snapshot, number, kind);
-        Ok(Some(SnapshotChunk { number, last: end.is_none(), bytes }))
+        Ok(Some(SnapshotChunk { number, last, bytes }))
+    }
+
+    /// Fills a chunk with items. Returns the start of the next one.
+    fn fill_items(&self, from: &[u8], writer: &mut ChunkWriter) -> Result<Start, StoreError> {
+        let mut end = Start::after_items(&self.content);
+        self.view.walk_items(from, |name, row| {
+            if !writer.has_room(name.len() + row.len(), self.chunk_bytes_max) {
+                end = Start::Item(name.to_vec());
+                return Ok(ControlFlow::Break(()));
+            }
+            verified(name, row)
+                .map_err(|damage| self.view.engine().corrupt(Part::Items, damage))?;
+            writer.push_item(name, row);
+            Ok(ControlFlow::Continue(()))
+        })?;
+        Ok(end)
     }
 
     /// Fills a chunk with leases. Returns the start of the next one.

@@ -8,9 +8,11 @@ use quorate_disk::File;
 use quorate_kv::{LoadError, Loader};
 
 use super::chunk::{Body, Chunk, Rows, SnapshotId, decode_announcement};
+use crate::codec::verified;
 use crate::directory::{Incoming, StateName};
 use crate::engine::{Commit, Engine};
 use crate::error::{Damage, Part, StoreError};
+use crate::items;
 use crate::lease::{self, lease_at};
 use crate::position::{Position, PositionRow};
 use crate::record::{Key, decode, id_of};
@@ -42,10 +44,12 @@ struct UnderWay {
     /// The records and leases received so far.
     records: Tally,
     leases: Tally,
+    items: Tally,
     last: Option<Key>,
     /// Rows that are not yet written, and their bytes.
     record_rows: Vec<(Key, Vec<u8>)>,
     lease_rows: Vec<(u64, Vec<u8>)>,
+    item_rows: Vec<(Vec<u8>, Vec<u8>)>,
     rows_bytes: usize,
 }
 
@@ -101,6 +105,10 @@ impl SnapshotWriter {
                 under_way.take_leases(rows, damaged)?;
                 under_way.commit_from(self.home.config.snapshot_commit_bytes)?;
             }
+            (Body::Items(rows), Some(under_way)) if under_way.last.is_none() => {
+                under_way.take_items(rows).map_err(damaged)?;
+                under_way.commit_from(self.home.config.snapshot_commit_bytes)?;
+            }
             _ => return Err(damaged(Damage::Misplaced)),
         }
         self.next += 1;
@@ -118,8 +126,10 @@ impl SnapshotWriter {
         let under_way = self.under_way.take().filter(|_| self.complete);
         let mut under_way = under_way.ok_or_else(|| damaged(Damage::Short))?;
         under_way.commit_from(0)?;
-        let UnderWay { announced, store, loader, records, leases, .. } = under_way;
-        if (records, leases) != (announced.records, announced.leases) {
+        let UnderWay { announced, store, loader, records, leases, items, .. } = under_way;
+        if (records, leases) != (announced.records, announced.leases)
+            || items != items::tally(&store.written().system)
+        {
             return Err(damaged(Damage::Count));
         }
         store.write_first()?;
@@ -153,9 +163,11 @@ impl SnapshotWriter {
             loader,
             records: Tally::default(),
             leases: Tally::default(),
+            items: Tally::default(),
             last: None,
             record_rows: Vec::new(),
             lease_rows: Vec::new(),
+            item_rows: Vec::new(),
             rows_bytes: 0,
         })
     }
@@ -199,6 +211,18 @@ impl UnderWay {
         Ok(())
     }
 
+    fn take_items(&mut self, mut rows: Rows<'_>) -> Result<(), Damage> {
+        while let Some((length, both)) = rows.next()? {
+            let (name, row) =
+                both.split_at_checked(u32::from_le_bytes(length) as usize).ok_or(Damage::Short)?;
+            verified(name, row)?;
+            self.items.add(items::counted(name), row.len());
+            self.rows_bytes += both.len();
+            self.item_rows.push((name.to_vec(), row.to_vec()));
+        }
+        Ok(())
+    }
+
     /// Writes the received rows if they have at least `bytes_min` bytes. A plain commit is enough,
     /// because after a crash the file is removed.
     fn commit_from(&mut self, bytes_min: usize) -> Result<(), StoreError> {
@@ -209,6 +233,9 @@ impl UnderWay {
         let records = std::mem::take(&mut self.record_rows);
         let leases = std::mem::take(&mut self.lease_rows);
         self.engine.commit(Commit::Plain, |tables| {
+            for (name, row) in self.item_rows.drain(..) {
+                tables.set_item(&name, Some(&row))?;
+            }
             for (number, row) in &leases {
                 tables.set_lease(*number, Some(row))?;
             }

@@ -120,6 +120,7 @@ impl Run {
                 .filter(|mark| mark.0 <= revision)
                 .collect();
             run.batches.push(Batch {
+                items: Vec::new(),
                 position: Position { index: content.index, term: 1, configuration: vec![1, 2] },
                 flush: Flush {
                     records,
