@@ -84,6 +84,14 @@ impl Node {
         })
     }
 
+    /// On a leader, the milliseconds since a peer last answered, or else since the election, and
+    /// whether the peer has answered a heartbeat in this term.
+    pub fn silence(&self, peer: NodeId) -> Option<(u64, bool)> {
+        let RoleState::Leader(leader) = &self.role else { return None };
+        let progress = leader.progress.get(&peer)?;
+        Some((self.now.since(progress.heard_at), progress.heartbeat_answered > 0))
+    }
+
     /// The metadata for a snapshot that ends at `index`; `None` if the entry is not in the log.
     pub fn snapshot_at(&self, index: LogIndex) -> Option<SnapshotMeta> {
         self.log.snapshot_at(index)

@@ -125,6 +125,11 @@ impl<M: HostedMachine> Consensus<M> {
                     self.host.change(change, Some(Waiter::Change(respond)));
                 }
                 Input::Read(read) => self.host.read(read),
+                Input::Inspect(look) => {
+                    // The core learns the time only with an event.
+                    self.host.event(Event::Tick);
+                    look(self.host.replica().node());
+                }
                 Input::PeerConnected { peer, incarnation } => {
                     self.has_reborn |= incarnation.is_reborn();
                     self.host.peer_connected(peer, incarnation.0);

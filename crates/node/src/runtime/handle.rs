@@ -7,8 +7,8 @@ use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::Duration;
 
 use quorate_raft::{
-    Configuration, ConfigurationChange, DropReason, ElectionTimeout, Load, NodeId, ReadFailure,
-    RoleStatus, Status,
+    Configuration, ConfigurationChange, DropReason, ElectionTimeout, Load, Node, NodeId,
+    ReadFailure, RoleStatus, Status,
 };
 use quorate_replica::{Applier, Event, Readiness, StateMachine};
 use thiserror::Error;
@@ -24,7 +24,9 @@ use super::running::StopReason;
 use super::snapshots::Source;
 use super::{HostedMachine, RuntimeConfig};
 use crate::metrics::RuntimeMetrics;
-use crate::transport::{ChecksumQuestion, ChecksumRequest, Checksums, LeaseMessage, Transport};
+use crate::transport::{
+    ChecksumQuestion, ChecksumRequest, Checksums, LeaseMessage, PeerStatus, Transport,
+};
 
 /// A reference to a running member. Cheap to clone. After the member stopped, calls return an error
 /// that says so.
@@ -327,6 +329,34 @@ impl<M: HostedMachine> Handle<M> {
     pub fn checksum_requests(&self, waiting_max: usize) -> Option<mpsc::Receiver<ChecksumRequest>> {
         let (sender, receiver) = mpsc::channel(waiting_max);
         self.shared.checksum_requests.set(sender).is_ok().then_some(receiver)
+    }
+
+    /// Asks a member for its status, as [`Handle::ask_checksums`] does for checksums.
+    pub fn ask_status(&self, member: NodeId) -> oneshot::Receiver<PeerStatus> {
+        let ((respond, answer), own) = (oneshot::channel(), self.status());
+        if member == own.id {
+            let _ = respond.send(own.into());
+        } else if let Some(transport) = self.transport() {
+            transport.ask_status(member, respond);
+        }
+        answer
+    }
+
+    /// Runs `look` on the consensus thread, so it must take only microseconds. `None` if the member
+    /// is overloaded or has stopped.
+    pub async fn inspect<T: Send + 'static>(
+        &self,
+        look: impl FnOnce(&Node) -> T + Send + 'static,
+    ) -> Option<T> {
+        let (respond, answer) = oneshot::channel();
+        let input = Input::Inspect(Box::new(|node| drop(respond.send(look(node)))));
+        self.shared.inputs.try_push(input, self.request_limit()).ok()?;
+        answer.await.ok()
+    }
+
+    /// Starts an election, as if the election timeout had passed.
+    pub fn campaign(&self) {
+        self.notify(Event::Campaign);
     }
 
     /// Whether this member has lost its data, and not regained its vote.

@@ -10,7 +10,8 @@ use super::snapshots::{Incoming, Outgoing};
 use super::{Handle, HostedMachine, RuntimeConfig, StopReason};
 use crate::identity::Incarnation;
 use crate::transport::{
-    Admission, ChecksumRequest, Inbox, LeaseMessage, OutgoingSnapshot, SnapshotOffer, entry_bytes,
+    Admission, ChecksumRequest, Inbox, LeaseMessage, OutgoingSnapshot, PeerStatus, SnapshotOffer,
+    entry_bytes,
 };
 
 impl<M: HostedMachine> Inbox for Handle<M> {
@@ -39,6 +40,10 @@ impl<M: HostedMachine> Inbox for Handle<M> {
         if let Some(inbox) = self.shared.checksum_requests.get() {
             let _ = inbox.try_send(request);
         }
+    }
+
+    fn status_requested(&self) -> Option<PeerStatus> {
+        Some(self.status().into())
     }
 
     fn unreachable(&self, peer: NodeId) {

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use quorate_raft::{
-    Configuration, ConfigurationChange, Entry, Envelope, LogIndex, NodeId, Persist, SnapshotMeta,
+    Configuration, ConfigurationChange, Entry, Envelope, LogIndex, Node, NodeId, Persist,
+    SnapshotMeta,
 };
 use quorate_replica::{Event, JobTicket, StateMachine, StoreWork};
 use tokio::sync::oneshot;
@@ -94,6 +95,8 @@ pub(super) enum Input<M: StateMachine> {
     },
     /// A linearizable read.
     Read(Reader<M>),
+    /// Looks at the core.
+    Inspect(Box<dyn FnOnce(&Node) + Send>),
     PeerConnected {
         peer: NodeId,
         incarnation: Incarnation,

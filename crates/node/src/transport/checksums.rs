@@ -104,14 +104,19 @@ pub(super) async fn answer(mut stream: Stream, inbound: &Inbound) -> Result<(), 
     send(&mut stream, &wire::Checksums { revision, digest, contents }).await
 }
 
-async fn send(stream: &mut Stream, message: &impl prost::Message) -> Result<(), ChecksumError> {
+pub(super) async fn send(
+    stream: &mut Stream,
+    message: &impl prost::Message,
+) -> Result<(), ChecksumError> {
     let mut buffer = BytesMut::new();
     write_message(message, MESSAGE_BYTES_MAX, &mut buffer)?;
     stream.write_all(&buffer).await?;
     Ok(stream.flush().await?)
 }
 
-async fn receive<M: prost::Message + Default>(stream: &mut Stream) -> Result<M, ChecksumError> {
+pub(super) async fn receive<M: prost::Message + Default>(
+    stream: &mut Stream,
+) -> Result<M, ChecksumError> {
     let mut buffer = BytesMut::new();
     loop {
         if let Some(payload) = read(&mut buffer, MESSAGE_BYTES_MAX)? {

@@ -58,13 +58,15 @@ pub(super) enum Purpose {
     Checksums,
     /// The sender asks for the receiver's committed state.
     Repair,
+    /// The sender asks for the receiver's role and position.
+    Status,
     /// A purpose of a later version.
     Unknown(u32),
 }
 
 impl Purpose {
     /// The number of purposes that this version supports.
-    pub(super) const COUNT: u32 = 7;
+    pub(super) const COUNT: u32 = 8;
 
     fn number(self) -> u32 {
         match self {
@@ -75,6 +77,7 @@ impl Purpose {
             Self::LargeMessages => 4,
             Self::Checksums => 5,
             Self::Repair => 6,
+            Self::Status => 7,
             Self::Unknown(number) => number,
         }
     }
@@ -228,6 +231,7 @@ impl Hello {
                 4 => Purpose::LargeMessages,
                 5 => Purpose::Checksums,
                 6 => Purpose::Repair,
+                7 => Purpose::Status,
                 number => Purpose::Unknown(number),
             },
             cluster: from.get_u64_le(),

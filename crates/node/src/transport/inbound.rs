@@ -14,7 +14,6 @@ use tokio::sync::Semaphore;
 use tokio::task::AbortHandle;
 use tokio::time::timeout;
 
-use super::checksums;
 use super::codec::{CodecError, Received, decode};
 use super::frame::{FrameError, Overrun, Unchecked, read_unchecked};
 use super::handshake::{
@@ -26,6 +25,7 @@ use super::off_runtime::{self, SMALL_BYTES_MAX};
 use super::roster::{self, Roster};
 use super::snapshot::{SnapshotReceiver, send_state};
 use super::{Inbox, Links, PeerIdentity, PeerListener, TransportConfig};
+use super::{checksums, peer_status};
 use crate::identity::{ClusterId, Incarnation};
 use crate::rate_limit::RateLimit;
 use crate::socket::{Address, Socket};
@@ -261,6 +261,7 @@ impl Inbound {
                 Err(error) => tracing::warn!(%remote, %error, "cannot receive the member list"),
             },
             Purpose::Repair => self.serve_repair(stream, hello.sender).await,
+            Purpose::Status => peer_status::answer(stream, &self).await,
             Purpose::Checksums => {
                 if let Err(error) = checksums::answer(stream, &self).await {
                     tracing::debug!(%remote, %error, "cannot send checksums");

@@ -35,6 +35,7 @@ mod known;
 mod newcomer;
 mod off_runtime;
 mod outbound;
+mod peer_status;
 mod peers;
 mod queue;
 mod roster;
@@ -45,6 +46,7 @@ mod tests;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use quorate_raft::{Configuration, Envelope, NodeId};
+use tokio::sync::oneshot;
 
 use crate::identity::Incarnation;
 use crate::metrics::PeerMetrics;
@@ -54,6 +56,7 @@ pub use checksums::{ChecksumQuestion, ChecksumRequest, Checksums};
 use inbound::Inbound;
 use known::Known;
 pub use newcomer::{Caller, answer_during, wait_for_caller};
+pub use peer_status::PeerStatus;
 use peers::Peers;
 pub(crate) use queue::entry_bytes;
 // Requests to the leader about leases share the connections of Raft's messages.
@@ -113,6 +116,9 @@ pub trait Transport: Send + Sync + 'static {
     /// version without such requests.
     fn ask_checksums(&self, _peer: NodeId, _request: ChecksumRequest) {}
 
+    /// Asks a peer for its status. Drops the request as [`Transport::ask_checksums`] does.
+    fn ask_status(&self, _peer: NodeId, _respond: oneshot::Sender<PeerStatus>) {}
+
     /// Cancels all snapshots being sent, without reporting their outcome.
     fn stop_snapshots(&self) {}
 }
@@ -127,6 +133,11 @@ pub trait Inbox: Send + Sync + 'static {
 
     /// A peer asks for the checksums of this member's data. Must not block.
     fn checksums_requested(&self, _request: ChecksumRequest) {}
+
+    /// A peer asks for this member's status. Must not block.
+    fn status_requested(&self) -> Option<PeerStatus> {
+        None
+    }
 
     /// The connection to this peer broke. Messages sent to it may be lost.
     fn unreachable(&self, peer: NodeId);
@@ -399,7 +410,13 @@ impl Transport for PeerTransport {
     }
 
     fn ask_checksums(&self, peer: NodeId, request: ChecksumRequest) {
-        self.peers.ask_checksums(peer, request);
+        self.peers
+            .ask(peer, handshake::Purpose::Checksums, |dialer| checksums::ask(dialer, request));
+    }
+
+    fn ask_status(&self, peer: NodeId, respond: oneshot::Sender<PeerStatus>) {
+        self.peers
+            .ask(peer, handshake::Purpose::Status, |dialer| peer_status::ask(dialer, respond));
     }
 
     fn stop_snapshots(&self) {

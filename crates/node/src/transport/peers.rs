@@ -11,7 +11,6 @@ use tokio::sync::watch;
 use tokio::task::AbortHandle;
 
 use super::LeaseMessage;
-use super::checksums::{self, ChecksumRequest};
 use super::dial::Dialer;
 use super::handshake::{Accepted, Purpose};
 use super::inbound::Inbound;
@@ -122,12 +121,16 @@ impl Peers {
         self.lock().get(&to).is_some_and(|peer| peer.queue.push_lease_message(message))
     }
 
-    /// Drops the request unless the peer has said that it supports it.
-    pub(super) fn ask_checksums(&self, id: NodeId, request: ChecksumRequest) {
+    /// Starts an exchange on a connection of its own. Drops it unless the peer has said that it supports
+    /// the purpose.
+    pub(super) fn ask<F>(&self, id: NodeId, purpose: Purpose, exchange: impl FnOnce(Dialer) -> F)
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
         if let Some(peer) = self.lock().get(&id)
-            && peer.accepted.borrow().is_some_and(|accepted| accepted.supports(Purpose::Checksums))
+            && peer.accepted.borrow().is_some_and(|accepted| accepted.supports(purpose))
         {
-            self.runtime.spawn(checksums::ask(peer.dialer.clone(), request));
+            self.runtime.spawn(exchange(peer.dialer.clone()));
         }
     }
 
