@@ -10,6 +10,7 @@ pub mod metrics;
 mod proposal;
 #[doc(hidden)]
 pub mod proto;
+pub mod recent_requests;
 mod slow;
 #[cfg(test)]
 mod test_member;

@@ -11,6 +11,7 @@ use quorate_node::rate_limit::RateLimit;
 use quorate_node::runtime::{CommandTimes, Query, Step};
 
 use crate::machine::{Command, KvMachine};
+use crate::recent_requests::{self, SlowRequest};
 use crate::traces::add_stages;
 
 /// Characters of a key that are shown.
@@ -68,12 +69,24 @@ pub(crate) fn stages_of(times: &CommandTimes) -> [Stage; 3] {
 /// if it did.
 pub(crate) fn report(
     limits: SlowLimits,
-    request: impl FnOnce() -> String,
+    request: impl Fn() -> String,
     began: Instant,
     stages: &[Stage],
     error: Option<&dyn Display>,
 ) {
     add_stages(began, stages);
+    if let (Some(&(first, _)), Some(&(_, ended))) = (stages.first(), stages.last()) {
+        recent_requests::note(first == REPLICATING, (began, ended), || {
+            let Took { total: took, stages } = Took::of(began, stages).expect("there is a stage");
+            SlowRequest {
+                request: request(),
+                ended,
+                took,
+                stages,
+                error: error.map(ToString::to_string),
+            }
+        });
+    }
     if limits.are_exceeded(began, stages)
         && let Some(took) = Took::of(began, stages)
         && let Some(unreported) = REPORTS.report()
@@ -131,6 +144,7 @@ pub(crate) fn describe(command: &Command) -> String {
         Command::PublishMember(_) => return "publish member".to_owned(),
         Command::Auth { .. } => return "change of users or roles".to_owned(),
         Command::Alarm { .. } => return "alarm".to_owned(),
+        Command::Registry(_) => return "change of the service registry".to_owned(),
         Command::Token(_) => return "authentication".to_owned(),
     };
     match command {

@@ -117,6 +117,11 @@ impl Alarms {
             Command::Txn(request) => has_put(request),
             Command::DeleteRange(_) | Command::Compact(_) | Command::LeaseRevoke(_) => false,
         };
+        self.check_change(adds)
+    }
+
+    /// Checks that the alarms allow a change, which may add data.
+    pub(super) fn check_change(&self, adds: bool) -> Result<(), KvError> {
         if self.has(AlarmKind::Corrupt) {
             return Err(KvError::Corrupt);
         }

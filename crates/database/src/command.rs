@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use quorate_kv::auth::{AuthCommand, Requester};
 use quorate_kv::{Command as StoreCommand, PutRequest};
+use quorate_registry::DecodeError;
 use serde::{Deserialize, Serialize};
 
 use super::alarms::{Alarm, AlarmAction};
@@ -13,10 +14,15 @@ use super::error::CommandError;
 /// The latest format level that this build supports. A release that adds a kind of command, row or
 /// peer frame raises it by one. Commit a857804 reads level 0.
 ///
-/// Level 1 adds commands longer than [`LEVEL_0_COMMAND_BYTES_MAX`], and level 2 users, roles and
-/// alarms. Members publish a level only if the cluster needs it, because a cluster that uses a level
-/// cannot return to an earlier one.
-pub const FORMAT_LEVEL: u8 = 2;
+/// Level 1 adds commands longer than [`LEVEL_0_COMMAND_BYTES_MAX`]. Members publish a level only if
+/// the cluster needs it, because a cluster that uses a level cannot return to an earlier one.
+pub const FORMAT_LEVEL: u8 = REGISTRY_LEVEL;
+
+/// The format level of users, roles and alarms.
+pub const USERS_LEVEL: u8 = 2;
+
+/// The format level of the registry.
+pub const REGISTRY_LEVEL: u8 = 3;
 
 /// Maximum bytes of a command at format level 0: the longest request and its encoding.
 pub const LEVEL_0_COMMAND_BYTES_MAX: usize = (10 << 20) + 4096;
@@ -54,6 +60,8 @@ pub enum Command {
     },
     /// Tells all members which user has a token. The database passes it to its hooks.
     Token(Token),
+    /// Changes the registry. The API that proposes it has checked the permissions.
+    Registry(quorate_registry::Command),
 }
 
 /// A token of a user. Only its digest is replicated, so what is on the disks cannot be used to sign
@@ -132,8 +140,9 @@ const KIND_KV_AS: u8 = 3;
 const KIND_AUTH: u8 = 4;
 const KIND_ALARM: u8 = 5;
 const KIND_TOKEN: u8 = 6;
+const KIND_REGISTRY: u8 = 7;
 /// Kinds are only added, so this is also the version of the format.
-const KIND_MAX: u8 = KIND_TOKEN;
+const KIND_MAX: u8 = KIND_REGISTRY;
 
 const ACTIVATE: u8 = 1;
 const DEACTIVATE: u8 = 2;
@@ -153,7 +162,10 @@ impl Command {
                 | StoreCommand::LeaseExpire(_),
             )
             | Self::PublishMember(_) => 0,
-            Self::KvAs { .. } | Self::Auth { .. } | Self::Alarm { .. } | Self::Token(_) => 2,
+            Self::KvAs { .. } | Self::Auth { .. } | Self::Alarm { .. } | Self::Token(_) => {
+                USERS_LEVEL
+            }
+            Self::Registry(_) => REGISTRY_LEVEL,
         }
     }
 
@@ -191,6 +203,7 @@ impl Command {
                 bytes.extend(alarm.encode());
                 bytes
             }
+            Self::Registry(command) => [vec![KIND_REGISTRY], command.encode()].concat(),
             Self::Token(Token { requester, digest }) => {
                 let mut bytes = vec![KIND_TOKEN];
                 requester.encode(&mut bytes);
@@ -246,6 +259,13 @@ impl Command {
                 let digest = digest.try_into().map_err(|_| CommandError::Malformed)?;
                 Ok(Self::Token(Token { requester, digest }))
             }
+            Some((&KIND_REGISTRY, bytes)) => match quorate_registry::Command::decode(bytes) {
+                Ok(command) => Ok(Self::Registry(command)),
+                Err(DecodeError::Newer { found, known }) => {
+                    Err(CommandError::Newer { found, known })
+                }
+                Err(DecodeError::Malformed) => Err(CommandError::Malformed),
+            },
             Some((&kind, _)) if kind > KIND_MAX => {
                 Err(CommandError::Newer { found: kind, known: KIND_MAX })
             }

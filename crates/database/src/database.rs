@@ -9,6 +9,7 @@ use quorate_disk::Disk;
 use quorate_kv::auth::Auth;
 use quorate_kv::{Command as StoreCommand, HistoryError, Kv, KvConfig, KvError, Revision};
 use quorate_raft::{Configuration, EntryId, LogIndex, NodeId, Recovered, RequestId, SnapshotMeta};
+use quorate_registry::{Command as RegistryCommand, Failure, Registry};
 use quorate_replica::{Background, BoxedJob, Job, SnapshotSource, StateMachine};
 use quorate_store::{
     Identity, LogExtent, Opened, Store, StoreConfig, StoreDone, StoreError, StoreJob, StoredKv,
@@ -21,6 +22,7 @@ use super::error::MachineError;
 use super::fingerprints::{Fingerprint, Fingerprints};
 use super::guard::Guard;
 use super::hooks::Hooks;
+use super::mirror;
 use super::recent::RecentKeys;
 use super::rows::{self, MEMBERS_ROW, Members};
 use super::snapshots::{Snapshots, Staged};
@@ -36,6 +38,7 @@ pub struct Database<H = ()> {
     /// Whether `members` has changed since the last flush.
     members_changed: bool,
     pub(super) guard: Guard,
+    registry: Registry,
     fingerprints: Fingerprints,
     snapshots: Arc<Snapshots>,
     pub(super) warming: Warming,
@@ -60,6 +63,8 @@ pub enum Applied {
     Auth,
     /// The alarm, if it is active now or was until now.
     Alarm(Option<Alarm>),
+    /// The response of the registry.
+    Registry(quorate_registry::Outcome),
 }
 
 /// The limits of a database.
@@ -126,12 +131,14 @@ impl<H: Hooks> Database<H> {
             0 => recovered.snapshot.configuration.clone(),
             _ => rows::snapshot_meta(&position)?.configuration,
         };
+        let registry = rows::registry(stored.store().export()?.items()?)?;
         let mut database = Self {
             configuration,
             members,
             members_changed: false,
             guard,
-            fingerprints: first_fingerprint(&stored),
+            fingerprints: first_fingerprint(&stored, &registry),
+            registry,
             snapshots: Arc::new(Snapshots::new::<H>(&stored)),
             warming: Warming::default(),
             recent: RecentKeys::default(),
@@ -152,6 +159,11 @@ impl<H: Hooks> Database<H> {
         self.stored.kv()
     }
 
+    /// The keys, sessions and catalog of service discovery.
+    pub fn registry(&self) -> &Registry {
+        &self.registry
+    }
+
     /// The part of the store on disk.
     pub fn store(&self) -> &Arc<Store> {
         self.stored.store()
@@ -166,7 +178,7 @@ impl<H: Hooks> Database<H> {
     /// old revisions that were not compacted. Reads no file. Members may differ for a while,
     /// because each removes compacted records in its own time.
     pub fn used_bytes(&self) -> u64 {
-        self.stored.used_bytes()
+        self.stored.used_bytes() + self.registry.stored_bytes()
     }
 
     /// The members of the group, as of the last entry applied.
@@ -236,6 +248,7 @@ impl<H: Hooks> Database<H> {
     /// Passes a state that was just loaded to the view and the hooks.
     fn show_state(&mut self) {
         self.recent.clear(self.kv().revision());
+        self.hooks.registry_loaded(&self.registry);
         self.show_auth();
         self.show_alarms();
     }
@@ -255,17 +268,53 @@ impl<H: Hooks> Database<H> {
         &mut self,
         entry: EntryId,
         author: &Author,
+        command: StoreCommand,
+    ) -> Result<Result<Applied, KvError>, MachineError> {
+        let allowed = self.guard.check(self.stored.kv(), author, &command);
+        self.run_kv(entry, allowed.and_then(|()| mirror::check(&self.registry, &command)), command)
+    }
+
+    fn run_kv(
+        &mut self,
+        entry: EntryId,
+        allowed: Result<(), KvError>,
         mut command: StoreCommand,
     ) -> Result<Result<Applied, KvError>, MachineError> {
-        let applied = match self.guard.check(self.stored.kv(), author, &command) {
+        let applied = match allowed {
             Ok(()) => self.stored.apply_taking(entry.term.0, entry.index.0, &mut command),
             Err(refused) => Ok(quorate_kv::Applied { result: Err(refused), events: Vec::new() }),
         };
         let applied = applied.map_err(|error| self.failure(error))?;
-        self.fingerprints.record(entry.index, Fingerprint::of(self.stored.kv()));
+        self.fingerprints.record(entry.index, Fingerprint::of(self.stored.kv(), &self.registry));
         self.hooks.applied(&mut self.stored, entry, &command, &applied);
         self.recent.publish(self.kv().revision(), &applied.events);
         Ok(applied.result.map(Applied::Kv))
+    }
+
+    fn apply_registry(
+        &mut self,
+        entry: EntryId,
+        command: RegistryCommand,
+    ) -> Result<Result<Applied, KvError>, MachineError> {
+        if let Err(refused) = self.alarms().check_change(command.adds_data()) {
+            return Ok(Err(refused));
+        }
+        if let RegistryCommand::Mirror(prefix) = &command
+            && self.registry.mirror() != Some(prefix)
+            && mirror::is_occupied(self.kv(), prefix)
+        {
+            return Ok(Ok(Applied::Registry(Err(vec![(0, Failure::Exists)]))));
+        }
+        // The first row changes the version of the members' row.
+        self.members_changed |= self.registry.stored_bytes() == 0;
+        let (outcome, changes) = self.registry.apply(entry.term.0, command);
+        if let Some(update) = mirror::update(&self.registry, &changes) {
+            self.run_kv(entry, Ok(()), update)?.expect("copies have distinct keys and no leases");
+        } else {
+            self.fingerprints.record(entry.index, Fingerprint::of(self.kv(), &self.registry));
+        }
+        self.hooks.registry_changed(entry, &self.registry, &changes);
+        Ok(Ok(Applied::Registry(outcome)))
     }
 
     fn note_compaction(&mut self) {
@@ -294,9 +343,9 @@ impl<H: Hooks> Database<H> {
 }
 
 /// The fingerprints of a state that was just loaded.
-fn first_fingerprint(stored: &StoredKv) -> Fingerprints {
+fn first_fingerprint(stored: &StoredKv, registry: &Registry) -> Fingerprints {
     let index = LogIndex(stored.store().position().index);
-    Fingerprints::starting_at(index, Fingerprint::of(stored.kv()))
+    Fingerprints::starting_at(index, Fingerprint::of(stored.kv(), registry))
 }
 
 /// The reason why a record cannot be read.
@@ -322,6 +371,7 @@ impl<H: Hooks> StateMachine for Database<H> {
                 self.apply_kv(entry, &author, command)?
             }
             Command::KvAs { author, command } => self.apply_kv(entry, &author, command)?,
+            Command::Registry(command) => self.apply_registry(entry, command)?,
             Command::PublishMember(_) => {
                 self.members.publish(Publication::decode(command)?, command);
                 self.members.raise_format_level(&self.configuration);
@@ -364,15 +414,20 @@ impl<H: Hooks> StateMachine for Database<H> {
     }
 
     fn digest(&self) -> u64 {
-        self.kv().digest() ^ (u64::from(self.members.digest) << 16) ^ self.guard.digest()
+        self.kv().digest()
+            ^ (u64::from(self.members.digest) << 16)
+            ^ self.guard.digest()
+            ^ self.registry.digest()
     }
 
     fn take_flush(&mut self, at: &SnapshotMeta) -> Option<BoxedJob<MachineError>> {
         let mut system: Vec<(u64, Vec<u8>)> = self.guard.take_changed().collect();
         if std::mem::take(&mut self.members_changed) || !system.is_empty() {
-            system.push((MEMBERS_ROW, self.members.encode(!self.guard.is_empty())));
+            let is_guarded = !self.guard.is_empty() || self.registry.stored_bytes() > 0;
+            system.push((MEMBERS_ROW, self.members.encode(is_guarded)));
         }
-        let job = self.stored.take_flush(rows::position(at), system);
+        let job =
+            self.stored.take_flush_with(rows::position(at), system, self.registry.take_flush());
         Some(Box::new(self.job(job)))
     }
 
@@ -412,7 +467,8 @@ impl<H: Hooks> StateMachine for Database<H> {
         Some(Arc::clone(&self.snapshots) as Arc<dyn SnapshotSource<Self>>)
     }
 
-    fn install(&mut self, staged: Staged) -> Result<(), MachineError> {
+    fn install(&mut self, mut staged: Staged) -> Result<(), MachineError> {
+        self.registry = std::mem::take(&mut staged.registry);
         let (state, configuration, members, guard) = staged.take();
         let retire = state.install(&mut self.stored);
         self.configuration = configuration;
@@ -425,7 +481,7 @@ impl<H: Hooks> StateMachine for Database<H> {
         self.job_under_way = false;
         self.jobs.clear();
         self.jobs.push_back(self.job(retire));
-        self.fingerprints = first_fingerprint(&self.stored);
+        self.fingerprints = first_fingerprint(&self.stored, &self.registry);
         self.show_state();
         self.hooks.installed(&mut self.stored);
         self.note_compaction();

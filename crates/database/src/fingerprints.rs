@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 
 use quorate_kv::{Kv, Revision};
 use quorate_raft::LogIndex;
+use quorate_registry::Registry;
 
 /// Changes that are remembered: more than a member applies while a peer's question travels.
 const FINGERPRINTS_MAX: usize = 32_768;
@@ -14,13 +15,13 @@ const FINGERPRINTS_MAX: usize = 32_768;
 pub struct Fingerprint {
     /// The store's revision.
     pub revision: Revision,
-    /// The running checksum of all changes: [`Kv::digest`].
+    /// The running checksum of all changes: [`Kv::digest`], combined with [`Registry::digest`].
     pub digest: u64,
 }
 
 impl Fingerprint {
-    pub(super) fn of(kv: &Kv) -> Self {
-        Self { revision: kv.revision(), digest: kv.digest() }
+    pub(super) fn of(kv: &Kv, registry: &Registry) -> Self {
+        Self { revision: kv.revision(), digest: kv.digest() ^ registry.digest() }
     }
 }
 

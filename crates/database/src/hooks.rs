@@ -5,6 +5,7 @@ use std::sync::Arc;
 use quorate_kv::auth::Auth;
 use quorate_kv::{Command, Kv, KvError, Revision};
 use quorate_raft::EntryId;
+use quorate_registry::{Changes, Registry};
 use quorate_store::{StoreError, StoredKv};
 
 use super::alarms::Alarms;
@@ -30,6 +31,16 @@ pub trait Hooks: Sized + 'static {
         applied: &quorate_kv::Applied,
     ) {
         let _ = (stored, entry, command, applied);
+    }
+
+    /// Called after the database was opened, and after a snapshot has replaced the registry.
+    fn registry_loaded(&mut self, registry: &Registry) {
+        let _ = registry;
+    }
+
+    /// Called after each command of the registry, and before its sender gets the response.
+    fn registry_changed(&mut self, entry: EntryId, registry: &Registry, changes: &Changes) {
+        let _ = (entry, registry, changes);
     }
 
     /// Called with the users and roles after the database was opened, and after each change.

@@ -29,6 +29,7 @@ mod fingerprints;
 mod guard;
 mod hooks;
 mod kv_machine;
+mod mirror;
 mod queries;
 mod quota;
 mod recent;
@@ -43,7 +44,7 @@ pub use alarms::{Alarm, AlarmAction, AlarmKind, Alarms};
 pub use author::Author;
 pub use command::{
     Command, FORMAT_LEVEL, LEVEL_0_COMMAND_BYTES_MAX, MemberAttributes, Publication,
-    TOKEN_DIGEST_BYTES, Token,
+    REGISTRY_LEVEL, TOKEN_DIGEST_BYTES, Token, USERS_LEVEL,
 };
 pub use configuration::{decode_configuration, encode_configuration};
 pub use database::{Applied, Database, DatabaseConfig};

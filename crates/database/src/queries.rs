@@ -42,7 +42,10 @@ impl<H: Hooks> Database<H> {
     }
 
     /// A member serves no keys once the members have found its data to differ.
-    pub(super) fn check_own_data(&self) -> Result<(), KvError> {
+    ///
+    /// # Errors
+    /// `Corrupt`.
+    pub fn check_own_data(&self) -> Result<(), KvError> {
         let alarm =
             Alarm { kind: AlarmKind::Corrupt, member: self.stored.home().identity().member };
         if self.alarms().clears_itself(alarm) { Err(KvError::Corrupt) } else { Ok(()) }

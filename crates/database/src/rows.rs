@@ -11,7 +11,8 @@
 use std::collections::BTreeMap;
 
 use quorate_raft::{Configuration, EntryId, NodeId, SnapshotMeta};
-use quorate_store::Position;
+use quorate_registry::{DecodeError, Registry};
+use quorate_store::{Item, Position};
 use serde::{Deserialize, Serialize};
 
 use super::command::{FORMAT_LEVEL, MemberAttributes, Publication, is_zero};
@@ -21,8 +22,8 @@ use super::error::MachineError;
 /// The number of the row with the attributes of the members.
 pub(super) const MEMBERS_ROW: u64 = 1;
 const MEMBERS_VERSION: u8 = 1;
-/// The version of the same row in a store that has users or alarms. Programs that would ignore them
-/// refuse it.
+/// The version of the same row in a store that has users, alarms or a registry. Programs that would
+/// ignore them refuse it.
 const GUARDED_VERSION: u8 = 2;
 const CONFIGURATION_VERSION: u8 = 1;
 
@@ -121,13 +122,25 @@ impl Members {
         MembersRow { digest: self.digest, members, format_level: self.format_level }
     }
 
-    /// Encodes the row. `is_guarded` if the store also has users or alarms.
+    /// Encodes the row. `is_guarded` if the store also has users, alarms or a registry.
     pub(super) fn encode(&self, is_guarded: bool) -> Vec<u8> {
         let mut bytes = vec![if is_guarded { GUARDED_VERSION } else { MEMBERS_VERSION }];
         serde_json::to_writer(&mut bytes, &self.to_row())
             .expect("strings and numbers always have a JSON form, and a Vec takes it");
         bytes
     }
+}
+
+/// Decodes the items of a store.
+///
+/// # Errors
+/// A later build wrote them, or one is malformed.
+pub(super) fn registry(items: impl IntoIterator<Item = Item>) -> Result<Registry, MachineError> {
+    let what = "registry";
+    Registry::load(items).map_err(|error| match error {
+        DecodeError::Newer { found, known } => MachineError::Newer { what, found, known },
+        DecodeError::Malformed => MachineError::Malformed { what },
+    })
 }
 
 /// Encodes a position in the log for the store.

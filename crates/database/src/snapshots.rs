@@ -3,6 +3,7 @@
 use std::sync::{Arc, Mutex};
 
 use quorate_raft::{Configuration, SnapshotMeta};
+use quorate_registry::Registry;
 use quorate_replica::{SnapshotReader, SnapshotSink, SnapshotSource};
 use quorate_store::{Home, StagedKv, Store, StoreError, StoredKv};
 
@@ -10,7 +11,7 @@ use super::database::{Database, lock};
 use super::error::MachineError;
 use super::guard::Guard;
 use super::hooks::Hooks;
-use super::rows::{Members, position, snapshot_meta};
+use super::rows::{Members, position, registry, snapshot_meta};
 
 #[derive(Debug)]
 pub(super) struct Snapshots {
@@ -29,6 +30,7 @@ pub struct Staged {
     configuration: Configuration,
     members: Members,
     guard: Guard,
+    pub(super) registry: Registry,
     /// See [`Hooks::snapshot_left`].
     left: fn(&StoreError),
 }
@@ -124,12 +126,21 @@ impl<H: Hooks> SnapshotSink<Database<H>> for Sink {
         }
         let state = self.writer.finish()?;
         let system = state.store().system();
+        let items = state.store().export().and_then(|content| content.items());
         let configuration = self.meta.configuration.clone();
         let (members, guard, left) = (Members::default(), Guard::default(), self.left);
-        let mut staged = Staged { state: Some(state), configuration, members, guard, left };
+        let mut staged = Staged {
+            state: Some(state),
+            configuration,
+            members,
+            guard,
+            registry: Registry::default(),
+            left,
+        };
         // If this fails, dropping `staged` removes the files.
         staged.members = Members::read(&system)?;
         staged.guard = Guard::read(&system)?;
+        staged.registry = registry(items?)?;
         Ok(staged)
     }
 }

@@ -51,6 +51,9 @@ pub enum KvError {
     /// The members have different data. Only a host that checks this returns it.
     #[error("the cluster is corrupt")]
     Corrupt,
+    /// The request would change keys that only the host may write.
+    #[error("the keys are read-only")]
+    ReadOnly,
     /// The user may not do this, or a change of users and roles is refused.
     #[error(transparent)]
     Auth(#[from] AuthError),

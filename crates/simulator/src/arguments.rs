@@ -1,6 +1,7 @@
 //! Parses the command line of `quorate-simulate`.
 
 use std::ops::Range;
+use std::path::PathBuf;
 
 use lexopt::{Arg, Parser, ValueExt};
 use quorate_simulator::{Checker, Focus, Length};
@@ -14,10 +15,11 @@ Usage: quorate-simulate [OPTIONS]
        quorate-simulate explore [OPTIONS]    check every state of a small group; see explore --help
 
   --seed N             run only this seed
-  --trace              print every event; needs --seed
+  --trace [FILE]       print every event, or save them for the playground; needs --seed
   --watch              add clients that watch keys
   --leases             add leases
   --users              add users with permissions, alarms and quotas
+  --registry           simulate sessions, locks and blocking queries instead of etcd's keys
   --focus SITUATION    make a rare situation frequent: heartbeats, late-messages, lost-majorities,
                        repairs, every-sector, early-peers
   --twice              run each seed twice and compare the traces
@@ -39,6 +41,8 @@ pub(crate) struct Arguments {
     /// Whether one seed was selected with `--seed`.
     pub(crate) single: bool,
     pub(crate) trace: bool,
+    pub(crate) trace_file: Option<PathBuf>,
+    pub(crate) registry: bool,
     pub(crate) twice: bool,
     pub(crate) watch: bool,
     pub(crate) leases: bool,
@@ -56,6 +60,9 @@ impl Arguments {
         let leases = if self.leases { " --leases" } else { "" };
         let users = if self.users { " --users" } else { "" };
         let mut command = format!("quorate-simulate --seed {seed} --trace{watch}{leases}{users}");
+        if self.registry {
+            command.push_str(" --registry");
+        }
         if let Some((name, _)) = self.focus {
             command.push_str(&format!(" --focus {name}"));
         }
@@ -87,6 +94,8 @@ pub(crate) enum ArgumentError {
     TraceOfMany,
     #[error("--threads must be at least 1")]
     NoThreads,
+    #[error("--registry cannot be combined with --watch, --leases, --users or --focus")]
+    TwoWorkloads,
 }
 
 fn names() -> String {
@@ -118,7 +127,12 @@ pub(crate) fn parse(mut parser: Parser) -> Result<Option<Arguments>, ArgumentErr
                 arguments.length.operations_min = parser.value()?.parse()?;
             }
             Arg::Long("threads") => arguments.threads = parser.value()?.parse()?,
-            Arg::Long("trace") => arguments.trace = true,
+            Arg::Long("trace") => {
+                arguments.trace = true;
+                arguments.trace_file =
+                    parser.values().ok().and_then(|mut it| it.next()).map(PathBuf::from);
+            }
+            Arg::Long("registry") => arguments.registry = true,
             Arg::Long("twice") => arguments.twice = true,
             Arg::Long("watch") => arguments.watch = true,
             Arg::Long("leases") => arguments.leases = true,
@@ -145,6 +159,10 @@ pub(crate) fn parse(mut parser: Parser) -> Result<Option<Arguments>, ArgumentErr
     };
     if arguments.trace && !arguments.single {
         return Err(ArgumentError::TraceOfMany);
+    }
+    let Arguments { watch, leases, users, focus, .. } = arguments;
+    if arguments.registry && (watch || leases || users || focus.is_some()) {
+        return Err(ArgumentError::TwoWorkloads);
     }
     if arguments.threads == 0 {
         return Err(ArgumentError::NoThreads);

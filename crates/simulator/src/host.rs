@@ -102,6 +102,7 @@ impl<W: Workload> Simulation<W> {
         let actions = life.host.take_actions();
         // Before other members can observe the step, and before this one can die of it.
         self.checkers.stepped(place, life.replica().node())?;
+        self.trace.log_of(life.replica().node());
         for (count, action) in actions.into_iter().enumerate() {
             if crash_after == Some(count) {
                 self.counters.count(Counter::CrashesBetweenEffects);

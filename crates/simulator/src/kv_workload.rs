@@ -36,6 +36,7 @@ use lease_ledger::LeaseLedger;
 pub use lease_ledger::LeaseTally;
 use leasing::Leasing;
 use machine::RangeReading;
+pub(crate) use machine::open_database;
 pub use machine::{KvHooks, KvMachine};
 pub use model::KvModel;
 use quota::QuotaTask;
@@ -409,7 +410,7 @@ impl Workload for KvWorkload {
     }
 
     fn open(&self, home: &Home<'_>) -> Result<Opened<KvMachine>, MachineError> {
-        let mut opened = machine::open(home)?;
+        let mut opened = open_database::<KvHooks>(home)?;
         let (hooks, kv) = opened.machine.hooks_and_kv();
         hooks.slice_keys = home.storage.slice_records;
         hooks.watching =

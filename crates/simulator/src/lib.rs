@@ -49,6 +49,7 @@ mod membership;
 mod nemesis;
 mod network;
 mod options;
+mod registry_workload;
 mod repair;
 mod rng;
 mod runner;
@@ -71,6 +72,9 @@ pub use kv_workload::{
 pub use options::{
     ClientOptions, FaultKind, FaultOptions, HostOptions, Length, NetworkOptions, Options,
     StorageOptions,
+};
+pub use registry_workload::{
+    RegistryAnswer, RegistryHooks, RegistryModel, RegistryOperation, RegistryWorkload,
 };
 pub use rng::Rng;
 pub use runner::{

@@ -10,8 +10,8 @@ use std::time::Instant;
 
 use arguments::Arguments;
 use quorate_simulator::{
-    Checker, Comparison, Counter, Counters, KvWorkload, Report, TAIL_LINES, TraceMode,
-    compare_twice, run_seed_of, run_seeds_of,
+    Checker, Comparison, Counter, Counters, KvWorkload, RegistryWorkload, Report, TAIL_LINES,
+    TraceMode, Workload, compare_twice, run_seed_of, run_seeds_of,
 };
 
 #[global_allocator]
@@ -69,12 +69,20 @@ fn execute<A>(
 
 /// Runs the selected seeds. Returns whether the result is as expected.
 fn run(arguments: &Arguments) -> bool {
-    if arguments.twice {
-        run_twice(arguments)
-    } else if arguments.single && arguments.expect.is_none() {
-        run_one(arguments)
+    if arguments.registry {
+        run_workload(arguments, RegistryWorkload::default)
     } else {
-        run_many(arguments)
+        run_workload(arguments, || workload(arguments))
+    }
+}
+
+fn run_workload<W: Workload>(arguments: &Arguments, make: impl Fn() -> W + Sync) -> bool {
+    if arguments.twice {
+        run_twice(arguments, make)
+    } else if arguments.single && arguments.expect.is_none() {
+        run_one(arguments, make())
+    } else {
+        run_many(arguments, make)
     }
 }
 
@@ -88,18 +96,30 @@ fn workload(arguments: &Arguments) -> KvWorkload {
     workload.focused(arguments.focus.map(|(_, focus)| focus))
 }
 
-fn run_one(arguments: &Arguments) -> bool {
-    let trace = if arguments.trace { TraceMode::Print } else { TraceMode::Tail(TAIL_LINES) };
-    let report = run_seed_of(arguments.seeds.start, arguments.length, trace, workload(arguments));
+fn run_one(arguments: &Arguments, workload: impl Workload) -> bool {
+    let trace = match arguments.trace_file {
+        Some(_) => TraceMode::All,
+        None if arguments.trace => TraceMode::Print,
+        None => TraceMode::Tail(TAIL_LINES),
+    };
+    let mut report = run_seed_of(arguments.seeds.start, arguments.length, trace, workload);
+    if let Some(path) = &arguments.trace_file {
+        if let Err(error) = std::fs::write(path, report.trace.join("\n") + "\n") {
+            let _ =
+                writeln!(stderr(), "quorate-simulate: cannot write {}: {error}", path.display());
+            return false;
+        }
+        report.trace.drain(..report.trace.len().saturating_sub(TAIL_LINES));
+    }
     say(&report.counters);
     show(&report, arguments);
     report.violation.is_none()
 }
 
-fn run_twice(arguments: &Arguments) -> bool {
+fn run_twice<W: Workload>(arguments: &Arguments, make: impl Fn() -> W) -> bool {
     let mut same = true;
     for seed in arguments.seeds.clone() {
-        match compare_twice(|| workload(arguments), seed, arguments.length) {
+        match compare_twice(&make, seed, arguments.length) {
             Comparison::Same { lines, checksum } => {
                 say(format_args!(
                     "seed {seed}: twice the same {lines} lines, checksum {checksum:016x}\n"
@@ -115,14 +135,14 @@ fn run_twice(arguments: &Arguments) -> bool {
     same
 }
 
-fn run_many(arguments: &Arguments) -> bool {
+fn run_many<W: Workload>(arguments: &Arguments, make: impl Fn() -> W + Sync) -> bool {
     let Arguments { seeds, length, threads, expect, .. } = arguments;
     #[expect(clippy::disallowed_methods, reason = "measures real time")]
     let started = Instant::now();
     let mut totals = Totals::default();
     let count = seeds.end.saturating_sub(seeds.start);
     let take = |report: Report| totals.take(&report, arguments);
-    run_seeds_of(|| workload(arguments), seeds.start, count, *length, *threads, take);
+    run_seeds_of(make, seeds.start, count, *length, *threads, take);
     match expect {
         Some(checker) => totals.conclude_expected(*checker),
         None => totals.conclude(started.elapsed().as_secs_f64()),

@@ -1,11 +1,11 @@
 //! Records one line for each event of a run. This takes longer than the run itself,
 //! so it is off by default. To see the trace of a failed run, repeat its seed.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 use std::io::Write;
 
-use quorate_raft::{AppendResult, Entry, EntryId, Envelope, Message};
+use quorate_raft::{AppendResult, Entry, EntryId, Envelope, LogIndex, Message, Node, NodeId};
 
 /// What happens to the lines of a trace.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -14,7 +14,7 @@ pub enum TraceMode {
     Off,
     /// This many of the last lines are kept.
     Tail(usize),
-    /// All lines are kept.
+    /// All lines are kept, and also the end of each log whenever it changes.
     All,
     /// Lines are printed at once, and not kept.
     Print,
@@ -27,11 +27,31 @@ pub(crate) struct Trace {
     pub(crate) lines: VecDeque<String>,
     /// The simulated time of the next lines.
     pub(crate) now_ms: u64,
+    /// The last entry and the commit index in the latest line about each log.
+    logs: BTreeMap<NodeId, (EntryId, LogIndex)>,
 }
 
 impl Trace {
     pub(crate) fn new(mode: TraceMode) -> Self {
-        Self { mode, lines: VecDeque::new(), now_ms: 0 }
+        Self { mode, lines: VecDeque::new(), now_ms: 0, logs: BTreeMap::new() }
+    }
+
+    /// Adds a line with the terms of a member's last entries, which the playground draws.
+    pub(crate) fn log_of(&mut self, node: &Node) {
+        const ENTRIES_MAX: u64 = 24;
+        if self.mode != TraceMode::All {
+            return;
+        }
+        let quorate_raft::Status { id, last, commit, .. } = node.status();
+        if self.logs.insert(id, (last, commit)) != Some((last, commit)) {
+            let shown = last.index.0.saturating_sub(ENTRIES_MAX) + 1..=last.index.0;
+            let terms =
+                Vec::from_iter(shown.filter_map(|index| Some(node.term_at(LogIndex(index))?.0)));
+            self.line(format_args!(
+                "{id} has terms {terms:?} up to {}, commit {commit}",
+                last.index
+            ));
+        }
     }
 
     /// Adds a line. The text is formatted only if the trace is on.

@@ -15,9 +15,9 @@ use tonic::{Request, Response, Status};
 use super::Reply;
 use super::callers::Callers;
 use super::error::ApiError;
-use super::format_level::use_latest_format;
+use super::format_level::use_users_format;
 use super::gate::Gate;
-use crate::machine::{Author, Command, FORMAT_LEVEL, KvMachine};
+use crate::machine::{Author, Command, KvMachine, USERS_LEVEL};
 use crate::proto::authpb;
 use crate::proto::etcdserverpb as wire;
 use crate::proto::etcdserverpb::auth_server::Auth;
@@ -52,7 +52,7 @@ impl AuthService {
     async fn change(&self, author: Author, command: AuthCommand) -> Result<Header, Status> {
         let (who, tried) = (author.clone(), command.clone());
         let plan = move |machine: &KvMachine| {
-            if machine.format_level() >= FORMAT_LEVEL {
+            if machine.format_level() >= USERS_LEVEL {
                 return Ok(Plan::Proposal);
             }
             let before = machine.auth();
@@ -63,7 +63,7 @@ impl AuthService {
         };
         let plan = self.gate().read(false, plan).await?.map_err(ApiError::from)?;
         if plan == Plan::LatestFormat {
-            use_latest_format(self.gate(), "users and roles").await?;
+            use_users_format(self.gate(), "users and roles").await?;
         }
         if plan != Plan::Nothing {
             self.gate().propose(&Command::Auth { author, command }).await?;

@@ -112,7 +112,7 @@ impl Callers {
         Ok(())
     }
 
-    async fn accounts(&self) -> Result<&Arc<Accounts>, ApiError> {
+    pub(super) async fn accounts(&self) -> Result<&Arc<Accounts>, ApiError> {
         let find = async || {
             let accounts = self.gate.accounts().await?;
             if let TokenKind::Simple { ttl } = self.config.tokens {
@@ -123,7 +123,7 @@ impl Callers {
         self.accounts.get_or_try_init(find).await
     }
 
-    async fn author(
+    pub(super) async fn author(
         &self,
         accounts: &Accounts,
         headers: &HeaderMap,

@@ -18,7 +18,7 @@ use tokio::time::{Instant, sleep};
 use self::survey::{Survey, answer_peers};
 use super::ClusterInfo;
 use super::error::ApiError;
-use super::format_level::use_latest_format;
+use super::format_level::use_users_format;
 use super::gate::Gate;
 use crate::machine::{Alarm, AlarmAction, AlarmKind, Author, Command, KvMachine};
 
@@ -195,7 +195,7 @@ async fn compare_contents(gate: &Gate) -> Result<Survey, ApiError> {
 }
 
 async fn raise_alarm(gate: &Gate, member: NodeId) -> Result<(), tonic::Status> {
-    use_latest_format(gate, "alarms").await?;
+    use_users_format(gate, "alarms").await?;
     let alarm = Alarm { kind: AlarmKind::Corrupt, member: member.0 };
     let (author, action) = (Author::Member, AlarmAction::Activate);
     gate.propose(&Command::Alarm { author, action, alarm }).await?;

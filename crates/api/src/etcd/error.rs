@@ -170,6 +170,10 @@ fn kv_code_and_text(error: KvError) -> (Code, &'static str) {
         KvError::LeaseExists => (FailedPrecondition, "etcdserver: lease already exists"),
         KvError::LeaseTtlTooLarge => (OutOfRange, "etcdserver: too large lease TTL"),
         KvError::NoSpace => (ResourceExhausted, "etcdserver: mvcc: database space exceeded"),
+        KvError::ReadOnly => (
+            FailedPrecondition,
+            "quorate: keys below --consul-kv-prefix are read-only: write them through Consul's API",
+        ),
         KvError::Corrupt => (DataLoss, "etcdserver: corrupt cluster"),
         KvError::Auth(error) => auth_code_and_text(error),
         // `KvError` may get new variants. etcd, too, sends Unknown for errors that it does not map.

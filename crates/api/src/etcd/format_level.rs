@@ -12,7 +12,7 @@ use tonic::Status;
 use super::ClusterInfo;
 use super::error::ApiError;
 use super::gate::Gate;
-use crate::machine::{FORMAT_LEVEL, KvMachine, MemberAttributes, Publication};
+use crate::machine::{FORMAT_LEVEL, KvMachine, MemberAttributes, Publication, USERS_LEVEL};
 
 /// How long a request waits for the other members, in milliseconds.
 const PATIENCE_MS: u64 = 4000;
@@ -24,8 +24,8 @@ const FOLLOW_MS: u64 = 1000;
 /// Which members have published that they support the latest format.
 #[derive(Debug, Default)]
 struct Support {
-    /// The cluster uses it.
-    is_used: bool,
+    /// The level that the cluster uses.
+    used: u8,
     /// The attributes of this member, if it has not published its support.
     unpublished: Option<MemberAttributes>,
     /// Another member has published its support.
@@ -36,8 +36,7 @@ struct Support {
 
 impl Support {
     fn of(machine: &KvMachine, own: NodeId) -> Self {
-        let is_used = machine.format_level() >= FORMAT_LEVEL;
-        let mut support = Self { is_used, ..Self::default() };
+        let mut support = Self { used: machine.format_level(), ..Self::default() };
         for &id in machine.configuration().members.keys() {
             let attributes = machine.member(id).cloned();
             let is_published = attributes.clone().is_some_and(|attributes| {
@@ -63,26 +62,29 @@ async fn support(gate: &Gate, serializable: bool) -> Result<Support, ApiError> {
     gate.read(serializable, move |machine: &KvMachine| Support::of(machine, own)).await
 }
 
+/// As [`use_format`], for users, roles and alarms.
+pub(super) async fn use_users_format(gate: &Gate, what: &str) -> Result<(), Status> {
+    let Some(missing) = use_format(gate, USERS_LEVEL).await? else { return Ok(()) };
+    Err(Status::failed_precondition(format!(
+        "quorate: {what} need this version of quorate on all members: start or upgrade {missing}, \
+         and try again"
+    )))
+}
+
 /// Publishes that this member supports the latest format, asks the others for the same, and waits
-/// until the cluster uses it.
-///
-/// # Errors
-/// Names the members that run an earlier version, or are down.
-pub(super) async fn use_latest_format(gate: &Gate, what: &str) -> Result<(), Status> {
+/// until the cluster uses at least the `needed` level. If it does not in time, returns the names of
+/// the members that run an earlier version, or are down.
+pub(super) async fn use_format(gate: &Gate, needed: u8) -> Result<Option<String>, ApiError> {
     let deadline = Instant::now() + Duration::from_millis(PATIENCE_MS);
     // What others published before may no longer be true, so it does not count.
     let mut asks_for_levels = true;
     loop {
-        let Support { is_used, unpublished, missing, .. } = support(gate, false).await?;
-        if is_used {
-            return Ok(());
+        let Support { used, unpublished, missing, .. } = support(gate, false).await?;
+        if used >= needed {
+            return Ok(None);
         }
         if Instant::now() >= deadline {
-            let missing = missing.join(", ");
-            return Err(Status::failed_precondition(format!(
-                "quorate: {what} need this version of quorate on all members: start or upgrade \
-                 {missing}, and try again"
-            )));
+            return Ok(Some(missing.join(", ")));
         }
         if let Some(attributes) = unpublished {
             let format_level = FORMAT_LEVEL;
@@ -104,7 +106,7 @@ pub async fn support_latest_format(handle: Handle<KvMachine>, info: Arc<ClusterI
     loop {
         pace.tick().await;
         match support(&gate, true).await {
-            Ok(Support { is_used: true, .. }) => break,
+            Ok(Support { used: FORMAT_LEVEL.., .. }) => break,
             Ok(Support { is_asked_for: true, unpublished: Some(attributes), .. }) => {
                 let (format_level, asks_for_levels) = (FORMAT_LEVEL, false);
                 let publication = Publication { attributes, format_level, asks_for_levels };

@@ -19,7 +19,7 @@ use super::error::ApiError;
 use super::members::{Active, Members};
 use super::page_counts::PageCounts;
 use super::store_request::StoreRequest;
-use crate::machine::{Accounts, Applied, Author, KvMachine, RangeQuery, TxnQuery};
+use crate::machine::{Accounts, Applied, Author, KvMachine, RangeQuery, RegistryFeed, TxnQuery};
 use crate::proposal::{Proposable, propose};
 use crate::proto::etcdserverpb::ResponseHeader;
 use crate::slow::{self, Timed};
@@ -38,6 +38,7 @@ pub(super) struct Gate {
 struct Published {
     accounts: Arc<Accounts>,
     recent_keys: RecentKeys,
+    registry_feed: Arc<RegistryFeed>,
 }
 
 impl Gate {
@@ -55,6 +56,10 @@ impl Gate {
         Ok(&self.published().await?.recent_keys)
     }
 
+    pub(super) async fn registry_feed(&self) -> Result<Arc<RegistryFeed>, ApiError> {
+        Ok(Arc::clone(&self.published().await?.registry_feed))
+    }
+
     async fn published(&self) -> Result<&Published, ApiError> {
         if let Some(published) = self.published.get() {
             return Ok(published);
@@ -62,6 +67,7 @@ impl Gate {
         let find = |machine: &KvMachine| Published {
             accounts: machine.hooks().accounts(),
             recent_keys: machine.recent_keys().clone(),
+            registry_feed: machine.hooks().registry_feed(),
         };
         // Boxed, because it would enlarge the future of every request.
         Box::pin(self.published.get_or_try_init(|| self.read(true, find))).await
@@ -163,7 +169,7 @@ impl Gate {
         let command = request.encode(self.accounts().await?.is_enabled().then_some(author));
         let response = match self.propose(&command).await? {
             Applied::Kv(response) => R::unpack(response),
-            Applied::MemberPublished | Applied::Auth | Applied::Alarm(_) => None,
+            _ => None,
         };
         Ok(response.expect("the store answers each request with a response of its type"))
     }
@@ -193,7 +199,7 @@ impl Gate {
         &self,
         serializable: bool,
         query: Q,
-        describe: impl FnOnce() -> String,
+        describe: impl Fn() -> String,
     ) -> Result<Q::Answer, ApiError> {
         let (asked, query) = (std::time::Instant::now(), Timed::new(query));
         let answer = match serializable {
@@ -209,7 +215,7 @@ impl Gate {
         serializable: bool,
         asked: std::time::Instant,
         answer: Result<(T, std::time::Instant), ReadError>,
-        describe: impl FnOnce() -> String,
+        describe: impl Fn() -> String,
     ) -> Result<T, ApiError> {
         let first =
             if serializable { "waiting for earlier commands" } else { "confirming the leader" };

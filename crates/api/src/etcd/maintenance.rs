@@ -10,13 +10,13 @@ use tonic::{Request, Response, Status};
 
 use super::backup::Backups;
 use super::error::ApiError;
-use super::format_level::use_latest_format;
+use super::format_level::use_users_format;
 use super::gate::Gate;
 use super::hash::hash;
 use super::members::Members;
 use super::{Reply, downgrade, not_implemented};
 use crate::machine::{
-    Alarm, AlarmAction, AlarmKind, Applied, Author, Command, FORMAT_LEVEL, KvMachine,
+    Alarm, AlarmAction, AlarmKind, Applied, Author, Command, KvMachine, USERS_LEVEL,
 };
 use crate::proto::etcdserverpb as wire;
 use crate::proto::etcdserverpb::maintenance_server::Maintenance;
@@ -84,7 +84,7 @@ impl MaintenanceService {
         let who = author.clone();
         let look = move |machine: &KvMachine| {
             machine.auth().check_root(who.requester())?;
-            Ok::<_, AuthError>(machine.format_level() >= FORMAT_LEVEL)
+            Ok::<_, AuthError>(machine.format_level() >= USERS_LEVEL)
         };
         let has_alarms = self.gate.read(false, look).await?.map_err(ApiError::from)?;
         let Some(kind) = kind else { return Ok(None) };
@@ -92,7 +92,7 @@ impl MaintenanceService {
             if action == AlarmAction::Deactivate {
                 return Ok(None);
             }
-            use_latest_format(&self.gate, "alarms").await?;
+            use_users_format(&self.gate, "alarms").await?;
         }
         let alarm = Alarm { kind, member };
         match self.gate.propose(&Command::Alarm { author, action, alarm }).await? {

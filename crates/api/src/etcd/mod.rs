@@ -7,6 +7,7 @@
 mod access;
 mod auth;
 mod auto_compaction;
+mod backend;
 mod backup;
 mod callers;
 mod cluster;
@@ -58,6 +59,7 @@ pub use auto_compaction::{AutoCompaction, compact_by_itself};
 pub use publish::publish_member;
 pub use watch::WatchLimits;
 
+pub use self::backend::{Backend, BackendError, ClusterMember};
 pub use self::callers::CertificateName;
 pub use self::corruption::{CorruptionChecks, check_for_corruption, until_outvoted};
 pub use self::counted::CountedServices;

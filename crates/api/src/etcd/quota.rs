@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep};
 
 use super::ClusterInfo;
 use super::error::ApiError;
-use super::format_level::use_latest_format;
+use super::format_level::use_users_format;
 use super::gate::Gate;
 use crate::machine::{AlarmAction, Author, Command, KvMachine, Quota, QuotaStep};
 
@@ -129,7 +129,7 @@ async fn change_alarm(
     quota: &Quota,
     action: AlarmAction,
 ) -> Result<(), tonic::Status> {
-    use_latest_format(gate, "quotas").await?;
+    use_users_format(gate, "quotas").await?;
     let (author, alarm) = (Author::Member, quota.alarm());
     gate.propose(&Command::Alarm { author, action, alarm }).await?;
     Ok(())

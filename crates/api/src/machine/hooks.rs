@@ -7,16 +7,18 @@ use quorate_database::{Applied, Hooks, KvMachineHooks, Token};
 use quorate_kv::auth::Auth;
 use quorate_kv::{Command, Kv, KvError, KvEvent, Revision};
 use quorate_raft::EntryId;
+use quorate_registry::{Changes, Registry};
 use quorate_store::{StoreError, StoredKv};
 use tokio::sync::watch;
 
-use super::{Accounts, LeaseClock};
+use super::{Accounts, LeaseClock, RegistryFeed};
 
 /// The hooks of the server.
 #[derive(Debug)]
 pub struct ServerHooks {
     leases: Arc<LeaseClock>,
     accounts: Arc<Accounts>,
+    registry: Arc<RegistryFeed>,
     /// The revision of the last finished compaction.
     compacted: watch::Sender<Revision>,
     /// The store's revision. Its receivers were last woken for `announced`.
@@ -70,6 +72,10 @@ impl ServerHooks {
         Arc::clone(&self.accounts)
     }
 
+    pub(crate) fn registry_feed(&self) -> Arc<RegistryFeed> {
+        Arc::clone(&self.registry)
+    }
+
     /// Does not wake the receivers, because more commands of the batch may follow.
     fn note_revision(&self, kv: &Kv) {
         self.revisions.send_if_modified(|noted| {
@@ -87,6 +93,7 @@ impl Hooks for ServerHooks {
         Self {
             leases: Arc::default(),
             accounts: Arc::default(),
+            registry: Arc::new(RegistryFeed::new()),
             compacted: watch::Sender::new(compacted),
             revisions: watch::Sender::new(kv.revision()),
             announced: kv.revision(),
@@ -108,6 +115,14 @@ impl Hooks for ServerHooks {
         // This must come before the command's response: a client that starts a watch after the
         // response must not see its own change.
         self.note_revision(stored.kv());
+    }
+
+    fn registry_loaded(&mut self, registry: &Registry) {
+        self.registry.loaded(registry);
+    }
+
+    fn registry_changed(&mut self, _: EntryId, registry: &Registry, changes: &Changes) {
+        self.registry.changed(registry, changes);
     }
 
     fn auth_changed(&mut self, auth: &Arc<Auth>) {

@@ -3,6 +3,7 @@
 mod accounts;
 mod hooks;
 mod leases;
+mod registry;
 #[cfg(test)]
 mod tests;
 
@@ -13,8 +14,10 @@ pub use leases::LeaseClock;
 pub use quorate_database::{
     Alarm, AlarmAction, AlarmKind, Alarms, Applied, Author, Command, DatabaseConfig, FORMAT_LEVEL,
     LEVEL_0_COMMAND_BYTES_MAX, MemberAttributes, Publication, Quota, QuotaStep, RangeQuery, Staged,
-    Token, TxnQuery, WatchQuery,
+    Token, TxnQuery, USERS_LEVEL, WatchQuery,
 };
+pub(crate) use registry::RegistryFeed;
+pub use registry::Subscription;
 
 /// The database of a server.
 pub type KvMachine = quorate_database::Database<ServerHooks>;

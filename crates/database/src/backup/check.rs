@@ -7,6 +7,7 @@ use std::io::{Read, Seek};
 use quorate_etcd_file as etcd;
 use quorate_kv::auth::Auth;
 use quorate_kv::{LEASE_TTL_SECONDS_MAX, LeaseId, LoadError, RecordId, Revision};
+use quorate_store::Item;
 
 use super::import::{ImportError, auth};
 
@@ -19,6 +20,8 @@ pub struct Checked<'a, F> {
     pub(super) auth: Auth,
     /// The seconds of each lease.
     pub(super) leases: BTreeMap<LeaseId, i64>,
+    /// The rows of the registry.
+    pub(super) items: Vec<Item>,
     pub(super) keys: usize,
     pub(super) records: u64,
 }
@@ -35,7 +38,7 @@ impl<'a, F: Read + Seek> Checked<'a, F> {
     ) -> Result<Self, ImportError> {
         let metadata = file.metadata()?;
         let auth = auth(&metadata)?;
-        let leases = leases(file)?;
+        let (leases, items) = (leases(file)?, items(file)?);
         let (file_bytes, mut bytes, mut records) = (file.bytes(), 0, 0);
         let mut ids = RecordIds::default();
         let mut counts_empty_key = false;
@@ -59,13 +62,22 @@ impl<'a, F: Read + Seek> Checked<'a, F> {
             return Err(LoadError::UnknownLease { lease }.into());
         }
         let keys = status.total_key as usize - usize::from(counts_empty_key);
-        Ok(Self { file, status, metadata, auth, leases, keys, records })
+        Ok(Self { file, status, metadata, auth, leases, items, keys, records })
     }
 
     /// A checksum of the content.
     pub fn hash(&self) -> u32 {
         self.status.hash
     }
+}
+
+fn items<F: Read + Seek>(file: &mut etcd::Database<F>) -> Result<Vec<Item>, ImportError> {
+    let (mut records, mut items) = (file.records(super::REGISTRY_BUCKET)?, Vec::new());
+    while let Some(record) = records.next_record()? {
+        items.push((record.key.to_vec(), record.value.to_vec()));
+    }
+    crate::rows::registry(items.iter().cloned()).map_err(ImportError::Inconsistent)?;
+    Ok(items)
 }
 
 fn leases<F: Read + Seek>(

@@ -88,7 +88,12 @@ impl Backup {
         let leases = self.leases.iter().map(|(id, kept)| {
             Ok(etcd::Lease { id: id.0, ttl: kept.ttl_seconds, remaining_ttl: 0 })
         });
-        writer.write_etcd(&self.metadata, records, leases)
+        writer.write_etcd(&self.metadata, records, leases)?;
+        let items = self.content.items()?;
+        if !items.is_empty() {
+            writer.begin_bucket(super::REGISTRY_BUCKET)?;
+        }
+        Ok(items.iter().try_for_each(|(name, content)| writer.add(name, content))?)
     }
 }
 

@@ -104,7 +104,7 @@ pub fn import<F: Read + Seek>(
     later: Vec<Entry>,
     progress: &mut dyn FnMut(u64, u64),
 ) -> Result<Imported, ImportError> {
-    let Checked { file, status, metadata, auth, leases, keys, records } = source;
+    let Checked { file, status, metadata, auth, leases, items, keys, records } = source;
     let NewDatabase { disk, root, identity, start, .. } = new;
     let later = later.into_iter().filter_map(|entry| match entry.change {
         Change::Request(request) => replay::command(*request),
@@ -129,8 +129,9 @@ pub fn import<F: Read + Seek>(
     let granted_at = start.last.index.0;
     let kept = |(id, ttl_seconds)| (id, KeptLease { ttl_seconds, granted_at });
     store.leases(&leases.into_iter().map(kept).collect::<Vec<_>>())?;
+    store.items(&items)?;
     let mut system = Guard::rows_of(auth);
-    if !system.is_empty() {
+    if !system.is_empty() || !items.is_empty() {
         // Earlier programs would ignore the users, so this row makes them refuse the store. The
         // members need the latest format for requests of users.
         let members = Members { format_level: FORMAT_LEVEL, ..Members::default() };

@@ -70,12 +70,14 @@ impl Hooks for KvHooks {
 }
 
 /// Opens the database with the limits of the seed.
-pub(super) fn open(home: &Home<'_>) -> Result<Opened<KvMachine>, MachineError> {
+pub(crate) fn open_database<H: Hooks>(
+    home: &Home<'_>,
+) -> Result<Opened<Database<H>>, MachineError> {
     let identity = Identity { cluster: home.cluster, member: home.member.0 };
     let reached = reached(home);
     let (disk, config) = (Arc::clone(&home.disk), config(home.storage));
     let (machine, applied, _warnings) =
-        KvMachine::open(disk, home.directory, identity, home.recovered, config)?;
+        Database::<H>::open(disk, home.directory, identity, home.recovered, config)?;
     let position = (applied > LogIndex(0)).then(|| {
         let last = EntryId::new(machine.store().position().term, applied.0);
         SnapshotMeta { last, configuration: machine.configuration().clone() }
@@ -227,7 +229,7 @@ impl From<Result<Applied, KvError>> for KvAnswer {
     fn from(result: Result<Applied, KvError>) -> Self {
         match result {
             Ok(Applied::Kv(response)) => answer_to_command(response),
-            Ok(Applied::MemberPublished | Applied::Auth) => {
+            Ok(Applied::MemberPublished | Applied::Auth | Applied::Registry(_)) => {
                 Self { succeeded: true, ..Self::default() }
             }
             Ok(Applied::Alarm(alarm)) => Self { succeeded: alarm.is_some(), ..Self::default() },

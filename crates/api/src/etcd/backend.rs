@@ -1,0 +1,249 @@
+//! Gives other front ends, such as Consul's API and the console, the same way into the member as
+//! etcd's API has: the same retries, users, and checks of membership changes.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_database::REGISTRY_LEVEL;
+use quorate_kv::KvError;
+use quorate_kv::auth::{Auth, User};
+use quorate_node::description::Description;
+use quorate_node::runtime::Handle;
+use quorate_node::transport::PeerStatus;
+use quorate_node::url::Url;
+use quorate_raft::{NodeId, Role};
+use quorate_registry::{Command as RegistryCommand, Outcome, Registry, Scope};
+use thiserror::Error;
+use tokio::time::{Instant, sleep, timeout_at};
+use tonic::codegen::http::HeaderMap;
+
+use super::callers::{Callers, CertificateName};
+use super::error::ApiError;
+use super::format_level::use_format;
+use super::gate::Gate;
+use super::members::Members;
+use super::{ClusterInfo, DirectCalls};
+use crate::machine::{Applied, Command, KvMachine, Subscription};
+
+/// Pause after the member was too busy to start its timers.
+const RETRY: Duration = Duration::from_millis(50);
+
+/// A running member. Cheap to clone. It checks no permissions: the front end must.
+#[derive(Clone)]
+pub struct Backend(Arc<Callers>);
+
+/// Why the member did not serve a request.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+pub enum BackendError {
+    /// The request had no effect, because there is no leader.
+    #[error("no leader")]
+    NoLeader,
+    /// The request had no effect, because the member is overloaded.
+    #[error("too many requests")]
+    Overload,
+    /// The request exceeds `--max-request-bytes`.
+    #[error("the request is too large for --max-request-bytes")]
+    TooLarge,
+    /// The credentials are missing or invalid.
+    #[error("{0}")]
+    Credentials(&'static str),
+    /// The members with these names are down, or run an earlier version.
+    #[error("all members need this version of quorate: start or upgrade {0}, and try again")]
+    NotUpgraded(String),
+    /// Any other cause. After a timeout or a stop, a write may have had an effect.
+    #[error("{0}")]
+    Failed(&'static str),
+}
+
+impl From<ApiError> for BackendError {
+    fn from(error: ApiError) -> Self {
+        let text = error.code_and_text().1.trim_start_matches("etcdserver: ");
+        match error {
+            ApiError::NoLeader | ApiError::LeaderChanged => Self::NoLeader,
+            ApiError::TooManyRequests => Self::Overload,
+            ApiError::RequestTooLarge => Self::TooLarge,
+            ApiError::Kv(KvError::Auth(_)) => Self::Credentials(text),
+            _ => Self::Failed(text),
+        }
+    }
+}
+
+/// A member of the cluster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ClusterMember {
+    /// Its ID.
+    pub id: NodeId,
+    /// Its name; empty until its first start.
+    pub name: String,
+    /// Its URLs for peers.
+    pub peer_urls: Vec<Url>,
+    /// Its URLs for clients.
+    pub client_urls: Vec<String>,
+    /// Whether it votes.
+    pub is_voter: bool,
+}
+
+impl DirectCalls {
+    /// The member behind these services.
+    pub fn backend(&self) -> Backend {
+        Backend(Arc::clone(&self.callers))
+    }
+}
+
+/// Each method that can fail returns a [`BackendError`].
+impl Backend {
+    fn gate(&self) -> &Gate {
+        self.0.gate()
+    }
+
+    /// The member's threads.
+    pub fn handle(&self) -> &Handle<KvMachine> {
+        self.gate().handle()
+    }
+
+    /// The member's IDs and limits.
+    pub fn info(&self) -> &ClusterInfo {
+        self.gate().info()
+    }
+
+    /// Reads the registry: linearizably, unless the caller accepts stale data.
+    pub async fn read<T: Send + 'static>(
+        &self,
+        is_stale: bool,
+        read: impl FnOnce(&Registry) -> T + Send + 'static,
+    ) -> Result<T, BackendError> {
+        let checked =
+            |machine: &KvMachine| machine.check_own_data().map(|()| read(machine.registry()));
+        Ok(self.gate().read(is_stale, checked).await?.map_err(ApiError::Kv)?)
+    }
+
+    /// Replicates a command of the registry. The first one raises the cluster's format level.
+    pub async fn write(&self, command: RegistryCommand) -> Result<Outcome, BackendError> {
+        let command = Command::Registry(command);
+        let applied = match self.gate().propose(&command).await {
+            Err(ApiError::NotCapable) => {
+                if let Some(missing) = use_format(self.gate(), REGISTRY_LEVEL).await? {
+                    return Err(BackendError::NotUpgraded(missing));
+                }
+                self.gate().propose(&command).await
+            }
+            applied => applied,
+        };
+        let Applied::Registry(outcome) = applied? else {
+            unreachable!("the registry answers its own commands")
+        };
+        Ok(outcome)
+    }
+
+    /// Follows a scope of the registry.
+    pub async fn subscribe(&self, scope: Scope) -> Result<Subscription, BackendError> {
+        Ok(self.gate().registry_feed().await?.subscribe(scope))
+    }
+
+    /// Ends the registry's expired sessions and lock delays whenever this member leads. Every member
+    /// must run this, whichever front ends it serves. Never ends.
+    pub async fn run_timers(self) {
+        let mut roles = self.handle().role_changes();
+        loop {
+            let role = *roles.borrow_and_update();
+            let term = (role.role == Role::Leader).then_some(role.term.0);
+            let lead = move |machine: &KvMachine| {
+                let feed = machine.hooks().registry_feed();
+                feed.lead(machine.registry(), term);
+                feed
+            };
+            let Ok(feed) = self.gate().read(true, lead).await else {
+                sleep(RETRY).await;
+                continue;
+            };
+            let expire = async {
+                loop {
+                    // The timers of a failed expiry become due again.
+                    let _ = self.write(feed.expiry().await).await;
+                }
+            };
+            tokio::select! {
+                _ = roles.changed() => {}
+                () = expire => {}
+            }
+        }
+    }
+
+    /// The users and roles.
+    pub async fn auth(&self) -> Result<Arc<Auth>, BackendError> {
+        Ok(self.gate().accounts().await?.auth())
+    }
+
+    /// The user of a request with etcd's token or a certificate; `None` while authentication is off.
+    pub async fn user(
+        &self,
+        headers: &HeaderMap,
+        certificate: Option<CertificateName>,
+    ) -> Result<Option<User>, BackendError> {
+        let accounts = self.0.accounts().await?;
+        if !accounts.is_enabled() {
+            return Ok(None);
+        }
+        let author = self.0.author(accounts, headers, certificate).await?;
+        Ok(Some(
+            accounts.auth().check_requester(author.requester()).map_err(ApiError::from)?.clone(),
+        ))
+    }
+
+    /// Checks a password and makes a token, as `Auth.Authenticate` does.
+    pub async fn authenticate(&self, user: &str, password: &str) -> Result<String, BackendError> {
+        Ok(self.0.authenticate(user, password).await?)
+    }
+
+    /// The members that this one knows, ordered by name.
+    pub async fn members(&self) -> Result<Vec<ClusterMember>, BackendError> {
+        let list = |machine: &KvMachine| {
+            let configuration = machine.configuration();
+            Vec::from_iter(configuration.members.iter().map(|(&id, member)| {
+                let Description { name, peer_urls, .. } = Description::of(member);
+                let published = machine.member(id).cloned();
+                let (name, client_urls) =
+                    published.map_or((name, Vec::new()), |it| (it.name, it.client_urls));
+                ClusterMember {
+                    id,
+                    name,
+                    peer_urls,
+                    client_urls,
+                    is_voter: configuration.is_voter(id),
+                }
+            }))
+        };
+        let mut members = self.gate().read(true, list).await?;
+        members.sort_by(|a, b| a.name.cmp(&b.name));
+        Ok(members)
+    }
+
+    /// Asks these members for their status, all at once. `None` for each that does not answer in time.
+    pub async fn statuses(
+        &self,
+        members: &[NodeId],
+        patience: Duration,
+    ) -> Vec<Option<PeerStatus>> {
+        let deadline = Instant::now() + patience;
+        let asked: Vec<_> = members.iter().map(|&id| self.handle().ask_status(id)).collect();
+        let mut statuses = Vec::new();
+        for answer in asked {
+            statuses.push(timeout_at(deadline, answer).await.ok().and_then(Result::ok));
+        }
+        statuses
+    }
+
+    /// Removes a member, unless that would probably cost the quorum.
+    pub async fn remove_member(&self, id: NodeId) -> Result<(), BackendError> {
+        let info = self.info();
+        let remove = |members: &Members, active: &_| {
+            members.remove(id, (info.member_id, active), &info.limits)
+        };
+        Ok(self.gate().change_members(remove).await.map(drop)?)
+    }
+
+    /// Transfers leadership from this member, and waits until `to` leads.
+    pub async fn move_leader(&self, to: NodeId) -> Result<(), BackendError> {
+        Ok(self.gate().move_leader(to).await?)
+    }
+}

@@ -1,0 +1,147 @@
+//! Counts the requests of this process by duration, and keeps the slowest recent ones, for the
+//! console. A request costs one uncontended lock.
+
+use std::sync::{Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+/// Each bucket is a fourth of a doubling wide, from one microsecond to about a minute.
+const BUCKETS: usize = 104;
+const BUCKETS_PER_DOUBLING: f32 = 4.0;
+const SLOWEST_MAX: usize = 10;
+/// How long a slow request stays in the list.
+const RECENT: Duration = Duration::from_secs(300);
+
+static REQUESTS: Mutex<RecentRequests> = Mutex::new(RecentRequests::NONE);
+
+/// The reads of keys and the commands of this process.
+#[derive(Clone, Debug)]
+pub struct RecentRequests {
+    /// All reads since the start.
+    pub reads: Latencies,
+    /// All commands since the start.
+    pub writes: Latencies,
+    /// The slowest requests of the last five minutes, the slowest first.
+    pub slowest: Vec<SlowRequest>,
+}
+
+/// Numbers of requests by duration.
+#[derive(Clone, Copy, Debug)]
+pub struct Latencies([u64; BUCKETS]);
+
+/// A request and its stages.
+#[derive(Clone, Debug)]
+pub struct SlowRequest {
+    /// Its kind and keys, without values.
+    pub request: String,
+    /// When it ended.
+    pub ended: Instant,
+    /// Its whole duration.
+    pub took: Duration,
+    /// The name and duration of each stage, in order.
+    pub stages: Vec<(&'static str, Duration)>,
+    /// Why it failed.
+    pub error: Option<String>,
+}
+
+impl Latencies {
+    fn add(&mut self, took: Duration) {
+        let bucket = ((took.as_secs_f32() * 1e6).log2() * BUCKETS_PER_DOUBLING) as usize;
+        self.0[bucket.min(BUCKETS - 1)] += 1;
+    }
+
+    /// The requests that ended after an earlier copy was made.
+    #[must_use]
+    pub fn since(&self, earlier: &Self) -> Self {
+        Self(std::array::from_fn(|bucket| self.0[bucket] - earlier.0[bucket]))
+    }
+
+    /// The number of requests.
+    pub fn count(&self) -> u64 {
+        self.0.iter().sum()
+    }
+
+    /// The duration that this percentage of the requests did not exceed, to within 10%.
+    pub fn percentile(&self, percent: u64) -> Option<Duration> {
+        let (rank, mut seen) = ((self.count() * percent).div_ceil(100).max(1), 0);
+        let bucket = self.0.iter().position(|count| {
+            seen += count;
+            seen >= rank
+        })?;
+        Some(Duration::from_secs_f32(((bucket as f32 + 0.5) / BUCKETS_PER_DOUBLING).exp2() / 1e6))
+    }
+}
+
+impl RecentRequests {
+    const NONE: Self = Self {
+        reads: Latencies([0; BUCKETS]),
+        writes: Latencies([0; BUCKETS]),
+        slowest: Vec::new(),
+    };
+
+    /// A copy of the current figures.
+    pub fn now() -> Self {
+        let mut copy = REQUESTS.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        copy.slowest.retain(|request| request.ended.elapsed() < RECENT);
+        copy
+    }
+
+    fn rank(&mut self, ended: Instant, took: Duration, describe: impl FnOnce() -> SlowRequest) {
+        let oldest = ended.checked_sub(RECENT);
+        self.slowest.retain(|request| Some(request.ended) > oldest);
+        let place = self.slowest.partition_point(|request| request.took >= took);
+        if place < SLOWEST_MAX {
+            self.slowest.truncate(SLOWEST_MAX - 1);
+            self.slowest.insert(place, describe());
+        }
+    }
+}
+
+/// Counts a request. `describe` is called only if it is among the slowest.
+pub(crate) fn note(
+    is_write: bool,
+    (began, ended): (Instant, Instant),
+    describe: impl FnOnce() -> SlowRequest,
+) {
+    let took = ended.saturating_duration_since(began);
+    let mut requests = REQUESTS.lock().unwrap_or_else(PoisonError::into_inner);
+    let latencies = if is_write { &mut requests.writes } else { &mut requests.reads };
+    latencies.add(took);
+    requests.rank(ended, took, describe);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn percentiles_are_within_a_tenth() {
+        let mut latencies = RecentRequests::NONE.reads;
+        assert_eq!(latencies.percentile(50), None);
+        [Duration::ZERO, Duration::MAX].into_iter().for_each(|took| latencies.add(took));
+        let earlier = latencies;
+        (1..=100).for_each(|ms| latencies.add(Duration::from_millis(ms)));
+        for percent in [1, 50, 99] {
+            let found = latencies.since(&earlier).percentile(percent).unwrap();
+            assert!(found.abs_diff(Duration::from_millis(percent)) <= found / 10, "{found:?}");
+        }
+    }
+
+    #[test]
+    fn the_slowest_stay_until_they_are_old() {
+        let (mut requests, start) = (RecentRequests::NONE, Instant::now());
+        let mut add = |ended, ms| {
+            let (request, took) = (String::new(), Duration::from_millis(ms));
+            requests.rank(ended, took, || SlowRequest {
+                request,
+                ended,
+                took,
+                stages: Vec::new(),
+                error: None,
+            });
+            Vec::from_iter(requests.slowest.iter().map(|it| it.took.as_millis()))
+        };
+        (1..=20).for_each(|ms| drop(add(start, ms)));
+        assert_eq!(add(start, 2), Vec::from_iter((11..=20).rev()));
+        assert_eq!(add(start + RECENT, 2), [2]);
+    }
+}

@@ -1,0 +1,127 @@
+//! Saves the registry, and restores it in a running cluster. The rows pass through the log in parts,
+//! and one last command puts them in place. So a restore of any size is atomic.
+
+use std::sync::Arc;
+
+use crate::command::{Command, DecodeError, Failure, decode, encode};
+use crate::names::{LAST, NAME_BYTES_MAX, RESTORED, Table};
+use crate::registry::{Registry, Step};
+use crate::rows::Row;
+use crate::types::{Stored, Timer};
+
+/// Bytes of rows in a part, unless it has a single row.
+const PART_BYTES_MAX: usize = 256 << 10;
+/// Milliseconds after the last part until the rows of an unfinished restore are removed.
+const STAGED_MS: u64 = 60_000;
+/// A restored index leaves room for later commands, and stays exact in JavaScript.
+const INDEX_MAX: u64 = 1 << 52;
+
+/// The content of a registry at one index.
+#[derive(Debug)]
+pub struct Snapshot(Vec<(String, Row)>);
+
+impl Snapshot {
+    /// Encodes the snapshot.
+    pub fn encode(&self) -> Vec<u8> {
+        encode(&self.0)
+    }
+
+    /// Decodes a snapshot. Accepts any bytes.
+    ///
+    /// # Errors
+    /// See [`DecodeError`].
+    pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
+        let rows: Vec<(String, Row)> = decode(bytes)?;
+        // A name has up to three parts.
+        let is_valid = |name: &str| (1..4 * NAME_BYTES_MAX).contains(&name.len()) && is_saved(name);
+        if rows.iter().all(|(name, _)| is_valid(name)) {
+            Ok(Self(rows))
+        } else {
+            Err(DecodeError::Malformed)
+        }
+    }
+
+    /// The commands that restore it, in order. `id` must be unique.
+    pub fn into_commands(self, id: &str) -> Vec<Command> {
+        let last = Command::Restore { restore: id.to_owned(), rows: self.0.len() as u64 };
+        let (mut commands, mut bytes) = (Vec::new(), 0);
+        for row in self.0 {
+            let row_bytes = encode(&row).len();
+            bytes += row_bytes;
+            match commands.last_mut() {
+                Some(Command::Stage { rows, .. }) if bytes <= PART_BYTES_MAX => rows.push(row),
+                _ => {
+                    commands.push(Command::Stage { restore: id.to_owned(), rows: vec![row] });
+                    bytes = row_bytes;
+                }
+            }
+        }
+        commands.push(last);
+        commands
+    }
+}
+
+/// The mirror and unfinished restores belong to the cluster, not to its content.
+fn is_saved(name: &str) -> bool {
+    let subject = Table::Timers.rest_of(name).unwrap_or(name);
+    !Table::Staged.contains(subject) && !Table::Mirror.contains(subject)
+}
+
+impl Registry {
+    /// The current content. It shares the values with the registry.
+    pub fn snapshot(&self) -> Snapshot {
+        let saved = self.rows.below(String::new()).filter(|(name, _)| is_saved(name));
+        Snapshot(saved.map(|(name, row)| (name.clone(), row.clone())).collect())
+    }
+
+    pub(crate) fn stage(&mut self, restore: &str, rows: Vec<(String, Row)>) {
+        let prefix = Table::Staged.name(&[restore]);
+        for (name, row) in rows {
+            self.rows.set(format!("{prefix}{name}"), row);
+        }
+        self.start_timer(&prefix, STAGED_MS);
+    }
+
+    /// Every restored row gets a new index, so that waiting clients see the change.
+    pub(crate) fn restore(&mut self, restore: &str, expected: u64) -> Step {
+        let prefix = Table::Staged.name(&[restore]);
+        let staged = self.rows.below(prefix.clone());
+        let staged: Vec<_> =
+            staged.map(|(name, row)| (name[prefix.len()..].to_owned(), row.clone())).collect();
+        if staged.len() as u64 != expected {
+            return Err(Failure::Missing);
+        }
+        let saved_at = self.rows.latest(prefix.clone() + &Table::Marks.name(LAST)).unwrap_or(0);
+        self.now = self.now.max(saved_at.min(INDEX_MAX) + 1);
+        self.rows.remove(&Table::Timers.followed_by(&prefix));
+        self.rows.remove_below(prefix);
+        for (name, _) in self.snapshot().0 {
+            self.rows.remove(&name);
+        }
+        for (name, row) in staged {
+            self.rows.set(name, row.changed_at(self.now));
+        }
+        self.touch(RESTORED);
+        Ok(Vec::new())
+    }
+}
+
+impl Row {
+    fn changed_at(self, index: u64) -> Self {
+        fn at<T: Clone>(mut stored: Stored<T>, index: u64) -> Stored<T> {
+            Arc::make_mut(&mut stored).modify_index = index;
+            stored
+        }
+        match self {
+            Self::Mark(_) => Self::Mark(index),
+            Self::Link(target) => Self::Link(target),
+            Self::Timer(timer) => Self::Timer(Timer { started: index, ..timer }),
+            Self::Entry(stored) => Self::Entry(at(stored, index)),
+            Self::Session(stored) => Self::Session(at(stored, index)),
+            Self::Node(stored) => Self::Node(at(stored, index)),
+            Self::Service(stored) => Self::Service(at(stored, index)),
+            Self::Check(stored) => Self::Check(at(stored, index)),
+            Self::Document(stored) => Self::Document(at(stored, index)),
+        }
+    }
+}
