@@ -97,7 +97,7 @@ impl MaintenanceService {
         let alarm = Alarm { kind, member };
         match self.gate.propose(&Command::Alarm { author, action, alarm }).await? {
             Applied::Alarm(alarm) => Ok(alarm),
-            Applied::Kv(_) | Applied::MemberPublished | Applied::Auth => Ok(None),
+            _ => Ok(None),
         }
     }
 }
