@@ -1,6 +1,7 @@
 #![doc = include_str!("../README.md")]
 
 pub mod description;
+pub mod duration;
 pub mod identity;
 pub mod metrics;
 mod proto;

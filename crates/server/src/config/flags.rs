@@ -11,8 +11,8 @@ use std::collections::BTreeMap;
 
 use thiserror::Error;
 
-use super::duration::parse_duration;
 use numbers::parse_number;
+use quorate_node::duration::parse_duration;
 pub(super) use table::default_value;
 pub use table::flag_help;
 use table::{Flag, Kind, Support, find};

@@ -1,7 +1,6 @@
 //! The configuration of a member. It is checked completely before any file or port is opened. Every
 //! error is one line that names the flag and the remedy.
 
-mod duration;
 mod flags;
 mod server;
 

@@ -2,9 +2,9 @@
 
 use std::path::PathBuf;
 
-use super::super::duration::parse_duration_ms;
 use super::super::flags::{Flags, default_value};
 use super::error::ConfigError;
+use quorate_node::duration::parse_duration_ms;
 
 const TOKEN_FLAG: &str = "auth-token";
 /// etcd's default of the option `ttl`, in seconds.

@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 /// A duration in milliseconds, rounded down. Otherwise as [`parse_duration`].
-pub(super) fn parse_duration_ms(text: &str) -> Option<u64> {
+pub fn parse_duration_ms(text: &str) -> Option<u64> {
     u64::try_from(parse_duration(text)?.as_millis()).ok()
 }
 
 /// A negative duration is 0, because etcd takes both for "not set". `None` if the text is malformed
 /// or the duration centuries long.
-pub(super) fn parse_duration(text: &str) -> Option<Duration> {
+pub fn parse_duration(text: &str) -> Option<Duration> {
     match text.strip_prefix('-') {
         Some(negated) => parse_unsigned(negated).map(|_| Duration::ZERO),
         None => parse_unsigned(text.strip_prefix('+').unwrap_or(text)),
