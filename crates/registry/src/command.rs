@@ -7,6 +7,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
+use crate::names::NAME_BYTES_MAX;
 use crate::rows::Row;
 use crate::types::{Check, Document, Entry, Node, Service, Session};
 
@@ -144,6 +145,27 @@ impl Operation {
     /// Whether it changes nothing, and needs no entry in the log.
     pub fn is_read(&self) -> bool {
         self.verb() == Verb::Get
+    }
+
+    /// Whether its keys, names and IDs have no NUL, and at most [`NAME_BYTES_MAX`] bytes each.
+    pub fn has_valid_names(&self) -> bool {
+        let names = match self {
+            Self::Key(_, it) | Self::Lock(it) | Self::Unlock(it) => vec![&it.key, &it.session],
+            Self::Node(_, it) => vec![&it.name, &it.id],
+            Self::Service(_, it) => vec![&it.node, &it.id, &it.name],
+            Self::Check(_, it) => vec![&it.node, &it.id, &it.service_id],
+            Self::Document(_, it) => vec![&it.collection, &it.id],
+            Self::CreateSession(it) => it.checks.iter().chain([&it.id, &it.node]).collect(),
+            Self::ExpectSession(key, session) => vec![key, session],
+            Self::GetTree(name)
+            | Self::DeleteTree(name)
+            | Self::ExpectIndex(name, _)
+            | Self::ExpectAbsent(name)
+            | Self::ExpectCollection(name, _)
+            | Self::RenewSession(name)
+            | Self::DestroySession(name) => vec![name],
+        };
+        names.iter().all(|name| name.len() <= NAME_BYTES_MAX && !name.contains('\0'))
     }
 
     /// The verb, or the one with the most similar effect.

@@ -2,8 +2,8 @@
 //!
 //! # The host's contract
 //!
-//! - Apply each [`Command`] on every member, in the order of the log. Names in it must not contain
-//!   NUL, and must have at most [`NAME_BYTES_MAX`] bytes.
+//! - Apply each [`Command`] on every member, in the order of the log. Propose only operations
+//!   with [valid names](Operation::has_valid_names).
 //! - Pass the [`Changes`] of each command to [`Waiters::wake`] and [`Deadlines::note`].
 //! - Store [`Registry::take_flush`] atomically with the position in the log.
 //! - On the leader, propose what [`Deadlines::due`] returns.

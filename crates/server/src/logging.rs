@@ -6,9 +6,12 @@ use std::fs::OpenOptions;
 use std::io::{self, IsTerminal};
 use std::path::PathBuf;
 
+use quorate_consul::LogMonitor;
 use thiserror::Error;
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::fmt::writer::{BoxMakeWriter, MakeWriterExt};
+use tracing_subscriber::layer::SubscriberExt;
+use tracing_subscriber::util::SubscriberInitExt;
 
 use crate::config::{LogFormat, LogOptions, LogOutput};
 use lines::JsonLines;
@@ -36,8 +39,13 @@ pub(crate) fn start_logging(options: &LogOptions) -> Result<(), LogFileError> {
         .log_internal_errors(false);
     // An error means that logging is already set up.
     let _ = match options.format {
-        LogFormat::Json => builder.event_format(JsonLines).try_init(),
-        LogFormat::Console => builder.with_ansi(is_for_a_terminal).with_target(false).try_init(),
+        LogFormat::Json => builder.event_format(JsonLines).finish().with(LogMonitor).try_init(),
+        LogFormat::Console => builder
+            .with_ansi(is_for_a_terminal)
+            .with_target(false)
+            .finish()
+            .with(LogMonitor)
+            .try_init(),
     };
     Ok(())
 }

@@ -113,6 +113,20 @@ impl TlsClient {
         Ok(Self(Reloading::new("cert", paths, move || program_config(&options))?))
     }
 
+    /// As [`TlsClient::of_program`], for HTTP/1.1 instead of gRPC. Never reloads a file.
+    ///
+    /// # Errors
+    /// As [`TlsServer::open`].
+    pub fn for_http1(options: &ClientTlsOptions) -> Result<Self, TlsError> {
+        let options = options.clone();
+        let load = move || {
+            let mut config = program_config(&options)?;
+            config.alpn_protocols = vec![HTTP_PROTOCOLS[1].to_vec()];
+            Ok(config)
+        };
+        Ok(Self(Reloading::new("cert", Vec::new(), load)?))
+    }
+
     /// Performs the client's part of a handshake. The server's certificate must be valid for
     /// `host`.
     ///

@@ -1,6 +1,7 @@
 //! The command line: parses a command, runs it and returns its exit status.
 
 mod client;
+mod consul;
 mod etcdctl;
 mod progress;
 mod raft_node;
@@ -23,6 +24,8 @@ pub(crate) use snapshot::rounded;
 
 /// If the program is started under this name, it runs `quorate server`.
 const ETCD: &str = "etcd";
+/// Under this name, it runs `quorate consul`.
+const CONSUL: &str = "consul";
 
 /// Success, or stopped on request.
 const EXIT_DONE: u8 = 0;
@@ -101,6 +104,13 @@ enum Command {
         /// The shell.
         shell: clap_complete::Shell,
     },
+    /// Run one member with Consul's API, flags and configuration files
+    #[command(disable_help_flag = true, override_help = consul::HELP)]
+    Consul {
+        /// `agent` and its flags.
+        #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+        words: Vec<String>,
+    },
     /// Run one member of a cluster, with etcd's flags and environment variables.
     #[command(disable_help_flag = true, override_help = flag_help())]
     Server {
@@ -114,10 +124,12 @@ enum Command {
 pub fn run() -> ExitCode {
     let mut words = std::env::args_os();
     let program = words.next().map(PathBuf::from).unwrap_or_default();
-    if program.file_name() == Some(OsStr::new(ETCD)) {
-        // Arguments that are not UTF-8 match no flag; the error shows them in readable form.
-        let flags = words.map(|word| word.to_string_lossy().into_owned()).collect();
-        return ExitCode::from(server::run(flags));
+    // Arguments that are not UTF-8 match no flag; the error shows them in readable form.
+    let words = words.map(|word| word.to_string_lossy().into_owned());
+    match program.file_name().and_then(OsStr::to_str) {
+        Some(ETCD) => return ExitCode::from(server::run(words.collect())),
+        Some(CONSUL) => return ExitCode::from(consul::run(&Vec::from_iter(words))),
+        _ => {}
     }
     let arguments = match Arguments::try_parse() {
         Ok(arguments) => arguments,
@@ -150,6 +162,7 @@ pub fn run() -> ExitCode {
         Command::Recover(arguments) => finish("recover", recover::run(&arguments)),
         Command::RaftNode(arguments) => raft_node::run(arguments),
         Command::Server { flags } => server::run(flags),
+        Command::Consul { words } => consul::run(&words),
     };
     ExitCode::from(status)
 }

@@ -24,7 +24,12 @@ pub(super) fn run(arguments: Vec<String>) -> u8 {
         say(version(flags.value("emulated-version")));
         return EXIT_DONE;
     }
-    let config = match ServerConfig::from_flags_and_data(&flags, DataDirectory::contains_log) {
+    run_with(&flags, |_| {})
+}
+
+/// Runs the member with a configuration that `adjust` may change, and returns the exit status.
+pub(super) fn run_with(flags: &Flags, adjust: impl FnOnce(&mut ServerConfig)) -> u8 {
+    let config = match ServerConfig::from_flags_and_data(flags, DataDirectory::contains_log) {
         Ok(config) => config,
         Err(error) => return refuse(&error),
     };
@@ -41,10 +46,11 @@ pub(super) fn run(arguments: Vec<String>) -> u8 {
     for key in &flags.unknown_keys {
         tracing::warn!(key, "the configuration file sets something that is not known");
     }
-    let config = match discovered(&flags, config) {
+    let mut config = match discovered(flags, config) {
         Ok(config) => config,
         Err(status) => return status,
     };
+    adjust(&mut config);
     match member::run(&config) {
         Ok(StopReason::Asked) => EXIT_DONE,
         // Whether a removed member learns of it from its own log or from its peers is a matter of

@@ -241,7 +241,7 @@ fn is_off(value: &str) -> bool {
 }
 
 /// Accepts the spellings of Go's `strconv.ParseBool`.
-pub(super) fn parse_switch(value: &str) -> Option<bool> {
+pub(crate) fn parse_switch(value: &str) -> Option<bool> {
     match value {
         "1" | "t" | "T" | "true" | "TRUE" | "True" => Some(true),
         "0" | "f" | "F" | "false" | "FALSE" | "False" => Some(false),

@@ -18,6 +18,7 @@ use quorate_api::http::{Access, Site, client_pages, metrics_pages};
 use quorate_api::machine::KvMachine;
 use quorate_api::metrics::Metrics;
 use quorate_api::traces::RequestTracer;
+use quorate_consul::Consul;
 use quorate_node::runtime::Handle;
 use quorate_node::socket::Listener;
 use quorate_node::tls::TlsServer;
@@ -55,6 +56,8 @@ pub(super) enum Traffic {
     Http,
     /// Only metrics and health checks.
     Metrics,
+    /// Only Consul's API.
+    Consul,
 }
 
 impl Traffic {
@@ -80,7 +83,8 @@ pub(super) struct ClientListener {
 #[derive(Clone)]
 pub(super) struct ClientServices {
     services: CountedServices,
-    site: Site,
+    pub(super) site: Site,
+    pub(super) consul: Option<Arc<Consul>>,
     access: Access,
     gateway: Option<Router>,
 }
@@ -106,7 +110,7 @@ impl ClientServices {
         let gateway = gateway.then(|| gateway::pages(services.clone(), message_bytes_max));
         let probe = Probe::new(handle, Arc::clone(info));
         let site = Site { probe, metrics: Arc::clone(metrics), commit: COMMIT };
-        Self { services, site, access, gateway }
+        Self { services, site, consul: None, access, gateway }
     }
 
     fn front(&self, traffic: Traffic, secure: bool) -> Front {
@@ -115,11 +119,17 @@ impl ClientServices {
             client_pages(self.site.clone(), self.access.clone(), secure, gateway)
         };
         let services = Some(self.services.clone());
-        match traffic {
-            Traffic::Both => Front { services, pages: pages() },
-            Traffic::Grpc => Front { services, pages: Router::new() },
-            Traffic::Http => Front { services: None, pages: pages() },
-            Traffic::Metrics => Front { services: None, pages: metrics_pages(self.site.clone()) },
+        let (services, pages) = match traffic {
+            Traffic::Both => (services, pages()),
+            Traffic::Grpc => (services, Router::new()),
+            Traffic::Http => (None, pages()),
+            Traffic::Metrics => (None, metrics_pages(self.site.clone())),
+            Traffic::Consul => (None, Router::new()),
+        };
+        Front {
+            services,
+            pages,
+            consul: self.consul.clone().filter(|_| traffic == Traffic::Consul),
         }
     }
 }
@@ -130,12 +140,13 @@ impl ClientServices {
 struct Front {
     services: Option<CountedServices>,
     pages: Router,
+    consul: Option<Arc<Consul>>,
 }
 
 impl Front {
     async fn answer(
         &self,
-        request: Request<Body>,
+        mut request: Request<Body>,
         (served_at, name): &ConnectionInfo,
     ) -> Response<Body> {
         let content = request.headers().get(header::CONTENT_TYPE);
@@ -143,6 +154,11 @@ impl Front {
             && content.is_some_and(|content| content.as_bytes().starts_with(GRPC))
         {
             return services.serve(request, served_at, name).await;
+        }
+        if let Some(consul) = &self.consul {
+            request.extensions_mut().insert(name.clone());
+            // Boxed, because it would enlarge the future of every request.
+            return Box::pin(Arc::clone(consul).answer(request)).await;
         }
         let Ok(page) = self.pages.clone().call(request).await;
         page
@@ -164,7 +180,9 @@ impl Front {
                 Ok::<_, Infallible>(front.answer(request.map(Body::new), info).await)
             })
         });
-        let protocols = protocols(options);
+        let mut protocols = protocols(options);
+        // Scripts look for `X-Consul-Index` in this spelling.
+        protocols.http1().title_case_headers(shared.0.consul.is_some());
         let mut serving = pin!(protocols.serve_connection(TokioIo::new(connection), service));
         let stop = async { drop(stopping.wait_for(|&stop| stop).await) };
         let ended = tokio::select! {
@@ -234,6 +252,7 @@ pub(super) async fn serve_clients(
         }
     }
     drop(accepted);
+    front.consul.inspect(|consul| consul.stop());
     while connections.join_next().await.is_some() {}
 }
 

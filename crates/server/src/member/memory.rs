@@ -71,7 +71,7 @@ impl Query<KvMachine> for Resize {
     type Answer = Used;
 
     fn step(&mut self, machine: &mut KvMachine) -> Result<Step<Used>, MachineError> {
-        let index_bytes = machine.kv().index_bytes();
+        let index_bytes = machine.kv().index_bytes() + machine.registry().memory_bytes();
         let limit = self.budget.value_bytes_beside(index_bytes + self.connection_bytes);
         self.slices_left -= 1;
         if machine.limit_cache(limit) && self.slices_left > 0 {

@@ -5,6 +5,7 @@ mod authentication;
 mod authority;
 mod clients;
 mod connections;
+mod consul;
 mod data_directory;
 mod discovery;
 mod first_start;
@@ -61,6 +62,7 @@ use tokio::sync::watch;
 use authentication::authentication;
 use clients::{ClientListener, ClientServices, serve_clients};
 use connections::{ConnectionLimit, raise_file_limit};
+use consul::ConsulApi;
 use data_directory::is_quarantined;
 pub use data_directory::{DataDirectory, DataDirectoryError};
 pub use discovery::{DiscoveryError, DnsError, discover};
@@ -102,6 +104,17 @@ pub enum StartError {
         /// The cause.
         error: io::Error,
     },
+    /// The same for DNS.
+    #[error("cannot listen for DNS on {address}: {error}; choose another address or port")]
+    ListenDns {
+        /// The address.
+        address: std::net::SocketAddr,
+        /// The cause.
+        error: io::Error,
+    },
+    /// The settings or registrations of Consul's API cannot be used.
+    #[error("Consul's API: {0}")]
+    Consul(#[from] quorate_consul::StartError),
     /// A certificate cannot be used.
     #[error(transparent)]
     Tls(#[from] TlsError),
@@ -140,6 +153,8 @@ impl StartError {
             Self::Data(error) => error.is_fault(),
             Self::System(_) => true,
             Self::Listen { .. }
+            | Self::ListenDns { .. }
+            | Self::Consul(_)
             | Self::Tls(_)
             | Self::TokenKey { .. }
             | Self::Tokens(_)
@@ -205,6 +220,7 @@ fn run_once(
         // Bind before writing anything: a member that fails to start must not leave data behind.
         let bound = Bound::bind(config).await?;
         let Ports { peers, clients, tls } = bound.secure(config)?;
+        let clients = (clients, ConsulApi::prepare(config).await?);
         links.tls = tls;
         let (data, known) = open_data(config, &peers, links).await?;
         warn_if_not_listening(config);
@@ -434,7 +450,7 @@ async fn serve(
     (info, authentication): (ClusterInfo, Authentication),
     running: &Running<KvMachine>,
     leases: Arc<LeaseClock>,
-    clients: Vec<ClientListener>,
+    (clients, consul): (Vec<ClientListener>, ConsulApi),
     (metrics, tracer): (Arc<Metrics>, Option<RequestTracer>),
     stop: impl Future<Output = Stop>,
 ) {
@@ -453,8 +469,10 @@ async fn serve(
     let access = (access, config.http.gateway);
     let observers = (&metrics, tracer);
     let routes = routes_with(handle.clone(), lessor, Arc::clone(&info), &health, authentication);
-    let services = ClientServices::new(handle.clone(), routes, &info, observers, access);
-    let mut servers = tokio::task::JoinSet::new();
+    let backend = routes.1.backend();
+    let mut services = ClientServices::new(handle.clone(), routes, &info, observers, access);
+    let (mut servers, mut chores) = (tokio::task::JoinSet::new(), tokio::task::JoinSet::new());
+    services.consul = consul.start(config, backend, &services.site, &mut chores);
     for listener in clients {
         servers.spawn(serve_clients(
             listener,
@@ -464,7 +482,6 @@ async fn serve(
             (handle.readiness_changes(), stopping.subscribe()),
         ));
     }
-    let mut chores = tokio::task::JoinSet::new();
     chores.spawn(compact_by_itself(handle.clone(), Arc::clone(&info), config.auto_compaction));
     chores.spawn(space::enforce(config.clone(), handle.clone(), Arc::clone(&info)));
     chores.spawn(check_for_corruption(handle.clone(), Arc::clone(&info), config.corruption_checks));

@@ -40,10 +40,12 @@ impl Bound {
         let traffic =
             if config.http.listen_urls.is_empty() { Traffic::Both } else { Traffic::Grpc };
         let mut clients: Vec<ClientPort> = Vec::new();
+        let consul_urls = config.consul.iter().flat_map(|it| it.http_urls.clone()).collect();
         for (urls, traffic) in [
             (&config.listen_client_urls, traffic),
             (&config.http.listen_urls, Traffic::Http),
             (&config.http.metrics_urls, Traffic::Metrics),
+            (&consul_urls, Traffic::Consul),
         ] {
             for url in urls {
                 let twin = clients.iter_mut().find(|port| port.is_twin(url, traffic));

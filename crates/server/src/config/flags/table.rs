@@ -62,7 +62,7 @@ const fn unsupported(name: &'static str, kind: Kind) -> Flag {
 }
 
 /// Sections of the help text: the first flag of each, and its title.
-const SECTIONS: [(&str, &str); 11] = [
+const SECTIONS: [(&str, &str); 12] = [
     ("name", "Member"),
     ("initial-cluster", "Cluster"),
     ("heartbeat-interval", "Elections and replication"),
@@ -73,6 +73,7 @@ const SECTIONS: [(&str, &str); 11] = [
     ("peer-cert-file", "TLS between members"),
     ("tls-min-version", "TLS for both"),
     ("auth-token", "Users"),
+    ("consul-http-addr", "Consul's API"),
     ("log-level", "Logs, metrics and others"),
 ];
 
@@ -202,6 +203,10 @@ const FLAGS: &[Flag] = &[
     number("auth-token-ttl", "300", "validity of unused simple tokens in seconds"),
     number("bcrypt-cost", "10", "cost of new hashes of passwords, from 4 to 31"),
     switch("accept-logins-without-auth", "false", "let logins succeed while authentication is off"),
+    text("consul-http-addr", "", "addresses or URLs for Consul's HTTP API, such as 127.0.0.1:8500"),
+    text("consul-dns-addr", "", "addresses for Consul's DNS, such as 127.0.0.1:8600"),
+    text("consul-config", "", "Consul's configuration files or directories, comma-separated"),
+    text("consul-kv-prefix", "", "show Consul's keys to etcd's clients below this prefix, or off"),
     text("log-level", "info", "debug, info, warn or error"),
     text("log-format", "json", "json or console"),
     text("log-outputs", "stderr", "comma-separated: stderr, stdout or file paths"),

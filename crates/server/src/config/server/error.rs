@@ -34,6 +34,9 @@ pub enum ConfigError {
          once, such as sign-method=RS256 or ttl=10m"
     )]
     TokenOption(String),
+    /// A flag of Consul's API, although that is off.
+    #[error("--{0} has no effect while Consul's API is off: set --consul-http-addr")]
+    ConsulOff(&'static str),
     /// Not a version.
     #[error("--emulated-version: {0:?} is not a version such as 3.7.1")]
     Version(String),

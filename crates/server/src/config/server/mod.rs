@@ -3,6 +3,7 @@
 mod auth;
 mod cluster;
 mod compaction;
+mod consul;
 mod corruption;
 mod discovery;
 mod error;
@@ -28,9 +29,11 @@ use quorate_raft::NodeId;
 pub use auth::{AuthOptions, JwtOptions, TokenOptions};
 use cluster::InitialCluster;
 use compaction::auto_compaction;
+pub use consul::ConsulOptions;
 use corruption::corruption_checks;
 pub use discovery::{Discovery, DnsDiscovery, RegistryDiscovery};
 pub use error::ConfigError;
+pub(crate) use host::own_address;
 pub use http::{ConnectionOptions, HttpOptions};
 pub use logs::{LogFormat, LogOptions, LogOutput};
 pub use memory::MemoryBudget;
@@ -145,6 +148,8 @@ pub struct ServerConfig {
     pub traces: Option<TraceOptions>,
     /// Options of the users' passwords and tokens.
     pub auth: AuthOptions,
+    /// Options of Consul's API, if it is on.
+    pub consul: Option<ConsulOptions>,
 }
 
 /// The directories of a member.
@@ -223,13 +228,10 @@ impl ServerConfig {
         let listen_peer_urls = listen_urls(flags, "listen-peer-urls")?;
         let listen_client_urls = listen_urls(flags, "listen-client-urls")?;
         let http = HttpOptions::from_flags(flags)?;
-        check_ports(&[
-            ("listen-peer-urls", &listen_peer_urls),
-            ("listen-client-urls", &listen_client_urls),
-            ("listen-client-http-urls", &http.listen_urls),
-            ("listen-metrics-urls", &http.metrics_urls),
-        ])?;
-        let client_tls = client_tls(flags, &listen_client_urls, &http)?;
+        let consul = ConsulOptions::from_flags(flags)?;
+        let client_ports = client_ports(&listen_client_urls, &http, consul.as_ref());
+        check_ports(&[&[("listen-peer-urls", &listen_peer_urls[..])], &client_ports[..]].concat())?;
+        let client_tls = client_tls(flags, &client_ports)?;
         let peer_tls = tls_options(flags, TlsSide::Peer)?;
         check_urls(&peer_tls, "listen-peer-urls", &listen_peer_urls)?;
         let initial_state = initial_state(flags)?;
@@ -274,6 +276,7 @@ impl ServerConfig {
             slow: slow_limits(flags)?,
             traces: TraceOptions::from_flags(flags)?,
             auth: AuthOptions::from_flags(flags)?,
+            consul,
             name,
             listen_peer_urls,
             listen_client_urls,
@@ -314,12 +317,26 @@ impl ServerConfig {
     }
 }
 
+/// A flag and its URLs.
+type Ports<'a> = (&'static str, &'a [Url]);
+
+fn client_ports<'a>(
+    urls: &'a [Url],
+    http: &'a HttpOptions,
+    consul: Option<&'a ConsulOptions>,
+) -> [Ports<'a>; 4] {
+    [
+        ("listen-client-urls", urls),
+        ("listen-client-http-urls", &http.listen_urls),
+        ("listen-metrics-urls", &http.metrics_urls),
+        (consul::HTTP_FLAG, consul.map_or(&[], |consul| &consul.http_urls)),
+    ]
+}
+
 /// The TLS options for clients, which must suit all their URLs.
-fn client_tls(flags: &Flags, urls: &[Url], http: &HttpOptions) -> Result<TlsOptions, ConfigError> {
+fn client_tls(flags: &Flags, ports: &[Ports<'_>]) -> Result<TlsOptions, ConfigError> {
     let options = tls_options(flags, TlsSide::Client)?;
-    check_urls(&options, "listen-client-urls", urls)?;
-    check_urls(&options, "listen-client-http-urls", &http.listen_urls)?;
-    check_urls(&options, "listen-metrics-urls", &http.metrics_urls)?;
+    ports.iter().try_for_each(|(flag, urls)| check_urls(&options, flag, urls))?;
     Ok(options)
 }
 

@@ -1,0 +1,410 @@
+//! Policies and roles, and what tokens and roles grant.
+
+use quorate_registry::{Document, Indexed, Operation, Registry, Scope, Verb};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use super::rules::{Level, Resource, Rule, parse_rules};
+use super::{COLLECTION, MANAGEMENT, document_id, load, not_found, require, stamped, written};
+use crate::consul::document;
+use crate::formats::{json, random_uuid};
+use crate::http::{Answer, Call, Refusal};
+
+const NAME_BYTES_MAX: usize = 128;
+const MANAGEMENT_RULES: &str = r#"acl = "write"
+operator = "write"
+agent_prefix "" { policy = "write" }
+event_prefix "" { policy = "write" }
+key_prefix "" { policy = "write" }
+node_prefix "" { policy = "write" }
+service_prefix "" { policy = "write" }
+session_prefix "" { policy = "write" }
+"#;
+
+/// A reference to a policy or role, by ID or else by name.
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub(crate) struct Link {
+    #[serde(rename = "ID")]
+    pub(super) id: String,
+    pub(super) name: String,
+}
+
+/// The rights that a service usually needs.
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub(super) struct ServiceIdentity {
+    pub(super) service_name: String,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    datacenters: Vec<String>,
+}
+
+/// The rights that a node usually needs.
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub(super) struct NodeIdentity {
+    node_name: String,
+    datacenter: String,
+}
+
+/// The sources of the rights of a token or role.
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub(crate) struct Grants {
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) policies: Vec<Link>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) roles: Vec<Link>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) service_identities: Vec<ServiceIdentity>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) node_identities: Vec<NodeIdentity>,
+}
+
+/// The rules of policies, still as text, and those of identities.
+#[derive(Default)]
+pub(crate) struct Granted {
+    pub(super) texts: Vec<String>,
+    pub(super) rules: Vec<Rule>,
+}
+
+fn applies_in(datacenters: &[String], datacenter: &str) -> bool {
+    datacenters.is_empty() || datacenters.iter().any(|it| it == datacenter)
+}
+
+impl Grants {
+    pub(super) fn resolve(&self, registry: &Registry, datacenter: &str) -> Granted {
+        let roles =
+            Vec::from_iter(self.roles.iter().filter_map(|link| find::<Role>(registry, link)));
+        let mut granted = Granted::default();
+        for grants in roles.iter().map(|role| &role.grants).chain([self]) {
+            let policies = grants.policies.iter().filter_map(|link| find::<Policy>(registry, link));
+            granted.texts.extend(
+                policies.filter(|it| applies_in(&it.datacenters, datacenter)).map(|it| it.rules),
+            );
+            let write = |resource, name: &str| Rule {
+                resource,
+                name: name.to_owned(),
+                is_prefix: false,
+                level: Level::Write,
+            };
+            let read_all = |resource| Rule {
+                resource,
+                name: String::new(),
+                is_prefix: true,
+                level: Level::Read,
+            };
+            for identity in grants
+                .service_identities
+                .iter()
+                .filter(|it| applies_in(&it.datacenters, datacenter))
+            {
+                granted.rules.extend([
+                    write(Resource::Service, &identity.service_name),
+                    read_all(Resource::Service),
+                    read_all(Resource::Node),
+                ]);
+            }
+            for identity in grants.node_identities.iter().filter(|it| it.datacenter == datacenter) {
+                granted.rules.extend([
+                    write(Resource::Node, &identity.node_name),
+                    read_all(Resource::Service),
+                ]);
+            }
+        }
+        granted
+    }
+
+    /// Gives each link its ID, and refuses links to nothing.
+    pub(super) fn bind(&mut self, registry: &Registry) -> Result<(), Refusal> {
+        bind::<Policy>(registry, &mut self.policies)?;
+        bind::<Role>(registry, &mut self.roles)
+    }
+
+    /// Adds the grants to an answer, with the current names and without deleted policies and roles.
+    pub(super) fn add_to(&self, value: &mut Value, registry: &Registry) {
+        let policies = self
+            .policies
+            .iter()
+            .filter_map(|link| Some(find::<Policy>(registry, link)?.link()))
+            .collect();
+        let roles = self
+            .roles
+            .iter()
+            .filter_map(|link| Some(find::<Role>(registry, link)?.link()))
+            .collect();
+        if let Value::Object(fields) = json!(Self { policies, roles, ..self.clone() }) {
+            fields.into_iter().for_each(|(name, field)| value[name] = field);
+        }
+    }
+}
+
+fn bind<T: Named>(registry: &Registry, links: &mut Vec<Link>) -> Result<(), Refusal> {
+    for link in std::mem::take(links) {
+        let missing = || {
+            Refusal::failed(format!(
+                "No such ACL {} with ID or name {:?}",
+                T::KIND,
+                link.id.clone() + &link.name
+            ))
+        };
+        let bound = find::<T>(registry, &link).ok_or_else(missing)?.link();
+        if !links.contains(&bound) {
+            links.push(bound);
+        }
+    }
+    Ok(())
+}
+
+/// An object with an ID and a unique name.
+pub(crate) trait Named:
+    Clone + Default + DeserializeOwned + Serialize + Send + 'static
+{
+    const KIND: &str;
+
+    /// Decodes the body of a request.
+    fn of(body: Body) -> Self;
+    fn link(&self) -> Link;
+    /// Checks the object before it is stored.
+    fn check(&mut self, registry: &Registry) -> Result<(), Refusal>;
+    fn render(&self, registry: &Registry) -> Value;
+}
+
+/// The body of a request for a policy or a role.
+#[derive(Clone, Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub(crate) struct Body {
+    id: String,
+    name: String,
+    description: String,
+    rules: String,
+    datacenters: Vec<String>,
+    policies: Vec<Link>,
+    service_identities: Vec<ServiceIdentity>,
+    node_identities: Vec<NodeIdentity>,
+    templated_policies: Vec<Value>,
+}
+
+#[derive(Clone, Default, Deserialize, Serialize)]
+#[serde(default)]
+pub(crate) struct Policy {
+    link: Link,
+    description: String,
+    rules: String,
+    datacenters: Vec<String>,
+}
+
+impl Policy {
+    pub(super) fn management() -> Self {
+        Self {
+            link: Link { id: MANAGEMENT.to_owned(), name: "global-management".to_owned() },
+            description: "Builtin Policy that grants unlimited access".to_owned(),
+            rules: MANAGEMENT_RULES.to_owned(),
+            datacenters: Vec::new(),
+        }
+    }
+}
+
+impl Named for Policy {
+    const KIND: &str = "policy";
+
+    fn of(Body { id, name, description, rules, datacenters, .. }: Body) -> Self {
+        Self { link: Link { id, name }, description, rules, datacenters }
+    }
+
+    fn link(&self) -> Link {
+        self.link.clone()
+    }
+
+    fn check(&mut self, _: &Registry) -> Result<(), Refusal> {
+        if self.link.id == MANAGEMENT
+            && (self.rules != MANAGEMENT_RULES || !self.datacenters.is_empty())
+        {
+            return Err(Refusal::failed(
+                "Changing the Rules or Datacenters of the builtin global-management policy is not permitted",
+            ));
+        }
+        parse_rules(&self.rules)
+            .map(drop)
+            .map_err(|error| Refusal::failed(format!("Failed to parse ACL rules: {error}")))
+    }
+
+    fn render(&self, _: &Registry) -> Value {
+        let Self { link: Link { id, name }, description, rules, datacenters } = self;
+        let datacenters = Some(datacenters).filter(|it| !it.is_empty());
+        json!({ "ID": id, "Name": name, "Description": description, "Rules": rules, "Datacenters": datacenters })
+    }
+}
+
+#[derive(Clone, Default, Deserialize, Serialize)]
+#[serde(default)]
+pub(crate) struct Role {
+    link: Link,
+    description: String,
+    grants: Grants,
+}
+
+impl Named for Role {
+    const KIND: &str = "role";
+
+    fn of(
+        Body { id, name, description, policies, service_identities, node_identities, .. }: Body,
+    ) -> Self {
+        let grants = Grants { policies, roles: Vec::new(), service_identities, node_identities };
+        Self { link: Link { id, name }, description, grants }
+    }
+
+    fn link(&self) -> Link {
+        self.link.clone()
+    }
+
+    fn check(&mut self, registry: &Registry) -> Result<(), Refusal> {
+        self.grants.bind(registry)
+    }
+
+    fn render(&self, registry: &Registry) -> Value {
+        let mut value =
+            json!({ "ID": self.link.id, "Name": self.link.name, "Description": self.description });
+        self.grants.add_to(&mut value, registry);
+        value
+    }
+}
+
+/// The ID of the document that leads from a name to an ID.
+fn name_kind<T: Named>() -> String {
+    format!("{}-name", T::KIND)
+}
+
+fn id_of<T: Named>(registry: &Registry, link: &Link) -> Option<String> {
+    if link.id.is_empty() {
+        load(registry, &name_kind::<T>(), &link.name)
+    } else {
+        Some(link.id.clone())
+    }
+}
+
+fn find<T: Named>(registry: &Registry, link: &Link) -> Option<T> {
+    load(registry, T::KIND, &id_of::<T>(registry, link)?)
+}
+
+/// The operations that write or delete an object and its name.
+pub(super) fn operations<T: Named>(verb: Verb, object: &T) -> [Operation; 2] {
+    let Link { id, name } = object.link();
+    [
+        document(verb, COLLECTION, document_id(&name_kind::<T>(), &name), &id),
+        document(verb, COLLECTION, document_id(T::KIND, &id), object),
+    ]
+}
+
+fn render<T: Named>(registry: &Registry, document: &Indexed<Document>) -> Value {
+    stamped(json::stored::<T>(&document.body).render(registry), document)
+}
+
+pub(crate) async fn list<T: Named>(call: &Call) -> Answer {
+    require(call, Level::Read)?;
+    let read = |it: &Registry| {
+        Vec::from_iter(
+            it.documents(COLLECTION, &document_id(T::KIND, ""))
+                .iter()
+                .map(|doc| render::<T>(it, doc)),
+        )
+    };
+    let (mut all, origin) = call.read(Scope::Collection(COLLECTION.to_owned()), read).await?;
+    all.retain(|object| is_linked(object, "Policies", call.value("policy")));
+    all.iter_mut().filter_map(Value::as_object_mut).for_each(|fields| drop(fields.remove("Rules")));
+    call.found(&all, origin)
+}
+
+/// Whether a rendered object links to this ID, or the ID is empty.
+pub(super) fn is_linked(object: &Value, field: &str, id: &str) -> bool {
+    id.is_empty()
+        || object[field].as_array().is_some_and(|links| links.iter().any(|link| link["ID"] == id))
+}
+
+pub(crate) async fn read<T: Named>(call: &Call) -> Answer {
+    require(call, Level::Read)?;
+    let link = match call.required("ID")?.strip_prefix("name/") {
+        Some(name) => Link { id: String::new(), name: name.to_owned() },
+        None => Link { id: call.name.clone(), name: String::new() },
+    };
+    let read = move |it: &Registry| {
+        Some(render::<T>(
+            it,
+            it.document(COLLECTION, &document_id(T::KIND, &id_of::<T>(it, &link)?))?,
+        ))
+    };
+    match call.read(Scope::Collection(COLLECTION.to_owned()), read).await? {
+        (Some(value), origin) => call.found(&value, origin),
+        (None, _) if T::KIND == Role::KIND => Err(Refusal::missing("")),
+        (None, _) => Err(not_found()),
+    }
+}
+
+/// Creates an object, or replaces the object with the ID in the path.
+pub(crate) async fn write<T: Named>(call: &Call) -> Answer {
+    require(call, Level::Write)?;
+    let (mut body, is_new): (Body, _) = (call.decode().await?, call.name.is_empty());
+    if !body.templated_policies.is_empty() {
+        return Err(Refusal::unsupported("templated policies"));
+    }
+    if !body.id.is_empty() && !body.id.eq_ignore_ascii_case(&call.name) {
+        return Err(Refusal::bad(format!(
+            "The {} ID in the URL and payload do not match",
+            T::KIND
+        )));
+    }
+    let name = body.name.clone();
+    if !(1..=NAME_BYTES_MAX).contains(&name.len())
+        || !name.chars().all(|c| c.is_ascii_alphanumeric() || "-_".contains(c))
+    {
+        return Err(Refusal::failed(format!(
+            "Invalid {}: the Name needs 1 to {NAME_BYTES_MAX} letters, digits, '-' or '_'",
+            T::KIND
+        )));
+    }
+    body.id = if is_new { random_uuid() } else { call.name.to_ascii_lowercase() };
+    let (id, mut object) = (body.id.clone(), T::of(body));
+    let plan = move |registry: &Registry| {
+        let old: Option<T> = load(registry, T::KIND, &id);
+        if old.is_none() && !is_new {
+            return Err(Refusal::failed(format!("cannot find {} {id:?}", T::KIND)));
+        }
+        if load::<String>(registry, &name_kind::<T>(), &name).is_some_and(|owner| owner != id) {
+            return Err(Refusal::failed(format!(
+                "Invalid {0}: a {0} with name {name:?} already exists",
+                T::KIND
+            )));
+        }
+        object.check(registry)?;
+        let old_name = old.map(|old| {
+            document(
+                Verb::Delete,
+                COLLECTION,
+                document_id(&name_kind::<T>(), &old.link().name),
+                &(),
+            )
+        });
+        Ok(old_name.into_iter().chain(operations(Verb::Set, &object)).collect())
+    };
+    let document = written(call.consul.update(COLLECTION, plan).await?);
+    Ok(call.json(&call.consul.backend.read(true, move |it| render::<T>(it, &document)).await?))
+}
+
+pub(crate) async fn delete<T: Named>(call: &Call) -> Answer {
+    require(call, Level::Write)?;
+    let id = call.required("ID")?;
+    if id == MANAGEMENT {
+        return Err(Refusal::failed(
+            "Delete operation not permitted on the builtin global-management policy",
+        ));
+    }
+    let plan = move |it: &Registry| {
+        Ok(load::<T>(it, T::KIND, &id)
+            .iter()
+            .flat_map(|old| operations(Verb::Delete, old))
+            .collect())
+    };
+    call.consul.update(COLLECTION, plan).await?;
+    Ok(call.json(&true))
+}

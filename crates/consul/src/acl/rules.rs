@@ -1,0 +1,131 @@
+//! Parses the rules of a policy, such as `key_prefix "app/" { policy = "write" }`.
+
+use serde_json::Value;
+use thiserror::Error;
+
+use crate::formats::hcl::{self, SyntaxError};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Resource {
+    Acl,
+    Agent,
+    Event,
+    Key,
+    Node,
+    Operator,
+    Service,
+    Session,
+}
+
+/// Among rules for the same name, the greatest level wins.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Level {
+    Read,
+    /// Also list keys.
+    List,
+    Write,
+    Deny,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Rule {
+    pub(super) resource: Resource,
+    pub(super) name: String,
+    pub(super) is_prefix: bool,
+    pub(super) level: Level,
+}
+
+/// Why the rules are refused. Consul ignores unknown resources, but a misspelt `deny` must not pass.
+#[derive(Debug, Error)]
+pub(crate) enum RuleError {
+    #[error(transparent)]
+    Syntax(#[from] SyntaxError),
+    #[error("unknown resource {0:?}")]
+    Resource(String),
+    #[error("{0} needs a name and a block with a policy")]
+    Form(String),
+    #[error("invalid policy {0}: expected read, write or deny, or list for keys")]
+    Level(Value),
+}
+
+/// Resources of features that do not exist here. Their rules have no effect.
+const WITHOUT_EFFECT: [&str; 6] = ["keyring", "mesh", "peering", "query", "namespace", "identity"];
+
+pub(crate) fn parse_rules(text: &str) -> Result<Vec<Rule>, RuleError> {
+    let mut rules = Vec::new();
+    for (word, value) in &hcl::parse(text)? {
+        let (kind, is_prefix) =
+            word.strip_suffix("_prefix").map_or((word.as_str(), false), |kind| (kind, true));
+        let resource = match (kind, is_prefix) {
+            ("acl", false) => Resource::Acl,
+            ("operator", false) => Resource::Operator,
+            ("agent", _) => Resource::Agent,
+            ("event", _) => Resource::Event,
+            ("key", _) => Resource::Key,
+            ("node", _) => Resource::Node,
+            ("service", _) => Resource::Service,
+            ("session", _) => Resource::Session,
+            _ if WITHOUT_EFFECT.contains(&kind) => continue,
+            _ => return Err(RuleError::Resource(word.clone())),
+        };
+        if matches!(resource, Resource::Acl | Resource::Operator) {
+            rules.push(Rule {
+                resource,
+                name: String::new(),
+                is_prefix,
+                level: level(resource, value)?,
+            });
+            continue;
+        }
+        let malformed = || RuleError::Form(word.clone());
+        for by_name in one_or_many(value) {
+            for (name, blocks) in by_name.as_object().ok_or_else(malformed)? {
+                for block in one_or_many(blocks) {
+                    let level = level(resource, block.get("policy").ok_or_else(malformed)?)?;
+                    rules.push(Rule { resource, name: name.clone(), is_prefix, level });
+                }
+            }
+        }
+    }
+    Ok(rules)
+}
+
+fn one_or_many(value: &Value) -> &[Value] {
+    value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice)
+}
+
+fn level(resource: Resource, value: &Value) -> Result<Level, RuleError> {
+    match value.as_str().map(str::to_ascii_lowercase).as_deref() {
+        Some("read") => Ok(Level::Read),
+        Some("list") if resource == Resource::Key => Ok(Level::List),
+        Some("write") => Ok(Level::Write),
+        Some("deny") => Ok(Level::Deny),
+        _ => Err(RuleError::Level(value.clone())),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn hcl_and_json_give_the_same_rules() {
+        let hcl = parse_rules(
+            "key_prefix \"a\" { policy = \"list\" } keyring = \"read\" operator = \"deny\"",
+        );
+        let json = parse_rules(r#"{"key_prefix": {"a": {"policy": "list"}}, "operator": "deny"}"#);
+        assert_eq!(hcl.as_ref().unwrap().len(), 2);
+        assert_eq!(hcl.unwrap(), json.unwrap());
+    }
+
+    #[test]
+    fn mistakes_are_refused() {
+        for (text, error) in [
+            ("key_prefx \"\" { policy = \"deny\" }", "unknown resource \"key_prefx\""),
+            ("key { policy = \"deny\" }", "key needs a name and a block with a policy"),
+            ("node \"a\" { policy = \"list\" }", "invalid policy \"list\""),
+        ] {
+            assert!(parse_rules(text).unwrap_err().to_string().starts_with(error), "{text}");
+        }
+    }
+}

@@ -1,0 +1,210 @@
+//! Runs the agent's checks, each in a task, and removes services that stay critical.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_node::random_u64;
+use quorate_registry::{Check, Health};
+use tokio::sync::watch;
+use tokio::task::AbortHandle;
+use tokio::time::{sleep, timeout};
+
+use super::probes::Probe;
+use super::{CheckDefinition, Registrations};
+use crate::catalog::{CheckDetails, health_name, parse_health};
+use crate::consul::Consul;
+use crate::formats::{GoDuration, json};
+
+/// As in Consul, shorter intervals are raised to this.
+const INTERVAL_MIN: Duration = Duration::from_secs(1);
+/// The first run is at a random time within this, so that checks do not all run at once.
+const FIRST_DELAY_MAX_MS: u64 = 250;
+const DEREGISTER_AFTER_MIN: GoDuration = GoDuration::seconds(60);
+pub(super) const OUTPUT_BYTES_MAX: usize = 4096;
+
+#[derive(Clone, Debug, Default)]
+struct CheckResult {
+    health: Health,
+    output: String,
+    /// The member has restarted, and the check has had no result since.
+    is_unknown: bool,
+}
+
+/// A check and its latest result. Cheap to clone.
+#[derive(Clone)]
+pub(super) struct CheckState {
+    pub(super) definition: Arc<CheckDefinition>,
+    result: watch::Sender<CheckResult>,
+}
+
+/// Its task ends when it is dropped.
+pub(super) struct RunningCheck {
+    pub(super) state: CheckState,
+    task: AbortHandle,
+}
+
+impl Drop for RunningCheck {
+    fn drop(&mut self) {
+        self.task.abort();
+    }
+}
+
+/// Starts and stops checks to match the registrations.
+pub(super) fn update(consul: &Arc<Consul>, registrations: &Registrations) {
+    let mut running = consul.agent.running();
+    running.retain(|id, _| registrations.checks.contains_key(id));
+    for (id, definition) in &registrations.checks {
+        let earlier = running.get(id).map(|check| &check.state);
+        if earlier.is_some_and(|earlier| earlier.definition == *definition) {
+            continue;
+        }
+        // As in Consul, a check that is registered again keeps its result.
+        let first = CheckResult {
+            health: parse_health(&definition.status).unwrap_or_default(),
+            ..CheckResult::default()
+        };
+        let result = earlier.map_or(first, |earlier| earlier.result.borrow().clone());
+        let state =
+            CheckState { definition: Arc::clone(definition), result: watch::Sender::new(result) };
+        let task = tokio::spawn(state.clone().run(Arc::clone(consul))).abort_handle();
+        running.insert(id.clone(), RunningCheck { state, task });
+    }
+}
+
+impl RunningCheck {
+    pub(super) fn mark_as_restarted(&self) {
+        self.state.result.send_modify(|result| result.is_unknown = true);
+    }
+
+    /// Continues with the result from before the restart, so that a restart ends no session.
+    pub(super) fn resume(&self, earlier: &Check) {
+        self.state.result.send_if_modified(|result| {
+            let is_unknown = std::mem::take(&mut result.is_unknown);
+            if is_unknown && self.state.definition.kind() != "maintenance" {
+                (result.health, result.output) = (earlier.health, earlier.output.clone());
+            }
+            is_unknown
+        });
+    }
+
+    pub(super) fn to_check(&self, node: &str, registrations: &Registrations) -> Check {
+        let CheckState { definition, result } = &self.state;
+        let CheckResult { health, output, .. } = result.borrow().clone();
+        let service = registrations.services.get(&definition.service_id);
+        let (service_name, service_tags) =
+            service.map(|it| (it.name.clone(), it.tags.clone())).unwrap_or_default();
+        let (name, notes, kind) =
+            (definition.name.clone(), definition.notes.clone(), definition.kind().to_owned());
+        Check {
+            node: node.to_owned(),
+            id: definition.check_id.clone(),
+            health,
+            output,
+            service_id: definition.service_id.clone(),
+            service_name,
+            service_tags,
+            details: json::encode(&CheckDetails { name, notes, kind, ..CheckDetails::default() }),
+        }
+    }
+}
+
+impl CheckState {
+    /// Notes a result. Only a change of health reaches the catalog at once: many outputs differ each
+    /// time, and would wake every client that watches the service.
+    pub(super) fn report(&self, consul: &Consul, health: Health, output: &str) {
+        let bytes_max = Some(self.definition.output_max_size)
+            .filter(|bytes| (1..OUTPUT_BYTES_MAX).contains(bytes));
+        let output =
+            output[..output.floor_char_boundary(bytes_max.unwrap_or(OUTPUT_BYTES_MAX))].to_owned();
+        if self.result.send_replace(CheckResult { health, output, is_unknown: false }).health
+            != health
+        {
+            tracing::info!(
+                check = self.definition.check_id,
+                status = health_name(health),
+                "check changed"
+            );
+            consul.agent.note_change();
+        }
+    }
+
+    async fn run(self, consul: Arc<Consul>) {
+        let observe = async {
+            match Probe::of(&self.definition) {
+                Ok(Some(probe)) => self.repeat(&consul, &probe).await,
+                Ok(None) if self.definition.ttl.is_zero() => {}
+                Ok(None) => self.expire(&consul).await,
+                Err(error) => self.report(&consul, Health::Critical, &error.to_string()),
+            }
+        };
+        tokio::join!(observe, self.deregister_when_critical(&consul));
+    }
+
+    async fn repeat(&self, consul: &Consul, probe: &Probe) {
+        let CheckDefinition { interval, success_before_passing, failures_before_critical, .. } =
+            *self.definition;
+        sleep(Duration::from_millis(random_u64() % FIRST_DELAY_MAX_MS)).await;
+        let (mut successes, mut failures) = (0_u32, 0_u32);
+        loop {
+            let (health, output) = probe.run().await;
+            let is_settled = if health == Health::Critical {
+                (successes, failures) = (0, failures.saturating_add(1));
+                failures >= failures_before_critical
+            } else {
+                (successes, failures) = (successes.saturating_add(1), 0);
+                successes >= success_before_passing
+            };
+            if is_settled {
+                self.report(consul, health, &output);
+            }
+            sleep(interval.0.max(INTERVAL_MIN)).await;
+        }
+    }
+
+    async fn expire(&self, consul: &Consul) {
+        let mut reports = self.result.subscribe();
+        loop {
+            while timeout(self.definition.ttl.0, reports.changed()).await.is_ok() {}
+            let output = match reports.borrow().output.as_str() {
+                "" => "TTL expired".to_owned(),
+                last if last.starts_with("TTL expired") => last.to_owned(),
+                last => format!("TTL expired (last output before timeout follows): {last}"),
+            };
+            self.report(consul, Health::Critical, &output);
+            reports.mark_unchanged();
+            let _ = reports.changed().await;
+        }
+    }
+
+    async fn deregister_when_critical(&self, consul: &Arc<Consul>) {
+        let CheckDefinition { service_id, deregister_critical_service_after: after, .. } =
+            &*self.definition;
+        if service_id.is_empty() || after.is_zero() {
+            return;
+        }
+        let after = after
+            .0
+            .max(consul.settings.check_deregister_interval_min.unwrap_or(DEREGISTER_AFTER_MIN).0);
+        let mut results = self.result.subscribe();
+        loop {
+            let _ = results.wait_for(|it| it.health == Health::Critical).await;
+            if timeout(after, results.wait_for(|it| it.health != Health::Critical)).await.is_ok() {
+                continue;
+            }
+            tracing::warn!(
+                service = service_id,
+                ?after,
+                "deregistering a service whose check stays critical"
+            );
+            let id = service_id.clone();
+            // Success ends this task.
+            let remove = move |all: &mut Registrations| {
+                all.remove_service(&id);
+                Ok(())
+            };
+            if let Err(error) = super::change(consul, remove).await {
+                tracing::warn!(service = service_id, %error, "cannot deregister the service");
+            }
+        }
+    }
+}

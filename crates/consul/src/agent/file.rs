@@ -1,0 +1,96 @@
+//! Keeps the agent's registrations in the data directory: a line with the version and a checksum, and
+//! then JSON.
+
+use std::fs::{self, File, OpenOptions};
+use std::io::{self, Write};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+
+use thiserror::Error;
+
+use super::Registrations;
+use crate::formats::{hex, json, sha256};
+
+const NAME: &str = "consul-agent";
+const NEW_NAME: &str = "consul-agent.new";
+const VERSION: &str = "1";
+
+/// Why the registrations cannot be read or written.
+#[derive(Debug, Error)]
+#[non_exhaustive]
+pub enum StateError {
+    /// The disk failed, or is full.
+    #[error("cannot use {}: {error}", path.display())]
+    Disk {
+        /// The file.
+        path: PathBuf,
+        /// The cause.
+        error: io::Error,
+    },
+    /// The file is damaged, or a later build wrote it.
+    #[error("{} is damaged or has a later format: remove it, and register this node's services and checks again", .0.display())]
+    Unreadable(PathBuf),
+}
+
+fn first_line(body: &str) -> String {
+    format!("{VERSION} {}", hex(&sha256(body.as_bytes())))
+}
+
+pub(super) fn load(directory: &Path) -> Result<Registrations, StateError> {
+    let path = directory.join(NAME);
+    let bytes = match fs::read(&path) {
+        Err(error)
+            if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) =>
+        {
+            return Ok(Registrations::default());
+        }
+        read => read.map_err(|error| StateError::Disk { path: path.clone(), error })?,
+    };
+    let text = String::from_utf8_lossy(&bytes);
+    let intact = text.split_once('\n').filter(|(line, body)| *line == first_line(body));
+    intact.and_then(|(_, body)| serde_json::from_str(body).ok()).ok_or(StateError::Unreadable(path))
+}
+
+/// Replaces the file atomically and durably.
+pub(super) async fn store(
+    directory: PathBuf,
+    registrations: &Registrations,
+) -> Result<(), StateError> {
+    let (body, path) = (json::encode(registrations), directory.join(NAME));
+    let write = move || {
+        let new = directory.join(NEW_NAME);
+        // The headers of checks may contain passwords.
+        let mut file =
+            OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&new)?;
+        file.write_all(format!("{}\n{body}", first_line(&body)).as_bytes())?;
+        file.sync_all()?;
+        fs::rename(new, directory.join(NAME))?;
+        File::open(directory)?.sync_all()
+    };
+    let written =
+        tokio::task::spawn_blocking(write).await.unwrap_or_else(|error| Err(error.into()));
+    written.map_err(|error| StateError::Disk { path, error })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The first format, which later builds must read.
+    const SAMPLE: &str = r#"{"services":{"web":{"Id":"web","Name":"web","Port":80}},"checks":{"c":{"CheckId":"c","Name":"c","Ttl":"10s","ServiceId":"web"}},"configured":[[],[]]}"#;
+
+    #[tokio::test]
+    async fn registrations_survive_and_damage_is_refused() {
+        let directory = tempfile::tempdir().unwrap();
+        let (directory, path) = (directory.path(), directory.path().join(NAME));
+        fs::write(&path, format!("{}\n{SAMPLE}", first_line(SAMPLE))).unwrap();
+        let loaded = load(directory).unwrap();
+        assert_eq!((loaded.services["web"].port, loaded.checks["c"].ttl.0.as_secs()), (80, 10));
+
+        store(directory.to_owned(), &loaded).await.unwrap();
+        assert_eq!(load(directory).unwrap(), loaded);
+
+        fs::write(&path, fs::read_to_string(&path).unwrap().replace(":80", ":81")).unwrap();
+        assert!(matches!(load(directory), Err(StateError::Unreadable(_))));
+    }
+}

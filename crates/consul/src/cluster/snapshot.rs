@@ -1,0 +1,126 @@
+//! `/v1/snapshot`: saves and restores the registry. The archive is Consul's, because its command line
+//! verifies it: a compressed tar file with `meta.json`, `state.bin` and `SHA256SUMS`. The state is ours.
+
+use std::collections::BTreeMap;
+use std::io::{self, Read};
+
+use axum::http::StatusCode;
+use flate2::Compression;
+use flate2::read::GzDecoder;
+use flate2::write::GzEncoder;
+use quorate_registry::{Registry, Snapshot};
+use serde_json::{Value, json};
+use tokio::sync::SemaphorePermit;
+use tokio::task::spawn_blocking;
+
+use crate::acl::{Level, Resource, tokens};
+use crate::agent::wait_for_catalog;
+use crate::formats::{hex, now, random_uuid, sha256};
+use crate::http::{Answer, Call, Refusal, Reply, with_leader_headers};
+
+/// Bytes of an archive, compressed or not.
+const BYTES_MAX: usize = 1 << 30;
+const META: &str = "meta.json";
+const STATE: &str = "state.bin";
+const SUMS: &str = "SHA256SUMS";
+/// The beginning of our state, which tells it from that of Consul.
+const MAGIC: &[u8] = b"quorate registry\n";
+
+/// A snapshot contains all secrets, so it needs the right to manage ACLs.
+fn admit(call: &Call) -> Result<SemaphorePermit<'_>, Refusal> {
+    call.rights.require(Resource::Acl, "", Level::Write)?;
+    let busy = |_| {
+        Refusal::new(
+            StatusCode::TOO_MANY_REQUESTS,
+            "Another snapshot is being saved or restored on this member",
+        )
+    };
+    call.consul.snapshots.try_acquire().map_err(busy)
+}
+
+pub(crate) async fn save(call: &Call) -> Answer {
+    let _permit = admit(call)?;
+    let backend = &call.consul.backend;
+    let (index, snapshot) =
+        backend.read(call.is_stale(), |it: &Registry| (it.index(), it.snapshot())).await?;
+    let term = backend.handle().role().term.0;
+    let id = format!("{term}-{index}-{}", now().unix_timestamp() * 1000);
+    let meta =
+        json!({ "Version": 1, "ID": id, "Index": index, "Term": term, "ConfigurationIndex": 0 });
+    let archive = spawn_blocking(move || pack(meta, &snapshot))
+        .await
+        .map_err(Refusal::failed)?
+        .map_err(Refusal::failed)?;
+    Ok(with_leader_headers(
+        call,
+        Reply::new("application/x-gzip", archive).header("x-consul-index", index),
+    ))
+}
+
+pub(crate) async fn restore(call: &Call) -> Answer {
+    let _permit = admit(call)?;
+    let archive = call.body(BYTES_MAX).await?;
+    let snapshot = spawn_blocking(move || unpack(&archive)).await.map_err(Refusal::failed)?;
+    let snapshot = snapshot
+        .map_err(|error| Refusal::failed(format!("failed to read snapshot file: {error}")))?;
+    for command in snapshot.into_commands(&random_uuid()) {
+        let outcome = call.consul.backend.write(command).await?;
+        outcome.map_err(|_| {
+            Refusal::failed("The restore was interrupted, and has changed nothing: try again")
+        })?;
+    }
+    tracing::warn!("restored the keys, sessions, catalog and ACLs of Consul's API from a snapshot");
+    tokens::set_up(&call.consul).await?;
+    call.consul.agent.note_restore();
+    wait_for_catalog(&call.consul).await;
+    Ok(Reply::empty())
+}
+
+fn sum(name: &str, bytes: &[u8]) -> String {
+    format!("{}  {name}\n", hex(&sha256(bytes)))
+}
+
+pub(crate) fn pack(mut meta: Value, snapshot: &Snapshot) -> io::Result<Vec<u8>> {
+    let state = [MAGIC, &snapshot.encode()].concat();
+    // Leaves room for the other files, so that every saved snapshot can be restored.
+    if state.len() > BYTES_MAX - (1 << 20) {
+        return Err(io::Error::other("the state exceeds 1 GiB: use `quorate snapshot save`"));
+    }
+    meta["Size"] = state.len().into();
+    let meta = format!("{meta}\n").into_bytes();
+    let sums = (sum(META, &meta) + &sum(STATE, &state)).into_bytes();
+    let mut archive = tar::Builder::new(GzEncoder::new(Vec::new(), Compression::fast()));
+    for (name, bytes) in [(META, meta), (STATE, state), (SUMS, sums)] {
+        let mut header = tar::Header::new_ustar();
+        header.set_size(bytes.len() as u64);
+        header.set_mode(0o600);
+        archive.append_data(&mut header, name, &bytes[..])?;
+    }
+    archive.into_inner()?.finish()
+}
+
+pub(crate) fn unpack(archive: &[u8]) -> io::Result<Snapshot> {
+    let mut files = BTreeMap::new();
+    for entry in tar::Archive::new(GzDecoder::new(archive).take(BYTES_MAX as u64)).entries()? {
+        let mut entry = entry?;
+        let name =
+            [META, STATE, SUMS].into_iter().find(|name| name.as_bytes() == &*entry.path_bytes());
+        let name = name.filter(|_| entry.header().entry_type().is_file());
+        let name = name.ok_or_else(|| io::Error::other("it contains an unexpected file"))?;
+        entry.read_to_end(files.entry(name).or_insert_with(Vec::new))?;
+    }
+    let file = |name| files.get(name).ok_or_else(|| io::Error::other(format!("{name} is missing")));
+    let sums = String::from_utf8_lossy(file(SUMS)?);
+    for name in [META, STATE] {
+        if !sums.contains(&sum(name, file(name)?)) {
+            return Err(io::Error::other(format!("{name} does not match its checksum")));
+        }
+    }
+    let foreign = || {
+        io::Error::other(
+            "Consul wrote it: move its keys with `consul kv export` and `consul kv import`",
+        )
+    };
+    Snapshot::decode(file(STATE)?.strip_prefix(MAGIC).ok_or_else(foreign)?)
+        .map_err(io::Error::other)
+}

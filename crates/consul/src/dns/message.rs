@@ -1,0 +1,160 @@
+//! Decodes queries, and encodes answers within the size that the client accepts.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+use domain::base::iana::{Class, Opcode, OptRcode, Rtype};
+use domain::base::message_builder::{HashCompressor, MessageBuilder};
+use domain::base::name::NameBuilder;
+use domain::base::{Message, Name, Serial, ToName, Ttl};
+use domain::rdata::{A, Aaaa, Cname, Ns, Ptr, Soa, Srv, Txt, ZoneRecordData};
+
+use super::records::{Data, Found, Item};
+use crate::formats::now;
+use crate::settings::Settings;
+
+/// The size of an answer over UDP without EDNS (RFC 1035, section 2.3.4).
+const PLAIN_BYTES_MAX: usize = 512;
+/// The largest payload of a UDP datagram over IPv4.
+const UDP_BYTES_MAX: usize = 65_507;
+/// As in Consul, small answers list few instances, so that resolvers that sort them still spread load.
+const PLAIN_ANSWERS_DEFAULT: usize = 3;
+/// Refresh, retry and expiry of the zone, in seconds.
+const ZONE_TIMES: [u32; 3] = [3600, 600, 86_400];
+
+type OwnedName = Name<Vec<u8>>;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Transport {
+    Udp,
+    Tcp,
+}
+
+pub(crate) struct Query<'a> {
+    message: Message<&'a [u8]>,
+    transport: Transport,
+}
+
+impl<'a> Query<'a> {
+    /// `None` for bytes that get no answer. Answering an answer could start a loop.
+    pub(crate) fn parse(bytes: &'a [u8], transport: Transport) -> Option<Self> {
+        let message = Message::from_octets(bytes).ok().filter(|message| !message.header().qr())?;
+        Some(Self { message, transport })
+    }
+
+    /// The labels of the name in lower case, and the kind of record.
+    pub(crate) fn question(&self) -> Result<(Vec<String>, Rtype), OptRcode> {
+        if self.message.header().opcode() != Opcode::QUERY {
+            return Err(OptRcode::NOTIMP);
+        }
+        let question = self.message.sole_question().map_err(|_| OptRcode::FORMERR)?;
+        if self.message.opt().is_some_and(|opt| opt.version() != 0) {
+            return Err(OptRcode::BADVERS);
+        }
+        if [Rtype::AXFR, Rtype::IXFR].contains(&question.qtype())
+            || ![Class::IN, Class::ANY].contains(&question.qclass())
+        {
+            return Err(OptRcode::NOTIMP);
+        }
+        let labels = question.qname().iter().filter(|label| !label.is_root());
+        Ok((
+            labels.map(|it| String::from_utf8_lossy(it.as_slice()).to_ascii_lowercase()).collect(),
+            question.qtype(),
+        ))
+    }
+
+    /// The answer with as many items as fit.
+    pub(super) fn answer(&self, found: &Found, settings: &Settings) -> Option<Vec<u8>> {
+        let bytes_max = match (self.transport, self.message.opt()) {
+            (Transport::Tcp, _) => u16::MAX.into(),
+            (Transport::Udp, None) => PLAIN_BYTES_MAX,
+            (Transport::Udp, Some(opt)) => {
+                usize::from(opt.udp_payload_size()).clamp(PLAIN_BYTES_MAX, UDP_BYTES_MAX)
+            }
+        };
+        // A record has at least 12 bytes.
+        let count_max = match bytes_max {
+            PLAIN_BYTES_MAX => {
+                settings.dns_config.udp_answer_limit.unwrap_or(PLAIN_ANSWERS_DEFAULT).max(1)
+            }
+            _ => bytes_max / 12,
+        };
+        let fitting =
+            |count| self.encode(found, count, settings).filter(|bytes| bytes.len() <= bytes_max);
+        let counts = Vec::from_iter(1..=found.items.len().min(count_max));
+        fitting(counts.len())
+            .or_else(|| fitting(counts.partition_point(|&count| fitting(count).is_some())))
+    }
+
+    fn encode(&self, found: &Found, count: usize, settings: &Settings) -> Option<Vec<u8>> {
+        let mut builder = MessageBuilder::from_target(HashCompressor::new(Vec::new())).ok()?;
+        let (asked, header) = (self.message.header(), builder.header_mut());
+        header.set_id(asked.id());
+        header.set_opcode(asked.opcode());
+        header.set_rd(asked.rd());
+        header.set_qr(true);
+        header.set_rcode(found.code.rcode());
+        header.set_aa([OptRcode::NOERROR, OptRcode::NXDOMAIN].contains(&found.code));
+        let is_cut = count < found.items.len() && self.transport == Transport::Udp;
+        header.set_tc(is_cut && (settings.dns_config.enable_truncate || count == 0));
+
+        let (mut builder, question) = (builder.question(), self.message.sole_question().ok());
+        question.iter().try_for_each(|question| builder.push(question)).ok()?;
+        let (items, ttl) = (&found.items[..count], found.ttl_seconds);
+        let mut builder = builder.answer();
+        // A name that DNS cannot express costs only its own record.
+        for data in items.iter().filter_map(|item| record_data(&item.data, settings)) {
+            builder.push((question.as_ref()?.qname().to_vec(), ttl, data)).ok()?;
+        }
+        let mut builder = builder.authority();
+        if found.is_own && found.items.is_empty() {
+            builder
+                .push((name(&settings.domain)?, 0, record_data(&Data::Authority, settings)?))
+                .ok()?;
+        }
+        let mut builder = builder.additional();
+        for (owner, data) in
+            BTreeSet::from_iter(items.iter().flat_map(|item: &Item| &item.additional))
+        {
+            if let Some((owner, data)) = name(owner).zip(record_data(data, settings)) {
+                builder.push((owner, ttl, data)).ok()?;
+            }
+        }
+        if let Some(asked) = self.message.opt() {
+            let echo = |opt: &mut domain::base::message_builder::OptBuilder<'_, _>| {
+                opt.set_udp_payload_size(asked.udp_payload_size());
+                opt.set_rcode(found.code);
+                Ok(())
+            };
+            builder.opt(echo).ok()?;
+        }
+        Some(builder.finish().into_target())
+    }
+}
+
+fn name(text: &str) -> Option<OwnedName> {
+    let mut builder = NameBuilder::new_vec();
+    for label in text.strip_suffix('.').unwrap_or(text).split('.') {
+        builder.append_label(label.as_bytes()).ok().filter(|()| !label.is_empty())?;
+    }
+    builder.into_name().ok()
+}
+
+fn record_data(data: &Data, settings: &Settings) -> Option<ZoneRecordData<Vec<u8>, OwnedName>> {
+    Some(match data {
+        Data::Address(IpAddr::V4(ip)) => A::new(*ip).into(),
+        Data::Address(IpAddr::V6(ip)) => Aaaa::new(*ip).into(),
+        Data::Alias(target) => Cname::new(name(target)?).into(),
+        Data::Service { weight, port, target } => Srv::new(1, *weight, *port, name(target)?).into(),
+        Data::Text(text) => Txt::<Vec<u8>>::build_from_slice(text.as_bytes()).ok()?.into(),
+        Data::Pointer(target) => Ptr::new(name(target)?).into(),
+        Data::NameServer(target) => Ns::new(name(target)?).into(),
+        Data::Authority => {
+            let [server, mailbox] =
+                ["ns", "hostmaster"].map(|label| name(&format!("{label}.{}", settings.domain)));
+            let ([refresh, retry, expire], serial) =
+                (ZONE_TIMES.map(Ttl::from_secs), Serial(now().unix_timestamp() as u32));
+            Soa::new(server?, mailbox?, serial, refresh, retry, expire, Ttl::ZERO).into()
+        }
+    })
+}

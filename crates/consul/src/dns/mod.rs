@@ -1,0 +1,116 @@
+//! Serves DNS over UDP and TCP.
+
+mod message;
+mod names;
+mod records;
+
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream, UdpSocket};
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+
+pub(crate) use message::{Query, Transport};
+
+use crate::consul::Consul;
+
+/// Queries over UDP that are answered at once. Further ones wait in the socket's buffer.
+const QUERIES_MAX: usize = 1024;
+/// Longer queries are cut off, and so refused.
+const QUERY_BYTES_MAX: usize = 4096;
+/// Connections of one port. Further ones wait to be accepted. They must fit into the open files that
+/// a member keeps free of clients.
+const CONNECTIONS_MAX: usize = 32;
+/// How long a connection may take for one query and its answer.
+const IDLE_MAX: Duration = Duration::from_secs(10);
+/// Pause after a failed accept, which usually means that no descriptor is free.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+
+/// A UDP and a TCP port with the same address.
+#[derive(Debug)]
+pub struct DnsPort {
+    udp: Arc<UdpSocket>,
+    tcp: TcpListener,
+}
+
+impl DnsPort {
+    /// Binds both ports.
+    ///
+    /// # Errors
+    /// A port is in use, or the address is not local.
+    pub async fn bind(address: SocketAddr) -> io::Result<Self> {
+        let tcp = TcpListener::bind(address).await?;
+        Ok(Self { udp: Arc::new(UdpSocket::bind(tcp.local_addr()?).await?), tcp })
+    }
+
+    /// Answers queries until it is dropped.
+    pub async fn serve(self, consul: Arc<Consul>) {
+        tokio::join!(serve_udp(self.udp, &consul), serve_tcp(self.tcp, &consul));
+    }
+}
+
+async fn answer(consul: &Consul, bytes: &[u8], transport: Transport) -> Option<Vec<u8>> {
+    let query = Query::parse(bytes, transport)?;
+    let found = match query.question() {
+        Ok((labels, kind)) => {
+            records::look_up(consul, &names::parse(&labels, &consul.settings), kind).await
+        }
+        Err(code) => records::Found::error(code),
+    };
+    query.answer(&found, &consul.settings)
+}
+
+/// Waits until there is room for another task.
+async fn make_room(tasks: &mut JoinSet<()>, count_max: usize) {
+    while tasks.try_join_next().is_some() {}
+    if tasks.len() >= count_max {
+        tasks.join_next().await;
+    }
+}
+
+async fn serve_udp(socket: Arc<UdpSocket>, consul: &Arc<Consul>) {
+    let (mut tasks, mut buffer) = (JoinSet::new(), vec![0; QUERY_BYTES_MAX]);
+    loop {
+        make_room(&mut tasks, QUERIES_MAX).await;
+        // An error is about an earlier answer that did not arrive.
+        let Ok((length, client)) = socket.recv_from(&mut buffer).await else { continue };
+        let (query, socket, consul) =
+            (buffer[..length].to_vec(), Arc::clone(&socket), Arc::clone(consul));
+        tasks.spawn(async move {
+            if let Some(bytes) = answer(&consul, &query, Transport::Udp).await {
+                // The client repeats a query without an answer.
+                let _ = socket.send_to(&bytes, client).await;
+            }
+        });
+    }
+}
+
+async fn serve_tcp(listener: TcpListener, consul: &Arc<Consul>) {
+    let mut tasks = JoinSet::new();
+    loop {
+        make_room(&mut tasks, CONNECTIONS_MAX).await;
+        let Ok((mut stream, _)) = listener.accept().await else {
+            sleep(ACCEPT_PAUSE).await;
+            continue;
+        };
+        let consul = Arc::clone(consul);
+        tasks.spawn(async move {
+            while let Ok(Some(())) = timeout(IDLE_MAX, exchange(&mut stream, &consul)).await {}
+        });
+    }
+}
+
+/// Answers one query. Messages over TCP begin with their length (RFC 1035, section 4.2.2).
+async fn exchange(stream: &mut TcpStream, consul: &Consul) -> Option<()> {
+    let mut query = vec![0; stream.read_u16().await.ok()?.into()];
+    stream.read_exact(&mut query).await.ok()?;
+    let bytes = answer(consul, &query, Transport::Tcp).await?;
+    stream
+        .write_all(&[&u16::try_from(bytes.len()).ok()?.to_be_bytes(), &bytes[..]].concat())
+        .await
+        .ok()
+}

@@ -1,0 +1,178 @@
+//! Parses version 1 of HCL, the language of Consul's configuration files and ACL rules. The libraries
+//! for Rust parse only version 2, which refuses several blocks in a line, and commas in blocks.
+
+use serde_json::{Map, Value};
+use thiserror::Error;
+
+const DEPTH_MAX: usize = 32;
+
+/// Why a text is neither HCL nor JSON.
+#[derive(Debug, Error)]
+pub(crate) enum SyntaxError {
+    #[error("line {line}: expected {expected}")]
+    Hcl { line: usize, expected: &'static str },
+    #[error(transparent)]
+    Json(#[from] serde_json::Error),
+}
+
+/// Parses HCL or JSON. A label of a block becomes a nested object, and a repeated name a list.
+pub(crate) fn parse(text: &str) -> Result<Map<String, Value>, SyntaxError> {
+    let text = text.trim_start_matches('\u{feff}');
+    if text.trim_start().starts_with('{') {
+        return Ok(serde_json::from_str(text)?);
+    }
+    let mut parser = Parser { rest: text };
+    parser.items(0).map_err(|expected| {
+        let line = text[..text.len() - parser.rest.len()].matches('\n').count() + 1;
+        SyntaxError::Hcl { line, expected }
+    })
+}
+
+/// The error is what the parser expected.
+type Parsed<T> = Result<T, &'static str>;
+
+struct Parser<'a> {
+    rest: &'a str,
+}
+
+impl<'a> Parser<'a> {
+    fn skip_comments(&mut self) {
+        loop {
+            self.rest = self.rest.trim_start();
+            if self.rest.starts_with('#') || self.rest.starts_with("//") {
+                self.rest = self.rest.split_once('\n').map_or("", |(_, rest)| rest);
+            } else if let Some((_, rest)) =
+                self.rest.strip_prefix("/*").and_then(|it| it.split_once("*/"))
+            {
+                self.rest = rest;
+            } else {
+                return;
+            }
+        }
+    }
+
+    fn take(&mut self, token: &str) -> bool {
+        self.skip_comments();
+        self.rest.strip_prefix(token).map(|rest| self.rest = rest).is_some()
+    }
+
+    /// The items of the file, or of a block whose brace was taken.
+    fn items(&mut self, depth: usize) -> Parsed<Map<String, Value>> {
+        let mut items = Map::new();
+        loop {
+            self.skip_comments();
+            let has_ended = if depth == 0 { self.rest.is_empty() } else { self.take("}") };
+            if has_ended {
+                return Ok(items);
+            }
+            let name = self.name().ok_or(if depth == 0 { "a name" } else { "a name or `}`" })?;
+            let value =
+                if self.take("=") { self.value(depth + 1)? } else { self.block(depth + 1)? };
+            match items.get_mut(&name) {
+                Some(Value::Array(list)) if value.is_object() => list.push(value),
+                Some(earlier) => *earlier = Value::Array(vec![earlier.take(), value]),
+                None => _ = items.insert(name, value),
+            }
+            self.take(",");
+        }
+    }
+
+    fn block(&mut self, depth: usize) -> Parsed<Value> {
+        if depth > DEPTH_MAX {
+            return Err("fewer nested blocks");
+        }
+        if self.take("{") {
+            return self.items(depth).map(Value::Object);
+        }
+        let label = self.name().ok_or("`=` or `{`")?;
+        Ok(Value::Object(Map::from_iter([(label, self.block(depth + 1)?)])))
+    }
+
+    fn value(&mut self, depth: usize) -> Parsed<Value> {
+        self.skip_comments();
+        if self.rest.starts_with('{') || depth > DEPTH_MAX {
+            return self.block(depth);
+        }
+        if self.take("[") {
+            let mut list = Vec::new();
+            while !self.take("]") {
+                list.push(self.value(depth + 1)?);
+                if !self.take(",") && !self.rest.starts_with(']') {
+                    return Err("`,` or `]`");
+                }
+            }
+            return Ok(Value::Array(list));
+        }
+        if self.take("<<") {
+            return self.here_document().map(Value::String).ok_or("the end of the here document");
+        }
+        if self.rest.starts_with('"') {
+            return self.name().map(Value::String).ok_or("a closed string with valid escapes");
+        }
+        serde_json::from_str(self.word()).map_err(|_| "a value: put text in double quotes")
+    }
+
+    fn here_document(&mut self) -> Option<String> {
+        let (marker, body) = self.rest.split_once('\n')?;
+        let marker = marker.trim_start_matches('-').trim();
+        let lines = body.split_inclusive('\n').take_while(|line| line.trim() != marker);
+        let (text, rest) = body.split_at(lines.map(str::len).sum());
+        self.rest = rest.trim_start().strip_prefix(marker)?;
+        Some(text.to_owned())
+    }
+
+    /// A word or a quoted string.
+    fn name(&mut self) -> Option<String> {
+        if !self.rest.starts_with('"') {
+            return Some(self.word().to_owned()).filter(|word| !word.is_empty());
+        }
+        let (text, rest) = quoted(self.rest)?;
+        self.rest = rest;
+        Some(text)
+    }
+
+    fn word(&mut self) -> &'a str {
+        let end = self.rest.find(|c: char| !c.is_alphanumeric() && !"_-.".contains(c));
+        let (word, rest) = self.rest.split_at(end.unwrap_or(self.rest.len()));
+        self.rest = rest;
+        word
+    }
+}
+
+/// Splits a string in double quotes off the start of a text.
+pub(super) fn quoted(text: &str) -> Option<(String, &str)> {
+    let mut strings = serde_json::Deserializer::from_str(text).into_iter();
+    Some((strings.next()?.ok()?, &text[strings.byte_offset()..]))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn blocks_labels_and_comments_are_read() {
+        let text = "\u{feff}# a\r\nkey \"a\\\"\" { policy = \"read\" } key b { \"x\" = -1, y = true } // b\n\
+            /* c */ ports = { http = 1 }\ntags = [\"a\", \"\u{e7}\",]\nbody = <<EOF\nline\n  EOF\n";
+        let key = json!([{"a\"": {"policy": "read"}}, {"b": {"x": -1, "y": true}}]);
+        let expected =
+            json!({"key": key, "ports": {"http": 1}, "tags": ["a", "\u{e7}"], "body": "line\n"});
+        assert_eq!(Value::Object(parse(text).unwrap()), expected);
+        assert_eq!(Value::Object(parse(&expected.to_string()).unwrap()), expected);
+    }
+
+    #[test]
+    fn errors_name_the_line() {
+        let deep = format!("a = {}", "[".repeat(100_000));
+        for (text, error) in [
+            ("a = 1\nb = read", "line 2: expected a value: put text in double quotes"),
+            ("a {\n b = 1\n", "line 3: expected a name or `}`"),
+            ("a = \"b", "line 1: expected a closed string with valid escapes"),
+            ("a: 1", "line 1: expected `=` or `{`"),
+            (&deep, "line 1: expected fewer nested blocks"),
+        ] {
+            assert_eq!(parse(text).unwrap_err().to_string(), error);
+        }
+    }
+}

@@ -1,0 +1,10 @@
+//! The notations of Consul's API and configuration.
+
+pub(crate) mod filter;
+pub(crate) mod hcl;
+pub(crate) mod json;
+mod values;
+
+pub(crate) use values::{
+    Base64, GoDuration, hex, is_uuid, now, random_uuid, sha256, timestamp, uuid,
+};

@@ -1,0 +1,212 @@
+//! A request, as endpoints see it.
+
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use axum::body::{Body, Bytes};
+use axum::http::{HeaderMap, Request, StatusCode, header};
+use http_body_util::{BodyExt, LengthLimitError, Limited};
+use quorate_api::etcd::CertificateName;
+use quorate_registry::{Registry, Scope};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+use serde_json::ser::{PrettyFormatter, Serializer};
+
+use super::reply::{Answer, Origin, Refusal, Reply};
+use crate::acl::Rights;
+use crate::consul::Consul;
+use crate::formats::filter::Filter;
+use crate::formats::json;
+
+/// Consul's limit for a value, and for a transaction.
+pub(crate) const BODY_BYTES_MAX: usize = 512 << 10;
+/// How long a client may pause within a body.
+const BODY_PAUSE_MAX: Duration = Duration::from_secs(30);
+
+pub(crate) struct Call {
+    pub(crate) consul: Arc<Consul>,
+    /// The decoded path after that of the route: a key, a name or an ID.
+    pub(crate) name: String,
+    pub(crate) headers: HeaderMap,
+    pub(crate) certificate: Option<CertificateName>,
+    pub(crate) rights: Rights,
+    /// Whether the request has a path that works without a leader.
+    pub(crate) is_local: bool,
+    query: Vec<(String, String)>,
+    body: Mutex<Body>,
+}
+
+impl Call {
+    pub(super) fn new(
+        consul: Arc<Consul>,
+        request: Request<Body>,
+        name: String,
+        is_local: bool,
+    ) -> Self {
+        let (mut head, body) = request.into_parts();
+        let query = form_urlencoded::parse(head.uri.query().unwrap_or_default().as_bytes());
+        Self {
+            consul,
+            name,
+            query: query.into_owned().collect(),
+            certificate: head.extensions.remove(),
+            headers: head.headers,
+            rights: Rights::default(),
+            is_local,
+            body: Mutex::new(body),
+        }
+    }
+
+    /// All values of a parameter.
+    pub(crate) fn values<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a str> {
+        self.query.iter().filter(move |(given, _)| given == name).map(|(_, value)| value.as_str())
+    }
+
+    /// Whether a parameter is given, even without a value.
+    pub(crate) fn has(&self, name: &str) -> bool {
+        self.values(name).next().is_some()
+    }
+
+    /// The first value of a parameter; empty if it is missing.
+    pub(crate) fn value<'a>(&'a self, name: &'a str) -> &'a str {
+        self.values(name).next().unwrap_or_default()
+    }
+
+    pub(crate) fn number(&self, name: &str) -> Result<Option<u64>, Refusal> {
+        let parse = |text: &str| {
+            let is_long = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
+            let problem = if is_long { "value out of range" } else { "invalid syntax" };
+            text.parse().map_err(|_| {
+                Refusal::failed(format!("strconv.ParseUint: parsing {text:?}: {problem}"))
+            })
+        };
+        self.values(name).next().map(parse).transpose()
+    }
+
+    /// The value of a parameter, with the spellings of Go's `ParseBool`; `None` for any other.
+    pub(crate) fn boolean(&self, name: &str) -> Option<bool> {
+        match &*self.value(name).to_ascii_lowercase() {
+            "1" | "t" | "true" => Some(true),
+            "0" | "f" | "false" => Some(false),
+            _ => None,
+        }
+    }
+
+    /// Refuses a request with several of these parameters.
+    pub(crate) fn check_exclusive(&self, names: &[&str]) -> Result<(), Refusal> {
+        if names.iter().filter(|name| self.has(name)).count() < 2 {
+            return Ok(());
+        }
+        let mut pairs = Vec::from_iter(self.query.iter().filter(|(name, _)| name != "token"));
+        pairs.sort();
+        let query = form_urlencoded::Serializer::new(String::new()).extend_pairs(pairs).finish();
+        Err(Refusal::bad(format!("Conflicting flags: {query}")))
+    }
+
+    /// The name in the path, which must not be empty.
+    pub(crate) fn required(&self, what: &str) -> Result<String, Refusal> {
+        if self.name.is_empty() {
+            Err(Refusal::bad(format!("Missing {what}")))
+        } else {
+            Ok(self.name.clone())
+        }
+    }
+
+    pub(crate) fn is_stale(&self) -> bool {
+        self.has("stale") || self.has("max_stale")
+    }
+
+    /// The expression of `?filter`, for values with the fields of `sample`.
+    pub(crate) fn filter(&self, sample: &Value) -> Result<Filter, Refusal> {
+        let refuse = |error| {
+            Refusal::failed(format!("Failed to create boolean expression evaluator: {error}"))
+        };
+        Filter::parse(self.value("filter"), sample).map_err(refuse)
+    }
+
+    /// Takes the body.
+    pub(crate) async fn body(&self, bytes_max: usize) -> Result<Bytes, Refusal> {
+        let announced = self
+            .headers
+            .get(header::CONTENT_LENGTH)
+            .and_then(|it| it.to_str().ok()?.parse::<usize>().ok());
+        let too_large = || {
+            let size = announced.map(|bytes| format!("({bytes} bytes)")).unwrap_or_default();
+            Refusal::new(
+                StatusCode::PAYLOAD_TOO_LARGE,
+                format!("Request body{size} too large, max size: {bytes_max} bytes."),
+            )
+        };
+        let body = std::mem::take(&mut *self.body.lock().unwrap_or_else(PoisonError::into_inner));
+        let (mut body, mut bytes) = (Limited::new(body, bytes_max), Vec::new());
+        loop {
+            match tokio::time::timeout(BODY_PAUSE_MAX, body.frame()).await {
+                Ok(None) => return Ok(bytes.into()),
+                Ok(Some(Ok(frame))) => {
+                    bytes.extend_from_slice(&frame.into_data().unwrap_or_default())
+                }
+                Ok(Some(Err(error))) if error.is::<LengthLimitError>() => return Err(too_large()),
+                _ => return Err(Refusal::bad("The request body is incomplete")),
+            }
+        }
+    }
+
+    /// Decodes the body, and ignores unknown fields. An empty body has no fields.
+    pub(crate) async fn decode<T: DeserializeOwned>(&self) -> Result<T, Refusal> {
+        Ok(self.decode_with_unknown().await?.0)
+    }
+
+    /// Decodes the body, and refuses unknown fields.
+    pub(crate) async fn decode_exactly<T: DeserializeOwned>(&self) -> Result<T, Refusal> {
+        let (decoded, unknown) = self.decode_with_unknown().await?;
+        match unknown.first() {
+            Some(name) => {
+                Err(Refusal::bad(format!("Request decode failed: json: unknown field {name:?}")))
+            }
+            None => Ok(decoded),
+        }
+    }
+
+    async fn decode_with_unknown<T: DeserializeOwned>(&self) -> Result<(T, Vec<String>), Refusal> {
+        let body = self.body(BODY_BYTES_MAX).await?;
+        let body = match body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&body).trim_ascii() {
+            b"" | b"null" => b"{}",
+            body => body,
+        };
+        serde_json::from_slice(body)
+            .and_then(json::decode)
+            .map_err(|error| Refusal::bad(format!("Request decode failed: {error}")))
+    }
+
+    /// Reads a scope of the registry with the consistency that the client asked for.
+    pub(crate) async fn read<T: Send + 'static>(
+        &self,
+        scope: Scope,
+        read: impl FnOnce(&Registry) -> T + Send + 'static,
+    ) -> Result<(T, Origin), Refusal> {
+        let read = |registry: &Registry| {
+            let index = registry.index_of(&scope);
+            (read(registry), Origin { scope, seen: index, index })
+        };
+        Ok(self.consul.backend.read(self.is_stale(), read).await?)
+    }
+
+    /// A reply in JSON, indented for `?pretty`.
+    pub(crate) fn json(&self, value: &impl Serialize) -> Reply {
+        if !self.has("pretty") {
+            return Reply::new("application/json", json::encode(value));
+        }
+        let mut bytes = Vec::new();
+        let mut serializer =
+            Serializer::with_formatter(&mut bytes, PrettyFormatter::with_indent(b"    "));
+        value.serialize(&mut serializer).expect("all maps have texts as keys");
+        bytes.push(b'\n');
+        Reply::new("application/json", bytes)
+    }
+
+    /// The reply to a read.
+    pub(crate) fn found(&self, value: &impl Serialize, origin: Origin) -> Answer {
+        Ok(self.json(value).read_at(origin))
+    }
+}

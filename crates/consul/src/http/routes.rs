@@ -1,0 +1,167 @@
+//! All paths of the API.
+
+use std::pin::Pin;
+
+use axum::http::Method;
+
+use super::call::Call;
+use super::reply::{Answer, Refusal};
+use crate::acl::{policies, tokens};
+use crate::agent::{endpoints as agent, information, monitor};
+use crate::catalog::{health, reads, writes};
+use crate::cluster::{members, operator, snapshot};
+use crate::{events, kv, sessions, txn};
+
+type Endpoint = for<'a> fn(&'a Call) -> Pin<Box<dyn Future<Output = Answer> + Send + 'a>>;
+
+pub(super) struct Route {
+    pub(super) method: Method,
+    /// If it ends with `/`, a name can follow.
+    pub(super) path: &'static str,
+    pub(super) endpoint: Endpoint,
+}
+
+macro_rules! routes {
+    ($($method:ident $path:literal $endpoint:path;)*) => {
+        &[$(Route { method: Method::$method, path: concat!("/v1/", $path), endpoint: |call| Box::pin($endpoint(call)) }),*]
+    };
+}
+
+static ROUTES: &[Route] = routes! {
+    GET "kv/" kv::get;
+    PUT "kv/" kv::put;
+    DELETE "kv/" kv::delete;
+    PUT "txn" txn::run;
+
+    PUT "session/create" sessions::create;
+    PUT "session/destroy/" sessions::destroy;
+    PUT "session/renew/" sessions::renew;
+    GET "session/info/" sessions::info;
+    GET "session/node/" sessions::of_node;
+    GET "session/list" sessions::list;
+
+    PUT "catalog/register" writes::register;
+    PUT "catalog/deregister" writes::deregister;
+    GET "catalog/datacenters" reads::datacenters;
+    GET "catalog/nodes" reads::nodes;
+    GET "catalog/node/" reads::node;
+    GET "catalog/node-services/" reads::node_services;
+    GET "catalog/services" reads::services;
+    GET "catalog/service/" reads::service;
+    GET "catalog/connect/" reads::proxies;
+    GET "health/node/" health::node;
+    GET "health/checks/" health::checks;
+    GET "health/state/" health::state;
+    GET "health/service/" health::service;
+    GET "health/connect/" health::proxies;
+
+    GET "agent/services" agent::services;
+    GET "agent/service/" agent::service;
+    PUT "agent/service/register" agent::register_service;
+    PUT "agent/service/deregister/" agent::deregister_service;
+    PUT "agent/service/maintenance/" agent::service_maintenance;
+    PUT "agent/maintenance" agent::node_maintenance;
+    GET "agent/checks" agent::checks;
+    PUT "agent/check/register" agent::register_check;
+    PUT "agent/check/deregister/" agent::deregister_check;
+    PUT "agent/check/pass/" agent::pass;
+    PUT "agent/check/warn/" agent::warn;
+    PUT "agent/check/fail/" agent::fail;
+    PUT "agent/check/update/" agent::update;
+    GET "agent/health/service/id/" agent::health_by_id;
+    GET "agent/health/service/name/" agent::health_by_name;
+    PUT "agent/reload" agent::reload;
+    GET "agent/self" information::own;
+    GET "agent/host" information::host;
+    GET "agent/metrics" information::metrics;
+    GET "agent/monitor" monitor::follow;
+    PUT "agent/token/" tokens::set_for_agent;
+    GET "agent/members" members::list;
+    PUT "agent/join/" members::join;
+    PUT "agent/leave" members::leave;
+    PUT "agent/force-leave/" members::force_leave;
+
+    GET "status/leader" members::leader;
+    GET "status/peers" members::peers;
+    GET "coordinate/datacenters" members::datacenter_coordinates;
+    GET "coordinate/nodes" members::node_coordinates;
+    GET "coordinate/node/" members::node_coordinates;
+    GET "operator/raft/configuration" operator::configuration;
+    DELETE "operator/raft/peer" operator::remove_peer;
+    POST "operator/raft/transfer-leader" operator::transfer_leader;
+    GET "operator/autopilot/configuration" operator::autopilot;
+    PUT "operator/autopilot/configuration" operator::set_autopilot;
+    GET "operator/autopilot/health" operator::health;
+    GET "snapshot" snapshot::save;
+    PUT "snapshot" snapshot::restore;
+    PUT "event/fire/" events::fire;
+    GET "event/list" events::list;
+
+    PUT "acl/bootstrap" tokens::bootstrap;
+    POST "acl/login" tokens::login;
+    GET "acl/replication" tokens::replication;
+    GET "acl/tokens" tokens::list;
+    PUT "acl/token" tokens::create;
+    GET "acl/token/self" tokens::own;
+    GET "acl/token/" tokens::read;
+    PUT "acl/token/" tokens::update;
+    DELETE "acl/token/" tokens::delete;
+    GET "acl/policies" policies::list::<policies::Policy>;
+    PUT "acl/policy" policies::write::<policies::Policy>;
+    GET "acl/policy/" policies::read::<policies::Policy>;
+    PUT "acl/policy/" policies::write::<policies::Policy>;
+    DELETE "acl/policy/" policies::delete::<policies::Policy>;
+    GET "acl/roles" policies::list::<policies::Role>;
+    PUT "acl/role" policies::write::<policies::Role>;
+    GET "acl/role/" policies::read::<policies::Role>;
+    PUT "acl/role/" policies::write::<policies::Role>;
+    DELETE "acl/role/" policies::delete::<policies::Role>;
+};
+
+/// Prefixes of Consul's other paths, and their feature. The first match counts.
+const UNSUPPORTED: [(&[&str], &str); 8] = [
+    (
+        &[
+            "/v1/connect/",
+            "/v1/agent/connect/",
+            "/v1/config",
+            "/v1/discovery-chain/",
+            "/v1/health/ingress/",
+            "/v1/catalog/gateway-services/",
+        ],
+        "the service mesh",
+    ),
+    (&["/v1/operator/keyring", "/v1/operator/segment", "/v1/coordinate/"], "gossip"),
+    (&["/v1/operator/area", "/v1/peering", "/v1/internal/federation"], "federation"),
+    (&["/v1/namespace", "/v1/partition", "/v1/operator/license"], "enterprise features"),
+    (&["/v1/query"], "prepared queries"),
+    (
+        &["/v1/acl/auth-method", "/v1/acl/binding-rule", "/v1/acl/logout"],
+        "auth methods other than etcd",
+    ),
+    (&["/v1/acl/"], "legacy or templated ACLs"),
+    (&["/ui", "/v1/internal/", "/debug/pprof/"], "Consul's web interface and profiles"),
+];
+
+impl Route {
+    /// Whether the endpoint works without a leader.
+    pub(super) fn is_local(&self) -> bool {
+        self.path.starts_with("/v1/agent/")
+    }
+
+    fn matches(&self, path: &str) -> bool {
+        path == self.path || (self.path.ends_with('/') && path.starts_with(self.path))
+    }
+}
+
+/// The routes with the longest matching path, one for each method.
+pub(super) fn find(path: &str) -> Result<Vec<&'static Route>, Refusal> {
+    let mut routes = Vec::from_iter(ROUTES.iter().filter(|route| route.matches(path)));
+    if let Some(longest) = routes.iter().map(|route| route.path.len()).max() {
+        routes.retain(|route| route.path.len() == longest);
+        return Ok(routes);
+    }
+    let feature =
+        UNSUPPORTED.iter().find(|(prefixes, _)| prefixes.iter().any(|it| path.starts_with(it)));
+    Err(feature.map_or_else(|| Refusal::missing(""), |(_, feature)| Refusal::unsupported(feature)))
+}

@@ -1,0 +1,370 @@
+//! Reads Consul's configuration files, in HCL or JSON.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::{Path, PathBuf};
+
+use serde::Deserialize;
+use serde_json::{Map, Value};
+use thiserror::Error;
+
+use crate::agent::{CheckDefinition, Registrations};
+use crate::catalog::{ServiceDefinition, check_meta};
+use crate::formats::{GoDuration, hcl, is_uuid, json};
+
+/// Settings that restrict access. Ignoring them would be dangerous.
+const REFUSED: [&str; 5] = [
+    "/tls",
+    "/ca_path",
+    "/auto_encrypt",
+    "/http_config/block_endpoints",
+    "/http_config/allow_write_http_from",
+];
+
+/// A part of the configuration. Later parts replace values, and add to lists.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Source {
+    /// A file, or a directory whose `.hcl` and `.json` files are read in the order of their names.
+    Path(PathBuf),
+    /// HCL or JSON.
+    Text(String),
+}
+
+/// Why the configuration is invalid. Each message is one line.
+#[derive(Debug, Error)]
+#[non_exhaustive]
+pub enum SettingsError {
+    /// A file or directory cannot be read.
+    #[error("cannot read {}: {error}", path.display())]
+    Read {
+        /// The file or directory.
+        path: PathBuf,
+        /// The cause.
+        error: io::Error,
+    },
+    /// The syntax or a value is invalid.
+    #[error("{place}: {problem}")]
+    Invalid {
+        /// The file or the setting.
+        place: String,
+        /// What is wrong.
+        problem: String,
+    },
+}
+
+fn invalid(place: impl ToString, problem: impl ToString) -> SettingsError {
+    SettingsError::Invalid { place: place.to_string(), problem: problem.to_string() }
+}
+
+/// The configuration, with Consul's names. The host uses the public fields to start a member; an
+/// empty text is not set.
+#[derive(Deserialize, Default)]
+#[serde(default)]
+pub struct Settings {
+    /// The name of the only datacenter.
+    pub datacenter: String,
+    /// The name of this node in the catalog.
+    pub node_name: String,
+    /// Whether the agent is a server.
+    pub server: bool,
+    /// Whether it is the only initial member.
+    pub bootstrap: bool,
+    /// The number of initial members; 0 if unknown.
+    pub bootstrap_expect: usize,
+    /// The addresses of the initial members.
+    pub retry_join: Vec<String>,
+    /// The data directory.
+    pub data_dir: String,
+    /// The address to listen on for members.
+    pub bind_addr: String,
+    /// The address at which others reach this node.
+    pub advertise_addr: String,
+    /// The addresses to listen on for clients, separated by spaces.
+    pub client_addr: String,
+    /// Replaces `client_addr` for single protocols.
+    pub addresses: Addresses,
+    /// The ports.
+    pub ports: Ports,
+    /// The lowest level of log messages.
+    pub log_level: String,
+    /// Whether to log JSON.
+    pub log_json: bool,
+    /// A file for the process ID.
+    pub pid_file: String,
+    /// The certificates of trusted authorities.
+    pub ca_file: String,
+    /// The certificate.
+    pub cert_file: String,
+    /// Its key.
+    pub key_file: String,
+    /// Whether clients and members need certificates.
+    pub verify_incoming: bool,
+    /// Whether clients need certificates.
+    pub verify_incoming_https: bool,
+    /// Whether members need certificates.
+    pub verify_incoming_rpc: bool,
+    /// Whether members connect with TLS.
+    pub verify_outgoing: bool,
+    /// The names of the settings that have no effect.
+    #[serde(skip)]
+    pub ignored: Vec<String>,
+    pub(crate) domain: String,
+    pub(crate) node_id: String,
+    pub(crate) node_meta: BTreeMap<String, String>,
+    pub(crate) acl: Acl,
+    acl_datacenter: String,
+    acl_default_policy: String,
+    acl_master_token: String,
+    acl_token: String,
+    pub(crate) enable_script_checks: bool,
+    enable_local_script_checks: bool,
+    pub(crate) session_ttl_min: Option<GoDuration>,
+    pub(crate) check_deregister_interval_min: Option<GoDuration>,
+    pub(crate) dns_config: Dns,
+    services: Vec<ServiceDefinition>,
+    checks: Vec<CheckDefinition>,
+}
+
+/// Addresses to listen on, each list separated by spaces.
+#[derive(Debug, Deserialize, Default)]
+#[serde(default)]
+pub struct Addresses {
+    /// For HTTP; also `unix://` and a path.
+    pub http: String,
+    /// For HTTPS.
+    pub https: String,
+    /// For DNS.
+    pub dns: String,
+}
+
+/// Ports. `None` is the default, and a number below 1 turns the port off.
+#[derive(Debug, Deserialize, Default)]
+#[serde(default)]
+pub struct Ports {
+    /// For HTTP.
+    pub http: Option<i32>,
+    /// For HTTPS.
+    pub https: Option<i32>,
+    /// For DNS.
+    pub dns: Option<i32>,
+    /// For members.
+    pub server: Option<i32>,
+}
+
+#[derive(Deserialize, Default)]
+#[serde(default)]
+pub(crate) struct Acl {
+    pub(crate) enabled: bool,
+    pub(crate) default_policy: String,
+    pub(crate) enable_key_list_policy: bool,
+    pub(crate) tokens: Tokens,
+}
+
+#[derive(Deserialize, Default)]
+#[serde(default)]
+pub(crate) struct Tokens {
+    #[serde(alias = "master")]
+    pub(crate) initial_management: String,
+    pub(crate) default: String,
+}
+
+#[derive(Deserialize, Default)]
+#[serde(default)]
+pub(crate) struct Dns {
+    pub(crate) allow_stale: bool,
+    pub(crate) only_passing: bool,
+    pub(crate) enable_truncate: bool,
+    pub(crate) udp_answer_limit: Option<usize>,
+    pub(crate) node_ttl: GoDuration,
+    /// By service name, which may end with `*`.
+    pub(crate) service_ttl: BTreeMap<String, GoDuration>,
+}
+
+impl Settings {
+    /// Reads, merges and checks the sources.
+    ///
+    /// # Errors
+    /// The first problem.
+    pub fn load(sources: &[Source]) -> Result<Self, SettingsError> {
+        let mut merged = Value::Object(Map::new());
+        for source in sources {
+            match source {
+                Source::Text(text) => merge(&mut merged, parse("the command line", text)?),
+                Source::Path(path) => {
+                    for file in files(path)? {
+                        merge(&mut merged, parse(&file.display().to_string(), &read(&file)?)?);
+                    }
+                }
+            }
+        }
+        let (mut settings, ignored): (Self, _) =
+            json::decode(merged).map_err(|error| invalid("the configuration", error))?;
+        settings.ignored = ignored;
+        settings.fill_in();
+        settings.check()?;
+        Ok(settings)
+    }
+
+    /// Adds the defaults, and the values of settings from before Consul 1.4.
+    fn fill_in(&mut self) {
+        self.acl.enabled |= !self.acl_datacenter.is_empty();
+        self.datacenter.make_ascii_lowercase();
+        self.domain = self.domain.trim_matches('.').to_ascii_lowercase();
+        for (setting, default) in [
+            (&mut self.datacenter, "dc1"),
+            (&mut self.domain, "consul"),
+            (&mut self.acl.default_policy, &self.acl_default_policy),
+            (&mut self.acl.tokens.initial_management, &self.acl_master_token),
+            (&mut self.acl.tokens.default, &self.acl_token),
+        ] {
+            if setting.is_empty() {
+                default.clone_into(setting);
+            }
+        }
+    }
+
+    fn check(&self) -> Result<(), SettingsError> {
+        let is_label = |text: &str| {
+            (1..64).contains(&text.len())
+                && text.chars().all(|c| c.is_ascii_alphanumeric() || "-_".contains(c))
+        };
+        let labels = "use letters, digits, - and _, at most 63 in a row";
+        for (is_valid, setting, remedy) in [
+            (is_label(&self.datacenter), "datacenter", labels),
+            (self.domain.split('.').all(is_label), "domain", labels),
+            (!self.node_name.contains('\0'), "node_name", "remove the character NUL"),
+            (self.node_id.is_empty() || is_uuid(&self.node_id), "node_id", "expected a UUID"),
+            (
+                ["", "allow", "deny"].contains(&&*self.acl.default_policy),
+                "acl.default_policy",
+                "expected allow or deny",
+            ),
+        ] {
+            if !is_valid {
+                return Err(invalid(setting, remedy));
+            }
+        }
+        check_meta(&self.node_meta).map_err(|error| invalid("node_meta", error))?;
+        self.add_to(&mut Registrations::default())
+    }
+
+    /// Replaces the services and checks of an earlier configuration by those of this one.
+    pub(crate) fn add_to(&self, registrations: &mut Registrations) -> Result<(), SettingsError> {
+        let allows_scripts = self.enable_script_checks || self.enable_local_script_checks;
+        registrations
+            .configure(&self.services, &self.checks, allows_scripts)
+            .map_err(|error| invalid("services and checks", error))
+    }
+}
+
+fn files(path: &Path) -> Result<Vec<PathBuf>, SettingsError> {
+    if !path.is_dir() {
+        return Ok(vec![path.to_owned()]);
+    }
+    let listed =
+        path.read_dir().and_then(|entries| entries.map(|entry| Ok(entry?.path())).collect());
+    let mut files: Vec<PathBuf> =
+        listed.map_err(|error| SettingsError::Read { path: path.to_owned(), error })?;
+    files.retain(|file| {
+        file.is_file() && file.extension().is_some_and(|it| it == "hcl" || it == "json")
+    });
+    files.sort();
+    Ok(files)
+}
+
+fn read(path: &Path) -> Result<String, SettingsError> {
+    std::fs::read_to_string(path)
+        .map_err(|error| SettingsError::Read { path: path.to_owned(), error })
+}
+
+/// Parses one source. It is also decoded alone, so that an error names its file.
+fn parse(place: &str, text: &str) -> Result<Value, SettingsError> {
+    let mut merged = Value::Object(Map::new());
+    for (name, value) in hcl::parse(text).map_err(|error| invalid(place, error))? {
+        let name = match name.as_str() {
+            "service" => "services",
+            "check" => "checks",
+            "start_join" => "retry_join",
+            name => name,
+        };
+        let is_single = value.is_object() && ["services", "checks"].contains(&name);
+        let value = if is_single { Value::Array(vec![value]) } else { value };
+        merge(&mut merged, serde_json::json!({ name: value }));
+    }
+    if let Some(path) = REFUSED.iter().find(|path| merged.pointer(path).is_some()) {
+        return Err(invalid(
+            place,
+            format!("{} is not supported: remove it", path[1..].replace('/', ".")),
+        ));
+    }
+    json::decode::<Settings>(merged.clone()).map_err(|error| invalid(place, error))?;
+    Ok(merged)
+}
+
+fn merge(earlier: &mut Value, later: Value) {
+    match (earlier, later) {
+        (Value::Object(earlier), Value::Object(later)) => {
+            later
+                .into_iter()
+                .for_each(|(name, value)| merge(earlier.entry(name).or_insert(Value::Null), value));
+        }
+        (Value::Array(earlier), Value::Array(later)) => earlier.extend(later),
+        (_, Value::Null) => {}
+        (earlier, later) => *earlier = later,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_files_of_a_directory_are_merged_in_order() {
+        let directory = tempfile::tempdir().unwrap();
+        for (name, text) in [
+            (
+                "a.hcl",
+                "datacenter = \"A\"\r\nports { http = 1 }\r\nservice { name = \"a\" }\r\nui = true",
+            ),
+            (
+                "b.json",
+                "\u{feff}{\"datacenter\": \"B\", \"ports\": {\"dns\": -1}, \"service\": {\"name\": \"b\"}}",
+            ),
+            ("c.hcl", ""),
+            ("notes.txt", "not a configuration"),
+        ] {
+            std::fs::write(directory.path().join(name), text).unwrap();
+        }
+        let settings = Settings::load(&[Source::Path(directory.path().to_owned())]).unwrap();
+        assert_eq!(
+            (&*settings.datacenter, settings.ports.http, settings.ports.dns),
+            ("b", Some(1), Some(-1))
+        );
+        assert_eq!(Vec::from_iter(settings.services.iter().map(|it| &*it.name)), ["a", "b"]);
+        assert_eq!(settings.ignored, ["ui"]);
+    }
+
+    #[test]
+    fn invalid_and_dangerous_settings_are_refused() {
+        for (text, error) in [
+            ("acl { default_policy = \"Deny\" }", "acl.default_policy: expected allow or deny"),
+            (
+                "acl { enabled = \"yes\" }",
+                "the command line: enabled: invalid type: string \"yes\", expected a boolean",
+            ),
+            (
+                "tls { defaults { verify_incoming = true } }",
+                "the command line: tls is not supported: remove it",
+            ),
+            ("service { port = 1 }", "services and checks: Missing service name"),
+            (
+                "check { name = \"a\", args = [\"true\"], interval = \"1s\" }",
+                "services and checks: Scripts are disabled",
+            ),
+        ] {
+            let refused =
+                Settings::load(&[Source::Text(text.to_owned())]).err().unwrap().to_string();
+            assert!(refused.starts_with(error), "{refused}");
+        }
+    }
+}
