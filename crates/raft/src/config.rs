@@ -30,8 +30,10 @@ pub struct Config {
     /// this entry, and membership changes require it.
     pub entry_on_election: bool,
     /// Fast failover: milliseconds within which a follower asks for pre-votes after its start, after
-    /// the connection to its leader broke, or after its leader stepped down. It repeats them, also
-    /// after a split vote, until an election timeout has passed. 0 turns it off.
+    /// the connection to its leader broke, after its leader stepped down, or after it refused a
+    /// candidate with an older log. It repeats them, also after a split vote, until an election
+    /// timeout has passed. This also replaces the random part of the timeout after which a follower
+    /// gives up a silent leader. 0 turns it off.
     /// If the leader still works, its followers refuse and nothing changes. Requires `pre_vote`;
     /// conflicts with `lease_reads`.
     pub fast_failover_ms: u64,
@@ -104,6 +106,7 @@ pub struct Config {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum ElectionTimeout {
     /// Between this many milliseconds and twice as many, drawn each time (paper, section 5.2).
+    /// [`Config::fast_failover_ms`] narrows the range while a follower has a leader.
     Randomized(u64),
     /// Exactly this many milliseconds, for tests that choose the winner.
     Exact(u64),

@@ -10,6 +10,7 @@
 //! - after it lost its disk ([`quarantine`](crate::quarantine)).
 
 use alloc::collections::BTreeMap;
+use core::cmp::Reverse;
 
 use crate::StepDown;
 use crate::config::ElectionTimeout;
@@ -96,9 +97,23 @@ impl Node {
         }
     }
 
+    /// Whether this member follows a leader, and would replace it by a fast failover.
+    fn watches_leader(&self) -> bool {
+        matches!(self.role, RoleState::Follower { leader: Some(_) }) && self.fails_over_fast()
+    }
+
+    fn fails_over_fast(&self) -> bool {
+        self.config.fast_failover_ms > 0 && self.config.pre_vote
+    }
+
     pub(crate) fn reset_election_timer(&mut self) {
         let timeout = match self.config.election_timeout {
-            ElectionTimeout::Randomized(ms) => ms.saturating_add(self.rng.below(ms)),
+            ElectionTimeout::Randomized(ms) => {
+                // After `ms` without contact the leader steps down, so a longer wait is lost time.
+                let spread_ms =
+                    if self.watches_leader() { ms.min(self.config.fast_failover_ms) } else { ms };
+                ms.saturating_add(self.rng.below(spread_ms))
+            }
             ElectionTimeout::Exact(ms) => ms,
         };
         let longer_ms = self.rank().saturating_mul(self.config.election_timeout.minimum_ms());
@@ -110,6 +125,9 @@ impl Node {
         let own_vote_open = matches!(self.role, RoleState::Candidate { .. })
             && !self.durability.hard_state_is_durable();
         if self.may_campaign() && !own_vote_open {
+            if self.watches_leader() {
+                self.doubt_leader();
+            }
             self.begin_campaign();
         } else {
             if let RoleState::Follower { leader } = &mut self.role {
@@ -194,8 +212,33 @@ impl Node {
         campaign_term: Term,
         last: EntryId,
     ) {
-        let granted = campaign_term > self.term() && self.is_up_to_date(last);
+        let granted =
+            campaign_term > self.term() && self.is_up_to_date(last) && !self.goes_first(from, last);
         self.send(from, Message::PreVoteResponse { campaign_term, granted });
+        self.replace_lagging_candidate(last);
+    }
+
+    /// A candidate with an older log may be unable to win, so a member that refuses it campaigns
+    /// soon. It leaves alone a leader, and an open election in which it has voted.
+    fn replace_lagging_candidate(&mut self, last: EntryId) {
+        // An entry of this term shows that its election is over.
+        let has_open_vote = self.hard_state.vote.is_some() && self.log.last_id().term < self.term();
+        let is_free = self.leader().is_none() && !has_open_vote;
+        if is_free && !self.is_up_to_date(last) && self.fails_over_fast() {
+            self.hurry_until = self.now.after(self.config.election_timeout.minimum_ms());
+            // Other voters may still elect it.
+            self.hurry_after(self.config.fast_failover_ms);
+        }
+    }
+
+    /// Breaks the tie between two pre-candidates with equal logs, which would split the vote. This
+    /// member may be unable to win, so it does so only during a fast failover.
+    fn goes_first(&self, rival: NodeId, last: EntryId) -> bool {
+        let order = |id| (Reverse(self.priority(id)), id);
+        matches!(self.role, RoleState::PreCandidate { .. })
+            && self.now < self.hurry_until
+            && last == self.log.last_id()
+            && order(self.config.id) < order(rival)
     }
 
     pub(crate) fn handle_vote_request(&mut self, from: NodeId, last: EntryId) {
@@ -215,6 +258,7 @@ impl Node {
             self.send_when_durable(from, Message::VoteResponse { granted: true });
         } else {
             self.send(from, Message::VoteResponse { granted: false });
+            self.replace_lagging_candidate(last);
         }
     }
 

@@ -43,7 +43,7 @@ impl Node {
         self.config.priorities = priorities;
     }
 
-    fn priority(&self, member: NodeId) -> u64 {
+    pub(crate) fn priority(&self, member: NodeId) -> u64 {
         self.config.priorities.get(&member).copied().unwrap_or(0)
     }
 
