@@ -5,20 +5,18 @@ mod lease_ledger;
 mod leasing;
 mod machine;
 mod model;
+mod operation;
 mod quota;
 mod watching;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use quorate_database::{
-    Alarm, AlarmAction, Author, Command as DatabaseCommand, MachineError, MemberAttributes,
-};
-use quorate_kv::auth::AuthCommand;
+use quorate_database::{Command as DatabaseCommand, MachineError, MemberAttributes};
 use quorate_kv::{
     Command, CompactionRequest, Compare, CompareResult, CompareTarget, DeleteRangeRequest,
-    KeyRange, KeyValue, KvError, LeaseExpireRequest, LeaseGrantRequest, LeaseId, LeaseTime,
-    PutRequest, RangeRequest, RequestOp, Revision, TxnRequest,
+    KeyRange, KvError, LeaseGrantRequest, LeaseId, LeaseTime, PutRequest, RangeRequest, RequestOp,
+    Revision, TxnRequest,
 };
 use quorate_raft::{EntryId, NodeId};
 use quorate_replica::{Readiness, StateMachine};
@@ -39,6 +37,7 @@ use machine::RangeReading;
 pub(crate) use machine::open_database;
 pub use machine::{KvHooks, KvMachine};
 pub use model::KvModel;
+pub use operation::{KvAnswer, KvOperation};
 use quota::QuotaTask;
 pub use watching::WatchTally;
 use watching::{Watchers, Watching};
@@ -51,78 +50,6 @@ const PADDED_BYTES_MAX: u64 = 1500;
 const LEASES: u64 = 6;
 /// The longest lease, in seconds.
 const LEASE_SECONDS_MAX: u64 = 8;
-
-/// An operation of a client. Keys are numbers.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum KvOperation {
-    /// Writes a key.
-    Put(u8, Vec<u8>),
-    /// Writes two keys in one transaction.
-    PutBoth([u8; 2], Vec<u8>),
-    /// Deletes a key.
-    Delete(u8),
-    /// Deletes all keys, and returns them.
-    Clear,
-    /// Writes the key if it has this version, and reads it otherwise.
-    CompareAndSet(u8, i64, Vec<u8>),
-    /// Lists all keys, writes two, deletes another and lists them again, in one transaction.
-    Shuffle([u8; 3], Vec<u8>),
-    /// Compacts up to this revision.
-    Compact(i64),
-    /// Grants a lease with this ID for this many seconds.
-    LeaseGrant(i64, i64),
-    /// Revokes a lease and deletes its keys.
-    LeaseRevoke(i64),
-    /// Writes keys in one transaction, and attaches them to a lease.
-    PutLeased(Vec<u8>, Vec<u8>, i64),
-    /// Writes a key and keeps its lease.
-    PutKeepingLease(u8, Vec<u8>),
-    /// Ends leases at the request of a leader, if it still leads.
-    Expire(LeaseExpireRequest),
-    /// Publishes the name of a member, as members do when they start.
-    Publish(NodeId, String),
-    /// Reads all leases with their keys.
-    Leases,
-    /// Renews a lease, outside the log.
-    KeepAlive(i64),
-    /// Reads the remaining time of a lease, outside the log.
-    TimeToLive(i64),
-    /// Reads a key.
-    Get(u8),
-    /// Reads all keys.
-    List,
-    /// Reads all keys at this revision.
-    ListAt(i64),
-    /// Reads a key with a serializable read.
-    StaleGet(u8),
-    /// Reads all keys at this revision with a serializable read.
-    StaleListAt(i64),
-    /// Does something as this author.
-    As(Author, Box<KvOperation>),
-    /// Changes users and roles.
-    Auth(Author, AuthCommand),
-    /// Raises or clears an alarm.
-    Alarm(Author, AlarmAction, Alarm),
-}
-
-/// The answer to an operation.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct KvAnswer {
-    /// The store's revision.
-    pub revision: i64,
-    /// Whether the comparison held; true without one.
-    pub succeeded: bool,
-    /// The number of deleted keys.
-    pub deleted: i64,
-    /// The records that were read, and previous values.
-    pub records: Vec<KeyValue>,
-    /// The leases, each with its duration in seconds and its keys.
-    pub leases: Vec<(LeaseId, i64, Vec<Vec<u8>>)>,
-    /// The remaining time of a lease.
-    pub lease: Option<LeaseTime>,
-    /// Why the store refused the operation.
-    pub error: Option<KvError>,
-}
 
 /// The workload of the key-value store.
 #[derive(Debug, Default)]
