@@ -118,7 +118,7 @@ tests:
           - exp_labels: { directory: log, instance: m1, job: quorate, severity: warning }
             exp_annotations:
               summary: "Quorate member m1 has 1GB left on its log disk"
-              description: "A member with a full disk stops. Free space, or move the directory to a larger disk."
+              description: "Below 64 MiB, the cluster refuses puts. With a full disk, the member stops serving until there is room, and exits after an hour. Free space, or move the directory to a larger disk."
       - alertname: QuorateQuotaNearlyFull
         eval_time: 6m
         exp_alerts:

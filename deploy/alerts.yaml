@@ -81,7 +81,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "Quorate member {{ $labels.instance }} has {{ $value | humanize }}B left on its {{ $labels.directory }} disk"
-          description: "A member with a full disk stops. Free space, or move the directory to a larger disk."
+          description: "Below 64 MiB, the cluster refuses puts. With a full disk, the member stops serving until there is room, and exits after an hour. Free space, or move the directory to a larger disk."
 
       - alert: QuorateQuotaNearlyFull
         expr: quorate_quota_nearly_full{job="quorate"} == 1
