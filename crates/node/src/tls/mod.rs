@@ -7,7 +7,8 @@
 //!
 //! # Caveats
 //!
-//! - A peer's certificate is not compared with the address that it connects from.
+//! - A peer's certificate is not compared with the address that it connects from. On request, it is
+//!   compared with the peer's URLs ([`TlsServer::verifying_identity`]).
 //! - Revocation lists are not verified, and their dates are ignored, as in etcd.
 
 mod broken;
@@ -56,7 +57,10 @@ const HTTP_PROTOCOLS: [&[u8]; 2] = [b"h2", b"http/1.1"];
 
 /// Accepts TLS connections. Cheap to clone.
 #[derive(Clone)]
-pub struct TlsServer(Reloading<ServerConfig>);
+pub struct TlsServer {
+    config: Reloading<ServerConfig>,
+    verifies_identity: bool,
+}
 
 /// Opens TLS connections. Cheap to clone.
 #[derive(Clone)]
@@ -73,7 +77,19 @@ impl TlsServer {
         let paths =
             [&options.cert_file, &options.key_file, &options.trusted_ca_file, &options.crl_file];
         let paths = paths.into_iter().flatten().cloned().collect();
-        Ok(Self(Reloading::new(flag, paths, move || server_config(&options))?))
+        let config = Reloading::new(flag, paths, move || server_config(&options))?;
+        Ok(Self { config, verifies_identity: false })
+    }
+
+    /// Sets whether a peer port admits a member only if its certificate is valid for the host of one
+    /// of its peer URLs. The options must require certificates, or every member is refused.
+    #[must_use]
+    pub fn verifying_identity(self, verifies_identity: bool) -> Self {
+        Self { verifies_identity, ..self }
+    }
+
+    pub(crate) fn verifies_identity(&self) -> bool {
+        self.verifies_identity
     }
 
     /// Performs the server's part of a handshake.
@@ -81,7 +97,7 @@ impl TlsServer {
     /// # Errors
     /// The handshake failed.
     pub async fn accept(&self, stream: Socket) -> io::Result<Stream> {
-        let stream = TlsAcceptor::from(self.0.current().await).accept(stream).await?;
+        let stream = TlsAcceptor::from(self.config.current().await).accept(stream).await?;
         Ok(Stream::Tls(Box::new(stream.into())))
     }
 }

@@ -6,10 +6,12 @@ use std::task::{Context, Poll};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio_rustls::TlsStream;
+use tokio_rustls::rustls::server::ParsedCertificate;
 use x509_parser::certificate::X509Certificate;
 use x509_parser::prelude::FromDer as _;
 
 use super::certificate::Certificate;
+use super::verify::is_valid_for;
 use crate::socket::Socket;
 
 /// A plaintext or TLS connection. TLS may keep written bytes until they are flushed.
@@ -36,6 +38,14 @@ impl Stream {
         let certificate = stream.get_ref().1.peer_certificates()?.first()?;
         let (_, parsed) = X509Certificate::from_der(certificate).ok()?;
         Some(parsed.validity().not_after.timestamp())
+    }
+
+    /// Whether the other side has presented a certificate that is valid for this host.
+    pub(crate) fn is_certified_for(&self, host: &str) -> bool {
+        let Self::Tls(stream) = self else { return false };
+        let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
+        let parsed = certificate.and_then(|it| ParsedCertificate::try_from(it).ok());
+        parsed.is_some_and(|parsed| is_valid_for(&parsed, host))
     }
 
     /// The common name in the verified certificate of the client, on a server's connection.

@@ -49,15 +49,16 @@ impl AllowedNames {
             return Ok(());
         }
         let parsed = ParsedCertificate::try_from(certificate)?;
-        let is_for = |name: &String| {
-            let name = ServerName::try_from(name.as_str());
-            name.is_ok_and(|name| verify_server_name(&parsed, &name).is_ok())
-        };
-        if self.hostnames.iter().any(is_for) {
+        if self.hostnames.iter().any(|host| is_valid_for(&parsed, host)) {
             return Ok(());
         }
         Err(CertificateError::ApplicationVerificationFailure.into())
     }
+}
+
+/// Whether one of the certificate's alternative names matches this host name or IP address.
+pub(super) fn is_valid_for(certificate: &ParsedCertificate<'_>, host: &str) -> bool {
+    ServerName::try_from(host).is_ok_and(|name| verify_server_name(certificate, &name).is_ok())
 }
 
 /// Verifies clients, and members that connect to this one.

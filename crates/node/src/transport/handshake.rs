@@ -144,6 +144,12 @@ pub(super) enum Refusal {
          one and --initial-cluster-state existing"
     )]
     OtherIncarnation { theirs: u64 },
+    /// Commit a857804 reports it as an unknown reason.
+    #[error(
+        "the peer has --peer-verify-identity, and this member's certificate is not valid for a peer \
+         URL that the peer knows for it: add the host of that URL to the certificate"
+    )]
+    WrongCertificate,
 }
 
 impl Refusal {
@@ -170,6 +176,10 @@ impl Refusal {
                 "the peer uses a newer peer protocol: upgrade this member first"
             }
             Self::OlderVersion { .. } => "the peer uses an older peer protocol: upgrade the peer",
+            Self::WrongCertificate => {
+                "the peer's certificate is not valid for a known peer URL of the member that it \
+                 claims to be, as --peer-verify-identity requires"
+            }
             Self::TooManyReborn => {
                 "too many voters have lost their data, so the peer cannot rejoin without its own: \
                  restore its old data directory"
@@ -289,6 +299,7 @@ pub(super) fn encode_answer(verdict: Result<Accepted, Refusal>) -> [u8; ANSWER_B
         Err(Refusal::OlderVersion { theirs }) => (6, theirs),
         Err(Refusal::TooManyReborn) => (7, 0),
         Err(Refusal::Recovered { theirs }) => (8, theirs),
+        Err(Refusal::WrongCertificate) => (9, 0),
     };
     let mut bytes = [0; ANSWER_BYTES];
     let mut to = &mut bytes[..];
@@ -317,6 +328,7 @@ pub(super) fn decode_answer(
         6 => Refusal::OlderVersion { theirs },
         7 => Refusal::TooManyReborn,
         8 => Refusal::Recovered { theirs },
+        9 => Refusal::WrongCertificate,
         unknown => return Err(HandshakeError::UnknownVerdict(unknown)),
     }))
 }
@@ -391,6 +403,7 @@ mod tests {
             Err(Refusal::OlderVersion { theirs: 6 }),
             Err(Refusal::TooManyReborn),
             Err(Refusal::Recovered { theirs: 8 }),
+            Err(Refusal::WrongCertificate),
         ];
         for verdict in verdicts {
             assert_eq!(decode_answer(&encode_answer(verdict)), Ok(verdict));

@@ -26,6 +26,7 @@ use super::roster::{self, Roster};
 use super::snapshot::{SnapshotReceiver, send_state};
 use super::{Inbox, Links, PeerIdentity, PeerListener, TransportConfig};
 use super::{checksums, peer_status};
+use crate::description::Description;
 use crate::identity::{ClusterId, Incarnation};
 use crate::rate_limit::RateLimit;
 use crate::socket::{Address, Socket};
@@ -221,6 +222,7 @@ impl Inbound {
             return;
         };
         let deadline = Duration::from_millis(self.config.handshake_timeout_ms);
+        let verifies_identity = tls.as_ref().is_some_and(TlsServer::verifies_identity);
         let secured = timeout(deadline, secure(stream, tls)).await;
         let mut stream = match secured.unwrap_or(Err(InboundError::Late)) {
             Ok(stream) => stream,
@@ -236,7 +238,7 @@ impl Inbound {
                 );
             }
         };
-        let greeted = timeout(deadline, self.greet(&mut stream)).await;
+        let greeted = timeout(deadline, self.greet(&mut stream, verifies_identity)).await;
         let hello = match greeted.unwrap_or(Err(InboundError::Late)) {
             Ok(hello) => hello,
             // Already reported by `greet`.
@@ -316,7 +318,11 @@ impl Inbound {
     }
 
     /// Receives the peer's Hello, and accepts or refuses it.
-    async fn greet(&self, stream: &mut Stream) -> Result<Hello, InboundError> {
+    async fn greet(
+        &self,
+        stream: &mut Stream,
+        verifies_identity: bool,
+    ) -> Result<Hello, InboundError> {
         let mut bytes = [0; HEAD_BYTES];
         // A foreign program may send less than a Hello and wait for an answer.
         stream.read_exact(&mut bytes[..MAGIC.len()]).await?;
@@ -330,7 +336,7 @@ impl Inbound {
             stream.read_exact(&mut tail).await?;
             hello.decode_tail(&tail)?;
         }
-        let verdict = self.admit(&hello);
+        let verdict = self.admit(&hello, verifies_identity.then_some(stream));
         if let (Ok(()), Purpose::Unknown(number)) = (verdict, hello.purpose) {
             return Err(HandshakeError::UnknownPurpose(number).into());
         }
@@ -343,7 +349,8 @@ impl Inbound {
         Ok(hello)
     }
 
-    fn admit(&self, hello: &Hello) -> Result<(), Refusal> {
+    /// With `certified`, the certificate of that connection must be the sender's.
+    fn admit(&self, hello: &Hello, certified: Option<&Stream>) -> Result<(), Refusal> {
         let PeerIdentity { cluster, member, .. } = self.identity;
         if hello.version > VERSION {
             return Err(Refusal::NewerVersion { theirs: VERSION.into() });
@@ -361,10 +368,20 @@ impl Inbound {
             return Err(Refusal::WrongMember { theirs: member.0 });
         }
         if hello.purpose == Purpose::Tell {
-            return Ok(());
+            // A list could give a member any URL, so it needs the proof too.
+            return self.admit_certificate(hello.sender, certified);
         }
         self.admit_member(hello)?;
+        self.admit_certificate(hello.sender, certified)?;
         self.admit_incarnation(hello)
+    }
+
+    fn admit_certificate(&self, sender: NodeId, certified: Option<&Stream>) -> Result<(), Refusal> {
+        let Some(stream) = certified else { return Ok(()) };
+        let member = self.lock().admitted.members.get(&sender).map(Description::of);
+        let urls = member.unwrap_or_default().peer_urls;
+        let is_proven = urls.iter().any(|url| stream.is_certified_for(url.host()));
+        is_proven.then_some(()).ok_or(Refusal::WrongCertificate)
     }
 
     fn admit_member(&self, hello: &Hello) -> Result<(), Refusal> {

@@ -23,7 +23,8 @@
 //! requests the list (`roster`). A member that missed changes receives it (`known`).
 //!
 //! If a peer's URL is `https`, all of this runs over TLS. The certificate only permits a Hello, and
-//! the Hello identifies the peer.
+//! the Hello identifies the peer. With [`TlsServer::verifying_identity`], the certificate must also be
+//! valid for one of that peer's URLs.
 
 mod checksums;
 mod codec;
