@@ -39,14 +39,14 @@ const SILENCE_MS_MAX: u64 = 30_000;
 
 /// The maximum number of connections on all client ports together.
 #[derive(Clone, Debug)]
-pub(super) struct ConnectionLimit {
+pub(crate) struct ConnectionLimit {
     permits: Arc<Semaphore>,
     connections_max: usize,
 }
 
 impl ConnectionLimit {
     /// Raises the limit of open files, and derives the limit of connections from it.
-    pub(super) fn of_system() -> Self {
+    pub(crate) fn of_system() -> Self {
         Self::of_files(raise_file_limit())
     }
 
@@ -87,7 +87,7 @@ pub(super) fn raise_file_limit() -> u64 {
 pub(super) type ConnectionInfo = (ServedAt, CertificateName);
 
 /// A client's connection. It counts towards the limit until it is dropped.
-pub(super) struct ClientConnection {
+pub(crate) struct ClientConnection {
     stream: Stream,
     /// Closes the connection if the client stays silent. `None` once its protocol is known.
     silence: Option<Pin<Box<Sleep>>>,
@@ -109,15 +109,15 @@ const HANDSHAKE_RECORD: u8 = 22;
 /// The minimum interval between a client's pings, in milliseconds; 0 for no limit. Clients that
 /// ping more often are disconnected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct PingIntervals {
-    pub(super) plain_min_ms: u64,
-    pub(super) tls_min_ms: u64,
+pub(crate) struct PingIntervals {
+    pub(crate) plain_min_ms: u64,
+    pub(crate) tls_min_ms: u64,
 }
 
 /// Returns the connections that arrive at the listener, until the receiver is dropped. Connections
 /// beyond the limit are closed at once, so that their clients try another member. If `plain` is set
 /// as well as `tls`, the first byte of a connection decides.
-pub(super) fn accept(
+pub(crate) fn accept(
     listener: Listener,
     (tls, plain, names_users): (Option<TlsServer>, bool, bool),
     limit: ConnectionLimit,

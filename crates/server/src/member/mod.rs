@@ -4,7 +4,7 @@
 mod authentication;
 mod authority;
 mod clients;
-mod connections;
+pub(crate) mod connections;
 mod consul;
 mod data_directory;
 mod discovery;
