@@ -1,5 +1,6 @@
 //! Runs one node of the RaftNode API. Without a data directory, its log is in memory.
 
+use std::convert::Infallible;
 use std::path::Path;
 
 use quorate_node::identity::{Incarnation, cluster_id};
@@ -8,9 +9,12 @@ use quorate_node::url::Url;
 use quorate_raft::NodeId;
 use quorate_raft_node::{RaftNode, RaftNodeConfig};
 use tokio::net::TcpListener;
+use tokio_stream::StreamExt as _;
+use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Server;
-use tonic::transport::server::TcpIncoming;
+use tonic::transport::server::Connected;
 
+use crate::member::connections::{ClientConnection, ConnectionLimit, PingIntervals, accept};
 use crate::member::{DataDirectory, StartError, stop_requested, survive_file_size_limit};
 
 const HOST: &str = "127.0.0.1";
@@ -47,8 +51,19 @@ fn start_durable(directory: &Path, config: &RaftNodeConfig) -> Result<RaftNode, 
     Ok(RaftNode::start(config, data.recovered, data.log, reader)?)
 }
 
+impl Connected for ClientConnection {
+    type ConnectInfo = ();
+
+    fn connect_info(&self) {}
+}
+
+/// Serves the port with the connection limit and the handshake deadline of a member's client port.
 async fn serve(node: &RaftNode, listener: TcpListener) {
-    let incoming = TcpIncoming::from(listener).with_nodelay(Some(true));
+    let (tls, plain, names_users) = (None, true, false);
+    let (limit, pings) =
+        (ConnectionLimit::of_system(), PingIntervals { plain_min_ms: 0, tls_min_ms: 0 });
+    let accepted = accept(listener.into(), (tls, plain, names_users), limit, pings);
+    let incoming = ReceiverStream::new(accepted).map(Ok::<_, Infallible>);
     let served = Server::builder().add_routes(node.routes()).serve_with_incoming(incoming);
     tokio::select! {
         served = served => {

@@ -126,16 +126,9 @@ async fn silent_connections_do_not_block_a_member() {
     assert_no_panic(&cluster);
 }
 
-/// Every connection uses a file descriptor. A member without free descriptors could open neither
-/// its next segment nor a connection to a peer.
-#[tokio::test]
-async fn clients_beyond_the_limit_of_open_files_are_rejected() {
+/// Leaves the process fewer open files than [`connect_until_rejected`] needs.
+pub(super) fn limit_files(command: &mut std::process::Command) {
     const FILES_MAX: libc::rlim_t = 200;
-    const CLIENTS: usize = 300;
-    let cluster = Cluster::prepare(1, QUICK);
-    let log = cluster.directory().join("m0.log");
-    let mut command = cluster.command(0);
-    command.stderr(std::fs::File::create(log).expect("a log file"));
     let limit = || {
         let limit = libc::rlimit { rlim_cur: FILES_MAX / 2, rlim_max: FILES_MAX };
         // SAFETY: the call is async-signal-safe and reads only `limit`.
@@ -146,16 +139,34 @@ async fn clients_beyond_the_limit_of_open_files_are_rejected() {
     };
     // SAFETY: the closure allocates nothing and takes no lock.
     unsafe { command.pre_exec(limit) };
-    let _member = Process::start(&mut command);
-    cluster.wait_until_it_serves(0).await;
+}
+
+/// Opens many connections, and checks that the server closes the last one.
+pub(super) async fn connect_until_rejected(address: &str) -> Vec<TcpStream> {
+    const CLIENTS: usize = 300;
     let mut clients = Vec::new();
     for _ in 0..CLIENTS {
-        clients.push(TcpStream::connect(cluster.client_address(0)).await.expect("it listens"));
+        clients.push(TcpStream::connect(address).await.expect("it listens"));
     }
     let mut byte = [0];
     let rejected = clients.last_mut().expect("there are many").read(&mut byte);
     let closed = timeout(PATIENCE, rejected).await;
     assert!(matches!(closed, Ok(Ok(0) | Err(_))), "it was let in");
+    clients
+}
+
+/// Every connection uses a file descriptor. A member without free descriptors could open neither
+/// its next segment nor a connection to a peer.
+#[tokio::test]
+async fn clients_beyond_the_limit_of_open_files_are_rejected() {
+    let cluster = Cluster::prepare(1, QUICK);
+    let log = cluster.directory().join("m0.log");
+    let mut command = cluster.command(0);
+    command.stderr(std::fs::File::create(log).expect("a log file"));
+    limit_files(&mut command);
+    let _member = Process::start(&mut command);
+    cluster.wait_until_it_serves(0).await;
+    let clients = connect_until_rejected(&cluster.client_address(0)).await;
     // Existing clients are served, and new ones as soon as others disconnect.
     cluster.put(0, "meanwhile", "value").await;
     drop(clients);

@@ -11,6 +11,7 @@ use tonic::transport::{Channel, Endpoint, Server};
 use tonic::{Code, Request, Response};
 
 use super::REFUSED;
+use super::ports::{connect_until_rejected, limit_files};
 use crate::process::{Process, free_port, quorate, run, until};
 use crate::raft_node::proto::raft_node_client::RaftNodeClient;
 use crate::raft_node::proto::raft_node_server::{RaftNode, RaftNodeServer};
@@ -356,4 +357,22 @@ async fn a_short_election_timeout_causes_a_warning() {
             ended.stderr.matches("not longer than the heartbeat interval (100 ms)").count();
         assert_eq!(warnings, usize::from(warned), "{}", ended.stderr);
     }
+}
+
+#[tokio::test]
+async fn connections_beyond_the_limit_of_open_files_are_rejected() {
+    let mut nodes = Nodes::start(&[QUIET_MS], 0);
+    let (port, log) = (nodes.ports[0].to_string(), nodes.directory.path().join("log"));
+    let mut command = quorate();
+    command.args(["raft-node", &port, &port, "0", "30", QUIET_MS]);
+    limit_files(command.stderr(File::create(&log).expect("a file")));
+    nodes.processes.push(Some(Process::start(&mut command)));
+    let client = nodes.client(0);
+    until("the node to answer", async || value(client.clone(), "k").await.is_some()).await;
+    let silent = connect_until_rejected(&format!("127.0.0.1:{port}")).await;
+    until("the old client's answer", async || value(client.clone(), "k").await.is_some()).await;
+    drop(silent);
+    until("a new client's answer", async || value(nodes.client(0), "k").await.is_some()).await;
+    let log = std::fs::read_to_string(log).expect("a file");
+    assert!(log.contains("too many connections"), "{log}");
 }
