@@ -104,7 +104,15 @@ impl MemoryDisk {
     /// any subset of its sectors. Durable writes count too; their data can be read back, as after a
     /// failed sync.
     pub fn fail_write(&self, after: u64) {
-        self.state().failing_write = Some(after);
+        let mut state = self.state();
+        (state.failing_write, state.lacks_space) = (Some(after), false);
+    }
+
+    /// As `fail_write`, but with [`DiskError::NoSpace`]. A file system that copies on write reports
+    /// this also for bytes that the file already has.
+    pub fn fail_write_for_space(&self, after: u64) {
+        let mut state = self.state();
+        (state.failing_write, state.lacks_space) = (Some(after), true);
     }
 
     /// Makes one sync fail with an input/output error, after this many successful ones. Durable
@@ -273,6 +281,9 @@ impl MemoryFile {
             state.write_durable_partly(self.inode, offset, bytes);
         } else {
             state.write_partly(self.inode, offset, bytes);
+        }
+        if failed == Operation::Write && state.lacks_space {
+            return Err(DiskError::NoSpace { operation: failed, path: self.path.clone() });
         }
         Err(input_output_error(failed, &self.path))
     }

@@ -60,6 +60,8 @@ pub(crate) struct PendingFaults {
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum WriteFailure {
     Write,
+    /// A write, for lack of space.
+    Space,
     Sync,
 }
 
@@ -68,6 +70,7 @@ impl WriteFailure {
     pub(crate) fn inject(self, disk: &MemoryDisk, after: u64) {
         match self {
             Self::Write => disk.fail_write(after),
+            Self::Space => disk.fail_write_for_space(after),
             Self::Sync => disk.fail_sync(after),
         }
     }

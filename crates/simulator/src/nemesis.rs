@@ -83,7 +83,10 @@ impl<W: Workload> Simulation<W> {
     }
 
     fn draw_write_failure(&mut self) -> WriteFailure {
-        self.fault_rng.pick(&[WriteFailure::Write, WriteFailure::Sync])
+        // The time chooses the error, so that the recorded seeds keep their random numbers.
+        let is_full = self.schedule.now_ms().is_multiple_of(2);
+        let write = if is_full { WriteFailure::Space } else { WriteFailure::Write };
+        self.fault_rng.pick(&[write, WriteFailure::Sync])
     }
 
     fn draw_outage_ms(&mut self) -> u64 {

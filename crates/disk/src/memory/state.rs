@@ -32,6 +32,8 @@ pub(super) struct State {
     pub(super) operations: u64,
     pub(super) failing_read: Option<u64>,
     pub(super) failing_write: Option<u64>,
+    /// Whether the failing write reports a full disk.
+    pub(super) lacks_space: bool,
     pub(super) failing_sync: Option<u64>,
     pub(super) quota_bytes: Option<u64>,
     pub(super) locks: BTreeSet<PathBuf>,

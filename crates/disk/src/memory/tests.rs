@@ -163,6 +163,17 @@ fn the_quota_refuses_growth_and_nothing_else() {
 }
 
 #[test]
+fn a_write_within_a_file_can_lack_space() {
+    let disk = MemoryDisk::new(1);
+    let file = synced_file(&disk, "f", 2);
+    disk.fail_write_for_space(0);
+    assert!(matches!(file.write_at(0, b"b"), Err(DiskError::NoSpace { .. })));
+    file.write_at(0, b"b").unwrap();
+    disk.fail_write(0);
+    assert!(!matches!(file.write_at(0, b"b"), Ok(()) | Err(DiskError::NoSpace { .. })));
+}
+
+#[test]
 fn a_shortened_file_that_grows_again_reads_zeros() {
     let disk = MemoryDisk::new(1);
     let file = synced_file(&disk, "f", 2);
