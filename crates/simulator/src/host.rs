@@ -201,6 +201,7 @@ impl<W: Workload> Simulation<W> {
             Message::AppendResponse { result: AppendResult::Rejected { .. }, .. } => {
                 self.counters.count(Counter::AppendsRejected);
             }
+            Message::Heartbeat { .. } => self.watch_heartbeat(place)?,
             Message::TimeoutNow => self.counters.count(Counter::CallsToStand),
             Message::Forward { proposals } => {
                 self.counters.add(Counter::ProposalsForwarded, proposals.len() as u64);
@@ -222,6 +223,22 @@ impl<W: Workload> Simulation<W> {
             self.schedule.after(delay_ms, Occurrence::Deliver(arriving));
         }
         Ok(())
+    }
+
+    /// With check-quorum, a leader must give way while a write of its log hangs.
+    fn watch_heartbeat(&mut self, place: Place) -> Verdict {
+        let (member, raft) = (&self.members[place], &self.options.raft);
+        let Some(life) = member.life.as_ref().filter(|_| raft.check_quorum) else { return Ok(()) };
+        let is_writing = matches!(life.writes.front(), Some(LogWork::Write(..)));
+        let configuration = life.replica().node().configuration();
+        let mut voters = configuration.voters.iter().chain(&configuration.outgoing);
+        if !is_writing || voters.all(|&voter| voter == member.id) {
+            return Ok(());
+        }
+        let batch = (life.number.0, life.write_number);
+        let now = member.clock.local(self.schedule.now_ms());
+        let election_ms = raft.election_timeout.minimum_ms();
+        self.checkers.stalled_leader.heartbeat(member.id, batch, now, election_ms)
     }
 
     fn role_changed(&mut self, place: Place, change: RoleStatus) {

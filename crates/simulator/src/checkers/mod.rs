@@ -13,6 +13,7 @@ mod log_matching;
 mod outcomes;
 mod recovery;
 mod snapshots;
+mod stalled_leader;
 mod state_machine_safety;
 mod store_position;
 mod vote_once;
@@ -40,6 +41,7 @@ use log_matching::LogMatching;
 use outcomes::Outcomes;
 use recovery::Recovery;
 use snapshots::check_snapshot;
+use stalled_leader::StalledLeader;
 use state_machine_safety::StateMachineSafety;
 use store_position::StorePosition;
 use vote_once::VoteOnce;
@@ -61,6 +63,7 @@ pub(crate) struct Checkers {
     pub(crate) digests: Digests,
     pub(crate) outcomes: Outcomes,
     pub(crate) freshness: Freshness,
+    pub(crate) stalled_leader: StalledLeader,
     pub(crate) store_position: StorePosition,
 }
 
