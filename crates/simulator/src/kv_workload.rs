@@ -46,6 +46,8 @@ use watching::{Watchers, Watching};
 const KEYS: u64 = 6;
 /// Some values are padded up to this length, so that they reach byte limits.
 const PADDED_BYTES_MAX: u64 = 1500;
+/// With users, the share of writes that also read, or are nested.
+const INTRICATE_PERMILLE: u64 = 150;
 /// The number of lease IDs that clients choose.
 const LEASES: u64 = 6;
 /// The longest lease, in seconds.
@@ -111,6 +113,17 @@ fn shuffle([first, second, deleted]: [u8; 3], value: &[u8]) -> Command {
     let put = |key| RequestOp::Put(PutRequest { previous: true, ..put_of(key, value) });
     let delete = DeleteRangeRequest { range: range_of(deleted), previous: true };
     txn_of(vec![list(), put(first), put(second), RequestOp::DeleteRange(delete), list()])
+}
+
+fn put_and_read_from(key: u8, value: &[u8], revision: i64) -> Command {
+    let range = KeyRange { key: key_of(key), ..everything() };
+    let read = RangeRequest { range, revision: Revision(revision), ..RangeRequest::default() };
+    txn_of(vec![RequestOp::Put(put_of(key, value)), RequestOp::Range(read)])
+}
+
+fn put_nested(key: u8, value: &[u8]) -> Command {
+    let success = vec![RequestOp::Put(put_of(key, value))];
+    txn_of(vec![RequestOp::Txn(TxnRequest { compare: Vec::new(), success, failure: Vec::new() })])
 }
 
 impl KvWorkload {
@@ -210,6 +223,16 @@ impl KvWorkload {
         }
     }
 
+    /// Draws a write that needs more permissions than its outermost request shows.
+    fn draw_intricate(&mut self, rng: &mut Rng) -> KvOperation {
+        let (key, value) = (rng.below(KEYS) as u8, self.value(0));
+        match rng.below(3) {
+            0 => KvOperation::Swap(key, value),
+            1 => KvOperation::PutNested(key, value),
+            _ => KvOperation::PutAndReadFrom(key, value, self.old_revision(rng).max(1)),
+        }
+    }
+
     /// Draws an operation on leases.
     fn draw_about_leases(&mut self, rng: &mut Rng, leases: &LeaseLedger) -> KvOperation {
         let lease = leases.pick(rng, LEASES).0;
@@ -260,6 +283,11 @@ impl KvWorkload {
                 txn_of(keys.iter().map(|&key| RequestOp::Put(put_of(key, value))).collect())
             }
             KvOperation::Shuffle(keys, value) => shuffle(*keys, value),
+            KvOperation::Swap(key, value) => {
+                txn_of(vec![RequestOp::Put(PutRequest { previous: true, ..put_of(*key, value) })])
+            }
+            KvOperation::PutNested(key, value) => put_nested(*key, value),
+            KvOperation::PutAndReadFrom(key, value, at) => put_and_read_from(*key, value, *at),
             KvOperation::Compact(revision) => {
                 let revision = Revision(*revision);
                 Command::Compact(CompactionRequest { revision, physical: false })
@@ -371,7 +399,8 @@ impl Workload for KvWorkload {
         if let Some(change) = access.draw_change(rng) {
             return change;
         }
-        let deed = self.draw_deed(rng);
+        let is_intricate = rng.chance(INTRICATE_PERMILLE);
+        let deed = if is_intricate { self.draw_intricate(rng) } else { self.draw_deed(rng) };
         access::done_by_a_user(rng, deed)
     }
 

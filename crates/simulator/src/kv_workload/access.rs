@@ -185,14 +185,20 @@ impl Needs {
         let leased = |lease: &i64| keys_of(LeaseId(*lease)).into_iter().map(Some);
         let none = Self::default;
         Some(match operation {
-            KvOperation::Put(key, _) | KvOperation::PutKeepingLease(key, _) => {
+            KvOperation::Put(key, _)
+            | KvOperation::PutNested(key, _)
+            | KvOperation::PutKeepingLease(key, _) => {
                 Self { writes: keys(&[*key]), adds: true, ..none() }
             }
             KvOperation::PutBoth(both, _) => Self { writes: keys(both), adds: true, ..none() },
             KvOperation::Delete(key) => Self { writes: keys(&[*key]), ..none() },
             KvOperation::Clear => Self { reads: vec![None], writes: vec![None], ..none() },
-            KvOperation::CompareAndSet(key, ..) => {
+            KvOperation::CompareAndSet(key, ..) | KvOperation::Swap(key, _) => {
                 Self { reads: keys(&[*key]), writes: keys(&[*key]), adds: true, ..none() }
+            }
+            // Only a permission for all keys covers a range without an end.
+            KvOperation::PutAndReadFrom(key, ..) => {
+                Self { reads: vec![None], writes: keys(&[*key]), adds: true, ..none() }
             }
             KvOperation::Shuffle(all, _) => {
                 Self { reads: vec![None], writes: keys(all), adds: true, ..none() }

@@ -101,8 +101,19 @@ impl KvModel {
         answer: &mut KvAnswer,
     ) -> Result<(), KvError> {
         match operation {
-            KvOperation::Put(key, value) => self.put_all(&[*key], value, NO_LEASE),
+            KvOperation::Put(key, value) | KvOperation::PutNested(key, value) => {
+                self.put_all(&[*key], value, NO_LEASE)
+            }
             KvOperation::PutBoth(keys, value) => self.put_all(keys, value, NO_LEASE),
+            KvOperation::Swap(key, value) => {
+                self.transaction(|txn| answer.records.extend(txn.put(*key, value, NO_LEASE)));
+            }
+            KvOperation::PutAndReadFrom(key, value, revision) => {
+                self.check_revision(*revision, self.compacted)?;
+                self.put_all(&[*key], value, NO_LEASE);
+                answer.records = self.read(None, *revision).records;
+                answer.records.retain(|record| record.key >= key_of(*key));
+            }
             KvOperation::Delete(key) => self.transaction(|txn| {
                 answer.deleted = txn.delete(&key_of(*key)).into_iter().count() as i64;
             }),

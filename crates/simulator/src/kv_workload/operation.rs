@@ -20,6 +20,12 @@ pub enum KvOperation {
     CompareAndSet(u8, i64, Vec<u8>),
     /// Lists all keys, writes two, deletes another and lists them again, in one transaction.
     Shuffle([u8; 3], Vec<u8>),
+    /// Writes a key, and returns its previous value.
+    Swap(u8, Vec<u8>),
+    /// Writes a key in a nested transaction.
+    PutNested(u8, Vec<u8>),
+    /// Writes a key, then reads it and all later keys at this revision, in one transaction.
+    PutAndReadFrom(u8, Vec<u8>, i64),
     /// Compacts up to this revision.
     Compact(i64),
     /// Grants a lease with this ID for this many seconds.
