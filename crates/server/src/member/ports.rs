@@ -71,6 +71,7 @@ impl Bound {
         let peer_urls: Vec<Url> = self.peers.iter().map(|(url, _)| url.clone()).collect();
         let peer_options = own(&config.peer_tls, &peer_urls)?;
         let peer_tls = server_tls(&peer_options, &peer_urls)?;
+        let peer_tls = peer_tls.map(|tls| tls.verifying_identity(config.verify_peer_identity));
         let to_peers = TlsClient::open(&peer_options);
         let mut reached = config.members.keys().flat_map(|&member| config.peer_urls(member));
         let to_secure = reached.any(|url| url.is_secure());

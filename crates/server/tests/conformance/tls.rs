@@ -44,6 +44,10 @@ impl Authority {
     /// Writes `name.pem` and `name.key` for localhost. Returns the serial number.
     fn sign(&mut self, name: &str) -> u64 {
         let hosts = ["127.0.0.1".to_owned(), "localhost".to_owned(), format!("{name}.example")];
+        self.sign_for(name, &hosts)
+    }
+
+    fn sign_for(&mut self, name: &str, hosts: &[String]) -> u64 {
         let mut params = CertificateParams::new(hosts).expect("good names");
         params.distinguished_name.push(DnType::CommonName, name);
         let serial = self.next_serial;
@@ -389,6 +393,30 @@ async fn only_allowed_common_names_are_peers() {
     })
     .await;
     assert!(cluster.get(2, "a").await.is_err());
+}
+
+#[tokio::test]
+async fn a_certificate_of_another_host_is_no_member() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let mut authority = Authority::new(directory.path(), "ours");
+    authority.sign("member");
+    authority.sign_for("stranger", &["stranger.example".to_owned()]);
+    let mut cluster = Cluster::prepare(3, &["--peer-verify-identity"]);
+    let unproven = run(cluster.command(0)).await;
+    assert!(unproven.stderr.contains("needs certificates"), "{}", unproven.stderr);
+    for index in 0..3 {
+        let name = if index == 2 { "stranger" } else { "member" };
+        let presented = authority.flags("peer-client-", name)[..2].to_vec();
+        let flags =
+            [urls(&cluster, index)[2..].to_vec(), authority.flags("peer-", "member"), presented];
+        cluster.start_member_with(index, &flags.concat());
+    }
+    cluster.wait_until_it_serves(0).await;
+    until("both sides to report the refusal", async || {
+        cluster.log(0).contains("not valid for a known peer URL")
+            && cluster.log(2).contains("add the host of that URL to the certificate")
+    })
+    .await;
 }
 
 #[tokio::test]

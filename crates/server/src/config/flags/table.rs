@@ -190,6 +190,7 @@ const FLAGS: &[Flag] = &[
     text("peer-crl-file", "", "revocation list for certificates of members"),
     text("peer-cert-allowed-cn", "", "common names accepted in certificates (default: all)"),
     text("peer-cert-allowed-hostname", "", "host names accepted in certificates (default: all)"),
+    switch("peer-verify-identity", "false", "require certificates to match their member's URL"),
     switch("peer-auto-tls", "false", "use a self-signed certificate"),
     text("tls-min-version", "TLS1.2", "TLS1.2 or TLS1.3"),
     text("tls-max-version", "TLS1.3", "TLS1.2 or TLS1.3"),

@@ -183,6 +183,12 @@ pub enum ConfigError {
          them"
     )]
     TlsAllowedBoth,
+    /// Members could connect without a certificate.
+    #[error(
+        "--peer-verify-identity needs certificates: set --peer-trusted-ca-file, and use only https \
+         in --listen-peer-urls"
+    )]
+    TlsIdentity,
     /// No TLS version is enabled.
     #[error("--tls-min-version is later than --tls-max-version: change one of them")]
     TlsVersions,

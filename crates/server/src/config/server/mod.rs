@@ -37,7 +37,7 @@ pub(crate) use host::own_address;
 pub use http::{ConnectionOptions, HttpOptions};
 pub use logs::{LogFormat, LogOptions, LogOutput};
 pub use memory::MemoryBudget;
-use tls::{check_urls, tls_options};
+use tls::{check_urls, tls_options, verifies_identity};
 pub(crate) use traces::SAMPLES_MAX;
 pub use traces::TraceOptions;
 use urls::{advertise_client_urls, check_ports, listen_urls};
@@ -83,6 +83,8 @@ pub struct ServerConfig {
     pub client_tls: TlsOptions,
     /// TLS for connections between members.
     pub peer_tls: TlsOptions,
+    /// Whether a member's certificate must match one of its peer URLs: `--peer-verify-identity`.
+    pub verify_peer_identity: bool,
     /// URLs where clients reach this member.
     pub advertise_client_urls: Vec<Url>,
     /// ID of this member.
@@ -269,6 +271,7 @@ impl ServerConfig {
             quota_bytes: flags.value("quota-backend-bytes").parse().ok().filter(|&bytes| bytes > 0),
             corruption_checks: corruption_checks(flags)?,
             auto_repair: flags.is_on("auto-repair"),
+            verify_peer_identity: verifies_identity(flags, &peer_tls, &listen_peer_urls)?,
             auto_rejoin: flags.is_on("auto-rejoin"),
             scrub_interval: flags.duration("scrub-interval")?,
             memory_budget: MemoryBudget::from_flags(flags)?,

@@ -69,6 +69,17 @@ pub(super) fn check_urls(
     }
 }
 
+/// Whether members must prove their identity. Every peer port must then require a certificate.
+pub(super) fn verifies_identity(
+    flags: &Flags,
+    options: &TlsOptions,
+    urls: &[Url],
+) -> Result<bool, ConfigError> {
+    let verifies = flags.is_on("peer-verify-identity");
+    let has_proof = options.trusted_ca_file.is_some() && urls.iter().all(Url::is_secure);
+    if verifies && !has_proof { Err(ConfigError::TlsIdentity) } else { Ok(verifies) }
+}
+
 fn versions(flags: &Flags) -> Result<(TlsVersion, TlsVersion), ConfigError> {
     let versions = [("TLS1.2", TlsVersion::V12), ("TLS1.3", TlsVersion::V13)];
     let version = |flag| {
