@@ -560,7 +560,9 @@ mod tests {
     use std::sync::Arc;
 
     use quorate_disk::MemoryDisk;
-    use quorate_raft::{EntryId, LogIndex, NodeId, Recovered, RequestId, SnapshotMeta, Term};
+    use quorate_raft::{
+        Configuration, EntryId, LogIndex, NodeId, Recovered, RequestId, SnapshotMeta, Term,
+    };
 
     use super::*;
     use crate::options::Length;
@@ -593,12 +595,15 @@ mod tests {
     fn compare_answers(mut workload: KvWorkload) -> u64 {
         let mut rng = Rng::new(3);
         let options = Options::draw(1, Length::default());
+        // The model expects that the member with the alarms belongs to the cluster.
+        let configuration = Configuration::of_voters([NodeId(1)]);
+        let snapshot = SnapshotMeta { configuration, ..SnapshotMeta::default() };
         let home = Home {
             disk: Arc::new(MemoryDisk::new(1)),
             directory: Path::new("store"),
             cluster: 1,
             member: NodeId(1),
-            recovered: &Recovered::default(),
+            recovered: &Recovered { snapshot, ..Recovered::default() },
             log_base: &SnapshotMeta::default(),
             log_last: LogIndex(0),
             log: &|index| (index == LogIndex(0)).then_some(Term(0)),
@@ -617,7 +622,7 @@ mod tests {
                 ),
                 _ => (
                     read(&workload, &mut machine, &operation),
-                    KvWorkload::model_read(&model, &operation),
+                    KvWorkload::model_read_on(&model, &operation, 0),
                 ),
             };
             assert_eq!(found, expected, "{operation:?}");

@@ -102,7 +102,7 @@ impl KvModel {
     ) -> Result<(), KvError> {
         match operation {
             KvOperation::Put(key, value) | KvOperation::PutNested(key, value) => {
-                self.put_all(&[*key], value, NO_LEASE)
+                self.put_all(&[*key], value, NO_LEASE);
             }
             KvOperation::PutBoth(keys, value) => self.put_all(keys, value, NO_LEASE),
             KvOperation::Swap(key, value) => {
