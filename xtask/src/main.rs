@@ -50,6 +50,8 @@ Usage: cargo xtask COMMAND
   differential [--sequences N] [--seed S]
                              send the same calls to a real etcd and to three members, N sequences from
                              seeds S, S+1, ...; all answers must be equal
+  consul-differential [--sequences N]
+                             the same for Consul's API, with the real consul in PATH
   big-store [--keys N ...]   measure memory, disk and start time with many keys
   steady-store [...]         measure memory and disk under overwrites and compactions
   catch-up [...]             measure puts while a member catches up
@@ -112,6 +114,9 @@ fn execute(name: &str, options: &[&str]) -> Option<Result<()>> {
         ("core-benchmark", _) => suites::core_benchmark(value("--rounds", "5")?),
         ("etcdctl", []) => suites::etcdctl(PROFILE),
         ("etcd-file", []) => suites::etcd_file(PROFILE),
+        ("consul-differential", _) => {
+            suites::consul_differential(Profile::Debug, value("--sequences", SEQUENCES)?)
+        }
         ("clients", []) => suites::clients(PROFILE),
         (
             "differential",

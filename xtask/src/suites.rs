@@ -170,6 +170,13 @@ pub(crate) fn differential(profile: Profile, sequences: &str, seed: &str) -> Res
     with_go("quorate against etcd", || conformance(profile, &["differential::"], &variables))
 }
 
+/// Sends the same requests to the `consul` in `PATH` and to quorate. All answers must be equal.
+pub(crate) fn consul_differential(profile: Profile, sequences: &str) -> Result<()> {
+    ensure!(exists("consul", "version"), "put Consul 1.8.7 into PATH, such as that of Debian 11");
+    let test = ["--exact", "consul::differential::a_real_consul_gives_the_same_answers"];
+    conformance(profile, &test, &[("QUORATE_SEQUENCES", count(sequences)?)])
+}
+
 /// Runs a suite with programs of etcd, which are Go modules. Without Go, reports that it was
 /// skipped.
 fn with_go(name: &str, suite: impl FnOnce() -> Result<()>) -> Result<()> {

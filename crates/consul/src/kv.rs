@@ -82,8 +82,7 @@ async fn list(call: &Call) -> Answer {
 
 pub(crate) async fn put(call: &Call) -> Answer {
     let key = call.required("key name")?;
-    call.check_exclusive(&["cas", "acquire", "release"])
-        .map_err(|it| Refusal::bad(format!("{it}\n")))?;
+    call.check_exclusive(&["cas", "acquire", "release"])?;
     let (flags, cas) = (call.number("flags")?.unwrap_or(0), call.number("cas")?);
     call.rights.require(Resource::Key, &key, Level::Write)?;
     let session = call.values("acquire").chain(call.values("release")).next();

@@ -5,7 +5,7 @@
 //! - Run [`maintain`] on every member, also without this API: any member can become the leader.
 //! - Load a [`Prepared`] before the member writes data, and [start](Prepared::start) it afterwards.
 //! - Run [`Consul::run`], pass HTTP requests to [`Consul::answer`], and serve each [`DnsPort`].
-//! - Call [`Consul::stop`] before the ports close.
+//! - Call [`Consul::stop`] before the ports close, and stop on SIGTERM.
 //!
 //! # Design
 //!

@@ -82,9 +82,6 @@ impl KeyStep {
         }
         let entry = Entry { key, value, flags, session, lock_index: 0 };
         Ok(match &*name {
-            "lock" | "unlock" if entry.session.is_empty() => {
-                return Err(Refusal::bad("missing session"));
-            }
             "lock" => Operation::Lock(entry),
             "unlock" => Operation::Unlock(entry),
             "get-tree" => Operation::GetTree(entry.key),
@@ -208,13 +205,21 @@ fn result(call: &Call, operation: &Operation, row: &Row) -> Option<Value> {
             Some(json!({ "Node": render::node(node, &call.consul.settings.datacenter) }))
         }
         Row::Service(service) if rights.reads_service(service) => {
-            Some(json!({ "Service": render::service(service) }))
+            Some(json!({ "Service": with_null(render::service(service), "Tags") }))
         }
         Row::Check(check) if rights.reads_check(check) => {
-            Some(json!({ "Check": render::check(check) }))
+            Some(json!({ "Check": with_null(render::check(check), "ServiceTags") }))
         }
         _ => None,
     }
+}
+
+/// Only in transactions, Consul writes `null` for an empty list.
+fn with_null(mut value: Value, list: &str) -> Value {
+    if value[list] == json!([]) {
+        value[list] = Value::Null;
+    }
+    value
 }
 
 /// Consul's text for a failure.
@@ -239,6 +244,9 @@ fn explain(operation: &Operation, failure: &Failure) -> String {
 
 fn explain_condition(operation: &Operation, failure: &Failure) -> String {
     match (operation, failure) {
+        (Operation::Lock(it) | Operation::Unlock(it), _) if it.session.is_empty() => {
+            "missing session".to_owned()
+        }
         (Operation::Lock(it), Failure::MissingSession) => {
             format!("invalid session {:?}", it.session)
         }

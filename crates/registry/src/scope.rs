@@ -17,8 +17,8 @@ pub enum Scope {
     Key(String),
     /// The keys with this prefix.
     Tree(String),
-    /// The lock delay of this key. It has no index.
-    LockDelay(String),
+    /// Only restores, which also change every other scope.
+    Restore,
     /// All sessions.
     Sessions,
     /// All nodes.
@@ -41,7 +41,7 @@ impl Scope {
         match self {
             Self::Key(key) => Table::Entries.name(&[key]),
             Self::Tree(prefix) => Table::Entries.followed_by(prefix),
-            Self::LockDelay(key) => Table::Timers.followed_by(&Table::Entries.name(&[key])),
+            Self::Restore => Table::Marks.name(RESTORED),
             Self::Sessions => Table::Marks.name(SESSIONS),
             Self::Nodes => Table::Marks.name(NODES),
             Self::Services => Table::Marks.name(SERVICES),

@@ -1,1 +1,220 @@
+//! The rules of indexes, locks, timers and restores. The simulator checks them against a model.
 
+use super::*;
+use crate::keys::TOMBSTONES_MAX;
+
+const TERM: u64 = 1;
+
+fn run(registry: &mut Registry, operations: impl IntoIterator<Item = Operation>) -> Outcome {
+    registry.apply(TERM, Command::Transaction(operations.into_iter().collect())).0
+}
+
+fn entry(key: &str, session: &str) -> Entry {
+    Entry { key: key.into(), value: b"v".to_vec(), session: session.into(), ..Entry::default() }
+}
+
+fn key(verb: Verb, key: &str) -> Operation {
+    Operation::Key(verb, entry(key, ""))
+}
+
+fn check(health: Health) -> Operation {
+    Operation::Check(
+        Verb::Set,
+        Check { node: "n".into(), id: "c".into(), health, ..Check::default() },
+    )
+}
+
+fn service(verb: Verb, name: &str) -> Operation {
+    Operation::Service(
+        verb,
+        Service { node: "N".into(), id: name.into(), name: name.into(), ..Service::default() },
+    )
+}
+
+fn session(id: &str, checks: &[&str]) -> Operation {
+    let checks = checks.iter().map(ToString::to_string).collect();
+    Operation::CreateSession(Session {
+        id: id.into(),
+        node: "n".into(),
+        checks,
+        lifetime_ms: 1000,
+        lock_delay_ms: 500,
+        ..Session::default()
+    })
+}
+
+/// One item of each kind. Session `a` depends on the check, and holds `lock`.
+fn filled() -> Vec<Operation> {
+    let node =
+        Operation::Node(Verb::Set, Node { name: "n".into(), id: "i".into(), ..Node::default() });
+    let document = Operation::Document(
+        Verb::Set,
+        Document { collection: "d".into(), id: "i".into(), body: "b".into() },
+    );
+    let lock = Operation::Lock(entry("lock", "a"));
+    vec![
+        node,
+        check(Health::Passing),
+        service(Verb::Set, "web"),
+        session("a", &["c"]),
+        lock,
+        document,
+    ]
+}
+
+fn registry() -> Registry {
+    let mut registry = Registry::default();
+    run(&mut registry, filled()).unwrap();
+    registry
+}
+
+#[test]
+fn a_failed_transaction_lists_all_failures_and_changes_nothing() {
+    let mut registry = registry();
+    let before = (registry.snapshot().encode(), registry.digest());
+    let operations = [
+        key(Verb::Set, "new"),
+        key(Verb::SetAt(0), "lock"),
+        check(Health::Critical),
+        key(Verb::Get, "none"),
+    ];
+    assert_eq!(
+        run(&mut registry, operations),
+        Err(vec![(1, Failure::OtherIndex(2)), (3, Failure::Missing)])
+    );
+    assert_eq!((registry.snapshot().encode(), registry.digest()), before);
+}
+
+#[test]
+fn an_index_rises_only_with_its_own_result() {
+    let mut registry = registry();
+    run(&mut registry, [key(Verb::Set, "t/a"), key(Verb::Set, "t/b")]).unwrap();
+    let scopes = [
+        Scope::Key("t/a".into()),
+        Scope::Tree("t/".into()),
+        Scope::Service("WEB".into()),
+        Scope::Sessions,
+    ];
+    let mut waiters = Waiters::default();
+    scopes.iter().enumerate().for_each(|(place, scope)| _ = waiters.add(scope, || place));
+    for (operation, expected) in [
+        (key(Verb::Set, "t/a"), vec![]),
+        (key(Verb::Set, "t/ab"), vec![1]),
+        (key(Verb::Delete, "t/b"), vec![1]),
+        (key(Verb::Delete, "t/a"), vec![0, 1]),
+        (service(Verb::Set, "db"), vec![]),
+        (Operation::RenewSession("a".into()), vec![]),
+        (check(Health::Warning), vec![2]),
+        (service(Verb::Delete, "web"), vec![2]),
+    ] {
+        let before = scopes.each_ref().map(|scope| registry.index_of(scope));
+        let (_, changes) = registry.apply(TERM, Command::Transaction(vec![operation.clone()]));
+        let risen =
+            Vec::from_iter((0..4).filter(|&it| registry.index_of(&scopes[it]) > before[it]));
+        let mut woken = std::collections::BTreeSet::new();
+        waiters.wake(&changes, |&place| _ = woken.insert(place));
+        assert_eq!((risen, Vec::from_iter(woken)), (expected.clone(), expected), "{operation:?}");
+    }
+}
+
+#[test]
+fn the_index_of_a_tree_does_not_fall_when_its_tombstones_are_removed() {
+    let (mut registry, tree) = (registry(), Scope::Tree("t/".into()));
+    run(&mut registry, [key(Verb::Set, "t/a"), key(Verb::Set, "t/b")]).unwrap();
+    run(&mut registry, [key(Verb::Delete, "t/b")]).unwrap();
+    let (index, bytes) = (registry.index_of(&tree), registry.stored_bytes());
+    let churn = (0..TOMBSTONES_MAX)
+        .flat_map(|it| [Verb::Set, Verb::Delete].map(|verb| key(verb, &it.to_string())));
+    run(&mut registry, churn).unwrap();
+    // The next change removes them.
+    run(&mut registry, [key(Verb::Delete, "lock")]).unwrap();
+    assert!(registry.index_of(&tree) >= index && registry.stored_bytes() < bytes + 100);
+}
+
+#[test]
+fn a_critical_check_ends_a_session_and_starts_its_lock_delay() {
+    let mut registry = registry();
+    let lock = || [Operation::Lock(entry("lock", "b"))];
+    run(&mut registry, [session("b", &[])]).unwrap();
+    assert_eq!(run(&mut registry, lock()), Err(vec![(0, Failure::OtherSession("a".into()))]));
+    run(&mut registry, [check(Health::Critical)]).unwrap();
+    assert_eq!(run(&mut registry, lock()), Err(vec![(0, Failure::LockDelay(500))]));
+
+    let mut deadlines = Deadlines::new(&registry, TERM, 0);
+    assert_eq!(deadlines.due(500), None);
+    registry.apply(TERM, deadlines.due(501).unwrap()).0.unwrap();
+    run(&mut registry, lock()).unwrap();
+    assert_eq!(registry.entry("lock").unwrap().lock_index, 2);
+}
+
+#[test]
+fn an_expiry_is_void_after_a_renewal_or_in_another_term() {
+    let mut registry = registry();
+    let expiry = Deadlines::new(&registry, TERM, 0).due(1001).unwrap();
+    registry.apply(TERM + 1, expiry.clone()).0.unwrap();
+    run(&mut registry, [Operation::RenewSession("a".into())]).unwrap();
+    registry.apply(TERM, expiry).0.unwrap();
+    assert!(registry.session("a").is_some());
+    let expiry = Deadlines::new(&registry, TERM, 0).due(1001).unwrap();
+    registry.apply(TERM, expiry).0.unwrap();
+    assert!(registry.session("a").is_none());
+}
+
+#[test]
+fn a_restore_is_whole_or_has_no_effect() {
+    let commands = registry().snapshot().into_commands("r");
+    let mut target = Registry::default();
+    run(&mut target, [key(Verb::Set, "old")]).unwrap();
+    let index = target.index();
+    assert!(target.apply(TERM, commands[1].clone()).0.is_err());
+    target.apply(TERM, commands[0].clone()).0.unwrap();
+    assert!(target.entry("old").is_some() && target.entry("lock").is_none());
+    target.apply(TERM, commands[1].clone()).0.unwrap();
+    assert!(target.entry("old").is_none() && target.entry("lock").unwrap().modify_index > index);
+    assert_eq!(target.instances(Some("web")).len(), 1);
+}
+
+#[test]
+fn the_parts_of_an_abandoned_restore_expire() {
+    let mut target = Registry::default();
+    target.apply(TERM, registry().snapshot().into_commands("r").remove(0)).0.unwrap();
+    let expiry = Deadlines::new(&target, TERM, 0).due(60_001).unwrap();
+    target.apply(TERM, expiry).0.unwrap();
+    assert_eq!(target.rows.len(), 1, "only the last index stays");
+}
+
+#[test]
+fn a_later_version_is_refused_by_number() {
+    assert_eq!(Command::Mirror("a".into()).encode(), [1, 4, 1, b'a']);
+    assert_eq!(Command::decode(&[2]), Err(DecodeError::Newer { found: 2, known: 1 }));
+}
+
+#[test]
+fn fuzz_registry_commands() {
+    let stage = registry().snapshot().into_commands("r").remove(0);
+    quorate_fuzz::fuzz(4, &[Command::Transaction(filled()).encode(), stage.encode()], |bytes| {
+        Command::decode(bytes).map(|command| registry().apply(TERM, command)).is_ok()
+    });
+}
+
+/// A restored snapshot can contradict itself. That must not stop every member.
+#[test]
+fn fuzz_registry_snapshots() {
+    quorate_fuzz::fuzz(8, &[registry().snapshot().encode()], |bytes| {
+        let Ok(snapshot) = Snapshot::decode(bytes) else { return false };
+        let mut target = Registry::default();
+        let removal = Operation::Node(Verb::Delete, Node { name: "n".into(), ..Node::default() });
+        let later = [
+            Command::Mirror("m".into()),
+            Command::Transaction(vec![removal]),
+            Command::Transaction(filled()),
+        ];
+        for command in snapshot.into_commands("r").into_iter().chain(later) {
+            let (_, changes) = target.apply(TERM, command);
+            target.mirrored(&changes);
+            target.instances(None);
+            Deadlines::new(&target, TERM, 0).due(1001);
+        }
+        true
+    });
+}

@@ -50,7 +50,7 @@ impl Registry {
             match Table::Timers.rest_of(name) {
                 Some(subject) if Table::Sessions.contains(subject) => self.end_session(subject),
                 Some(subject) if Table::Staged.contains(subject) => {
-                    self.rows.remove_below(subject.to_owned())
+                    self.rows.remove_below(subject.to_owned());
                 }
                 _ => {}
             }

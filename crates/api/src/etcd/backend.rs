@@ -114,7 +114,12 @@ impl Backend {
     ) -> Result<T, BackendError> {
         let checked =
             |machine: &KvMachine| machine.check_own_data().map(|()| read(machine.registry()));
-        Ok(self.gate().read(is_stale, checked).await?.map_err(ApiError::Kv)?)
+        match self.gate().read(is_stale, checked).await {
+            Err(ApiError::TimedOut) if self.handle().role().leader.is_none() => {
+                Err(BackendError::NoLeader)
+            }
+            read => Ok(read?.map_err(ApiError::Kv)?),
+        }
     }
 
     /// Replicates a command of the registry. The first one raises the cluster's format level.

@@ -7,7 +7,7 @@ use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use quorate_node::rate_limit::RateLimit;
-use quorate_registry::{Check, Command, Health, Node, Operation, Registry, Service, Verb};
+use quorate_registry::{Check, Command, Health, Node, Operation, Registry, Scope, Service, Verb};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::EMULATED_VERSION;
@@ -71,7 +71,16 @@ fn differences<'a, T: Clone + PartialEq>(
 
 /// Never ends.
 pub(crate) async fn synchronize(consul: &Arc<Consul>) {
-    tokio::join!(follow_agent(consul), follow_leader(consul));
+    tokio::join!(follow_agent(consul), follow_leader(consul), follow_restores(consul));
+}
+
+/// A snapshot may be restored through any member, and replaces the registrations of all.
+async fn follow_restores(consul: &Consul) {
+    let Ok(mut restores) = consul.backend.subscribe(Scope::Restore).await else { return };
+    loop {
+        restores.changed().await;
+        consul.agent.note_restore();
+    }
 }
 
 async fn follow_leader(consul: &Consul) {

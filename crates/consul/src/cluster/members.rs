@@ -123,10 +123,15 @@ pub(crate) async fn join(call: &Call) -> Answer {
     Err(Refusal::unsupported("joining by gossip: add the member with `quorate member add`"))
 }
 
-/// Removes this member from the cluster, which stops it.
+/// Removes this member from the cluster, which stops it. The only member just stops.
 pub(crate) async fn leave(call: &Call) -> Answer {
     call.rights.require(Resource::Agent, call.consul.node_name(), Level::Write)?;
-    remove(call, call.consul.backend.info().member_id).await
+    if Servers::of(call).await?.0.len() > 1 {
+        return remove(call, call.consul.backend.info().member_id).await;
+    }
+    // SAFETY: neither call has memory effects.
+    unsafe { libc::kill(libc::getpid(), libc::SIGTERM) };
+    Ok(Reply::empty())
 }
 
 /// Removes a failed member. As in Consul, a member that is alive stays.

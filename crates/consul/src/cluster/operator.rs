@@ -63,7 +63,7 @@ fn not_found(kind: &str, name: &str) -> Refusal {
 pub(crate) async fn remove_peer(call: &Call) -> Answer {
     if call.has("id") == call.has("address") {
         return Err(Refusal::bad(
-            "Must specify either ?id with the server's ID or ?address with IP:port of peer to remove",
+            "Bad request: Must specify either ?id with the server's ID or ?address with IP:port of peer to remove",
         ));
     }
     call.rights.require(Resource::Operator, "", Level::Write)?;

@@ -25,7 +25,7 @@ pub(super) fn disks(member: &dyn Display, mut disks: Vec<DiskSpace>) -> Vec<Find
         Finding::warning(
             format!("the {directory} disk of {member} is nearly full: {free} of {total} are free"),
             "free space, or move the directory to a larger disk while the member is stopped. A \
-             member with a full disk stops",
+             member with a full disk refuses puts",
         )
     };
     disks.into_iter().map(finding).collect()

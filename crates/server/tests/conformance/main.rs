@@ -20,6 +20,8 @@ mod clients;
 mod cluster;
 /// Whether all members answer as one store.
 mod consistency;
+/// Consul's API.
+mod consul;
 /// Members whose data differs.
 mod corruption;
 /// The unit, alert rules and dashboard in `deploy/`.
