@@ -112,7 +112,7 @@ impl State {
             Operation::DestroySession(id) => self.end_sessions(now, |session| session.id == *id),
             Operation::Check(Verb::Delete, _) => self.check = None,
             Operation::Check(_, check) => {
-                self.check = Some(self.node.as_ref().map(|_| check.health)?)
+                self.check = Some(self.node.as_ref().map(|_| check.health)?);
             }
             Operation::Service(Verb::Delete, service) => _ = self.services.remove(&service.id),
             Operation::Service(_, service) => {
