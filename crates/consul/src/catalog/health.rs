@@ -9,36 +9,28 @@ use crate::http::{Answer, Call, Origin, Refusal};
 
 pub(crate) async fn node(call: &Call) -> Answer {
     let node = call.required("node name")?;
-    list_checks(call, Scope::Checks, move |it| it.checks(Some(&node))).await
+    list_checks(call, move |it| it.checks(Some(&node))).await
 }
 
 pub(crate) async fn checks(call: &Call) -> Answer {
     let name = call.required("service name")?;
-    let scope = Scope::Service(name.clone());
-    let read = move |registry: &Registry| {
-        let all = registry.instances(Some(&name)).into_iter().flat_map(|instance| instance.checks);
-        let mut checks = Vec::from_iter(all.filter(|check| !check.service_id.is_empty()));
-        checks.sort_by(|a, b| (&a.node, &a.id).cmp(&(&b.node, &b.id)));
-        checks
-    };
-    list_checks(call, scope, read).await
+    let is_wanted = move |check: &Stored<Check>| check.service_name.eq_ignore_ascii_case(&name);
+    list_checks(call, move |it| it.checks(None).into_iter().filter(is_wanted).collect()).await
 }
 
 pub(crate) async fn state(call: &Call) -> Answer {
     let state = call.required("check state")?;
     let is_wanted =
         move |check: &Stored<Check>| state == "any" || state == health_name(check.health);
-    // The labels of nodes are not in the scope of checks.
-    let scope = if call.has("node-meta") { Scope::Catalog } else { Scope::Checks };
-    list_checks(call, scope, move |it| it.checks(None).into_iter().filter(is_wanted).collect())
-        .await
+    list_checks(call, move |it| it.checks(None).into_iter().filter(is_wanted).collect()).await
 }
 
 async fn list_checks(
     call: &Call,
-    scope: Scope,
     read: impl FnOnce(&Registry) -> Vec<Stored<Check>> + Send + 'static,
 ) -> Answer {
+    // The labels of nodes are not in the scope of checks.
+    let scope = if call.has("node-meta") { Scope::Catalog } else { Scope::Checks };
     let with_nodes = |registry: &Registry| {
         let with_node = |check: Stored<Check>| Some((registry.node(&check.node)?.clone(), check));
         Vec::from_iter(read(registry).into_iter().filter_map(with_node))

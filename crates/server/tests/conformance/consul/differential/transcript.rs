@@ -1,4 +1,4 @@
-//! Writes answers so that those of two servers can be compared. `docs/consul.md` lists what that hides.
+//! Writes answers so that those of two servers can be compared. `docs/consul-compatibility.md` lists what that hides.
 
 use std::collections::BTreeMap;
 
@@ -119,6 +119,12 @@ impl Transcript {
                 {
                     items.sort_by_cached_key(|it| {
                         self.without_sessions(format!("{}{}{it}", it["ID"], it["CheckID"]))
+                    });
+                }
+                // Consul removes an instance from a list by moving the last one to its place.
+                if path.starts_with("health/service/") && path.contains('?') {
+                    items.sort_by_cached_key(|it| {
+                        format!("{}{}", it["Node"]["Node"], it["Service"]["ID"])
                     });
                 }
                 items.iter_mut().for_each(|item| self.normalize(item, path));
