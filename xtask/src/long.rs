@@ -28,7 +28,7 @@ const RUNS: [Run; 3] = [
         name: "fuzz",
         unit: "inputs:",
         goal: 100_000_000,
-        crates: &["wal", "store", "database", "node", "api", "server"],
+        crates: &["wal", "store", "registry", "database", "node", "api", "consul", "server"],
     },
 ];
 
