@@ -1,6 +1,7 @@
 //! Counts the requests of this process by duration, and keeps the slowest recent ones, for the
-//! console. A request costs one uncontended lock.
+//! console. A request costs one uncontended lock, and none until [`RecentRequests::record`] is called.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -11,6 +12,7 @@ const SLOWEST_MAX: usize = 10;
 /// How long a slow request stays in the list.
 const RECENT: Duration = Duration::from_secs(300);
 
+static IS_RECORDING: AtomicBool = AtomicBool::new(false);
 static REQUESTS: Mutex<RecentRequests> = Mutex::new(RecentRequests::NONE);
 
 /// The reads of keys and the commands of this process.
@@ -78,6 +80,11 @@ impl RecentRequests {
         slowest: Vec::new(),
     };
 
+    /// Records all requests from now on.
+    pub fn record() {
+        IS_RECORDING.store(true, Ordering::Relaxed);
+    }
+
     /// A copy of the current figures.
     pub fn now() -> Self {
         let mut copy = REQUESTS.lock().unwrap_or_else(PoisonError::into_inner).clone();
@@ -102,6 +109,9 @@ pub(crate) fn note(
     (began, ended): (Instant, Instant),
     describe: impl FnOnce() -> SlowRequest,
 ) {
+    if !IS_RECORDING.load(Ordering::Relaxed) {
+        return;
+    }
     let took = ended.saturating_duration_since(began);
     let mut requests = REQUESTS.lock().unwrap_or_else(PoisonError::into_inner);
     let latencies = if is_write { &mut requests.writes } else { &mut requests.reads };

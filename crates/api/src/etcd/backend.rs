@@ -1,6 +1,8 @@
 //! Gives other front ends, such as Consul's API and the console, the same way into the member as
 //! etcd's API has: the same retries, users, and checks of membership changes.
 
+mod figures;
+
 use std::sync::Arc;
 use std::time::Duration;
 

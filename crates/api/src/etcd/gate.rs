@@ -32,6 +32,8 @@ pub(super) struct Gate {
     info: Arc<ClusterInfo>,
     published: OnceCell<Published>,
     page_counts: PageCounts,
+    /// Set when the hub starts.
+    pub(super) watchers: std::sync::OnceLock<super::watch::WatcherCount>,
 }
 
 /// What the state machine shares with other threads.
@@ -43,7 +45,8 @@ struct Published {
 
 impl Gate {
     pub(super) fn new(handle: Handle<KvMachine>, info: Arc<ClusterInfo>) -> Self {
-        Self { handle, info, published: OnceCell::new(), page_counts: PageCounts::default() }
+        let (published, page_counts, watchers) = Default::default();
+        Self { handle, info, published, page_counts, watchers }
     }
 
     /// The users and their tokens.

@@ -32,7 +32,7 @@ use tonic::server::{Grpc, NamedService, StreamingService};
 use tonic::{Request, Response, Status, Streaming};
 
 use self::encode::WatchCodec;
-pub(super) use self::hub::Hub;
+pub(super) use self::hub::{Hub, WatcherCount};
 pub(super) use self::own::OwnWatch;
 use self::stream::Responses;
 use super::Reply;

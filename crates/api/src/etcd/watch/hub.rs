@@ -39,6 +39,19 @@ pub(super) enum Note {
     /// This many bytes have left the outbox.
     Sent(StreamId, usize),
     Close(StreamId),
+    /// From the console, which waits for the answer before it asks again.
+    Count(oneshot::Sender<usize>),
+}
+
+/// Asks the task for the number of watchers, without keeping it alive.
+pub(in crate::etcd) struct WatcherCount(mpsc::WeakUnboundedSender<Note>);
+
+impl WatcherCount {
+    pub(in crate::etcd) async fn ask(&self) -> Option<usize> {
+        let (respond, answer) = oneshot::channel();
+        self.0.upgrade()?.send(Note::Count(respond)).ok()?;
+        answer.await.ok()
+    }
 }
 
 /// Sends responses to a stream, and finally the error that ends it. Bounded by the outbox.
@@ -75,6 +88,7 @@ impl Hub {
         let limits = gate.info().limits.watch;
         let (requests, waiting) = mpsc::channel(limits.requests_waiting_max.max(1));
         let (notes, noted) = mpsc::unbounded_channel();
+        gate.watchers.get_or_init(|| WatcherCount(notes.downgrade()));
         tokio::spawn(run(gate, waiting, noted));
         Self { requests, notes }
     }
@@ -180,6 +194,7 @@ impl Task {
 
     fn take_note(&mut self, note: Note) {
         match note {
+            Note::Count(respond) => drop(respond.send(self.hub.watcher_count())),
             Note::Open { responses, outbox, opened } => {
                 // Jitter spreads the notifications of streams that were opened together.
                 let interval_ms = self.gate.info().limits.watch.progress_interval_ms;
