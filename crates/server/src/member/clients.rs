@@ -82,6 +82,7 @@ pub(super) struct ClientServices {
     services: CountedServices,
     site: Site,
     access: Access,
+    /// The JSON API and the console.
     gateway: Option<Router>,
 }
 
@@ -107,6 +108,11 @@ impl ClientServices {
         let probe = Probe::new(handle, Arc::clone(info));
         let site = Site { probe, metrics: Arc::clone(metrics), commit: COMMIT };
         Self { services, site, access, gateway }
+    }
+
+    /// Also serves the pages of the console.
+    pub(super) fn with_console(self, console: Router) -> Self {
+        Self { gateway: Some(self.gateway.unwrap_or_default().merge(console)), ..self }
     }
 
     fn front(&self, traffic: Traffic, secure: bool) -> Front {

@@ -9,7 +9,7 @@ use quorate_wal::{Damage, Promises, WalError};
 
 use super::data_directory::{DataDirectoryError, LOG_DIRECTORY};
 use super::repair::{OldData, repair};
-use super::{StartError, rejoin, space};
+use super::{StartError, console, rejoin, space};
 use crate::config::{InitialState, ServerConfig};
 
 /// Repairs in one run of the program. After that, the disk is not trusted any more.
@@ -111,6 +111,7 @@ impl Healer {
             Problem::Copy => true,
             _ => {
                 self.repairs += 1;
+                console::note_damage(&cause);
                 self.replace_data(problem, &cause).await
             }
         }

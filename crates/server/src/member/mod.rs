@@ -5,6 +5,7 @@ mod authentication;
 mod authority;
 mod clients;
 mod connections;
+mod console;
 mod data_directory;
 mod discovery;
 mod first_start;
@@ -453,7 +454,9 @@ async fn serve(
     let access = (access, config.http.gateway);
     let observers = (&metrics, tracer);
     let routes = routes_with(handle.clone(), lessor, Arc::clone(&info), &health, authentication);
+    let console = console::pages(config, routes.1.backend());
     let services = ClientServices::new(handle.clone(), routes, &info, observers, access);
+    let services = services.with_console(console);
     let mut servers = tokio::task::JoinSet::new();
     for listener in clients {
         servers.spawn(serve_clients(

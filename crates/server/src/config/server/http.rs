@@ -21,6 +21,8 @@ pub struct HttpOptions {
     pub cors: Vec<String>,
     /// Whether to serve the JSON API: `--enable-grpc-gateway`.
     pub gateway: bool,
+    /// Whether to serve the web console: `--enable-console`.
+    pub console: bool,
     /// Whether the metrics include request latencies: `--metrics=extensive`.
     pub extensive_metrics: bool,
 }
@@ -36,6 +38,7 @@ impl HttpOptions {
             host_whitelist: flags.list("host-whitelist", &[',']),
             cors: flags.list("cors", &[',']),
             gateway: flags.is_on("enable-grpc-gateway"),
+            console: flags.is_on("enable-console"),
             extensive_metrics,
         })
     }

@@ -1,0 +1,70 @@
+// Builds the pages into ../dist, which the crate embeds. With --check, only compares them with the
+// files there. With --tests, builds the tests into .built.
+
+import { readdirSync, readFileSync, writeFileSync } from "node:fs";
+import { basename } from "node:path";
+import { build } from "esbuild";
+
+const DIST = "../dist";
+
+/** The licence of a bundled library, as a comment. */
+function licence(name) {
+  return `/*! ${name}\n${readFileSync(`node_modules/${name}/LICENSE`, "utf8").trim()}\n*/\n`;
+}
+
+async function pages() {
+  const { outputFiles } = await build({
+    entryPoints: {
+      console: "src/console/main.tsx",
+      playground: "src/playground/main.tsx",
+      style: "src/style.css",
+    },
+    outdir: DIST,
+    bundle: true,
+    minify: true,
+    format: "esm",
+    target: ["chrome123", "firefox120", "safari17.5"],
+    write: false,
+  });
+  const libraries = {
+    "console.js": ["preact", "uplot"],
+    "playground.js": ["preact"],
+    "style.css": ["uplot"],
+  };
+  const files = new Map();
+  for (const { path, text } of outputFiles) {
+    files.set(basename(path), libraries[basename(path)].map(licence).join("") + text);
+  }
+  for (const name of readdirSync("public")) {
+    files.set(name, readFileSync(`public/${name}`, "utf8"));
+  }
+  return files;
+}
+
+if (process.argv.includes("--tests")) {
+  await build({
+    entryPoints: ["tests/*.test.ts", "tests/screenshots.ts"],
+    outdir: ".built",
+    bundle: true,
+    packages: "external",
+    platform: "node",
+    format: "esm",
+  });
+} else if (process.argv.includes("--check")) {
+  const files = await pages();
+  const present = new Map(
+    readdirSync(DIST).map((it) => [it, readFileSync(`${DIST}/${it}`, "utf8")]),
+  );
+  const names = new Set([...files.keys(), ...present.keys()]);
+  const outdated = [...names].filter((name) => files.get(name) !== present.get(name));
+  if (outdated.length > 0) {
+    console.error(
+      `${outdated.join(", ")} in dist differ from the sources: run cargo xtask web build`,
+    );
+    process.exitCode = 1;
+  }
+} else {
+  for (const [name, text] of await pages()) {
+    writeFileSync(`${DIST}/${name}`, text);
+  }
+}

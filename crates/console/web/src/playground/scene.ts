@@ -1,0 +1,67 @@
+// What the playground draws. crates/server/src/dev/scene.rs sends it, and a trace is converted to it.
+
+export interface Scene {
+  now_ms: number;
+  members: Member[];
+  /** The messages since the previous scene. */
+  flights: Flight[];
+  periods: Period[];
+  notes: { at_ms: number; text: string }[];
+  /** The index of the entry that a story follows. */
+  marked: number | null;
+}
+
+export interface Member {
+  name: string;
+  client_url: string;
+  /** A role of Raft, or stopped, paused or starting. */
+  role: string;
+  seat: "voter" | "learner" | "none";
+  /** Messages reach only the members on the same side. */
+  side: number;
+  delay_ms: number;
+  term: number;
+  vote: number | null;
+  last: number;
+  commit: number;
+  /** The terms of the entries up to `last`. */
+  terms: number[];
+}
+
+export const KINDS = {
+  "vote-request": "vote request",
+  "vote-granted": "vote",
+  "vote-refused": "no vote",
+  entries: "entries",
+  accepted: "accepted",
+  rejected: "rejected",
+  heartbeat: "heartbeat",
+  other: "other",
+};
+
+/** A message. Members are given by their position. */
+export interface Flight {
+  from: number;
+  to: number;
+  kind: keyof typeof KINDS;
+  term: number;
+  delay_ms: number;
+  is_lost: boolean;
+}
+
+/** A member has this role and term until its next period. */
+export interface Period {
+  at_ms: number;
+  member: number;
+  role: string;
+  term: number;
+}
+
+export function isDown(role: string): boolean {
+  return ["stopped", "paused", "starting"].includes(role);
+}
+
+export function roleOf({ role, seat }: Member): string {
+  if (seat === "none") return "not a member";
+  return seat === "learner" && !isDown(role) ? "learner" : role;
+}
