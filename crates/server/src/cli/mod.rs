@@ -1,6 +1,7 @@
 //! The command line: parses a command, runs it and returns its exit status.
 
 mod client;
+mod dev;
 mod etcdctl;
 mod progress;
 mod raft_node;
@@ -17,7 +18,7 @@ use std::process::ExitCode;
 use clap::{CommandFactory as _, Parser, Subcommand};
 
 use crate::config::flag_help;
-use crate::dev::{self, DevOptions};
+use crate::dev::DevOptions;
 pub(crate) use server::{read_flags, variables};
 pub(crate) use snapshot::rounded;
 
@@ -60,7 +61,8 @@ enum Command {
     ///
     /// Runs until interrupted with Ctrl-C, and keeps the data for the next start. To see how the
     /// cluster survives a failure, kill a member by the process ID that is printed. It is
-    /// restarted.
+    /// restarted. The printed link opens the playground, which shows Raft at work and causes
+    /// faults. The commands below cause the same faults in a running cluster.
     ///
     /// Client commands such as `quorate get` find this cluster automatically. If several local
     /// clusters run, client commands use the one that started first. To use another one, pass
@@ -145,7 +147,7 @@ pub fn run() -> ExitCode {
             say(String::from_utf8_lossy(&script));
             EXIT_DONE
         }
-        Command::Dev(options) => finish("dev", dev::run(&options)),
+        Command::Dev(options) => dev::run(options),
         Command::Import(arguments) => finish("import", snapshot::restore(&arguments)),
         Command::Recover(arguments) => finish("recover", recover::run(&arguments)),
         Command::RaftNode(arguments) => raft_node::run(arguments),

@@ -36,6 +36,16 @@ pub(super) struct DevMember {
     peer_port: u16,
 }
 
+impl DevMember {
+    pub(super) fn client_url(&self) -> String {
+        format!("http://127.0.0.1:{}", self.client_port)
+    }
+
+    pub(super) fn peer_url(&self) -> String {
+        format!("http://127.0.0.1:{}", self.peer_port)
+    }
+}
+
 impl Layout {
     /// Reads the layout from the directory, or chooses a new one and writes it.
     pub(super) fn load_or_create(
@@ -60,7 +70,7 @@ impl Layout {
             Err(error) if error.kind() == ErrorKind::NotFound => {
                 // An interrupted removal can leave data that belongs to no cluster.
                 clear(directory)?;
-                let layout = Self::choose(members.unwrap_or(MEMBERS_DEFAULT))?;
+                let layout = Self::choose(members.unwrap_or(MEMBERS_DEFAULT), FIRST_PORT..)?;
                 let text = serde_json::to_vec_pretty(&layout)
                     .map_err(|error| DevError::Damaged { path: path.clone(), error })?;
                 replace(&path, &text)?;
@@ -70,8 +80,11 @@ impl Layout {
         }
     }
 
-    fn choose(members: usize) -> Result<Self, DevError> {
-        let mut preferred = FIRST_PORT..;
+    /// Takes the preferred ports where they are free.
+    pub(super) fn choose(
+        members: usize,
+        mut preferred: impl Iterator<Item = u16>,
+    ) -> std::io::Result<Self> {
         // Keeps the ports bound until all are chosen, so that no port is chosen twice.
         let mut held = Vec::new();
         let mut choose = || {
@@ -101,19 +114,23 @@ impl Layout {
         Ok(())
     }
 
-    /// The flags of one member's process.
-    pub(super) fn arguments(&self, directory: &Path, member: &DevMember) -> Vec<String> {
-        let url = |port| format!("http://127.0.0.1:{port}");
+    /// The same cluster with only its first members.
+    pub(super) fn first(&self, members: usize) -> Self {
+        Self { members: self.members[..members].to_vec(), ..self.clone() }
+    }
+
+    /// The flags of the member at this position.
+    pub(super) fn flags(&self, directory: &Path, member: usize) -> Vec<String> {
+        let member = &self.members[member];
         let cluster: Vec<String> =
-            self.members.iter().map(|m| format!("{}={}", m.name, url(m.peer_port))).collect();
+            self.members.iter().map(|m| format!("{}={}", m.name, m.peer_url())).collect();
         vec![
-            "server".to_owned(),
             format!("--name={}", member.name),
             format!("--data-dir={}", directory.join(&member.name).display()),
-            format!("--listen-peer-urls={}", url(member.peer_port)),
-            format!("--initial-advertise-peer-urls={}", url(member.peer_port)),
-            format!("--listen-client-urls={}", url(member.client_port)),
-            format!("--advertise-client-urls={}", url(member.client_port)),
+            format!("--listen-peer-urls={}", member.peer_url()),
+            format!("--initial-advertise-peer-urls={}", member.peer_url()),
+            format!("--listen-client-urls={}", member.client_url()),
+            format!("--advertise-client-urls={}", member.client_url()),
             format!("--initial-cluster={}", cluster.join(",")),
             format!("--initial-cluster-token={}", self.token),
             "--log-format=console".to_owned(),
@@ -148,6 +165,7 @@ impl Layout {
         directory: &Path,
         processes: &BTreeMap<String, u32>,
         recorded: bool,
+        playground: &str,
     ) -> String {
         let mut program = std::env::args().next().unwrap_or_else(|| "quorate".to_owned());
         if !recorded {
@@ -163,6 +181,12 @@ impl Layout {
                 log.display()
             ));
         }
+        let console = self.members.first().map(DevMember::client_url).unwrap_or_default();
+        text.push_str(&format!(
+            "\nOpen these links in a browser:\n\n  \
+             playground  {playground}\n  \
+             console     {console}/console\n"
+        ));
         text.push_str(&format!(
             "\nTry these commands in another terminal:\n\n  \
              {program} put greeting hello\n  \

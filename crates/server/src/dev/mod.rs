@@ -1,33 +1,58 @@
 //! `quorate dev`: a local cluster for development and testing. A supervisor starts, restarts and
-//! stops real `quorate server` processes.
+//! stops real members, and serves the playground.
+//!
+//! ```text
+//!   page, `quorate dev stop m1` --> playground --> model --> child --rules--> member
+//!                                                    ^-------------reports------'
+//! ```
+//!
+//! A member runs as `quorate dev server`: the code of `quorate server`, and links that obey the rules.
 //!
 //! ```text
 //!   <data-dir>/cluster.json       names, ports and token, chosen once
 //!   <data-dir>/m1/                data of the first member, and so on
 //!   <data-dir>/m1.log             its log; m1.log.1 is the log of the previous start
 //!   <data-dir>/quorate-dev.lock   locked while the cluster runs
+//!   <data-dir>/playground.json    port and token of the playground, while the cluster runs
+//!   <data-dir>/playground-story/  the cluster of a story, while the story runs
 //! ```
 
 mod child;
+mod cluster;
+mod control;
+mod faults;
 mod layout;
+mod link;
+mod member;
+mod model;
+mod playground;
+mod protocol;
+mod scene;
 mod state;
+mod stories;
 
 use std::collections::BTreeMap;
 use std::io;
+use std::net::{Ipv4Addr, TcpListener};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
-use clap::Args;
+use clap::{Args, Subcommand};
 use quorate_disk::{Disk, DiskError, RealDisk};
 use thiserror::Error;
-use tokio::sync::{mpsc, watch};
-use tokio::task::JoinSet;
+use tokio::sync::mpsc;
 
 use crate::cli::{counted, say};
 use crate::client::state_directory;
 use crate::member::stop_requested;
-use child::{Child, News};
+use child::News;
+use cluster::Cluster;
+pub(crate) use control::control;
 use layout::Layout;
+use link::PlaygroundLink;
+pub(crate) use member::attach_to_supervisor;
 use state::EndpointsRecord;
+use stories::Stage;
 
 /// More members would only make a cluster slower.
 const MEMBERS_MAX: usize = 9;
@@ -40,7 +65,7 @@ pub(crate) struct DevOptions {
     /// Data directory of the cluster [default: ~/.local/state/quorate/dev]
     ///
     /// If XDG_STATE_HOME is set, the default is $XDG_STATE_HOME/quorate/dev.
-    #[arg(long, value_name = "DIR", verbatim_doc_comment)]
+    #[arg(long, value_name = "DIR", global = true, verbatim_doc_comment)]
     data_dir: Option<PathBuf>,
     /// Number of members, from 1 to 9 [default: 3, or that of the existing cluster].
     #[arg(long, value_name = "N", value_parser = members)]
@@ -48,6 +73,42 @@ pub(crate) struct DevOptions {
     /// Delete the data of the existing cluster and create a new one.
     #[arg(long)]
     fresh: bool,
+    /// Port of the playground on 127.0.0.1 [default: a free one].
+    #[arg(long, value_name = "PORT")]
+    playground_port: Option<u16>,
+    #[command(subcommand)]
+    pub(crate) command: Option<DevCommand>,
+}
+
+/// What `quorate dev` does instead of running a cluster.
+#[derive(Debug, Subcommand)]
+pub(crate) enum DevCommand {
+    #[command(flatten)]
+    Control(control::Control),
+    /// Run one member for the supervisor
+    #[command(name = "server", hide = true)]
+    Member {
+        /// The flags of `quorate server`.
+        #[arg(last = true)]
+        flags: Vec<String>,
+    },
+}
+
+impl DevOptions {
+    /// A given flag that has no meaning for a running cluster.
+    pub(crate) fn flag_of_start(&self) -> Option<&'static str> {
+        let flags = [
+            ("--members", self.members.is_some()),
+            ("--fresh", self.fresh),
+            ("--playground-port", self.playground_port.is_some()),
+        ];
+        flags.into_iter().find_map(|(flag, is_given)| is_given.then_some(flag))
+    }
+
+    fn directory(&self) -> Result<PathBuf, DevError> {
+        let default = || Some(state_directory(&|name| std::env::var_os(name))?.join("dev"));
+        self.data_dir.clone().or_else(default).ok_or(DevError::NoStateDirectory)
+    }
 }
 
 fn members(text: &str) -> Result<usize, String> {
@@ -82,6 +143,17 @@ pub(crate) enum DevError {
          cluster's data and choose new ports with --fresh"
     )]
     PortTaken { port: u16, name: String },
+    #[error("the playground cannot listen on port {port} ({error}): set another --playground-port")]
+    PlaygroundPort { port: u16, error: io::Error },
+    #[error("no cluster runs in {}: start 'quorate dev', or set its --data-dir", .0.display())]
+    NotRunning(PathBuf),
+    #[error("the playground did not answer: {0}")]
+    NoAnswer(io::Error),
+    /// The reply of the playground.
+    #[error("{0}")]
+    NotDone(String),
+    #[error("only 'quorate dev' itself runs this command: use 'quorate server'")]
+    NoSupervisor,
     #[error("{}: {error}", path.display())]
     Io { path: PathBuf, error: io::Error },
     #[error(transparent)]
@@ -92,12 +164,7 @@ pub(crate) enum DevError {
 
 /// Runs the cluster until it is interrupted.
 pub(crate) fn run(options: &DevOptions) -> Result<(), DevError> {
-    let directory = match &options.data_dir {
-        Some(directory) => directory.clone(),
-        None => state_directory(&|name| std::env::var_os(name))
-            .ok_or(DevError::NoStateDirectory)?
-            .join("dev"),
-    };
+    let directory = options.directory()?;
     layout::refuse_foreign(&directory)?;
     RealDisk.create_directory(&directory).map_err(|error| match error {
         // The error for a file system without support for new directories, such as /proc.
@@ -109,6 +176,11 @@ pub(crate) fn run(options: &DevOptions) -> Result<(), DevError> {
         DiskError::Locked { .. } => DevError::InUse(directory.clone()),
         error => error.into(),
     })?;
+    // Before --fresh deletes anything.
+    let port = options.playground_port.unwrap_or(0);
+    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port))
+        .map_err(|error| DevError::PlaygroundPort { port, error })?;
+    listener.set_nonblocking(true)?;
     if options.fresh {
         layout::clear(&directory)?;
     }
@@ -117,19 +189,24 @@ pub(crate) fn run(options: &DevOptions) -> Result<(), DevError> {
     // The system stops the members when the thread that started them ends, so this must be the main
     // thread.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    runtime.block_on(supervise(&program, &directory, &layout))
+    runtime.block_on(supervise(&program, &directory, &layout, listener))
 }
 
-async fn supervise(program: &Path, directory: &Path, layout: &Layout) -> Result<(), DevError> {
+async fn supervise(
+    program: &Path,
+    directory: &Path,
+    layout: &Layout,
+    listener: TcpListener,
+) -> Result<(), DevError> {
     let record = EndpointsRecord::claim_of_user()?;
-    let (stop, _) = watch::channel(false);
+    let link = PlaygroundLink::new(listener.local_addr()?.port())?;
+    link.store(directory)?;
+    let (cluster, stage) = (Cluster::new(layout, None), Stage::new(program, directory));
+    let listener = tokio::net::TcpListener::from_std(listener)?;
+    tokio::spawn(playground::serve(listener, link.clone(), cluster.clone(), Arc::clone(&stage)));
+    tokio::spawn(Arc::clone(&stage).end_abandoned());
     let (news, mut received) = mpsc::channel(NEWS_WAITING_MAX);
-    let mut children = JoinSet::new();
-    for member in &layout.members {
-        let arguments = layout.arguments(directory, member);
-        let child = Child::new(program, directory, member.name.clone(), arguments);
-        children.spawn(child.keep_running(stop.subscribe(), news.clone()));
-    }
+    let children = cluster.start((program, directory), |it| layout.flags(directory, it), &news);
     drop(news);
     let members = counted(layout.members.len(), "member");
     say(format_args!("quorate dev: starting {members} in {}\n", directory.display()));
@@ -147,21 +224,22 @@ async fn supervise(program: &Path, directory: &Path, layout: &Layout) -> Result<
                 say(format_args!("quorate dev: {name} {news}\n"));
                 match news {
                     News::Ready { process } => processes.insert(name, process),
-                    News::NotStarted(_) | News::Ended { .. } => processes.remove(&name),
+                    News::NotStarted(_) | News::Held | News::Ended { .. } => processes.remove(&name),
                 };
                 if !is_up && processes.len() == layout.members.len() {
                     is_up = true;
                     if let Some(record) = &record {
                         record.write(&layout.endpoints())?;
                     }
-                    say(layout.welcome(directory, &processes, record.is_some()));
+                    say(layout.welcome(directory, &processes, record.is_some(), &link.url()));
                 }
             }
         }
     }
     say("quorate dev: stopping\n");
-    let _ = stop.send(true);
-    while children.join_next().await.is_some() {}
+    PlaygroundLink::remove(directory);
+    // The next story deletes data that remains.
+    let _ = tokio::join!(children.stop(), stage.end());
     if let Some(record) = &record {
         record.remove(&layout.endpoints())?;
     }

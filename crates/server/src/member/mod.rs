@@ -11,6 +11,7 @@ mod discovery;
 mod first_start;
 mod healing;
 mod host;
+pub(crate) mod interposer;
 mod joining;
 mod memory;
 mod notify;
@@ -345,7 +346,7 @@ fn start_member(
     let parts = Parts {
         replica: ReplicaConfig {
             flush: Some(flush_config(config)),
-            ..ReplicaConfig::new(raft, random_u64())
+            ..ReplicaConfig::new(interposer::configure(raft), random_u64())
         },
         recovered: data.recovered,
         committed: machine.configuration().clone(),
@@ -369,7 +370,8 @@ fn start_member(
         };
         // Heartbeats must not wait while a long request or answer of a client is copied.
         let _entered = handle.consensus_runtime().enter();
-        Arc::new(PeerTransport::start(&limits, &links, identity, known, listeners, &inbox))
+        let peers = PeerTransport::start(&limits, &links, identity, known, listeners, &inbox);
+        interposer::connect(peers, handle)
     })?;
     running.handle().set_callers_runtime(tokio::runtime::Handle::current());
     running.handle().set_reinstating(config.auto_rejoin);

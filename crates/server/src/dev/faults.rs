@@ -1,0 +1,198 @@
+//! The buttons of the playground, which are also commands of `quorate dev`.
+
+use std::time::Duration;
+
+use clap::Subcommand;
+use serde::{Deserialize, Serialize};
+use thiserror::Error;
+use tokio::time::timeout;
+use tonic::Code;
+
+use super::cluster::{Cluster, KEY};
+use super::model::{Model, Wanted};
+
+const DELAY_MS_DEFAULT: u64 = 300;
+const DELAY_MS_MAX: u64 = 10_000;
+/// How long an action waits for the members to follow it.
+const FOLLOW_PATIENCE: Duration = Duration::from_secs(5);
+/// How long a proposal waits for its commit.
+const COMMIT_PATIENCE: Duration = Duration::from_secs(4);
+
+/// Something to do to a cluster.
+#[derive(Clone, Debug, Subcommand, Serialize, Deserialize)]
+#[serde(tag = "action", rename_all = "snake_case", deny_unknown_fields)]
+pub(crate) enum Action {
+    /// Kill a member, and keep it down until `start` or `heal`
+    Stop {
+        /// Its name, such as m1.
+        member: String,
+    },
+    /// Start a stopped member, or resume a paused one
+    #[command(visible_alias = "resume")]
+    Start {
+        /// Its name, such as m1.
+        member: String,
+    },
+    /// Freeze the process of a member, until `start` or `heal`
+    Pause {
+        /// Its name, such as m1.
+        member: String,
+    },
+    /// Cut these members off from all others; this replaces an earlier partition
+    Partition {
+        /// Their names, such as m1 m2.
+        #[arg(required = true, value_name = "MEMBER")]
+        members: Vec<String>,
+    },
+    /// End the partition
+    Reconnect {},
+    /// Delay all messages between a member and its peers
+    Slow {
+        /// Its name, such as m1.
+        member: String,
+        /// Milliseconds in each direction, up to 10000; 0 ends the delay.
+        #[arg(long, value_name = "MS", default_value_t = DELAY_MS_DEFAULT)]
+        delay_ms: u64,
+    },
+    /// End all faults: start and resume all members, and end partitions and delays
+    Heal {},
+    /// Write a value to the key playground/value
+    Propose {
+        /// The value.
+        value: String,
+        /// The member that receives the request [default: the leader].
+        #[arg(long, value_name = "MEMBER")]
+        member: Option<String>,
+    },
+}
+
+/// Why an action did not succeed.
+#[derive(Debug, Error)]
+pub(super) enum ActionError {
+    #[error("there is no member {name:?}: choose one of {known}")]
+    UnknownMember { name: String, known: String },
+    #[error("{0} is not running: start it first")]
+    NotRunning(String),
+    #[error("a partition needs members on both sides: name some of the members, but not all")]
+    OneSide,
+    #[error("the delay can be at most {DELAY_MS_MAX} ms")]
+    DelayTooLong,
+    #[error("no member is running: start one first")]
+    AllDown,
+    #[error("{0} has not committed the value yet; that needs a leader with a majority")]
+    NotCommitted(String),
+    #[error("{member} refused the value: {why}")]
+    Refused { member: String, why: String },
+}
+
+impl Action {
+    /// Returns what it did. An invalid action changes nothing.
+    pub(super) async fn run(&self, cluster: &Cluster) -> Result<String, ActionError> {
+        let mut done = Ok(String::new());
+        match self {
+            Self::Propose { value, member } => {
+                done = propose(cluster, value, member.as_deref()).await;
+            }
+            _ => cluster.change(|model| done = self.change(model)),
+        }
+        let done = done?;
+        cluster.change(|model| model.note(done.clone()));
+        // A member that is too busy follows later.
+        cluster.within(FOLLOW_PATIENCE, is_followed).await;
+        Ok(done)
+    }
+
+    fn change(&self, model: &mut Model) -> Result<String, ActionError> {
+        let mut want = |name: &str, wanted, done: &str| {
+            let position = find(model, name)?;
+            let member = &mut model.members[position];
+            if wanted == Wanted::Paused && member.wanted == Wanted::Stopped {
+                return Err(ActionError::NotRunning(name.to_owned()));
+            }
+            member.wanted = wanted;
+            Ok(format!("{done} {name}"))
+        };
+        match self {
+            Self::Stop { member } => want(member, Wanted::Stopped, "stopped"),
+            Self::Start { member } => want(member, Wanted::Running, "started"),
+            Self::Pause { member } => want(member, Wanted::Paused, "paused"),
+            Self::Partition { members } => partition(model, members),
+            Self::Slow { delay_ms, .. } if *delay_ms > DELAY_MS_MAX => {
+                Err(ActionError::DelayTooLong)
+            }
+            Self::Slow { member, delay_ms } => {
+                let position = find(model, member)?;
+                model.members[position].delay_ms = *delay_ms;
+                Ok(format!("messages from and to {member} are delayed by {delay_ms} ms"))
+            }
+            Self::Reconnect {} => {
+                model.members.iter_mut().for_each(|member| member.side = 0);
+                Ok("ended the partition".to_owned())
+            }
+            Self::Heal {} => {
+                for member in &mut model.members {
+                    (member.wanted, member.side, member.delay_ms) = (Wanted::Running, 0, 0);
+                }
+                Ok("healed all faults".to_owned())
+            }
+            Self::Propose { .. } => unreachable!("a proposal does not change the model"),
+        }
+    }
+}
+
+fn is_followed(model: &Model) -> bool {
+    let has_ended = model.members.iter().all(|it| it.wanted != Wanted::Stopped || !it.has_process);
+    has_ended && model.rules_are_in_force()
+}
+
+fn find(model: &Model, name: &str) -> Result<usize, ActionError> {
+    model.members.iter().position(|member| member.name == name).ok_or_else(|| {
+        let known = Vec::from_iter(model.members.iter().map(|member| member.name.as_str()));
+        ActionError::UnknownMember { name: name.to_owned(), known: known.join(", ") }
+    })
+}
+
+fn partition(model: &mut Model, names: &[String]) -> Result<String, ActionError> {
+    names.iter().try_for_each(|name| find(model, name).map(drop))?;
+    let all = model.members.iter().map(|member| member.name.clone());
+    let (apart, others): (Vec<_>, Vec<_>) = all.partition(|name| names.contains(name));
+    if apart.is_empty() || others.is_empty() {
+        return Err(ActionError::OneSide);
+    }
+    for member in &mut model.members {
+        member.side = usize::from(apart.contains(&member.name));
+    }
+    Ok(format!("cut {} off from {}", apart.join(", "), others.join(", ")))
+}
+
+async fn propose(
+    cluster: &Cluster,
+    value: &str,
+    name: Option<&str>,
+) -> Result<String, ActionError> {
+    let (position, member) = cluster.read(|model| {
+        let running = || model.members.iter().position(|member| member.live().is_some());
+        let position = match name {
+            Some(name) => find(model, name)?,
+            None => model.leader().or_else(running).ok_or(ActionError::AllDown)?,
+        };
+        let member = &model.members[position];
+        match member.wanted {
+            Wanted::Running => Ok((position, member.name.clone())),
+            _ => Err(ActionError::NotRunning(member.name.clone())),
+        }
+    })?;
+    match timeout(COMMIT_PATIENCE, cluster.put(position, value)).await {
+        Ok(Ok(revision)) => Ok(format!("{member} committed {KEY} at revision {revision}")),
+        // After other errors, the entry may still be committed.
+        Ok(Err(status)) if is_refusal(status.code()) => {
+            Err(ActionError::Refused { member, why: status.message().to_owned() })
+        }
+        _ => Err(ActionError::NotCommitted(member)),
+    }
+}
+
+fn is_refusal(code: Code) -> bool {
+    use Code::{InvalidArgument, PermissionDenied, ResourceExhausted, Unauthenticated};
+    matches!(code, InvalidArgument | PermissionDenied | ResourceExhausted | Unauthenticated)
+}

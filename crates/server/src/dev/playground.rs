@@ -1,0 +1,137 @@
+//! Serves the playground on loopback. Its files are public, and every other request needs the token.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::Bytes;
+use axum::extract::{Request, State};
+use axum::http::{StatusCode, header};
+use axum::middleware::{Next, from_fn_with_state};
+use axum::response::{IntoResponse, Response};
+use axum::routing::{get, post};
+use axum::{Json, Router};
+use quorate_console::{json_lines, playground_files};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use tokio::net::TcpListener;
+use tokio::sync::{Semaphore, mpsc};
+use tokio::time::timeout;
+
+use super::cluster::Cluster;
+use super::faults::Action;
+use super::link::PlaygroundLink;
+use super::scene::Scene;
+use super::stories::{STORIES, Stage, StoryRequest};
+
+const SCENE_INTERVAL: Duration = Duration::from_millis(100);
+const STREAMS_MAX: usize = 16;
+
+struct Playground {
+    cluster: Cluster,
+    stage: Arc<Stage>,
+    places: Arc<Semaphore>,
+}
+
+/// The answer to every request but a stream.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Reply {
+    /// Whether the request succeeded.
+    pub(super) is_done: bool,
+    pub(super) message: String,
+}
+
+/// Serves until it is dropped.
+pub(super) async fn serve(
+    listener: TcpListener,
+    link: PlaygroundLink,
+    cluster: Cluster,
+    stage: Arc<Stage>,
+) {
+    let places = Arc::new(Semaphore::new(STREAMS_MAX));
+    let api = Router::new()
+        .route("/api/status", get(status))
+        .route("/api/action", post(action))
+        .route("/api/stream", get(async |State(it)| stream(it, false)))
+        .route("/api/stories", get(async || Json(STORIES)))
+        .route("/api/story", post(story))
+        .route("/api/story/stream", get(async |State(it)| stream(it, true)))
+        .route_layer(from_fn_with_state(link, check_token))
+        .with_state(Arc::new(Playground { cluster, stage, places }));
+    // It handles its errors itself, and never returns.
+    let _ = axum::serve(listener, playground_files().merge(api)).await;
+}
+
+async fn check_token(State(link): State<PlaygroundLink>, request: Request, next: Next) -> Response {
+    let given = request.headers().get(header::AUTHORIZATION);
+    let token = given.and_then(|given| given.as_bytes().strip_prefix(b"Bearer "));
+    if token.is_some_and(|token| link.accepts(token)) {
+        return next.run(request).await;
+    }
+    let message = "the token is missing or outdated: open the link that 'quorate dev link' prints";
+    refusal(StatusCode::UNAUTHORIZED, message.to_owned())
+}
+
+async fn status(State(playground): State<Arc<Playground>>) -> Json<Reply> {
+    let message = playground.cluster.read(|model| Scene::of(model, model.flight_count).table());
+    Json(Reply { is_done: true, message })
+}
+
+async fn action(State(playground): State<Arc<Playground>>, body: Bytes) -> Response {
+    answer(&body, async |action: Action| action.run(&playground.cluster).await).await
+}
+
+async fn story(State(playground): State<Arc<Playground>>, body: Bytes) -> Response {
+    let handle = async |request: StoryRequest| playground.stage.handle(request).await;
+    answer(&body, async |request| handle(request).await.map(|()| String::new())).await
+}
+
+/// A valid request that fails, such as a proposal without a majority, is no error of HTTP.
+async fn answer<T: DeserializeOwned, E: ToString>(
+    body: &[u8],
+    run: impl AsyncFnOnce(T) -> Result<String, E>,
+) -> Response {
+    match serde_json::from_slice(body) {
+        Ok(request) => {
+            let result = run(request).await;
+            let is_done = result.is_ok();
+            let message = result.unwrap_or_else(|error| error.to_string());
+            Json(Reply { is_done, message }).into_response()
+        }
+        Err(error) => refusal(StatusCode::BAD_REQUEST, format!("invalid request: {error}")),
+    }
+}
+
+fn refusal(status: StatusCode, message: String) -> Response {
+    (status, Json(Reply { is_done: false, message })).into_response()
+}
+
+/// Sends scenes of the development cluster, or of the current story.
+fn stream(playground: Arc<Playground>, of_story: bool) -> Response {
+    let Ok(place) = Arc::clone(&playground.places).try_acquire_owned() else {
+        return refusal(StatusCode::TOO_MANY_REQUESTS, "too many playgrounds are open".to_owned());
+    };
+    let (lines, received) = mpsc::channel(1);
+    tokio::spawn(async move {
+        let Playground { cluster, stage, .. } = &*playground;
+        let watchers = usize::from(!of_story);
+        cluster.change(|model| model.watchers += watchers);
+        let mut flights_seen = usize::MAX;
+        loop {
+            let shown = if of_story { stage.watch() } else { Some((cluster.clone(), None)) };
+            let line = shown.map_or(json!({ "scene": null, "story": null }), |(cluster, story)| {
+                cluster.read(|model| {
+                    let seen = std::mem::replace(&mut flights_seen, model.flight_count);
+                    json!({ "scene": Scene::of(model, seen.min(flights_seen)), "story": story })
+                })
+            });
+            let is_sent = lines.send(line.to_string()).await.is_ok();
+            if !is_sent || timeout(SCENE_INTERVAL, lines.closed()).await.is_ok() {
+                break;
+            }
+        }
+        cluster.change(|model| model.watchers -= watchers);
+        drop(place);
+    });
+    json_lines(received)
+}
