@@ -23,7 +23,7 @@ async function pages() {
     bundle: true,
     minify: true,
     format: "esm",
-    target: ["chrome123", "firefox120", "safari17.5"],
+    target: ["chrome123", "firefox124", "safari17.5"],
     write: false,
   });
   const libraries = {

@@ -11,7 +11,7 @@ use tonic::Code;
 use super::cluster::{Cluster, KEY};
 use super::model::{Model, Wanted};
 
-const DELAY_MS_DEFAULT: u64 = 300;
+const DELAY_MS_DEFAULT: u64 = 200;
 const DELAY_MS_MAX: u64 = 10_000;
 /// How long an action waits for the members to follow it.
 const FOLLOW_PATIENCE: Duration = Duration::from_secs(5);

@@ -6,14 +6,14 @@ use std::sync::{Arc, OnceLock};
 use quorate_api::machine::KvMachine;
 use quorate_node::runtime::Handle;
 use quorate_node::transport::{PeerTransport, Transport};
-use quorate_raft::Config;
+use quorate_replica::ReplicaConfig;
 
 static INTERPOSER: OnceLock<Box<dyn Interposer>> = OnceLock::new();
 
 /// Is called at each start of the member, also after a repair.
 pub(crate) trait Interposer: Send + Sync {
-    /// Changes the policies of the core.
-    fn configure(&self, config: Config) -> Config;
+    /// Changes the policies of the replica.
+    fn configure(&self, config: ReplicaConfig) -> ReplicaConfig;
 
     /// Wraps the connections to peers. Runs within the runtime of the consensus thread.
     fn connect(&self, peers: PeerTransport, handle: &Handle<KvMachine>) -> Arc<dyn Transport>;
@@ -24,7 +24,7 @@ pub(crate) fn install(interposer: impl Interposer + 'static) {
     INTERPOSER.get_or_init(|| Box::new(interposer));
 }
 
-pub(super) fn configure(config: Config) -> Config {
+pub(super) fn configure(config: ReplicaConfig) -> ReplicaConfig {
     match INTERPOSER.get() {
         Some(interposer) => interposer.configure(config),
         None => config,

@@ -344,10 +344,10 @@ fn start_member(
         ..Config::new(member, random_u64())
     };
     let parts = Parts {
-        replica: ReplicaConfig {
+        replica: interposer::configure(ReplicaConfig {
             flush: Some(flush_config(config)),
-            ..ReplicaConfig::new(interposer::configure(raft), random_u64())
-        },
+            ..ReplicaConfig::new(raft, random_u64())
+        }),
         recovered: data.recovered,
         committed: machine.configuration().clone(),
         machine,

@@ -63,7 +63,8 @@ export function useScenes(path: string) {
   const connection = useStream<Line>(path, HEADERS, (line) => {
     const now = performance.now();
     const started = (line.scene?.flights ?? []).map((flight) => {
-      const ms = Math.max(flight.delay_ms, FLIGHT_MS_MIN);
+      // Outside stories, a short delay must still look slower than none.
+      const ms = Math.max(flight.delay_ms, FLIGHT_MS_MIN) + (line.story ? 0 : flight.delay_ms);
       return { flight, id: count.current++, ms, ends: now + ms };
     });
     setLine(line);

@@ -7,7 +7,7 @@ import type { Member } from "./scene";
 import { ClusterView, Events } from "./view";
 
 /** Slow enough to see, and fast enough to keep a leader. */
-const DELAY_MS = 300;
+const DELAY_MS = 200;
 
 type Act = (action: object) => void;
 

@@ -13,6 +13,7 @@ use quorate_console::role_name;
 use quorate_node::runtime::Handle;
 use quorate_node::transport::{PeerTransport, Transport};
 use quorate_raft::{Config, ElectionTimeout, LogIndex, Node};
+use quorate_replica::ReplicaConfig;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
@@ -27,6 +28,8 @@ const WATCHED_INTERVAL: Duration = Duration::from_millis(50);
 const UNWATCHED_INTERVAL: Duration = Duration::from_millis(500);
 /// Updates that wait for the supervisor. Later ones are dropped, so that the member never waits.
 const UPDATES_WAITING_MAX: usize = 16;
+/// In a story, a repeated read must leave time for the first one: four messages in slow motion.
+const READ_RETRY_MS: u64 = 5000;
 /// The timeout of a stopped election timer: a year.
 const NEVER_MS: u64 = 365 * 24 * 3600 * 1000;
 
@@ -57,17 +60,19 @@ pub(crate) fn attach_to_supervisor() -> Result<(), DevError> {
 }
 
 impl Interposer for Supervisor {
-    fn configure(&self, config: Config) -> Config {
+    fn configure(&self, config: ReplicaConfig) -> ReplicaConfig {
         let Some(timers) = self.rules.borrow().timers else { return config };
-        Config {
+        let raft = Config {
             election_timeout: election_timeout(timers),
             heartbeat_interval_ms: timers.heartbeat_ms,
             pre_vote: false,
             check_quorum: false,
             sticky_leader: false,
             fast_failover_ms: 0,
-            ..config
-        }
+            read_timeout_ms: READ_RETRY_MS,
+            ..config.raft
+        };
+        ReplicaConfig { raft, read_retry_ms: READ_RETRY_MS, ..config }
     }
 
     fn connect(&self, peers: PeerTransport, handle: &Handle<KvMachine>) -> Arc<dyn Transport> {
