@@ -67,3 +67,77 @@ pub(super) async fn answer(mut stream: Stream, inbound: &Inbound) {
     // The peer may have given up.
     let _ = send(&mut stream, &status).await;
 }
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+    use std::time::Duration;
+
+    use quorate_raft::{Envelope, NodeId};
+    use tokio::net::TcpListener;
+    use tokio::time::timeout;
+
+    use super::super::tests::{EARLIER, members_at};
+    use super::super::*;
+    use super::*;
+
+    struct Reporting(Option<PeerStatus>);
+
+    impl Inbox for Reporting {
+        fn status_requested(&self) -> Option<PeerStatus> {
+            self.0
+        }
+
+        fn deliver(&self, _: Envelope) {}
+        fn unreachable(&self, _: NodeId) {}
+        fn reborn(&self, _: NodeId) {}
+        fn snapshot_advanced(&self, _: NodeId) {}
+        fn snapshot_sent(&self, _: NodeId, _: bool) {}
+
+        fn snapshot_offered(&self, _: &SnapshotOffer) -> Admission {
+            Admission::Unwanted
+        }
+    }
+
+    /// Asks a connected peer that has this status.
+    async fn answer_of(status: Option<PeerStatus>) -> Option<PeerStatus> {
+        let listener = TcpListener::bind(("127.0.0.1", 0)).await.expect("a free port");
+        let port = listener.local_addr().expect("its address").port();
+        let start = |member: u64, peer, listeners| {
+            let (member, incarnation) = (NodeId(member), Incarnation(member));
+            let identity = PeerIdentity { cluster: 1, member, incarnation };
+            let inbox: Arc<dyn Inbox> = Arc::new(Reporting(status));
+            let (config, known) = (TransportConfig::default(), members_at(member, &[peer]));
+            PeerTransport::start(&config, &Links::default(), identity, &known, listeners, &inbox)
+        };
+        // The peer's connections to itself are refused, which does not matter here.
+        let listeners = vec![PeerListener { listener: listener.into(), tls: None }];
+        let _peer = start(2, (NodeId(1), port), listeners);
+        let own = start(1, (NodeId(2), port), Vec::new());
+        let exchange = async {
+            while own.connected().is_empty() {
+                tokio::task::yield_now().await;
+            }
+            let (respond, answer) = oneshot::channel();
+            own.ask_status(NodeId(2), respond);
+            answer.await.ok()
+        };
+        timeout(Duration::from_secs(20), exchange).await.expect("an answer or an end")
+    }
+
+    #[tokio::test]
+    async fn a_peer_reports_its_status() {
+        for role in ROLES {
+            let [last, commit, applied] = [9, 8, 7].map(LogIndex);
+            let status = PeerStatus { role, term: Term(3), last, commit, applied };
+            assert_eq!(answer_of(Some(status)).await, Some(status));
+        }
+        assert_eq!(answer_of(None).await, None);
+    }
+
+    #[test]
+    fn earlier_versions_are_not_asked() {
+        assert!(!EARLIER.supports(Purpose::Status));
+        assert!(!handshake::Accepted { purposes: 7, ..EARLIER }.supports(Purpose::Status));
+    }
+}
