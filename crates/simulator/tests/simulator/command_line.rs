@@ -14,6 +14,28 @@ fn a_closed_pipe_is_not_an_error() {
     assert_eq!((ended.status.code(), said.as_ref()), (Some(0), ""));
 }
 
+/// `quorate-simulate --seed 70 --trace FILE`, which the playground opens.
+#[test]
+fn a_saved_trace_has_the_printed_events_and_the_logs() {
+    let simulate = |file: &[&str]| {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_quorate-simulate"));
+        command.args(["--seed=70", "--seconds-min=2", "--operations-min=10", "--trace"]);
+        command.args(file).output().expect("it was built with this test")
+    };
+    let file = format!("{}/{}.trace", env!("CARGO_TARGET_TMPDIR"), std::process::id());
+    assert!(simulate(&[&file]).status.success());
+    let saved = std::fs::read_to_string(&file).expect("it was written");
+    let (logs, events): (Vec<_>, Vec<_>) = saved.lines().partition(|it| it.contains(" has terms "));
+    let printed = String::from_utf8(simulate(&[]).stdout).expect("text");
+    assert_eq!(events, Vec::from_iter(printed.lines().filter(|line| line.starts_with("t="))));
+    assert!(logs.iter().any(|line| line.ends_with("] up to 1, commit 0")), "{logs:?}");
+
+    let refused = simulate(&[&format!("{file}/inside")]);
+    assert_eq!(refused.status.code(), Some(1));
+    assert!(String::from_utf8_lossy(&refused.stderr).contains("cannot write"));
+    std::fs::remove_file(file).expect("it exists");
+}
+
 /// `quorate-simulate explore`, with narrow bounds.
 #[test]
 fn an_exploration_reports_whether_it_is_complete() {
