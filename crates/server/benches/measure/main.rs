@@ -17,6 +17,8 @@ mod big_store;
 mod catch_up;
 /// Checks that all members have the same keys, including all acknowledged puts.
 mod compare;
+/// The cost of open consoles.
+mod console_load;
 /// Keys and values that are derived from a number.
 mod content;
 /// Percentiles of latencies.
@@ -104,6 +106,8 @@ check-perf     `etcdctl check perf` with each load, on both sides; takes --progr
 scale          the cost of one item at these sizes, and at a tenth of them
   --keys N (10000000) --watchers N (100000)  --leases N (100000)
   --clients N (10000) connections; needs that `ulimit -n`   --value-bytes N (1048576)
+console-load   processor time of a put, with the console open on all three members and on none
+  --rate N (5000)     --pairs N (20)      --block-s N (5)   --program PATH (this build)
 every command
   --connections N (8) --in-flight N (32)  of the load at full speed; in flight on each connection
   --server-flags TEXT ()                  more flags for every member
@@ -137,6 +141,7 @@ fn run(words: Vec<String>) -> Result<ExitCode> {
         "catch-up" => runtime.block_on(catch_up::run(&mut arguments))?,
         "watch-load" => runtime.block_on(watch_load::run(&mut arguments))?,
         "watch-stalled" => runtime.block_on(watch_load::run_stalled(&mut arguments))?,
+        "console-load" => runtime.block_on(console_load::run(&mut arguments))?,
         "scale" => runtime.block_on(scale::run(&mut arguments))?,
         "check-perf" => runtime.block_on(versus::run_check_perf(&mut arguments))?,
         "versus-etcd" => runtime.block_on(versus::run(&mut arguments))?,
