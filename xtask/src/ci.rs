@@ -7,7 +7,7 @@ use anyhow::Result;
 use crate::mutants::{self, Finder};
 use crate::run::{self, command, run_command};
 use crate::suites::{self, Profile};
-use crate::tidy;
+use crate::{tidy, web};
 
 /// The simulator's runs: 1,000 seeds in all.
 const SIMULATED: [&str; 4] = [
@@ -59,6 +59,7 @@ pub(crate) fn run() -> Result<()> {
         let bounds: Vec<&str> = bounds.split(' ').collect();
         run::run("cargo", &[&simulate[..], &["explore"], &bounds[..]].concat())?;
     }
+    web::test()?;
     suites::etcdctl(Profile::Debug)?;
     suites::etcd_file(Profile::Debug)?;
     suites::clients(Profile::Debug)?;

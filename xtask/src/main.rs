@@ -10,6 +10,7 @@ mod released;
 mod run;
 mod suites;
 mod tidy;
+mod web;
 
 use std::process::ExitCode;
 
@@ -24,6 +25,8 @@ Usage: cargo xtask COMMAND
   tidy                       check the sources: dependencies, lengths, phrases, links
   lines                      print the lines of each crate that are not for tests
   ci                         run everything that must pass before a change lands
+  web build|test|screenshots build the pages of console and playground; check them and test them in
+                             Chromium; take the pictures in docs/images from an optimised build
   mutants [--check | NAME...]
                              break the code on purpose, and check that the simulator notices. With
                              names, only the variants whose names contain one of them; with --check,
@@ -50,6 +53,7 @@ Usage: cargo xtask COMMAND
   differential [--sequences N] [--seed S]
                              send the same calls to a real etcd and to three members, N sequences from
                              seeds S, S+1, ...; all answers must be equal
+  console-load [...]         measure the processor time of puts with and without open consoles
   big-store [--keys N ...]   measure memory, disk and start time with many keys
   steady-store [...]         measure memory and disk under overwrites and compactions
   catch-up [...]             measure puts while a member catches up
@@ -59,7 +63,7 @@ Usage: cargo xtask COMMAND
   check-perf [...]           run `etcdctl check perf` with each load, beside a real etcd
   scale [...]                measure the cost of a key, watcher, lease and connection at large numbers
 
-The options of the last eight are in crates/server/benches/measure/main.rs.
+The options of the last nine are in crates/server/benches/measure/main.rs.
 ";
 
 fn main() -> ExitCode {
@@ -95,6 +99,10 @@ fn execute(name: &str, options: &[&str]) -> Option<Result<()>> {
         ("tidy", []) => tidy::run(),
         ("lines", []) => tidy::lines(),
         ("ci", []) => ci::run(),
+        ("web", ["build"]) => web::build(),
+        ("web", ["test"]) => web::test(),
+        ("web", ["screenshots"]) => web::screenshots(),
+        ("console-load", _) => measure::run(name, options),
         ("mutants", ["--check"]) => mutants::check(Finder::Simulator),
         ("mutants", names) => mutants::run(Finder::Simulator, names),
         ("explorer-mutants", ["--check"]) => mutants::check(Finder::Explorer),

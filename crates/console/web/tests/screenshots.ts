@@ -1,0 +1,104 @@
+// Takes the pictures of the README and the manual, from real clusters.
+
+import { join } from "node:path";
+import { setTimeout } from "node:timers/promises";
+import type { Page } from "playwright-core";
+import { button, card, launch, leader, shows, visit } from "./browser";
+import { base64, call, Sandbox } from "./programs";
+
+const IMAGES = "../../../docs/images";
+/** The load runs for as long as the charts are wide. */
+const LOAD_S = 24;
+
+const [sandbox, browser] = [new Sandbox(), await launch()];
+
+async function save(page: Page, name: string, colorScheme: "light" | "dark", height?: number) {
+  await page.emulateMedia({ colorScheme });
+  const whole = await page.evaluate(() => document.body.scrollHeight);
+  const clip = { x: 0, y: 0, width: 1280, height: Math.min(height ?? whole, whole) };
+  await page.screenshot({ path: join(IMAGES, `${name}.png`), fullPage: true, clip });
+}
+
+async function load(url: string) {
+  for (let tick = 0; tick < LOAD_S * 10; tick++) {
+    const key = base64(`jobs/queue/${tick % 12}`);
+    const puts = Array.from({ length: 3 + 2 * Math.sin(tick / 25) }, () =>
+      call(url, "kv/put", { key, value: base64("waiting") }),
+    );
+    const gets = Array.from({ length: 7 + 2 * Math.cos(tick / 40) }, () =>
+      call(url, "kv/range", { key }),
+    );
+    await Promise.all([...puts, ...gets, setTimeout(100)]);
+  }
+}
+
+async function playground(page: Page) {
+  for (const values of [
+    ["a", "b"],
+    ["c", "d", "e"],
+  ]) {
+    const old = await leader(page);
+    await sandbox.run(["dev", "heal"]);
+    for (const value of values) await sandbox.run(["dev", "propose", value]);
+    await setTimeout(2500);
+    await button(page, `Partition ${old}`).click();
+    await page.getByLabel("Send to").selectOption(old);
+    await button(page, "Propose").click();
+    await leader(page, old);
+  }
+  await setTimeout(4000);
+  await page.getByLabel("Send to").selectOption("");
+  await button(page, "Propose").click();
+  await shows(card(page, "Faults and proposals"), "at revision");
+  await save(page, "playground", "light");
+  await sandbox.run(["dev", "heal"]);
+}
+
+async function story(page: Page) {
+  await page.getByRole("link", { name: "Stories" }).click();
+  await page.getByRole("link", { name: "An overwritten entry" }).click();
+  for (const step of [0, 1, 2]) {
+    await page.locator(".primary").click();
+    await page.locator(".done").nth(step).waitFor();
+  }
+  await page.locator(".flight").first().waitFor({ state: "attached" });
+  await save(page, "story", "dark");
+}
+
+async function overviewAndKeys(page: Page, url: string) {
+  const { ID: lease } = await call(url, "lease/grant", { TTL: "120" });
+  await call(url, "kv/put", { key: base64("locks/backup"), lease });
+  for (const [replicas, image] of [
+    [2, "1.4.0"],
+    [3, "1.4.0"],
+    [5, "1.5.2"],
+  ]) {
+    const value = JSON.stringify(
+      { image: `shop:${image}`, port: 8080, replicas, region: "north" },
+      null,
+      2,
+    );
+    await sandbox.run(["put", "config/shop", value]);
+  }
+  await load(url);
+  await save(page, "console", "light", 960);
+  await page.getByRole("link", { name: "Keys" }).click();
+  await page.getByRole("link", { name: "config/shop" }).click();
+  await page.locator(".diff .added").first().waitFor();
+  await save(page, "keys", "dark");
+}
+
+try {
+  const link = await sandbox.dev();
+  let url = "";
+  await visit(browser, link, async (page) => {
+    url = new URL((await page.getByRole("link", { name: "m1" }).getAttribute("href")) ?? "").origin;
+    await playground(page);
+    await story(page);
+    await page.getByRole("link", { name: "Live" }).click();
+    await leader(page);
+  });
+  await visit(browser, `${url}/console`, (page) => overviewAndKeys(page, url));
+} finally {
+  await Promise.all([browser.close(), sandbox.close()]);
+}

@@ -1,0 +1,45 @@
+//! Builds and tests the pages of the console and the playground. Needs Node, and for tests Chromium.
+
+use anyhow::Result;
+
+use crate::run::{self, command, root, run_command};
+
+/// Writes the files that `crates/console` embeds.
+pub(crate) fn build() -> Result<()> {
+    install()?;
+    npm(&["run", "build"], "debug")
+}
+
+/// Checks types, lints and that the embedded files match their sources, then runs the browser tests.
+pub(crate) fn test() -> Result<()> {
+    install()?;
+    npm(&["run", "check"], "debug")?;
+    // This builds both programs as `cargo test` does, so that nothing is built twice.
+    let tests = ["--test", "conformance", "--test", "simulator"];
+    run::run("cargo", &[&["test", "--quiet", "--workspace", "--no-run"], &tests[..]].concat())?;
+    npm(&["test"], "debug")
+}
+
+/// Takes the pictures in `docs/images`.
+pub(crate) fn screenshots() -> Result<()> {
+    install()?;
+    if std::env::var_os(PROGRAMS).is_none() {
+        run::run("cargo", &["build", "--release", "--package", "quorate-server"])?;
+    }
+    npm(&["run", "screenshots"], "release")
+}
+
+/// Names the directory of the programs, instead of that of the build.
+const PROGRAMS: &str = "QUORATE_PROGRAMS";
+
+fn install() -> Result<()> {
+    npm(&["ci", "--ignore-scripts", "--no-audit", "--no-fund"], "debug")
+}
+
+fn npm(arguments: &[&str], profile: &str) -> Result<()> {
+    let target = std::env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into());
+    let programs =
+        std::env::var_os(PROGRAMS).map_or(root().join(target).join(profile), |it| root().join(it));
+    let mut npm = command("npm", arguments);
+    run_command(npm.current_dir(root().join("crates/console/web")).env(PROGRAMS, programs))
+}
