@@ -237,3 +237,12 @@ test("a trace of the simulator steps forwards and backwards", async () => {
     await checkPage(page);
   });
 });
+
+test("with users on, the token does not permit writes", async () => {
+  await propose("permitted");
+  for (const line of ["user add root:top", "user grant-role root root", "auth enable"]) {
+    await sandbox.run(line.split(" "));
+  }
+  await assert.rejects(propose("forbidden"), /refused the value/);
+  assert.equal(await sandbox.run(["--user=root:top", "get", "playground/value"]), "permitted\n");
+});

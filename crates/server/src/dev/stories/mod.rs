@@ -165,7 +165,7 @@ impl Stage {
             telling.abort();
             // Their data is deleted, so they need no time to stop.
             cluster.change(|model| {
-                model.members.iter_mut().for_each(|it| it.wanted = Wanted::Stopped)
+                model.members.iter_mut().for_each(|it| it.wanted = Wanted::Stopped);
             });
             cluster.until(|model| model.members.iter().all(|it| !it.has_process)).await;
             processes.stop().await;
