@@ -6,9 +6,8 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
 import type { Browser, Page } from "playwright-core";
-import type { Frame } from "../src/console/frame";
 import { button, card, checkPage, launch, leader, shows, tabTo, visit } from "./browser";
-import { base64, call, Sandbox, type Server } from "./programs";
+import { base64, call, freePorts, Sandbox, type Server } from "./programs";
 
 const MARKUP = '<img src=x onerror="document.title=`broken`">';
 const sandbox = new Sandbox();
@@ -170,31 +169,30 @@ test("a history ends at the compaction", async () => {
   await openKey("old", look, /status of 400/);
 });
 
-test("services are shown with their health", () =>
-  visit(browser, `${one.url}/console`, async (page) => {
-    const stream = await fetch(`${one.url}/console/api/stream`, {
-      headers: { "Quorate-Console": "1" },
+test("services of Consul's API are shown with their health", async () => {
+  const address = `127.0.0.1:${await freePorts(1)}`;
+  const [server] = await sandbox.servers(1, [`--consul-http-addr=${address}`]);
+  const register = async (ID: string, Status: string) => {
+    const Check = { CheckID: `${ID}-http`, Name: "http", ServiceID: ID, Status, Output: MARKUP };
+    const body = JSON.stringify({
+      Node: "n",
+      Address: "127.0.0.1",
+      Service: { ID, Service: "web" },
+      Check,
     });
-    const reader = stream.body?.pipeThrough(new TextDecoderStream()).getReader();
-    let text = "";
-    while (!text.includes("\n")) text += (await reader?.read())?.value;
-    await reader?.cancel();
-    const frame: Frame = JSON.parse(text.slice(0, text.indexOf("\n")));
-    assert(frame.details);
-    frame.details.services = {
-      count: 1,
-      listed: [{ name: "web", passing: 2, warning: 0, critical: 1 }],
-      failing: [{ instance: "web-3", node: "n", check: "http", is_critical: true, output: MARKUP }],
-    };
-    await page.route("**/api/stream", (route) =>
-      route.fulfill({ body: `${JSON.stringify(frame)}\n` }),
-    );
-    await page.goto(`${one.url}/console`);
+    const response = await fetch(`http://${address}/v1/catalog/register`, { method: "PUT", body });
+    assert(response.ok, await response.text());
+  };
+  await visit(browser, `${server?.url}/console`, async (page) => {
+    await register("web-1", "passing");
     await page.getByRole("link", { name: "Services" }).click();
-    await shows(card(page, "Instances by health").getByRole("row"), "webcritical201");
+    await shows(card(page, "Instances by health").getByRole("row"), "webpassing100");
+    await register("web-2", "critical");
+    await shows(card(page, "Instances by health").getByRole("row"), "webcritical101");
     await shows(card(page, "Failing checks"), MARKUP);
     await checkPage(page);
-  }));
+  });
+});
 
 test("quorate server has no faults, and its stream is not for other pages", async () => {
   for (const path of ["/", "/api/action", "/console/api/action", "/console/playground.js"]) {
