@@ -9,9 +9,9 @@ use super::{Finding, Source};
 
 const PREFIX: &str = "quorate-";
 /// Crates that run tasks and threads.
-const RUNNING: &[&str] = &["node", "api", "console", "raft-node", "server"];
+const RUNNING: &[&str] = &["node", "api", "console", "consul", "raft-node", "server"];
 /// Crates that serve clients.
-const SERVING: &[&str] = &["api", "console", "raft-node", "server"];
+const SERVING: &[&str] = &["api", "console", "consul", "raft-node", "server"];
 /// Crates with protobuf messages.
 const ENCODING: &[&str] = &["node", "api", "raft-node", "server", "etcd-file"];
 /// Dependencies that only some crates may have.
