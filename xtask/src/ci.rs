@@ -7,7 +7,7 @@ use anyhow::Result;
 use crate::mutants::{self, Finder};
 use crate::run::{self, command, run_command};
 use crate::suites::{self, Profile};
-use crate::tidy;
+use crate::{tidy, web};
 
 /// The simulator's runs: 1,000 seeds with etcd's keys, and some with the registry.
 const SIMULATED: [&str; 5] = [
@@ -60,6 +60,7 @@ pub(crate) fn run() -> Result<()> {
         let bounds: Vec<&str> = bounds.split(' ').collect();
         run::run("cargo", &[&simulate[..], &["explore"], &bounds[..]].concat())?;
     }
+    web::test()?;
     suites::etcdctl(Profile::Debug)?;
     suites::etcd_file(Profile::Debug)?;
     suites::clients(Profile::Debug)?;

@@ -86,6 +86,7 @@ pub(super) struct ClientServices {
     pub(super) site: Site,
     pub(super) consul: Option<Arc<Consul>>,
     access: Access,
+    /// The JSON API and the console.
     gateway: Option<Router>,
 }
 
@@ -111,6 +112,11 @@ impl ClientServices {
         let probe = Probe::new(handle, Arc::clone(info));
         let site = Site { probe, metrics: Arc::clone(metrics), commit: COMMIT };
         Self { services, site, consul: None, access, gateway }
+    }
+
+    /// Also serves the pages of the console.
+    pub(super) fn with_console(self, console: Router) -> Self {
+        Self { gateway: Some(self.gateway.unwrap_or_default().merge(console)), ..self }
     }
 
     fn front(&self, traffic: Traffic, secure: bool) -> Front {

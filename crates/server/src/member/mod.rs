@@ -5,12 +5,14 @@ mod authentication;
 mod authority;
 mod clients;
 pub(crate) mod connections;
+mod console;
 mod consul;
 mod data_directory;
 mod discovery;
 mod first_start;
 mod healing;
 mod host;
+pub(crate) mod interposer;
 mod joining;
 mod memory;
 mod notify;
@@ -358,10 +360,10 @@ fn start_member(
         ..Config::new(member, random_u64())
     };
     let parts = Parts {
-        replica: ReplicaConfig {
+        replica: interposer::configure(ReplicaConfig {
             flush: Some(flush_config(config)),
             ..ReplicaConfig::new(raft, random_u64())
-        },
+        }),
         recovered: data.recovered,
         committed: machine.configuration().clone(),
         machine,
@@ -384,7 +386,8 @@ fn start_member(
         };
         // Heartbeats must not wait while a long request or answer of a client is copied.
         let _entered = handle.consensus_runtime().enter();
-        Arc::new(PeerTransport::start(&limits, &links, identity, known, listeners, &inbox))
+        let peers = PeerTransport::start(&limits, &links, identity, known, listeners, &inbox);
+        interposer::connect(peers, handle)
     })?;
     running.handle().set_callers_runtime(tokio::runtime::Handle::current());
     running.handle().set_reinstating(config.auto_rejoin);
@@ -470,7 +473,8 @@ async fn serve(
     let observers = (&metrics, tracer);
     let routes = routes_with(handle.clone(), lessor, Arc::clone(&info), &health, authentication);
     let backend = routes.1.backend();
-    let mut services = ClientServices::new(handle.clone(), routes, &info, observers, access);
+    let services = ClientServices::new(handle.clone(), routes, &info, observers, access);
+    let mut services = services.with_console(console::pages(config, backend.clone()));
     let (mut servers, mut chores) = (tokio::task::JoinSet::new(), tokio::task::JoinSet::new());
     services.consul = consul.start(config, backend, &services.site, &mut chores);
     for listener in clients {
