@@ -12,7 +12,8 @@ use thiserror::Error;
 use tokio::sync::{Semaphore, watch};
 
 use crate::agent::{self, Agent, StateError};
-use crate::formats::{json, uuid};
+use crate::cluster::node_id;
+use crate::formats::json;
 use crate::http::Refusal;
 use crate::settings::{Settings, SettingsError, Source};
 
@@ -67,7 +68,7 @@ impl Prepared {
     /// Starts the checks. Must be called within a tokio runtime.
     pub fn start(self, Host { backend, site, node: (name, address), mirror }: Host) -> Arc<Consul> {
         let Self { sources, mut settings, agent } = self;
-        let id = uuid(backend.info().cluster_id.0, backend.info().member_id.0);
+        let id = node_id(&backend, backend.info().member_id);
         for (setting, default) in [
             (&mut settings.node_name, name),
             (&mut settings.advertise_addr, address),

@@ -6,6 +6,7 @@ use std::net::IpAddr;
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
+use quorate_api::etcd::ClusterMember;
 use quorate_node::rate_limit::RateLimit;
 use quorate_registry::{Check, Command, Health, Node, Operation, Registry, Scope, Service, Verb};
 use tokio::time::{Instant, sleep, timeout_at};
@@ -183,10 +184,15 @@ async fn write(consul: &Consul, operations: Vec<Operation>) -> Result<(), Refusa
 
 async fn set_mirror(consul: &Consul) -> Result<(), Refusal> {
     let Some(prefix) = consul.mirror.clone() else { return Ok(()) };
+    // A full database would refuse the command, and so keep the results of checks out of the catalog.
+    if consul.read(|it| it.mirror().unwrap_or_default().to_owned()).await? == prefix {
+        return Ok(());
+    }
     if consul.backend.write(Command::Mirror(prefix.clone())).await?.is_err() {
         tracing::error!(
             prefix,
-            "--consul-kv-prefix has no effect, because etcd keys with this prefix exist: delete them and restart, or choose another prefix"
+            "--consul-kv-prefix has no effect, because etcd keys with this prefix exist: \
+             delete them and restart, or choose another prefix"
         );
     }
     Ok(())
@@ -194,13 +200,21 @@ async fn set_mirror(consul: &Consul) -> Result<(), Refusal> {
 
 /// Registers the node if necessary, and returns its items in the catalog.
 async fn compare(consul: &Arc<Consul>) -> Result<Items, Refusal> {
-    let (node, server) = (own_node(consul), own_service(consul).await?);
+    let members = consul.backend.members().await?;
+    let (node, server) = (own_node(consul), own_service(consul, &members));
     let name = node.name.clone();
     let read = move |it: &Registry| {
         (it.node(&name).cloned(), it.services(Some(&name)), it.checks(Some(&name)))
     };
     let (stored, services, checks) = consul.read(read).await?;
     let member = consul.backend.info().member_id;
+    let owner = checks.iter().find_map(|check| member_of(check));
+    if let Some(other) = members.iter().find(|it| Some(it.id) == owner && it.id != member) {
+        return Err(Refusal::failed(format!(
+            "member {} has the node name {:?} too: give each its own node_name",
+            other.name, node.name
+        )));
+    }
     let mut missing = Vec::new();
     if stored.is_none_or(|stored| stored.item != node) {
         missing.push(Operation::Node(Verb::Set, node.clone()));
@@ -209,7 +223,7 @@ async fn compare(consul: &Arc<Consul>) -> Result<Items, Refusal> {
         missing.push(Operation::Service(Verb::Set, server));
     }
     // From here on, the leader keeps this check.
-    if !checks.iter().any(|check| member_of(check) == Some(member)) {
+    if owner != Some(member) {
         missing.push(Operation::Check(Verb::Set, node_check(node.name, member, Health::Passing)));
     }
     if !missing.is_empty() {
@@ -269,12 +283,11 @@ pub(super) fn own_node(consul: &Consul) -> Node {
     .into_node()
 }
 
-async fn own_service(consul: &Consul) -> Result<Service, Refusal> {
-    let members = consul.backend.members().await?;
+fn own_service(consul: &Consul, members: &[ClusterMember]) -> Service {
     let own = members.iter().find(|member| member.id == consul.backend.info().member_id);
     let mut service = ServiceDefinition::default();
     (service.id, service.name) = (SERVER_SERVICE.to_owned(), SERVER_SERVICE.to_owned());
     service.port = own.and_then(|own| own.peer_urls.first()).map_or(0, |url| url.port());
     service.meta = BTreeMap::from([("version".to_owned(), EMULATED_VERSION.to_owned())]);
-    Ok(service.to_service(consul.node_name()))
+    service.to_service(consul.node_name())
 }

@@ -1,6 +1,6 @@
 //! Lists the members, and answers the calls that Consul serves by gossip.
 
-use quorate_api::etcd::ClusterMember;
+use quorate_api::etcd::{Backend, ClusterMember};
 use quorate_raft::NodeId;
 use quorate_registry::{Health, Scope};
 use serde_json::{Value, json};
@@ -15,6 +15,11 @@ use crate::http::{Answer, Call, Refusal, Reply};
 /// The states of a member in Consul's gossip.
 const ALIVE: u8 = 1;
 const FAILED: u8 = 4;
+
+/// The default ID of a member's node. It begins with the member's ID, because lists show only that part.
+pub(crate) fn node_id(backend: &Backend, member: NodeId) -> String {
+    uuid(member.0, backend.info().cluster_id.0)
+}
 
 /// A member, with what the catalog knows of it.
 pub(crate) struct Server {
@@ -66,7 +71,7 @@ impl Servers {
                     node.id.clone(),
                     leader.map(|_| check.health == Health::Passing),
                 ),
-                None => (member.name.clone(), uuid(backend.info().cluster_id.0, id.0), None),
+                None => (member.name.clone(), node_id(backend, id), None),
             };
             // Without a leader or an agent, no check follows the member.
             let is_alive = is_passing.unwrap_or_else(|| connected.contains(&id));

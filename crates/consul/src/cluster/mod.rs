@@ -5,5 +5,6 @@ mod node_health;
 pub(crate) mod operator;
 pub(crate) mod snapshot;
 
+pub(crate) use members::node_id;
 pub use node_health::maintain;
 pub(crate) use node_health::{member_of, node_check};

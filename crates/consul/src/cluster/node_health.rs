@@ -88,23 +88,26 @@ async fn follow_members(backend: &Backend, silence_max: Duration) -> Result<(), 
             // A new leader knows nothing yet.
             _ => check.health,
         };
-        let operation = if !members.iter().any(|member| member.id == id) {
+        let operations = if !members.iter().any(|member| member.id == id) {
             tracing::info!(node = node.name, "deregistering the node of a removed member");
-            Operation::Node(Verb::DeleteAt(node.modify_index), node.item.clone())
+            // A new member may have taken over the node meanwhile, and replaced the check.
+            let unchanged =
+                Operation::Check(Verb::DeleteAt(check.modify_index), check.item.clone());
+            vec![unchanged, Operation::Node(Verb::Delete, node.item.clone())]
         } else if health != check.health {
             tracing::warn!(
                 node = node.name,
                 is_alive = health == Health::Passing,
                 "the health of a node changed"
             );
-            Operation::Check(
+            vec![Operation::Check(
                 Verb::SetAt(check.modify_index),
                 node_check(node.name.clone(), id, health),
-            )
+            )]
         } else {
             continue;
         };
-        backend.write(Command::Transaction(vec![operation])).await?.ok();
+        backend.write(Command::Transaction(operations)).await?.ok();
     }
     Ok(())
 }

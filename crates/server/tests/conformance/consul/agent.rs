@@ -149,3 +149,35 @@ async fn the_health_of_a_node_follows_its_member() {
     until("the removal", async || client.status("DELETE", &remove, "").await == 200).await;
     client.until(&format!("catalog/node/{node}"), "", json!(null)).await;
 }
+
+#[tokio::test]
+async fn an_https_check_verifies_the_certificate_unless_it_is_asked_not_to() {
+    let mut agents = Agents::prepare(1, &["--auto-tls"], "");
+    let (client, secure) =
+        (agents.clients[0].clone(), format!("https://127.0.0.1:{}", free_port()));
+    agents
+        .cluster
+        .start_member_with(0, &[format!("--consul-http-addr={},{secure}", client.address)]);
+    agents.until_registered(0).await;
+    for (name, skips, first, last) in
+        [("a", true, "critical", "passing"), ("b", false, "passing", "critical")]
+    {
+        let check = json!({"Name": name, "HTTP": format!("{secure}/v1/status/peers"), "TLSSkipVerify": skips, "Interval": "1s", "Status": first});
+        client.put("agent/check/register", check).await;
+        client.until("agent/checks", &format!("/{name}/Status"), last).await;
+    }
+}
+
+#[tokio::test]
+async fn a_second_member_with_the_same_node_name_is_reported_and_changes_nothing() {
+    let mut agents = Agents::prepare(2, &[], "node_name = \"m0\"");
+    agents.start_member(0);
+    agents.cluster.start_member(1);
+    agents.until_registered(0).await;
+    let node = agents.clients[0].get("catalog/node/m0").await;
+    agents.cluster.stop(1).await;
+    agents.start_member(1);
+    until("the warning", async || agents.cluster.log(1).contains("give each its own node_name"))
+        .await;
+    assert_eq!(agents.clients[0].get("catalog/node/m0").await, node);
+}
