@@ -6,7 +6,8 @@
 //!   with [valid names](Operation::has_valid_names).
 //! - Pass the [`Changes`] of each command to [`Waiters::wake`] and [`Deadlines::note`].
 //! - Store [`Registry::take_flush`] atomically with the position in the log.
-//! - On the leader, propose what [`Deadlines::due`] returns.
+//! - On the leader, propose what [`Deadlines::due`] returns. Wait for the outcome before the next
+//!   call: otherwise repeated expiries can fill a slow log faster than it commits.
 //!
 //! # Design
 //!

@@ -141,10 +141,10 @@ impl Workload for RegistryWorkload {
     fn beside(
         &self,
         machine: &mut Self::Machine,
-        _: BesideEvent<RegistryOperation, RegistryAnswer>,
+        event: BesideEvent<RegistryOperation, RegistryAnswer>,
         moment: &Moment,
     ) -> Vec<BesideAction<RegistryOperation, RegistryAnswer>> {
-        machine::expire(machine, moment)
+        machine::expire(machine, &event, moment)
     }
 
     fn is_spent(&self, machine: &Self::Machine) -> bool {

@@ -9,7 +9,7 @@ use quorate_raft::{EntryId, Millis};
 use quorate_registry::{Changes, Deadlines, Entry, Registry, Row, Scope, Waiters};
 
 use super::{KEYS, Ledger, RegistryOperation, SERVICE};
-use crate::workload::{BesideAction, Moment};
+use crate::workload::{BesideAction, BesideEvent, Moment};
 
 /// The answer to an operation on the registry.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -76,6 +76,7 @@ pub struct RegistryHooks {
     pub(super) ledger: Rc<RefCell<Ledger>>,
     deadlines: Option<Deadlines>,
     expiries: u64,
+    is_expiring: bool,
     queries: Vec<Query>,
     /// Places in `queries`.
     waiters: Waiters<usize>,
@@ -120,9 +121,11 @@ impl Hooks for RegistryHooks {
     }
 }
 
-/// Proposes the end of expired timers while the member leads.
+/// Proposes the end of expired timers while the member leads. As in the server, each proposal waits
+/// for the outcome of the one before.
 pub(super) fn expire(
     machine: &mut Database<RegistryHooks>,
+    event: &BesideEvent<RegistryOperation, RegistryAnswer>,
     moment: &Moment,
 ) -> Vec<BesideAction<RegistryOperation, RegistryAnswer>> {
     let (term, now_ms) = (moment.leads.map(|term| term.0), moment.local.0);
@@ -131,11 +134,15 @@ pub(super) fn expire(
         machine.hooks_and_kv().0.deadlines = deadlines;
     }
     let hooks = machine.hooks_and_kv().0;
-    let Some(deadlines) = &mut hooks.deadlines else { return Vec::new() };
+    hooks.is_expiring &= !matches!(event, BesideEvent::Ended { .. });
+    let Some(deadlines) = hooks.deadlines.as_mut().filter(|_| !hooks.is_expiring) else {
+        return Vec::new();
+    };
     let expiry = deadlines.due(now_ms).map(|command| {
         hooks.expiries += 1;
+        hooks.is_expiring = true;
         BesideAction::Ask { number: hooks.expiries, operation: RegistryOperation::Write(command) }
     });
     let wake = deadlines.next_ms().map(|at_ms| BesideAction::WakeAt(Millis(at_ms)));
-    expiry.into_iter().chain(wake).collect()
+    Vec::from_iter(expiry.or(wake))
 }

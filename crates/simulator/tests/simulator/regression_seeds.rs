@@ -1,7 +1,7 @@
 //! Seeds that once broke a promise, each with the bug that it found. Seeds change their meaning
 //! when the simulator draws something new, so each bug is also kept as a patch under `mutants`.
 
-use quorate_simulator::{KvWorkload, Length, TraceMode, run_seed, run_seed_of};
+use quorate_simulator::{KvWorkload, Length, RegistryWorkload, TraceMode, run_seed, run_seed_of};
 
 /// The seed, the bug, and the patch with which the seed fails again.
 const SEEDS: &[(u64, &str, &str)] = &[
@@ -78,4 +78,11 @@ fn every_mutant_names_its_checker() {
         mutants += 1;
     }
     assert!(mutants >= 6, "there are {mutants}");
+}
+
+/// A leader repeated its expiries without waiting for their outcome, faster than its log committed.
+#[test]
+fn expiries_of_the_registry_do_not_flood_a_slow_log() {
+    let report = run_seed_of(1269, Length::default(), TraceMode::Off, RegistryWorkload::default());
+    assert!(report.violation.is_none(), "{:?}", report.violation);
 }
