@@ -120,7 +120,7 @@ impl Consul {
         match agent::endpoints::reload_files(self).await {
             Ok(()) => tracing::info!("reloaded services and checks"),
             Err(error) => {
-                tracing::error!(%error, "cannot reload services and checks; they stay as they are")
+                tracing::error!(%error, "cannot reload services and checks; they stay as they are");
             }
         }
     }

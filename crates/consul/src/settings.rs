@@ -1,6 +1,7 @@
 //! Reads Consul's configuration files, in HCL or JSON.
 
 use std::collections::BTreeMap;
+use std::fmt::Display;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -52,7 +53,7 @@ pub enum SettingsError {
     },
 }
 
-fn invalid(place: impl ToString, problem: impl ToString) -> SettingsError {
+fn invalid(place: impl Display, problem: impl Display) -> SettingsError {
     SettingsError::Invalid { place: place.to_string(), problem: problem.to_string() }
 }
 

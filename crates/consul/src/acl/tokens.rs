@@ -413,7 +413,7 @@ pub(crate) async fn set_for_agent(call: &Call) -> Answer {
     let Setting { token } = call.decode().await?;
     match &*call.name {
         "default" | "acl_token" => {
-            *call.consul.default_token.lock().unwrap_or_else(PoisonError::into_inner) = token
+            *call.consul.default_token.lock().unwrap_or_else(PoisonError::into_inner) = token;
         }
         name if WITHOUT_EFFECT.contains(&name) => {}
         name => return Err(Refusal::missing(format!("Token {name:?} is unknown"))),

@@ -163,7 +163,7 @@ fn batches(operations: Vec<Operation>) -> Vec<Vec<Operation>> {
         bytes += size;
         match batches.last_mut() {
             Some(batch) if batch.len() < BATCH_MAX && bytes <= BODY_BYTES_MAX => {
-                batch.push(operation)
+                batch.push(operation);
             }
             _ => {
                 batches.push(vec![operation]);

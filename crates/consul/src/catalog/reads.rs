@@ -115,7 +115,7 @@ async fn node_with(call: &Call, arrange: impl FnOnce(Vec<Value>) -> Value) -> An
 pub(crate) async fn services(call: &Call) -> Answer {
     let mut tags = BTreeMap::<String, BTreeSet<String>>::new();
     let mut add = |service: &quorate_registry::Service| {
-        tags.entry(service.name.clone()).or_default().extend(service.tags.clone())
+        tags.entry(service.name.clone()).or_default().extend(service.tags.clone());
     };
     let origin = if call.has("node-meta") || call.has("filter") {
         let render = |instance: &Instance| {

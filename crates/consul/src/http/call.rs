@@ -144,7 +144,7 @@ impl Call {
             match tokio::time::timeout(BODY_PAUSE_MAX, body.frame()).await {
                 Ok(None) => return Ok(bytes.into()),
                 Ok(Some(Ok(frame))) => {
-                    bytes.extend_from_slice(&frame.into_data().unwrap_or_default())
+                    bytes.extend_from_slice(&frame.into_data().unwrap_or_default());
                 }
                 Ok(Some(Err(error))) if error.is::<LengthLimitError>() => return Err(too_large()),
                 _ => return Err(Refusal::bad("The request body is incomplete")),

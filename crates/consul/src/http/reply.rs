@@ -1,5 +1,7 @@
 //! The answers of endpoints.
 
+use std::fmt::Display;
+
 use axum::body::Body;
 use axum::http::{HeaderValue, Response, StatusCode};
 use quorate_api::etcd::BackendError;
@@ -17,24 +19,24 @@ pub(crate) struct Refusal {
 }
 
 impl Refusal {
-    pub(crate) fn new(status: StatusCode, text: impl ToString) -> Self {
+    pub(crate) fn new(status: StatusCode, text: impl Display) -> Self {
         Self { status, text: text.to_string() }
     }
 
-    pub(crate) fn bad(text: impl ToString) -> Self {
+    pub(crate) fn bad(text: impl Display) -> Self {
         Self::new(StatusCode::BAD_REQUEST, text)
     }
 
     /// Status 500, which Consul also uses for many mistakes of clients.
-    pub(crate) fn failed(text: impl ToString) -> Self {
+    pub(crate) fn failed(text: impl Display) -> Self {
         Self::new(StatusCode::INTERNAL_SERVER_ERROR, text)
     }
 
-    pub(crate) fn missing(text: impl ToString) -> Self {
+    pub(crate) fn missing(text: impl Display) -> Self {
         Self::new(StatusCode::NOT_FOUND, text)
     }
 
-    pub(crate) fn forbidden(text: impl ToString) -> Self {
+    pub(crate) fn forbidden(text: impl Display) -> Self {
         Self::new(StatusCode::FORBIDDEN, text)
     }
 
@@ -101,7 +103,7 @@ impl Reply {
     }
 
     /// Adds a header, unless the value has characters that HTTP does not allow.
-    pub(crate) fn header(mut self, name: &'static str, value: impl ToString) -> Self {
+    pub(crate) fn header(mut self, name: &'static str, value: impl Display) -> Self {
         if let Ok(value) = HeaderValue::try_from(value.to_string()) {
             self.response.headers_mut().insert(name, value);
         }
