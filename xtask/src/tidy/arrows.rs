@@ -116,7 +116,7 @@ mod tests {
             what,
             [
                 "`wal` must not depend on `kv` (ARCHITECTURE.md)",
-                "only node, api, raft-node, server may depend on `tokio`"
+                "only node, api, console, consul, raft-node, server may depend on `tokio`"
             ]
         );
     }
