@@ -167,7 +167,9 @@ pub(crate) fn clients(profile: Profile) -> Result<()> {
 /// seed on, then runs the same command lines of etcdctl. All answers must be equal.
 pub(crate) fn differential(profile: Profile, sequences: &str, seed: &str) -> Result<()> {
     let variables = [("QUORATE_SEQUENCES", count(sequences)?), ("QUORATE_SEED", count(seed)?)];
-    with_go("quorate against etcd", || conformance(profile, &["differential::"], &variables))
+    with_go("quorate against etcd", || {
+        conformance(profile, &["differential::", "--skip", "consul::"], &variables)
+    })
 }
 
 /// Sends the same requests to the `consul` in `PATH` and to quorate. All answers must be equal.
