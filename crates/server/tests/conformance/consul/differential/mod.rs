@@ -96,7 +96,9 @@ fn recorded(name: &str) -> (Vec<String>, Vec<String>) {
 /// Describes each answer that differs.
 fn differences(consul: &[String], ours: &[String]) -> Vec<String> {
     assert_eq!(consul.len(), ours.len());
-    let differing = (1..ours.len()).filter(|&line| consul[line] != ours[line]);
+    // Consul's index can stay when the last instance of a service is renamed. Ours must rise.
+    let differing =
+        (1..ours.len()).filter(|&line| consul[line].replace(" did not rise", "") != ours[line]);
     differing
         .map(|line| {
             format!("{}\n  Consul:  {}\n  quorate: {}", ours[line - 1], consul[line], ours[line])

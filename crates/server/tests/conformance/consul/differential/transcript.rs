@@ -77,14 +77,12 @@ impl Transcript {
         if let Some(index) = answer.header("x-consul-index").filter(|_| !is_plain) {
             line.push_str(&self.describe_index(path, index.parse().unwrap(), &body));
         }
-        let mut body = self.without_sessions(body);
-        if let Some((start, rest)) = body.split_once("current modify index ") {
-            body = format!(
-                "{start}current modify index N{}",
-                rest.trim_start_matches(|c: char| "0123456789 !=".contains(c))
-            );
-        }
-        format!("{line} {body}")
+        let body = self.without_sessions(body);
+        // A failed `check-index` quotes both indexes.
+        let parts = body
+            .split("modify index ")
+            .map(|part| part.trim_start_matches(|c| "0123456789 !=".contains(c)));
+        format!("{line} {}", Vec::from_iter(parts).join("modify index N"))
     }
 
     fn without_sessions(&self, text: String) -> String {
