@@ -20,6 +20,9 @@ const PATIENCE_MS: u64 = 4000;
 const POLL_MS: u64 = 50;
 /// Interval at which a member looks whether another one needs the latest format, in milliseconds.
 const FOLLOW_MS: u64 = 1000;
+/// Looks after which a member repeats its unanswered request for the latest format. The others need
+/// up to two to answer.
+const ASK_AGAIN_LOOKS: u32 = 5;
 
 /// Which members have published that they support the latest format.
 #[derive(Debug, Default)]
@@ -28,6 +31,8 @@ struct Support {
     used: u8,
     /// The attributes of this member, if it has not published its support.
     unpublished: Option<MemberAttributes>,
+    /// The attributes of this member, if it has.
+    published: Option<MemberAttributes>,
     /// Another member has published its support.
     is_asked_for: bool,
     /// The names of the members that have not.
@@ -44,7 +49,11 @@ impl Support {
                 machine.has_published(&Publication { attributes, format_level, asks_for_levels })
             });
             if is_published {
-                support.is_asked_for |= id != own;
+                if id == own {
+                    support.published = attributes;
+                } else {
+                    support.is_asked_for = true;
+                }
                 continue;
             }
             let name = attributes.as_ref().map(|attributes| attributes.name.clone());
@@ -78,13 +87,18 @@ pub(super) async fn use_format(gate: &Gate, needed: u8) -> Result<Option<String>
     let deadline = Instant::now() + Duration::from_millis(PATIENCE_MS);
     // What others published before may no longer be true, so it does not count.
     let mut asks_for_levels = true;
+    // A repeated request makes all members look missing for a moment.
+    let mut fewest_missing = Vec::new();
     loop {
         let Support { used, unpublished, missing, .. } = support(gate, false).await?;
         if used >= needed {
             return Ok(None);
         }
+        if fewest_missing.is_empty() || missing.len() <= fewest_missing.len() {
+            fewest_missing = missing;
+        }
         if Instant::now() >= deadline {
-            return Ok(Some(missing.join(", ")));
+            return Ok(Some(fewest_missing.join(", ")));
         }
         if let Some(attributes) = unpublished {
             let format_level = FORMAT_LEVEL;
@@ -102,19 +116,30 @@ pub(super) async fn use_format(gate: &Gate, needed: u8) -> Result<Option<String>
 pub async fn support_latest_format(handle: Handle<KvMachine>, info: Arc<ClusterInfo>) {
     let gate = Gate::new(handle, info);
     let mut pace = interval(Duration::from_millis(FOLLOW_MS));
-    let mut was_unused = false;
+    let (mut was_unused, mut has_asked, mut unanswered) = (false, false, 0);
     loop {
         pace.tick().await;
-        match support(&gate, true).await {
+        let due = match support(&gate, true).await {
             Ok(Support { used: FORMAT_LEVEL.., .. }) => break,
+            // An earlier program on this member may have dropped some levels. So its first answer
+            // asks again: all members must count the same publications.
             Ok(Support { is_asked_for: true, unpublished: Some(attributes), .. }) => {
-                let (format_level, asks_for_levels) = (FORMAT_LEVEL, false);
-                let publication = Publication { attributes, format_level, asks_for_levels };
-                // If this fails, the next look repeats it.
-                let _ = gate.propose(&publication).await;
+                Some((attributes, !has_asked))
+            }
+            // A member that was upgraded after the request knows nothing of it.
+            Ok(Support { published: Some(attributes), .. }) => {
+                unanswered += 1;
+                (unanswered >= ASK_AGAIN_LOOKS).then_some((attributes, true))
             }
             Err(ApiError::Stopped) => return,
-            Ok(_) | Err(_) => {}
+            Ok(_) | Err(_) => None,
+        };
+        if let Some((attributes, asks_for_levels)) = due {
+            let format_level = FORMAT_LEVEL;
+            let publication = Publication { attributes, format_level, asks_for_levels };
+            // If this fails, a later look repeats it.
+            has_asked |= gate.propose(&publication).await.is_ok();
+            unanswered = 0;
         }
         was_unused = true;
     }

@@ -11,11 +11,12 @@ use quorate_raft::{Entry, EntryId, Payload, Persist, RequestId, WriteId};
 use quorate_wal::{Wal, WalConfig};
 
 use crate::cluster::Cluster;
-use crate::cluster::proto::etcdserverpb::MemberUpdateRequest;
+use crate::cluster::proto::etcdserverpb::alarm_request::AlarmAction;
+use crate::cluster::proto::etcdserverpb::{AlarmRequest, AlarmType, MemberUpdateRequest};
 use crate::consistency::Clients;
 use crate::http_client::ask;
 use crate::number;
-use crate::process::free_port;
+use crate::process::{free_port, until};
 
 const MEMBERS: [usize; 3] = [0, 1, 2];
 /// Answers of each member between two steps.
@@ -97,6 +98,29 @@ async fn members_go_back_while_they_serve() {
         replace(&mut cluster, &clients, round, Some(&released)).await;
         judge_silence("way back", &clients);
         clients.finish_and_find_writes(&cluster).await;
+    }
+}
+
+/// The released program drops the request for a later format, so the member must repeat it.
+#[tokio::test]
+#[ignore = "needs the program of an earlier build: cargo xtask upgrade"]
+async fn a_request_during_the_upgrade_succeeds_after_it() {
+    let mut cluster = start(Some(&released())).await;
+    let (action, alarm) = (AlarmAction::Activate.into(), AlarmType::Nospace.into());
+    let request = AlarmRequest { action, member_id: 9, alarm };
+    for member in MEMBERS {
+        assert_eq!(cluster.stop(member).await, Some(0), "{}", cluster.log(member));
+        cluster.install(member, None);
+        cluster.start_member(member);
+        cluster.wait_until_it_serves(member).await;
+        if member == 0 {
+            let error = cluster.maintenance(0).alarm(request).await.expect_err("two are old");
+            assert!(error.message().contains("start or upgrade m"), "{error}");
+        }
+    }
+    until("the alarm", async || cluster.maintenance(0).alarm(request).await.is_ok()).await;
+    for member in MEMBERS {
+        until("the new level", async || format_level(&cluster, member).await > Some(0)).await;
     }
 }
 
