@@ -19,6 +19,10 @@ use crate::node::{Node, RoleState};
 use crate::quorum::is_quorum;
 use crate::types::{EntryId, HardState, NodeId, Term};
 
+/// Terms without a new entry after which a lagging candidate no longer hurries other members. If
+/// disks are slower than the fast failover, each hurried election interrupts the previous one.
+const HURRIED_TERMS_MAX: u64 = 3;
+
 impl Node {
     /// Starts an election now. Does nothing on a leader or on a member that may not campaign; with
     /// lease reads, also while a leader is heard or shortly after a start.
@@ -224,7 +228,9 @@ impl Node {
         // An entry of this term shows that its election is over.
         let has_open_vote = self.hard_state.vote.is_some() && self.log.last_id().term < self.term();
         let is_free = self.leader().is_none() && !has_open_vote;
-        if is_free && !self.is_up_to_date(last) && self.fails_over_fast() {
+        let failed_terms = self.term().0.saturating_sub(self.log.last_id().term.0);
+        let may_hurry = self.fails_over_fast() && failed_terms <= HURRIED_TERMS_MAX;
+        if is_free && !self.is_up_to_date(last) && may_hurry {
             self.hurry_until = self.now.after(self.config.election_timeout.minimum_ms());
             // Other voters may still elect it.
             self.hurry_after(self.config.fast_failover_ms);

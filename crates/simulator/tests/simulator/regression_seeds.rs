@@ -86,3 +86,10 @@ fn expiries_of_the_registry_do_not_flood_a_slow_log() {
     let report = run_seed_of(1269, Length::default(), TraceMode::Off, RegistryWorkload::default());
     assert!(report.violation.is_none(), "{:?}", report.violation);
 }
+
+/// Lagging candidates kept renewing the fast failover, so slow disks never completed an election.
+#[test]
+fn hurried_elections_end_on_slow_disks() {
+    let report = run_seed_of(3902, Length::default(), TraceMode::Off, RegistryWorkload::default());
+    assert!(report.violation.is_none(), "{:?}", report.violation);
+}
