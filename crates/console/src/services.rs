@@ -11,7 +11,7 @@ const OUTPUT_CHARACTERS_MAX: usize = 200;
 
 #[derive(Clone, Debug, Default, Serialize)]
 pub(crate) struct Services {
-    /// The number of services, including those that are not listed.
+    /// The number of all services, also beyond the limit of the list.
     count: usize,
     /// The least healthy first.
     listed: Vec<Service>,

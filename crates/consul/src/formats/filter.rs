@@ -71,7 +71,7 @@ impl Filter {
 }
 
 impl Test {
-    /// On a list of objects, one that passes the test is enough.
+    /// A list of objects matches if any of its objects matches.
     fn holds_at(&self, path: &[String], value: &Value) -> bool {
         match (path, value) {
             ([_, ..], Value::Array(items)) => items.iter().any(|item| self.holds_at(path, item)),

@@ -38,7 +38,7 @@ pub(super) struct Story {
     id: &'static str,
     title: &'static str,
     summary: &'static str,
-    /// The members at the start, and those that join later.
+    /// The number of initial members, and the number of members that join later.
     #[serde(skip)]
     members: (usize, usize),
     /// Prepares the cluster, at full speed.

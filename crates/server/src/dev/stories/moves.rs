@@ -207,7 +207,7 @@ impl Actors {
             };
             let (own, highest) = self.cluster.read(terms);
             self.campaign(member).await;
-            // A member that has missed a term campaigns in one that is already decided.
+            // A member that has missed a term campaigns in a term that is already decided.
             if own == highest {
                 self.cluster.within(ELECTION_PATIENCE, leads).await;
             }
