@@ -24,6 +24,10 @@ impl<K: Copy + Ord, V> Pending<K, V> {
         self.deadlines.push_back((deadline, id));
     }
 
+    pub(crate) fn contains(&self, id: K) -> bool {
+        self.requests.contains_key(&id)
+    }
+
     pub(crate) fn remove(&mut self, id: K) -> Option<V> {
         self.requests.remove(&id)
     }

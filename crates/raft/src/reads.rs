@@ -87,6 +87,21 @@ impl Node {
         self.end_reads([read], ReadOutcome::Failed(failure));
     }
 
+    /// Whether this read was requested and has not ended.
+    pub fn is_read_pending(&self, read: ReadId) -> bool {
+        self.reads.contains(read)
+    }
+
+    /// Sends the request of a pending read to the leader again, since it or its answer may be lost.
+    /// The answer to any copy confirms the read, because all were sent after it began. Does nothing
+    /// on a leader, which repeats its heartbeats by itself.
+    pub fn repeat_read(&mut self, read: ReadId) {
+        let leader = self.leader().filter(|&leader| leader != self.config.id);
+        if let Some(leader) = leader.filter(|_| self.is_read_pending(read)) {
+            self.send(leader, Message::ReadRequest { read });
+        }
+    }
+
     pub(crate) fn handle_read_request(&mut self, from: NodeId, read: ReadId) {
         match &mut self.role {
             RoleState::Leader(leader) if leader.reads.count() < self.config.reads_max => {

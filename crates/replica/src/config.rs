@@ -5,12 +5,12 @@ use quorate_raft::Config;
 /// Settings of a [`Replica`](crate::Replica).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReplicaConfig {
-    /// The core's configuration. [`ReplicaConfig::new`] shortens its `read_timeout_ms` to
-    /// `read_retry_ms`.
+    /// The core's configuration.
     pub raft: Config,
     /// A random number drawn at each start. It distinguishes this run's reads from earlier ones.
     pub boot: u64,
-    /// Milliseconds after which an unanswered read request is sent to the leader again.
+    /// Milliseconds after which an unanswered read request is sent to the leader again. A late
+    /// answer to the earlier request still counts.
     pub read_retry_ms: u64,
     /// Milliseconds after which an unconfirmed read fails.
     pub read_timeout_ms: u64,
@@ -69,15 +69,13 @@ impl Default for FlushConfig {
 impl ReplicaConfig {
     /// Proposals wait for a leader as long as for an outcome. Like etcd, repeats reads every 500
     /// ms.
-    pub fn new(mut raft: Config, boot: u64) -> Self {
+    pub fn new(raft: Config, boot: u64) -> Self {
         const READ_RETRY_MS: u64 = 500;
-        let read_timeout_ms = raft.read_timeout_ms;
-        raft.read_timeout_ms = READ_RETRY_MS.min(read_timeout_ms);
         let leader_wait_ms = if raft.forward_proposals { raft.proposal_timeout_ms } else { 0 };
         Self {
             boot,
-            read_retry_ms: raft.read_timeout_ms,
-            read_timeout_ms,
+            read_retry_ms: READ_RETRY_MS,
+            read_timeout_ms: raft.read_timeout_ms,
             reads_max: raft.reads_max,
             leader_wait_ms,
             held_proposals_max: raft.proposals_max,

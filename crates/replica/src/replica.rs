@@ -29,6 +29,8 @@ pub struct Replica {
     now: Millis,
     reads: Reads,
     core_read_last: ReadId,
+    /// When to repeat each request to the core, oldest first. Some of them may have ended.
+    read_repeats: VecDeque<(Millis, ReadId)>,
     /// Proposals that wait for a leader, with their deadlines.
     held: VecDeque<(Millis, Proposal)>,
     stopping: bool,
@@ -51,6 +53,7 @@ impl Replica {
             config,
             now,
             reads: Reads::default(),
+            read_repeats: VecDeque::new(),
             held: VecDeque::new(),
             stopping: false,
             commit_note: None,
@@ -112,7 +115,8 @@ impl Replica {
         let flush = self.flush_policy.as_ref().and_then(|policy| policy.next_deadline(self.now));
         let note = self.commit_note.as_ref().and_then(CommitNote::next_deadline);
         let start = self.start.as_ref().and_then(Start::next_deadline);
-        let others = [self.reads.next_deadline(), held, flush, note, start];
+        let repeat = self.read_repeats.front().map(|&(due, _)| due);
+        let others = [self.reads.next_deadline(), repeat, held, flush, note, start];
         others.into_iter().flatten().chain(self.node.next_deadline()).min()
     }
 
@@ -177,6 +181,7 @@ impl Replica {
     /// Returns everything that the host must do now.
     pub fn take_effects(&mut self) -> Vec<Effect> {
         self.release_held();
+        self.repeat_reads();
         self.request_reads();
         if let Some(policy) = &self.flush_policy {
             policy.steer(self.now, &mut self.node);
@@ -302,19 +307,37 @@ impl Replica {
             return;
         }
         if self.reads.is_gathering() {
-            let core_read = self.next_core_read();
+            let core_read = self.begin_core_read();
             self.reads.request(core_read);
-            self.node.read(core_read);
         }
         if self.start.as_ref().is_some_and(Start::wants_read) {
-            let core_read = self.next_core_read();
+            let core_read = self.begin_core_read();
             self.start.iter_mut().for_each(|start| start.request(core_read));
-            self.node.read(core_read);
         }
     }
 
-    fn next_core_read(&mut self) -> ReadId {
+    fn begin_core_read(&mut self) -> ReadId {
         self.core_read_last.0 = self.core_read_last.0.wrapping_add(1);
+        self.node.read(self.core_read_last);
+        self.repeat_later(self.core_read_last);
         self.core_read_last
+    }
+
+    /// Repeats the requests that are due, and forgets those that have ended.
+    fn repeat_reads(&mut self) {
+        while let Some((_, read)) = self
+            .read_repeats
+            .pop_front_if(|&mut (due, read)| due <= self.now || !self.node.is_read_pending(read))
+        {
+            self.node.repeat_read(read);
+            self.repeat_later(read);
+        }
+    }
+
+    fn repeat_later(&mut self, read: ReadId) {
+        if self.node.is_read_pending(read) {
+            let due = self.now.after(self.config.read_retry_ms.max(1));
+            self.read_repeats.push_back((due, read));
+        }
     }
 }

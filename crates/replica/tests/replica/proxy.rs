@@ -83,6 +83,8 @@ pub(crate) struct Proxy {
     counts: BTreeMap<Stream, u64>,
     /// Broken links, by direction.
     cut: std::collections::BTreeSet<(NodeId, NodeId)>,
+    /// Milliseconds that every message takes on slow links, by direction.
+    slow: BTreeMap<(NodeId, NodeId), u64>,
 }
 
 impl Proxy {
@@ -94,14 +96,22 @@ impl Proxy {
         self.cut.insert((from, to));
     }
 
+    pub(crate) fn slow(&mut self, from: NodeId, to: NodeId, delay_ms: u64) {
+        self.slow.insert((from, to), delay_ms);
+    }
+
     pub(crate) fn heal(&mut self) {
         self.cut.clear();
+        self.slow.clear();
     }
 
     /// What happens to this message, the next one of its stream.
     pub(crate) fn fate(&mut self, envelope: &Envelope) -> Fate {
         if self.cut.contains(&(envelope.from, envelope.to)) {
             return Fate::Lost;
+        }
+        if let Some(&delay_ms) = self.slow.get(&(envelope.from, envelope.to)) {
+            return Fate::DelayedBy(delay_ms);
         }
         let Some((call, is_reply)) = call(&envelope.message) else { return Fate::DelayedBy(0) };
         let Envelope { from, to, term, .. } = *envelope;

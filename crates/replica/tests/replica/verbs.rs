@@ -58,6 +58,8 @@ pub(crate) enum Verb {
     Append(String),
     /// Breaks a link in one direction.
     Cut { from: u64, to: u64 },
+    /// Delays all messages of a link in one direction.
+    Slow { from: u64, to: u64, ms: u64 },
     /// Breaks all links of a member.
     Isolate { node: u64 },
     /// Repairs all links.
@@ -152,6 +154,7 @@ impl Script {
             Verb::Vote(rule) => host.proxy.add(Call::RequestVote, rule.parse::<Rule>()?),
             Verb::Append(rule) => host.proxy.add(Call::AppendEntries, rule.parse::<Rule>()?),
             Verb::Cut { from, to } => host.proxy.cut(NodeId(*from), NodeId(*to)),
+            Verb::Slow { from, to, ms } => host.proxy.slow(NodeId(*from), NodeId(*to), *ms),
             Verb::Isolate { node } => {
                 let others: Vec<NodeId> = host.members.keys().copied().collect();
                 for other in others {

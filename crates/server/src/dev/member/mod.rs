@@ -28,7 +28,7 @@ const WATCHED_INTERVAL: Duration = Duration::from_millis(50);
 const UNWATCHED_INTERVAL: Duration = Duration::from_millis(500);
 /// Updates that wait for the supervisor. Later ones are dropped, so that the member never waits.
 const UPDATES_WAITING_MAX: usize = 16;
-/// In a story, a repeated read must leave time for the first one: four messages in slow motion.
+/// A story shows no repeated read: one read takes four messages in slow motion.
 const READ_RETRY_MS: u64 = 5000;
 /// The timeout of a stopped election timer: a year.
 const NEVER_MS: u64 = 365 * 24 * 3600 * 1000;
@@ -69,7 +69,6 @@ impl Interposer for Supervisor {
             check_quorum: false,
             sticky_leader: false,
             fast_failover_ms: 0,
-            read_timeout_ms: READ_RETRY_MS,
             ..config.raft
         };
         ReplicaConfig { raft, read_retry_ms: READ_RETRY_MS, ..config }
