@@ -25,11 +25,13 @@ impl<W: Workload> Simulation<W> {
             return;
         }
         let place = self.choose_member();
-        let life = self.members[place].life.as_ref();
-        if life.is_none_or(|life| life.readiness == Readiness::Waiting) {
-            return self.think(client);
-        }
-        let operation = self.workload.draw(&mut self.client_rng);
+        let operation = match self.members[place].life.as_ref().map(|life| life.readiness) {
+            None => return self.think(client),
+            // Without an entry on election, no member becomes ready before a client writes.
+            Some(Readiness::Waiting) if self.awaits_first_write() => self.workload.probe_write(),
+            Some(Readiness::Waiting) => return self.think(client),
+            Some(_) => self.workload.draw(&mut self.client_rng),
+        };
         let id = self.ask(place, operation);
         self.clients[client].waiting_for = Some(id);
         let timeout_ms = self.options.clients.timeout_ms;
@@ -38,6 +40,12 @@ impl<W: Workload> Simulation<W> {
         if self.history.record(id).ended.is_some() {
             self.answered(id);
         }
+    }
+
+    fn awaits_first_write(&self) -> bool {
+        let mut lives = self.members.iter().filter_map(|member| member.life.as_ref());
+        !self.options.raft.entry_on_election
+            && lives.all(|life| life.readiness == Readiness::Waiting)
     }
 
     /// Chooses any member, but mostly the leader if followers do not forward proposals.

@@ -1,7 +1,9 @@
 //! Seeds that once broke a promise, each with the bug that it found. Seeds change their meaning
 //! when the simulator draws something new, so each bug is also kept as a patch under `mutants`.
 
-use quorate_simulator::{KvWorkload, Length, RegistryWorkload, TraceMode, run_seed, run_seed_of};
+use quorate_simulator::{
+    Counter, KvWorkload, Length, RegistryWorkload, TraceMode, run_seed, run_seed_of,
+};
 
 /// The seed, the bug, and the patch with which the seed fails again.
 const SEEDS: &[(u64, &str, &str)] = &[
@@ -92,4 +94,12 @@ fn expiries_of_the_registry_do_not_flood_a_slow_log() {
 fn hurried_elections_end_on_slow_disks() {
     let report = run_seed_of(3902, Length::default(), TraceMode::Off, RegistryWorkload::default());
     assert!(report.violation.is_none(), "{:?}", report.violation);
+}
+
+/// Without an entry on election, members waited for a write, and clients for a ready member.
+#[test]
+fn clients_write_although_members_keep_restarting() {
+    let report = run_seed_of(7197, Length::default(), TraceMode::Off, RegistryWorkload::default());
+    assert!(report.violation.is_none(), "{:?}", report.violation);
+    assert_eq!(report.counters.value(Counter::SeedsCutShort), 0);
 }
