@@ -7,7 +7,7 @@ mod unix;
 use std::fmt::{self, Display, Formatter};
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
-use std::os::fd::AsRawFd;
+use std::os::fd::{AsFd as _, AsRawFd};
 use std::path::Path;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
@@ -64,6 +64,20 @@ impl Listener {
         }
         let address = url.bind_address().ok_or(io::ErrorKind::AddrNotAvailable)?;
         Ok(Self(Port::Tcp(listen(address).await?)))
+    }
+
+    /// Returns another listener on the same socket, for the current runtime. It works also if the
+    /// runtime of this one has ended. The socket closes with its last listener.
+    ///
+    /// # Errors
+    /// Most likely the process has no file descriptors left.
+    pub fn try_clone(&self) -> io::Result<Self> {
+        Ok(Self(match &self.0 {
+            Port::Tcp(listener) => {
+                Port::Tcp(TcpListener::from_std(listener.as_fd().try_clone_to_owned()?.into())?)
+            }
+            Port::Unix(port) => Port::Unix(port.try_clone()?),
+        }))
     }
 
     /// The address, with the port that the system chose if the URL had port 0.

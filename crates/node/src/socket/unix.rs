@@ -7,6 +7,7 @@
 
 use std::fs::{self, File, Metadata, Permissions, TryLockError};
 use std::io::{self, ErrorKind};
+use std::os::fd::AsFd as _;
 use std::os::unix::fs::{FileTypeExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -28,7 +29,7 @@ const LOCK_PAUSE: Duration = Duration::from_millis(20);
 pub(super) struct UnixPort {
     // Dropped first: while the file exists, the socket must accept connections. Otherwise another
     // process would take the file for an abandoned one.
-    file: SocketFile,
+    file: Arc<SocketFile>,
     listener: UnixListener,
 }
 
@@ -43,10 +44,15 @@ impl UnixPort {
             remove_abandoned(path).await?;
             socket.bind(path)?;
         }
-        let file = SocketFile::of(path)?;
+        let file = Arc::new(SocketFile::of(path)?);
         // No client can connect before the call of `listen`.
         fs::set_permissions(path, Permissions::from_mode(OWNER_ALONE))?;
         Ok(Self { file, listener: socket.listen(BACKLOG)? })
+    }
+
+    pub(super) fn try_clone(&self) -> io::Result<Self> {
+        let listener = UnixListener::from_std(self.listener.as_fd().try_clone_to_owned()?.into())?;
+        Ok(Self { file: Arc::clone(&self.file), listener })
     }
 
     pub(super) fn address(&self) -> Address {

@@ -199,6 +199,8 @@ impl Inbound {
 
     /// Accepts connections until the runtime ends.
     pub(super) async fn listen(self: Arc<Self>, PeerListener { listener, tls }: PeerListener) {
+        // The runtime that bound the port may be busy, or end before this one.
+        let listener = listener.try_clone().unwrap_or(listener);
         loop {
             match listener.accept().await {
                 Ok((stream, remote)) => {
