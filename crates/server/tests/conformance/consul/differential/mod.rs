@@ -97,8 +97,11 @@ fn recorded(name: &str) -> (Vec<String>, Vec<String>) {
 fn differences(consul: &[String], ours: &[String]) -> Vec<String> {
     assert_eq!(consul.len(), ours.len());
     // Consul's index can stay when the last instance of a service is renamed. Ours must rise.
-    let differing =
-        (1..ours.len()).filter(|&line| consul[line].replace(" did not rise", "") != ours[line]);
+    let expected = |line: usize| match consul[line - 1].contains("/service/") {
+        true => consul[line].replace(" index did not rise []", " index []"),
+        false => consul[line].clone(),
+    };
+    let differing = (1..ours.len()).filter(|&line| expected(line) != ours[line]);
     differing
         .map(|line| {
             format!("{}\n  Consul:  {}\n  quorate: {}", ours[line - 1], consul[line], ours[line])
