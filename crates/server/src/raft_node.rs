@@ -62,7 +62,8 @@ async fn serve(node: &RaftNode, listener: TcpListener) {
     let (tls, plain, names_users) = (None, true, false);
     let (limit, pings) =
         (ConnectionLimit::of_system(), PingIntervals { plain_min_ms: 0, tls_min_ms: 0 });
-    let accepted = accept(listener.into(), (tls, plain, names_users), limit, pings);
+    let accepted =
+        accept(listener.into(), (tls, plain, names_users), limit, pings, std::future::pending());
     let incoming = ReceiverStream::new(accepted).map(Ok::<_, Infallible>);
     let served = Server::builder().add_routes(node.routes()).serve_with_incoming(incoming);
     tokio::select! {

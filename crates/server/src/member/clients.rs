@@ -23,8 +23,9 @@ use quorate_node::runtime::Handle;
 use quorate_node::socket::Listener;
 use quorate_node::tls::TlsServer;
 use quorate_replica::Readiness;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
+use tokio::time::{Instant, timeout_at};
 use tonic::Status;
 use tonic::codegen::Service as _;
 use tonic::codegen::http::{Request, Response, header};
@@ -41,6 +42,9 @@ const HEADER_BYTES_MAX: u32 = 16 << 20;
 /// Calls of a connection that may wait to be cancelled, after the member was busy or paused. Beyond
 /// that, the connection ends, and with it all its watches.
 const CANCELLED_CALLS_MAX: usize = 100_000;
+/// How long a stopping member waits for the first request of a new connection. A client that has
+/// just connected does not expect the connection to close.
+const FIRST_REQUEST_WAIT_MAX: Duration = Duration::from_millis(250);
 
 /// Prefix of the content type of gRPC requests.
 const GRPC: &[u8] = b"application/grpc";
@@ -175,10 +179,12 @@ impl Front {
         self,
         connection: ClientConnection,
         options: ConnectionOptions,
-        mut stopping: watch::Receiver<bool>,
+        stopping: watch::Receiver<bool>,
     ) {
         let shared = Arc::new((self, connection.info()));
+        let (first_request, opened) = (Notify::new(), Instant::now());
         let service = service_fn(|request: Request<Incoming>| {
+            first_request.notify_one();
             let shared = Arc::clone(&shared);
             // Boxed, because hyper and tokio move the future several times.
             Box::pin(async move {
@@ -190,7 +196,10 @@ impl Front {
         // Scripts look for `X-Consul-Index` in this spelling.
         protocols.http1().title_case_headers(shared.0.consul.is_some());
         let mut serving = pin!(protocols.serve_connection(TokioIo::new(connection), service));
-        let stop = async { drop(stopping.wait_for(|&stop| stop).await) };
+        let stop = async {
+            stopped(stopping).await;
+            let _ = timeout_at(opened + FIRST_REQUEST_WAIT_MAX, first_request.notified()).await;
+        };
         let ended = tokio::select! {
             ended = &mut serving => ended,
             () = stop => {
@@ -246,20 +255,29 @@ pub(super) async fn serve_clients(
     // A port with and without TLS checks host names like a plain one.
     let front = services.front(traffic, !plain);
     let pings = traffic.ping_intervals(options.ping_interval_min_ms);
-    let mut accepted = accept(listener, (tls, plain, names_users), limit, pings);
-    let (mut connections, mut stop) = (JoinSet::new(), stopping.clone());
-    loop {
-        tokio::select! {
-            Some(connection) = accepted.recv() => {
-                connections.spawn(front.clone().serve(connection, options, stopping.clone()));
+    let mut accepted =
+        accept(listener, (tls, plain, names_users), limit, pings, stopped(stopping.clone()));
+    let serve_all = async {
+        let mut connections = JoinSet::new();
+        loop {
+            tokio::select! {
+                Some(connection) = accepted.recv() => {
+                    connections.spawn(front.clone().serve(connection, options, stopping.clone()));
+                }
+                Some(_ended) = connections.join_next() => {}
+                else => return,
             }
-            Some(_ended) = connections.join_next() => {}
-            _ = stop.wait_for(|&stop| stop) => break,
         }
-    }
-    drop(accepted);
-    front.consul.inspect(|consul| consul.stop());
-    while connections.join_next().await.is_some() {}
+    };
+    let end_blocking_queries = async {
+        stopped(stopping.clone()).await;
+        front.consul.as_ref().inspect(|consul| consul.stop());
+    };
+    tokio::join!(serve_all, end_blocking_queries);
+}
+
+async fn stopped(mut stopping: watch::Receiver<bool>) {
+    let _ = stopping.wait_for(|&stop| stop).await;
 }
 
 #[cfg(test)]

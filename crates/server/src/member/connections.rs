@@ -4,7 +4,7 @@
 
 use std::fmt::Display;
 use std::io;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
@@ -114,23 +114,25 @@ pub(crate) struct PingIntervals {
     pub(crate) tls_min_ms: u64,
 }
 
-/// Returns the connections that arrive at the listener, until the receiver is dropped. Connections
-/// beyond the limit are closed at once, so that their clients try another member. If `plain` is set
-/// as well as `tls`, the first byte of a connection decides.
+/// Returns the connections that arrive at the listener, until `stop` ends and all accepted ones are
+/// returned. Connections beyond the limit are closed at once, so that their clients try another
+/// member. If `plain` is set as well as `tls`, the first byte of a connection decides.
 pub(crate) fn accept(
     listener: Listener,
     (tls, plain, names_users): (Option<TlsServer>, bool, bool),
     limit: ConnectionLimit,
     pings: PingIntervals,
+    stop: impl Future<Output = ()> + Send + 'static,
 ) -> mpsc::Receiver<ClientConnection> {
     let (accepted, connections) = mpsc::channel(ACCEPTED_WAITING_MAX);
     let rejections = RateLimit::default();
     let port = Arc::new(Port { tls, plain, names_users, pings, rejections, accepted });
     tokio::spawn(async move {
-        let mut warned = false;
+        let (mut stop, mut warned) = (pin!(stop), false);
         loop {
             let arrived = tokio::select! {
-                () = port.accepted.closed() => return,
+                biased;
+                () = &mut stop => return,
                 arrived = listener.accept() => arrived,
             };
             let (stream, remote) = match arrived {

@@ -1,5 +1,7 @@
 //! Decides what a member does by itself after it has stopped, or failed to start.
 
+use std::time::Duration;
+
 use quorate_disk::{DiskError, RealDisk};
 use quorate_node::runtime::{LogError, MachineError, StopReason};
 use quorate_node::transport::Links;
@@ -8,6 +10,7 @@ use quorate_store::StoreError;
 use quorate_wal::{Damage, Promises, WalError};
 
 use super::data_directory::{DataDirectoryError, LOG_DIRECTORY};
+use super::ports::KeptPorts;
 use super::repair::{OldData, repair};
 use super::{StartError, console, rejoin, space};
 use crate::config::{InitialState, ServerConfig};
@@ -16,11 +19,15 @@ use crate::config::{InitialState, ServerConfig};
 const REPAIRS_MAX: u64 = 3;
 /// Starts in one run of the program, for all reasons together.
 const RESTARTS_MAX: u64 = 100;
+/// How long connections wait for a repair. After that they are refused, so that their clients try
+/// other members.
+const REPAIR_WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// What lasts from one start of the member to the next.
 pub(super) struct Healer {
     pub(super) config: ServerConfig,
     pub(super) links: Links,
+    pub(super) ports: KeptPorts,
     pub(super) repairs: u64,
     restarts: u64,
 }
@@ -88,7 +95,13 @@ impl Problem {
 
 impl Healer {
     pub(super) fn new(config: ServerConfig) -> Self {
-        Self { config, links: Links::default(), repairs: 0, restarts: 0 }
+        Self {
+            config,
+            links: Links::default(),
+            ports: KeptPorts::default(),
+            repairs: 0,
+            restarts: 0,
+        }
     }
 
     /// Removes the reason for the end if it can. Returns whether to start again.
@@ -100,7 +113,10 @@ impl Healer {
         self.config.force_new_cluster = false;
         let cause = ended.as_ref().map_or_else(ToString::to_string, ToString::to_string);
         match problem {
-            Problem::DiskFull => space::wait_for_room(&self.config).await,
+            Problem::DiskFull => {
+                self.ports.close();
+                space::wait_for_room(&self.config).await
+            }
             _ if self.repairs >= REPAIRS_MAX => {
                 tracing::error!(
                     repairs = self.repairs,
@@ -112,32 +128,37 @@ impl Healer {
             _ => {
                 self.repairs += 1;
                 console::note_damage(&cause);
-                self.replace_data(problem, &cause).await
+                let Self { config, links, ports, .. } = self;
+                ports.during(REPAIR_WAIT_MAX, replace_data(config, links, problem, &cause)).await
             }
         }
     }
+}
 
-    async fn replace_data(&mut self, problem: Problem, cause: &str) -> bool {
-        let Self { config, links, .. } = self;
-        let log = config.directories().log_parent.join(LOG_DIRECTORY);
-        let old = match (problem, Promises::read(&RealDisk, &log)) {
-            (Problem::Damage, Ok(promises)) => {
-                return repair(config, links, &promises, cause, OldData::Remove).await;
-            }
-            (Problem::Differs, Ok(promises)) => {
-                return repair(config, links, &promises, cause, OldData::Keep).await;
-            }
-            // The member created this log while the others were down.
-            (_, Ok(promises)) if promises.last.index.0 == 0 => OldData::Remove,
-            // It may be a wrong directory, and the right one may exist.
-            (Problem::Forgotten, _) => return false,
-            (_, Ok(_) | Err(WalError::EndUnknown { .. })) => OldData::Keep,
-            (_, Err(error)) => {
-                tracing::error!(%error, "cannot repair the data of this member");
-                return false;
-            }
-        };
-        config.initial_state = InitialState::Existing;
-        config.auto_rejoin && rejoin::give_up_data(config, links, cause, old).await
-    }
+async fn replace_data(
+    config: &mut ServerConfig,
+    links: &Links,
+    problem: Problem,
+    cause: &str,
+) -> bool {
+    let log = config.directories().log_parent.join(LOG_DIRECTORY);
+    let old = match (problem, Promises::read(&RealDisk, &log)) {
+        (Problem::Damage, Ok(promises)) => {
+            return repair(config, links, &promises, cause, OldData::Remove).await;
+        }
+        (Problem::Differs, Ok(promises)) => {
+            return repair(config, links, &promises, cause, OldData::Keep).await;
+        }
+        // The member created this log while the others were down.
+        (_, Ok(promises)) if promises.last.index.0 == 0 => OldData::Remove,
+        // It may be a wrong directory, and the right one may exist.
+        (Problem::Forgotten, _) => return false,
+        (_, Ok(_) | Err(WalError::EndUnknown { .. })) => OldData::Keep,
+        (_, Err(error)) => {
+            tracing::error!(%error, "cannot repair the data of this member");
+            return false;
+        }
+    };
+    config.initial_state = InitialState::Existing;
+    config.auto_rejoin && rejoin::give_up_data(config, links, cause, old).await
 }

@@ -213,14 +213,14 @@ fn new_runtime() -> io::Result<tokio::runtime::Runtime> {
 
 /// Starts the member and runs it until it stops. Leaves the certificates for peers in `links`.
 fn run_once(
-    Healer { config, links, repairs, .. }: &mut Healer,
+    Healer { config, links, ports, repairs, .. }: &mut Healer,
     signal: impl Future<Output = &'static str>,
 ) -> Result<StopReason, StartError> {
     let (config, runtime, mut damage) = (&*config, new_runtime()?, None);
     let running = runtime.block_on(async {
         let authentication = authentication(&config.auth)?;
         // Bind before writing anything: a member that fails to start must not leave data behind.
-        let bound = Bound::bind(config).await?;
+        let bound = Bound::bind(config, ports).await?;
         let Ports { peers, clients, tls } = bound.secure(config)?;
         let clients = (clients, ConsulApi::prepare(config).await?);
         links.tls = tls;
@@ -248,6 +248,7 @@ fn run_once(
             let reason = tokio::select! {
                 signal = signal => {
                     tracing::info!(signal, "stopping");
+                    ports.close();
                     return Stop::Asked;
                 }
                 reason = handle.failed_read() => reason,

@@ -1,5 +1,8 @@
 //! Binds the ports and Unix sockets of a member, and sets up TLS for the URLs that need it.
 
+use std::pin::pin;
+use std::time::Duration;
+
 use quorate_node::socket::Listener;
 use quorate_node::tls::{TlsClient, TlsServer, with_own_certificate};
 use quorate_node::transport::PeerListener;
@@ -7,6 +10,42 @@ use quorate_node::transport::PeerListener;
 use super::StartError;
 use super::clients::{ClientListener, Traffic};
 use crate::config::{ServerConfig, TlsOptions, TlsSide, Url};
+
+/// Keeps the ports for clients open between two runs of the member. Connections wait in the system's
+/// queue meanwhile, as they do while a member starts.
+#[derive(Default)]
+pub(super) struct KeptPorts(Vec<(Url, Listener)>);
+
+impl KeptPorts {
+    pub(super) fn close(&mut self) {
+        self.0.clear();
+    }
+
+    /// Runs a repair, and closes the ports if it takes longer than `limit`.
+    pub(super) async fn during<T>(
+        &mut self,
+        limit: Duration,
+        repair: impl Future<Output = T>,
+    ) -> T {
+        let mut repair = pin!(repair);
+        if let Ok(result) = tokio::time::timeout(limit, &mut repair).await {
+            return result;
+        }
+        self.close();
+        repair.await
+    }
+
+    /// Returns a listener for this URL, from `earlier` if that has one, and keeps its port.
+    async fn bind(&mut self, earlier: &mut Self, url: &Url) -> Result<Listener, StartError> {
+        let kept = match earlier.0.iter().position(|(known, _)| known == url) {
+            Some(position) => earlier.0.remove(position).1,
+            None => bind(url).await?,
+        };
+        let listener = kept.try_clone()?;
+        self.0.push((url.clone(), kept));
+        Ok(listener)
+    }
+}
 
 /// Bound ports, not yet with TLS.
 pub(super) struct Bound {
@@ -32,7 +71,11 @@ pub(super) struct Ports {
 }
 
 impl Bound {
-    pub(super) async fn bind(config: &ServerConfig) -> Result<Self, StartError> {
+    pub(super) async fn bind(
+        config: &ServerConfig,
+        kept: &mut KeptPorts,
+    ) -> Result<Self, StartError> {
+        let mut earlier = std::mem::take(kept);
         let mut peers = Vec::new();
         for url in &config.listen_peer_urls {
             peers.push((url.clone(), bind(url).await?));
@@ -54,7 +97,12 @@ impl Bound {
                     port.url = if url.is_secure() { url.clone() } else { port.url.clone() };
                     continue;
                 }
-                let (listener, plain) = (bind(url).await?, !url.is_secure());
+                let listener = match traffic {
+                    // A health check should fail at once.
+                    Traffic::Metrics => bind(url).await?,
+                    _ => kept.bind(&mut earlier, url).await?,
+                };
+                let plain = !url.is_secure();
                 clients.push(ClientPort { url: url.clone(), traffic, listener, plain });
             }
         }
@@ -129,4 +177,25 @@ fn server_tls(options: &TlsOptions, urls: &[Url]) -> Result<Option<TlsServer>, S
         }
     }
     Ok(None)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn only_a_long_repair_closes_the_ports() {
+        let (mut ports, url) = (KeptPorts::default(), Url::new("127.0.0.1", 0));
+        let address = ports.bind(&mut KeptPorts::default(), &url).await.unwrap().address().unwrap();
+        let is_open = || std::net::TcpStream::connect(address.to_string()).is_ok();
+        ports.during(Duration::MAX, tokio::task::yield_now()).await;
+        assert!(is_open());
+        let until_closed = async {
+            while is_open() {
+                tokio::task::yield_now().await;
+            }
+        };
+        let closed = ports.during(Duration::ZERO, until_closed);
+        tokio::time::timeout(Duration::from_secs(30), closed).await.expect("the port closes");
+    }
 }

@@ -1,6 +1,7 @@
 //! A steady load of puts, and a check that no acknowledged put is lost, whatever happens to the
 //! cluster meanwhile.
 
+use std::error::Error as _;
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::Mutex;
@@ -97,10 +98,13 @@ pub(crate) async fn load_at(
         puts.spawn(async move {
             // A failed put may or may not have been applied.
             let sent = Instant::now();
-            match client.put(put(format!("{PREFIX}{this:09}"), this.to_string())).await {
+            let request = put(format!("{PREFIX}{this:09}"), this.to_string());
+            let mut result = client.put(request.clone()).await;
+            if result.as_ref().is_err_and(is_unprocessed) {
+                result = client.put(request).await;
+            }
+            match result {
                 Ok(_) => record.note(this),
-                // It was not sent, so a client with several endpoints would use another one.
-                Err(status) if status.message().contains("tcp connect error") => {}
                 Err(status) => record
                     .failed
                     .lock()
@@ -111,6 +115,19 @@ pub(crate) async fn load_at(
     }
     puts.join_all().await;
     number
+}
+
+/// Whether the connection closed before the member took the request. gRPC's own libraries then send
+/// it once more, unseen by the caller (gRFC A6, "transparent retries"); tonic does not.
+pub(crate) fn is_unprocessed(status: &tonic::Status) -> bool {
+    std::iter::successors(status.source(), |&error| error.source()).any(|error| {
+        let is_refused = |error: &h2::Error| {
+            error.reason() == Some(h2::Reason::REFUSED_STREAM)
+                || error.is_go_away() && error.reason() == Some(h2::Reason::NO_ERROR)
+        };
+        error.downcast_ref().is_some_and(hyper::Error::is_canceled)
+            || error.downcast_ref().is_some_and(is_refused)
+    })
 }
 
 /// Checks that every member has every acknowledged put, and that all members have the same keys.

@@ -1,10 +1,17 @@
 //! A member with damaged data repairs it from a peer, and keeps its vote.
 
+use std::cell::Cell;
 use std::fs;
 use std::os::unix::fs::FileExt as _;
+use std::sync::Arc;
+
+use tokio::time::Instant;
 
 use crate::bad_input::{REFUSED, assert_no_panic};
 use crate::cluster::Cluster;
+use crate::cluster::proto::etcdserverpb::RangeRequest;
+use crate::http_client;
+use crate::load::{Record, is_unprocessed, load_at, verify};
 use crate::process::{quorate, run, until};
 
 const FLAGS: &[&str] =
@@ -88,13 +95,56 @@ async fn scrubbing_finds_damage_in_a_running_member() {
         flip(&cluster, 0, part);
         until_repaired(&cluster, 0, repairs).await;
     }
-    let metrics = crate::http_client::get(&cluster.client_address(0), "/metrics").await.body;
+    let metrics = http_client::get(&cluster.client_address(0), "/metrics").await.body;
     assert!(metrics.contains("\nquorate_repairs_total 2\n"));
     let mut status = quorate();
     status.args(["--endpoints", &cluster.client_address(0), "status"]);
     let shown = run(status).await.stdout;
     assert!(shown.contains("repairs since the start: 2"), "{shown}");
     assert_eq!(cluster.status(0).await.expect("it is up").errors, [""; 0], "other tools see none");
+}
+
+/// The member refused connections during its repair.
+#[tokio::test]
+async fn requests_wait_while_their_member_repairs_itself() {
+    let mut cluster = filled().await;
+    // An old value is only on the disk after a restart.
+    cluster.put(0, "key", "newer").await;
+    cluster.stop(0).await;
+    cluster.start_member(0);
+    cluster.wait_until_it_serves(0).await;
+    let request = RangeRequest { key: "key".into(), revision: 2, ..RangeRequest::default() };
+    let old_value = async || cluster.kv(0).range(request.clone()).await;
+    let (record, began) = (Arc::new(Record::default()), Instant::now());
+    let puts = tokio::spawn(load_at(100, vec![cluster.kv(0)], Arc::clone(&record)));
+    let is_done = Cell::new(false);
+    let new_connections = async {
+        while !is_done.get() {
+            assert_eq!(http_client::get(&cluster.client_address(0), "/version").await.status, 200);
+        }
+    };
+    let damage = async {
+        record.wait_for_success_after(began).await;
+        flip(&cluster, 0, "store");
+        let status = old_value().await.expect_err("the value is unreadable");
+        assert_eq!(status.code(), tonic::Code::Unavailable, "etcd's clients repeat such a read");
+        let mut value = old_value().await;
+        if value.as_ref().is_err_and(is_unprocessed) {
+            // tonic had not noticed the end of its connection yet.
+            value = old_value().await;
+        }
+        let value = value.expect("it waits for the repair").into_inner();
+        assert_eq!(value.kvs[0].value, MARK.as_bytes());
+        record.wait_for_success_after(Instant::now()).await;
+        is_done.set(true);
+    };
+    tokio::join!(new_connections, damage);
+    record.stop();
+    puts.await.expect("the load does not panic");
+    assert_eq!(record.failures(&(began..Instant::now())), [""; 0]);
+    until_repaired(&cluster, 0, 1).await;
+    verify(&cluster, &[0, 1, 2], &record).await;
+    assert!(!cluster.log(0).contains("cannot accept"), "{}", cluster.log(0));
 }
 
 /// Each election after the first needs the vote of a member that lost its disk.
