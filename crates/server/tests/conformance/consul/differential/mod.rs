@@ -96,10 +96,14 @@ fn recorded(name: &str) -> (Vec<String>, Vec<String>) {
 /// Describes each answer that differs.
 fn differences(consul: &[String], ours: &[String]) -> Vec<String> {
     assert_eq!(consul.len(), ours.len());
-    // Consul's index can stay when the last instance of a service is renamed. Ours must rise.
-    let expected = |line: usize| match consul[line - 1].contains("/service/") {
-        true => consul[line].replace(" index did not rise []", " index []"),
-        false => consul[line].clone(),
+    // Consul's index stays when an instance of a service is renamed, and falls to 1 when a node is
+    // removed. Ours must rise.
+    let expected = |line: usize| match &consul[line - 1] {
+        request if request.contains("/service/") => consul[line].replace(" did not rise", ""),
+        request if request.contains("catalog/node/") => {
+            consul[line].replace(" did not rise null", " null")
+        }
+        _ => consul[line].clone(),
     };
     let differing = (1..ours.len()).filter(|&line| expected(line) != ours[line]);
     differing
