@@ -47,6 +47,7 @@ pub(crate) fn run() -> Result<()> {
     run::run("cargo", &PACKAGE)?;
     mutants::check(Finder::Simulator)?;
     mutants::check(Finder::Explorer)?;
+    mutants::check(Finder::Test)?;
     run::run("cargo", &["clippy", "--workspace", "--all-targets", "--", "-D", "warnings"])?;
     let mut doc = command("cargo", &["doc", "--workspace", "--no-deps", "--quiet"]);
     run_command(doc.env("RUSTDOCFLAGS", "-D warnings"))?;

@@ -33,6 +33,8 @@ Usage: cargo xtask COMMAND
                              only test that the patches apply and are in the manual
   explorer-mutants [--check | NAME...]
                              the same for the explorer
+  test-mutants [--check | NAME...]
+                             the same for ordinary tests
   long seeds|crash-images|fuzz [--until N]
                              continue a long run until N have passed on the present code
   chaos [--faults NAME,...] [--rounds N | --minutes N] [--election-timeout MS] [--seed S] [--server etcd]
@@ -109,6 +111,8 @@ fn execute(name: &str, options: &[&str]) -> Option<Result<()>> {
         ("mutants", names) => mutants::run(Finder::Simulator, names),
         ("explorer-mutants", ["--check"]) => mutants::check(Finder::Explorer),
         ("explorer-mutants", names) => mutants::run(Finder::Explorer, names),
+        ("test-mutants", ["--check"]) => mutants::check(Finder::Test),
+        ("test-mutants", names) => mutants::run(Finder::Test, names),
         ("long", [name]) => long::run(name, None),
         ("long", [name, "--until", goal]) => long::run(name, Some(goal)),
         ("chaos", _) => suites::chaos(PROFILE, options),

@@ -1,7 +1,8 @@
-//! Checks that the simulator and the explorer detect broken variants of the code ("mutants"). Each
-//! is a small patch that names the checker that must detect it.
+//! Checks that the simulator, the explorer and the tests detect broken variants of the code
+//! ("mutants"). Each is a small patch that names the checker or test that must detect it.
 
 use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
 
@@ -14,6 +15,8 @@ pub(crate) enum Finder {
     Simulator,
     /// The explorer, within the bounds that the patch names.
     Explorer,
+    /// The test that the patch names, for code or effects outside of the simulator.
+    Test,
 }
 
 /// The number of seeds in which the simulator must detect a variant, unless the patch sets another.
@@ -22,9 +25,12 @@ const SEEDS: &str = "2000";
 struct Mutant {
     name: String,
     path: PathBuf,
+    /// The name of the checker or test.
     checker: String,
     /// The command line of the finder.
     arguments: Vec<String>,
+    /// The first file that the patch changes.
+    file: String,
 }
 
 impl Finder {
@@ -32,6 +38,7 @@ impl Finder {
         match self {
             Self::Simulator => "crates/simulator/mutants",
             Self::Explorer => "crates/simulator/explorer-mutants",
+            Self::Test => "crates/server/mutants",
         }
     }
 
@@ -40,6 +47,7 @@ impl Finder {
         match self {
             Self::Simulator => "docs/simulator.md",
             Self::Explorer => "docs/exploration.md",
+            Self::Test => "docs/testing.md",
         }
     }
 }
@@ -50,17 +58,19 @@ fn read(finder: Finder, path: PathBuf) -> Result<Mutant> {
     let value = |name: &str| text.lines().find_map(|line| line.strip_prefix(name)).map(str::trim);
     let required =
         |name: &str| value(name).with_context(|| format!("{}: no line `{name}`", path.display()));
-    let checker = required("Checker:")?.to_owned();
+    let checker = required(if matches!(finder, Finder::Test) { "Test:" } else { "Checker:" })?;
+    let (checker, file) = (checker.to_owned(), required("+++ b/")?.to_owned());
     let arguments = match finder {
         Finder::Simulator => {
             let seeds = value("Seeds:").unwrap_or(SEEDS);
             format!("--count {seeds} {}", value("Arguments:").unwrap_or_default())
         }
         Finder::Explorer => format!("explore {}", required("Explore:")?),
+        Finder::Test => required("Target:")?.to_owned(),
     };
     let arguments = arguments.split_whitespace().map(str::to_owned).collect();
     let name = path.file_stem().unwrap_or_default().to_string_lossy().into_owned();
-    Ok(Mutant { name, path, checker, arguments })
+    Ok(Mutant { name, path, checker, arguments, file })
 }
 
 fn all(finder: Finder) -> Result<Vec<Mutant>> {
@@ -72,7 +82,8 @@ fn all(finder: Finder) -> Result<Vec<Mutant>> {
             mutants.push(read(finder, path)?);
         }
     }
-    mutants.sort_by(|a, b| a.name.cmp(&b.name));
+    // Consecutive patches of one crate need the least building.
+    mutants.sort_by(|a, b| (&a.file, &a.name).cmp(&(&b.file, &b.name)));
     ensure!(!mutants.is_empty(), "{folder} has no patches");
     Ok(mutants)
 }
@@ -145,16 +156,39 @@ pub(crate) fn run(finder: Finder, names: &[&str]) -> Result<()> {
         output("git", &["-C", &tree_name, "reset", "--hard", "--quiet", head.trim()])?;
         apply(&tree, &mutant, &[])?;
         println!("mutant {}: {} must fire", mutant.name, mutant.checker);
-        let mut simulate = command("cargo", &["run", "--quiet", "--release"]);
-        simulate.args(["--package", "quorate-simulator", "--"]).args(&mutant.arguments);
-        simulate.args(["--expect", &mutant.checker]);
-        simulate.current_dir(&tree).envs(QUICK_BUILD);
-        if run_command(simulate.env("CARGO_TARGET_DIR", folder.join("target"))).is_err() {
+        let is_detected = match finder {
+            Finder::Simulator | Finder::Explorer => simulate(&mutant, &folder),
+            Finder::Test => fails_its_test(&mutant, &folder)?,
+        };
+        if !is_detected {
             missed.push(mutant.name);
         }
     }
     ensure!(missed.is_empty(), "not detected: {}", missed.join(", "));
     Ok(())
+}
+
+/// Cargo, in the copy of the repository.
+fn cargo(folder: &Path, arguments: &[&str]) -> Command {
+    let mut cargo = command("cargo", arguments);
+    cargo.current_dir(folder.join("tree")).env("CARGO_TARGET_DIR", folder.join("target"));
+    cargo
+}
+
+fn simulate(mutant: &Mutant, folder: &Path) -> bool {
+    let mut simulate = cargo(folder, &["run", "--quiet", "--release"]);
+    simulate.args(["--package", "quorate-simulator", "--"]).args(&mutant.arguments);
+    run_command(simulate.args(["--expect", &mutant.checker]).envs(QUICK_BUILD)).is_ok()
+}
+
+/// A variant that does not compile fails too, so this looks for the verdict of the test.
+fn fails_its_test(mutant: &Mutant, folder: &Path) -> Result<bool> {
+    let mut test = cargo(folder, &["test"]);
+    test.args(&mutant.arguments).args(["--", "--exact", &mutant.checker]);
+    let ended = test.stderr(Stdio::inherit()).output().context("cannot run cargo")?;
+    let text = String::from_utf8_lossy(&ended.stdout);
+    print!("{text}");
+    Ok(text.contains(&format!("test {} ... FAILED", mutant.checker)))
 }
 
 #[cfg(test)]
@@ -168,6 +202,7 @@ mod tests {
             path: PathBuf::new(),
             checker: "recovery".to_owned(),
             arguments: Vec::new(),
+            file: String::new(),
         };
         let table = |rows: &str| format!("# A\n\n| variant | checker |\n|---|---|\n{rows}\n");
         let (a, b) = ("| `a` | `recovery` |\n", "| `b` | `recovery` |\n");

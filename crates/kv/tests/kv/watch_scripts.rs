@@ -36,7 +36,7 @@ use goldenscript::ArgumentConsumer;
 use quorate_kv::{
     Command, CompactionRequest, DeleteRangeRequest, History, KeyRange, KeyValue, Kv, KvConfig,
     KvEvent, MemoryHistory, PutRequest, RequestOp, Revision, StreamId, TxnRequest, WatchConfig,
-    WatchContent, WatchHub, WatchId, WatchRead, WatchRequest,
+    WatchContent, WatchHub, WatchId, WatchRead, WatchRequest, WatchResponse,
 };
 
 const SCRIPTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/watch_scripts");
@@ -114,6 +114,30 @@ impl Runner {
             is_away: false,
         }
     }
+}
+
+/// With a copy for each, 10,000 watchers of a large value would exhaust the memory (etcd #16839).
+#[test]
+fn watchers_share_one_previous_value() {
+    let mut runner = Runner::new();
+    let put = PutRequest { key: b"a".to_vec(), value: b"1".to_vec(), ..PutRequest::default() };
+    runner.command(&Command::Put(put.clone())).unwrap();
+    for _ in 0..2 {
+        let stream = runner.hub.open_stream(0, 1000).unwrap();
+        let range = KeyRange { key: put.key.clone(), ..KeyRange::default() };
+        let request = WatchRequest { range, previous: true, ..WatchRequest::default() };
+        runner.hub.create(stream, request, runner.kv.revision());
+    }
+    runner.command(&Command::Put(put)).unwrap();
+    while runner.begin().unwrap() {
+        runner.end().unwrap();
+    }
+    let previous = |(_, response): (_, WatchResponse<()>)| match response.content {
+        WatchContent::Events { events, .. } => events[0].previous.clone(),
+        _ => None,
+    };
+    let values: Vec<_> = runner.hub.take_responses().into_iter().filter_map(previous).collect();
+    assert!(matches!(&values[..], [first, second] if Arc::ptr_eq(first, second)), "{values:?}");
 }
 
 fn store(config: KvConfig) -> (Kv, Arc<MemoryHistory>) {
