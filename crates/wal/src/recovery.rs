@@ -149,7 +149,7 @@ pub(crate) fn read_segment(
 ) -> Result<(SegmentHeader, Vec<u8>), WalError> {
     let mut blocks = [0; SEGMENT_HEADER_BYTES];
     file.read_at(0, &mut blocks)?;
-    let header = choose_header(&blocks, path)?;
+    let header = choose_header(file, &blocks, path)?;
     for (offset, block) in (0..).step_by(BLOCK_BYTES).zip(blocks.chunks(BLOCK_BYTES)) {
         if SegmentHeader::parse(block) != ParsedHeader::Whole(header) {
             repairs.push(Repair::HeaderCopy { file: path.to_path_buf(), offset });
@@ -173,8 +173,9 @@ pub(crate) fn read_segment(
 /// The identity in a segment's header.
 pub(crate) fn segment_owner(disk: &dyn Disk, path: &Path) -> Result<Identity, WalError> {
     let mut blocks = [0; SEGMENT_HEADER_BYTES];
-    disk.open(path, OpenOptions::ReadOnly)?.read_at(0, &mut blocks)?;
-    Ok(choose_header(&blocks, path)?.place.identity)
+    let file = disk.open(path, OpenOptions::ReadOnly)?;
+    file.read_at(0, &mut blocks)?;
+    Ok(choose_header(&*file, &blocks, path)?.place.identity)
 }
 
 /// Restores damaged copies of headers from the other copies.
@@ -184,21 +185,27 @@ pub(crate) fn repair(disk: &dyn Disk, repairs: &[Repair]) -> Result<(), WalError
         let file = disk.open(path, OpenOptions::ReadWrite)?;
         let mut blocks = [0; SEGMENT_HEADER_BYTES];
         file.read_at(0, &mut blocks)?;
-        let header = choose_header(&blocks, path)?;
+        let header = choose_header(&*file, &blocks, path)?;
         file.write_durable_at(*offset, &header.encode()[..BLOCK_BYTES])?;
     }
     Ok(())
 }
 
-/// The first intact copy.
-fn choose_header(blocks: &[u8], path: &Path) -> Result<SegmentHeader, WalError> {
-    let mut newer = Vec::new();
+/// The first intact copy that belongs to this file.
+fn choose_header(file: &dyn File, blocks: &[u8], path: &Path) -> Result<SegmentHeader, WalError> {
+    let (mut whole, mut newer) = (Vec::new(), Vec::new());
     for block in blocks.chunks(BLOCK_BYTES) {
         match SegmentHeader::parse(block) {
-            ParsedHeader::Whole(header) => return Ok(header),
+            ParsedHeader::Whole(header) => whole.push(header),
             ParsedHeader::Newer(version) => newer.push(version),
             ParsedHeader::Damaged => {}
         }
+    }
+    match whole[..] {
+        // A misdirected write has left the header of another segment.
+        [first, copy] if first != copy && !fits_batches(file, &first)? => return Ok(copy),
+        [first, ..] => return Ok(first),
+        [] => {}
     }
     let file = path.to_path_buf();
     // No checksum vouches for the version of another format, so the copies must agree.
@@ -208,6 +215,13 @@ fn choose_header(blocks: &[u8], path: &Path) -> Result<SegmentHeader, WalError> 
         }
         _ => WalError::Corrupt { file, offset: 0, why: Damage::Header },
     })
+}
+
+/// Whether the first batch was written under this header. Its checksum covers its place.
+fn fits_batches(file: &dyn File, header: &SegmentHeader) -> Result<bool, WalError> {
+    let mut bytes = vec![0; file.length()?.min(u64::from(u32::MAX)) as usize];
+    file.read_at(0, &mut bytes)?;
+    Ok(BatchDirectory::parse(&bytes, SEGMENT_HEADER_BYTES, HEAD_MAGIC, &header.place).is_some())
 }
 
 fn check_owner(

@@ -2,7 +2,7 @@
 //! when the simulator draws something new, so each bug is also kept as a patch under `mutants`.
 
 use quorate_simulator::{
-    Counter, KvWorkload, Length, RegistryWorkload, TraceMode, run_seed, run_seed_of,
+    Counter, Focus, KvWorkload, Length, RegistryWorkload, TraceMode, run_seed, run_seed_of,
 };
 
 /// The seed, the bug, and the patch with which the seed fails again.
@@ -102,4 +102,12 @@ fn clients_write_although_members_keep_restarting() {
     let report = run_seed_of(7197, Length::default(), TraceMode::Off, RegistryWorkload::default());
     assert!(report.violation.is_none(), "{:?}", report.violation);
     assert_eq!(report.counters.value(Counter::SeedsCutShort), 0);
+}
+
+/// A misdirected write put the header of another segment over the first copy of a header.
+#[test]
+fn a_misdirected_header_is_restored() {
+    let workload = KvWorkload::watched(1).with_leases().focused(Some(Focus::Repairs));
+    let report = run_seed_of(8543, Length::default(), TraceMode::Off, workload);
+    assert!(report.violation.is_none(), "{:?}", report.violation);
 }

@@ -6,10 +6,10 @@ use std::path::{Path, PathBuf};
 
 use quorate_disk::{Disk, MemoryDisk, OpenOptions};
 use quorate_raft::{EntryId, HardState, LogIndex, Persist, Term};
-use quorate_wal::{Damage, Promises, Repair, WalError};
+use quorate_wal::{Damage, Identity, Promises, Repair, Wal, WalError};
 
 use crate::support::{
-    Model, config, create, directory, entry, open, persist, shared, snapshot, vote,
+    IDENTITY, Model, config, create, directory, entry, open, persist, shared, snapshot, vote,
 };
 
 /// Among zeros, one byte in this many is flipped.
@@ -99,6 +99,24 @@ fn a_damaged_copy_of_a_header_is_reported_and_written_anew() {
         assert_eq!(content(&disk, &segment(1)), before);
         let (wal, _) = open(&disk).unwrap();
         assert_eq!(wal.repairs(), []);
+    }
+}
+
+/// Such a copy has a valid checksum. It hid the intact one, and the log was refused.
+#[test]
+fn a_misdirected_write_of_another_header_counts_as_a_damaged_copy() {
+    for offset in [0, 4096] {
+        let (disk, model) = small_log();
+        disk.kill();
+        let (before, other) = (content(&disk, &segment(1)), MemoryDisk::new(0));
+        let identity = Identity { member: IDENTITY.member + 1, ..IDENTITY };
+        Wal::create(shared(&other), directory(), identity, &snapshot(0, 0), config()).unwrap();
+        let file = disk.open(&segment(1), OpenOptions::ReadWrite).unwrap();
+        file.write_durable_at(offset, &content(&other, &segment(1))[..512]).unwrap();
+        let (wal, recovered) = open(&disk).unwrap();
+        model.check(&wal, &recovered);
+        assert_eq!(wal.repairs(), [Repair::HeaderCopy { file: segment(1), offset }]);
+        assert_eq!(content(&disk, &segment(1)), before);
     }
 }
 
