@@ -63,7 +63,7 @@ impl Listener {
             return Ok(Self(Port::Unix(UnixPort::bind(path).await?)));
         }
         let address = url.bind_address().ok_or(io::ErrorKind::AddrNotAvailable)?;
-        Ok(Self(Port::Tcp(listen(address).await?)))
+        Ok(Self(Port::Tcp(listen(address)?)))
     }
 
     /// Returns another listener on the same socket, for the current runtime. It works also if the
@@ -117,24 +117,24 @@ impl From<TcpListener> for Listener {
     }
 }
 
-async fn listen((ip, port): (IpAddr, u16)) -> io::Result<TcpListener> {
-    if ip.is_unspecified() {
-        match listen_on_both(port) {
-            // The system has no IPv6.
-            Err(error) if is_unsupported(&error) => {
-                return TcpListener::bind((Ipv4Addr::UNSPECIFIED, port)).await;
-            }
-            listener => return listener,
-        }
+fn listen((ip, port): (IpAddr, u16)) -> io::Result<TcpListener> {
+    if !ip.is_unspecified() {
+        return listen_at((ip, port).into());
     }
-    TcpListener::bind((ip, port)).await
+    match listen_at((Ipv6Addr::UNSPECIFIED, port).into()) {
+        // The system has no IPv6.
+        Err(error) if is_unsupported(&error) => listen_at((Ipv4Addr::UNSPECIFIED, port).into()),
+        listener => listener,
+    }
 }
 
-fn listen_on_both(port: u16) -> io::Result<TcpListener> {
-    let socket = TcpSocket::new_v6()?;
+fn listen_at(address: SocketAddr) -> io::Result<TcpListener> {
+    let socket = if address.is_ipv6() { TcpSocket::new_v6() } else { TcpSocket::new_v4() }?;
     socket.set_reuseaddr(true)?;
-    set(&socket, libc::IPPROTO_IPV6, libc::IPV6_V6ONLY, 0)?;
-    socket.bind(SocketAddr::from((Ipv6Addr::UNSPECIFIED, port)))?;
+    if address.ip() == Ipv6Addr::UNSPECIFIED {
+        set(&socket, libc::IPPROTO_IPV6, libc::IPV6_V6ONLY, 0)?;
+    }
+    socket.bind(address)?;
     socket.listen(BACKLOG)
 }
 
@@ -163,10 +163,24 @@ mod tests {
 
     use super::*;
 
+    /// Only wildcard addresses had the full backlog; others had tokio's 128.
+    #[cfg(target_os = "linux")]
+    #[tokio::test]
+    async fn hundreds_of_connections_can_wait() {
+        let system_max = std::fs::read_to_string("/proc/sys/net/core/somaxconn").expect("Linux");
+        let count = system_max.trim().parse::<usize>().expect("a number").min(200);
+        let listener = listen((Ipv4Addr::LOCALHOST.into(), 0)).expect("a free port");
+        let address = listener.local_addr().expect("bound");
+        let patience = std::time::Duration::from_secs(10);
+        for _ in 0..count {
+            std::net::TcpStream::connect_timeout(&address, patience).expect("it is queued");
+        }
+    }
+
     #[tokio::test]
     async fn both_wildcards_accept_ipv4_and_ipv6() {
         for wildcard in [IpAddr::from(Ipv4Addr::UNSPECIFIED), Ipv6Addr::UNSPECIFIED.into()] {
-            let listener = listen((wildcard, 0)).await.expect("a free port");
+            let listener = listen((wildcard, 0)).expect("a free port");
             let port = listener.local_addr().expect("bound").port();
             TcpStream::connect((Ipv4Addr::LOCALHOST, port)).await.expect("IPv4");
             if std::net::TcpListener::bind((Ipv6Addr::LOCALHOST, 0)).is_ok() {
