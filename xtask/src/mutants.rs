@@ -107,6 +107,8 @@ fn compare_with_manual(mutants: &[Mutant], manual: &str) -> Result<()> {
     let table = manual.lines().skip_while(|line| !line.starts_with("| variant")).skip(2);
     let rows: Vec<&str> = table.take_while(|line| line.starts_with('|')).collect();
     for Mutant { name, checker, .. } in mutants {
+        // The manual names tests without their modules.
+        let checker = checker.rsplit("::").next().unwrap_or_default();
         let (name, checker) = (format!("| `{name}` |"), format!("| `{checker}` |"));
         let is_listed = rows.iter().any(|row| row.starts_with(&name) && row.contains(&checker));
         ensure!(is_listed, "the table of variants has no row with {name} and {checker}");
