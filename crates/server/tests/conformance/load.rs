@@ -121,12 +121,10 @@ pub(crate) async fn load_at(
 /// it once more, unseen by the caller (gRFC A6, "transparent retries"); tonic does not.
 pub(crate) fn is_unprocessed(status: &tonic::Status) -> bool {
     std::iter::successors(status.source(), |&error| error.source()).any(|error| {
-        let is_refused = |error: &h2::Error| {
-            error.reason() == Some(h2::Reason::REFUSED_STREAM)
-                || error.is_go_away() && error.reason() == Some(h2::Reason::NO_ERROR)
-        };
+        let is_after_goaway =
+            |error: &h2::Error| error.is_go_away() && error.reason() == Some(h2::Reason::NO_ERROR);
         error.downcast_ref().is_some_and(hyper::Error::is_canceled)
-            || error.downcast_ref().is_some_and(is_refused)
+            || error.downcast_ref().is_some_and(is_after_goaway)
     })
 }
 
