@@ -29,7 +29,7 @@ pub struct Replica {
     now: Millis,
     reads: Reads,
     core_read_last: ReadId,
-    /// When to repeat each request to the core, oldest first. Some of them may have ended.
+    /// When to repeat each request to the core, oldest first. Some reads may have finished.
     read_repeats: VecDeque<(Millis, ReadId)>,
     /// Proposals that wait for a leader, with their deadlines.
     held: VecDeque<(Millis, Proposal)>,
@@ -323,7 +323,7 @@ impl Replica {
         self.core_read_last
     }
 
-    /// Repeats the requests that are due, and forgets those that have ended.
+    /// Repeats due read requests, and drops the timers of finished reads.
     fn repeat_reads(&mut self) {
         while let Some((_, read)) = self
             .read_repeats
