@@ -35,7 +35,8 @@ pub struct Ready {
     /// Read these entries from the log, then call `entries_loaded`; without entries if they are
     /// gone.
     pub loads: Vec<Load>,
-    /// Send a snapshot to each of these members, then call `snapshot_sent`.
+    /// Send a snapshot to each of these members, then call `snapshot_sent`. Empty until the last
+    /// `install` is reported as applied.
     pub snapshots: Vec<NodeId>,
     /// Proposals that ended.
     pub proposals: Vec<ProposalEnd>,

@@ -69,7 +69,9 @@ impl Node {
             State::Replicate(_) => false,
         };
         if self.log.term(progress.next.previous()).is_none() {
-            return if progress.removed_by.is_none() { Next::Snapshot } else { Next::Nothing };
+            // Until this member has installed its own snapshot, its state ends before its log.
+            let can_send = progress.removed_by.is_none() && !self.log.is_installing();
+            return if can_send { Next::Snapshot } else { Next::Nothing };
         }
         if progress.paced_until.is_some_and(|until| self.now < until) {
             return Next::Nothing;

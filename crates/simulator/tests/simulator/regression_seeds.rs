@@ -111,3 +111,10 @@ fn a_misdirected_header_is_restored() {
     let report = run_seed_of(8543, Length::default(), TraceMode::Off, workload);
     assert!(report.violation.is_none(), "{:?}", report.violation);
 }
+
+/// A new member led before it had installed its first snapshot, and sent its empty state.
+#[test]
+fn a_leader_installs_its_snapshot_before_it_sends_one() {
+    let report = run_seed_of(15786, Length::default(), TraceMode::Off, KvWorkload::watched(1));
+    assert!(report.violation.is_none(), "{:?}", report.violation);
+}
