@@ -1,5 +1,5 @@
 //! Long runs in numbered batches. A record says how many batches have passed on which code, so a run
-//! continues where the last one stopped, and begins again when the code changes.
+//! continues where the last one stopped. When the code changes, the count begins again.
 
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
@@ -9,6 +9,8 @@ use anyhow::{Context, Result, bail, ensure};
 use crate::run::{command, output, root};
 
 const SEEDS_PER_BATCH: u64 = 250;
+/// The batches of the first 100,000 seeds. A run goes round them once, from any of them.
+const ROUND: u64 = 400;
 /// The options of the simulator, batch by batch in turn.
 const MIXTURES: [&str; 4] = ["--watch --leases", "", "--watch --leases --focus repairs", "--watch"];
 
@@ -35,19 +37,30 @@ const RUNS: [Run; 3] = [
 /// What has passed on one state of the code.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Progress {
+    /// The batch with which this code began.
+    first: u64,
     batches: u64,
     count: u64,
 }
 
 impl Progress {
+    /// Changed code begins at the batch where the old code stopped. A fix thus meets its failure
+    /// first, and then the inputs that have never run.
     fn parse(record: &str, code: &str) -> Option<Self> {
         let value = |name| record.lines().find_map(|line| line.strip_prefix(name));
         let (batches, count) = (value("batches ")?.parse().ok()?, value("passed ")?.parse().ok()?);
-        (value("code ")? == code).then_some(Self { batches, count })
+        let old = Self { first: value("first ")?.parse().ok()?, batches, count };
+        let new = Self { first: old.next_batch() % ROUND, ..Self::default() };
+        Some(if value("code ")? == code { old } else { new })
+    }
+
+    fn next_batch(&self) -> u64 {
+        if self.batches < ROUND { (self.first + self.batches) % ROUND } else { self.batches }
     }
 
     fn record(&self, code: &str) -> String {
-        format!("code {code}\nbatches {}\npassed {}\n", self.batches, self.count)
+        let Self { first, batches, count } = self;
+        format!("code {code}\nfirst {first}\nbatches {batches}\npassed {count}\n")
     }
 }
 
@@ -109,12 +122,12 @@ pub(crate) fn run(name: &str, goal: Option<&str>) -> Result<()> {
     loop {
         let (code, record) =
             (run.code()?, std::fs::read_to_string(run.record()).unwrap_or_default());
-        let Progress { batches, count } = Progress::parse(&record, &code).unwrap_or_default();
-        println!("==> {name}: {count} have passed on this code");
-        if count >= goal {
+        let mut progress = Progress::parse(&record, &code).unwrap_or_default();
+        println!("==> {name}: {} have passed on this code", progress.count);
+        if progress.count >= goal {
             return Ok(());
         }
-        let mut batch = run.batch(batches);
+        let mut batch = run.batch(progress.next_batch());
         let ended = batch.stderr(Stdio::inherit()).output()?;
         let text = String::from_utf8_lossy(&ended.stdout);
         let counted =
@@ -122,14 +135,24 @@ pub(crate) fn run(name: &str, goal: Option<&str>) -> Result<()> {
         let passed: u64 = text.lines().filter_map(counted).sum();
         ensure!(ended.status.success() && passed > 0, "{text}\nto repeat this batch: {batch:?}");
         text.lines().filter(|line| counted(line).is_some()).for_each(|line| println!("{line}"));
-        let progress = Progress { batches: batches + 1, count: count + passed };
+        progress.batches += 1;
+        progress.count += passed;
         std::fs::write(run.record(), progress.record(&code))?;
     }
 }
 
 #[test]
 fn progress_counts_only_for_the_same_code() {
-    let progress = Progress { batches: 2, count: 500 };
-    assert_eq!(Progress::parse(&progress.record("ab"), "ac"), None);
+    let progress = Progress { first: 1, batches: 2, count: 500 };
+    let anew = Progress { first: 3, batches: 0, count: 0 };
+    assert_eq!(Progress::parse(&progress.record("ab"), "ac"), Some(anew));
     assert_eq!(Progress::parse(&progress.record("ab"), "ab"), Some(progress));
+}
+
+#[test]
+fn no_batch_counts_twice() {
+    let next = |batches| Progress { first: 63, batches, count: 0 }.next_batch();
+    let mut batches: Vec<u64> = (0..ROUND + 9).map(next).collect();
+    batches.sort_unstable();
+    assert!(batches.into_iter().eq(0..ROUND + 9));
 }
