@@ -3,24 +3,19 @@
 
 use std::time::Duration;
 
-use bytes::BytesMut;
 use quorate_database::Fingerprint;
 use quorate_kv::Revision;
 use quorate_raft::LogIndex;
-use thiserror::Error;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::AsyncReadExt;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
-use super::dial::{DialError, Dialer};
-use super::frame::{FrameError, read, write_message};
+use super::dial::Dialer;
+use super::exchange::{ExchangeError, receive, send};
 use super::handshake::Purpose;
 use super::inbound::{Inbound, hex};
 use crate::proto as wire;
 use crate::tls::Stream;
-
-/// Maximum bytes of a question or an answer, with room for later fields.
-const MESSAGE_BYTES_MAX: usize = 1024;
 
 /// Which checksums a member should report.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,18 +45,6 @@ pub struct ChecksumRequest {
     pub respond: oneshot::Sender<Checksums>,
 }
 
-#[derive(Debug, Error)]
-pub(super) enum ChecksumError {
-    #[error(transparent)]
-    Dial(#[from] DialError),
-    #[error(transparent)]
-    Frame(#[from] FrameError),
-    #[error("malformed message: {0}")]
-    Malformed(#[from] prost::DecodeError),
-    #[error("{0}")]
-    Socket(#[from] std::io::Error),
-}
-
 /// Passes a request to the dialer's peer.
 pub(super) async fn ask(
     dialer: Dialer,
@@ -87,7 +70,7 @@ pub(super) async fn ask(
 }
 
 /// Answers the question on a peer's connection, or closes it if there is no answer.
-pub(super) async fn answer(mut stream: Stream, inbound: &Inbound) -> Result<(), ChecksumError> {
+pub(super) async fn answer(mut stream: Stream, inbound: &Inbound) -> Result<(), ExchangeError> {
     let patience = Duration::from_millis(inbound.config.handshake_timeout_ms);
     let wire::ChecksumQuestion { index, with_contents } =
         timeout(patience, receive(&mut stream)).await.map_err(std::io::Error::from)??;
@@ -102,30 +85,6 @@ pub(super) async fn answer(mut stream: Stream, inbound: &Inbound) -> Result<(), 
     let Some(Checksums { fingerprint, contents }) = answer else { return Ok(()) };
     let Fingerprint { revision: Revision(revision), digest } = fingerprint;
     send(&mut stream, &wire::Checksums { revision, digest, contents }).await
-}
-
-pub(super) async fn send(
-    stream: &mut Stream,
-    message: &impl prost::Message,
-) -> Result<(), ChecksumError> {
-    let mut buffer = BytesMut::new();
-    write_message(message, MESSAGE_BYTES_MAX, &mut buffer)?;
-    stream.write_all(&buffer).await?;
-    Ok(stream.flush().await?)
-}
-
-pub(super) async fn receive<M: prost::Message + Default>(
-    stream: &mut Stream,
-) -> Result<M, ChecksumError> {
-    let mut buffer = BytesMut::new();
-    loop {
-        if let Some(payload) = read(&mut buffer, MESSAGE_BYTES_MAX)? {
-            return Ok(M::decode(payload)?);
-        }
-        if stream.read_buf(&mut buffer).await? == 0 {
-            return Err(std::io::Error::from(std::io::ErrorKind::UnexpectedEof).into());
-        }
-    }
 }
 
 #[cfg(test)]

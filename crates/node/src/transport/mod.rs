@@ -29,6 +29,7 @@
 mod checksums;
 mod codec;
 mod dial;
+mod exchange;
 mod frame;
 mod handshake;
 mod inbound;

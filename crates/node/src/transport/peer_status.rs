@@ -4,8 +4,8 @@
 use quorate_raft::{LogIndex, Role, Status, Term};
 use tokio::sync::oneshot;
 
-use super::checksums::{receive, send};
 use super::dial::Dialer;
+use super::exchange::{receive, send};
 use super::handshake::Purpose;
 use super::inbound::Inbound;
 use crate::proto as wire;
