@@ -83,7 +83,7 @@ impl Kv {
             Err(ReadError::Refused(error)) => (Err(error), Vec::new()),
             Err(ReadError::History(error)) => return Err(error),
         };
-        self.compact_in_passing(events.len())?;
+        self.compact_in_passing(events.len());
         self.sweep_after(events.len());
         self.ring.shrink(self.config.ring_bytes_max);
         Ok(Applied { result, events })

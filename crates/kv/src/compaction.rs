@@ -101,7 +101,8 @@ impl Kv {
     /// ([`compaction_is_done`](Self::compaction_is_done)).
     ///
     /// # Errors
-    /// Records could not be read; the member must stop.
+    /// Records could not be read, and none was removed. Commands still work, but the member must
+    /// stop soon.
     pub fn compact_step(&mut self) -> Result<bool, HistoryError> {
         let revision = self.compaction.revision;
         if !self.compaction_is_done() {
@@ -135,15 +136,15 @@ impl Kv {
     }
 
     /// Runs a slice if there were enough changes since the last one.
-    pub(crate) fn compact_in_passing(&mut self, changes: usize) -> Result<(), HistoryError> {
+    pub(crate) fn compact_in_passing(&mut self, changes: usize) {
         if self.compaction_is_done() {
-            return Ok(());
+            return;
         }
         self.compaction.earned += changes.max(1) * WALKED_PER_CHANGE;
         if self.compaction.earned >= self.config.compaction_slice_records {
             self.compaction.earned = 0;
-            self.compact_step()?;
+            // The command is complete, and needs no slice. The host's own step reports the failure.
+            let _ = self.compact_step();
         }
-        Ok(())
     }
 }

@@ -15,13 +15,14 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 
 use quorate_disk::{Disk, DiskError, File, Lock, OpenOptions};
 use quorate_kv::Revision;
 
 use crate::error::StoreError;
 use crate::lock;
+use crate::spare::SpareRecords;
 
 const LOCK_NAME: &str = "lock";
 const INCOMING_NAME: &str = "incoming.records";
@@ -39,6 +40,8 @@ pub(crate) struct Directory {
     staged: Mutex<BTreeSet<StateName>>,
     /// Whether the incoming file is being written.
     incoming: AtomicBool,
+    /// For all states in this directory.
+    pub(crate) spare: OnceLock<Box<dyn SpareRecords>>,
     _lock: Box<dyn Lock>,
 }
 
@@ -97,8 +100,9 @@ impl Directory {
             disk.remove(&root.join(name))?;
         }
         let incoming = AtomicBool::new(false);
-        let (current, staged) = (Mutex::new(None), Mutex::default());
-        let directory = Self { disk, root: root.into(), current, staged, incoming, _lock: lock };
+        let (current, staged, spare) = (Mutex::new(None), Mutex::default(), OnceLock::new());
+        let directory =
+            Self { disk, root: root.into(), current, staged, incoming, spare, _lock: lock };
         Ok((Arc::new(directory), listing))
     }
 

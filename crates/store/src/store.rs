@@ -250,17 +250,27 @@ impl Store {
         Ok(record_bytes)
     }
 
-    fn read_records(&self, ids: &[RecordId]) -> Result<Vec<KvEvent>, StoreError> {
+    /// Reads records. Those that the file does not have are `None`.
+    pub(crate) fn find_records(
+        &self,
+        ids: &[RecordId],
+    ) -> Result<Vec<Option<KvEvent>>, StoreError> {
         let keys: Vec<Key> = ids.iter().map(|id| key_from(*id)).collect();
         let mut events = Vec::with_capacity(ids.len());
         self.view()?.records(&keys, |place, row| {
-            let record = row.ok_or(Damage::Missing).and_then(|row| record::decode(ids[place], row));
+            let record = row.map(|row| record::decode(ids[place], row)).transpose();
             let record =
                 record.map_err(|damage| self.engine.corrupt(Part::Record(ids[place]), damage))?;
-            events.push(record.event);
+            events.push(record.map(|record| record.event));
             Ok(())
         })?;
         Ok(events)
+    }
+
+    fn read_records(&self, ids: &[RecordId]) -> Result<Vec<KvEvent>, StoreError> {
+        let missing = |id| self.engine.corrupt(Part::Record(id), Damage::Missing);
+        let found = self.find_records(ids)?.into_iter().zip(ids);
+        found.map(|(event, id)| event.ok_or_else(|| missing(*id))).collect()
     }
 
     fn read_slice(
@@ -308,7 +318,10 @@ fn history_error(at: RecordId, error: &StoreError) -> HistoryError {
 impl History for Store {
     fn read(&self, ids: &[RecordId]) -> Result<Vec<KvEvent>, HistoryError> {
         let at = ids.first().copied().unwrap_or_default();
-        self.read_records(ids).map_err(|error| history_error(at, &error))
+        self.read_records(ids).or_else(|error| {
+            let borrowed = self.directory.spare.get().and_then(|spare| spare.records(ids, &error));
+            borrowed.ok_or_else(|| history_error(at, &error))
+        })
     }
 
     fn slice(

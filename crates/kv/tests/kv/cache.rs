@@ -4,9 +4,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use quorate_kv::{
-    Command, Compare, CompareResult, CompareTarget, DeleteRangeRequest, History, HistoryError,
-    HistoryFailure, KeyRange, Kv, KvConfig, KvEvent, Loader, MemoryHistory, PutRequest,
-    RangeRequest, ReadError, RecordId, RequestOp, Revision, SortOrder, SortTarget, TxnRequest,
+    Command, CompactionRequest, Compare, CompareResult, CompareTarget, DeleteRangeRequest, History,
+    HistoryError, HistoryFailure, KeyRange, Kv, KvConfig, KvEvent, Loader, MemoryHistory,
+    PutRequest, RangeRequest, ReadError, RecordId, RequestOp, Revision, SortOrder, SortTarget,
+    TxnRequest,
 };
 
 use crate::checkpoint::blocks;
@@ -41,6 +42,9 @@ impl History for Counting {
         through: Revision,
         count_max: usize,
     ) -> Result<Vec<(RecordId, KvEvent)>, HistoryError> {
+        if self.fails.load(Ordering::Relaxed) {
+            return Err(HistoryError { at: from, failure: HistoryFailure::Unreadable });
+        }
         self.memory.slice(from, through, count_max)
     }
 }
@@ -254,6 +258,24 @@ fn a_failed_read_stops_the_store() {
     history.fails.store(false, Ordering::Relaxed);
     assert_eq!(kv.apply(&Command::Put(put(0))), Err(error));
     kv.take_flush();
+}
+
+/// A put failed because of the slice of a compaction that it ran in passing.
+#[test]
+fn only_the_step_of_a_compaction_reports_its_failure() {
+    let (mut kv, history) = cold_store(2);
+    apply(
+        &mut kv,
+        &Command::Compact(CompactionRequest { revision: Revision(3), ..Default::default() }),
+    );
+    history.fails.store(true, Ordering::Relaxed);
+    for _ in 0..KvConfig::default().compaction_slice_records {
+        apply(&mut kv, &Command::Put(put(0)));
+    }
+    assert!(kv.compact_step().is_err());
+    history.fails.store(false, Ordering::Relaxed);
+    while kv.compact_step().unwrap() {}
+    assert!(kv.compaction_is_done());
 }
 
 /// The history returns a record of another revision.
