@@ -38,7 +38,8 @@ use quorate_raft::{Configuration, EntryId, RequestId, SnapshotMeta};
 ///   meanwhile, neither the old nor the new one gets `flushed` or `job_done`. The old jobs may end
 ///   before or after that: they write to a state that the log no longer refers to.
 /// - A staged state survives a crash. At a start the log decides which state is current.
-/// - After any error except while receiving a snapshot, the member stops and writes nothing more.
+/// - After any error except while receiving a snapshot, the member stops and writes nothing more. If
+///   a job or `background` finds damaged data, the host may first finish its clients' requests.
 pub trait StateMachine: Sized {
     /// The response to a command.
     type Response;

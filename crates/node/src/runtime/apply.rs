@@ -28,18 +28,21 @@ pub(super) struct ApplyThread<M: HostedMachine> {
     applied: Option<LogIndex>,
     /// Reads with steps left.
     reads: Vec<BoxedRead<M>>,
+    /// Background work has found damage, and is not repeated.
+    has_failed: bool,
 }
 
 impl<M: HostedMachine> ApplyThread<M> {
     pub(super) fn new(shared: Arc<Shared<M>>, machine: M) -> Self {
-        Self { shared, machine: Box::new(Applier::new(machine)), applied: None, reads: Vec::new() }
+        let machine = Box::new(Applier::new(machine));
+        Self { shared, machine, applied: None, reads: Vec::new(), has_failed: false }
     }
 
     pub(super) fn run(mut self) -> Result<(), StopReason> {
         let mut items = Vec::new();
         loop {
             // Do not wait while there are steps left.
-            let busy = self.machine.is_busy() || !self.reads.is_empty();
+            let busy = self.has_background_work() || !self.reads.is_empty();
             let idle = || self.shared.idle_machine.lock().unwrap_or_else(PoisonError::into_inner);
             *idle() = Some(self.machine);
             let taken = self.shared.applies.take(&mut items, busy.then(Instant::now));
@@ -55,11 +58,25 @@ impl<M: HostedMachine> ApplyThread<M> {
                 return Ok(());
             }
             self.step_reads()?;
-            if self.machine.is_busy() {
-                let next = self.machine.background().map_err(StopReason::machine)?;
-                self.carry_out(next);
+            if self.has_background_work() {
+                self.step_background()?;
             }
         }
+    }
+
+    fn has_background_work(&self) -> bool {
+        self.machine.is_busy() && !self.has_failed
+    }
+
+    fn step_background(&mut self) -> Result<(), StopReason> {
+        match self.machine.background() {
+            Ok(next) => self.carry_out(next),
+            Err(error) => {
+                self.has_failed = true;
+                self.shared.store_failed(error.into())?;
+            }
+        }
+        Ok(())
     }
 
     fn handle(&mut self, item: ApplyItem<M>) -> Result<(), StopReason> {

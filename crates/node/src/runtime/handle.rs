@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::Duration;
 
+use quorate_kv::{KeyValue, RecordId};
 use quorate_raft::{
     Configuration, ConfigurationChange, DropReason, ElectionTimeout, Load, Node, NodeId,
     ReadFailure, RoleStatus, Status,
@@ -25,7 +26,8 @@ use super::snapshots::Source;
 use super::{HostedMachine, RuntimeConfig};
 use crate::metrics::RuntimeMetrics;
 use crate::transport::{
-    ChecksumQuestion, ChecksumRequest, Checksums, LeaseMessage, PeerStatus, Transport,
+    ChecksumQuestion, ChecksumRequest, Checksums, LeaseMessage, PeerStatus, RecordsRequest,
+    Transport,
 };
 
 /// A reference to a running member. Cheap to clone. After the member stopped, calls return an error
@@ -67,6 +69,8 @@ pub(super) struct Shared<M: StateMachine> {
     pub(super) lease_messages: OnceLock<mpsc::Sender<(NodeId, LeaseMessage)>>,
     /// Set by [`Handle::checksum_requests`].
     pub(super) checksum_requests: OnceLock<mpsc::Sender<ChecksumRequest>>,
+    /// Set by [`Handle::record_requests`].
+    pub(super) record_requests: OnceLock<mpsc::Sender<RecordsRequest>>,
     /// Set after the start, because the transport is made from a handle, which it keeps.
     pub(super) transport: OnceLock<Weak<dyn Transport>>,
 }
@@ -331,6 +335,25 @@ impl<M: HostedMachine> Handle<M> {
         self.shared.checksum_requests.set(sender).is_ok().then_some(receiver)
     }
 
+    /// Asks a peer for the records of up to 1,024 puts, as [`Handle::ask_checksums`] does for checksums.
+    pub fn ask_records(
+        &self,
+        peer: NodeId,
+        ids: Vec<RecordId>,
+    ) -> oneshot::Receiver<Vec<KeyValue>> {
+        let (respond, answer) = oneshot::channel();
+        if let Some(transport) = self.transport() {
+            transport.ask_records(peer, RecordsRequest { ids, respond });
+        }
+        answer
+    }
+
+    /// Receives the peers' requests for records, as [`Handle::lease_messages`] does its messages.
+    pub fn record_requests(&self, waiting_max: usize) -> Option<mpsc::Receiver<RecordsRequest>> {
+        let (sender, receiver) = mpsc::channel(waiting_max);
+        self.shared.record_requests.set(sender).is_ok().then_some(receiver)
+    }
+
     /// Asks a member for its status, as [`Handle::ask_checksums`] does for checksums.
     pub fn ask_status(&self, member: NodeId) -> oneshot::Receiver<PeerStatus> {
         let ((respond, answer), own) = (oneshot::channel(), self.status());
@@ -370,13 +393,21 @@ impl<M: HostedMachine> Handle<M> {
         self.shared.reinstates.store(reinstates, Ordering::Relaxed);
     }
 
-    /// Waits until old entries or records cannot be read. That usually stops the member at once. While
-    /// this call waits, and after it has returned, only the read fails, and the caller must stop the
-    /// member. So other requests can finish first.
+    /// Waits until old entries or records cannot be read, or a job finds damage in the store. That
+    /// usually stops the member at once. While this call waits, and after it has returned, only that
+    /// work fails, and the caller must stop the member. So other requests can finish first.
     pub async fn failed_read(&self) -> StopReason {
         let mut failed = self.shared.failed_read.subscribe();
         let reason = failed.wait_for(Option::is_some).await.ok().and_then(|it| it.clone());
         reason.expect("the sender lives in `self`")
+    }
+
+    /// Reports a failed read that the member's threads did not see. It ends [`Handle::failed_read`],
+    /// and has the same effect: the caller must stop the member.
+    pub fn report_failed_read(&self, reason: StopReason) {
+        self.shared.failed_read.send_modify(|first| {
+            first.get_or_insert(reason);
+        });
     }
 
     /// The metrics of the member's threads.

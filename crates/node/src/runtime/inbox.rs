@@ -10,8 +10,8 @@ use super::snapshots::{Incoming, Outgoing};
 use super::{Handle, HostedMachine, RuntimeConfig, StopReason};
 use crate::identity::Incarnation;
 use crate::transport::{
-    Admission, ChecksumRequest, Inbox, LeaseMessage, OutgoingSnapshot, PeerStatus, SnapshotOffer,
-    entry_bytes,
+    Admission, ChecksumRequest, Inbox, LeaseMessage, OutgoingSnapshot, PeerStatus, RecordsRequest,
+    SnapshotOffer, entry_bytes,
 };
 
 impl<M: HostedMachine> Inbox for Handle<M> {
@@ -38,6 +38,13 @@ impl<M: HostedMachine> Inbox for Handle<M> {
     /// Dropped beyond the limit, and if [`Handle::checksum_requests`] was not called.
     fn checksums_requested(&self, request: ChecksumRequest) {
         if let Some(inbox) = self.shared.checksum_requests.get() {
+            let _ = inbox.try_send(request);
+        }
+    }
+
+    /// Dropped beyond the limit, and if [`Handle::record_requests`] was not called.
+    fn records_requested(&self, request: RecordsRequest) {
+        if let Some(inbox) = self.shared.record_requests.get() {
             let _ = inbox.try_send(request);
         }
     }

@@ -176,6 +176,7 @@ where
         reinstates: false.into(),
         lease_messages: OnceLock::new(),
         checksum_requests: OnceLock::new(),
+        record_requests: OnceLock::new(),
         transport: OnceLock::new(),
     });
     let handle = Handle { shared: Arc::clone(&shared) };
@@ -302,6 +303,14 @@ impl<M: StateMachine> Shared<M> {
             return Ok(());
         }
         self.failed_read.send(Some(reason.clone())).map_err(|_| reason)
+    }
+
+    /// As `read_failed` if the store is damaged. The log has all entries that the store lacks, so
+    /// commands can go on for a moment.
+    pub(super) fn store_failed(&self, error: MachineError) -> Result<(), StopReason> {
+        let is_damage = matches!(&error, MachineError::Store(cause) if cause.is_corrupt());
+        let reason = StopReason::Machine(error);
+        if is_damage { self.read_failed(reason) } else { Err(reason) }
     }
 
     /// Ends all threads. Keeps the first reason.

@@ -10,7 +10,6 @@ use quorate_replica::{Event, SnapshotReader, SnapshotSink, SnapshotSource};
 
 use super::handle::Shared;
 use super::input::{Input, StagedState};
-use super::running::StopReason;
 use super::{HostedMachine, MachineError};
 use crate::transport::{IncomingSnapshot, OutgoingSnapshot, SnapshotFailed, SnapshotOffer};
 
@@ -40,7 +39,9 @@ pub(super) struct Incoming<M: HostedMachine> {
 impl<M: HostedMachine> Outgoing<M> {
     /// Stops the member: it cannot read its own state.
     fn stop(&self, error: M::Error) -> SnapshotFailed {
-        self.shared.stop(StopReason::machine(error));
+        if let Err(reason) = self.shared.store_failed(error.into()) {
+            self.shared.stop(reason);
+        }
         SnapshotFailed
     }
 }

@@ -11,11 +11,16 @@ use super::input::{ApplyItem, StoreItem};
 use super::running::StopReason;
 
 pub(super) fn run<M: HostedMachine>(shared: &Shared<M>) -> Result<(), StopReason> {
+    let mut has_failed = false;
     shared.jobs.handle_all(|item| {
         match item {
+            StoreItem::Work(_) if has_failed => {}
             StoreItem::Work(StoreWork { job, ticket }) => {
                 let began = Instant::now();
-                job.run().map_err(StopReason::machine)?;
+                if let Err(error) = job.run() {
+                    has_failed = true;
+                    return shared.store_failed(error.into());
+                }
                 let took = began.elapsed();
                 shared.metrics.store_jobs.observe(took.as_secs_f64());
                 let duration_ms = took.as_millis() as u64;

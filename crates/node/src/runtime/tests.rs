@@ -1,5 +1,6 @@
 //! Members on real threads: a group of three in one process, and each reason to stop.
 
+mod damage;
 mod stored;
 
 use std::collections::BTreeMap;
@@ -93,13 +94,13 @@ impl LogWriter for FailingLog {
     }
 }
 
-fn start_one(
+fn parts<M, W>(
     id: u64,
     members: u64,
-    wires: &Wires,
+    machine: M,
     config: RuntimeConfig,
-    writer: impl LogWriter,
-) -> Running<Journal> {
+    writer: W,
+) -> Parts<M, W, MemoryLog> {
     let raft = Config {
         election_timeout: ElectionTimeout::Randomized(100),
         heartbeat_interval_ms: 10,
@@ -107,19 +108,28 @@ fn start_one(
     };
     let configuration = Configuration::of_voters((1..=members).map(NodeId));
     let snapshot = SnapshotMeta { configuration, ..SnapshotMeta::default() };
-    let parts = Parts {
+    Parts {
         replica: ReplicaConfig::new(raft, id),
         recovered: Recovered { snapshot, ..Recovered::default() },
         committed: Configuration::default(),
         incarnation: Incarnation::default(),
-        machine: Journal::default(),
+        machine,
         writer,
         reader: MemoryLog::new(),
         config,
         metrics: RuntimeMetrics::default(),
-    };
+    }
+}
+
+fn start_one(
+    id: u64,
+    members: u64,
+    wires: &Wires,
+    config: RuntimeConfig,
+    writer: impl LogWriter,
+) -> Running<Journal> {
     let wires = wires.clone();
-    start(parts, move |handle| {
+    start(parts(id, members, Journal::default(), config, writer), move |handle| {
         wires.0.lock().expect("as above").insert(NodeId(id), handle.clone());
         Arc::new(wires)
     })

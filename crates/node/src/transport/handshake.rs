@@ -60,13 +60,15 @@ pub(super) enum Purpose {
     Repair,
     /// The sender asks for the receiver's role and position.
     Status,
+    /// One question for records of the receiver's store.
+    Records,
     /// A purpose of a later version.
     Unknown(u32),
 }
 
 impl Purpose {
     /// The number of purposes that this version supports.
-    pub(super) const COUNT: u32 = 8;
+    pub(super) const COUNT: u32 = 9;
 
     fn number(self) -> u32 {
         match self {
@@ -78,6 +80,7 @@ impl Purpose {
             Self::Checksums => 5,
             Self::Repair => 6,
             Self::Status => 7,
+            Self::Records => 8,
             Self::Unknown(number) => number,
         }
     }
@@ -242,6 +245,7 @@ impl Hello {
                 5 => Purpose::Checksums,
                 6 => Purpose::Repair,
                 7 => Purpose::Status,
+                8 => Purpose::Records,
                 number => Purpose::Unknown(number),
             },
             cluster: from.get_u64_le(),

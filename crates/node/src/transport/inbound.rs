@@ -25,7 +25,7 @@ use super::off_runtime::{self, SMALL_BYTES_MAX};
 use super::roster::{self, Roster};
 use super::snapshot::{SnapshotReceiver, send_state};
 use super::{Inbox, Links, PeerIdentity, PeerListener, TransportConfig};
-use super::{checksums, peer_status};
+use super::{checksums, peer_status, records};
 use crate::description::Description;
 use crate::identity::{ClusterId, Incarnation};
 use crate::rate_limit::RateLimit;
@@ -38,6 +38,8 @@ const ACCEPT_PAUSE_MS: u64 = 100;
 const READ_BYTES: usize = 64 << 10;
 /// Peers that may ask for this member's state at a time.
 const REPAIRS_MAX: usize = 4;
+/// Questions for records that are answered at once. Each holds its records in memory.
+const RECORD_QUESTIONS_MAX: usize = 4;
 /// Senders whose last refusal is remembered, so that a retry is not logged again.
 const REPORTED_MAX: usize = 256;
 
@@ -50,6 +52,7 @@ pub(super) struct Inbound {
     rejections: RateLimit,
     connections: Semaphore,
     repairs: Semaphore,
+    record_questions: Semaphore,
     /// The version of the latest configuration known to be committed.
     committed: AtomicU64,
     senders: Mutex<Senders>,
@@ -147,6 +150,7 @@ impl Inbound {
         Arc::new(Self {
             connections: Semaphore::new(config.inbound_connections_max),
             repairs: Semaphore::new(REPAIRS_MAX),
+            record_questions: Semaphore::new(RECORD_QUESTIONS_MAX),
             snapshots: SnapshotReceiver::new(&config, identity.member, Arc::clone(&inbox)),
             config,
             links,
@@ -265,6 +269,7 @@ impl Inbound {
                 Err(error) => tracing::warn!(%remote, %error, "cannot receive the member list"),
             },
             Purpose::Repair => self.serve_repair(stream, hello.sender).await,
+            Purpose::Records => self.serve_records(stream, hello.sender).await,
             Purpose::Status => peer_status::answer(stream, &self).await,
             Purpose::Checksums => {
                 if let Err(error) = checksums::answer(stream, &self).await {
@@ -286,6 +291,13 @@ impl Inbound {
             Ok(false) => {}
             Ok(true) => tracing::info!(%peer, "sent the state to a peer that repairs its data"),
             Err(error) => tracing::warn!(%peer, %error, "cannot send the state to peer"),
+        }
+    }
+
+    async fn serve_records(&self, stream: Stream, sender: NodeId) {
+        let Ok(_permit) = self.record_questions.try_acquire() else { return };
+        if let Err(error) = records::answer(stream, self).await {
+            tracing::debug!(peer = %hex(sender), %error, "cannot send records");
         }
     }
 

@@ -40,6 +40,7 @@ mod outbound;
 mod peer_status;
 mod peers;
 mod queue;
+mod records;
 mod roster;
 mod snapshot;
 #[cfg(test)]
@@ -63,6 +64,7 @@ use peers::Peers;
 pub(crate) use queue::entry_bytes;
 // Requests to the leader about leases share the connections of Raft's messages.
 pub use quorate_kv::{LeaseAnswer, LeaseMessage, LeaseRefusal, LeaseRequest};
+pub use records::RecordsRequest;
 pub use roster::{Roster, RosterError, ask_roster};
 pub use snapshot::{
     Admission, IncomingSnapshot, OutgoingSnapshot, PeerState, SnapshotFailed, SnapshotOffer,
@@ -121,6 +123,9 @@ pub trait Transport: Send + Sync + 'static {
     /// Asks a peer for its status. Drops the request as [`Transport::ask_checksums`] does.
     fn ask_status(&self, _peer: NodeId, _respond: oneshot::Sender<PeerStatus>) {}
 
+    /// Asks a peer for records. Drops the request as [`Transport::ask_checksums`] does.
+    fn ask_records(&self, _peer: NodeId, _request: RecordsRequest) {}
+
     /// Cancels all snapshots being sent, without reporting their outcome.
     fn stop_snapshots(&self) {}
 }
@@ -135,6 +140,9 @@ pub trait Inbox: Send + Sync + 'static {
 
     /// A peer asks for the checksums of this member's data. Must not block.
     fn checksums_requested(&self, _request: ChecksumRequest) {}
+
+    /// A peer asks for records of this member's store. Must not block.
+    fn records_requested(&self, _request: RecordsRequest) {}
 
     /// A peer asks for this member's status. Must not block.
     fn status_requested(&self) -> Option<PeerStatus> {
@@ -419,6 +427,10 @@ impl Transport for PeerTransport {
     fn ask_status(&self, peer: NodeId, respond: oneshot::Sender<PeerStatus>) {
         self.peers
             .ask(peer, handshake::Purpose::Status, |dialer| peer_status::ask(dialer, respond));
+    }
+
+    fn ask_records(&self, peer: NodeId, request: RecordsRequest) {
+        self.peers.ask(peer, handshake::Purpose::Records, |dialer| records::ask(dialer, request));
     }
 
     fn stop_snapshots(&self) {

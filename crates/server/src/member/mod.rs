@@ -29,6 +29,7 @@ mod restore;
 mod scrub;
 mod signals;
 mod space;
+mod spare;
 mod traces;
 
 use std::cell::Cell;
@@ -242,6 +243,10 @@ fn run_once(
         let (running, leases) =
             start_member(config, data, &known, (peers, links.clone()), &metrics)?;
         let handle = running.handle().clone();
+        tokio::spawn(spare::lend(handle.clone()));
+        if config.auto_repair {
+            tokio::spawn(spare::borrow(handle.clone()));
+        }
         let outvoted = until_outvoted(handle.clone(), Arc::new(info.clone()));
         let scrubber = Scrubber { handle: handle.clone(), log, identity, links: links.clone() };
         let stop = async {
@@ -256,6 +261,8 @@ fn run_once(
                 () = outvoted, if config.auto_repair => StopReason::Differs,
             };
             tracing::error!(%reason, "stopping, because the data of this member is unusable");
+            // Further damage must not end the current requests.
+            handle.report_failed_read(reason.clone());
             damage = Some(reason);
             Stop::ForRepair
         };

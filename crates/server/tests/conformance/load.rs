@@ -119,7 +119,7 @@ pub(crate) async fn load_at(
 
 /// Whether the connection closed before the member took the request. gRPC's own libraries then send
 /// it once more, unseen by the caller (gRFC A6, "transparent retries"); tonic does not.
-pub(crate) fn is_unprocessed(status: &tonic::Status) -> bool {
+fn is_unprocessed(status: &tonic::Status) -> bool {
     std::iter::successors(status.source(), |&error| error.source()).any(|error| {
         let is_after_goaway =
             |error: &h2::Error| error.is_go_away() && error.reason() == Some(h2::Reason::NO_ERROR);

@@ -6,12 +6,16 @@ use std::os::unix::fs::FileExt as _;
 use std::sync::Arc;
 
 use tokio::time::Instant;
+use tonic::transport::Channel;
 
 use crate::bad_input::{REFUSED, assert_no_panic};
-use crate::cluster::Cluster;
-use crate::cluster::proto::etcdserverpb::RangeRequest;
+use crate::cluster::proto::etcdserverpb::kv_client::KvClient;
+use crate::cluster::proto::etcdserverpb::request_op::Request;
+use crate::cluster::proto::etcdserverpb::response_op::Response;
+use crate::cluster::proto::etcdserverpb::{CompactionRequest, RangeRequest, RequestOp, TxnRequest};
+use crate::cluster::{Cluster, put};
 use crate::http_client;
-use crate::load::{Record, is_unprocessed, load_at, verify};
+use crate::load::{Record, load_at, verify};
 use crate::process::{quorate, run, until};
 
 const FLAGS: &[&str] =
@@ -104,17 +108,15 @@ async fn scrubbing_finds_damage_in_a_running_member() {
     assert_eq!(cluster.status(0).await.expect("it is up").errors, [""; 0], "other tools see none");
 }
 
-/// The member refused connections during its repair.
-#[tokio::test]
-async fn requests_wait_while_their_member_repairs_itself() {
+/// Damages an old value of a member under load, and runs `find`. No request may fail until the member
+/// has repaired itself.
+async fn find_damage_under_load(find: impl AsyncFnOnce(KvClient<Channel>)) {
     let mut cluster = filled().await;
     // An old value is only on the disk after a restart.
     cluster.put(0, "key", "newer").await;
     cluster.stop(0).await;
     cluster.start_member(0);
     cluster.wait_until_it_serves(0).await;
-    let request = RangeRequest { key: "key".into(), revision: 2, ..RangeRequest::default() };
-    let old_value = async || cluster.kv(0).range(request.clone()).await;
     let (record, began) = (Arc::new(Record::default()), Instant::now());
     let puts = tokio::spawn(load_at(100, vec![cluster.kv(0)], Arc::clone(&record)));
     let is_done = Cell::new(false);
@@ -126,15 +128,8 @@ async fn requests_wait_while_their_member_repairs_itself() {
     let damage = async {
         record.wait_for_success_after(began).await;
         flip(&cluster, 0, "store");
-        let status = old_value().await.expect_err("the value is unreadable");
-        assert_eq!(status.code(), tonic::Code::Unavailable, "etcd's clients repeat such a read");
-        let mut value = old_value().await;
-        if value.as_ref().is_err_and(is_unprocessed) {
-            // tonic had not noticed the end of its connection yet.
-            value = old_value().await;
-        }
-        let value = value.expect("it waits for the repair").into_inner();
-        assert_eq!(value.kvs[0].value, MARK.as_bytes());
+        find(cluster.kv(0)).await;
+        until("the repair", async || cluster.log(0).contains(REPAIRED)).await;
         record.wait_for_success_after(Instant::now()).await;
         is_done.set(true);
     };
@@ -145,6 +140,45 @@ async fn requests_wait_while_their_member_repairs_itself() {
     until_repaired(&cluster, 0, 1).await;
     verify(&cluster, &[0, 1, 2], &record).await;
     assert!(!cluster.log(0).contains("cannot accept"), "{}", cluster.log(0));
+}
+
+fn old_value() -> RangeRequest {
+    RangeRequest { key: "key".into(), revision: 2, ..RangeRequest::default() }
+}
+
+/// The read failed, and the member refused connections during its repair.
+#[tokio::test]
+async fn a_read_that_finds_damage_gets_the_value_of_a_peer() {
+    find_damage_under_load(async |mut kv| {
+        let read = kv.range(old_value()).await.expect("a peer has it").into_inner();
+        assert_eq!((&*read.kvs[0].value, read.kvs[0].mod_revision), (MARK.as_bytes(), 2));
+    })
+    .await;
+}
+
+/// The member stopped at once, and the outcome of all its writes was unknown.
+#[tokio::test]
+async fn a_write_that_finds_damage_gets_the_value_of_a_peer() {
+    find_damage_under_load(async |mut kv| {
+        let requests = [
+            Request::RequestPut(put("other".into(), "value".into())),
+            Request::RequestRange(old_value()),
+        ];
+        let success = requests.map(|request| RequestOp { request: Some(request) }).into();
+        let txn = kv.txn(TxnRequest { success, ..TxnRequest::default() }).await;
+        let response = txn.expect("a peer has it").into_inner().responses.remove(1).response;
+        let Some(Response::ResponseRange(read)) = response else { panic!("{response:?}") };
+        assert_eq!(read.kvs[0].value, MARK.as_bytes());
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_compaction_that_finds_damage_fails_no_request() {
+    find_damage_under_load(async |mut kv| {
+        kv.compact(CompactionRequest { revision: 600, physical: false }).await.expect("accepted");
+    })
+    .await;
 }
 
 /// Each election after the first needs the vote of a member that lost its disk.

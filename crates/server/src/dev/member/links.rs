@@ -5,7 +5,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use quorate_node::transport::{
-    ChecksumRequest, LeaseMessage, OutgoingSnapshot, PeerStatus, PeerTransport, Transport,
+    ChecksumRequest, LeaseMessage, OutgoingSnapshot, PeerStatus, PeerTransport, RecordsRequest,
+    Transport,
 };
 use quorate_raft::{AppendResult, Configuration, Envelope, Message, NodeId};
 use tokio::sync::{Notify, oneshot, watch};
@@ -188,6 +189,12 @@ impl Transport for FaultyLinks {
     fn ask_status(&self, peer: NodeId, respond: oneshot::Sender<PeerStatus>) {
         if self.reaches(peer) {
             self.peers.ask_status(peer, respond);
+        }
+    }
+
+    fn ask_records(&self, peer: NodeId, request: RecordsRequest) {
+        if self.reaches(peer) {
+            self.peers.ask_records(peer, request);
         }
     }
 
