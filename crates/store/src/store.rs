@@ -250,7 +250,7 @@ impl Store {
         Ok(record_bytes)
     }
 
-    /// Reads records. Those that the file does not have are `None`.
+    /// Reads records. A record that the file does not have is `None`.
     pub(crate) fn find_records(
         &self,
         ids: &[RecordId],
