@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, bail, ensure};
 
-use crate::run::{command, output, root};
+use crate::run::{command, root};
 
 const SEEDS_PER_BATCH: u64 = 250;
 /// The batches of the first 100,000 seeds. A run goes round them once, from any of them.
@@ -102,7 +102,10 @@ impl Run {
         let files = String::from_utf8(list.output()?.stdout)?;
         let mut files: Vec<&str> = files.lines().collect();
         files.sort_unstable();
-        text += &output("git", &[&["hash-object"], &files[..]].concat())?;
+        for file in files {
+            let source = std::fs::read(root().join(file)).context(file.to_owned())?;
+            text.extend(code_lines(&String::from_utf8_lossy(&source)));
+        }
         // FNV-1a, because the hasher of std may change.
         let mix = |hash: u64, byte| (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01B3);
         Ok(format!("{:016x}", text.bytes().fold(0xCBF2_9CE4_8422_2325, mix)))
@@ -111,6 +114,11 @@ impl Run {
     fn record(&self) -> PathBuf {
         root().join(format!("xtask/passed/{}.txt", self.name))
     }
+}
+
+/// Omits lines that are comments, so that rewording one does not discard hours of runs.
+fn code_lines(source: &str) -> impl Iterator<Item = &str> {
+    source.split_inclusive('\n').filter(|line| !line.trim_start().starts_with("//"))
 }
 
 /// Runs batches until `goal` items have passed on the present code.
@@ -155,4 +163,10 @@ fn no_batch_counts_twice() {
     let mut batches: Vec<u64> = (0..ROUND + 9).map(next).collect();
     batches.sort_unstable();
     assert!(batches.into_iter().eq(0..ROUND + 9));
+}
+
+#[test]
+fn only_comments_are_no_code() {
+    let source = "//! a\nfn b() {\n    // c\n    d(\"//\"); // e\n}\n";
+    assert_eq!(String::from_iter(code_lines(source)), "fn b() {\n    d(\"//\"); // e\n}\n");
 }
