@@ -9,7 +9,7 @@ use quorate_api::machine::KvMachine;
 use quorate_kv::{KeyValue, KvEvent, RecordId};
 use quorate_node::runtime::{Handle, StopReason};
 use quorate_node::transport::RecordsRequest;
-use quorate_store::{SpareRecords, StoreError};
+use quorate_store::{SpareRecords, Store, StoreError};
 use tokio::sync::mpsc;
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::timeout;
@@ -84,14 +84,14 @@ async fn own_records(handle: &Handle<KvMachine>, ids: Vec<RecordId>) -> Option<V
         Some((recent.collect::<Vec<_>>(), Arc::clone(machine.store())))
     };
     let (recent, store) = handle.read_local(look).await.ok()??;
-    let read = move || {
-        let record = |(id, recent): (RecordId, Option<KvEvent>)| match recent
-            .or_else(|| store.lend(&[id]).ok()??.pop())?
-        {
-            KvEvent::Put(record) => Some(Arc::unwrap_or_clone(record)),
-            KvEvent::Delete { .. } => None,
-        };
-        recent.into_iter().map(record).collect()
-    };
+    let read = move || recent.into_iter().map(|(id, recent)| value(&store, id, recent)).collect();
     spawn_blocking(read).await.ok()?
+}
+
+/// The record of a put, from the disk unless it is `recent`.
+fn value(store: &Store, id: RecordId, recent: Option<KvEvent>) -> Option<KeyValue> {
+    match recent.or_else(|| store.lend(&[id]).ok()??.pop())? {
+        KvEvent::Put(record) => Some(Arc::unwrap_or_clone(record)),
+        KvEvent::Delete { .. } => None,
+    }
 }
