@@ -99,6 +99,8 @@ impl Directory {
         for name in &listing.leftovers {
             disk.remove(&root.join(name))?;
         }
+        // A process that was killed may have named a state without making the name durable.
+        disk.sync_directory(root)?;
         let incoming = AtomicBool::new(false);
         let (current, staged, spare) = (Mutex::new(None), Mutex::default(), OnceLock::new());
         let directory =

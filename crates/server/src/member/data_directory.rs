@@ -302,6 +302,12 @@ impl DataDirectory {
         let log_directory = directories.log_parent.join(LOG_DIRECTORY);
         if Self::find_log(directories)? {
             restrict_access(&[&log_directory, &directories.data.join(STORE_DIRECTORY)]);
+            // A process that was killed may have named the log or the store without a sync.
+            for parent in [directories.log_parent, directories.data] {
+                if disk.exists(parent)? {
+                    disk.sync_directory(parent)?;
+                }
+            }
             let (log, recovered) =
                 Wal::open(disk, &log_directory, cluster, member, WalConfig::default())?;
             for repair in log.repairs() {

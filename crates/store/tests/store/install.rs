@@ -306,3 +306,30 @@ fn a_state_that_waits_to_be_discarded_keeps_its_name() {
     drop(member);
     Member::start(&disk, last, last).unwrap().check(&Model::new(&log));
 }
+
+/// A start used a state whose name a killed process had not synced, and a power failure much later
+/// removed it.
+#[test]
+fn a_start_makes_the_name_of_its_state_durable() {
+    let log = log(29, 30);
+    let last = log.len() as u64;
+    let chunks = chunks(sender(&log).stored.snapshot().unwrap());
+    let mut unreported = 0;
+    for operations in 0.. {
+        let disk = MemoryDisk::new(11);
+        let member = receiver(&disk, &log);
+        let mut writer = member.stored.home().receive().unwrap();
+        chunks.iter().for_each(|chunk| writer.write(&chunk.bytes).unwrap());
+        disk.cut_power_after(operations);
+        if writer.finish().is_ok() {
+            break;
+        }
+        drop(member);
+        disk.kill();
+        let applied = Member::start(&disk, 0, last).unwrap().applied;
+        unreported += u32::from(applied == last);
+        disk.crash_keeping(&mut |_| false);
+        assert_eq!(Member::start(&disk, 0, last).unwrap().applied, applied, "after {operations}");
+    }
+    assert!(unreported > 0, "no kill came between the rename and the sync");
+}
