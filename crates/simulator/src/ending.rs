@@ -158,7 +158,12 @@ impl<W: Workload> Simulation<W> {
             patience_ms += 6 * (raft.snapshot_retry_ms + raft.snapshot_timeout_ms + flush_ms);
             entry_ms += 6 * 10;
         }
-        patience_ms + self.checkers.committed() as u64 * entry_ms
+        let committed = self.checkers.committed() as u64;
+        let lives = self.members.iter().filter_map(|member| member.life.as_ref());
+        let last = lives.map(|life| life.replica().status().last.index.0).max().unwrap_or(0);
+        // Probes and expiries that time out behind a backlog are repeated, and may take two thirds
+        // of the throughput.
+        patience_ms + (committed + 3 * last.saturating_sub(committed)) * entry_ms
     }
 
     fn heal(&mut self) {

@@ -118,3 +118,11 @@ fn a_leader_installs_its_snapshot_before_it_sends_one() {
     let report = run_seed_of(15786, Length::default(), TraceMode::Off, KvWorkload::watched(1));
     assert!(report.violation.is_none(), "{:?}", report.violation);
 }
+
+/// The simulator gave up on a cluster that was still committing its backlog, an entry per heartbeat.
+#[test]
+fn a_healed_cluster_has_time_for_its_backlog() {
+    let workload = KvWorkload::watched(1).with_leases().focused(Some(Focus::Repairs));
+    let report = run_seed_of(83674, Length::default(), TraceMode::Off, workload);
+    assert!(report.violation.is_none(), "{:?}", report.violation);
+}
