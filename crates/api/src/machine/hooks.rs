@@ -104,12 +104,12 @@ impl Hooks for ServerHooks {
     fn applied(
         &mut self,
         stored: &mut StoredKv,
-        _: EntryId,
+        entry: EntryId,
         command: &Command,
         applied: &quorate_kv::Applied,
     ) {
         if let Ok(response) = &applied.result {
-            self.leases.applied(stored.kv(), command, response);
+            self.leases.applied(entry.term.0, stored.kv(), command, response);
         }
         self.changes.count(&applied.events);
         // This must come before the command's response: a client that starts a watch after the

@@ -63,8 +63,8 @@ impl LeaseClock {
         self.nearer.notify_one();
     }
 
-    /// Updates the deadlines after a command was applied to `kv`.
-    pub(super) fn applied(&self, kv: &Kv, command: &Command, response: &Response) {
+    /// Updates the deadlines after a command of this term was applied to `kv`.
+    pub(super) fn applied(&self, term: u64, kv: &Kv, command: &Command, response: &Response) {
         let (Command::LeaseGrant(_) | Command::LeaseRevoke(_) | Command::LeaseExpire(_)) = command
         else {
             // Most commands need no lock.
@@ -72,7 +72,7 @@ impl LeaseClock {
         };
         let mut deadlines = self.deadlines();
         let before = deadlines.next_deadline();
-        let has_ended = deadlines.applied(kv, command, response, self.now_ms());
+        let has_ended = deadlines.applied_in(term, kv, command, response, self.now_ms());
         let is_nearer = deadlines.next_deadline() != before;
         drop(deadlines);
         if has_ended {

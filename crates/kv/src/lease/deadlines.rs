@@ -38,6 +38,8 @@ pub struct LeaseDeadlines {
     queue: BTreeSet<(u64, LeaseId)>,
     /// The index of the last grant that is counted.
     last_grant: u64,
+    /// The time from which the leases of earlier terms count.
+    from_ms: u64,
 }
 
 #[derive(Debug)]
@@ -89,7 +91,7 @@ impl LeaseDeadlines {
         };
         let leases: BTreeMap<LeaseId, Timed> = leases.into_iter().map(timed).collect();
         let queue = leases.iter().map(|(lease, timed)| (timed.deadline_ms, *lease)).collect();
-        *self = LeaseDeadlines { term: Some(term), leases, queue, last_grant: 0 };
+        *self = LeaseDeadlines { term: Some(term), leases, queue, last_grant: 0, from_ms };
     }
 
     /// Stops counting, because this member no longer leads.
@@ -248,6 +250,21 @@ impl LeaseDeadlines {
             }
             _ => false,
         }
+    }
+
+    /// As [`applied`](Self::applied), for the entry of this term. A new leader may apply grants of
+    /// earlier terms only after it has begun to count. Their leases get the allowance too.
+    pub fn applied_in(
+        &mut self,
+        term: u64,
+        kv: &Kv,
+        command: &Command,
+        response: &Response,
+        now_ms: u64,
+    ) -> bool {
+        let is_earlier = self.term.is_some_and(|own| term < own);
+        let from_ms = if is_earlier { now_ms.max(self.from_ms) } else { now_ms };
+        self.applied(kv, command, response, from_ms)
     }
 
     fn end_missing(&mut self, kv: &Kv, leases: &[LeaseId]) {

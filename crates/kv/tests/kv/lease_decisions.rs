@@ -41,6 +41,20 @@ fn leases_are_counted_only_while_the_member_leads() {
     assert_eq!(deadlines.term(), None);
 }
 
+/// A grant that a restarted leader replayed got no allowance (seed 87025 of the simulator).
+#[test]
+fn a_grant_of_an_earlier_term_gets_the_allowance() {
+    for (term, deadline_ms) in [(2, 3000), (3, 2100)] {
+        let mut kv = Kv::new(KvConfig::default(), Arc::new(MemoryHistory::default()));
+        let mut deadlines = LeaseDeadlines::default();
+        deadlines.lead_state(&kv, 3, 0, 1000);
+        let grant = Command::LeaseGrant(LeaseGrantRequest { lease: LEASE, ttl_seconds: 2 });
+        let response = kv.apply_in(term, 1, &grant).unwrap().result.unwrap();
+        deadlines.applied_in(term, &kv, &grant, &response, 100);
+        assert_eq!(deadlines.next_deadline(), Some(deadline_ms));
+    }
+}
+
 #[test]
 fn leases_end_in_batches() {
     let mut deadlines = leading(&[1, 2, 3]);

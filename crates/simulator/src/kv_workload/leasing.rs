@@ -139,7 +139,7 @@ impl Leasing {
     ) {
         if let Some(response) = response {
             lock(&self.ledger).note(kv, entry, command, self.moment().simulated_ms);
-            self.deadlines.applied(kv, command, response, self.now_ms());
+            self.deadlines.applied_in(entry.term.0, kv, command, response, self.now_ms());
         }
     }
 

@@ -126,3 +126,11 @@ fn a_healed_cluster_has_time_for_its_backlog() {
     let report = run_seed_of(83674, Length::default(), TraceMode::Off, workload);
     assert!(report.violation.is_none(), "{:?}", report.violation);
 }
+
+/// A restarted leader replayed a grant after it had begun to count, and gave it no allowance.
+#[test]
+fn a_replayed_lease_keeps_its_time() {
+    let workload = KvWorkload::watched(1).with_leases();
+    let report = run_seed_of(87025, Length::default(), TraceMode::Off, workload);
+    assert!(report.violation.is_none(), "{:?}", report.violation);
+}
