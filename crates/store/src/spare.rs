@@ -8,7 +8,7 @@ use crate::store::Store;
 
 /// Provides records that a store cannot read. See [`Store::set_spare`].
 pub trait SpareRecords: Send + Sync {
-    /// Returns the records at these IDs, in this order, or `None` if one is not to be had. The
+    /// Returns the records at these IDs, in this order, or `None` if one is unavailable. The
     /// reading thread waits for it, so it needs a timeout.
     ///
     /// `cause` is why the store failed. The host must still stop the member: later flushes may fail.
@@ -17,7 +17,7 @@ pub trait SpareRecords: Send + Sync {
 
 impl Store {
     /// Makes [`History::read`](quorate_kv::History::read) ask `spare` if it fails, in this store and
-    /// in those that replace it. Slices still fail, because a peer may have compacted more. Only
+    /// in its successors. Slices still fail, because a peer may have compacted more. Only
     /// the first call has an effect.
     ///
     /// `spare` must not own the store, or the directory stays locked.
