@@ -136,6 +136,16 @@ mod tests {
     }
 
     #[test]
+    fn fuzz_records_of_peers() {
+        let record = [10, 1, b'k', 16, 5, 24, 2, 32, 9, 42, 1, b'v'].to_vec();
+        quorate_fuzz::fuzz(1, &[encode_question(&[ID, ID]).encode_to_vec(), record], |input| {
+            let ids = wire::RecordsQuestion::decode(input).ok().and_then(|it| decode_question(&it));
+            let record = wire::Record::decode(input).map(|it| decode_record(ID, it));
+            ids.is_some() | record.is_ok()
+        });
+    }
+
+    #[test]
     fn earlier_versions_are_not_asked() {
         assert!(!Accepted { latest: 0, purposes: 8 }.supports(Purpose::Records));
     }
