@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_database::backup::{Backup, BackupError, ClusterInfo, Member};
+use quorate_node::runtime::{Handle, StopReason};
 use quorate_store::Store;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::task::spawn_blocking;
@@ -66,15 +67,31 @@ impl Backups {
         let members = members.to_wire().into_iter().map(member).collect();
         let (sender, receiver) = mpsc::channel(WAITING_MAX);
         let cluster = ClusterInfo { members, version };
-        spawn_blocking(move || {
+        let (handle, messages) = (gate.handle().clone(), sender.clone());
+        tokio::spawn(async move {
             let _permit = permit;
-            if let Err(error) = send(&store, cluster, &sender) {
-                tracing::warn!(%error, "the backup failed");
+            if let Ok(Err(error)) = spawn_blocking(move || send(&store, cluster, &messages)).await {
                 // The client may have gone.
-                let _ = sender.blocking_send(Err(Status::internal(error.to_string())));
+                let _ = sender.send(Err(failure(&handle, error).await)).await;
             }
         });
         Ok(Box::pin(ReceiverStream::new(receiver)))
+    }
+}
+
+/// Reports damage to the host. etcd's client repeats an unavailable backup without a limit, so that
+/// code needs a repair to follow.
+async fn failure(handle: &Handle<KvMachine>, error: BackupError) -> Status {
+    tracing::warn!(%error, "the backup failed");
+    let cause = match &error {
+        BackupError::Store(cause) if cause.is_corrupt() => cause.clone(),
+        _ => return Status::internal(error.to_string()),
+    };
+    match handle.report_damage(StopReason::Machine(cause.into())).await {
+        true => Status::unavailable(format!("{error}; the member repairs its data: try again")),
+        false => {
+            Status::internal(format!("{error}; this member's data is damaged: ask another member"))
+        }
     }
 }
 

@@ -6,6 +6,7 @@ mod records;
 
 use std::io;
 use std::net::SocketAddr;
+use std::os::fd::AsFd as _;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -45,6 +46,17 @@ impl DnsPort {
     pub async fn bind(address: SocketAddr) -> io::Result<Self> {
         let tcp = TcpListener::bind(address).await?;
         Ok(Self { udp: Arc::new(UdpSocket::bind(tcp.local_addr()?).await?), tcp })
+    }
+
+    /// Returns the same ports for the current runtime, also if the runtime of these has ended. The
+    /// ports close with their last copy.
+    ///
+    /// # Errors
+    /// Most likely the process has no file descriptors left.
+    pub fn try_clone(&self) -> io::Result<Self> {
+        let udp = UdpSocket::from_std(self.udp.as_fd().try_clone_to_owned()?.into())?;
+        let tcp = TcpListener::from_std(self.tcp.as_fd().try_clone_to_owned()?.into())?;
+        Ok(Self { udp: Arc::new(udp), tcp })
     }
 
     /// Answers queries until it is dropped.

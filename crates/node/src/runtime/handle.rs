@@ -17,6 +17,7 @@ use tokio::runtime;
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 
 use super::callers::Callers;
+use super::damage::DamageReport;
 use super::input::{ApplyItem, CommandTimes, Input, LogItem, Reader, StoreItem};
 use super::mailbox::{Mailbox, Refused};
 use super::query::{BoxedRead, LongRead, Query};
@@ -71,6 +72,8 @@ pub(super) struct Shared<M: StateMachine> {
     pub(super) checksum_requests: OnceLock<mpsc::Sender<ChecksumRequest>>,
     /// Set by [`Handle::record_requests`].
     pub(super) record_requests: OnceLock<mpsc::Sender<RecordsRequest>>,
+    /// Set by [`Handle::damage_reports`].
+    pub(super) damage_reports: OnceLock<mpsc::Sender<DamageReport>>,
     /// Set after the start, because the transport is made from a handle, which it keeps.
     pub(super) transport: OnceLock<Weak<dyn Transport>>,
 }

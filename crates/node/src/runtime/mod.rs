@@ -28,6 +28,7 @@ mod apply;
 mod callers;
 mod clock;
 mod consensus;
+mod damage;
 mod handle;
 mod inbox;
 mod input;
@@ -43,6 +44,7 @@ mod store;
 mod tests;
 
 pub use clock::Clock;
+pub use damage::DamageReport;
 pub use handle::{Handle, ProposeError, ReadError};
 pub use input::CommandTimes;
 pub use log::{LogError, LogReader, LogWriter};

@@ -177,6 +177,7 @@ where
         lease_messages: OnceLock::new(),
         checksum_requests: OnceLock::new(),
         record_requests: OnceLock::new(),
+        damage_reports: OnceLock::new(),
         transport: OnceLock::new(),
     });
     let handle = Handle { shared: Arc::clone(&shared) };

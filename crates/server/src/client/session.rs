@@ -111,7 +111,7 @@ impl Client {
     }
 
     /// Waits before all members are tried again.
-    pub(super) async fn pause(&self) {
+    pub(crate) async fn pause(&self) {
         sleep(Duration::from_millis(self.config.watch_retry_ms)).await;
     }
 }

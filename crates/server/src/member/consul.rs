@@ -10,6 +10,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::JoinSet;
 
 use super::StartError;
+use super::ports::KeptPorts;
 use crate::config::{ServerConfig, Url};
 
 /// A node is critical after this many election timeouts without an answer to the leader. That ends
@@ -21,15 +22,13 @@ pub(super) struct ConsulApi(Option<(Prepared, Vec<DnsPort>)>);
 
 impl ConsulApi {
     /// Reads the settings and binds the ports. Writes nothing.
-    pub(super) async fn prepare(config: &ServerConfig) -> Result<Self, StartError> {
+    pub(super) async fn prepare(
+        config: &ServerConfig,
+        kept: &mut KeptPorts,
+    ) -> Result<Self, StartError> {
         let Some(options) = &config.consul else { return Ok(Self(None)) };
         let prepared = Prepared::load(&options.sources, &config.data_directory)?;
-        let mut ports = Vec::new();
-        for &address in &options.dns_addresses {
-            let port = DnsPort::bind(address).await;
-            ports.push(port.map_err(|error| StartError::ListenDns { address, error })?);
-        }
-        Ok(Self(Some((prepared, ports))))
+        Ok(Self(Some((prepared, kept.bind_dns(&options.dns_addresses).await?))))
     }
 
     /// Starts its tasks. The leader's duties run also while the API is off on this member.

@@ -223,7 +223,7 @@ fn run_once(
         // Bind before writing anything: a member that fails to start must not leave data behind.
         let bound = Bound::bind(config, ports).await?;
         let Ports { peers, clients, tls } = bound.secure(config)?;
-        let clients = (clients, ConsulApi::prepare(config).await?);
+        let clients = (clients, ConsulApi::prepare(config, ports).await?);
         links.tls = tls;
         let (data, known) = open_data(config, &peers, links).await?;
         warn_if_not_listening(config);
@@ -244,11 +244,12 @@ fn run_once(
             start_member(config, data, &known, (peers, links.clone()), &metrics)?;
         let handle = running.handle().clone();
         tokio::spawn(spare::lend(handle.clone()));
+        let scrubber = Scrubber { handle: handle.clone(), log, identity, links: links.clone() };
         if config.auto_repair {
             tokio::spawn(spare::borrow(handle.clone()));
+            tokio::spawn(scrubber.clone().judge_reports());
         }
         let outvoted = until_outvoted(handle.clone(), Arc::new(info.clone()));
-        let scrubber = Scrubber { handle: handle.clone(), log, identity, links: links.clone() };
         let stop = async {
             let reason = tokio::select! {
                 signal = signal => {

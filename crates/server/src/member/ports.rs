@@ -1,8 +1,10 @@
 //! Binds the ports and Unix sockets of a member, and sets up TLS for the URLs that need it.
 
+use std::net::SocketAddr;
 use std::pin::pin;
 use std::time::Duration;
 
+use quorate_consul::DnsPort;
 use quorate_node::socket::Listener;
 use quorate_node::tls::{TlsClient, TlsServer, with_own_certificate};
 use quorate_node::transport::PeerListener;
@@ -11,14 +13,17 @@ use super::StartError;
 use super::clients::{ClientListener, Traffic};
 use crate::config::{ServerConfig, TlsOptions, TlsSide, Url};
 
-/// Keeps the ports for clients open between two runs of the member. Connections wait in the system's
-/// queue meanwhile, as they do while a member starts.
+/// Keeps the ports for clients open between two runs of the member. Connections and DNS queries wait
+/// in the system's queues meanwhile, as they do while a member starts.
 #[derive(Default)]
-pub(super) struct KeptPorts(Vec<(Url, Listener)>);
+pub(super) struct KeptPorts {
+    clients: Vec<(Url, Listener)>,
+    dns: Vec<DnsPort>,
+}
 
 impl KeptPorts {
     pub(super) fn close(&mut self) {
-        self.0.clear();
+        *self = Self::default();
     }
 
     /// Runs a repair, and closes the ports if it takes longer than `limit`.
@@ -36,14 +41,30 @@ impl KeptPorts {
     }
 
     /// Returns a listener for this URL, from `earlier` if that has one, and keeps its port.
-    async fn bind(&mut self, earlier: &mut Self, url: &Url) -> Result<Listener, StartError> {
-        let kept = match earlier.0.iter().position(|(known, _)| known == url) {
-            Some(position) => earlier.0.remove(position).1,
+    async fn bind(
+        &mut self,
+        earlier: &mut Vec<(Url, Listener)>,
+        url: &Url,
+    ) -> Result<Listener, StartError> {
+        let kept = match earlier.iter().position(|(known, _)| known == url) {
+            Some(position) => earlier.remove(position).1,
             None => bind(url).await?,
         };
         let listener = kept.try_clone()?;
-        self.0.push((url.clone(), kept));
+        self.clients.push((url.clone(), kept));
         Ok(listener)
+    }
+
+    /// Returns the ports for DNS, and keeps them. Each call must have the same addresses.
+    pub(super) async fn bind_dns(
+        &mut self,
+        addresses: &[SocketAddr],
+    ) -> Result<Vec<DnsPort>, StartError> {
+        for &address in &addresses[self.dns.len()..] {
+            let port = DnsPort::bind(address).await;
+            self.dns.push(port.map_err(|error| StartError::ListenDns { address, error })?);
+        }
+        Ok(self.dns.iter().map(DnsPort::try_clone).collect::<Result<_, _>>()?)
     }
 }
 
@@ -75,7 +96,7 @@ impl Bound {
         config: &ServerConfig,
         kept: &mut KeptPorts,
     ) -> Result<Self, StartError> {
-        let mut earlier = std::mem::take(kept);
+        let mut earlier = std::mem::take(&mut kept.clients);
         let mut peers = Vec::new();
         for url in &config.listen_peer_urls {
             peers.push((url.clone(), bind(url).await?));
@@ -186,7 +207,7 @@ mod tests {
     #[tokio::test]
     async fn only_a_long_repair_closes_the_ports() {
         let (mut ports, url) = (KeptPorts::default(), Url::new("127.0.0.1", 0));
-        let address = ports.bind(&mut KeptPorts::default(), &url).await.unwrap().address().unwrap();
+        let address = ports.bind(&mut Vec::new(), &url).await.unwrap().address().unwrap();
         let is_open = || std::net::TcpStream::connect(address.to_string()).is_ok();
         ports.during(Duration::MAX, tokio::task::yield_now()).await;
         assert!(is_open());

@@ -1,7 +1,7 @@
 //! Rereads log and store in the background, to find damage while the other copies are intact.
 //!
 //! Damage stops the member for its repair. So a pass runs only while the cluster can serve without
-//! this member, and all peers can send their state.
+//! this member, and all peers can send their state. The same holds for damage that a backup finds.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -27,6 +27,7 @@ const STEP_ITEMS: usize = 64;
 /// The time before the first pass, and before a pass that could not finish is repeated.
 const DELAY_MAX: Duration = Duration::from_secs(600);
 
+#[derive(Clone)]
 pub(super) struct Scrubber {
     pub(super) handle: Handle<KvMachine>,
     pub(super) log: WalReader,
@@ -59,8 +60,23 @@ impl Scrubber {
         }
     }
 
-    async fn pass(&self, config: &ServerConfig) -> Result<(), Interrupted> {
-        let began = Instant::now();
+    /// Stops the member for damage that others report, if a repair can follow.
+    pub(super) async fn judge_reports(self) {
+        let Some(mut reports) = self.handle.damage_reports(1) else { return };
+        while let Some(report) = reports.recv().await {
+            if self.peers_for_a_repair().await.is_ok() {
+                self.handle.report_failed_read(report.reason.clone());
+            } else {
+                tracing::error!(
+                    damage = %report.reason,
+                    "the data of this member is damaged; a repair needs three or more members, all up"
+                );
+            }
+        }
+    }
+
+    /// The number of peers, if they are a quorum and each can send its state.
+    async fn peers_for_a_repair(&self) -> Result<usize, Interrupted> {
         let members = self.handle.read(|machine| machine.configuration().clone());
         let members = members.await.map_err(not_now)?;
         if !can_elect(&members, |id| id.0 != self.identity.member) {
@@ -70,13 +86,19 @@ impl Scrubber {
         for (&id, urls) in &peers {
             ask(&self.links, self.identity, (id, urls)).await.map_err(not_now)?;
         }
+        Ok(peers.len())
+    }
+
+    async fn pass(&self, config: &ServerConfig) -> Result<(), Interrupted> {
+        let began = Instant::now();
+        let peers = self.peers_for_a_repair().await?;
         let directories = config.directories();
         let both =
             [directories.log_parent.join(LOG_DIRECTORY), directories.data.join(STORE_DIRECTORY)];
         spawn_blocking(move || both.iter().for_each(|it| evict(it))).await.map_err(not_now)?;
-        self.scrub_log(peers.len()).await?;
-        self.scrub_records(peers.len()).await?;
-        self.scrub_pages(peers.len()).await?;
+        self.scrub_log(peers).await?;
+        self.scrub_records(peers).await?;
+        self.scrub_pages(peers).await?;
         tracing::info!(took = ?began.elapsed(), "scrubbed log and store: no damage");
         Ok(())
     }

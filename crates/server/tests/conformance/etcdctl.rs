@@ -8,6 +8,7 @@ use std::process::{Command, Stdio};
 use crate::cluster::Cluster;
 use crate::etcd_programs;
 use crate::process::until;
+use crate::repair::{MARK, assert_backup_has_the_value, find_damage_under_load};
 
 struct Etcdctl {
     program: PathBuf,
@@ -220,4 +221,38 @@ async fn watches() {
     etcdctl.ok("compaction 4");
     let compacted = "etcdserver: mvcc: required revision has been compacted";
     assert!(etcdctl.fails("watch k --rev 3").contains(compacted));
+}
+
+/// Runs etcdctl on another thread, against the member with damaged data.
+async fn on_member_0<T: Send + 'static>(
+    cluster: &Cluster,
+    program: PathBuf,
+    work: impl FnOnce(Etcdctl) -> T + Send + 'static,
+) -> T {
+    let etcdctl = Etcdctl { program, endpoints: cluster.client_url(0) };
+    tokio::task::spawn_blocking(move || work(etcdctl)).await.expect("etcdctl succeeds")
+}
+
+#[tokio::test]
+#[ignore = "needs Go: cargo xtask etcdctl"]
+async fn a_backup_that_finds_damage_succeeds() {
+    let program = etcd_programs::etcdctl();
+    find_damage_under_load(async |cluster| {
+        let line = format!("snapshot save {}/backup.db", cluster.directory().display());
+        on_member_0(cluster, program, move |etcdctl| etcdctl.ok(&line)).await;
+        assert_backup_has_the_value(cluster);
+    })
+    .await;
+}
+
+#[tokio::test]
+#[ignore = "needs Go: cargo xtask etcdctl"]
+async fn a_watch_that_finds_damage_gets_every_event() {
+    let program = etcd_programs::etcdctl();
+    find_damage_under_load(async |cluster| {
+        let watch = |etcdctl: Etcdctl| etcdctl.first_lines("watch key --rev 2", 6);
+        let lines = on_member_0(cluster, program, watch).await;
+        assert_eq!(lines, ["PUT", "key", MARK, "PUT", "key", "newer"]);
+    })
+    .await;
 }

@@ -10,7 +10,7 @@ use tokio::time::{interval, timeout};
 use crate::time_limit::limit_this_test;
 
 /// Timeout for a program to end, or for a condition to become true.
-const PATIENCE: Duration = Duration::from_secs(20);
+pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
 /// Interval between checks.
 const POLL: Duration = Duration::from_millis(5);
 use std::sync::atomic::{AtomicU32, Ordering};

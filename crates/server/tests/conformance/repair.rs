@@ -4,24 +4,26 @@ use std::cell::Cell;
 use std::fs;
 use std::os::unix::fs::FileExt as _;
 use std::sync::Arc;
+use std::time::Duration;
 
-use tokio::time::Instant;
-use tonic::transport::Channel;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::UnixStream;
+use tokio::time::{Instant, sleep, timeout};
+use tonic::Code;
 
 use crate::bad_input::{REFUSED, assert_no_panic};
-use crate::cluster::proto::etcdserverpb::kv_client::KvClient;
 use crate::cluster::proto::etcdserverpb::request_op::Request;
 use crate::cluster::proto::etcdserverpb::response_op::Response;
 use crate::cluster::proto::etcdserverpb::{CompactionRequest, RangeRequest, RequestOp, TxnRequest};
 use crate::cluster::{Cluster, put};
 use crate::http_client;
 use crate::load::{Record, load_at, verify};
-use crate::process::{quorate, run, until};
+use crate::process::{Ended, PATIENCE, quorate, run, until};
 
 const FLAGS: &[&str] =
     &["--heartbeat-interval=50", "--election-timeout=500", "--memory-budget=8MiB"];
 const REPAIRED: &str = "repaired the data of this member";
-const MARK: &str = "the value that is damaged";
+pub(crate) const MARK: &str = "the value that is damaged";
 
 /// Three members with more data than their cache of pages holds, all of it flushed.
 async fn filled() -> Cluster {
@@ -108,15 +110,20 @@ async fn scrubbing_finds_damage_in_a_running_member() {
     assert_eq!(cluster.status(0).await.expect("it is up").errors, [""; 0], "other tools see none");
 }
 
-/// Damages an old value of a member under load, and runs `find`. No request may fail until the member
-/// has repaired itself.
-async fn find_damage_under_load(find: impl AsyncFnOnce(KvClient<Channel>)) {
+/// Member 0 has the marked value, of revision 2, only on its disk.
+async fn with_an_old_value() -> Cluster {
     let mut cluster = filled().await;
-    // An old value is only on the disk after a restart.
     cluster.put(0, "key", "newer").await;
     cluster.stop(0).await;
     cluster.start_member(0);
     cluster.wait_until_it_serves(0).await;
+    cluster
+}
+
+/// Damages an old value of a member under load, and runs `find`. No request may fail until the member
+/// has repaired itself.
+pub(crate) async fn find_damage_under_load(find: impl AsyncFnOnce(&Cluster)) {
+    let cluster = with_an_old_value().await;
     let (record, began) = (Arc::new(Record::default()), Instant::now());
     let puts = tokio::spawn(load_at(100, vec![cluster.kv(0)], Arc::clone(&record)));
     let is_done = Cell::new(false);
@@ -128,7 +135,7 @@ async fn find_damage_under_load(find: impl AsyncFnOnce(KvClient<Channel>)) {
     let damage = async {
         record.wait_for_success_after(began).await;
         flip(&cluster, 0, "store");
-        find(cluster.kv(0)).await;
+        find(&cluster).await;
         until("the repair", async || cluster.log(0).contains(REPAIRED)).await;
         record.wait_for_success_after(Instant::now()).await;
         is_done.set(true);
@@ -149,8 +156,8 @@ fn old_value() -> RangeRequest {
 /// The read failed, and the member refused connections during its repair.
 #[tokio::test]
 async fn a_read_that_finds_damage_gets_the_value_of_a_peer() {
-    find_damage_under_load(async |mut kv| {
-        let read = kv.range(old_value()).await.expect("a peer has it").into_inner();
+    find_damage_under_load(async |cluster| {
+        let read = cluster.kv(0).range(old_value()).await.expect("a peer has it").into_inner();
         assert_eq!((&*read.kvs[0].value, read.kvs[0].mod_revision), (MARK.as_bytes(), 2));
     })
     .await;
@@ -159,13 +166,13 @@ async fn a_read_that_finds_damage_gets_the_value_of_a_peer() {
 /// The member stopped at once, and the outcome of all its writes was unknown.
 #[tokio::test]
 async fn a_write_that_finds_damage_gets_the_value_of_a_peer() {
-    find_damage_under_load(async |mut kv| {
+    find_damage_under_load(async |cluster| {
         let requests = [
             Request::RequestPut(put("other".into(), "value".into())),
             Request::RequestRange(old_value()),
         ];
         let success = requests.map(|request| RequestOp { request: Some(request) }).into();
-        let txn = kv.txn(TxnRequest { success, ..TxnRequest::default() }).await;
+        let txn = cluster.kv(0).txn(TxnRequest { success, ..TxnRequest::default() }).await;
         let response = txn.expect("a peer has it").into_inner().responses.remove(1).response;
         let Some(Response::ResponseRange(read)) = response else { panic!("{response:?}") };
         assert_eq!(read.kvs[0].value, MARK.as_bytes());
@@ -175,10 +182,105 @@ async fn a_write_that_finds_damage_gets_the_value_of_a_peer() {
 
 #[tokio::test]
 async fn a_compaction_that_finds_damage_fails_no_request() {
-    find_damage_under_load(async |mut kv| {
-        kv.compact(CompactionRequest { revision: 600, physical: false }).await.expect("accepted");
+    find_damage_under_load(async |cluster| {
+        let request = CompactionRequest { revision: 600, physical: false };
+        cluster.kv(0).compact(request).await.expect("accepted");
     })
     .await;
+}
+
+async fn save(cluster: &Cluster) -> Ended {
+    let mut command = quorate();
+    command.args(["--endpoints", &cluster.client_address(0), "snapshot", "save"]);
+    command.arg(cluster.directory().join("backup.db"));
+    run(command).await
+}
+
+pub(crate) fn assert_backup_has_the_value(cluster: &Cluster) {
+    let bytes = fs::read(cluster.directory().join("backup.db")).expect("a backup");
+    assert!(bytes.windows(MARK.len()).any(|it| it == MARK.as_bytes()));
+}
+
+/// Every backup failed, until scrubbing found the damage.
+#[tokio::test]
+async fn a_backup_that_finds_damage_succeeds_after_the_repair() {
+    find_damage_under_load(async |cluster| {
+        let saved = save(cluster).await;
+        assert_eq!(saved.status, Some(0), "{}", saved.stderr);
+        assert_backup_has_the_value(cluster);
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_backup_that_finds_damage_stops_no_member_of_the_last_quorum() {
+    let mut cluster = with_an_old_value().await;
+    cluster.stop(1).await;
+    cluster.leader().await;
+    flip(&cluster, 0, "store");
+    let saved = save(&cluster).await;
+    assert_eq!(saved.status, Some(1));
+    assert!(saved.stderr.contains("damaged"), "{}", saved.stderr);
+    cluster.put(0, "key", "still served").await;
+    let log = cluster.log(0);
+    assert!(log.contains("a repair needs three or more") && !log.contains("unusable"), "{log}");
+
+    cluster.start_member(1);
+    cluster.wait_until_it_serves(1).await;
+    until("a backup", async || save(&cluster).await.status == Some(0)).await;
+    assert_backup_has_the_value(&cluster);
+}
+
+#[tokio::test]
+async fn a_read_that_finds_damage_fails_if_no_peer_answers() {
+    let mut cluster = with_an_old_value().await;
+    flip(&cluster, 0, "store");
+    (1..3).for_each(|peer| cluster.process(peer).pause());
+    let read = cluster.kv(0).range(RangeRequest { serializable: true, ..old_value() }).await;
+    assert_eq!(read.expect_err("no copy is in reach").code(), Code::Unavailable);
+    (1..3).for_each(|peer| cluster.process(peer).resume());
+    until_repaired(&cluster, 0, 1).await;
+    let read = cluster.kv(0).range(old_value()).await.expect("repaired").into_inner();
+    assert_eq!(read.kvs[0].value, MARK.as_bytes());
+}
+
+/// Starts member 0 with a damaged log and these flags. The peers are paused until `client` has
+/// begun, so it meets the repair.
+pub(crate) async fn during_a_repair<T>(
+    cluster: &mut Cluster,
+    flags: &[String],
+    client: impl Future<Output = T>,
+) -> T {
+    cluster.put(0, "key", MARK).await;
+    cluster.put(0, "key", "newer").await;
+    cluster.stop(0).await;
+    flip(cluster, 0, "log");
+    cluster.leader().await;
+    (1..3).for_each(|peer| cluster.process(peer).pause());
+    cluster.start_member_with(0, flags);
+    until("the damage", async || cluster.log(0).contains("repairing it from a peer")).await;
+    let resume = async {
+        // Lets the client connect and send.
+        sleep(Duration::from_millis(200)).await;
+        (1..3).for_each(|peer| cluster.process(peer).resume());
+    };
+    timeout(PATIENCE, async { tokio::join!(client, resume).0 }).await.expect("an answer")
+}
+
+#[tokio::test]
+async fn a_unix_socket_stays_open_during_a_repair() {
+    let mut cluster = Cluster::start_with(3, FLAGS).await;
+    let path = cluster.directory().join("clients.sock");
+    let flags = [format!("--listen-client-urls=unix://{}", path.display())];
+    let ask = async {
+        let (mut stream, mut answer) = (UnixStream::connect(&path).await?, String::new());
+        stream.write_all(b"GET /version HTTP/1.0\r\n\r\n").await?;
+        stream.read_to_string(&mut answer).await.map(|_| answer)
+    };
+    let answer = during_a_repair(&mut cluster, &flags, ask).await.expect("an open socket");
+    assert!(answer.contains("etcdserver"), "{answer}");
+    cluster.stop(0).await;
+    assert!(!path.exists());
 }
 
 /// Each election after the first needs the vote of a member that lost its disk.

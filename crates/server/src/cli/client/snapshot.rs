@@ -1,5 +1,6 @@
 //! `quorate snapshot save`: a backup of the whole store, in the format of etcd.
 
+use std::error::Error as _;
 use std::ffi::OsString;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write as _};
@@ -8,6 +9,7 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
 use quorate_etcd_file::SnapshotCheck;
+use tonic::{Code, Status};
 
 use super::{Arguments, ClientOptions, EXIT_HELP};
 use crate::cli::finish;
@@ -17,6 +19,8 @@ use crate::client::{Client, ClientError, Result};
 
 /// Received bytes after which the disk is asked to begin with them.
 const WRITEBACK_BYTES: u64 = 8 << 20;
+/// Attempts after an interruption. Each waits up to 1.5 s for a member, so a repair has 12 s.
+const RETRIES_MAX: usize = 8;
 
 /// The commands of `quorate snapshot`.
 #[derive(Debug, Subcommand)]
@@ -66,7 +70,7 @@ pub(super) async fn execute(command: SnapshotCommand, before: ClientOptions) -> 
 /// Receives a snapshot into `FILE.part`, verifies it, and renames it.
 async fn save(client: &Client, file: &Path) -> Result<u64> {
     let part = PathBuf::from([file.as_os_str(), &OsString::from(".part")].join(&OsString::new()));
-    let received = receive(client, &part).await;
+    let received = receive_with_retries(client, &part).await;
     let named = received.and_then(|bytes| {
         fs::rename(&part, file).map_err(failed(file))?;
         let parent = file.parent().filter(|parent| !parent.as_os_str().is_empty());
@@ -80,7 +84,27 @@ async fn save(client: &Client, file: &Path) -> Result<u64> {
     named
 }
 
-async fn receive(client: &Client, part: &Path) -> Result<u64> {
+/// Begins again if the member stops or repairs its data. If that fails, reports the first error.
+async fn receive_with_retries(client: &Client, part: &Path) -> Result<u64> {
+    let first = match receive(client, part).await? {
+        Ok(bytes) => return Ok(bytes),
+        Err(status) => status,
+    };
+    // A status with a source stands for a broken connection.
+    let is_transient = first.code() == Code::Unavailable || first.source().is_some();
+    for _ in 0..if is_transient { RETRIES_MAX } else { 0 } {
+        client.pause().await;
+        match receive(client, part).await {
+            Ok(Ok(bytes)) => return Ok(bytes),
+            Ok(Err(_)) | Err(ClientError::Unavailable { .. } | ClientError::NotServed { .. }) => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Err(ClientError::Refused { text: format!("the snapshot was interrupted: {}", first.message()) })
+}
+
+/// Returns the length of the snapshot, or the status that interrupted it.
+async fn receive(client: &Client, part: &Path) -> Result<Result<u64, Status>> {
     let mut messages = client.snapshot().await?;
     let mut options = OpenOptions::new();
     options.write(true).create(true).truncate(true).mode(0o600);
@@ -88,9 +112,11 @@ async fn receive(client: &Client, part: &Path) -> Result<u64> {
     let (mut bytes, mut progress) = (0, Progress::new("Saving"));
     let mut next_writeback = WRITEBACK_BYTES;
     let mut check = SnapshotCheck::default();
-    while let Some(message) = messages.message().await.map_err(|error| ClientError::Refused {
-        text: format!("the snapshot was interrupted: {}", error.message()),
-    })? {
+    while let Some(message) = messages.message().await.transpose() {
+        let message = match message {
+            Ok(message) => message,
+            Err(status) => return Ok(Err(status)),
+        };
         out.write_all(&message.blob).map_err(failed(part))?;
         check.add(&message.blob);
         bytes += message.blob.len() as u64;
@@ -104,7 +130,7 @@ async fn receive(client: &Client, part: &Path) -> Result<u64> {
         return Err(ClientError::DamagedSnapshot);
     }
     out.sync_all().map_err(failed(part))?;
-    Ok(bytes)
+    Ok(Ok(bytes))
 }
 
 /// Lets the disk work while the rest arrives. This is only a hint: the final sync reports errors.

@@ -7,6 +7,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpStream, UdpSocket};
 
 use super::Agents;
+use crate::repair::during_a_repair;
 use crate::time_limit::limit_this_test;
 
 /// Asks `NAME TYPE [tcp|SIZE]`. Returns the code, and then the sorted records of all sections.
@@ -128,4 +129,17 @@ async fn answers_fit_the_size_that_the_client_accepts() {
     // Each SRV record has an address record.
     assert_eq!([count("SRV").await, count("SRV 4096").await, count("SRV tcp").await], [6, 76, 76]);
     assert!((30..76).contains(&count("SRV 1232").await));
+}
+
+/// The ports were closed, so a resolver with this one server failed at once.
+#[tokio::test]
+async fn queries_wait_for_a_repair() {
+    let mut agents = Agents::start(3, &[], "").await;
+    let (port, flags) = (agents.dns_ports[0], agents.flags(0));
+    let both = async {
+        tokio::join!(look_up(port, "m1.node.consul A"), look_up(port, "m1.node.consul A tcp"))
+    };
+    let (udp, tcp) = during_a_repair(&mut agents.cluster, &flags, both).await;
+    assert_eq!(udp, ["NOERROR", "m1.node.consul 0 A 127.0.0.1"]);
+    assert_eq!(tcp, udp);
 }

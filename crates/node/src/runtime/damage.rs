@@ -1,0 +1,34 @@
+//! Passes damage that a backup finds to the host. The member can serve without the damaged data, so
+//! the host stops it only if a repair can follow.
+
+use quorate_replica::StateMachine;
+use tokio::sync::{mpsc, oneshot};
+
+use super::handle::Handle;
+use super::running::StopReason;
+
+/// Damage that need not stop the member. The reporter waits until this is dropped.
+#[derive(Debug)]
+pub struct DamageReport {
+    /// The argument for [`Handle::report_failed_read`], if the member is to stop.
+    pub reason: StopReason,
+    _decided: oneshot::Sender<()>,
+}
+
+impl<M: StateMachine> Handle<M> {
+    /// Receives the reports of [`Handle::report_damage`]. Only the first call returns a receiver.
+    pub fn damage_reports(&self, waiting_max: usize) -> Option<mpsc::Receiver<DamageReport>> {
+        let (sender, receiver) = mpsc::channel(waiting_max);
+        self.shared.damage_reports.set(sender).is_ok().then_some(receiver)
+    }
+
+    /// Reports damage and waits for the host's decision. Returns whether the member stops.
+    pub async fn report_damage(&self, reason: StopReason) -> bool {
+        if let Some(reports) = self.shared.damage_reports.get() {
+            let (_decided, decision) = oneshot::channel();
+            let _ = reports.send(DamageReport { reason, _decided }).await;
+            let _ = decision.await;
+        }
+        self.shared.failed_read.borrow().is_some()
+    }
+}
