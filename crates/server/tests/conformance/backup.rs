@@ -147,3 +147,33 @@ async fn a_name_that_the_list_of_members_lacks_is_reported() {
     let refused = run(command).await;
     assert!(refused.stderr.contains("--initial-cluster"), "{}", refused.stderr);
 }
+
+#[tokio::test]
+async fn a_backup_begins_again_if_its_connection_breaks() {
+    use tokio::io::{AsyncReadExt as _, copy};
+    use tokio::net::{TcpListener, TcpStream};
+    let cluster = Cluster::start(1).await;
+    cluster.put(0, "key", &"x".repeat(1_000_000)).await;
+    let proxy = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+    let mut command = quorate();
+    command.arg(format!("--endpoints={}", proxy.local_addr().expect("a port")));
+    command.args(["snapshot", "save"]).arg(cluster.directory().join("backup.db"));
+    let mut connections = 0;
+    let relay = async {
+        for bytes_max in [500_000, u64::MAX] {
+            let (mut client, _) = proxy.accept().await.expect("a client");
+            let mut member = TcpStream::connect(cluster.client_address(0)).await.expect("it is up");
+            connections += 1;
+            let ((mut requests, mut to_client), (answers, mut to_member)) =
+                (client.split(), member.split());
+            let mut answers = answers.take(bytes_max);
+            tokio::select! {
+                _ = copy(&mut requests, &mut to_member) => {}
+                _ = copy(&mut answers, &mut to_client) => {}
+            }
+        }
+        std::future::pending().await
+    };
+    let saved = tokio::select! { saved = run(command) => saved, never = relay => never };
+    assert_eq!((saved.status, connections), (Some(0), 2), "{}", saved.stderr);
+}

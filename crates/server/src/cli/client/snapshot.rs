@@ -92,7 +92,8 @@ async fn receive_with_retries(client: &Client, part: &Path) -> Result<u64> {
     };
     // A status with a source stands for a broken connection.
     let is_transient = first.code() == Code::Unavailable || first.source().is_some();
-    for _ in 0..if is_transient { RETRIES_MAX } else { 0 } {
+    let retries = if is_transient { RETRIES_MAX } else { 0 };
+    for _ in 0..retries {
         client.pause().await;
         match receive(client, part).await {
             Ok(Ok(bytes)) => return Ok(bytes),
