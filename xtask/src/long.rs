@@ -1,8 +1,10 @@
 //! Long runs in numbered batches. A record says how many batches have passed on which code, so a run
 //! continues where the last one stopped. When the code changes, the count begins again.
 
+use std::collections::VecDeque;
+use std::io::Read as _;
 use std::path::PathBuf;
-use std::process::{Command, Stdio};
+use std::process::{Child, Command, Stdio};
 
 use anyhow::{Context, Result, bail, ensure};
 
@@ -76,9 +78,10 @@ impl Run {
         let (first, mixture) =
             (number * SEEDS_PER_BATCH + 1, MIXTURES[number as usize % MIXTURES.len()]);
         let (cargo, arguments) = match self.name {
-            "seeds" => {
-                ("run --release", &*format!("--from {first} --count {SEEDS_PER_BATCH} {mixture}"))
-            }
+            "seeds" => (
+                "run --release",
+                &*format!("--from {first} --count {SEEDS_PER_BATCH} --threads 1 {mixture}"),
+            ),
             "fuzz" => ("test --profile checked --lib", "--nocapture fuzz_"),
             _ => ("test --profile checked --test *", "--nocapture --ignored crash_images_of"),
         };
@@ -86,6 +89,15 @@ impl Run {
         cargo.arg("--").args(arguments.split_whitespace());
         cargo.env("QUORATE_SEED", number.to_string()).env("QUORATE_INPUTS", "1000000");
         cargo
+    }
+
+    /// One seed can take longer than the rest of its batch, so other batches keep the cores busy.
+    fn batches_at_once(&self, missing: u64) -> usize {
+        let cores = std::thread::available_parallelism().map_or(1, usize::from);
+        match self.name {
+            "seeds" => (2 * cores).min(missing.div_ceil(SEEDS_PER_BATCH) as usize),
+            _ => 1,
+        }
     }
 
     /// A hash of the sources of our crates, and of the versions of all others.
@@ -116,6 +128,41 @@ impl Run {
     }
 }
 
+/// A batch in progress. Dropping it ends its process.
+struct Batch {
+    command: Command,
+    process: Child,
+    code: String,
+}
+
+impl Batch {
+    fn start(mut command: Command, code: &str) -> Result<Self> {
+        let process = command.stdout(Stdio::piped()).spawn().context("cannot run cargo")?;
+        Ok(Self { command, process, code: code.to_owned() })
+    }
+
+    /// Waits for the end, and returns how many items have passed.
+    fn finish(mut self, unit: &str) -> Result<u64> {
+        let mut bytes = Vec::new();
+        self.process.stdout.take().expect("it is piped").read_to_end(&mut bytes)?;
+        let (status, text) = (self.process.wait()?, String::from_utf8_lossy(&bytes));
+        let counted =
+            |line: &str| line.split_once(unit)?.0.trim_matches([' ', '.']).parse::<u64>().ok();
+        let passed: u64 = text.lines().filter_map(counted).sum();
+        ensure!(status.success() && passed > 0, "{text}\nto repeat this batch: {:?}", self.command);
+        text.lines().filter(|line| counted(line).is_some()).for_each(|line| println!("{line}"));
+        Ok(passed)
+    }
+}
+
+impl Drop for Batch {
+    fn drop(&mut self) {
+        // It may have ended already.
+        let _ = self.process.kill();
+        let _ = self.process.wait();
+    }
+}
+
 /// Omits lines that are comments, so that rewording one does not discard hours of runs.
 fn code_lines(source: &str) -> impl Iterator<Item = &str> {
     source.split_inclusive('\n').filter(|line| !line.trim_start().starts_with("//"))
@@ -127,6 +174,7 @@ pub(crate) fn run(name: &str, goal: Option<&str>) -> Result<()> {
         bail!("there is no run `{name}`: choose {}", RUNS.map(|run| run.name).join(", "));
     };
     let goal = goal.map_or(Ok(run.goal), str::parse).context("--until needs a number")?;
+    let mut running = VecDeque::<Batch>::new();
     loop {
         let (code, record) =
             (run.code()?, std::fs::read_to_string(run.record()).unwrap_or_default());
@@ -135,14 +183,13 @@ pub(crate) fn run(name: &str, goal: Option<&str>) -> Result<()> {
         if progress.count >= goal {
             return Ok(());
         }
-        let mut batch = run.batch(progress.next_batch());
-        let ended = batch.stderr(Stdio::inherit()).output()?;
-        let text = String::from_utf8_lossy(&ended.stdout);
-        let counted =
-            |line: &str| line.split_once(run.unit)?.0.trim_matches([' ', '.']).parse::<u64>().ok();
-        let passed: u64 = text.lines().filter_map(counted).sum();
-        ensure!(ended.status.success() && passed > 0, "{text}\nto repeat this batch: {batch:?}");
-        text.lines().filter(|line| counted(line).is_some()).for_each(|line| println!("{line}"));
+        running.retain(|batch| batch.code == code);
+        while running.len() < run.batches_at_once(goal - progress.count) {
+            let ahead = Progress { batches: progress.batches + running.len() as u64, ..progress };
+            running.push_back(Batch::start(run.batch(ahead.next_batch()), &code)?);
+        }
+        // In order, so that the record has no gaps.
+        let passed = running.pop_front().expect("one was started").finish(run.unit)?;
         progress.batches += 1;
         progress.count += passed;
         std::fs::write(run.record(), progress.record(&code))?;
