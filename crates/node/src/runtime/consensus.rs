@@ -256,10 +256,11 @@ impl<M: HostedMachine> Consensus<M> {
 
     /// Sends the latest durable state, on threads of the transport.
     fn send_snapshot(&self, to: NodeId) {
-        let sent = self.shared.source.as_ref().is_some_and(|source| {
+        let source = self.shared.source().clone();
+        let sent = source.is_some_and(|source| {
             let outgoing = Outgoing {
                 shared: Arc::clone(&self.shared),
-                source: Arc::clone(source),
+                source,
                 from: self.member,
                 to,
                 term: Some(self.host.replica().status().role.term),

@@ -19,16 +19,17 @@ impl<M: StateMachine> Handle<M> {
     /// Receives the reports of [`Handle::report_damage`]. Only the first call returns a receiver.
     pub fn damage_reports(&self, waiting_max: usize) -> Option<mpsc::Receiver<DamageReport>> {
         let (sender, receiver) = mpsc::channel(waiting_max);
-        self.shared.damage_reports.set(sender).is_ok().then_some(receiver)
+        self.latest().damage_reports.set(sender).is_ok().then_some(receiver)
     }
 
     /// Reports damage and waits for the host's decision. Returns whether the member stops.
     pub async fn report_damage(&self, reason: StopReason) -> bool {
-        if let Some(reports) = self.shared.damage_reports.get() {
+        let run = self.latest();
+        if let Some(reports) = run.damage_reports.get() {
             let (_decided, decision) = oneshot::channel();
             let _ = reports.send(DamageReport { reason, _decided }).await;
             let _ = decision.await;
         }
-        self.shared.failed_read.borrow().is_some()
+        run.failed_read.borrow().is_some()
     }
 }

@@ -3,7 +3,7 @@
 
 use std::future::Future;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::time::Duration;
 
 use quorate_kv::{KeyValue, RecordId};
@@ -24,6 +24,7 @@ use super::query::{BoxedRead, LongRead, Query};
 use super::requests::Requests;
 use super::running::StopReason;
 use super::snapshots::Source;
+use super::succession::{Call, Succession};
 use super::{HostedMachine, RuntimeConfig};
 use crate::metrics::RuntimeMetrics;
 use crate::transport::{
@@ -32,7 +33,7 @@ use crate::transport::{
 };
 
 /// A reference to a running member. Cheap to clone. After the member stopped, calls return an error
-/// that says so.
+/// that says so, unless they wait for a [successor](Handle::suspend).
 pub struct Handle<M: StateMachine> {
     pub(super) shared: Arc<Shared<M>>,
 }
@@ -55,7 +56,8 @@ pub(super) struct Shared<M: StateMachine> {
     pub(super) finishes: Mailbox<BoxedRead<M>>,
     /// Limits the long reads in progress.
     pub(super) long_reads: Arc<Semaphore>,
-    pub(super) source: Option<Source<M>>,
+    pub(super) source: Mutex<Option<Source<M>>>,
+    pub(super) succession: Succession<M>,
     pub(super) status: watch::Sender<Status>,
     /// Unlike `role`, it is set before any other thread works for that term.
     pub(super) term: AtomicU64,
@@ -157,9 +159,12 @@ impl<M: HostedMachine> Handle<M> {
         input: Input<M>,
         response: oneshot::Receiver<Result<T, ProposeError>>,
     ) -> Result<T, ProposeError> {
-        let _pending = self.shared.metrics.proposal_begins();
-        let outcome = match self.request(input) {
-            Ok(()) => match self.within_deadline(response).await {
+        let Some(Call(run)) = &self.call().await else {
+            return Err(ProposeError::Dropped(DropReason::Stopping));
+        };
+        let _pending = run.metrics.proposal_begins();
+        let outcome = match run.request(input) {
+            Ok(()) => match run.within_deadline(response).await {
                 Some(Ok(outcome)) => outcome,
                 Some(Err(_closed)) => Err(ProposeError::Stopped),
                 None => Err(ProposeError::TimedOut),
@@ -168,7 +173,7 @@ impl<M: HostedMachine> Handle<M> {
             Err(Refused::Closed) => Err(ProposeError::Dropped(DropReason::Stopping)),
         };
         if outcome.is_err() {
-            self.shared.metrics.failed.inc();
+            run.metrics.failed.inc();
         }
         outcome
     }
@@ -217,7 +222,9 @@ impl<M: HostedMachine> Handle<M> {
         &self,
         read: impl FnOnce(&M) -> T + Send + 'static,
     ) -> Result<T, ReadError> {
-        if let Ok(Some(idle)) = self.shared.idle_machine.try_lock().as_deref() {
+        if let Some(Call(run)) = &Call::begin(self.latest())
+            && let Ok(Some(idle)) = run.idle_machine.try_lock().as_deref()
+        {
             return Ok(read(idle.machine()));
         }
         self.read_local(read).await
@@ -245,7 +252,7 @@ impl<M: HostedMachine> Handle<M> {
         &self,
         query: Q,
     ) -> Result<(BoxedRead<M>, Response<Q::Answer>), ReadError> {
-        let permit = Arc::clone(&self.shared.long_reads).try_acquire_owned();
+        let permit = Arc::clone(&self.latest().long_reads).try_acquire_owned();
         let permit = permit.map_err(|_| ReadError::Failed(ReadFailure::Overload))?;
         let (respond, response) = oneshot::channel();
         Ok((Box::new(LongRead::new(query, respond, permit)), response))
@@ -256,10 +263,11 @@ impl<M: HostedMachine> Handle<M> {
         read: Reader<M>,
         response: Response<T>,
     ) -> Result<T, ReadError> {
-        self.request(Input::Read(read))?;
-        let answer = self.answer(response).await;
+        let Call(run) = &self.call().await.ok_or(ReadError::TimedOut)?;
+        run.request(Input::Read(read))?;
+        let answer = run.answer(response).await;
         if let Err(error) = &answer {
-            self.shared.metrics.read_failed(*error == ReadError::TimedOut);
+            run.metrics.read_failed(*error == ReadError::TimedOut);
         }
         answer
     }
@@ -269,28 +277,21 @@ impl<M: HostedMachine> Handle<M> {
         read: BoxedRead<M>,
         response: Response<T>,
     ) -> Result<T, ReadError> {
-        self.shared.applies.try_push(ApplyItem::Serve(vec![read]), self.request_limit())?;
-        self.answer(response).await
-    }
-
-    async fn answer<T>(&self, response: Response<T>) -> Result<T, ReadError> {
-        match self.within_deadline(response).await {
-            Some(Ok(outcome)) => outcome,
-            Some(Err(_closed)) => Err(ReadError::Stopped),
-            None => Err(ReadError::TimedOut),
-        }
+        let Call(run) = &self.call().await.ok_or(ReadError::TimedOut)?;
+        run.applies.try_push(ApplyItem::Serve(vec![read]), run.request_limit())?;
+        run.answer(response).await
     }
 
     /// The runtime of the consensus thread, for the connections to peers. Its tasks delay consensus
     /// while they run, and end with [`Running`](super::Running).
     pub fn consensus_runtime(&self) -> &runtime::Handle {
-        &self.shared.consensus_runtime
+        &self.latest().consensus_runtime
     }
 
     /// Names the runtime on which the callers run, so that their requests and answers cross threads
     /// in batches. It must run for as long as there are callers. Only the first call has an effect.
     pub fn set_callers_runtime(&self, runtime: runtime::Handle) {
-        let _ = self.shared.callers.0.set(runtime);
+        let _ = self.latest().callers.0.set(runtime);
     }
 
     /// The other members with an open connection.
@@ -305,7 +306,7 @@ impl<M: HostedMachine> Handle<M> {
     }
 
     pub(super) fn transport(&self) -> Option<Arc<dyn Transport>> {
-        self.shared.transport.get().and_then(Weak::upgrade)
+        self.latest().transport.get().and_then(Weak::upgrade)
     }
 
     /// Receives the lease messages of peers from now on. Up to `waiting_max` wait; further ones are
@@ -315,7 +316,7 @@ impl<M: HostedMachine> Handle<M> {
         waiting_max: usize,
     ) -> Option<mpsc::Receiver<(NodeId, LeaseMessage)>> {
         let (sender, receiver) = mpsc::channel(waiting_max);
-        self.shared.lease_messages.set(sender).is_ok().then_some(receiver)
+        self.latest().lease_messages.set(sender).is_ok().then_some(receiver)
     }
 
     /// Asks a peer for the checksums of its data. The receiver fails if there will be no answer. It
@@ -335,7 +336,7 @@ impl<M: HostedMachine> Handle<M> {
     /// Receives the peers' requests for checksums, as [`Handle::lease_messages`] does its messages.
     pub fn checksum_requests(&self, waiting_max: usize) -> Option<mpsc::Receiver<ChecksumRequest>> {
         let (sender, receiver) = mpsc::channel(waiting_max);
-        self.shared.checksum_requests.set(sender).is_ok().then_some(receiver)
+        self.latest().checksum_requests.set(sender).is_ok().then_some(receiver)
     }
 
     /// Asks a peer for the records of up to 1,024 puts, as [`Handle::ask_checksums`] does for checksums.
@@ -354,7 +355,7 @@ impl<M: HostedMachine> Handle<M> {
     /// Receives the peers' requests for records, as [`Handle::lease_messages`] does its messages.
     pub fn record_requests(&self, waiting_max: usize) -> Option<mpsc::Receiver<RecordsRequest>> {
         let (sender, receiver) = mpsc::channel(waiting_max);
-        self.shared.record_requests.set(sender).is_ok().then_some(receiver)
+        self.latest().record_requests.set(sender).is_ok().then_some(receiver)
     }
 
     /// Asks a member for its status, as [`Handle::ask_checksums`] does for checksums.
@@ -376,31 +377,31 @@ impl<M: HostedMachine> Handle<M> {
     ) -> Option<T> {
         let (respond, answer) = oneshot::channel();
         let input = Input::Inspect(Box::new(|node| drop(respond.send(look(node)))));
-        self.shared.inputs.try_push(input, self.request_limit()).ok()?;
+        self.latest().inputs.try_push(input, self.shared.request_limit()).ok()?;
         answer.await.ok()
     }
 
     /// Starts an election, as if the election timeout had passed.
     pub fn campaign(&self) {
-        self.notify(Event::Campaign);
+        self.latest().notify(Event::Campaign);
     }
 
     /// Whether this member has lost its data, and not regained its vote.
     pub fn is_quarantined(&self) -> bool {
-        self.shared.is_quarantined.load(Ordering::Relaxed)
+        self.latest().is_quarantined.load(Ordering::Relaxed)
     }
 
     /// Sets whether this member, as the leader, gives quarantined members their votes back once they
     /// have caught up. Off at first.
     pub fn set_reinstating(&self, reinstates: bool) {
-        self.shared.reinstates.store(reinstates, Ordering::Relaxed);
+        self.latest().reinstates.store(reinstates, Ordering::Relaxed);
     }
 
     /// Waits until old entries or records cannot be read, or a job finds damage in the store. That
     /// usually stops the member at once. While this call waits, and after it has returned, only that
     /// work fails, and the caller must stop the member. So other requests can finish first.
     pub async fn failed_read(&self) -> StopReason {
-        let mut failed = self.shared.failed_read.subscribe();
+        let mut failed = self.latest().failed_read.subscribe();
         let reason = failed.wait_for(Option::is_some).await.ok().and_then(|it| it.clone());
         reason.expect("the sender lives in `self`")
     }
@@ -408,85 +409,102 @@ impl<M: HostedMachine> Handle<M> {
     /// Reports a failed read that the member's threads did not see. It ends [`Handle::failed_read`],
     /// and has the same effect: the caller must stop the member.
     pub fn report_failed_read(&self, reason: StopReason) {
-        self.shared.failed_read.send_modify(|first| {
+        self.latest().failed_read.send_modify(|first| {
             first.get_or_insert(reason);
         });
     }
 
     /// The metrics of the member's threads.
     pub fn metrics(&self) -> &RuntimeMetrics {
-        &self.shared.metrics
+        &self.latest().metrics
     }
 
     /// The member's status after the last batch of events.
     pub fn status(&self) -> Status {
-        self.shared.status.borrow().clone()
+        self.latest().status.borrow().clone()
     }
 
     /// Role, term and leader, without the cost of the whole status.
     pub fn role(&self) -> RoleStatus {
-        *self.shared.role.borrow()
+        *self.latest().role.borrow()
     }
 
     /// Watches the status. Intermediate values may be skipped.
     pub fn status_changes(&self) -> watch::Receiver<Status> {
-        self.shared.status.subscribe()
+        self.latest().status.subscribe()
     }
 
     /// Watches role, term and leader. Unlike the status, they do not change with every entry.
     pub fn role_changes(&self) -> watch::Receiver<RoleStatus> {
-        self.shared.role.subscribe()
+        self.latest().role.subscribe()
     }
 
     /// Watches whether the member can serve clients.
     pub fn readiness_changes(&self) -> watch::Receiver<Readiness> {
-        self.shared.readiness.subscribe()
+        self.latest().readiness.subscribe()
     }
 
     /// Transfers leadership to `to` if this member leads. The status shows whether it succeeded.
     pub async fn transfer_leadership(&self, to: NodeId) {
-        self.notify(Event::TransferLeadership(to));
+        self.latest().notify(Event::TransferLeadership(to));
     }
 
     /// Sets the election timeout, and restarts the running timer.
     pub async fn set_election_timeout(&self, timeout: ElectionTimeout) {
-        self.notify(Event::SetElectionTimeout(timeout));
+        self.latest().notify(Event::SetElectionTimeout(timeout));
     }
 
     /// Sets the heartbeat interval in milliseconds.
     pub async fn set_heartbeat_interval(&self, interval_ms: u64) {
-        self.notify(Event::SetHeartbeatInterval(interval_ms));
+        self.latest().notify(Event::SetHeartbeatInterval(interval_ms));
     }
 
     /// Announces that the member will stop: it transfers leadership if it leads, and accepts no
     /// more proposals.
     pub fn hand_over(&self) {
-        self.notify(Event::HandOver);
+        self.latest().notify(Event::HandOver);
     }
+}
 
+impl<M: HostedMachine> Shared<M> {
     /// Passes a rare event of an operator or of the transport to the replica. It counts as a
     /// request, and is dropped beyond their limit.
     pub(super) fn notify(&self, event: Event) {
-        let _ = self.shared.inputs.try_push(Input::Event(event), self.request_limit());
+        let _ = self.inputs.try_push(Input::Event(event), self.request_limit());
     }
 
-    fn request(&self, request: Input<M>) -> Result<(), Refused> {
+    fn request(self: &Arc<Self>, request: Input<M>) -> Result<(), Refused> {
         let wake = || {
-            let shared = Arc::clone(&self.shared);
-            self.shared.callers.after_ready_ones(move || shared.inputs.push(Input::Requests));
+            let shared = Arc::clone(self);
+            self.callers.after_ready_ones(move || shared.inputs.push(Input::Requests));
         };
-        self.shared.requests.push(request, self.request_limit(), wake)
+        self.requests.push(request, self.request_limit(), wake)
     }
 
     fn request_limit(&self) -> usize {
-        self.shared.config.requests_waiting_max
+        self.config.requests_waiting_max
     }
 
-    async fn within_deadline<F: Future>(&self, future: F) -> Option<F::Output> {
-        match self.shared.config.request_timeout_ms {
+    async fn answer<T>(&self, response: Response<T>) -> Result<T, ReadError> {
+        match self.within_deadline(response).await {
+            Some(Ok(outcome)) => outcome,
+            Some(Err(_closed)) => Err(ReadError::Stopped),
+            None => Err(ReadError::TimedOut),
+        }
+    }
+}
+
+impl<M: StateMachine> Shared<M> {
+    pub(super) async fn within_deadline<F: Future>(&self, future: F) -> Option<F::Output> {
+        match self.config.request_timeout_ms {
             None => Some(future.await),
             Some(ms) => tokio::time::timeout(Duration::from_millis(ms), future).await.ok(),
         }
+    }
+
+    /// `None` for a state machine without snapshots, and after the stop.
+    pub(super) fn source(&self) -> MutexGuard<'_, Option<Source<M>>> {
+        self.source.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -54,7 +54,7 @@ impl<M: HostedMachine> Inbox for Handle<M> {
     }
 
     fn unreachable(&self, peer: NodeId) {
-        self.notify(Event::PeerUnreachable(peer));
+        self.shared.notify(Event::PeerUnreachable(peer));
     }
 
     /// Never dropped: the peer's later messages have another meaning.
@@ -86,7 +86,7 @@ impl<M: HostedMachine> Inbox for Handle<M> {
     }
 
     fn snapshot_advanced(&self, to: NodeId) {
-        self.notify(Event::SnapshotAdvanced(to));
+        self.shared.notify(Event::SnapshotAdvanced(to));
     }
 
     fn snapshot_sent(&self, to: NodeId, delivered: bool) {
@@ -94,7 +94,7 @@ impl<M: HostedMachine> Inbox for Handle<M> {
     }
 
     fn state_requested(&self, to: NodeId) -> Option<Box<dyn OutgoingSnapshot>> {
-        let (shared, source) = (Arc::clone(&self.shared), self.shared.source.clone()?);
+        let (shared, source) = (Arc::clone(&self.shared), self.shared.source().clone()?);
         Some(Box::new(Outgoing {
             shared,
             source,
@@ -110,7 +110,7 @@ impl<M: HostedMachine> Inbox for Handle<M> {
     fn snapshot_offered(&self, offer: &SnapshotOffer) -> Admission {
         let announcement = offer.announcement.clone();
         let (Some(source), Message::InstallSnapshot { snapshot: meta }) =
-            (&self.shared.source, &announcement.message)
+            (self.shared.source().clone(), &announcement.message)
         else {
             return Admission::Unwanted;
         };
@@ -119,8 +119,7 @@ impl<M: HostedMachine> Inbox for Handle<M> {
             self.deliver(announcement);
             return Admission::Unwanted;
         }
-        let (shared, source) = (Arc::clone(&self.shared), Arc::clone(source));
-        let meta = meta.clone();
+        let (shared, meta) = (Arc::clone(&self.shared), meta.clone());
         Admission::Wanted(Box::new(Incoming { shared, source, announcement, meta, sink: None }))
     }
 }

@@ -140,6 +140,11 @@ impl<T> Mailbox<T> {
         self.wake(state);
     }
 
+    /// Drops the waiting items.
+    pub(crate) fn clear(&self) {
+        self.take(&mut Vec::new(), Some(Instant::now()));
+    }
+
     /// The number of waiting items.
     pub(crate) fn waiting(&self) -> usize {
         self.lock().items.len()

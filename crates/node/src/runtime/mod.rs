@@ -40,6 +40,7 @@ mod requests;
 mod running;
 mod snapshots;
 mod store;
+mod succession;
 #[cfg(test)]
 mod tests;
 
@@ -52,7 +53,8 @@ pub use memory_log::MemoryLog;
 pub use query::{Query, Step};
 pub use quorate_database::{CommandError, MachineError};
 use quorate_replica::StateMachine;
-pub use running::{Parts, Running, StopReason, start};
+pub use running::{Parts, Running, StopReason, start, start_successor};
+pub use succession::Suspended;
 
 /// A state machine that a member can run: it can move to a thread, and its errors can be reported.
 pub trait HostedMachine:

@@ -19,6 +19,7 @@ use super::handle::{Handle, Shared};
 use super::log::{LogError, LogReader, LogWriter, run_reader, run_writer};
 use super::mailbox::Mailbox;
 use super::requests::Requests;
+use super::succession::{Succession, Suspended};
 use super::{HostedMachine, MachineError, RuntimeConfig, query, store};
 use crate::identity::Incarnation;
 use crate::metrics::RuntimeMetrics;
@@ -140,6 +141,19 @@ where
     W: LogWriter,
     R: LogReader,
 {
+    start_successor(parts, None, transport)
+}
+
+/// As [`start`]. The receivers of the stopped `predecessor` get this member's status, role, readiness
+/// and lease messages. Its calls wait until [`Suspended::resume`].
+///
+/// # Errors
+/// A thread cannot be started.
+pub fn start_successor<M: HostedMachine, W: LogWriter, R: LogReader>(
+    parts: Parts<M, W, R>,
+    predecessor: Option<&Suspended<M>>,
+    transport: impl FnOnce(&Handle<M>) -> Arc<dyn Transport>,
+) -> io::Result<Running<M>> {
     let Parts { machine, mut writer, reader, committed, config, metrics, .. } = parts;
     let clock = Clock::start();
     let incarnations = (parts.replica.boot, parts.incarnation);
@@ -151,6 +165,7 @@ where
         replica.hold_clients();
     }
     let runtime = UnusedRuntime::new()?;
+    let earlier = predecessor.map(|suspended| &suspended.0);
     let shared = Arc::new(Shared {
         consensus_runtime: runtime.handle.clone(),
         long_reads: Arc::new(Semaphore::new(config.queries_max.min(Semaphore::MAX_PERMITS))),
@@ -165,16 +180,17 @@ where
         loads: Mailbox::new(),
         jobs: Mailbox::new(),
         finishes: Mailbox::new(),
-        source: machine.snapshot_source(),
-        status: watch::Sender::new(replica.status()),
+        source: Mutex::new(machine.snapshot_source()),
+        succession: Succession::new(),
+        status: publish(earlier.map(|it| &it.status), replica.status()),
         term: replica.status().role.term.0.into(),
-        role: watch::Sender::new(replica.status().role),
-        readiness: watch::Sender::new(replica.readiness()),
+        role: publish(earlier.map(|it| &it.role), replica.status().role),
+        readiness: publish(earlier.map(|it| &it.readiness), replica.readiness()),
         stopped: watch::Sender::new(None),
         failed_read: watch::Sender::new(None),
         is_quarantined: replica.node().is_quarantined().into(),
         reinstates: false.into(),
-        lease_messages: OnceLock::new(),
+        lease_messages: earlier.map(|it| it.lease_messages.clone()).unwrap_or_default(),
         checksum_requests: OnceLock::new(),
         record_requests: OnceLock::new(),
         damage_reports: OnceLock::new(),
@@ -195,18 +211,31 @@ where
     running.spawn("history", query::run)?;
     running.spawn("apply", move |_| apply.run())?;
     running.spawn("consensus", move |shared| {
-        runtime.take().block_on(async {
-            // Spawned, because the connections wake a task without a system call.
-            let ended = tokio::spawn(consensus.run()).await;
-            if let Err(reason) = ended.unwrap_or(Err(StopReason::Panicked { thread: "consensus" }))
-            {
-                shared.stop(reason);
-            }
-            let _ = released.await;
-        });
+        runtime.take().block_on(run_consensus(shared, consensus, released));
         Ok(())
     })?;
     Ok(running)
+}
+
+/// Publishes a first value, to the receivers of `earlier` if there is one.
+fn publish<T>(earlier: Option<&watch::Sender<T>>, value: T) -> watch::Sender<T> {
+    let Some(sender) = earlier else { return watch::Sender::new(value) };
+    sender.send_replace(value);
+    sender.clone()
+}
+
+/// Runs the replica, and then only the connections to peers until they are `released`.
+async fn run_consensus<M: HostedMachine>(
+    shared: &Shared<M>,
+    consensus: Consensus<M>,
+    released: oneshot::Receiver<()>,
+) {
+    // Spawned, because the connections wake a task without a system call.
+    let ended = tokio::spawn(consensus.run()).await;
+    if let Err(reason) = ended.unwrap_or(Err(StopReason::Panicked { thread: "consensus" })) {
+        shared.stop(reason);
+    }
+    let _ = released.await;
 }
 
 /// A runtime on its way to its thread. A failed start may drop it within a task, where dropping a
@@ -269,6 +298,7 @@ impl<M: HostedMachine> Running<M> {
             // A panic has been reported as the reason.
             let _ = thread.join();
         }
+        self.handle.shared.retire();
         self.handle.shared.stopped.borrow().clone().unwrap_or(StopReason::Asked)
     }
 

@@ -2,6 +2,7 @@
 
 mod damage;
 mod stored;
+mod succession;
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;

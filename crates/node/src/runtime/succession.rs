@@ -1,0 +1,179 @@
+//! Lets the handles of a member outlast a repair. The host suspends their calls, stops the member,
+//! replaces its data, and starts a successor, which then serves the same handles.
+//!
+//! Invariant: a successor takes over only after it has applied all that its predecessor knew to be
+//! committed. So callers never see the state go back, as if a snapshot had been installed.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::time::Duration;
+
+use quorate_raft::{LogIndex, Role};
+use quorate_replica::{Readiness, StateMachine};
+use tokio::sync::{SetOnce, oneshot};
+use tokio::time::{Instant, sleep};
+
+use super::HostedMachine;
+use super::handle::{Handle, ReadError, Shared};
+use super::input::ApplyItem;
+use super::query::{PendingRead, Stepped};
+
+/// How often [`Handle::suspend`] looks whether the calls have ended.
+const POLL: Duration = Duration::from_millis(2);
+
+/// The calls of one run of a member, and the run that follows it.
+pub(super) struct Succession<M: StateMachine> {
+    calls: AtomicUsize,
+    is_suspended: AtomicBool,
+    /// The commit index once the threads have ended.
+    last_commit: SetOnce<LogIndex>,
+    successor: SetOnce<Arc<Shared<M>>>,
+}
+
+impl<M: StateMachine> Succession<M> {
+    pub(super) fn new() -> Self {
+        let (last_commit, successor) = (SetOnce::new(), SetOnce::new());
+        Self { calls: 0.into(), is_suspended: false.into(), last_commit, successor }
+    }
+}
+
+/// A call in progress, and the run that serves it.
+pub(super) struct Call<'a, M: StateMachine>(pub(super) &'a Arc<Shared<M>>);
+
+impl<'a, M: StateMachine> Call<'a, M> {
+    /// `None` if the calls of this run are suspended.
+    pub(super) fn begin(run: &'a Arc<Shared<M>>) -> Option<Self> {
+        // Counted first, so that `suspend` either sees this call or is seen by it.
+        run.succession.calls.fetch_add(1, Ordering::SeqCst);
+        Some(Self(run)).filter(|_| !run.succession.is_suspended.load(Ordering::SeqCst))
+    }
+}
+
+impl<M: StateMachine> Drop for Call<'_, M> {
+    fn drop(&mut self) {
+        self.0.succession.calls.fetch_sub(1, Ordering::SeqCst);
+    }
+}
+
+/// A member whose handles wait for a successor. See [`Handle::suspend`].
+pub struct Suspended<M: StateMachine>(pub(super) Arc<Shared<M>>);
+
+impl<M: StateMachine> Handle<M> {
+    fn runs(&self) -> impl Iterator<Item = &Arc<Shared<M>>> {
+        std::iter::successors(Some(&self.shared), |run| run.succession.successor.get())
+    }
+
+    /// The run that serves this handle now.
+    pub(super) fn latest(&self) -> &Arc<Shared<M>> {
+        self.runs().last().expect("there is a first run")
+    }
+
+    /// How many successors have taken over this handle. Anything that a caller has kept of the state
+    /// machine is outdated when this changes.
+    pub fn successors(&self) -> usize {
+        self.runs().count() - 1
+    }
+
+    /// Whether a read has [failed](Handle::failed_read), and no successor has taken over yet.
+    pub fn awaits_repair(&self) -> bool {
+        self.latest().failed_read.borrow().is_some()
+    }
+
+    /// Waits until [`Handle::awaits_repair`] is false. Returns `false` after the request timeout.
+    pub async fn repaired(&self) -> bool {
+        let run = self.latest();
+        let has_failed = run.failed_read.borrow().is_some();
+        !has_failed || run.within_deadline(run.succession.successor.wait()).await.is_some()
+    }
+
+    /// Begins a call. `None` if calls stay suspended for the request timeout.
+    pub(super) async fn call(&self) -> Option<Call<'_, M>> {
+        loop {
+            let run = self.latest();
+            if let Some(call) = Call::begin(run) {
+                return Some(call);
+            }
+            // Boxed, because it would enlarge the future of every request.
+            Box::pin(run.within_deadline(run.succession.successor.wait())).await?;
+        }
+    }
+
+    /// Makes new proposals and reads wait for a [successor](super::start_successor), each for up to
+    /// the request timeout. Gives the current ones `wait_max` to end. The host must then stop the
+    /// member.
+    pub async fn suspend(&self, wait_max: Duration) -> Suspended<M> {
+        let (run, deadline) = (self.latest(), Instant::now() + wait_max);
+        run.succession.is_suspended.store(true, Ordering::SeqCst);
+        while run.succession.calls.load(Ordering::SeqCst) > 0 && Instant::now() < deadline {
+            sleep(POLL).await;
+        }
+        Suspended(Arc::clone(run))
+    }
+}
+
+impl<M: HostedMachine> Suspended<M> {
+    /// Waits until `successor` has caught up with this member, runs `prepare` on its state machine,
+    /// and then passes all calls to it.
+    ///
+    /// # Errors
+    /// The successor has stopped. The calls stay suspended.
+    pub async fn resume(
+        self,
+        successor: &Handle<M>,
+        prepare: impl FnOnce(&mut M) + Send + 'static,
+    ) -> Result<(), ReadError> {
+        let (run, commit) = (&successor.shared, *self.0.succession.last_commit.wait().await);
+        let (mut status, mut readiness) = (run.status.subscribe(), run.readiness.subscribe());
+        let mut stopped = run.stopped.subscribe();
+        let caught_up = async {
+            // The senders live in `run`.
+            let _ = status.wait_for(|status| status.applied >= commit).await;
+            let _ = readiness.wait_for(|readiness| *readiness != Readiness::Waiting).await;
+        };
+        tokio::select! {
+            () = caught_up => {}
+            _ = stopped.wait_for(Option::is_some) => return Err(ReadError::Stopped),
+        }
+        let (done, is_done) = oneshot::channel();
+        run.applies.push(ApplyItem::Serve(vec![Box::new(Prepare(prepare, done))]));
+        is_done.await.map_err(|_| ReadError::Stopped)?;
+        let is_first = self.0.succession.successor.set(Arc::clone(run)).is_ok();
+        assert!(is_first, "a member has one successor");
+        Ok(())
+    }
+}
+
+impl<M: StateMachine> Shared<M> {
+    /// Releases the data of a member whose threads have ended, because its handles may live on.
+    pub(super) fn retire(&self) {
+        self.source().take();
+        self.inputs.clear();
+        self.applies.clear();
+        self.jobs.clear();
+        self.finishes.clear();
+        if self.succession.is_suspended.load(Ordering::SeqCst) {
+            self.status.send_modify(|it| (it.role.role, it.role.leader) = (Role::Follower, None));
+            self.role.send_replace(self.status.borrow().role);
+        }
+        let _ = self.succession.last_commit.set(self.status.borrow().commit);
+    }
+}
+
+/// Changes a state machine between two commands, and reports that.
+struct Prepare<F>(F, oneshot::Sender<()>);
+
+impl<M: StateMachine, F: FnOnce(&mut M) + Send> PendingRead<M> for Prepare<F> {
+    fn step(self: Box<Self>, machine: &mut M) -> Result<Stepped<M>, M::Error> {
+        self.0(machine);
+        let _ = self.1.send(());
+        Ok(Stepped::Answered)
+    }
+
+    fn restart(&mut self) {}
+
+    fn finish(self: Box<Self>) -> Result<(), M::Error> {
+        Ok(())
+    }
+
+    fn fail(self: Box<Self>, _: ReadError) {}
+}
