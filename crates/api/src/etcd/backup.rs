@@ -11,8 +11,8 @@ use tokio::sync::{Semaphore, mpsc};
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::Status;
 use tonic::codegen::BoxStream;
+use tonic::{Code, Status};
 
 use super::error::ApiError;
 use super::gate::Gate;
@@ -47,35 +47,81 @@ impl Backups {
     /// this member knows to be committed, because that may be all that is left of the cluster.
     pub(super) async fn start(
         &self,
-        gate: &Gate,
+        gate: Arc<Gate>,
     ) -> Result<BoxStream<wire::SnapshotResponse>, ApiError> {
         let permit = Arc::clone(&self.0).try_acquire_owned();
         let permit = permit.map_err(|_| ApiError::TooManyRequests)?;
-        let is_local = gate.status().role.leader.is_none();
-        let read = |machine: &KvMachine| (Arc::clone(machine.store()), Members::of(machine));
-        let (store, members) = gate.read(is_local, read).await?;
-        // A write is acknowledged a moment before the status counts it as applied.
-        let committed = gate.status().commit.0;
-        let written = async {
-            while store.position().index < committed {
-                sleep(POLL).await;
-            }
-        };
-        let limit = Duration::from_millis(gate.info().limits.request_timeout_ms);
-        timeout(limit, written).await.map_err(|_| ApiError::TimedOut)?;
-        let version = storage_version(&gate.info().emulated_version);
-        let members = members.to_wire().into_iter().map(member).collect();
+        let source = source(&gate).await?;
         let (sender, receiver) = mpsc::channel(WAITING_MAX);
-        let cluster = ClusterInfo { members, version };
-        let (handle, messages) = (gate.handle().clone(), sender.clone());
         tokio::spawn(async move {
             let _permit = permit;
-            if let Ok(Err(error)) = spawn_blocking(move || send(&store, cluster, &messages)).await {
+            if let Err(status) = send(&gate, source, sender.clone()).await {
                 // The client may have gone.
-                let _ = sender.send(Err(failure(&handle, error).await)).await;
+                let _ = sender.send(Err(status)).await;
             }
         });
         Ok(Box::pin(ReceiverStream::new(receiver)))
+    }
+}
+
+/// A store with everything that was acknowledged until now, and the description of its cluster.
+async fn source(gate: &Gate) -> Result<(Arc<Store>, ClusterInfo), ApiError> {
+    let is_local = gate.status().role.leader.is_none();
+    let members = gate.read(is_local, Members::of).await?;
+    // A write is acknowledged a moment before the status counts it as applied.
+    let committed = gate.status().commit.0;
+    let written = async {
+        loop {
+            // A snapshot or a repair may replace the store.
+            let store = gate.read(true, |machine: &KvMachine| Arc::clone(machine.store())).await?;
+            if store.position().index >= committed {
+                return Ok::<_, ApiError>(store);
+            }
+            sleep(POLL).await;
+        }
+    };
+    let limit = Duration::from_millis(gate.info().limits.request_timeout_ms);
+    let store = timeout(limit, written).await.map_err(|_| ApiError::TimedOut)??;
+    let version = storage_version(&gate.info().emulated_version);
+    let members = members.to_wire().into_iter().map(member).collect();
+    Ok((store, ClusterInfo { members, version }))
+}
+
+/// Measuring reads everything. So it finds damage before the first byte is sent, and the backup can
+/// begin again after the repair.
+async fn send(
+    gate: &Gate,
+    first: (Arc<Store>, ClusterInfo),
+    messages: mpsc::Sender<Answer>,
+) -> Result<(), Status> {
+    let measure = |(store, cluster)| {
+        work(gate.handle(), move || {
+            let backup = Backup::new(&store, cluster)?;
+            Ok((backup.measure()?, backup))
+        })
+    };
+    let version = first.1.version.clone();
+    let (layout, backup) = match measure(first).await {
+        Err(status) if status.code() == Code::Unavailable && gate.handle().repaired().await => {
+            measure(source(gate).await?).await?
+        }
+        measured => measured?,
+    };
+    let write = move || {
+        let (messages, remaining) = (&messages, layout.bytes());
+        backup.write(&layout, &mut Messages { messages, version, remaining, message: Vec::new() })
+    };
+    work(gate.handle(), write).await
+}
+
+/// Runs a step of a backup on a thread that may block.
+async fn work<T: Send + 'static>(
+    handle: &Handle<KvMachine>,
+    step: impl FnOnce() -> Result<T, BackupError> + Send + 'static,
+) -> Result<T, Status> {
+    match spawn_blocking(step).await.map_err(|_| ApiError::Stopped)? {
+        Ok(result) => Ok(result),
+        Err(error) => Err(failure(handle, error).await),
     }
 }
 
@@ -98,19 +144,6 @@ async fn failure(handle: &Handle<KvMachine>, error: BackupError) -> Status {
 fn member(member: wire::Member) -> Member {
     let wire::Member { id, name, peer_urls, client_urls, is_learner } = member;
     Member { id, name, peer_urls, client_urls, is_learner }
-}
-
-fn send(
-    store: &Arc<Store>,
-    cluster: ClusterInfo,
-    messages: &mpsc::Sender<Answer>,
-) -> Result<(), BackupError> {
-    let version = cluster.version.clone();
-    let backup = Backup::new(store, cluster)?;
-    let layout = backup.measure()?;
-    let remaining = layout.bytes();
-    let mut out = Messages { messages, version, remaining, message: Vec::new() };
-    backup.write(&layout, &mut out)
 }
 
 /// Splits the file into messages. The checksum has its own, the last one.

@@ -1,7 +1,7 @@
 //! The entry point that all services of etcd's API share. It checks the metadata of requests,
 //! passes them to the member, retries proposals that had no effect, and fills in response headers.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use quorate_database::RecentKeys;
@@ -31,6 +31,8 @@ pub(super) struct Gate {
     handle: Handle<KvMachine>,
     info: Arc<ClusterInfo>,
     published: OnceCell<Published>,
+    /// With the number of the handle's successors, because each has a view of its own.
+    recent_keys: Mutex<Option<(usize, RecentKeys)>>,
     page_counts: PageCounts,
     /// Set when the hub starts.
     pub(super) watchers: std::sync::OnceLock<super::watch::WatcherCount>,
@@ -39,14 +41,13 @@ pub(super) struct Gate {
 /// What the state machine shares with other threads.
 struct Published {
     accounts: Arc<Accounts>,
-    recent_keys: RecentKeys,
     registry_feed: Arc<RegistryFeed>,
 }
 
 impl Gate {
     pub(super) fn new(handle: Handle<KvMachine>, info: Arc<ClusterInfo>) -> Self {
-        let (published, page_counts, watchers) = Default::default();
-        Self { handle, info, published, page_counts, watchers }
+        let (published, recent_keys, page_counts, watchers) = Default::default();
+        Self { handle, info, published, recent_keys, page_counts, watchers }
     }
 
     /// The users and their tokens.
@@ -54,9 +55,19 @@ impl Gate {
         Ok(&self.published().await?.accounts)
     }
 
-    /// The recently used keys and the store's revision.
-    pub(super) async fn recent_keys(&self) -> Result<&RecentKeys, ApiError> {
-        Ok(&self.published().await?.recent_keys)
+    /// The recently used keys and the store's revision. A repair outdates the view, so get it after
+    /// confirming a read.
+    pub(super) async fn recent_keys(&self) -> Result<RecentKeys, ReadError> {
+        let known = || self.recent_keys.lock().unwrap_or_else(PoisonError::into_inner);
+        let successors = self.handle.successors();
+        if let Some((_, keys)) = known().as_ref().filter(|(of, _)| *of == successors) {
+            return Ok(keys.clone());
+        }
+        let find = |machine: &KvMachine| machine.recent_keys().clone();
+        // Boxed, because it would enlarge the future of every request.
+        let keys = Box::pin(self.handle.read_local(find)).await?;
+        *known() = Some((successors, keys.clone()));
+        Ok(keys)
     }
 
     pub(super) async fn registry_feed(&self) -> Result<Arc<RegistryFeed>, ApiError> {
@@ -69,7 +80,6 @@ impl Gate {
         }
         let find = |machine: &KvMachine| Published {
             accounts: machine.hooks().accounts(),
-            recent_keys: machine.recent_keys().clone(),
             registry_feed: machine.hooks().registry_feed(),
         };
         // Boxed, because it would enlarge the future of every request.
@@ -247,13 +257,13 @@ impl Gate {
         if !request.range.range_end.is_empty() {
             return Box::pin(self.list(author, serializable, Arc::new(request))).await;
         }
-        let (recent_keys, asked) = (self.recent_keys().await?, std::time::Instant::now());
+        let asked = std::time::Instant::now();
         let read = async {
             if !serializable {
                 self.handle.confirm_read().await?;
             }
             let began = std::time::Instant::now();
-            match recent_keys.get(author.requester(), &request).transpose() {
+            match self.recent_keys().await?.get(author.requester(), &request).transpose() {
                 Some(found) => Ok((found, began)),
                 None => Box::pin(self.key_from_store(author, request.clone())).await,
             }
@@ -465,6 +475,7 @@ mod tests {
         let running = start_member();
         let gate = Gate::new(running.handle().clone(), cluster_info());
         put(&gate, "a").await;
+        gate.recent_keys().await.expect("the gate now knows the view");
         gate.revision(false).await.expect("the put counts as applied");
         let (began, is_busy) = tokio::sync::oneshot::channel();
         let (release, released) = std::sync::mpsc::channel::<()>();

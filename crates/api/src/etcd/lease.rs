@@ -60,6 +60,21 @@ impl LeaseService {
         Ok(wire::LeaseKeepAliveResponse { header, id, ttl })
     }
 
+    /// As `keep_alive`, but waits for a repair only for a third of `ttl_seconds`. Clients renew after
+    /// one third, which leaves the last one to renew through another member.
+    async fn keep_alive_in_time(
+        &self,
+        author: &Author,
+        (id, ttl_seconds): (i64, i64),
+    ) -> Result<wire::LeaseKeepAliveResponse, ApiError> {
+        let renewal = self.keep_alive(author, id);
+        if !self.gate.handle().awaits_repair() {
+            return renewal.await;
+        }
+        let patience = Duration::from_secs(ttl_seconds.unsigned_abs()) / 3;
+        tokio::time::timeout(patience, renewal).await.unwrap_or(Err(ApiError::Stopped))
+    }
+
     /// Serves a keep-alive stream until either side ends it, or until there was no leader for too
     /// long and the client needs one.
     async fn keep_alive_stream(
@@ -86,6 +101,8 @@ impl LeaseService {
         mut requests: Streaming<wire::LeaseKeepAliveRequest>,
         answers: &mpsc::Sender<Result<wire::LeaseKeepAliveResponse, Status>>,
     ) {
+        // Of the leases that this stream has renewed.
+        let mut shortest_ttl = None;
         loop {
             let request = tokio::select! {
                 request = requests.message() => request,
@@ -93,11 +110,14 @@ impl LeaseService {
             };
             let answer = match request {
                 Ok(Some(request)) => {
-                    self.keep_alive(author, request.id).await.map_err(Status::from)
+                    let ttl = shortest_ttl.unwrap_or(self.lessor.config().ttl_seconds_min);
+                    self.keep_alive_in_time(author, (request.id, ttl)).await.map_err(Status::from)
                 }
                 Ok(None) => return,
                 Err(status) => Err(in_etcd_words(status)),
             };
+            let ttl = answer.as_ref().map(|answer| answer.ttl).ok().filter(|&ttl| ttl > 0);
+            shortest_ttl = shortest_ttl.into_iter().chain(ttl).min();
             let failed = answer.is_err();
             if answers.send(answer).await.is_err() || failed {
                 return;

@@ -222,7 +222,7 @@ impl Maintenance for MaintenanceService {
         request: Request<wire::SnapshotRequest>,
     ) -> Reply<Self::SnapshotStream> {
         self.gate.admit(request).await?;
-        Ok(Response::new(self.backups.start(&self.gate).await?))
+        Ok(Response::new(self.backups.start(Arc::clone(&self.gate)).await?))
     }
 
     async fn move_leader(

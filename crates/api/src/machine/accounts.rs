@@ -100,6 +100,13 @@ impl Accounts {
         tokens.sessions.insert(digest, Session { requester, index, used: Instant::now() });
     }
 
+    /// Adds the tokens of `other`, as far as there is room.
+    pub(super) fn take_tokens(&self, other: &Self) {
+        let mut tokens = self.tokens();
+        let room = TOKENS_MAX.saturating_sub(tokens.sessions.len());
+        tokens.sessions.extend(other.tokens().sessions.drain().take(room));
+    }
+
     /// Forgets the tokens of users whose credentials have changed; all of them if authentication is
     /// off.
     pub(super) fn auth_changed(&self, auth: &Arc<Auth>) {

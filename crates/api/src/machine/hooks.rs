@@ -11,10 +11,10 @@ use quorate_registry::{Changes, Registry};
 use quorate_store::{StoreError, StoredKv};
 use tokio::sync::watch;
 
-use super::{Accounts, LeaseClock, RegistryFeed};
+use super::{Accounts, KvMachine, LeaseClock, RegistryFeed};
 
-/// The hooks of the server.
-#[derive(Debug)]
+/// The hooks of the server. A clone notifies the same tasks, and keeps their receivers open.
+#[derive(Clone, Debug)]
 pub struct ServerHooks {
     leases: Arc<LeaseClock>,
     accounts: Arc<Accounts>,
@@ -70,6 +70,25 @@ impl ServerHooks {
     /// The users and their tokens.
     pub fn accounts(&self) -> Arc<Accounts> {
         Arc::clone(&self.accounts)
+    }
+
+    /// Replaces the hooks of a repaired database, which must not be behind that of these hooks. To
+    /// the tasks that follow them, this is an installed snapshot.
+    pub fn move_to(self, machine: &mut KvMachine) {
+        let unused = std::mem::replace(machine.hooks_and_kv().0, self);
+        let hooks = machine.hooks();
+        hooks.accounts.take_tokens(&unused.accounts);
+        hooks.accounts.auth_changed(machine.auth());
+        hooks.registry.loaded(machine.registry());
+        hooks.stop_counting_leases();
+        hooks.compacted.send_replace(*unused.compacted.borrow());
+        hooks.revisions.send_replace(machine.kv().revision());
+    }
+
+    /// The next leader counts the leases of the new state.
+    fn stop_counting_leases(&self) {
+        self.leases.deadlines().follow();
+        self.leases.note_ended();
     }
 
     pub(crate) fn registry_feed(&self) -> Arc<RegistryFeed> {
@@ -134,9 +153,8 @@ impl Hooks for ServerHooks {
     }
 
     fn installed(&mut self, stored: &mut StoredKv) {
-        // A leader installs nothing. The next leader counts the leases of the new state.
-        self.leases.deadlines().follow();
-        self.leases.note_ended();
+        // A leader installs nothing.
+        self.stop_counting_leases();
         self.note_revision(stored.kv());
     }
 

@@ -125,7 +125,7 @@ struct Task {
     revisions: watch::Receiver<Revision>,
     permissions: Permissions,
     streams: BTreeMap<StreamId, (Sender, Arc<Outbox>)>,
-    pulls: JoinSet<Result<Pulled, (NotPulled, ReadError)>>,
+    pulls: JoinSet<Result<Pulled, NotPulled>>,
     /// The hub's times are milliseconds since this moment.
     began: Instant,
 }
@@ -162,8 +162,8 @@ async fn run(
             Ok(()) = task.permissions.changes.changed() => {}
             Some(pulled) = task.pulls.join_next() => match pulled {
                 Ok(Ok(pulled)) => task.hub.pulled(pulled),
-                Ok(Err((_, ReadError::Stopped))) => return task.end(ApiError::Stopped),
-                Ok(Err((ticket, _))) => task.hub.not_pulled(ticket),
+                // Also after damage, which a repair removes. A final stop ends `revisions`.
+                Ok(Err(ticket)) => task.hub.not_pulled(ticket),
                 // The read panicked, and its watchers would wait forever.
                 Err(_) => return task.end(ApiError::Stopped),
             },
@@ -293,17 +293,17 @@ impl Task {
     }
 }
 
-/// Reads a slice of events. If the member is too busy, it waits a little before it returns, so that
+/// Reads a slice of events. If that fails, it waits a little before it returns, so that
 /// the read is not repeated at once.
-async fn read(gate: Arc<Gate>, pull: Pull) -> Result<Pulled, (NotPulled, ReadError)> {
+async fn read(gate: Arc<Gate>, pull: Pull) -> Result<Pulled, NotPulled> {
     let ticket = pull.ticket();
     let mut read = WatchRead::new(pull);
     while !read.is_done() {
         read = match gate.handle().query_local(WatchQuery::new(read)).await {
             Ok(read) => read,
-            Err(error) => {
+            Err(_) => {
                 sleep(Duration::from_millis(gate.info().limits.watch.pull_retry_ms)).await;
-                return Err((ticket, error));
+                return Err(ticket);
             }
         };
     }
