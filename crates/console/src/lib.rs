@@ -46,8 +46,8 @@ pub struct Options {
     pub memory_budget_bytes: usize,
     /// Whether the member serves the JSON API, which keys and logins need.
     pub has_json_api: bool,
-    /// The damage that the program has found and repaired since its start.
-    pub damage: Vec<Damage>,
+    /// Returns the damage that the program has found and repaired since its start.
+    pub damage: fn() -> Vec<Damage>,
 }
 
 /// The pages under `/console`. Must be called within a tokio runtime; the console's tasks end with it.

@@ -142,7 +142,7 @@ impl Sampler {
             repairs: handle.metrics().repairs.get(),
             is_quarantined: handle.is_quarantined(),
         };
-        let details = Details { slowest, leases, services, damage: damage.clone() };
+        let details = Details { slowest, leases, services, damage: damage() };
         Some(Frame { overview, details })
     }
 

@@ -257,23 +257,16 @@ pub(super) async fn serve_clients(
     let pings = traffic.ping_intervals(options.ping_interval_min_ms);
     let mut accepted =
         accept(listener, (tls, plain, names_users), limit, pings, stopped(stopping.clone()));
-    let serve_all = async {
-        let mut connections = JoinSet::new();
-        loop {
-            tokio::select! {
-                Some(connection) = accepted.recv() => {
-                    connections.spawn(front.clone().serve(connection, options, stopping.clone()));
-                }
-                Some(_ended) = connections.join_next() => {}
-                else => return,
+    let mut connections = JoinSet::new();
+    loop {
+        tokio::select! {
+            Some(connection) = accepted.recv() => {
+                connections.spawn(front.clone().serve(connection, options, stopping.clone()));
             }
+            Some(_ended) = connections.join_next() => {}
+            else => return,
         }
-    };
-    let end_blocking_queries = async {
-        stopped(stopping.clone()).await;
-        front.consul.as_ref().inspect(|consul| consul.stop());
-    };
-    tokio::join!(serve_all, end_blocking_queries);
+    }
 }
 
 async fn stopped(mut stopping: watch::Receiver<bool>) {

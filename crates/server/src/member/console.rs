@@ -21,7 +21,7 @@ pub(super) fn pages(config: &ServerConfig, backend: Backend) -> Router {
         host: Arc::new(config.clone()),
         memory_budget_bytes: config.memory_budget.bytes,
         has_json_api: config.http.gateway,
-        damage: DAMAGE.lock().unwrap_or_else(PoisonError::into_inner).clone(),
+        damage: || DAMAGE.lock().unwrap_or_else(PoisonError::into_inner).clone(),
     };
     console_pages(backend, options)
 }

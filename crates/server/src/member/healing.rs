@@ -12,15 +12,16 @@ use quorate_wal::{Damage, Promises, WalError};
 use super::data_directory::{DataDirectoryError, LOG_DIRECTORY};
 use super::ports::KeptPorts;
 use super::repair::{OldData, repair};
-use super::{StartError, console, rejoin, space};
+use super::waiting::{Kept, WaitingApis};
+use super::{DataDirectory, StartError, console, rejoin, space};
 use crate::config::{InitialState, ServerConfig};
 
 /// Repairs in one run of the program. After that, the disk is not trusted any more.
 const REPAIRS_MAX: u64 = 3;
 /// Starts in one run of the program, for all reasons together.
 const RESTARTS_MAX: u64 = 100;
-/// How long connections wait for a repair. After that they are refused, so that their clients try
-/// other members.
+/// How long streams and new connections wait for a repair. After that they end, so that their clients
+/// try other members.
 const REPAIR_WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// What lasts from one start of the member to the next.
@@ -30,6 +31,7 @@ pub(super) struct Healer {
     pub(super) ports: KeptPorts,
     pub(super) repairs: u64,
     restarts: u64,
+    waiting: Option<WaitingApis>,
 }
 
 /// A problem that needs no operator.
@@ -101,7 +103,20 @@ impl Healer {
             ports: KeptPorts::default(),
             repairs: 0,
             restarts: 0,
+            waiting: None,
         }
+    }
+
+    /// Keeps the streams of clients open until the next start.
+    pub(super) fn keep_apis(&mut self, kept: Kept) {
+        // Without a thread, the streams end.
+        self.waiting = WaitingApis::start(kept, REPAIR_WAIT_MAX).ok();
+    }
+
+    /// The APIs that still wait. A member without a log joins anew, so it starts new ones.
+    pub(super) fn recall_apis(&mut self) -> Option<Kept> {
+        let kept = self.waiting.take()?.recall()?;
+        DataDirectory::has_log(&self.config).ok()?.then_some(kept)
     }
 
     /// Removes the reason for the end if it can. Returns whether to start again.
@@ -115,6 +130,7 @@ impl Healer {
         match problem {
             Problem::DiskFull => {
                 self.ports.close();
+                self.waiting = None;
                 space::wait_for_room(&self.config).await
             }
             _ if self.repairs >= REPAIRS_MAX => {
@@ -124,7 +140,12 @@ impl Healer {
                 );
                 false
             }
-            Problem::Copy => true,
+            Problem::Copy => {
+                if let Some(waiting) = &self.waiting {
+                    waiting.until_store_is_closed().await;
+                }
+                true
+            }
             _ => {
                 self.repairs += 1;
                 console::note_damage(&cause);

@@ -27,32 +27,27 @@ mod remedy;
 mod repair;
 mod restore;
 mod scrub;
+mod serving;
 mod signals;
 mod space;
 mod spare;
 mod traces;
+mod waiting;
 
 use std::cell::Cell;
 use std::io;
 use std::path::PathBuf;
 use std::pin::pin;
 use std::sync::Arc;
-use std::time::Duration;
 
-use quorate_api::auth::{Authentication, JwtError};
-use quorate_api::etcd::{
-    ApiLimits, ClusterInfo, Health, WatchLimits, check_for_corruption, compact_by_itself,
-    routes_with, until_outvoted,
-};
-use quorate_api::http::Access;
-use quorate_api::lease::{LeaseConfig, Lessor};
+use quorate_api::auth::JwtError;
+use quorate_api::etcd::{ApiLimits, ClusterInfo, WatchLimits, until_outvoted};
 use quorate_api::machine::{DatabaseConfig, KvMachine, LeaseClock};
 use quorate_api::metrics::{Facts, Metrics};
-use quorate_api::traces::RequestTracer;
 use quorate_kv::KvLimits;
 use quorate_node::identity::ClusterId;
 use quorate_node::random_u64;
-use quorate_node::runtime::{Parts, Running, RuntimeConfig, StopReason, start};
+use quorate_node::runtime::{Parts, Running, RuntimeConfig, StopReason, start_successor};
 use quorate_node::tls::TlsError;
 use quorate_node::transport::{
     Inbox, Links, PeerIdentity, PeerListener, PeerTransport, TransportConfig,
@@ -60,11 +55,10 @@ use quorate_node::transport::{
 use quorate_raft::{Config, Configuration, ElectionTimeout, LeaseReads, NodeId};
 use quorate_replica::{FlushConfig, ReplicaConfig};
 use thiserror::Error;
-use tokio::sync::watch;
+use tokio::task::JoinSet;
 
 use authentication::authentication;
-use clients::{ClientListener, ClientServices, serve_clients};
-use connections::{ConnectionLimit, raise_file_limit};
+use connections::raise_file_limit;
 use consul::ConsulApi;
 use data_directory::is_quarantined;
 pub use data_directory::{DataDirectory, DataDirectoryError};
@@ -72,28 +66,20 @@ pub use discovery::{DiscoveryError, DnsError, discover};
 use healing::Healer;
 pub use joining::{JoinError, Joined};
 use joining::{StoredList, ask_once, join, load_joined, store_joined};
-use ports::{Bound, Ports};
+use ports::{Bound, KeptPorts, Ports};
 pub(crate) use reachability::{any_leads_to_same, is_served};
 use reachability::{warn_if_moved, warn_if_not_listening};
-use readiness::announce;
 pub(crate) use recovery::Inspection;
 use recovery::force_new_cluster;
 pub use recovery::{Answer, KnownMember, Recovery, RecoveryError, Up};
 pub use remedy::{after_refusal, after_stop};
 pub use restore::{RestoreError, restore};
 use scrub::Scrubber;
+use serving::{Apis, DRAIN_MS_MAX, Predecessor, Stop};
 pub use signals::{stop_or_hangup_requested, stop_requested, survive_file_size_limit};
 use traces::Traces;
 
 use crate::config::{InitialState, LeaseMode, ServerConfig, Url};
-
-/// How long a stopping leader waits until another member has taken over.
-const HAND_OVER_MS_MAX: u64 = 800;
-/// Scripts in images for etcd wait for its message, which is the second half.
-const STOPPED_AS_REMOVED: &str =
-    "member stopped: the member has been permanently removed from the cluster";
-/// How long a stopping member waits for its current requests.
-const DRAIN_MS_MAX: u64 = 500;
 
 /// Why a member did not start. Each message is one line that names the remedy.
 #[derive(Debug, Error)]
@@ -212,70 +198,120 @@ fn new_runtime() -> io::Result<tokio::runtime::Runtime> {
     tokio::runtime::Builder::new_current_thread().enable_all().build()
 }
 
-/// Starts the member and runs it until it stops. Leaves the certificates for peers in `links`.
+/// Starts the member and runs it until it stops.
 fn run_once(
-    Healer { config, links, ports, repairs, .. }: &mut Healer,
+    healer: &mut Healer,
     signal: impl Future<Output = &'static str>,
 ) -> Result<StopReason, StartError> {
-    let (config, runtime, mut damage) = (&*config, new_runtime()?, None);
-    let running = runtime.block_on(async {
-        let authentication = authentication(&config.auth)?;
-        // Bind before writing anything: a member that fails to start must not leave data behind.
-        let bound = Bound::bind(config, ports).await?;
-        let Ports { peers, clients, tls } = bound.secure(config)?;
-        let clients = (clients, ConsulApi::prepare(config, ports).await?);
-        links.tls = tls;
-        let (data, known) = open_data(config, &peers, links).await?;
-        warn_if_not_listening(config);
-        let info = cluster_info(config, &data);
-        let facts = Facts {
-            member: info.member_id,
-            version: info.emulated_version.clone(),
-            quota_bytes: info.limits.quota_bytes,
-            extensive: config.http.extensive_metrics,
-        };
-        let metrics = Arc::new(Metrics::with_host(Arc::new(config.clone()), &facts));
-        links.metrics = metrics.peers.clone();
-        *repairs += u64::from(!data.log.repairs().is_empty());
-        metrics.runtime.repairs.inc_by(*repairs);
-        let (log, identity) = (data.log.reader(), data.log.identity());
-        let traces = Traces::start(config.traces.as_ref())?;
-        let (running, leases) =
-            start_member(config, data, &known, (peers, links.clone()), &metrics)?;
-        let handle = running.handle().clone();
-        tokio::spawn(spare::lend(handle.clone()));
-        let scrubber = Scrubber { handle: handle.clone(), log, identity, links: links.clone() };
-        if config.auto_repair {
-            tokio::spawn(spare::borrow(handle.clone()));
-            tokio::spawn(scrubber.clone().judge_reports());
-        }
-        let outvoted = until_outvoted(handle.clone(), Arc::new(info.clone()));
-        let stop = async {
-            let reason = tokio::select! {
-                signal = signal => {
-                    tracing::info!(signal, "stopping");
-                    ports.close();
-                    return Stop::Asked;
-                }
-                reason = handle.failed_read() => reason,
-                reason = scrubber.find_damage(config), if config.auto_repair => reason,
-                () = outvoted, if config.auto_repair => StopReason::Differs,
-            };
-            tracing::error!(%reason, "stopping, because the data of this member is unusable");
-            // Further damage must not end the current requests.
-            handle.report_failed_read(reason.clone());
-            damage = Some(reason);
-            Stop::ForRepair
-        };
-        let observers = (metrics, traces.tracer());
-        serve(config, (info, authentication), &running, leases, clients, observers, stop).await;
-        traces.stop().await;
-        Ok::<_, StartError>(running)
-    })?;
-    // Closes the clients' connections, so that no new requests arrive while the threads end.
-    drop(runtime);
+    let (runtime, kept) = match healer.recall_apis() {
+        Some((runtime, apis, predecessor)) => (runtime, Some((apis, predecessor))),
+        None => (new_runtime()?, None),
+    };
+    let Ended { running, damage, apis, predecessor } =
+        runtime.block_on(start_and_serve(healer, kept, signal))?;
+    if let Some(predecessor) = predecessor {
+        healer.keep_apis((runtime, apis, predecessor));
+    } else {
+        runtime.block_on(apis.close());
+        // Closes the clients' connections, so that no new requests arrive while the threads end.
+        drop(runtime);
+    }
     let reason = running.stop();
     Ok(damage.unwrap_or(reason))
+}
+
+/// A member that serves no longer.
+struct Ended {
+    running: Running<KvMachine>,
+    damage: Option<StopReason>,
+    apis: Apis,
+    /// Set if the APIs wait for a repair.
+    predecessor: Option<Predecessor>,
+}
+
+/// Uses the `kept` APIs if there are any. Leaves the certificates for peers in `links`.
+async fn start_and_serve(
+    Healer { config, links, ports, repairs, .. }: &mut Healer,
+    kept: Option<(Apis, Predecessor)>,
+    signal: impl Future<Output = &'static str>,
+) -> Result<Ended, StartError> {
+    let (config, (apis, predecessor)) = (&*config, kept.unzip());
+    let authentication = authentication(&config.auth)?;
+    // Bind before writing anything: a member that fails to start must not leave data behind.
+    let bound = Bound::bind(config, ports).await?;
+    let Ports { peers, clients, tls } = bound.secure(config)?;
+    let consul = ConsulApi::prepare(config, ports).await?;
+    links.tls = tls;
+    let (data, known) = open_data(config, &peers, links).await?;
+    warn_if_not_listening(config);
+    let info = Arc::new(cluster_info(config, &data));
+    let metrics = apis.as_ref().map_or_else(|| metrics(config, &info), |it| it.metrics.clone());
+    links.metrics = metrics.peers.clone();
+    *repairs += u64::from(!data.log.repairs().is_empty());
+    metrics.runtime.repairs.inc_by(*repairs - metrics.runtime.repairs.get());
+    let (log, identity) = (data.log.reader(), data.log.identity());
+    let traces = Traces::start(config.traces.as_ref().filter(|_| apis.is_none()))?;
+    let peers = (peers, links.clone());
+    let (running, leases) =
+        start_member(config, (data, predecessor.as_ref()), &known, peers, &metrics)?;
+    let handle = running.handle();
+    let mut apis = match apis {
+        Some(apis) => apis,
+        None => {
+            let identity = (Arc::clone(&info), authentication);
+            Apis::start(config, identity, (handle, leases), consul, (metrics, traces)).await
+        }
+    };
+    let scrubber = Scrubber { handle: handle.clone(), log, identity, links: links.clone() };
+    let mut helpers = JoinSet::new();
+    helpers.spawn(spare::lend(handle.clone()));
+    if config.auto_repair {
+        helpers.spawn(spare::borrow(handle.clone()));
+        helpers.spawn(scrubber.clone().judge_reports());
+    }
+    let mut damage = None;
+    let stop = until_stop(config, (scrubber, info), ports, signal, &mut damage);
+    let predecessor = apis.serve(config, (&running, predecessor), clients, stop).await;
+    helpers.shutdown().await;
+    Ok(Ended { running, damage, apis, predecessor })
+}
+
+/// Waits for the signal to stop, or for `damage`.
+async fn until_stop(
+    config: &ServerConfig,
+    (scrubber, info): (Scrubber, Arc<ClusterInfo>),
+    ports: &mut KeptPorts,
+    signal: impl Future<Output = &'static str>,
+    damage: &mut Option<StopReason>,
+) -> Stop {
+    let handle = &scrubber.handle;
+    let (reason, stop) = tokio::select! {
+        signal = signal => {
+            tracing::info!(signal, "stopping");
+            ports.close();
+            return Stop::Asked;
+        }
+        reason = handle.failed_read() => (reason, Stop::ForRepair),
+        reason = scrubber.find_damage(config), if config.auto_repair => (reason, Stop::ForRepair),
+        () = until_outvoted(handle.clone(), info), if config.auto_repair => {
+            (StopReason::Differs, Stop::Unusable)
+        }
+    };
+    tracing::error!(%reason, "stopping, because the data of this member is unusable");
+    // Further damage must not end the current requests.
+    handle.report_failed_read(reason.clone());
+    *damage = Some(reason);
+    if config.auto_repair { stop } else { Stop::Unusable }
+}
+
+fn metrics(config: &ServerConfig, info: &ClusterInfo) -> Arc<Metrics> {
+    let facts = Facts {
+        member: info.member_id,
+        version: info.emulated_version.clone(),
+        quota_bytes: info.limits.quota_bytes,
+        extensive: config.http.extensive_metrics,
+    };
+    Arc::new(Metrics::with_host(Arc::new(config.clone()), &facts))
 }
 
 /// Opens the member's data. Also returns the member list to use until the log provides one.
@@ -326,7 +362,7 @@ async fn open_data(
 
 fn start_member(
     config: &ServerConfig,
-    mut data: DataDirectory,
+    (mut data, predecessor): (DataDirectory, Option<&Predecessor>),
     known: &Configuration,
     (listeners, links): (Vec<PeerListener>, Links),
     metrics: &Metrics,
@@ -387,7 +423,7 @@ fn start_member(
         metrics: metrics.runtime.clone(),
     };
     let identity = PeerIdentity { cluster, member, incarnation };
-    let running = start(parts, |handle| {
+    let running = start_successor(parts, predecessor.map(|it| &it.member), |handle| {
         let inbox: Arc<dyn Inbox> = Arc::new(handle.clone());
         let limits = TransportConfig {
             snapshot_bytes_per_second_max: config.catch_up_bytes_per_second,
@@ -448,92 +484,6 @@ fn flush_config(config: &ServerConfig) -> FlushConfig {
 
 /// Maximum number of bytes that encoding a command adds to a request.
 const COMMAND_OVERHEAD_BYTES: usize = 4096;
-
-/// Why a member that could still serve stops.
-#[derive(PartialEq, Eq)]
-enum Stop {
-    Asked,
-    ForRepair,
-}
-
-/// Serves clients until the member is asked to stop or fails, then finishes the current requests.
-async fn serve(
-    config: &ServerConfig,
-    (info, authentication): (ClusterInfo, Authentication),
-    running: &Running<KvMachine>,
-    leases: Arc<LeaseClock>,
-    (clients, consul): (Vec<ClientListener>, ConsulApi),
-    (metrics, tracer): (Arc<Metrics>, Option<RequestTracer>),
-    stop: impl Future<Output = Stop>,
-) {
-    let handle = running.handle();
-    let info = Arc::new(info);
-    let health = Health::not_serving().await;
-    let leases_config = LeaseConfig {
-        slow: config.slow,
-        ..LeaseConfig::new(config.election_timeout_ms, info.limits.request_timeout_ms)
-    };
-    let lessor = Lessor::start(leases_config, handle.clone(), leases);
-    let limit = ConnectionLimit::of_system();
-    let (stopping, _) = watch::channel(false);
-    let access =
-        Access { hosts: config.http.host_whitelist.clone(), origins: config.http.cors.clone() };
-    let access = (access, config.http.gateway);
-    let observers = (&metrics, tracer);
-    let routes = routes_with(handle.clone(), lessor, Arc::clone(&info), &health, authentication);
-    let backend = routes.1.backend();
-    let services = ClientServices::new(handle.clone(), routes, &info, observers, access);
-    let mut services = services.with_console(console::pages(config, backend.clone()));
-    let (mut servers, mut chores) = (tokio::task::JoinSet::new(), tokio::task::JoinSet::new());
-    services.consul = consul.start(config, backend, &services.site, &mut chores);
-    for listener in clients {
-        servers.spawn(serve_clients(
-            listener,
-            limit.clone(),
-            config.connections,
-            services.clone(),
-            (handle.readiness_changes(), stopping.subscribe()),
-        ));
-    }
-    chores.spawn(compact_by_itself(handle.clone(), Arc::clone(&info), config.auto_compaction));
-    chores.spawn(space::enforce(config.clone(), handle.clone(), Arc::clone(&info)));
-    chores.spawn(check_for_corruption(handle.clone(), Arc::clone(&info), config.corruption_checks));
-    let budget = config.memory_budget;
-    chores.spawn(memory::keep_budget(handle.clone(), budget, limit, metrics.memory.clone()));
-    chores.spawn(announce(config.clone(), handle.clone(), info, health.clone()));
-    tokio::select! {
-        why = stop => {
-            health.set(false).await;
-            if why == Stop::ForRepair {
-                // A member that hands over refuses proposals, so its clients move first.
-                drain(&stopping, &mut servers).await;
-            }
-            if !handle.connected_peers().is_empty() {
-                running.hand_over(HAND_OVER_MS_MAX).await;
-            }
-        }
-        // The current requests then fail with an unknown outcome.
-        reason = running.stopped() => match reason {
-            StopReason::Asked => tracing::info!(%reason, "member stopped"),
-            StopReason::Removed => tracing::info!(%reason, "{STOPPED_AS_REMOVED}"),
-            StopReason::Disowned => tracing::error!(%reason, "{STOPPED_AS_REMOVED}"),
-            _ => tracing::error!(%reason, "member stopped"),
-        },
-    }
-    chores.abort_all();
-    health.set(false).await;
-    drain(&stopping, &mut servers).await;
-}
-
-/// Closes the ports for clients, and waits for the current requests.
-async fn drain(stopping: &watch::Sender<bool>, servers: &mut tokio::task::JoinSet<()>) {
-    if stopping.send_replace(true) {
-        return;
-    }
-    let drained = async { while servers.join_next().await.is_some() {} };
-    // Streams such as watches do not end by themselves.
-    let _ = tokio::time::timeout(Duration::from_millis(DRAIN_MS_MAX), drained).await;
-}
 
 fn cluster_info(config: &ServerConfig, data: &DataDirectory) -> ClusterInfo {
     let identity = data.log.identity();

@@ -16,6 +16,7 @@ use tonic::{Code, Request, Status, Streaming};
 use crate::cluster::{Cluster, put};
 use crate::http_client::{ask, get};
 use crate::process::until;
+use crate::repair::{MARK, SCRUB_OFTEN, repair_log};
 
 const ROOT: &str = "root";
 const ROOT_PASSWORD: &str = "the password of root";
@@ -433,4 +434,17 @@ async fn a_disarmed_alarm_returns_only_with_the_next_write() {
     }
     cluster.put(0, "key", "more").await;
     until("the alarm to return", async || status().await.errors.len() == 1).await;
+}
+
+#[tokio::test]
+async fn a_repair_keeps_tokens_and_applies_the_changes_that_it_skipped() {
+    let cluster = Cluster::start_with(3, &[QUICK_HASHES, SCRUB_OFTEN]).await;
+    cluster.put(0, "key", MARK).await;
+    let (root, alice) = set_up(&cluster).await;
+    permit(&cluster, &root, Type::Read, ("key", "")).await;
+    let delete = with(&root, wire::AuthUserDeleteRequest { name: ALICE.to_owned() });
+    repair_log(&cluster, async { drop(auth(&cluster, 1).user_delete(delete).await) }).await;
+    cluster.kv(0).range(with(&root, range("key"))).await.expect("the token is still valid");
+    let refused = cluster.kv(0).range(with(&alice, range("key"))).await;
+    check_refused(refused, Code::Unauthenticated, "invalid auth token");
 }

@@ -16,7 +16,12 @@ const LONG_S: i64 = 600;
 /// Leases that are renewed while leaders die.
 const LEASES: i64 = 20;
 
-async fn grant(cluster: &Cluster, index: usize, id: i64, ttl: i64) -> wire::LeaseGrantResponse {
+pub(crate) async fn grant(
+    cluster: &Cluster,
+    index: usize,
+    id: i64,
+    ttl: i64,
+) -> wire::LeaseGrantResponse {
     let request = wire::LeaseGrantRequest { id, ttl };
     let granted = cluster.lease(index).lease_grant(request).await;
     granted.unwrap_or_else(|error| panic!("grant {id}: {error}")).into_inner()

@@ -70,6 +70,7 @@ mod recovery;
 mod released;
 /// Damaged data is repaired from a peer.
 mod repair;
+mod repair_streams;
 /// Restarts of all members at once.
 mod restart;
 /// Data on disk, snapshots, and members that lost their data.

@@ -22,11 +22,12 @@ use crate::process::{Ended, PATIENCE, quorate, run, until};
 
 const FLAGS: &[&str] =
     &["--heartbeat-interval=50", "--election-timeout=500", "--memory-budget=8MiB"];
-const REPAIRED: &str = "repaired the data of this member";
+pub(crate) const REPAIRED: &str = "repaired the data of this member";
+pub(crate) const SCRUB_OFTEN: &str = "--scrub-interval=200ms";
 pub(crate) const MARK: &str = "the value that is damaged";
 
 /// Three members with more data than their cache of pages holds, all of it flushed.
-async fn filled() -> Cluster {
+pub(crate) async fn filled() -> Cluster {
     let cluster = Cluster::start_with(3, FLAGS).await;
     cluster.put(0, "key", MARK).await;
     for number in 0..600 {
@@ -41,7 +42,7 @@ async fn filled() -> Cluster {
 }
 
 /// Flips a bit in every copy of the marked value, also if that was done before.
-fn flip(cluster: &Cluster, member: usize, part: &str) {
+pub(crate) fn flip(cluster: &Cluster, member: usize, part: &str) {
     let (mut flipped, rest) = (0, &MARK.as_bytes()[1..]);
     for entry in fs::read_dir(cluster.data_directory(member).join(part)).expect("a directory") {
         let path = entry.expect("an entry").path();
@@ -67,6 +68,25 @@ async fn until_repaired(cluster: &Cluster, member: usize, times: usize) {
         cluster.everything((member + 1) % 3, "key").await
     );
     assert_no_panic(cluster);
+}
+
+/// Starts member 0 again with one more flag.
+pub(crate) async fn restart_with(cluster: &mut Cluster, flag: &str) {
+    cluster.stop(0).await;
+    cluster.start_member_with(0, &[flag.to_owned()]);
+    cluster.wait_until_it_serves(0).await;
+}
+
+/// Damages the marked value in the log of member 0, which must scrub often. Runs `meanwhile` once the
+/// member has stopped, and waits until it serves again.
+pub(crate) async fn repair_log(cluster: &Cluster, meanwhile: impl Future<Output = ()>) {
+    flip(cluster, 0, "log");
+    until("the stop", async || cluster.log(0).contains("repairing it from a peer")).await;
+    meanwhile.await;
+    until("the repair", async || cluster.log(0).contains(REPAIRED)).await;
+    let is_live =
+        async || http_client::get(&cluster.client_address(0), "/livez").await.status == 200;
+    until("the start", is_live).await;
 }
 
 /// In the end all three were repaired, so an election needs the votes of repaired members.
@@ -95,7 +115,7 @@ async fn damage_is_repaired_at_the_start_and_the_member_keeps_its_vote() {
 async fn scrubbing_finds_damage_in_a_running_member() {
     let mut cluster = filled().await;
     cluster.kill(0);
-    cluster.start_member_with(0, &["--scrub-interval=200ms".to_owned()]);
+    cluster.start_member_with(0, &[SCRUB_OFTEN.to_owned()]);
     until("a clean pass", async || cluster.log(0).contains("no damage")).await;
     for (repairs, part) in [(1, "log"), (2, "store")] {
         flip(&cluster, 0, part);

@@ -36,13 +36,13 @@ const SHORT_LOG: &[&str] = &[
 ];
 
 /// A watch stream.
-struct Watch {
+pub(crate) struct Watch {
     requests: mpsc::Sender<wire::WatchRequest>,
     responses: Streaming<wire::WatchResponse>,
 }
 
 impl Watch {
-    async fn open(cluster: &Cluster, member: usize) -> Self {
+    pub(crate) async fn open(cluster: &Cluster, member: usize) -> Self {
         Self::try_open(cluster.channel(member), &[]).await.expect("a stream")
     }
 
@@ -61,7 +61,7 @@ impl Watch {
         self.requests.send(request).await.expect("the stream is open");
     }
 
-    async fn next(&mut self) -> Result<wire::WatchResponse, Status> {
+    pub(crate) async fn next(&mut self) -> Result<wire::WatchResponse, Status> {
         let response = timeout(PATIENCE, self.responses.message()).await;
         match response.expect("an answer in time") {
             Ok(Some(response)) => Ok(response),
@@ -71,7 +71,7 @@ impl Watch {
     }
 
     /// Creates a watcher, and returns its ID.
-    async fn create(&mut self, create: wire::WatchCreateRequest) -> i64 {
+    pub(crate) async fn create(&mut self, create: wire::WatchCreateRequest) -> i64 {
         self.ask(RequestUnion::CreateRequest(create)).await;
         let response = self.next().await.expect("an answer");
         assert!(response.created && !response.canceled, "{response:?}");
@@ -80,7 +80,7 @@ impl Watch {
     }
 
     /// The next `count` events. Fails if more arrive with them.
-    async fn events(&mut self, count: usize) -> Vec<Event> {
+    pub(crate) async fn events(&mut self, count: usize) -> Vec<Event> {
         let mut events = Vec::new();
         while events.len() < count {
             let response = self.next().await.expect("events");
@@ -96,7 +96,7 @@ impl Watch {
     }
 }
 
-fn key(key: &str) -> wire::WatchCreateRequest {
+pub(crate) fn key(key: &str) -> wire::WatchCreateRequest {
     wire::WatchCreateRequest { key: key.to_owned().into(), ..Default::default() }
 }
 

@@ -7,6 +7,7 @@ use serde_json::json;
 use super::{Agents, Client};
 use crate::cluster::put;
 use crate::process::until;
+use crate::repair::{MARK, SCRUB_OFTEN, repair_log};
 
 /// Starts a query that waits for the next change of its result.
 async fn follow(
@@ -156,4 +157,18 @@ async fn bad_input_is_named_and_changes_nothing() {
     }
     assert_eq!(client.get("kv/?keys").await, json!([]));
     assert_eq!((client.get("catalog/node/m0").await, client.get("agent/checks").await), before);
+}
+
+#[tokio::test]
+async fn a_blocking_query_outlasts_a_repair() {
+    let agents = Agents::start(3, &[SCRUB_OFTEN], "").await;
+    agents.cluster.put(0, "key", MARK).await;
+    let (client, other) = (&agents.clients[0], &agents.clients[1]);
+    client.put("kv/a", "old").await;
+    let path = format!("kv/a?raw&wait=5m&index={}", client.index("kv/a").await);
+    let change = async {
+        repair_log(&agents.cluster, async {}).await;
+        other.put("kv/a", "new").await;
+    };
+    assert_eq!(tokio::join!(client.ask("GET", &path, ""), change).0.body, "new");
 }

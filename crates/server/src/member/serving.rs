@@ -1,0 +1,214 @@
+//! Serves clients until the member stops. The APIs can outlast a stop for a repair, so that streams
+//! such as watches continue.
+
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use quorate_api::auth::Authentication;
+use quorate_api::etcd::{
+    ClusterInfo, Health, check_for_corruption, compact_by_itself, routes_with,
+};
+use quorate_api::http::Access;
+use quorate_api::lease::{LeaseConfig, Lessor};
+use quorate_api::machine::{KvMachine, LeaseClock, ServerHooks};
+use quorate_api::metrics::Metrics;
+use quorate_node::runtime::{Handle, Running, StopReason, Suspended};
+use quorate_store::Store;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+
+use super::clients::{ClientListener, ClientServices, serve_clients};
+use super::connections::ConnectionLimit;
+use super::consul::ConsulApi;
+use super::readiness::announce;
+use super::traces::Traces;
+use super::{console, memory, space};
+use crate::config::ServerConfig;
+
+/// How long a stopping leader waits until another member has taken over.
+const HAND_OVER_MS_MAX: u64 = 800;
+/// Scripts in images for etcd wait for its message, which is the second half.
+const STOPPED_AS_REMOVED: &str =
+    "member stopped: the member has been permanently removed from the cluster";
+/// How long a stopping member waits for its current requests.
+pub(super) const DRAIN_MS_MAX: u64 = 500;
+const DRAIN_MAX: Duration = Duration::from_millis(DRAIN_MS_MAX);
+
+/// Why a member that could still serve stops.
+#[derive(PartialEq, Eq)]
+pub(super) enum Stop {
+    Asked,
+    /// Its contents differ, or it may not repair them. Its streams end.
+    Unusable,
+    ForRepair,
+}
+
+/// The services for clients, and their connections.
+pub(super) struct Apis {
+    pub(super) metrics: Arc<Metrics>,
+    info: Arc<ClusterInfo>,
+    services: ClientServices,
+    health: Health,
+    limit: ConnectionLimit,
+    traces: Traces,
+    /// One task for each port and run of the member. It ends with its last connection.
+    servers: JoinSet<()>,
+    consul_tasks: JoinSet<()>,
+}
+
+/// What the APIs need of a member that has stopped for a repair.
+pub(super) struct Predecessor {
+    pub(super) member: Suspended<KvMachine>,
+    hooks: ServerHooks,
+    /// A backup may still read it.
+    pub(super) store: Weak<Store>,
+}
+
+impl Apis {
+    /// Starts the services, without any port.
+    pub(super) async fn start(
+        config: &ServerConfig,
+        (info, authentication): (Arc<ClusterInfo>, Authentication),
+        (handle, leases): (&Handle<KvMachine>, Arc<LeaseClock>),
+        consul: ConsulApi,
+        (metrics, traces): (Arc<Metrics>, Traces),
+    ) -> Self {
+        let health = Health::not_serving().await;
+        let leases_config = LeaseConfig {
+            slow: config.slow,
+            ..LeaseConfig::new(config.election_timeout_ms, info.limits.request_timeout_ms)
+        };
+        let lessor = Lessor::start(leases_config, handle.clone(), leases);
+        let access =
+            Access { hosts: config.http.host_whitelist.clone(), origins: config.http.cors.clone() };
+        let access = (access, config.http.gateway);
+        let observers = (&metrics, traces.tracer());
+        let routes =
+            routes_with(handle.clone(), lessor, Arc::clone(&info), &health, authentication);
+        let backend = routes.1.backend();
+        let services = ClientServices::new(handle.clone(), routes, &info, observers, access);
+        let mut services = services.with_console(console::pages(config, backend.clone()));
+        let (servers, mut consul_tasks) = (JoinSet::new(), JoinSet::new());
+        services.consul = consul.start(config, backend, &services.site, &mut consul_tasks);
+        let limit = ConnectionLimit::of_system();
+        Self { metrics, info, services, health, limit, traces, servers, consul_tasks }
+    }
+
+    /// Serves clients until the member is asked to stop or fails, then finishes the current requests.
+    /// Returns a value if the streams wait for a repair; otherwise call [`Apis::close`].
+    pub(super) async fn serve(
+        &mut self,
+        config: &ServerConfig,
+        (running, predecessor): (&Running<KvMachine>, Option<Predecessor>),
+        clients: Vec<ClientListener>,
+        stop: impl Future<Output = Stop>,
+    ) -> Option<Predecessor> {
+        let (handle, (stopping, _)) = (running.handle(), watch::channel(false));
+        let mut chores = None;
+        let open = async {
+            if take_over(handle, predecessor).await {
+                chores = Some(self.open(config, handle, clients, &stopping));
+            }
+            std::future::pending().await
+        };
+        let why = tokio::select! {
+            why = stop => Some(why),
+            // The current requests then fail with an unknown outcome.
+            reason = running.stopped() => {
+                log_stop(&reason);
+                None
+            }
+            never = open => never,
+        };
+        self.health.set(false).await;
+        let mut suspended = None;
+        // A member that hands over refuses proposals, so its clients move first.
+        if why == Some(Stop::ForRepair) && chores.is_some() {
+            self.drain(&stopping).await;
+            suspended = suspend(handle).await;
+        } else if why == Some(Stop::Unusable) {
+            self.finish(&stopping).await;
+        }
+        if why.is_some() && !handle.connected_peers().is_empty() {
+            running.hand_over(HAND_OVER_MS_MAX).await;
+        }
+        drop(chores);
+        self.health.set(false).await;
+        if suspended.is_none() {
+            self.finish(&stopping).await;
+        }
+        suspended
+    }
+
+    /// Serves the ports, and returns the member's background tasks.
+    fn open(
+        &mut self,
+        config: &ServerConfig,
+        handle: &Handle<KvMachine>,
+        clients: Vec<ClientListener>,
+        stopping: &watch::Sender<bool>,
+    ) -> JoinSet<()> {
+        for listener in clients {
+            self.servers.spawn(serve_clients(
+                listener,
+                self.limit.clone(),
+                config.connections,
+                self.services.clone(),
+                (handle.readiness_changes(), stopping.subscribe()),
+            ));
+        }
+        let (mut chores, info) = (JoinSet::new(), || Arc::clone(&self.info));
+        chores.spawn(compact_by_itself(handle.clone(), info(), config.auto_compaction));
+        chores.spawn(space::enforce(config.clone(), handle.clone(), info()));
+        chores.spawn(check_for_corruption(handle.clone(), info(), config.corruption_checks));
+        let (limit, used) = (self.limit.clone(), self.metrics.memory.clone());
+        chores.spawn(memory::keep_budget(handle.clone(), config.memory_budget, limit, used));
+        chores.spawn(announce(config.clone(), handle.clone(), info(), self.health.clone()));
+        chores
+    }
+
+    /// As `drain`, for a member whose streams will not continue.
+    async fn finish(&mut self, stopping: &watch::Sender<bool>) {
+        self.consul_tasks.abort_all();
+        self.services.consul.as_ref().inspect(|consul| consul.stop());
+        self.drain(stopping).await;
+    }
+
+    /// Closes the ports for clients, and waits for the current requests. Open connections take no
+    /// new ones, so clients send those to other members.
+    async fn drain(&mut self, stopping: &watch::Sender<bool>) {
+        if stopping.send_replace(true) {
+            return;
+        }
+        let drained = async { while self.servers.join_next().await.is_some() {} };
+        // Streams such as watches do not end by themselves.
+        let _ = tokio::time::timeout(DRAIN_MAX, drained).await;
+    }
+
+    /// Sends the last traces. The connections end with the runtime.
+    pub(super) async fn close(self) {
+        self.traces.stop().await;
+    }
+}
+
+/// Makes the APIs wait for a repair. `None` if the member has stopped already.
+async fn suspend(handle: &Handle<KvMachine>) -> Option<Predecessor> {
+    let keep = |machine: &KvMachine| (machine.hooks().clone(), Arc::downgrade(machine.store()));
+    let (hooks, store) = handle.read_local(keep).await.ok()?;
+    Some(Predecessor { member: handle.suspend(DRAIN_MAX).await, hooks, store })
+}
+
+/// Connects the APIs to a repaired member. Returns whether they can use it.
+async fn take_over(handle: &Handle<KvMachine>, predecessor: Option<Predecessor>) -> bool {
+    let Some(Predecessor { member, hooks, .. }) = predecessor else { return true };
+    member.resume(handle, |machine| hooks.move_to(machine)).await.is_ok()
+}
+
+fn log_stop(reason: &StopReason) {
+    match reason {
+        StopReason::Asked => tracing::info!(%reason, "member stopped"),
+        StopReason::Removed => tracing::info!(%reason, "{STOPPED_AS_REMOVED}"),
+        StopReason::Disowned => tracing::error!(%reason, "{STOPPED_AS_REMOVED}"),
+        _ => tracing::error!(%reason, "member stopped"),
+    }
+}

@@ -1,0 +1,179 @@
+//! Streams outlast the repair of their member. No client here opens a stream twice.
+
+use std::fs;
+use std::os::unix::fs::FileExt as _;
+
+use quorate_api::proto::v3lockpb::lock_client::LockClient;
+use quorate_api::proto::v3lockpb::{LockRequest, UnlockRequest};
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::{Code, Status, Streaming};
+
+use crate::cluster::Cluster;
+use crate::cluster::proto::etcdserverpb as wire;
+use crate::lease::grant;
+use crate::process::until;
+use crate::repair::{
+    MARK, REPAIRED, SCRUB_OFTEN, filled, find_damage_under_load, flip, repair_log, restart_with,
+};
+use crate::watch::{Watch, key};
+
+const LONG_S: i64 = 600;
+
+/// A keep-alive stream to member 0.
+struct Renewals(mpsc::Sender<wire::LeaseKeepAliveRequest>, Streaming<wire::LeaseKeepAliveResponse>);
+
+impl Renewals {
+    async fn open(cluster: &Cluster) -> Self {
+        let (requests, receiver) = mpsc::channel(1);
+        let answers = cluster.lease(0).lease_keep_alive(ReceiverStream::new(receiver)).await;
+        Self(requests, answers.expect("a stream").into_inner())
+    }
+
+    async fn renew(&mut self, id: i64) -> Result<i64, Status> {
+        self.0.send(wire::LeaseKeepAliveRequest { id }).await.expect("the stream is open");
+        Ok(self.1.message().await?.expect("an answer").ttl)
+    }
+}
+
+async fn values(watch: &mut Watch, count: usize) -> Vec<String> {
+    let records = watch.events(count).await.into_iter().filter_map(|event| event.kv);
+    records.map(|record| String::from_utf8_lossy(&record.value).into_owned()).collect()
+}
+
+async fn begin_backup(cluster: &Cluster) -> Streaming<wire::SnapshotResponse> {
+    cluster.maintenance(0).snapshot(wire::SnapshotRequest {}).await.expect("begun").into_inner()
+}
+
+/// Reads to the end of a backup, which is its checksum.
+async fn rest_of(mut backup: Streaming<wire::SnapshotResponse>) -> Vec<u8> {
+    let (mut bytes, mut last) = (Vec::new(), 0);
+    while let Some(message) = backup.message().await.expect("the backup continues") {
+        bytes.extend_from_slice(&message.blob);
+        last = message.blob.len();
+    }
+    assert_eq!(last, 32);
+    bytes
+}
+
+#[tokio::test]
+async fn a_watch_that_finds_damage_gets_every_event() {
+    find_damage_under_load(async |cluster| {
+        let mut watch = Watch::open(cluster, 0).await;
+        watch.create(wire::WatchCreateRequest { start_revision: 2, ..key("key") }).await;
+        assert_eq!(values(&mut watch, 2).await, [MARK, "newer"]);
+        cluster.put(1, "key", "after the repair").await;
+        assert_eq!(values(&mut watch, 1).await, ["after the repair"]);
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_backup_that_finds_damage_waits_for_the_repair() {
+    find_damage_under_load(async |cluster| {
+        let bytes = rest_of(begin_backup(cluster).await).await;
+        assert!(bytes.windows(MARK.len()).any(|it| it == MARK.as_bytes()));
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn watches_renewals_locks_and_backups_outlast_a_repair() {
+    let mut cluster = filled().await;
+    // More than the connection and the member buffer, so that the backup is still being read.
+    for number in 0..10 {
+        cluster.put(0, &format!("large{number}"), &"x".repeat(1 << 20)).await;
+    }
+    restart_with(&mut cluster, SCRUB_OFTEN).await;
+    let (mut watch, mut renewals) =
+        (Watch::open(&cluster, 0).await, Renewals::open(&cluster).await);
+    watch.create(key("key")).await;
+    for id in [1, 2] {
+        grant(&cluster, 0, id, LONG_S).await;
+        assert_eq!(renewals.renew(id).await.expect("renewed"), LONG_S);
+    }
+    let locks = |member| LockClient::new(cluster.channel(member));
+    let lock = |lease| LockRequest { name: "lock".into(), lease };
+    let held = locks(1).lock(lock(1)).await.expect("it is free").into_inner();
+    let mut waiter = locks(0);
+    let waiting = tokio::spawn(async move { waiter.lock(lock(2)).await });
+    until("the waiter", async || cluster.everything(0, "lock").await.len() == 2).await;
+    let mut backup = begin_backup(&cluster).await;
+    backup.message().await.expect("its first bytes");
+    // The member now answers this key from memory.
+    cluster.put(0, "key", "before").await;
+
+    repair_log(&cluster, async {
+        cluster.put(1, "key", "during").await;
+        assert_eq!(renewals.renew(2).await.expect("it waits"), LONG_S);
+    })
+    .await;
+    // tonic notices only with a new call that its connection takes no more.
+    cluster.wait_until_it_serves(0).await;
+    cluster.put(1, "key", "after").await;
+    assert_eq!(cluster.get(0, "key").await.expect("it serves"), Some("after".into()));
+    assert_eq!(values(&mut watch, 3).await, ["before", "during", "after"]);
+    assert!(rest_of(backup).await.len() > 10 << 20);
+    assert!(!waiting.is_finished());
+    locks(1).unlock(UnlockRequest { key: held.key }).await.expect("unlocked");
+    waiting.await.expect("no panic").expect("it gets the lock");
+}
+
+#[tokio::test]
+async fn leases_expire_under_a_repaired_leader() {
+    let mut cluster = filled().await;
+    restart_with(&mut cluster, SCRUB_OFTEN).await;
+    repair_log(&cluster, async {}).await;
+    let request = wire::MoveLeaderRequest { target_id: cluster.id(0).await };
+    until("the lead", async || {
+        cluster.maintenance(cluster.leader().await).move_leader(request).await.is_ok()
+    })
+    .await;
+    grant(&cluster, 0, 1, 1).await;
+    let request = wire::LeaseTimeToLiveRequest { id: 1, keys: false };
+    let time_left = async || cluster.lease(1).lease_time_to_live(request).await;
+    until("the expiry", async || time_left().await.is_ok_and(|it| it.get_ref().ttl == -1)).await;
+    assert_eq!(cluster.leader().await, 0);
+}
+
+/// The member opens the same store again, and applies the end of its log a second time.
+#[tokio::test]
+async fn a_watch_outlasts_the_repair_of_a_header() {
+    let mut cluster = filled().await;
+    restart_with(&mut cluster, SCRUB_OFTEN).await;
+    let mut watch = Watch::open(&cluster, 0).await;
+    watch.create(key("key")).await;
+    cluster.put(0, "key", "before").await;
+    let files = fs::read_dir(cluster.data_directory(0).join("log")).expect("a directory");
+    let paths = files.map(|entry| entry.expect("an entry").path());
+    let segment = paths.filter(|it| it.extension().is_some_and(|it| it == "segment")).min();
+    let segment = fs::File::options().write(true).open(segment.expect("a segment"));
+    segment.expect("a file").write_all_at(b"damaged", 4096).expect("written");
+    until("the stop", async || cluster.log(0).contains("unusable")).await;
+    cluster.put(1, "key", "after").await;
+    cluster.wait_until_it_serves(0).await;
+    cluster.put(0, "key", "last").await;
+    assert_eq!(values(&mut watch, 3).await, ["before", "after", "last"]);
+    assert!(!cluster.log(0).contains(REPAIRED), "it needs no peer");
+}
+
+#[tokio::test]
+async fn a_long_repair_sends_the_clients_to_other_members() {
+    let mut cluster = filled().await;
+    for member in 1..3 {
+        cluster.stop(member).await;
+        cluster.start_member_with(member, &["--catch-up-bytes-per-second=20000".to_owned()]);
+        cluster.wait_until_it_serves(member).await;
+    }
+    restart_with(&mut cluster, SCRUB_OFTEN).await;
+    let (mut watch, mut renewals) =
+        (Watch::open(&cluster, 0).await, Renewals::open(&cluster).await);
+    watch.create(key("key")).await;
+    flip(&cluster, 0, "log");
+    until("the stop", async || cluster.log(0).contains("repairing it from a peer")).await;
+    let late = renewals.renew(1).await.expect_err("the lease may be short");
+    assert_eq!((late.code(), late.message()), (Code::Unavailable, "etcdserver: server stopped"));
+    watch.next().await.expect_err("it ends");
+    let log = cluster.log(0);
+    assert!(log.contains("closing the streams") && !log.contains(REPAIRED), "{log}");
+}
