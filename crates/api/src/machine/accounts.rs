@@ -100,6 +100,10 @@ impl Accounts {
         tokens.sessions.insert(digest, Session { requester, index, used: Instant::now() });
     }
 
+    pub(super) fn forget_tokens(&self) {
+        self.tokens().sessions.clear();
+    }
+
     /// Adds the tokens of `other`, as far as there is room.
     pub(super) fn take_tokens(&self, other: &Self) {
         let mut tokens = self.tokens();

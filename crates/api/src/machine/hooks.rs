@@ -25,6 +25,8 @@ pub struct ServerHooks {
     revisions: watch::Sender<Revision>,
     announced: Revision,
     changes: ChangeCounts,
+    /// Whether the last call of `auth_changed` brought another revision.
+    is_auth_revised: bool,
 }
 
 /// Numbers of changes since the member was started.
@@ -74,19 +76,24 @@ impl ServerHooks {
 
     /// Replaces the hooks of a repaired database, which must not be behind that of these hooks. To
     /// the tasks that follow them, this is an installed snapshot.
-    pub fn move_to(self, machine: &mut KvMachine) {
+    pub fn move_to(mut self, machine: &mut KvMachine) {
+        self.auth_changed(machine.auth());
+        self.registry.loaded(machine.registry());
+        self.skipped_commands();
         let unused = std::mem::replace(machine.hooks_and_kv().0, self);
         let hooks = machine.hooks();
         hooks.accounts.take_tokens(&unused.accounts);
-        hooks.accounts.auth_changed(machine.auth());
-        hooks.registry.loaded(machine.registry());
-        hooks.stop_counting_leases();
         hooks.compacted.send_replace(*unused.compacted.borrow());
         hooks.revisions.send_replace(machine.kv().revision());
     }
 
-    /// The next leader counts the leases of the new state.
-    fn stop_counting_leases(&self) {
+    /// Drops what the commands before a new state may have outdated. Follows `auth_changed`.
+    fn skipped_commands(&self) {
+        // Authentication may have been off meanwhile, which ends all tokens.
+        if self.is_auth_revised {
+            self.accounts.forget_tokens();
+        }
+        // This member does not lead. The next leader counts the leases of the new state.
         self.leases.deadlines().follow();
         self.leases.note_ended();
     }
@@ -117,6 +124,7 @@ impl Hooks for ServerHooks {
             revisions: watch::Sender::new(kv.revision()),
             announced: kv.revision(),
             changes: ChangeCounts::default(),
+            is_auth_revised: false,
         }
     }
 
@@ -145,6 +153,7 @@ impl Hooks for ServerHooks {
     }
 
     fn auth_changed(&mut self, auth: &Arc<Auth>) {
+        self.is_auth_revised = self.accounts.auth().revision() != auth.revision();
         self.accounts.auth_changed(auth);
     }
 
@@ -153,8 +162,7 @@ impl Hooks for ServerHooks {
     }
 
     fn installed(&mut self, stored: &mut StoredKv) {
-        // A leader installs nothing.
-        self.stop_counting_leases();
+        self.skipped_commands();
         self.note_revision(stored.kv());
     }
 

@@ -4,6 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use quorate_disk::MemoryDisk;
+use quorate_kv::auth::{AuthCommand, Requester};
 use quorate_kv::{
     CompactionRequest, KvError, LeaseExpireRequest, LeaseGrantRequest, LeaseId, PutRequest,
     Revision,
@@ -12,7 +13,7 @@ use quorate_raft::{EntryId, Recovered, RequestId, SnapshotMeta};
 use quorate_replica::{Background, StateMachine};
 use quorate_store::Identity;
 
-use super::{Applied, ChangeCounts, Command, DatabaseConfig, KvMachine};
+use super::{Applied, Author, ChangeCounts, Command, DatabaseConfig, Digest, KvMachine, Token};
 
 fn fresh() -> KvMachine {
     let (disk, root) = (Arc::new(MemoryDisk::new(1)), Path::new("store"));
@@ -111,21 +112,12 @@ fn the_revision_is_there_before_the_answer_and_announced_after_the_batch() {
     assert!(!revisions.has_changed().expect("it is there"), "nothing has changed");
 }
 
-#[test]
-fn a_snapshot_ends_the_count_of_leases_and_brings_its_revision() {
-    let (mut sender, mut receiver) = (fresh(), fresh());
-    for command in [grant(1), put("a", "1"), put("b", "1"), compact(2)] {
-        apply(&mut sender, &command).expect("it can be done");
-    }
-    settle(&mut sender);
+fn install(sender: &mut KvMachine, receiver: &mut KvMachine) {
+    settle(sender);
     let at = SnapshotMeta { last: EntryId::new(1, 4), ..SnapshotMeta::default() };
     let flush = sender.take_flush(&at).expect("there is a store");
     flush.run().expect("the disk is well");
     sender.flushed();
-
-    let (clock, revisions) = (receiver.hooks().lease_clock(), receiver.hooks().revisions());
-    let (ended, compactions) = (clock.ended(), receiver.hooks().compactions());
-    clock.lead(receiver.kv(), 1, 0);
     let source = sender.snapshot_source().expect("there is a store");
     let mut reader = source.open().expect("the store is well");
     let target = receiver.snapshot_source().expect("there is a store");
@@ -136,6 +128,43 @@ fn a_snapshot_ends_the_count_of_leases_and_brings_its_revision() {
         number += 1;
     }
     receiver.install(sink.finish().expect("it is whole")).expect("it can be used");
+}
+
+/// A token outlived `auth disable` if the member received that command only in a snapshot.
+#[test]
+fn a_snapshot_with_another_revision_of_users_ends_the_tokens() {
+    let setup = [
+        AuthCommand::UserAdd { name: "root".into(), password: None },
+        AuthCommand::UserGrantRole { user: "root".into(), role: "root".into() },
+        AuthCommand::Enable,
+    ];
+    for skipped in [&[][..], &[AuthCommand::Disable, AuthCommand::Enable]] {
+        let (mut sender, mut receiver) = (fresh(), fresh());
+        let requester = Requester { user: "root".into(), auth_revision: 3 };
+        for (machine, more) in [(&mut sender, skipped), (&mut receiver, &[])] {
+            for command in setup.iter().chain(more) {
+                let (author, command) = (Author::User(requester.clone()), command.clone());
+                apply(machine, &Command::Auth { author, command }).expect("it can be done");
+            }
+        }
+        let (accounts, digest) = (receiver.hooks().accounts(), Digest::default());
+        accounts.add_token(4, Token { requester, digest });
+        install(&mut sender, &mut receiver);
+        assert_eq!(accounts.use_token(&digest).is_some(), skipped.is_empty());
+    }
+}
+
+#[test]
+fn a_snapshot_ends_the_count_of_leases_and_brings_its_revision() {
+    let (mut sender, mut receiver) = (fresh(), fresh());
+    for command in [grant(1), put("a", "1"), put("b", "1"), compact(2)] {
+        apply(&mut sender, &command).expect("it can be done");
+    }
+
+    let (clock, revisions) = (receiver.hooks().lease_clock(), receiver.hooks().revisions());
+    let (ended, compactions) = (clock.ended(), receiver.hooks().compactions());
+    clock.lead(receiver.kv(), 1, 0);
+    install(&mut sender, &mut receiver);
     assert_eq!(clock.deadlines().term(), None, "a member that installs a snapshot does not lead");
     assert!(ended.has_changed().expect("it is there"));
     assert_eq!(*revisions.borrow(), Revision(3));

@@ -437,14 +437,24 @@ async fn a_disarmed_alarm_returns_only_with_the_next_write() {
 }
 
 #[tokio::test]
-async fn a_repair_keeps_tokens_and_applies_the_changes_that_it_skipped() {
+async fn a_repair_keeps_tokens_unless_they_may_have_ended() {
     let cluster = Cluster::start_with(3, &[QUICK_HASHES, SCRUB_OFTEN]).await;
-    cluster.put(0, "key", MARK).await;
-    let (root, alice) = set_up(&cluster).await;
-    permit(&cluster, &root, Type::Read, ("key", "")).await;
-    let delete = with(&root, wire::AuthUserDeleteRequest { name: ALICE.to_owned() });
-    repair_log(&cluster, async { drop(auth(&cluster, 1).user_delete(delete).await) }).await;
-    cluster.kv(0).range(with(&root, range("key"))).await.expect("the token is still valid");
-    let refused = cluster.kv(0).range(with(&alice, range("key"))).await;
-    check_refused(refused, Code::Unauthenticated, "invalid auth token");
+    let (root, _) = set_up(&cluster).await;
+    let mark = async || cluster.kv(1).put(with(&root, put("key".into(), MARK.into()))).await;
+    let read = async || cluster.kv(0).range(with(&root, range("key"))).await;
+    mark().await.expect("written");
+    read().await.expect("it has the value");
+    repair_log(&cluster, async {}).await;
+    read().await.expect("the token is still valid");
+
+    mark().await.expect("written");
+    read().await.expect("it has the value");
+    let off_and_on = async {
+        let off = with(&root, wire::AuthDisableRequest {});
+        auth(&cluster, 1).auth_disable(off).await.expect("disabled");
+        auth(&cluster, 1).auth_enable(wire::AuthEnableRequest {}).await.expect("enabled");
+    };
+    repair_log(&cluster, off_and_on).await;
+    let is_refused = async || read().await.is_err_and(|it| it.code() == Code::Unauthenticated);
+    until("the end of the token", is_refused).await;
 }

@@ -24,6 +24,7 @@ const FLAGS: &[&str] =
     &["--heartbeat-interval=50", "--election-timeout=500", "--memory-budget=8MiB"];
 pub(crate) const REPAIRED: &str = "repaired the data of this member";
 pub(crate) const SCRUB_OFTEN: &str = "--scrub-interval=200ms";
+pub(crate) const SLOW_REPAIRS: &str = "--catch-up-bytes-per-second=20000";
 pub(crate) const MARK: &str = "the value that is damaged";
 
 /// Three members with more data than their cache of pages holds, all of it flushed.
@@ -80,10 +81,12 @@ pub(crate) async fn restart_with(cluster: &mut Cluster, flag: &str) {
 /// Damages the marked value in the log of member 0, which must scrub often. Runs `meanwhile` once the
 /// member has stopped, and waits until it serves again.
 pub(crate) async fn repair_log(cluster: &Cluster, meanwhile: impl Future<Output = ()>) {
+    let logged = cluster.log(0).len();
+    let has_logged = |text| cluster.log(0)[logged..].contains(text);
     flip(cluster, 0, "log");
-    until("the stop", async || cluster.log(0).contains("repairing it from a peer")).await;
+    until("the stop", async || has_logged("repairing it from a peer")).await;
     meanwhile.await;
-    until("the repair", async || cluster.log(0).contains(REPAIRED)).await;
+    until("the repair", async || has_logged(REPAIRED)).await;
     let is_live =
         async || http_client::get(&cluster.client_address(0), "/livez").await.status == 200;
     until("the start", is_live).await;
