@@ -162,9 +162,14 @@ impl CheckState {
     }
 
     async fn expire(&self, consul: &Consul) {
-        let mut reports = self.result.subscribe();
+        let (mut reports, handle) = (self.result.subscribe(), consul.backend.handle());
         loop {
-            while timeout(self.definition.ttl.0, reports.changed()).await.is_ok() {}
+            let repairs = handle.successors();
+            let is_reported = timeout(self.definition.ttl.0, reports.changed()).await.is_ok();
+            // Reports wait during a repair, so the TTL begins again, as after a restart.
+            if is_reported || handle.awaits_repair() || handle.successors() != repairs {
+                continue;
+            }
             let output = match reports.borrow().output.as_str() {
                 "" => "TTL expired".to_owned(),
                 last if last.starts_with("TTL expired") => last.to_owned(),
