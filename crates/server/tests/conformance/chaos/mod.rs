@@ -101,6 +101,7 @@ async fn period(bed: &mut Testbed, faults: impl Iterator<Item = Fault>) -> Vec<R
             pause: longest_silence(&record, injected),
             recovery,
             failed: Vec::new(),
+            failed_watches: watchers.failures(&(injected..Instant::now())),
         };
         rounds.push((round, injected..Instant::now()));
         if began.elapsed() > PERIOD {

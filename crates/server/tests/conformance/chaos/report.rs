@@ -24,6 +24,8 @@ pub(super) struct Round {
     pub(super) recovery: Duration,
     /// The errors of puts.
     pub(super) failed: Vec<String>,
+    /// Streams that ended, or did not open.
+    pub(super) failed_watches: usize,
 }
 
 #[derive(Default)]
@@ -50,7 +52,7 @@ impl Report {
     /// Prints the times, which depend on the machine's load. Fails if a resource leaks.
     pub(super) fn judge(&self, plan: &Plan) {
         println!(
-            "fault               rounds  pause p50, max (ms)  over 2 timeouts  recovery p50, max (ms)  failed puts"
+            "fault               rounds  pause p50, max (ms)  over 2 timeouts  recovery p50, max (ms)  failed puts  watches"
         );
         for fault in &plan.faults {
             let rounds = || self.rounds.iter().filter(|round| round.fault == *fault);
@@ -59,12 +61,13 @@ impl Report {
                 format!("{}, {}", median(times.clone()), times.iter().max().unwrap_or(&0))
             };
             println!(
-                "{fault:<20}{:>6}{:>21}{:>17}{:>24}{:>13}",
+                "{fault:<20}{:>6}{:>21}{:>17}{:>24}{:>13}{:>9}",
                 rounds().count(),
                 times(|round| round.pause),
                 rounds().filter(|round| round.pause > plan.election_timeout * 2).count(),
                 times(|round| round.recovery),
                 rounds().map(|round| round.failed.len()).sum::<usize>(),
+                rounds().map(|round| round.failed_watches).sum::<usize>(),
             );
             let errors: BTreeSet<_> = rounds().flat_map(|round| &round.failed).collect();
             errors.iter().for_each(|error| println!("    {error}"));

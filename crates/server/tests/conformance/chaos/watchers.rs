@@ -1,10 +1,12 @@
 //! A watcher of all keys on each member, which resumes after every failure. Each write changes one
 //! key, so the revisions of the events must count up without a gap.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use tokio::sync::watch;
 use tokio::task::JoinSet;
+use tokio::time::Instant;
 use tokio_stream::StreamExt as _;
 use tonic::Status;
 use tonic::transport::Channel;
@@ -23,6 +25,8 @@ type Events = watch::Sender<Vec<KeyValue>>;
 pub(super) struct Watchers {
     after: i64,
     events: [Events; MEMBERS.len()],
+    /// When a stream ended, or did not open.
+    failures: watch::Sender<Vec<Instant>>,
     _running: JoinSet<()>,
 }
 
@@ -30,16 +34,23 @@ impl Watchers {
     /// Watches what happens after this revision.
     pub(super) fn start(cluster: &Cluster, after: i64) -> Self {
         let (events, mut running) = (MEMBERS.map(|_| Events::default()), JoinSet::new());
+        let failures = watch::Sender::<Vec<Instant>>::default();
         for member in MEMBERS {
+            let failures = failures.clone();
             let (channel, events) = (cluster.channel(member), events[member].clone());
             running.spawn(async move {
                 loop {
                     let _failed = follow(channel.clone(), after, &events).await;
+                    failures.send_modify(|times| times.push(Instant::now()));
                     hold(Duration::from_millis(50)).await;
                 }
             });
         }
-        Self { after, events, _running: running }
+        Self { after, events, failures, _running: running }
+    }
+
+    pub(super) fn failures(&self, during: &Range<Instant>) -> usize {
+        self.failures.borrow().iter().filter(|at| during.contains(at)).count()
     }
 
     /// Call this after the last write.
