@@ -64,8 +64,16 @@ impl Backups {
     }
 }
 
-/// A store with everything that was acknowledged until now, and the description of its cluster.
-async fn source(gate: &Gate) -> Result<(Arc<Store>, ClusterInfo), ApiError> {
+/// What a backup reads. The store stays locked until this is dropped.
+struct Source {
+    store: Arc<Store>,
+    cluster: ClusterInfo,
+    /// [`Handle::successors`] when the store was chosen.
+    repairs: usize,
+}
+
+/// Waits for a store with everything that was acknowledged until now.
+async fn source(gate: &Gate) -> Result<Source, ApiError> {
     let is_local = gate.status().role.leader.is_none();
     let members = gate.read(is_local, Members::of).await?;
     // A write is acknowledged a moment before the status counts it as applied.
@@ -84,43 +92,48 @@ async fn source(gate: &Gate) -> Result<(Arc<Store>, ClusterInfo), ApiError> {
     let store = timeout(limit, written).await.map_err(|_| ApiError::TimedOut)??;
     let version = storage_version(&gate.info().emulated_version);
     let members = members.to_wire().into_iter().map(member).collect();
-    Ok((store, ClusterInfo { members, version }))
+    let repairs = gate.handle().successors();
+    Ok(Source { store, cluster: ClusterInfo { members, version }, repairs })
 }
 
 /// Measuring reads everything. So it finds damage before the first byte is sent, and the backup can
 /// begin again after the repair.
-async fn send(
-    gate: &Gate,
-    first: (Arc<Store>, ClusterInfo),
-    messages: mpsc::Sender<Answer>,
-) -> Result<(), Status> {
-    let measure = |(store, cluster)| {
-        work(gate.handle(), move || {
-            let backup = Backup::new(&store, cluster)?;
-            Ok((backup.measure()?, backup))
-        })
+async fn send(gate: &Gate, mut from: Source, messages: mpsc::Sender<Answer>) -> Result<(), Status> {
+    let measure = |store: &_, cluster| {
+        let backup = Backup::new(store, cluster)?;
+        Ok((backup.measure()?, backup))
     };
-    let version = first.1.version.clone();
-    let (layout, backup) = match measure(first).await {
-        Err(status) if status.code() == Code::Unavailable && gate.handle().repaired().await => {
-            measure(source(gate).await?).await?
+    let (layout, backup) = match work(gate.handle(), &from, measure).await {
+        Err(status) if status.code() == Code::Unavailable => {
+            drop(from);
+            if !gate.handle().repaired().await {
+                return Err(status);
+            }
+            from = source(gate).await?;
+            work(gate.handle(), &from, measure).await?
         }
         measured => measured?,
     };
-    let write = move || {
+    let write = move |_: &_, ClusterInfo { version, .. }| {
         let (messages, remaining) = (&messages, layout.bytes());
         backup.write(&layout, &mut Messages { messages, version, remaining, message: Vec::new() })
     };
-    work(gate.handle(), write).await
+    work(gate.handle(), &from, write).await
 }
 
 /// Runs a step of a backup on a thread that may block.
 async fn work<T: Send + 'static>(
     handle: &Handle<KvMachine>,
-    step: impl FnOnce() -> Result<T, BackupError> + Send + 'static,
+    from: &Source,
+    step: impl FnOnce(&Arc<Store>, ClusterInfo) -> Result<T, BackupError> + Send + 'static,
 ) -> Result<T, Status> {
-    match spawn_blocking(step).await.map_err(|_| ApiError::Stopped)? {
+    let (store, cluster) = (Arc::clone(&from.store), from.cluster.clone());
+    match spawn_blocking(move || step(&store, cluster)).await.map_err(|_| ApiError::Stopped)? {
         Ok(result) => Ok(result),
+        // Damage in a replaced store must not start another repair.
+        Err(error) if handle.successors() != from.repairs => Err(Status::unavailable(format!(
+            "{error}; the member has repaired its data: try again"
+        ))),
         Err(error) => Err(failure(handle, error).await),
     }
 }

@@ -36,8 +36,8 @@ impl Lessor {
                     under_way = None;
                     match self.lead(term).await {
                         Ok(()) => continue,
-                        Err(ReadError::Stopped) => return,
-                        Err(_overload) => Some(now_ms.saturating_add(retry_ms)),
+                        Err(ReadError::Stopped) if !self.handle.awaits_repair() => return,
+                        Err(_busy) => Some(now_ms.saturating_add(retry_ms)),
                     }
                 }
                 LeaseExpiryStep::Follow => {

@@ -54,7 +54,7 @@ pub use query::{Query, Step};
 pub use quorate_database::{CommandError, MachineError};
 use quorate_replica::StateMachine;
 pub use running::{Parts, Running, StopReason, start, start_successor};
-pub use succession::Suspended;
+pub use succession::{ResumeError, Suspended};
 
 /// A state machine that a member can run: it can move to a thread, and its errors can be reported.
 pub trait HostedMachine:

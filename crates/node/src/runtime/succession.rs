@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use quorate_raft::{LogIndex, Role};
 use quorate_replica::{Readiness, StateMachine};
+use thiserror::Error;
 use tokio::sync::{SetOnce, oneshot};
 use tokio::time::{Instant, sleep};
 
@@ -57,6 +58,17 @@ impl<M: StateMachine> Drop for Call<'_, M> {
 
 /// A member whose handles wait for a successor. See [`Handle::suspend`].
 pub struct Suspended<M: StateMachine>(pub(super) Arc<Shared<M>>);
+
+/// Why a successor does not serve the handles of its predecessor.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+pub enum ResumeError {
+    /// It has stopped.
+    #[error("the member stopped")]
+    Stopped,
+    /// It has given up waiting for a quorum, and cannot catch up without one.
+    #[error("without a quorum, this member is behind its state before the repair")]
+    Behind,
+}
 
 impl<M: StateMachine> Handle<M> {
     fn runs(&self) -> impl Iterator<Item = &Arc<Shared<M>>> {
@@ -116,27 +128,33 @@ impl<M: HostedMachine> Suspended<M> {
     /// and then passes all calls to it.
     ///
     /// # Errors
-    /// The successor has stopped. The calls stay suspended.
+    /// See each variant. The calls stay suspended.
     pub async fn resume(
         self,
         successor: &Handle<M>,
         prepare: impl FnOnce(&mut M) + Send + 'static,
-    ) -> Result<(), ReadError> {
+    ) -> Result<(), ResumeError> {
         let (run, commit) = (&successor.shared, *self.0.succession.last_commit.wait().await);
         let (mut status, mut readiness) = (run.status.subscribe(), run.readiness.subscribe());
         let mut stopped = run.stopped.subscribe();
         let caught_up = async {
             // The senders live in `run`.
-            let _ = status.wait_for(|status| status.applied >= commit).await;
-            let _ = readiness.wait_for(|readiness| *readiness != Readiness::Waiting).await;
+            let admitted = readiness.wait_for(|readiness| *readiness != Readiness::Waiting).await;
+            let is_alone = admitted.is_ok_and(|readiness| *readiness == Readiness::WithoutQuorum);
+            let status = status.wait_for(|status| status.applied >= commit || is_alone).await;
+            status
+                .ok()
+                .filter(|status| status.applied >= commit)
+                .map(drop)
+                .ok_or(ResumeError::Behind)
         };
         tokio::select! {
-            () = caught_up => {}
-            _ = stopped.wait_for(Option::is_some) => return Err(ReadError::Stopped),
+            caught_up = caught_up => caught_up?,
+            _ = stopped.wait_for(Option::is_some) => return Err(ResumeError::Stopped),
         }
         let (done, is_done) = oneshot::channel();
         run.applies.push(ApplyItem::Serve(vec![Box::new(Prepare(prepare, done))]));
-        is_done.await.map_err(|_| ReadError::Stopped)?;
+        is_done.await.map_err(|_| ResumeError::Stopped)?;
         let is_first = self.0.succession.successor.set(Arc::clone(run)).is_ok();
         assert!(is_first, "a member has one successor");
         Ok(())

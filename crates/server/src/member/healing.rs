@@ -9,7 +9,7 @@ use quorate_raft::Fault;
 use quorate_store::StoreError;
 use quorate_wal::{Damage, Promises, WalError};
 
-use super::data_directory::{DataDirectoryError, LOG_DIRECTORY};
+use super::data_directory::{DataDirectoryError, LOG_DIRECTORY, STORE_DIRECTORY};
 use super::ports::KeptPorts;
 use super::repair::{OldData, repair};
 use super::waiting::{Kept, WaitingApis};
@@ -30,6 +30,8 @@ pub(super) struct Healer {
     pub(super) links: Links,
     pub(super) ports: KeptPorts,
     pub(super) repairs: u64,
+    /// The member was stopped only to replace its APIs.
+    pub(super) starts_again: bool,
     restarts: u64,
     waiting: Option<WaitingApis>,
 }
@@ -102,6 +104,7 @@ impl Healer {
             links: Links::default(),
             ports: KeptPorts::default(),
             repairs: 0,
+            starts_again: false,
             restarts: 0,
             waiting: None,
         }
@@ -121,6 +124,9 @@ impl Healer {
 
     /// Removes the reason for the end if it can. Returns whether to start again.
     pub(super) async fn heal(&mut self, ended: &Result<StopReason, StartError>) -> bool {
+        if std::mem::take(&mut self.starts_again) && matches!(ended, Ok(StopReason::Asked)) {
+            return true;
+        }
         let may = self.config.auto_repair && self.restarts < RESTARTS_MAX;
         let Some(problem) = Problem::of(ended).filter(|_| may) else { return false };
         self.restarts += 1;
@@ -142,7 +148,7 @@ impl Healer {
             }
             Problem::Copy => {
                 if let Some(waiting) = &self.waiting {
-                    waiting.until_store_is_closed().await;
+                    waiting.until_unlocked(&self.config.data_directory.join(STORE_DIRECTORY)).await;
                 }
                 true
             }

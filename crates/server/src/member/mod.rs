@@ -75,7 +75,7 @@ pub use recovery::{Answer, KnownMember, Recovery, RecoveryError, Up};
 pub use remedy::{after_refusal, after_stop};
 pub use restore::{RestoreError, restore};
 use scrub::Scrubber;
-use serving::{Apis, DRAIN_MS_MAX, Predecessor, Stop};
+use serving::{Apis, DRAIN_MS_MAX, Next, Predecessor, Stop};
 pub use signals::{stop_or_hangup_requested, stop_requested, survive_file_size_limit};
 use traces::Traces;
 
@@ -207,10 +207,11 @@ fn run_once(
         Some((runtime, apis, predecessor)) => (runtime, Some((apis, predecessor))),
         None => (new_runtime()?, None),
     };
-    let Ended { running, damage, apis, predecessor } =
+    let Ended { running, damage, apis, next } =
         runtime.block_on(start_and_serve(healer, kept, signal))?;
-    if let Some(predecessor) = predecessor {
-        healer.keep_apis((runtime, apis, predecessor));
+    healer.starts_again = matches!(next, Next::Replace);
+    if let Next::WaitForRepair(predecessor) = next {
+        healer.keep_apis((runtime, apis, *predecessor));
     } else {
         runtime.block_on(apis.close());
         // Closes the clients' connections, so that no new requests arrive while the threads end.
@@ -225,8 +226,7 @@ struct Ended {
     running: Running<KvMachine>,
     damage: Option<StopReason>,
     apis: Apis,
-    /// Set if the APIs wait for a repair.
-    predecessor: Option<Predecessor>,
+    next: Next,
 }
 
 /// Uses the `kept` APIs if there are any. Leaves the certificates for peers in `links`.
@@ -271,9 +271,9 @@ async fn start_and_serve(
     }
     let mut damage = None;
     let stop = until_stop(config, (scrubber, info), ports, signal, &mut damage);
-    let predecessor = apis.serve(config, (&running, predecessor), clients, stop).await;
+    let next = apis.serve(config, (&running, predecessor), clients, stop).await;
     helpers.shutdown().await;
-    Ok(Ended { running, damage, apis, predecessor })
+    Ok(Ended { running, damage, apis, next })
 }
 
 /// Waits for the signal to stop, or for `damage`.

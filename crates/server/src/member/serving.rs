@@ -1,7 +1,7 @@
 //! Serves clients until the member stops. The APIs can outlast a stop for a repair, so that streams
 //! such as watches continue.
 
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_api::auth::Authentication;
@@ -12,8 +12,7 @@ use quorate_api::http::Access;
 use quorate_api::lease::{LeaseConfig, Lessor};
 use quorate_api::machine::{KvMachine, LeaseClock, ServerHooks};
 use quorate_api::metrics::Metrics;
-use quorate_node::runtime::{Handle, Running, StopReason, Suspended};
-use quorate_store::Store;
+use quorate_node::runtime::{Handle, ResumeError, Running, StopReason, Suspended};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
@@ -41,6 +40,16 @@ pub(super) enum Stop {
     /// Its contents differ, or it may not repair them. Its streams end.
     Unusable,
     ForRepair,
+    /// After a repair, it is behind the streams that waited for it.
+    Behind,
+}
+
+/// What becomes of the APIs after their member has stopped.
+pub(super) enum Next {
+    Close,
+    /// The member should start again, with new ones.
+    Replace,
+    WaitForRepair(Box<Predecessor>),
 }
 
 /// The services for clients, and their connections.
@@ -60,8 +69,6 @@ pub(super) struct Apis {
 pub(super) struct Predecessor {
     pub(super) member: Suspended<KvMachine>,
     hooks: ServerHooks,
-    /// A backup may still read it.
-    pub(super) store: Weak<Store>,
 }
 
 impl Apis {
@@ -95,19 +102,23 @@ impl Apis {
     }
 
     /// Serves clients until the member is asked to stop or fails, then finishes the current requests.
-    /// Returns a value if the streams wait for a repair; otherwise call [`Apis::close`].
     pub(super) async fn serve(
         &mut self,
         config: &ServerConfig,
         (running, predecessor): (&Running<KvMachine>, Option<Predecessor>),
         clients: Vec<ClientListener>,
         stop: impl Future<Output = Stop>,
-    ) -> Option<Predecessor> {
+    ) -> Next {
         let (handle, (stopping, _)) = (running.handle(), watch::channel(false));
         let mut chores = None;
         let open = async {
-            if take_over(handle, predecessor).await {
-                chores = Some(self.open(config, handle, clients, &stopping));
+            match take_over(handle, predecessor).await {
+                Ok(()) => chores = Some(self.open(config, handle, clients, &stopping)),
+                Err(ResumeError::Stopped) => {}
+                Err(error @ ResumeError::Behind) => {
+                    tracing::warn!(%error, "closing the streams of clients");
+                    return Stop::Behind;
+                }
             }
             std::future::pending().await
         };
@@ -118,7 +129,7 @@ impl Apis {
                 log_stop(&reason);
                 None
             }
-            never = open => never,
+            why = open => Some(why),
         };
         self.health.set(false).await;
         let mut suspended = None;
@@ -134,10 +145,11 @@ impl Apis {
         }
         drop(chores);
         self.health.set(false).await;
-        if suspended.is_none() {
-            self.finish(&stopping).await;
+        if let Some(predecessor) = suspended {
+            return Next::WaitForRepair(Box::new(predecessor));
         }
-        suspended
+        self.finish(&stopping).await;
+        if why == Some(Stop::Behind) { Next::Replace } else { Next::Close }
     }
 
     /// Serves the ports, and returns the member's background tasks.
@@ -193,15 +205,17 @@ impl Apis {
 
 /// Makes the APIs wait for a repair. `None` if the member has stopped already.
 async fn suspend(handle: &Handle<KvMachine>) -> Option<Predecessor> {
-    let keep = |machine: &KvMachine| (machine.hooks().clone(), Arc::downgrade(machine.store()));
-    let (hooks, store) = handle.read_local(keep).await.ok()?;
-    Some(Predecessor { member: handle.suspend(DRAIN_MAX).await, hooks, store })
+    let hooks = handle.read_local(|machine: &KvMachine| machine.hooks().clone()).await.ok()?;
+    Some(Predecessor { member: handle.suspend(DRAIN_MAX).await, hooks })
 }
 
-/// Connects the APIs to a repaired member. Returns whether they can use it.
-async fn take_over(handle: &Handle<KvMachine>, predecessor: Option<Predecessor>) -> bool {
-    let Some(Predecessor { member, hooks, .. }) = predecessor else { return true };
-    member.resume(handle, |machine| hooks.move_to(machine)).await.is_ok()
+/// Connects the APIs to a repaired member.
+async fn take_over(
+    handle: &Handle<KvMachine>,
+    predecessor: Option<Predecessor>,
+) -> Result<(), ResumeError> {
+    let Some(Predecessor { member, hooks }) = predecessor else { return Ok(()) };
+    member.resume(handle, |machine| hooks.move_to(machine)).await
 }
 
 fn log_stop(reason: &StopReason) {

@@ -2,11 +2,11 @@
 //! because the repair waits for the disk.
 
 use std::io;
-use std::sync::Weak;
+use std::path::Path;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use quorate_store::Store;
+use quorate_disk::{Disk as _, DiskError, RealDisk};
 use tokio::runtime::Runtime;
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
@@ -22,13 +22,12 @@ pub(super) type Kept = (Runtime, Apis, Predecessor);
 pub(super) struct WaitingApis {
     recall: oneshot::Sender<()>,
     thread: JoinHandle<Option<Kept>>,
-    store: Weak<Store>,
 }
 
 impl WaitingApis {
     /// Ends the streams after `limit`, so that their clients try other members.
     pub(super) fn start((runtime, apis, earlier): Kept, limit: Duration) -> io::Result<Self> {
-        let ((recall, recalled), store) = (oneshot::channel(), earlier.store.clone());
+        let (recall, recalled) = oneshot::channel();
         let wait = move || {
             match runtime.block_on(async { timeout(limit, recalled).await }) {
                 Ok(Ok(())) => return Some((runtime, apis, earlier)),
@@ -42,12 +41,14 @@ impl WaitingApis {
             None
         };
         let thread = std::thread::Builder::new().name("waiting-clients".to_owned()).spawn(wait)?;
-        Ok(Self { recall, thread, store })
+        Ok(Self { recall, thread })
     }
 
-    /// Waits until no backup locks the old store any more.
-    pub(super) async fn until_store_is_closed(&self) {
-        while self.store.strong_count() > 0 && !self.thread.is_finished() {
+    /// Waits until no backup reads the store in this directory any more.
+    pub(super) async fn until_unlocked(&self, store: &Path) {
+        let is_locked =
+            || matches!(RealDisk.lock(&store.join("lock")), Err(DiskError::Locked { .. }));
+        while is_locked() && !self.thread.is_finished() {
             sleep(POLL).await;
         }
     }

@@ -14,7 +14,8 @@ use crate::cluster::proto::etcdserverpb as wire;
 use crate::lease::grant;
 use crate::process::until;
 use crate::repair::{
-    MARK, REPAIRED, SCRUB_OFTEN, filled, find_damage_under_load, flip, repair_log, restart_with,
+    MARK, REPAIRED, SCRUB_OFTEN, SLOW_REPAIRS, filled, find_damage_under_load, flip, repair_log,
+    restart_with,
 };
 use crate::watch::{Watch, key};
 
@@ -39,6 +40,13 @@ impl Renewals {
 async fn values(watch: &mut Watch, count: usize) -> Vec<String> {
     let records = watch.events(count).await.into_iter().filter_map(|event| event.kv);
     records.map(|record| String::from_utf8_lossy(&record.value).into_owned()).collect()
+}
+
+/// Adds more than a connection and the member buffer, so that a backup waits for its client.
+async fn enlarge(cluster: &Cluster) {
+    for number in 0..10 {
+        cluster.put(0, &format!("large{number}"), &"x".repeat(1 << 20)).await;
+    }
 }
 
 async fn begin_backup(cluster: &Cluster) -> Streaming<wire::SnapshotResponse> {
@@ -80,10 +88,7 @@ async fn a_backup_that_finds_damage_waits_for_the_repair() {
 #[tokio::test]
 async fn watches_renewals_locks_and_backups_outlast_a_repair() {
     let mut cluster = filled().await;
-    // More than the connection and the member buffer, so that the backup is still being read.
-    for number in 0..10 {
-        cluster.put(0, &format!("large{number}"), &"x".repeat(1 << 20)).await;
-    }
+    enlarge(&cluster).await;
     restart_with(&mut cluster, SCRUB_OFTEN).await;
     let (mut watch, mut renewals) =
         (Watch::open(&cluster, 0).await, Renewals::open(&cluster).await);
@@ -136,6 +141,15 @@ async fn leases_expire_under_a_repaired_leader() {
     assert_eq!(cluster.leader().await, 0);
 }
 
+/// Damages the second copy of the header of member 0's first segment.
+fn damage_a_header(cluster: &Cluster) {
+    let files = fs::read_dir(cluster.data_directory(0).join("log")).expect("a directory");
+    let paths = files.map(|entry| entry.expect("an entry").path());
+    let segment = paths.filter(|it| it.extension().is_some_and(|it| it == "segment")).min();
+    let segment = fs::File::options().write(true).open(segment.expect("a segment"));
+    segment.expect("a file").write_all_at(b"damaged", 4096).expect("written");
+}
+
 /// The member opens the same store again, and applies the end of its log a second time.
 #[tokio::test]
 async fn a_watch_outlasts_the_repair_of_a_header() {
@@ -144,11 +158,7 @@ async fn a_watch_outlasts_the_repair_of_a_header() {
     let mut watch = Watch::open(&cluster, 0).await;
     watch.create(key("key")).await;
     cluster.put(0, "key", "before").await;
-    let files = fs::read_dir(cluster.data_directory(0).join("log")).expect("a directory");
-    let paths = files.map(|entry| entry.expect("an entry").path());
-    let segment = paths.filter(|it| it.extension().is_some_and(|it| it == "segment")).min();
-    let segment = fs::File::options().write(true).open(segment.expect("a segment"));
-    segment.expect("a file").write_all_at(b"damaged", 4096).expect("written");
+    damage_a_header(&cluster);
     until("the stop", async || cluster.log(0).contains("unusable")).await;
     cluster.put(1, "key", "after").await;
     cluster.wait_until_it_serves(0).await;
@@ -157,12 +167,42 @@ async fn a_watch_outlasts_the_repair_of_a_header() {
     assert!(!cluster.log(0).contains(REPAIRED), "it needs no peer");
 }
 
+/// The log notes a commit index late, so the member probably cannot reach its earlier state.
+#[tokio::test]
+async fn a_repaired_member_without_a_quorum_serves_local_reads() {
+    let mut cluster = filled().await;
+    restart_with(&mut cluster, SCRUB_OFTEN).await;
+    let mut watch = Watch::open(&cluster, 0).await;
+    watch.create(key("key")).await;
+    damage_a_header(&cluster);
+    until("the stop", async || cluster.log(0).contains("unusable")).await;
+    cluster.put(1, "key", "last").await;
+    watch.events(1).await;
+    (1..3).for_each(|peer| cluster.kill(peer));
+    let read = wire::RangeRequest { key: "key0".into(), serializable: true, ..Default::default() };
+    until("a read", async || cluster.kv(0).range(read.clone()).await.is_ok()).await;
+}
+
+/// Otherwise the member would reuse pages that the backup has yet to read.
+#[tokio::test]
+async fn a_store_is_not_opened_again_while_a_backup_reads_it() {
+    let mut cluster = filled().await;
+    enlarge(&cluster).await;
+    restart_with(&mut cluster, SCRUB_OFTEN).await;
+    let mut backup = begin_backup(&cluster).await;
+    backup.message().await.expect("its first bytes");
+    let logged = cluster.log(0).len();
+    damage_a_header(&cluster);
+    until("the start", async || cluster.log(0)[logged..].contains("ready to serve")).await;
+    assert!(cluster.log(0)[logged..].contains("closing the streams"), "the backup came first");
+}
+
 #[tokio::test]
 async fn a_long_repair_sends_the_clients_to_other_members() {
     let mut cluster = filled().await;
     for member in 1..3 {
         cluster.stop(member).await;
-        cluster.start_member_with(member, &["--catch-up-bytes-per-second=20000".to_owned()]);
+        cluster.start_member_with(member, &[SLOW_REPAIRS.to_owned()]);
         cluster.wait_until_it_serves(member).await;
     }
     restart_with(&mut cluster, SCRUB_OFTEN).await;

@@ -24,17 +24,15 @@ async fn calls_wait_until_the_successor_has_caught_up() {
     let parts = parts(1, 1, Journal::default(), RuntimeConfig::default(), MemoryLog::new());
     let successor = start_successor(parts, Some(&suspended), |_| Arc::new(Wires::default()));
     let successor = successor.expect("threads are to be had");
-    let catch_up = async {
-        roles.wait_for(|role| role.leader.is_some()).await.expect("the successor reports here");
-        for number in 0..3 {
-            tokio::time::sleep(WAIT).await;
-            assert_eq!(handle.successors(), 0);
-            successor.handle().propose(vec![number]).await.expect("it leads");
-        }
-    };
     let resume = suspended.resume(successor.handle(), |journal| journal.commands.push(vec![3]));
     let read = handle.read_local_briefly(|journal| journal.commands.len());
-    let (read, resumed, ()) = tokio::join!(read, resume, catch_up);
+    let mut both = std::pin::pin!(async { tokio::join!(read, resume) });
+    roles.wait_for(|role| role.leader.is_some()).await.expect("the successor reports here");
+    for number in 0..3 {
+        assert!(tokio::time::timeout(WAIT, &mut both).await.is_err(), "it is behind");
+        successor.handle().propose(vec![number]).await.expect("it leads");
+    }
+    let (read, resumed) = both.await;
     assert_eq!((read, resumed, handle.successors()), (Ok(4), Ok(()), 1));
     assert_eq!(handle.propose(vec![4]).await, Ok(5));
 }
