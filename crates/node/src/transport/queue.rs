@@ -9,7 +9,7 @@
 use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use quorate_raft::{Entry, Envelope, Message};
+use quorate_raft::{Entry, Envelope, Message, Term};
 use tokio::sync::Notify;
 
 use super::{LeaseMessage, TransportConfig};
@@ -48,6 +48,8 @@ struct State {
     /// The bytes in `large`, and those of the batch that is being written.
     waiting_bytes: usize,
     writing_bytes: usize,
+    /// The term of the last append that was queued.
+    led: Option<Term>,
     lease_messages: VecDeque<LeaseMessage>,
     /// Without a connection everything is dropped. It would be stale by the next one, and the
     /// replica knows that it was lost.
@@ -93,6 +95,10 @@ impl SendQueue {
                 large = true;
                 state.push_large(message, self.messages_max, self.bytes_max);
             } else {
+                if state.is_resignation(&message) {
+                    large = true;
+                    state.push_large(message.clone(), self.messages_max, self.bytes_max);
+                }
                 small = true;
                 state.push_small(message, self.messages_max);
             }
@@ -174,9 +180,19 @@ impl State {
         batch
     }
 
+    /// A leader announces that it has stepped down with a request for pre-votes. If that overtakes its
+    /// last append, the peer follows it for another election timeout. So the request takes both lanes.
+    fn is_resignation(&self, envelope: &Envelope) -> bool {
+        matches!(envelope.message, Message::PreVoteRequest { .. })
+            && self.led == Some(envelope.term)
+    }
+
     /// Adds a message if there is room. One may always wait, so that a message of any permitted size
     /// can be sent.
     fn push_large(&mut self, message: Envelope, messages_max: usize, bytes_max: usize) {
+        if matches!(message.message, Message::AppendRequest { .. }) {
+            self.led = Some(message.term);
+        }
         let bytes = entry_bytes(&message);
         let used = self.waiting_bytes + self.writing_bytes;
         let has_room = self.large.len() < messages_max && used.saturating_add(bytes) <= bytes_max;
@@ -211,7 +227,7 @@ pub(crate) fn entry_bytes(envelope: &Envelope) -> usize {
 
 #[cfg(test)]
 mod tests {
-    use quorate_raft::{EntryId, GroupId, LogIndex, NodeId, Payload, RequestId, Term};
+    use quorate_raft::{EntryId, GroupId, LogIndex, NodeId, Payload, RequestId};
 
     use super::*;
 
@@ -265,6 +281,23 @@ mod tests {
         queue.push(messages);
         let all = [heartbeat(1), heartbeat(2), append(1), append(2)];
         assert_eq!(taken(&queue, Lane::Both).await, all);
+    }
+
+    /// One in 200 leaders with a stalled disk was replaced only after a second election timeout.
+    #[tokio::test]
+    async fn a_resignation_also_follows_the_last_append() {
+        let queue = queue(9, usize::MAX);
+        queue.set_connected(true);
+        let request = |term| Envelope {
+            term: Term(term),
+            ..envelope(Message::PreVoteRequest {
+                campaign_term: Term(term + 1),
+                last: EntryId::new(1, 1),
+            })
+        };
+        queue.push(vec![append(1), request(1), request(2)]);
+        assert_eq!(taken(&queue, Lane::Small).await, [request(1), request(2)]);
+        assert_eq!(taken(&queue, Lane::Large).await, [append(1), request(1)]);
     }
 
     /// Small messages can pass between the batches.
