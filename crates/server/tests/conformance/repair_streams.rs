@@ -47,6 +47,10 @@ async fn enlarge(cluster: &Cluster) {
     for number in 0..10 {
         cluster.put(0, &format!("large{number}"), &"x".repeat(1 << 20)).await;
     }
+    // On a busy machine, the first backups time out while the members write all that.
+    let is_written =
+        async || cluster.maintenance(0).snapshot(wire::SnapshotRequest {}).await.is_ok();
+    until("a flush", is_written).await;
 }
 
 async fn begin_backup(cluster: &Cluster) -> Streaming<wire::SnapshotResponse> {
@@ -191,10 +195,11 @@ async fn a_store_is_not_opened_again_while_a_backup_reads_it() {
     restart_with(&mut cluster, SCRUB_OFTEN).await;
     let mut backup = begin_backup(&cluster).await;
     backup.message().await.expect("its first bytes");
-    let logged = cluster.log(0).len();
     damage_a_header(&cluster);
-    until("the start", async || cluster.log(0)[logged..].contains("ready to serve")).await;
-    assert!(cluster.log(0)[logged..].contains("closing the streams"), "the backup came first");
+    until("the stop", async || cluster.log(0).contains("unusable")).await;
+    let since_stop = || cluster.log(0).split_once("unusable").expect("logged").1.to_owned();
+    until("the start", async || since_stop().contains("ready to serve")).await;
+    assert!(since_stop().contains("closing the streams"), "{}", since_stop());
 }
 
 #[tokio::test]
