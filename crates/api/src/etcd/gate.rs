@@ -117,8 +117,11 @@ impl Gate {
         let mut role = self.handle.role_changes();
         // The member outlives its streams.
         while role.wait_for(|role| role.leader.is_none()).await.is_ok() {
-            let found = role.wait_for(|role| role.leader.is_some());
-            if timeout(patience, found).await.is_err() {
+            let (found, repairs) =
+                (role.wait_for(|it| it.leader.is_some()), self.handle.successors());
+            let is_late = timeout(patience, found).await.is_err();
+            // A repair has its own limit. etcd's client does not resume a watch that lost its leader.
+            if is_late && !self.handle.awaits_repair() && self.handle.successors() == repairs {
                 return;
             }
         }

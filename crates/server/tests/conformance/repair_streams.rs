@@ -211,14 +211,15 @@ async fn a_long_repair_sends_the_clients_to_other_members() {
         cluster.wait_until_it_serves(member).await;
     }
     restart_with(&mut cluster, SCRUB_OFTEN).await;
-    let (mut watch, mut renewals) =
-        (Watch::open(&cluster, 0).await, Renewals::open(&cluster).await);
+    let watch = Watch::try_open(cluster.channel(0), &[("hasleader", "true")]).await;
+    let (mut watch, mut renewals) = (watch.expect("a stream"), Renewals::open(&cluster).await);
     watch.create(key("key")).await;
     flip(&cluster, 0, "log");
     until("the stop", async || cluster.log(0).contains("repairing it from a peer")).await;
     let late = renewals.renew(1).await.expect_err("the lease may be short");
     assert_eq!((late.code(), late.message()), (Code::Unavailable, "etcdserver: server stopped"));
-    watch.next().await.expect_err("it ends");
+    let end = watch.next().await.expect_err("it ends");
+    assert_ne!(end.message(), "etcdserver: no leader", "etcd's client would not resume it");
     let log = cluster.log(0);
     assert!(log.contains("closing the streams") && !log.contains(REPAIRED), "{log}");
 }

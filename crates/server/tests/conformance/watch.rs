@@ -46,7 +46,10 @@ impl Watch {
         Self::try_open(cluster.channel(member), &[]).await.expect("a stream")
     }
 
-    async fn try_open(channel: Channel, metadata: &[(&'static str, &str)]) -> Result<Self, Status> {
+    pub(crate) async fn try_open(
+        channel: Channel,
+        metadata: &[(&'static str, &str)],
+    ) -> Result<Self, Status> {
         let (requests, receiver) = mpsc::channel(1024);
         let mut request = Request::new(ReceiverStream::new(receiver));
         for (name, value) in metadata {
