@@ -104,7 +104,8 @@ async fn watches_renewals_locks_and_backups_outlast_a_repair() {
     let locks = |member| LockClient::new(cluster.channel(member));
     let lock = |lease| LockRequest { name: "lock".into(), lease };
     let held = locks(1).lock(lock(1)).await.expect("it is free").into_inner();
-    let mut waiter = locks(0);
+    // The cluster's own channel has a timeout, which a slow pass of the scrubber exceeds.
+    let mut waiter = LockClient::connect(cluster.client_url(0)).await.expect("it listens");
     let waiting = tokio::spawn(async move { waiter.lock(lock(2)).await });
     until("the waiter", async || cluster.everything(0, "lock").await.len() == 2).await;
     let mut backup = begin_backup(&cluster).await;
