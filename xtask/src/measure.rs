@@ -13,5 +13,6 @@ pub(crate) fn run(name: &str, options: &[&str]) -> Result<()> {
     let state = if changed.is_empty() { "" } else { ", with uncommitted changes" };
     println!("commit {}{state}", commit.trim());
     let mut bench = command("cargo", &["bench", "--quiet", "--package", "quorate-server"]);
+    bench.args(["--profile", "dist"]);
     run_command(bench.args(["--bench", "measure", "--", name]).args(options))
 }

@@ -11,7 +11,7 @@ use crate::run::{command, exists, run_command};
 pub(crate) enum Profile {
     /// As `cargo test` builds it.
     Debug,
-    /// As users run it.
+    /// Optimised.
     Release,
 }
 
