@@ -19,7 +19,7 @@ use super::alarms::{Alarm, Alarms};
 use super::author::Author;
 use super::command::{Command, MemberAttributes, Publication};
 use super::error::MachineError;
-use super::fingerprints::{Fingerprint, Fingerprints};
+use super::fingerprints::{Checksums, Fingerprints};
 use super::guard::Guard;
 use super::hooks::Hooks;
 use super::mirror;
@@ -136,8 +136,8 @@ impl<H: Hooks> Database<H> {
             configuration,
             members,
             members_changed: false,
+            fingerprints: first_fingerprint(&stored, &registry, &guard),
             guard,
-            fingerprints: first_fingerprint(&stored, &registry),
             registry,
             snapshots: Arc::new(Snapshots::new::<H>(&stored)),
             warming: Warming::default(),
@@ -285,7 +285,7 @@ impl<H: Hooks> Database<H> {
             Err(refused) => Ok(quorate_kv::Applied { result: Err(refused), events: Vec::new() }),
         };
         let applied = applied.map_err(|error| self.failure(error))?;
-        self.fingerprints.record(entry.index, Fingerprint::of(self.stored.kv(), &self.registry));
+        self.record_checksums(entry);
         self.hooks.applied(&mut self.stored, entry, &command, &applied);
         self.recent.publish(self.kv().revision(), &applied.events);
         Ok(applied.result.map(Applied::Kv))
@@ -311,10 +311,15 @@ impl<H: Hooks> Database<H> {
         if let Some(update) = mirror::update(&self.registry, &changes) {
             self.run_kv(entry, Ok(()), update)?.expect("copies have distinct keys and no leases");
         } else {
-            self.fingerprints.record(entry.index, Fingerprint::of(self.kv(), &self.registry));
+            self.record_checksums(entry);
         }
         self.hooks.registry_changed(entry, &self.registry, &changes);
         Ok(Ok(Applied::Registry(outcome)))
+    }
+
+    fn record_checksums(&mut self, entry: EntryId) {
+        let checksums = Checksums::of(self.kv(), &self.registry, &self.guard);
+        self.fingerprints.record(entry.index, checksums);
     }
 
     fn note_compaction(&mut self) {
@@ -343,9 +348,9 @@ impl<H: Hooks> Database<H> {
 }
 
 /// The fingerprints of a state that was just loaded.
-fn first_fingerprint(stored: &StoredKv, registry: &Registry) -> Fingerprints {
+fn first_fingerprint(stored: &StoredKv, registry: &Registry, guard: &Guard) -> Fingerprints {
     let index = LogIndex(stored.store().position().index);
-    Fingerprints::starting_at(index, Fingerprint::of(stored.kv(), registry))
+    Fingerprints::starting_at(index, Checksums::of(stored.kv(), registry, guard))
 }
 
 /// The reason why a record cannot be read.
@@ -381,6 +386,7 @@ impl<H: Hooks> StateMachine for Database<H> {
             Command::Auth { author, command } => {
                 let changed = self.guard.change_auth(&author, &command);
                 if changed == Ok(true) {
+                    self.record_checksums(entry);
                     self.show_auth();
                 }
                 changed.map(|_| Applied::Auth).map_err(KvError::Auth)
@@ -481,7 +487,7 @@ impl<H: Hooks> StateMachine for Database<H> {
         self.job_under_way = false;
         self.jobs.clear();
         self.jobs.push_back(self.job(retire));
-        self.fingerprints = first_fingerprint(&self.stored, &self.registry);
+        self.fingerprints = first_fingerprint(&self.stored, &self.registry, &self.guard);
         self.show_state();
         self.hooks.installed(&mut self.stored);
         self.note_compaction();

@@ -7,6 +7,8 @@ use quorate_kv::{Kv, Revision};
 use quorate_raft::LogIndex;
 use quorate_registry::Registry;
 
+use super::guard::Guard;
+
 /// Changes that are remembered: more than a member applies while a peer's question travels.
 const FINGERPRINTS_MAX: usize = 32_768;
 
@@ -19,9 +21,21 @@ pub struct Fingerprint {
     pub digest: u64,
 }
 
-impl Fingerprint {
-    pub(super) fn of(kv: &Kv, registry: &Registry) -> Self {
-        Self { revision: kv.revision(), digest: kv.digest() ^ registry.digest() }
+/// All checksums after a log entry.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Checksums {
+    fingerprint: Fingerprint,
+    /// See [`Fingerprints::state_digest_at`].
+    state: u64,
+}
+
+impl Checksums {
+    pub(super) fn of(kv: &Kv, registry: &Registry, guard: &Guard) -> Self {
+        let digest = kv.digest() ^ registry.digest();
+        Self {
+            fingerprint: Fingerprint { revision: kv.revision(), digest },
+            state: registry.digest() ^ kv.lease_digest() ^ u64::from(guard.users_checksum()),
+        }
     }
 }
 
@@ -29,22 +43,22 @@ impl Fingerprint {
 #[derive(Debug)]
 pub struct Fingerprints {
     /// Each holds from its index until the next one. Never empty; the indexes rise.
-    recent: VecDeque<(LogIndex, Fingerprint)>,
+    recent: VecDeque<(LogIndex, Checksums)>,
 }
 
 impl Fingerprints {
-    pub(super) fn starting_at(index: LogIndex, fingerprint: Fingerprint) -> Self {
-        Self { recent: VecDeque::from([(index, fingerprint)]) }
+    pub(super) fn starting_at(index: LogIndex, checksums: Checksums) -> Self {
+        Self { recent: VecDeque::from([(index, checksums)]) }
     }
 
-    pub(super) fn record(&mut self, index: LogIndex, fingerprint: Fingerprint) {
+    pub(super) fn record(&mut self, index: LogIndex, checksums: Checksums) {
         if self.recent.len() == FINGERPRINTS_MAX {
             self.recent.pop_front();
         }
-        self.recent.push_back((index, fingerprint));
+        self.recent.push_back((index, checksums));
     }
 
-    /// The index of the last command for keys or leases, or of the state that was loaded.
+    /// The index of the last command for keys, leases, users or the registry, or of the state that was loaded.
     pub fn last_index(&self) -> LogIndex {
         self.recent.back().expect("the first fingerprint is only replaced by later ones").0
     }
@@ -52,6 +66,16 @@ impl Fingerprints {
     /// The fingerprint after the entry at `index`, which the database must have applied. `None` if
     /// that was too long ago.
     pub fn at(&self, index: LogIndex) -> Option<Fingerprint> {
+        Some(self.checksums_at(index)?.fingerprint)
+    }
+
+    /// As [`Fingerprints::at`], for a checksum of the state beside the keys: the registry, users,
+    /// roles and leases. It depends only on their content, so a difference proves that members differ.
+    pub fn state_digest_at(&self, index: LogIndex) -> Option<u64> {
+        Some(self.checksums_at(index)?.state)
+    }
+
+    fn checksums_at(&self, index: LogIndex) -> Option<Checksums> {
         let later = self.recent.partition_point(|&(from, _)| from <= index);
         Some(self.recent[later.checked_sub(1)?].1)
     }
@@ -61,8 +85,8 @@ impl Fingerprints {
 mod tests {
     use super::*;
 
-    fn fingerprint(digest: u64) -> Fingerprint {
-        Fingerprint { revision: Revision(1), digest }
+    fn fingerprint(digest: u64) -> Checksums {
+        Checksums { fingerprint: Fingerprint { revision: Revision(1), digest }, state: !digest }
     }
 
     #[test]
@@ -75,6 +99,7 @@ mod tests {
             fingerprints.record(LogIndex(index), fingerprint(index));
         }
         assert_eq!(fingerprints.at(LogIndex(7)), None);
-        assert_eq!(fingerprints.at(LogIndex(8)), Some(fingerprint(8)));
+        assert_eq!(fingerprints.at(LogIndex(8)), Some(fingerprint(8).fingerprint));
+        assert_eq!(fingerprints.state_digest_at(LogIndex(8)), Some(!8));
     }
 }

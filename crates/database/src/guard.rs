@@ -66,6 +66,11 @@ impl Guard {
         u64::from(self.auth.checksum()) << 32 ^ u64::from(self.alarms.checksum())
     }
 
+    /// A checksum of the users and roles.
+    pub(super) fn users_checksum(&self) -> u32 {
+        self.auth.checksum()
+    }
+
     /// The rows that have changed since the last call.
     pub(super) fn take_changed(&mut self) -> impl Iterator<Item = (u64, Vec<u8>)> + use<> {
         self.auth.take_changed().into_iter().chain(self.alarms.take_changed())

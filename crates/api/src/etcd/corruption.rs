@@ -1,8 +1,9 @@
 //! Compares the members' data, and raises the alarm CORRUPT for a member whose data differs. Each
 //! member compares after its start, and the leader at intervals.
 //!
-//! Members first compare the running checksums of their changes, which costs no read. If those
-//! differ, they read and compare all keys and values. Only this second step raises the alarm,
+//! The registry, users and leases have a checksum of their content, which is compared each time.
+//! For keys, members first compare the running checksums of their changes, which costs no read. If
+//! those differ, they read and compare all keys and values. Only this second step raises the alarm,
 //! because the alarm stops all writes, and different changes can lead to the same data.
 
 mod survey;
@@ -66,6 +67,7 @@ pub async fn check_for_corruption(
         let Some(interval) = checks.contents_every else { return };
         loop {
             next_turn_as_leader(&gate, interval).await;
+            let _ = compare_state(&gate).await;
             let _ = compare_contents(&gate).await;
         }
     };
@@ -84,7 +86,7 @@ pub async fn until_outvoted(handle: Handle<KvMachine>, info: Arc<ClusterInfo>) {
             continue;
         }
         let began = Instant::now();
-        match Survey::of_contents(&gate).await.ok().and_then(|it| it.agrees_with_majority(own)) {
+        match agrees_with_majority(&gate, own).await {
             Some(false) => return,
             Some(true) => {
                 let (author, action) = (Author::Member, AlarmAction::Deactivate);
@@ -98,6 +100,16 @@ pub async fn until_outvoted(handle: Handle<KvMachine>, info: Arc<ClusterInfo>) {
             None => sleep(began.elapsed() * 4).await,
         }
     }
+}
+
+/// Whether the member has the data of most voters. `None` if too few of them answer alike.
+async fn agrees_with_majority(gate: &Gate, member: NodeId) -> Option<bool> {
+    let state = Survey::of_state(gate).await.ok()?;
+    // Members of earlier releases do not answer this question, so silence is no difference.
+    if state.suspects().contains(&member) {
+        return state.agrees_with_majority(member);
+    }
+    Survey::of_contents(gate).await.ok()?.agrees_with_majority(member)
 }
 
 async fn next_turn_as_leader(gate: &Gate, interval: Duration) {
@@ -147,6 +159,10 @@ impl<'a> Checker<'a> {
 
     /// Also compares the contents if necessary. Returns the last answers.
     async fn compare_digests(&mut self) -> Result<Survey, ApiError> {
+        let state = compare_state(self.gate).await?;
+        if !state.suspects().is_empty() {
+            return Ok(state);
+        }
         let digests = Survey::of_digests(self.gate).await?;
         let suspects = digests.suspects();
         if suspects.is_empty() {
@@ -167,8 +183,8 @@ impl<'a> Checker<'a> {
         if contents.suspects().is_empty() && contents.covers(&digests) {
             tracing::warn!(
                 checksums = %digests,
-                "members have equal keys and values, but different histories: old revisions or \
-                 leases may differ; replace the member whose checksum differs"
+                "members have equal keys and values, but different histories: old revisions may \
+                 differ; replace the member whose checksum differs"
             );
             self.equal_contents = Some((suspects, Instant::now()));
         }
@@ -179,19 +195,31 @@ impl<'a> Checker<'a> {
 /// Compares all keys and values, and raises the alarms.
 async fn compare_contents(gate: &Gate) -> Result<Survey, ApiError> {
     let survey = Survey::of_contents(gate).await?;
+    raise_alarms(gate, &survey, "keys and values (`quorate endpoint hashkv --cluster`)").await;
+    Ok(survey)
+}
+
+/// Compares the registry, users and leases, and raises the alarms.
+async fn compare_state(gate: &Gate) -> Result<Survey, ApiError> {
+    let survey = Survey::of_state(gate).await?;
+    raise_alarms(gate, &survey, "users, roles, leases, and the data of Consul's API").await;
+    Ok(survey)
+}
+
+async fn raise_alarms(gate: &Gate, survey: &Survey, compared: &str) {
     for suspect in survey.suspects().into_iter().filter(|&member| !survey.has_alarm(member)) {
         let member = format!("{:x}", suspect.0);
         tracing::error!(
             member,
+            compared,
             checksums = %survey,
             "no majority has the data of this member; raising the alarm CORRUPT. If it stays, \
-             compare `quorate endpoint hashkv --cluster`, and replace the member that is wrong"
+             replace the member that is wrong"
         );
         if let Err(status) = raise_alarm(gate, suspect).await {
             tracing::error!(member, error = status.message(), "cannot raise the alarm CORRUPT");
         }
     }
-    Ok(survey)
 }
 
 async fn raise_alarm(gate: &Gate, member: NodeId) -> Result<(), tonic::Status> {

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crate::apply::{Done, Writer};
+use crate::digest::Digest;
 use crate::error::{KvError, ReadError};
 use crate::history::KeptLease;
 use crate::kv::Kv;
@@ -20,6 +21,8 @@ pub(crate) struct Leases {
     leases: BTreeMap<LeaseId, Lease>,
     /// Leases that were granted or ended since the last flush.
     changed: BTreeSet<LeaseId>,
+    /// The sum of the digests of all leases.
+    digest: u64,
 }
 
 #[derive(Debug)]
@@ -40,6 +43,7 @@ impl Leases {
 
     /// Adds a stored lease. Returns false if its ID exists already.
     pub(crate) fn load(&mut self, lease: LeaseId, kept: KeptLease) -> bool {
+        self.digest = self.digest.wrapping_add(digest_of(lease, kept));
         self.leases.insert(lease, Lease { kept, keys: BTreeSet::new() }).is_none()
     }
 
@@ -70,7 +74,20 @@ impl Leases {
     }
 }
 
+/// Leaves out the index of the grant, which the first format of stored leases lacks.
+fn digest_of(lease: LeaseId, kept: KeptLease) -> u64 {
+    let mut digest = Digest::default();
+    digest.lease_grant(lease, kept.ttl_seconds);
+    digest.value()
+}
+
 impl Kv {
+    /// A checksum of the IDs and durations of all leases, whatever changes led to them; 0 without
+    /// any.
+    pub fn lease_digest(&self) -> u64 {
+        self.leases.digest
+    }
+
     /// The duration of a lease in seconds, if it exists.
     pub fn lease_ttl_seconds(&self, lease: LeaseId) -> Option<i64> {
         self.leases.ttl_seconds(lease)
@@ -151,7 +168,8 @@ impl Kv {
     /// Ends a lease and deletes its keys, all at one revision. Returns the changes, or `None` if
     /// there is no such lease.
     fn end_lease(&mut self, lease: LeaseId) -> Option<Vec<KvEvent>> {
-        let Lease { keys, .. } = self.leases.leases.remove(&lease)?;
+        let Lease { keys, kept } = self.leases.leases.remove(&lease)?;
+        self.leases.digest = self.leases.digest.wrapping_sub(digest_of(lease, kept));
         self.leases.changed.insert(lease);
         self.digest.lease_end(lease);
         let mut writer = Writer::new(self);

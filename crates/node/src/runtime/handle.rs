@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use quorate_kv::{KeyValue, RecordId};
 use quorate_raft::{
-    Configuration, ConfigurationChange, DropReason, ElectionTimeout, Load, Node, NodeId,
+    Configuration, ConfigurationChange, DropReason, ElectionTimeout, Load, LogIndex, Node, NodeId,
     ReadFailure, RoleStatus, Status,
 };
 use quorate_replica::{Applier, Event, Readiness, StateMachine};
@@ -29,7 +29,7 @@ use super::{HostedMachine, RuntimeConfig};
 use crate::metrics::RuntimeMetrics;
 use crate::transport::{
     ChecksumQuestion, ChecksumRequest, Checksums, LeaseMessage, PeerStatus, RecordsRequest,
-    Transport,
+    StateDigestRequest, Transport,
 };
 
 /// A reference to a running member. Cheap to clone. After the member stopped, calls return an error
@@ -72,6 +72,8 @@ pub(super) struct Shared<M: StateMachine> {
     pub(super) lease_messages: OnceLock<mpsc::Sender<(NodeId, LeaseMessage)>>,
     /// Set by [`Handle::checksum_requests`].
     pub(super) checksum_requests: OnceLock<mpsc::Sender<ChecksumRequest>>,
+    /// Set by [`Handle::state_digest_requests`].
+    pub(super) state_digest_requests: OnceLock<mpsc::Sender<StateDigestRequest>>,
     /// Set by [`Handle::record_requests`].
     pub(super) record_requests: OnceLock<mpsc::Sender<RecordsRequest>>,
     /// Set by [`Handle::damage_reports`].
@@ -337,6 +339,25 @@ impl<M: HostedMachine> Handle<M> {
     pub fn checksum_requests(&self, waiting_max: usize) -> Option<mpsc::Receiver<ChecksumRequest>> {
         let (sender, receiver) = mpsc::channel(waiting_max);
         self.latest().checksum_requests.set(sender).is_ok().then_some(receiver)
+    }
+
+    /// Asks a peer for the checksum of its registry, users and leases after a committed entry, as
+    /// [`Handle::ask_checksums`] does for those of its keys.
+    pub fn ask_state_digest(&self, peer: NodeId, index: LogIndex) -> oneshot::Receiver<u64> {
+        let (respond, answer) = oneshot::channel();
+        if let Some(transport) = self.transport() {
+            transport.ask_state_digest(peer, StateDigestRequest { index, respond });
+        }
+        answer
+    }
+
+    /// Receives those requests of peers, as [`Handle::lease_messages`] does its messages.
+    pub fn state_digest_requests(
+        &self,
+        waiting_max: usize,
+    ) -> Option<mpsc::Receiver<StateDigestRequest>> {
+        let (sender, receiver) = mpsc::channel(waiting_max);
+        self.latest().state_digest_requests.set(sender).is_ok().then_some(receiver)
     }
 
     /// Asks a peer for the records of up to 1,024 puts, as [`Handle::ask_checksums`] does for checksums.

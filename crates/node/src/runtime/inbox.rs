@@ -11,7 +11,7 @@ use super::{Handle, HostedMachine, RuntimeConfig, StopReason};
 use crate::identity::Incarnation;
 use crate::transport::{
     Admission, ChecksumRequest, Inbox, LeaseMessage, OutgoingSnapshot, PeerStatus, RecordsRequest,
-    SnapshotOffer, entry_bytes,
+    SnapshotOffer, StateDigestRequest, entry_bytes,
 };
 
 impl<M: HostedMachine> Inbox for Handle<M> {
@@ -38,6 +38,13 @@ impl<M: HostedMachine> Inbox for Handle<M> {
     /// Dropped beyond the limit, and if [`Handle::checksum_requests`] was not called.
     fn checksums_requested(&self, request: ChecksumRequest) {
         if let Some(inbox) = self.shared.checksum_requests.get() {
+            let _ = inbox.try_send(request);
+        }
+    }
+
+    /// Dropped beyond the limit, and if [`Handle::state_digest_requests`] was not called.
+    fn state_digest_requested(&self, request: StateDigestRequest) {
+        if let Some(inbox) = self.shared.state_digest_requests.get() {
             let _ = inbox.try_send(request);
         }
     }

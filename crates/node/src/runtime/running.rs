@@ -102,7 +102,7 @@ pub enum StopReason {
          and --initial-cluster-state existing, or replace the member"
     )]
     Forgotten,
-    /// Most voters agree on other keys or values.
+    /// Most voters agree on other data.
     #[error("the keys or values of this member differ from those of most voters")]
     Differs,
     /// A thread panicked. The panic message is on standard error.
@@ -192,6 +192,7 @@ pub fn start_successor<M: HostedMachine, W: LogWriter, R: LogReader>(
         reinstates: false.into(),
         lease_messages: earlier.map(|it| it.lease_messages.clone()).unwrap_or_default(),
         checksum_requests: OnceLock::new(),
+        state_digest_requests: OnceLock::new(),
         record_requests: OnceLock::new(),
         damage_reports: OnceLock::new(),
         transport: OnceLock::new(),

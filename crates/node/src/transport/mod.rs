@@ -20,7 +20,8 @@
 //!   until it does, the peers remember the first one that connected.
 //!
 //! The members are those of the configuration in force. A new member that does not know them
-//! requests the list (`roster`). A member that missed changes receives it (`known`).
+//! requests the list (`roster`). A member that missed changes receives it (`known`). A restored
+//! cluster keeps the members of its predecessor out (`history`).
 //!
 //! If a peer's URL is `https`, all of this runs over TLS. The certificate only permits a Hello, and
 //! the Hello identifies the peer. With [`TlsServer::verifying_identity`], the certificate must also be
@@ -55,7 +56,7 @@ use crate::identity::Incarnation;
 use crate::metrics::PeerMetrics;
 use crate::socket::Listener;
 use crate::tls::{TlsClient, TlsServer};
-pub use checksums::{ChecksumQuestion, ChecksumRequest, Checksums};
+pub use checksums::{ChecksumQuestion, ChecksumRequest, Checksums, StateDigestRequest};
 use inbound::Inbound;
 use known::Known;
 pub use newcomer::{Caller, answer_during, wait_for_caller};
@@ -120,6 +121,10 @@ pub trait Transport: Send + Sync + 'static {
     /// version without such requests.
     fn ask_checksums(&self, _peer: NodeId, _request: ChecksumRequest) {}
 
+    /// Asks a peer for the checksum of its registry, users and leases. Drops the request as
+    /// [`Transport::ask_checksums`] does.
+    fn ask_state_digest(&self, _peer: NodeId, _request: StateDigestRequest) {}
+
     /// Asks a peer for its status. Drops the request as [`Transport::ask_checksums`] does.
     fn ask_status(&self, _peer: NodeId, _respond: oneshot::Sender<PeerStatus>) {}
 
@@ -140,6 +145,9 @@ pub trait Inbox: Send + Sync + 'static {
 
     /// A peer asks for the checksums of this member's data. Must not block.
     fn checksums_requested(&self, _request: ChecksumRequest) {}
+
+    /// A peer asks for the checksum of this member's registry, users and leases. Must not block.
+    fn state_digest_requested(&self, _request: StateDigestRequest) {}
 
     /// A peer asks for records of this member's store. Must not block.
     fn records_requested(&self, _request: RecordsRequest) {}
@@ -422,6 +430,11 @@ impl Transport for PeerTransport {
     fn ask_checksums(&self, peer: NodeId, request: ChecksumRequest) {
         self.peers
             .ask(peer, handshake::Purpose::Checksums, |dialer| checksums::ask(dialer, request));
+    }
+
+    fn ask_state_digest(&self, peer: NodeId, request: StateDigestRequest) {
+        let ask = |dialer| checksums::ask_state(dialer, request);
+        self.peers.ask(peer, handshake::Purpose::Checksums, ask);
     }
 
     fn ask_status(&self, peer: NodeId, respond: oneshot::Sender<PeerStatus>) {

@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use quorate_kv::Revision;
 use quorate_node::transport::{ChecksumQuestion, ChecksumRequest, Checksums};
-use quorate_raft::{Configuration, NodeId};
+use quorate_raft::{Configuration, LogIndex, NodeId};
+use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 
@@ -23,11 +24,18 @@ const QUESTIONS_MAX: usize = 8;
 /// A peer may take this many times as long as this member, in addition to the request timeout.
 const SLOWER_MAX: u32 = 4;
 
+/// The answer of one member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Answer {
+    /// The revision of the keys, if the checksum is about them.
+    revision: Option<Revision>,
+    checksum: u64,
+}
+
 /// The answers of the members to one question.
 #[derive(Debug)]
 pub(super) struct Survey {
-    /// The revision and checksum of each member that answered.
-    answers: BTreeMap<NodeId, (Revision, u64)>,
+    answers: BTreeMap<NodeId, Answer>,
     configuration: Configuration,
     alarms: Arc<Alarms>,
     /// The last compaction before the question.
@@ -37,15 +45,38 @@ pub(super) struct Survey {
 impl Survey {
     /// Asks for the running checksums of all changes.
     pub(super) async fn of_digests(gate: &Gate) -> Result<Self, ApiError> {
-        Self::take(gate, false).await
+        Self::of_keys(gate, false).await
     }
 
     /// Asks for the checksums of all keys and values.
     pub(super) async fn of_contents(gate: &Gate) -> Result<Self, ApiError> {
-        Self::take(gate, true).await
+        Self::of_keys(gate, true).await
     }
 
-    async fn take(gate: &Gate, with_contents: bool) -> Result<Self, ApiError> {
+    /// Asks for the checksums of the registry, users, roles and leases, which cost no read.
+    pub(super) async fn of_state(gate: &Gate) -> Result<Self, ApiError> {
+        let ask = |peer, index| gate.handle().ask_state_digest(peer, index);
+        let answer = |checksum| Some(Answer { revision: None, checksum });
+        Self::take(gate, ask, |index| state_digest(gate, index), answer).await
+    }
+
+    async fn of_keys(gate: &Gate, with_contents: bool) -> Result<Self, ApiError> {
+        let question = |index| ChecksumQuestion { index, with_contents };
+        let ask = |peer, index| gate.handle().ask_checksums(peer, question(index));
+        let answer = |Checksums { fingerprint, contents }| {
+            let checksum = if with_contents { contents?.into() } else { fingerprint.digest };
+            Some(Answer { revision: Some(fingerprint.revision), checksum })
+        };
+        Self::take(gate, ask, |index| checksums(gate, question(index)), answer).await
+    }
+
+    /// Collects the replies of the peers and of this member for one index.
+    async fn take<Reply, Own: Future<Output = Option<Reply>>>(
+        gate: &Gate,
+        ask_peer: impl Fn(NodeId, LogIndex) -> oneshot::Receiver<Reply>,
+        ask_self: impl FnOnce(LogIndex) -> Own,
+        answer: impl Fn(Reply) -> Option<Answer>,
+    ) -> Result<Self, ApiError> {
         let begin = |machine: &KvMachine| {
             let survey = Self {
                 answers: BTreeMap::new(),
@@ -57,30 +88,19 @@ impl Survey {
         };
         let (mut survey, changed) = gate.read(false, begin).await?;
         // A restarted peer knows nothing from before its start, so the latest index is best.
-        let question = ChecksumQuestion { index: changed.max(gate.status().commit), with_contents };
+        let index = changed.max(gate.status().commit);
         let own = gate.info().member_id;
         let peers = survey.configuration.members.keys().filter(|&&member| member != own);
-        let asked: Vec<_> =
-            peers.map(|&peer| (peer, gate.handle().ask_checksums(peer, question))).collect();
+        let asked: Vec<_> = peers.map(|&peer| (peer, ask_peer(peer, index))).collect();
         let began = Instant::now();
-        survey.add(own, question, checksums(gate, question).await);
+        survey.answers.extend(ask_self(index).await.and_then(&answer).map(|answer| (own, answer)));
         let patience = Duration::from_millis(gate.info().limits.request_timeout_ms);
         let deadline = began + began.elapsed() * SLOWER_MAX + patience;
-        for (peer, answer) in asked {
-            survey.add(
-                peer,
-                question,
-                timeout_at(deadline, answer).await.ok().and_then(Result::ok),
-            );
+        for (peer, reply) in asked {
+            let reply = timeout_at(deadline, reply).await.ok().and_then(Result::ok);
+            survey.answers.extend(reply.and_then(&answer).map(|answer| (peer, answer)));
         }
         Ok(survey)
-    }
-
-    fn add(&mut self, member: NodeId, question: ChecksumQuestion, answer: Option<Checksums>) {
-        let Some(Checksums { fingerprint, contents }) = answer else { return };
-        let checksum =
-            if question.with_contents { contents.map(u64::from) } else { Some(fingerprint.digest) };
-        self.answers.extend(checksum.map(|checksum| (member, (fingerprint.revision, checksum))));
     }
 
     /// Whether all members answered.
@@ -104,7 +124,7 @@ impl Survey {
         Some(self.answers.get(&member)? == common)
     }
 
-    fn has_majority(&self, answer: &(Revision, u64)) -> bool {
+    fn has_majority(&self, answer: &Answer) -> bool {
         let voters = &self.configuration.voters;
         let votes = voters.iter().filter(|&voter| self.answers.get(voter) == Some(answer));
         votes.count() > voters.len() / 2
@@ -122,9 +142,12 @@ impl Survey {
 
 impl fmt::Display for Survey {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (place, (member, (revision, checksum))) in self.answers.iter().enumerate() {
+        for (place, (member, Answer { revision, checksum })) in self.answers.iter().enumerate() {
             let separator = if place == 0 { "" } else { ", " };
-            write!(formatter, "{separator}{:x}: {checksum} at revision {}", member.0, revision.0)?;
+            write!(formatter, "{separator}{:x}: {checksum}", member.0)?;
+            if let Some(Revision(revision)) = revision {
+                write!(formatter, " at revision {revision}")?;
+            }
         }
         Ok(())
     }
@@ -132,6 +155,27 @@ impl fmt::Display for Survey {
 
 /// Answers the questions of peers.
 pub(super) async fn answer_peers(gate: Arc<Gate>) {
+    tokio::join!(answer_about_state(&gate), answer_about_keys(Arc::clone(&gate)));
+}
+
+async fn answer_about_state(gate: &Gate) {
+    let Some(mut requests) = gate.handle().state_digest_requests(QUESTIONS_MAX) else { return };
+    while let Some(request) = requests.recv().await {
+        if !request.respond.is_closed()
+            && let Some(digest) = state_digest(gate, request.index).await
+        {
+            let _ = request.respond.send(digest);
+        }
+    }
+}
+
+/// As [`checksums`].
+async fn state_digest(gate: &Gate, index: LogIndex) -> Option<u64> {
+    let look_up = move |machine: &KvMachine| machine.fingerprints().state_digest_at(index);
+    gate.read(false, look_up).await.ok()?
+}
+
+async fn answer_about_keys(gate: Arc<Gate>) {
     let Some(mut requests) = gate.handle().checksum_requests(QUESTIONS_MAX) else { return };
     let mut answering = JoinSet::new();
     while let Some(ChecksumRequest { question, mut respond }) = requests.recv().await {
@@ -172,7 +216,9 @@ mod tests {
     fn suspects(checksums: &[u64]) -> Vec<u64> {
         let answers = (1..).zip(checksums).filter(|&(_, &checksum)| checksum != 0);
         let survey = Survey {
-            answers: answers.map(|(id, &checksum)| (NodeId(id), (Revision(1), checksum))).collect(),
+            answers: answers
+                .map(|(id, &checksum)| (NodeId(id), Answer { revision: None, checksum }))
+                .collect(),
             configuration: Configuration::of_voters((1..=3).map(NodeId)),
             alarms: Arc::default(),
             compact_revision: Revision(0),

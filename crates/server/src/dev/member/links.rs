@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use quorate_node::transport::{
     ChecksumRequest, LeaseMessage, OutgoingSnapshot, PeerStatus, PeerTransport, RecordsRequest,
-    Transport,
+    StateDigestRequest, Transport,
 };
 use quorate_raft::{AppendResult, Configuration, Envelope, Message, NodeId};
 use tokio::sync::{Notify, oneshot, watch};
@@ -183,6 +183,12 @@ impl Transport for FaultyLinks {
     fn ask_checksums(&self, peer: NodeId, request: ChecksumRequest) {
         if self.reaches(peer) {
             self.peers.ask_checksums(peer, request);
+        }
+    }
+
+    fn ask_state_digest(&self, peer: NodeId, request: StateDigestRequest) {
+        if self.reaches(peer) {
+            self.peers.ask_state_digest(peer, request);
         }
     }
 
