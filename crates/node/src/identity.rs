@@ -86,6 +86,17 @@ impl Incarnation {
         self.is_reborn() && recorded != Some(self.reinstated())
     }
 
+    /// Whether this is the first directory of its member.
+    pub(crate) fn is_first(self) -> bool {
+        self.generation().is_none()
+    }
+
+    /// Whether both name one directory, before or after its member regained its vote.
+    pub(crate) fn is_same_directory(self, other: Self) -> bool {
+        let are_later = !self.is_first() && !other.is_first();
+        self == other || (are_later && self.reinstated() == other.reinstated())
+    }
+
     fn generation(self) -> Option<u64> {
         let has_one = matches!(self.0 >> Self::RANDOM_BITS, Self::REBORN | Self::REINSTATED);
         has_one.then_some(self.0 / Self::GENERATIONS % Self::GENERATIONS)

@@ -153,6 +153,12 @@ pub(super) enum Refusal {
          URL that the peer knows for it: add the host of that URL to the certificate"
     )]
     WrongCertificate,
+    /// Earlier releases report it as an unknown reason.
+    #[error(
+        "the peer was restored from a backup without this member: if this member belongs to the \
+         old cluster, stop it, move its data directory away, and start it again"
+    )]
+    OtherHistory,
 }
 
 impl Refusal {
@@ -182,6 +188,10 @@ impl Refusal {
             Self::WrongCertificate => {
                 "the peer's certificate is not valid for a known peer URL of the member that it \
                  claims to be, as --peer-verify-identity requires"
+            }
+            Self::OtherHistory => {
+                "the peer has data from before this cluster was restored: stop it, move its data \
+                 directory away, and start it again"
             }
             Self::TooManyReborn => {
                 "too many voters have lost their data, so the peer cannot rejoin without its own: \
@@ -304,6 +314,7 @@ pub(super) fn encode_answer(verdict: Result<Accepted, Refusal>) -> [u8; ANSWER_B
         Err(Refusal::TooManyReborn) => (7, 0),
         Err(Refusal::Recovered { theirs }) => (8, theirs),
         Err(Refusal::WrongCertificate) => (9, 0),
+        Err(Refusal::OtherHistory) => (10, 0),
     };
     let mut bytes = [0; ANSWER_BYTES];
     let mut to = &mut bytes[..];
@@ -333,6 +344,7 @@ pub(super) fn decode_answer(
         7 => Refusal::TooManyReborn,
         8 => Refusal::Recovered { theirs },
         9 => Refusal::WrongCertificate,
+        10 => Refusal::OtherHistory,
         unknown => return Err(HandshakeError::UnknownVerdict(unknown)),
     }))
 }
@@ -408,6 +420,7 @@ mod tests {
             Err(Refusal::TooManyReborn),
             Err(Refusal::Recovered { theirs: 8 }),
             Err(Refusal::WrongCertificate),
+            Err(Refusal::OtherHistory),
         ];
         for verdict in verdicts {
             assert_eq!(decode_answer(&encode_answer(verdict)), Ok(verdict));

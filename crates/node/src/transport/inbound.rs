@@ -20,9 +20,10 @@ use super::handshake::{
     Accepted, HEAD_BYTES, HandshakeError, Hello, MAGIC, Purpose, Refusal, TAIL_BYTES, VERSION,
     encode_answer,
 };
+use super::history::{History, Kinship, is_restored};
 use super::known::{Known, recoveries};
 use super::off_runtime::{self, SMALL_BYTES_MAX};
-use super::roster::{self, Roster};
+use super::roster::{self, Roster, RosterError};
 use super::snapshot::{SnapshotReceiver, send_state};
 use super::{Inbox, Links, PeerIdentity, PeerListener, TransportConfig};
 use super::{checksums, peer_status, records};
@@ -48,6 +49,7 @@ pub(super) struct Inbound {
     pub(super) links: Links,
     pub(super) identity: PeerIdentity,
     pub(super) inbox: Arc<dyn Inbox>,
+    pub(super) history: History,
     /// Limits the log lines that strangers can cause.
     rejections: RateLimit,
     connections: Semaphore,
@@ -90,6 +92,13 @@ impl Senders {
         seen.filter(is_news).or(recorded).or(seen)
     }
 
+    /// Whether the sender has a directory that is unknown, but that could be admitted.
+    fn is_new(&self, &Hello { sender, incarnation, .. }: &Hello) -> bool {
+        self.expected(sender).is_none_or(|expected| {
+            incarnation.is_reborn() && !expected.is_same_directory(incarnation)
+        })
+    }
+
     /// Ends the connections of this peer.
     fn disconnect(&mut self, peer: NodeId) {
         for purpose in [Purpose::Messages, Purpose::LargeMessages] {
@@ -124,6 +133,8 @@ pub(super) enum InboundError {
     Late,
     #[error(transparent)]
     Handshake(#[from] HandshakeError),
+    #[error("cannot check that the peer belongs to this restored cluster: its peer URL: {0}")]
+    Unchecked(#[from] RosterError),
     #[error("refused: {0}")]
     Refused(Refusal),
     #[error(transparent)]
@@ -156,6 +167,7 @@ impl Inbound {
             links,
             identity,
             inbox,
+            history: History::default(),
             rejections: RateLimit::default(),
             committed: AtomicU64::new(0),
             senders: Mutex::default(),
@@ -244,8 +256,7 @@ impl Inbound {
                 );
             }
         };
-        let greeted = timeout(deadline, self.greet(&mut stream, verifies_identity)).await;
-        let hello = match greeted.unwrap_or(Err(InboundError::Late)) {
+        let hello = match self.greet(&mut stream, verifies_identity).await {
             Ok(hello) => hello,
             // Already reported by `greet`.
             Err(InboundError::Refused(_)) => return,
@@ -261,7 +272,7 @@ impl Inbound {
                 }
             }
             Purpose::Tell => match roster::receive(&mut stream, &self.config).await {
-                Ok(roster) if roster.cluster == ClusterId(self.identity.cluster) => {
+                Ok(roster) if self.is_of_this_cluster(&roster) => {
                     tracing::debug!(from = %hex(hello.sender), "received a member list from peer");
                     self.inbox.configuration_received(roster.configuration);
                 }
@@ -337,20 +348,15 @@ impl Inbound {
         stream: &mut Stream,
         verifies_identity: bool,
     ) -> Result<Hello, InboundError> {
-        let mut bytes = [0; HEAD_BYTES];
-        // A foreign program may send less than a Hello and wait for an answer.
-        stream.read_exact(&mut bytes[..MAGIC.len()]).await?;
-        if bytes[..MAGIC.len()] != MAGIC {
-            return Err(HandshakeError::NotAPeer.into());
+        let deadline = Duration::from_millis(self.config.handshake_timeout_ms);
+        let hello =
+            timeout(deadline, read_hello(stream)).await.map_err(|_| InboundError::Late)??;
+        let mut verdict = self.admit(&hello, verifies_identity.then_some(stream));
+        if verdict.is_ok() && !matches!(hello.purpose, Purpose::Roster | Purpose::Tell) {
+            // If the peer gives up during this check, its next attempt finds it admitted.
+            verdict =
+                self.admit_history(&hello).await?.and_then(|()| self.admit_incarnation(&hello));
         }
-        stream.read_exact(&mut bytes[MAGIC.len()..]).await?;
-        let mut hello = Hello::decode_head(&bytes)?;
-        if hello.version == VERSION {
-            let mut tail = [0; TAIL_BYTES];
-            stream.read_exact(&mut tail).await?;
-            hello.decode_tail(&tail)?;
-        }
-        let verdict = self.admit(&hello, verifies_identity.then_some(stream));
         if let (Ok(()), Purpose::Unknown(number)) = (verdict, hello.purpose) {
             return Err(HandshakeError::UnknownPurpose(number).into());
         }
@@ -386,8 +392,7 @@ impl Inbound {
             return self.admit_certificate(hello.sender, certified);
         }
         self.admit_member(hello)?;
-        self.admit_certificate(hello.sender, certified)?;
-        self.admit_incarnation(hello)
+        self.admit_certificate(hello.sender, certified)
     }
 
     fn admit_certificate(&self, sender: NodeId, certified: Option<&Stream>) -> Result<(), Refusal> {
@@ -409,6 +414,28 @@ impl Inbound {
             return Err(Refusal::Recovered { theirs });
         }
         Err(Refusal::UnknownSender { committed: self.committed.load(Ordering::Relaxed) })
+    }
+
+    /// Refuses a member of the cluster that this one was restored from.
+    async fn admit_history(&self, hello: &Hello) -> Result<Result<(), Refusal>, RosterError> {
+        let urls = {
+            let senders = self.lock();
+            // A sender that knows no configuration has no history.
+            let has_history = hello.configuration != 0;
+            if !is_restored(senders.latest.version) || !has_history || !senders.is_new(hello) {
+                return Ok(Ok(()));
+            }
+            senders.admitted.members.get(&hello.sender).map(Description::of).unwrap_or_default()
+        }
+        .peer_urls;
+        let is_own = is_restored(hello.configuration)
+            && self.is_of_this_cluster(&roster::ask_any(&self.config, &self.links, &urls).await?);
+        Ok(is_own.then_some(()).ok_or(Refusal::OtherHistory))
+    }
+
+    fn is_of_this_cluster(&self, roster: &Roster) -> bool {
+        let is_foreign = roster.is_restored() && self.history.kinship(roster) == Kinship::Other;
+        roster.cluster == ClusterId(self.identity.cluster) && !is_foreign
     }
 
     /// Admits one incarnation of a member: the recorded one, or else the first that connects. An
@@ -532,6 +559,23 @@ impl Inbound {
     fn lock(&self) -> MutexGuard<'_, Senders> {
         self.senders.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+async fn read_hello(stream: &mut Stream) -> Result<Hello, InboundError> {
+    let mut bytes = [0; HEAD_BYTES];
+    // A foreign program may send less than a Hello and wait for an answer.
+    stream.read_exact(&mut bytes[..MAGIC.len()]).await?;
+    if bytes[..MAGIC.len()] != MAGIC {
+        return Err(HandshakeError::NotAPeer.into());
+    }
+    stream.read_exact(&mut bytes[MAGIC.len()..]).await?;
+    let mut hello = Hello::decode_head(&bytes)?;
+    if hello.version == VERSION {
+        let mut tail = [0; TAIL_BYTES];
+        stream.read_exact(&mut tail).await?;
+        hello.decode_tail(&tail)?;
+    }
+    Ok(hello)
 }
 
 /// Checks and decodes a frame.

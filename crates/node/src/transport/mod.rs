@@ -33,6 +33,7 @@ mod dial;
 mod exchange;
 mod frame;
 mod handshake;
+mod history;
 mod inbound;
 mod known;
 mod newcomer;
@@ -57,6 +58,7 @@ use crate::metrics::PeerMetrics;
 use crate::socket::Listener;
 use crate::tls::{TlsClient, TlsServer};
 pub use checksums::{ChecksumQuestion, ChecksumRequest, Checksums, StateDigestRequest};
+pub use history::RESTORED_VERSION;
 use inbound::Inbound;
 use known::Known;
 pub use newcomer::{Caller, answer_during, wait_for_caller};
@@ -359,6 +361,7 @@ impl PeerTransport {
         inbox: &Arc<dyn Inbox>,
     ) -> Self {
         let inbound = Inbound::new(config.clone(), links.clone(), identity, Arc::clone(inbox));
+        inbound.history.learn(identity, configuration);
         let transport = Self {
             peers: Peers::new(Arc::clone(&inbound)),
             inbound,
@@ -391,6 +394,7 @@ impl Transport for PeerTransport {
     fn configure(&self, configuration: &Configuration) {
         let mut known = self.lock_known();
         known.set_logged(configuration.clone());
+        self.inbound.history.learn(self.inbound.identity, configuration);
         self.apply(&known);
     }
 

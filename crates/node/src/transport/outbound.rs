@@ -14,15 +14,18 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
+use super::Inbox;
 use super::codec::{encode_lease, envelope_to_wire};
 use super::dial::{DialError, Dialer};
 use super::frame::{write, write_message};
 use super::handshake::{Accepted, Purpose, Refusal};
+use super::history::is_restored;
 use super::inbound::{Inbound, hex};
 use super::known::recoveries;
 use super::off_runtime::{self, SMALL_BYTES_MAX};
 use super::queue::{Batch, Lane, SendQueue};
-use super::roster;
+use super::roster::{self, Roster};
+use crate::description::Description;
 use crate::metrics::PeerMetrics;
 use crate::random::random_u64;
 use crate::tls::{Stream, explain};
@@ -80,6 +83,7 @@ impl Outbound {
                     self.handshake = handshake;
                     pause_ms = self.dialer.config.reconnect_ms_min;
                     self.reported = None;
+                    self.inbound.history.forget_refusal(self.dialer.peer);
                     // Scripts in images for etcd wait for its message, which is the second half.
                     tracing::info!(
                         peer = %hex(self.dialer.peer),
@@ -112,26 +116,65 @@ impl Outbound {
     /// A refusal may mean that the cluster continues without this member, or that the peer is
     /// behind.
     async fn handle_refusal(&self, error: &DialError) {
-        let (standing, inbox) = (&self.dialer.standing, &self.inbound.inbox);
-        match error {
+        let standing = &self.dialer.standing;
+        let stop: Option<fn(&dyn Inbox)> = match *error {
             DialError::Refused(Refusal::UnknownSender { committed }) => {
-                if recoveries(*committed) > standing.recoveries() {
+                if recoveries(committed) > standing.recoveries() {
                     // The peer joined after the recovery.
-                    inbox.fenced();
-                } else if standing.is_ended_by(*committed) {
-                    inbox.disowned();
-                } else if *committed < standing.latest() {
-                    self.send_roster().await;
+                    Some(|inbox| inbox.fenced())
+                } else if standing.is_ended_by(committed) {
+                    Some(|inbox| inbox.disowned())
+                } else {
+                    if committed < standing.latest() {
+                        self.send_roster().await;
+                    }
+                    None
                 }
             }
-            DialError::Refused(Refusal::Recovered { theirs })
-                if *theirs > standing.recoveries() =>
-            {
-                inbox.fenced();
+            DialError::Refused(Refusal::Recovered { theirs }) if theirs > standing.recoveries() => {
+                Some(|inbox| inbox.fenced())
             }
-            DialError::Refused(Refusal::OtherIncarnation { .. }) => inbox.forgotten(),
-            _ => {}
+            DialError::Refused(Refusal::OtherIncarnation { .. }) => Some(|inbox| inbox.forgotten()),
+            DialError::Refused(Refusal::WrongCluster { .. }) if self.is_expected_there().await => {
+                Some(|inbox| inbox.forgotten())
+            }
+            _ => None,
+        };
+        match stop {
+            Some(stop) if self.believes_refusal().await => stop(&*self.inbound.inbox),
+            Some(_) => {}
+            None => self.inbound.history.forget_refusal(self.dialer.peer),
         }
+    }
+
+    /// In a restored cluster, the peer may be a member of the old one.
+    async fn believes_refusal(&self) -> bool {
+        if !is_restored(self.dialer.standing.latest()) {
+            return true;
+        }
+        let believes = |roster| self.inbound.history.believes_refusal(self.dialer.peer, &roster);
+        self.ask_roster().await.is_some_and(believes)
+    }
+
+    /// Whether this member has only just created its log, and the peer's restored cluster has a
+    /// member at its URLs. The flags do not give the ID of such a cluster, so a member that lost its
+    /// disk while the others were down has chosen a wrong one.
+    async fn is_expected_there(&self) -> bool {
+        if self.dialer.standing.latest() != 0 {
+            return false;
+        }
+        let Some(theirs) = self.ask_roster().await.filter(Roster::is_restored) else {
+            return false;
+        };
+        let ours = self.inbound.roster().configuration;
+        let urls = |member| Description::of(member).peer_urls;
+        let own = ours.members.get(&self.dialer.identity.member).map(urls);
+        theirs.configuration.members.values().any(|member| Some(urls(member)) == own)
+    }
+
+    async fn ask_roster(&self) -> Option<Roster> {
+        let Dialer { config, links, .. } = &self.dialer;
+        roster::ask_any(config, links, &self.dialer.addresses()).await.ok()
     }
 
     /// Sends the member list to a peer that missed changes. It may be waiting for this member: the

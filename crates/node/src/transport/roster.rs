@@ -95,6 +95,22 @@ pub async fn ask_roster(
     Ok(roster)
 }
 
+/// Requests the member list at one address after the other, until a member answers.
+pub(super) async fn ask_any(
+    config: &TransportConfig,
+    links: &Links,
+    addresses: &[Url],
+) -> Result<Roster, RosterError> {
+    let mut answer = Err(RosterError::Unknown);
+    for address in addresses {
+        answer = ask_roster(config, links, address).await;
+        if answer.is_ok() {
+            break;
+        }
+    }
+    answer
+}
+
 /// Receives a member list, within the time of a handshake.
 pub(super) async fn receive(
     stream: &mut Stream,

@@ -6,6 +6,7 @@
 
 use std::time::Duration;
 
+use quorate_node::description::Description;
 use quorate_node::transport::{
     Caller, Links, PeerListener, Roster, TransportConfig, answer_during, wait_for_caller,
 };
@@ -22,7 +23,8 @@ const CALLERS_MS: u64 = 1000;
 /// With fewer members, the others are no quorum.
 const REJOINING_MEMBERS_MIN: usize = 3;
 
-/// Whether this member has lost its data, and returns to the running cluster of its flags.
+/// Whether this member belongs to the running cluster at the URLs in its flags, and must ask that
+/// for its ID: it has lost its data, or the others were restored without it.
 ///
 /// # Errors
 /// A running cluster knows this member, and it cannot return by itself.
@@ -31,33 +33,40 @@ pub(super) async fn must_rejoin(
     listeners: &[PeerListener],
     links: &Links,
 ) -> Result<bool, JoinError> {
-    let may = config.auto_rejoin && config.members.len() >= REJOINING_MEMBERS_MIN;
-    match check(config, listeners, links).await {
-        Err(JoinError::DataLost { cluster, .. }) if may && cluster == config.cluster => Ok(true),
+    let Some(roster) = find_cluster(config, listeners, links).await? else { return Ok(false) };
+    let may_rejoin = config.auto_rejoin && config.members.len() >= REJOINING_MEMBERS_MIN;
+    // The flags do not give the ID of a restored cluster, so the URLs decide.
+    match check_roster(config, &roster) {
+        Err(JoinError::DataLost { .. }) if may_rejoin => Ok(true),
+        Err(JoinError::IsAdded { .. }) if is_missing_from_restore(config, &roster) => Ok(true),
         checked => checked.map(|()| false),
     }
 }
 
-/// Checks that this member belongs to no running cluster.
-async fn check(
+/// Whether this is an initial member of a restored cluster. An added member has no name before its
+/// first start.
+fn is_missing_from_restore(config: &ServerConfig, roster: &Roster) -> bool {
+    let own = find_own(config, &roster.configuration);
+    roster.is_restored() && own.is_some_and(|(_, own)| !Description::of(own).name.is_empty())
+}
+
+/// The members of the cluster that runs at the URLs in the flags, if there is one.
+async fn find_cluster(
     config: &ServerConfig,
     listeners: &[PeerListener],
     links: &Links,
-) -> Result<(), JoinError> {
+) -> Result<Option<Roster>, JoinError> {
     let transport = TransportConfig::default();
     if config.peers().next().is_none() {
         let called = wait_for_caller(&transport, listeners);
         return match timeout(Duration::from_millis(CALLERS_MS), called).await {
             Ok(caller) => Err(expected_by(caller)),
-            Err(_elapsed) => Ok(()),
+            Err(_elapsed) => Ok(None),
         };
     }
     // The other members of a new cluster ask this one as well.
     let asking = ask_all(config, links, None, ASKING_MS_MAX);
-    match answer_during(&transport, listeners, asking).await.latest {
-        Some(roster) => check_roster(config, &roster),
-        None => Ok(()),
-    }
+    answer_during(&transport, listeners, asking).await.latest()
 }
 
 fn expected_by(Caller { cluster, member, expects }: Caller) -> JoinError {
@@ -74,8 +83,12 @@ fn check_roster(config: &ServerConfig, roster: &Roster) -> Result<(), JoinError>
             Err(JoinError::DataLost { cluster: *cluster, member: id.0, urls })
         }
         // The others have created this cluster a moment ago.
-        Some((id, _)) if is_own_cluster && id == config.member => Ok(()),
+        Some((id, _)) if is_own_cluster && id == config.member && !roster.is_restored() => Ok(()),
         Some((id, _)) => Err(JoinError::IsAdded { cluster: *cluster, member: id.0, urls }),
+        // The flags do not give its ID, so it counts as the cluster that they mean.
+        None if roster.is_restored() && !is_own_cluster => {
+            Err(JoinError::IsRemoved { cluster: *cluster, urls })
+        }
         None if is_own_cluster && !configuration.members.contains_key(&config.member) => {
             Err(JoinError::IsRemoved { cluster: *cluster, urls })
         }
@@ -86,7 +99,6 @@ fn check_roster(config: &ServerConfig, roster: &Roster) -> Result<(), JoinError>
 
 #[cfg(test)]
 mod tests {
-    use quorate_node::description::Description;
     use quorate_node::identity::ClusterId;
     use quorate_raft::{Configuration, Member, NodeId};
 

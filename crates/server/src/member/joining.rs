@@ -13,7 +13,6 @@
 //!   <data-dir>/joined     version u8 | protobuf: quorate.peer.Configuration | crc32c of all before, 4
 //! ```
 
-use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
 use std::path::Path;
@@ -31,6 +30,7 @@ use thiserror::Error;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
+use super::rosters::{self, Tie};
 use crate::config::{ServerConfig, Url};
 
 /// Total time to find the ID. The other members may still be starting.
@@ -39,7 +39,7 @@ const ASKING_PAUSE_MS: u64 = 250;
 /// Time after which members that all wait to join give up.
 const NOBODY_RUNS_MS: u64 = 6000;
 /// Timeout of one round of requests.
-const ASKING_ROUND_MS_MAX: u64 = 3000;
+pub(super) const ASKING_ROUND_MS_MAX: u64 = 3000;
 /// Timeout for a member that can also start without an answer.
 const ASKING_ONCE_MS_MAX: u64 = 500;
 /// Maximum number of URLs to ask in one round.
@@ -143,6 +143,12 @@ pub enum JoinError {
         /// Its peer URLs.
         urls: String,
     },
+    /// Members of a restored cluster and of its predecessor run at the URLs in the flags.
+    #[error(
+        "the members in --initial-cluster belong to two clusters that were restored at different \
+         times: stop the members of the old one, and start this member again"
+    )]
+    TwoClusters,
     /// The member belonged to a running cluster.
     #[error(
         "this member was removed from the running cluster {cluster}: add it again (quorate member \
@@ -175,7 +181,8 @@ async fn find_self(config: &ServerConfig, links: &Links) -> Result<Joined, JoinE
     let asked: Vec<_> = config.peers().flat_map(|(id, _)| config.peer_urls(id)).collect();
     tracing::info!(members = Url::list(&asked), "asking the cluster for the ID of this member");
     loop {
-        let Answers { latest, failures } = ask_all(config, links, None, ASKING_ROUND_MS_MAX).await;
+        let answers = ask_all(config, links, None, ASKING_ROUND_MS_MAX).await;
+        let (latest, failures) = (answers.latest()?, answers.failures);
         let waited_ms = began.elapsed().as_millis() as u64;
         // A member that waited may have given up meanwhile.
         waiting.extend(waiting_to_join(&failures));
@@ -222,16 +229,22 @@ pub(super) async fn ask_once(
     cluster: ClusterId,
 ) -> Option<Configuration> {
     let answers = ask_all(config, links, Some(cluster), ASKING_ONCE_MS_MAX).await;
-    answers.latest.map(|roster| roster.configuration)
+    answers.latest().ok()?.map(|roster| roster.configuration)
 }
 
 /// The answers of the members that were asked.
 #[derive(Default)]
 pub(super) struct Answers {
-    /// The latest configuration.
-    pub(super) latest: Option<Roster>,
+    rosters: Vec<Roster>,
     /// The members without an answer.
     failures: Vec<(Url, RosterError)>,
+}
+
+impl Answers {
+    /// The latest member list, if a member answered.
+    pub(super) fn latest(&self) -> Result<Option<Roster>, JoinError> {
+        Ok(rosters::latest(&self.rosters).map_err(|Tie| JoinError::TwoClusters)?.cloned())
+    }
 }
 
 /// Asks all members in the flags and in the answers, concurrently. Only answers from `cluster`
@@ -267,9 +280,7 @@ pub(super) async fn ask_all(
             Ok(Some(Ok((_, Ok(roster))))) => {
                 let members = roster.configuration.members.values();
                 next.extend(members.flat_map(|member| Description::of(member).peer_urls));
-                if answers.latest.as_ref().is_none_or(|latest| rank(latest) < rank(&roster)) {
-                    answers.latest = Some(roster);
-                }
+                answers.rosters.push(roster);
             }
             Ok(Some(Ok((address, Err(error))))) => answers.failures.push((address, error)),
             // The task panicked.
@@ -283,15 +294,6 @@ pub(super) async fn ask_all(
             }
         }
     }
-}
-
-/// Orders member lists by age. Lists of one version can differ: a member whose log has not reached
-/// that version may not know which members have started. In earlier releases, its list also
-/// includes removed members.
-fn rank(roster: &Roster) -> (u64, Reverse<usize>, usize) {
-    let Configuration { version, members, .. } = &roster.configuration;
-    let started = members.values().filter(|member| member.incarnation != 0).count();
-    (*version, Reverse(members.len()), started)
 }
 
 const JOINED_FILE: &str = "joined";

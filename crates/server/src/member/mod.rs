@@ -26,6 +26,7 @@ mod rejoin;
 mod remedy;
 mod repair;
 mod restore;
+mod rosters;
 mod scrub;
 mod serving;
 mod signals;

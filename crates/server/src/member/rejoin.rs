@@ -10,7 +10,7 @@ use quorate_raft::{Configuration, NodeId};
 use quorate_wal::{Identity, Wal};
 
 use super::data_directory::{LOG_DIRECTORY, STORE_DIRECTORY};
-use super::joining::{ask_once, find_own};
+use super::joining::{ASKING_ROUND_MS_MAX, ask_all, ask_once, find_own};
 use super::repair::{OldData, PAUSE, patience, peers};
 use crate::config::ServerConfig;
 
@@ -26,7 +26,10 @@ pub(super) async fn give_up_data(
     let owner = Wal::owner(&RealDisk, &directories.log_parent.join(LOG_DIRECTORY));
     let (Ok(Some(own)), Some(_)) = (owner, config.peers().next()) else { return false };
     let began = Instant::now();
-    while !others_can_serve(config, links, own).await {
+    // A member that has nothing to lose need not wait for a quorum of a restored cluster.
+    let is_misled =
+        matches!(old, OldData::Remove) && is_restored_elsewhere(config, links, own).await;
+    while !is_misled && !others_can_serve(config, links, own).await {
         if began.elapsed() > patience(config) {
             tracing::error!("cannot replace the data of this member: the others are no quorum");
             return false;
@@ -43,6 +46,15 @@ pub(super) async fn give_up_data(
         "this member has lost data that it acknowledged; rejoining without its data"
     );
     clear().inspect_err(|error| tracing::error!(%error, "cannot move the old data away")).is_ok()
+}
+
+/// Whether this member belongs to a restored cluster, whose ID is not the one in its log.
+async fn is_restored_elsewhere(config: &ServerConfig, links: &Links, own: Identity) -> bool {
+    let answers = ask_all(config, links, None, ASKING_ROUND_MS_MAX).await;
+    answers.latest().ok().flatten().is_some_and(|roster| {
+        let is_listed = find_own(config, &roster.configuration).is_some();
+        is_listed && roster.is_restored() && roster.cluster != ClusterId(own.cluster)
+    })
 }
 
 async fn others_can_serve(config: &ServerConfig, links: &Links, own: Identity) -> bool {

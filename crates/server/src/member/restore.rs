@@ -17,7 +17,8 @@ use quorate_database::backup::{Checked, ImportError, Imported, NewDatabase, impo
 use quorate_disk::{Disk, DiskError, RealDisk};
 use quorate_etcd_file::log::Entry;
 use quorate_node::identity::Incarnation;
-use quorate_raft::{EntryId, HardState, Persist, SnapshotMeta, Term, WriteId};
+use quorate_node::transport::RESTORED_VERSION;
+use quorate_raft::{Configuration, EntryId, HardState, Persist, SnapshotMeta, Term, WriteId};
 use quorate_wal::{self as wal, Wal, WalConfig, WalError};
 use thiserror::Error;
 
@@ -116,7 +117,7 @@ fn create<F: Read + Seek>(
     let (cluster, member) = (config.cluster.0, config.member.0);
     let start = SnapshotMeta {
         last: EntryId::new(START.0, START.1),
-        configuration: first_configuration(config),
+        configuration: Configuration { version: RESTORED_VERSION, ..first_configuration(config) },
     };
     let new = NewDatabase {
         disk: Arc::new(WriteBehind(RealDisk)),

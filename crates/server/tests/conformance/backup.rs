@@ -2,28 +2,11 @@
 
 use std::fs;
 use std::os::unix::process::CommandExt as _;
-use std::process::Command;
 
 use crate::bad_input::QUICK;
 use crate::cluster::Cluster;
+use crate::origin::restore;
 use crate::process::{quorate, run};
-
-/// Restores a file for a member that was prepared, and not started yet.
-fn restore(cluster: &Cluster, index: usize, file: &str) -> Command {
-    let name = |index| {
-        let directory = cluster.data_directory(index);
-        directory.file_name().expect("it has a name").to_string_lossy().into_owned()
-    };
-    let members = (0..cluster.count()).map(|at| format!("{}={}", name(at), cluster.peer_url(at)));
-    let mut command = quorate();
-    command
-        .args(["snapshot", "restore", file, "--name", &name(index)])
-        .arg("--data-dir")
-        .arg(cluster.data_directory(index))
-        .args(["--initial-cluster", &members.collect::<Vec<_>>().join(",")])
-        .args(["--initial-advertise-peer-urls", &cluster.peer_url(index)]);
-    command
-}
 
 #[tokio::test]
 async fn a_backup_becomes_a_new_cluster() {

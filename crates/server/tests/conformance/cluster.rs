@@ -81,6 +81,7 @@ impl Cluster {
     /// Starts members with additional flags, and waits for a leader.
     pub(crate) async fn start_with(count: usize, flags: &[&'static str]) -> Self {
         let mut cluster = Self::prepare(count, flags);
+        crate::origin::fill(&cluster).await;
         (0..count).for_each(|index| cluster.start_member(index));
         cluster.leader().await;
         cluster

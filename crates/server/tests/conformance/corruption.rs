@@ -1,6 +1,7 @@
 //! Members compare their data. To make it differ, they are restored from different backups.
 
 use std::fs::File;
+use std::path::Path;
 
 use quorate_database::backup::Checked;
 use quorate_etcd_file::Database;
@@ -12,14 +13,16 @@ use crate::cluster::proto::etcdserverpb::{
     AlarmRequest, AlarmType, CompactionRequest, HashKvRequest, MemberRemoveRequest,
 };
 use crate::cluster::{Cluster, put};
-use crate::process::{quorate, run, until};
+use crate::http_client::ask;
+use crate::origin::save;
+use crate::process::{free_port, until};
 
 /// The member with the other backup.
 const ODD: usize = 2;
 const NOT_AT_START: &str = "--feature-gates=InitialCorruptCheck=false";
 
-/// Uses the library, because `quorate snapshot restore` gives each backup its own cluster ID.
-fn restore(cluster: &Cluster, index: usize, file: &str) {
+/// Uses the library, because by default `quorate snapshot restore` gives each backup its own cluster ID.
+fn restore(cluster: &Cluster, index: usize, file: &Path) {
     let command = cluster.command(index);
     let flags = command.get_args().skip(1).map(|flag| flag.to_string_lossy().into_owned());
     let flags = Flags::parse(flags, []).expect("known flags");
@@ -32,19 +35,27 @@ fn restore(cluster: &Cluster, index: usize, file: &str) {
 
 /// Starts three members from backups in which one key had these values, one after the other.
 async fn restored(usual: &[&str], odd: &[&str], flags: &[&'static str]) -> Cluster {
-    let mut cluster = Cluster::prepare(3, &[QUICK, &["--auto-repair=false"], flags].concat());
-    for (values, members) in [(usual, 0..ODD), (odd, ODD..3)] {
-        let old = Cluster::start_with(1, QUICK).await;
-        for value in values {
+    let write = async |old: &mut Cluster, index| {
+        for value in if index == ODD { odd } else { usual } {
             old.put(0, "key", value).await;
         }
-        let file = old.directory().join("backup.db");
-        let file = file.to_str().expect("UTF-8");
-        let mut save = quorate();
-        save.args(["--endpoints", &old.client_address(0), "snapshot", "save", file]);
-        assert_eq!(run(save).await.status, Some(0));
+    };
+    restored_from(write, flags).await
+}
+
+/// Starts three members from two backups. `write` fills the source of each, and gets the first member
+/// that restores it.
+async fn restored_from(
+    write: impl AsyncFn(&mut Cluster, usize),
+    flags: &[&'static str],
+) -> Cluster {
+    let mut cluster = Cluster::prepare(3, &[QUICK, &["--auto-repair=false"], flags].concat());
+    for members in [0..ODD, ODD..3] {
+        let mut old = Cluster::start_with(1, QUICK).await;
+        write(&mut old, members.start).await;
+        let file = save(&old).await;
         for index in members {
-            restore(&cluster, index, file);
+            restore(&cluster, index, &file);
         }
     }
     // Two members that differ could not tell which of them is wrong, so the majority starts first.
@@ -99,6 +110,45 @@ async fn a_member_with_another_value_is_rebuilt_and_clears_its_alarm() {
     assert!(cluster.data_directory(ODD).join("store.discarded").exists());
 }
 
+/// A call of the JSON API that must succeed.
+async fn call(cluster: &Cluster, index: usize, path: &str, body: &str) -> String {
+    let answer = ask(&cluster.client_address(index), "POST", path, &[], body).await;
+    assert_eq!(answer.status, 200, "{}", answer.body);
+    answer.body
+}
+
+#[tokio::test]
+async fn a_member_with_other_roles_is_rebuilt() {
+    let add_role = async |old: &mut Cluster, index| {
+        call(old, 0, "/v3/auth/role/add", &format!(r#"{{"name": "of-{index}"}}"#)).await;
+    };
+    let cluster = restored_from(add_role, &["--auto-repair=true"]).await;
+    until("the rebuild", async || cluster.log(ODD).contains("cleared the alarm CORRUPT")).await;
+    assert!(call(&cluster, ODD, "/v3/auth/role/list", "{}").await.contains(r#"["of-0"]"#));
+}
+
+#[tokio::test]
+async fn a_member_with_another_lease_is_found() {
+    let grant = async |old: &mut Cluster, index| {
+        call(old, 0, "/v3/lease/grant", &format!(r#"{{"ID": 7, "TTL": {}}}"#, 600 + index)).await;
+    };
+    until_only_the_odd_member_is_corrupt(&restored_from(grant, &[]).await).await;
+}
+
+#[tokio::test]
+async fn a_member_with_other_keys_of_consul_is_found() {
+    let write = async |old: &mut Cluster, index| {
+        if index == ODD {
+            let consul = format!("127.0.0.1:{}", free_port());
+            old.kill(0);
+            old.start_member_with(0, &[format!("--consul-http-addr={consul}")]);
+            old.wait_until_it_serves(0).await;
+            assert_eq!(ask(&consul, "PUT", "/v1/kv/a", &[], "odd").await.body.trim(), "true");
+        }
+    };
+    until_only_the_odd_member_is_corrupt(&restored_from(write, &[]).await).await;
+}
+
 #[tokio::test]
 async fn the_leader_finds_an_older_backup_again_after_the_alarm_was_disarmed() {
     let flags = [NOT_AT_START, "--compact-hash-check-time=200ms"];
@@ -137,6 +187,13 @@ async fn writes_compactions_and_kills_cause_no_false_alarm() {
                 100 => cluster.start_member(follower),
                 _ => {}
             }
+            match number % 20 {
+                0 => call(&cluster, leader, "/v3/lease/grant", r#"{"ID": 7, "TTL": 600}"#).await,
+                5 => call(&cluster, leader, "/v3/auth/role/add", r#"{"name": "a"}"#).await,
+                10 => call(&cluster, leader, "/v3/lease/revoke", r#"{"ID": 7}"#).await,
+                15 => call(&cluster, leader, "/v3/auth/role/delete", r#"{"role": "a"}"#).await,
+                _ => String::new(),
+            };
             let put = put(format!("key-{}", number % 9), number.to_string());
             let answer = cluster.kv(leader).put(put).await.expect("no alarm").into_inner();
             revision = answer.header.expect("a header").revision;

@@ -58,6 +58,8 @@ mod membership;
 mod metrics;
 /// Networks with free default ports.
 mod network;
+/// Restored and imported data for any test.
+mod origin;
 /// Runs the program as a child process.
 mod process;
 /// The ten scenarios of the RaftNode API.
@@ -73,6 +75,8 @@ mod repair;
 mod repair_streams;
 /// Restarts of all members at once.
 mod restart;
+/// Restored clusters, and members of the old ones.
+mod restored;
 /// Data on disk, snapshots, and members that lost their data.
 mod store;
 /// A time limit for tests.
