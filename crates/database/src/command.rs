@@ -14,8 +14,9 @@ use super::error::CommandError;
 /// The latest format level that this build supports. A release that adds a kind of command, row or
 /// peer frame raises it by one. Commit a857804 reads level 0.
 ///
-/// Level 1 adds commands longer than [`LEVEL_0_COMMAND_BYTES_MAX`]. Members publish a level only if
-/// the cluster needs it, because a cluster that uses a level cannot return to an earlier one.
+/// Level 1 adds commands longer than [`LEVEL_0_COMMAND_BYTES_MAX`]. A new cluster starts at the
+/// level of its founders. Later, members publish a level only if the cluster needs it, because a
+/// cluster that uses a level cannot return to an earlier one.
 pub const FORMAT_LEVEL: u8 = REGISTRY_LEVEL;
 
 /// The format level of users, roles and alarms.

@@ -71,9 +71,17 @@ impl Members {
 
     /// Raises the format level to the latest that all members of the configuration support. Returns
     /// whether it rose.
+    ///
+    /// A member that has never published has no program yet, and must start with one that supports
+    /// the level. So a new cluster has the level of its founders as soon as they are a quorum.
     pub(super) fn raise_format_level(&mut self, configuration: &Configuration) -> bool {
+        let has_published = |id: &&NodeId| self.attributes.contains_key(id);
+        let Configuration { voters, members, .. } = configuration;
+        if voters.iter().filter(has_published).count() <= voters.len() / 2 {
+            return false;
+        }
         let level = |id| self.levels.get(id).copied().unwrap_or(0);
-        let common = configuration.members.keys().map(level).min().unwrap_or(0);
+        let common = members.keys().filter(has_published).map(level).min().unwrap_or(0);
         let before = self.format_level;
         self.format_level = before.max(common);
         self.format_level > before
@@ -221,8 +229,7 @@ mod tests {
 
     #[test]
     fn the_format_level_rises_once_all_members_know_it() {
-        let mut members = Members::default();
-        (1..=3).for_each(|member| publish(&mut members, member, 0, false));
+        let mut members = started();
         for upgraded in 1..=3 {
             publish(&mut members, upgraded, 1, true);
             (1..upgraded).for_each(|member| publish(&mut members, member, 1, false));
@@ -236,10 +243,28 @@ mod tests {
         assert_eq!(Members::from_row(members.to_row()), members);
     }
 
+    #[test]
+    fn a_new_cluster_has_the_level_of_a_quorum_of_founders() {
+        for (second, level) in [(3, 3), (0, 0)] {
+            let mut members = Members::default();
+            publish(&mut members, 1, 3, false);
+            assert_eq!(members.format_level, 0);
+            publish(&mut members, 2, second, false);
+            assert_eq!(members.format_level, level);
+        }
+    }
+
+    /// Three members that have started with a program of level 0.
+    fn started() -> Members {
+        let mut members = Members::default();
+        (1..=3).for_each(|member| publish(&mut members, member, 0, false));
+        members
+    }
+
     /// A program of level 0 publishes nothing when it finds its name and URLs published.
     #[test]
     fn a_member_that_went_back_in_silence_counts_as_one_of_level_0() {
-        let mut members = Members::default();
+        let mut members = started();
         publish(&mut members, 1, 1, true);
         publish(&mut members, 2, 1, true);
         publish(&mut members, 1, 1, false);
@@ -252,7 +277,7 @@ mod tests {
     /// A program of level 0 writes the row without any level.
     #[test]
     fn a_member_learns_again_what_its_earlier_program_left_out() {
-        let mut members = Members::default();
+        let mut members = started();
         publish(&mut members, 1, 1, true);
         publish(&mut members, 2, 1, true);
         let mut upgraded = members.clone();

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_node::runtime::Handle;
+use quorate_raft::NodeId;
 
 use super::ClusterInfo;
 use super::error::ApiError;
@@ -21,6 +22,8 @@ const UPGRADE_POLL_MS: u64 = 1000;
 struct Published {
     /// It contains this publication.
     is_current: bool,
+    /// It contains no publication of this member.
+    is_first: bool,
     /// The format level that the cluster uses.
     format_level: u8,
 }
@@ -41,8 +44,9 @@ pub async fn publish(handle: Handle<KvMachine>, info: Arc<ClusterInfo>, publicat
     let known = publication.format_level;
     loop {
         let published = gate.read(false, published(&publication)).await;
+        // Founders must not make each other's levels invalid: one of them may fail soon.
         let asks_for_levels =
-            known > 0 && !published.is_ok_and(|published| published.format_level >= known);
+            known > 0 && !published.is_ok_and(|it| it.is_first || it.format_level >= known);
         // It may have been published before a restart.
         if published.is_ok_and(|published| published.is_current) && !asks_for_levels {
             return;
@@ -99,6 +103,7 @@ fn published(publication: &Publication) -> impl FnOnce(&KvMachine) -> Published 
     let publication = publication.clone();
     move |machine| Published {
         is_current: machine.has_published(&publication),
+        is_first: machine.member(NodeId(publication.attributes.member_id)).is_none(),
         format_level: machine.format_level(),
     }
 }

@@ -2,6 +2,7 @@
 //! (`quorate_replica::Readiness`).
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use quorate_api::etcd::{ClusterInfo, Health, follow_upgrade, publish, support_latest_format};
 use quorate_api::machine::{FORMAT_LEVEL, KvMachine, MemberAttributes, Publication};
@@ -9,7 +10,10 @@ use quorate_node::runtime::Handle;
 use quorate_replica::{QUORUM_WAIT_MS, Readiness};
 
 use super::notify;
-use crate::config::{ServerConfig, Url};
+use crate::config::{InitialState, ServerConfig, Url};
+
+/// Pause after a read that failed.
+const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
 /// Publishes this member's name and URLs, which takes a quorum. Then logs that it is ready, in the
 /// words that etcd's tools wait for. Ends when the cluster uses all formats that this member knows.
@@ -23,12 +27,12 @@ pub(super) async fn announce(
     let (member, cluster) = (info.member_id, info.cluster_id);
     let attributes =
         MemberAttributes { member_id: member.0, name: config.name.clone(), client_urls };
-    // A cluster that uses a later level can no longer be downgraded, so members publish it only for
-    // long requests, or when a client needs users, roles or alarms.
-    let format_level = if config.allows_long_requests() { FORMAT_LEVEL } else { 0 };
-    let publication = Publication { attributes, format_level, ..Publication::default() };
-    let publish = publish(handle.clone(), Arc::clone(&info), publication.clone());
-    tokio::join!(publish, warn_without_quorum(&handle));
+    let published = async {
+        let publication = choose_level(&config, &handle, attributes).await;
+        publish(handle.clone(), Arc::clone(&info), publication.clone()).await;
+        publication
+    };
+    let (publication, ()) = tokio::join!(published, warn_without_quorum(&handle));
     health.set(true).await;
     let listening = config.listen_client_urls.iter().chain(&config.http.listen_urls);
     for url in listening {
@@ -41,10 +45,34 @@ pub(super) async fn announce(
         );
     }
     notify::ready();
-    tokio::join!(
-        follow_upgrade(handle.clone(), Arc::clone(&info), publication),
-        support_latest_format(handle, info)
-    );
+    let long_requests = async {
+        if config.allows_long_requests() {
+            follow_upgrade(handle.clone(), Arc::clone(&info), publication).await;
+        }
+    };
+    tokio::join!(long_requests, support_latest_format(handle.clone(), Arc::clone(&info)));
+}
+
+/// A cluster that uses a later level can no longer be downgraded. So only founders publish it at
+/// once, and members that need it for long requests. Others wait until a client needs it.
+async fn choose_level(
+    config: &ServerConfig,
+    handle: &Handle<KvMachine>,
+    attributes: MemberAttributes,
+) -> Publication {
+    let latest = Publication { attributes, format_level: FORMAT_LEVEL, ..Publication::default() };
+    let may_found = config.initial_state == InitialState::New;
+    loop {
+        let (own, publication) = (handle.status().id, latest.clone());
+        let is_due = move |machine: &KvMachine| {
+            (may_found && machine.member(own).is_none()) || machine.has_published(&publication)
+        };
+        match handle.read(is_due).await {
+            Ok(is_due) if is_due || config.allows_long_requests() => return latest,
+            Ok(_) => return Publication { format_level: 0, ..latest },
+            Err(_no_quorum) => tokio::time::sleep(RETRY_PAUSE).await,
+        }
+    }
 }
 
 /// Waits until clients are admitted, and warns if there is no quorum.

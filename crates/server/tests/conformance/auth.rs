@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use quorate_api::proto::authpb::{Permission, UserAddOptions, permission::Type};
+use quorate_api::proto::authpb::{Permission, permission::Type};
 use quorate_api::proto::etcdserverpb as wire;
 use quorate_api::proto::etcdserverpb::auth_client::AuthClient;
 use quorate_api::proto::etcdserverpb::lease_client::LeaseClient;
@@ -298,31 +298,21 @@ async fn passwords_and_tokens_are_not_written_anywhere() {
     assert!(everything.contains("$2b$04$") && !log.contains("$2b$"), "{log}");
 }
 
-/// The cluster could not be downgraded after this, so it waits until all members agree.
+/// Start scripts add `root` as soon as the first members answer.
 #[tokio::test]
-async fn users_wait_for_members_that_may_run_an_earlier_version() {
-    let mut cluster = Cluster::start_with(3, &[QUICK_HASHES]).await;
-    let leader = cluster.leader().await;
-    let down = (leader + 1) % 3;
-    until("all members to have a name", async || {
-        let mut client = cluster.cluster(leader);
-        let members = client.member_list(wire::MemberListRequest::default());
-        let members = members.await.expect("it leads").into_inner().members;
-        members.iter().all(|member| !member.name.is_empty())
-    })
-    .await;
-    cluster.kill(down);
-    let user = || wire::AuthUserAddRequest {
-        name: ALICE.to_owned(),
-        options: Some(UserAddOptions { no_password: true }),
-        ..Default::default()
-    };
-    let error = auth(&cluster, leader).user_add(user()).await.expect_err("a member is down");
-    assert_eq!(error.code(), Code::FailedPrecondition, "{error}");
-    assert!(error.message().contains(&format!("start or upgrade m{down},")), "{error}");
-    cluster.start_member(down);
-    let add = async || auth(&cluster, leader).user_add(user()).await.is_ok();
-    until("the user to be added", add).await;
+async fn users_and_the_quota_need_only_a_quorum_of_a_new_cluster() {
+    for started in [2, 3] {
+        let mut cluster = Cluster::prepare(3, &[QUICK_HASHES, "--quota-backend-bytes=100000"]);
+        (0..started).for_each(|index| cluster.start_member(index));
+        let is_ready = |index| cluster.log(index).contains("ready to serve client requests");
+        until("the members to be ready", async || (0..started).all(is_ready)).await;
+        cluster.kill(2);
+        cluster.wait_until_it_serves(0).await;
+        add_user(&cluster, "", ALICE, ALICE_PASSWORD).await;
+        let fill = async || cluster.kv(0).put(put("key".to_owned(), "x".repeat(10_000))).await;
+        until("the quota to be used up", async || fill().await.is_err()).await;
+        check_refused(fill().await, Code::ResourceExhausted, "mvcc: database space exceeded");
+    }
 }
 
 #[tokio::test]
