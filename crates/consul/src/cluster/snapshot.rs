@@ -23,6 +23,9 @@ const BYTES_MAX: usize = 1 << 30;
 const META: &str = "meta.json";
 const STATE: &str = "state.bin";
 const SUMS: &str = "SHA256SUMS";
+/// The version in `meta.json`. A Consul server refuses any above 1; with its own, it would store our
+/// state and crash on it at every start. A restore here ignores the version: earlier releases wrote 1.
+const VERSION: u32 = 1000;
 /// The beginning of our state, which tells it from that of Consul.
 const MAGIC: &[u8] = b"quorate registry\n";
 
@@ -45,8 +48,7 @@ pub(crate) async fn save(call: &Call) -> Answer {
         backend.read(call.is_stale(), |it: &Registry| (it.index(), it.snapshot())).await?;
     let term = backend.handle().role().term.0;
     let id = format!("{term}-{index}-{}", now().unix_timestamp() * 1000);
-    let meta =
-        json!({ "Version": 1, "ID": id, "Index": index, "Term": term, "ConfigurationIndex": 0 });
+    let meta = json!({ "Version": VERSION, "ID": id, "Index": index, "Term": term, "ConfigurationIndex": 0 });
     let archive = spawn_blocking(move || pack(meta, &snapshot))
         .await
         .map_err(Refusal::failed)?

@@ -33,6 +33,11 @@ async fn a_snapshot_restores_keys_and_locks_in_another_cluster() {
     let session = source.session(r#"{"Node": "db", "Checks": []}"#).await;
     source.put(&format!("kv/lock?acquire={session}"), "").await;
     let (_, mut archive) = transfer(source, "GET", b"").await;
+    let mut files = tar::Archive::new(flate2::read::GzDecoder::new(&archive[..]));
+    let meta = files.entries().unwrap().next().unwrap().unwrap();
+    let meta: serde_json::Value = serde_json::from_reader(meta).unwrap();
+    assert_eq!(meta["Version"], 1000, "Consul takes versions 0 and 1, and crashes on our state");
+    drop(files);
     target.put("kv/newer", "").await;
     let index = target.index("kv/?keys").await;
 
