@@ -58,9 +58,7 @@ impl Prepared {
     /// See [`StartError`].
     pub fn load(sources: &[Source], data_directory: &Path) -> Result<Self, StartError> {
         let settings = Settings::load(sources)?;
-        if !settings.ignored.is_empty() {
-            tracing::warn!(settings = settings.ignored.join(","), "Consul settings without effect");
-        }
+        settings.warn();
         let agent = Agent::load(data_directory, &settings)?;
         Ok(Self { sources: sources.to_vec(), settings, agent })
     }

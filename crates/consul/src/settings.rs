@@ -1,5 +1,7 @@
 //! Reads Consul's configuration files, in HCL or JSON.
 
+mod names;
+
 use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::io;
@@ -12,15 +14,6 @@ use thiserror::Error;
 use crate::agent::{CheckDefinition, Registrations};
 use crate::catalog::{ServiceDefinition, check_meta};
 use crate::formats::{GoDuration, hcl, is_uuid, json};
-
-/// Settings that restrict access. Ignoring them would be dangerous.
-const REFUSED: [&str; 5] = [
-    "/tls",
-    "/ca_path",
-    "/auto_encrypt",
-    "/http_config/block_endpoints",
-    "/http_config/allow_write_http_from",
-];
 
 /// A part of the configuration. Later parts replace values, and add to lists.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -106,15 +99,25 @@ pub struct Settings {
     pub verify_incoming_rpc: bool,
     /// Whether members connect with TLS.
     pub verify_outgoing: bool,
+    /// Whether a member's certificate must be valid for its address.
+    pub verify_server_hostname: bool,
+    /// The oldest version of TLS to accept, such as `TLSv1_3`.
+    pub tls_min_version: String,
+    /// The cipher suites of TLS 1.2, separated by commas.
+    pub tls_cipher_suites: String,
     /// The names of the settings that have no effect.
     #[serde(skip)]
     pub ignored: Vec<String>,
+    /// A line for each name that no version of Consul knows.
+    #[serde(skip)]
+    unknown: Vec<String>,
     pub(crate) domain: String,
     pub(crate) node_id: String,
     pub(crate) node_meta: BTreeMap<String, String>,
     pub(crate) acl: Acl,
     acl_datacenter: String,
     acl_default_policy: String,
+    acl_enable_key_list_policy: bool,
     acl_master_token: String,
     acl_token: String,
     pub(crate) enable_script_checks: bool,
@@ -187,28 +190,54 @@ impl Settings {
     /// # Errors
     /// The first problem.
     pub fn load(sources: &[Source]) -> Result<Self, SettingsError> {
-        let mut merged = Value::Object(Map::new());
+        let (mut merged, mut unknown) = (Value::Object(Map::new()), Vec::new());
+        let mut add = |place: &str, text: &str| {
+            parse(place, text, &mut unknown).map(|parsed| merge(&mut merged, parsed))
+        };
         for source in sources {
             match source {
-                Source::Text(text) => merge(&mut merged, parse("the command line", text)?),
+                Source::Text(text) => add("the command line", text)?,
                 Source::Path(path) => {
                     for file in files(path)? {
-                        merge(&mut merged, parse(&file.display().to_string(), &read(&file)?)?);
+                        add(&file.display().to_string(), &read(&file)?)?;
                     }
                 }
             }
         }
         let (mut settings, ignored): (Self, _) =
             json::decode(merged).map_err(|error| invalid("the configuration", error))?;
-        settings.ignored = ignored;
+        (settings.ignored, settings.unknown) = (ignored, unknown);
         settings.fill_in();
         settings.check()?;
         Ok(settings)
     }
 
+    /// Logs the settings that have no effect.
+    pub(crate) fn warn(&self) {
+        for problem in &self.unknown {
+            tracing::warn!("{problem}");
+        }
+        if !self.ignored.is_empty() {
+            tracing::warn!(settings = self.ignored.join(","), "Consul settings without effect");
+        }
+    }
+
+    /// Whether any setting asks for TLS.
+    pub fn asks_for_tls(&self) -> bool {
+        let switches = [
+            self.verify_incoming,
+            self.verify_incoming_https,
+            self.verify_incoming_rpc,
+            self.verify_outgoing,
+            self.verify_server_hostname,
+        ];
+        switches.contains(&true) || !self.cert_file.is_empty()
+    }
+
     /// Adds the defaults, and the values of settings from before Consul 1.4.
     fn fill_in(&mut self) {
         self.acl.enabled |= !self.acl_datacenter.is_empty();
+        self.acl.enable_key_list_policy |= self.acl_enable_key_list_policy;
         self.datacenter.make_ascii_lowercase();
         self.domain = self.domain.trim_matches('.').to_ascii_lowercase();
         for (setting, default) in [
@@ -278,25 +307,27 @@ fn read(path: &Path) -> Result<String, SettingsError> {
         .map_err(|error| SettingsError::Read { path: path.to_owned(), error })
 }
 
-/// Parses one source. It is also decoded alone, so that an error names its file.
-fn parse(place: &str, text: &str) -> Result<Value, SettingsError> {
+/// Parses one source, and adds its warnings to `unknown`. It is also decoded alone, so that an error
+/// names its file.
+fn parse(place: &str, text: &str, unknown: &mut Vec<String>) -> Result<Value, SettingsError> {
+    const SYNONYMS: [(&str, &str); 3] =
+        [("service", "services"), ("check", "checks"), ("start_join", "retry_join")];
+    let parsed = hcl::parse(text).map_err(|error| invalid(place, error))?;
+    for finding in names::check(&parsed) {
+        if finding.is_fatal() {
+            return Err(invalid(place, finding));
+        }
+        unknown.push(format!("{place}: {finding}"));
+    }
     let mut merged = Value::Object(Map::new());
-    for (name, value) in hcl::parse(text).map_err(|error| invalid(place, error))? {
-        let name = match name.as_str() {
-            "service" => "services",
-            "check" => "checks",
-            "start_join" => "retry_join",
-            name => name,
+    for (name, value) in parsed {
+        let is_meant = |(one, other): &(&str, &str)| {
+            json::is_same_name(one, &name) || json::is_same_name(other, &name)
         };
+        let name = SYNONYMS.into_iter().find(is_meant).map_or(&*name, |(_, usual)| usual);
         let is_single = value.is_object() && ["services", "checks"].contains(&name);
         let value = if is_single { Value::Array(vec![value]) } else { value };
         merge(&mut merged, serde_json::json!({ name: value }));
-    }
-    if let Some(path) = REFUSED.iter().find(|path| merged.pointer(path).is_some()) {
-        return Err(invalid(
-            place,
-            format!("{} is not supported: remove it", path[1..].replace('/', ".")),
-        ));
     }
     json::decode::<Settings>(merged.clone()).map_err(|error| invalid(place, error))?;
     Ok(merged)
@@ -343,6 +374,27 @@ mod tests {
         );
         assert_eq!(Vec::from_iter(settings.services.iter().map(|it| &*it.name)), ["a", "b"]);
         assert_eq!(settings.ignored, ["ui"]);
+    }
+
+    #[test]
+    fn an_unknown_name_is_reported_with_its_file() {
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("a.hcl");
+        let load = |text| {
+            std::fs::write(&file, text).unwrap();
+            Settings::load(&[Source::Path(file.clone())])
+        };
+        let (place, nearest) = (file.display(), "the nearest known name is");
+        assert_eq!(
+            load("datacentre = \"a\"").unwrap().unknown,
+            [format!("{place}: unknown setting \"datacentre\"; {nearest} \"datacenter\"")]
+        );
+        assert_eq!(
+            load("acl { enable = true }").err().unwrap().to_string(),
+            format!("{place}: unknown setting \"enable\" in the block acl; {nearest} \"enabled\"")
+        );
+        let settings = load("Service { name = \"a\" } acl_enable_key_list_policy = true").unwrap();
+        assert!(settings.services.len() == 1 && settings.acl.enable_key_list_policy);
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! `quorate server`: one member, with etcd's flags.
 
+use quorate_consul::Settings;
 use quorate_node::runtime::StopReason;
 
 use super::{EXIT_DONE, EXIT_FAULT, EXIT_REFUSED, EXIT_USAGE, complain, say};
@@ -24,7 +25,19 @@ pub(super) fn run(arguments: Vec<String>) -> u8 {
         say(version(flags.value("emulated-version")));
         return EXIT_DONE;
     }
-    run_with(&flags, |_| {})
+    run_with(&flags, |config| warn_of_consul_tls(config))
+}
+
+/// Only `quorate consul agent` takes its certificates from Consul's settings.
+fn warn_of_consul_tls(config: &ServerConfig) {
+    // The start reports invalid settings.
+    let settings = config.consul.as_ref().and_then(|it| Settings::load(&it.sources).ok());
+    if settings.is_some_and(|settings| settings.asks_for_tls()) {
+        tracing::warn!(
+            "the TLS settings in --consul-config have no effect on `quorate server`: use https URLs \
+             with --cert-file, --trusted-ca-file and their --peer- flags, or run `quorate consul agent`"
+        );
+    }
 }
 
 /// Runs the member with a configuration that `adjust` may change, and returns the exit status.

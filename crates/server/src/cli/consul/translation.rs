@@ -28,6 +28,8 @@ pub(super) enum TranslationError {
     Address { setting: &'static str, value: String },
     #[error("{0} is not a port: use 1 to 65535")]
     Port(i32),
+    #[error("tls_min_version: {0:?} is not a version of TLS: use TLSv1_2 or TLSv1_3")]
+    TlsVersion(String),
     #[error("cannot find this machine's address: set -bind or -advertise")]
     NoAddress,
     #[error(
@@ -87,10 +89,23 @@ pub(super) fn server_flags(
     ];
     flags.extend(cluster_flags(settings)?);
     flags.extend(client_flags(settings)?);
+    flags.extend(protocol_flag(settings)?);
     Ok(flags.into_iter().map(|(name, value)| format!("--{name}={value}")).collect())
 }
 
 type Flags = Vec<(&'static str, String)>;
+
+/// TLS 1.3 has no choice of suites, and versions before 1.2 are never accepted.
+fn protocol_flag(settings: &Settings) -> Result<Option<(&'static str, String)>, TranslationError> {
+    let suites = &settings.tls_cipher_suites;
+    match &*settings.tls_min_version.to_lowercase() {
+        "tls13" | "tlsv1_3" => Ok(Some(("tls-min-version", "TLS1.3".to_owned()))),
+        "" | "tls_auto" | "tls10" | "tls11" | "tls12" | "tlsv1_0" | "tlsv1_1" | "tlsv1_2" => {
+            Ok((!suites.is_empty()).then(|| ("cipher-suites", suites.clone())))
+        }
+        _ => Err(TranslationError::TlsVersion(settings.tls_min_version.clone())),
+    }
+}
 
 fn cluster_flags(settings: &Settings) -> Result<Flags, TranslationError> {
     let port = checked(settings.ports.server.unwrap_or(SERVER_PORT))?;
@@ -101,8 +116,10 @@ fn cluster_flags(settings: &Settings) -> Result<Flags, TranslationError> {
         address => ip("advertise_addr", address)?,
     };
     let own = SocketAddr::new(own, port);
-    let is_secure =
-        settings.verify_outgoing || settings.verify_incoming || settings.verify_incoming_rpc;
+    let is_secure = settings.verify_outgoing
+        || settings.verify_incoming
+        || settings.verify_incoming_rpc
+        || settings.verify_server_hostname;
     let scheme = if is_secure { "https" } else { "http" };
     // Members know only each other's addresses, so these are their names.
     let (name, cluster) = if settings.bootstrap_expect > 1 {
@@ -130,6 +147,9 @@ fn cluster_flags(settings: &Settings) -> Result<Flags, TranslationError> {
         let names =
             ["peer-cert-file", "peer-key-file", "peer-trusted-ca-file", "peer-client-cert-auth"];
         flags.extend(tls_flags(settings, names, true));
+    }
+    if settings.verify_server_hostname {
+        flags.push(("peer-verify-identity", "true".to_owned()));
     }
     Ok(flags)
 }
@@ -194,4 +214,33 @@ fn client_flags(settings: &Settings) -> Result<Flags, TranslationError> {
         list("http", &addresses.dns, ports.dns.unwrap_or(DNS_PORT))?.join(","),
     ));
     Ok(flags)
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_consul::Source;
+
+    use super::*;
+
+    fn flags(text: &str) -> Result<Vec<String>, TranslationError> {
+        let usual = r#"server = true, bootstrap = true, data_dir = "d", bind_addr = "127.0.0.1""#;
+        let sources = [usual, text].map(|text| Source::Text(text.to_owned()));
+        server_flags(&Settings::load(&sources).expect("valid settings"), false)
+    }
+
+    #[test]
+    fn settings_that_restrict_tls_take_effect() {
+        for (text, flag) in [
+            ("verify_server_hostname = true", "--listen-peer-urls=https://127.0.0.1:8300"),
+            ("verify_server_hostname = true", "--peer-verify-identity=true"),
+            (r#"tls_min_version = "TLSv1_3""#, "--tls-min-version=TLS1.3"),
+            (r#"tls_min_version = "tls12", tls_cipher_suites = "a,b""#, "--cipher-suites=a,b"),
+        ] {
+            assert!(flags(text).expect("valid").iter().any(|it| it == flag), "{text}");
+        }
+        assert!(matches!(
+            flags(r#"tls_min_version = "1.3""#),
+            Err(TranslationError::TlsVersion(_))
+        ));
+    }
 }
