@@ -69,6 +69,7 @@ pub(crate) fn run() -> Result<()> {
     suites::kill_leader(Profile::Debug, KILLS)?;
     suites::chaos(Profile::Debug, &["--faults", "kill,partition,link-lose,data-wipe,data-old"])?;
     suites::upgrade_once(Profile::Debug)?;
+    suites::restored(Profile::Debug)?;
     // This suite depends on tenths of a second, so it may fail on a busy machine. The same
     // scenarios in simulated time, which are among the tests, are decisive.
     if let Err(error) = suites::raft_node(Profile::Debug, "1") {

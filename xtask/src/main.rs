@@ -44,7 +44,8 @@ Usage: cargo xtask COMMAND
   consistency [--rounds N]   use all members at once; no answer may be older than an earlier one. Then
                              the same while members are killed or stopped, N times
   kill-all [--rounds N]      kill all members at once, N times; no answer may be older than before
-  upgrade [--rounds N]       upgrade members of the released build under load, and back, N times
+  upgrade [--rounds N]       upgrade members of each release under load, and back, N times
+  restored                   test membership, repair and users on restored and imported clusters
   replace-members            replace three members under load, one after the other
   many-leases [--leases N]   grant N leases, of which half end at once, and none early
   core-benchmark [--rounds N]
@@ -121,6 +122,7 @@ fn execute(name: &str, options: &[&str]) -> Option<Result<()>> {
         ("consistency", _) => suites::consistency(PROFILE, value("--rounds", "50")?),
         ("kill-all", _) => suites::kill_all(PROFILE, value("--rounds", "50")?),
         ("upgrade", _) => suites::upgrade(PROFILE, value("--rounds", "5")?),
+        ("restored", []) => suites::restored(PROFILE),
         ("replace-members", []) => suites::replace_members(PROFILE),
         ("many-leases", _) => suites::many_leases(PROFILE, value("--leases", "100000")?),
         ("core-benchmark", _) => suites::core_benchmark(value("--rounds", "5")?),

@@ -2,36 +2,50 @@
 
 use std::path::PathBuf;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 
 use crate::run::{command, output, root, run, run_command};
 
-/// The release from which every later build can upgrade.
-pub(crate) const RELEASED: &str = "a857804";
+/// A release from which every later build can upgrade.
+#[derive(Clone, Copy)]
+pub(crate) struct Release {
+    pub(crate) commit: &'static str,
+    /// The latest format level that it supports.
+    pub(crate) format_level: &'static str,
+}
+
+pub(crate) const FIRST: Release = Release { commit: "a857804", format_level: "0" };
+pub(crate) const LATEST: Release = Release { commit: "9dd7da5", format_level: "3" };
 
 /// Whether the history contains the release. A shallow clone may lack it.
-pub(crate) fn is_in_history() -> bool {
-    output("git", &["cat-file", "-e", &format!("{RELEASED}^{{commit}}")]).is_ok()
+pub(crate) fn is_in_history(Release { commit, .. }: Release) -> bool {
+    output("git", &["cat-file", "-e", &format!("{commit}^{{commit}}")]).is_ok()
 }
 
 /// Builds the released `quorate` in `target/released`, unless it exists. Returns the path of the
 /// program.
-pub(crate) fn program() -> Result<PathBuf> {
+pub(crate) fn program(Release { commit, .. }: Release) -> Result<PathBuf> {
     let folder = root().join("target/released");
-    let source = folder.join(RELEASED);
+    let program = folder.join(format!("quorate-{commit}"));
+    if program.exists() {
+        return Ok(program);
+    }
+    // All releases use one work tree, and so share the builds of their dependencies.
+    let source = folder.join("source");
     if !source.join("Cargo.toml").exists() {
         let path = source.to_str().context("the path of the repository is not UTF-8")?;
         // By force, since git may still know a worktree of this path that was deleted with
         // `target`.
-        run("git", &["worktree", "add", "--quiet", "--force", "--detach", path, RELEASED])?;
+        run("git", &["worktree", "add", "--quiet", "--force", "--detach", path, commit])?;
     }
+    run_command(command("git", &["checkout", "--quiet", "--force", commit]).current_dir(&source))?;
     let build = folder.join("build");
     let mut cargo = command("cargo", &["build", "--quiet", "--locked"]);
     cargo.args(["--package", "quorate-server", "--bin", "quorate"]).current_dir(&source);
     // Debug information and incremental builds would only slow this build down.
     cargo.env("CARGO_PROFILE_DEV_DEBUG", "0").env("CARGO_INCREMENTAL", "0");
     run_command(cargo.env("CARGO_TARGET_DIR", &build))?;
-    let program = build.join("debug/quorate");
-    ensure!(program.exists(), "the build of {RELEASED} created no {}", program.display());
+    let copied = std::fs::copy(build.join("debug/quorate"), &program);
+    copied.with_context(|| format!("the build of {commit} created no program"))?;
     Ok(program)
 }

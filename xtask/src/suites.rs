@@ -3,7 +3,7 @@
 
 use anyhow::{Context, Result, bail, ensure};
 
-use crate::released;
+use crate::released::{self, Release};
 use crate::run::{command, exists, run_command};
 
 /// The build profile of the tested program.
@@ -68,7 +68,7 @@ pub(crate) fn kill_all(profile: Profile, rounds: &str) -> Result<()> {
 
 /// Rotates faults on real members.
 pub(crate) fn chaos(profile: Profile, options: &[&str]) -> Result<()> {
-    let (mut variables, mut upgrades) = (Vec::new(), released::is_in_history());
+    let (mut variables, mut upgrades) = (Vec::new(), released::is_in_history(released::LATEST));
     for option in options.chunks(2) {
         variables.push(match *option {
             ["--rounds", rounds] => ("QUORATE_ROUNDS", count(rounds)?),
@@ -86,7 +86,7 @@ pub(crate) fn chaos(profile: Profile, options: &[&str]) -> Result<()> {
             _ => bail!("`{}` is no option of chaos: see `cargo xtask`", option.join(" ")),
         });
     }
-    let program = upgrades.then(released::program).transpose()?;
+    let program = upgrades.then(|| released::program(released::LATEST)).transpose()?;
     variables.extend(program.iter().filter_map(|it| Some(("QUORATE_RELEASED", it.to_str()?))));
     conformance(profile, &["--exact", "chaos::faults_rotate"], &variables)
 }
@@ -94,31 +94,46 @@ pub(crate) fn chaos(profile: Profile, options: &[&str]) -> Result<()> {
 /// The longest allowed pause without a successful write during an upgrade, in milliseconds.
 const SILENCE: (&str, &str) = ("QUORATE_SILENCE_MS_MAX", "2500");
 
-/// Upgrades a cluster from the released build to this one and back, member by member, under load.
+/// Upgrades a cluster from each release to this build and back, member by member, under load.
 pub(crate) fn upgrade(profile: Profile, rounds: &str) -> Result<()> {
-    ensure!(
-        released::is_in_history(),
-        "this clone has no commit {}, which the upgrade begins with: run `git fetch --unshallow`",
-        released::RELEASED
-    );
-    upgrade_from(profile, &[("QUORATE_ROUNDS", count(rounds)?), SILENCE])
+    for release in [released::FIRST, released::LATEST] {
+        ensure!(
+            released::is_in_history(release),
+            "this clone has no commit {}, which the upgrade begins with: run `git fetch --unshallow`",
+            release.commit
+        );
+        upgrade_from(profile, release, &[("QUORATE_ROUNDS", count(rounds)?), SILENCE])?;
+    }
+    Ok(())
 }
 
 /// Runs one round of [`upgrade`] for `cargo xtask ci`. It prints the longest pause but does not
 /// limit it, because a busy machine may be slow for other reasons.
 pub(crate) fn upgrade_once(profile: Profile) -> Result<()> {
-    if !released::is_in_history() {
-        let release = released::RELEASED;
-        println!("==> SKIPPED: upgrade from {release}: this clone does not have the commit");
-        return Ok(());
+    for release in [released::FIRST, released::LATEST] {
+        if released::is_in_history(release) {
+            upgrade_from(profile, release, &[("QUORATE_ROUNDS", "1")])?;
+        } else {
+            let commit = release.commit;
+            println!("==> SKIPPED: upgrade from {commit}: this clone does not have the commit");
+        }
     }
-    upgrade_from(profile, &[("QUORATE_ROUNDS", "1")])
+    Ok(())
 }
 
-fn upgrade_from(profile: Profile, variables: &[(&str, &str)]) -> Result<()> {
-    let program = released::program()?;
+fn upgrade_from(profile: Profile, release: Release, variables: &[(&str, &str)]) -> Result<()> {
+    let program = released::program(release)?;
     let program = program.to_str().context("the path of the repository is not UTF-8")?;
-    conformance(profile, &["upgrade::"], &[variables, &[("QUORATE_RELEASED", program)]].concat())
+    let release = [("QUORATE_RELEASED", program), ("QUORATE_RELEASED_LEVEL", release.format_level)];
+    conformance(profile, &["upgrade::"], &[variables, &release].concat())
+}
+
+/// Runs the tests of membership, repair and users on restored clusters, and on imported ones.
+pub(crate) fn restored(profile: Profile) -> Result<()> {
+    let tests =
+        ["membership::", "repair::", "auth::", "--skip", "under_load", "--skip", "differential::"];
+    conformance(profile, &tests, &[("QUORATE_ORIGIN", "restored")])?;
+    with_go("imported clusters", || conformance(profile, &tests, &[("QUORATE_ORIGIN", "imported")]))
 }
 
 /// Replaces all members under load, one after the other.

@@ -125,6 +125,13 @@ fn a_binary_around_the_server() {
     assert!(got.success && got.output.contains("hello"), "{got:?}");
 }
 
+/// The program names every public item, and every field and variant of the types that cannot grow.
+/// A change that breaks one of them fails its build.
+#[test]
+fn every_released_item_exists() {
+    assert!(run(env!("CARGO_BIN_EXE_9dd7da5-surface"), &[]).success);
+}
+
 fn text(path: &Path) -> String {
     path.to_str().expect("temporary directories have plain names").to_owned()
 }

@@ -1,6 +1,8 @@
 //! Data directories of an earlier build (`released/a857804`). Members of this build must find every
 //! key, every old revision that was not compacted, and every lease.
 
+mod with_users;
+
 use std::path::Path;
 use std::process::{Command, Stdio};
 
@@ -12,7 +14,7 @@ use crate::http_client::{Answer, ask};
 use crate::network::Network;
 use crate::process::{Process, quorate, until};
 
-const RELEASED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../released/a857804");
+const RELEASED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../released");
 /// The client addresses of the three members. They are stored in the directory of `quorate dev`.
 const CLIENTS: [&str; 3] = ["127.0.0.1:2379", "127.0.0.1:2381", "127.0.0.1:2383"];
 const YEAR_S: u64 = 365 * 24 * 3600;
@@ -74,8 +76,14 @@ async fn start_dev(home: &Path) -> Process {
 }
 
 async fn check_three(address: &str) {
-    assert_eq!(object(&keys_at(address, 66).await)["kvs"], released_keys("three.latest.json"));
-    assert_eq!(object(&keys_at(address, 45).await)["kvs"], released_keys("three.rev45.json"));
+    assert_eq!(
+        object(&keys_at(address, 66).await)["kvs"],
+        released_keys("a857804/three.latest.json")
+    );
+    assert_eq!(
+        object(&keys_at(address, 45).await)["kvs"],
+        released_keys("a857804/three.rev45.json")
+    );
     assert_eq!(keys_at(address, 30).await.status, 200);
     let compacted = object(&keys_at(address, 29).await);
     let text = "etcdserver: mvcc: required revision has been compacted";
@@ -91,7 +99,7 @@ async fn three_members_that_were_stopped_go_on() {
     let Some(_network) = Network::with_ports(&[2379, 2380, 2381, 2382, 2383, 2384]).await else {
         return;
     };
-    let home = unpack("three-members-stopped.tar.gz");
+    let home = unpack("a857804/three-members-stopped.tar.gz");
     for start in 0..2_u64 {
         let mut process = start_dev(home.path()).await;
         for address in CLIENTS {
@@ -110,7 +118,7 @@ async fn three_members_that_were_stopped_go_on() {
 async fn a_member_that_was_killed_goes_on() {
     let Some(_network) = Network::with_ports(&[24379, 24380]).await else { return };
     let (client, peer) = ("127.0.0.1:24379", "http://127.0.0.1:24380");
-    let directory = unpack("one-member-killed.tar.gz");
+    let directory = unpack("a857804/one-member-killed.tar.gz");
     for start in 0..2_u64 {
         let mut process = Process::start(&mut member(directory.path(), client, peer));
         until("the released member to serve", async || {
@@ -118,7 +126,10 @@ async fn a_member_that_was_killed_goes_on() {
                 && keys_at(client, 0).await.status == 200
         })
         .await;
-        assert_eq!(object(&keys_at(client, 31).await)["kvs"], released_keys("one.latest.json"));
+        assert_eq!(
+            object(&keys_at(client, 31).await)["kvs"],
+            released_keys("a857804/one.latest.json")
+        );
         put(client, "bmV3").await;
         let latest = object(&keys_at(client, 0).await);
         assert_eq!(latest["header"]["revision"], (32 + start).to_string());

@@ -9,6 +9,7 @@ use std::time::Duration;
 use quorate_disk::RealDisk;
 use quorate_raft::{Entry, EntryId, Payload, Persist, RequestId, WriteId};
 use quorate_wal::{Wal, WalConfig};
+use serde_json::json;
 
 use crate::cluster::Cluster;
 use crate::cluster::proto::etcdserverpb::alarm_request::AlarmAction;
@@ -27,6 +28,11 @@ fn released() -> PathBuf {
     program.expect("QUORATE_RELEASED names the released program: run `cargo xtask upgrade`").into()
 }
 
+/// Whether the released program supports only format level 0.
+fn is_released_at_level_0() -> bool {
+    number("QUORATE_RELEASED_LEVEL", 0) == 0
+}
+
 /// Starts a cluster with this program; `None` for this build.
 async fn start(program: Option<&Path>) -> Cluster {
     let mut cluster = Cluster::prepare(MEMBERS.len(), &[]);
@@ -38,8 +44,7 @@ async fn start(program: Option<&Path>) -> Cluster {
     cluster
 }
 
-/// The format level of the cluster, as a member of this build reports it. The released program does
-/// not report it.
+/// The format level of the cluster, as a member reports it. A program of level 0 does not.
 async fn format_level(cluster: &Cluster, member: usize) -> Option<u64> {
     let answer = ask(&cluster.client_address(member), "GET", "/debug/vars", &[], "").await;
     let vars: serde_json::Value = serde_json::from_str(&answer.body).expect("JSON");
@@ -56,7 +61,8 @@ async fn replace(cluster: &mut Cluster, clients: &Clients, first: usize, program
         cluster.install(member, program);
         cluster.start_member(member);
         cluster.wait_until_it_serves(member).await;
-        assert_eq!(format_level(cluster, member).await.is_some(), program.is_none());
+        let reports_level = program.is_none() || !is_released_at_level_0();
+        assert_eq!(format_level(cluster, member).await.is_some(), reports_level);
         clients.wait_for_answers(&MEMBERS, ANSWERS).await;
         clients.check();
     }
@@ -101,10 +107,54 @@ async fn members_go_back_while_they_serve() {
     }
 }
 
-/// The released program drops the request for a later format, so the member must repeat it.
+/// Members of both programs compare their data while users, leases and the registry change.
+#[tokio::test]
+#[ignore = "needs the program of an earlier build: cargo xtask upgrade"]
+async fn members_of_two_versions_share_users_and_the_registry() {
+    if is_released_at_level_0() {
+        return;
+    }
+    let mut cluster = Cluster::prepare(MEMBERS.len(), &["--compact-hash-check-time=50ms"]);
+    let consul = MEMBERS.map(|_| format!("127.0.0.1:{}", free_port()));
+    let flags = |member: usize| [format!("--consul-http-addr={}", consul[member])];
+    for member in MEMBERS {
+        cluster.install(member, Some(&released()));
+        cluster.start_member_with(member, &flags(member));
+    }
+    for upgraded in MEMBERS {
+        for member in MEMBERS {
+            cluster.wait_until_it_serves(member).await;
+            let (etcd, name) = (cluster.client_address(member), format!("n{upgraded}{member}"));
+            let service = json!({"Node": name, "Address": "192.0.2.1",
+                "Service": {"Service": "web", "Tags": ["a"]}, "Check": {"Name": "c", "ServiceID": "web"}});
+            for (address, method, path, body) in [
+                (&etcd, "POST", "/v3/auth/role/add", json!({ "name": name })),
+                (&etcd, "POST", "/v3/lease/grant", json!({ "TTL": 600 })),
+                (&consul[member], "PUT", "/v1/catalog/register", service),
+            ] {
+                let body = body.to_string();
+                until(path, async || ask(address, method, path, &[], &body).await.status == 200)
+                    .await;
+            }
+        }
+        assert_eq!(cluster.stop(upgraded).await, Some(0));
+        cluster.install(upgraded, None);
+        cluster.start_member_with(upgraded, &flags(upgraded));
+    }
+    let passed = async || cluster.log(2).matches("initial corruption check passed").count() == 2;
+    until("the comparison after the last upgrade", passed).await;
+    for log in MEMBERS.map(|member| cluster.log(member)) {
+        assert!(!log.contains("CORRUPT") && !log.contains("different histories"), "{log}");
+    }
+}
+
+/// A program of level 0 drops the request for a later format, so the member must repeat it.
 #[tokio::test]
 #[ignore = "needs the program of an earlier build: cargo xtask upgrade"]
 async fn a_request_during_the_upgrade_succeeds_after_it() {
+    if !is_released_at_level_0() {
+        return;
+    }
     let mut cluster = start(Some(&released())).await;
     let (action, alarm) = (AlarmAction::Activate.into(), AlarmType::Nospace.into());
     let request = AlarmRequest { action, member_id: 9, alarm };
