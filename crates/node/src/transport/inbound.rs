@@ -23,7 +23,7 @@ use super::handshake::{
 use super::history::{History, Kinship, is_restored};
 use super::known::{Known, recoveries};
 use super::off_runtime::{self, SMALL_BYTES_MAX};
-use super::roster::{self, Roster, RosterError};
+use super::roster::{self, Roster};
 use super::snapshot::{SnapshotReceiver, send_state};
 use super::{Inbox, Links, PeerIdentity, PeerListener, TransportConfig};
 use super::{checksums, peer_status, records};
@@ -32,6 +32,7 @@ use crate::identity::{ClusterId, Incarnation};
 use crate::rate_limit::RateLimit;
 use crate::socket::{Address, Socket};
 use crate::tls::{Stream, TlsServer, explain, is_closed};
+use crate::url::Url;
 
 /// Pause after a failed `accept`. Most likely the process has no file descriptors left.
 const ACCEPT_PAUSE_MS: u64 = 100;
@@ -92,11 +93,15 @@ impl Senders {
         seen.filter(is_news).or(recorded).or(seen)
     }
 
-    /// Whether the sender has a directory that is unknown, but that could be admitted.
-    fn is_new(&self, &Hello { sender, incarnation, .. }: &Hello) -> bool {
-        self.expected(sender).is_none_or(|expected| {
-            incarnation.is_reborn() && !expected.is_same_directory(incarnation)
-        })
+    /// The sender's URLs, if this cluster was restored and the sender may belong to the old one: it
+    /// has a history, and an unknown directory that could be admitted.
+    fn urls_to_check(&self, hello: &Hello) -> Option<Vec<Url>> {
+        let is_new = self.expected(hello.sender).is_none_or(|expected| {
+            hello.incarnation.is_reborn() && !expected.is_same_directory(hello.incarnation)
+        });
+        let is_doubtful = is_restored(self.latest.version) && hello.configuration != 0 && is_new;
+        let member = self.admitted.members.get(&hello.sender).filter(|_| is_doubtful)?;
+        Some(Description::of(member).peer_urls)
     }
 
     /// Ends the connections of this peer.
@@ -133,8 +138,6 @@ pub(super) enum InboundError {
     Late,
     #[error(transparent)]
     Handshake(#[from] HandshakeError),
-    #[error("cannot check that the peer belongs to this restored cluster: its peer URL: {0}")]
-    Unchecked(#[from] RosterError),
     #[error("refused: {0}")]
     Refused(Refusal),
     #[error(transparent)]
@@ -355,7 +358,7 @@ impl Inbound {
         if verdict.is_ok() && !matches!(hello.purpose, Purpose::Roster | Purpose::Tell) {
             // If the peer gives up during this check, its next attempt finds it admitted.
             verdict =
-                self.admit_history(&hello).await?.and_then(|()| self.admit_incarnation(&hello));
+                self.admit_history(&hello).await.and_then(|()| self.admit_incarnation(&hello));
         }
         if let (Ok(()), Purpose::Unknown(number)) = (verdict, hello.purpose) {
             return Err(HandshakeError::UnknownPurpose(number).into());
@@ -417,20 +420,23 @@ impl Inbound {
     }
 
     /// Refuses a member of the cluster that this one was restored from.
-    async fn admit_history(&self, hello: &Hello) -> Result<Result<(), Refusal>, RosterError> {
-        let urls = {
-            let senders = self.lock();
-            // A sender that knows no configuration has no history.
-            let has_history = hello.configuration != 0;
-            if !is_restored(senders.latest.version) || !has_history || !senders.is_new(hello) {
-                return Ok(Ok(()));
-            }
-            senders.admitted.members.get(&hello.sender).map(Description::of).unwrap_or_default()
+    async fn admit_history(&self, hello: &Hello) -> Result<(), Refusal> {
+        let Some(urls) = self.lock().urls_to_check(hello) else { return Ok(()) };
+        if !is_restored(hello.configuration) {
+            return Err(Refusal::OtherHistory);
         }
-        .peer_urls;
-        let is_own = is_restored(hello.configuration)
-            && self.is_of_this_cluster(&roster::ask_any(&self.config, &self.links, &urls).await?);
-        Ok(is_own.then_some(()).ok_or(Refusal::OtherHistory))
+        match roster::ask_any(&self.config, &self.links, &urls).await {
+            Ok(roster) if self.is_of_this_cluster(&roster) => Ok(()),
+            Ok(_) => Err(Refusal::OtherHistory),
+            Err(error) => {
+                if let Some(unreported) = self.rejections.report() {
+                    let (peer, address) = (hex(hello.sender), Url::list(&urls));
+                    tracing::warn!(%peer, address, %error, unreported, "cannot reach a new peer to check its cluster");
+                }
+                // It may have moved. This refusal makes it send its member list.
+                Err(Refusal::UnknownSender { committed: 0 })
+            }
+        }
     }
 
     fn is_of_this_cluster(&self, roster: &Roster) -> bool {
