@@ -1,7 +1,6 @@
 //! The connections that peers open. A peer must identify itself in time, and each of its frames
 //! must have the right checksum and addresses.
 
-use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -11,7 +10,6 @@ use quorate_raft::{Configuration, Message, NodeId};
 use thiserror::Error;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::Semaphore;
-use tokio::task::AbortHandle;
 use tokio::time::timeout;
 
 use super::codec::{CodecError, Received, decode};
@@ -24,6 +22,7 @@ use super::history::{History, Kinship, is_restored};
 use super::known::{Known, recoveries};
 use super::off_runtime::{self, SMALL_BYTES_MAX};
 use super::roster::{self, Roster};
+use super::senders::Senders;
 use super::snapshot::{SnapshotReceiver, send_state};
 use super::{Inbox, Links, PeerIdentity, PeerListener, TransportConfig};
 use super::{checksums, peer_status, records};
@@ -60,69 +59,6 @@ pub(super) struct Inbound {
     committed: AtomicU64,
     senders: Mutex<Senders>,
     snapshots: Arc<SnapshotReceiver>,
-}
-
-#[derive(Default)]
-struct Senders {
-    /// The members to admit.
-    admitted: Configuration,
-    /// The latest configuration, for members that request it.
-    latest: Configuration,
-    /// The version of the configuration in the log.
-    logged: u64,
-    /// The incarnation with which each peer connected last, since this process started.
-    incarnations: BTreeMap<NodeId, Incarnation>,
-    /// The connections of each peer. A new one replaces the old one for the same purpose, which the
-    /// peer has given up.
-    connected: BTreeMap<(NodeId, Purpose), AbortHandle>,
-    /// The last refusal of each sender.
-    reported: BTreeMap<NodeId, Refusal>,
-}
-
-impl Senders {
-    /// The incarnation that a sender must have, if known: the recorded one, unless the sender has
-    /// connected since as a member that lost its data.
-    fn expected(&self, sender: NodeId) -> Option<Incarnation> {
-        let seen = self.incarnations.get(&sender).copied();
-        let recorded = self.admitted.members.get(&sender).map(|member| member.incarnation);
-        let recorded = recorded.filter(|&recorded| recorded != 0).map(Incarnation);
-        let is_news = |seen: &Incarnation| {
-            seen.is_quarantined(sender, &self.admitted)
-                && !recorded.is_some_and(|it| seen.is_replaced_by(it))
-        };
-        seen.filter(is_news).or(recorded).or(seen)
-    }
-
-    /// The sender's URLs, if this cluster was restored and the sender may belong to the old one: it
-    /// has a history, and an unknown directory that could be admitted.
-    fn urls_to_check(&self, hello: &Hello) -> Option<Vec<Url>> {
-        let is_new = self.expected(hello.sender).is_none_or(|expected| {
-            hello.incarnation.is_reborn() && !expected.is_same_directory(hello.incarnation)
-        });
-        let is_doubtful = is_restored(self.latest.version) && hello.configuration != 0 && is_new;
-        let member = self.admitted.members.get(&hello.sender).filter(|_| is_doubtful)?;
-        Some(Description::of(member).peer_urls)
-    }
-
-    /// Ends the connections of this peer.
-    fn disconnect(&mut self, peer: NodeId) {
-        for purpose in [Purpose::Messages, Purpose::LargeMessages] {
-            if let Some(connected) = self.connected.remove(&(peer, purpose)) {
-                connected.abort();
-            }
-        }
-    }
-
-    /// Whether only a minority of the voters is quarantined if this sender is, too.
-    fn can_quarantine(&self, own: PeerIdentity, sender: NodeId) -> bool {
-        let voters = self.admitted.voters.union(&self.admitted.outgoing);
-        let others: Vec<_> = voters.copied().filter(|&voter| voter != own.member).collect();
-        let is_lost =
-            |&&id: &&NodeId| id != sender && self.expected(id).is_some_and(Incarnation::is_reborn);
-        let lost = others.iter().filter(is_lost).count()
-            + usize::from(own.incarnation.is_quarantined(own.member, &self.admitted));
-        !self.admitted.is_voter(sender) || lost < others.len() / 2
-    }
 }
 
 /// Why a connection ended.

@@ -44,6 +44,7 @@ mod peers;
 mod queue;
 mod records;
 mod roster;
+mod senders;
 mod snapshot;
 #[cfg(test)]
 mod tests;
