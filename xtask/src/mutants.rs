@@ -128,12 +128,10 @@ fn apply(tree: &Path, mutant: &Mutant, options: &[&str]) -> Result<()> {
 }
 
 /// Building takes longer than running, because most variants are detected within a few seeds.
-const QUICK_BUILD: [(&str, &str); 5] = [
-    ("CARGO_PROFILE_RELEASE_LTO", "false"),
+const QUICK_BUILD: [(&str, &str); 3] = [
     ("CARGO_PROFILE_RELEASE_CODEGEN_UNITS", "256"),
     ("CARGO_PROFILE_RELEASE_INCREMENTAL", "true"),
     ("CARGO_PROFILE_RELEASE_OPT_LEVEL", "1"),
-    ("CARGO_PROFILE_RELEASE_DEBUG", "0"),
 ];
 
 /// Applies each patch to a copy of the repository, and checks that the finder detects it. With
