@@ -15,7 +15,7 @@ use quorate_store::{Identity, Import, StoreError};
 use thiserror::Error;
 
 use super::check::{Checked, RecordIds};
-use super::replay;
+use super::commands;
 use crate::command::{Command, FORMAT_LEVEL};
 use crate::database::{Database, DatabaseConfig};
 use crate::error::MachineError;
@@ -107,7 +107,7 @@ pub fn import<F: Read + Seek>(
     let Checked { file, status, metadata, auth, leases, items, keys, records } = source;
     let NewDatabase { disk, root, identity, start, .. } = new;
     let later = later.into_iter().filter_map(|entry| match entry.change {
-        Change::Request(request) => replay::command(*request),
+        Change::Request(request) => commands::command(*request),
         _ => None,
     });
     let later: Vec<Command> = later.collect();
@@ -224,7 +224,7 @@ pub(super) fn auth(metadata: &etcd::Metadata) -> Result<Auth, ImportError> {
         let name = text(&role.name);
         run(&name, AuthCommand::RoleAdd { name: name.clone() })?;
         for permission in &role.key_permission {
-            let permission = replay::permission(permission);
+            let permission = commands::permission(permission);
             run(&name, AuthCommand::RoleGrantPermission { role: name.clone(), permission })?;
         }
     }

@@ -5,9 +5,9 @@
 //! members are not restored, because they belong to the old cluster.
 
 mod check;
+mod commands;
 mod export;
 mod import;
-mod replay;
 #[cfg(test)]
 mod tests;
 
