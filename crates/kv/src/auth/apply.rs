@@ -179,7 +179,7 @@ impl Auth {
 
 /// Whether a permission can have this range: a key, or a range that is not empty. An end of a
 /// single zero byte means all later keys.
-fn is_grantable(range: &KeyRange) -> bool {
+pub(super) fn is_grantable(range: &KeyRange) -> bool {
     let KeyRange { key, range_end } = range;
     !key.is_empty() && (range_end.is_empty() || key < range_end || range_end == &[0])
 }

@@ -24,12 +24,14 @@ mod codec;
 mod command;
 mod error;
 mod intervals;
+mod restoration;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 pub use command::{AuthCommand, PasswordHash, Permission, PermissionKind};
 pub use error::AuthError;
 use intervals::Intervals;
+pub use restoration::Restoration;
 
 use crate::request::KeyRange;
 
@@ -43,7 +45,8 @@ pub const ROOT_ROLE: &str = "root";
 /// Invariants:
 /// - Each role of a user exists, except `root`, which need not.
 /// - `User::access` is the union of the permissions of the user's roles.
-/// - While authentication is on, the user `root` exists and has the role `root`.
+/// - While authentication is on, the user `root` exists and has the role `root`, unless a
+///   [`Restoration`] had none.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Auth {
     pub(crate) enabled: bool,
@@ -133,6 +136,11 @@ impl User {
     /// The names of the user's roles.
     pub fn roles(&self) -> &BTreeSet<String> {
         &self.roles
+    }
+
+    /// The oldest [revision](Auth::revision) whose tokens are valid for this user.
+    pub fn credentials_revision(&self) -> u64 {
+        self.credentials_revision
     }
 
     /// Whether the user may do everything.
