@@ -86,8 +86,10 @@ impl Change {
                     Ok(request) => request,
                     // etcd 3.5 writes requests for its v2 store without the message around them.
                     Err(error) => {
-                        let request = V2Request::decode(&*entry.data);
-                        return request.map(Self::V2).map_err(|_| error.into());
+                        // Most other requests decode as one without a method, and would be lost.
+                        let request = V2Request::decode(&*entry.data).ok();
+                        let request = request.filter(|request| !request.method.is_empty());
+                        return request.map(Self::V2).ok_or(error.into());
                     }
                 };
                 if request.request.is_none() {
@@ -104,6 +106,7 @@ impl Change {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::log::{Request, RoleAddRequest};
 
     /// etcd 3.5 publishes the name of a member in this way.
     #[test]
@@ -117,6 +120,17 @@ mod tests {
         let data = request.encode_to_vec();
         let entry = RaftEntry { data, ..RaftEntry::default() };
         assert_eq!(Change::decode(&entry).expect("it is valid"), Change::V2(request));
+    }
+
+    /// etcd 3.5 accepts a name that is not UTF-8.
+    #[test]
+    fn a_request_that_cannot_be_read_is_an_error() {
+        let request = Request::RoleAdd(RoleAddRequest { name: "?".into() });
+        let mut data =
+            LoggedRequest { request: Some(request), ..Default::default() }.encode_to_vec();
+        *data.last_mut().expect("it ends with the name") = 0xff;
+        let damage = Change::decode(&RaftEntry { data, ..RaftEntry::default() });
+        assert!(matches!(damage, Err(EntryDamage::Protobuf(_))), "{damage:?}");
     }
 
     #[test]

@@ -5,7 +5,7 @@ use std::io::{Read, Seek};
 use prost::Message;
 use serde::{Deserialize, Deserializer, Serialize};
 
-use super::records::{Alarm, Role, User};
+use super::records::{Alarm, Role, StoredUser, User};
 use super::revision::Revision;
 use super::{
     ALARM, AUTH, AUTH_ENABLED, AUTH_REVISION, AUTH_ROLES, AUTH_USERS, CLUSTER, CLUSTER_VERSION,
@@ -123,7 +123,7 @@ impl<F: Read + Seek> Database<F> {
                 Ok(())
             }),
             (AUTH_USERS, |metadata, Record { value, .. }| {
-                metadata.users.push(User::decode(value)?);
+                metadata.users.push(StoredUser::decode(value)?.into());
                 Ok(())
             }),
             (CLUSTER, Metadata::read_cluster),

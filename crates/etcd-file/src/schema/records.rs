@@ -1,6 +1,8 @@
 //! Records that are protobuf messages: `mvccpb`, `leasepb`, `authpb`, and alarms.
 #![expect(missing_docs, reason = "fields have etcd's names")]
 
+use std::string::FromUtf8Error;
+
 /// A version of a key.
 #[derive(Clone, Eq, PartialEq, prost::Message)]
 pub struct KeyValue {
@@ -58,10 +60,32 @@ pub struct User {
     /// The bcrypt hash of the password.
     #[prost(bytes = "vec", tag = "2")]
     pub password: Vec<u8>,
+    /// A name that is not UTF-8 is read with escapes such as `\xff`.
     #[prost(string, repeated, tag = "3")]
     pub roles: Vec<String>,
     #[prost(message, optional, tag = "4")]
     pub options: Option<UserOptions>,
+}
+
+/// A [`User`] as it is read: etcd 3.5 and 3.6 accept names of roles that are not UTF-8.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct StoredUser {
+    #[prost(bytes = "vec", tag = "1")]
+    name: Vec<u8>,
+    #[prost(bytes = "vec", tag = "2")]
+    password: Vec<u8>,
+    #[prost(bytes = "vec", repeated, tag = "3")]
+    roles: Vec<Vec<u8>>,
+    #[prost(message, optional, tag = "4")]
+    options: Option<UserOptions>,
+}
+
+impl From<StoredUser> for User {
+    fn from(StoredUser { name, password, roles, options }: StoredUser) -> Self {
+        let escaped = |error: FromUtf8Error| error.as_bytes().escape_ascii().to_string();
+        let roles = roles.into_iter().map(|role| String::from_utf8(role).unwrap_or_else(escaped));
+        Self { name, password, roles: roles.collect(), options }
+    }
 }
 
 /// How a user authenticates.
