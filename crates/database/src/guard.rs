@@ -41,11 +41,17 @@ impl Guard {
         Ok(Self { auth: SharedRow::read(rows)?, alarms: SharedRow::read(rows)? })
     }
 
-    /// The rows of a new database with these users and roles, and without alarms.
-    pub(super) fn rows_of(auth: Auth) -> Vec<(u64, Vec<u8>)> {
+    /// The guard of an imported database, whose rows are not stored yet. Only a client can clear
+    /// the alarms, because their members belong to the old cluster.
+    pub(super) fn imported(auth: Auth, alarms: impl IntoIterator<Item = Alarm>) -> Self {
         let mut guard = Self::default();
         guard.auth.change(|content| *content = auth);
-        guard.take_changed().collect()
+        guard.alarms.change(|content| {
+            for alarm in alarms {
+                content.change(AlarmAction::Activate, alarm, false);
+            }
+        });
+        guard
     }
 
     pub(super) fn auth(&self) -> &Arc<Auth> {

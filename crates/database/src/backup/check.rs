@@ -1,15 +1,18 @@
-//! Reads a database file of etcd before anything is written, and refuses content with which a
-//! member could not start.
+//! Reads a database file of etcd before anything is written. Refuses damage, and finds the
+//! contradictions that etcd tolerates but a member does not.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Read, Seek};
 
 use quorate_etcd_file as etcd;
-use quorate_kv::auth::Auth;
-use quorate_kv::{LEASE_TTL_SECONDS_MAX, LeaseId, LoadError, RecordId, Revision};
+use quorate_kv::{LEASE_TTL_SECONDS_MAX, LeaseId, RecordId, Revision};
 use quorate_store::Item;
 
-use super::import::{ImportError, auth};
+use super::commands::ETCD_LEASE_SECONDS_MIN;
+use super::credentials::CredentialRevisions;
+use super::import::ImportError;
+use super::report::Report;
+use super::version::EtcdVersion;
 
 /// A database file that can be [imported](super::import).
 #[derive(Debug)]
@@ -17,13 +20,17 @@ pub struct Checked<'a, F> {
     pub(super) file: &'a mut etcd::Database<F>,
     pub(super) status: etcd::Status,
     pub(super) metadata: etcd::Metadata,
-    pub(super) auth: Auth,
+    pub(super) credentials: CredentialRevisions,
     /// The seconds of each lease.
     pub(super) leases: BTreeMap<LeaseId, i64>,
+    /// The latest records of keys whose lease is missing.
+    pub(super) without_lease: BTreeSet<RecordId>,
     /// The rows of the registry.
     pub(super) items: Vec<Item>,
     pub(super) keys: usize,
     pub(super) records: u64,
+    pub(super) version: Option<EtcdVersion>,
+    pub(super) report: Option<&'a mut Report>,
 }
 
 impl<'a, F: Read + Seek> Checked<'a, F> {
@@ -37,7 +44,7 @@ impl<'a, F: Read + Seek> Checked<'a, F> {
         progress: &mut dyn FnMut(u64, u64),
     ) -> Result<Self, ImportError> {
         let metadata = file.metadata()?;
-        let auth = auth(&metadata)?;
+        let credentials = CredentialRevisions::read(file, &metadata)?;
         let (leases, items) = (leases(file)?, items(file)?);
         let (file_bytes, mut bytes, mut records) = (file.bytes(), 0, 0);
         let mut ids = RecordIds::default();
@@ -49,20 +56,42 @@ impl<'a, F: Read + Seek> Checked<'a, F> {
             bytes += (record.kv.key.len() + record.kv.value.len()) as u64;
             progress(bytes, file_bytes);
             let lease = LeaseId(record.kv.lease);
-            if ids.of(&record)?.is_none() {
-                counts_empty_key = !record.is_tombstone;
-            } else if record.is_tombstone || lease == LeaseId(0) || leases.contains_key(&lease) {
-                without_lease.remove(&record.kv.key);
-            } else {
-                without_lease.insert(record.kv.key, lease);
+            let has_lease = lease == LeaseId(0) || leases.contains_key(&lease);
+            match ids.of(&record)? {
+                None => counts_empty_key = !record.is_tombstone,
+                Some(_) if record.is_tombstone || has_lease => {
+                    without_lease.remove(&record.kv.key);
+                }
+                Some(id) => {
+                    without_lease.insert(record.kv.key, id);
+                }
             }
             Ok::<_, ImportError>(())
         })?;
-        if let Some((_, lease)) = without_lease.pop_first() {
-            return Err(LoadError::UnknownLease { lease }.into());
-        }
-        let keys = status.total_key as usize - usize::from(counts_empty_key);
-        Ok(Self { file, status, metadata, auth, leases, items, keys, records })
+        Ok(Self {
+            keys: status.total_key as usize - usize::from(counts_empty_key),
+            without_lease: without_lease.into_values().collect(),
+            version: None,
+            report: None,
+            file,
+            status,
+            metadata,
+            credentials,
+            leases,
+            items,
+            records,
+        })
+    }
+
+    /// Names the release of etcd whose rules decide which entries of its log take effect. Without
+    /// it, the import assumes one: the files name only the first two numbers.
+    pub fn set_version(&mut self, version: EtcdVersion) {
+        self.version = Some(version);
+    }
+
+    /// Lets the import describe its work in `report`.
+    pub fn report_to(&mut self, report: &'a mut Report) {
+        self.report = Some(report);
     }
 
     /// A checksum of the content.
@@ -86,9 +115,10 @@ fn leases<F: Read + Seek>(
     let mut leases = BTreeMap::new();
     for lease in file.leases()? {
         let etcd::Lease { id, ttl, .. } = lease?;
-        let is_valid = id != 0 && (1..=LEASE_TTL_SECONDS_MAX).contains(&ttl);
-        if !is_valid || leases.insert(LeaseId(id), ttl).is_some() {
-            return Err(LoadError::InvalidLease { lease: LeaseId(id) }.into());
+        // etcd starts with any lease, and extends one that has no time. The ID 0 means "no lease".
+        let seconds = if ttl > 0 { ttl.min(LEASE_TTL_SECONDS_MAX) } else { ETCD_LEASE_SECONDS_MIN };
+        if id != 0 {
+            leases.insert(LeaseId(id), seconds);
         }
     }
     Ok(leases)

@@ -1,97 +1,36 @@
-//! Converts the requests in etcd's log to commands, for entries that etcd's database lacks.
+//! Converts the requests in etcd's log that concern keys and leases to commands of the store.
 
-use base64::Engine as _;
-use base64::prelude::BASE64_STANDARD;
 use quorate_etcd_file::log as etcd;
-use quorate_kv::auth::{AuthCommand, PasswordHash, Permission, PermissionKind, Requester};
 use quorate_kv::{
-    Command as StoreCommand, CompactionRequest, Compare, CompareResult, CompareTarget,
-    DeleteRangeRequest, KeyRange, LeaseGrantRequest, LeaseId, PutRequest, RangeRequest, RequestOp,
-    Revision, TxnRequest,
+    Command, CompactionRequest, Compare, CompareResult, CompareTarget, DeleteRangeRequest,
+    KeyRange, LeaseGrantRequest, LeaseId, PutRequest, RangeRequest, RequestOp, Revision,
+    TxnRequest,
 };
 
-use crate::author::Author;
-use crate::command::Command;
+/// etcd extends shorter leases to this with its default election timeout. Its log has the duration
+/// that the client asked for.
+pub(super) const ETCD_LEASE_SECONDS_MIN: i64 = 2;
 
-/// Converts a request. Returns `None` for reads, and for requests about the old cluster, such as
-/// its members, alarms and tokens.
-pub(super) fn command(request: etcd::LoggedRequest) -> Option<Command> {
-    let header = request.header.unwrap_or_default();
-    let author = match header.username.as_str() {
-        "" => Author::Anonymous,
-        // Imported passwords are newer than the request, which etcd had admitted already.
-        user => Author::User(Requester { user: user.to_owned(), auth_revision: u64::MAX }),
-    };
-    let request = request.request?;
-    if let Some(command) = store_command(&request) {
-        return Some(Command::KvAs { author, command });
-    }
-    Some(Command::Auth { author, command: auth_command(request)? })
-}
-
-fn store_command(request: &etcd::Request) -> Option<StoreCommand> {
+/// Converts a request. Returns `None` if it concerns neither keys nor leases.
+///
+/// The command asks for no previous values: they matter only for permissions, which are checked
+/// with the request.
+pub(super) fn command(request: &etcd::Request) -> Option<Command> {
     Some(match request {
-        etcd::Request::Put(request) => StoreCommand::Put(put(request)),
-        etcd::Request::DeleteRange(request) => StoreCommand::DeleteRange(delete(request)),
-        etcd::Request::Txn(request) => StoreCommand::Txn(transaction(request)),
+        etcd::Request::Put(request) => Command::Put(put(request)),
+        etcd::Request::DeleteRange(request) => Command::DeleteRange(delete(request)),
+        etcd::Request::Txn(request) => Command::Txn(transaction(request)),
         etcd::Request::Compaction(request) => {
             let revision = Revision(request.revision);
-            StoreCommand::Compact(CompactionRequest { revision, physical: false })
+            Command::Compact(CompactionRequest { revision, physical: false })
         }
-        etcd::Request::LeaseGrant(request) => StoreCommand::LeaseGrant(LeaseGrantRequest {
+        etcd::Request::LeaseGrant(request) => Command::LeaseGrant(LeaseGrantRequest {
             lease: LeaseId(request.id),
-            ttl_seconds: request.ttl,
+            ttl_seconds: request.ttl.max(ETCD_LEASE_SECONDS_MIN),
         }),
-        etcd::Request::LeaseRevoke(request) => StoreCommand::LeaseRevoke(LeaseId(request.id)),
+        etcd::Request::LeaseRevoke(request) => Command::LeaseRevoke(LeaseId(request.id)),
         _ => return None,
     })
-}
-
-fn auth_command(request: etcd::Request) -> Option<AuthCommand> {
-    Some(match request {
-        etcd::Request::AuthEnable(()) => AuthCommand::Enable,
-        etcd::Request::AuthDisable(()) => AuthCommand::Disable,
-        etcd::Request::UserAdd(request) => {
-            AuthCommand::UserAdd { name: request.name, password: hash(&request.hashed_password) }
-        }
-        etcd::Request::UserDelete(request) => AuthCommand::UserDelete { name: request.name },
-        etcd::Request::UserChangePassword(request) => AuthCommand::UserChangePassword {
-            name: request.name,
-            password: hash(&request.hashed_password)?,
-        },
-        etcd::Request::UserGrantRole(request) => {
-            AuthCommand::UserGrantRole { user: request.user, role: request.role }
-        }
-        etcd::Request::UserRevokeRole(request) => {
-            AuthCommand::UserRevokeRole { user: request.name, role: request.role }
-        }
-        etcd::Request::RoleAdd(request) => AuthCommand::RoleAdd { name: request.name },
-        etcd::Request::RoleDelete(request) => AuthCommand::RoleDelete { name: request.role },
-        etcd::Request::RoleGrantPermission(request) => AuthCommand::RoleGrantPermission {
-            role: request.name,
-            permission: permission(&request.perm?),
-        },
-        etcd::Request::RoleRevokePermission(request) => AuthCommand::RoleRevokePermission {
-            role: request.role,
-            range: range(&request.key, &request.range_end),
-        },
-        _ => return None,
-    })
-}
-
-/// Requests have the hash in Base64, other than the database.
-fn hash(encoded: &str) -> Option<PasswordHash> {
-    let hash = BASE64_STANDARD.decode(encoded).ok().filter(|hash| !hash.is_empty())?;
-    String::from_utf8(hash).ok().map(PasswordHash::new)
-}
-
-pub(super) fn permission(permission: &quorate_etcd_file::Permission) -> Permission {
-    let kind = match permission.perm_type() {
-        quorate_etcd_file::PermissionKind::Read => PermissionKind::Read,
-        quorate_etcd_file::PermissionKind::Write => PermissionKind::Write,
-        quorate_etcd_file::PermissionKind::ReadWrite => PermissionKind::ReadWrite,
-    };
-    Permission { kind, range: range(&permission.key, &permission.range_end) }
 }
 
 fn range(key: &[u8], range_end: &[u8]) -> KeyRange {
@@ -141,24 +80,38 @@ fn operation(operation: &etcd::Operation) -> RequestOp {
 
 fn comparison(compare: &etcd::Compare) -> Compare {
     use etcd::{CompareTarget as Target, TargetUnion as Operand};
-    let result = match compare.result() {
+    let range = range(&compare.key, &compare.range_end);
+    let result = etcd::CompareResult::try_from(compare.result).ok().map(|result| match result {
         etcd::CompareResult::Equal => CompareResult::Equal,
         etcd::CompareResult::Greater => CompareResult::Greater,
         etcd::CompareResult::Less => CompareResult::Less,
         etcd::CompareResult::NotEqual => CompareResult::NotEqual,
+    });
+    let version_above = |version| (CompareResult::Greater, CompareTarget::Version(version));
+    let (result, target) = match (result, Target::try_from(compare.target).ok()) {
+        // An unknown result holds in etcd, except for the value of a missing key.
+        (None, Some(Target::Value)) => version_above(0),
+        // An unknown target counts as equal.
+        (None, _) | (Some(CompareResult::Equal), None) => version_above(i64::MIN),
+        (Some(_), None) => version_above(i64::MAX),
+        // An operand that does not fit the target counts as zero.
+        (Some(result), Some(target)) => (
+            result,
+            match (target, &compare.target_union) {
+                (Target::Version, Some(Operand::Version(it))) => CompareTarget::Version(*it),
+                (Target::Version, _) => CompareTarget::Version(0),
+                (Target::Create, Some(Operand::CreateRevision(it))) => {
+                    CompareTarget::Create(Revision(*it))
+                }
+                (Target::Create, _) => CompareTarget::Create(Revision(0)),
+                (Target::Mod, Some(Operand::ModRevision(it))) => CompareTarget::Mod(Revision(*it)),
+                (Target::Mod, _) => CompareTarget::Mod(Revision(0)),
+                (Target::Value, Some(Operand::Value(it))) => CompareTarget::Value(it.clone()),
+                (Target::Value, _) => CompareTarget::Value(Vec::new()),
+                (Target::Lease, Some(Operand::Lease(it))) => CompareTarget::Lease(LeaseId(*it)),
+                (Target::Lease, _) => CompareTarget::Lease(LeaseId(0)),
+            },
+        ),
     };
-    // An operand that does not fit the target counts as zero, as in etcd.
-    let target = match (compare.target(), &compare.target_union) {
-        (Target::Version, Some(Operand::Version(version))) => CompareTarget::Version(*version),
-        (Target::Version, _) => CompareTarget::Version(0),
-        (Target::Create, Some(Operand::CreateRevision(at))) => CompareTarget::Create(Revision(*at)),
-        (Target::Create, _) => CompareTarget::Create(Revision(0)),
-        (Target::Mod, Some(Operand::ModRevision(at))) => CompareTarget::Mod(Revision(*at)),
-        (Target::Mod, _) => CompareTarget::Mod(Revision(0)),
-        (Target::Value, Some(Operand::Value(value))) => CompareTarget::Value(value.clone()),
-        (Target::Value, _) => CompareTarget::Value(Vec::new()),
-        (Target::Lease, Some(Operand::Lease(lease))) => CompareTarget::Lease(LeaseId(*lease)),
-        (Target::Lease, _) => CompareTarget::Lease(LeaseId(0)),
-    };
-    Compare { range: range(&compare.key, &compare.range_end), result, target }
+    Compare { range, result, target }
 }

@@ -9,6 +9,8 @@ use quorate_kv::{KeptLease, KvEvent, LeaseId, RecordId, Revision};
 use quorate_store::{Export, Position, Store, StoreError};
 use thiserror::Error;
 
+use super::credentials::CredentialRevisions;
+use crate::alarms::AlarmKind;
 use crate::error::MachineError;
 use crate::guard::Guard;
 
@@ -19,6 +21,7 @@ use crate::guard::Guard;
 pub struct Backup {
     content: Export,
     metadata: etcd::Metadata,
+    credentials: CredentialRevisions,
     leases: Vec<(LeaseId, KeptLease)>,
 }
 
@@ -55,8 +58,8 @@ impl Backup {
         let content = store.export()?;
         let guard = Guard::read(&content.system())?;
         let leases = content.leases()?;
-        let metadata = metadata(&content, guard.auth(), cluster);
-        Ok(Self { content, metadata, leases })
+        let metadata = metadata(&content, &guard, cluster);
+        Ok(Self { content, metadata, credentials: CredentialRevisions::of(guard.auth()), leases })
     }
 
     /// The position in the log that the backup reaches.
@@ -89,6 +92,7 @@ impl Backup {
             Ok(etcd::Lease { id: id.0, ttl: kept.ttl_seconds, remaining_ttl: 0 })
         });
         writer.write_etcd(&self.metadata, records, leases)?;
+        self.credentials.write(writer, &self.metadata)?;
         let items = self.content.items()?;
         if !items.is_empty() {
             writer.begin_bucket(super::REGISTRY_BUCKET)?;
@@ -97,7 +101,8 @@ impl Backup {
     }
 }
 
-fn metadata(content: &Export, auth: &Auth, cluster: ClusterInfo) -> etcd::Metadata {
+fn metadata(content: &Export, guard: &Guard, cluster: ClusterInfo) -> etcd::Metadata {
+    let auth = guard.auth();
     let (position, state) = (content.position(), content.state());
     let compacted = (state.compact_revision >= Revision(0)).then_some(state.compact_revision.0);
     // If some records of the compaction are still there, etcd has to compact again.
@@ -120,12 +125,27 @@ fn metadata(content: &Export, auth: &Auth, cluster: ClusterInfo) -> etcd::Metada
         }),
         cluster_version: Some(version),
         members,
+        alarms: alarms(guard),
         is_auth_enabled: auth.is_enabled(),
         auth_revision: auth.revision(),
         users: users(auth),
         roles: roles(auth),
         ..Default::default()
     }
+}
+
+/// The alarms that only a client can clear. The others describe a member, and the members of a
+/// restored cluster raise their own.
+fn alarms(guard: &Guard) -> Vec<etcd::Alarm> {
+    let lasting = guard.alarms().iter().filter(|alarm| !guard.alarms().clears_itself(*alarm));
+    let alarms = lasting.map(|alarm| {
+        let kind = match alarm.kind {
+            AlarmKind::NoSpace => etcd::AlarmKind::NoSpace,
+            AlarmKind::Corrupt => etcd::AlarmKind::Corrupt,
+        };
+        etcd::Alarm { member_id: alarm.member, alarm: kind.into() }
+    });
+    alarms.collect()
 }
 
 fn users(auth: &Auth) -> Vec<etcd::User> {

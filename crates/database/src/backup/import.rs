@@ -6,20 +6,21 @@ use std::sync::Arc;
 
 use quorate_disk::Disk;
 use quorate_etcd_file as etcd;
-use quorate_etcd_file::log::{Change, Entry};
-use quorate_kv::auth::{Auth, AuthCommand, AuthError, PasswordHash};
+use quorate_etcd_file::log::Entry;
+use quorate_kv::auth::AuthError;
 use quorate_kv::{KeptLease, KeyValue, KvEvent, KvState, LeaseId, LoadError, RecordId, Revision};
-use quorate_raft::{EntryId, Recovered, RequestId, SnapshotMeta};
+use quorate_raft::{EntryId, Recovered, SnapshotMeta};
 use quorate_replica::StateMachine as _;
 use quorate_store::{Identity, Import, StoreError};
 use thiserror::Error;
 
 use super::check::{Checked, RecordIds};
-use super::commands;
-use crate::command::{Command, FORMAT_LEVEL};
+use super::credentials::CredentialRevisions;
+use super::replay::Replay;
+use super::report::{Report, Warning};
+use crate::command::FORMAT_LEVEL;
 use crate::database::{Database, DatabaseConfig};
 use crate::error::MachineError;
-use crate::guard::Guard;
 use crate::rows::{self, MEMBERS_ROW, Members};
 
 /// The revision of a store without records.
@@ -84,6 +85,15 @@ pub enum ImportError {
         /// The cause.
         error: AuthError,
     },
+    /// Only etcd can apply an entry of its log.
+    #[error(
+        "entry {index} of etcd's log cannot be applied here: start etcd, stop it with SIGTERM, and \
+         import again"
+    )]
+    Entry {
+        /// Its index in etcd's log.
+        index: u64,
+    },
     /// The store cannot be written.
     #[error(transparent)]
     Store(#[from] StoreError),
@@ -93,55 +103,74 @@ pub enum ImportError {
 }
 
 /// Creates a durable database with the content of `source`, and applies `later`: the entries of
-/// etcd's log that the file lacks. Equal input makes equal databases on all members. `progress`
-/// receives the number of written records, and of all.
+/// etcd's log that the file lacks. Each has the effect that it has when etcd restarts. Equal input
+/// makes equal databases on all members. `progress` receives the number of written records, and of
+/// all.
 ///
 /// # Errors
-/// The file has changed since its check, or the disk failed.
+/// The file has changed since its check, only etcd can apply an entry, or the disk failed.
 pub fn import<F: Read + Seek>(
-    source: Checked<'_, F>,
+    mut source: Checked<'_, F>,
     new: &NewDatabase<'_>,
     later: Vec<Entry>,
     progress: &mut dyn FnMut(u64, u64),
 ) -> Result<Imported, ImportError> {
-    let Checked { file, status, metadata, auth, leases, items, keys, records } = source;
-    let NewDatabase { disk, root, identity, start, .. } = new;
-    let later = later.into_iter().filter_map(|entry| match entry.change {
-        Change::Request(request) => commands::command(*request),
-        _ => None,
-    });
-    let later: Vec<Command> = later.collect();
-    let mut state = state(&metadata, status.revision);
-    // Later entries name the revisions of the old cluster, so the revision rises after them.
-    if let Some(revision) = new.raised(state.revision)?.filter(|_| later.is_empty()) {
+    let mut unread = Report::default();
+    let report = source.report.take().unwrap_or(&mut unread);
+    *report = Report::default();
+    if !source.without_lease.is_empty() {
+        report.warnings.push(Warning::MissingLeases { keys: source.without_lease.len() });
+    }
+    let mut state = state(&source.metadata, source.status.revision);
+    let replay = Replay::new(&source.metadata, later, source.version);
+    let level = Members { format_level: FORMAT_LEVEL, ..Members::default() };
+    // Earlier programs would ignore users and alarms, so this row makes them refuse the store. The
+    // members need the latest format for requests of users.
+    let level = (MEMBERS_ROW, level.encode(true));
+    if replay.has_requests() {
+        // They name the revisions of the old cluster, so the revision rises after them. They may
+        // also add the first user.
+        write_store(&mut source, new, state, &[level], progress)?;
+        return apply(new, replay, report);
+    }
+    if let Some(revision) = new.raised(state.revision)? {
         state = KvState { revision, compact_revision: revision, ..state };
     }
+    let mut system: Vec<_> = replay.guard(&source.credentials, report).take_changed().collect();
+    if !system.is_empty() || !source.items.is_empty() {
+        system.push(level);
+    }
+    write_store(&mut source, new, state, &system, progress)?;
+    Ok(Imported { keys: source.keys, revision: state.revision, last: new.start.last })
+}
+
+/// Copies records, leases and the registry from the file to a new store.
+fn write_store<F: Read + Seek>(
+    source: &mut Checked<'_, F>,
+    new: &NewDatabase<'_>,
+    state: KvState,
+    system: &[(u64, Vec<u8>)],
+    progress: &mut dyn FnMut(u64, u64),
+) -> Result<(), ImportError> {
+    let NewDatabase { disk, root, identity, start, .. } = new;
     let (config, position) = (DatabaseConfig::default(), rows::position(start));
     let mut store = Import::begin(Arc::clone(disk), root, *identity, &position, &config.store)?;
     let mut ids = RecordIds::default();
-    for (number, record) in (1..).zip(file.key_records()?) {
-        let record = record?;
+    for (number, record) in (1..).zip(source.file.key_records()?) {
+        let mut record = record?;
         if let Some(id) = ids.of(&record)? {
+            if source.without_lease.contains(&id) {
+                record.kv.lease = 0;
+            }
             store.record(id, key_event(record))?;
         }
-        progress(number, records);
+        progress(number, source.records);
     }
     let granted_at = start.last.index.0;
-    let kept = |(id, ttl_seconds)| (id, KeptLease { ttl_seconds, granted_at });
-    store.leases(&leases.into_iter().map(kept).collect::<Vec<_>>())?;
-    store.items(&items)?;
-    let mut system = Guard::rows_of(auth);
-    if !system.is_empty() || !items.is_empty() {
-        // Earlier programs would ignore the users, so this row makes them refuse the store. The
-        // members need the latest format for requests of users.
-        let members = Members { format_level: FORMAT_LEVEL, ..Members::default() };
-        system.push((MEMBERS_ROW, members.encode(true)));
-    }
-    store.finish(position, state, &system)?;
-    if later.is_empty() {
-        return Ok(Imported { keys, revision: state.revision, last: start.last });
-    }
-    apply(new, config, &later)
+    let kept = |(&id, &ttl_seconds)| (id, KeptLease { ttl_seconds, granted_at });
+    store.leases(&source.leases.iter().map(kept).collect::<Vec<_>>())?;
+    store.items(&source.items)?;
+    Ok(store.finish(position, state, system)?)
 }
 
 impl NewDatabase<'_> {
@@ -167,27 +196,24 @@ fn state(metadata: &etcd::Metadata, revision: i64) -> KvState {
     }
 }
 
-/// Opens the new database, which reads all of it, and applies the later entries.
+/// Opens the new database, which reads all of it, and applies the entries of etcd's log.
 fn apply(
     new: &NewDatabase<'_>,
-    mut config: DatabaseConfig,
-    later: &[Command],
+    mut replay: Replay,
+    report: &mut Report,
 ) -> Result<Imported, ImportError> {
+    let mut config = DatabaseConfig::default();
     config.kv.cached_bytes_max = CACHED_BYTES_MAX;
-    let mut last = new.start.last;
+    let first = new.start.last;
     let recovered =
-        Recovered { snapshot: new.start.clone(), last: last.index, ..Recovered::default() };
+        Recovered { snapshot: new.start.clone(), last: first.index, ..Recovered::default() };
     let disk = Arc::clone(&new.disk);
     let (mut database, _, _) =
         Database::<()>::open(disk, new.root, new.identity, &recovered, config)
             .map_err(ImportError::Inconsistent)?;
-    for command in later {
-        last.index = last.index.next();
-        // A request that fails now has failed in etcd, too.
-        let _ = database
-            .apply(last, RequestId::default(), &command.encode())
-            .map_err(ImportError::Inconsistent)?;
-    }
+    let last = replay.run(&mut database, first, report)?;
+    // A file with a log is from etcd, which does not date credentials.
+    database.guard = replay.guard(&CredentialRevisions::default(), report);
     let at = SnapshotMeta { last, configuration: new.start.configuration.clone() };
     let flush = database.take_flush(&at).expect("a database can always be flushed");
     flush.run().map_err(ImportError::Inconsistent)?;
@@ -210,35 +236,4 @@ fn key_event(record: etcd::KeyRecord) -> KvEvent {
     let (create_revision, lease) = (Revision(create_revision), LeaseId(lease));
     let record = KeyValue { key, create_revision, mod_revision, version, value, lease };
     KvEvent::Put(Arc::new(record))
-}
-
-/// Makes the users and roles with the commands that made them in etcd.
-pub(super) fn auth(metadata: &etcd::Metadata) -> Result<Auth, ImportError> {
-    let text = |name: &[u8]| String::from_utf8_lossy(name).into_owned();
-    let mut auth = Auth::default();
-    let mut run = |name: &str, command: AuthCommand| {
-        let name = name.to_owned();
-        auth.apply(&command).map_err(|error| ImportError::Auth { name, error })
-    };
-    for role in &metadata.roles {
-        let name = text(&role.name);
-        run(&name, AuthCommand::RoleAdd { name: name.clone() })?;
-        for permission in &role.key_permission {
-            let permission = commands::permission(permission);
-            run(&name, AuthCommand::RoleGrantPermission { role: name.clone(), permission })?;
-        }
-    }
-    for user in &metadata.users {
-        let name = text(&user.name);
-        let password = (!user.password.is_empty()).then(|| PasswordHash::new(text(&user.password)));
-        run(&name, AuthCommand::UserAdd { name: name.clone(), password })?;
-        for role in &user.roles {
-            let (user, role) = (name.clone(), role.clone());
-            run(&name, AuthCommand::UserGrantRole { user, role })?;
-        }
-    }
-    if metadata.is_auth_enabled {
-        run("root", AuthCommand::Enable)?;
-    }
-    Ok(auth)
 }

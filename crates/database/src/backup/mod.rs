@@ -1,21 +1,38 @@
 //! Backups in the format of etcd's databases: `etcdutl` and etcd itself can restore them, and their
 //! backups can be restored here.
 //!
-//! Keys with their whole history, leases, users, roles and the registry are kept. Alarms and
-//! members are not restored, because they belong to the old cluster.
+//! Keys with their whole history, leases, users, roles, alarms and the registry are kept. Members
+//! are not restored, because they belong to the old cluster.
+//!
+//! etcd logs a request before it checks permissions and alarms, and its checks differ from ours and
+//! between its releases. So the entries of its log pass a model of these checks, not our own:
+//!
+//! ```text
+//! replay      takes each request through admission, then to the store or to accounts
+//! admission   etcd's alarms, and the permissions that each request needs
+//! accounts    etcd's users and roles
+//! version     what each release checks
+//! ```
 
+mod accounts;
+mod admission;
 mod check;
 mod commands;
+mod credentials;
 mod export;
 mod import;
+mod replay;
+mod report;
 #[cfg(test)]
 mod tests;
+mod version;
 
 pub use check::Checked;
 pub use export::{Backup, BackupError, ClusterInfo};
-pub use quorate_etcd_file::Member;
-
 pub use import::{ImportError, Imported, NewDatabase, import};
+pub use quorate_etcd_file::Member;
+pub use report::{Report, Warning};
+pub use version::{EtcdVersion, VersionError};
 
-/// The bucket with the rows of the registry. It follows all buckets of etcd, which ignores it.
+/// The bucket with the rows of the registry. It follows all other buckets. etcd ignores it.
 const REGISTRY_BUCKET: &[u8] = b"quorateRegistry";

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::{panic, thread};
 
 use clap::{Args, ValueEnum};
-use quorate_database::backup::{Checked, ImportError};
+use quorate_database::backup::{Checked, EtcdVersion, ImportError, Report};
 use quorate_etcd_file::{DataDirectory, Database, Error, Status, verify_snapshot};
 use serde_json::json;
 
@@ -38,6 +38,10 @@ pub(super) struct RestoreArguments {
     /// Directory of etcd's log, if etcd had --wal-dir.
     #[arg(long, value_name = "DIRECTORY")]
     source_wal_dir: Option<PathBuf>,
+    /// Release of the stopped etcd, such as 3.5.30, whose rules decide which entries of its log take
+    /// effect [default: assumed from its files].
+    #[arg(long, value_name = "VERSION")]
+    source_version: Option<EtcdVersion>,
     /// New data directory of the member [default: NAME.etcd].
     #[arg(long, value_name = "DIRECTORY")]
     data_dir: Option<PathBuf>,
@@ -132,7 +136,11 @@ pub(super) fn restore(arguments: &RestoreArguments) -> Result<(), SnapshotError>
         file = open(source).map_err(failed)?;
         &mut file
     };
-    let checked = check(arguments, database)?;
+    let (mut checked, mut report) = (check(arguments, database)?, Report::default());
+    checked.report_to(&mut report);
+    if let Some(version) = arguments.source_version {
+        checked.set_version(version);
+    }
     let token = match &arguments.initial_cluster_token {
         Some(token) => token.clone(),
         None => format!("restored-{:08x}", checked.hash()),
@@ -142,6 +150,7 @@ pub(super) fn restore(arguments: &RestoreArguments) -> Result<(), SnapshotError>
     let show = &mut |done, total| progress.show(done, total);
     let restored = restore_member(&config, checked, later, arguments.bump_revision, show)?;
     drop(progress);
+    print_report(&report);
     say(format_args!(
         "Restored {} at revision {} to {}, for member {} ({:x}) of cluster {:x}.\n\
          Do the same for every member, from the same source, then start them with these data directories.\n",
@@ -153,6 +162,20 @@ pub(super) fn restore(arguments: &RestoreArguments) -> Result<(), SnapshotError>
         config.cluster.0
     ));
     Ok(())
+}
+
+fn print_report(report: &Report) {
+    if let Some(version) = report.version {
+        say(format_args!(
+            "Replayed {} of etcd's log as etcd {version} does: {} applied, {} failed.\n",
+            counted(report.applied + report.failed, "request"),
+            report.applied,
+            report.failed
+        ));
+    }
+    for warning in &report.warnings {
+        complain("snapshot", format_args!("warning: {warning}"));
+    }
 }
 
 /// Reads the whole source, so that a damaged one is refused before anything is written.
