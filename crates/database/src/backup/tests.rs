@@ -1,5 +1,9 @@
 //! A database that was backed up and restored has the same content at every revision.
 
+mod files;
+mod log;
+mod users;
+
 use std::io::Cursor;
 use std::path::Path;
 use std::sync::Arc;
@@ -16,7 +20,7 @@ use quorate_raft::{Configuration, EntryId, NodeId, Recovered, RequestId, Snapsho
 use quorate_replica::StateMachine as _;
 use quorate_store::Identity;
 
-use super::{Backup, Checked, ClusterInfo, ImportError, Imported, NewDatabase, import};
+use super::{Backup, Checked, ClusterInfo, ImportError, Imported, NewDatabase, Report, import};
 use crate::author::Author;
 use crate::command::Command;
 use crate::database::{Database, DatabaseConfig};
@@ -103,6 +107,16 @@ fn restore(
     later: Vec<Entry>,
     raise_revision_by: u64,
 ) -> Result<Imported, ImportError> {
+    let mut file = etcd::Database::open(Cursor::new(bytes))?;
+    import_checked(disk, Checked::new(&mut file, &mut |_, _| {})?, later, raise_revision_by)
+}
+
+fn import_checked(
+    disk: &Arc<dyn Disk>,
+    checked: Checked<'_, Cursor<&[u8]>>,
+    later: Vec<Entry>,
+    raise_revision_by: u64,
+) -> Result<Imported, ImportError> {
     let new = NewDatabase {
         disk: Arc::clone(disk),
         root: Path::new(ROOT),
@@ -110,8 +124,126 @@ fn restore(
         start: &meta(1),
         raise_revision_by,
     };
-    let mut file = etcd::Database::open(Cursor::new(bytes))?;
-    import(Checked::new(&mut file, &mut |_, _| {})?, &new, later, &mut |_, _| {})
+    import(checked, &new, later, &mut |_, _| {})
+}
+
+/// The content of a file of etcd.
+#[derive(Clone, Default)]
+struct Source {
+    metadata: etcd::Metadata,
+    records: Vec<etcd::KeyRecord>,
+    leases: Vec<etcd::Lease>,
+}
+
+impl Source {
+    fn file(&self) -> Vec<u8> {
+        let fill = |writer: &mut etcd::Writer<'_>| -> Result<(), etcd::Error> {
+            let (records, leases) = (self.records.iter().cloned(), self.leases.iter().cloned());
+            writer.write_etcd(&self.metadata, records.map(Ok), leases.map(Ok))
+        };
+        let mut bytes = Vec::new();
+        let layout = etcd::Layout::measure(fill).expect("it fits");
+        layout.write_snapshot(&mut bytes, fill).expect("there is room");
+        bytes
+    }
+}
+
+/// An imported database, opened as by a member.
+struct Opened {
+    database: Database<()>,
+    imported: Imported,
+    report: Report,
+}
+
+fn try_import(
+    bytes: &[u8],
+    version: Option<&str>,
+    later: Vec<Entry>,
+) -> Result<Opened, ImportError> {
+    let disk: Arc<dyn Disk> = Arc::new(MemoryDisk::new(2));
+    let (mut file, mut report) = (etcd::Database::open(Cursor::new(bytes))?, Report::default());
+    let mut checked = Checked::new(&mut file, &mut |_, _| {})?;
+    checked.report_to(&mut report);
+    if let Some(version) = version {
+        checked.set_version(version.parse().expect("a release"));
+    }
+    let imported = import_checked(&disk, checked, later, 0)?;
+    let database = open(&disk, SnapshotMeta { last: imported.last, ..meta(0) });
+    Ok(Opened { database, imported, report })
+}
+
+fn imported(bytes: &[u8]) -> Opened {
+    try_import(bytes, None, Vec::new()).expect("it is whole")
+}
+
+impl Opened {
+    fn warnings(&self) -> Vec<String> {
+        self.report.warnings.iter().map(ToString::to_string).collect()
+    }
+
+    /// Each key as `key=value@lease`.
+    fn keys(&self) -> Vec<String> {
+        let keys = everything(&self.database, 0).kvs.into_iter();
+        keys.map(|kv| {
+            format!("{}={}@{}", kv.key.escape_ascii(), kv.value.escape_ascii(), kv.lease.0)
+        })
+        .collect()
+    }
+}
+
+fn record(key: &str, main: i64, lease: i64) -> etcd::KeyRecord {
+    let kv = etcd::KeyValue {
+        key: key.into(),
+        value: "old".into(),
+        create_revision: main,
+        mod_revision: main,
+        version: 1,
+        lease,
+    };
+    etcd::KeyRecord { revision: etcd::Revision { main, sub: 0 }, is_tombstone: false, kv }
+}
+
+fn lease(id: i64, ttl: i64) -> etcd::Lease {
+    etcd::Lease { id, ttl, remaining_ttl: 0 }
+}
+
+fn permission(kind: etcd::PermissionKind, key: &str, range_end: &str) -> etcd::Permission {
+    etcd::Permission { perm_type: kind.into(), key: key.into(), range_end: range_end.into() }
+}
+
+fn user(name: &str, roles: &[&str]) -> etcd::User {
+    let roles = roles.iter().map(|role| (*role).to_owned()).collect();
+    etcd::User { name: name.into(), password: "hash".into(), roles, options: None }
+}
+
+/// The revision of the users in [`guarded`].
+const AUTH_REVISION: u64 = 40;
+
+/// An etcd with authentication. `alice` may read from `r` to `s`, write from `w` to `x`, and do both
+/// from `b` to `d`. Lease 1 has her key `b`, lease 2 the key `secret`, and lease 3 none.
+fn guarded() -> Source {
+    use etcd::PermissionKind::{Read, ReadWrite, Write};
+    let key_permission = vec![
+        permission(ReadWrite, "b", "c"),
+        permission(ReadWrite, "c", "d"),
+        permission(Read, "r", "s"),
+        permission(Write, "w", "x"),
+    ];
+    let metadata = etcd::Metadata {
+        is_auth_enabled: true,
+        auth_revision: AUTH_REVISION,
+        users: vec![user("alice", &["app"]), user("root", &["root"])],
+        roles: vec![etcd::Role { name: "app".into(), key_permission }],
+        ..Default::default()
+    };
+    let records = vec![record("b", 2, 1), record("secret", 3, 2)];
+    Source { metadata, records, leases: vec![lease(1, 60), lease(2, 60), lease(3, 60)] }
+}
+
+fn sent_by(user: &str, auth_revision: u64, request: etcd_log::Request) -> Entry {
+    let header = Some(etcd_log::RequestHeader { id: 1, username: user.into(), auth_revision });
+    let request = LoggedRequest { header, id: 0, request: Some(request) };
+    Entry { index: 9, term: 2, change: Change::Request(Box::new(request)) }
 }
 
 fn everything(database: &Database<()>, revision: i64) -> RangeResponse {
@@ -257,39 +389,5 @@ fn every_failed_write_fails_the_restore() {
             );
             return;
         }
-    }
-}
-
-fn record(key: &str, main: i64, lease: i64) -> etcd::KeyRecord {
-    let kv = etcd::KeyValue { key: key.into(), mod_revision: main, lease, ..Default::default() };
-    etcd::KeyRecord { revision: etcd::Revision { main, sub: 0 }, is_tombstone: false, kv }
-}
-
-/// Checks a file with these records and lease 1, and returns its number of keys.
-fn check(records: &[etcd::KeyRecord], ttl: i64) -> Result<usize, String> {
-    let fill = |writer: &mut etcd::Writer<'_>| -> Result<(), etcd::Error> {
-        let leases = [Ok(etcd::Lease { id: 1, ttl, remaining_ttl: 0 })];
-        writer.write_etcd(&etcd::Metadata::default(), records.iter().cloned().map(Ok), leases)
-    };
-    let mut bytes = Vec::new();
-    let layout = etcd::Layout::measure(fill).expect("it fits");
-    layout.write_snapshot(&mut bytes, fill).expect("there is room");
-    let mut file = etcd::Database::open(Cursor::new(bytes)).expect("its pages are whole");
-    let checked = Checked::new(&mut file, &mut |_, _| {});
-    checked.map(|checked| checked.keys).map_err(|error| error.to_string())
-}
-
-#[test]
-fn content_that_a_start_would_refuse_fails_the_check() {
-    assert_eq!(check(&[record("a", 2, 9), record("a", 3, 1), record("", 99, 0)], 60), Ok(1));
-    let tombstone = etcd::KeyRecord { is_tombstone: true, ..record("a", 2, 0) };
-    for (records, ttl, reason) in [
-        (vec![record("a", 2, 9)], 60, "lease 9, which does not exist"),
-        (vec![], 0, "lease 1 is invalid"),
-        (vec![record("a", 0, 0)], 60, "revision 0.0 is invalid"),
-        (vec![record("a", 2, 0), tombstone], 60, "revision 2.0 is invalid"),
-    ] {
-        let refused = check(&records, ttl).expect_err(reason);
-        assert!(refused.contains(reason), "{refused}");
     }
 }

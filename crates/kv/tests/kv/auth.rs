@@ -195,3 +195,40 @@ fn hashes_are_not_shown() {
     let command = AuthCommand::UserChangePassword { name: "user".to_owned(), password };
     assert!(!format!("{command:?}").contains("secret"));
 }
+
+/// Every way to change a key needs the right to write it, and every way to see one the right to read.
+#[test]
+fn the_right_to_read_and_the_right_to_write_permit_only_their_own_requests() {
+    use quorate_kv::{
+        Command, DeleteRangeRequest, LeaseGrantRequest, LeaseId, PutRequest, RangeRequest,
+        RequestOp, TxnRequest,
+    };
+    let (lease, range) = (LeaseId(1), KeyRange { key: "k".into(), range_end: Vec::new() });
+    let put = PutRequest { key: "k".into(), ..Default::default() };
+    let delete = DeleteRangeRequest { range: range.clone(), previous: false };
+    let mut kv = new_kv();
+    kv.apply(&Command::LeaseGrant(LeaseGrantRequest { lease, ttl_seconds: 60 })).unwrap();
+    kv.apply(&Command::Put(PutRequest { lease, ..put.clone() })).unwrap();
+    let only = |operation| TxnRequest { failure: vec![operation], ..Default::default() };
+    let read = RangeRequest { range: range.clone(), ..Default::default() };
+    for kind in KINDS {
+        let (auth, user) = user_with(&[Permission { kind, range: range.clone() }]);
+        let who = Some(&user);
+        let reads = [
+            auth.check_read(who, &range),
+            auth.check_lease_read(&kv, who, lease),
+            auth.check_transaction(&kv, who, &only(RequestOp::Range(read.clone()))),
+        ];
+        let writes = [
+            auth.check_write(who, &range),
+            auth.check_lease_write(&kv, who, lease),
+            auth.check_command(&kv, who, &Command::Put(put.clone())),
+            auth.check_command(&kv, who, &Command::DeleteRange(delete.clone())),
+            auth.check_command(&kv, who, &Command::LeaseRevoke(lease)),
+            auth.check_transaction(&kv, who, &only(RequestOp::Put(put.clone()))),
+            auth.check_transaction(&kv, who, &only(RequestOp::DeleteRange(delete.clone()))),
+        ];
+        assert_eq!(reads.map(|it| it.is_ok()), [kind != PermissionKind::Write; 3], "{kind:?}");
+        assert_eq!(writes.map(|it| it.is_ok()), [kind != PermissionKind::Read; 7], "{kind:?}");
+    }
+}

@@ -24,7 +24,10 @@ mod lease_decisions;
 mod limits;
 /// Random operations on the store and on a model.
 mod model;
+/// Users and roles from a backup.
+mod restoration;
 /// Users and roles in the golden scripts.
+mod restoration;
 mod script_users;
 /// Golden scripts of the store.
 mod scripts;
