@@ -60,7 +60,10 @@ pub enum Error {
     #[error("the log is damaged at offset {offset}: {damage}")]
     Log { offset: u64, damage: LogDamage },
     /// An entry of the log is damaged, or unknown.
-    #[error("the log has an invalid entry at offset {offset}: {damage}")]
+    #[error(
+        "the log has an invalid entry at offset {offset}: {damage}. If etcd starts with it, stop \
+         etcd with SIGTERM and try again"
+    )]
     Entry { offset: u64, damage: EntryDamage },
     /// The directory has no segments of a log.
     #[error("there is no log of etcd: choose the directory that etcd had as --data-dir")]

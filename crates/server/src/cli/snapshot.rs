@@ -1,6 +1,7 @@
 //! `quorate snapshot status | restore`: works with snapshot files, without a cluster.
 
 use std::fs::File;
+use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use std::{panic, thread};
 
@@ -174,7 +175,7 @@ fn print_report(report: &Report) {
         ));
     }
     for warning in &report.warnings {
-        complain("snapshot", format_args!("warning: {warning}"));
+        let _ = writeln!(io::stderr(), "Warning: {warning}.");
     }
 }
 
