@@ -64,6 +64,7 @@ pub(crate) fn run() -> Result<()> {
     web::test()?;
     suites::etcdctl(Profile::Debug)?;
     suites::etcd_file(Profile::Debug)?;
+    suites::imports(Profile::Debug, &["--histories", "12", "--etcd", "3.7"])?;
     suites::clients(Profile::Debug)?;
     suites::differential(Profile::Debug, SEQUENCES, "1")?;
     suites::kill_leader(Profile::Debug, KILLS)?;

@@ -56,6 +56,9 @@ Usage: cargo xtask COMMAND
   differential [--sequences N] [--seed S]
                              send the same calls to a real etcd and to three members, N sequences from
                              seeds S, S+1, ...; all answers must be equal
+  imports [--histories N] [--seed S] [--etcd SERIES|PATH,...]
+                             run N random histories on etcd 3.5, 3.6 and 3.7, kill or stop it, and
+                             import its files; the result must answer as the restarted etcd does
   consul-differential [--sequences N]
                              the same for Consul's API, with the real consul in PATH
   console-load [...]         measure the processor time of puts with and without open consoles
@@ -128,6 +131,7 @@ fn execute(name: &str, options: &[&str]) -> Option<Result<()>> {
         ("core-benchmark", _) => suites::core_benchmark(value("--rounds", "5")?),
         ("etcdctl", []) => suites::etcdctl(PROFILE),
         ("etcd-file", []) => suites::etcd_file(PROFILE),
+        ("imports", _) => suites::imports(Profile::Debug, options),
         ("consul-differential", _) => {
             suites::consul_differential(Profile::Debug, value("--sequences", SEQUENCES)?)
         }

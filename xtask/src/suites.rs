@@ -183,7 +183,28 @@ pub(crate) fn clients(profile: Profile) -> Result<()> {
 pub(crate) fn differential(profile: Profile, sequences: &str, seed: &str) -> Result<()> {
     let variables = [("QUORATE_SEQUENCES", count(sequences)?), ("QUORATE_SEED", count(seed)?)];
     with_go("quorate against etcd", || {
-        conformance(profile, &["differential::", "--skip", "consul::"], &variables)
+        conformance(
+            profile,
+            &["differential::", "--skip", "consul::", "--skip", "imports::"],
+            &variables,
+        )
+    })
+}
+
+/// Runs random histories on real etcds, and imports what they leave. The result must answer as the
+/// restarted etcd does.
+pub(crate) fn imports(profile: Profile, options: &[&str]) -> Result<()> {
+    let mut variables = Vec::new();
+    for option in options.chunks(2) {
+        variables.push(match *option {
+            ["--histories", histories] => ("QUORATE_HISTORIES", count(histories)?),
+            ["--seed", seed] => ("QUORATE_SEED", count(seed)?),
+            ["--etcd", sources] => ("QUORATE_ETCD", sources),
+            _ => bail!("`{}` is no option of imports: see `cargo xtask`", option.join(" ")),
+        });
+    }
+    with_go("imports against etcd", || {
+        conformance(profile, &["differential::imports::"], &variables)
     })
 }
 

@@ -23,10 +23,20 @@ pub(crate) fn etcd() -> PathBuf {
     PROGRAM.get_or_init(|| build("etcd", "go.etcd.io/etcd/server/v3")).clone()
 }
 
+/// The server of an earlier series, such as `3.5`, from the module beside `tools/etcd`.
+pub(crate) fn earlier_etcd(series: &str) -> PathBuf {
+    let name = format!("etcd-{series}");
+    build_in(&name, &name, "go.etcd.io/etcd/server/v3")
+}
+
 /// Builds a program that `tools/etcd` lists as a tool.
 pub(crate) fn build(name: &str, package: &str) -> PathBuf {
+    build_in("etcd", name, package)
+}
+
+fn build_in(module: &str, name: &str, package: &str) -> PathBuf {
     let program = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
-    let module = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tools/etcd");
+    let module = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tools").join(module);
     let status = Command::new("go")
         .args(["build", "-o"])
         .arg(&program)

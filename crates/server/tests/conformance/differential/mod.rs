@@ -15,6 +15,7 @@ mod command_lines;
 mod compare;
 mod edges;
 mod generate;
+mod imports;
 mod leases;
 mod pair;
 mod shrink;
