@@ -27,7 +27,6 @@ mod model;
 /// Users and roles from a backup.
 mod restoration;
 /// Users and roles in the golden scripts.
-mod restoration;
 mod script_users;
 /// Golden scripts of the store.
 mod scripts;
