@@ -1,5 +1,8 @@
 //! Reads and writes nodes, services and checks. Their names ignore the case of ASCII letters.
 
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
 use crate::command::Failure;
 use crate::names::{CHECKS, EXTINCTION, NODES, SERVICES, Table};
 use crate::registry::{Registry, Writable};
@@ -27,6 +30,40 @@ impl Instance {
     pub fn address(&self) -> &str {
         if self.service.address.is_empty() { &self.node.address } else { &self.service.address }
     }
+}
+
+/// As [`Instance`], but all services of a node share the list of its checks.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Placement {
+    /// Its node.
+    pub node: Stored<Node>,
+    /// The instance.
+    pub service: Stored<Service>,
+    node_checks: Arc<[Stored<Check>]>,
+    own_checks: Vec<Stored<Check>>,
+    node_health: Option<Health>,
+}
+
+impl Placement {
+    /// The checks of the node, then its own.
+    pub fn checks(&self) -> impl Iterator<Item = &Stored<Check>> {
+        self.node_checks.iter().chain(&self.own_checks)
+    }
+
+    /// The worst result of its checks.
+    pub fn health(&self) -> Health {
+        worst(&self.own_checks).max(self.node_health).unwrap_or(Health::Passing)
+    }
+
+    /// The address of the service, or else of its node.
+    pub fn address(&self) -> &str {
+        if self.service.address.is_empty() { &self.node.address } else { &self.service.address }
+    }
+}
+
+fn worst(checks: &[Stored<Check>]) -> Option<Health> {
+    checks.iter().map(|check| check.health).max()
 }
 
 impl Registry {
@@ -65,17 +102,38 @@ impl Registry {
         self.rows.items(Table::Checks.name(node.as_slice()))
     }
 
-    /// The instances of one service or of all, ordered by service name, node and ID.
+    /// The instances of one service or of all, ordered by service name, node and ID. Each repeats
+    /// the checks of its node; [`placements`](Self::placements) avoids that.
     pub fn instances(&self, name: Option<&str>) -> Vec<Instance> {
-        let services = self.rows.items::<Service>(Table::Instances.name(name.as_slice()));
-        let instance = |service: Stored<Service>| {
-            let checks = ["", &service.id].map(|id| self.checks_of(&service.node, id)).concat();
-            Some(Instance { node: self.node(&service.node)?.clone(), service, checks })
+        let instance = |it: Placement| Instance {
+            checks: it.checks().cloned().collect(),
+            node: it.node,
+            service: it.service,
         };
-        services.into_iter().filter_map(instance).collect()
+        self.placements(name).into_iter().map(instance).collect()
     }
 
-    fn checks_of(&self, node: &str, service_id: &str) -> Vec<Stored<Check>> {
+    /// The instances of one service or of all, ordered by service name, node and ID.
+    pub fn placements(&self, name: Option<&str>) -> Vec<Placement> {
+        let mut of_nodes = BTreeMap::new();
+        let place = |service: Stored<Service>| {
+            let node = self.node(&service.node)?;
+            let (node_health, node_checks) = of_nodes
+                .entry(&node.name)
+                .or_insert_with(|| {
+                    let checks = self.checks_of(&node.name, "");
+                    (worst(&checks), Arc::from(checks))
+                })
+                .clone();
+            let own_checks = self.checks_of(&service.node, &service.id);
+            Some(Placement { node: node.clone(), service, node_checks, own_checks, node_health })
+        };
+        let services = self.rows.items::<Service>(Table::Instances.name(name.as_slice()));
+        services.into_iter().filter_map(place).collect()
+    }
+
+    /// The checks of the service with this ID, or with an empty ID those of the node itself.
+    pub fn checks_of(&self, node: &str, service_id: &str) -> Vec<Stored<Check>> {
         self.rows.items(Table::ServiceChecks.name(&[node, service_id]))
     }
 
@@ -92,9 +150,14 @@ impl Registry {
 
     /// Raises the index of the service with this ID, or with an empty ID of all on the node.
     fn touch_instances(&mut self, node: &str, id: &str) {
+        // Once is enough for a command: a service that it writes later raises its own index.
+        if id.is_empty() && !self.touched_nodes.insert(Table::Nodes.name(&[node])) {
+            return;
+        }
         let parts = if id.is_empty() { &[node][..] } else { &[node, id] };
-        for service in self.rows.items::<Service>(Table::Services.name(parts)) {
-            self.touch_service(&service.name);
+        let services = self.rows.items::<Service>(Table::Services.name(parts));
+        for name in BTreeSet::from_iter(services.iter().map(|service| &service.name)) {
+            self.touch_service(name);
         }
     }
 
@@ -117,6 +180,14 @@ fn instance_link(service: &Service) -> String {
 
 fn check_link(check: &Check) -> String {
     Table::ServiceChecks.name(&[&check.node, &check.service_id, &check.id])
+}
+
+fn is_equal_except_for_tags(one: &Check, other: &Check) -> bool {
+    let Check { node, id, health, output, service_id, service_name, service_tags: _, details } =
+        one;
+    (node, id, *health, output) == (&other.node, &other.id, other.health, &other.output)
+        && (service_id, service_name, details)
+            == (&other.service_id, &other.service_name, &other.details)
 }
 
 impl Writable for Node {
@@ -175,13 +246,22 @@ impl Writable for Service {
 impl Writable for Check {
     fn write(mut self, registry: &mut Registry) -> Result<(), Failure> {
         registry.node(&self.node).ok_or(Failure::MissingNode)?;
-        if !self.service_id.is_empty() {
-            let service =
-                registry.service(&self.node, &self.service_id).ok_or(Failure::MissingService)?;
-            (self.service_name, self.service_tags) = (service.name.clone(), service.tags.clone());
-        }
         let before = registry.check(&self.node, &self.id).cloned();
-        if registry.put(self.clone()) {
+        let (mut tags, mut is_kept) = (std::mem::take(&mut self.service_tags), false);
+        if !self.service_id.is_empty() {
+            let service = registry
+                .service(&self.node, &self.service_id)
+                .ok_or(Failure::MissingService)?
+                .clone();
+            self.service_name.clone_from(&service.name);
+            is_kept = before.as_ref().is_some_and(|it| {
+                is_equal_except_for_tags(it, &self) && it.has_tags(&service.tags)
+            });
+            if !is_kept {
+                tags = registry.copies.make(&service);
+            }
+        }
+        if !is_kept && registry.put(Self { service_tags: tags, ..self.clone() }) {
             if let Some(before) = before.filter(|it| check_link(it) != check_link(&self)) {
                 registry.unlink_check(&before);
             }

@@ -4,6 +4,8 @@
 //!
 //! - Apply each [`Command`] on every member, in the order of the log. Propose only operations
 //!   with [valid names](Operation::has_valid_names).
+//! - Bound the cost of a command before proposing it. Each check that it writes gets a copy of the
+//!   tags of its service ([`Service::copy_bytes`]); beyond 16 MiB, checks get [none](Check::tags).
 //! - Pass the [`Changes`] of each command to [`Waiters::wake`] and [`Deadlines::note`].
 //! - Store [`Registry::take_flush`] atomically with the position in the log.
 //! - On the leader, propose what [`Deadlines::due`] returns. Wait for the outcome before the next
@@ -34,12 +36,13 @@ mod restore;
 mod rows;
 mod scope;
 mod sessions;
+mod tags;
 #[cfg(test)]
 mod tests;
 mod timers;
 mod types;
 
-pub use catalog::Instance;
+pub use catalog::{Instance, Placement};
 pub use command::{Command, DecodeError, Failure, Operation, Outcome, Verb};
 pub use names::NAME_BYTES_MAX;
 pub use registry::Registry;

@@ -1,11 +1,13 @@
 //! Applies commands atomically, and runs the verbs that all kinds of items share.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::command::{Command, DecodeError, Failure, Operation, Outcome, Verb};
 use crate::names::{COLLECTION, LAST, Table};
 use crate::rows::{Changes, Item, Row, Rows};
 use crate::scope::Scope;
+use crate::tags::Copies;
 use crate::types::{Document, Indexed, Stored};
 
 /// Memory of a row beyond its encoding: its place in the map, and the headers of its strings.
@@ -20,6 +22,9 @@ pub struct Registry {
     pub(crate) rows: Rows,
     /// The index of the current command.
     pub(crate) now: u64,
+    pub(crate) copies: Copies,
+    /// The nodes for all of whose services the current command has raised the index.
+    pub(crate) touched_nodes: BTreeSet<String>,
 }
 
 /// An item whose writes keep other rows up to date.
@@ -78,6 +83,7 @@ impl Registry {
             Command::Restore { restore, rows } => outcome = gather([self.restore(&restore, rows)]),
             Command::Mirror(prefix) => self.rows.set(Table::Mirror.name(&[]), Row::Link(prefix)),
         }
+        (self.copies, self.touched_nodes) = Default::default();
         if outcome.is_err() {
             self.rows.roll_back();
         } else if self.rows.is_changed() {

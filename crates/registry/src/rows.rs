@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::command::{DecodeError, decode, encode};
 use crate::names::Table;
+use crate::tags::append_checksum;
 use crate::types::{Check, Document, Entry, Node, Service, Session, Stored, Timer};
 
 /// A row of the registry. The order of the variants is part of the data format.
@@ -88,8 +89,12 @@ pub(crate) struct Totals {
 }
 
 impl Totals {
-    fn count(&mut self, name: &str, encoded: &[u8], change: fn(u64, u64) -> u64) {
-        let checksum = crc32c::crc32c_append(crc32c::crc32c(name.as_bytes()), encoded);
+    fn count(&mut self, name: &str, row: &Row, encoded: &[u8], change: fn(u64, u64) -> u64) {
+        let checksum = crc32c::crc32c(name.as_bytes());
+        let checksum = match row {
+            Row::Check(check) => append_checksum(checksum, check, encoded),
+            _ => crc32c::crc32c_append(checksum, encoded),
+        };
         self.digest = change(self.digest, checksum.into());
         self.bytes = change(self.bytes, (name.len() + encoded.len()) as u64);
         self.tombstones = change(self.tombstones, Table::Tombstones.contains(name).into());
@@ -99,8 +104,9 @@ impl Totals {
 impl Rows {
     pub(crate) fn load(&mut self, name: Vec<u8>, encoded: &[u8]) -> Result<(), DecodeError> {
         let name = String::from_utf8(name).map_err(|_| DecodeError::Malformed)?;
-        self.totals.count(&name, encoded, u64::wrapping_add);
-        self.map.insert(name, decode(encoded)?);
+        let row = decode(encoded)?;
+        self.totals.count(&name, &row, encoded, u64::wrapping_add);
+        self.map.insert(name, row);
         Ok(())
     }
 
@@ -183,10 +189,10 @@ impl Rows {
     pub(crate) fn commit(&mut self) -> Changes {
         for (name, before) in &self.open.0 {
             if let Some(row) = before {
-                self.totals.count(name, &encode(row), u64::wrapping_sub);
+                self.totals.count(name, row, &encode(row), u64::wrapping_sub);
             }
             if let Some(row) = self.map.get(name) {
-                self.totals.count(name, &encode(row), u64::wrapping_add);
+                self.totals.count(name, row, &encode(row), u64::wrapping_add);
             }
             self.unflushed.insert(name.clone());
         }

@@ -101,17 +101,24 @@ impl<T> Waiters<T> {
         self.0.values()
     }
 
-    /// Calls `wake` for each scope whose result may have changed, perhaps several times.
+    /// Calls `wake` for each scope whose result may have changed.
     pub fn wake(&self, changes: &Changes, mut wake: impl FnMut(&T)) {
+        let mut previous = "";
         for name in changes.0.keys() {
+            // The prefixes that it shares with the previous name were visited then.
+            let visited = previous.bytes().zip(name.bytes()).take_while(|(a, b)| a == b).count();
+            previous = name;
             // Visits the prefixes of the name from the longest, and skips lengths without a waker.
             let mut rest = name.as_bytes();
-            while let Some((prefix, waker)) =
-                self.0.range::<[u8], _>((Bound::Unbounded, Bound::Included(rest))).next_back()
+            while rest.len() > visited
+                && let Some((prefix, waker)) =
+                    self.0.range::<[u8], _>((Bound::Unbounded, Bound::Included(rest))).next_back()
             {
                 let mut shared = prefix.iter().zip(rest).take_while(|(a, b)| a == b).count();
                 if shared == prefix.len() {
-                    wake(waker);
+                    if shared > visited {
+                        wake(waker);
+                    }
                     shared -= 1;
                 }
                 rest = &rest[..shared];

@@ -183,6 +183,83 @@ fn the_parts_of_an_abandoned_restore_expire() {
     assert_eq!(target.rows.len(), 1, "only the last index stays");
 }
 
+fn tagged(tag: &str, count: usize) -> Service {
+    let tags = vec![tag.to_owned(); count];
+    Service { node: "n".into(), id: "web".into(), name: "web".into(), tags, ..Service::default() }
+}
+
+fn checks_of_web(count: usize) -> impl Iterator<Item = Operation> {
+    (0..count).map(|number| {
+        let (id, details) = (format!("c{number:04}"), "d".repeat(number % 200));
+        let check =
+            Check { node: "n".into(), id, service_id: "web".into(), details, ..Check::default() };
+        Operation::Check(Verb::Set, check)
+    })
+}
+
+/// The same registry with all copies of tags, as an earlier release has stored it.
+fn with_all_copies(registry: &mut Registry, tags: &[String]) -> Registry {
+    let rows = registry.take_flush().into_iter().map(|(name, encoded)| {
+        let mut row: Row = command::decode(&encoded).unwrap();
+        if let Row::Check(check) = &mut row
+            && !check.service_id.is_empty()
+        {
+            std::sync::Arc::make_mut(check).item.service_tags = tags.to_vec();
+        }
+        (name, command::encode(&row))
+    });
+    Registry::load(rows).unwrap()
+}
+
+#[test]
+fn tags_times_checks_is_bounded_and_has_the_effect_of_all_copies() {
+    let (mut bounded, service) = (registry(), tagged(&"t".repeat(1000), 200));
+    let write = |service: &Service| Operation::Service(Verb::Set, service.clone());
+    run(&mut bounded, [write(&service)].into_iter().chain(checks_of_web(150))).unwrap();
+    assert!(bounded.stored_bytes() < tags::COPIED_BYTES_MAX as u64);
+    let shown = |id| bounded.check("n", id).unwrap().tags().len();
+    assert_eq!((shown("c0000"), shown("c0149")), (200, 0));
+
+    let mut whole = with_all_copies(&mut bounded, &service.tags);
+    assert!(whole.stored_bytes() > tags::COPIED_BYTES_MAX as u64);
+    assert_eq!(bounded.digest(), whole.digest());
+    let index = bounded.index();
+    for (service, changes) in [(service, 0), (tagged(&"u".repeat(1000), 200), 1)] {
+        for registry in [&mut bounded, &mut whole] {
+            run(registry, [write(&service)].into_iter().chain(checks_of_web(150))).unwrap();
+            assert_eq!(registry.check("n", "c0149").unwrap().modify_index, index + changes);
+        }
+        assert_eq!(bounded.digest(), whole.digest());
+    }
+}
+
+#[test]
+fn each_command_raises_the_index_of_all_services_of_a_node() {
+    let mut registry = registry();
+    for health in [Health::Warning, Health::Critical] {
+        let operations = [check(Health::Passing), service(Verb::Set, "db"), check(health)];
+        run(&mut registry, operations).unwrap();
+        for name in ["web", "db"] {
+            assert_eq!(registry.index_of(&Scope::Service(name.into())), registry.index());
+            assert_eq!(registry.placements(Some(name))[0].health(), health);
+        }
+    }
+}
+
+#[test]
+fn a_waiter_is_woken_once_for_many_keys() {
+    let mut waiters = Waiters::default();
+    for prefix in ["", "t", "t/", "t/b", "t/bb", "t/d", "u"] {
+        waiters.add(&Scope::Tree(prefix.into()), || prefix);
+    }
+    let keys = ["t/a", "t/b", "t/ba", "t/bb", "t/c"].map(|name| key(Verb::Set, name));
+    let (_, changes) = registry().apply(TERM, Command::Transaction(keys.into()));
+    let mut woken = Vec::new();
+    waiters.wake(&changes, |&prefix| woken.push(prefix));
+    woken.sort_unstable();
+    assert_eq!(woken, ["", "t", "t/", "t/b", "t/bb"]);
+}
+
 #[test]
 fn a_later_version_is_refused_by_number() {
     assert_eq!(Command::Mirror("a".into()).encode(), [1, 4, 1, b'a']);
