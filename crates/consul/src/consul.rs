@@ -5,17 +5,20 @@ use std::sync::{Arc, Mutex};
 
 use quorate_api::etcd::{Backend, BackendError};
 use quorate_api::http::Site;
+use quorate_api::machine::{AlarmKind, KvMachine};
 use quorate_registry::{
     Command, Document, Failure, Operation, Outcome, Registry, Row, Scope, Verb,
 };
 use thiserror::Error;
 use tokio::sync::{Semaphore, watch};
 
-use crate::agent::{self, Agent, StateError};
+use crate::agent::{self, Agent, Descriptors, StateError};
 use crate::cluster::node_id;
+use crate::dns;
 use crate::formats::json;
 use crate::http::Refusal;
 use crate::settings::{Settings, SettingsError, Source};
+use crate::work::Workers;
 
 /// Attempts to change documents that other requests change at the same time.
 const ATTEMPTS_MAX: usize = 16;
@@ -63,6 +66,14 @@ impl Prepared {
         Ok(Self { sources: sources.to_vec(), settings, agent })
     }
 
+    /// Lets the checks together use this many file descriptors, from 4 to 1,024. The default is 64.
+    /// The host must keep them free.
+    #[must_use]
+    pub fn with_check_descriptors(mut self, count: usize) -> Self {
+        self.agent.descriptors = Descriptors::new(count);
+        self
+    }
+
     /// Starts the checks. Must be called within a tokio runtime.
     pub fn start(self, Host { backend, site, node: (name, address), mirror }: Host) -> Arc<Consul> {
         let Self { sources, mut settings, agent } = self;
@@ -79,6 +90,8 @@ impl Prepared {
         let consul = Arc::new(Consul {
             default_token: Mutex::new(settings.acl.tokens.default.clone()),
             snapshots: Semaphore::new(1),
+            workers: Workers::new(),
+            dns_connections: Arc::new(Semaphore::new(dns::CONNECTIONS_MAX)),
             stopping: watch::Sender::new(false),
             backend,
             site,
@@ -104,6 +117,8 @@ pub struct Consul {
     pub(crate) default_token: Mutex<String>,
     /// A snapshot is held in memory, so only one is saved or restored at a time.
     pub(crate) snapshots: Semaphore,
+    pub(crate) workers: Workers,
+    pub(crate) dns_connections: Arc<Semaphore>,
     pub(crate) stopping: watch::Sender<bool>,
 }
 
@@ -134,6 +149,12 @@ impl Consul {
 
     pub(crate) fn knows_leader(&self) -> bool {
         self.backend.handle().role().leader.is_some()
+    }
+
+    /// Whether this member knows of the alarm NOSPACE.
+    pub(crate) async fn is_full(&self) -> Result<bool, Refusal> {
+        let has_alarm = |machine: &KvMachine| machine.alarms().has(AlarmKind::NoSpace);
+        self.backend.handle().read_local(has_alarm).await.map_err(Refusal::failed)
     }
 
     /// A linearizable read.

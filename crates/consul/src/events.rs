@@ -2,14 +2,16 @@
 
 use quorate_node::random_u64;
 use quorate_registry::{Registry, Row, Scope, Verb};
-use regex_lite::Regex;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::acl::{Level, Resource};
+use crate::agent::Registrations;
 use crate::consul::document;
+use crate::formats::pattern::Patterns;
 use crate::formats::{Base64, json, uuid};
 use crate::http::{Answer, Call, Refusal};
+use crate::work::{Steps, Work};
 
 const COLLECTION: &str = "events";
 /// The latest events are kept.
@@ -44,16 +46,20 @@ impl Event {
         })
     }
 
-    fn is_for(&self, call: &Call) -> bool {
-        let [node, service, tag] = self.filters.each_ref().map(|pattern| Regex::new(pattern).ok());
-        let matches = |pattern: &Option<Regex>, text: &str| {
-            pattern.as_ref().is_some_and(|it| it.is_match(text))
+    fn is_for(&self, work: &Work, node_name: &str, registrations: &Registrations) -> bool {
+        let mut patterns = Patterns::default();
+        let [Ok(node), Ok(service), Ok(tag)] =
+            self.filters.each_ref().map(|it| patterns.compile(it))
+        else {
+            return false;
         };
-        let has_service = call.consul.agent.registrations().services.values().any(|it| {
-            matches(&service, &it.name)
-                && (self.filters[2].is_empty() || it.tags.iter().any(|it| matches(&tag, it)))
-        });
-        matches(&node, call.consul.node_name()) && (self.filters[1].is_empty() || has_service)
+        let has_service = || {
+            work.over(registrations.services.values()).any(|it| {
+                service.is_match(&it.name)
+                    && (self.filters[2].is_empty() || it.tags.iter().any(|it| tag.is_match(it)))
+            })
+        };
+        node.is_match(node_name) && (self.filters[1].is_empty() || has_service())
     }
 }
 
@@ -67,7 +73,8 @@ pub(crate) async fn fire(call: &Call) -> Answer {
             "The name and filters of an event exceed {EVENT_BYTES_MAX} bytes"
         )));
     }
-    if let Some(error) = filters.iter().find_map(|pattern| Regex::new(pattern).err()) {
+    let mut patterns = Patterns::default();
+    if let Some(error) = filters.iter().find_map(|pattern| patterns.compile(pattern).err()) {
         return Err(Refusal::failed(format!("Invalid filter: {error}")));
     }
     if filters[1].is_empty() && !filters[2].is_empty() {
@@ -96,12 +103,18 @@ pub(crate) async fn list(call: &Call) -> Answer {
     let (stored, mut origin) = call
         .read(Scope::Collection(COLLECTION.to_owned()), |it| it.documents(COLLECTION, ""))
         .await?;
-    let mut events = Vec::from_iter(stored.iter().map(|it| json::stored::<Event>(&it.body)));
-    events.retain(|event| {
-        ["", &event.name].contains(&call.value("name"))
-            && call.rights.reads(Resource::Event, &event.name)
-            && event.is_for(call)
-    });
-    origin.index = events.last().map_or(1, |event| event.number);
-    call.found(&Vec::from_iter(events.iter().map(Event::render)), origin)
+    let (own, registrations) = (call.clone(), call.consul.agent.registrations());
+    let job = move |work: &Work| {
+        let events = work.over(&stored).map(|it| json::stored::<Event>(&it.body));
+        let events = Vec::from_iter(events.filter(|event| {
+            ["", &event.name].contains(&own.value("name"))
+                && own.rights.reads(Resource::Event, &event.name)
+                && event.is_for(work, own.consul.node_name(), &registrations)
+        }));
+        let reply = own.json(&Vec::from_iter(events.iter().map(Event::render)));
+        Ok((reply, events.last().map_or(1, |event| event.number)))
+    };
+    let (reply, index) = call.consul.workers.run(Steps::Long, job).await?;
+    origin.index = index;
+    Ok(reply.read_at(origin))
 }

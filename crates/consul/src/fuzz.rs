@@ -1,5 +1,7 @@
 //! Changed rules, filters, settings, bodies, queries and snapshots.
 
+use std::time::Duration;
+
 use quorate_fuzz::fuzz;
 use quorate_registry::Registry;
 use serde_json::json;
@@ -9,6 +11,7 @@ use crate::cluster::snapshot::{pack, unpack};
 use crate::dns::{Query, Transport};
 use crate::formats::filter::Filter;
 use crate::settings::{Settings, Source};
+use crate::work::Work;
 
 #[test]
 fn fuzz_consul_rules() {
@@ -25,7 +28,9 @@ fn fuzz_consul_filters() {
     let samples =
         [r#"not (Name == "a" or b in Tags) and Meta["x"] matches `^a+`"#, "Tags is not empty"];
     fuzz(2, &samples, |bytes| {
-        Filter::parse(&String::from_utf8_lossy(bytes), &value).map(|it| it.accepts(&value)).is_ok()
+        Filter::parse(&String::from_utf8_lossy(bytes), &value)
+            .map(|it| it.accepts(&Work::lasting(Duration::from_secs(600)), &value))
+            .is_ok()
     });
 }
 

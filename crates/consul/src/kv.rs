@@ -1,12 +1,14 @@
 //! `/v1/kv`: keys and their locks.
 
 use axum::http::StatusCode;
-use quorate_registry::{Entry, Failure, Indexed, Operation, Scope, Verb};
+use quorate_registry::{Entry, Failure, Indexed, Operation, Scope, Stored, Verb};
 use serde::Serialize;
 
 use crate::acl::{Level, Resource};
 use crate::formats::Base64;
-use crate::http::{Answer, BODY_BYTES_MAX, Call, Refusal, Reply};
+use crate::http::{Answer, BODY_BYTES_MAX, Call, List, Refusal, Reply};
+use crate::limits;
+use crate::work::Work;
 
 /// A key in an answer. The fields have Consul's order, because scripts cut values out of the text.
 #[derive(Serialize)]
@@ -59,25 +61,30 @@ async fn list(call: &Call) -> Answer {
         call.rights.require(Resource::Key, &call.name, Level::List)?;
     }
     let prefix = call.name.clone();
-    let (mut entries, origin) =
+    let (entries, origin) =
         call.read(Scope::Tree(prefix.clone()), move |it| it.entries(&prefix)).await?;
-    entries.retain(|entry| call.rights.reads(Resource::Key, &entry.key));
-    if entries.is_empty() && !(call.has("keys") && call.name.is_empty()) {
-        return Ok(Reply::empty().status(StatusCode::NOT_FOUND).read_at(origin));
+    Ok(call.render(move |call, work| render_list(call, work, &entries)).await?.read_at(origin))
+}
+
+fn render_list(call: &Call, work: &Work, entries: &[Stored<Entry>]) -> Answer {
+    let mut entries =
+        work.over(entries).filter(|entry| call.rights.reads(Resource::Key, &entry.key)).peekable();
+    if entries.peek().is_none() && !(call.has("keys") && call.name.is_empty()) {
+        return Ok(Reply::empty().status(StatusCode::NOT_FOUND));
     }
     if !call.has("keys") {
-        return call.found(&Vec::from_iter(entries.iter().map(|entry| Pair::of(entry))), origin);
+        return call.unlimited_json(work, &List::of(entries.map(|entry| Pair::of(entry))));
     }
     // Consul also accepts its own former spelling.
     let separator =
         call.values("separator").chain(call.values("seperator")).find(|it| !it.is_empty());
-    let mut keys = Vec::from_iter(entries.iter().map(|entry| {
+    let mut keys = Vec::from_iter(entries.map(|entry| {
         let (key, start) = (entry.key.as_str(), call.name.len());
         let end = separator.and_then(|it| Some(start + key.get(start..)?.find(it)? + it.len()));
         &key[..end.unwrap_or(key.len())]
     }));
     keys.dedup();
-    call.found(&keys, origin)
+    call.unlimited_json(work, &keys)
 }
 
 pub(crate) async fn put(call: &Call) -> Answer {
@@ -97,6 +104,7 @@ pub(crate) async fn put(call: &Call) -> Answer {
         Some(_) => Operation::Unlock(entry),
         None => Operation::Key(cas.map_or(Verb::Set, Verb::SetAt), entry),
     };
+    limits::admit(&call.consul, std::slice::from_ref(&operation)).await?;
     match call.consul.write(vec![operation]).await? {
         Err(failures) if failures[0].1 == Failure::MissingSession => {
             Err(Refusal::failed(format!("invalid session {:?}", session.unwrap_or_default())))

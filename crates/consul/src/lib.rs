@@ -13,6 +13,9 @@
 //! changes: a reply names the part of the registry that it depends on, and `http/blocking.rs` calls
 //! the endpoint again when that part changes.
 //!
+//! The cost of a request is bounded before it is paid. `limits.rs` bounds what a proposal may write.
+//! The apply thread only collects shared rows, and `work.rs` renders long answers on other threads.
+//!
 //! Answers and error texts are those of Consul 1.8.7, because clients match them.
 
 mod acl;
@@ -27,9 +30,11 @@ mod formats;
 mod fuzz;
 mod http;
 mod kv;
+mod limits;
 mod sessions;
 mod settings;
 mod txn;
+mod work;
 
 pub use agent::{LogMonitor, StateError};
 pub use cluster::maintain;

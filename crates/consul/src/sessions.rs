@@ -10,7 +10,8 @@ use serde_json::{Value, json};
 use crate::acl::{Level, Resource};
 use crate::catalog::NODE_CHECK;
 use crate::formats::{GoDuration, json, random_uuid};
-use crate::http::{Answer, Call, Refusal};
+use crate::http::{Answer, Call, List, Refusal};
+use crate::limits;
 
 const TTL_MIN: GoDuration = GoDuration::seconds(10);
 const TTL_MAX: GoDuration = GoDuration::seconds(24 * 3600);
@@ -119,7 +120,9 @@ pub(crate) async fn create(call: &Call) -> Answer {
         deletes_keys: definition.behavior == "delete",
         details: json::encode(&definition),
     };
-    match call.consul.write(vec![Operation::CreateSession(session)]).await? {
+    let operation = Operation::CreateSession(session);
+    limits::check_item(&call.consul, &operation)?;
+    match call.consul.write(vec![operation]).await? {
         Ok(_) => Ok(call.json(&json!({ "ID": id }))),
         Err(failures) => Err(Refusal::failed(match &failures[0].1 {
             Failure::MissingCheck(id) => format!("Missing check '{id}' registration"),
@@ -178,9 +181,12 @@ async fn answer(
     read: impl FnOnce(&Registry) -> Vec<Stored<Session>> + Send + 'static,
 ) -> Answer {
     let (sessions, origin) = call.read(Scope::Sessions, read).await?;
-    let readable =
-        sessions.iter().filter(|session| call.rights.reads(Resource::Session, &session.node));
-    call.found(&Vec::from_iter(readable.map(|session| render(session))), origin)
+    let reply = call.render(move |call, work| {
+        let readable =
+            work.over(&sessions).filter(|it| call.rights.reads(Resource::Session, &it.node));
+        call.long_json(work, &List::of(readable.map(|session| render(session))))
+    });
+    Ok(reply.await?.read_at(origin))
 }
 
 fn render(session: &Indexed<Session>) -> Value {

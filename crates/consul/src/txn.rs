@@ -1,17 +1,31 @@
 //! `/v1/txn`: several operations on keys and the catalog, all or none.
 
 use axum::http::StatusCode;
-use quorate_registry::{Entry, Failure, Operation, Row, Verb};
-use serde::Deserialize;
+use quorate_registry::{Entry, Failure, Operation, Outcome, Row, Verb};
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::acl::{Level, Resource, Rights};
 use crate::catalog::{self, CatalogCheck, CatalogNode, ServiceDefinition, render};
 use crate::formats::{Base64, json};
-use crate::http::{Answer, BODY_BYTES_MAX, Call, Refusal, with_leader_headers};
+use crate::http::{Answer, Call, List, Refusal, with_leader_headers};
 use crate::kv::Pair;
+use crate::limits;
 
 const OPERATIONS_MAX: usize = 64;
+/// How many `get-tree` may cover the same key. Each reads it, whatever the rights of the client.
+const TREE_READS_MAX: usize = 4;
+
+/// The answer to a transaction.
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct Response<R> {
+    results: Option<R>,
+    errors: Option<Vec<Value>>,
+    /// Only if the transaction only reads.
+    #[serde(flatten)]
+    consistency: Option<Value>,
+}
 
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
@@ -121,7 +135,7 @@ impl Step {
 }
 
 pub(crate) async fn run(call: &Call) -> Answer {
-    let body = call.body(BODY_BYTES_MAX).await?;
+    let body = call.json_body().await?;
     let decoded = serde_json::from_slice(&body).and_then(json::decode::<Vec<Step>>);
     let (steps, _) =
         decoded.map_err(|error| Refusal::bad(format!("Failed to parse body: {error}")))?;
@@ -130,13 +144,14 @@ pub(crate) async fn run(call: &Call) -> Answer {
             "Transaction contains too many operations ({} > {OPERATIONS_MAX})",
             steps.len()
         );
-        return Err(Refusal::new(StatusCode::PAYLOAD_TOO_LARGE, text));
+        return Err(Refusal::too_large(text));
     }
     let (mut operations, mut errors) = (Vec::new(), Vec::new());
     for (place, step) in steps.into_iter().enumerate() {
         let checked = async {
             let operation = step.into_operation(&call.rights)?;
-            catalog::authorize(call, std::slice::from_ref(&operation)).await.map(|()| operation)
+            limits::check_item(&call.consul, &operation)?;
+            catalog::authorize_step(call, &operation).await.map(|()| operation)
         };
         match checked.await {
             Ok(operation) => operations.push(operation),
@@ -144,51 +159,66 @@ pub(crate) async fn run(call: &Call) -> Answer {
         }
     }
     Refusal::check_names(&operations)?;
-    let is_read = errors.is_empty() && operations.iter().all(Operation::is_read);
-    let outcome =
-        if errors.is_empty() { execute(call, &operations, is_read).await? } else { Err(errors) };
-    let (status, mut value) = match outcome {
-        Ok(results) => (StatusCode::OK, json!({ "Results": results, "Errors": null })),
-        Err(errors) => {
-            let errors =
-                errors.into_iter().map(|(place, what)| json!({ "OpIndex": place, "What": what }));
-            (StatusCode::CONFLICT, json!({ "Results": null, "Errors": Value::from_iter(errors) }))
-        }
-    };
-    if !is_read {
-        return Ok(call.json(&value).status(status));
+    if !errors.is_empty() {
+        let response =
+            Response::<()> { results: None, errors: Some(listed(errors)), consistency: None };
+        return Ok(call.json(&response).status(StatusCode::CONFLICT));
     }
-    value["Index"] = 0.into();
-    value["LastContact"] = 0.into();
-    value["KnownLeader"] = call.consul.knows_leader().into();
-    value["ConsistencyLevel"] = "".into();
-    Ok(with_leader_headers(call, call.json(&value).status(status)))
+    check_tree_reads(&operations)?;
+    limits::admit(&call.consul, &operations).await?;
+    let (is_read, sent) = (operations.iter().all(Operation::is_read), operations.clone());
+    if !is_read {
+        let outcome = call.consul.write(sent).await?;
+        return answer(call, operations, outcome, None).await;
+    }
+    let outcome = call.consul.backend.read(call.is_stale(), move |it| it.read(&sent)).await?;
+    let consistency = json!({ "Index": 0, "LastContact": 0, "KnownLeader": call.consul.knows_leader(), "ConsistencyLevel": "" });
+    Ok(with_leader_headers(call, answer(call, operations, outcome, Some(consistency)).await?))
+}
+
+fn check_tree_reads(operations: &[Operation]) -> Result<(), Refusal> {
+    let trees = Vec::from_iter(operations.iter().filter_map(|it| match it {
+        Operation::GetTree(prefix) => Some(prefix),
+        _ => None,
+    }));
+    trees.iter().try_for_each(|inner| {
+        let covering = trees.iter().filter(|outer| inner.starts_with(outer.as_str())).count();
+        limits::check_count("get-tree operations for the same keys", covering, TREE_READS_MAX)
+    })
+}
+
+fn listed(errors: impl IntoIterator<Item = (usize, String)>) -> Vec<Value> {
+    errors.into_iter().map(|(place, what)| json!({ "OpIndex": place, "What": what })).collect()
 }
 
 /// The results that the client may read, or the places and texts of the failures.
-async fn execute(
+async fn answer(
     call: &Call,
-    operations: &[Operation],
-    is_read: bool,
-) -> Result<Result<Vec<Value>, Vec<(usize, String)>>, Refusal> {
-    let sent = operations.to_vec();
-    let outcome = match is_read {
-        true => call.consul.backend.read(call.is_stale(), move |it| it.read(&sent)).await?,
-        false => call.consul.write(sent).await?,
-    };
-    Ok(match outcome {
-        Ok(results) => {
-            let rows = operations
-                .iter()
-                .zip(&results)
-                .flat_map(|(operation, rows)| rows.iter().map(move |row| (operation, row)));
-            Ok(rows.filter_map(|(operation, row)| result(call, operation, row)).collect())
+    operations: Vec<Operation>,
+    outcome: Outcome,
+    consistency: Option<Value>,
+) -> Answer {
+    let results = match outcome {
+        Ok(results) => results,
+        Err(failures) => {
+            let explained =
+                failures.iter().map(|(place, why)| (*place, explain(&operations[*place], why)));
+            let response =
+                Response::<()> { results: None, errors: Some(listed(explained)), consistency };
+            return Ok(call.json(&response).status(StatusCode::CONFLICT));
         }
-        Err(failures) => Err(failures
+    };
+    // The transaction has had its effect, so its answer must not be refused.
+    call.render(move |call, work| {
+        let rows = operations
             .iter()
-            .map(|(place, why)| (*place, explain(&operations[*place], why)))
-            .collect()),
+            .zip(&results)
+            .flat_map(|(operation, rows)| rows.iter().map(move |row| (operation, row)));
+        let shown = work.over(rows).filter_map(|(operation, row)| result(call, operation, row));
+        let (results, consistency) = (Some(List::of(shown)), consistency.clone());
+        call.unlimited_json(work, &Response { results, errors: None, consistency })
     })
+    .await
 }
 
 fn result(call: &Call, operation: &Operation, row: &Row) -> Option<Value> {

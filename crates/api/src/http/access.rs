@@ -36,6 +36,18 @@ impl Access {
         self.hosts.is_empty() || self.hosts.iter().any(|known| known == ANY || known == host)
     }
 
+    /// Checks only the host of a plaintext request, for a port with other pages than etcd's.
+    /// Returns the response if `--host-whitelist` refuses it.
+    pub fn refuse_host(&self, request: &Request) -> Option<Response> {
+        if self.allows_host(ANY) {
+            return None;
+        }
+        match host_name(request.headers(), request.uri(), request.version()) {
+            Ok(host) => (!self.allows_host(&host)).then(|| misdirected(&host)),
+            Err(why) => Some(plain_text(StatusCode::BAD_REQUEST, why)),
+        }
+    }
+
     /// The allowed origin for the response.
     fn origin<'a>(&self, asked: Option<&'a str>) -> Option<&'a str> {
         if self.origins.is_empty() || self.origins.iter().any(|known| known == ANY) {
@@ -59,11 +71,7 @@ pub(super) async fn check(
         Err(why) => return plain_text(StatusCode::BAD_REQUEST, why.to_owned()),
     };
     if !secure && !access.allows_host(&host) {
-        tracing::warn!(
-            host,
-            "rejected an HTTP request: its Host header is not in --host-whitelist"
-        );
-        return plain_text(StatusCode::MISDIRECTED_REQUEST, unknown_host(&host));
+        return misdirected(&host);
     }
     let asked = request.headers().get(header::ORIGIN).and_then(|value| value.to_str().ok());
     let origin = access.origin(asked).and_then(|origin| HeaderValue::from_str(origin).ok());
@@ -78,6 +86,11 @@ pub(super) async fn check(
         headers.insert(header::ACCESS_CONTROL_ALLOW_HEADERS, HeaderValue::from_static(HEADERS));
     }
     response
+}
+
+fn misdirected(host: &str) -> Response {
+    tracing::warn!(host, "rejected an HTTP request: its Host header is not in --host-whitelist");
+    plain_text(StatusCode::MISDIRECTED_REQUEST, unknown_host(host))
 }
 
 fn without_beta(uri: &Uri) -> Option<Uri> {

@@ -2,6 +2,7 @@
 //!
 //! Tokens, policies and roles are documents in one collection, so a change can depend on all of them.
 
+mod directory;
 pub(crate) mod policies;
 mod rights;
 mod rules;
@@ -25,11 +26,14 @@ use tokens::Token;
 use crate::consul::Consul;
 use crate::formats::{Base64, json, sha256};
 use crate::http::{Call, Refusal};
+use crate::work::Steps;
 
 const COLLECTION: &str = "acl";
 /// The ID of the policy that allows everything.
 const MANAGEMENT: &str = "00000000-0000-0000-0000-000000000001";
 const ANONYMOUS_SECRET: &str = "anonymous";
+/// Larger policies are parsed on another thread.
+const BRIEF_POLICY_BYTES_MAX: usize = 32 << 10;
 
 /// The token that a request presents; empty for none.
 fn secret_of(call: &Call) -> &str {
@@ -92,7 +96,12 @@ pub(crate) async fn resolve(
     }
     // The anonymous token exists only after the first start with ACLs.
     let granted = granted.or_else(|| (secret == ANONYMOUS_SECRET).then(Default::default));
-    Ok(Rights::new(granted.ok_or_else(not_found)?, allows_by_default))
+    let sources = granted.ok_or_else(not_found)?;
+    if sources.bytes()? <= BRIEF_POLICY_BYTES_MAX {
+        return Ok(Rights::new(sources.granted(&datacenter), allows_by_default));
+    }
+    let parse = move |_: &_| Ok(Rights::new(sources.granted(&datacenter), allows_by_default));
+    consul.workers.run(Steps::Long, parse).await
 }
 
 /// A user has the policies and roles that are named like its roles in etcd's API.

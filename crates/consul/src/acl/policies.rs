@@ -1,17 +1,30 @@
 //! Policies and roles, and what tokens and roles grant.
 
-use quorate_registry::{Document, Indexed, Operation, Registry, Scope, Verb};
+use std::collections::BTreeMap;
+
+use quorate_registry::{Document, Indexed, Operation, Registry, Scope, Stored, Verb};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+use super::directory::{Directory, Excerpt};
 use super::rules::{Level, Resource, Rule, parse_rules};
 use super::{COLLECTION, MANAGEMENT, document_id, load, not_found, require, stamped, written};
 use crate::consul::document;
-use crate::formats::{json, random_uuid};
-use crate::http::{Answer, Call, Refusal};
+use crate::formats::{hcl, json, random_uuid};
+use crate::http::{Answer, Call, List, Refusal};
+use crate::limits::check_count;
+use crate::work::Steps;
 
 const NAME_BYTES_MAX: usize = 128;
+/// Policies, roles and identities of one token or role.
+const GRANTS_MAX: usize = 512;
+/// Roles among these.
+const ROLES_MAX: usize = 64;
+/// A stored token or role. Every request with the token decodes them on the apply thread.
+const HOLDER_BYTES_MAX: usize = 128 << 10;
+/// All policies of a token, with those of its roles. Every request with the token parses them.
+const POLICY_BYTES_MAX: usize = 4 << 20;
 const MANAGEMENT_RULES: &str = r#"acl = "write"
 operator = "write"
 agent_prefix "" { policy = "write" }
@@ -69,20 +82,55 @@ pub(crate) struct Granted {
     pub(super) rules: Vec<Rule>,
 }
 
+/// The stored policies of a token, each once, and the rules of its identities.
+#[derive(Default)]
+pub(super) struct Sources {
+    policies: BTreeMap<String, Stored<Document>>,
+    rules: Vec<Rule>,
+}
+
+impl Sources {
+    /// The size of the policies. Fails if they are too large to parse for each request.
+    pub(super) fn bytes(&self) -> Result<usize, Refusal> {
+        let bytes = self.policies.values().map(|policy| policy.body.len()).sum();
+        if bytes <= POLICY_BYTES_MAX {
+            return Ok(bytes);
+        }
+        Err(Refusal::forbidden(format!(
+            "Permission denied: the policies of this token have {bytes} bytes (limit: {POLICY_BYTES_MAX}): \
+             give it fewer"
+        )))
+    }
+
+    pub(super) fn granted(&self, datacenter: &str) -> Granted {
+        let policies = self.policies.values().map(|it| json::stored::<Policy>(&it.body));
+        let texts =
+            policies.filter(|it| applies_in(&it.datacenters, datacenter)).map(|it| it.rules);
+        Granted { texts: texts.collect(), rules: self.rules.clone() }
+    }
+}
+
+/// Checks the size of a token or role.
+pub(super) fn check_holder(holder: &impl Serialize) -> Result<(), Refusal> {
+    check_count("bytes in a token or role", json::encode(holder).len(), HOLDER_BYTES_MAX)
+}
+
 fn applies_in(datacenters: &[String], datacenter: &str) -> bool {
     datacenters.is_empty() || datacenters.iter().any(|it| it == datacenter)
 }
 
 impl Grants {
-    pub(super) fn resolve(&self, registry: &Registry, datacenter: &str) -> Granted {
-        let roles =
-            Vec::from_iter(self.roles.iter().filter_map(|link| find::<Role>(registry, link)));
-        let mut granted = Granted::default();
-        for grants in roles.iter().map(|role| &role.grants).chain([self]) {
-            let policies = grants.policies.iter().filter_map(|link| find::<Policy>(registry, link));
-            granted.texts.extend(
-                policies.filter(|it| applies_in(&it.datacenters, datacenter)).map(|it| it.rules),
-            );
+    pub(super) fn resolve(&self, registry: &Registry, datacenter: &str) -> Sources {
+        let roles = self.roles.iter().filter_map(|link| find::<Role>(registry, link));
+        let mut granted = Sources::default();
+        for grants in roles.map(|role| role.grants).chain([self.clone()]) {
+            for id in grants.policies.iter().filter_map(|link| id_of::<Policy>(registry, link)) {
+                if !granted.policies.contains_key(&id)
+                    && let Some(policy) = registry.get(&document_id(Policy::KIND, &id))
+                {
+                    granted.policies.insert(id, policy.clone());
+                }
+            }
             let write = |resource, name: &str| Rule {
                 resource,
                 name: name.to_owned(),
@@ -118,22 +166,21 @@ impl Grants {
 
     /// Gives each link its ID, and refuses links to nothing.
     pub(super) fn bind(&mut self, registry: &Registry) -> Result<(), Refusal> {
+        let Self { policies, roles, service_identities, node_identities } = self;
+        let count = policies.len() + roles.len() + service_identities.len() + node_identities.len();
+        check_count("policies, roles and identities", count, GRANTS_MAX)?;
+        check_count("roles", roles.len(), ROLES_MAX)?;
         bind::<Policy>(registry, &mut self.policies)?;
         bind::<Role>(registry, &mut self.roles)
     }
 
     /// Adds the grants to an answer, with the current names and without deleted policies and roles.
-    pub(super) fn add_to(&self, value: &mut Value, registry: &Registry) {
-        let policies = self
-            .policies
-            .iter()
-            .filter_map(|link| Some(find::<Policy>(registry, link)?.link()))
-            .collect();
-        let roles = self
-            .roles
-            .iter()
-            .filter_map(|link| Some(find::<Role>(registry, link)?.link()))
-            .collect();
+    pub(super) fn add_to(&self, value: &mut Value, directory: &impl Directory) {
+        let current = |kind, links: &[Link]| {
+            Vec::from_iter(links.iter().filter_map(|link| directory.link(kind, &link.id)))
+        };
+        let (policies, roles) =
+            (current(Policy::KIND, &self.policies), current(Role::KIND, &self.roles));
         if let Value::Object(fields) = json!(Self { policies, roles, ..self.clone() }) {
             fields.into_iter().for_each(|(name, field)| value[name] = field);
         }
@@ -149,7 +196,8 @@ fn bind<T: Named>(registry: &Registry, links: &mut Vec<Link>) -> Result<(), Refu
                 link.id.clone() + &link.name
             ))
         };
-        let bound = find::<T>(registry, &link).ok_or_else(missing)?.link();
+        let bound = id_of::<T>(registry, &link).and_then(|id| registry.link(T::KIND, &id));
+        let bound = bound.ok_or_else(missing)?;
         if !links.contains(&bound) {
             links.push(bound);
         }
@@ -157,7 +205,7 @@ fn bind<T: Named>(registry: &Registry, links: &mut Vec<Link>) -> Result<(), Refu
     Ok(())
 }
 
-/// An object with an ID and a unique name.
+/// An object with an ID and a unique name. Its [`Link`] is the first field of its document.
 pub(crate) trait Named:
     Clone + Default + DeserializeOwned + Serialize + Send + 'static
 {
@@ -166,9 +214,11 @@ pub(crate) trait Named:
     /// Decodes the body of a request.
     fn of(body: Body) -> Self;
     fn link(&self) -> Link;
-    /// Checks the object before it is stored.
-    fn check(&mut self, registry: &Registry) -> Result<(), Refusal>;
-    fn render(&self, registry: &Registry) -> Value;
+    /// Checks the object alone. Can be slow.
+    fn check(&self) -> Result<(), Refusal>;
+    /// Checks and completes its links to other objects, on the apply thread.
+    fn bind(&mut self, registry: &Registry) -> Result<(), Refusal>;
+    fn render(&self, directory: &impl Directory) -> Value;
 }
 
 /// The body of a request for a policy or a role.
@@ -217,7 +267,7 @@ impl Named for Policy {
         self.link.clone()
     }
 
-    fn check(&mut self, _: &Registry) -> Result<(), Refusal> {
+    fn check(&self) -> Result<(), Refusal> {
         if self.link.id == MANAGEMENT
             && (self.rules != MANAGEMENT_RULES || !self.datacenters.is_empty())
         {
@@ -225,12 +275,19 @@ impl Named for Policy {
                 "Changing the Rules or Datacenters of the builtin global-management policy is not permitted",
             ));
         }
-        parse_rules(&self.rules)
+        let checked = hcl::check_size(&self.rules)
+            .map_err(Into::into)
+            .and_then(|()| parse_rules(&self.rules));
+        checked
             .map(drop)
             .map_err(|error| Refusal::failed(format!("Failed to parse ACL rules: {error}")))
     }
 
-    fn render(&self, _: &Registry) -> Value {
+    fn bind(&mut self, _: &Registry) -> Result<(), Refusal> {
+        Ok(())
+    }
+
+    fn render(&self, _: &impl Directory) -> Value {
         let Self { link: Link { id, name }, description, rules, datacenters } = self;
         let datacenters = Some(datacenters).filter(|it| !it.is_empty());
         json!({ "ID": id, "Name": name, "Description": description, "Rules": rules, "Datacenters": datacenters })
@@ -259,14 +316,18 @@ impl Named for Role {
         self.link.clone()
     }
 
-    fn check(&mut self, registry: &Registry) -> Result<(), Refusal> {
+    fn check(&self) -> Result<(), Refusal> {
+        check_holder(self)
+    }
+
+    fn bind(&mut self, registry: &Registry) -> Result<(), Refusal> {
         self.grants.bind(registry)
     }
 
-    fn render(&self, registry: &Registry) -> Value {
+    fn render(&self, directory: &impl Directory) -> Value {
         let mut value =
             json!({ "ID": self.link.id, "Name": self.link.name, "Description": self.description });
-        self.grants.add_to(&mut value, registry);
+        self.grants.add_to(&mut value, directory);
         value
     }
 }
@@ -297,23 +358,26 @@ pub(super) fn operations<T: Named>(verb: Verb, object: &T) -> [Operation; 2] {
     ]
 }
 
-fn render<T: Named>(registry: &Registry, document: &Indexed<Document>) -> Value {
-    stamped(json::stored::<T>(&document.body).render(registry), document)
+fn render<T: Named>(directory: &impl Directory, document: &Indexed<Document>) -> Value {
+    stamped(json::stored::<T>(&document.body).render(directory), document)
 }
 
 pub(crate) async fn list<T: Named>(call: &Call) -> Answer {
     require(call, Level::Read)?;
-    let read = |it: &Registry| {
-        Vec::from_iter(
-            it.documents(COLLECTION, &document_id(T::KIND, ""))
-                .iter()
-                .map(|doc| render::<T>(it, doc)),
-        )
-    };
-    let (mut all, origin) = call.read(Scope::Collection(COLLECTION.to_owned()), read).await?;
-    all.retain(|object| is_linked(object, "Policies", call.value("policy")));
-    all.iter_mut().filter_map(Value::as_object_mut).for_each(|fields| drop(fields.remove("Rules")));
-    call.found(&all, origin)
+    let read =
+        |it: &Registry| (it.documents(COLLECTION, &document_id(T::KIND, "")), Excerpt::of(it));
+    let ((all, directory), origin) =
+        call.read(Scope::Collection(COLLECTION.to_owned()), read).await?;
+    let reply = call.render(move |call, work| {
+        let rendered = work.over(&all).map(|document| {
+            let mut object = render::<T>(&directory, document);
+            object.as_object_mut().and_then(|fields| fields.remove("Rules"));
+            object
+        });
+        let linked = rendered.filter(|object| is_linked(object, "Policies", call.value("policy")));
+        call.long_json(work, &List::of(linked))
+    });
+    Ok(reply.await?.read_at(origin))
 }
 
 /// Whether a rendered object links to this ID, or the ID is empty.
@@ -364,7 +428,9 @@ pub(crate) async fn write<T: Named>(call: &Call) -> Answer {
         )));
     }
     body.id = if is_new { random_uuid() } else { call.name.to_ascii_lowercase() };
-    let (id, mut object) = (body.id.clone(), T::of(body));
+    let (id, object) = (body.id.clone(), T::of(body));
+    let checked = move |_: &_| object.check().map(|()| object.clone());
+    let mut object = call.consul.workers.run(Steps::Long, checked).await?;
     let plan = move |registry: &Registry| {
         let old: Option<T> = load(registry, T::KIND, &id);
         if old.is_none() && !is_new {
@@ -376,7 +442,7 @@ pub(crate) async fn write<T: Named>(call: &Call) -> Answer {
                 T::KIND
             )));
         }
-        object.check(registry)?;
+        object.bind(registry)?;
         let old_name = old.map(|old| {
             document(
                 Verb::Delete,

@@ -1,18 +1,77 @@
 //! Decides what a request may do. The rule with the exact name wins, then the longest prefix.
 
+use std::collections::BTreeMap;
+use std::ops::Bound;
+use std::sync::Arc;
+
 use quorate_registry::{Check, Service};
 
 use super::policies::Granted;
 use super::rules::{Level, Resource, Rule, parse_rules};
 use crate::http::Refusal;
 
-/// The default allows nothing.
+/// The greatest level for each name.
+#[derive(Debug, Default)]
+struct Levels(BTreeMap<Vec<u8>, Level>);
+
+impl Levels {
+    /// The length and level of the longest entry with which the name begins.
+    fn longest_prefix(&self, mut name: &[u8]) -> Option<(usize, Level)> {
+        loop {
+            let (entry, level) =
+                self.0.range::<[u8], _>((Bound::Unbounded, Bound::Included(name))).next_back()?;
+            let shared = entry.iter().zip(name).take_while(|(a, b)| a == b).count();
+            if shared == entry.len() {
+                return Some((shared, *level));
+            }
+            name = &name[..shared];
+        }
+    }
+
+    /// Whether all entries that begin with the prefix allow writing.
+    fn allows_writing_below(&self, prefix: &[u8]) -> bool {
+        let from = self.0.range::<[u8], _>((Bound::Included(prefix), Bound::Unbounded));
+        from.take_while(|(name, _)| name.starts_with(prefix))
+            .all(|(_, &level)| level == Level::Write)
+    }
+}
+
+/// Rules of one resource. A list can have as many items as a token has rules, so a lookup must not
+/// visit every rule.
+#[derive(Debug, Default)]
+struct Table {
+    names: Levels,
+    prefixes: Levels,
+}
+
+impl Table {
+    fn add(&mut self, Rule { name, is_prefix, level, .. }: Rule) {
+        let levels = if is_prefix { &mut self.prefixes } else { &mut self.names };
+        let known = levels.0.entry(name.into_bytes()).or_insert(level);
+        *known = level.max(*known);
+    }
+
+    /// The rank and level of the most specific rule for a name.
+    fn find(&self, name: &str) -> Option<(usize, Level)> {
+        let exact = self.names.0.get(name.as_bytes()).map(|&level| (usize::MAX, level));
+        exact.or_else(|| self.prefixes.longest_prefix(name.as_bytes()))
+    }
+}
+
+#[derive(Debug, Default)]
+struct Tables {
+    as_written: BTreeMap<Resource, Table>,
+    /// In lower case. The catalog ignores letter case, so a rule that denies a name must do so too.
+    denials: BTreeMap<Resource, Table>,
+}
+
+/// The default allows nothing. Cheap to clone.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Rights {
     /// ACLs are off.
     is_unenforced: bool,
     allows_by_default: bool,
-    rules: Vec<Rule>,
+    tables: Arc<Tables>,
 }
 
 impl Rights {
@@ -20,10 +79,20 @@ impl Rights {
         Self { is_unenforced: true, ..Self::default() }
     }
 
-    pub(super) fn new(Granted { texts, mut rules }: Granted, allows_by_default: bool) -> Self {
+    pub(super) fn new(Granted { texts, rules }: Granted, allows_by_default: bool) -> Self {
         // Policies are checked before they are stored.
-        rules.extend(texts.iter().flat_map(|text| parse_rules(text).unwrap_or_default()));
-        Self { is_unenforced: false, allows_by_default, rules }
+        let parsed = texts.iter().flat_map(|text| parse_rules(text).unwrap_or_default());
+        let mut tables = Tables::default();
+        for rule in rules.into_iter().chain(parsed) {
+            if rule.level == Level::Deny
+                && !matches!(rule.resource, Resource::Key | Resource::Event)
+            {
+                let name = rule.name.to_ascii_lowercase();
+                tables.denials.entry(rule.resource).or_default().add(Rule { name, ..rule });
+            }
+            tables.as_written.entry(rule.resource).or_default().add(rule);
+        }
+        Self { is_unenforced: false, allows_by_default, tables: Arc::new(tables) }
     }
 
     pub(crate) fn is_enforced(&self) -> bool {
@@ -31,23 +100,16 @@ impl Rights {
     }
 
     fn allows(&self, resource: Resource, name: &str, wanted: Level) -> bool {
-        let applies = |rule: &&Rule| {
-            let part = if rule.is_prefix { name.get(..rule.name.len()) } else { Some(name) };
-            // The catalog ignores letter case, so a rule that denies a name must do so too.
-            let ignores_case =
-                rule.level == Level::Deny && !matches!(resource, Resource::Key | Resource::Event);
-            rule.resource == resource
-                && part.is_some_and(|it| {
-                    it == rule.name || (ignores_case && it.eq_ignore_ascii_case(&rule.name))
-                })
-        };
-        match self
-            .rules
-            .iter()
-            .filter(applies)
-            .max_by_key(|it| (!it.is_prefix, it.name.len(), it.level))
-        {
-            Some(rule) => (wanted..Level::Deny).contains(&rule.level),
+        let Tables { as_written, denials } = &*self.tables;
+        let rule = as_written.get(&resource).and_then(|table| table.find(name));
+        let denial =
+            denials.get(&resource).and_then(|table| table.find(&name.to_ascii_lowercase()));
+        self.decide(resource, rule.max(denial), wanted)
+    }
+
+    fn decide(&self, resource: Resource, rule: Option<(usize, Level)>, wanted: Level) -> bool {
+        match rule {
+            Some((_, level)) => (wanted..Level::Deny).contains(&level),
             None => self.is_unenforced || (self.allows_by_default && resource != Resource::Acl),
         }
     }
@@ -63,21 +125,13 @@ impl Rights {
 
     /// Checks the right to write every key with this prefix.
     pub(crate) fn require_tree(&self, prefix: &str) -> Result<(), Refusal> {
-        let of_prefixes =
-            Self { rules: self.rules.iter().filter(|it| it.is_prefix).cloned().collect(), ..*self };
-        of_prefixes.require(Resource::Key, prefix, Level::Write)?;
-        for rule in self
-            .rules
-            .iter()
-            .filter(|it| it.resource == Resource::Key && it.name.starts_with(prefix))
-        {
-            if rule.is_prefix { &of_prefixes } else { self }.require(
-                Resource::Key,
-                &rule.name,
-                Level::Write,
-            )?;
-        }
-        Ok(())
+        let (table, prefix) = (self.tables.as_written.get(&Resource::Key), prefix.as_bytes());
+        let above = table.and_then(|it| it.prefixes.longest_prefix(prefix));
+        let is_allowed = self.decide(Resource::Key, above, Level::Write)
+            && table.is_none_or(|it| {
+                it.prefixes.allows_writing_below(prefix) && it.names.allows_writing_below(prefix)
+            });
+        if is_allowed { Ok(()) } else { Err(denied()) }
     }
 
     /// Checks the right to write a service, or without one the node.

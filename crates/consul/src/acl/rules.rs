@@ -5,7 +5,7 @@ use thiserror::Error;
 
 use crate::formats::hcl::{self, SyntaxError};
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Resource {
     Acl,
     Agent,
@@ -80,10 +80,18 @@ pub(crate) fn parse_rules(text: &str) -> Result<Vec<Rule>, RuleError> {
         let malformed = || RuleError::Form(word.clone());
         for by_name in one_or_many(value) {
             for (name, blocks) in by_name.as_object().ok_or_else(malformed)? {
+                // One rule for all blocks, so that a long name is not copied for each.
+                let mut greatest = None;
                 for block in one_or_many(blocks) {
-                    let level = level(resource, block.get("policy").ok_or_else(malformed)?)?;
-                    rules.push(Rule { resource, name: name.clone(), is_prefix, level });
+                    let policy = block.get("policy").ok_or_else(malformed)?;
+                    greatest = greatest.max(Some(level(resource, policy)?));
                 }
+                rules.extend(greatest.map(|level| Rule {
+                    resource,
+                    name: name.clone(),
+                    is_prefix,
+                    level,
+                }));
             }
         }
     }

@@ -8,8 +8,9 @@ use serde_json::{Value, json};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
+use super::directory::{Directory, Excerpt};
 use super::policies::{
-    self, Grants, Link, Named as _, NodeIdentity, Policy, ServiceIdentity, is_linked,
+    self, Grants, Link, Named as _, NodeIdentity, Policy, ServiceIdentity, check_holder, is_linked,
 };
 use super::rights::denied;
 use super::{
@@ -18,7 +19,8 @@ use super::{
 };
 use crate::consul::{Consul, document};
 use crate::formats::{GoDuration, hex, is_uuid, json, now, random_uuid, sha256, timestamp};
-use crate::http::{Answer, Call, Refusal, Reply};
+use crate::http::{Answer, Call, List, Refusal, Reply};
+use crate::work::{Steps, Work};
 
 const TOKEN: &str = "token";
 /// Leads from the digest of a secret to the token's accessor.
@@ -87,7 +89,9 @@ impl Body {
         };
         let grants = Grants { policies, roles, service_identities, node_identities };
         let (created, expires) = (timestamp(now()), expires.map(timestamp).unwrap_or_default());
-        Ok(Token { accessor, secret, description, grants, is_local: local, created, expires })
+        let token =
+            Token { accessor, secret, description, grants, is_local: local, created, expires };
+        check_holder(&token).map(|()| token)
     }
 }
 
@@ -154,7 +158,11 @@ impl Token {
 }
 
 /// `None` if the token has expired.
-fn render(registry: &Registry, document: &Indexed<Document>, shows_secret: bool) -> Option<Value> {
+fn render(
+    directory: &impl Directory,
+    document: &Indexed<Document>,
+    shows_secret: bool,
+) -> Option<Value> {
     let token = Some(json::stored::<Token>(&document.body)).filter(|token| !token.has_expired())?;
     let mut value = json!({
         "AccessorID": token.accessor,
@@ -166,7 +174,7 @@ fn render(registry: &Registry, document: &Indexed<Document>, shows_secret: bool)
     if !token.expires.is_empty() {
         value["ExpirationTime"] = token.expires.into();
     }
-    token.grants.add_to(&mut value, registry);
+    token.grants.add_to(&mut value, directory);
     Some(stamped(value, document))
 }
 
@@ -212,19 +220,25 @@ pub(crate) async fn set_up(consul: &Consul) -> Result<(), Refusal> {
 }
 
 pub(crate) async fn remove_expired(consul: &Consul) -> Result<(), Refusal> {
-    let plan = |registry: &Registry| {
-        let all = registry.documents(COLLECTION, &document_id(TOKEN, ""));
-        let expired =
-            all.iter().map(|it| json::stored::<Token>(&it.body)).filter(Token::has_expired);
-        // Deleting needs only the IDs.
-        let ids = expired.take(REMOVALS_MAX).map(|it| Token {
-            accessor: it.accessor,
-            secret: it.secret,
-            ..Token::default()
+    let all = consul.read(|it| it.documents(COLLECTION, &document_id(TOKEN, ""))).await?;
+    let find = move |work: &Work| {
+        let tokens = work.over(&all).map(|it| (json::stored::<Token>(&it.body), it.modify_index));
+        let expired = tokens.filter(|(token, _)| token.has_expired()).take(REMOVALS_MAX);
+        let removals = expired.flat_map(|(Token { accessor, secret, .. }, index)| {
+            // A client may have deleted the token, and used its IDs for a new one.
+            [
+                document(Verb::DeleteAt(index), COLLECTION, document_id(TOKEN, &accessor), &()),
+                document(Verb::Delete, COLLECTION, document_id(SECRET, &digest(&secret)), &()),
+            ]
         });
-        Ok(ids.flat_map(|token| token.operations(Verb::Delete)).collect())
+        Ok(Vec::from_iter(removals))
     };
-    consul.update(COLLECTION, plan).await.map(drop)
+    let removals = consul.workers.run(Steps::Short, find).await?;
+    if !removals.is_empty() {
+        // After a conflict, the next round starts over.
+        consul.write(removals).await?.ok();
+    }
+    Ok(())
 }
 
 /// Runs a plan that ends with the write of a token, and returns the token.
@@ -299,16 +313,18 @@ pub(crate) async fn replication(call: &Call) -> Answer {
 pub(crate) async fn list(call: &Call) -> Answer {
     require(call, Level::Read)?;
     let shows_secrets = require(call, Level::Write).is_ok();
-    let read = move |registry: &Registry| {
-        let all = registry.documents(COLLECTION, &document_id(TOKEN, ""));
-        Vec::from_iter(all.iter().filter_map(|token| render(registry, token, shows_secrets)))
-    };
-    let (mut tokens, origin) = call.read(Scope::Collection(COLLECTION.to_owned()), read).await?;
-    tokens.retain(|it| {
-        is_linked(it, "Policies", call.value("policy"))
-            && is_linked(it, "Roles", call.value("role"))
+    let read = |it: &Registry| (it.documents(COLLECTION, &document_id(TOKEN, "")), Excerpt::of(it));
+    let ((all, directory), origin) =
+        call.read(Scope::Collection(COLLECTION.to_owned()), read).await?;
+    let reply = call.render(move |call, work| {
+        let tokens = work.over(&all).filter_map(|token| render(&directory, token, shows_secrets));
+        let linked = tokens.filter(|it| {
+            is_linked(it, "Policies", call.value("policy"))
+                && is_linked(it, "Roles", call.value("role"))
+        });
+        call.long_json(work, &List::of(linked))
     });
-    call.found(&tokens, origin)
+    Ok(reply.await?.read_at(origin))
 }
 
 async fn answer(

@@ -14,18 +14,18 @@ use super::{CheckDefinition, Registrations};
 use crate::catalog::{CheckDetails, health_name, parse_health};
 use crate::consul::Consul;
 use crate::formats::{GoDuration, json};
+use crate::limits::OUTPUT_BYTES_MAX;
 
 /// As in Consul, shorter intervals are raised to this.
 const INTERVAL_MIN: Duration = Duration::from_secs(1);
 /// The first run is at a random time within this, so that checks do not all run at once.
 const FIRST_DELAY_MAX_MS: u64 = 250;
 const DEREGISTER_AFTER_MIN: GoDuration = GoDuration::seconds(60);
-pub(super) const OUTPUT_BYTES_MAX: usize = 4096;
 
 #[derive(Clone, Debug, Default)]
 struct CheckResult {
     health: Health,
-    output: String,
+    output: Arc<str>,
     /// The member has restarted, and the check has had no result since.
     is_unknown: bool,
 }
@@ -81,29 +81,40 @@ impl RunningCheck {
         self.state.result.send_if_modified(|result| {
             let is_unknown = std::mem::take(&mut result.is_unknown);
             if is_unknown && self.state.definition.kind() != "maintenance" {
-                (result.health, result.output) = (earlier.health, earlier.output.clone());
+                (result.health, result.output) = (earlier.health, earlier.output.as_str().into());
             }
             is_unknown
         });
     }
 
-    pub(super) fn to_check(&self, node: &str, registrations: &Registrations) -> Check {
+    pub(super) fn latest(&self) -> Reported {
         let CheckState { definition, result } = &self.state;
         let CheckResult { health, output, .. } = result.borrow().clone();
-        let service = registrations.services.get(&definition.service_id);
-        let (service_name, service_tags) =
-            service.map(|it| (it.name.clone(), it.tags.clone())).unwrap_or_default();
+        Reported { definition: Arc::clone(definition), health, output }
+    }
+}
+
+/// A check with the result that it had at one moment.
+pub(super) struct Reported {
+    pub(super) definition: Arc<CheckDefinition>,
+    pub(super) health: Health,
+    output: Arc<str>,
+}
+
+impl Reported {
+    /// The check without the name and tags of its service, which the catalog adds itself.
+    pub(super) fn to_check(&self, node: &str) -> Check {
+        let Self { definition, health, output } = self;
         let (name, notes, kind) =
             (definition.name.clone(), definition.notes.clone(), definition.kind().to_owned());
         Check {
             node: node.to_owned(),
             id: definition.check_id.clone(),
-            health,
-            output,
+            health: *health,
+            output: output.to_string(),
             service_id: definition.service_id.clone(),
-            service_name,
-            service_tags,
             details: json::encode(&CheckDetails { name, notes, kind, ..CheckDetails::default() }),
+            ..Check::default()
         }
     }
 }
@@ -115,7 +126,7 @@ impl CheckState {
         let bytes_max = Some(self.definition.output_max_size)
             .filter(|bytes| (1..OUTPUT_BYTES_MAX).contains(bytes));
         let output =
-            output[..output.floor_char_boundary(bytes_max.unwrap_or(OUTPUT_BYTES_MAX))].to_owned();
+            output[..output.floor_char_boundary(bytes_max.unwrap_or(OUTPUT_BYTES_MAX))].into();
         if self.result.send_replace(CheckResult { health, output, is_unknown: false }).health
             != health
         {
@@ -146,7 +157,7 @@ impl CheckState {
         sleep(Duration::from_millis(random_u64() % FIRST_DELAY_MAX_MS)).await;
         let (mut successes, mut failures) = (0_u32, 0_u32);
         loop {
-            let (health, output) = probe.run().await;
+            let (health, output) = probe.run(&consul.agent.descriptors).await;
             let is_settled = if health == Health::Critical {
                 (successes, failures) = (0, failures.saturating_add(1));
                 failures >= failures_before_critical
@@ -170,7 +181,7 @@ impl CheckState {
             if is_reported || handle.awaits_repair() || handle.successors() != repairs {
                 continue;
             }
-            let output = match reports.borrow().output.as_str() {
+            let output = match &*reports.borrow().output {
                 "" => "TTL expired".to_owned(),
                 last if last.starts_with("TTL expired") => last.to_owned(),
                 last => format!("TTL expired (last output before timeout follows): {last}"),
@@ -207,7 +218,7 @@ impl CheckState {
                 all.remove_service(&id);
                 Ok(())
             };
-            if let Err(error) = super::change(consul, remove).await {
+            if let Err(error) = super::change(consul, None, remove).await {
                 tracing::warn!(service = service_id, %error, "cannot deregister the service");
             }
         }

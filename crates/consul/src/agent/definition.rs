@@ -9,7 +9,7 @@ use crate::catalog::parse_health;
 use crate::formats::GoDuration;
 use crate::http::Refusal;
 
-#[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Eq, Serialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub(crate) struct CheckDefinition {
     #[serde(alias = "ID")]

@@ -1,63 +1,87 @@
 //! The services and checks of `/v1/agent`.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::http::StatusCode;
-use quorate_registry::{Check, Health, Indexed, Service};
-use serde::Deserialize;
+use quorate_registry::{Health, Indexed, Service};
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::{CheckDefinition, Registrations, change, wait_for_catalog};
-use crate::acl::{Level, Resource};
+use super::checks::Reported;
+use super::{CheckDefinition, Contents, Registrations, change, wait_for_catalog};
+use crate::acl::{self, Level, Resource};
+use crate::catalog::reads::filtered;
 use crate::catalog::{ServiceDefinition, health_name, parse_health, render};
 use crate::formats::{hex, sha256};
-use crate::http::{Answer, Blocking, Call, Refusal, Reply};
+use crate::http::{Answer, Blocking, Call, List, Object, Refusal, Reply};
+use crate::limits::{CHECKS_MAX, check_count};
 use crate::settings::Settings;
+use crate::work::Work;
 
 const NODE_MAINTENANCE: &str = "_node_maintenance";
 const SERVICE_MAINTENANCE: &str = "_service_maintenance:";
 
-fn render_check(item: Check) -> Value {
+fn render_check(call: &Call, registrations: &Registrations, check: &Reported) -> Value {
+    let mut item = check.to_check(call.consul.node_name());
+    if let Some(service) = registrations.services.get(&item.service_id) {
+        (item.service_name, item.service_tags) = (service.name.clone(), service.tags.clone());
+    }
     render::check(&Indexed { item, ..Indexed::default() })
 }
 
-fn items(call: &Call) -> (Vec<Service>, Vec<Check>) {
-    call.consul.agent.items(call.consul.node_name())
-}
-
 pub(crate) async fn services(call: &Call) -> Answer {
-    let filter = call.filter(&render::local_service(&Service::default()))?;
-    let readable = items(call).0.into_iter().filter(|service| call.rights.reads_service(service));
-    let rendered = readable.map(|service| (service.id.clone(), render::local_service(&service)));
-    Ok(call.json(&Value::from_iter(rendered.filter(|(_, service)| filter.accepts(service)))))
+    let registrations = call.consul.agent.registrations();
+    call.render(move |call, work| {
+        let all = work.over(registrations.services.values());
+        let readable = all.filter(|service| call.rights.reads(Resource::Service, &service.name));
+        let rendered = readable.map(|service| render::local_service(&service.to_service("")));
+        let sample = render::local_service(&Service::default());
+        let shown = filtered(call, work, &sample, rendered)?;
+        call.long_json(work, &Object::of(shown.map(|it| (it["ID"].clone(), it))))
+    })
+    .await
 }
 
 pub(crate) async fn checks(call: &Call) -> Answer {
-    let filter = call.filter(&render_check(Check::default()))?;
-    let readable = items(call).1.into_iter().filter(|check| call.rights.reads_check(check));
-    let rendered = readable.map(|check| (check.id.clone(), render_check(check)));
-    Ok(call.json(&Value::from_iter(rendered.filter(|(_, check)| filter.accepts(check)))))
+    let Contents { registrations, checks } = call.consul.agent.contents();
+    call.render(move |call, work| {
+        let reads_node = call.rights.reads(Resource::Node, call.consul.node_name());
+        let readable = work.over(&checks).filter(|check| {
+            let owner = registrations.owner_of(&check.definition);
+            reads_node && owner.is_none_or(|name| call.rights.reads(Resource::Service, name))
+        });
+        let rendered = readable.map(|check| render_check(call, &registrations, check));
+        let sample = render::check(&Indexed::default());
+        let shown = filtered(call, work, &sample, rendered)?;
+        call.long_json(work, &Object::of(shown.map(|it| (it["CheckID"].clone(), it))))
+    })
+    .await
 }
 
 /// One service. With `?hash`, waits until it has another hash.
 pub(crate) async fn service(call: &Call) -> Answer {
     let (id, blocking) = (call.required("service ID")?, Blocking::of(call)?);
     let mut changes = call.consul.agent.registrations.subscribe();
+    let mut service = changes.borrow_and_update().services.get(&id).cloned();
+    let (mut rights, mut waits) = (call.rights.clone(), true);
     loop {
-        let service = changes.borrow_and_update().services.get(&id).map(|it| it.to_service(""));
-        let service =
-            service.ok_or_else(|| Refusal::missing(format!("unknown service ID: {id}")))?;
-        call.rights.require(Resource::Service, &service.name, Level::Read)?;
-        let mut value = render::local_service(&service);
+        let seen = service.ok_or_else(|| Refusal::missing(format!("unknown service ID: {id}")))?;
+        rights.require(Resource::Service, &seen.name, Level::Read)?;
+        let mut value = render::local_service(&seen.to_service(""));
         let hash = hex(&sha256(value.to_string().as_bytes())[..8]);
-        if hash == call.value("hash") {
-            tokio::select! {
-                Ok(()) = changes.changed() => continue,
-                () = blocking.ended(call) => {}
-            }
+        if hash != call.value("hash") || !waits {
+            value["ContentHash"] = hash.clone().into();
+            return Ok(call.json(&value).header("x-consul-contenthash", hash));
         }
-        value["ContentHash"] = hash.clone().into();
-        return Ok(call.json(&value).header("x-consul-contenthash", hash));
+        drop(value);
+        waits = tokio::select! {
+            _ = changes.wait_for(|all| all.services.get(&id) != Some(&seen)) => true,
+            () = blocking.ended(call) => false,
+        };
+        service = changes.borrow_and_update().services.get(&id).cloned();
+        // After the service was read: a token that was revoked before a change must not see that.
+        rights = acl::rights_of(call).await?;
     }
 }
 
@@ -66,21 +90,25 @@ async fn edit(
     call: &Call,
     edit: impl FnOnce(&mut Registrations) -> Result<(), Refusal> + Send + 'static,
 ) -> Answer {
-    let (rights, node) = (call.rights.clone(), call.consul.node_name().to_owned());
-    let authorized = move |all: &mut Registrations| {
-        let before = all.clone();
-        edit(all)?;
-        let mut owners = all.owners_beyond(&before).chain(before.owners_beyond(all));
-        owners.try_for_each(|service| rights.require_owner(&node, service))
-    };
-    change(&call.consul, authorized).await.map(|()| Reply::empty())
+    change(&call.consul, Some(call.clone()), edit).await.map(|()| Reply::empty())
+}
+
+/// Checks the right to write the service with this ID, or else the node. Changes take turns, so a
+/// client without the right must not get as far as [`edit`].
+fn require_owner(call: &Call, service_id: &str) -> Result<(), Refusal> {
+    let registrations = call.consul.agent.registrations();
+    let service = registrations.services.get(service_id).map(|service| service.name.as_str());
+    call.rights.require_owner(call.consul.node_name(), service)
 }
 
 pub(crate) async fn register_service(call: &Call) -> Answer {
     let service: ServiceDefinition = call.decode_exactly().await?;
-    if !service.name.is_empty() {
-        call.rights.require(Resource::Service, &service.name, Level::Write)?;
+    if service.name.is_empty() {
+        return Err(Refusal::bad("Missing service name"));
     }
+    call.rights.require(Resource::Service, &service.name, Level::Write)?;
+    let count = service.checks.len() + usize::from(service.check != CheckDefinition::default());
+    check_count("checks", count, CHECKS_MAX)?;
     let replaces = call.has("replace-existing-checks")
         && call.boolean("replace-existing-checks") != Some(false);
     let allows_scripts = call.consul.settings.enable_script_checks;
@@ -97,6 +125,10 @@ pub(crate) async fn register_service(call: &Call) -> Answer {
 
 pub(crate) async fn deregister_service(call: &Call) -> Answer {
     let id = call.required("service ID")?;
+    if !call.consul.agent.registrations().services.contains_key(&id) {
+        return Ok(Reply::empty());
+    }
+    require_owner(call, &id)?;
     edit(call, move |all| {
         all.remove_service(&id);
         Ok(())
@@ -105,13 +137,18 @@ pub(crate) async fn deregister_service(call: &Call) -> Answer {
 }
 
 pub(crate) async fn register_check(call: &Call) -> Answer {
-    let (check, allows_scripts) =
-        (call.decode_exactly().await?, call.consul.settings.enable_script_checks);
+    let check: CheckDefinition = call.decode_exactly().await?;
+    require_owner(call, &check.service_id)?;
+    let allows_scripts = call.consul.settings.enable_script_checks;
     edit(call, move |all| all.add_check(check, allows_scripts).map(drop)).await
 }
 
 pub(crate) async fn deregister_check(call: &Call) -> Answer {
     let id = call.required("check ID")?;
+    let Some(check) = call.consul.agent.registrations().checks.get(&id).cloned() else {
+        return Ok(Reply::empty());
+    };
+    require_owner(call, &check.service_id)?;
     edit(call, move |all| {
         all.checks.remove(&id);
         Ok(())
@@ -155,6 +192,7 @@ async fn maintenance(call: &Call, check: CheckDefinition) -> Answer {
         true => Refusal::bad(format!("Invalid value for enable: {:?}", call.value("enable"))),
         false => Refusal::bad("Missing value for enable"),
     })?;
+    require_owner(call, &check.service_id)?;
     edit(call, move |all| {
         if !check.service_id.is_empty() && !all.services.contains_key(&check.service_id) {
             return Err(Refusal::missing(format!(
@@ -165,7 +203,7 @@ async fn maintenance(call: &Call, check: CheckDefinition) -> Answer {
         if !enables {
             all.checks.remove(&check.check_id);
         } else if !all.checks.contains_key(&check.check_id) {
-            all.insert_check(check)?;
+            all.insert_checks(vec![check])?;
         }
         Ok(())
     })
@@ -214,66 +252,107 @@ async fn report(call: &Call, health: Health, output: &str) -> Answer {
 }
 
 /// A service's health, in which maintenance is worse than any result.
-struct Summary {
-    rank: (bool, Health),
-    value: Value,
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Rank {
+    is_maintenance: bool,
+    health: Health,
 }
 
-impl Summary {
-    fn of(service: &Service, checks: &[Check]) -> Self {
-        let checks = Vec::from_iter(
-            checks.iter().filter(|it| ["", &service.id].contains(&&*it.service_id)).cloned(),
-        );
-        let is_maintenance =
-            |it: &Check| it.id == NODE_MAINTENANCE || it.id.starts_with(SERVICE_MAINTENANCE);
-        let rank = checks
-            .iter()
-            .map(|it| (is_maintenance(it), it.health))
-            .max()
-            .unwrap_or((false, Health::Passing));
-        let checks = Value::from_iter(checks.into_iter().map(render_check));
-        let value = json!({ "AggregatedStatus": Self::name(rank), "Service": render::local_service(service), "Checks": checks });
-        Self { rank, value }
+impl Rank {
+    fn of(checks: &[&Reported]) -> Self {
+        let ranks = checks.iter().map(|check| {
+            let id = &check.definition.check_id;
+            let is_maintenance = id == NODE_MAINTENANCE || id.starts_with(SERVICE_MAINTENANCE);
+            Self { is_maintenance, health: check.health }
+        });
+        ranks.max().unwrap_or(Self { is_maintenance: false, health: Health::Passing })
     }
 
-    fn name((is_maintenance, health): (bool, Health)) -> &'static str {
-        if is_maintenance { "maintenance" } else { health_name(health) }
+    fn name(self) -> &'static str {
+        if self.is_maintenance { "maintenance" } else { health_name(self.health) }
+    }
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct Summary<C> {
+    aggregated_status: &'static str,
+    checks: C,
+    service: Value,
+}
+
+/// The checks by the ID of their service.
+struct Summaries<'a> {
+    registrations: &'a Registrations,
+    checks: BTreeMap<&'a str, Vec<&'a Reported>>,
+    of_node: Rank,
+}
+
+impl<'a> Summaries<'a> {
+    fn new(Contents { registrations, checks: all }: &'a Contents) -> Self {
+        let mut checks = BTreeMap::from([("", Vec::new())]);
+        all.iter().for_each(|it| checks.entry(&it.definition.service_id).or_default().push(it));
+        Self { registrations, of_node: Rank::of(&checks[""]), checks }
+    }
+
+    fn own_checks(&self, service: &ServiceDefinition) -> &[&'a Reported] {
+        self.checks.get(&*service.id).map_or(&[], Vec::as_slice)
+    }
+
+    fn rank(&self, service: &ServiceDefinition) -> Rank {
+        self.of_node.max(Rank::of(self.own_checks(service)))
+    }
+
+    fn render(&self, call: &Call, work: &Work, service: &ServiceDefinition) -> impl Serialize {
+        let mut checks = [&self.checks[""], self.own_checks(service)].concat();
+        checks.sort_by_key(|check| &check.definition.check_id);
+        Summary {
+            aggregated_status: self.rank(service).name(),
+            checks: List::of(
+                work.over(checks).map(|it| render_check(call, self.registrations, it)),
+            ),
+            service: render::local_service(&service.to_service("")),
+        }
     }
 }
 
 pub(crate) async fn health_by_id(call: &Call) -> Answer {
-    let (id, (services, checks)) = (call.required("serviceID")?, items(call));
-    let Some(service) = services.iter().find(|service| service.id == id) else {
-        let value = json!({ "AggregatedStatus": "critical", "Service": null, "Checks": null });
-        return Ok(health_reply(
-            call,
-            StatusCode::NOT_FOUND,
-            &format!("ServiceId {id} not found"),
-            &value,
-        ));
-    };
-    call.rights.require(Resource::Service, &service.name, Level::Read)?;
-    let Summary { rank, value } = Summary::of(service, &checks);
-    Ok(health_reply(call, status_code(rank.1), Summary::name(rank), &value))
+    let (id, contents) = (call.required("serviceID")?, call.consul.agent.contents());
+    call.render(move |call, work| {
+        let Some(service) = contents.registrations.services.get(&id) else {
+            let value = json!({ "AggregatedStatus": "critical", "Service": null, "Checks": null });
+            let reason = format!("ServiceId {id} not found");
+            return health_reply(call, work, (StatusCode::NOT_FOUND, &reason), &value);
+        };
+        call.rights.require(Resource::Service, &service.name, Level::Read)?;
+        let summaries = Summaries::new(&contents);
+        let (rank, value) = (summaries.rank(service), summaries.render(call, work, service));
+        health_reply(call, work, (status_code(rank.health), rank.name()), &value)
+    })
+    .await
 }
 
 pub(crate) async fn health_by_name(call: &Call) -> Answer {
-    let (name, (services, checks)) = (call.required("service Name")?, items(call));
+    let name = call.required("service Name")?;
     call.rights.require(Resource::Service, &name, Level::Read)?;
-    let summaries = Vec::from_iter(
-        services.iter().filter(|it| it.name == name).map(|it| Summary::of(it, &checks)),
-    );
-    let worst = summaries.iter().map(|summary| summary.rank).max();
-    let value = Value::from_iter(summaries.into_iter().map(|summary| summary.value));
-    Ok(match worst {
-        Some(rank) => health_reply(call, status_code(rank.1), Summary::name(rank), &value),
-        None => health_reply(
+    let contents = call.consul.agent.contents();
+    call.render(move |call, work| {
+        let summaries = Summaries::new(&contents);
+        let named =
+            || work.over(contents.registrations.services.values()).filter(|it| it.name == name);
+        let missing = format!("ServiceName {name} Not Found");
+        let status = match named().map(|service| summaries.rank(service)).max() {
+            Some(rank) => (status_code(rank.health), rank.name()),
+            None => (StatusCode::NOT_FOUND, &*missing),
+        };
+        health_reply(
             call,
-            StatusCode::NOT_FOUND,
-            &format!("ServiceName {name} Not Found"),
-            &value,
-        ),
+            work,
+            status,
+            &List::of(named().map(|it| summaries.render(call, work, it))),
+        )
     })
+    .await
 }
 
 fn status_code(health: Health) -> StatusCode {
@@ -284,15 +363,20 @@ fn status_code(health: Health) -> StatusCode {
     }
 }
 
-fn health_reply(call: &Call, status: StatusCode, reason: &str, value: &Value) -> Reply {
+fn health_reply(
+    call: &Call,
+    work: &Work,
+    (status, reason): (StatusCode, &str),
+    value: &impl Serialize,
+) -> Answer {
     let accepts_text =
         call.headers.get("accept").is_some_and(|it| it.as_bytes().starts_with(b"text/plain"));
     let reply = if accepts_text || call.value("format") == "text" {
         Reply::text(reason.to_owned())
     } else {
-        call.json(value)
+        call.long_json(work, value)?
     };
-    reply.status(status).header("x-consul-reason", reason)
+    Ok(reply.status(status).header("x-consul-reason", reason))
 }
 
 pub(crate) async fn reload(call: &Call) -> Answer {
@@ -307,5 +391,5 @@ pub(crate) async fn reload_files(consul: &Arc<crate::Consul>) -> Result<(), Refu
         .await
         .map_err(Refusal::failed)?;
     let settings = loaded.map_err(Refusal::failed)?;
-    change(consul, move |all| settings.add_to(all).map_err(Refusal::failed)).await
+    change(consul, None, move |all| settings.add_to(all).map_err(Refusal::failed)).await
 }

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use thiserror::Error;
 
 use super::Registrations;
-use crate::formats::{hex, json, sha256};
+use crate::formats::{hex, sha256};
 
 const NAME: &str = "consul-agent";
 const NEW_NAME: &str = "consul-agent.new";
@@ -51,43 +51,40 @@ pub(super) fn load(directory: &Path) -> Result<Registrations, StateError> {
     intact.and_then(|(_, body)| serde_json::from_str(body).ok()).ok_or(StateError::Unreadable(path))
 }
 
-/// Replaces the file atomically and durably.
-pub(super) async fn store(
-    directory: PathBuf,
-    registrations: &Registrations,
-) -> Result<(), StateError> {
-    let (body, path) = (json::encode(registrations), directory.join(NAME));
-    let write = move || {
+/// Replaces the file atomically and durably by one with these registrations in JSON. Blocks.
+pub(super) fn store(directory: &Path, body: &str) -> Result<(), StateError> {
+    let path = directory.join(NAME);
+    let write = || {
         let new = directory.join(NEW_NAME);
         // The headers of checks may contain passwords.
         let mut file =
             OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&new)?;
-        file.write_all(format!("{}\n{body}", first_line(&body)).as_bytes())?;
+        file.write_all(format!("{}\n", first_line(body)).as_bytes())?;
+        file.write_all(body.as_bytes())?;
         file.sync_all()?;
-        fs::rename(new, directory.join(NAME))?;
+        fs::rename(new, &path)?;
         File::open(directory)?.sync_all()
     };
-    let written =
-        tokio::task::spawn_blocking(write).await.unwrap_or_else(|error| Err(error.into()));
-    written.map_err(|error| StateError::Disk { path, error })
+    write().map_err(|error| StateError::Disk { path, error })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::formats::json;
 
     /// The first format, which later builds must read.
     const SAMPLE: &str = r#"{"services":{"web":{"Id":"web","Name":"web","Port":80}},"checks":{"c":{"CheckId":"c","Name":"c","Ttl":"10s","ServiceId":"web"}},"configured":[[],[]]}"#;
 
-    #[tokio::test]
-    async fn registrations_survive_and_damage_is_refused() {
+    #[test]
+    fn registrations_survive_and_damage_is_refused() {
         let directory = tempfile::tempdir().unwrap();
         let (directory, path) = (directory.path(), directory.path().join(NAME));
         fs::write(&path, format!("{}\n{SAMPLE}", first_line(SAMPLE))).unwrap();
         let loaded = load(directory).unwrap();
         assert_eq!((loaded.services["web"].port, loaded.checks["c"].ttl.0.as_secs()), (80, 10));
 
-        store(directory.to_owned(), &loaded).await.unwrap();
+        store(directory, &json::encode(&loaded)).unwrap();
         assert_eq!(load(directory).unwrap(), loaded);
 
         fs::write(&path, fs::read_to_string(&path).unwrap().replace(":80", ":81")).unwrap();

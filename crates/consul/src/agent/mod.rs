@@ -1,12 +1,15 @@
 //! The agent: the services and checks that are registered at this member. They are in a file, so they
 //! outlive restarts and need no leader. The catalog gets copies.
 
+mod admission;
 mod checks;
 mod definition;
+mod descriptors;
 pub(crate) mod endpoints;
 mod file;
 pub(crate) mod information;
 pub(crate) mod monitor;
+mod plan;
 mod probes;
 mod registrations;
 mod synchronization;
@@ -16,19 +19,22 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use quorate_registry::{Check, Service};
 use tokio::sync::watch;
+use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout};
 
-use checks::RunningCheck;
+use checks::{Reported, RunningCheck};
 pub(crate) use definition::CheckDefinition;
+pub(crate) use descriptors::Descriptors;
 pub use file::StateError;
 pub use monitor::LogMonitor;
 pub(crate) use registrations::Registrations;
 pub(crate) use synchronization::synchronize;
 
+use crate::acl;
 use crate::consul::{Consul, StartError};
-use crate::http::Refusal;
+use crate::formats::json;
+use crate::http::{Call, RIGHTS_AGE_MAX, Refusal};
 use crate::settings::Settings;
 
 /// How long a request waits for the catalog to follow the agent.
@@ -40,11 +46,18 @@ pub(crate) struct Agent {
     /// Held while a change is written.
     changing: tokio::sync::Mutex<()>,
     running: Mutex<BTreeMap<String, RunningCheck>>,
+    pub(crate) descriptors: Descriptors,
     /// Counts the changes that the catalog needs at once.
     wanted: watch::Sender<Wanted>,
     /// The count at the last attempt to update the catalog; `None` before the first.
     attempted: watch::Sender<Option<u64>>,
     leaderless_since: Mutex<Option<Instant>>,
+}
+
+/// The services, and the checks with their results, at one moment.
+struct Contents {
+    registrations: Arc<Registrations>,
+    checks: Vec<Reported>,
 }
 
 #[derive(Clone, Copy, Default)]
@@ -63,6 +76,7 @@ impl Agent {
             registrations: watch::Sender::new(Arc::new(registrations)),
             changing: tokio::sync::Mutex::default(),
             running: Mutex::default(),
+            descriptors: Descriptors::default(),
             wanted: watch::Sender::default(),
             attempted: watch::Sender::default(),
             leaderless_since: Mutex::new(Some(Instant::now())),
@@ -77,12 +91,9 @@ impl Agent {
         self.running.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// All services, and all checks with their current results.
-    fn items(&self, node: &str) -> (Vec<Service>, Vec<Check>) {
-        let (registrations, running) = (self.registrations(), self.running());
-        let services = registrations.services.values().map(|service| service.to_service(node));
-        let checks = running.values().map(|check| check.to_check(node, &registrations));
-        (services.collect(), checks.collect())
+    fn contents(&self) -> Contents {
+        let checks = self.running().values().map(RunningCheck::latest).collect();
+        Contents { registrations: self.registrations(), checks }
     }
 
     fn note_change(&self) {
@@ -119,21 +130,41 @@ pub(crate) fn start_checks(consul: &Arc<Consul>) {
     consul.agent.running().values().for_each(RunningCheck::mark_as_restarted);
 }
 
-/// Changes the registrations durably, or not at all. Then waits briefly for the catalog.
+/// Changes the registrations durably, or not at all. Then waits briefly for the catalog. The change of
+/// a client must be within its rights and the limits.
 async fn change(
     consul: &Arc<Consul>,
+    mut client: Option<Call>,
     edit: impl FnOnce(&mut Registrations) -> Result<(), Refusal> + Send + 'static,
 ) -> Result<(), Refusal> {
-    let own = Arc::clone(consul);
+    let (own, began) = (Arc::clone(consul), Instant::now());
     // In a task, so that file and memory agree even if the client disconnects.
     let changed = tokio::spawn(async move {
         let agent = &own.agent;
         let _only_writer = agent.changing.lock().await;
-        let before = agent.registrations();
-        let mut after = Registrations::clone(&before);
-        edit(&mut after)?;
-        if after != *before {
-            file::store(agent.directory.clone(), &after).await.map_err(Refusal::failed)?;
+        if let Some(call) =
+            client.as_mut().filter(|it| it.rights.is_enforced() && began.elapsed() > RIGHTS_AGE_MAX)
+        {
+            call.rights = acl::rights_of(call).await?;
+        }
+        let (before, directory) = (agent.registrations(), agent.directory.clone());
+        let store = move || {
+            let mut after = Registrations::clone(&before);
+            edit(&mut after)?;
+            if after == *before {
+                return Ok(None);
+            }
+            let body = match &client {
+                None => json::encode(&after),
+                Some(call) => {
+                    admission::check_change(call, &before, &after)?;
+                    let body = json::encode(&after);
+                    admission::check_file(&before, body.len()).map(|()| body)?
+                }
+            };
+            file::store(&directory, &body).map_err(Refusal::failed).map(|()| Some(after))
+        };
+        if let Some(after) = spawn_blocking(store).await.map_err(Refusal::failed)?? {
             checks::update(&own, &after);
             agent.registrations.send_replace(Arc::new(after));
             agent.note_change();

@@ -3,23 +3,27 @@
 use std::convert::Infallible;
 use std::fmt::{Debug, Write};
 use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use axum::body::Body;
 use axum::http::StatusCode;
 use serde_json::json;
 use tokio::sync::mpsc::{self, error::TrySendError};
+use tokio::time::sleep;
 use tokio_stream::wrappers::ReceiverStream;
 use tracing::field::Field;
 use tracing::{Event, Subscriber};
 use tracing_subscriber::layer::{Context, Layer};
 
-use crate::acl::{Level, Resource};
+use crate::acl::{self, Level, Resource};
 use crate::formats::{now, timestamp};
 use crate::http::{Answer, Call, Refusal, Reply};
 
 const READERS_MAX: usize = 16;
 /// Lines that wait for a reader. Further ones are dropped.
 const LINES_MAX: usize = 512;
+/// How often the rights of a reader are checked while the log is silent, or after an error.
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The process has one log.
 static READERS: Mutex<Vec<Reader>> = Mutex::new(Vec::new());
@@ -27,7 +31,7 @@ static READERS: Mutex<Vec<Reader>> = Mutex::new(Vec::new());
 struct Reader {
     level: tracing::Level,
     is_json: bool,
-    lines: mpsc::Sender<Result<String, Infallible>>,
+    lines: mpsc::Sender<String>,
 }
 
 fn readers() -> MutexGuard<'static, Vec<Reader>> {
@@ -57,7 +61,7 @@ impl<S: Subscriber> Layer<S> for LogMonitor {
                 true => format!("{}\n", json!({ "@timestamp": time, "@level": level.as_str().to_lowercase(), "@message": text })),
                 false => format!("{time} [{level}] {text}\n"),
             };
-            level > reader.level || !matches!(reader.lines.try_send(Ok(line)), Err(TrySendError::Closed(_)))
+            level > reader.level || !matches!(reader.lines.try_send(line), Err(TrySendError::Closed(_)))
         });
     }
 }
@@ -69,7 +73,7 @@ pub(crate) async fn follow(call: &Call) -> Answer {
         "err" => tracing::Level::ERROR,
         name => name.parse().map_err(|_| Refusal::bad(format!("Unknown log level: {name}")))?,
     };
-    let (lines, stream) = mpsc::channel(LINES_MAX);
+    let (lines, logged) = mpsc::channel(LINES_MAX);
     {
         let mut readers = readers();
         readers.retain(|reader| !reader.lines.is_closed());
@@ -82,5 +86,33 @@ pub(crate) async fn follow(call: &Call) -> Answer {
         readers.push(Reader { level, is_json: call.has("logjson"), lines });
     }
     tracing::info!(%level, "a client follows the log");
+    let (sent, stream) = mpsc::channel(1);
+    tokio::spawn(forward(call.clone(), logged, sent));
     Ok(Reply::text(Body::from_stream(ReceiverStream::new(stream))))
+}
+
+/// Passes on the lines that were logged while the client had its right. Ends when it has lost that.
+async fn forward(
+    call: Call,
+    mut logged: mpsc::Receiver<String>,
+    sent: mpsc::Sender<Result<String, Infallible>>,
+) {
+    let mut lines = Vec::new();
+    loop {
+        tokio::select! {
+            _ = logged.recv_many(&mut lines, LINES_MAX), if lines.is_empty() => {}
+            () = sleep(CHECK_INTERVAL) => {}
+            () = sent.closed() => return,
+        }
+        let rights = acl::rights_of(&call).await;
+        match rights
+            .and_then(|it| it.require(Resource::Agent, call.consul.node_name(), Level::Read))
+        {
+            Ok(()) if lines.is_empty() => {}
+            Ok(()) => _ = sent.send(Ok(std::mem::take(&mut lines).concat())).await,
+            Err(refusal) if refusal.status == StatusCode::FORBIDDEN => return,
+            // The lines wait, for example until an election has ended.
+            Err(_) => {}
+        }
+    }
 }

@@ -24,7 +24,8 @@ use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::health_client::HealthClient;
 
 use super::CheckDefinition;
-use super::checks::OUTPUT_BYTES_MAX;
+use super::descriptors::{Descriptors, OF_SCRIPT, TURN};
+use crate::limits::OUTPUT_BYTES_MAX;
 
 const TIMEOUT_DEFAULT: Duration = Duration::from_secs(10);
 const SCRIPT_TIMEOUT_DEFAULT: Duration = Duration::from_secs(30);
@@ -133,7 +134,17 @@ impl Probe {
         }))
     }
 
-    pub(super) async fn run(&self) -> Finding {
+    /// The timeout begins when the descriptors are free.
+    pub(super) async fn run(&self, descriptors: &Descriptors) -> Finding {
+        let count = if matches!(self.kind, Kind::Script(_)) { OF_SCRIPT } else { 1 };
+        descriptors.lend(count, || self.run_now()).await.unwrap_or_else(|| {
+            let output =
+                format!("{}: no result after {TURN:?}, while other checks wait", self.title);
+            (Health::Critical, output)
+        })
+    }
+
+    async fn run_now(&self) -> Finding {
         let run = async {
             match &self.kind {
                 Kind::Http { request, redirects_max } => {

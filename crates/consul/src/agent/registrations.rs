@@ -22,13 +22,24 @@ pub(crate) struct Registrations {
     configured: (BTreeSet<String>, BTreeSet<String>),
 }
 
+/// Checks a definition, and fills in its ID.
+fn completed(mut check: CheckDefinition, allows_scripts: bool) -> Result<CheckDefinition, Refusal> {
+    if check.name.is_empty() {
+        return Err(Refusal::bad("Missing check name"));
+    }
+    if check.check_id.is_empty() {
+        check.check_id.clone_from(&check.name);
+    }
+    check.check(allows_scripts).map(|()| check)
+}
+
 impl Registrations {
     /// Adds a service with its checks, and returns the IDs of these.
     pub(super) fn add_service(
         &mut self,
         mut service: ServiceDefinition,
         allows_scripts: bool,
-    ) -> Result<Vec<String>, Refusal> {
+    ) -> Result<BTreeSet<String>, Refusal> {
         service.check_for_agent()?;
         if service.id.eq_ignore_ascii_case(SERVER_SERVICE) {
             return Err(Refusal::bad(format!("The service ID {SERVER_SERVICE:?} is reserved")));
@@ -46,7 +57,7 @@ impl Registrations {
         self.configured.0.remove(&id);
         self.services.insert(id.clone(), Arc::new(service));
         self.check_size()?;
-        let add = |(number, mut check): (usize, CheckDefinition)| {
+        let complete = |(number, mut check): (usize, CheckDefinition)| {
             if check.check_id.is_empty() {
                 check.check_id = if count == 1 {
                     format!("service:{id}")
@@ -58,9 +69,11 @@ impl Registrations {
                 check.name = format!("Service '{name}' check");
             }
             check.service_id.clone_from(&id);
-            self.add_check(check, allows_scripts)
+            completed(check, allows_scripts)
         };
-        (1..).zip(checks).map(add).collect()
+        let checks = (1..).zip(checks).map(complete).collect::<Result<Vec<_>, _>>()?;
+        let ids = checks.iter().map(|check| check.check_id.clone()).collect();
+        self.insert_checks(checks).map(|()| ids)
     }
 
     pub(super) fn remove_service(&mut self, id: &str) {
@@ -71,38 +84,43 @@ impl Registrations {
     /// Adds a check, and returns its ID.
     pub(super) fn add_check(
         &mut self,
-        mut check: CheckDefinition,
+        check: CheckDefinition,
         allows_scripts: bool,
     ) -> Result<String, Refusal> {
-        if check.name.is_empty() {
-            return Err(Refusal::bad("Missing check name"));
-        }
-        if check.check_id.is_empty() {
-            check.check_id.clone_from(&check.name);
-        }
-        check.check(allows_scripts)?;
+        let check = completed(check, allows_scripts)?;
         let id = check.check_id.clone();
-        self.insert_check(check).map(|()| id)
+        self.insert_checks(vec![check]).map(|()| id)
     }
 
-    pub(super) fn insert_check(&mut self, check: CheckDefinition) -> Result<(), Refusal> {
-        let id = check.check_id.clone();
-        if id.eq_ignore_ascii_case(NODE_CHECK) {
-            return Err(Refusal::bad(format!("The check ID {NODE_CHECK:?} is reserved")));
+    /// Of several checks with the same ID, the last one counts.
+    pub(super) fn insert_checks(&mut self, checks: Vec<CheckDefinition>) -> Result<(), Refusal> {
+        let mut new = BTreeMap::new();
+        for check in checks {
+            let id = &check.check_id;
+            if id.eq_ignore_ascii_case(NODE_CHECK) {
+                return Err(Refusal::bad(format!("The check ID {NODE_CHECK:?} is reserved")));
+            }
+            Refusal::check_names(&[Operation::Check(
+                Verb::Set,
+                Check { id: id.clone(), ..Check::default() },
+            )])?;
+            if !check.service_id.is_empty() && !self.services.contains_key(&check.service_id) {
+                return Err(Refusal::failed(format!(
+                    "ServiceID {:?} does not exist",
+                    check.service_id
+                )));
+            }
+            new.insert(id.to_ascii_lowercase(), check);
         }
-        Refusal::check_names(&[Operation::Check(
-            Verb::Set,
-            Check { id: id.clone(), ..Check::default() },
-        )])?;
-        if !check.service_id.is_empty() && !self.services.contains_key(&check.service_id) {
-            return Err(Refusal::failed(format!(
-                "ServiceID {:?} does not exist",
-                check.service_id
-            )));
+        // One pass for all new checks, and no copy of an ID whose length rules it out.
+        let lengths = BTreeSet::from_iter(new.keys().map(String::len));
+        self.checks.retain(|id, _| {
+            !(lengths.contains(&id.len()) && new.contains_key(&id.to_ascii_lowercase()))
+        });
+        for check in new.into_values() {
+            self.configured.1.remove(&check.check_id);
+            self.checks.insert(check.check_id.clone(), Arc::new(check));
         }
-        self.checks.retain(|other, _| !other.eq_ignore_ascii_case(&id));
-        self.configured.1.remove(&id);
-        self.checks.insert(id, Arc::new(check));
         self.check_size()
     }
 
@@ -111,17 +129,30 @@ impl Registrations {
         self.services.get(&check.service_id).map(|service| service.name.as_str())
     }
 
-    /// The owners of the services and checks that `other` does not have in the same form.
-    pub(super) fn owners_beyond<'a>(
+    /// The services that `other` does not have in the same form.
+    pub(super) fn services_beyond<'a>(
         &'a self,
         other: &'a Self,
-    ) -> impl Iterator<Item = Option<&'a str>> {
-        let services =
-            self.services.iter().filter(|(id, service)| other.services.get(*id) != Some(service));
-        let checks = self.checks.iter().filter(|(id, check)| other.checks.get(*id) != Some(check));
-        services
-            .map(|(_, it)| Some(it.name.as_str()))
-            .chain(checks.map(|(_, it)| self.owner_of(it)))
+    ) -> impl Iterator<Item = &'a ServiceDefinition> {
+        self.services
+            .iter()
+            .filter(|(id, it)| other.services.get(*id) != Some(it))
+            .map(|(_, it)| &**it)
+    }
+
+    /// The checks that `other` does not have in the same form.
+    pub(super) fn checks_beyond<'a>(
+        &'a self,
+        other: &'a Self,
+    ) -> impl Iterator<Item = &'a CheckDefinition> {
+        self.checks.iter().filter(|(id, it)| other.checks.get(*id) != Some(it)).map(|(_, it)| &**it)
+    }
+
+    /// The number of checks for each ID of a service; the empty ID stands for the node.
+    pub(super) fn check_counts(&self) -> BTreeMap<&str, usize> {
+        let mut counts = BTreeMap::new();
+        self.checks.values().for_each(|check| *counts.entry(&*check.service_id).or_default() += 1);
+        counts
     }
 
     fn check_size(&self) -> Result<(), Refusal> {

@@ -1,78 +1,48 @@
 //! Copies the agent's node, services and checks to the catalog. Changes follow at once. Every minute
 //! the agent also compares with the catalog, and undoes what clients have changed there.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::net::IpAddr;
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
+use axum::http::StatusCode;
 use quorate_api::etcd::ClusterMember;
 use quorate_node::rate_limit::RateLimit;
-use quorate_registry::{Check, Command, Health, Node, Operation, Registry, Scope, Service, Verb};
-use tokio::time::{Instant, sleep, timeout_at};
+use quorate_registry::{Command, Health, Node, Operation, Registry, Scope, Service, Verb};
+use tokio::task::spawn_blocking;
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
+use super::plan::{Known, Plan, Space};
 use crate::EMULATED_VERSION;
 use crate::acl::tokens;
-use crate::catalog::{CatalogNode, NODE_CHECK, SERVER_SERVICE, ServiceDefinition};
+use crate::catalog::{CatalogNode, SERVER_SERVICE, ServiceDefinition};
 use crate::cluster::{member_of, node_check};
 use crate::consul::Consul;
-use crate::http::{BODY_BYTES_MAX, Refusal};
+use crate::http::Refusal;
 
 const COMPARISON_INTERVAL: Duration = Duration::from_secs(60);
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
-/// Operations in one transaction.
-const BATCH_MAX: usize = 64;
-
-/// The services and checks of this node, by their IDs in lower case.
-#[derive(Default)]
-struct Items {
-    services: BTreeMap<String, Service>,
-    checks: BTreeMap<String, Check>,
-}
-
-impl Items {
-    fn new(
-        services: impl IntoIterator<Item = Service>,
-        checks: impl IntoIterator<Item = Check>,
-    ) -> Self {
-        let mut items = Self {
-            services: services.into_iter().map(|it| (it.id.to_ascii_lowercase(), it)).collect(),
-            checks: checks.into_iter().map(|it| (it.id.to_ascii_lowercase(), it)).collect(),
-        };
-        // These belong to the node.
-        items.services.remove(SERVER_SERVICE);
-        items.checks.remove(&NODE_CHECK.to_ascii_lowercase());
-        items
-    }
-
-    /// The operations that turn these items into the wanted ones. A check follows its service.
-    fn changes_to(&self, wanted: &Self) -> Vec<Operation> {
-        let services = differences(&self.services, &wanted.services)
-            .map(|(verb, it)| Operation::Service(verb, it));
-        let checks =
-            differences(&self.checks, &wanted.checks).map(|(verb, it)| Operation::Check(verb, it));
-        let (removals, writes): (Vec<_>, Vec<_>) = services.chain(checks).partition(|it| {
-            matches!(it, Operation::Service(Verb::Delete, _) | Operation::Check(Verb::Delete, _))
-        });
-        // A check that has moved to another service must leave the old one before that is deleted.
-        [writes, removals].concat()
-    }
-}
-
-fn differences<'a, T: Clone + PartialEq>(
-    known: &'a BTreeMap<String, T>,
-    wanted: &'a BTreeMap<String, T>,
-) -> impl Iterator<Item = (Verb, T)> + 'a {
-    let changed = wanted.iter().filter(|(id, item)| known.get(*id) != Some(item));
-    let removed = known.iter().filter(|(id, _)| !wanted.contains_key(*id));
-    changed
-        .map(|(_, item)| (Verb::Set, item.clone()))
-        .chain(removed.map(|(_, item)| (Verb::Delete, item.clone())))
-}
+/// The pause before the agent tries again what the catalog has no room for.
+const POSTPONEMENT: Duration = Duration::from_secs(1);
 
 /// Never ends.
 pub(crate) async fn synchronize(consul: &Arc<Consul>) {
-    tokio::join!(follow_agent(consul), follow_leader(consul), follow_restores(consul));
+    tokio::join!(
+        follow_agent(consul),
+        follow_leader(consul),
+        follow_restores(consul),
+        expire_tokens(consul)
+    );
+}
+
+async fn expire_tokens(consul: &Consul) {
+    loop {
+        sleep(COMPARISON_INTERVAL).await;
+        if let Err(error) = tokens::remove_expired(consul).await {
+            tracing::debug!(%error, "cannot remove expired tokens");
+        }
+    }
 }
 
 /// A snapshot may be restored through any member, and replaces the registrations of all.
@@ -101,8 +71,14 @@ async fn follow_leader(consul: &Consul) {
 
 async fn follow_agent(consul: &Arc<Consul>) {
     let (mut wanted, warnings) = (consul.agent.wanted.subscribe(), RateLimit::default());
-    let mut progress =
-        Progress { known: None, comparison_at: Instant::now(), comparisons: 0, is_set_up: false };
+    let mut progress = Progress {
+        known: None,
+        comparison_at: Instant::now(),
+        comparisons: 0,
+        is_set_up: false,
+        postponed: None,
+        shortened: None,
+    };
     loop {
         let counts = *wanted.borrow_and_update();
         if counts.comparisons != progress.comparisons || Instant::now() >= progress.comparison_at {
@@ -110,81 +86,123 @@ async fn follow_agent(consul: &Arc<Consul>) {
         }
         let updated = progress.update(consul).await;
         consul.agent.attempted.send_replace(Some(counts.changes));
-        match updated {
-            Ok(()) => _ = timeout_at(progress.comparison_at, wanted.changed()).await,
-            Err(error) => {
-                if warnings.report().is_some() {
-                    tracing::warn!(%error, "cannot register this node's services in the catalog; retrying");
-                }
-                sleep(RETRY_PAUSE).await;
-            }
+        let postponed = progress.postponed.take();
+        if let Some(error) = updated.as_ref().err().or(postponed.as_ref())
+            && warnings.report().is_some()
+        {
+            tracing::warn!(%error, "cannot register this node's services in the catalog; retrying");
+        }
+        match (updated, postponed) {
+            (Ok(()), None) => _ = timeout_at(progress.comparison_at, wanted.changed()).await,
+            (Ok(()), Some(_)) => _ = timeout(POSTPONEMENT, wanted.changed()).await,
+            (Err(_), _) => sleep(RETRY_PAUSE).await,
         }
     }
 }
 
 struct Progress {
     /// What the catalog has; `None` if that must be read.
-    known: Option<Items>,
+    known: Option<Known>,
     comparison_at: Instant,
     comparisons: u64,
     /// Whether the writes that follow each start are done.
     is_set_up: bool,
+    /// Why the current round has left something out.
+    postponed: Option<Refusal>,
+    /// The last service that was reported to have too many tags.
+    shortened: Option<String>,
+}
+
+fn no_space() -> Refusal {
+    Refusal::failed("the database is full, so only results of checks and removals reach it")
 }
 
 impl Progress {
     async fn update(&mut self, consul: &Arc<Consul>) -> Result<(), Refusal> {
+        let space = if consul.is_full().await? { Space::Full } else { Space::Free };
         if !self.is_set_up {
-            tokens::set_up(consul).await?;
-            set_mirror(consul).await?;
-            self.is_set_up = true;
+            match tokens::set_up(consul).await.and(set_mirror(consul).await) {
+                Ok(()) => self.is_set_up = true,
+                Err(error) if space == Space::Full => self.postponed = Some(error),
+                Err(error) => return Err(error),
+            }
         }
-        let known = match self.known.take() {
-            Some(known) => known,
+        let (known, is_registered) = match self.known.take() {
+            Some(known) => (known, true),
             None => {
                 self.comparison_at = Instant::now() + COMPARISON_INTERVAL;
-                compare(consul).await?
+                compare(consul, space).await?
             }
         };
-        let (services, checks) = consul.agent.items(consul.node_name());
-        let wanted = Items::new(services, checks);
-        for batch in batches(known.changes_to(&wanted)) {
-            write(consul, batch).await?;
+        let (wanted, node) = (consul.agent.contents(), consul.node_name().to_owned());
+        let planned = spawn_blocking(move || (Plan::new(&known, &wanted, &node, space), known));
+        let (plan, mut known) = planned.await.map_err(Refusal::failed)?;
+        if plan.is_partial || !is_registered {
+            self.postponed = Some(no_space());
         }
-        self.known = Some(wanted);
+        if let Some(service) = plan.shortened.as_ref().filter(|_| plan.shortened != self.shortened)
+        {
+            tracing::warn!(
+                service,
+                "the catalog gets only the first tags of this service, because each of its checks \
+                 stores them: register it with fewer tags or checks"
+            );
+        }
+        self.shortened.clone_from(&plan.shortened);
+        self.send(consul, &mut known, plan).await?;
+        self.known = is_registered.then_some(known);
+        Ok(())
+    }
+
+    /// Runs a plan. An operation that is too large costs only itself, and the checks that need it.
+    async fn send(
+        &mut self,
+        consul: &Consul,
+        known: &mut Known,
+        plan: Plan,
+    ) -> Result<(), Refusal> {
+        let mut transactions = VecDeque::from_iter(plan.into_transactions());
+        while let Some(mut operations) = transactions.pop_front() {
+            let mut added = Vec::new();
+            operations.retain(|operation| match operation {
+                Operation::Service(_, service) => {
+                    added.push(service.id.clone());
+                    true
+                }
+                Operation::Check(Verb::Set, check) => {
+                    known.has_owner(&check.service_id) || added.contains(&check.service_id)
+                }
+                _ => true,
+            });
+            if operations.is_empty() {
+                continue;
+            }
+            match consul.write(operations.clone()).await {
+                Ok(Ok(results)) => known.note(&operations, results),
+                Ok(Err(_)) => return Err(removed()),
+                Err(error) if error.status != StatusCode::PAYLOAD_TOO_LARGE => return Err(error),
+                Err(error) if operations.len() == 1 => self.postponed = Some(error),
+                Err(_) => {
+                    transactions.push_front(operations.split_off(operations.len() / 2));
+                    transactions.push_front(operations);
+                }
+            }
+        }
         Ok(())
     }
 }
 
-/// Splits operations into transactions that fit into a request.
-fn batches(operations: Vec<Operation>) -> Vec<Vec<Operation>> {
-    let (mut batches, mut bytes) = (Vec::<Vec<Operation>>::new(), 0);
-    for operation in operations {
-        let size = Command::Transaction(vec![operation.clone()]).encode().len();
-        bytes += size;
-        match batches.last_mut() {
-            Some(batch) if batch.len() < BATCH_MAX && bytes <= BODY_BYTES_MAX => {
-                batch.push(operation);
-            }
-            _ => {
-                batches.push(vec![operation]);
-                bytes = size;
-            }
-        }
-    }
-    batches
+fn removed() -> Refusal {
+    Refusal::failed("a client has removed the node or a service")
 }
 
 async fn write(consul: &Consul, operations: Vec<Operation>) -> Result<(), Refusal> {
-    consul
-        .write(operations)
-        .await?
-        .map(drop)
-        .map_err(|_| Refusal::failed("a client has removed the node or a service"))
+    consul.write(operations).await?.map(drop).map_err(|_| removed())
 }
 
 async fn set_mirror(consul: &Consul) -> Result<(), Refusal> {
     let Some(prefix) = consul.mirror.clone() else { return Ok(()) };
-    // A full database would refuse the command, and so keep the results of checks out of the catalog.
+    // A full database would refuse the command.
     if consul.read(|it| it.mirror().unwrap_or_default().to_owned()).await? == prefix {
         return Ok(());
     }
@@ -198,8 +216,9 @@ async fn set_mirror(consul: &Consul) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// Registers the node if necessary, and returns its items in the catalog.
-async fn compare(consul: &Arc<Consul>) -> Result<Items, Refusal> {
+/// Registers the node if necessary, and returns its items in the catalog. Also returns whether the
+/// node itself is up to date, which needs space.
+async fn compare(consul: &Arc<Consul>, space: Space) -> Result<(Known, bool), Refusal> {
     let members = consul.backend.members().await?;
     let (node, server) = (own_node(consul), own_service(consul, &members));
     let name = node.name.clone();
@@ -222,6 +241,10 @@ async fn compare(consul: &Arc<Consul>) -> Result<Items, Refusal> {
     if !services.iter().any(|stored| stored.item == server) {
         missing.push(Operation::Service(Verb::Set, server));
     }
+    let is_registered = space == Space::Free || missing.is_empty();
+    if !is_registered {
+        missing.clear();
+    }
     // From here on, the leader keeps this check.
     if owner != Some(member) {
         missing.push(Operation::Check(Verb::Set, node_check(node.name, member, Health::Passing)));
@@ -232,17 +255,13 @@ async fn compare(consul: &Arc<Consul>) -> Result<Items, Refusal> {
     for check in &checks {
         consul.agent.running().get(&check.id).inspect(|running| running.resume(check));
     }
-    let known = Items::new(
-        services.iter().map(|it| it.item.clone()),
-        checks.iter().map(|it| it.item.clone()),
-    );
+    let known = Known::new(services, checks);
     adopt_tags(consul, &known).await;
-    tokens::remove_expired(consul).await?;
-    Ok(known)
+    Ok((known, is_registered))
 }
 
 /// With `EnableTagOverride`, the tags in the catalog win.
-async fn adopt_tags(consul: &Consul, known: &Items) {
+async fn adopt_tags(consul: &Consul, known: &Known) {
     let _only_writer = consul.agent.changing.lock().await;
     consul.agent.registrations.send_if_modified(|registrations| {
         let adopted = Vec::from_iter(known.services.values().filter(|stored| {

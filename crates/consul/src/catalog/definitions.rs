@@ -10,6 +10,7 @@ use serde_json::{Map, Value};
 use crate::agent::CheckDefinition;
 use crate::formats::{GoDuration, is_uuid, json};
 use crate::http::Refusal;
+use crate::limits::OUTPUT_BYTES_MAX;
 
 type Labels = BTreeMap<String, String>;
 
@@ -91,7 +92,7 @@ impl CatalogNode {
     }
 }
 
-#[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Eq, Serialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub(crate) struct TaggedAddress {
     address: String,
@@ -99,7 +100,7 @@ pub(crate) struct TaggedAddress {
 }
 
 /// The weights of an instance in DNS.
-#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Serialize)]
+#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq, Serialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub(crate) struct Weights {
     pub(crate) passing: u16,
@@ -113,7 +114,7 @@ impl Default for Weights {
 }
 
 /// A service, for the agent or the catalog.
-#[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Eq, Serialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub(crate) struct ServiceDefinition {
     pub(crate) id: String,
@@ -165,12 +166,19 @@ fn field<'a>(fields: &'a Map<String, Value>, name: &str) -> &'a Value {
         .map_or(&Value::Null, |(_, value)| value)
 }
 
+/// The services that a proxy names as its destination. Clients differ in which spelling they read.
+fn destinations<'a>(kind: &str, proxy: &'a Map<String, Value>) -> impl Iterator<Item = &'a str> {
+    let is_proxy = kind == "connect-proxy";
+    proxy
+        .iter()
+        .filter(move |(name, _)| is_proxy && json::is_same_name(name, "DestinationServiceName"))
+        .filter_map(|(_, value)| value.as_str())
+}
+
 impl ServiceDetails {
-    /// The service for which this one is a proxy.
-    pub(crate) fn destination(&self) -> Option<&str> {
-        field(&self.proxy, "DestinationServiceName")
-            .as_str()
-            .filter(|_| self.kind == "connect-proxy")
+    /// The services for which this one is a proxy.
+    pub(crate) fn destinations(&self) -> impl Iterator<Item = &str> {
+        destinations(&self.kind, &self.proxy)
     }
 
     pub(crate) fn is_native_proxy(&self) -> bool {
@@ -179,6 +187,11 @@ impl ServiceDetails {
 }
 
 impl ServiceDefinition {
+    /// The services for which this one is a proxy.
+    pub(crate) fn destinations(&self) -> impl Iterator<Item = &str> {
+        destinations(&self.kind, &self.proxy)
+    }
+
     /// Checks the service, and fills in its ID.
     pub(crate) fn check_for_catalog(&mut self) -> Result<(), Refusal> {
         if self.service.is_empty() {
@@ -338,7 +351,7 @@ impl CatalogCheck {
             name,
             status,
             notes,
-            output,
+            mut output,
             service_id,
             r#type: kind,
             definition,
@@ -351,6 +364,8 @@ impl CatalogCheck {
         if id.is_empty() {
             return Err(Refusal::failed("Must provide check ID or name"));
         }
+        output.truncate(output.floor_char_boundary(OUTPUT_BYTES_MAX));
+        output.shrink_to_fit();
         let details = json::encode(&CheckDetails { name, notes, kind, definition, member: None });
         Ok(Check { node, id, health, output, service_id, details, ..Check::default() })
     }

@@ -10,7 +10,7 @@ pub(crate) use definitions::{
     CatalogCheck, CatalogNode, CheckDetails, ServiceDefinition, ServiceDetails, check_meta,
     health_name, parse_health,
 };
-pub(crate) use writes::authorize;
+pub(crate) use writes::authorize_step;
 
 /// The check that says whether a member is alive. Consul names it after its gossip library.
 pub(crate) const NODE_CHECK: &str = "serfHealth";

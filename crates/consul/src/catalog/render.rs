@@ -1,7 +1,7 @@
 //! Nodes, services and checks in answers. Clients see the difference between `null` and an empty
 //! list or map, so each field follows Consul.
 
-use quorate_registry::{Check, Indexed, Instance, Node, Service};
+use quorate_registry::{Check, Indexed, Node, Placement, Service};
 use serde::Serialize;
 use serde_json::{Value, json};
 
@@ -78,8 +78,8 @@ pub(crate) fn service(service: &Indexed<Service>) -> Value {
 }
 
 /// A node and one of its services in one object.
-pub(crate) fn service_on_node(instance: &Instance, datacenter: &str) -> Value {
-    let Instance { node: host, service, .. } = instance;
+pub(crate) fn service_on_node(instance: &Placement, datacenter: &str) -> Value {
+    let Placement { node: host, service, .. } = instance;
     let (mut host, details) = (node(host, datacenter), stored::<ServiceDetails>(&service.details));
     let value = json!({
         "ID": host["ID"].take(),
@@ -117,7 +117,7 @@ pub(crate) fn check(check: &Indexed<Check>) -> Value {
         "Output": check.output,
         "ServiceID": check.service_id,
         "ServiceName": check.service_name,
-        "ServiceTags": check.service_tags,
+        "ServiceTags": check.tags(),
         "Type": details.kind,
         "Definition": details.definition,
         "CreateIndex": check.create_index,
@@ -125,20 +125,8 @@ pub(crate) fn check(check: &Indexed<Check>) -> Value {
     })
 }
 
-/// An instance with its node and checks.
-pub(crate) fn instance(instance: &Instance, datacenter: &str) -> Value {
-    json!({
-        "Node": node(&instance.node, datacenter),
-        "Service": service(&instance.service),
-        "Checks": Value::from_iter(instance.checks.iter().map(|it| check(it))),
-    })
-}
-
-/// An instance whose rendering shows the fields that a filter may name.
-pub(super) fn sample() -> Instance {
-    Instance {
-        node: Default::default(),
-        service: Default::default(),
-        checks: vec![Default::default()],
-    }
+/// An instance with its node. `checks` stands for the list of its checks.
+pub(super) fn instance(instance: &Placement, datacenter: &str, checks: Value) -> Value {
+    let (node, service) = (node(&instance.node, datacenter), service(&instance.service));
+    Value::from_iter([("Node", node), ("Service", service), ("Checks", checks)])
 }

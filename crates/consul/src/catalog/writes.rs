@@ -1,13 +1,15 @@
 //! The writes of `/v1/catalog`, for nodes without an agent.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_registry::{Check, Failure, Node, Operation, Registry, Service, Verb};
+use quorate_registry::{Check, Node, Operation, Registry, Service, Verb};
 use serde::Deserialize;
 
-use super::definitions::{CatalogCheck, CatalogNode, ServiceDefinition};
+use super::definitions::{CatalogCheck, CatalogNode, ServiceDefinition, ServiceDetails};
 use crate::acl::{Level, Resource};
+use crate::formats::json;
 use crate::http::{Answer, Call, Refusal};
+use crate::limits::{self, CHECKS_MAX};
 
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
@@ -52,6 +54,7 @@ pub(crate) async fn register(call: &Call) -> Answer {
         checks,
     } = call.decode().await?;
     check_datacenter(call, &datacenter)?;
+    limits::check_count("checks", checks.len() + usize::from(check.is_some()), CHECKS_MAX)?;
     let node =
         CatalogNode { id, node: name.clone(), address, tagged_addresses, meta, modify_index: 0 };
     node.check()?;
@@ -60,6 +63,8 @@ pub(crate) async fn register(call: &Call) -> Answer {
     }
     let verb = if skip_node_update { Verb::Ensure } else { Verb::Set };
     let mut operations = vec![Operation::Node(verb, node.into_node())];
+    // Before each check gets a copy of the name.
+    Refusal::check_names(&operations)?;
     if let Some(mut service) = service {
         service.check_for_catalog()?;
         operations.push(Operation::Service(Verb::Set, service.to_service(&name)));
@@ -75,9 +80,20 @@ pub(crate) async fn register(call: &Call) -> Answer {
         check.fill_in_type();
         operations.push(Operation::Check(Verb::Set, check.into_check()?));
     }
-    authorize(call, &operations).await?;
-    call.consul.write(operations).await?.map_err(|failures| {
-        assert_eq!(failures[0].1, Failure::MissingService, "the first operation writes the node");
+    operations.iter().try_for_each(|operation| limits::check_item(&call.consul, operation))?;
+    if authorize(call, &operations).await? == Verdict::NoChange {
+        return Ok(call.json(&true));
+    }
+    limits::admit(&call.consul, &operations).await?;
+    if call.consul.is_full().await? {
+        // A full database refuses these, and with them the results of checks.
+        let without_unchanged = move |registry: &Registry| {
+            operations.retain(|operation| !is_unchanged(registry, operation));
+            operations
+        };
+        operations = call.consul.read(without_unchanged).await?;
+    }
+    call.consul.write(operations).await?.map_err(|_| {
         Refusal::failed(format!(
             "failed inserting check: Missing service registration on node {name:?}"
         ))
@@ -98,53 +114,101 @@ pub(crate) async fn deregister(call: &Call) -> Answer {
     } else {
         Operation::Node(Verb::Delete, Node { name: node, ..Node::default() })
     }];
-    authorize(call, &operations).await?;
+    if authorize(call, &operations).await? == Verdict::NoChange {
+        return Ok(call.json(&true));
+    }
     Ok(call.json(&call.consul.write(operations).await?.is_ok()))
 }
 
+#[derive(Debug, PartialEq, Eq)]
+enum Verdict {
+    Allowed,
+    /// The operations change nothing now, so no right was checked. They must not be proposed: the
+    /// catalog may change before they are applied.
+    NoChange,
+}
+
 /// Checks that the client may write the items of these operations, and the items that they replace.
-pub(crate) async fn authorize(call: &Call, operations: &[Operation]) -> Result<(), Refusal> {
-    let changes_catalog = |it: &&Operation| {
-        !it.is_read()
-            && matches!(it, Operation::Node(..) | Operation::Service(..) | Operation::Check(..))
-    };
-    let operations = Vec::from_iter(operations.iter().filter(changes_catalog).cloned());
-    if !call.rights.is_enforced() || operations.is_empty() {
-        return Ok(());
+/// The operations are those of one registration, or a single one.
+async fn authorize(call: &Call, operations: &[Operation]) -> Result<Verdict, Refusal> {
+    if !call.rights.is_enforced() {
+        return Ok(Verdict::Allowed);
     }
+    let new_service = operations.iter().find_map(|operation| match operation {
+        Operation::Service(verb, service) if !is_delete(*verb) => Some(service.clone()),
+        _ => None,
+    });
+    if let Some(service) = &new_service {
+        let details: ServiceDetails = json::stored(&service.details);
+        for name in details.destinations().chain([service.name.as_str()]) {
+            call.rights.require(Resource::Service, name, Level::Write)?;
+        }
+    }
+    let operations = operations.to_vec();
     let all = move |registry: &Registry| {
-        Vec::from_iter(operations.iter().flat_map(|it| owners(registry, it, &operations)))
+        let mut all = BTreeSet::new();
+        all.extend(operations.iter().flat_map(|it| owners(registry, it, new_service.as_ref())));
+        all
     };
     let owners = call.consul.read(all).await?;
     owners
         .iter()
-        .try_for_each(|(resource, name)| call.rights.require(*resource, name, Level::Write))
+        .try_for_each(|(resource, name)| call.rights.require(*resource, name, Level::Write))?;
+    Ok(if owners.is_empty() { Verdict::NoChange } else { Verdict::Allowed })
 }
 
-/// The nodes and services that an operation changes.
+/// Checks the rights for an operation of a transaction, if it writes to the catalog.
+pub(crate) async fn authorize_step(call: &Call, operation: &Operation) -> Result<(), Refusal> {
+    let node = match operation {
+        _ if operation.is_read() => return Ok(()),
+        Operation::Node(_, node) => &node.name,
+        Operation::Service(_, service) => &service.node,
+        Operation::Check(_, check) => &check.node,
+        _ => return Ok(()),
+    };
+    match authorize(call, std::slice::from_ref(operation)).await? {
+        Verdict::Allowed => Ok(()),
+        // It is proposed with the other operations, and may then find an item of any service.
+        Verdict::NoChange => call.rights.require(Resource::Node, node, Level::Write),
+    }
+}
+
+fn is_delete(verb: Verb) -> bool {
+    matches!(verb, Verb::Delete | Verb::DeleteAt(_))
+}
+
+/// Whether an operation writes a node or service that the catalog has already.
+fn is_unchanged(registry: &Registry, operation: &Operation) -> bool {
+    match operation {
+        Operation::Node(Verb::Ensure, node) => registry.node(&node.name).is_some(),
+        Operation::Node(Verb::Set, node) => {
+            registry.node(&node.name).is_some_and(|it| it.item == *node)
+        }
+        Operation::Service(Verb::Set, service) => {
+            registry.service(&service.node, &service.id).is_some_and(|it| it.item == *service)
+        }
+        _ => false,
+    }
+}
+
+/// The nodes and services that an operation changes. `new_service` is written before it.
 fn owners(
     registry: &Registry,
     operation: &Operation,
-    all: &[Operation],
-) -> Vec<(Resource, String)> {
+    new_service: Option<&Service>,
+) -> impl Iterator<Item = (Resource, String)> {
     let of_node = |name: &str| (Resource::Node, name.to_owned());
     let of_service = |service: &Service| (Resource::Service, service.name.clone());
     let of_check = |check: &Check| {
-        let new = all.iter().find_map(|it| match it {
-            Operation::Service(_, service) if service.id == check.service_id => Some(service),
-            _ => None,
-        });
+        let new = new_service.filter(|service| service.id == check.service_id);
         let service = new.or_else(|| Some(&registry.service(&check.node, &check.service_id)?.item));
         service.map_or_else(|| of_node(&check.node), of_service)
     };
-    let is_delete = |verb| matches!(verb, Verb::Delete | Verb::DeleteAt(_));
     let (new, old) = match operation {
-        Operation::Node(verb, node) => {
-            let is_kept = registry.node(&node.name).is_some_and(|it| {
-                *verb == Verb::Ensure || (*verb == Verb::Set && it.item == *node)
-            });
+        Operation::Node(..) if is_unchanged(registry, operation) => (None, None),
+        Operation::Node(_, node) => {
             let renamed = registry.node_with_id(&node.id).map(|it| of_node(&it.name));
-            if is_kept { (None, None) } else { (Some(of_node(&node.name)), renamed) }
+            (Some(of_node(&node.name)), renamed)
         }
         Operation::Service(verb, service) => {
             let old = registry.service(&service.node, &service.id).map(|it| of_service(it));
@@ -156,5 +220,5 @@ fn owners(
         }
         _ => (None, None),
     };
-    new.into_iter().chain(old).collect()
+    new.into_iter().chain(old)
 }

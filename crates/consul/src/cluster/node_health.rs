@@ -1,11 +1,14 @@
 //! The leader's duties: it ends sessions, and keeps the check of each member's node in step with what
 //! Raft knows of the member.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_api::etcd::{Backend, BackendError};
 use quorate_raft::{NodeId, Role};
-use quorate_registry::{Check, Command, Health, Node, Operation, Registry, Scope, Stored, Verb};
+use quorate_registry::{
+    Check, Command, Health, Node, Operation, Placement, Registry, Scope, Stored, Verb,
+};
 use tokio::time::sleep;
 
 use crate::catalog::{CheckDetails, NODE_CHECK, SERVER_SERVICE};
@@ -42,13 +45,13 @@ pub(crate) fn member_of(check: &Check) -> Option<NodeId> {
 
 /// The members that serve Consul's API, each with its node and check.
 pub(super) fn agents(registry: &Registry) -> Vec<(NodeId, Stored<Node>, Stored<Check>)> {
-    let servers = registry.instances(Some(SERVER_SERVICE)).into_iter().filter_map(|instance| {
-        instance
-            .checks
-            .iter()
-            .find_map(|check| Some((member_of(check)?, instance.node.clone(), check.clone())))
-    });
-    servers.collect()
+    let mut servers = registry.placements(Some(SERVER_SERVICE));
+    servers.dedup_by(|a, b| Arc::ptr_eq(&a.node, &b.node));
+    let agent = |server: Placement| {
+        let check = registry.check(&server.node.name, NODE_CHECK)?;
+        Some((member_of(check)?, server.node, check.clone()))
+    };
+    servers.into_iter().filter_map(agent).collect()
 }
 
 /// Does the leader's duties whenever this member leads. A node is critical once its member has not

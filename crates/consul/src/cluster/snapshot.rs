@@ -8,18 +8,20 @@ use axum::http::StatusCode;
 use flate2::Compression;
 use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
-use quorate_registry::{Registry, Snapshot};
+use quorate_registry::{Command, Registry, Snapshot};
 use serde_json::{Value, json};
 use tokio::sync::SemaphorePermit;
 use tokio::task::spawn_blocking;
 
-use crate::acl::{Level, Resource, tokens};
+use crate::acl::{self, Level, Resource, tokens};
 use crate::agent::wait_for_catalog;
 use crate::formats::{hex, now, random_uuid, sha256};
 use crate::http::{Answer, Call, Refusal, Reply, with_leader_headers};
 
 /// Bytes of an archive, compressed or not.
 const BYTES_MAX: usize = 1 << 30;
+/// Bytes of each other file in it.
+const SMALL_FILE_BYTES_MAX: u64 = 64 << 10;
 const META: &str = "meta.json";
 const STATE: &str = "state.bin";
 const SUMS: &str = "SHA256SUMS";
@@ -62,10 +64,19 @@ pub(crate) async fn save(call: &Call) -> Answer {
 pub(crate) async fn restore(call: &Call) -> Answer {
     let _permit = admit(call)?;
     let archive = call.body(BYTES_MAX).await?;
-    let snapshot = spawn_blocking(move || unpack(&archive)).await.map_err(Refusal::failed)?;
-    let snapshot = snapshot
+    let split = move || {
+        let snapshot = unpack(&archive)?;
+        drop(archive);
+        io::Result::Ok(snapshot.into_commands(&random_uuid()))
+    };
+    let commands = spawn_blocking(split).await.map_err(Refusal::failed)?;
+    let commands = commands
         .map_err(|error| Refusal::failed(format!("failed to read snapshot file: {error}")))?;
-    for command in snapshot.into_commands(&random_uuid()) {
+    for command in commands {
+        if matches!(command, Command::Restore { .. }) {
+            // The parts can take minutes.
+            acl::rights_of(call).await?.require(Resource::Acl, "", Level::Write)?;
+        }
         let outcome = call.consul.backend.write(command).await?;
         outcome.map_err(|_| {
             Refusal::failed("The restore was interrupted, and has changed nothing: try again")
@@ -103,12 +114,19 @@ pub(crate) fn pack(mut meta: Value, snapshot: &Snapshot) -> io::Result<Vec<u8>> 
 
 pub(crate) fn unpack(archive: &[u8]) -> io::Result<Snapshot> {
     let mut files = BTreeMap::new();
-    for entry in tar::Archive::new(GzDecoder::new(archive).take(BYTES_MAX as u64)).entries()? {
+    // Raw, because the library would read a long name of any size into memory.
+    for entry in
+        tar::Archive::new(GzDecoder::new(archive).take(BYTES_MAX as u64)).entries()?.raw(true)
+    {
         let mut entry = entry?;
         let name =
             [META, STATE, SUMS].into_iter().find(|name| name.as_bytes() == &*entry.path_bytes());
-        let name = name.filter(|_| entry.header().entry_type().is_file());
+        let name =
+            name.filter(|name| entry.header().entry_type().is_file() && !files.contains_key(name));
         let name = name.ok_or_else(|| io::Error::other("it contains an unexpected file"))?;
+        if name != STATE && entry.size() > SMALL_FILE_BYTES_MAX {
+            return Err(io::Error::other(format!("{name} exceeds {SMALL_FILE_BYTES_MAX} bytes")));
+        }
         entry.read_to_end(files.entry(name).or_insert_with(Vec::new))?;
     }
     let file = |name| files.get(name).ok_or_else(|| io::Error::other(format!("{name} is missing")));

@@ -18,14 +18,17 @@ use tokio::time::{sleep, timeout};
 pub(crate) use message::{Query, Transport};
 
 use crate::consul::Consul;
+use crate::work::{Steps, Work};
 
 /// Queries over UDP that are answered at once. Further ones wait in the socket's buffer.
 const QUERIES_MAX: usize = 1024;
 /// Longer queries are cut off, and so refused.
 const QUERY_BYTES_MAX: usize = 4096;
-/// Connections of one port. Further ones wait to be accepted. They must fit into the open files that
+/// Connections of all ports. Further ones wait. They must fit into the open files that
 /// a member keeps free of clients.
-const CONNECTIONS_MAX: usize = 32;
+pub(crate) const CONNECTIONS_MAX: usize = 32;
+/// An answer with more records is encoded on another thread.
+const BRIEF_RECORDS_MAX: usize = 256;
 /// How long a connection may take for one query and its answer.
 const IDLE_MAX: Duration = Duration::from_secs(10);
 /// Pause after a failed accept, which usually means that no descriptor is free.
@@ -65,7 +68,7 @@ impl DnsPort {
     }
 }
 
-async fn answer(consul: &Consul, bytes: &[u8], transport: Transport) -> Option<Vec<u8>> {
+async fn answer(consul: &Arc<Consul>, bytes: &[u8], transport: Transport) -> Option<Vec<u8>> {
     let query = Query::parse(bytes, transport)?;
     let found = match query.question() {
         Ok((labels, kind)) => {
@@ -73,7 +76,14 @@ async fn answer(consul: &Consul, bytes: &[u8], transport: Transport) -> Option<V
         }
         Err(code) => records::Found::error(code),
     };
-    query.answer(&found, &consul.settings)
+    if found.items.len() <= BRIEF_RECORDS_MAX {
+        return query.answer(&found, &consul.settings);
+    }
+    let (bytes, own) = (bytes.to_vec(), Arc::clone(consul));
+    let encode = move |_: &Work| {
+        Ok(Query::parse(&bytes, transport).and_then(|query| query.answer(&found, &own.settings)))
+    };
+    consul.workers.run(Steps::Long, encode).await.ok()?
 }
 
 /// Waits until there is room for another task.
@@ -104,20 +114,22 @@ async fn serve_udp(socket: Arc<UdpSocket>, consul: &Arc<Consul>) {
 async fn serve_tcp(listener: TcpListener, consul: &Arc<Consul>) {
     let mut tasks = JoinSet::new();
     loop {
-        make_room(&mut tasks, CONNECTIONS_MAX).await;
+        while tasks.try_join_next().is_some() {}
         let Ok((mut stream, _)) = listener.accept().await else {
             sleep(ACCEPT_PAUSE).await;
             continue;
         };
+        let Ok(permit) = Arc::clone(&consul.dns_connections).acquire_owned().await else { return };
         let consul = Arc::clone(consul);
         tasks.spawn(async move {
+            let _permit = permit;
             while let Ok(Some(())) = timeout(IDLE_MAX, exchange(&mut stream, &consul)).await {}
         });
     }
 }
 
 /// Answers one query. Messages over TCP begin with their length (RFC 1035, section 4.2.2).
-async fn exchange(stream: &mut TcpStream, consul: &Consul) -> Option<()> {
+async fn exchange(stream: &mut TcpStream, consul: &Arc<Consul>) -> Option<()> {
     let mut query = vec![0; stream.read_u16().await.ok()?.into()];
     stream.read_exact(&mut query).await.ok()?;
     let bytes = answer(consul, &query, Transport::Tcp).await?;

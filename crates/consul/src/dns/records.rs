@@ -2,10 +2,11 @@
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
+use std::sync::Arc;
 
 use domain::base::iana::{OptRcode, Rtype};
 use quorate_node::random_u64;
-use quorate_registry::{Health, Instance, Node, Registry};
+use quorate_registry::{Health, Node, Placement, Registry};
 
 use super::names::Subject;
 use crate::acl::{self, Resource, Rights};
@@ -14,9 +15,14 @@ use crate::consul::Consul;
 use crate::formats::{hex, json};
 use crate::http::Refusal;
 use crate::settings::Settings;
+use crate::work::{Steps, Work};
 
 /// The members in an answer about the zone.
 const NAME_SERVERS_MAX: usize = 3;
+/// No message has room for more records.
+const RECORDS_MAX: usize = u16::MAX as usize / 12;
+/// DNS cannot express a longer host name.
+const HOST_BYTES_MAX: usize = 254;
 
 /// Names are text with dots.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -56,7 +62,7 @@ impl From<Data> for Item {
     }
 }
 
-pub(super) async fn look_up(consul: &Consul, subject: &Subject, kind: Rtype) -> Found {
+pub(super) async fn look_up(consul: &Arc<Consul>, subject: &Subject, kind: Rtype) -> Found {
     if *subject == Subject::Foreign {
         return Found::error(OptRcode::REFUSED);
     }
@@ -88,21 +94,24 @@ pub(super) async fn look_up(consul: &Consul, subject: &Subject, kind: Rtype) -> 
 
 /// `None` if the name does not exist.
 async fn items(
-    consul: &Consul,
+    consul: &Arc<Consul>,
     subject: &Subject,
     kind: Rtype,
 ) -> Result<Option<Vec<Item>>, Refusal> {
-    let (settings, is_stale) = (&consul.settings, consul.settings.dns_config.allow_stale);
-    let rights = acl::resolve(consul, "", None, is_stale).await?;
-    let healthy = async |name: &str, tag: Option<&str>| {
+    let is_stale = consul.settings.dns_config.allow_stale;
+    let (rights, own) = (acl::resolve(consul, "", None, is_stale).await?, Arc::clone(consul));
+    let instances_of = |name: &str| {
         let name = name.to_owned();
-        let instances = consul.backend.read(is_stale, move |it| it.instances(Some(&name))).await?;
-        Ok::<_, Refusal>(usable(instances, tag, settings, &rights))
+        consul.backend.read(is_stale, move |it| it.placements(Some(&name)))
     };
     Ok(match subject {
         Subject::Service { name, tag } => {
-            let instances = healthy(name, tag.as_deref()).await?;
-            (!instances.is_empty()).then(|| of_service(&instances, kind, settings))
+            let (all, tag) = (instances_of(name).await?, tag.clone());
+            let job = move |work: &Work| {
+                let usable = usable(work.over(&all), tag.as_deref(), &own.settings, &rights);
+                Ok((!usable.is_empty()).then(|| of_service(work.over(usable), kind, &own.settings)))
+            };
+            consul.workers.run(Steps::Short, job).await?
         }
         Subject::Node(name) => {
             let name = name.clone();
@@ -113,56 +122,66 @@ async fn items(
         Subject::Address(ip) => Some(Vec::from_iter(host(&ip.to_string(), kind).map(Item::from))),
         Subject::Zone if kind == Rtype::SOA => Some(vec![Data::Authority.into()]),
         Subject::Zone if kind == Rtype::NS => {
-            let servers = healthy(SERVER_SERVICE, None).await?;
-            Some(
-                servers
-                    .iter()
-                    .take(NAME_SERVERS_MAX)
-                    .map(|it| name_server(&it.node, settings))
-                    .collect(),
-            )
+            let all = instances_of(SERVER_SERVICE).await?;
+            let job = move |work: &Work| {
+                let servers = usable(work.over(&all), None, &own.settings, &rights);
+                let listed = servers.iter().take(NAME_SERVERS_MAX);
+                Ok(Some(listed.map(|it| name_server(&it.node, &own.settings)).collect()))
+            };
+            consul.workers.run(Steps::Short, job).await?
         }
         Subject::Zone | Subject::Branch => Some(Vec::new()),
-        Subject::Reverse(ip) => {
-            let all = |it: &Registry| (it.nodes(), it.services(None));
-            let (nodes, services) = consul.backend.read(is_stale, all).await?;
-            let has_ip = |address: &str| address.parse() == Ok(*ip);
-            let node = nodes
-                .iter()
-                .find(|it| has_ip(&it.address) && rights.reads(Resource::Node, &it.name));
-            let service =
-                || services.iter().find(|it| has_ip(&it.address) && rights.reads_service(it));
-            let name = node
-                .map(|it| name_of(&it.name, "node", settings))
-                .or_else(|| Some(name_of(&service()?.name, "service", settings)));
-            name.map(|name| {
-                Vec::from_iter(
-                    [Rtype::PTR, Rtype::ANY].contains(&kind).then(|| Data::Pointer(name).into()),
-                )
-            })
-        }
+        Subject::Reverse(ip) => name_with(consul, *ip, rights).await?.map(|name| {
+            let is_wanted = [Rtype::PTR, Rtype::ANY].contains(&kind);
+            Vec::from_iter(is_wanted.then(|| Data::Pointer(name).into()))
+        }),
         Subject::Unknown | Subject::Foreign => None,
     })
 }
 
+/// The name of a node with this address, or else of a service.
+async fn name_with(
+    consul: &Arc<Consul>,
+    ip: IpAddr,
+    rights: Rights,
+) -> Result<Option<String>, Refusal> {
+    let all = |it: &Registry| (it.nodes(), it.services(None));
+    let (nodes, services) =
+        consul.backend.read(consul.settings.dns_config.allow_stale, all).await?;
+    let own = Arc::clone(consul);
+    let job = move |work: &Work| {
+        let has_ip = |address: &str| address.parse() == Ok(ip);
+        let reads_node = |name: &str| rights.reads(Resource::Node, name);
+        if let Some(node) = work.over(&nodes).find(|it| has_ip(&it.address) && reads_node(&it.name))
+        {
+            return Ok(Some(name_of(&node.name, "node", &own.settings)));
+        }
+        let service = work
+            .over(&services)
+            .find(|it| has_ip(&it.address) && rights.reads_service(it) && reads_node(&it.node));
+        Ok(service.map(|it| name_of(&it.name, "service", &own.settings)))
+    };
+    consul.workers.run(Steps::Short, job).await
+}
+
 /// The instances that clients should use, in random order.
-fn usable(
-    mut instances: Vec<Instance>,
+fn usable<'a>(
+    instances: impl Iterator<Item = &'a Placement>,
     tag: Option<&str>,
     settings: &Settings,
     rights: &Rights,
-) -> Vec<Instance> {
+) -> Vec<&'a Placement> {
     let worst = if settings.dns_config.only_passing { Health::Passing } else { Health::Warning };
-    instances.retain(|it| {
+    let mut usable = Vec::from_iter(instances.filter(|it| {
         it.health() <= worst
             && tag.is_none_or(|tag| {
                 it.service.tags.iter().any(|given| given.eq_ignore_ascii_case(tag))
             })
             && rights.reads(Resource::Node, &it.node.name)
             && rights.reads_service(&it.service)
-    });
-    instances.sort_by_cached_key(|_| random_u64());
-    instances
+    }));
+    usable.sort_by_cached_key(|_| random_u64());
+    usable
 }
 
 fn name_of(name: &str, kind: &str, settings: &Settings) -> String {
@@ -203,13 +222,20 @@ fn name_server(node: &Node, settings: &Settings) -> Item {
     Item { data: Data::NameServer(name), additional: address.into_iter().collect() }
 }
 
-fn of_service(instances: &[Instance], kind: Rtype, settings: &Settings) -> Vec<Item> {
-    let mut items = Vec::from_iter(instances.iter().filter_map(|instance| match kind {
+fn of_service<'a>(
+    instances: impl Iterator<Item = &'a Placement>,
+    kind: Rtype,
+    settings: &Settings,
+) -> Vec<Item> {
+    let expressible = instances.filter(|it| it.address().len() <= HOST_BYTES_MAX);
+    let items = expressible.filter_map(|instance| match kind {
         Rtype::SRV => Some(location(instance, settings)),
         _ => host(instance.address(), kind).map(Item::from),
-    }));
+    });
     let mut seen = BTreeSet::new();
-    items.retain(|item| seen.insert(item.data.clone()));
+    // One more than fits, so that the answer is marked as truncated.
+    let mut items =
+        Vec::from_iter(items.filter(|it| seen.insert(it.data.clone())).take(RECORDS_MAX + 1));
     // A name with an alias has no other records (RFC 1034, section 3.6.2).
     let is_alias = |item: &Item| matches!(item.data, Data::Alias(_));
     if items.iter().all(is_alias) {
@@ -221,12 +247,14 @@ fn of_service(instances: &[Instance], kind: Rtype, settings: &Settings) -> Vec<I
 }
 
 /// The SRV record of an instance, and the address of its target.
-fn location(instance: &Instance, settings: &Settings) -> Item {
-    let Instance { node, service, .. } = instance;
+fn location(instance: &Placement, settings: &Settings) -> Item {
+    let Placement { node, service, .. } = instance;
     let ip = instance.address().parse::<IpAddr>().ok();
     let target = match ip {
         None => instance.address().to_owned(),
-        Some(_) if instance.address() == node.address => name_of(&node.name, "node", settings),
+        Some(_) if instance.address() == node.address && node.name.len() <= HOST_BYTES_MAX => {
+            name_of(&node.name, "node", settings)
+        }
         Some(IpAddr::V4(ip)) => name_of(&hex(&ip.octets()), "addr", settings),
         Some(IpAddr::V6(ip)) => name_of(&hex(&ip.octets()), "addr", settings),
     };

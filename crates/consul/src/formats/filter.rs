@@ -1,14 +1,15 @@
 //! The expressions of `?filter`, such as `"v1" in Service.Tags and not Node.Meta.zone == a`.
 
-use regex_lite::{Regex, RegexBuilder};
+use regex_lite::Regex;
 use serde_json::Value;
 use thiserror::Error;
 
 use super::hcl::quoted;
+use super::pattern::{PatternError, Patterns};
+use crate::work::Work;
 
 const BYTES_MAX: usize = 4096;
 const DEPTH_MAX: usize = 32;
-const PATTERN_BYTES_MAX: usize = 64 << 10;
 /// Fields that answers omit while they are empty.
 const OPTIONAL: [&str; 6] =
     ["Kind", "TaggedAddresses", "ServiceTaggedAddresses", "Proxy", "ServiceProxy", "Connect"];
@@ -21,7 +22,7 @@ pub(crate) enum FilterError {
     #[error("Selector {0:?} is not valid")]
     Selector(String),
     #[error("invalid regular expression: {0}")]
-    Pattern(#[from] regex_lite::Error),
+    Pattern(#[from] PatternError),
 }
 
 /// A parsed expression.
@@ -51,7 +52,7 @@ impl Filter {
         if text.len() > BYTES_MAX {
             return Err(FilterError::Expected("at most 4096 bytes"));
         }
-        let mut parser = Parser { rest: text, sample };
+        let mut parser = Parser { rest: text, sample, patterns: Patterns::default() };
         let filter = parser.any(0)?;
         if parser.rest.trim().is_empty() {
             Ok(filter)
@@ -60,19 +61,24 @@ impl Filter {
         }
     }
 
-    pub(crate) fn accepts(&self, value: &Value) -> bool {
+    pub(crate) fn accepts(&self, work: &Work, value: &Value) -> bool {
+        self.accepts_by(&|path, test| work.goes_on() && test.holds_at(path, value))
+    }
+
+    /// For a value that is too large to build: `holds` applies a test to the field at a path.
+    pub(crate) fn accepts_by(&self, holds: &impl Fn(&[String], &Test) -> bool) -> bool {
         match self {
-            Self::All(filters) => filters.iter().all(|filter| filter.accepts(value)),
-            Self::Any(filters) => filters.iter().any(|filter| filter.accepts(value)),
-            Self::Not(filter) => !filter.accepts(value),
-            Self::Field(path, test) => test.holds_at(path, value),
+            Self::All(filters) => filters.iter().all(|filter| filter.accepts_by(holds)),
+            Self::Any(filters) => filters.iter().any(|filter| filter.accepts_by(holds)),
+            Self::Not(filter) => !filter.accepts_by(holds),
+            Self::Field(path, test) => holds(path, test),
         }
     }
 }
 
 impl Test {
     /// A list of objects matches if any of its objects matches.
-    fn holds_at(&self, path: &[String], value: &Value) -> bool {
+    pub(crate) fn holds_at(&self, path: &[String], value: &Value) -> bool {
         match (path, value) {
             ([_, ..], Value::Array(items)) => items.iter().any(|item| self.holds_at(path, item)),
             ([name, rest @ ..], _) => self.holds_at(rest, &value[name]),
@@ -122,6 +128,7 @@ fn is_known(path: &[String], sample: &Value) -> bool {
 struct Parser<'a> {
     rest: &'a str,
     sample: &'a Value,
+    patterns: Patterns,
 }
 
 fn is_in_word(c: char) -> bool {
@@ -174,7 +181,7 @@ impl Parser<'_> {
             Test::Contains(self.operand()?.join("."))
         } else if self.take("matches") {
             let pattern = self.operand()?.join(".");
-            Test::Matches(RegexBuilder::new(&pattern).size_limit(PATTERN_BYTES_MAX).build()?)
+            Test::Matches(self.patterns.compile(&pattern)?)
         } else if !is_negated && self.take("is") {
             is_negated = self.take("not");
             self.expect("empty").map(|()| Test::IsEmpty)?
@@ -236,6 +243,7 @@ mod tests {
 
     #[test]
     fn every_operator_accepts_and_rejects() {
+        let work = Work::lasting(std::time::Duration::from_secs(600));
         let checks = json!([{"Status": "passing"}, {"Status": "warning"}]);
         let value = json!({"Name": "notes", "Port": 80, "Tags": ["v1"], "Meta": {"a b": "1.5"}, "Checks": checks});
         for (accepted, rejected) in [
@@ -251,8 +259,14 @@ mod tests {
             ("Port == 1 and Port == 2 or Port == 80", "Port == 1 and (Port == 2 or Port == 80)"),
             ("not Port == 1 and Port == 80", "not (Port == 1 or Port == 80)"),
         ] {
-            assert!(Filter::parse(accepted, &sample()).unwrap().accepts(&value), "{accepted}");
-            assert!(!Filter::parse(rejected, &sample()).unwrap().accepts(&value), "{rejected}");
+            assert!(
+                Filter::parse(accepted, &sample()).unwrap().accepts(&work, &value),
+                "{accepted}"
+            );
+            assert!(
+                !Filter::parse(rejected, &sample()).unwrap().accepts(&work, &value),
+                "{rejected}"
+            );
         }
     }
 

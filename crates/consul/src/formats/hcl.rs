@@ -1,10 +1,16 @@
 //! Parses version 1 of HCL, the language of Consul's configuration files and ACL rules. The libraries
 //! for Rust parse only version 2, which refuses several blocks in a line, and commas in blocks.
 
+use std::collections::BTreeSet;
+
 use serde_json::{Map, Value};
 use thiserror::Error;
 
+use super::json;
+
 const DEPTH_MAX: usize = 32;
+/// Names, strings and items of lists in the text of a client. A rule has four.
+pub(crate) const PARTS_MAX: usize = 65_536;
 
 /// Why a text is neither HCL nor JSON.
 #[derive(Debug, Error)]
@@ -13,16 +19,33 @@ pub(crate) enum SyntaxError {
     Hcl { line: usize, expected: &'static str },
     #[error(transparent)]
     Json(#[from] serde_json::Error),
+    #[error("it has more than {0} parts: split it")]
+    TooLarge(usize),
 }
 
 /// Parses HCL or JSON. A label of a block becomes a nested object, and a repeated name a list.
 pub(crate) fn parse(text: &str) -> Result<Map<String, Value>, SyntaxError> {
+    parse_within(text, usize::MAX)
+}
+
+/// Refuses a text that takes too much memory to parse. Files and stored texts have no such limit.
+pub(crate) fn check_size(text: &str) -> Result<(), SyntaxError> {
+    parse_within(text, PARTS_MAX).map(drop)
+}
+
+fn parse_within(text: &str, parts_max: usize) -> Result<Map<String, Value>, SyntaxError> {
     let text = text.trim_start_matches('\u{feff}');
     if text.trim_start().starts_with('{') {
+        if json::count_values(text.as_bytes()) > parts_max {
+            return Err(SyntaxError::TooLarge(parts_max));
+        }
         return Ok(serde_json::from_str(text)?);
     }
-    let mut parser = Parser { rest: text };
+    let mut parser = Parser { rest: text, parts: 0, parts_max };
     parser.items(0).map_err(|expected| {
+        if parser.parts > parts_max {
+            return SyntaxError::TooLarge(parts_max);
+        }
         let line = text[..text.len() - parser.rest.len()].matches('\n').count() + 1;
         SyntaxError::Hcl { line, expected }
     })
@@ -33,9 +56,17 @@ type Parsed<T> = Result<T, &'static str>;
 
 struct Parser<'a> {
     rest: &'a str,
+    parts: usize,
+    parts_max: usize,
 }
 
 impl<'a> Parser<'a> {
+    /// `None` beyond the limit.
+    fn count_part(&mut self) -> Option<()> {
+        self.parts += 1;
+        (self.parts <= self.parts_max).then_some(())
+    }
+
     fn skip_comments(&mut self) {
         loop {
             self.rest = self.rest.trim_start();
@@ -58,7 +89,7 @@ impl<'a> Parser<'a> {
 
     /// The items of the file, or of a block whose brace was taken.
     fn items(&mut self, depth: usize) -> Parsed<Map<String, Value>> {
-        let mut items = Map::new();
+        let (mut items, mut repeated) = (Map::new(), BTreeSet::new());
         loop {
             self.skip_comments();
             let has_ended = if depth == 0 { self.rest.is_empty() } else { self.take("}") };
@@ -69,8 +100,14 @@ impl<'a> Parser<'a> {
             let value =
                 if self.take("=") { self.value(depth + 1)? } else { self.block(depth + 1)? };
             match items.get_mut(&name) {
-                Some(Value::Array(list)) if value.is_object() => list.push(value),
-                Some(earlier) => *earlier = Value::Array(vec![earlier.take(), value]),
+                Some(Value::Array(list)) if value.is_object() || repeated.contains(&name) => {
+                    list.push(value)
+                }
+                // Only once: lists that nest with each repetition would overflow the stack.
+                Some(earlier) => {
+                    *earlier = Value::Array(vec![earlier.take(), value]);
+                    repeated.insert(name);
+                }
                 None => _ = items.insert(name, value),
             }
             self.take(",");
@@ -96,6 +133,7 @@ impl<'a> Parser<'a> {
         if self.take("[") {
             let mut list = Vec::new();
             while !self.take("]") {
+                self.count_part().ok_or("fewer items")?;
                 list.push(self.value(depth + 1)?);
                 if !self.take(",") && !self.rest.starts_with(']') {
                     return Err("`,` or `]`");
@@ -123,6 +161,7 @@ impl<'a> Parser<'a> {
 
     /// A word or a quoted string.
     fn name(&mut self) -> Option<String> {
+        self.count_part()?;
         if !self.rest.starts_with('"') {
             return Some(self.word().to_owned()).filter(|word| !word.is_empty());
         }
@@ -160,6 +199,12 @@ mod tests {
             json!({"key": key, "ports": {"http": 1}, "tags": ["a", "\u{e7}"], "body": "line\n"});
         assert_eq!(Value::Object(parse(text).unwrap()), expected);
         assert_eq!(Value::Object(parse(&expected.to_string()).unwrap()), expected);
+    }
+
+    #[test]
+    fn a_repeated_name_does_not_nest() {
+        let parsed = parse(&"a=1 ".repeat(100_000)).unwrap();
+        assert_eq!(parsed["a"].as_array().unwrap().len(), 100_000);
     }
 
     #[test]

@@ -2,11 +2,29 @@
 //! counts as missing.
 
 use std::cell::RefCell;
+use std::io;
 
 use serde::de::value::{MapDeserializer, SeqDeserializer};
 use serde::de::{DeserializeOwned, Error as _, IntoDeserializer, Visitor};
 use serde::{Deserializer, forward_to_deserialize_any};
 use serde_json::{Error, Value};
+
+/// Values in a body. Decoding takes up to 700 bytes for each, however short its text is.
+pub(crate) const VALUES_MAX: usize = 32_768;
+
+/// The number of values in JSON, or up to twice that if it has empty lists and objects.
+pub(crate) fn count_values(text: &[u8]) -> usize {
+    let (mut count, mut is_in_string, mut bytes) = (1, false, text.iter());
+    while let Some(byte) = bytes.next() {
+        match byte {
+            b'"' => is_in_string = !is_in_string,
+            b'\\' if is_in_string => _ = bytes.next(),
+            b',' | b'[' | b'{' if !is_in_string => count += 1,
+            _ => {}
+        }
+    }
+    count
+}
 
 /// Decodes a value. Also returns the names of the fields that `T` does not have.
 pub(crate) fn decode<T: DeserializeOwned>(value: Value) -> Result<(T, Vec<String>), Error> {
@@ -22,6 +40,24 @@ pub(crate) fn stored<T: DeserializeOwned + Default>(text: &str) -> T {
 
 pub(crate) fn encode(value: &impl serde::Serialize) -> String {
     serde_json::to_string(value).expect("all maps have texts as keys")
+}
+
+/// The length of what [`encode`] returns, without the memory for it.
+pub(crate) fn encoded_bytes(value: &impl serde::Serialize) -> usize {
+    struct Counter(usize);
+    impl io::Write for Counter {
+        fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+            self.0 += bytes.len();
+            Ok(bytes.len())
+        }
+
+        fn flush(&mut self) -> io::Result<()> {
+            Ok(())
+        }
+    }
+    let mut counter = Counter(0);
+    serde_json::to_writer(&mut counter, value).expect("all maps have texts as keys");
+    counter.0
 }
 
 pub(crate) fn is_same_name(one: &str, other: &str) -> bool {
@@ -131,6 +167,11 @@ mod tests {
         let meta = BTreeMap::from([("a_B".to_owned(), "c".to_owned())]);
         let expected = Sample { lock_delay: 1, meta, inner: vec![Sample::default()] };
         assert_eq!(decode(value).unwrap(), (expected, vec!["x".to_owned()]));
+    }
+
+    #[test]
+    fn values_are_counted_outside_of_strings() {
+        assert_eq!(count_values(br#"{"a,\"[": [1, {"b": "\\"}], "c": 2}"#), 6);
     }
 
     #[test]

@@ -3,6 +3,7 @@
 pub(crate) mod filter;
 pub(crate) mod hcl;
 pub(crate) mod json;
+pub(crate) mod pattern;
 mod values;
 
 pub(crate) use values::{

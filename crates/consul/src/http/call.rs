@@ -1,10 +1,11 @@
 //! A request, as endpoints see it.
 
+use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use axum::body::{Body, Bytes};
-use axum::http::{HeaderMap, Request, StatusCode, header};
+use axum::http::{HeaderMap, Request, header};
 use http_body_util::{BodyExt, LengthLimitError, Limited};
 use quorate_api::etcd::CertificateName;
 use quorate_registry::{Registry, Scope};
@@ -18,23 +19,36 @@ use crate::acl::Rights;
 use crate::consul::Consul;
 use crate::formats::filter::Filter;
 use crate::formats::json;
+use crate::limits::check_count;
 
 /// Consul's limit for a value, and for a transaction.
 pub(crate) const BODY_BYTES_MAX: usize = 512 << 10;
 /// How long a client may pause within a body.
 const BODY_PAUSE_MAX: Duration = Duration::from_secs(30);
+/// Parameters in a URL. Some are compared with every item of a list.
+const PARAMETERS_MAX: usize = 256;
+/// After a longer wait, the rights of a request are resolved again.
+pub(crate) const RIGHTS_AGE_MAX: Duration = Duration::from_millis(10);
 
+enum Content {
+    Unread(Body),
+    /// Kept for an endpoint that starts over.
+    Read(Bytes),
+}
+
+/// Cheap to clone.
+#[derive(Clone)]
 pub(crate) struct Call {
     pub(crate) consul: Arc<Consul>,
     /// The decoded path after that of the route: a key, a name or an ID.
     pub(crate) name: String,
-    pub(crate) headers: HeaderMap,
+    pub(crate) headers: Arc<HeaderMap>,
     pub(crate) certificate: Option<CertificateName>,
     pub(crate) rights: Rights,
     /// Whether the request has a path that works without a leader.
     pub(crate) is_local: bool,
-    query: Vec<(String, String)>,
-    body: Mutex<Body>,
+    query: Arc<[(String, String)]>,
+    body: Arc<Mutex<Content>>,
 }
 
 impl Call {
@@ -43,19 +57,24 @@ impl Call {
         request: Request<Body>,
         name: String,
         is_local: bool,
-    ) -> Self {
+    ) -> Result<Self, Refusal> {
         let (mut head, body) = request.into_parts();
         let query = form_urlencoded::parse(head.uri.query().unwrap_or_default().as_bytes());
-        Self {
+        if query.count() > PARAMETERS_MAX {
+            return Err(Refusal::bad(format!(
+                "A URL can have at most {PARAMETERS_MAX} parameters"
+            )));
+        }
+        Ok(Self {
             consul,
             name,
             query: query.into_owned().collect(),
             certificate: head.extensions.remove(),
-            headers: head.headers,
+            headers: Arc::new(head.headers),
             rights: Rights::default(),
             is_local,
-            body: Mutex::new(body),
-        }
+            body: Arc::new(Mutex::new(Content::Unread(body))),
+        })
     }
 
     /// All values of a parameter.
@@ -125,20 +144,46 @@ impl Call {
         Filter::parse(self.value("filter"), sample).map_err(refuse)
     }
 
-    /// Takes the body.
+    /// Takes the body. A client can send it slowly while its token is revoked, so after a wait the
+    /// endpoint starts over. It must have had no effect yet.
     pub(crate) async fn body(&self, bytes_max: usize) -> Result<Bytes, Refusal> {
+        let replace = |content| {
+            std::mem::replace(
+                &mut *self.body.lock().unwrap_or_else(PoisonError::into_inner),
+                content,
+            )
+        };
+        let body = match replace(Content::Read(Bytes::new())) {
+            Content::Read(bytes) => return Ok(bytes),
+            Content::Unread(body) => body,
+        };
+        let began = Instant::now();
+        let bytes = self.receive(body, bytes_max).await?;
+        if began.elapsed() <= RIGHTS_AGE_MAX {
+            return Ok(bytes);
+        }
+        replace(Content::Read(bytes));
+        Err(Refusal::start_over())
+    }
+
+    /// Takes a body in JSON, without decoding it.
+    pub(crate) async fn json_body(&self) -> Result<Bytes, Refusal> {
+        let body = self.body(BODY_BYTES_MAX).await?;
+        check_count("values in the body", json::count_values(&body), json::VALUES_MAX)?;
+        Ok(body)
+    }
+
+    async fn receive(&self, body: Body, bytes_max: usize) -> Result<Bytes, Refusal> {
         let announced = self
             .headers
             .get(header::CONTENT_LENGTH)
             .and_then(|it| it.to_str().ok()?.parse::<usize>().ok());
         let too_large = || {
             let size = announced.map(|bytes| format!("({bytes} bytes)")).unwrap_or_default();
-            Refusal::new(
-                StatusCode::PAYLOAD_TOO_LARGE,
-                format!("Request body{size} too large, max size: {bytes_max} bytes."),
-            )
+            Refusal::too_large(format!(
+                "Request body{size} too large, max size: {bytes_max} bytes."
+            ))
         };
-        let body = std::mem::take(&mut *self.body.lock().unwrap_or_else(PoisonError::into_inner));
         let (mut body, mut bytes) = (Limited::new(body, bytes_max), Vec::new());
         loop {
             match tokio::time::timeout(BODY_PAUSE_MAX, body.frame()).await {
@@ -169,7 +214,7 @@ impl Call {
     }
 
     async fn decode_with_unknown<T: DeserializeOwned>(&self) -> Result<(T, Vec<String>), Refusal> {
-        let body = self.body(BODY_BYTES_MAX).await?;
+        let body = self.json_body().await?;
         let body = match body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&body).trim_ascii() {
             b"" | b"null" => b"{}",
             body => body,
@@ -194,15 +239,24 @@ impl Call {
 
     /// A reply in JSON, indented for `?pretty`.
     pub(crate) fn json(&self, value: &impl Serialize) -> Reply {
-        if !self.has("pretty") {
-            return Reply::new("application/json", json::encode(value));
-        }
         let mut bytes = Vec::new();
-        let mut serializer =
-            Serializer::with_formatter(&mut bytes, PrettyFormatter::with_indent(b"    "));
-        value.serialize(&mut serializer).expect("all maps have texts as keys");
-        bytes.push(b'\n');
+        self.write_json(&mut bytes, value).expect("all maps have texts as keys");
         Reply::new("application/json", bytes)
+    }
+
+    pub(super) fn write_json(
+        &self,
+        mut to: impl io::Write,
+        value: &impl Serialize,
+    ) -> io::Result<()> {
+        if !self.has("pretty") {
+            return Ok(serde_json::to_writer(to, value)?);
+        }
+        value.serialize(&mut Serializer::with_formatter(
+            &mut to,
+            PrettyFormatter::with_indent(b"    "),
+        ))?;
+        to.write_all(b"\n")
     }
 
     /// The reply to a read.

@@ -2,6 +2,7 @@
 
 mod blocking;
 mod call;
+mod rendering;
 mod reply;
 mod routes;
 
@@ -12,7 +13,8 @@ use axum::http::{Method, Request, Response, StatusCode};
 use percent_encoding::percent_decode_str;
 
 pub(crate) use blocking::Blocking;
-pub(crate) use call::{BODY_BYTES_MAX, Call};
+pub(crate) use call::{BODY_BYTES_MAX, Call, RIGHTS_AGE_MAX};
+pub(crate) use rendering::{List, Object};
 pub(crate) use reply::{Answer, Origin, Refusal, Reply};
 use routes::Route;
 
@@ -53,7 +55,7 @@ async fn route(consul: Arc<Consul>, request: Request<Body>) -> Answer {
     };
     let name = path[route.path.len()..].to_owned();
     consul.agent.started().await;
-    serve(Call::new(consul, request, name, route.is_local()), route).await
+    serve(Call::new(consul, request, name, route.is_local())?, route).await
 }
 
 /// The path without empty parts, `.` and `..`, if it has any. Go's server redirects to that.
@@ -82,7 +84,10 @@ async fn serve(mut call: Call, route: &Route) -> Answer {
     loop {
         // A token can be revoked while its query waits.
         call.rights = acl::rights_of(&call).await?;
-        let mut reply = (route.endpoint)(&call).await?;
+        let mut reply = match (route.endpoint)(&call).await {
+            Err(refusal) if refusal == Refusal::start_over() => continue,
+            answer => answer?,
+        };
         match reply.origin.take() {
             Some(origin) if blocking.holds(&call, &origin) => {
                 drop(reply);

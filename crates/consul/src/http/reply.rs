@@ -40,6 +40,15 @@ impl Refusal {
         Self::new(StatusCode::FORBIDDEN, text)
     }
 
+    pub(crate) fn too_large(text: impl Display) -> Self {
+        Self::new(StatusCode::PAYLOAD_TOO_LARGE, text)
+    }
+
+    /// Never reaches the client: the endpoint runs again, with the current rights.
+    pub(super) fn start_over() -> Self {
+        Self::new(StatusCode::CONTINUE, "")
+    }
+
     pub(crate) fn unsupported(feature: &str) -> Self {
         Self::new(StatusCode::NOT_IMPLEMENTED, format!("Quorate does not support {feature}"))
     }

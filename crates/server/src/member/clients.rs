@@ -140,6 +140,7 @@ impl ClientServices {
             services,
             pages,
             consul: self.consul.clone().filter(|_| traffic == Traffic::Consul),
+            hosts: (!secure && traffic == Traffic::Consul).then(|| Arc::new(self.access.clone())),
         }
     }
 }
@@ -151,6 +152,8 @@ struct Front {
     services: Option<CountedServices>,
     pages: Router,
     consul: Option<Arc<Consul>>,
+    /// The hosts that Consul's API serves without TLS. The pages check their own.
+    hosts: Option<Arc<Access>>,
 }
 
 impl Front {
@@ -166,6 +169,9 @@ impl Front {
             return services.serve(request, served_at, name).await;
         }
         if let Some(consul) = &self.consul {
+            if let Some(refusal) = self.hosts.as_ref().and_then(|it| it.refuse_host(&request)) {
+                return refusal;
+            }
             request.extensions_mut().insert(name.clone());
             // Boxed, because it would enlarge the future of every request.
             return Box::pin(Arc::clone(consul).answer(request)).await;

@@ -28,6 +28,9 @@ const IDLE_PROBE_S: u32 = 15;
 const FILES_RESERVED: usize = 160;
 /// Clients' connections that are allowed even if the system permits very few open files.
 const CLIENT_CONNECTIONS_MIN: usize = 16;
+/// The health checks of Consul's API get this part of the other descriptors, up to the maximum.
+const CHECK_FILES_DIVISOR: usize = 4;
+const CHECK_FILES_MAX: usize = 1024;
 /// Accepted connections that may wait to be served.
 const ACCEPTED_WAITING_MAX: usize = 16;
 /// Pause after a failed accept, which usually means that no descriptor is free.
@@ -48,6 +51,14 @@ impl ConnectionLimit {
     /// Raises the limit of open files, and derives the limit of connections from it.
     pub(crate) fn of_system() -> Self {
         Self::of_files(raise_file_limit())
+    }
+
+    /// Lowers the limit, before the first connection. Returns the descriptors that this leaves for
+    /// health checks.
+    pub(super) fn set_aside_for_checks(&mut self) -> usize {
+        let count = (self.connections_max / CHECK_FILES_DIVISOR).min(CHECK_FILES_MAX);
+        self.connections_max -= self.permits.forget_permits(count);
+        count
     }
 
     /// The number of open connections.

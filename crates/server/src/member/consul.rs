@@ -10,6 +10,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::JoinSet;
 
 use super::StartError;
+use super::connections::ConnectionLimit;
 use super::ports::KeptPorts;
 use crate::config::{ServerConfig, Url};
 
@@ -37,6 +38,7 @@ impl ConsulApi {
         config: &ServerConfig,
         backend: Backend,
         site: &Site,
+        limit: &mut ConnectionLimit,
         tasks: &mut JoinSet<()>,
     ) -> Option<Arc<Consul>> {
         let silence_max = Duration::from_millis(config.election_timeout_ms * SILENCE_TIMEOUTS_MAX);
@@ -47,7 +49,7 @@ impl ConsulApi {
         let address =
             urls.filter(|url| url.socket_path().is_none()).find_map(|url| reachable_host(&url));
         let node = (config.name.clone(), address.unwrap_or_else(|| "127.0.0.1".to_owned()));
-        let consul = prepared.start(Host {
+        let consul = prepared.with_check_descriptors(limit.set_aside_for_checks()).start(Host {
             backend,
             site: site.clone(),
             node,

@@ -96,8 +96,9 @@ impl Apis {
         let services = ClientServices::new(handle.clone(), routes, &info, observers, access);
         let mut services = services.with_console(console::pages(config, backend.clone()));
         let (servers, mut consul_tasks) = (JoinSet::new(), JoinSet::new());
-        services.consul = consul.start(config, backend, &services.site, &mut consul_tasks);
-        let limit = ConnectionLimit::of_system();
+        let mut limit = ConnectionLimit::of_system();
+        services.consul =
+            consul.start(config, backend, &services.site, &mut limit, &mut consul_tasks);
         Self { metrics, info, services, health, limit, traces, servers, consul_tasks }
     }
 
