@@ -7,11 +7,14 @@ use quorate_api::etcd::BackendError;
 use quorate_registry::{Check, Command, Operation, Registry, Service, Verb};
 
 use crate::consul::Consul;
+use crate::formats::json;
 use crate::http::Refusal;
 
 /// A stored node, service, check or session.
 pub(crate) const ITEM_BYTES_MAX: usize = 256 << 10;
 pub(crate) const TAGS_MAX: usize = 1024;
+/// JSON values in `Proxy` and the other details of a service. Each read decodes them.
+const DETAIL_VALUES_MAX: usize = 8192;
 /// Checks in one registration or session.
 pub(crate) const CHECKS_MAX: usize = 2048;
 /// Checks of a node itself. Each instance on the node has all of them.
@@ -53,6 +56,8 @@ pub(crate) fn check_item(consul: &Consul, operation: &Operation) -> Result<(), R
         Operation::Check(verb, _) if writes(*verb) => "check",
         Operation::Service(verb, service) if writes(*verb) => {
             check_count("tags", service.tags.len(), TAGS_MAX)?;
+            let values = json::count_values(service.details.as_bytes());
+            check_count("values in a service", values, DETAIL_VALUES_MAX)?;
             // The registry marks its summaries of tags with NUL.
             if service.tags.iter().any(|tag| tag.starts_with('\0')) {
                 return Err(Refusal::bad("A tag must not begin with NUL"));

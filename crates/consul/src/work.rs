@@ -1,7 +1,8 @@
 //! Runs computations whose cost depends on stored data, without holding up other clients.
 //!
 //! One thread serves all clients of a member. A job starts there, because most are short. If it has
-//! not ended after [`BRIEF`], it starts again on a thread of its own.
+//! not ended after [`BRIEF`], it starts again on a thread of its own. Very long jobs have separate
+//! threads, so that they do not keep the others waiting.
 
 use std::cell::Cell;
 use std::sync::Arc;
@@ -15,9 +16,9 @@ use tokio::task::spawn_blocking;
 use crate::http::Refusal;
 
 const BRIEF: Duration = Duration::from_millis(2);
-/// After this, a job is refused.
-const DURATION_MAX: Duration = Duration::from_secs(60);
-/// Jobs on threads of their own. Further ones wait.
+/// How long a job may take in each group of threads. After the last, it is refused.
+const DURATIONS: [Duration; 2] = [Duration::from_millis(250), Duration::from_secs(60)];
+/// Jobs that run in each group. Further ones wait.
 const THREADS_MAX: usize = 4;
 
 /// How long one step of a job can take.
@@ -70,37 +71,42 @@ impl Drop for Interest {
 }
 
 /// The threads for jobs.
-pub(crate) struct Workers(Arc<Semaphore>);
+pub(crate) struct Workers([Arc<Semaphore>; 2]);
 
 impl Workers {
     pub(crate) fn new() -> Self {
-        Self(Arc::new(Semaphore::new(THREADS_MAX)))
+        Self(DURATIONS.map(|_| Arc::new(Semaphore::new(THREADS_MAX))))
     }
 
-    /// Runs a job once or twice, so it must have no effect.
+    /// Runs a job up to three times, so it must have no effect.
     pub(crate) async fn run<T: Send + 'static>(
         &self,
         steps: Steps,
-        job: impl Fn(&Work) -> Result<T, Refusal> + Send + 'static,
+        mut job: impl Fn(&Work) -> Result<T, Refusal> + Send + 'static,
     ) -> Result<T, Refusal> {
         if steps == Steps::Short
             && let Some(result) = Work::lasting(BRIEF).run(&job)
         {
             return result;
         }
-        let permit = Arc::clone(&self.0).acquire_owned().await.map_err(Refusal::failed)?;
-        let work = Work::lasting(DURATION_MAX);
-        let _interest = Interest(Arc::clone(&work.is_abandoned));
-        let finished = spawn_blocking(move || {
-            let _permit = permit;
-            work.run(&job)
-        });
-        finished.await.map_err(Refusal::failed)?.unwrap_or_else(|| {
-            let text = format!(
-                "The request took over {DURATION_MAX:?}: ask for less, or simplify its filter"
-            );
-            Err(Refusal::new(StatusCode::UNPROCESSABLE_ENTITY, text))
-        })
+        for (threads, duration) in self.0.iter().zip(DURATIONS) {
+            let permit = Arc::clone(threads).acquire_owned().await.map_err(Refusal::failed)?;
+            let work = Work::lasting(duration);
+            let _interest = Interest(Arc::clone(&work.is_abandoned));
+            // A finished job frees its data on that thread.
+            let attempt = spawn_blocking(move || {
+                let _permit = permit;
+                work.run(&job).ok_or(job)
+            });
+            match attempt.await.map_err(Refusal::failed)? {
+                Ok(result) => return result,
+                Err(unfinished) => job = unfinished,
+            }
+        }
+        let [_, longest] = DURATIONS;
+        let text =
+            format!("The request took over {longest:?}: ask for less, or simplify its filter");
+        Err(Refusal::new(StatusCode::UNPROCESSABLE_ENTITY, text))
     }
 }
 
@@ -122,13 +128,24 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_job_ends_when_its_client_leaves() {
-        let (workers, (ended, end)) = (Workers::new(), std::sync::mpsc::channel());
-        let endless = workers.run(Steps::Long, move |work| {
-            work.over(std::iter::repeat(())).for_each(|()| thread::sleep(BRIEF));
-            ended.send(work.deadline > Instant::now()).map_err(Refusal::failed)
-        });
-        assert!(tokio::time::timeout(BRIEF, endless).await.is_err());
-        assert!(end.recv().unwrap());
+    async fn endless_jobs_keep_no_other_waiting_and_end_when_their_clients_leave() {
+        let (workers, (ended, ends)) = (Arc::new(Workers::new()), std::sync::mpsc::channel());
+        let mut clients = tokio::task::JoinSet::new();
+        for _ in 0..THREADS_MAX {
+            let (workers, ended) = (Arc::clone(&workers), ended.clone());
+            let endless = move |work: &Work| {
+                work.over(std::iter::repeat(())).for_each(|()| thread::sleep(BRIEF));
+                ended.send(work.deadline > Instant::now()).map_err(Refusal::failed)
+            };
+            clients.spawn(async move { workers.run(Steps::Long, endless).await });
+        }
+        while workers.0[1].available_permits() > 0 {
+            tokio::time::sleep(BRIEF).await;
+        }
+        workers.run(Steps::Long, |_| Ok(())).await.unwrap();
+        assert!(clients.try_join_next().is_none());
+        clients.shutdown().await;
+        drop(ended);
+        assert_eq!(ends.iter().filter(|&is_early| is_early).count(), THREADS_MAX);
     }
 }

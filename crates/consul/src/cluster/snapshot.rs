@@ -9,6 +9,7 @@ use flate2::Compression;
 use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
 use quorate_registry::{Command, Registry, Snapshot};
+use ring::digest::{Context, SHA256};
 use serde_json::{Value, json};
 use tokio::sync::SemaphorePermit;
 use tokio::task::spawn_blocking;
@@ -89,8 +90,8 @@ pub(crate) async fn restore(call: &Call) -> Answer {
     Ok(Reply::empty())
 }
 
-fn sum(name: &str, bytes: &[u8]) -> String {
-    format!("{}  {name}\n", hex(&sha256(bytes)))
+fn sum(name: &str, digest: &[u8]) -> String {
+    format!("{}  {name}\n", hex(digest))
 }
 
 pub(crate) fn pack(mut meta: Value, snapshot: &Snapshot) -> io::Result<Vec<u8>> {
@@ -101,7 +102,7 @@ pub(crate) fn pack(mut meta: Value, snapshot: &Snapshot) -> io::Result<Vec<u8>> 
     }
     meta["Size"] = state.len().into();
     let meta = format!("{meta}\n").into_bytes();
-    let sums = (sum(META, &meta) + &sum(STATE, &state)).into_bytes();
+    let sums = (sum(META, &sha256(&meta)) + &sum(STATE, &sha256(&state))).into_bytes();
     let mut archive = tar::Builder::new(GzEncoder::new(Vec::new(), Compression::fast()));
     for (name, bytes) in [(META, meta), (STATE, state), (SUMS, sums)] {
         let mut header = tar::Header::new_ustar();
@@ -112,27 +113,51 @@ pub(crate) fn pack(mut meta: Value, snapshot: &Snapshot) -> io::Result<Vec<u8>> 
     archive.into_inner()?.finish()
 }
 
-pub(crate) fn unpack(archive: &[u8]) -> io::Result<Snapshot> {
+/// Reads the files of an archive. `read_state` gets the large one, and the others are returned.
+fn read_files(
+    archive: &[u8],
+    mut read_state: impl FnMut(&mut dyn Read) -> io::Result<()>,
+) -> io::Result<BTreeMap<&'static str, Vec<u8>>> {
     let mut files = BTreeMap::new();
+    let mut archive = tar::Archive::new(GzDecoder::new(archive).take(BYTES_MAX as u64));
     // Raw, because the library would read a long name of any size into memory.
-    for entry in
-        tar::Archive::new(GzDecoder::new(archive).take(BYTES_MAX as u64)).entries()?.raw(true)
-    {
+    for entry in archive.entries()?.raw(true) {
         let mut entry = entry?;
         let name =
             [META, STATE, SUMS].into_iter().find(|name| name.as_bytes() == &*entry.path_bytes());
         let name =
             name.filter(|name| entry.header().entry_type().is_file() && !files.contains_key(name));
         let name = name.ok_or_else(|| io::Error::other("it contains an unexpected file"))?;
-        if name != STATE && entry.size() > SMALL_FILE_BYTES_MAX {
+        let content = files.entry(name).or_insert_with(Vec::new);
+        if name == STATE {
+            read_state(&mut entry)?;
+        } else if entry.size() > SMALL_FILE_BYTES_MAX {
             return Err(io::Error::other(format!("{name} exceeds {SMALL_FILE_BYTES_MAX} bytes")));
+        } else {
+            entry.read_to_end(content)?;
         }
-        entry.read_to_end(files.entry(name).or_insert_with(Vec::new))?;
     }
+    Ok(files)
+}
+
+pub(crate) fn unpack(archive: &[u8]) -> io::Result<Snapshot> {
+    // The state can be a thousand times as large as the archive, so the first pass only checks it.
+    let (mut digest, mut state_bytes, mut beginning) = (Context::new(&SHA256), 0, Vec::<u8>::new());
+    let files = read_files(archive, |state| {
+        let mut buffer = vec![0; SMALL_FILE_BYTES_MAX as usize];
+        while let length @ 1.. = state.read(&mut buffer)? {
+            digest.update(&buffer[..length]);
+            beginning.extend(buffer[..length].iter().take(MAGIC.len() - beginning.len()));
+            state_bytes += length;
+        }
+        Ok(())
+    })?;
     let file = |name| files.get(name).ok_or_else(|| io::Error::other(format!("{name} is missing")));
     let sums = String::from_utf8_lossy(file(SUMS)?);
-    for name in [META, STATE] {
-        if !sums.contains(&sum(name, file(name)?)) {
+    file(STATE)?;
+    for (name, digest) in [(META, sha256(file(META)?)), (STATE, digest.finish().as_ref().to_vec())]
+    {
+        if !sums.contains(&sum(name, &digest)) {
             return Err(io::Error::other(format!("{name} does not match its checksum")));
         }
     }
@@ -141,6 +166,10 @@ pub(crate) fn unpack(archive: &[u8]) -> io::Result<Snapshot> {
             "Consul wrote it: move its keys with `consul kv export` and `consul kv import`",
         )
     };
-    Snapshot::decode(file(STATE)?.strip_prefix(MAGIC).ok_or_else(foreign)?)
-        .map_err(io::Error::other)
+    if beginning != MAGIC {
+        return Err(foreign());
+    }
+    let mut state = Vec::with_capacity(state_bytes);
+    read_files(archive, |file| file.read_to_end(&mut state).map(drop))?;
+    Snapshot::decode(&state[MAGIC.len()..]).map_err(io::Error::other)
 }

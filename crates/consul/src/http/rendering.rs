@@ -97,7 +97,7 @@ fn reply(
 }
 
 impl Call {
-    /// Makes an answer from stored data. The job may run twice.
+    /// Makes an answer from stored data. The job may run several times.
     pub(crate) async fn render(
         &self,
         job: impl Fn(&Self, &Work) -> Answer + Send + 'static,
