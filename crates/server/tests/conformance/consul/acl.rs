@@ -3,13 +3,10 @@
 use serde_json::{Value, json};
 
 use super::dns::look_up;
-use super::{Agents, Client};
+use super::{Agents, Client, DENY};
 use crate::http_client::ask;
 
-const DENY: &str =
-    "acl { enabled = true, default_policy = \"deny\", tokens { master = \"root\" } }";
-
-async fn token_with(root: &Client, name: &str, rules: &str) -> (Client, Value) {
+pub(super) async fn token_with(root: &Client, name: &str, rules: &str) -> (Client, Value) {
     root.put("acl/policy", json!({"Name": name, "Rules": rules})).await;
     let token = root.put("acl/token", json!({"Policies": [{"Name": name}]})).await;
     (root.with(token["SecretID"].as_str().unwrap()), token["AccessorID"].clone())
