@@ -101,7 +101,7 @@ impl<'a> Parser<'a> {
                 if self.take("=") { self.value(depth + 1)? } else { self.block(depth + 1)? };
             match items.get_mut(&name) {
                 Some(Value::Array(list)) if value.is_object() || repeated.contains(&name) => {
-                    list.push(value)
+                    list.push(value);
                 }
                 // Only once: lists that nest with each repetition would overflow the stack.
                 Some(earlier) => {
