@@ -52,7 +52,7 @@ pub use error::{CommandError, MachineError};
 pub use fingerprints::{Fingerprint, Fingerprints};
 pub use hooks::Hooks;
 pub use kv_machine::KvMachineHooks;
-pub use queries::{RangeQuery, TxnQuery, WatchQuery};
+pub use queries::{LongQuery, RangeQuery, Round, TxnQuery, WatchQuery};
 pub use quota::{Quota, QuotaStep};
 pub use recent::RecentKeys;
 pub use snapshots::Staged;

@@ -1,16 +1,17 @@
 //! Reads that may take long, because they have many keys, or values that are not in memory.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use quorate_kv::auth::Requester;
 use quorate_kv::{
-    KvError, RangeCursor, RangeRequest, RangeResponse, ReadError, TxnRequest, TxnResponse,
-    WatchRead,
+    Command, KvError, LongRead, LongRequest, RangeCursor, RangeRequest, RangeResponse, ReadError,
+    TxnRequest, TxnResponse, WatchRead,
 };
 use quorate_replica::{Query, Step};
 use quorate_store::Store;
 
 use super::alarms::{Alarm, AlarmKind};
+use super::author::Author;
 use super::database::{Database, history_failure};
 use super::error::MachineError;
 use super::hooks::Hooks;
@@ -41,6 +42,14 @@ impl<H: Hooks> Database<H> {
         self.guard.check_range(requester, &request.range)
     }
 
+    /// Checks a command as if it were applied now: first the alarms, then the author's permissions.
+    ///
+    /// # Errors
+    /// `NoSpace`, `Corrupt`, `Auth`.
+    pub fn check_command(&self, author: &Author, command: &Command) -> Result<(), KvError> {
+        self.guard.check(self.kv(), author, command)
+    }
+
     /// A member serves no keys once the members have found its data to differ.
     ///
     /// # Errors
@@ -58,6 +67,7 @@ pub struct RangeQuery {
     requester: Option<Requester>,
     request: Arc<RangeRequest>,
     keys_max: usize,
+    bytes_max: usize,
     counts_all: bool,
     /// Whether permissions and alarms apply.
     is_guarded: bool,
@@ -76,7 +86,8 @@ impl RangeQuery {
     /// Reads up to `keys_max` keys in a slice, and at least one.
     pub fn new(request: Arc<RangeRequest>, keys_max: usize) -> Self {
         let keys_max = keys_max.max(1);
-        Self { requester: None, request, keys_max, counts_all: true, is_guarded: true, begun: None }
+        let (requester, bytes_max, begun) = (None, usize::MAX, None);
+        Self { requester, request, keys_max, bytes_max, counts_all: true, is_guarded: true, begun }
     }
 
     /// As `new`, but ends at the request's limit and does not count the keys beyond it.
@@ -87,6 +98,12 @@ impl RangeQuery {
     /// As `uncounted`, for the member's own use: neither permissions nor alarms refuse it.
     pub fn unguarded(request: Arc<RangeRequest>, keys_max: usize) -> Self {
         Self { is_guarded: false, ..Self::uncounted(request, keys_max) }
+    }
+
+    /// As [`RangeCursor::limit_bytes`].
+    #[must_use]
+    pub fn with_bytes_max(self, bytes_max: usize) -> Self {
+        Self { bytes_max, ..self }
     }
 
     /// Reads for this user. While authentication is on, a read without a user is refused.
@@ -133,7 +150,10 @@ impl<H: Hooks> Query<Database<H>> for RangeQuery {
                     database.stored.begin_range_uncounted(&self.request)
                 };
                 match begin {
-                    Ok(cursor) => Begun { cursor, store, warming: database.warming.clone() },
+                    Ok(mut cursor) => {
+                        cursor.limit_bytes(self.bytes_max);
+                        Begun { cursor, store, warming: database.warming.clone() }
+                    }
                     Err(refused) => return Ok(Step::Answer(Err(refused))),
                 }
             }
@@ -171,8 +191,8 @@ impl Begun {
     }
 }
 
-/// Runs a read-only transaction in one step, because its comparisons and ranges must see the same
-/// state.
+/// Runs a read-only transaction in one step, however long that takes. A [`LongQuery`] runs it in
+/// slices.
 #[derive(Debug)]
 pub struct TxnQuery {
     requester: Option<Requester>,
@@ -213,6 +233,88 @@ impl<H: Hooks> Query<Database<H>> for TxnQuery {
 
     fn finish(self) -> Result<Self::Answer, MachineError> {
         unreachable!("a transaction is answered in its first step")
+    }
+}
+
+/// Runs a [`LongRead`] until it has read from the disk once. Then the reads of other clients get
+/// their turn, and the caller runs the query again.
+#[derive(Debug)]
+pub struct LongQuery {
+    requester: Option<Requester>,
+    request: LongRequest,
+    keys_max: usize,
+    /// With the store in which it began. A repair must be able to replace that store between rounds.
+    begun: Option<(LongRead, Weak<Store>)>,
+    /// Set for [`Query::finish`].
+    store: Option<Arc<Store>>,
+}
+
+/// How a run of a [`LongQuery`] ends.
+#[derive(Debug)]
+pub enum Round {
+    /// With the result.
+    Last(Result<TxnResponse, KvError>),
+    /// Run this query next. It need not be confirmed again.
+    Again(Box<LongQuery>),
+}
+
+impl LongQuery {
+    /// Reads for this user, up to `keys_max` keys in a slice and at least one.
+    pub fn new(request: LongRequest, requester: Option<Requester>, keys_max: usize) -> Self {
+        Self { requester, request, keys_max: keys_max.max(1), begun: None, store: None }
+    }
+
+    fn check<H: Hooks>(&self, database: &Database<H>) -> Result<(), KvError> {
+        let (kv, requester) = (database.kv(), self.requester.as_ref());
+        match &self.request {
+            LongRequest::Range(range) | LongRequest::UncountedRange(range) => {
+                database.check_range(requester, range)
+            }
+            LongRequest::Transaction(txn) => {
+                database.check_own_data()?;
+                database.guard.check_transaction(kv, requester, txn)
+            }
+            LongRequest::Weigh(txn, _) => database.guard.check_transaction(kv, requester, txn),
+            other => unreachable!("each kind of read needs its permissions here: {other:?}"),
+        }
+    }
+}
+
+impl<H: Hooks> Query<Database<H>> for LongQuery {
+    type Answer = Round;
+
+    fn step(&mut self, database: &mut Database<H>) -> Result<Step<Round>, MachineError> {
+        let store = Arc::downgrade(database.store());
+        let mut read = match self.begun.take() {
+            Some((read, began_in)) if began_in.ptr_eq(&store) => read,
+            _ => match self.check(database) {
+                Ok(()) => database.stored.begin_long_read(&self.request),
+                Err(refused) => return Ok(Step::Answer(Round::Last(Err(refused)))),
+            },
+        };
+        read.step(database.kv(), self.keys_max);
+        if read.is_done() {
+            return Ok(Step::Answer(Round::Last(read.into_response())));
+        }
+        self.store = read.needs_history().then(|| Arc::clone(database.store()));
+        self.begun = Some((read, store));
+        Ok(if self.store.is_some() { Step::Finish } else { Step::More })
+    }
+
+    fn restart(&mut self) {
+        self.begun = None;
+    }
+
+    fn finish(mut self) -> Result<Round, MachineError> {
+        let (Some((mut read, began_in)), Some(store)) = (self.begun.take(), self.store.take())
+        else {
+            unreachable!("a query ends after its last step");
+        };
+        read.read(&*store).map_err(|error| history_failure(&store, error))?;
+        if read.is_done() {
+            return Ok(Round::Last(read.into_response()));
+        }
+        Ok(Round::Again(Box::new(Self { begun: Some((read, began_in)), ..self })))
     }
 }
 

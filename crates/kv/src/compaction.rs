@@ -16,9 +16,12 @@
 use crate::apply::Done;
 use crate::error::{KvError, ReadError};
 use crate::history::HistoryError;
-use crate::kv::Kv;
-use crate::response::Response;
+use crate::kv::{EXAMINED_BYTES_MAX, EXAMINED_RECORDS_MAX, Kv};
+use crate::response::{KvEvent, Response};
 use crate::revision::{RecordId, Revision};
+use crate::ring::weight_bytes;
+
+type Records = Vec<(RecordId, KvEvent)>;
 
 /// Records that the walk visits for each change, on average. Each change adds one record, so the
 /// walk ends however busy the store is.
@@ -114,8 +117,7 @@ impl Kv {
             return Ok(false);
         }
         let through = self.compaction.through;
-        let slice_records = self.config.compaction_slice_records;
-        let slice = self.records_from(from, through, slice_records)?;
+        let (slice, next) = self.compaction_slice(from, through)?;
         let mut forgotten = Vec::new();
         for (id, event) in &slice {
             let and_tombstone = id.main < through;
@@ -128,11 +130,28 @@ impl Kv {
                 }
             }
         }
-        self.compaction.next = match slice.last() {
-            Some((last, _)) if slice.len() == slice_records => Some(last.next()),
-            _ => None,
-        };
-        Ok(self.compaction.next.is_some())
+        self.compaction.next = next;
+        Ok(next.is_some())
+    }
+
+    /// The records of a slice, and where the next slice begins. Large records end a slice early.
+    fn compaction_slice(
+        &self,
+        mut from: RecordId,
+        through: Revision,
+    ) -> Result<(Records, Option<RecordId>), HistoryError> {
+        let (mut slice, mut bytes) = (Records::new(), 0);
+        while slice.len() < self.config.compaction_slice_records && bytes < EXAMINED_BYTES_MAX {
+            let left = self.config.compaction_slice_records - slice.len();
+            let count = left.min(EXAMINED_RECORDS_MAX);
+            let records = self.records_from(from, through, count)?;
+            bytes += records.iter().map(|(_, event)| weight_bytes(event)).sum::<usize>();
+            let next = records.get(count - 1).map(|(last, _)| last.next());
+            slice.extend(records);
+            let Some(next) = next else { return Ok((slice, None)) };
+            from = next;
+        }
+        Ok((slice, Some(from)))
     }
 
     /// Runs a slice if there were enough changes since the last one.

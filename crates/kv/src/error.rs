@@ -54,6 +54,16 @@ pub enum KvError {
     /// The request would change keys that only the host may write.
     #[error("the keys are read-only")]
     ReadOnly,
+    /// A transaction that writes would read too many keys or values. Only a
+    /// [`LongRead`](crate::LongRead) returns this and the next two.
+    #[error("the transaction writes, and reads too much")]
+    ReadsTooMuch,
+    /// The ranges of a read-only transaction together return too many keys or values.
+    #[error("the ranges of the transaction return too much")]
+    ReturnsTooMuch,
+    /// A range would hold too many values only to sort its keys by them.
+    #[error("the range sorts too many values that it does not return")]
+    SortsTooMuch,
     /// The user may not do this, or a change of users and roles is refused.
     #[error(transparent)]
     Auth(#[from] AuthError),

@@ -56,7 +56,7 @@ pub(crate) struct Numbers {
 
 impl Numbers {
     /// The numbers of a value; all 0 for a tombstone.
-    fn of(record: Option<&KeyValue>) -> Numbers {
+    pub(crate) fn of(record: Option<&KeyValue>) -> Numbers {
         record.map_or_else(Numbers::default, |record| Numbers {
             create_revision: record.create_revision,
             version: record.version,

@@ -14,6 +14,17 @@ use crate::response::{KeyValue, KvEvent};
 use crate::revision::{RecordId, Revision};
 use crate::ring::Ring;
 
+/// Records that are read from the history at once where most of them may be dropped again. Their
+/// sizes are unknown before, and each may be as large as a request.
+pub(crate) const EXAMINED_RECORDS_MAX: usize = 16;
+/// Bytes of such records after which other work gets its turn.
+pub(crate) const EXAMINED_BYTES_MAX: usize = 4 << 20;
+
+/// How many keys of a slice a visit counts as, if it copies or compares this many bytes.
+pub(crate) fn visit_cost(bytes: usize) -> usize {
+    1 + bytes / 1024
+}
+
 /// The key-value state machine.
 ///
 /// Invariants:

@@ -5,7 +5,8 @@
 //! - Check a request with its `validate`, replicate it as a [`Command`], and apply it on every
 //!   member with [`Kv::apply_in`]: in the order of the log, each entry once.
 //! - Read with [`Kv::range`] and [`Kv::read_transaction`], and long ranges in slices
-//!   ([`Kv::begin_range`]).
+//!   ([`Kv::begin_range`]). A [`LongRead`] also runs transactions in slices, and weighs those that
+//!   write before they are proposed.
 //! - Write each [`Flush`] atomically, together with the position in the log that it reaches, and
 //!   then call [`Kv::flushed`].
 //! - Stop the member after a [`HistoryError`] or a [`DecodeError`].
@@ -117,6 +118,7 @@ mod index;
 mod kv;
 mod lease;
 mod loader;
+mod long_read;
 mod memory_history;
 mod pins;
 mod range;
@@ -140,6 +142,7 @@ pub use lease::{
     LeaseRequest, LeaseTime,
 };
 pub use loader::{LoadError, Loader};
+pub use long_read::{LongRead, LongRequest};
 pub use memory_history::MemoryHistory;
 pub use range::RangeCursor;
 pub use request::{

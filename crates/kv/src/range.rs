@@ -9,14 +9,18 @@
 //! ```text
 //! begin_range -> range_slice, range_slice ... -> finish -> the response
 //! ```
+//!
+//! A read that sorts or filters keeps only the keys that can still be in its response. So its memory
+//! depends on its limit, and not on the values that it examines.
 
 use std::cmp::Ordering;
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use crate::error::{KvError, ReadError};
 use crate::history::{History, HistoryError};
 use crate::index::KeyHistory;
-use crate::kv::{Kv, read_values};
+use crate::kv::{EXAMINED_BYTES_MAX, EXAMINED_RECORDS_MAX, Kv, read_values, visit_cost};
 use crate::pins::Pin;
 use crate::request::{RangeRequest, SortOrder, SortTarget};
 use crate::response::{KeyValue, RangeResponse};
@@ -24,6 +28,8 @@ use crate::revision::{LeaseId, RecordId, Revision};
 
 /// Records that are read from the history at once.
 const READ_RECORDS_MAX: usize = 1024;
+/// Keys beyond twice the limit that a read collects before it drops those that are out of the race.
+const SPARE_KEYS: usize = 1024;
 
 /// A read in progress. It returns the state at the revision at which it began. Until it is dropped,
 /// the records that it may need are not removed. (Compaction still takes effect at once for reads
@@ -52,7 +58,16 @@ struct Scan {
     /// The store's revision when the read began, or the new revision of a transaction.
     now: Revision,
     found_max: usize,
+    /// Keys that pass the filters. Those that compare equal are in key order.
     found: Vec<Found>,
+    /// Bytes of the keys in `found`, and of the values that they are sorted by.
+    found_bytes: usize,
+    /// `found_bytes` when keys were last dropped.
+    kept_bytes: usize,
+    /// Later keys in key order, from the first one whose record decides whether it is returned.
+    undecided: VecDeque<Found>,
+    /// The response ends after the key with which it reaches this size.
+    response_bytes_max: usize,
     count: i64,
     /// Continue after the limit, to count all keys.
     counts_all: bool,
@@ -127,20 +142,24 @@ impl Kv {
     /// If `keys_max` is 0.
     pub fn range_slice(&self, cursor: &mut RangeCursor, keys_max: usize) -> bool {
         assert!(keys_max > 0, "a slice of a range is at least one key");
+        self.range_steps(cursor, &mut { keys_max })
+    }
+
+    /// As [`range_slice`](Self::range_slice). Subtracts the cost of its visits from `left`.
+    pub(crate) fn range_steps(&self, cursor: &mut RangeCursor, left: &mut usize) -> bool {
         let RangeCursor { scan, progress, .. } = cursor;
         let after = match progress {
             Progress::Start => None,
             Progress::After(key) => Some(&**key),
             Progress::End => return false,
         };
-        let mut left = keys_max;
         for (key, history) in self.index.range(&scan.request.range, after) {
             self.visit(scan, key, history);
-            left -= 1;
-            if !scan.counts_all && scan.found.len() >= scan.found_max {
+            *left = left.saturating_sub(visit_cost(key.len()));
+            if !scan.counts_all && scan.is_full() {
                 break;
             }
-            if left == 0 {
+            if *left == 0 {
                 *progress = Progress::After(Box::from(key));
                 return true;
             }
@@ -175,9 +194,20 @@ impl Kv {
         if at < self.compact_revision() {
             return Err(KvError::Compacted);
         }
-        let found_max = found_max(request);
-        let (request, found) = (request.clone(), Vec::new());
-        Ok(Scan { request, at, now, found_max, found, count: 0, counts_all: true, cold: 0 })
+        Ok(Scan {
+            request: request.clone(),
+            at,
+            now,
+            found_max: found_max(request),
+            found: Vec::new(),
+            found_bytes: 0,
+            kept_bytes: 0,
+            undecided: VecDeque::new(),
+            response_bytes_max: usize::MAX,
+            count: 0,
+            counts_all: true,
+            cold: 0,
+        })
     }
 
     /// Counts a key if it existed at the scan's revision. Up to the limit, also collects what
@@ -185,7 +215,7 @@ impl Kv {
     fn visit(&self, scan: &mut Scan, key: &[u8], history: &KeyHistory) {
         let Some(id) = history.record_at(scan.at) else { return };
         scan.count += 1;
-        if scan.found.len() >= scan.found_max {
+        if scan.is_full() {
             return;
         }
         // The index has the numbers of the latest record only.
@@ -210,7 +240,12 @@ impl Kv {
             },
         };
         scan.cold += usize::from(matches!(found, Found::Cold(..)));
-        scan.found.push(found);
+        let needs_record = matches!(found, Found::Cold(_, None)) && scan.request.is_selective();
+        if needs_record || scan.request.sorts_by_value() || !scan.undecided.is_empty() {
+            scan.undecided.push_back(found);
+        } else {
+            scan.keep(found);
+        }
     }
 }
 
@@ -224,6 +259,37 @@ impl RangeCursor {
     /// is 0, `finish` is fast.
     pub fn cold_count(&self) -> usize {
         self.scan.cold
+    }
+
+    /// Ends the response after the key with which its keys and values reach `bytes_max` bytes, and
+    /// sets `more` then. For a range in key order that is read in pieces.
+    pub fn limit_bytes(&mut self, bytes_max: usize) {
+        self.scan.response_bytes_max = bytes_max;
+    }
+
+    pub(crate) fn is_at_end(&self) -> bool {
+        matches!(self.progress, Progress::End)
+    }
+
+    /// The number of keys that wait for [`decide`](Self::decide).
+    pub(crate) fn undecided_count(&self) -> usize {
+        self.scan.undecided.len()
+    }
+
+    /// Whether `finish` neither reads nor sorts much.
+    pub(crate) fn is_quick(&self) -> bool {
+        self.scan.cold == 0 && self.scan.undecided.is_empty() && self.scan.found.len() <= SPARE_KEYS
+    }
+
+    /// Bytes that the read holds only to sort by them.
+    pub(crate) fn sorted_only_bytes(&self) -> usize {
+        let Scan { request, found_bytes, .. } = &self.scan;
+        if request.keys_only && request.sorts_by_value() { *found_bytes } else { 0 }
+    }
+
+    /// Examines the records of undecided keys, up to about [`EXAMINED_BYTES_MAX`].
+    pub(crate) fn decide(&mut self, history: &dyn History) -> Result<(), HistoryError> {
+        self.scan.decide(history)
     }
 
     /// Reads the records that were not in memory, and returns the response.
@@ -240,39 +306,127 @@ impl RangeCursor {
 }
 
 impl Scan {
-    fn finish(mut self, history: &dyn History) -> Result<RangeResponse, HistoryError> {
-        // If sorting and filtering need no cold record, only those in the response are read.
-        let by_value = self.request.sort_target == SortTarget::Value;
-        if by_value || self.found.iter().any(|found| matches!(found, Found::Cold(_, None))) {
-            self.read_cold(history)?;
+    fn is_full(&self) -> bool {
+        self.found.len() + self.undecided.len() >= self.found_max
+    }
+
+    /// Adds a key after all others, and drops the keys that can no longer be within the limit.
+    fn keep(&mut self, found: Found) {
+        let is_known = !matches!(found, Found::Cold(_, None));
+        if is_known && !passes_filters(&self.request, found.numbers()) {
+            return;
         }
-        self.found.retain(|found| passes_filters(&self.request, found.numbers()));
+        self.found_bytes += found.held_bytes(&self.request);
+        self.found.push(found);
+        let Some(limit) = limit(&self.request).filter(|_| self.found_max == usize::MAX) else {
+            return;
+        };
+        // One more than the limit tells that there are more.
+        let kept = limit.saturating_add(1);
+        let is_long = self.found.len() > kept.saturating_mul(2).saturating_add(SPARE_KEYS);
+        let is_large = self.found_bytes > 2 * self.kept_bytes + EXAMINED_BYTES_MAX;
+        if self.found.len() > kept && (is_long || is_large) {
+            if (self.request.sort_target, self.request.sort_order)
+                == (SortTarget::Key, SortOrder::Descend)
+            {
+                self.found.drain(..self.found.len() - kept);
+            } else {
+                sort(&mut self.found, &self.request);
+                self.found.truncate(kept);
+            }
+            self.found_bytes = self.found.iter().map(|kept| kept.held_bytes(&self.request)).sum();
+            self.kept_bytes = self.found_bytes;
+        }
+    }
+
+    fn decide(&mut self, history: &dyn History) -> Result<(), HistoryError> {
+        let by_value = self.request.sorts_by_value();
+        let mut examined_bytes = 0;
+        while !self.undecided.is_empty() && examined_bytes < EXAMINED_BYTES_MAX {
+            let count = self.undecided.len().min(EXAMINED_RECORDS_MAX);
+            let mut next: Vec<Found> = self.undecided.drain(..count).collect();
+            let needed =
+                next.iter_mut().filter(|found| by_value || matches!(found, Found::Cold(_, None)));
+            read_cold(needed, history)?;
+            for found in next {
+                let found = match found {
+                    Found::Record(record) => {
+                        examined_bytes += record.key.len() + record.value.len();
+                        self.smallest_form(record)
+                    }
+                    other => other,
+                };
+                self.keep(found);
+            }
+        }
+        Ok(())
+    }
+
+    /// Drops the value of a record, unless the response or its order needs it.
+    fn smallest_form(&self, record: Arc<KeyValue>) -> Found {
+        match answers_from_index(&self.request) {
+            true => Found::Key(Found::Record(record).answer(&self.request)),
+            false => Found::Record(record),
+        }
+    }
+
+    fn finish(mut self, history: &dyn History) -> Result<RangeResponse, HistoryError> {
+        while !self.undecided.is_empty() {
+            self.decide(history)?;
+        }
+        // If sorting needs no cold record, only those in the response are read.
+        let is_unknown = |found: &Found| matches!(found, Found::Cold(_, None));
+        if self.request.sort_target != SortTarget::Key && self.found.iter().any(is_unknown) {
+            read_cold(self.found.iter_mut(), history)?;
+        }
         sort(&mut self.found, &self.request);
-        let limit = limit(&self.request);
-        let more = limit.is_some_and(|limit| self.found.len() > limit);
-        self.found.truncate(limit.unwrap_or(usize::MAX));
-        self.read_cold(history)?;
-        let request = &self.request;
+        let count = self.found.len();
+        self.found.truncate(limit(&self.request).unwrap_or(usize::MAX));
+        if self.response_bytes_max < usize::MAX {
+            self.cut_to_size(history)?;
+        } else if self.cold > 0 {
+            read_cold(self.found.iter_mut(), history)?;
+        }
+        let (request, more) = (&self.request, self.found.len() < count);
         let kvs = self.found.into_iter().map(|found| found.answer(request)).collect();
         Ok(RangeResponse { revision: self.now, kvs, more, count: self.count })
     }
 
-    fn read_cold(&mut self, history: &dyn History) -> Result<(), HistoryError> {
-        if self.cold == 0 {
-            return Ok(());
-        }
-        let cold = self.found.iter_mut().filter_map(|found| match found {
-            Found::Cold(id, _) => Some((*id, found)),
-            Found::Record(_) | Found::Key(_) => None,
-        });
-        let (ids, mut cold): (Vec<RecordId>, Vec<&mut Found>) = cold.unzip();
-        for (ids, found) in ids.chunks(READ_RECORDS_MAX).zip(cold.chunks_mut(READ_RECORDS_MAX)) {
-            for (found, record) in found.iter_mut().zip(read_values(history, ids)?) {
-                **found = Found::Record(record);
+    /// Reads the first records until they have `response_bytes_max`, and drops the other keys.
+    fn cut_to_size(&mut self, history: &dyn History) -> Result<(), HistoryError> {
+        let (mut count, mut bytes) = (0, 0);
+        'full: for next in self.found.chunks_mut(EXAMINED_RECORDS_MAX) {
+            read_cold(next.iter_mut(), history)?;
+            for found in next {
+                count += 1;
+                bytes += found.numbers().key.len() + found.numbers().value.len();
+                if bytes >= self.response_bytes_max {
+                    break 'full;
+                }
             }
         }
-        self.cold = 0;
+        self.found.truncate(count);
         Ok(())
+    }
+}
+
+/// Replaces the cold ones of these keys with their records.
+fn read_cold<'a>(
+    found: impl Iterator<Item = &'a mut Found>,
+    history: &dyn History,
+) -> Result<(), HistoryError> {
+    let mut cold = found.filter_map(|found| match found {
+        Found::Cold(id, _) => Some((*id, found)),
+        Found::Record(_) | Found::Key(_) => None,
+    });
+    loop {
+        let (ids, next): (Vec<RecordId>, Vec<_>) = cold.by_ref().take(READ_RECORDS_MAX).unzip();
+        if ids.is_empty() {
+            return Ok(());
+        }
+        for (found, record) in next.into_iter().zip(read_values(history, &ids)?) {
+            *found = Found::Record(record);
+        }
     }
 }
 
@@ -283,6 +437,18 @@ impl Found {
             Found::Record(record) => record,
             Found::Key(numbers) | Found::Cold(_, Some(numbers)) => numbers,
             Found::Cold(id, None) => panic!("records without numbers are read first: {id}"),
+        }
+    }
+
+    /// The bytes that a read may keep in memory for this key. A record of the latest revision that
+    /// decides nothing is shared with the cache.
+    fn held_bytes(&self, request: &RangeRequest) -> usize {
+        match self {
+            Found::Record(record) if request.sorts_by_value() || request.revision.0 > 0 => {
+                record.key.len() + record.value.len()
+            }
+            Found::Key(key) => key.key.len(),
+            Found::Record(_) | Found::Cold(..) => 0,
         }
     }
 
@@ -303,7 +469,7 @@ impl Found {
 }
 
 /// Whether the index has everything that the response contains.
-fn answers_from_index(request: &RangeRequest) -> bool {
+pub(crate) fn answers_from_index(request: &RangeRequest) -> bool {
     request.keys_only && request.sort_target != SortTarget::Value
 }
 
@@ -316,7 +482,7 @@ fn limit(request: &RangeRequest) -> Option<usize> {
 /// Sorting and filtering need all keys, with an exception from etcd: without an order
 /// (`SortOrder::None`) the limit selects the first keys in key order, and only these are sorted by
 /// the target.
-fn found_max(request: &RangeRequest) -> usize {
+pub(crate) fn found_max(request: &RangeRequest) -> usize {
     if request.count_only {
         return 0;
     }
@@ -341,6 +507,22 @@ impl RangeRequest {
             self.max_create_revision,
         ];
         bounds != [Revision(0); 4]
+    }
+
+    /// Whether the read may need any number of values that it does not return. Run it as a
+    /// [`LongRead`](crate::LongRead) then.
+    pub fn examines_values(&self) -> bool {
+        self.sorts_by_value() || (self.revision.0 > 0 && self.is_selective())
+    }
+
+    fn sorts_by_value(&self) -> bool {
+        self.sort_target == SortTarget::Value
+    }
+
+    /// Whether a collected record may be missing from the response, or its value.
+    fn is_selective(&self) -> bool {
+        let drops_keys = limit(self).is_some() || self.has_filters();
+        self.keys_only || (drops_keys && found_max(self) == usize::MAX)
     }
 }
 

@@ -61,16 +61,17 @@ impl Kv {
     /// Decides which branches a transaction takes, or refuses it.
     pub(crate) fn plan_transaction(&self, request: &TxnRequest) -> Result<Path, ReadError> {
         let mut path = Path::new();
-        self.plan(request, &mut path, &mut Vec::new())?;
+        self.plan(request, &mut path, &mut None)?;
         Ok(path)
     }
 
-    /// `deleted` collects the ranges that earlier operations delete.
+    /// Earlier operations delete all keys from `deleted_from` on. `validate` has refused a put after
+    /// any other delete of its key.
     fn plan<'a>(
         &self,
         request: &'a TxnRequest,
         path: &mut Path,
-        deleted: &mut Vec<&'a KeyRange>,
+        deleted_from: &mut Option<&'a [u8]>,
     ) -> Result<(), ReadError> {
         let succeeded = self.compares_hold(&request.compare)?;
         path.push(succeeded);
@@ -82,12 +83,17 @@ impl Kv {
                     // An earlier operation may have deleted the value or lease to keep. etcd checks
                     // only the state before the transaction, and crashes.
                     let keeps = put.ignore_value || put.ignore_lease;
-                    if keeps && deleted.iter().any(|range| range.contains(&put.key)) {
+                    if keeps && deleted_from.is_some_and(|first| first <= &put.key[..]) {
                         return Err(KvError::KeyNotFound.into());
                     }
                 }
-                RequestOp::DeleteRange(delete) => deleted.push(&delete.range),
-                RequestOp::Txn(inner) => self.plan(inner, path, deleted)?,
+                RequestOp::DeleteRange(delete) => {
+                    let KeyRange { key, range_end } = &delete.range;
+                    if range_end == &[0] && deleted_from.is_none_or(|first| &key[..] < first) {
+                        *deleted_from = Some(key);
+                    }
+                }
+                RequestOp::Txn(inner) => self.plan(inner, path, deleted_from)?,
             }
         }
         Ok(())
@@ -96,7 +102,7 @@ impl Kv {
     /// Checks the revision of a range against the state before the transaction, even if an earlier
     /// operation creates a new revision. Only 0 means the latest here: negative revisions count as
     /// compacted after the first compaction, as in etcd.
-    fn plan_range(&self, request: &RangeRequest) -> Result<(), KvError> {
+    pub(crate) fn plan_range(&self, request: &RangeRequest) -> Result<(), KvError> {
         if request.revision == Revision(0) {
             Ok(())
         } else if request.revision > self.revision {
@@ -153,7 +159,7 @@ impl Kv {
 }
 
 /// Compares a number of a key with the target's. `None` if the target is a value.
-fn numbers_order(
+pub(crate) fn numbers_order(
     target: &CompareTarget,
     mod_revision: Revision,
     numbers: &Numbers,
@@ -167,7 +173,7 @@ fn numbers_order(
     }
 }
 
-fn satisfies(result: CompareResult, ordering: Ordering) -> bool {
+pub(crate) fn satisfies(result: CompareResult, ordering: Ordering) -> bool {
     match result {
         CompareResult::Equal => ordering.is_eq(),
         CompareResult::Greater => ordering.is_gt(),

@@ -173,12 +173,13 @@ impl<'a> Changes<'a> {
         Ok(changes)
     }
 
-    fn add_puts(&mut self, mut puts: BTreeSet<&'a [u8]>) -> Result<(), KvError> {
+    /// Here and in [`Intervals::append`], `BTreeSet::append` would build the whole set anew each time.
+    fn add_puts(&mut self, puts: BTreeSet<&'a [u8]>) -> Result<(), KvError> {
         let twice = puts.iter().any(|key| self.puts.contains(key) || self.deletes.contains(key));
         if twice {
             return Err(KvError::DuplicateKey);
         }
-        self.puts.append(&mut puts);
+        self.puts.extend(puts);
         Ok(())
     }
 }
@@ -217,8 +218,8 @@ impl<'a> Intervals<'a> {
         self.ends.insert(start, end);
     }
 
-    fn append(&mut self, mut other: Intervals<'a>) {
-        self.keys.append(&mut other.keys);
+    fn append(&mut self, other: Intervals<'a>) {
+        self.keys.extend(other.keys);
         for (start, end) in other.ends {
             self.insert_interval(start, end);
         }

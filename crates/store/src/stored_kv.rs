@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use quorate_disk::Disk;
 use quorate_kv::{
-    Applied, CheckpointCursor, Command, HistoryError, Kv, KvConfig, KvError, MemoryHistory,
-    RangeCursor, RangeRequest, RangeResponse, Revision, WatchRead,
+    Applied, CheckpointCursor, Command, HistoryError, Kv, KvConfig, KvError, LongRead, LongRequest,
+    MemoryHistory, RangeCursor, RangeRequest, RangeResponse, Revision, WatchRead,
 };
 
 use crate::checkpoint::CheckpointWriter;
@@ -159,6 +159,11 @@ impl StoredKv {
         request: &RangeRequest,
     ) -> Result<RangeCursor, KvError> {
         self.kv.begin_range_uncounted(request)
+    }
+
+    /// As [`Kv::begin_long_read`].
+    pub fn begin_long_read(&mut self, request: &LongRequest) -> LongRead {
+        self.kv.begin_long_read(request)
     }
 
     /// As [`Kv::warm`]: caches values that were read from the disk.

@@ -43,6 +43,7 @@ mod progress;
 mod pulls;
 mod ranges;
 mod read;
+mod shares;
 mod stream;
 
 use std::sync::Arc;

@@ -8,7 +8,8 @@ use std::sync::Arc;
 use super::hub::{StreamId, WatchHub, WatcherKey, watcher_of};
 use super::ranges::RangeMap;
 use super::read::{Change, Found, Pulled, Slice};
-use super::stream::{State, Stream, Watcher};
+use super::shares::Shares;
+use super::stream::{State, Watcher};
 use super::{WatchConfig, WatchContent, WatchEvent, WatchId, WatchResponse};
 use crate::pins::Pin;
 use crate::revision::Revision;
@@ -248,9 +249,10 @@ impl<F: Default> WatchHub<F> {
         self.tail.revision = self.tail.revision.max(slice.revision);
         let revision = |change: &Change| change.event.mod_revision();
         for changes in slice.changes.chunk_by(|a, b| revision(a) == revision(b)) {
-            let events = events_by_watcher(&self.streams, &self.tail.synced, changes);
-            for (key, events) in events {
-                self.report_to_one_synced(key, revision(&changes[0]), events, slice.with_previous);
+            let (revision, with_previous) = (revision(&changes[0]), slice.with_previous);
+            let mut shares = Shares::new(&self.streams, &self.tail.synced, changes);
+            for key in shares.watchers(&self.streams) {
+                self.report_to_one_synced(key, revision, &mut shares, with_previous);
             }
         }
         self.tail.next = self.tail.next.max(slice.next);
@@ -260,7 +262,7 @@ impl<F: Default> WatchHub<F> {
         &mut self,
         key: WatcherKey,
         revision: Revision,
-        events: Vec<Arc<WatchEvent<F>>>,
+        shares: &mut Shares<F>,
         slice_with_previous: bool,
     ) {
         let room = self.has_room(key.0);
@@ -268,6 +270,7 @@ impl<F: Default> WatchHub<F> {
         // The watcher may want previous values, but have joined after the read began without them.
         let is_served = slice_with_previous || !watcher.request.previous;
         if room && is_served {
+            let events = shares.take(key, watcher);
             return self.send_events(key, revision, events);
         }
         watcher.cursor = revision;
@@ -305,14 +308,15 @@ impl<F: Default> WatchHub<F> {
                 interest.insert(&watcher.request.range, key);
             }
         }
-        let mut events = events_by_watcher(&self.streams, &interest, &slice.changes);
+        let mut shares = Shares::new(&self.streams, &interest, &slice.changes);
         for key in group {
-            let events = events.remove(&key).unwrap_or_default();
-            if !events.is_empty() && !self.has_room(key.0) {
+            let room = self.has_room(key.0);
+            let Some(watcher) = self.watcher(key) else { continue };
+            if !room && shares.has_any(key, watcher) {
                 self.block(key);
                 continue;
             }
-            let Some(watcher) = self.watcher(key) else { continue };
+            let events = shares.take(key, watcher);
             watcher.cursor = watcher.cursor.max(slice.next);
             if !events.is_empty() {
                 self.send_events(key, slice.revision, events);
@@ -333,23 +337,4 @@ impl<F: Default> WatchHub<F> {
         let content = WatchContent::Events { events, with_previous, fragment };
         self.respond(key.0, WatchResponse { id: key.1, revision, content });
     }
-}
-
-/// The events that each watcher wants. All of them share one event for each change.
-fn events_by_watcher<F: Default>(
-    streams: &BTreeMap<StreamId, Stream>,
-    interest: &Interest,
-    changes: &[Change],
-) -> BTreeMap<WatcherKey, Vec<Arc<WatchEvent<F>>>> {
-    let mut events: BTreeMap<WatcherKey, Vec<_>> = BTreeMap::new();
-    for Change { event, previous } in changes.iter().cloned() {
-        let event = Arc::new(WatchEvent { event, previous, form: F::default() });
-        interest.for_each(event.event.key(), |key| {
-            let watcher = streams.get(&key.0).and_then(|stream| stream.watchers.get(&key.1));
-            if watcher.is_some_and(|watcher| watcher.takes(&event.event)) {
-                events.entry(*key).or_default().push(Arc::clone(&event));
-            }
-        });
-    }
-    events
 }

@@ -16,7 +16,7 @@
 use std::sync::Arc;
 
 use crate::history::{History, HistoryError};
-use crate::kv::{Kv, read_values};
+use crate::kv::{EXAMINED_RECORDS_MAX, Kv, read_values};
 use crate::pins::Pin;
 use crate::response::{KeyValue, KvEvent};
 use crate::revision::{RecordId, Revision};
@@ -25,9 +25,13 @@ use crate::ring::weight_bytes;
 use super::pulls::{NotPulled, Pull, PullId};
 
 /// Records that are read from the history at once.
-const READ_RECORDS_MAX: usize = 256;
-/// Previous values that are read at once: fewer, because their sizes are unknown and may be large.
-const READ_PREVIOUS_MAX: usize = 16;
+const READ_RECORDS_MAX: usize = EXAMINED_RECORDS_MAX;
+/// Previous values that are read at once.
+const READ_PREVIOUS_MAX: usize = EXAMINED_RECORDS_MAX;
+
+/// Bytes of unwanted records that end a slice. The rest of the records that were read at once is read
+/// again for the next slice, so this is more than they can have.
+const SKIPPED_BYTES_MAX: usize = 30 << 20;
 
 /// A change with the previous value.
 #[derive(Clone, Debug)]
@@ -309,6 +313,8 @@ struct Gathering<'a> {
     revisions: usize,
     records: usize,
     bytes: usize,
+    /// The size of the scanned records that no watcher wants.
+    skipped_bytes: usize,
     /// The revision of the last scanned record.
     last: Option<Revision>,
     /// The first revision that did not fit.
@@ -317,9 +323,9 @@ struct Gathering<'a> {
 
 impl<'a> Gathering<'a> {
     fn new(pull: &'a Pull) -> Gathering<'a> {
-        let (revisions, records, bytes) = (0, 0, 0);
-        let changes = Vec::new();
-        Gathering { pull, changes, revisions, records, bytes, last: None, refused: None }
+        let (revisions, records, bytes, skipped_bytes) = (0, 0, 0, 0);
+        let (changes, last, refused) = (Vec::new(), None, None);
+        Gathering { pull, changes, revisions, records, bytes, skipped_bytes, last, refused }
     }
 
     /// Adds the next record. Returns false if the slice is full and the record begins a revision.
@@ -339,6 +345,8 @@ impl<'a> Gathering<'a> {
             self.revisions += usize::from(is_next);
             self.bytes += weight_bytes(&event);
             self.changes.push(Change { event, previous: None });
+        } else {
+            self.skipped_bytes += weight_bytes(&event);
         }
         true
     }
@@ -348,6 +356,7 @@ impl<'a> Gathering<'a> {
         self.records >= limits.slice_records_max
             || self.revisions >= limits.slice_revisions_max
             || self.bytes >= limits.slice_bytes_max
+            || self.skipped_bytes >= SKIPPED_BYTES_MAX
     }
 
     /// Returns the slice, which covers the revisions from `from` to `through`, or until it was

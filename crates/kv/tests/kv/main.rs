@@ -22,6 +22,8 @@ mod lease_deadlines;
 mod lease_decisions;
 /// Limits that do not depend on the configuration.
 mod limits;
+/// Reads in slices, and the weighing of transactions.
+mod long_reads;
 /// Random operations on the store and on a model.
 mod model;
 /// Users and roles from a backup.
