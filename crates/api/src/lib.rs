@@ -7,6 +7,7 @@ pub mod http;
 pub mod lease;
 pub mod machine;
 pub mod metrics;
+mod off_thread;
 mod proposal;
 #[doc(hidden)]
 pub mod proto;

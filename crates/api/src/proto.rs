@@ -88,7 +88,7 @@ pub(crate) struct Method {
 }
 
 /// The descriptors of etcd's API, with etcd's names of fields.
-pub(crate) fn descriptors() -> &'static DescriptorPool {
+pub fn descriptors() -> &'static DescriptorPool {
     static POOL: LazyLock<DescriptorPool> = LazyLock::new(|| {
         let bytes: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/etcd_descriptors.bin"));
         DescriptorPool::decode(bytes).expect("the build has checked the descriptors")

@@ -378,6 +378,23 @@ mod tests {
 
     /// A public key is no secret, so a token signed with it as if it were one is invalid.
     #[test]
+    fn a_token_of_another_issuer_is_valid_from_nbf_until_before_exp() {
+        let keys = JwtKeys::new("HS256", None, Some(b"a secret"), TTL_S).expect("a good key");
+        let valid_at = |times: &str| {
+            let claims = format!(r#"{{"username":"alice","revision":7{times}}}"#);
+            let signed = [r#"{"alg":"HS256"}"#, &claims].map(|part| BASE64.encode(part)).join(".");
+            let signature = keys.signature(signed.as_bytes()).expect("a secret");
+            let token = format!("{signed}.{}", BASE64.encode(signature));
+            [99, 100, 199, 200].map(|now_s| keys.verify(&token, now_s).is_some())
+        };
+        assert_eq!(valid_at(r#","nbf":100,"exp":200"#), [false, true, true, false]);
+        assert_eq!(valid_at(r#","nbf":100.0,"exp":2e2"#), [false, true, true, false]);
+        assert_eq!(valid_at(r#","nbf":100"#), [false, true, true, true]);
+        assert_eq!(valid_at(r#","exp":-1"#), [false; 4]);
+        assert_eq!(valid_at(r#","exp":"never""#), [false; 4]);
+    }
+
+    #[test]
     fn a_token_cannot_choose_its_method() {
         let pair = rcgen::KeyPair::generate().expect("a new pair");
         let (private, public) = (pair.serialize_pem(), pair.public_key_pem());

@@ -56,6 +56,11 @@ impl Passwords {
         }
     }
 
+    /// The cost of new hashes.
+    pub(crate) fn cost(&self) -> u32 {
+        self.cost
+    }
+
     /// Hashes a new password.
     pub(crate) async fn hash(&self, password: String) -> Result<PasswordHash, PasswordError> {
         if password.len() > PASSWORD_BYTES_MAX {

@@ -13,6 +13,8 @@ use quorate_kv::auth::{
 use tonic::{Request, Response, Status};
 
 use super::Reply;
+use super::account_limits::{check_growth, check_hash};
+use super::admission::Turns;
 use super::callers::Callers;
 use super::error::ApiError;
 use super::format_level::use_users_format;
@@ -25,7 +27,8 @@ use crate::proto::etcdserverpb::auth_server::Auth;
 type Header = Option<wire::ResponseHeader>;
 
 pub(super) struct AuthService {
-    pub(super) callers: Arc<Callers>,
+    callers: Arc<Callers>,
+    changes: Turns,
 }
 
 /// What a change needs.
@@ -38,6 +41,10 @@ enum Plan {
 }
 
 impl AuthService {
+    pub(super) fn new(callers: Arc<Callers>) -> Self {
+        Self { callers, changes: Turns::default() }
+    }
+
     fn gate(&self) -> &Gate {
         self.callers.gate()
     }
@@ -50,25 +57,37 @@ impl AuthService {
     /// Replicates a change. A change that would fail, or change nothing, does not make a cluster use the
     /// format of users and roles, because it could not be downgraded after that.
     async fn change(&self, author: Author, command: AuthCommand) -> Result<Header, Status> {
-        let (who, tried) = (author.clone(), command.clone());
-        let plan = move |machine: &KvMachine| {
-            if machine.format_level() >= USERS_LEVEL {
-                return Ok(Plan::Proposal);
-            }
-            let before = machine.auth();
-            before.check_root(who.requester())?;
-            let mut after = Accounts::clone(before);
-            after.apply(&tried)?;
-            Ok::<_, AuthError>(if after == **before { Plan::Nothing } else { Plan::LatestFormat })
-        };
-        let plan = self.gate().read(false, plan).await?.map_err(ApiError::from)?;
+        let limits = &self.gate().info().limits;
+        let proposal = Command::Auth { author: author.clone(), command: command.clone() };
+        if proposal.encode().len() > limits.request_bytes_max {
+            return Err(ApiError::RequestTooLarge.into());
+        }
+        let turn = self.changes.take(self.gate()).await?;
+        let read = |machine: &KvMachine| (machine.format_level(), Arc::clone(machine.auth()));
+        let (format_level, before) = self.gate().read(false, read).await?;
+        let plan = plan(format_level, &before, &author, &command)?;
+        drop(before);
         if plan == Plan::LatestFormat {
             use_users_format(self.gate(), "users and roles").await?;
         }
         if plan != Plan::Nothing {
-            self.gate().propose(&Command::Auth { author, command }).await?;
+            // The replica keeps the command even if the client leaves, so it keeps its turn.
+            let gate = Arc::clone(self.callers.gate());
+            let proposed = tokio::spawn(async move {
+                let _turn = turn;
+                gate.propose(&proposal).await
+            });
+            proposed.await.unwrap_or(Err(ApiError::TimedOut))?;
         }
         Ok(self.header().await?)
+    }
+
+    /// The hash in a request, which is base64 of its text.
+    fn given_hash(&self, text: &str) -> Result<PasswordHash, ApiError> {
+        let hash = BASE64.decode(text).map_err(|_| ApiError::MalformedHash)?;
+        let hash = PasswordHash::new(String::from_utf8(hash).map_err(|_| ApiError::MalformedHash)?);
+        check_hash(&hash, self.callers.passwords().cost())?;
+        Ok(hash)
     }
 
     /// Reads users and roles.
@@ -82,10 +101,20 @@ impl AuthService {
     }
 }
 
-/// The hash in a request, which is base64 of its text.
-fn given_hash(text: &str) -> Result<PasswordHash, ApiError> {
-    let hash = BASE64.decode(text).map_err(|_| ApiError::MalformedHash)?;
-    String::from_utf8(hash).map(PasswordHash::new).map_err(|_| ApiError::MalformedHash)
+fn plan(
+    format_level: u8,
+    before: &Accounts,
+    author: &Author,
+    command: &AuthCommand,
+) -> Result<Plan, ApiError> {
+    before.check_root(author.requester())?;
+    check_growth(before, command)?;
+    if format_level >= USERS_LEVEL {
+        return Ok(Plan::Proposal);
+    }
+    let mut after = before.clone();
+    after.apply(command)?;
+    Ok(if after == *before { Plan::Nothing } else { Plan::LatestFormat })
 }
 
 fn permission(given: Option<authpb::Permission>) -> Result<Permission, AuthError> {
@@ -172,7 +201,7 @@ impl Auth for AuthService {
         let password = if options.is_some_and(|options| options.no_password) {
             None
         } else if password.is_empty() && !hashed_password.is_empty() {
-            Some(given_hash(&hashed_password)?)
+            Some(self.given_hash(&hashed_password)?)
         } else {
             Some(self.callers.passwords().hash(password).await.map_err(ApiError::from)?)
         };
@@ -228,7 +257,7 @@ impl Auth for AuthService {
         let (author, request) = self.gate().admit(request).await?;
         let wire::AuthUserChangePasswordRequest { name, password, hashed_password } = request;
         let password = match &*password {
-            "" => given_hash(&hashed_password)?,
+            "" => self.given_hash(&hashed_password)?,
             _ => self.callers.passwords().hash(password).await.map_err(ApiError::from)?,
         };
         let header =

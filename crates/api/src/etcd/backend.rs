@@ -25,7 +25,7 @@ use super::format_level::use_format;
 use super::gate::Gate;
 use super::members::Members;
 use super::{ClusterInfo, DirectCalls};
-use crate::machine::{Applied, Command, KvMachine, Subscription};
+use crate::machine::{Applied, Author, Command, KvMachine, Subscription};
 
 /// Pause after the member was too busy to start its timers.
 const RETRY: Duration = Duration::from_millis(50);
@@ -246,7 +246,7 @@ impl Backend {
         let remove = |members: &Members, active: &_| {
             members.remove(id, (info.member_id, active), &info.limits)
         };
-        Ok(self.gate().change_members(remove).await.map(drop)?)
+        Ok(self.gate().change_members(&Author::Member, remove).await.map(drop)?)
     }
 
     /// Transfers leadership from this member, and waits until `to` leads.

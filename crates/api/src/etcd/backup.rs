@@ -10,15 +10,17 @@ use quorate_store::Store;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
+use tokio_stream::StreamExt as _;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::codegen::BoxStream;
 use tonic::{Code, Status};
 
+use super::access::Access;
 use super::error::ApiError;
 use super::gate::Gate;
 use super::maintenance::storage_version;
 use super::members::Members;
-use crate::machine::KvMachine;
+use crate::machine::{Author, KvMachine};
 use crate::proto::etcdserverpb as wire;
 
 /// Bytes of a message. etcd's have 32 KiB, but each one wakes two threads and the client.
@@ -45,14 +47,22 @@ impl Default for Backups {
 impl Backups {
     /// Starts a backup of everything that was acknowledged until now. Without a leader, it has what
     /// this member knows to be committed, because that may be all that is left of the cluster.
+    /// It ends as soon as its author is no longer `root`.
     pub(super) async fn start(
         &self,
         gate: Arc<Gate>,
+        author: Author,
     ) -> Result<BoxStream<wire::SnapshotResponse>, ApiError> {
         let permit = Arc::clone(&self.0).try_acquire_owned();
         let permit = permit.map_err(|_| ApiError::TooManyRequests)?;
         let source = source(&gate).await?;
+        gate.check_access(Access::Root, &author)?;
         let (sender, receiver) = mpsc::channel(WAITING_MAX);
+        let guard = Arc::clone(&gate);
+        let permitted = ReceiverStream::new(receiver).map(move |answer: Answer| {
+            guard.check_access(Access::Root, &author)?;
+            answer
+        });
         tokio::spawn(async move {
             let _permit = permit;
             if let Err(status) = send(&gate, source, sender.clone()).await {
@@ -60,7 +70,7 @@ impl Backups {
                 let _ = sender.send(Err(status)).await;
             }
         });
-        Ok(Box::pin(ReceiverStream::new(receiver)))
+        Ok(Box::pin(permitted))
     }
 }
 

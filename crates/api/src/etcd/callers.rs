@@ -95,18 +95,8 @@ impl Callers {
         } else {
             Ok(Author::Anonymous)
         };
-        if access == Access::User || access == Access::Root {
-            let requester = author.as_ref().map_err(|error| *error)?.requester();
-            let auth = accounts.auth();
-            if access == Access::Root {
-                auth.check_root(requester)?;
-            } else {
-                match auth.check_requester(requester) {
-                    // As in etcd, a verified certificate suffices.
-                    Ok(_) | Err(AuthError::NotEnabled | AuthError::UserNotFound) => {}
-                    Err(error) => return Err(error.into()),
-                }
-            }
+        if access.is_checked_first() {
+            access.check(&accounts.auth(), author.as_ref().map_err(|error| *error)?.requester())?;
         }
         request.extensions_mut().insert(Caller(author));
         Ok(())
@@ -268,6 +258,11 @@ where
     }
 
     fn call(&mut self, mut request: http::Request<Body>) -> Answer {
+        // The message may arrive much later than the head. The gate checks the right again then.
+        let access = Access::of(request.uri().path());
+        if access.is_checked_first() {
+            request.extensions_mut().insert(access);
+        }
         if self.callers.gate.is_open() {
             return self.service.call(request);
         }

@@ -9,11 +9,16 @@ use quorate_raft::{ChangeRefusal, NodeId};
 use tonic::{Request, Response};
 
 use super::Reply;
-use super::error::ApiError;
+use super::access::Access;
+use super::error::{ApiError, Limit};
 use super::gate::Gate;
 use super::members::Members;
 use crate::proto::etcdserverpb as wire;
 use crate::proto::etcdserverpb::cluster_server::Cluster;
+
+/// The URLs of all members are in each change of members, and with each flush of the store.
+const PEER_URLS_MAX: usize = 16;
+const URL_BYTES_MAX: usize = 512;
 
 pub(super) struct ClusterService {
     pub(super) gate: Arc<Gate>,
@@ -26,6 +31,9 @@ impl ClusterService {
 }
 
 fn peer_urls(texts: &[String]) -> Result<Vec<Url>, ApiError> {
+    if texts.len() > PEER_URLS_MAX || texts.iter().any(|text| text.len() > URL_BYTES_MAX) {
+        return Err(ApiError::Limit(Limit::PeerUrls));
+    }
     let mut urls = texts
         .iter()
         .map(|text| Url::parse(text).map_err(|_| ApiError::BadPeerUrls))
@@ -47,8 +55,9 @@ impl Cluster for ClusterService {
         &self,
         request: Request<wire::MemberListRequest>,
     ) -> Reply<wire::MemberListResponse> {
-        let (_, request) = self.gate.admit(request).await?;
+        let (author, request) = self.gate.admit(request).await?;
         let members = self.gate.read(!request.linearizable, Members::of).await?.to_wire();
+        self.gate.check_access(Access::User, &author)?;
         Ok(Response::new(wire::MemberListResponse { header: self.header(), members }))
     }
 
@@ -56,7 +65,7 @@ impl Cluster for ClusterService {
         &self,
         request: Request<wire::MemberAddRequest>,
     ) -> Reply<wire::MemberAddResponse> {
-        let (_, request) = self.gate.admit(request).await?;
+        let (author, request) = self.gate.admit(request).await?;
         let urls = peer_urls(&request.peer_urls)?;
         let limits = &self.gate.info().limits;
         let mut added = None;
@@ -66,7 +75,7 @@ impl Cluster for ClusterService {
             added = Some(id);
             Ok(change)
         };
-        let members = self.gate.change_members(add).await?;
+        let members = self.gate.change_members(&author, add).await?;
         let member = added.and_then(|id| members.member_to_wire(id));
         let (header, members) = (self.header(), members.to_wire());
         Ok(Response::new(wire::MemberAddResponse { header, member, members }))
@@ -76,12 +85,13 @@ impl Cluster for ClusterService {
         &self,
         request: Request<wire::MemberRemoveRequest>,
     ) -> Reply<wire::MemberRemoveResponse> {
-        let id = NodeId(self.gate.admit(request).await?.1.id);
+        let (author, request) = self.gate.admit(request).await?;
+        let id = NodeId(request.id);
         let info = self.gate.info();
         let remove = |members: &Members, active: &_| {
             members.remove(id, (info.member_id, active), &info.limits)
         };
-        let members = self.gate.change_members(remove).await?.to_wire();
+        let members = self.gate.change_members(&author, remove).await?.to_wire();
         Ok(Response::new(wire::MemberRemoveResponse { header: self.header(), members }))
     }
 
@@ -89,11 +99,11 @@ impl Cluster for ClusterService {
         &self,
         request: Request<wire::MemberUpdateRequest>,
     ) -> Reply<wire::MemberUpdateResponse> {
-        let (_, request) = self.gate.admit(request).await?;
+        let (author, request) = self.gate.admit(request).await?;
         let wire::MemberUpdateRequest { id, peer_urls: texts } = request;
         let urls = peer_urls(&texts)?;
         let update = |members: &Members, _: &_| members.update(NodeId(id), &urls);
-        let members = match self.gate.change_members(update).await {
+        let members = match self.gate.change_members(&author, update).await {
             // The member has these URLs already, which etcd accepts.
             Err(ApiError::Change(ChangeRefusal::Unchanged)) => {
                 self.gate.read(false, Members::of).await?
@@ -108,10 +118,11 @@ impl Cluster for ClusterService {
         &self,
         request: Request<wire::MemberPromoteRequest>,
     ) -> Reply<wire::MemberPromoteResponse> {
-        let id = NodeId(self.gate.admit(request).await?.1.id);
+        let (author, request) = self.gate.admit(request).await?;
+        let id = NodeId(request.id);
         let limits = &self.gate.info().limits;
         let promote = |members: &Members, _: &_| members.promote(id, limits);
-        let members = self.gate.change_members(promote).await?.to_wire();
+        let members = self.gate.change_members(&author, promote).await?.to_wire();
         Ok(Response::new(wire::MemberPromoteResponse { header: self.header(), members }))
     }
 }

@@ -16,6 +16,7 @@ use tonic::{Code, Status};
 
 use super::callers::CertificateName;
 use super::direct::{DirectCalls, DirectRequest, Peeked, success};
+use super::lists::ListLimit;
 use super::transport_errors::{Deadline, within};
 use crate::metrics::{Call, Metrics};
 use crate::traces::{RequestSpan, RequestTracer, ServedAt};
@@ -45,6 +46,12 @@ impl CountedServices {
     #[must_use]
     pub fn with_direct_calls(self, direct: DirectCalls) -> Self {
         Self { direct: Some(Arc::new(direct)), ..self }
+    }
+
+    /// The limit of the services for lists; the default if they did not come with direct calls.
+    pub(crate) fn list_limit(&self) -> ListLimit {
+        let limits = self.direct.as_ref().map(|direct| direct.kv.gate.info().limits.kv);
+        ListLimit::of(&limits.unwrap_or_default())
     }
 
     /// Answers a gRPC request from a client's connection, within the client's deadline.

@@ -17,7 +17,7 @@ const NO_LEADER_FIELD: &str = "\"leader\" field must be provided";
 const NOT_LEADER: &str = "election: not leader";
 const NO_LEADER: &str = "election: no leader";
 /// Proclaimed values that may wait for a slow observer.
-const OBSERVED_WAITING_MAX: usize = 16;
+const OBSERVED_WAITING_MAX: usize = 2;
 
 #[derive(Clone)]
 pub(super) struct ElectionService {

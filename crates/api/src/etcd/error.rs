@@ -59,10 +59,46 @@ pub(crate) enum ApiError {
     MalformedHash,
     /// This member has only the public key of tokens.
     NoSigningKey,
+    /// The request exceeds a limit that etcd does not have.
+    Limit(Limit),
     TooManyRequests,
     Stopped,
     /// The outcome is unknown.
     TimedOut,
+}
+
+/// The limits of requests that etcd does not have. `docs/security.md` lists them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Limit {
+    ListElements,
+    NameBytes,
+    PasswordHash,
+    AccountBytes,
+    Alarms,
+    PeerUrls,
+    WatchedBytes,
+}
+
+impl Limit {
+    fn text(self) -> &'static str {
+        match self {
+            Self::ListElements => "quorate: the lists of the request have too many elements",
+            Self::NameBytes => "quorate: the name of a user or role may have at most 512 bytes",
+            Self::PasswordHash => {
+                "quorate: a password's hash may have at most 256 bytes, and a cost of at most 14 or \
+                 --bcrypt-cost"
+            }
+            Self::AccountBytes => {
+                "quorate: users, roles and permissions would exceed 8 MiB: delete some, or grant \
+                 prefixes instead of single keys"
+            }
+            Self::Alarms => "quorate: 256 alarms are active: disarm some first",
+            Self::PeerUrls => "quorate: a member may have at most 16 peer URLs of 512 bytes each",
+            Self::WatchedBytes => {
+                "quorate: the keys that the stream watches would exceed 8 MiB: use another stream"
+            }
+        }
+    }
 }
 
 impl ApiError {
@@ -108,6 +144,7 @@ impl ApiError {
                 (Unknown, "auth: authentication failed, password was given for no password user")
             }
             Self::NoSigningKey => (Unknown, "auth: token signing attempted with verify-only key"),
+            Self::Limit(limit) => (InvalidArgument, limit.text()),
             // etcd's table says ResourceExhausted, but etcd sends Unknown.
             Self::TooManyRequests => (Unknown, "etcdserver: too many requests"),
             Self::Stopped => (Unavailable, "etcdserver: server stopped"),
@@ -173,6 +210,20 @@ fn kv_code_and_text(error: KvError) -> (Code, &'static str) {
         KvError::ReadOnly => (
             FailedPrecondition,
             "quorate: keys below --consul-kv-prefix are read-only: write them through Consul's API",
+        ),
+        KvError::ReadsTooMuch => (
+            InvalidArgument,
+            "quorate: a transaction that writes may read at most 200000 keys and 32 MiB: narrow its \
+             ranges, or read them in a request of their own",
+        ),
+        KvError::ReturnsTooMuch => (
+            InvalidArgument,
+            "quorate: the ranges of a transaction before its last may return at most 200000 keys \
+             and 256 MiB: read them one by one at one revision",
+        ),
+        KvError::SortsTooMuch => (
+            InvalidArgument,
+            "quorate: a range of keys only may sort at most 32 MiB of values: set a lower limit",
         ),
         KvError::Corrupt => (DataLoss, "etcdserver: corrupt cluster"),
         KvError::Auth(error) => auth_code_and_text(error),

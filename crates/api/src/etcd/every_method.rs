@@ -17,9 +17,12 @@ use tokio::time::timeout;
 use tonic::Status;
 use tonic::codegen::{Service as _, http};
 
-use super::{ApiLimits, ClusterInfo, EMULATED_VERSION, Health, routes};
+use super::{
+    ApiLimits, CertificateName, ClusterInfo, CountedServices, EMULATED_VERSION, Health, routes,
+};
 use crate::lease::{LeaseConfig, Lessor};
 use crate::machine::{Author, Command, KvMachine};
+use crate::metrics::{Facts, Metrics};
 use crate::proto::methods;
 use crate::test_member::{OWN, start_member};
 
@@ -161,4 +164,31 @@ async fn no_method_can_be_called_without_a_user() {
         assert!(answer.contains(expected), "{path}: {answer:?}");
         assert_eq!(answer.contains(NO_USER), expected == NO_USER, "{path}: {answer:?}");
     }
+}
+
+/// etcd's gateway connects with a certificate of its own, and marks its calls. Ours makes them within
+/// the process, where a browser's certificate must not count either.
+#[tokio::test]
+async fn a_certificate_names_no_user_behind_a_gateway() {
+    let running = start_member();
+    let mut services = services(running.handle()).await;
+    enable(running.handle()).await;
+    let with_certificate =
+        |path| http::Request::post(path).extension(CertificateName(ROOT_USER.into()));
+    let mut refusal = async |header| {
+        let request = with_certificate("/etcdserverpb.Auth/UserList").header(header, "*/*");
+        let request = request.body(Body::from(vec![0; 5])).expect("a good request");
+        text(services.call(request).await.expect("services do not fail").headers())
+    };
+    assert_eq!(refusal("accept").await, "");
+    assert!(refusal("grpcgateway-accept").await.contains(NO_USER));
+
+    let facts =
+        Facts { member: NodeId(OWN), version: String::new(), quota_bytes: 0, extensive: false };
+    let services = CountedServices::new(services, Arc::new(Metrics::new(&facts)));
+    let request =
+        with_certificate("/v3/auth/user/list").body(Body::empty()).expect("a good request");
+    let Ok(response) = crate::gateway::pages(services, 1000).call(request).await;
+    let answer = axum::body::to_bytes(response.into_body(), 1000).await.expect("a short answer");
+    assert!(String::from_utf8_lossy(&answer).contains(NO_USER), "{answer:?}");
 }

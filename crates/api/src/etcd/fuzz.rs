@@ -26,7 +26,7 @@ const LEFT_OUT: [&str; 9] = [
 const WAIT_MAX: Duration = Duration::from_millis(5);
 
 /// A message with small values in about half of its fields, most numbers at their limits.
-fn drawn(kind: &MessageDescriptor, random: &mut Random, depth: usize) -> DynamicMessage {
+pub(crate) fn drawn(kind: &MessageDescriptor, random: &mut Random, depth: usize) -> DynamicMessage {
     let mut message = DynamicMessage::new(kind.clone());
     for field in kind.fields() {
         let number = *random.choose(&[1, 2, 60, -1, i64::MAX, i64::MIN]);
@@ -34,6 +34,7 @@ fn drawn(kind: &MessageDescriptor, random: &mut Random, depth: usize) -> Dynamic
             _ if field.name() != "key" && random.below(2) == 0 => continue,
             Kind::Int64 => Value::I64(number),
             Kind::Uint64 => Value::U64(number.cast_unsigned()),
+            Kind::Uint32 => Value::U32(u32::MAX),
             Kind::Bool => Value::Bool(true),
             Kind::Enum(_) => Value::EnumNumber(random.below(5) as i32),
             Kind::String => Value::String("name".into()),
@@ -41,7 +42,9 @@ fn drawn(kind: &MessageDescriptor, random: &mut Random, depth: usize) -> Dynamic
             Kind::Message(inner) if depth > 0 => Value::Message(drawn(&inner, random, depth - 1)),
             _ => continue,
         };
-        message.set_field(&field, if field.is_list() { Value::List(vec![value]) } else { value });
+        let value =
+            if field.is_list() { Value::List(vec![value; 1 + random.below(4) / 3]) } else { value };
+        message.set_field(&field, value);
     }
     message
 }

@@ -4,8 +4,11 @@
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use quorate_database::RecentKeys;
-use quorate_kv::{KvError, RangeRequest, RangeResponse, Revision, TxnRequest, TxnResponse};
+use quorate_database::{LongQuery, RecentKeys, Round};
+use quorate_kv::{
+    KvError, LongRequest, RangeRequest, RangeResponse, ResponseOp, Revision, TxnRequest,
+    TxnResponse,
+};
 use quorate_node::runtime::{Handle, Query, ReadError};
 use quorate_raft::{ChangeRefusal, ConfigurationChange, NodeId, Role, RoleStatus, Status};
 use tokio::sync::{OnceCell, watch};
@@ -14,18 +17,22 @@ use tonic::Request;
 use tonic::metadata::MetadataMap;
 
 use super::ClusterInfo;
+use super::access::Access;
+use super::admission::{Weighings, check_author};
 use super::callers::Caller;
 use super::error::ApiError;
 use super::members::{Active, Members};
 use super::page_counts::PageCounts;
 use super::store_request::StoreRequest;
-use crate::machine::{Accounts, Applied, Author, KvMachine, RangeQuery, RegistryFeed, TxnQuery};
+use crate::machine::{Accounts, Applied, Author, KvMachine, RangeQuery, RegistryFeed};
 use crate::proposal::{Proposable, propose};
 use crate::proto::etcdserverpb::ResponseHeader;
 use crate::slow::{self, Timed};
 
 /// Pause before a change is proposed again that had no effect.
 const RETRY: Duration = Duration::from_millis(50);
+/// Bytes after which a piece of a range ends.
+const PIECE_BYTES: usize = 4 << 20;
 
 pub(super) struct Gate {
     handle: Handle<KvMachine>,
@@ -34,6 +41,7 @@ pub(super) struct Gate {
     /// With the number of the handle's successors, because each has a view of its own.
     recent_keys: Mutex<Option<(usize, RecentKeys)>>,
     page_counts: PageCounts,
+    pub(super) weighings: Weighings,
     /// Set when the hub starts.
     pub(super) watchers: std::sync::OnceLock<super::watch::WatcherCount>,
 }
@@ -46,8 +54,8 @@ struct Published {
 
 impl Gate {
     pub(super) fn new(handle: Handle<KvMachine>, info: Arc<ClusterInfo>) -> Self {
-        let (published, recent_keys, page_counts, watchers) = Default::default();
-        Self { handle, info, published, recent_keys, page_counts, watchers }
+        let (published, recent_keys, page_counts, weighings, watchers) = Default::default();
+        Self { handle, info, published, recent_keys, page_counts, weighings, watchers }
     }
 
     /// The users and their tokens.
@@ -130,9 +138,17 @@ impl Gate {
     /// Checks a request, and returns its author and message. Everything that is done for the client
     /// needs the author.
     pub(super) async fn admit<T>(&self, request: Request<T>) -> Result<(Author, T), ApiError> {
-        let caller = Caller::of(&request);
+        let (caller, access) = (Caller::of(&request), request.extensions().get().copied());
         let message = self.check_metadata(request).await?;
-        Ok((caller.author()?, message))
+        let author = caller.author()?;
+        access.map_or(Ok(()), |access| self.check_access(access, &author))?;
+        Ok((author, message))
+    }
+
+    /// Checks the author of an admitted request again, after a wait.
+    pub(super) fn check_access(&self, access: Access, author: &Author) -> Result<(), ApiError> {
+        let published = self.published.get().ok_or(ApiError::Stopped)?;
+        Ok(access.check(&published.accounts.auth(), author.requester())?)
     }
 
     /// Checks the metadata of a request, and returns its message. If the client needs a leader,
@@ -182,7 +198,13 @@ impl Gate {
         author: &Author,
         request: R,
     ) -> Result<R::Response, ApiError> {
-        let command = request.encode(self.accounts().await?.is_enabled().then_some(author));
+        let accounts = self.accounts().await?;
+        let is_enabled = accounts.is_enabled();
+        let command = request.encode(is_enabled.then_some(author));
+        if is_enabled && accounts.auth().check_requester(author.requester()).is_err() {
+            // Boxed, because it would enlarge the future of every request.
+            Box::pin(check_author(self, author, &command)).await?;
+        }
         let response = match self.propose(&command).await? {
             Applied::Kv(response) => R::unpack(response),
             _ => None,
@@ -223,6 +245,32 @@ impl Gate {
             false => self.handle.query(query).await,
         };
         self.report_read(serializable, asked, answer, describe)
+    }
+
+    /// As [`Gate::query`], for a read that takes turns with those of other clients at the disk.
+    pub(super) async fn read_long(
+        &self,
+        author: &Author,
+        serializable: bool,
+        request: LongRequest,
+        describe: impl Fn() -> String,
+    ) -> Result<TxnResponse, ApiError> {
+        let (asked, keys_max) = (std::time::Instant::now(), self.info.limits.range_slice_keys);
+        let query = Timed::new(LongQuery::new(request, author.requester().cloned(), keys_max));
+        let rounds = async {
+            let (mut round, began) = match serializable {
+                true => self.handle.query_local(query).await?,
+                false => self.handle.query(query).await?,
+            };
+            loop {
+                round = match round {
+                    Round::Last(answer) => return Ok((answer, began)),
+                    Round::Again(query) => self.handle.query_local(*query).await?,
+                };
+            }
+        };
+        let answer = rounds.await;
+        Ok(self.report_read(serializable, asked, answer, describe)??)
     }
 
     /// Reports the stages of a read that has just ended. Its answer says when reading began.
@@ -282,11 +330,32 @@ impl Gate {
         request: Arc<RangeRequest>,
     ) -> Result<RangeResponse, ApiError> {
         let count = self.page_counts.take(&request);
-        let query = if count.is_some() { RangeQuery::uncounted } else { RangeQuery::new };
-        let mut page = self.query_range(author, serializable, Arc::clone(&request), query).await?;
+        let mut page = if request.examines_values() {
+            let kind =
+                if count.is_some() { LongRequest::UncountedRange } else { LongRequest::Range };
+            self.range_in_rounds(author, serializable, &request, kind).await?
+        } else {
+            let query = if count.is_some() { RangeQuery::uncounted } else { RangeQuery::new };
+            self.query_range(author, serializable, Arc::clone(&request), query).await?
+        };
         page.count = count.unwrap_or(page.count);
         self.page_counts.note(&request, &page);
         Ok(page)
+    }
+
+    async fn range_in_rounds(
+        &self,
+        author: &Author,
+        serializable: bool,
+        request: &Arc<RangeRequest>,
+        kind: fn(Arc<RangeRequest>) -> LongRequest,
+    ) -> Result<RangeResponse, ApiError> {
+        let long = kind(Arc::clone(request));
+        let mut answer = self.read_long(author, serializable, long, || describe(request)).await?;
+        let Some(ResponseOp::Range(range)) = answer.responses.pop() else {
+            unreachable!("the answer to a range has that range")
+        };
+        Ok(range)
     }
 
     /// Reads one key of this member's state, on this thread if possible. Also returns when reading
@@ -309,14 +378,22 @@ impl Gate {
         self.handle.query_local(Timed::new(query.requested_by(author.requester().cloned()))).await
     }
 
-    /// As [`Gate::range`], without counting the keys beyond the limit.
+    /// As [`Gate::range`], for a piece of a range in key order: it may end before its limit if the
+    /// values are large, and does not count the keys beyond.
     pub(super) async fn range_uncounted(
         &self,
         author: &Author,
         serializable: bool,
         request: RangeRequest,
     ) -> Result<RangeResponse, ApiError> {
-        self.query_range(author, serializable, Arc::new(request), RangeQuery::uncounted).await
+        let request = Arc::new(request);
+        if request.examines_values() {
+            let kind = LongRequest::UncountedRange;
+            return self.range_in_rounds(author, serializable, &request, kind).await;
+        }
+        let piece =
+            |request, keys| RangeQuery::uncounted(request, keys).with_bytes_max(PIECE_BYTES);
+        self.query_range(author, serializable, request, piece).await
     }
 
     /// As [`Gate::range_uncounted`], from this member's state and regardless of users and alarms.
@@ -325,7 +402,9 @@ impl Gate {
         &self,
         request: RangeRequest,
     ) -> Result<RangeResponse, ApiError> {
-        self.query_range(&Author::Member, true, Arc::new(request), RangeQuery::unguarded).await
+        let piece =
+            |request, keys| RangeQuery::unguarded(request, keys).with_bytes_max(PIECE_BYTES);
+        self.query_range(&Author::Member, true, Arc::new(request), piece).await
     }
 
     /// Runs a read-only transaction, if the author may do that.
@@ -335,8 +414,8 @@ impl Gate {
         serializable: bool,
         request: TxnRequest,
     ) -> Result<TxnResponse, ApiError> {
-        let query = TxnQuery::new(Arc::new(request)).requested_by(author.requester().cloned());
-        Ok(self.query(serializable, query, || "read-only txn".to_owned()).await??)
+        let request = LongRequest::Transaction(Arc::new(request));
+        self.read_long(author, serializable, request, || "read-only txn".to_owned()).await
     }
 
     async fn query_range(
@@ -352,14 +431,19 @@ impl Gate {
     }
 
     /// Changes the members and returns the new ones. `plan` gets the current members and the IDs of
-    /// the reachable ones. It is called again if another change was faster.
+    /// the reachable ones. It is called again if another change was faster. No member checks the
+    /// author when it applies the change, so each attempt does.
     pub(super) async fn change_members(
         &self,
+        author: &Author,
         mut plan: impl FnMut(&Members, &Active) -> Result<ConfigurationChange, ApiError>,
     ) -> Result<Members, ApiError> {
         let deadline = self.deadline();
         loop {
             let members = self.read(false, Members::of).await?;
+            if *author != Author::Member {
+                self.check_access(Access::Root, author)?;
+            }
             let mut active = self.handle.connected_peers();
             active.push(self.info.member_id);
             let error = match plan(&members, &active) {
@@ -410,7 +494,7 @@ impl Gate {
         }
     }
 
-    fn request_timeout(&self) -> Duration {
+    pub(super) fn request_timeout(&self) -> Duration {
         Duration::from_millis(self.info.limits.request_timeout_ms)
     }
 

@@ -9,6 +9,7 @@ use quorate_raft::NodeId;
 use tonic::codegen::BoxStream;
 use tonic::{Request, Response};
 
+use super::admission::weigh;
 use super::error::ApiError;
 use super::gate::Gate;
 use super::request_bytes::RequestBytes;
@@ -36,17 +37,22 @@ impl KvService {
         Ok(Admitted { author, message, bytes })
     }
 
+    fn check_size(&self, message: &impl Message) -> Result<(), ApiError> {
+        let info = self.gate.info();
+        if replicated_bytes(message, info.member_id) > info.limits.request_bytes_max {
+            return Err(ApiError::RequestTooLarge);
+        }
+        Ok(())
+    }
+
     /// Replicates a valid request. `admitted` is its original form, whose size is limited.
     async fn propose<R: StoreRequest>(
         &self,
         request: R,
         admitted: Admitted<impl Message>,
     ) -> Result<R::Response, ApiError> {
-        let info = self.gate.info();
         let Admitted { author, message, bytes } = admitted;
-        if replicated_bytes(&message, info.member_id) > info.limits.request_bytes_max {
-            return Err(ApiError::RequestTooLarge);
-        }
+        self.check_size(&message)?;
         // A large request should not be in memory twice while it waits.
         drop(message);
         let Some(bytes) = bytes.filter(RequestBytes::is_large) else {
@@ -64,12 +70,18 @@ impl KvService {
     /// A read-only transaction runs as a read, without an entry in the log.
     async fn transact(
         &self,
-        txn: TxnRequest,
+        mut txn: TxnRequest,
         admitted: Admitted<wire::TxnRequest>,
     ) -> Result<TxnResponse, ApiError> {
         if txn.is_read_only() {
             let is_serializable = is_serializable(&admitted.message);
-            return self.gate.read_transaction(&admitted.author, is_serializable, txn).await;
+            let read = self.gate.read_transaction(&admitted.author, is_serializable, txn);
+            // Both are boxed, because they would enlarge the future of every request.
+            return Box::pin(read).await;
+        }
+        if !txn.is_light() {
+            self.check_size(&admitted.message)?;
+            txn = Box::pin(weigh(&self.gate, &admitted.author, txn)).await?;
         }
         self.propose(txn, admitted).await
     }

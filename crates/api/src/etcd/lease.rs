@@ -14,6 +14,7 @@ use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::Reply;
+use super::access::Access;
 use super::error::ApiError;
 use super::gate::Gate;
 use super::transport_errors::in_etcd_words;
@@ -235,6 +236,7 @@ impl Lease for LeaseService {
         let wire::LeaseTimeToLiveRequest { id, keys } = request;
         let lease = LeaseId(id);
         let time = self.lessor.time_to_live(lease).await.map_err(ApiError::from)?;
+        self.gate.check_access(Access::User, &author)?;
         let Some(time) = time else {
             let header = self.gate.header(self.gate.revision(true).await?);
             let missing =

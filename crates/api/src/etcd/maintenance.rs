@@ -8,8 +8,11 @@ use quorate_raft::NodeId;
 use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status};
 
+use super::access::Access;
+use super::admission::Turns;
 use super::backup::Backups;
-use super::error::ApiError;
+use super::callers::Caller;
+use super::error::{ApiError, Limit};
 use super::format_level::use_users_format;
 use super::gate::Gate;
 use super::hash::hash;
@@ -24,6 +27,9 @@ use crate::proto::etcdserverpb::maintenance_server::Maintenance;
 /// Smallest reported size of the database. etcd's is never empty, and etcdctl divides by it.
 const DB_SIZE_BYTES_MIN: i64 = 1;
 
+/// Alarms that clients can raise. They may name any member, and each change rewrites all of them.
+const ALARMS_MAX: usize = 256;
+
 /// Status of a member that has lost its data once.
 const QUARANTINED: &str = "quorate: this member lost its data once and takes no part in elections";
 
@@ -36,6 +42,7 @@ pub const NOTES_HEADER: &str = "quorate-notes";
 pub(super) struct MaintenanceService {
     pub(super) gate: Arc<Gate>,
     pub(super) backups: Backups,
+    pub(super) activations: Turns,
 }
 
 /// The name of an alarm in etcd's API.
@@ -84,9 +91,16 @@ impl MaintenanceService {
         let who = author.clone();
         let look = move |machine: &KvMachine| {
             machine.auth().check_root(who.requester())?;
-            Ok::<_, AuthError>(machine.format_level() >= USERS_LEVEL)
+            Ok::<_, AuthError>((
+                machine.format_level() >= USERS_LEVEL,
+                Arc::clone(machine.alarms()),
+            ))
         };
-        let has_alarms = self.gate.read(false, look).await?.map_err(ApiError::from)?;
+        let _turn = match action {
+            AlarmAction::Activate => Some(self.activations.take(&self.gate).await?),
+            AlarmAction::Deactivate => None,
+        };
+        let (has_alarms, active) = self.gate.read(false, look).await?.map_err(ApiError::from)?;
         let Some(kind) = kind else { return Ok(None) };
         if !has_alarms {
             if action == AlarmAction::Deactivate {
@@ -95,6 +109,10 @@ impl MaintenanceService {
             use_users_format(&self.gate, "alarms").await?;
         }
         let alarm = Alarm { kind, member };
+        let is_new = action == AlarmAction::Activate && active.iter().all(|other| other != alarm);
+        if is_new && active.iter().count() >= ALARMS_MAX {
+            return Err(ApiError::Limit(Limit::Alarms).into());
+        }
         match self.gate.propose(&Command::Alarm { author, action, alarm }).await? {
             Applied::Alarm(alarm) => Ok(alarm),
             _ => Ok(None),
@@ -123,6 +141,7 @@ impl Maintenance for MaintenanceService {
         };
         let ((revision, alarms), store, (is_learner, waits_for_vote)) =
             self.gate.read(true, read).await?;
+        self.gate.check_access(Access::User, &Caller::of(&request).author()?)?;
         let bytes = |bytes: u64| i64::try_from(bytes).unwrap_or(i64::MAX).max(DB_SIZE_BYTES_MIN);
         let db_size_in_use = bytes(store.record_bytes());
         // If the system does not report the file's size, its records are the lower bound.
@@ -198,15 +217,17 @@ impl Maintenance for MaintenanceService {
     }
 
     async fn hash(&self, request: Request<wire::HashRequest>) -> Reply<wire::HashResponse> {
-        self.gate.admit(request).await?;
+        let (author, _) = self.gate.admit(request).await?;
         let hash = hash(&self.gate, Revision(0)).await?;
+        self.gate.check_access(Access::Root, &author)?;
         let header = self.gate.header(hash.revision);
         Ok(Response::new(wire::HashResponse { header, hash: hash.value }))
     }
 
     async fn hash_kv(&self, request: Request<wire::HashKvRequest>) -> Reply<wire::HashKvResponse> {
-        let (_, request) = self.gate.admit(request).await?;
+        let (author, request) = self.gate.admit(request).await?;
         let hash = hash(&self.gate, Revision(request.revision)).await?;
+        self.gate.check_access(Access::Root, &author)?;
         Ok(Response::new(wire::HashKvResponse {
             header: self.gate.header(hash.revision),
             hash: hash.value,
@@ -221,8 +242,8 @@ impl Maintenance for MaintenanceService {
         &self,
         request: Request<wire::SnapshotRequest>,
     ) -> Reply<Self::SnapshotStream> {
-        self.gate.admit(request).await?;
-        Ok(Response::new(self.backups.start(Arc::clone(&self.gate)).await?))
+        let (author, _) = self.gate.admit(request).await?;
+        Ok(Response::new(self.backups.start(Arc::clone(&self.gate), author).await?))
     }
 
     async fn move_leader(

@@ -1,5 +1,5 @@
-//! Takes the messages of a gRPC request apart before tonic decodes them, to count their bytes and
-//! to decompress them.
+//! Takes the messages of a gRPC request apart before tonic decodes them, to count their bytes, to
+//! decompress them, and to count the elements of their lists.
 //!
 //! tonic can decompress by itself, but limits only the size of each message. Here, the decompressed
 //! bytes of all requests together are limited, before they are in memory.
@@ -13,12 +13,16 @@ use std::task::{Context, Poll, ready};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use flate2::bufread::MultiGzDecoder;
 use http_body::Frame;
+use prost_reflect::MessageDescriptor;
 use tonic::Status;
 use tonic::body::Body;
+use tonic::codegen::BoxFuture;
 use tonic::codegen::http::{HeaderValue, Request};
 
 use super::error::ApiError;
+use super::lists::{ListLimit, request_with_lists};
 use super::request_bytes::RequestBytes;
+use crate::off_thread::off_thread;
 
 /// The header that names the compression of the request's messages.
 pub(super) const ENCODING: &str = "grpc-encoding";
@@ -31,6 +35,17 @@ const IDENTITY: &[u8] = b"identity";
 /// Length of the prefix of a message: a flag for compression, and the message's length.
 pub(super) const PREFIX_BYTES: usize = 5;
 const COMPRESSED: u8 = 1;
+/// Longer compressed messages are decompressed on another thread. This many bytes make a megabyte
+/// at most.
+const QUICK_COMPRESSED_BYTES_MAX: usize = 1024;
+
+/// The limits of each message of a request.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct MessageLimits {
+    /// Maximum size, compressed or not.
+    pub(super) bytes_max: usize,
+    pub(super) lists: ListLimit,
+}
 
 /// Prepares a request whose messages may be compressed. Counts them in `bytes`, one at a time.
 ///
@@ -39,25 +54,37 @@ const COMPRESSED: u8 = 1;
 pub(super) fn prepare(
     mut request: Request<Body>,
     bytes: RequestBytes,
-    bytes_max: usize,
+    limits: MessageLimits,
 ) -> Result<Request<Body>, Status> {
+    let kind = request_with_lists(request.uri().path());
     let headers = request.headers_mut();
     // tonic would compress all responses that the client can decompress.
     headers.remove(ACCEPTED);
     let encoding = headers.remove(ENCODING);
-    match encoding.as_ref().map_or(IDENTITY, HeaderValue::as_bytes) {
-        IDENTITY => Ok(request.map(|body| Body::new(Counted::new(body, bytes)))),
+    let encoding = match encoding.as_ref().map_or(IDENTITY, HeaderValue::as_bytes) {
+        IDENTITY if kind.is_none() => {
+            return Ok(request.map(|body| Body::new(Counted::new(body, bytes))));
+        }
+        IDENTITY => Encoding::Identity,
         GZIP => {
             headers.insert(ACCEPTED, HeaderValue::from_static("gzip"));
-            let arrived = BytesMut::new();
-            Ok(request.map(|body| Body::new(Decompressed { body, bytes, arrived, bytes_max })))
+            Encoding::Gzip
         }
         other => {
             let other = String::from_utf8_lossy(other);
             let text = format!("grpc: Decompressor is not installed for grpc-encoding {other:?}");
-            Err(Status::unimplemented(text))
+            return Err(Status::unimplemented(text));
         }
-    }
+    };
+    let (arrived, decompressing) = (BytesMut::new(), None);
+    let whole = |body| Whole { body, bytes, limits, encoding, kind, arrived, decompressing };
+    Ok(request.map(|body| Body::new(whole(body))))
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Encoding {
+    Identity,
+    Gzip,
 }
 
 /// A body that is passed on as it is, while its current message is counted.
@@ -123,60 +150,82 @@ impl http_body::Body for Counted {
     }
 }
 
-/// A body with one frame for each message, decompressed.
-struct Decompressed {
+/// A body with one frame for each message, decompressed and with its lists counted.
+struct Whole {
     body: Body,
     bytes: RequestBytes,
+    limits: MessageLimits,
+    encoding: Encoding,
+    /// The kind of the messages, if they can contain lists.
+    kind: Option<&'static MessageDescriptor>,
     /// The message that is arriving.
     arrived: BytesMut,
-    /// Maximum size of a message, compressed or not.
-    bytes_max: usize,
+    decompressing: Option<BoxFuture<Bytes, Status>>,
 }
 
-impl Decompressed {
+impl Whole {
     /// Removes the first message, if it has arrived completely.
     fn take_message(&mut self) -> Result<Option<Bytes>, Status> {
-        let Some(mut prefix) = self.arrived.get(..PREFIX_BYTES) else { return Ok(None) };
-        let is_compressed = prefix.get_u8() == COMPRESSED;
-        let length = usize::try_from(prefix.get_u32()).unwrap_or(usize::MAX);
-        if length > self.bytes_max {
+        let Some(mut length) = self.arrived.get(1..PREFIX_BYTES) else { return Ok(None) };
+        let length = usize::try_from(length.get_u32()).unwrap_or(usize::MAX);
+        if length > self.limits.bytes_max {
             return Err(Status::resource_exhausted(format!(
                 "grpc: received message larger than max ({length} vs. {})",
-                self.bytes_max
+                self.limits.bytes_max
             )));
         }
         let end = PREFIX_BYTES + length;
-        if self.arrived.len() < end {
-            return Ok(None);
-        }
-        let message = self.arrived.split_to(end).freeze();
-        let message =
-            if is_compressed { self.decompress(&message[PREFIX_BYTES..])? } else { message };
-        self.bytes.set(message.len())?;
-        Ok(Some(message))
+        Ok((self.arrived.len() >= end).then(|| self.arrived.split_to(end).freeze()))
     }
 
-    /// Decompresses a message, and adds its new prefix.
-    fn decompress(&self, compressed: &[u8]) -> Result<Bytes, Status> {
-        let declared = declared_length(compressed).min(self.bytes_max);
-        self.bytes.set(compressed.len() + declared)?;
-        let mut message = vec![0; PREFIX_BYTES];
-        message.reserve_exact(declared);
-        let limit = u64::try_from(self.bytes_max).unwrap_or(u64::MAX).saturating_add(1);
-        MultiGzDecoder::new(compressed)
-            .take(limit)
-            .read_to_end(&mut message)
-            .map_err(unreadable)?;
-        let length = message.len() - PREFIX_BYTES;
-        if length > self.bytes_max {
-            return Err(Status::resource_exhausted(format!(
-                "grpc: received message after decompression larger than max {}",
-                self.bytes_max
-            )));
+    /// The next message; `None` if it has not arrived completely.
+    fn poll_message(&mut self, context: &mut Context<'_>) -> Poll<Result<Option<Bytes>, Status>> {
+        let message = loop {
+            if let Some(decompressing) = &mut self.decompressing {
+                let message = ready!(decompressing.as_mut().poll(context));
+                self.decompressing = None;
+                break message?;
+            }
+            let Some(message) = self.take_message()? else { return Poll::Ready(Ok(None)) };
+            // tonic refuses a compressed message of a request without a compression.
+            if message[0] != COMPRESSED || self.encoding == Encoding::Identity {
+                break message;
+            }
+            let (compressed, bytes_max) = (message.slice(PREFIX_BYTES..), self.limits.bytes_max);
+            self.bytes.set(compressed.len() + declared_length(&compressed).min(bytes_max))?;
+            self.decompressing = Some(Box::pin(decompress_in_turn(compressed, bytes_max)));
+        };
+        self.bytes.set(message.len())?;
+        if let Some(kind) = self.kind {
+            self.limits.lists.check(kind, &message[PREFIX_BYTES..])?;
         }
-        (&mut message[1..PREFIX_BYTES]).put_u32(u32::try_from(length).unwrap_or(u32::MAX));
-        Ok(message.into())
+        Poll::Ready(Ok(Some(message)))
     }
+}
+
+async fn decompress_in_turn(compressed: Bytes, bytes_max: usize) -> Result<Bytes, Status> {
+    if compressed.len() > QUICK_COMPRESSED_BYTES_MAX {
+        return off_thread(move || decompress(&compressed, bytes_max)).await;
+    }
+    // One frame of a stream can hold hundreds of such messages.
+    tokio::task::yield_now().await;
+    decompress(&compressed, bytes_max)
+}
+
+/// Decompresses a message, and adds its new prefix.
+fn decompress(compressed: &[u8], bytes_max: usize) -> Result<Bytes, Status> {
+    let mut message = vec![0; PREFIX_BYTES];
+    message.reserve_exact(declared_length(compressed).min(bytes_max));
+    let limit = u64::try_from(bytes_max).unwrap_or(u64::MAX).saturating_add(1);
+    MultiGzDecoder::new(compressed).take(limit).read_to_end(&mut message).map_err(unreadable)?;
+    let length = message.len() - PREFIX_BYTES;
+    if length > bytes_max {
+        return Err(Status::resource_exhausted(format!(
+            "grpc: received message after decompression larger than max {bytes_max}"
+        )));
+    }
+    (&mut message[1..PREFIX_BYTES]).put_u32(u32::try_from(length).unwrap_or(u32::MAX));
+    Ok(message.into())
 }
 
 /// The length that gzip notes at its end (RFC 1952). It can be wrong, so it is only an estimate.
@@ -190,7 +239,7 @@ fn unreadable(error: io::Error) -> Status {
     Status::internal(format!("grpc: failed to read decompressed data: {error}"))
 }
 
-impl http_body::Body for Decompressed {
+impl http_body::Body for Whole {
     type Data = Bytes;
     type Error = Status;
 
@@ -199,7 +248,7 @@ impl http_body::Body for Decompressed {
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
         loop {
-            if let Some(message) = self.take_message().transpose() {
+            if let Some(message) = ready!(self.poll_message(context)).transpose() {
                 return Poll::Ready(Some(message.map(Frame::data)));
             }
             match ready!(Pin::new(&mut self.body).poll_frame(context)) {
@@ -234,6 +283,15 @@ mod tests {
     use crate::etcd::request_bytes::Budget;
 
     const BYTES_MAX: usize = 1000;
+
+    fn prepare(
+        request: Request<Body>,
+        bytes: RequestBytes,
+        bytes_max: usize,
+    ) -> Result<Request<Body>, Status> {
+        let lists = ListLimit::of(&quorate_kv::KvLimits::default());
+        super::prepare(request, bytes, MessageLimits { bytes_max, lists })
+    }
 
     fn prefixed(flag: u8, content: &[u8]) -> Vec<u8> {
         let length = u32::try_from(content.len()).unwrap().to_be_bytes();

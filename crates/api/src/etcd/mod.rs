@@ -5,6 +5,8 @@
 //! Methods that are not implemented yet return Unimplemented with their name.
 
 mod access;
+mod account_limits;
+mod admission;
 mod auth;
 mod auto_compaction;
 mod backend;
@@ -27,6 +29,7 @@ mod gate;
 mod hash;
 mod kv;
 mod lease;
+mod lists;
 mod lock;
 mod maintenance;
 mod members;
@@ -59,6 +62,8 @@ pub use auto_compaction::{AutoCompaction, compact_by_itself};
 pub use publish::publish_member;
 pub use watch::WatchLimits;
 
+#[doc(hidden)]
+pub use self::access::{Access as RouteAccess, ROUTES};
 pub use self::backend::{Backend, BackendError, ClusterMember};
 pub use self::callers::CertificateName;
 pub use self::corruption::{CorruptionChecks, check_for_corruption, until_outvoted};
@@ -69,8 +74,12 @@ pub use self::maintenance::NOTES_HEADER;
 pub use self::publish::{follow_upgrade, publish};
 
 use self::callers::{Callers, Guarded};
+#[cfg(test)]
+pub(crate) use self::fuzz::drawn;
 use self::gate::Gate;
+pub(crate) use self::lists::{ListLimit, delimited};
 pub(crate) use self::maintenance::{alarm_name, storage_version};
+use self::messages::MessageLimits;
 pub use self::probe::Probe;
 pub use self::quota::{enforce_quota, enforce_space};
 pub(crate) use self::request_bytes::RequestBytes;
@@ -213,6 +222,8 @@ pub fn routes_with(
 ) -> (Routes, DirectCalls) {
     let message_bytes_max =
         info.limits.request_bytes_max.saturating_add(info.limits.message_overhead_bytes);
+    let lists = ListLimit::of(&info.limits.kv);
+    let limits = MessageLimits { bytes_max: message_bytes_max, lists };
     let gate = Arc::new(Gate::new(handle, info));
     let callers = Arc::new(Callers::new(Arc::clone(&gate), authentication));
     /// A generated server with the limits and compressions of etcd, for callers who may use it.
@@ -222,7 +233,7 @@ pub fn routes_with(
                 .max_decoding_message_size(message_bytes_max)
                 .max_encoding_message_size(usize::MAX)
                 .send_compressed(CompressionEncoding::Gzip);
-            InEtcdWords::new(Guarded::new(server, &callers), message_bytes_max)
+            InEtcdWords::new(Guarded::new(server, &callers), limits)
         }};
     }
     let health = served!(HealthServer, HealthService::from_health_reporter(health.0.clone()));
@@ -230,13 +241,14 @@ pub fn routes_with(
     let maintenance = maintenance::MaintenanceService {
         gate: Arc::clone(&gate),
         backups: backup::Backups::default(),
+        activations: admission::Turns::default(),
     };
     let maintenance = served!(MaintenanceServer, maintenance);
     let watch = watch::WatchServer::start(Arc::clone(&gate), message_bytes_max);
     let lease = lease::LeaseService { gate: Arc::clone(&gate), lessor: Arc::clone(&lessor) };
     let lease = served!(LeaseServer, lease);
     let cluster = served!(ClusterServer, cluster::ClusterService { gate: Arc::clone(&gate) });
-    let auth = served!(AuthServer, auth::AuthService { callers: Arc::clone(&callers) });
+    let auth = served!(AuthServer, auth::AuthService::new(Arc::clone(&callers)));
     let queue = queue::Queue::new(Arc::clone(&gate), watch.hub(), lessor);
     let lock = served!(LockServer, lock::LockService { queue: queue.clone() });
     let election = served!(ElectionServer, election::ElectionService { queue });
@@ -247,7 +259,7 @@ pub fn routes_with(
         .add_service(maintenance)
         .add_service(cluster)
         .add_service(auth)
-        .add_service(InEtcdWords::new(Guarded::new(watch, &callers), message_bytes_max))
+        .add_service(InEtcdWords::new(Guarded::new(watch, &callers), limits))
         .add_service(lease);
     (routes, DirectCalls { kv: kv::KvService { gate }, callers })
 }

@@ -125,7 +125,7 @@ impl Queue {
     }
 
     /// Waits until no earlier key is left. Serializable reads suffice: this member has applied the
-    /// own key, and therefore all earlier ones.
+    /// own key, and therefore all earlier ones. The client must still have its permissions then.
     pub(super) async fn wait_for_turn(&self, place: &Place) -> Result<(), QueueError> {
         loop {
             let request = RangeRequest {
@@ -137,7 +137,10 @@ impl Queue {
                 ..Default::default()
             };
             let (revision, before) = self.one(request, true).await?;
-            let Some(before) = before else { return Ok(()) };
+            let Some(before) = before else {
+                let auth = self.gate.accounts().await?.auth();
+                return Ok(auth.check_write(self.author.requester(), &only(&place.key))?);
+            };
             let (range, start) = (only(&before.key), revision.next());
             let deleted = WatchRequest { range, start, no_put: true, ..Default::default() };
             // If the deletion was compacted, the next read sees it.
@@ -208,13 +211,28 @@ impl Queue {
 
     async fn transact(&self, txn: TxnRequest) -> Result<TxnResponse, QueueError> {
         txn.validate(&self.gate.info().limits.kv)?;
+        let compared = txn.compare.iter().map(|compare| compare.range.key.len());
+        let operated = txn.success.iter().chain(&txn.failure).map(|operation| match operation {
+            RequestOp::Put(put) => put.key.len() + put.value.len(),
+            RequestOp::Range(RangeRequest { range, .. })
+            | RequestOp::DeleteRange(DeleteRangeRequest { range, .. }) => range.key.len(),
+            RequestOp::Txn(_) => unreachable!("a queue nests no transactions"),
+        });
+        self.check_size(compared.chain(operated).sum())?;
         Ok(self.gate.apply(&self.author, txn).await?)
+    }
+
+    /// `--max-request-bytes` limits the keys and values of a command, as for the KV service.
+    fn check_size(&self, bytes: usize) -> Result<(), ApiError> {
+        let fits = bytes <= self.gate.info().limits.request_bytes_max;
+        if fits { Ok(()) } else { Err(ApiError::RequestTooLarge) }
     }
 
     /// Deletes a key, whichever client created it.
     pub(super) async fn delete(&self, key: &[u8]) -> Result<Revision, QueueError> {
         let delete = DeleteRangeRequest { range: only(key), ..Default::default() };
         delete.validate()?;
+        self.check_size(key.len())?;
         Ok(self.gate.apply(&self.author, delete).await?.revision)
     }
 

@@ -15,7 +15,7 @@ use tonic::server::NamedService;
 use tonic::{Code, Request, Status};
 
 use super::error::ApiError;
-use super::messages::prepare;
+use super::messages::{MessageLimits, prepare};
 use super::request_bytes::RequestBytes;
 
 /// The header with the client's timeout: digits, and a letter for the unit.
@@ -82,13 +82,12 @@ pub fn parse_timeout(text: &str) -> Option<Duration> {
 #[derive(Clone)]
 pub(super) struct InEtcdWords<S> {
     service: S,
-    message_bytes_max: usize,
+    limits: MessageLimits,
 }
 
 impl<S> InEtcdWords<S> {
-    /// `message_bytes_max` is the limit of the service for messages.
-    pub(super) fn new(service: S, message_bytes_max: usize) -> Self {
-        Self { service, message_bytes_max }
+    pub(super) fn new(service: S, limits: MessageLimits) -> Self {
+        Self { service, limits }
     }
 }
 
@@ -112,7 +111,7 @@ where
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
         let deadline = request.extensions().get::<Deadline>().copied();
         let bytes = RequestBytes::new();
-        let request = match prepare(request, bytes.clone(), self.message_bytes_max) {
+        let request = match prepare(request, bytes.clone(), self.limits) {
             Ok(mut request) => {
                 request.extensions_mut().insert(bytes.clone());
                 request

@@ -75,11 +75,18 @@ fn metadata(headers: &HeaderMap) -> HeaderMap {
             Some(rest) => rest.parse::<HeaderName>().ok(),
             None => (name.as_str() == PASSED_ON).then(|| name.clone()),
         };
-        if let Some(name) = passed {
+        // The gateway's own call is never compressed, and its answers must not be.
+        if let Some(name) = passed.filter(|name| name != "grpc-encoding") {
             metadata.append(name, value.clone());
         }
     }
     metadata
+}
+
+/// Where the first message ends, if its prefix is complete.
+fn message_end(data: &[u8]) -> Option<usize> {
+    let length = data.get(1..PREFIX_BYTES)?.get_u32();
+    PREFIX_BYTES.checked_add(usize::try_from(length).ok()?)
 }
 
 /// The responses to a call. Dropping it cancels the call.
@@ -105,6 +112,10 @@ impl Messages {
                 Some(frame) => frame.map_err(|error| Status::unknown(error.to_string()))?,
             };
             match frame.into_data() {
+                // A large response comes in a frame of its own, and need not be copied.
+                Ok(data) if self.buffer.is_empty() && message_end(&data) == Some(data.len()) => {
+                    return Ok(Some(data.slice(PREFIX_BYTES..)));
+                }
                 Ok(data) => self.buffer.extend_from_slice(&data),
                 Err(frame) => {
                     let status = frame.trailers_ref().and_then(Status::from_header_map);
@@ -127,9 +138,7 @@ impl Messages {
     }
 
     fn take_message(&mut self) -> Option<Bytes> {
-        let mut prefix = self.buffer.get(..PREFIX_BYTES)?;
-        prefix.advance(1);
-        let end = PREFIX_BYTES.checked_add(usize::try_from(prefix.get_u32()).ok()?)?;
+        let end = message_end(&self.buffer)?;
         if self.buffer.len() < end {
             return None;
         }

@@ -1,16 +1,78 @@
-//! Converts messages between JSON and protobuf, by their descriptors.
+//! Converts messages between JSON and protobuf, by their descriptors. Large ones are converted on
+//! another thread.
 
 use axum::body::Bytes;
 use prost::Message as _;
-use prost_reflect::{DeserializeOptions, DynamicMessage, MessageDescriptor, SerializeOptions};
+use prost_reflect::{DeserializeOptions, DynamicMessage, MessageDescriptor};
 use serde_json::Deserializer;
 use tonic::Status;
+
+use super::answer;
+use crate::etcd::ListLimit;
+use crate::off_thread::off_thread;
+
+/// Bytes of a text or message that are converted on the clients' thread.
+const QUICK_BYTES_MAX: usize = 16 << 10;
+
+async fn convert<T: Send + 'static>(
+    bytes: usize,
+    work: impl FnOnce() -> Result<T, Status> + Send + 'static,
+) -> Result<T, Status> {
+    if bytes <= QUICK_BYTES_MAX { work() } else { off_thread(work).await }
+}
+
+/// As [`to_message`], unless the arrays of the text exceed the limit. The outer error says that.
+pub(super) async fn request(
+    kind: MessageDescriptor,
+    text: Bytes,
+    limit: ListLimit,
+) -> Result<Result<Bytes, Status>, Status> {
+    let bytes = text.len();
+    let work = move || {
+        limit.check_count(&kind, array_elements(&text))?;
+        Ok(to_message(kind, &text))
+    };
+    convert(bytes, work).await
+}
+
+/// As [`from_message`].
+pub(super) async fn response(kind: MessageDescriptor, bytes: Bytes) -> Result<Vec<u8>, Status> {
+    convert(bytes.len(), move || from_message(&kind, &bytes)).await
+}
+
+/// As [`result_line`].
+pub(super) async fn line(kind: MessageDescriptor, bytes: Bytes) -> Result<Vec<u8>, Status> {
+    convert(bytes.len(), move || result_line(&kind, &bytes)).await
+}
+
+/// The number of elements of all arrays in a text, which need not be valid.
+fn array_elements(text: &[u8]) -> usize {
+    // The open brackets and braces, and the last character outside strings that is no space.
+    let (mut open, mut last) = (Vec::new(), 0);
+    let (mut count, mut rest) = (0, text.iter().copied());
+    while let Some(byte) = rest.find(|byte| !byte.is_ascii_whitespace()) {
+        let is_next = last == b'[' || (last == b',' && open.last() == Some(&b'['));
+        count += usize::from(is_next && byte != b']');
+        match byte {
+            b'[' | b'{' => open.push(byte),
+            b']' | b'}' => drop(open.pop()),
+            b'"' => {
+                while rest.find(|byte| matches!(byte, b'"' | b'\\')) == Some(b'\\') {
+                    rest.next();
+                }
+            }
+            _ => {}
+        }
+        last = byte;
+    }
+    count
+}
 
 /// Converts the first JSON value of a text to a message; without a value, to an empty one.
 ///
 /// # Errors
 /// The value is not a message of this kind.
-pub(super) fn to_message(kind: MessageDescriptor, text: &[u8]) -> Result<Bytes, Status> {
+fn to_message(kind: MessageDescriptor, text: &[u8]) -> Result<Bytes, Status> {
     if text.iter().all(u8::is_ascii_whitespace) {
         return Ok(Bytes::new());
     }
@@ -25,23 +87,31 @@ pub(super) fn to_message(kind: MessageDescriptor, text: &[u8]) -> Result<Bytes, 
 ///
 /// # Errors
 /// The bytes are not a message of this kind, which is a bug.
-pub(super) fn from_message(kind: MessageDescriptor, bytes: Bytes) -> Result<Vec<u8>, Status> {
-    let defect = |error: &dyn std::fmt::Display| Status::internal(error.to_string());
-    let message = DynamicMessage::decode(kind, bytes).map_err(|error| defect(&error))?;
-    let options = SerializeOptions::new().use_proto_field_name(true);
-    let mut text = Vec::new();
-    let mut serializer = serde_json::Serializer::new(&mut text);
-    message.serialize_with_options(&mut serializer, &options).map_err(|error| defect(&error))?;
-    Ok(text)
+fn from_message(kind: &MessageDescriptor, message: &[u8]) -> Result<Vec<u8>, Status> {
+    enclosed("", kind, message, "")
 }
 
 /// A response in a stream.
 ///
 /// # Errors
 /// As [`from_message`].
-pub(super) fn result_line(kind: MessageDescriptor, bytes: Bytes) -> Result<Vec<u8>, Status> {
-    let text = from_message(kind, bytes)?;
-    Ok([b"{\"result\":", &text[..], b"}\n"].concat())
+fn result_line(kind: &MessageDescriptor, message: &[u8]) -> Result<Vec<u8>, Status> {
+    enclosed("{\"result\":", kind, message, "}\n")
+}
+
+fn enclosed(
+    before: &str,
+    kind: &MessageDescriptor,
+    message: &[u8],
+    after: &str,
+) -> Result<Vec<u8>, Status> {
+    // Room for large values in base64, so that they are not copied again.
+    let mut text = Vec::with_capacity(message.len() / 2 * 3 + 256);
+    text.extend_from_slice(before.as_bytes());
+    let defect = || Status::internal(format!("the answer is no {}", kind.name()));
+    answer::write(kind, message, &mut text).ok_or_else(defect)?;
+    text.extend_from_slice(after.as_bytes());
+    Ok(text)
 }
 
 /// The error of a call.
@@ -103,7 +173,7 @@ mod tests {
             ..Default::default()
         };
         let bytes = Bytes::from(response.encode_to_vec());
-        let text = from_message(kind("etcdserverpb.RangeResponse"), bytes).unwrap();
+        let text = from_message(&kind("etcdserverpb.RangeResponse"), &bytes).unwrap();
         assert_eq!(
             String::from_utf8(text).unwrap(),
             "{\"header\":{\"cluster_id\":\"18446744073709551615\"},\
@@ -111,8 +181,15 @@ mod tests {
         );
         let event = mvccpb::Event { r#type: 1, ..Default::default() };
         let bytes = Bytes::from(event.encode_to_vec());
-        let text = result_line(kind("mvccpb.Event"), bytes).unwrap();
+        let text = result_line(&kind("mvccpb.Event"), &bytes).unwrap();
         assert_eq!(text, b"{\"result\":{\"type\":\"DELETE\"}}\n");
+    }
+
+    #[test]
+    fn only_the_elements_of_arrays_count() {
+        let text =
+            br#"{"a":[ ],"b":[1, {"c":2,"d":[[],"e,[\\\",f"]}, null],"g":"[1,2]\\","h":[3]}"#;
+        assert_eq!(array_elements(text), 6);
     }
 
     #[test]
@@ -137,6 +214,7 @@ mod tests {
                     break;
                 }
             }
+            assert!(array_elements(input) <= input.len());
             to_message(kind.clone(), input).is_ok()
         });
     }

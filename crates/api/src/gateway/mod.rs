@@ -12,6 +12,7 @@
 //! - Only the headers `Authorization`, `Grpc-Timeout` and `Grpc-Metadata-...` are passed on.
 //! - If a field appears twice, the last one counts. grpc-gateway refuses such a request.
 
+mod answer;
 mod call;
 mod json;
 mod routes;
@@ -80,13 +81,18 @@ impl Gateway {
         let answer = answer.ok_or_else(|| Status::internal("there is no answer"))?;
         // The status follows the response.
         answers.finish().await?;
-        Ok(page(StatusCode::OK, json::from_message(method.output(), answer)?))
+        Ok(page(StatusCode::OK, json::response(method.output(), answer).await?))
     }
 
     async fn stream(self, method: MethodDescriptor, request: Request) -> Result<Response, Status> {
         let (head, body) = request.into_parts();
         let body = if method.is_client_streaming() {
-            stream::messages_of(method.input(), body, self.body_bytes_max)
+            stream::messages_of(
+                method.input(),
+                body,
+                self.body_bytes_max,
+                self.services.list_limit(),
+            )
         } else {
             Body::from(call::frame(&self.one_message(&method, body).await?))
         };
@@ -120,7 +126,7 @@ impl Gateway {
             counted.set(length)?;
             text.extend_from_slice(&data);
         }
-        json::to_message(method.input(), &text)
+        json::request(method.input(), text.freeze(), self.services.list_limit()).await?
     }
 }
 

@@ -15,15 +15,20 @@ use tonic::Status;
 use super::call::{Messages, frame};
 use super::values::{Value, Values};
 use super::{json, page, too_large};
-use crate::etcd::RequestBytes;
+use crate::etcd::{ListLimit, RequestBytes};
 
-/// Messages of a call that may wait, in each direction.
-const MESSAGES_WAITING_MAX: usize = 16;
+/// Messages of a call that may wait, in each direction. Each can have megabytes.
+const MESSAGES_WAITING_MAX: usize = 2;
 
 /// Converts the values of a body to messages, up to its end or to the first invalid value. The call
-/// fails if a value is longer than `bytes_max`, or if the body breaks off because the client is
-/// gone.
-pub(super) fn messages_of(kind: MessageDescriptor, mut body: Body, bytes_max: usize) -> Body {
+/// fails if a value is longer than `bytes_max` or exceeds the limit of lists, or if the body breaks
+/// off because the client is gone.
+pub(super) fn messages_of(
+    kind: MessageDescriptor,
+    mut body: Body,
+    bytes_max: usize,
+    lists: ListLimit,
+) -> Body {
     let (sender, messages) = mpsc::channel::<Result<Bytes, Status>>(MESSAGES_WAITING_MAX);
     tokio::spawn(async move {
         let (mut values, bytes) = (Values::default(), RequestBytes::new());
@@ -49,7 +54,11 @@ pub(super) fn messages_of(kind: MessageDescriptor, mut body: Body, bytes_max: us
             loop {
                 match values.next(bytes_max) {
                     Value::Whole(text) => {
-                        let Ok(message) = json::to_message(kind.clone(), &text) else { return };
+                        let message = match json::request(kind.clone(), text, lists).await {
+                            Ok(Ok(message)) => message,
+                            Ok(Err(_invalid)) => return,
+                            Err(refused) => return drop(sender.send(Err(refused)).await),
+                        };
                         if sender.send(Ok(frame(&message))).await.is_err() {
                             return;
                         }
@@ -79,7 +88,7 @@ pub(super) fn answer_lines(
         let mut answer = Ok(Some(first));
         loop {
             let line = match answer {
-                Ok(Some(message)) => json::result_line(kind.clone(), message),
+                Ok(Some(message)) => json::line(kind.clone(), message).await,
                 Ok(None) => return,
                 Err(status) => Err(status),
             };

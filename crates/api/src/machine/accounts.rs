@@ -192,6 +192,26 @@ mod tests {
     }
 
     #[test]
+    fn each_use_gives_a_token_its_whole_time_again_and_no_more() {
+        let accounts = Accounts::default();
+        let (auth, digest) = (with_root(), [1; TOKEN_DIGEST_BYTES]);
+        accounts.set_token_ttl(Duration::from_secs(60));
+        accounts.add_token(7, token(1, &auth));
+        accounts.add_token(8, token(2, &auth));
+        let is_valid_after = |seconds| {
+            for session in accounts.tokens().sessions.values_mut() {
+                session.used -= Duration::from_secs(seconds);
+            }
+            accounts.use_token(&digest).is_some()
+        };
+        assert!(is_valid_after(40));
+        assert!(is_valid_after(40), "the first use has renewed it");
+        assert_eq!(accounts.use_token(&[2; TOKEN_DIGEST_BYTES]), None, "but not the other token");
+        assert!(!is_valid_after(61));
+        assert!(!is_valid_after(0), "a refused use renews nothing");
+    }
+
+    #[test]
     fn an_unused_token_expires() {
         let accounts = Accounts::default();
         let auth = with_root();

@@ -242,7 +242,7 @@ impl Task {
     ) {
         // As in etcd, the start revision is checked first.
         if request.start >= Revision(0)
-            && let Err(error) = self.permissions.create(caller, &request.range)
+            && let Err(error) = self.permissions.create(stream, caller, &request.range)
         {
             return self.send(stream, Answer::denied(error, revision));
         }

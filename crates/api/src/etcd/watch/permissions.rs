@@ -1,6 +1,8 @@
 //! Ends watchers whose client may no longer read the keys. The apply thread publishes users and
 //! roles before it applies a later command, so no later change reaches such a client. Changes from
 //! before that are still sent if they were on their way.
+//!
+//! Also limits the bytes of the keys that a stream watches, which stay in memory several times.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,11 +14,14 @@ use tonic::Status;
 
 use super::encode::WatchResponse;
 use crate::etcd::callers::Caller;
-use crate::etcd::error::ApiError;
+use crate::etcd::error::{ApiError, Limit};
 use crate::machine::Author;
 
 /// The smallest key, for which an empty key stands.
 const FIRST_KEY: &[u8] = &[0];
+
+/// Bytes of the ranges of a stream's watchers together.
+const WATCHED_BYTES_MAX: usize = 8 << 20;
 
 /// A response for a stream.
 #[derive(Debug)]
@@ -41,7 +46,7 @@ pub(super) fn reason(error: ApiError) -> String {
         error,
         ApiError::Kv(KvError::Auth(
             AuthError::InvalidToken | AuthError::OldRevision | AuthError::UserEmpty
-        ))
+        )) | ApiError::Limit(_)
     );
     let error = if known { error } else { AuthError::PermissionDenied.into() };
     let status = Status::from(error);
@@ -52,6 +57,8 @@ pub(super) fn reason(error: ApiError) -> String {
 struct Watcher {
     author: Author,
     range: KeyRange,
+    /// Its next events were compacted.
+    has_ended: bool,
 }
 
 type WatcherKey = (StreamId, WatchId);
@@ -66,18 +73,25 @@ pub(super) struct Permissions {
     created: Option<Watcher>,
     /// Watchers that are being cancelled.
     denied: BTreeMap<WatcherKey, ApiError>,
+    /// The bytes of the ranges in `watchers`.
+    watched_bytes: BTreeMap<StreamId, usize>,
 }
 
 impl Permissions {
     pub(super) fn new(changes: watch::Receiver<Arc<Auth>>) -> Self {
         let checked = Arc::clone(&changes.borrow());
         let (watchers, denied) = (BTreeMap::new(), BTreeMap::new());
-        Self { changes, checked, watchers, created: None, denied }
+        Self { changes, checked, watchers, created: None, denied, watched_bytes: BTreeMap::new() }
     }
 
     /// Checks that the client may watch a range. The next response of the hub must be that for this
     /// watcher.
-    pub(super) fn create(&mut self, caller: Caller, range: &KeyRange) -> Result<(), ApiError> {
+    pub(super) fn create(
+        &mut self,
+        stream: StreamId,
+        caller: Caller,
+        range: &KeyRange,
+    ) -> Result<(), ApiError> {
         let mut range = range.clone();
         if range.key.is_empty() {
             range.key = FIRST_KEY.to_vec();
@@ -87,8 +101,11 @@ impl Permissions {
         } else {
             caller.author().unwrap_or_default()
         };
-        let watcher = Watcher { author, range };
+        let watcher = Watcher { author, range, has_ended: false };
         watcher.check(&self.changes.borrow())?;
+        if self.watched_bytes.get(&stream).unwrap_or(&0) + watcher.bytes() > WATCHED_BYTES_MAX {
+            return Err(ApiError::Limit(Limit::WatchedBytes));
+        }
         self.created = Some(watcher);
         Ok(())
     }
@@ -100,7 +117,7 @@ impl Permissions {
             return Vec::new();
         }
         let mut denied = Vec::new();
-        for (key, watcher) in &self.watchers {
+        for (key, watcher) in self.watchers.iter().filter(|(_, watcher)| !watcher.has_ended) {
             if let Err(error) = watcher.check(&auth) {
                 self.denied.insert(*key, error.into());
                 denied.push(*key);
@@ -117,25 +134,34 @@ impl Permissions {
         match response.content {
             WatchContent::Created => {
                 if let Some(watcher) = self.created.take() {
+                    *self.watched_bytes.entry(stream).or_default() += watcher.bytes();
                     self.watchers.insert(key, watcher);
                 }
             }
             WatchContent::Refused(_) => self.created = None,
             WatchContent::Cancelled => {
-                self.watchers.remove(&key);
+                self.forget(key);
                 denied = self.denied.remove(&key);
             }
             _ if self.denied.contains_key(&key) => return None,
+            // The hub keeps the range until the client cancels the watcher.
             WatchContent::Compacted(_) => {
-                self.watchers.remove(&key);
+                self.watchers.entry(key).and_modify(|watcher| watcher.has_ended = true);
             }
             WatchContent::Progress | WatchContent::Events { .. } => {}
         }
         Some(Answer { response, denied })
     }
 
+    fn forget(&mut self, key: WatcherKey) {
+        if let Some(watcher) = self.watchers.remove(&key) {
+            self.watched_bytes.entry(key.0).and_modify(|bytes| *bytes -= watcher.bytes());
+        }
+    }
+
     /// Forgets the watchers of a stream.
     pub(super) fn close(&mut self, stream: StreamId) {
+        self.watched_bytes.remove(&stream);
         let all = (stream, WatchId(i64::MIN))..=(stream, WatchId(i64::MAX));
         let keys: Vec<WatcherKey> = self.watchers.range(all).map(|(key, _)| *key).collect();
         for key in keys {
@@ -146,6 +172,10 @@ impl Permissions {
 }
 
 impl Watcher {
+    fn bytes(&self) -> usize {
+        self.range.key.len() + self.range.range_end.len()
+    }
+
     fn check(&self, auth: &Auth) -> Result<(), AuthError> {
         auth.check_read(self.author.requester(), &self.range)
     }
