@@ -7,6 +7,7 @@ use quorate_api::etcd::{Backend, Probe};
 use quorate_api::machine::{AlarmKind, KvMachine};
 use quorate_api::recent_requests::RecentRequests;
 use tokio::sync::{Notify, watch};
+use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout_at};
 
 use crate::frame::{self, Details, Frame, Overview, hex};
@@ -194,10 +195,14 @@ impl Sampler {
         let known = self.services.0;
         let changed = move |machine: &KvMachine| {
             let index = Some(machine.registry().index());
-            (index != known).then(|| (index, machine.registry().instances(None)))
+            let registry = machine.registry();
+            (index != known).then(|| (index, registry.services(None), registry.checks(None)))
         };
-        if let Some((index, instances)) = self.backend.handle().read_local(changed).await.ok()? {
-            self.services = (index, Services::of(&instances));
+        let changed = self.backend.handle().read_local(changed).await.ok()?;
+        if let Some((index, instances, checks)) = changed {
+            // A large catalog would hold the thread of all clients.
+            let summary = spawn_blocking(move || Services::of(&instances, &checks));
+            self.services = (index, summary.await.ok()?);
         }
         Some(self.services.1.clone())
     }
