@@ -100,7 +100,7 @@ pub(super) async fn execute(command: CheckCommand, before: ClientOptions) -> Res
     clean_up(&client, prefix, range_end, arguments.auto_compact).await?;
     match measured? {
         Some(measured) => report(&measured, puts_per_second, &output),
-        None => Ok(()),
+        None => Err(ClientError::Refused { text: "interrupted: nothing was checked".to_owned() }),
     }
 }
 

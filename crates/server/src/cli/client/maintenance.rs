@@ -107,14 +107,19 @@ pub(super) async fn move_leader(
 }
 
 pub(super) async fn execute_alarm(command: AlarmCommand, before: ClientOptions) -> Result<()> {
-    let (options, action) = match command {
-        AlarmCommand::List(options) => (options, wire::alarm_request::AlarmAction::Get),
-        AlarmCommand::Disarm(options) => (options, wire::alarm_request::AlarmAction::Deactivate),
-    };
-    let (client, output) = options.connect(before)?;
-    // Member 0 and alarm NONE mean all.
-    let request = wire::AlarmRequest { action: action.into(), ..Default::default() };
-    output.alarms(&client.alarm(request).await?.alarms)
+    let (AlarmCommand::List(options) | AlarmCommand::Disarm(options)) = &command;
+    let (client, output) = options.clone().connect(before)?;
+    let active = client.alarm(wire::AlarmRequest::default()).await?.alarms;
+    if matches!(command, AlarmCommand::List(_)) {
+        return output.alarms(&active);
+    }
+    // A member clears only the one alarm that a request names, as etcd does.
+    let mut cleared = Vec::new();
+    for wire::AlarmMember { member_id, alarm } in active {
+        let action = wire::alarm_request::AlarmAction::Deactivate.into();
+        cleared.extend(client.alarm(wire::AlarmRequest { action, member_id, alarm }).await?.alarms);
+    }
+    output.alarms(&cleared)
 }
 
 pub(super) async fn execute_endpoint(

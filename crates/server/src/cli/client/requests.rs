@@ -158,8 +158,9 @@ impl GetArguments {
             Some(SortBy::Value) => SortTarget::Value,
         };
         let sort_order = match self.order {
-            None => SortOrder::None,
-            Some(Order::Ascend) => SortOrder::Ascend,
+            None if sort_target == SortTarget::Key => SortOrder::None,
+            // Without an order, a limit would select the first keys before they are sorted.
+            None | Some(Order::Ascend) => SortOrder::Ascend,
             Some(Order::Descend) => SortOrder::Descend,
         };
         Ok(wire::RangeRequest {
