@@ -18,12 +18,17 @@ mod chaos;
 mod clients;
 /// Clusters of real processes.
 mod cluster;
+/// The effect of every client command.
+mod commands;
 /// Whether all members answer as one store.
 mod consistency;
 /// Consul's API.
 mod consul;
 /// Members whose data differs.
 mod corruption;
+/// The memory and the delay that each route of etcd's API can cause.
+#[cfg(target_os = "linux")]
+mod costs;
 /// The unit, alert rules and dashboard in `deploy/`.
 mod deploy;
 /// Whether etcd gives the same answers.
@@ -77,6 +82,10 @@ mod repair_streams;
 mod restart;
 /// Restored clusters, and members of the old ones.
 mod restored;
+/// The right that each route of etcd's API needs.
+mod rights;
+/// The routes of the client port, and a client for any of them.
+mod routes;
 /// Data on disk, snapshots, and members that lost their data.
 mod store;
 /// A time limit for tests.
