@@ -82,10 +82,9 @@ impl AuthService {
         Ok(self.header().await?)
     }
 
-    /// The hash in a request, which is base64 of its text.
-    fn given_hash(&self, text: &str) -> Result<PasswordHash, ApiError> {
-        let hash = BASE64.decode(text).map_err(|_| ApiError::MalformedHash)?;
-        let hash = PasswordHash::new(String::from_utf8(hash).map_err(|_| ApiError::MalformedHash)?);
+    /// As [`given_hash`], within the limits.
+    fn limited_hash(&self, text: &str) -> Result<PasswordHash, ApiError> {
+        let hash = given_hash(text)?;
         check_hash(&hash, self.callers.passwords().cost())?;
         Ok(hash)
     }
@@ -115,6 +114,12 @@ fn plan(
     let mut after = before.clone();
     after.apply(command)?;
     Ok(if after == *before { Plan::Nothing } else { Plan::LatestFormat })
+}
+
+/// The hash in a request, which is base64 of its text.
+fn given_hash(text: &str) -> Result<PasswordHash, ApiError> {
+    let hash = BASE64.decode(text).map_err(|_| ApiError::MalformedHash)?;
+    String::from_utf8(hash).map(PasswordHash::new).map_err(|_| ApiError::MalformedHash)
 }
 
 fn permission(given: Option<authpb::Permission>) -> Result<Permission, AuthError> {
@@ -201,7 +206,7 @@ impl Auth for AuthService {
         let password = if options.is_some_and(|options| options.no_password) {
             None
         } else if password.is_empty() && !hashed_password.is_empty() {
-            Some(self.given_hash(&hashed_password)?)
+            Some(self.limited_hash(&hashed_password)?)
         } else {
             Some(self.callers.passwords().hash(password).await.map_err(ApiError::from)?)
         };
@@ -257,7 +262,7 @@ impl Auth for AuthService {
         let (author, request) = self.gate().admit(request).await?;
         let wire::AuthUserChangePasswordRequest { name, password, hashed_password } = request;
         let password = match &*password {
-            "" => self.given_hash(&hashed_password)?,
+            "" => self.limited_hash(&hashed_password)?,
             _ => self.callers.passwords().hash(password).await.map_err(ApiError::from)?,
         };
         let header =

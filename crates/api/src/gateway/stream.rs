@@ -123,12 +123,13 @@ mod tests {
         let pieces = ["{\"ID\":\"1\"}", "{\"I", "D\":2}", "{\"ID\":\"x\"}", "{\"ID\":3}"];
         let pieces = pieces.into_iter().map(|piece| Ok::<_, io::Error>(Bytes::from(piece)));
         let body = |pieces: Vec<_>| Body::from_stream(tokio_stream::iter(pieces));
-        let messages = messages_of(kind.clone(), body(pieces.collect()), 100);
+        let lists = ListLimit::of(&quorate_kv::KvLimits::default());
+        let messages = messages_of(kind.clone(), body(pieces.collect()), 100, lists);
         let bytes = axum::body::to_bytes(messages, 1000).await.unwrap();
         let message = |id| frame(&wire::LeaseKeepAliveRequest { id }.encode_to_vec());
         assert_eq!(bytes, [message(1), message(2)].concat());
         let gone = vec![Ok(Bytes::from("{\"ID\":1}{")), Err(io::Error::other("gone"))];
-        let messages = messages_of(kind, body(gone), 100);
+        let messages = messages_of(kind, body(gone), 100, lists);
         assert!(axum::body::to_bytes(messages, 1000).await.is_err(), "no end like any other");
     }
 }

@@ -3,7 +3,9 @@
 //! take 64 MiB of memory plus three times its size.
 //!
 //! With `--nocapture`, prints a table that also has the longest delay of another client. That figure
-//! needs an optimised build and an idle machine, so nothing asserts it.
+//! needs an optimised build and an idle machine, so nothing asserts it. An optimised build also gets a
+//! larger store, most of it on disk, and a new process for each request: memory that an earlier
+//! request has freed would hide the growth. `QUORATE_KEYS` sets the number of small keys.
 
 mod bench;
 
@@ -20,14 +22,14 @@ use crate::routes::base64;
 
 /// A little less than `--max-request-bytes`.
 const LARGEST: usize = 3 * MIB / 2 - 100;
-/// Values of 1 MiB under `b/`: more than a request may hold if it does not return them.
-const LARGE_VALUES: usize = 80;
+/// Values of 1 MiB under `b/`. A build for tests gets just enough to pass the limits.
+const LARGE_VALUES: usize = if cfg!(debug_assertions) { 33 } else { 300 };
 const TOO_MANY_OPERATIONS: &str = "too many operations in txn request";
 const TOO_LARGE: &str = "request is too large";
 
 /// Keys without values under `m/`, all with lease 1.
 fn many() -> usize {
-    crate::number("QUORATE_KEYS", if cfg!(debug_assertions) { 8000 } else { 200_000 })
+    crate::number("QUORATE_KEYS", if cfg!(debug_assertions) { 4000 } else { 200_000 })
 }
 
 fn key(prefix: &str, number: usize) -> String {
@@ -80,7 +82,7 @@ async fn ranges(bench: &mut Bench) {
         json!({ "sort_target": "MOD", "sort_order": "DESCEND", "limit": 1, "min_mod_revision": 2 });
     let (small, large) = (first("m", many(), json!({})), first("b", 4, json!({})));
     for case in [
-        Case::grpc("Range", "the greatest of large values", &by_value(LARGE_VALUES, 1)).cold(),
+        Case::grpc("Range", "the greatest of large values", &by_value(LARGE_VALUES, 1)),
         Case::grpc("Range", "keys by 32 MiB of values", &by_value(32, 0)),
         Case::grpc("Range", "keys by 33 MiB of values", &by_value(33, 0))
             .refused("may sort at most"),
@@ -90,7 +92,7 @@ async fn ranges(bench: &mut Bench) {
         Case::json("Range", "large values, JSON", large.to_string()),
         Case::grpc("RangeStream", "many keys", &small),
         Case::grpc("RangeStream", "large values", &first("b", 12, json!({}))),
-        Case::grpc("Hash", "the whole store", &json!({})).cold(),
+        Case::grpc("Hash", "the whole store", &json!({})),
         Case::grpc("HashKV", "20 large values", &json!({ "revision": 21 })),
     ] {
         bench.run(case).await;
@@ -124,8 +126,7 @@ async fn transactions(bench: &mut Bench) {
     let empty = format!(r#"{{"success":[{}{{}}]}}"#, "{},".repeat(2_600_000));
     for case in [
         Case::gzip("Txn", "a million operations", b"\x12\0".repeat(1_000_000))
-            .refused(TOO_MANY_OPERATIONS)
-            .cold(),
+            .refused(TOO_MANY_OPERATIONS),
         Case::json("Txn", "2.6 million operations, JSON", empty).refused(TOO_MANY_OPERATIONS),
         Case::grpc("Txn", "16,384 nested parts", &nested(16_384)),
         Case::grpc("Txn", "16,385 nested parts", &nested(16_385)).refused(TOO_MANY_OPERATIONS),
@@ -166,7 +167,7 @@ async fn watches(bench: &mut Bench) {
     let of_all =
         vec![create(first("m", many(), json!({ "start_revision": LARGE_VALUES + 2 }))); 2000];
     for case in [
-        Case::grpc("Watch", "one key, past the large values", &late).answers(2).cold(),
+        Case::grpc("Watch", "one key, past the large values", &late).answers(2),
         Case::stream("Watch", "8 MiB of keys", &long[..8]).answers(8),
         Case::stream("Watch", "9 MiB of keys", &long).answers(9).refused("would exceed 8 MiB"),
         Case::grpc("Watch", "16,384 filters", &filters(16_384)).answers(1),
@@ -194,7 +195,7 @@ async fn locks_and_elections(bench: &mut Bench) {
         Case::grpc("Campaign", "a larger value", &campaign(LARGEST + 100)).refused(TOO_LARGE),
         Case::grpc("Proclaim", "the largest value", &proclaim(LARGEST)).changing(LARGEST),
         Case::grpc("Proclaim", "a larger value", &proclaim(LARGEST + 100)).refused(TOO_LARGE),
-        Case::grpc("Resign", "the largest value", &json!({ "leader": leader })),
+        Case::grpc("Resign", "", &json!({ "leader": leader })),
         Case::grpc("Leader", "many candidates", &crowded),
         Case::grpc("Observe", "many candidates", &crowded).answers(1),
         Case::grpc("Lock", "the longest name", &lock(LARGEST / 3)).changing(LARGEST / 3),
@@ -225,8 +226,7 @@ async fn writes_and_leases(bench: &mut Bench) {
             "Compact",
             "past the large values",
             &json!({ "revision": LARGE_VALUES, "physical": true }),
-        )
-        .cold(),
+        ),
         Case::grpc("DeleteRange", "large values", &first("b", LARGE_VALUES, json!({}))),
     ] {
         bench.run(case).await;
@@ -375,28 +375,18 @@ async fn members_and_alarms(bench: &mut Bench) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_request_takes_more_memory_than_its_size_allows() {
     let mut bench = Bench::start().await;
+    bench.run(Case::grpc("Snapshot", "an empty store", &json!({}))).await;
     fill(&bench).await;
     ranges(&mut bench).await;
     transactions(&mut bench).await;
     watches(&mut bench).await;
     locks_and_elections(&mut bench).await;
     pages(&mut bench).await;
-    // A build for tests takes long for the checksum of the large values.
     if !cfg!(debug_assertions) {
         bench.run(Case::grpc("Snapshot", "the whole store", &json!({}))).await;
     }
     writes_and_leases(&mut bench).await;
-    bench
-        .caller
-        .ok("Compact", json!({ "revision": revision(&bench).await, "physical": true }))
-        .await;
-    bench.run(Case::grpc("Snapshot", "a small store", &json!({}))).await;
     accounts(&mut bench).await;
     members_and_alarms(&mut bench).await;
     bench.check_all_routes_were_measured();
-}
-
-async fn revision(bench: &Bench) -> i64 {
-    let status = wire::StatusResponse::decode(bench.caller.ok("Status", json!({})).await);
-    status.expect("a status").header.expect("a header").revision
 }

@@ -19,6 +19,9 @@ pub(super) const MIB: usize = 1 << 20;
 const MEMORY_CAP_BYTES: u64 = 1500 << 20;
 /// The memory that a request may take besides three times its size.
 const ALLOWANCE_BYTES: usize = 64 * MIB;
+/// A build for tests reads the disk slowly, so its cache holds all values.
+const MEMORY_BUDGET: &str =
+    if cfg!(debug_assertions) { "--memory-budget=256MiB" } else { "--memory-budget=64MiB" };
 /// Between two requests of the other client.
 const PAUSE: Duration = Duration::from_millis(if cfg!(debug_assertions) { 50 } else { 2 });
 
@@ -41,22 +44,12 @@ pub(super) struct Case {
     refusal: Option<&'static str>,
     /// Whether no limit refuses it. A route needs such a case.
     is_permitted: bool,
-    is_cold: bool,
 }
 
 impl Case {
     fn with(name: &'static str, what: &'static str, body: Body) -> Self {
         let answers_max = usize::MAX;
-        Self {
-            name,
-            what,
-            body,
-            answers_max,
-            changed_bytes: 0,
-            refusal: None,
-            is_permitted: true,
-            is_cold: false,
-        }
+        Self { name, what, body, answers_max, changed_bytes: 0, refusal: None, is_permitted: true }
     }
 
     pub(super) fn grpc(name: &'static str, what: &'static str, message: &Value) -> Self {
@@ -96,12 +89,6 @@ impl Case {
     pub(super) fn failing(self, error: &'static str) -> Self {
         Self { refusal: Some(error), ..self }
     }
-
-    /// Restarts the member first, so that the values are on disk. An optimised build always does:
-    /// memory that an earlier request has freed would hide the growth.
-    pub(super) fn cold(self) -> Self {
-        Self { is_cold: true, ..self }
-    }
 }
 
 /// What came back.
@@ -122,8 +109,7 @@ pub(super) struct Bench {
 
 impl Bench {
     pub(super) async fn start() -> Self {
-        // The cache holds few of the large values.
-        let cluster = Cluster::prepare(1, &["--bcrypt-cost=4", "--memory-budget=32MiB"]);
+        let cluster = Cluster::prepare(1, &["--bcrypt-cost=4", MEMORY_BUDGET]);
         let caller = Caller::new(cluster.channel(0));
         let mut bench = Self { cluster, member: None, caller, measured: BTreeSet::new() };
         bench.restart().await;
@@ -177,7 +163,7 @@ impl Bench {
 
     /// Sends the request, checks its outcome and its memory, and returns its last answer.
     pub(super) async fn run(&mut self, case: Case) -> Bytes {
-        if case.is_cold || !cfg!(debug_assertions) {
+        if !cfg!(debug_assertions) {
             self.restart().await;
         }
         let other = Caller { token: self.caller.token.clone(), ..self.connect() };
