@@ -6,6 +6,8 @@ mod directory;
 pub(crate) mod policies;
 mod rights;
 mod rules;
+#[cfg(test)]
+mod tests;
 pub(crate) mod tokens;
 
 use std::sync::PoisonError;

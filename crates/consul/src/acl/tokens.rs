@@ -124,7 +124,7 @@ impl Token {
         Self::with_accessor(registry, &load::<String>(registry, SECRET, &digest(secret))?)
     }
 
-    fn operations(&self, verb: Verb) -> Vec<Operation> {
+    pub(super) fn operations(&self, verb: Verb) -> Vec<Operation> {
         vec![
             document(verb, COLLECTION, document_id(SECRET, &digest(&self.secret)), &self.accessor),
             document(verb, COLLECTION, document_id(TOKEN, &self.accessor), self),
@@ -132,7 +132,7 @@ impl Token {
     }
 
     /// The operations that add it as a new token.
-    fn add(mut self, registry: &Registry) -> Result<Vec<Operation>, Refusal> {
+    pub(super) fn add(mut self, registry: &Registry) -> Result<Vec<Operation>, Refusal> {
         for id in [&mut self.accessor, &mut self.secret] {
             if id.is_empty() {
                 *id = random_uuid();

@@ -150,3 +150,57 @@ async fn the_users_of_etcd_close_the_api_and_can_log_in() {
     assert_eq!(alice.status("GET", "kv/app/a", "").await, 200);
     assert_eq!(alice.status("PUT", "kv/app/a", "").await, 403);
 }
+
+#[tokio::test]
+async fn changes_of_tokens_roles_and_policies_take_effect_or_are_refused() {
+    let agents = Agents::start(1, &[], DENY).await;
+    let root = &agents.clients[0].with("root");
+    let text = |value: &Value| value.as_str().unwrap().to_owned();
+    let (app, accessor) = token_with(root, "app", r#"key "a" { policy = "write" }"#).await;
+    let token = format!("acl/token/{}", text(&accessor));
+    let policy = format!("acl/policy/{}", text(&root.get("acl/policy/name/app").await["ID"]));
+    let writes = async |client: &Client| client.status("PUT", "kv/a", "").await == 200;
+
+    let copy = root.put(&format!("{token}/clone"), "{}").await;
+    let copy = root.with(&text(&copy["SecretID"]));
+    root.put(&token, "{}").await;
+    assert!(!writes(&app).await && writes(&copy).await);
+    let role = root.put("acl/role", json!({"Name": "team", "Policies": [{"Name": "app"}]})).await;
+    root.put(&token, json!({"Roles": [{"Name": "team"}]})).await;
+    assert!(writes(&app).await);
+    let holders = root.get(&format!("acl/tokens?role={}", text(&role["ID"]))).await;
+    assert_eq!((holders.as_array().unwrap().len(), &holders[0]["AccessorID"]), (1, &accessor));
+    assert_eq!(app.get("acl/token/self").await["AccessorID"], accessor);
+
+    let unused = "33333333-0000-0000-0000-000000000000";
+    for (method, path, body) in [
+        ("PUT", &*token, json!({ "SecretID": unused })),
+        ("PUT", &token, json!({ "AccessorID": unused })),
+        ("PUT", &token, json!({"ExpirationTTL": "1h"})),
+        (
+            "PUT",
+            "acl/token",
+            json!({"ExpirationTTL": "1h", "ExpirationTime": "2999-01-01T00:00:00Z"}),
+        ),
+        ("PUT", "acl/token", json!({"TemplatedPolicies": [{}]})),
+        ("PUT", "acl/policy", json!({"Name": "app"})),
+        ("PUT", "acl/policy", json!({"Name": "a b"})),
+        ("PUT", "acl/policy", json!({"Name": ""})),
+        ("PUT", &policy, json!({"ID": unused, "Name": "app"})),
+        ("PUT", &format!("acl/policy/{unused}"), json!({"Name": "new"})),
+        ("DELETE", "acl/policy/00000000-0000-0000-0000-000000000001", json!({})),
+        ("DELETE", "acl/token/00000000-0000-0000-0000-000000000002", json!({})),
+    ] {
+        assert_ne!(root.status(method, path, &body.to_string()).await, 200, "{path} {body}");
+    }
+    assert!(writes(&app).await);
+
+    root.call("DELETE", &format!("acl/role/{}", text(&role["ID"])), "").await;
+    assert!(!writes(&app).await && writes(&copy).await);
+    root.put(&policy, json!({"Name": "renamed", "Rules": r#"key "a" { policy = "read" }"#})).await;
+    assert_eq!(copy.status("GET", "kv/a", "").await, 200);
+    assert!(!writes(&copy).await);
+    assert_eq!(root.status("GET", "acl/policy/name/app", "").await, 403);
+    root.call("DELETE", &policy, "").await;
+    assert_eq!(copy.status("GET", "kv/a", "").await, 403);
+}
