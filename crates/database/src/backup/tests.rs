@@ -376,8 +376,9 @@ fn a_restored_database_survives_a_crash() {
 
 #[test]
 fn every_failed_write_fails_the_restore() {
+    const WRITES_MAX: u64 = 100;
     let bytes = file(&filled());
-    for write in 0.. {
+    for write in 0..WRITES_MAX {
         let memory = MemoryDisk::new(1);
         memory.fail_write(write);
         let disk: Arc<dyn Disk> = Arc::new(memory.clone());
@@ -390,4 +391,5 @@ fn every_failed_write_fails_the_restore() {
             return;
         }
     }
+    panic!("the restore fails although the disk is well");
 }

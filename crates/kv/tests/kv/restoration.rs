@@ -27,6 +27,8 @@ fn restored_permissions_add_up_and_permit_nothing_else() {
     assert_eq!(restoration.add_user("alice".into(), None, roles, 9), ["gone"]);
     restoration.enable();
     let (auth, alice) = (restoration.finish(), token("alice", 9));
+    assert_eq!(auth.role("app").map(|role| role.permissions().count()), Some(3));
+    assert_eq!((auth.role("gone"), auth.roles().len(), auth.users().len()), (None, 1, 1));
     for (key, expected) in [
         ("both", [true, true]),
         ("read", [true, false]),
@@ -49,5 +51,6 @@ fn restored_credentials_have_their_own_revision() {
     assert_eq!(auth.check_root(Some(&token("root", 5))), Ok(()));
     assert_eq!(auth.check_root(Some(&token("root", 4))), Err(AuthError::OldRevision));
     assert_eq!(auth.user("ahead").map(|user| user.credentials_revision()), Some(9));
-    assert_eq!((auth.revision(), Restoration::at(0).finish().revision()), (9, 1));
+    let empty = Restoration::at(0).finish();
+    assert_eq!([&auth, &empty].map(|it| (it.is_enabled(), it.revision())), [(true, 9), (false, 1)]);
 }
