@@ -139,7 +139,7 @@ fn a_write_needs_a_user_with_a_current_token() {
     for refused in [entry(put()), sent_by("alice", old, put()), sent_by("root", old, put())] {
         assert!(!succeed(NEWEST, std::slice::from_ref(&refused)), "{refused:?}");
     }
-    assert!(!succeed(NEWEST, &[sent_by("nobody", AUTH_REVISION, put())]));
+    assert!(!succeed(NEWEST, &[sent_by("absent", AUTH_REVISION, put())]));
     let change = root(Request::RoleAdd(etcd_log::RoleAddRequest { name: "other".into() }));
     assert!(!succeed(NEWEST, &[change.clone(), alice(put())]), "each change ends all tokens");
     assert!(succeed(NEWEST, &[change, sent_by("alice", AUTH_REVISION + 1, put())]));
