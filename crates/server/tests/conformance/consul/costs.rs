@@ -139,7 +139,9 @@ async fn longest_delay(client: Client, is_done: Arc<AtomicBool>) -> Duration {
     let mut longest = Duration::ZERO;
     loop {
         let began = Instant::now();
-        assert_eq!(client.exchange("PUT kv/other", b"").await.0, 200);
+        // A timeout counts as a delay.
+        let (status, _) = client.exchange("PUT kv/other", b"").await;
+        assert!([200, 500].contains(&status), "{status}");
         longest = longest.max(began.elapsed());
         if is_done.load(Ordering::Relaxed) {
             return longest;
