@@ -4,19 +4,14 @@
 //! take 64 MiB plus three times that. Run with `--nocapture` to see each route's size, memory and
 //! the longest delay of another client. Only an optimised build on an idle machine gives useful delays.
 
-use std::collections::BTreeSet;
-use std::fmt::Display;
+mod meter;
+
 use std::io::Write as _;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
 use super::dns::look_up;
-use super::{Agents, Cap, Client, DENY, route_of, routes};
-use crate::http_client::get;
-use crate::process::Process;
+use meter::Meter;
 
 const MIB: usize = 1 << 20;
 const BODY_BYTES: usize = 512 << 10;
@@ -24,131 +19,6 @@ const BODY_BYTES: usize = 512 << 10;
 const IS_QUICK: bool = cfg!(debug_assertions);
 /// Multiplies the stored data that no limit bounds.
 const SCALE: usize = if IS_QUICK { 1 } else { 20 };
-
-struct Cost {
-    route: String,
-    size: usize,
-    memory: usize,
-    delay: Duration,
-}
-
-/// A member under a memory cap, and the costs of its requests so far.
-struct Meter {
-    agents: Agents,
-    member: Process,
-    root: Client,
-    costs: Vec<Cost>,
-    /// Collected, so that the table is printed in any case.
-    surprises: Vec<String>,
-}
-
-impl Meter {
-    async fn start() -> Self {
-        let agents = Agents::prepare(1, &["--consul-kv-prefix=/consul/"], DENY);
-        let member = agents.start_capped(Cap::MemoryMib(1024));
-        agents.until_registered(0).await;
-        let root = agents.clients[0].with("root");
-        root.put("agent/token/default", json!({"Token": "root"})).await;
-        Self { agents, member, root, costs: Vec::new(), surprises: Vec::new() }
-    }
-
-    fn memory(&self, field: &str) -> usize {
-        let status = std::fs::read_to_string(format!("/proc/{}/status", self.member.id())).unwrap();
-        let line = status.lines().find_map(|line| line.strip_prefix(field)).expect("it runs");
-        line.trim().trim_end_matches(" kB").parse::<usize>().unwrap() << 10
-    }
-
-    async fn stored_bytes(&self) -> usize {
-        let page = get(&self.agents.cluster.client_address(0), "/metrics").await.body;
-        let value = page.lines().find_map(|line| line.strip_prefix("quorate_quota_used_bytes "));
-        value.unwrap().parse().unwrap()
-    }
-
-    /// `request` returns the bytes that it has sent and received.
-    async fn measure(&mut self, route: String, request: impl Future<Output = usize>) {
-        let stored = self.stored_bytes().await;
-        // Resets the peak.
-        std::fs::write(format!("/proc/{}/clear_refs", self.member.id()), "5").unwrap();
-        let (before, is_done) = (self.memory("VmRSS:"), Arc::new(AtomicBool::new(false)));
-        let other = tokio::spawn(longest_delay(self.root.clone(), Arc::clone(&is_done)));
-        let bytes = request.await;
-        is_done.store(true, Ordering::Relaxed);
-        let delay = other.await.unwrap();
-        let memory = self.memory("VmHWM:").saturating_sub(before);
-        // A restore replaces all data.
-        let changed = if route == "PUT snapshot" {
-            stored
-        } else {
-            self.stored_bytes().await.abs_diff(stored)
-        };
-        self.costs.push(Cost { route, size: bytes + changed, memory, delay });
-    }
-
-    async fn send_as(
-        &mut self,
-        client: &Client,
-        request: &str,
-        body: &[u8],
-        status: u16,
-    ) -> Vec<u8> {
-        let mut answer = (0, Vec::new());
-        self.measure(route_of(request), async {
-            answer = client.exchange(request, body).await;
-            request.len() + body.len() + answer.1.len()
-        })
-        .await;
-        if answer.0 != status {
-            let text = String::from_utf8_lossy(&answer.1);
-            self.surprises.push(format!("{request:.80}: {}, not {status}: {text:.200}", answer.0));
-        }
-        answer.1
-    }
-
-    async fn expect(&mut self, request: &str, body: impl Display, status: u16) -> Vec<u8> {
-        self.send_as(&self.root.clone(), request, body.to_string().as_bytes(), status).await
-    }
-
-    async fn send(&mut self, request: &str, body: impl Display) {
-        self.expect(request, body, 200).await;
-    }
-
-    /// Returns a field of the answer.
-    async fn create(&mut self, request: &str, body: impl Display, field: &str) -> String {
-        let answer: Value = serde_json::from_slice(&self.expect(request, body, 200).await).unwrap();
-        answer[field].as_str().unwrap().to_owned()
-    }
-
-    /// A refusal must be cheap too.
-    async fn refused(&mut self, request: &str, body: impl Display, status: u16, reason: &str) {
-        let answer = String::from_utf8(self.expect(request, body, status).await).unwrap();
-        if !answer.contains(reason) {
-            self.surprises.push(format!("{request:.80}: {answer:.200} lacks {reason:?}"));
-        }
-    }
-
-    /// Stores data without measuring.
-    async fn fill(&self, steps: impl Iterator<Item = Value>) {
-        for batch in Vec::from_iter(steps).chunks(64) {
-            self.root.put("txn", json!(batch)).await;
-        }
-    }
-}
-
-/// Another client, which needs the threads for clients, the log and applying.
-async fn longest_delay(client: Client, is_done: Arc<AtomicBool>) -> Duration {
-    let mut longest = Duration::ZERO;
-    loop {
-        let began = Instant::now();
-        // A timeout counts as a delay.
-        let (status, _) = client.exchange("PUT kv/other", b"").await;
-        assert!([200, 500].contains(&status), "{status}");
-        longest = longest.max(began.elapsed());
-        if is_done.load(Ordering::Relaxed) {
-            return longest;
-        }
-        tokio::time::sleep(Duration::from_millis(if IS_QUICK { 50 } else { 2 })).await;
-    }
-}
 
 fn numbered(count: usize, item: impl Fn(usize) -> Value) -> Value {
     (0..count).map(item).collect()
@@ -558,31 +428,6 @@ fn inflating_archive() -> Vec<u8> {
     encoder.finish().unwrap()
 }
 
-fn report(costs: &[Cost]) {
-    let mib = |bytes: usize| bytes as f64 / MIB as f64;
-    let allowed_ms = |cost: &Cost| 100.0 + 100.0 * mib(cost.size);
-    let load = |cost: &&Cost| {
-        let of_memory = cost.memory as f64 / (64 * MIB + 3 * cost.size) as f64;
-        (of_memory.max(cost.delay.as_secs_f64() * 1000.0 / allowed_ms(cost)) * 1e6) as u64
-    };
-    let (mut sorted, mut shown) = (Vec::from_iter(costs), BTreeSet::new());
-    sorted.sort_by_key(|cost| std::cmp::Reverse(load(cost)));
-    println!("\nFor each route, the request that came nearest to a bound:");
-    println!(
-        "{:<40}{:>10}{:>12}{:>9}{:>10}{:>9}",
-        "route", "size MiB", "memory MiB", "allowed", "delay ms", "allowed"
-    );
-    for cost in sorted.into_iter().filter(|cost| shown.insert(&cost.route)) {
-        let Cost { route, size, memory, delay } = cost;
-        let (size, memory, delay) = (mib(*size), mib(*memory), delay.as_millis());
-        println!(
-            "{route:<40}{size:>10.2}{memory:>12.1}{:>9.0}{delay:>10}{:>9.0}",
-            64.0 + 3.0 * size,
-            allowed_ms(cost)
-        );
-    }
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn no_permitted_request_exceeds_its_memory() {
     let mut meter = Meter::start().await;
@@ -610,14 +455,5 @@ async fn no_permitted_request_exceeds_its_memory() {
     // The only member stops at this request, so only its refusal can be measured.
     meter.send_as(&meter.root.with("anonymous"), "PUT agent/leave", b"", 403).await;
 
-    report(&meter.costs);
-    let measured = BTreeSet::from_iter(meter.costs.iter().map(|cost| &cost.route));
-    let missing = Vec::from_iter(routes().into_iter().filter(|route| !measured.contains(route)));
-    assert!(missing.is_empty(), "these routes have no case: {missing:?}");
-    for Cost { route, size, memory, .. } in &meter.costs {
-        if *memory > 64 * MIB + 3 * size {
-            meter.surprises.push(format!("{route} of {size} bytes took {memory} of memory"));
-        }
-    }
-    assert!(meter.surprises.is_empty(), "{:#?}", meter.surprises);
+    meter.finish();
 }

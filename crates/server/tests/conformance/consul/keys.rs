@@ -172,3 +172,12 @@ async fn a_blocking_query_outlasts_a_repair() {
     };
     assert_eq!(tokio::join!(client.ask("GET", &path, ""), change).0.body, "new");
 }
+
+#[tokio::test]
+async fn a_query_that_is_one_change_behind_does_not_wait() {
+    let agents = Agents::start(1, &[], "").await;
+    let client = &agents.clients[0];
+    client.put("kv/a", "1").await;
+    let index = client.index("kv/a").await;
+    assert_eq!(client.index(&format!("kv/a?index={}&wait=10m", index - 1)).await, index);
+}

@@ -1,12 +1,10 @@
 //! Every route needs the rights that `docs/consul-acl.md` lists, also after a wait.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
-use tokio::time::sleep;
 
 use super::acl::token_with;
 use super::dns::look_up;
@@ -352,8 +350,8 @@ async fn a_request_that_waits_loses_the_rights_that_its_token_loses() {
         monitor.read_exact(&mut [0; 12]).await.unwrap();
         waiting.push((token, queries, begin(&client, "PUT kv/slow", 1).await, monitor));
     }
-    // A request that begins later is refused too, but would test less.
-    sleep(Duration::from_millis(200)).await;
+    // When this query has waited, so have the earlier ones.
+    root.get(&format!("kv/k?index={}&wait=50ms", u64::MAX)).await;
     let path = |token: &Value| format!("acl/token/{}", token["AccessorID"].as_str().unwrap());
     root.call("DELETE", &path(&deleted), "").await;
     root.put(&path(&emptied), "{}").await;
