@@ -95,20 +95,25 @@ fn sum(name: &str, digest: &[u8]) -> String {
 }
 
 pub(crate) fn pack(mut meta: Value, snapshot: &Snapshot) -> io::Result<Vec<u8>> {
-    let state = [MAGIC, &snapshot.encode()].concat();
+    let rows = snapshot.encode();
+    let state_bytes = MAGIC.len() + rows.len();
     // Leaves room for the other files, so that every saved snapshot can be restored.
-    if state.len() > BYTES_MAX - (1 << 20) {
+    if state_bytes > BYTES_MAX - (1 << 20) {
         return Err(io::Error::other("the state exceeds 1 GiB: use `quorate snapshot save`"));
     }
-    meta["Size"] = state.len().into();
+    meta["Size"] = state_bytes.into();
     let meta = format!("{meta}\n").into_bytes();
-    let sums = (sum(META, &sha256(&meta)) + &sum(STATE, &sha256(&state))).into_bytes();
+    let mut digest = Context::new(&SHA256);
+    digest.update(MAGIC);
+    digest.update(&rows);
+    let sums = (sum(META, &sha256(&meta)) + &sum(STATE, digest.finish().as_ref())).into_bytes();
     let mut archive = tar::Builder::new(GzEncoder::new(Vec::new(), Compression::fast()));
-    for (name, bytes) in [(META, meta), (STATE, state), (SUMS, sums)] {
+    // Joining the beginning with the rows would copy them.
+    for (name, beginning, rest) in [(META, &[][..], meta), (STATE, MAGIC, rows), (SUMS, &[], sums)] {
         let mut header = tar::Header::new_ustar();
-        header.set_size(bytes.len() as u64);
+        header.set_size((beginning.len() + rest.len()) as u64);
         header.set_mode(0o600);
-        archive.append_data(&mut header, name, &bytes[..])?;
+        archive.append_data(&mut header, name, beginning.chain(&rest[..]))?;
     }
     archive.into_inner()?.finish()
 }
