@@ -106,7 +106,8 @@ pub(super) enum Refusal {
     #[error(
         "the peer belongs to another cluster ({theirs:x}): --initial-cluster and \
          --initial-cluster-token must be the same on both members, also http or https in each URL; \
-         a member added to a running cluster needs --initial-cluster-state existing"
+         a member added to a running cluster needs --initial-cluster-state existing; after a restore, \
+         start each member that was not restored with an empty data directory"
     )]
     WrongCluster { theirs: u64 },
     #[error(
@@ -168,7 +169,8 @@ impl Refusal {
             Self::WrongCluster { .. } => {
                 "the peer belongs to another cluster: --initial-cluster and --initial-cluster-token \
                  must be the same on both members, also http or https in each URL; a member added \
-                 to a running cluster needs --initial-cluster-state existing"
+                 to a running cluster needs --initial-cluster-state existing; after a restore, start \
+                 each member that was not restored with an empty data directory"
             }
             Self::WrongMember { .. } => {
                 "the peer expects another member here, or has the ID of this one: check the peer \

@@ -47,12 +47,15 @@ fn directories(configuration: &Configuration) -> Directories {
 
 fn kinship(ours: &Directories, theirs: &Directories) -> Kinship {
     let pairs = || ours.iter().filter_map(|(id, &ours)| Some((ours, *theirs.get(id)?)));
+    let firsts = || pairs().filter(|(ours, theirs)| ours.is_first() && theirs.is_first());
     // Agreement counts first: a member that lost its disk before the log recorded it has two first
-    // directories in one history.
-    if pairs().any(|(ours, theirs)| ours.is_same_directory(theirs)) {
+    // directories in one history. Later directories count last: an old member admits them too.
+    if firsts().any(|(ours, theirs)| ours == theirs) {
         Kinship::Same
-    } else if pairs().any(|(ours, theirs)| ours.is_first() && theirs.is_first()) {
+    } else if firsts().next().is_some() {
         Kinship::Other
+    } else if pairs().any(|(ours, theirs)| ours.is_same_directory(theirs)) {
+        Kinship::Same
     } else {
         Kinship::Unknown
     }
@@ -113,7 +116,9 @@ impl History {
     /// the member. A peer of another history counts only if so many voters of restored clusters
     /// agree that no quorum is left. Then this member is the one that does not belong.
     pub(super) fn believes_refusal(&self, peer: NodeId, roster: &Roster) -> bool {
-        if self.kinship(roster) == Kinship::Same {
+        // Only a recovery by force ends the mark of a restored cluster.
+        let may_be_ours = roster.is_restored() || roster.configuration.recoveries() > 0;
+        if may_be_ours && self.kinship(roster) == Kinship::Same {
             return true;
         }
         let mut state = self.lock();
@@ -183,6 +188,17 @@ mod tests {
     fn an_old_cluster_that_admits_a_reborn_member_is_not_its_own() {
         let history = history(REBORN, &[REBORN.0, 22, 0]);
         assert_eq!(history.kinship(&restored(&[REBORN.0, 99, 33])), Kinship::Other);
+    }
+
+    #[test]
+    fn an_old_member_that_has_admitted_a_peer_is_not_believed() {
+        let history = history(Incarnation(11), &[11, REBORN.0, 0]);
+        for old in
+            [restored(&[1, REBORN.0, 3]), roster(9, &[1, REBORN.0, 3]), roster(9, &[11, 2, 3])]
+        {
+            assert!(!history.believes_refusal(NodeId(3), &old), "{old:?}");
+        }
+        assert!(history.believes_refusal(NodeId(2), &roster(1 << 32, &[0, REBORN.0])));
     }
 
     #[test]

@@ -51,6 +51,11 @@ pub(super) struct Outbound {
 enum OutboundError {
     #[error(transparent)]
     Dial(#[from] DialError),
+    #[error(
+        "the peer refuses this member, but seems to have data from before this cluster was restored: \
+         if so, stop the peer, move its data directory away, and start it again"
+    )]
+    OtherHistory,
     #[error("the peer closed the connection")]
     Closed,
     #[error("{}", explain(.0))]
@@ -102,8 +107,8 @@ impl Outbound {
                     self.report(&error);
                 }
                 Err(error) => {
-                    self.handle_refusal(&error).await;
-                    self.report(&error.into());
+                    let error = self.handle_refusal(error).await;
+                    self.report(&error);
                 }
             }
             // Jitter, so that two members do not keep colliding.
@@ -114,10 +119,10 @@ impl Outbound {
     }
 
     /// A refusal may mean that the cluster continues without this member, or that the peer is
-    /// behind.
-    async fn handle_refusal(&self, error: &DialError) {
+    /// behind. Returns the error to report.
+    async fn handle_refusal(&self, error: DialError) -> OutboundError {
         let standing = &self.dialer.standing;
-        let stop: Option<fn(&dyn Inbox)> = match *error {
+        let stop: Option<fn(&dyn Inbox)> = match error {
             DialError::Refused(Refusal::UnknownSender { committed }) => {
                 if recoveries(committed) > standing.recoveries() {
                     // The peer joined after the recovery.
@@ -142,9 +147,11 @@ impl Outbound {
         };
         match stop {
             Some(stop) if self.believes_refusal().await => stop(&*self.inbound.inbox),
-            Some(_) => {}
+            // The text of the refusal would advise giving up this member's data.
+            Some(_) => return OutboundError::OtherHistory,
             None => self.inbound.history.forget_refusal(self.dialer.peer),
         }
+        error.into()
     }
 
     /// In a restored cluster, the peer may be a member of the old one.

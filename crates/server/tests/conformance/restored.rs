@@ -128,6 +128,36 @@ async fn a_member_of_an_earlier_restore_neither_stops_nor_joins_it() {
     outlast_old_member(cluster, &backup).await;
 }
 
+/// The old member admits the member without a disk, and then seemed to share the restored history.
+#[tokio::test]
+async fn a_lost_disk_beside_an_old_member_stops_no_other_member() {
+    let (mut cluster, backup) = saved().await;
+    until_recorded(&cluster, 3).await;
+    restore_first(&mut cluster, OLD, &backup, USUAL_TOKEN).await;
+    cluster.start_member(OLD);
+    until("the old member", async || cluster.status(OLD).await.is_ok()).await;
+    start_first(&mut cluster, OLD).await;
+    until_recorded(&cluster, OLD).await;
+    cluster.put(0, "later", "1").await;
+    let leader = cluster.leader().await;
+    lose_disk(&mut cluster, 1 - leader);
+    cluster.start_member(1 - leader);
+    until_logged(&cluster, OLD, "peer rejoined after losing its data").await;
+    until_logged(&cluster, leader, "peer rejoined after losing its data").await;
+
+    // Its first refusal after a start is logged.
+    cluster.kill(leader);
+    let logged = cluster.log(leader).len();
+    cluster.start_member(leader);
+    let is_refused =
+        async || cluster.log(leader)[logged..].contains("seems to have data from before");
+    until("the refusal of the old member", is_refused).await;
+    assert!(!cluster.log(leader).contains("with a different data directory"));
+    lose_disk(&mut cluster, OLD);
+    cluster.start_member(OLD);
+    assert!(has(&cluster, OLD, "later").await);
+}
+
 #[tokio::test]
 async fn a_removal_in_the_old_cluster_does_not_count() {
     let (mut cluster, backup) = saved().await;
@@ -140,7 +170,7 @@ async fn a_removal_in_the_old_cluster_does_not_count() {
     cluster.start_member(OLD);
     until("the old member", async || cluster.status(OLD).await.is_ok()).await;
     cluster.start_member(0);
-    until_logged(&cluster, 0, "the peer does not know this member").await;
+    until_logged(&cluster, 0, "seems to have data from before this cluster was restored").await;
     cluster.start_member(1);
     assert!(has(&cluster, 0, "saved").await);
 }
