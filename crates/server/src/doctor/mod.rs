@@ -129,7 +129,9 @@ fn alarms(cluster: &ClusterFacts) -> Vec<Finding> {
     let finding = |(error, members): (&str, Vec<&MemberFacts>)| {
         let remedy = match error {
             error if error.contains("NOSPACE") => {
-                "delete keys and compact (quorate compaction), or raise --quota-backend-bytes"
+                "delete keys and compact (quorate compaction), or raise --quota-backend-bytes. If there \
+                 is room, and the alarm is that of an absent member or of an import, run `quorate \
+                 alarm disarm`"
             }
             error if error.contains("CORRUPT") => {
                 "compare the members (quorate endpoint hashkv --cluster), and replace the one that \
