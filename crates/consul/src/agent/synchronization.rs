@@ -193,7 +193,9 @@ impl Progress {
 }
 
 fn removed() -> Refusal {
-    Refusal::failed("a client has removed the node or a service")
+    Refusal::failed(
+        "the catalog lacks the node or a service: a client removed it, or the database is full",
+    )
 }
 
 async fn write(consul: &Consul, operations: Vec<Operation>) -> Result<(), Refusal> {

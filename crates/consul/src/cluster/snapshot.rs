@@ -109,7 +109,8 @@ pub(crate) fn pack(mut meta: Value, snapshot: &Snapshot) -> io::Result<Vec<u8>> 
     let sums = (sum(META, &sha256(&meta)) + &sum(STATE, digest.finish().as_ref())).into_bytes();
     let mut archive = tar::Builder::new(GzEncoder::new(Vec::new(), Compression::fast()));
     // Joining the beginning with the rows would copy them.
-    for (name, beginning, rest) in [(META, &[][..], meta), (STATE, MAGIC, rows), (SUMS, &[], sums)] {
+    for (name, beginning, rest) in [(META, &[][..], meta), (STATE, MAGIC, rows), (SUMS, &[], sums)]
+    {
         let mut header = tar::Header::new_ustar();
         header.set_size((beginning.len() + rest.len()) as u64);
         header.set_mode(0o600);

@@ -30,6 +30,10 @@ const GUARDED: &str = "acl acl_agent_master_token acl_agent_token acl_datacenter
 /// The same for the beginnings of names.
 const GUARDED_PREFIXES: [&str; 3] = ["acl", "tls", "verify"];
 
+/// Settings that restrict access. In a block where they do not belong, they are refused too.
+const RESTRICTIONS: &str = "allow_write_http_from block_endpoints default_policy verify_incoming \
+    verify_incoming_https verify_incoming_rpc verify_outgoing verify_server_hostname";
+
 static TOP: Block = Block {
     names: "acl acl_agent_master_token acl_agent_token acl_datacenter acl_default_policy \
         acl_disabled_ttl acl_down_policy acl_enable_key_list_policy acl_enforce_version_8 \
@@ -136,7 +140,7 @@ pub(super) struct Finding {
 #[derive(Debug, PartialEq, Eq)]
 enum Problem {
     Unsupported,
-    Unknown { nearest: &'static str, is_guarded: bool },
+    Unknown { nearest: String, is_guarded: bool },
 }
 
 impl Finding {
@@ -186,30 +190,54 @@ impl Block {
             let problem = match contains(self.names, name) {
                 true if contains(self.refused, name) && !value.is_null() => Problem::Unsupported,
                 true => continue,
-                false => self.unknown(path, name),
+                false => self.unknown(path, name, value),
             };
             findings.push(Finding { path: path.to_owned(), name: name.clone(), problem });
         }
     }
 
-    fn unknown(&self, path: &str, name: &str) -> Problem {
+    fn unknown(&self, path: &str, name: &str, value: &Value) -> Problem {
         let name = name.to_ascii_lowercase();
-        let distances =
-            self.names.split_whitespace().map(|it| (strsim::osa_distance(it, &name), it));
-        let (distance, nearest) = distances.min().expect("a block without labels has names");
+        let distance = |known: &str| strsim::osa_distance(known, &name);
+        let own = self.names.split_whitespace().map(|known| (distance(known), known));
+        let (slips, known) = own.min().expect("a block without labels has names");
         // One slip in four letters.
-        let is_misspelt = distance <= nearest.len().div_ceil(4);
+        let is_misspelt = slips <= known.len().div_ceil(4);
         let is_guarded = match path.split_once('.') {
             Some((outermost, _)) => {
-                contains(GUARDED, outermost) || (is_misspelt && contains(self.refused, nearest))
+                contains(GUARDED, outermost) || (is_misspelt && contains(self.refused, known))
             }
             None => {
                 GUARDED_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
-                    || (is_misspelt && contains(GUARDED, nearest))
+                    || (is_misspelt && contains(GUARDED, known))
             }
         };
-        Problem::Unknown { nearest, is_guarded }
+        let misplaced = self.place_of(&name).filter(|_| !is_misspelt);
+        Problem::Unknown {
+            nearest: misplaced.unwrap_or_else(|| known.to_owned()),
+            is_guarded: is_guarded || restricts(&name, value),
+        }
     }
+
+    /// The setting of an inner block that has this name, perhaps after that of the block.
+    fn place_of(&self, name: &str) -> Option<String> {
+        self.inner.iter().find_map(|(block, inner)| {
+            let is_meant = |known: &&str| {
+                is_same_name(known, name) || is_same_name(&format!("{block}{known}"), name)
+            };
+            Some(format!("{block}.{}", inner.names.split_whitespace().find(is_meant)?))
+        })
+    }
+}
+
+/// Whether a setting is one of the [`RESTRICTIONS`], or contains one.
+fn restricts(name: &str, value: &Value) -> bool {
+    contains(RESTRICTIONS, name)
+        || match value {
+            Value::Object(inner) => inner.iter().any(|(name, value)| restricts(name, value)),
+            Value::Array(items) => items.iter().any(|item| restricts("", item)),
+            _ => false,
+        }
 }
 
 #[cfg(test)]
@@ -262,6 +290,20 @@ mod tests {
         }
         for text in ["datacentre = 1", "_comment = 1", "servers = 1", "ports { htp = 1 }"] {
             assert!(!finding(text).1, "{text}");
+        }
+    }
+
+    #[test]
+    fn a_restriction_in_a_wrong_place_is_refused() {
+        for (text, nearest) in [
+            ("http_confg { block_endpoints = [] }", "http_config"),
+            ("allow_write_http_from = []", "http_config.allow_write_http_from"),
+            ("acl_enabled = true", "acl.enabled"),
+            ("ssl = [{ defaults { verify_incoming = true } }]", ""),
+            ("ports { verify_incoming = true }", ""),
+        ] {
+            let (message, is_fatal) = finding(text);
+            assert!(is_fatal && message.ends_with(&format!("{nearest}\"")), "{message}");
         }
     }
 
