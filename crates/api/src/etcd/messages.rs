@@ -186,7 +186,13 @@ impl Whole {
                 self.decompressing = None;
                 break message?;
             }
-            let Some(message) = self.take_message()? else { return Poll::Ready(Ok(None)) };
+            let Some(message) = self.take_message()? else {
+                // The last message counts until the next one begins.
+                if !self.arrived.is_empty() {
+                    self.bytes.set(self.arrived.len())?;
+                }
+                return Poll::Ready(Ok(None));
+            };
             // tonic refuses a compressed message of a request without a compression.
             if message[0] != COMPRESSED || self.encoding == Encoding::Identity {
                 break message;
@@ -253,10 +259,7 @@ impl http_body::Body for Whole {
             }
             match ready!(Pin::new(&mut self.body).poll_frame(context)) {
                 Some(Ok(frame)) => match frame.into_data() {
-                    Ok(data) => {
-                        self.bytes.set(self.arrived.len() + data.len())?;
-                        self.arrived.extend_from_slice(&data);
-                    }
+                    Ok(data) => self.arrived.extend_from_slice(&data),
                     Err(trailers) => return Poll::Ready(Some(Ok(trailers))),
                 },
                 // tonic reports a message that was cut off.
