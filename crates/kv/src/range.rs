@@ -58,7 +58,7 @@ struct Scan {
     /// The store's revision when the read began, or the new revision of a transaction.
     now: Revision,
     found_max: usize,
-    /// Keys that pass the filters. Those that compare equal are in key order.
+    /// Keys that pass the filters. Keys that compare equal are in key order.
     found: Vec<Found>,
     /// Bytes of the keys in `found`, and of the values that they are sorted by.
     found_bytes: usize,

@@ -14,7 +14,7 @@ use super::error::ApiError;
 use super::gate::Gate;
 use super::request_bytes::RequestBytes;
 use super::store_request::StoreRequest;
-use super::{Reply, convert, range_stream};
+use super::{Reply, convert, long_range, range_stream};
 use crate::machine::Author;
 use crate::proto::etcdserverpb as wire;
 use crate::proto::etcdserverpb::kv_server::Kv;
@@ -120,6 +120,11 @@ impl KvService {
     ) -> Result<wire::RangeResponse, ApiError> {
         let (author, request) = self.gate.admit(request).await?;
         let range = convert::range_request(&request)?;
+        if long_range::may_have_pieces(&range) {
+            // Boxed, because it would enlarge the future of every request.
+            return Box::pin(long_range::read(&self.gate, &author, request.serializable, range))
+                .await;
+        }
         let response = self.gate.range(&author, request.serializable, range).await?;
         let header = self.gate.header(response.revision);
         Ok(wire::RangeResponse { header, ..convert::range_response(response) })

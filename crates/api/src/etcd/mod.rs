@@ -31,6 +31,7 @@ mod kv;
 mod lease;
 mod lists;
 mod lock;
+mod long_range;
 mod maintenance;
 mod members;
 mod messages;

@@ -5,7 +5,8 @@
 //! With `--nocapture`, prints a table that also has the longest delay of another client. That figure
 //! needs an optimised build and an idle machine, so nothing asserts it. An optimised build also gets a
 //! larger store, most of it on disk, and a new process for each request: memory that an earlier
-//! request has freed would hide the growth. `QUORATE_KEYS` sets the number of small keys.
+//! request has freed would hide the growth. `QUORATE_KEYS` sets the number of small keys, and
+//! `QUORATE_RESTARTS` (0 or 1) whether there are new processes.
 
 mod bench;
 
@@ -15,9 +16,11 @@ use prost::Message as _;
 use quorate_api::proto::etcdserverpb as wire;
 use quorate_api::proto::v3electionpb::CampaignResponse;
 use serde_json::{Value, json};
+use tonic::transport::Channel;
+use wire::kv_client::KvClient;
 
 use self::bench::{Bench, Case, MIB};
-use crate::cluster::put;
+use crate::cluster::{Cluster, put};
 use crate::routes::base64;
 
 /// A little less than `--max-request-bytes`.
@@ -52,15 +55,19 @@ fn operations(kind: &str, request: &Value, count: usize) -> Vec<Value> {
 }
 
 async fn fill(bench: &Bench) {
-    use wire::request_op::Request::{RequestPut, RequestTxn};
     bench.caller.ok("LeaseGrant", json!({ "ID": 1, "TTL": 100_000 })).await;
-    let mut kv = wire::kv_client::KvClient::new(bench.caller.channel.clone());
+    let mut kv = KvClient::new(bench.caller.channel.clone());
     for number in 0..LARGE_VALUES {
         kv.put(put(key("b", number), "x".repeat(MIB - 9))).await.expect("a put");
     }
+    put_many(&mut kv, many(), 1).await;
+}
+
+async fn put_many(kv: &mut KvClient<Channel>, count: usize, lease: i64) {
+    use wire::request_op::Request::{RequestPut, RequestTxn};
     let txn = |success| wire::TxnRequest { success, ..Default::default() };
-    let puts = (0..many())
-        .map(|number| wire::PutRequest { lease: 1, ..put(key("m", number), String::new()) });
+    let puts =
+        (0..count).map(|number| wire::PutRequest { lease, ..put(key("m", number), String::new()) });
     let puts = Vec::from_iter(puts.map(|put| wire::RequestOp { request: Some(RequestPut(put)) }));
     for part in puts.chunks(64 * 64) {
         let nested = part
@@ -389,4 +396,33 @@ async fn no_request_takes_more_memory_than_its_size_allows() {
     accounts(&mut bench).await;
     members_and_alarms(&mut bench).await;
     bench.check_all_routes_were_measured();
+}
+
+/// A member reads so many keys in pieces.
+#[tokio::test]
+async fn a_long_range_has_the_keys_of_one_revision_up_to_its_limit() {
+    const KEYS: usize = 20_000;
+    let cluster = Cluster::start(1).await;
+    put_many(&mut cluster.kv(0), KEYS, 0).await;
+    let all = wire::RangeRequest { key: "m/".into(), range_end: "m0".into(), ..Default::default() };
+    let past = cluster.status(0).await.expect("it runs").header.expect("a header").revision;
+    cluster.put(0, &key("m", KEYS), "later").await;
+    for (revision, limit, returned, count) in [
+        (0, 0, KEYS + 1, KEYS + 1),
+        (past, 0, KEYS, KEYS),
+        (past, KEYS, KEYS, KEYS),
+        (0, 16_385, 16_385, KEYS + 1),
+    ] {
+        let request = wire::RangeRequest { revision, limit: limit as i64, ..all.clone() };
+        let found = cluster.kv(0).range(request).await.expect("a range").into_inner();
+        assert!(
+            found
+                .kvs
+                .iter()
+                .map(|kv| &kv.key)
+                .eq(&Vec::from_iter((0..returned).map(|number| key("m", number))))
+        );
+        assert_eq!((found.count, found.more), (count as i64, returned < count));
+        assert_eq!(found.header.expect("a header").revision, past + 1);
+    }
 }

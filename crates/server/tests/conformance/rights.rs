@@ -2,7 +2,7 @@
 //! from requests that wait.
 
 use std::collections::BTreeSet;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use base64::Engine as _;
 use bytes::Bytes;
@@ -21,7 +21,7 @@ use crate::routes::{Caller, Page, all_routes, base64, encode, json_paths, route}
 
 /// Each user has the role of its name, with this permission for all keys.
 const USERS: [(&str, Option<&str>); 5] = [
-    ("nobody", None),
+    ("guest", None),
     ("reader", Some("READ")),
     ("writer", Some("WRITE")),
     ("both", Some("READWRITE")),
@@ -58,13 +58,14 @@ async fn start(flags: &[&'static str]) -> (Cluster, Caller) {
 
 /// Whether a request that needs this right is served. The probes for `Own` ask about `reader`.
 fn serves(needed: Access, user: Option<&str>) -> bool {
-    match (needed, user) {
-        (Access::Open | Access::ValidOrNoToken, _)
-        | (_, Some("root"))
-        | (Access::User, Some(_)) => true,
-        (Access::Read | Access::LeaseRead, Some("reader" | "both")) => true,
-        (Access::Write | Access::LeaseWrite, Some("writer" | "both")) => true,
-        (Access::ReadWrite, Some("both")) | (Access::Own, Some("reader")) => true,
+    let Some(user) = user else { return matches!(needed, Access::Open | Access::ValidOrNoToken) };
+    match needed {
+        _ if user == "root" => true,
+        Access::Open | Access::ValidOrNoToken | Access::User => true,
+        Access::Read | Access::LeaseRead => matches!(user, "reader" | "both"),
+        Access::Write | Access::LeaseWrite => matches!(user, "writer" | "both"),
+        Access::ReadWrite => user == "both",
+        Access::Own => user == "reader",
         _ => false,
     }
 }
@@ -94,7 +95,7 @@ fn plain_probes() -> Vec<(&'static str, Value, Access)> {
         ("Resign", leader, Access::ReadWrite),
         ("Leader", election.clone(), Access::Read),
         ("Observe", election, Access::Read),
-        ("Authenticate", json!({ "name": "nobody", "password": "nobody" }), Access::Open),
+        ("Authenticate", json!({ "name": "guest", "password": "guest" }), Access::Open),
         ("AuthStatus", json!({}), Access::ValidOrNoToken),
         ("UserGet", json!({ "name": "reader" }), Access::Own),
         ("RoleGet", json!({ "role": "reader" }), Access::Own),
@@ -284,11 +285,11 @@ async fn streams_end_when_their_user_loses_the_right() {
             root.ok("Txn", json!({ "success": Vec::from_iter(part.map(put)) })).await;
         }
     }
-    root.ok("UserGrantRole", json!({ "user": "nobody", "role": "root" })).await;
+    root.ok("UserGrantRole", json!({ "user": "guest", "role": "root" })).await;
     // With a small window, the member cannot send much ahead.
     let endpoint = Endpoint::from_shared(cluster.client_url(0)).expect("a URL");
     let slow = Caller::new(endpoint.initial_stream_window_size(1 << 16).connect_lazy());
-    let user = slow.log_in("nobody").await.expect("the right password");
+    let user = slow.log_in("guest").await.expect("the right password");
     let all = json!({ "key": "AA==", "range_end": "AA==" });
     let (mut streams, mut senders) = (Vec::new(), Vec::new());
     for (name, message) in [
@@ -314,7 +315,7 @@ async fn streams_end_when_their_user_loses_the_right() {
         Page::open(&address, "/console/api/stream", user.token.as_deref(), None).await;
     assert!(console.line().await.expect("a frame").contains("\"details\":{"));
 
-    root.ok("UserRevokeRole", json!({ "name": "nobody", "role": "root" })).await;
+    root.ok("UserRevokeRole", json!({ "name": "guest", "role": "root" })).await;
     root.ok("Put", json!({ "key": base64("e/1"), "value": base64("secret"), "lease": 1 })).await;
     senders[0].send(encode("LeaseKeepAlive", &json!({ "ID": 1 }))).await.expect("it is open");
     let (_, mut watch) = streams.pop().expect("the watch");
@@ -328,7 +329,7 @@ async fn streams_end_when_their_user_loses_the_right() {
         check_ends(name, Ok(answers), DENIED).await;
     }
     while !console.line().await.expect("any user sees the overview").contains("\"details\":null") {}
-    root.ok("UserDelete", json!({ "name": "nobody" })).await;
+    root.ok("UserDelete", json!({ "name": "guest" })).await;
     while console.line().await.is_some() {}
 }
 
@@ -385,7 +386,9 @@ async fn tokens_last_as_long_as_the_flags_say() {
         "{claims}"
     );
 
-    tokio::time::sleep(Duration::from_millis(2100)).await;
+    // Trying a simple token would renew it.
+    let issued = Instant::now();
+    until("the short time to pass", async || issued.elapsed() > Duration::from_secs(2)).await;
     for (_, root) in [&short, &short_jwt] {
         let late = root.call("UserList", &json!({})).await.expect_err("the token has ended");
         assert_eq!(late.message(), "etcdserver: invalid auth token");

@@ -126,6 +126,11 @@ impl Bench {
     async fn restart(&mut self) {
         if let Some(mut member) = self.member.take() {
             member.terminate();
+            // The last flush of a large store can take longer than `ended` waits.
+            let mut pace = tokio::time::interval(PAUSE);
+            while member.is_running() {
+                pace.tick().await;
+            }
             assert_eq!(member.ended().await, Some(0));
         }
         let mut command = self.cluster.command(0);
@@ -163,7 +168,7 @@ impl Bench {
 
     /// Sends the request, checks its outcome and its memory, and returns its last answer.
     pub(super) async fn run(&mut self, case: Case) -> Bytes {
-        if !cfg!(debug_assertions) {
+        if crate::number("QUORATE_RESTARTS", usize::from(!cfg!(debug_assertions))) > 0 {
             self.restart().await;
         }
         let other = Caller { token: self.caller.token.clone(), ..self.connect() };
