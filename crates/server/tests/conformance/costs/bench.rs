@@ -11,7 +11,7 @@ use tonic::codec::CompressionEncoding;
 use tonic::transport::Endpoint;
 
 use crate::cluster::Cluster;
-use crate::process::{Process, until};
+use crate::process::Process;
 use crate::routes::{Caller, Page, all_routes, base64, encode, json_paths, route};
 
 pub(super) const MIB: usize = 1 << 20;
@@ -144,8 +144,12 @@ impl Bench {
         }
         self.member = Some(Process::start(command.stderr(std::process::Stdio::null())));
         let caller = self.connect();
-        until("the member to serve", async || caller.call("AuthStatus", &json!({})).await.is_ok())
-            .await;
+        // Loading a large store can take longer than `until` waits.
+        let mut pace = tokio::time::interval(PAUSE);
+        while caller.call("AuthStatus", &json!({})).await.is_err() {
+            assert!(self.member.as_mut().is_some_and(Process::is_running), "it does not start");
+            pace.tick().await;
+        }
         self.caller = caller;
         self.log_in().await;
     }
