@@ -3,6 +3,8 @@
 //! Every match here names all variants and fields, so that a new one does not compile before its
 //! permission is decided.
 
+use std::collections::BTreeSet;
+
 use super::{Auth, AuthError, Requester, User};
 use crate::kv::Kv;
 use crate::request::{
@@ -164,11 +166,16 @@ impl User {
     }
 
     fn check_put(&self, kv: &Kv, request: &PutRequest) -> Result<(), AuthError> {
-        let PutRequest { key, value: _, lease, previous, ignore_value: _, ignore_lease: _ } =
+        self.check_put_key(request)?;
+        self.check_lease(kv, request.lease)
+    }
+
+    /// The caller checks the lease.
+    fn check_put_key(&self, request: &PutRequest) -> Result<(), AuthError> {
+        let PutRequest { key, value: _, lease: _, previous, ignore_value: _, ignore_lease: _ } =
             request;
         let key = key_alone(key);
         self.check_write(&key)?;
-        self.check_lease(kv, *lease)?;
         if *previous { self.check_read(&key) } else { Ok(()) }
     }
 
@@ -178,9 +185,20 @@ impl User {
         if *previous { self.check_read(range) } else { Ok(()) }
     }
 
+    /// Checks each lease once, however many puts name it: a check visits all of its keys.
+    fn check_transaction(&self, kv: &Kv, request: &TxnRequest) -> Result<(), AuthError> {
+        let mut leases = BTreeSet::new();
+        self.check_parts(request, &mut leases)?;
+        leases.into_iter().try_for_each(|lease| self.check_lease(kv, lease))
+    }
+
     /// Checks both branches, because the user must not learn from the answer which one ran. The
     /// depth was limited when the command was decoded.
-    fn check_transaction(&self, kv: &Kv, request: &TxnRequest) -> Result<(), AuthError> {
+    fn check_parts(
+        &self,
+        request: &TxnRequest,
+        leases: &mut BTreeSet<LeaseId>,
+    ) -> Result<(), AuthError> {
         let TxnRequest { compare, success, failure } = request;
         for Compare { range, result: _, target: _ } in compare {
             self.check_read(range)?;
@@ -188,9 +206,12 @@ impl User {
         for operation in success.iter().chain(failure) {
             match operation {
                 RequestOp::Range(RangeRequest { range, .. }) => self.check_read(range)?,
-                RequestOp::Put(request) => self.check_put(kv, request)?,
+                RequestOp::Put(request) => {
+                    self.check_put_key(request)?;
+                    leases.insert(request.lease);
+                }
                 RequestOp::DeleteRange(request) => self.check_delete(request)?,
-                RequestOp::Txn(request) => self.check_transaction(kv, request)?,
+                RequestOp::Txn(request) => self.check_parts(request, leases)?,
             }
         }
         Ok(())
