@@ -70,7 +70,7 @@ fn a_token_has_the_policies_of_its_roles_in_this_datacenter() {
     );
     assert_eq!(keys(&direct), [WRITE, None, None]);
     assert_eq!(keys(&by_role), [None, WRITE, None]);
-    assert_eq!(level(&rights(by_role.clone()), Resource::Service, "db"), WRITE);
+    assert_eq!(level(&rights(by_role), Resource::Service, "db"), WRITE);
 }
 
 #[test]

@@ -56,6 +56,9 @@ mod etcd_programs;
 #[allow(dead_code, reason = "the tests use more of it")]
 #[path = "../../tests/conformance/http_client.rs"]
 mod http_client;
+/// Restored and imported data for a cluster.
+#[path = "../../tests/conformance/origin.rs"]
+mod origin;
 /// Runs the program as a child process.
 #[allow(dead_code, reason = "the tests use more of it")]
 #[path = "../../tests/conformance/process.rs"]

@@ -126,7 +126,7 @@ async fn a_cluster_without_users_answers_as_etcd() {
     }
     // The cluster can still be downgraded.
     let vars = ask(&address, "GET", "/debug/vars", &[], "").await;
-    assert_eq!(object(&vars)["quorate.format_level"]["used"], 3, "{}", vars.body);
+    assert_eq!(object(&vars)["quorate.format_level"]["known"], 3, "{}", vars.body);
 }
 
 /// A refused stream has the format of a stream, too.

@@ -139,7 +139,8 @@ async fn a_lost_disk_beside_an_old_member_stops_no_other_member() {
     start_first(&mut cluster, OLD).await;
     until_recorded(&cluster, OLD).await;
     cluster.put(0, "later", "1").await;
-    let leader = cluster.leader().await;
+    let leader_id = cluster.status(0).await.expect("it serves").leader;
+    let leader = usize::from(leader_id != cluster.id(0).await);
     lose_disk(&mut cluster, 1 - leader);
     cluster.start_member(1 - leader);
     until_logged(&cluster, OLD, "peer rejoined after losing its data").await;
