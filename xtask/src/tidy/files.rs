@@ -12,7 +12,8 @@ const BYTES_MAX: usize = 512 * 1024;
 
 pub(crate) fn check(sources: &[Source], findings: &mut Vec<Finding>) -> Result<()> {
     for (path, lines) in production::lines(sources)? {
-        if lines > PRODUCTION_LINES_MAX {
+        // The programs of a release stay as they are.
+        if lines > PRODUCTION_LINES_MAX && !path.starts_with("released/") {
             findings.push(Finding {
                 place: path.to_owned(),
                 what: format!(
