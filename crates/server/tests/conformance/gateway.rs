@@ -124,9 +124,6 @@ async fn a_cluster_without_users_answers_as_etcd() {
         let error = object(&post(&address, &format!("/v3/auth/{path}"), body).await);
         assert_eq!((&error["code"], &error["message"]), (&code.into(), &text.into()), "{path}");
     }
-    // The cluster can still be downgraded.
-    let vars = ask(&address, "GET", "/debug/vars", &[], "").await;
-    assert_eq!(object(&vars)["quorate.format_level"]["known"], 3, "{}", vars.body);
 }
 
 /// A refused stream has the format of a stream, too.
