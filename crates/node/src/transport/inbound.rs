@@ -422,13 +422,21 @@ impl Inbound {
             senders.reported.clear();
         }
         if senders.reported.insert(hello.sender, refusal) != Some(refusal) {
+            // The usual reasons would advise giving up the data of the restored peer.
+            let own = senders.latest.version;
+            let reason =
+                if is_restored(hello.configuration) && !is_restored(own) && recoveries(own) == 0 {
+                    Refusal::OtherHistory.to_string()
+                } else {
+                    refusal.for_refusing_member().to_owned()
+                };
             tracing::warn!(
                 peer = %hex(hello.sender),
                 cluster = %format_args!("{:x}", hello.cluster),
                 protocol = hello.version,
                 own_protocol = VERSION,
                 meant_for = %hex(hello.receiver),
-                reason = refusal.for_refusing_member(),
+                reason,
                 "refused a peer's connection"
             );
         }

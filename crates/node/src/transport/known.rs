@@ -8,6 +8,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use quorate_raft::{Configuration, Member};
 
 use super::PeerIdentity;
+use super::history::is_restored;
 use crate::description::Description;
 
 #[derive(Debug)]
@@ -38,6 +39,7 @@ impl Known {
     /// Takes a configuration from a peer, and returns whether it changed anything. It must be newer
     /// and contain this member with its incarnation. It must also follow as many recoveries as this
     /// member knows of, or a cluster could adopt the members of an earlier one with the same ID.
+    /// For the same reason, both or neither must be of a restored cluster.
     pub(super) fn receive(&mut self, configuration: Configuration) -> bool {
         let Some(own) = configuration.members.get(&self.own.member) else { return false };
         let is_own_incarnation = own.incarnation == 0
@@ -47,6 +49,7 @@ impl Known {
         let is_news = is_own_incarnation
             && configuration.version > latest
             && (latest == 0 || configuration.recoveries() == recoveries(latest))
+            && (latest == 0 || is_restored(configuration.version) == is_restored(latest))
             && configuration.members.len() <= self.members_max;
         if is_news {
             self.received = without_incarnations(configuration);
@@ -232,6 +235,8 @@ mod tests {
         assert!(!known.receive(moved(12)), "for another incarnation of this member");
         let recovered = Configuration { version: (1 << 32) | 7, ..moved(11) };
         assert!(!known.receive(recovered), "after an unknown recovery");
+        let restored = Configuration { version: crate::transport::RESTORED_VERSION, ..moved(11) };
+        assert!(!known.receive(restored), "of a cluster that was restored without it");
         let many: Vec<_> = (1..=5).map(|id| (id, own(11))).collect();
         assert!(!known.receive(with(7, &many)), "too many");
         assert!(known.receive(moved(11)));

@@ -142,8 +142,11 @@ async fn a_lost_disk_beside_an_old_member_stops_no_other_member() {
     let leader_id = cluster.status(0).await.expect("it serves").leader;
     let leader = usize::from(leader_id != cluster.id(0).await);
     lose_disk(&mut cluster, 1 - leader);
+    let connections =
+        |cluster: &Cluster| cluster.log(1 - leader).matches("connected to peer").count();
+    let before = connections(&cluster);
     cluster.start_member(1 - leader);
-    until_logged(&cluster, OLD, "peer rejoined after losing its data").await;
+    until("both to admit it", async || connections(&cluster) >= before + 2).await;
     until_logged(&cluster, leader, "peer rejoined after losing its data").await;
 
     // Its first refusal after a start is logged.
@@ -153,7 +156,9 @@ async fn a_lost_disk_beside_an_old_member_stops_no_other_member() {
     let is_refused =
         async || cluster.log(leader)[logged..].contains("seems to have data from before");
     until("the refusal of the old member", is_refused).await;
-    assert!(!cluster.log(leader).contains("with a different data directory"));
+    for log in [leader, OLD].map(|index| cluster.log(index)) {
+        assert!(!log.contains("different data directory"), "{log}");
+    }
     lose_disk(&mut cluster, OLD);
     cluster.start_member(OLD);
     assert!(has(&cluster, OLD, "later").await);
