@@ -74,6 +74,18 @@ fn a_token_has_the_policies_of_its_roles_in_this_datacenter() {
 }
 
 #[test]
+fn a_token_with_too_many_bytes_of_policies_is_refused() {
+    let mut registry = registry();
+    let large: Policy = named("large", json!({ "Description": "x".repeat(4 << 20) }));
+    apply(&mut registry, policies::operations(Verb::Set, &large));
+    let bytes = |name| {
+        let grants: Grants = parsed(json!({"Policies": [{ "Name": name }]}));
+        grants.resolve(&registry, DATACENTER).bytes().ok()
+    };
+    assert!(bytes("a") > Some(100) && bytes("large").is_none());
+}
+
+#[test]
 fn an_identity_writes_only_its_own_name_in_its_datacenter() {
     let levels = |grants| {
         let (rights, names) = (rights(grants), ["web", "web2"]);

@@ -161,9 +161,16 @@ async fn changes_of_tokens_roles_and_policies_take_effect_or_are_refused() {
     let policy = format!("acl/policy/{}", text(&root.get("acl/policy/name/app").await["ID"]));
     let writes = async |client: &Client| client.status("PUT", "kv/a", "").await == 200;
 
-    let copy = root.put(&format!("{token}/clone"), "{}").await;
+    let copy = root.put(&format!("{token}/clone"), json!({"Description": "copy"})).await;
+    assert_eq!(copy["Description"], "copy");
     let copy = root.with(&text(&copy["SecretID"]));
-    root.put(&token, "{}").await;
+    assert_eq!(root.put(&token, json!({"Description": "new"})).await["Description"], "new");
+    let anonymous = root.get("acl/token/00000000-0000-0000-0000-000000000002").await;
+    for builtin in [anonymous, root.get("acl/token/self").await] {
+        for field in ["AccessorID", "SecretID", "Description", "CreateTime"] {
+            assert!(!text(&builtin[field]).is_empty(), "{field} of {builtin}");
+        }
+    }
     assert!(!writes(&app).await && writes(&copy).await);
     let role = root.put("acl/role", json!({"Name": "team", "Policies": [{"Name": "app"}]})).await;
     root.put(&token, json!({"Roles": [{"Name": "team"}]})).await;
