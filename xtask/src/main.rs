@@ -125,7 +125,7 @@ fn execute(name: &str, options: &[&str]) -> Option<Result<()>> {
         ("consistency", _) => suites::consistency(PROFILE, value("--rounds", "50")?),
         ("kill-all", _) => suites::kill_all(PROFILE, value("--rounds", "50")?),
         ("upgrade", _) => suites::upgrade(PROFILE, value("--rounds", "5")?),
-        ("restored", []) => suites::restored(PROFILE),
+        ("restored", []) => suites::restored(PROFILE).and_then(|()| suites::imported(PROFILE)),
         ("replace-members", []) => suites::replace_members(PROFILE),
         ("many-leases", _) => suites::many_leases(PROFILE, value("--leases", "100000")?),
         ("core-benchmark", _) => suites::core_benchmark(value("--rounds", "5")?),

@@ -128,12 +128,20 @@ fn upgrade_from(profile: Profile, release: Release, variables: &[(&str, &str)]) 
     conformance(profile, &["upgrade::"], &[variables, &release].concat())
 }
 
-/// Runs the tests of membership, repair and users on restored clusters, and on imported ones.
+/// Runs the tests of membership, repair and users on clusters that were restored from a backup.
 pub(crate) fn restored(profile: Profile) -> Result<()> {
+    from_origin(profile, "restored")
+}
+
+/// The same on clusters that were imported from etcd.
+pub(crate) fn imported(profile: Profile) -> Result<()> {
+    with_go("imported clusters", || from_origin(profile, "imported"))
+}
+
+fn from_origin(profile: Profile, origin: &str) -> Result<()> {
     let tests =
         ["membership::", "repair::", "auth::", "--skip", "under_load", "--skip", "differential::"];
-    conformance(profile, &tests, &[("QUORATE_ORIGIN", "restored")])?;
-    with_go("imported clusters", || conformance(profile, &tests, &[("QUORATE_ORIGIN", "imported")]))
+    conformance(profile, &tests, &[("QUORATE_ORIGIN", origin)])
 }
 
 /// Replaces all members under load, one after the other.

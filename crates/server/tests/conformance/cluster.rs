@@ -84,6 +84,7 @@ impl Cluster {
         crate::origin::fill(&cluster).await;
         (0..count).for_each(|index| cluster.start_member(index));
         cluster.leader().await;
+        crate::origin::settle(&cluster).await;
         cluster
     }
 

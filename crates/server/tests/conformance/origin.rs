@@ -7,7 +7,7 @@ use std::process::Command;
 
 use crate::cluster::Cluster;
 use crate::etcd_programs::etcd;
-use crate::process::{quorate, run};
+use crate::process::{quorate, run, until};
 
 /// The command that restores a backup or a directory of etcd for a member that is not running.
 pub(crate) fn restore(cluster: &Cluster, index: usize, source: impl AsRef<Path>) -> Command {
@@ -55,4 +55,16 @@ pub(crate) async fn fill(cluster: &Cluster) {
     for index in 0..cluster.count() {
         succeed(restore(cluster, index, &source)).await;
     }
+}
+
+/// Waits until the members of a restored cluster have recorded each other. Before that, a member
+/// cannot tell a peer that knows of its removal from a member of an earlier restore.
+pub(crate) async fn settle(cluster: &Cluster) {
+    if std::env::var_os("QUORATE_ORIGIN").is_none() {
+        return;
+    }
+    let count = cluster.count();
+    let forms = [format!("recorded={count}"), format!("\"recorded\":{count}")];
+    let has_recorded = |index| forms.iter().any(|form| cluster.log(index).contains(form));
+    until("the incarnations to be recorded", async || (0..count).all(has_recorded)).await;
 }
