@@ -21,9 +21,6 @@ use crate::etcd::error::ApiError;
 use crate::etcd::gate::Gate;
 use crate::machine::{KvMachine, WatchQuery};
 
-/// After a longer turn, the task lets other clients of its thread run.
-const TURN_MAX: Duration = Duration::from_micros(200);
-
 /// A handle to the task.
 #[derive(Clone)]
 pub(in crate::etcd) struct Hub {
@@ -174,12 +171,7 @@ async fn run(
                 task.hub.tick(task.now_ms());
             }
         }
-        let began = Instant::now();
         task.exchange();
-        // With thousands of watchers each turn is long, and tokio would allow 128 in a row.
-        if began.elapsed() > TURN_MAX {
-            tokio::task::yield_now().await;
-        }
     }
 }
 
