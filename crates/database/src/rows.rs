@@ -72,7 +72,7 @@ impl Members {
     /// Raises the format level to the latest that all members of the configuration support. Returns
     /// whether it rose.
     ///
-    /// A member that has never published has no program yet, and must start with one that supports
+    /// A member that has never published has no program yet, and must start with a build that has
     /// the level. So a new cluster has the level of its founders as soon as they are a quorum.
     pub(super) fn raise_format_level(&mut self, configuration: &Configuration) -> bool {
         let has_published = |id: &&NodeId| self.attributes.contains_key(id);

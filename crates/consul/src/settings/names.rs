@@ -1,4 +1,4 @@
-//! Checks the names in a configuration against those that any version of Consul knows. A misspelt
+//! Checks the names in a configuration against the settings of all versions of Consul. A misspelt
 //! name must not turn off ACLs, TLS or a health check.
 
 use std::fmt;

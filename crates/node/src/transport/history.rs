@@ -114,7 +114,7 @@ impl History {
 
     /// Whether a restored member believes this peer, which says that its cluster continues without
     /// the member. A peer of another history counts only if so many voters of restored clusters
-    /// agree that no quorum is left. Then this member is the one that does not belong.
+    /// agree that no quorum is left. Then this member does not belong to their cluster.
     pub(super) fn believes_refusal(&self, peer: NodeId, roster: &Roster) -> bool {
         // Only a recovery by force ends the mark of a restored cluster.
         let may_be_ours = roster.is_restored() || roster.configuration.recoveries() > 0;

@@ -11,7 +11,7 @@ use quorate_raft::Configuration;
 pub(super) struct Tie;
 
 /// The latest list of the cluster that most answers come from. A restored cluster wins against
-/// equally many members of one that was not restored.
+/// equally many members of a cluster that was not restored.
 pub(super) fn latest(rosters: &[Roster]) -> Result<Option<&Roster>, Tie> {
     if !rosters.iter().any(Roster::is_restored) {
         return Ok(rosters.iter().max_by_key(|roster| rank(roster)));
