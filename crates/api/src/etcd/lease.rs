@@ -84,7 +84,7 @@ impl LeaseService {
             machine.auth().check_lease_write(kv, author.requester(), lease)?;
             Ok::<_, AuthError>(kv.revision())
         };
-        // With authentication, the check visits every key of the lease.
+        // With authentication, the check needs the keys of the lease.
         let revision = match self.gate.is_open() {
             true => Ok(self.gate.recent_keys().await?.revision()),
             false => self.gate.read(true, check).await?,

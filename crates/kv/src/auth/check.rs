@@ -86,7 +86,7 @@ impl Auth {
         lease: LeaseId,
     ) -> Result<(), AuthError> {
         self.check(who, |user| {
-            kv.lease_keys(lease).try_for_each(|key| user.check_read(&key_alone(key)))
+            permit(user.access.read.contain_all(|from| kv.lease_key_from(lease, from)))
         })
     }
 
@@ -162,7 +162,7 @@ impl User {
 
     /// The user could not revoke a lease with keys of others, so it may not attach keys to it.
     fn check_lease(&self, kv: &Kv, lease: LeaseId) -> Result<(), AuthError> {
-        kv.lease_keys(lease).try_for_each(|key| self.check_write(&key_alone(key)))
+        permit(self.access.write.contain_all(|from| kv.lease_key_from(lease, from)))
     }
 
     fn check_put(&self, kv: &Kv, request: &PutRequest) -> Result<(), AuthError> {
@@ -185,7 +185,7 @@ impl User {
         if *previous { self.check_read(range) } else { Ok(()) }
     }
 
-    /// Checks each lease once, however many puts name it: a check visits all of its keys.
+    /// Checks each lease once, however many puts name it: a check may visit every permission.
     fn check_transaction(&self, kv: &Kv, request: &TxnRequest) -> Result<(), AuthError> {
         let mut leases = BTreeSet::new();
         self.check_parts(request, &mut leases)?;

@@ -4,6 +4,7 @@
 //! cost does not depend on the number of leases. Changed leases are listed for the next flush.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
 use std::sync::Arc;
 
 use crate::apply::{Done, Writer};
@@ -97,6 +98,12 @@ impl Kv {
     pub fn lease_keys(&self, lease: LeaseId) -> impl Iterator<Item = &[u8]> {
         let lease = self.leases.leases.get(&lease);
         lease.into_iter().flat_map(|lease| lease.keys.iter().map(|key| &**key))
+    }
+
+    /// The first key of a lease that is not before `from`.
+    pub(crate) fn lease_key_from(&self, lease: LeaseId, from: &[u8]) -> Option<&[u8]> {
+        let keys = &self.leases.leases.get(&lease)?.keys;
+        keys.range::<[u8], _>((Bound::Included(from), Bound::Unbounded)).next().map(|key| &**key)
     }
 
     /// All leases with their durations in seconds, ordered by ID.
