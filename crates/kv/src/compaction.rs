@@ -16,10 +16,11 @@
 use crate::apply::Done;
 use crate::error::{KvError, ReadError};
 use crate::history::HistoryError;
-use crate::kv::{EXAMINED_BYTES_MAX, EXAMINED_RECORDS_MAX, Kv};
+use crate::kv::{EXAMINED_BYTES_MAX, Kv};
 use crate::response::{KvEvent, Response};
 use crate::revision::{RecordId, Revision};
 use crate::ring::weight_bytes;
+use crate::stride::Stride;
 
 type Records = Vec<(RecordId, KvEvent)>;
 
@@ -37,13 +38,14 @@ pub(crate) struct Compaction {
     next: Option<RecordId>,
     /// The number of records to visit for the changes since the last slice.
     earned: usize,
+    stride: Stride,
 }
 
 impl Compaction {
     /// Continues the walk of a compaction at `revision` (-1 if there was none, as in etcd).
     pub(crate) fn resumed(revision: Revision, walked_before: RecordId) -> Compaction {
         let next = (revision >= Revision(0)).then_some(walked_before);
-        Compaction { revision, through: revision, next, earned: 0 }
+        Compaction { revision, through: revision, next, earned: 0, stride: Stride::new() }
     }
 
     /// The oldest readable revision.
@@ -136,16 +138,18 @@ impl Kv {
 
     /// The records of a slice, and where the next slice begins. Large records end a slice early.
     fn compaction_slice(
-        &self,
+        &mut self,
         mut from: RecordId,
         through: Revision,
     ) -> Result<(Records, Option<RecordId>), HistoryError> {
         let (mut slice, mut bytes) = (Records::new(), 0);
         while slice.len() < self.config.compaction_slice_records && bytes < EXAMINED_BYTES_MAX {
             let left = self.config.compaction_slice_records - slice.len();
-            let count = left.min(EXAMINED_RECORDS_MAX);
+            let count = left.min(self.compaction.stride.records());
             let records = self.records_from(from, through, count)?;
-            bytes += records.iter().map(|(_, event)| weight_bytes(event)).sum::<usize>();
+            let batch_bytes = records.iter().map(|(_, event)| weight_bytes(event)).sum();
+            self.compaction.stride.follow(batch_bytes);
+            bytes += batch_bytes;
             let next = records.get(count - 1).map(|(last, _)| last.next());
             slice.extend(records);
             let Some(next) = next else { return Ok((slice, None)) };

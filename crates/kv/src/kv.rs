@@ -14,7 +14,7 @@ use crate::response::{KeyValue, KvEvent};
 use crate::revision::{RecordId, Revision};
 use crate::ring::Ring;
 
-/// Records that are read from the history at once where most of them may be dropped again. Their
+/// Most records that are read from the history at once where most of them may be dropped again. Their
 /// sizes are unknown before, and each may be as large as a request.
 pub(crate) const EXAMINED_RECORDS_MAX: usize = 16;
 /// Bytes of such records after which other work gets its turn.

@@ -126,6 +126,7 @@ mod request;
 mod response;
 mod revision;
 mod ring;
+mod stride;
 mod txn;
 mod validate;
 mod watch;

@@ -20,11 +20,12 @@ use std::sync::Arc;
 use crate::error::{KvError, ReadError};
 use crate::history::{History, HistoryError};
 use crate::index::KeyHistory;
-use crate::kv::{EXAMINED_BYTES_MAX, EXAMINED_RECORDS_MAX, Kv, read_values, visit_cost};
+use crate::kv::{EXAMINED_BYTES_MAX, Kv, read_values, visit_cost};
 use crate::pins::Pin;
 use crate::request::{RangeRequest, SortOrder, SortTarget};
 use crate::response::{KeyValue, RangeResponse};
 use crate::revision::{LeaseId, RecordId, Revision};
+use crate::stride::Stride;
 
 /// Records that are read from the history at once.
 const READ_RECORDS_MAX: usize = 1024;
@@ -341,9 +342,10 @@ impl Scan {
 
     fn decide(&mut self, history: &dyn History) -> Result<(), HistoryError> {
         let by_value = self.request.sorts_by_value();
-        let mut examined_bytes = 0;
+        let (mut examined_bytes, mut stride) = (0, Stride::new());
         while !self.undecided.is_empty() && examined_bytes < EXAMINED_BYTES_MAX {
-            let count = self.undecided.len().min(EXAMINED_RECORDS_MAX);
+            let count = self.undecided.len().min(stride.records());
+            let bytes_before = examined_bytes;
             let mut next: Vec<Found> = self.undecided.drain(..count).collect();
             let needed =
                 next.iter_mut().filter(|found| by_value || matches!(found, Found::Cold(_, None)));
@@ -358,6 +360,7 @@ impl Scan {
                 };
                 self.keep(found);
             }
+            stride.follow(examined_bytes - bytes_before);
         }
         Ok(())
     }
@@ -394,8 +397,10 @@ impl Scan {
 
     /// Reads the first records until they have `response_bytes_max`, and drops the other keys.
     fn cut_to_size(&mut self, history: &dyn History) -> Result<(), HistoryError> {
-        let (mut count, mut bytes) = (0, 0);
-        'full: for next in self.found.chunks_mut(EXAMINED_RECORDS_MAX) {
+        let (mut count, mut bytes, mut stride) = (0, 0, Stride::new());
+        'full: while count < self.found.len() {
+            let (end, bytes_before) = (self.found.len().min(count + stride.records()), bytes);
+            let next = &mut self.found[count..end];
             read_cold(next.iter_mut(), history)?;
             for found in next {
                 count += 1;
@@ -404,6 +409,7 @@ impl Scan {
                     break 'full;
                 }
             }
+            stride.follow(bytes - bytes_before);
         }
         self.found.truncate(count);
         Ok(())

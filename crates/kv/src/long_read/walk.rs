@@ -5,10 +5,11 @@ use std::sync::Arc;
 use super::Next;
 use crate::history::{History, HistoryError};
 use crate::index::KeyHistory;
-use crate::kv::{EXAMINED_BYTES_MAX, EXAMINED_RECORDS_MAX, Kv, read_values, visit_cost};
+use crate::kv::{EXAMINED_BYTES_MAX, Kv, read_values, visit_cost};
 use crate::request::KeyRange;
 use crate::response::KeyValue;
 use crate::revision::{RecordId, Revision};
+use crate::stride::Stride;
 
 /// Keys that may wait for the history before a read stops to visit further ones.
 pub(super) const WAITING_KEYS_MAX: usize = 4096;
@@ -79,13 +80,15 @@ impl Walk {
         history: &dyn History,
         visitor: &mut impl Visitor,
     ) -> Result<(), HistoryError> {
-        let mut bytes = 0;
+        let (mut bytes, mut stride) = (0, Stride::new());
         while !self.unread.is_empty() && bytes < EXAMINED_BYTES_MAX {
-            let ids = self.unread.split_off(self.unread.len().saturating_sub(EXAMINED_RECORDS_MAX));
+            let ids = self.unread.split_off(self.unread.len().saturating_sub(stride.records()));
+            let bytes_before = bytes;
             for record in read_values(history, &ids)? {
                 bytes += record.key.len() + record.value.len();
                 visitor.record(&record);
             }
+            stride.follow(bytes - bytes_before);
             if visitor.is_decided() {
                 self.unread.clear();
                 self.is_at_end = true;

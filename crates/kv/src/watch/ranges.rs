@@ -134,9 +134,7 @@ impl<T: Ord> RangeMap<T> {
     }
 
     pub(crate) fn contains(&self, key: &[u8]) -> bool {
-        let mut found = false;
-        self.for_each(key, |_| found = true);
-        found
+        self.keys.contains_key(key) || is_covered(self.ranges.as_deref(), key)
     }
 }
 
@@ -171,6 +169,23 @@ fn visit<T>(tree: Option<&Node<T>>, key: &[u8], show: &mut impl FnMut(&T)) {
         }
         visit(node.right.as_deref(), key, show);
     }
+}
+
+/// Whether a range contains the key. It follows one path, however many ranges do.
+fn is_covered<T>(mut tree: Option<&Node<T>>, key: &[u8]) -> bool {
+    while let Some(node) = tree {
+        if *node.place.start > *key {
+            tree = node.left.as_deref();
+        } else if node.place.end.is_after(key)
+            // All ranges on the left start early enough.
+            || node.left.as_ref().is_some_and(|left| left.reach.is_after(key))
+        {
+            return true;
+        } else {
+            tree = node.right.as_deref();
+        }
+    }
+    false
 }
 
 impl<T> Node<T> {

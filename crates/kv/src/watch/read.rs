@@ -16,22 +16,20 @@
 use std::sync::Arc;
 
 use crate::history::{History, HistoryError};
-use crate::kv::{EXAMINED_RECORDS_MAX, Kv, read_values};
+use crate::kv::{EXAMINED_BYTES_MAX, EXAMINED_RECORDS_MAX, Kv, read_values};
 use crate::pins::Pin;
 use crate::response::{KeyValue, KvEvent};
 use crate::revision::{RecordId, Revision};
 use crate::ring::weight_bytes;
+use crate::stride::Stride;
 
 use super::pulls::{NotPulled, Pull, PullId};
 
-/// Records that are read from the history at once.
-const READ_RECORDS_MAX: usize = EXAMINED_RECORDS_MAX;
 /// Previous values that are read at once.
 const READ_PREVIOUS_MAX: usize = EXAMINED_RECORDS_MAX;
 
-/// Bytes of unwanted records that end a slice. The rest of the records that were read at once is read
-/// again for the next slice, so this is more than they can have.
-const SKIPPED_BYTES_MAX: usize = 30 << 20;
+/// Bytes of unwanted records that end a slice. The reads of other clients wait for that slice.
+const SKIPPED_BYTES_MAX: usize = EXAMINED_BYTES_MAX;
 
 /// A change with the previous value.
 #[derive(Clone, Debug)]
@@ -211,9 +209,11 @@ impl WatchRead {
     ) -> Result<Slice, HistoryError> {
         let mut gathering = Gathering::new(&self.pull);
         let mut next = RecordId::first_of(self.pull.from);
+        let mut stride = Stride::new();
         'slice: loop {
-            let records = history.slice(next, through, READ_RECORDS_MAX)?;
-            let is_last = records.len() < READ_RECORDS_MAX;
+            let records = history.slice(next, through, stride.records())?;
+            let is_last = records.len() < stride.records();
+            stride.follow(records.iter().map(|(_, event)| weight_bytes(event)).sum());
             for (id, event) in records {
                 next = id.next();
                 if !gathering.push(event) {

@@ -159,8 +159,8 @@ fn no_step_reads_many_large_values() {
     let by_value =
         RangeRequest { sort_target: SortTarget::Value, sort_order: SortOrder::Ascend, ..all() };
     let first = LongRequest::Range(Arc::new(RangeRequest { limit: 1, ..by_value.clone() }));
-    store.run(&first, 1000, |store| assert!(store.records_read() <= 16)).unwrap();
-    assert!(store.records_read() <= 16);
+    store.run(&first, 1000, |store| assert!(store.records_read() <= 4)).unwrap();
+    assert!(store.records_read() <= 4);
     let keys = LongRequest::Range(Arc::new(RangeRequest { keys_only: true, ..by_value }));
     assert_eq!(store.run(&keys, 1000, |_| {}), Err(KvError::SortsTooMuch));
 
@@ -169,14 +169,38 @@ fn no_step_reads_many_large_values() {
     piece.limit_bytes(3 << 20);
     while store.kv.range_slice(&mut piece, 1000) {}
     let piece = piece.finish(&*store.history).unwrap();
-    assert_eq!((piece.kvs.len(), piece.more, store.records_read()), (3, true, 16));
+    assert_eq!((piece.kvs.len(), piece.more, store.records_read()), (3, true, 3));
 
     let revision = store.kv.revision();
     store.kv.apply(&Command::Compact(CompactionRequest { revision, physical: false })).unwrap();
     while store.kv.compact_step().unwrap() {
-        assert!(store.records_read() <= 16);
+        assert!(store.records_read() <= 4);
     }
-    assert!(store.kv.compaction_is_done() && store.records_read() <= 16);
+    assert!(store.kv.compaction_is_done() && store.records_read() <= 4);
+}
+
+#[test]
+fn a_watcher_passes_large_values_in_short_reads() {
+    let mut store = Cold::with(21, |number| vec![7; if number < 20 { 1 << 20 } else { 0 }]);
+    let mut hub = WatchHub::<()>::new(WatchConfig::default(), store.kv.revision());
+    let stream = hub.open_stream(0, 1000).unwrap();
+    let request =
+        WatchRequest { range: between(20, 21), start: Revision(1), ..WatchRequest::default() };
+    hub.create(stream, request, store.kv.revision());
+    store.records_read();
+    while let Some(pull) = hub.next_pull() {
+        let mut read = WatchRead::new(pull);
+        while !read.is_done() {
+            read.step(&mut store.kv);
+            read.read(&*store.history).unwrap();
+        }
+        // One more than 4 MiB shows where the slice ends.
+        assert!(store.records_read() <= 5);
+        hub.pulled(read.into_pulled());
+    }
+    let responses = hub.take_responses();
+    let [_created, (_, response)] = &responses[..] else { panic!("{responses:?}") };
+    assert!(matches!(&response.content, WatchContent::Events { events, .. } if events.len() == 1));
 }
 
 #[test]
