@@ -97,8 +97,13 @@ impl TxnRequest {
     /// - The errors of its operations.
     pub fn validate(&self, limits: &KvLimits) -> Result<(), KvError> {
         check_transaction(self, limits.txn_operations_max, TXN_DEPTH_MAX)?;
-        Changes::of(&self.success)?;
-        Changes::of(&self.failure)?;
+        let may_put = |it: &RequestOp| matches!(it, RequestOp::Put(_) | RequestOp::Txn(_));
+        for branch in [&self.success, &self.failure] {
+            // Deletes alone cannot conflict.
+            if branch.iter().any(may_put) {
+                Changes::of(branch)?;
+            }
+        }
         Ok(())
     }
 

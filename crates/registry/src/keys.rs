@@ -68,6 +68,21 @@ impl Registry {
         }
     }
 
+    /// Changes one table after the other, which keeps the writes of many keys in order.
+    pub(crate) fn delete_entries<'a>(&mut self, entries: impl IntoIterator<Item = &'a Entry>) {
+        let take = |it: &'a Entry| Some((&it.key, self.rows.take::<Entry>(&it.row_name())?));
+        let deleted = Vec::from_iter(entries.into_iter().filter_map(take));
+        for (_, entry) in &deleted {
+            self.rows.remove(&lock_name(entry));
+        }
+        for (key, _) in &deleted {
+            self.rows.set(Table::Tombstones.name(&[key]), Row::Mark(self.now));
+        }
+        if !deleted.is_empty() {
+            self.touch(KEYS);
+        }
+    }
+
     pub(crate) fn reap_tombstones(&mut self) {
         if self.rows.totals.tombstones > TOMBSTONES_MAX {
             self.rows.remove_below(Table::Tombstones.name(&[]));
@@ -99,16 +114,18 @@ impl Registry {
             }
         }
         let Some(prefix) = self.mirror() else { return copies };
-        for (name, before) in changes.0.iter().filter(|(name, _)| Table::Entries.contains(name)) {
-            let (before, now) =
-                (before.as_ref().and_then(Entry::of), self.rows.item::<Entry>(name));
+        let (mut rows, mut changed) = (self.rows.finder(), Vec::new());
+        for (name, before) in changes.below(Table::Entries.name(&[])) {
+            let before = before.as_ref().and_then(Entry::of);
+            let now = rows.get(name).and_then(|row| self.rows.item_in::<Entry>(row));
             let value = now.map(|entry| &entry.value);
             if let Some(entry) = now.or(before)
                 && value != before.map(|entry| &entry.value)
             {
-                copies.insert(format!("{prefix}{}", entry.key), value.cloned());
+                changed.push(([prefix, &entry.key].concat(), value.cloned()));
             }
         }
+        copies.append(&mut BTreeMap::from_iter(changed));
         copies
     }
 }
@@ -132,10 +149,6 @@ impl Writable for Entry {
     }
 
     fn delete(&self, registry: &mut Registry) {
-        if let Some(entry) = registry.rows.take::<Self>(&self.row_name()) {
-            registry.rows.remove(&lock_name(&entry));
-            registry.rows.set(Table::Tombstones.name(&[&self.key]), Row::Mark(registry.now));
-            registry.touch(KEYS);
-        }
+        registry.delete_entries([self]);
     }
 }

@@ -63,7 +63,7 @@ pub(crate) const COLLECTION: &str = "collection";
 impl Table {
     /// The name of a row, or the prefix of several. Only keys and documents keep their letter case.
     pub(crate) fn name(self, parts: &[&str]) -> String {
-        let mut name = self.followed_by("");
+        let mut name = self.with_room(parts.iter().map(|part| part.len() + 1).sum());
         for part in parts {
             name.push_str(part);
             name.push('\0');
@@ -76,7 +76,14 @@ impl Table {
     }
 
     pub(crate) fn followed_by(self, rest: &str) -> String {
-        format!("{}{rest}", char::from(self as u8))
+        self.with_room(rest.len()) + rest
+    }
+
+    /// The letter, with room for this many further bytes.
+    fn with_room(self, bytes: usize) -> String {
+        let mut name = String::with_capacity(1 + bytes);
+        name.push(char::from(self as u8));
+        name
     }
 
     /// What follows the letter, if the row is in this table.

@@ -134,7 +134,7 @@ impl Registry {
                 Ok(Vec::new())
             }
             Operation::DeleteTree(prefix) => {
-                self.entries(&prefix).iter().for_each(|entry| entry.delete(self));
+                self.delete_entries(self.entries(&prefix).iter().map(|entry| &entry.item));
                 Ok(Vec::new())
             }
             read => self.look(&read),

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use crate::command::{Command, DecodeError, Failure, decode, encode};
+use crate::command::{Command, DecodeError, Failure, decode, encode, encode_large};
 use crate::names::{LAST, NAME_BYTES_MAX, RESTORED, Table};
 use crate::registry::{Registry, Step};
 use crate::rows::Row;
@@ -23,7 +23,7 @@ pub struct Snapshot(Vec<(String, Row)>);
 impl Snapshot {
     /// Encodes the snapshot.
     pub fn encode(&self) -> Vec<u8> {
-        encode(&self.0)
+        encode_large(&self.0)
     }
 
     /// Decodes a snapshot. Accepts any bytes.

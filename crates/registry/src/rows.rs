@@ -1,6 +1,7 @@
 //! The map of all rows, with rollback, a digest and the list of unflushed changes.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, btree_map};
+use std::iter::Peekable;
 use std::ops::Bound;
 
 use serde::{Deserialize, Serialize};
@@ -9,6 +10,9 @@ use crate::command::{DecodeError, decode, encode};
 use crate::names::Table;
 use crate::tags::append_checksum;
 use crate::types::{Check, Document, Entry, Node, Service, Session, Stored, Timer};
+
+/// Merging two sets visits every element, and costs about as much as searching for one in this many.
+const MERGED_PER_SEARCH: usize = 8;
 
 /// A row of the registry. The order of the variants is part of the data format.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -71,11 +75,46 @@ items! {
 #[derive(Debug, Default)]
 pub struct Changes(pub(crate) BTreeMap<String, Option<Row>>);
 
+impl Changes {
+    pub(crate) fn below(&self, prefix: String) -> impl Iterator<Item = (&String, &Option<Row>)> {
+        from(&self.0, &prefix).take_while(move |(name, _)| name.starts_with(&prefix))
+    }
+}
+
+fn from<'a, T>(map: &'a BTreeMap<String, T>, name: &str) -> btree_map::Range<'a, String, T> {
+    map.range::<str, _>((Bound::Included(name), Bound::Unbounded))
+}
+
+/// Finds rows by names that ascend. It needs no search for a name that follows the last one.
+pub(crate) struct Finder<'a> {
+    map: &'a BTreeMap<String, Row>,
+    /// The rows from the last name on; `None` before the first.
+    rest: Option<Peekable<btree_map::Range<'a, String, Row>>>,
+}
+
+impl<'a> Finder<'a> {
+    fn new(map: &'a BTreeMap<String, Row>) -> Self {
+        Self { map, rest: None }
+    }
+
+    pub(crate) fn get(&mut self, name: &str) -> Option<&'a Row> {
+        let is_before = |(next, _): &(&String, &Row)| next.as_str() < name;
+        let is_near = self.rest.as_mut().is_some_and(|rest| {
+            rest.next_if(is_before).is_none() || !rest.peek().is_some_and(is_before)
+        });
+        if !is_near {
+            self.rest = Some(from(self.map, name).peekable());
+        }
+        let &(next, row) = self.rest.as_mut()?.peek()?;
+        (next == name).then_some(row)
+    }
+}
+
 #[derive(Debug, Default)]
 pub(crate) struct Rows {
     map: BTreeMap<String, Row>,
-    /// The changes of the current command.
-    open: Changes,
+    /// The writes of the current command in their order, each with the earlier content of its row.
+    journal: Vec<(String, Option<Row>)>,
     unflushed: BTreeSet<String>,
     pub(crate) totals: Totals,
 }
@@ -119,15 +158,23 @@ impl Rows {
     }
 
     pub(crate) fn item<T: Item>(&self, name: &str) -> Option<&Stored<T>> {
-        match self.get(name)? {
+        self.item_in(self.get(name)?)
+    }
+
+    /// The item in a row, or in the target of its link.
+    pub(crate) fn item_in<'a, T: Item>(&'a self, row: &'a Row) -> Option<&'a Stored<T>> {
+        match row {
             Row::Link(target) => T::of(self.get(target)?),
             row => T::of(row),
         }
     }
 
+    pub(crate) fn finder(&self) -> Finder<'_> {
+        Finder::new(&self.map)
+    }
+
     pub(crate) fn below(&self, prefix: String) -> impl Iterator<Item = (&String, &Row)> {
-        let rows = self.map.range::<str, _>((Bound::Included(prefix.as_str()), Bound::Unbounded));
-        rows.take_while(move |(name, _)| name.starts_with(&prefix))
+        from(&self.map, &prefix).take_while(move |(name, _)| name.starts_with(&prefix))
     }
 
     /// The items with this prefix, or the targets of the links with it.
@@ -150,15 +197,21 @@ impl Rows {
     }
 
     pub(crate) fn set(&mut self, name: String, row: Row) {
-        if self.get(&name) != Some(&row) {
-            let before = self.map.insert(name.clone(), row);
-            self.open.0.entry(name).or_insert(before);
+        match self.map.entry(name) {
+            btree_map::Entry::Occupied(held) if *held.get() == row => {}
+            btree_map::Entry::Occupied(mut held) => {
+                self.journal.push((held.key().clone(), Some(held.insert(row))));
+            }
+            btree_map::Entry::Vacant(free) => {
+                self.journal.push((free.key().clone(), None));
+                free.insert(row);
+            }
         }
     }
 
     pub(crate) fn remove(&mut self, name: &str) -> Option<Row> {
         let (name, before) = self.map.remove_entry(name)?;
-        self.open.0.entry(name).or_insert_with(|| Some(before.clone()));
+        self.journal.push((name, Some(before.clone())));
         Some(before)
     }
 
@@ -167,18 +220,18 @@ impl Rows {
     }
 
     pub(crate) fn remove_below(&mut self, prefix: String) {
-        let names: Vec<String> = self.below(prefix).map(|(name, _)| name.clone()).collect();
-        for name in names {
-            self.remove(&name);
-        }
+        let Some((last, _)) = self.below(prefix.clone()).last() else { return };
+        let names = prefix..=last.clone();
+        let removed = self.map.extract_if(names, |_, _| true);
+        self.journal.extend(removed.map(|(name, row)| (name, Some(row))));
     }
 
     pub(crate) fn is_changed(&self) -> bool {
-        !self.open.0.is_empty()
+        !self.journal.is_empty()
     }
 
     pub(crate) fn roll_back(&mut self) {
-        for (name, before) in std::mem::take(&mut self.open).0 {
+        for (name, before) in std::mem::take(&mut self.journal).into_iter().rev() {
             match before {
                 Some(row) => self.map.insert(name, row),
                 None => self.map.remove(&name),
@@ -187,21 +240,32 @@ impl Rows {
     }
 
     pub(crate) fn commit(&mut self) -> Changes {
-        for (name, before) in &self.open.0 {
+        let mut changes = std::mem::take(&mut self.journal);
+        // The sort is stable, so the first write of each row stays.
+        changes.sort_by(|(one, _), (other, _)| one.cmp(other));
+        changes.dedup_by(|(later, _), (earlier, _)| later == earlier);
+        let mut now = Finder::new(&self.map);
+        for (name, before) in &changes {
             if let Some(row) = before {
                 self.totals.count(name, row, &encode(row), u64::wrapping_sub);
             }
-            if let Some(row) = self.map.get(name) {
+            if let Some(row) = now.get(name) {
                 self.totals.count(name, row, &encode(row), u64::wrapping_add);
             }
-            self.unflushed.insert(name.clone());
         }
-        std::mem::take(&mut self.open)
+        let names = changes.iter().map(|(name, _)| name.clone());
+        if changes.len() > MERGED_PER_SEARCH + self.unflushed.len() / MERGED_PER_SEARCH {
+            self.unflushed.append(&mut names.collect());
+        } else {
+            self.unflushed.extend(names);
+        }
+        Changes(BTreeMap::from_iter(changes))
     }
 
     pub(crate) fn take_flush(&mut self) -> Vec<(Vec<u8>, Vec<u8>)> {
+        let mut now = Finder::new(&self.map);
         let rows = std::mem::take(&mut self.unflushed).into_iter().map(|name| {
-            let encoded = self.get(&name).map(encode).unwrap_or_default();
+            let encoded = now.get(&name).map(encode).unwrap_or_default();
             (name.into_bytes(), encoded)
         });
         rows.collect()

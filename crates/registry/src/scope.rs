@@ -103,6 +103,16 @@ impl<T> Waiters<T> {
 
     /// Calls `wake` for each scope whose result may have changed.
     pub fn wake(&self, changes: &Changes, mut wake: impl FnMut(&T)) {
+        // Searches the larger of the two maps.
+        if self.0.len() < changes.0.len() {
+            for (prefix, waker) in &self.0 {
+                let prefix = String::from_utf8_lossy(prefix).into_owned();
+                if changes.below(prefix).next().is_some() {
+                    wake(waker);
+                }
+            }
+            return;
+        }
         let mut previous = "";
         for name in changes.0.keys() {
             // The prefixes that it shares with the previous name were visited then.

@@ -248,16 +248,47 @@ fn each_command_raises_the_index_of_all_services_of_a_node() {
 
 #[test]
 fn a_waiter_is_woken_once_for_many_keys() {
-    let mut waiters = Waiters::default();
-    for prefix in ["", "t", "t/", "t/b", "t/bb", "t/d", "u"] {
-        waiters.add(&Scope::Tree(prefix.into()), || prefix);
-    }
     let keys = ["t/a", "t/b", "t/ba", "t/bb", "t/c"].map(|name| key(Verb::Set, name));
     let (_, changes) = registry().apply(TERM, Command::Transaction(keys.into()));
-    let mut woken = Vec::new();
-    waiters.wake(&changes, |&prefix| woken.push(prefix));
-    woken.sort_unstable();
-    assert_eq!(woken, ["", "t", "t/", "t/b", "t/bb"]);
+    // Fewer waiters than changes, and more.
+    for others in [&[][..], &["s", "t/bbb", "t/ca", "u", "v", "w"]] {
+        let mut waiters = Waiters::default();
+        for &prefix in ["", "t", "t/", "t/b", "t/bb", "t/d"].iter().chain(others) {
+            waiters.add(&Scope::Tree(prefix.into()), || prefix);
+        }
+        let mut woken = Vec::new();
+        waiters.wake(&changes, |&prefix| woken.push(prefix));
+        woken.sort_unstable();
+        assert_eq!(woken, ["", "t", "t/", "t/b", "t/bb"]);
+    }
+}
+
+#[test]
+fn a_tree_is_deleted_like_its_keys_or_not_at_all() {
+    let names = Vec::from_iter((0..100).map(|it| format!("l{it}")).chain(["lock".to_owned()]));
+    let filled = || {
+        let mut registry = registry();
+        registry.apply(TERM, Command::Mirror("m/".into())).0.unwrap();
+        let all = names.iter().map(String::as_str).chain(["k", "m"]);
+        run(&mut registry, all.map(|name| key(Verb::Set, name))).unwrap();
+        registry
+    };
+    let (mut by_tree, mut by_key, tree) = (filled(), filled(), Operation::DeleteTree("l".into()));
+    // Some rows are written several times before the failure.
+    let failing = [tree.clone(), key(Verb::Set, "l1"), tree.clone(), key(Verb::Get, "none")];
+    run(&mut by_tree, failing).unwrap_err();
+    assert_eq!(by_tree.snapshot().encode(), by_key.snapshot().encode());
+
+    let twice = vec![tree.clone(), key(Verb::Set, "l1"), tree];
+    let (_, changes) = by_tree.apply(TERM, Command::Transaction(twice));
+    let copies = names.iter().map(|name| (format!("m/{name}"), None));
+    assert_eq!(by_tree.mirrored(&changes), copies.collect());
+    run(&mut by_key, names.iter().map(|name| key(Verb::Delete, name))).unwrap();
+    let rows = by_tree.take_flush();
+    assert_eq!(rows, by_key.take_flush());
+    let loaded = Registry::load(rows.into_iter().filter(|(_, row)| !row.is_empty())).unwrap();
+    assert_eq!(loaded.snapshot().encode(), by_tree.snapshot().encode());
+    assert_eq!((loaded.digest(), loaded.entries("").len()), (by_tree.digest(), 2));
 }
 
 #[test]

@@ -84,7 +84,7 @@ impl Deadlines {
 
     /// Starts and stops the timers that a command has just changed.
     pub fn note(&mut self, registry: &Registry, changes: &Changes, now_ms: u64) {
-        for name in changes.0.keys().filter(|name| Table::Timers.contains(name)) {
+        for (name, _) in changes.below(Table::Timers.name(&[])) {
             self.set(name, registry.timer(name), now_ms);
         }
     }
