@@ -14,6 +14,8 @@ use crate::formats::{hex, sha256};
 const NAME: &str = "consul-agent";
 const NEW_NAME: &str = "consul-agent.new";
 const VERSION: &str = "1";
+/// Bytes after which the file is synced. The log shares the disk, and its next sync waits for them.
+const SYNCED_BYTES_MAX: usize = 1 << 20;
 
 /// Why the registrations cannot be read or written.
 #[derive(Debug, Error)]
@@ -60,7 +62,12 @@ pub(super) fn store(directory: &Path, body: &str) -> Result<(), StateError> {
         let mut file =
             OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&new)?;
         file.write_all(format!("{}\n", first_line(body)).as_bytes())?;
-        file.write_all(body.as_bytes())?;
+        for (number, part) in body.as_bytes().chunks(SYNCED_BYTES_MAX).enumerate() {
+            if number > 0 {
+                file.sync_data()?;
+            }
+            file.write_all(part)?;
+        }
         file.sync_all()?;
         fs::rename(new, &path)?;
         File::open(directory)?.sync_all()
