@@ -143,23 +143,18 @@ impl Grants {
                 is_prefix: true,
                 level: Level::Read,
             };
-            for identity in grants
-                .service_identities
-                .iter()
-                .filter(|it| applies_in(&it.datacenters, datacenter))
-            {
-                granted.rules.extend([
-                    write(Resource::Service, &identity.service_name),
-                    read_all(Resource::Service),
-                    read_all(Resource::Node),
-                ]);
+            let services = grants.service_identities.iter();
+            let services = services.filter(|it| applies_in(&it.datacenters, datacenter));
+            let nodes = grants.node_identities.iter().filter(|it| it.datacenter == datacenter);
+            // Once for all identities, of which a token can have tens of thousands.
+            if services.clone().next().is_some() {
+                granted.rules.extend([read_all(Resource::Service), read_all(Resource::Node)]);
             }
-            for identity in grants.node_identities.iter().filter(|it| it.datacenter == datacenter) {
-                granted.rules.extend([
-                    write(Resource::Node, &identity.node_name),
-                    read_all(Resource::Service),
-                ]);
+            if nodes.clone().next().is_some() {
+                granted.rules.push(read_all(Resource::Service));
             }
+            granted.rules.extend(services.map(|it| write(Resource::Service, &it.service_name)));
+            granted.rules.extend(nodes.map(|it| write(Resource::Node, &it.node_name)));
         }
         granted
     }
