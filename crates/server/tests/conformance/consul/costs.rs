@@ -53,7 +53,8 @@ fn filter(field: &str, patterns: usize) -> String {
 
 async fn keys(meter: &mut Meter) {
     let step = |verb: &str, key: &str| json!({"KV": {"Verb": verb, "Key": key}});
-    meter.fill((0..1000 * SCALE).map(|number| step("set", &format!("tree/{number}")))).await;
+    let tree = Vec::from_iter((0..1000 * SCALE).map(|number| format!("tree/{number}")));
+    meter.fill(tree.iter().map(|key| step("set", key))).await;
     let (long, value) = (format!("kv/tree/{}", "k".repeat(4091)), "v".repeat(BODY_BYTES));
     meter.send(&format!("PUT {long}"), &value).await;
     meter.refused(&format!("PUT {long}k"), "", 400, "4096 bytes").await;
@@ -82,6 +83,7 @@ async fn keys(meter: &mut Meter) {
     meter.send("PUT txn", values(32_768)).await;
     meter.refused("PUT txn", values(32_769), 413, "values in the body").await;
     meter.send("DELETE kv/tree/?recurse", "").await;
+    meter.count_deleted(tree.concat().len() + long[3..].len() + value.len());
 }
 
 fn registration(node: &str, tags: &Value, checks: usize) -> Value {
@@ -278,6 +280,9 @@ async fn full_agent(meter: &mut Meter) {
     // Each check repeats the name of the service four times.
     let named = |letter: &str, checks: usize| json!({"Name": letter.repeat(4000), "Checks": vec![json!({"TTL": "1h"}); checks]});
     meter.send("PUT agent/service/register", named("a", 990)).await;
+    if !IS_QUICK {
+        meter.count_flush().await;
+    }
     meter.refused("PUT agent/service/register", named("b", 30), 413, "of this agent").await;
     if !IS_QUICK {
         meter.send("PUT agent/maintenance?enable=0", "").await;

@@ -17,6 +17,8 @@ use crate::process::Process;
 struct Cost {
     route: String,
     size: usize,
+    /// The part of the size that is changed data.
+    changed: usize,
     memory: usize,
     delay: Duration,
 }
@@ -48,8 +50,12 @@ impl Meter {
     }
 
     async fn stored_bytes(&self) -> usize {
+        self.metric("quorate_quota_used_bytes ").await
+    }
+
+    async fn metric(&self, name: &str) -> usize {
         let page = get(&self.agents.cluster.client_address(0), "/metrics").await.body;
-        let value = page.lines().find_map(|line| line.strip_prefix("quorate_quota_used_bytes "));
+        let value = page.lines().find_map(|line| line.strip_prefix(name));
         value.unwrap().parse().unwrap()
     }
 
@@ -70,7 +76,31 @@ impl Meter {
         } else {
             self.stored_bytes().await.abs_diff(stored)
         };
-        self.costs.push(Cost { route, size: bytes + changed, memory, delay });
+        self.costs.push(Cost { route, size: bytes + changed, changed, memory, delay });
+    }
+
+    /// Counts these bytes as the data that the last request has changed. The quota hides a delete of
+    /// keys: the history of their copies grows by about as much as the keys free.
+    pub(super) fn count_deleted(&mut self, bytes: usize) {
+        let cost = self.costs.last_mut().expect("a request");
+        (cost.size, cost.changed) = (cost.size - cost.changed + bytes, bytes);
+    }
+
+    /// Waits until the store has the data of the last request, and charges the delay to that request.
+    /// The log waits while the store syncs megabytes, which a later request would be blamed for.
+    pub(super) async fn count_flush(&mut self) {
+        const FLUSHES: &str = "etcd_disk_backend_commit_duration_seconds_count ";
+        let is_done = Arc::new(AtomicBool::new(false));
+        let other = tokio::spawn(longest_delay(self.root.clone(), Arc::clone(&is_done)));
+        // A flush may have begun before the request ended.
+        let awaited = self.metric(FLUSHES).await + 2;
+        let mut pace = interval(Duration::from_millis(200));
+        while self.metric(FLUSHES).await < awaited {
+            pace.tick().await;
+        }
+        is_done.store(true, Ordering::Relaxed);
+        let cost = self.costs.last_mut().expect("a request");
+        cost.delay = cost.delay.max(other.await.unwrap());
     }
 
     pub(super) async fn send_as(
@@ -187,7 +217,7 @@ fn report(costs: &[Cost]) {
         "route", "size MiB", "memory MiB", "allowed", "delay ms", "allowed"
     );
     for cost in sorted.into_iter().filter(|cost| shown.insert(&cost.route)) {
-        let Cost { route, size, memory, delay } = cost;
+        let Cost { route, size, memory, delay, .. } = cost;
         let (size, memory, delay) = (mib(*size), mib(*memory), delay.as_millis());
         println!(
             "{route:<40}{size:>10.2}{memory:>12.1}{:>9.0}{delay:>10}{:>9.0}",
