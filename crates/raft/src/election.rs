@@ -34,7 +34,7 @@ impl Node {
 
     fn may_campaign(&self) -> bool {
         let leads = matches!(self.role, RoleState::Leader(_));
-        let may = self.is_electable() && !self.config.quarantined;
+        let may = self.is_electable() && !self.config.quarantined && self.owed().is_none();
         may && !leads && self.fault.is_none() && !self.disk_is_stalled() && !self.keeps_promise()
     }
 
@@ -205,9 +205,9 @@ impl Node {
     }
 
     /// Whether a log that ends with `last` is at least as up to date as ours: the later last term
-    /// wins, then the longer log (paper, section 5.4.1).
+    /// wins, then the longer log (paper, section 5.4.1). A [lost end](crate::repair) counts.
     fn is_up_to_date(&self, last: EntryId) -> bool {
-        last >= self.log.last_id()
+        last >= self.owed().unwrap_or_else(|| self.log.last_id())
     }
 
     pub(crate) fn handle_pre_vote_request(

@@ -52,6 +52,7 @@ impl Node {
                     self.durability.entries_changed(from);
                 }
                 self.log.commit_to(commit.min(matched));
+                self.acknowledge(matched);
                 AppendResult::Accepted { matched }
             }
         };
@@ -64,7 +65,7 @@ impl Node {
 
     /// Whether the entries follow `previous` without a gap, in valid terms: rising, and not in the
     /// future.
-    fn is_well_formed(&self, previous: EntryId, entries: &[Entry]) -> bool {
+    pub(crate) fn is_well_formed(&self, previous: EntryId, entries: &[Entry]) -> bool {
         let mut before = previous;
         entries.iter().all(|entry| {
             let follows = entry.id.index == before.index.next() && entry.id.term >= before.term;
@@ -78,13 +79,15 @@ impl Node {
             return;
         }
         // A leader that does not know of our lost disk yet means the log that we had before.
-        if !self.config.quarantined {
+        if !self.config.quarantined && self.owed().is_none() {
             let last = self.log.last();
             if commit > last {
                 // The leader sends only an index that we acknowledged.
                 return self.fail(Fault::AcknowledgedEntryLost { last, acknowledged: commit });
             }
-            self.log.commit_to(commit);
+            if self.is_as_leader_believes() {
+                self.log.commit_to(commit);
+            }
         }
         self.send(from, Message::HeartbeatResponse { sequence });
     }
@@ -109,6 +112,7 @@ impl Node {
             self.durability.snapshot_changed(snapshot);
         }
         let matched = theirs.index;
+        self.acknowledge(matched);
         let response = Message::SnapshotResponse { snapshot: theirs, matched };
         self.send_when_durable(from, response);
     }

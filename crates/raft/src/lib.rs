@@ -104,7 +104,8 @@
 //! - Client sessions: a command that is proposed twice is applied twice, unless the state machine
 //!   detects it (dissertation, section 6.3). `Sessions` in `quorate-replica` helps with that.
 //! - Witnesses, quiescence, and heartbeats shared by several groups.
-//! - Repair: a member that detects lost data stops with a [`Fault`].
+//! - Finding copies of damaged data: [`repair`] has the rules, and `quorate-replica` asks the peers.
+//!   A member that lost data without knowing it stops with a [`Fault`].
 #![no_std]
 #![forbid(unsafe_code)]
 
@@ -117,6 +118,7 @@ mod configuration;
 mod configuration_change;
 mod durability;
 mod election;
+mod entry_ids;
 mod fault;
 mod follower;
 pub mod forced;
@@ -137,6 +139,7 @@ mod quorum;
 mod reads;
 mod ready;
 mod recovered;
+pub mod repair;
 mod replication;
 mod rng;
 mod term_table;
@@ -151,6 +154,7 @@ pub use canonical::CANONICAL_NOW;
 pub use config::{Config, ElectionTimeout, Replication};
 pub use configuration::{Configuration, Member};
 pub use configuration_change::{ChangeRefusal, ConfigurationChange, MemberChange};
+pub use entry_ids::EntryIds;
 pub use fault::Fault;
 pub use lease_reads::{LeaseConflict, LeaseReads};
 pub use message::{AppendResult, Envelope, Message, Proposal};

@@ -5,6 +5,7 @@ use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
 use crate::configuration::Configuration;
+use crate::entry_ids::EntryIds;
 use crate::fault::Fault;
 use crate::recovered::Recovered;
 use crate::term_table::TermTable;
@@ -134,6 +135,14 @@ impl Log {
     /// Whether this entry is in the log, or is the snapshot's last.
     pub(crate) fn contains(&self, id: EntryId) -> bool {
         self.term(id.index) == Some(id.term)
+    }
+
+    /// The snapshot's last entry, and all entries after it.
+    pub(crate) fn ids(&self) -> EntryIds {
+        let mut ids = EntryIds::of(self.snapshot.last);
+        self.terms.runs().iter().for_each(|&run| ids.end_with(run));
+        ids.end_with(self.last_id());
+        ids
     }
 
     /// The latest configuration in the log, committed or not.
@@ -321,6 +330,13 @@ impl Log {
             self.handed_out = entry.id.index;
             self.applying.push(entry.id.index, entry.size_bytes());
         }
+    }
+
+    /// Counts the entries up to `index` as committed and handed out, because a state contains them.
+    pub(crate) fn skip_to(&mut self, index: LogIndex) {
+        assert!(index >= self.handed_out, "a state never goes back");
+        self.commit_to(index);
+        self.handed_out = index;
     }
 
     pub(crate) fn applied_to(&mut self, index: LogIndex) {

@@ -18,6 +18,7 @@ use crate::progress::Progress;
 use crate::proposals::SeenForwards;
 use crate::ready::{HandOut, Persist, Ready, RoleStatus, StepDown};
 use crate::recovered::Recovered;
+use crate::repair::Loss;
 use crate::rng::Rng;
 use crate::types::{
     Entry, EntryId, HardState, LogIndex, Millis, NodeId, ReadId, RequestId, Term, WriteId,
@@ -57,6 +58,8 @@ pub struct Node {
     pub(crate) loads: Loads,
     /// Peers that lost their disks.
     pub(crate) reborn: BTreeSet<NodeId>,
+    /// `None` unless the member started with a damaged log.
+    pub(crate) loss: Option<Loss>,
     hand_out_allowed: HandOut,
     /// Refuses proposals, forwarded ones included.
     pub(crate) overloaded: bool,
@@ -135,6 +138,7 @@ impl Node {
             reads: Pending::default(),
             loads: Loads::default(),
             reborn: BTreeSet::new(),
+            loss: None,
             hand_out_allowed: HandOut::default(),
             overloaded: false,
             ready: Ready::default(),
@@ -365,6 +369,8 @@ impl Node {
 
     pub(crate) fn hand_out_limit(&self) -> LogIndex {
         match self.hand_out_allowed {
+            // A host applies the entries of a `Ready` before it installs its state.
+            _ if self.ready.install.is_some() => LogIndex(0),
             HandOut::Committed => self.log.commit(),
             HandOut::Durable => self.log.commit().min(self.durable_index()),
             HandOut::Nothing => LogIndex(0),

@@ -20,6 +20,10 @@ impl TermTable {
         Self { runs }
     }
 
+    pub(crate) fn runs(&self) -> &[EntryId] {
+        &self.runs
+    }
+
     pub(crate) fn push(&mut self, id: EntryId) {
         match self.runs.last() {
             Some(run) if run.term == id.term => {}

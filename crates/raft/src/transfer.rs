@@ -71,6 +71,9 @@ impl Node {
     pub(crate) fn handle_timeout_now(&mut self, from: NodeId) {
         let follows =
             matches!(self.role, RoleState::Follower { leader: Some((l, _)) } if l == from);
+        if self.owed().is_some() {
+            return;
+        }
         if follows && self.log.configuration().is_voter(self.config.id) && !self.disk_is_stalled() {
             self.become_candidate(true);
         }
