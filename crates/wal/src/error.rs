@@ -99,6 +99,20 @@ pub enum WalError {
     Disk(#[from] DiskError),
 }
 
+impl WalError {
+    /// The entry, if the error is that one is damaged.
+    pub fn damaged_entry(&self) -> Option<EntryId> {
+        match self {
+            Self::Corrupt { why: Damage::Record { entry }, .. } => Some(*entry),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn is_doubtful_end(&self) -> bool {
+        matches!(self, Self::Corrupt { why: Damage::Incomplete, .. })
+    }
+}
+
 /// Damage that was repaired from a second copy when the log was opened. Nothing is lost, but the
 /// operator should know that the disk may be failing.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -162,6 +176,12 @@ pub enum Damage {
     /// The segment's checkpoint is missing, or contradicts the earlier segments.
     #[error("the segment's checkpoint is missing or contradicts the previous segments")]
     Checkpoint,
+    /// The last batch lacks a sector. It may have been interrupted, or damaged since.
+    #[error("the last batch is incomplete")]
+    Incomplete,
+    /// The last segment says that a later one was begun.
+    #[error("the segment after it is missing")]
+    LastSegmentMissing,
     /// The segments of entries that were not compacted are missing.
     #[error("the segments with entries {from} to {to} are missing")]
     SegmentMissing { from: LogIndex, to: LogIndex },

@@ -153,6 +153,14 @@ impl SegmentHeader {
         Self::try_parse(block).unwrap_or(ParsedHeader::Damaged)
     }
 
+    /// The length of a segment according to its first intact header.
+    pub(crate) fn length_in(segment: &[u8]) -> Option<u64> {
+        segment.chunks(BLOCK_BYTES).take(2).find_map(|block| match Self::parse(block) {
+            ParsedHeader::Whole(header) => Some(header.segment_bytes),
+            ParsedHeader::Newer(_) | ParsedHeader::Damaged => None,
+        })
+    }
+
     fn try_parse(block: &[u8]) -> Result<ParsedHeader, DecodeError> {
         let mut cursor = Cursor::new(block.get(..SEGMENT_HEADER_USED_BYTES).unwrap_or_default());
         if cursor.take(MAGIC_BYTES)? != SEGMENT_MAGIC {
@@ -179,7 +187,7 @@ fn header_checksum(block: &[u8]) -> u32 {
 }
 
 impl Place {
-    fn checksum(&self) -> u32 {
+    pub(crate) fn checksum(&self) -> u32 {
         let Identity { cluster, member, incarnation } = self.identity;
         [cluster, member, incarnation, u64::from(self.segment)]
             .iter()
@@ -394,8 +402,13 @@ impl BatchBuilder {
 
     /// Bytes of the batch on disk.
     pub(crate) fn batch_bytes(&self) -> usize {
-        (2 * self.body_offset() + self.body.len().next_multiple_of(SECTOR_BYTES))
-            .next_multiple_of(BLOCK_BYTES)
+        Self::bytes_of(self.records.len(), self.body.len())
+    }
+
+    /// Bytes on disk of a batch with this many records and bytes of body.
+    pub(crate) fn bytes_of(records: usize, body_bytes: usize) -> usize {
+        let directory = BatchDirectory::bytes(records, body_bytes).next_multiple_of(SECTOR_BYTES);
+        (2 * directory + body_bytes.next_multiple_of(SECTOR_BYTES)).next_multiple_of(BLOCK_BYTES)
     }
 
     /// Bytes of a copy of the directory, in whole sectors.

@@ -125,6 +125,17 @@ impl Index {
         self.locations.get(usize::try_from(at).ok()?).copied()
     }
 
+    /// The entries whose records are in this segment.
+    pub(crate) fn entries_in(&self, segment: u32) -> Vec<(EntryId, Location)> {
+        let first = self.locations.partition_point(|location| location.segment < segment);
+        let indexes = (self.located_from.0 + first as u64..).map(LogIndex);
+        let within =
+            indexes.zip(self.locations.range(first..)).take_while(|(_, it)| it.segment == segment);
+        within
+            .filter_map(|(index, it)| Some((EntryId { term: self.term(index)?, index }, *it)))
+            .collect()
+    }
+
     /// The oldest segment with an entry of the log.
     pub(crate) fn oldest_segment(&self) -> Option<u32> {
         self.locations.front().map(|location| location.segment)

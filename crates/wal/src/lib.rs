@@ -26,7 +26,7 @@
 //! their places and checksums, has a checksum of every sector of the body, and holds the member's
 //! term and vote with a count of their changes. So term, vote and the identity of each entry are in
 //! every batch twice. Batches begin and end at blocks of 4 KiB, and are never overwritten,
-//! except to restore one directory from the other.
+//! except to mend damage.
 //!
 //! ```text
 //!  8192      8704        9728          11776     12288            16384
@@ -39,19 +39,22 @@
 //! # Checksums
 //!
 //! A record's checksum covers its identity (kind, group, term, index) and its bytes. It is the same
-//! on every member, so a peer's copy could replace a damaged record. A directory's checksum also
+//! on every member, so a peer's copy can replace a damaged record. A directory's checksum also
 //! covers its place: cluster, member, incarnation, segment, offset, and the directory before it. So
 //! a block that was written to the wrong place, came from another member, or remained from an
 //! earlier use of the file is rejected, even if it is intact.
 //!
 //! # Recovery
 //!
-//! A log may end in a write that a power failure interrupted. It was never acknowledged, and must
-//! be removed, or the member could never start again. But the log may also end in an acknowledged
-//! write that was damaged since, which must not be removed. The two differ because segments are
-//! filled with zeros before use, so a sector that never arrived is still zero (see `recovery`). A
-//! damaged batch that an intact one follows was always acknowledged. Recovery reads everything
-//! before it changes anything.
+//! A log may end in a write that a power failure interrupted, which was never acknowledged. But it
+//! may also end in an acknowledged write that was damaged since, and the two can look alike: a
+//! sector of zeros. There are two ways to open a log, and both read everything before they change
+//! anything:
+//!
+//! - [`LogStart`] does not guess. It keeps the entries up to the first lost one, and returns the
+//!   rest as *remains*. The member then owes them, and asks its peers (`quorate_raft::repair`).
+//! - [`Wal::open`] is for hosts without a repair. It removes a last batch that lacks a sector, and
+//!   refuses all other damage.
 //!
 //! # Segments
 //!
@@ -73,12 +76,10 @@
 //!
 //! # Caveats
 //!
-//! - A damaged record is not repaired by itself: [`Promises`] replaces the whole log by the state
-//!   of a peer.
-//! - If the last batch loses a whole sector to zeros *after* it was acknowledged, it looks
-//!   interrupted and is removed. The core notices when its leader names an entry that it
-//!   acknowledged (`Fault::AcknowledgedEntryLost`).
-//! - A missing last segment is not noticed either.
+//! - If the last batch loses a whole sector to zeros *after* it was acknowledged, [`Wal::open`]
+//!   removes it. The core notices when its leader names an entry that it acknowledged
+//!   (`Fault::AcknowledgedEntryLost`).
+//! - A last batch that vanishes together with the block after it leaves no trace.
 //! - Opening reads all segments, one at a time in full.
 //! - There is no direct IO, no compression and no encryption.
 #![forbid(unsafe_code)]
@@ -90,15 +91,21 @@ mod decode;
 mod error;
 mod file_names;
 mod format;
+mod history;
 mod index;
+mod marks;
+mod mending;
 mod pending;
 mod promises;
 mod reader;
 mod record;
 mod recovery;
+mod remains;
+mod salvage;
 mod segment;
 mod segment_files;
 mod spare;
+mod start;
 mod wal;
 
 use quorate_raft::GroupId;
@@ -107,8 +114,10 @@ pub use config::{Identity, WalConfig};
 pub use decode::DecodeError;
 pub use error::{Damage, Repair, WalError};
 pub use format::FORMAT_VERSION;
+pub use mending::Inspection;
 pub use promises::Promises;
 pub use reader::WalReader;
+pub use start::{LogStart, StartedLog};
 pub use wal::{Prepared, Wal};
 
 /// The only group so far. Every record names its group.

@@ -21,6 +21,7 @@ pub(crate) struct PendingBatch {
     builder: BatchBuilder,
     /// One for each record.
     changes: Vec<Change>,
+    last: Option<EntryId>,
     hard_state: Option<HardState>,
     /// The log after this batch, if the batch changes it.
     extent: Option<Extent>,
@@ -70,6 +71,11 @@ impl PendingBatch {
         self.builder.is_empty() && self.hard_state.is_none()
     }
 
+    /// The log's last entry after this batch; `None` if it has no record.
+    pub(crate) fn last(&self) -> Option<EntryId> {
+        self.last
+    }
+
     pub(crate) fn body_bytes(&self) -> usize {
         self.builder.body_bytes()
     }
@@ -94,12 +100,14 @@ impl PendingBatch {
     pub(crate) fn push_base(&mut self, base: &Base, bytes_max: usize) -> Result<(), WalError> {
         let bytes = push_base(&mut self.builder, base);
         self.changes.push(Change::Base(base.clone()));
+        self.last = Some(base.last);
         check_record(bytes, bytes_max)
     }
 
     pub(crate) fn push_entry(&mut self, entry: &Entry, bytes_max: usize) -> Result<(), WalError> {
         let bytes =
             self.builder.push(RecordKind::Entry, GROUP, entry.id, |out| encode_entry(entry, out));
+        self.last = Some(entry.id);
         self.changes.push(Change::Entry(match &entry.payload {
             Payload::Configuration { configuration, .. } => {
                 Some(Configuration::clone(configuration))

@@ -23,6 +23,7 @@ use crate::file_names::{Listing, lock, segment_path};
 use crate::format::{
     BatchDirectory, ChainLink, HEAD_MAGIC, Place, SEGMENT_HEADER_BYTES, TAIL_MAGIC,
 };
+use crate::marks::{is_continued, is_unwritten};
 use crate::record::{RecordKind, decode_base, decode_entry_configuration, record_checksum};
 use crate::recovery::read_segment;
 use crate::wal::Wal;
@@ -77,7 +78,9 @@ impl Promises {
             if !is_last {
                 continue;
             }
-            let is_end = end > SEGMENT_HEADER_BYTES && bytes[end..].iter().all(|&byte| byte == 0);
+            let is_end = end > SEGMENT_HEADER_BYTES
+                && !is_continued(&bytes, &header.place)
+                && is_blank_after(&bytes, end);
             let Survey { hard_state, last: Some(last), configuration, .. } = survey else { break };
             if is_end {
                 return Ok(Self { identity, hard_state, last, configuration, _lock });
@@ -117,6 +120,12 @@ impl Promises {
         let write = Persist { write: WriteId(0), hard_state, snapshot: None, entries: Vec::new() };
         Wal::create(disk, directory, self.identity, state, config)?.append(&[write])
     }
+}
+
+/// Whether nothing follows `end` but the echo of the batch before it.
+fn is_blank_after(bytes: &[u8], end: usize) -> bool {
+    let (first, rest) = bytes[end..].split_at_checked(SECTOR_BYTES).unwrap_or_default();
+    is_unwritten(first) && rest.iter().all(|&byte| byte == 0)
 }
 
 impl Survey {

@@ -7,6 +7,7 @@ use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use quorate_raft::{Entry, EntryId, LogIndex};
 
 use crate::GROUP;
+use crate::config::Identity;
 use crate::error::{Damage, WalError};
 use crate::index::{Index, Location};
 use crate::pending::Extent;
@@ -31,6 +32,7 @@ pub(crate) struct Shared {
 pub struct WalReader {
     shared: Arc<RwLock<Shared>>,
     files: Arc<SegmentFiles>,
+    pub(crate) identity: Identity,
 }
 
 /// An entry to be read.
@@ -40,9 +42,14 @@ struct Wanted {
 }
 
 impl WalReader {
-    pub(crate) fn new(index: Index, files: SegmentFiles, end: (u32, u32)) -> Self {
+    pub(crate) fn new(
+        index: Index,
+        files: SegmentFiles,
+        end: (u32, u32),
+        identity: Identity,
+    ) -> Self {
         let shared = Arc::new(RwLock::new(Shared { index, end, poisoned: false }));
-        Self { shared, files: Arc::new(files) }
+        Self { shared, files: Arc::new(files), identity }
     }
 
     pub(crate) fn files(&self) -> &SegmentFiles {
@@ -64,6 +71,26 @@ impl WalReader {
         let mut entries = Vec::new();
         for run in self.plan(from, to, bytes_max)? {
             self.read_run(&run, &mut entries)?;
+        }
+        Ok(entries)
+    }
+
+    /// As [`read`](Self::read), but ends before a damaged entry, unless that is the first.
+    ///
+    /// # Errors
+    /// As there. [`WalError::damaged_entry`] names the entry.
+    pub fn read_intact(
+        &self,
+        from: LogIndex,
+        to: LogIndex,
+        bytes_max: usize,
+    ) -> Result<Vec<Entry>, WalError> {
+        let mut entries = Vec::new();
+        for run in self.plan(from, to, bytes_max)? {
+            match self.read_run(&run, &mut entries) {
+                Err(WalError::Corrupt { .. }) if !entries.is_empty() => break,
+                read => read?,
+            }
         }
         Ok(entries)
     }

@@ -6,7 +6,8 @@
 //! - A batch that a later one follows was acknowledged before that one began. It is damaged.
 //! - The last batch may have been interrupted by a power failure. Segments are filled with zeros
 //!   before use, so a sector that did not arrive is all zeros. If there is one, the batch is torn,
-//!   and was never acknowledged. If every sector arrived and one is wrong, the batch is damaged.
+//!   or has lost a sector since: [`DoubtfulEnd`] says what to do. If every sector arrived and one
+//!   is wrong, the batch is damaged.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -25,8 +26,17 @@ use crate::format::{
     sector_checksums,
 };
 use crate::index::{Index, Location};
+use crate::marks::{Echo, is_continued, is_unwritten};
 use crate::record::{RecordKind, decode_base, decode_entry_configuration, record_checksum};
 use crate::segment::OpenSegment;
+
+/// What to do with a last batch that looks torn, although a directory or an echo of it is readable.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum DoubtfulEnd {
+    Drop,
+    /// Fail with [`Damage::Incomplete`].
+    Report,
+}
 
 /// The log after its last batch.
 pub(crate) struct LogState {
@@ -47,6 +57,10 @@ pub(crate) struct Replayed {
     /// Damage that can be repaired from a second copy.
     pub(crate) repairs: Vec<Repair>,
     pub(crate) lost_copies: Vec<LostCopy>,
+    /// Earlier segments that are not marked as continued, with the ends of their batches.
+    pub(crate) unclosed: Vec<(Place, usize)>,
+    /// Whether the echo must be written after the last batch.
+    pub(crate) lacks_echo: bool,
 }
 
 /// A directory that is missing or damaged, although its batch is valid. Left alone, one more damaged
@@ -74,28 +88,44 @@ pub(crate) fn replay(
     disk: &dyn Disk,
     directory: &Path,
     segments: &[u32],
-    cluster: u64,
-    member: u64,
+    (cluster, member): (u64, u64),
+    doubtful_end: DoubtfulEnd,
 ) -> Result<Replayed, WalError> {
     let mut log: Option<LogState> = None;
     let (mut repairs, mut lost_copies) = (Vec::new(), Vec::new());
     let mut tail: Option<(OpenSegment, u32)> = None;
+    let (mut unclosed, mut lacks_echo) = (Vec::new(), false);
     for &segment in segments {
         let path = segment_path(directory, segment);
         let file: Arc<dyn File> = disk.open(&path, OpenOptions::ReadWrite)?.into();
         // After a failed write of an earlier process, the data may be in the cache alone.
         file.drop_cache()?;
         let (header, bytes) = read_segment(&*file, &path, &mut repairs)?;
-        check_owner(&header, &path, cluster, member)?;
+        check_identity(header.place.identity, &path, cluster, member)?;
         let place = header.place;
         let is_other = |(before, _): &(OpenSegment, u32)| before.place.identity != place.identity;
         if place.segment != segment || tail.as_ref().is_some_and(is_other) {
             return Err(WalError::Corrupt { file: path, offset: 0, why: Damage::Misplaced });
         }
         let last = Some(&segment) == segments.last();
-        let scan = SegmentScan { bytes: &bytes, place, path: &path, last };
-        let end = scan.replay_into(&mut log, &mut lost_copies)?;
+        if last && is_continued(&bytes, &place) {
+            return Err(WalError::Corrupt {
+                file: path,
+                offset: 0,
+                why: Damage::LastSegmentMissing,
+            });
+        }
+        let scan = SegmentScan { bytes: &bytes, place, path: &path, last, doubtful_end };
+        let last_batch = scan.replay_into(&mut log, &mut lost_copies)?;
+        let end = last_batch.end();
         let dirty_end = to_u32(scan.dirty_end(end));
+        let has_echo = Echo::parse(&bytes, end, &place).is_some();
+        if !last && (has_echo || !is_continued(&bytes, &place)) {
+            unclosed.push((place, end));
+        }
+        let is_checkpoint = last_batch.batch_offset as usize == SEGMENT_HEADER_BYTES;
+        let needs_echo = last_batch.batch_bytes as usize == BLOCK_BYTES && !is_checkpoint;
+        lacks_echo = needs_echo && end < bytes.len() && (!has_echo || dirty_end as usize > end);
         let bytes = to_u32(bytes.len());
         tail = Some((OpenSegment { place, file, bytes, end: to_u32(end) }, dirty_end));
     }
@@ -107,7 +137,7 @@ pub(crate) fn replay(
         let why = Damage::SegmentMissing { from, to };
         return Err(WalError::Corrupt { file, offset: 0, why });
     }
-    Ok(Replayed { log, segment, dirty_end, repairs, lost_copies })
+    Ok(Replayed { log, segment, dirty_end, repairs, lost_copies, unclosed, lacks_echo })
 }
 
 /// Checks everything in a segment that a start would check by itself. `end` is where the durable
@@ -116,7 +146,13 @@ pub(crate) fn verify(file: &dyn File, path: &Path, end: Option<u32>) -> Result<u
     let mut repairs = Vec::new();
     let (header, mut bytes) = read_segment(file, path, &mut repairs)?;
     bytes.truncate(end.map_or(usize::MAX, |end| end as usize));
-    let scan = SegmentScan { bytes: &bytes, place: header.place, path, last: false };
+    let scan = SegmentScan {
+        bytes: &bytes,
+        place: header.place,
+        path,
+        last: false,
+        doubtful_end: DoubtfulEnd::Drop,
+    };
     let mut at = SEGMENT_HEADER_BYTES;
     while let Some(directory) = scan.batch_at(at)? {
         if let Some(LostCopy { file, offset, .. }) = scan.lost_copy(&directory) {
@@ -140,6 +176,7 @@ struct SegmentScan<'a> {
     path: &'a Path,
     /// Whether it is the last segment. Only there may a batch be torn.
     last: bool,
+    doubtful_end: DoubtfulEnd,
 }
 
 pub(crate) fn read_segment(
@@ -224,13 +261,13 @@ fn fits_batches(file: &dyn File, header: &SegmentHeader) -> Result<bool, WalErro
     Ok(BatchDirectory::parse(&bytes, SEGMENT_HEADER_BYTES, HEAD_MAGIC, &header.place).is_some())
 }
 
-fn check_owner(
-    header: &SegmentHeader,
+/// Fails unless `path` belongs to this member of this cluster.
+pub(crate) fn check_identity(
+    found: Identity,
     path: &Path,
     cluster: u64,
     member: u64,
 ) -> Result<(), WalError> {
-    let found = header.place.identity;
     let file = path.to_path_buf();
     if found.cluster != cluster {
         return Err(WalError::ForeignCluster { file, expected: cluster, found: found.cluster });
@@ -242,13 +279,13 @@ fn check_owner(
 }
 
 impl SegmentScan<'_> {
-    /// Applies every batch. Returns where the last one ends.
+    /// Applies every batch. Returns the last one.
     fn replay_into(
         &self,
         log: &mut Option<LogState>,
         lost_copies: &mut Vec<LostCopy>,
-    ) -> Result<usize, WalError> {
-        let mut at = SEGMENT_HEADER_BYTES;
+    ) -> Result<BatchDirectory, WalError> {
+        let (mut at, mut last) = (SEGMENT_HEADER_BYTES, None);
         while let Some(directory) = self.batch_at(at)? {
             if at == SEGMENT_HEADER_BYTES {
                 self.take_checkpoint(&directory, log)?;
@@ -257,12 +294,10 @@ impl SegmentScan<'_> {
             }
             lost_copies.extend(self.lost_copy(&directory));
             at = directory.end();
+            last = Some(directory);
         }
-        if at == SEGMENT_HEADER_BYTES {
-            // The checkpoint was durable before the segment got its name.
-            return Err(self.corrupt(at, Damage::Checkpoint));
-        }
-        Ok(at)
+        // The checkpoint was durable before the segment got its name.
+        last.ok_or_else(|| self.corrupt(at, Damage::Checkpoint))
     }
 
     /// The valid batch that begins here, or `None` if the log ends here, perhaps in a torn batch.
@@ -272,29 +307,33 @@ impl SegmentScan<'_> {
             if self.is_followed(at, at) {
                 return Err(self.corrupt(at, Damage::BatchLost));
             }
-            if self.last && self.is_damaged_head(at) {
+            if self.last && is_damaged_head(self.bytes, at) {
                 return Err(self.corrupt(at, Damage::Directories));
             }
-            return Ok(None);
+            let mut later_blocks = (at + BLOCK_BYTES..self.bytes.len()).step_by(BLOCK_BYTES);
+            let has_echo =
+                later_blocks.any(|at| Echo::parse(self.bytes, at, &self.place).is_some());
+            return if has_echo { self.doubt(at) } else { Ok(None) };
         };
         let Err((offset, damage)) = self.check_body(&directory) else {
             return Ok(Some(directory));
         };
         let torn = self.last && self.is_torn(&directory) && !self.is_followed(directory.end(), at);
-        if torn { Ok(None) } else { Err(self.corrupt(offset, damage)) }
+        if torn { self.doubt(offset) } else { Err(self.corrupt(offset, damage)) }
+    }
+
+    fn doubt(&self, offset: usize) -> Result<Option<BatchDirectory>, WalError> {
+        match self.doubtful_end {
+            DoubtfulEnd::Drop => Ok(None),
+            DoubtfulEnd::Report => Err(self.corrupt(offset, Damage::Incomplete)),
+        }
     }
 
     fn lost_copy(&self, directory: &BatchDirectory) -> Option<LostCopy> {
-        let [head, tail] = directory.copies();
-        let is_lost =
-            |(at, magic)| BatchDirectory::parse(self.bytes, at, magic, &self.place).is_none();
-        let ((at, magic), (other, _)) =
-            [(head, tail), (tail, head)].into_iter().find(|&(copy, _)| is_lost(copy))?;
-        let sectors = |at: usize| &self.bytes[at..][..directory.body_offset as usize];
+        let (at, bytes) = lost_directory(self.bytes, directory, &self.place)?;
         let is_torn = self.last
-            && sectors(at).chunks(SECTOR_BYTES).any(is_zero)
-            && !self.is_followed(directory.end(), head.0);
-        let bytes = [&magic, &sectors(other)[magic.len()..]].concat();
+            && self.bytes[at..][..bytes.len()].chunks(SECTOR_BYTES).any(is_unwritten)
+            && !self.is_followed(directory.end(), directory.batch_offset as usize);
         Some(LostCopy { file: self.path.into(), offset: at as u64, bytes, is_torn })
     }
 
@@ -322,18 +361,7 @@ impl SegmentScan<'_> {
         let body = self.body_sectors(directory);
         (sector_checksums(body).iter().zip(&directory.sector_checksums))
             .zip(body.chunks(SECTOR_BYTES))
-            .any(|((found, expected), sector)| found != expected && is_zero(sector))
-    }
-
-    /// Whether all sectors of a head arrived here, and all of its tail where the head says,
-    /// although both are damaged. A torn batch lacks a sector of one or the other.
-    fn is_damaged_head(&self, at: usize) -> bool {
-        let Some((copy, batch)) = BatchDirectory::claimed_extent(self.bytes, at) else {
-            return false;
-        };
-        let Some(batch) = self.bytes.get(at..at + batch) else { return false };
-        let whole = |sectors: &[u8]| !sectors.chunks(SECTOR_BYTES).any(is_zero);
-        whole(&batch[..copy]) && whole(&batch[batch.len() - copy..])
+            .any(|((found, expected), sector)| found != expected && is_unwritten(sector))
     }
 
     fn body_sectors(&self, directory: &BatchDirectory) -> &[u8] {
@@ -437,10 +465,13 @@ impl SegmentScan<'_> {
         Err(self.corrupt(directory.batch_offset as usize, why))
     }
 
-    /// The end of the last sector that is not all zeros, at least `end`.
+    /// The end of the last sector that is neither zeros nor the echo at `end`; at least `end`.
     fn dirty_end(&self, end: usize) -> usize {
-        let rest = &self.bytes[end..];
-        let sectors = rest.chunks(SECTOR_BYTES).rposition(|sector| !is_zero(sector));
+        let rest = self.bytes[end..].chunks(SECTOR_BYTES).enumerate();
+        let is_clean = |(number, sector): (usize, &[u8])| {
+            is_unwritten(sector) && (number == 0 || sector[0] == 0)
+        };
+        let sectors = rest.map(is_clean).rposition(|is_clean| !is_clean);
         end + sectors.map_or(0, |sector| (sector + 1) * SECTOR_BYTES)
     }
 
@@ -473,10 +504,42 @@ pub(crate) fn location(
     }
 }
 
-/// Whether a sector, or a part of it, is all zeros.
-fn is_zero(sector: &[u8]) -> bool {
-    const ZEROS: [u8; SECTOR_BYTES] = [0; SECTOR_BYTES];
-    *sector == ZEROS[..sector.len()]
+/// The batches of a segment that have a readable directory, in order.
+pub(crate) fn readable_batches(
+    bytes: &[u8],
+    place: &Place,
+) -> impl Iterator<Item = BatchDirectory> {
+    let mut from = SEGMENT_HEADER_BYTES;
+    std::iter::from_fn(move || {
+        let batch = (from..bytes.len()).step_by(SECTOR_BYTES).find_map(|at| {
+            let parse = |magic| BatchDirectory::parse(bytes, at, magic, place);
+            parse(HEAD_MAGIC).or_else(|| parse(TAIL_MAGIC))
+        })?;
+        from = batch.end();
+        Some(batch)
+    })
+}
+
+/// The offset of a batch's unreadable directory, and what belongs there.
+pub(crate) fn lost_directory(
+    bytes: &[u8],
+    batch: &BatchDirectory,
+    place: &Place,
+) -> Option<(usize, Vec<u8>)> {
+    let [head, tail] = batch.copies();
+    let is_lost = |(at, magic)| BatchDirectory::parse(bytes, at, magic, place).is_none();
+    let ((at, magic), (other, _)) =
+        [(head, tail), (tail, head)].into_iter().find(|&(copy, _)| is_lost(copy))?;
+    Some((at, [&magic, &bytes[other..][magic.len()..batch.body_offset as usize]].concat()))
+}
+
+/// Whether all sectors of a head arrived here, and all of its tail where the head says, although
+/// both are damaged. A torn batch lacks a sector of one or the other.
+pub(crate) fn is_damaged_head(bytes: &[u8], at: usize) -> bool {
+    let Some((copy, batch)) = BatchDirectory::claimed_extent(bytes, at) else { return false };
+    let Some(batch) = bytes.get(at..at + batch) else { return false };
+    let whole = |sectors: &[u8]| !sectors.chunks(SECTOR_BYTES).any(is_unwritten);
+    whole(&batch[..copy]) && whole(&batch[batch.len() - copy..])
 }
 
 fn to_u32(offset: usize) -> u32 {

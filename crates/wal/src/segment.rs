@@ -5,14 +5,16 @@ use std::path::Path;
 use std::sync::Arc;
 
 use quorate_disk::{Disk, File};
+use quorate_raft::EntryId;
 
 use crate::GROUP;
 use crate::error::WalError;
 use crate::file_names::segment_path;
 use crate::format::{
-    BatchBuilder, BatchDirectory, ChainLink, HardStateCopy, Place, SEGMENT_HEADER_BYTES,
-    SegmentHeader, Uncommitted,
+    BLOCK_BYTES, BatchBuilder, BatchDirectory, ChainLink, HardStateCopy, Place,
+    SEGMENT_HEADER_BYTES, SegmentHeader, Uncommitted,
 };
+use crate::marks::Echo;
 use crate::record::{Base, RecordKind, encode_base};
 use crate::spare::Spares;
 
@@ -48,7 +50,7 @@ impl SegmentStart<'_> {
         let Self { place, base, link, hard_state, uncommitted, batch_bytes } = self;
         let mut checkpoint = BatchBuilder::default();
         push_base(&mut checkpoint, base);
-        let needed = SEGMENT_HEADER_BYTES + checkpoint.batch_bytes() + batch_bytes;
+        let needed = SEGMENT_HEADER_BYTES + checkpoint.batch_bytes() + with_echo(batch_bytes);
         let needed = u32::try_from(needed).map_err(|_| WalError::RecordTooLarge {
             bytes: needed,
             bytes_max: u32::MAX as usize,
@@ -69,25 +71,36 @@ impl SegmentStart<'_> {
 }
 
 impl OpenSegment {
-    /// Whether a batch of this many bytes fits.
+    /// Whether a batch of this many bytes fits, with its echo.
     pub(crate) fn fits(&self, batch_bytes: usize) -> bool {
-        batch_bytes <= (self.bytes - self.end) as usize
+        with_echo(batch_bytes) <= (self.bytes - self.end) as usize
     }
 
-    /// Writes a batch that fits, durably.
+    /// Writes a batch that fits, durably. The log ends with `last` afterwards.
     pub(crate) fn write(
         &mut self,
         batch: BatchBuilder,
         link: ChainLink,
         hard_state: HardStateCopy,
         uncommitted: Uncommitted,
+        last: EntryId,
     ) -> Result<BatchDirectory, WalError> {
-        let (bytes, directory) = batch.finish(&self.place, self.end, link, hard_state, uncommitted);
+        let (mut bytes, directory) =
+            batch.finish(&self.place, self.end, link, hard_state, uncommitted);
         assert!(self.fits(bytes.len()), "a batch that does not fit begins a new segment");
+        if bytes.len() == BLOCK_BYTES {
+            let echo = Echo { hard_state: hard_state.state, last };
+            bytes.extend(echo.encode(&self.place, directory.end()));
+        }
         self.file.write_durable_at(u64::from(self.end), &bytes)?;
         self.end += directory.batch_bytes;
         Ok(directory)
     }
+}
+
+/// The bytes that the write of a batch takes.
+fn with_echo(batch_bytes: usize) -> usize {
+    batch_bytes.max(2 * BLOCK_BYTES)
 }
 
 /// Adds a base record. Returns its length.

@@ -6,8 +6,11 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use quorate_disk::{Disk, DiskError, File, OpenOptions};
+use quorate_raft::EntryId;
 
+use crate::error::{Damage, WalError};
 use crate::file_names::segment_path;
+use crate::index::Location;
 
 pub(crate) struct SegmentFiles {
     disk: Arc<dyn Disk>,
@@ -33,6 +36,17 @@ impl SegmentFiles {
 
     pub(crate) fn path(&self, segment: u32) -> PathBuf {
         segment_path(&self.directory, segment)
+    }
+
+    /// The disk and the directory.
+    pub(crate) fn place(&self) -> (&dyn Disk, &Path) {
+        (&*self.disk, &self.directory)
+    }
+
+    /// The error for an entry with a wrong checksum.
+    pub(crate) fn damaged(&self, entry: EntryId, location: Location) -> WalError {
+        let (file, offset) = (self.path(location.segment), u64::from(location.offset));
+        WalError::Corrupt { file, offset, why: Damage::Record { entry } }
     }
 
     /// Returns the file of a segment; [`DiskError::NotFound`] if a compaction has removed it.

@@ -4,18 +4,19 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use quorate_disk::{Disk, DiskError, Lock};
-use quorate_raft::{Entry, LogIndex, Persist, Recovered, SnapshotMeta};
+use quorate_disk::{Disk, DiskError, Lock, OpenOptions};
+use quorate_raft::{Entry, EntryId, LogIndex, Persist, Recovered, SnapshotMeta};
 
 use crate::config::{Identity, WalConfig};
 use crate::error::{Repair, WalError};
 use crate::file_names::{Listing, lock, segment_path, spare_path};
 use crate::format::{ChainLink, HardStateCopy, Place, Uncommitted};
 use crate::index::Index;
+use crate::marks::{self, Echo};
 use crate::pending::{Extent, PendingBatch};
 use crate::reader::{Shared, WalReader};
 use crate::record::Base;
-use crate::recovery::{LogState, Replayed, location, repair, replay, segment_owner};
+use crate::recovery::{DoubtfulEnd, LogState, Replayed, location, repair, replay, segment_owner};
 use crate::segment::{OpenSegment, SegmentStart};
 use crate::segment_files::SegmentFiles;
 use crate::spare::Spares;
@@ -23,7 +24,7 @@ use crate::spare::Spares;
 /// A durable log, open for writing. A lock ensures that each directory has only one.
 ///
 /// Invariants:
-/// - Everything before the segment's end is durable, and everything after it is zeros.
+/// - Everything before the segment's end is durable, and everything after it is zeros or an echo.
 /// - Everything in the index is on disk, and everything acknowledged is in the index.
 /// - After an error nothing is written again.
 pub struct Wal {
@@ -106,7 +107,7 @@ impl Wal {
     /// # Errors
     /// [`WalError::NoLog`], [`WalError::ForeignDirectory`], [`WalError::ForeignCluster`],
     /// [`WalError::ForeignMember`], [`WalError::NewerFormat`], [`WalError::InUse`],
-    /// [`WalError::Corrupt`], [`WalError::Disk`].
+    /// [`WalError::Corrupt`], [`WalError::Disk`]. [`LogStart`](crate::LogStart) opens a damaged log.
     pub fn open(
         disk: Arc<dyn Disk>,
         directory: &Path,
@@ -114,37 +115,91 @@ impl Wal {
         member: u64,
         config: WalConfig,
     ) -> Result<(Self, Recovered), WalError> {
-        if !disk.exists(directory)? {
-            return Err(WalError::NoLog { directory: directory.to_path_buf() });
-        }
-        Listing::read(&*disk, directory)?.check_log(directory)?;
-        let lock = lock(&*disk, directory)?;
-        let listing = Listing::read(&*disk, directory)?;
-        listing.check_log(directory)?;
-        let (left_over, segments) = split_left_over(&listing.segments);
-        let Replayed { log, segment, dirty_end, mut repairs, lost_copies } =
-            replay(&*disk, directory, segments, cluster, member)?;
+        let lock = lock_log(&*disk, directory)?;
+        let replayed = Self::replay(&*disk, directory, cluster, member, DoubtfulEnd::Drop)?;
+        Self::resume(&disk, directory, config, replayed, lock)
+    }
 
+    /// Reads the log, and changes nothing. The caller holds the lock.
+    pub(crate) fn replay(
+        disk: &dyn Disk,
+        directory: &Path,
+        cluster: u64,
+        member: u64,
+        doubtful_end: DoubtfulEnd,
+    ) -> Result<Replayed, WalError> {
+        let listing = Listing::read(disk, directory)?;
+        listing.check_log(directory)?;
+        let (_, segments) = split_left_over(&listing.segments);
+        replay(disk, directory, segments, (cluster, member), doubtful_end)
+    }
+
+    /// Removes what a crash has left, and continues the log.
+    pub(crate) fn resume(
+        disk: &Arc<dyn Disk>,
+        directory: &Path,
+        config: WalConfig,
+        replayed: Replayed,
+        lock: Box<dyn Lock>,
+    ) -> Result<(Self, Recovered), WalError> {
+        let Replayed { log, segment, dirty_end, mut repairs, lost_copies, unclosed, lacks_echo } =
+            replayed;
+        let listing = Listing::read(&**disk, directory)?;
+        let (left_over, segments) = split_left_over(&listing.segments);
         if dirty_end > segment.end {
             // Part of a torn batch could otherwise complete a later one.
             let zeros = vec![0; (dirty_end - segment.end) as usize];
             segment.file.write_durable_at(u64::from(segment.end), &zeros)?;
         }
-        repair(&*disk, &repairs)?;
+        if lacks_echo {
+            let echo = Echo { hard_state: log.hard_state.state, last: log.index.last() };
+            let block = echo.encode(&segment.place, segment.end as usize);
+            segment.file.write_durable_at(u64::from(segment.end), &block)?;
+        }
+        repair(&**disk, &repairs)?;
         for copy in lost_copies {
-            repairs.extend(copy.restore(&*disk)?);
+            repairs.extend(copy.restore(&**disk)?);
+        }
+        // The name of the last segment must be durable before a mark refers to it, and before the
+        // segments that it replaces are removed.
+        disk.sync_directory(directory)?;
+        for (place, end) in unclosed {
+            let file =
+                disk.open(&segment_path(directory, place.segment), OpenOptions::ReadWrite)?;
+            marks::close(&*file, &place, end)?;
         }
         for &segment in left_over {
             disk.remove(&segment_path(directory, segment))?;
         }
-        disk.sync_directory(directory)?;
+        if !left_over.is_empty() {
+            disk.sync_directory(directory)?;
+        }
 
-        let spares = Spares::new(Arc::clone(&disk), directory, &config, listing.spares);
-        let recovered = recovered(&log);
-        let mut wal = Self::assemble(disk, directory, config, log, segment, spares, lock);
+        let spares = Spares::new(Arc::clone(disk), directory, &config, listing.spares.clone());
+        let mut wal =
+            Self::assemble(Arc::clone(disk), directory, config, log, segment, spares, lock);
         wal.oldest_segment = segments[0];
         wal.repairs = repairs;
+        let recovered = wal.recovered();
         Ok((wal, recovered))
+    }
+
+    /// Whether this entry is in the log, or is the one after which it begins.
+    pub(crate) fn contains(&self, id: EntryId) -> bool {
+        self.reader.shared().index.term(id.index) == Some(id.term)
+    }
+
+    pub(crate) fn recovered(&self) -> Recovered {
+        let index = &self.reader.shared().index;
+        Recovered {
+            hard_state: self.hard_state.state,
+            snapshot: index.snapshot().clone(),
+            terms: index.terms().to_vec(),
+            last: index.last().index,
+            configurations: index.configurations().to_vec(),
+            applied: index.snapshot().last.index,
+            sizes: index.sizes(),
+        }
     }
 
     fn assemble(
@@ -165,7 +220,12 @@ impl Wal {
             disk,
             directory: directory.to_path_buf(),
             config,
-            reader: WalReader::new(index, files, (segment.place.segment, segment.end)),
+            reader: WalReader::new(
+                index,
+                files,
+                (segment.place.segment, segment.end),
+                segment.place.identity,
+            ),
             oldest_segment: segment.place.segment,
             needed_from,
             segment,
@@ -196,17 +256,22 @@ impl Wal {
     /// nothing.
     ///
     /// # Errors
-    /// [`WalError::Disk`]; [`WalError::NewerFormat`] or [`WalError::Corrupt`] if the header of the
-    /// first segment is unreadable.
+    /// [`WalError::Disk`]; [`WalError::NewerFormat`] or [`WalError::Corrupt`] if no segment has a
+    /// readable header.
     pub fn owner(disk: &dyn Disk, directory: &Path) -> Result<Option<Identity>, WalError> {
         if !disk.exists(directory)? {
             return Ok(None);
         }
-        let listing = Listing::read(disk, directory)?;
-        match listing.segments.first() {
-            Some(&segment) => Ok(Some(segment_owner(disk, &segment_path(directory, segment))?)),
-            None => Ok(None),
+        let segments = Listing::read(disk, directory)?.segments.into_iter();
+        let owners = segments.map(|segment| segment_owner(disk, &segment_path(directory, segment)));
+        let mut damaged = None;
+        for owner in owners {
+            match owner {
+                Err(error @ WalError::Corrupt { .. }) => _ = damaged.get_or_insert(error),
+                owner => return owner.map(Some),
+            }
         }
+        damaged.map_or(Ok(None), Err)
     }
 
     /// The last known commit index, or 0. After a start, entries up to there may be applied before
@@ -376,10 +441,15 @@ impl Wal {
     }
 
     /// Writes a batch, in a new segment if the current one is full, and updates the index.
-    fn flush(&mut self, pending: PendingBatch, commit: LogIndex) -> Result<(), WalError> {
+    fn flush(&mut self, mut pending: PendingBatch, commit: LogIndex) -> Result<(), WalError> {
         if pending.is_empty() && commit == self.commit {
             return Ok(());
         }
+        if pending.last().is_none() {
+            // So every batch tells where the log ends, even if the one before it is lost.
+            pending.push_base(&self.reader.shared().index.base(), usize::MAX)?;
+        }
+        let last = pending.last().expect("the batch has a record");
         if !self.segment.fits(pending.batch_bytes()) {
             self.begin_segment(pending.batch_bytes())?;
         }
@@ -387,10 +457,9 @@ impl Wal {
         if let Some(state) = pending.hard_state().filter(|state| *state != hard_state.state) {
             hard_state = HardStateCopy { generation: hard_state.generation + 1, state };
         }
-        let extent = pending.extent().unwrap_or_else(|| self.reader.shared().extent());
-        let uncommitted = Uncommitted::new(commit, extent.last);
+        let uncommitted = Uncommitted::new(commit, last.index);
         let (builder, changes) = pending.into_parts();
-        let directory = self.segment.write(builder, self.link, hard_state, uncommitted)?;
+        let directory = self.segment.write(builder, self.link, hard_state, uncommitted, last)?;
         self.commit = commit;
         self.link = ChainLink::after(&directory);
         self.hard_state = hard_state;
@@ -417,9 +486,9 @@ impl Wal {
         };
         let (segment, link) = start.begin(&*self.disk, &self.directory, &mut self.spares)?;
         self.reader.files().keep(segment.place.segment, Arc::clone(&segment.file));
-        self.segment = segment;
+        let full = std::mem::replace(&mut self.segment, segment);
         self.link = link;
-        Ok(())
+        Ok(marks::close(&*full.file, &full.place, full.end as usize)?)
     }
 
     /// Frees the segments before the first with entries of the log, and removes one. Removing a
@@ -466,15 +535,12 @@ fn split_left_over(segments: &[u32]) -> (&[u32], &[u32]) {
     segments.split_at(gap.map_or(0, |gap| gap + 1))
 }
 
-fn recovered(log: &LogState) -> Recovered {
-    let index = &log.index;
-    Recovered {
-        hard_state: log.hard_state.state,
-        snapshot: index.snapshot().clone(),
-        terms: index.terms().to_vec(),
-        last: index.last().index,
-        configurations: index.configurations().to_vec(),
-        applied: index.snapshot().last.index,
-        sizes: index.sizes(),
+/// Takes the lock of an existing log.
+pub(crate) fn lock_log(disk: &dyn Disk, directory: &Path) -> Result<Box<dyn Lock>, WalError> {
+    if !disk.exists(directory)? {
+        return Err(WalError::NoLog { directory: directory.to_path_buf() });
     }
+    // Before the lock file is created, so that directories of other programs stay unchanged.
+    Listing::read(disk, directory)?.check_log(directory)?;
+    lock(disk, directory)
 }

@@ -1,0 +1,82 @@
+//! Two marks that make a lost end of the log visible. Without them, it would look as if it had
+//! never been written.
+//!
+//! - A disk loses whole blocks. So a batch of a single block has an *echo* in the block after it,
+//!   written with the same call. The next batch overwrites it.
+//! - A segment is marked as *continued* once the next one exists.
+//!
+//! Programs that do not know the marks ignore them.
+
+use quorate_disk::{DiskError, File, SECTOR_BYTES};
+use quorate_raft::{EntryId, HardState, NodeId, Term};
+
+use crate::decode::{Cursor, DecodeError};
+use crate::format::{BLOCK_BYTES, Place};
+
+const ECHO_MAGIC: [u8; 8] = *b"QRTECHO\x01";
+const CONTINUED_MAGIC: [u8; 8] = *b"QRTNEXT\x01";
+/// In the block of the second header, after the sector that holds it.
+const CONTINUED_AT: usize = BLOCK_BYTES + SECTOR_BYTES;
+
+/// What the member has promised with a batch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Echo {
+    pub(crate) hard_state: HardState,
+    /// The log's last entry after the batch.
+    pub(crate) last: EntryId,
+}
+
+impl Echo {
+    /// Encodes the block for the offset `at`, where the batch ends.
+    pub(crate) fn encode(&self, place: &Place, at: usize) -> Vec<u8> {
+        let HardState { term, vote } = self.hard_state;
+        let (has_vote, vote) = (u64::from(vote.is_some()), vote.unwrap_or_default());
+        let numbers = [term.0, vote.0, has_vote, self.last.term.0, self.last.index.0];
+        let content: Vec<u8> = numbers.iter().flat_map(|number| number.to_le_bytes()).collect();
+        let mut block = seal(ECHO_MAGIC, &content, place, at);
+        block.resize(BLOCK_BYTES, 0);
+        block
+    }
+
+    /// Decodes the echo at `at` in a segment. `None` if it is damaged or belongs elsewhere.
+    pub(crate) fn parse(segment: &[u8], at: usize, place: &Place) -> Option<Self> {
+        let sector = segment.get(at..)?.get(..SECTOR_BYTES)?;
+        let echo = Self::decode(sector.strip_prefix(&ECHO_MAGIC)?).ok()?;
+        echo.encode(place, at).starts_with(sector).then_some(echo)
+    }
+
+    fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
+        let mut cursor = Cursor::new(bytes);
+        let _checksum = cursor.u32()?;
+        let (term, vote) = (Term(cursor.u64()?), NodeId(cursor.u64()?));
+        let hard_state = HardState { term, vote: (cursor.u64()? != 0).then_some(vote) };
+        Ok(Self { hard_state, last: EntryId::new(cursor.u64()?, cursor.u64()?) })
+    }
+}
+
+/// Whether no batch has written this sector, or this part of one.
+pub(crate) fn is_unwritten(sector: &[u8]) -> bool {
+    const ZEROS: [u8; SECTOR_BYTES] = [0; SECTOR_BYTES];
+    *sector == ZEROS[..sector.len()] || sector.starts_with(&ECHO_MAGIC)
+}
+
+/// Whether a later segment was begun.
+pub(crate) fn is_continued(segment: &[u8], place: &Place) -> bool {
+    let mark = seal(CONTINUED_MAGIC, &[], place, CONTINUED_AT);
+    segment.get(CONTINUED_AT..).is_some_and(|rest| rest.starts_with(&mark))
+}
+
+/// Durably marks a segment as continued, and removes the echo after its batches, which end at `end`.
+pub(crate) fn close(file: &dyn File, place: &Place, end: usize) -> Result<(), DiskError> {
+    if (end as u64) < file.length()? {
+        file.write_at(end as u64, &[0; SECTOR_BYTES])?;
+    }
+    file.write_at(CONTINUED_AT as u64, &seal(CONTINUED_MAGIC, &[], place, CONTINUED_AT))?;
+    file.sync()
+}
+
+/// The magic, a checksum that also covers the place and the offset, and the content.
+fn seal(magic: [u8; 8], content: &[u8], place: &Place, at: usize) -> Vec<u8> {
+    let sum = crc32c::crc32c_append(place.checksum(), &(at as u64).to_le_bytes());
+    [&magic[..], &crc32c::crc32c_append(sum, content).to_le_bytes(), content].concat()
+}
