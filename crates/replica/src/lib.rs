@@ -51,6 +51,8 @@
 //! transfer `Config::snapshot_retry_ms` after a failure, or after `Config::snapshot_timeout_ms`
 //! without news.
 //!
+//! A member whose disk has damaged its log or its state gets copies from its peers ([`repair`]).
+//!
 //! # Limitations
 //!
 //! - A member that lost its disk must return quarantined (`Config::quarantined`), and its host must
@@ -72,6 +74,7 @@ mod machine;
 mod query;
 mod readiness;
 mod reads;
+pub mod repair;
 mod replica;
 pub mod retention;
 mod sessions;

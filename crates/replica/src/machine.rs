@@ -5,6 +5,8 @@ use std::sync::Arc;
 
 use quorate_raft::{Configuration, EntryId, RequestId, SnapshotMeta};
 
+use crate::repair::Mender;
+
 /// A deterministic state machine: the same commands in the same order always give the same state,
 /// responses and digest on every member.
 ///
@@ -39,7 +41,8 @@ use quorate_raft::{Configuration, EntryId, RequestId, SnapshotMeta};
 ///   before or after that: they write to a state that the log no longer refers to.
 /// - A staged state survives a crash. At a start the log decides which state is current.
 /// - After any error except while receiving a snapshot, the member stops and writes nothing more. If
-///   a job or `background` finds damaged data, the host may first finish its clients' requests.
+///   a job or `background` finds damaged data, the host may first finish its clients' requests. A
+///   machine with a [`Mender`] reports no such error, except from `apply`.
 pub trait StateMachine: Sized {
     /// The response to a command.
     type Response;
@@ -81,6 +84,18 @@ pub trait StateMachine: Sized {
 
     /// The last flush is durable.
     fn flushed(&mut self) {}
+
+    /// Whether the job of the last flush has ended without making it durable, because the files are
+    /// being mended. The [`Applier`](crate::Applier) reports the flush once this is false again.
+    fn is_flush_delayed(&self) -> bool {
+        false
+    }
+
+    /// Mends damaged files from the copies of peers; `None` if the machine cannot. It stays valid
+    /// after `install`.
+    fn mender(&self) -> Option<Arc<dyn Mender<Self>>> {
+        None
+    }
 
     /// Does a slice of background work such as compaction, too short to delay commands noticeably.
     /// The host repeats the call until it returns `Idle`, and after every batch, job or long read.

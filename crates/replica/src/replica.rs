@@ -3,9 +3,9 @@
 use std::collections::VecDeque;
 
 use quorate_raft::{
-    ConfigurationChange, DropReason, LogIndex, Millis, Node, NodeId, Proposal, ProposalEnd,
-    ProposalOutcome, ReadEnd, ReadFailure, ReadId, ReadOutcome, Ready, Recovered, RequestId,
-    Status,
+    ConfigurationChange, DropReason, HandOut, LogIndex, Millis, Node, NodeId, Proposal,
+    ProposalEnd, ProposalOutcome, ReadEnd, ReadFailure, ReadId, ReadOutcome, Ready, Recovered,
+    RequestId, Status,
 };
 
 use crate::commit_note::CommitNote;
@@ -40,7 +40,18 @@ pub struct Replica {
     commit_note: Option<CommitNote>,
     /// `None` once clients may be served.
     start: Option<Start>,
+    machine: MachineUse,
     effects: Vec<Effect>,
+}
+
+/// What a [repair](crate::repair) allows the state machine to do.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum MachineUse {
+    Everything,
+    /// It gets no entries, until a peer's state replaces it.
+    Paused,
+    /// It is an empty stand-in. Nothing is applied, flushed or read until a state is installed.
+    Nothing,
 }
 
 impl Replica {
@@ -58,6 +69,7 @@ impl Replica {
             stopping: false,
             commit_note: None,
             start: None,
+            machine: MachineUse::Everything,
             effects: Vec::new(),
         }
     }
@@ -105,6 +117,32 @@ impl Replica {
         &self.node
     }
 
+    pub(crate) fn node_mut(&mut self) -> &mut Node {
+        &mut self.node
+    }
+
+    pub(crate) fn lack_state(&mut self) {
+        self.machine = MachineUse::Nothing;
+    }
+
+    pub(crate) fn lacks_state(&self) -> bool {
+        self.machine == MachineUse::Nothing
+    }
+
+    pub(crate) fn pause_applying(&mut self) {
+        if self.machine == MachineUse::Everything {
+            self.machine = MachineUse::Paused;
+            self.node.set_hand_out(HandOut::Nothing);
+        }
+    }
+
+    pub(crate) fn resume_applying(&mut self) {
+        if self.machine == MachineUse::Paused {
+            self.machine = MachineUse::Everything;
+            self.node.set_hand_out(HandOut::Committed);
+        }
+    }
+
     pub(crate) fn reinstate(&mut self, member: NodeId) {
         self.node.reinstate(member);
     }
@@ -114,7 +152,8 @@ impl Replica {
         let held = self.held.front().map(|&(deadline, _)| deadline);
         let flush = self.flush_policy.as_ref().and_then(|policy| policy.next_deadline(self.now));
         let note = self.commit_note.as_ref().and_then(CommitNote::next_deadline);
-        let start = self.start.as_ref().and_then(Start::next_deadline);
+        let start = self.start.as_ref().filter(|_| !self.lacks_state());
+        let start = start.and_then(Start::next_deadline);
         let repeat = self.read_repeats.front().map(|&(due, _)| due);
         let others = [self.reads.next_deadline(), repeat, held, flush, note, start];
         others.into_iter().flatten().chain(self.node.next_deadline()).min()
@@ -136,7 +175,14 @@ impl Replica {
             }
             Event::Read(read) => self.read(read),
             Event::Persisted(write) => self.node.persisted(write),
-            Event::Applied(index) => self.node.applied(index),
+            Event::Applied(index) => {
+                // A stand-in applies nothing, so this reports an installed state.
+                if self.lacks_state() {
+                    self.machine = MachineUse::Everything;
+                    self.node.set_hand_out(HandOut::Committed);
+                }
+                self.node.applied(index);
+            }
             Event::EntriesLoaded { load, entries } => self.node.entries_loaded(load, entries),
             Event::ChangeConfiguration { request, change } => {
                 self.change_configuration(request, change);
@@ -186,6 +232,9 @@ impl Replica {
         if let Some(policy) = &self.flush_policy {
             policy.steer(self.now, &mut self.node);
         }
+        if self.machine != MachineUse::Everything {
+            self.node.set_hand_out(HandOut::Nothing);
+        }
         let ready = self.node.take_ready();
         if let Some(policy) = &mut self.flush_policy {
             policy.observe(&ready, self.now);
@@ -194,17 +243,20 @@ impl Replica {
             note.observe(self.now, self.node.status().commit, ready.persist.is_some());
         }
         self.translate(ready);
-        if let Some(policy) = &mut self.flush_policy {
+        let has_state = !self.lacks_state();
+        if let Some(policy) = self.flush_policy.as_mut().filter(|_| has_state) {
             // The flush stores the state after the entries above are applied.
             self.effects.extend(policy.take_flush(self.now, &self.node).map(Effect::Flush));
         }
         let status = self.node.status();
-        if let Some(start) = &mut self.start {
+        if let Some(start) = self.start.as_mut().filter(|_| has_state) {
             start.update(self.now, &status);
         }
         self.start.take_if(|start| start.readiness() == Readiness::Ready);
-        let servable = self.reads.take_servable(status.applied);
-        self.effects.extend(servable.into_iter().map(Effect::ServeRead));
+        if has_state {
+            let servable = self.reads.take_servable(status.applied);
+            self.effects.extend(servable.into_iter().map(Effect::ServeRead));
+        }
         for read in self.reads.take_overdue(self.now) {
             self.effects.push(Effect::FailRead(read, ReadFailure::TimedOut));
         }

@@ -16,6 +16,8 @@ pub struct Applier<M> {
     generation: u64,
     /// Whether the machine may have background work.
     is_busy: bool,
+    /// A flush whose job has ended, and which the machine has delayed.
+    delayed_flush: Option<LogIndex>,
 }
 
 /// A job for the store thread. Report its end with [`Applier::job_done`].
@@ -55,7 +57,7 @@ pub enum Next<E> {
 impl<M: StateMachine> Applier<M> {
     /// For a machine that was just opened.
     pub fn new(machine: M) -> Self {
-        Self { machine, generation: 0, is_busy: true }
+        Self { machine, generation: 0, is_busy: true, delayed_flush: None }
     }
 
     /// The state machine.
@@ -125,6 +127,10 @@ impl<M: StateMachine> Applier<M> {
             _ => {}
         }
         self.is_busy = true;
+        if ticket.flushes.is_some() && is_of_this_state && self.machine.is_flush_delayed() {
+            self.delayed_flush = ticket.flushes;
+            return None;
+        }
         ticket.flushes.map(Event::Flushed)
     }
 
@@ -133,7 +139,16 @@ impl<M: StateMachine> Applier<M> {
     /// # Errors
     /// The machine failed, and the member must stop.
     pub fn background(&mut self) -> Result<Next<M::Error>, M::Error> {
+        if let Some(index) = self.delayed_flush.take_if(|_| !self.machine.is_flush_delayed()) {
+            return Ok(Next::Tell(Event::Flushed(index)));
+        }
         Ok(match self.machine.background()? {
+            // The call has completed the flush.
+            Background::Idle | Background::Flush
+                if self.delayed_flush.is_some() && !self.machine.is_flush_delayed() =>
+            {
+                Next::GoOn
+            }
             Background::Idle => {
                 self.is_busy = false;
                 Next::Rest

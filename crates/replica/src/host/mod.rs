@@ -4,6 +4,7 @@
 mod action;
 mod applier;
 mod membership;
+mod repairs;
 mod staged;
 #[cfg(test)]
 mod tests;
@@ -21,9 +22,11 @@ use quorate_raft::{
 pub use self::action::{Action, StopCause};
 pub use self::applier::{Applier, JobTicket, Next, StoreWork};
 use self::membership::Membership;
+use self::repairs::Offered;
 use self::staged::StagedStates;
 use crate::effect::Effect;
 use crate::event::Event;
+use crate::repair::Repair;
 use crate::replica::Replica;
 
 /// Settings of a host beside its replica's configuration.
@@ -89,6 +92,9 @@ pub struct Host<P, R, S> {
     proposals: BTreeMap<u64, P>,
     reads: BTreeMap<ReadId, Vec<R>>,
     staged: StagedStates<S>,
+    repair: Repair,
+    /// States that a repair has brought, until the replica decides about them.
+    offered: Vec<Offered<S>>,
     membership: Membership,
     /// An entry handed out in this batch removes this member.
     removed: bool,
@@ -120,6 +126,8 @@ impl<P, R, S> Host<P, R, S> {
             proposals: BTreeMap::new(),
             reads: BTreeMap::new(),
             staged: StagedStates::default(),
+            repair: Repair::default(),
+            offered: Vec::new(),
             membership: Membership::new(status.id, config),
             removed: false,
             role: status.role.role,
@@ -160,14 +168,14 @@ impl<P, R, S> Host<P, R, S> {
 
     /// Received snapshots that are not installed yet.
     pub fn staged(&self) -> impl Iterator<Item = &SnapshotMeta> {
-        self.staged.metas()
+        self.staged.metas().chain(self.offered.iter().map(|offered| &offered.meta))
     }
 
     /// When to call [`begin`](Self::begin) and [`take_actions`](Self::take_actions) even without an
     /// event.
     pub fn next_deadline(&self) -> Option<Millis> {
         let deadlines = [self.replica.next_deadline(), self.membership.next_deadline()];
-        deadlines.into_iter().flatten().min()
+        deadlines.into_iter().flatten().chain(self.repair.next_deadline()).min()
     }
 
     /// Begins a batch, which happens at `now`. While `log_is_behind`, requests that would add to
@@ -278,9 +286,11 @@ impl<P, R, S> Host<P, R, S> {
     /// Ends a batch. Returns everything that the host must do now.
     pub fn take_actions(&mut self) -> Vec<Action<P, R, S>> {
         self.submit();
+        let outdated = self.step_repair();
         let effects = self.replica.take_effects();
         let commit = self.replica.status().commit;
         let mut actions = Vec::with_capacity(effects.len());
+        actions.extend(discard(outdated));
         for effect in effects {
             self.translate(effect, commit, &mut actions);
         }
@@ -313,6 +323,9 @@ impl<P, R, S> Host<P, R, S> {
                 let (state, obsolete) = self.staged.take(&meta);
                 actions.push(Action::Install { meta, state });
                 return actions.extend(discard(obsolete));
+            }
+            Effect::SendSnapshot(to) if self.replica.lacks_state() => {
+                return self.replica.handle(self.now, Event::SnapshotSent { to, delivered: false });
             }
             Effect::SendSnapshot(to) => Action::SendSnapshot(to),
             Effect::EndProposal(end) => self.end_proposal(end),

@@ -33,6 +33,11 @@ impl<S> StagedStates<S> {
         self.states.push(Staged { meta, state, taken_up: false });
     }
 
+    /// Adds a state that the replica has accepted.
+    pub(super) fn insert_accepted(&mut self, meta: SnapshotMeta, state: S) {
+        self.states.push(Staged { meta, state, taken_up: true });
+    }
+
     /// Returns the state to install, and obsolete ones up to the same entry.
     pub(super) fn take(&mut self, meta: &SnapshotMeta) -> (S, Vec<(SnapshotMeta, S)>) {
         let place = self.states.iter().position(|staged| staged.meta == *meta);

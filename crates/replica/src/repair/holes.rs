@@ -1,0 +1,157 @@
+//! Mends entries that turn out to be unreadable while the member runs. The core knows their IDs, so
+//! it votes and leads as before. Only the loads that need them wait.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use quorate_raft::{EntryId, Load, LogIndex, Millis, NodeId};
+
+use super::Context;
+use super::fetch::Wanted;
+use super::inquiry::Inquiry;
+use super::messages::{Answer, Question, RepairAction, Report, Round};
+
+/// Damaged entries that are mended singly. Further ones need a compaction.
+const HOLES_MAX: usize = 256;
+/// Milliseconds that an uncommitted entry waits for a copy, before the member restarts.
+const PATIENCE_MS: u64 = 4000;
+
+#[derive(Debug, Default)]
+pub(super) struct Holes {
+    /// Each with the time at which it was found.
+    damaged: BTreeMap<EntryId, Millis>,
+    /// Those whose copies are being written.
+    mending: BTreeSet<EntryId>,
+    /// The core has at most one for each peer, and one for applying.
+    loads: Vec<Load>,
+    unusable_through: Option<LogIndex>,
+    inquiry: Inquiry,
+    /// The entry of the current round.
+    asked: EntryId,
+    /// The peers of this round that have the entry only in their state, or may have.
+    sources: BTreeSet<NodeId>,
+    wanted_state: Option<Wanted>,
+}
+
+impl Holes {
+    pub(super) fn is_idle(&self) -> bool {
+        self.damaged.is_empty() && self.loads.is_empty() && self.unusable_through.is_none()
+    }
+
+    pub(super) fn entries(&self) -> Vec<EntryId> {
+        self.damaged.keys().copied().collect()
+    }
+
+    pub(super) fn wanted_state(&self) -> Option<&Wanted> {
+        self.wanted_state.as_ref()
+    }
+
+    pub(super) fn next_deadline(&self) -> Option<Millis> {
+        (!self.damaged.is_empty()).then(|| self.inquiry.next_deadline())
+    }
+
+    pub(super) fn ask_again(&mut self) {
+        (self.inquiry, self.wanted_state) = (Inquiry::default(), None);
+    }
+
+    pub(super) fn damaged(&mut self, now: Millis, entry: EntryId, load: Option<Load>) {
+        if self.damaged.len() < HOLES_MAX || load.is_some() {
+            self.damaged.entry(entry).or_insert(now);
+        } else {
+            self.unusable(entry.index);
+        }
+        self.loads.extend(load);
+    }
+
+    pub(super) fn unusable(&mut self, through: LogIndex) {
+        self.unusable_through = self.unusable_through.max(Some(through));
+    }
+
+    pub(super) fn mended(&mut self, context: &mut Context<'_>, entry: EntryId) {
+        if self.damaged.remove(&entry).is_some() {
+            context.report(Report::EntryMended(entry));
+            self.continue_loads(context);
+        }
+    }
+
+    pub(super) fn answered(
+        &mut self,
+        context: &mut Context<'_>,
+        peer: NodeId,
+        round: Round,
+        answer: &Answer,
+    ) {
+        let is_source = match answer {
+            Answer::Log(answer) => {
+                for entry in &answer.entries {
+                    if self.damaged.contains_key(&entry.id) && self.mending.insert(entry.id) {
+                        context.request(RepairAction::MendEntry(entry.clone()));
+                    }
+                }
+                answer.ids.first().index >= self.asked.index
+            }
+            other => *other == Answer::Unsupported,
+        };
+        if self.inquiry.take_answer(peer, round) && is_source {
+            self.sources.insert(peer);
+        }
+    }
+
+    pub(super) fn step(&mut self, context: &mut Context<'_>) {
+        if self.is_idle() {
+            return;
+        }
+        if self.inquiry.take_end(context.now) {
+            self.conclude(context);
+        }
+        self.compact(context);
+        let (node, count) = (context.replica.node(), self.damaged.len());
+        let compacted = node.status().compacted.index;
+        self.damaged
+            .retain(|id, _| id.index > compacted && node.term_at(id.index) == Some(id.term));
+        if self.damaged.len() < count {
+            self.continue_loads(context);
+        }
+        if let Some((&first, _)) = self.damaged.first_key_value()
+            && self.inquiry.is_due(context.now)
+        {
+            (self.asked, self.sources) = (first, BTreeSet::new());
+            let question = Question::Log { from: first.index, to: first.index };
+            self.inquiry.begin(context, context.peers(), &question);
+        }
+    }
+
+    /// Decides what to do after a round that has not mended its entry.
+    fn conclude(&mut self, context: &mut Context<'_>) {
+        let Some(&since) = self.damaged.get(&self.asked) else { return };
+        let (entry, is_overdue) = (self.asked, context.now.since(since) >= PATIENCE_MS);
+        if self.mending.contains(&entry) && !is_overdue {
+            return;
+        }
+        if entry.index <= context.replica.node().handed_out() {
+            return self.unusable(entry.index);
+        }
+        self.wanted_state = Wanted::from(self.sources.iter().copied(), entry.index);
+        let is_committed = entry.index <= context.replica.status().commit;
+        if self.wanted_state.is_none() && !is_committed && is_overdue {
+            context.request(RepairAction::Restart(entry));
+        }
+    }
+
+    /// Drops the unusable entries, once the state machine has stored them.
+    fn compact(&mut self, context: &mut Context<'_>) {
+        let Some(through) = self.unusable_through else { return };
+        if context.replica.store_status().is_some_and(|store| store.flushed >= through) {
+            context.replica.node_mut().compact(through);
+        }
+        if context.replica.status().compacted.index >= through {
+            self.unusable_through = None;
+            context.report(Report::EntriesCovered(through));
+        }
+    }
+
+    fn continue_loads(&mut self, context: &mut Context<'_>) {
+        self.mending.retain(|entry| self.damaged.contains_key(entry));
+        self.ask_again();
+        self.loads.drain(..).for_each(|load| context.request(RepairAction::Load(load)));
+    }
+}
