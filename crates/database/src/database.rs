@@ -10,6 +10,7 @@ use quorate_kv::auth::Auth;
 use quorate_kv::{Command as StoreCommand, HistoryError, Kv, KvConfig, KvError, Revision};
 use quorate_raft::{Configuration, EntryId, LogIndex, NodeId, Recovered, RequestId, SnapshotMeta};
 use quorate_registry::{Command as RegistryCommand, Failure, Registry};
+use quorate_replica::repair::Mender;
 use quorate_replica::{Background, BoxedJob, Job, SnapshotSource, StateMachine};
 use quorate_store::{
     Identity, LogExtent, Opened, Store, StoreConfig, StoreDone, StoreError, StoreJob, StoredKv,
@@ -22,6 +23,7 @@ use super::error::MachineError;
 use super::fingerprints::{Checksums, Fingerprints};
 use super::guard::Guard;
 use super::hooks::Hooks;
+use super::mending::StoreMender;
 use super::mirror;
 use super::recent::RecentKeys;
 use super::rows::{self, MEMBERS_ROW, Members};
@@ -115,15 +117,15 @@ impl<H: Hooks> Database<H> {
         recovered: &Recovered,
         config: DatabaseConfig,
     ) -> Result<(Self, LogIndex, Vec<StoreError>), MachineError> {
-        let Recovered { snapshot, last, terms, .. } = recovered;
-        let term_of = |index: u64| match terms.iter().rfind(|first| first.index.0 <= index) {
-            _ if index == snapshot.last.index.0 => Some(snapshot.last.term.0),
-            Some(first) if index <= last.0 => Some(first.term.0),
-            _ => None,
-        };
-        let log = LogExtent { first: snapshot.last.index.0, last: last.0, term_of: &term_of };
-        let Opened { stored, warnings } =
-            StoredKv::open(disk, root, identity, &log, config.store, config.kv)?;
+        let Opened { stored, warnings } = with_log_extent(recovered, |log| {
+            StoredKv::open(disk, root, identity, log, config.store, config.kv)
+        })?;
+        let applied = LogIndex(stored.store().position().index);
+        Ok((Self::load(stored, recovered)?, applied, warnings))
+    }
+
+    /// Reads everything but the keys from the store.
+    pub(super) fn load(stored: StoredKv, recovered: &Recovered) -> Result<Self, MachineError> {
         let system = stored.store().system();
         let (members, guard) = (Members::read(&system)?, Guard::read(&system)?);
         let position = stored.store().position();
@@ -151,7 +153,7 @@ impl<H: Hooks> Database<H> {
         };
         database.show_state();
         database.note_compaction();
-        Ok((database, LogIndex(position.index), warnings))
+        Ok(database)
     }
 
     /// The part of the store in memory.
@@ -347,6 +349,17 @@ impl<H: Hooks> Database<H> {
     }
 }
 
+/// Calls `open` with the store's view of this log.
+pub(super) fn with_log_extent<T>(log: &Recovered, open: impl FnOnce(&LogExtent<'_>) -> T) -> T {
+    let Recovered { snapshot, last, terms, .. } = log;
+    let term_of = |index: u64| match terms.iter().rfind(|first| first.index.0 <= index) {
+        _ if index == snapshot.last.index.0 => Some(snapshot.last.term.0),
+        Some(first) if index <= last.0 => Some(first.term.0),
+        _ => None,
+    };
+    open(&LogExtent { first: snapshot.last.index.0, last: last.0, term_of: &term_of })
+}
+
 /// The fingerprints of a state that was just loaded.
 fn first_fingerprint(stored: &StoredKv, registry: &Registry, guard: &Guard) -> Fingerprints {
     let index = LogIndex(stored.store().position().index);
@@ -439,6 +452,14 @@ impl<H: Hooks> StateMachine for Database<H> {
 
     fn flushed(&mut self) {
         self.take_done();
+    }
+
+    fn is_flush_delayed(&self) -> bool {
+        self.stored.is_flush_delayed()
+    }
+
+    fn mender(&self) -> Option<Arc<dyn Mender<Self>>> {
+        Some(Arc::new(StoreMender(Arc::clone(self.stored.mender()?))))
     }
 
     fn background(&mut self) -> Result<Background<MachineError>, MachineError> {

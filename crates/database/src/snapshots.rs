@@ -7,6 +7,7 @@ use quorate_registry::Registry;
 use quorate_replica::{SnapshotReader, SnapshotSink, SnapshotSource};
 use quorate_store::{Home, StagedKv, Store, StoreError, StoredKv};
 
+use super::alarms::Alarms;
 use super::database::{Database, lock};
 use super::error::MachineError;
 use super::guard::Guard;
@@ -36,6 +37,32 @@ pub struct Staged {
 }
 
 impl Staged {
+    pub(super) fn new(
+        state: StagedKv,
+        configuration: Configuration,
+        left: fn(&StoreError),
+    ) -> Result<Self, MachineError> {
+        let system = state.store().system();
+        let items = state.store().export().and_then(|content| content.items());
+        let mut staged = Self {
+            state: Some(state),
+            configuration,
+            members: Members::default(),
+            guard: Guard::default(),
+            registry: Registry::default(),
+            left,
+        };
+        // If this fails, dropping `staged` removes the files.
+        staged.members = Members::read(&system)?;
+        staged.guard = Guard::read(&system)?;
+        staged.registry = registry(items?)?;
+        Ok(staged)
+    }
+
+    pub(super) fn alarms(&self) -> &Alarms {
+        self.guard.alarms()
+    }
+
     pub(super) fn take(mut self) -> (StagedKv, Configuration, Members, Guard) {
         let state = self.state.take().expect("only `take` removes it, and consumes the snapshot");
         let configuration = std::mem::take(&mut self.configuration);
@@ -124,23 +151,6 @@ impl<H: Hooks> SnapshotSink<Database<H>> for Sink {
         if self.writer.position() != Some(&announced) {
             return Err(MachineError::OtherSnapshot { announced: self.meta.last });
         }
-        let state = self.writer.finish()?;
-        let system = state.store().system();
-        let items = state.store().export().and_then(|content| content.items());
-        let configuration = self.meta.configuration.clone();
-        let (members, guard, left) = (Members::default(), Guard::default(), self.left);
-        let mut staged = Staged {
-            state: Some(state),
-            configuration,
-            members,
-            guard,
-            registry: Registry::default(),
-            left,
-        };
-        // If this fails, dropping `staged` removes the files.
-        staged.members = Members::read(&system)?;
-        staged.guard = Guard::read(&system)?;
-        staged.registry = registry(items?)?;
-        Ok(staged)
+        Staged::new(self.writer.finish()?, self.meta.configuration, self.left)
     }
 }

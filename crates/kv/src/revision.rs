@@ -40,7 +40,8 @@ impl RecordId {
     }
 
     /// The next position in the same revision.
-    pub(crate) fn next(self) -> RecordId {
+    #[must_use]
+    pub fn next(self) -> RecordId {
         RecordId { main: self.main, sub: self.sub + 1 }
     }
 }

@@ -6,6 +6,7 @@
 //! <index>-<term>.index-<revision>         a checkpoint of its index
 //! <index>-<term>.index.new                a checkpoint being written
 //! incoming.records                        a state being made or received
+//! rebuilt.records                         a damaged state being copied
 //! ```
 //!
 //! The numbers have 16 hexadecimal digits. A file gets its final name only once it is complete and
@@ -22,10 +23,13 @@ use quorate_kv::Revision;
 
 use crate::error::StoreError;
 use crate::lock;
+use crate::mender::OnDamage;
+use crate::position::Position;
 use crate::spare::SpareRecords;
 
 const LOCK_NAME: &str = "lock";
 const INCOMING_NAME: &str = "incoming.records";
+const REBUILT_NAME: &str = "rebuilt.records";
 const RECORDS_SUFFIX: &str = ".records";
 const CHECKPOINT_INFIX: &str = ".index-";
 const CHECKPOINT_NEW_SUFFIX: &str = ".index.new";
@@ -42,7 +46,18 @@ pub(crate) struct Directory {
     incoming: AtomicBool,
     /// For all states in this directory.
     pub(crate) spare: OnceLock<Box<dyn SpareRecords>>,
+    /// `None` unless damage is mended.
+    pub(crate) alarm: Option<Arc<OnceLock<OnDamage>>>,
+    /// The state that is being mended.
+    pub(crate) damaged: Mutex<Option<StateName>>,
     _lock: Box<dyn Lock>,
+}
+
+/// What the states of a directory do about damage.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum OnDamageDo {
+    Fail,
+    Mend,
 }
 
 /// The right to write the incoming file. Removes the file when dropped, unless it was renamed.
@@ -85,6 +100,7 @@ impl Directory {
     pub(crate) fn open(
         disk: Arc<dyn Disk>,
         root: &Path,
+        on_damage: OnDamageDo,
     ) -> Result<(Arc<Self>, Listing), StoreError> {
         disk.create_directory(root)?;
         // Before the lock file is created, so that directories of other programs stay unchanged.
@@ -101,10 +117,17 @@ impl Directory {
         }
         // A process that was killed may have named a state without making the name durable.
         disk.sync_directory(root)?;
-        let incoming = AtomicBool::new(false);
-        let (current, staged, spare) = (Mutex::new(None), Mutex::default(), OnceLock::new());
-        let directory =
-            Self { disk, root: root.into(), current, staged, incoming, spare, _lock: lock };
+        let directory = Self {
+            disk,
+            root: root.into(),
+            current: Mutex::default(),
+            staged: Mutex::default(),
+            incoming: AtomicBool::new(false),
+            spare: OnceLock::new(),
+            alarm: (on_damage == OnDamageDo::Mend).then(Arc::default),
+            damaged: Mutex::default(),
+            _lock: lock,
+        };
         Ok((Arc::new(directory), listing))
     }
 
@@ -127,6 +150,18 @@ impl Directory {
 
     pub(crate) fn incoming_path(&self) -> PathBuf {
         self.root.join(INCOMING_NAME)
+    }
+
+    pub(crate) fn rebuilt_path(&self) -> PathBuf {
+        self.root.join(REBUILT_NAME)
+    }
+
+    /// The name for a state that begins at this position. It may replace a damaged state that began
+    /// there too, and then has the top bit of its term set.
+    pub(crate) fn name_at(&self, position: &Position) -> StateName {
+        let name = StateName { index: position.index, term: position.term };
+        let is_taken = *lock(&self.damaged) == Some(name);
+        StateName { term: name.term | u64::from(is_taken) << (u64::BITS - 1), ..name }
     }
 
     /// Creates an empty file for a new state.
@@ -198,7 +233,7 @@ impl Incoming {
 
 impl StagedName {
     /// Returns `None` if another state with this name is staged.
-    fn take(directory: &Arc<Directory>, name: StateName) -> Option<Self> {
+    pub(crate) fn take(directory: &Arc<Directory>, name: StateName) -> Option<Self> {
         let is_free = lock(&directory.staged).insert(name);
         is_free.then(|| Self { directory: Arc::clone(directory), name })
     }
@@ -249,7 +284,7 @@ impl Listing {
             return true;
         }
         let new = name.strip_suffix(CHECKPOINT_NEW_SUFFIX).and_then(StateName::parse);
-        if name == INCOMING_NAME || new.is_some() {
+        if name == INCOMING_NAME || name == REBUILT_NAME || new.is_some() {
             self.leftovers.push(name.into());
             return true;
         }

@@ -9,7 +9,9 @@
 //! to the format: savepoints, renamed tables, commits that are not durable, types other than bytes.
 
 mod backend;
+mod gaps;
 mod pages;
+mod patched;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -19,14 +21,18 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, OnceLock};
 
 use quorate_disk::File;
-use quorate_kv::RecordId;
+use quorate_kv::{KvState, RecordId};
 use redb::{ReadableDatabase, TableDefinition};
 
 use crate::error::{Damage, Part, StoreError};
 use crate::lock;
+use crate::mender::OnDamage;
 use crate::record::{Key, id_of};
-use backend::{Backend, Failure};
+use backend::{Backend, DamagedPage, Failure};
+use gaps::Gaps;
+pub(crate) use gaps::{Patch, Removed, Rows, Span};
 pub(crate) use pages::place as page_offset;
+use patched::Patience;
 
 type NumberedTable = TableDefinition<'static, u64, &'static [u8]>;
 
@@ -46,6 +52,9 @@ pub(crate) struct Engine {
     stopped: OnceLock<StoreError>,
     /// The last damage that a read found. It does not stop the engine.
     damage: Mutex<Option<StoreError>>,
+    /// Set if damage is mended.
+    alarm: OnceLock<Arc<OnceLock<OnDamage>>>,
+    pub(crate) gaps: Mutex<Gaps>,
 }
 
 /// How a commit is made.
@@ -74,6 +83,8 @@ pub(crate) struct View {
     // First, because it must be dropped before the engine.
     transaction: redb::ReadTransaction,
     engine: Arc<Engine>,
+    patience: Patience,
+    assumed: Option<KvState>,
 }
 
 /// An error inside a call to redb.
@@ -103,6 +114,8 @@ impl Engine {
             file: path.into(),
             stopped: OnceLock::new(),
             damage: Mutex::new(None),
+            alarm: OnceLock::new(),
+            gaps: Mutex::default(),
         };
         if !make && backend.file_bytes()? == 0 {
             return Err(engine.corrupt(Part::File, Damage::Short));
@@ -114,6 +127,18 @@ impl Engine {
         })?;
         engine.database = Some(database);
         Ok(Arc::new(engine))
+    }
+
+    /// Keeps the engine usable after it has met a damaged page, and reports damage to this alarm.
+    pub(crate) fn tolerate_damage(&self, alarm: &Arc<OnceLock<OnDamage>>) {
+        self.backend.tolerate_damage();
+        self.alarm.get_or_init(|| Arc::clone(alarm));
+    }
+
+    fn sound_alarm(&self, is_over: &dyn Fn() -> bool) {
+        if let Some(on_damage) = self.alarm.get().and_then(|alarm| alarm.get()) {
+            on_damage(is_over);
+        }
     }
 
     pub(crate) fn file(&self) -> &Path {
@@ -133,7 +158,10 @@ impl Engine {
     /// Returns the error for damage in this file, and keeps it for `failure`.
     pub(crate) fn corrupt(&self, part: Part, damage: Damage) -> StoreError {
         let error = StoreError::Corrupt { file: self.file.clone(), part, damage };
-        *lock(&self.damage) = Some(error.clone());
+        let is_first = lock(&self.damage).replace(error.clone()).is_none();
+        if is_first {
+            self.sound_alarm(&|| true);
+        }
         error
     }
 
@@ -144,7 +172,7 @@ impl Engine {
     /// The rows as of the last commit.
     pub(crate) fn view(self: &Arc<Self>) -> Result<View, StoreError> {
         let transaction = self.guarded(|| Ok(self.database().begin_read()?))?;
-        Ok(View { engine: Arc::clone(self), transaction })
+        Ok(View { engine: Arc::clone(self), transaction, patience: Patience::Wait, assumed: None })
     }
 
     /// Makes all changes durable, or none. After an error nothing is written again.
@@ -174,9 +202,12 @@ impl Engine {
             transaction.commit()?;
             Ok(changed)
         });
-        done.inspect_err(|error| {
-            self.stopped.get_or_init(|| error.clone());
-        })
+        done.inspect_err(|error| self.stop(error))
+    }
+
+    /// Refuses all later commits.
+    pub(crate) fn stop(&self, cause: &StoreError) {
+        self.stopped.get_or_init(|| cause.clone());
     }
 
     fn database(&self) -> &redb::Database {
@@ -200,6 +231,9 @@ impl Engine {
             Ok(Err(Fault::Store(error))) => Err(error),
             Ok(Err(Fault::Engine(error))) => Err(self.explained(*error)),
             Err(panic) => {
+                if let Some(DamagedPage(part, damage)) = panic.downcast_ref() {
+                    return Err(self.corrupt(*part, damage.clone()));
+                }
                 let text = panic_text(&*panic);
                 let error = self.corrupt(Part::File, Damage::EnginePanicked(text));
                 self.stopped.get_or_init(|| error.clone());
@@ -305,8 +339,8 @@ impl View {
         &self.engine
     }
 
-    /// Calls `take` with the place of each key and its row, or `None` if the record is missing.
-    pub(crate) fn records(
+    /// As `records`, without patches.
+    fn records_in_file(
         &self,
         keys: &[Key],
         mut take: impl FnMut(usize, Option<&[u8]>) -> Result<(), StoreError>,
@@ -321,8 +355,8 @@ impl View {
         })
     }
 
-    /// Calls `take` with the records from `from` to before `end`, in order, until it breaks.
-    pub(crate) fn walk(
+    /// As `walk`, without patches.
+    pub(crate) fn walk_file(
         &self,
         from: &Key,
         end: Option<&Key>,

@@ -88,6 +88,9 @@ pub enum StoreError {
         file.display()
     )]
     Corrupt { file: PathBuf, part: Part, damage: Damage },
+    /// The store is an empty stand-in for a state that could not be loaded.
+    #[error("{} has no usable state until its repair has ended", directory.display())]
+    Unloaded { directory: PathBuf },
     /// The disk failed, or is full.
     #[error(transparent)]
     Disk(Arc<DiskError>),
@@ -174,6 +177,9 @@ pub enum Damage {
     /// The number of items is wrong.
     #[error("failed the count check: too few or too many items")]
     Count,
+    /// The host has reported it as damaged or wrong.
+    #[error("was found to be unusable before this start")]
+    Reported,
     /// The storage engine found its structure damaged.
     #[error("is damaged: {0}")]
     Engine(Arc<redb::Error>),

@@ -12,7 +12,7 @@ use quorate_disk::Disk;
 use quorate_kv::{KeptLease, KvEvent, KvState, LeaseId, RecordId, Revision};
 
 use crate::config::StoreConfig;
-use crate::directory::{Directory, Incoming, StateName};
+use crate::directory::{Directory, Incoming, OnDamageDo, StateName};
 use crate::engine::{Commit, Engine};
 use crate::error::StoreError;
 use crate::items::{self, Item};
@@ -62,7 +62,7 @@ impl Import {
         position: &Position,
         config: &StoreConfig,
     ) -> Result<Self, StoreError> {
-        let (directory, listing) = Directory::open(disk, root)?;
+        let (directory, listing) = Directory::open(disk, root, OnDamageDo::Fail)?;
         if let Some(existing) = listing.states.first() {
             return Err(StoreError::SnapshotExists { file: directory.records(*existing) });
         }

@@ -31,8 +31,8 @@ pub(crate) enum Job {
     /// Begins a checkpoint of this revision.
     BeginCheckpoint(Revision),
     Checkpoint(CheckpointWriter, CheckpointStep),
-    /// Removes the files of a replaced state, after it frees the memory.
-    Retire(Box<Kv>),
+    /// Removes the files of a replaced state and of these others, after it frees the memory.
+    Retire(Box<Kv>, Vec<StateName>),
 }
 
 pub(crate) enum CheckpointStep {
@@ -46,9 +46,17 @@ pub(crate) enum CheckpointStep {
 
 #[derive(Debug)]
 pub(crate) enum Done {
-    Flushed { index: u64, record_bytes: u64 },
+    Flushed {
+        index: u64,
+        record_bytes: u64,
+    },
+    /// The flush has met damage, and waits for the rebuild.
+    Delayed,
     Slice(CheckpointWriter),
-    Checkpoint { revision: Revision, file_bytes: u64 },
+    Checkpoint {
+        revision: Revision,
+        file_bytes: u64,
+    },
     Retired,
 }
 
@@ -62,10 +70,7 @@ impl StoreJob {
         let Self { name, store, job } = self;
         let directory = Arc::clone(&store.directory);
         let done = match job {
-            Job::Flush(batch) => {
-                let record_bytes = store.write(&batch)?;
-                Done::Flushed { index: batch.position.index, record_bytes }
-            }
+            Job::Flush(batch) => store.flush(*batch)?,
             Job::BeginCheckpoint(revision) => {
                 let (path, identity) = (directory.checkpoint_new(name), store.identity());
                 let disk = &*directory.disk;
@@ -82,9 +87,9 @@ impl StoreJob {
                 directory.remove_checkpoints(name, Some(revision))?;
                 Done::Checkpoint { revision, file_bytes }
             }
-            Job::Retire(kv) => {
+            Job::Retire(kv, others) => {
                 drop((store, kv));
-                directory.remove_state(name)?;
+                others.into_iter().chain([name]).try_for_each(|it| directory.remove_state(it))?;
                 Done::Retired
             }
         };
@@ -97,7 +102,7 @@ impl fmt::Debug for StoreJob {
         let what = match &self.job {
             Job::Flush(_) => "flush",
             Job::BeginCheckpoint(_) | Job::Checkpoint(..) => "checkpoint",
-            Job::Retire(_) => "retire",
+            Job::Retire(..) => "retire",
         };
         f.debug_tuple("StoreJob").field(&what).finish()
     }

@@ -53,6 +53,9 @@
 //! their identity and place. Records and leases are counted, to find missing ones. So damage causes
 //! an error ([`StoreError::Corrupt`]), never a wrong answer.
 //!
+//! A store from [`StoredKv::open_mending`] stays in use despite damage. Its [`Mender`] gets the
+//! unreadable records from peers, and rebuilds the file.
+//!
 //! After a failed write nothing more is written. The next start finds out what the file contains.
 //!
 //! # Caveats
@@ -60,7 +63,7 @@
 //! - The file never shrinks, but space freed by compaction is reused. `docs/data-directory.md` says
 //!   how much larger than its content it can be.
 //! - While a snapshot is read, space that compaction frees is not reused.
-//! - A damaged record is not repaired by itself. The host replaces the whole state by a snapshot.
+//! - A [`Mender`] rebuilds a damaged file beside the old one, so the disk needs room for both.
 //! - A received snapshot has no checkpoint. The first one begins at once, but a start before its
 //!   end reads every record.
 #![forbid(unsafe_code)]
@@ -79,7 +82,10 @@ mod items;
 mod jobs;
 mod lease;
 mod load;
+mod loan;
+mod mender;
 mod position;
+mod rebuild;
 mod record;
 mod sequence;
 mod snapshot;
@@ -97,12 +103,13 @@ pub use export::{Export, ExportedRecords};
 pub use import::Import;
 pub use items::Item;
 pub use jobs::{StoreDone, StoreJob};
+pub use mender::{Mended, Mender, OnDamage};
 pub use position::{FORMAT_VERSION, Identity, Position};
 pub use snapshot::{SnapshotChunk, SnapshotReader, SnapshotWriter};
 pub use spare::SpareRecords;
 pub use start::LogExtent;
 pub use store::Store;
-pub use stored_kv::{Background, Home, Opened, StagedKv, StoredKv};
+pub use stored_kv::{Background, Home, MendingStart, Opened, StagedKv, StoredKv, Trust};
 
 /// Locks a mutex. A panic elsewhere leaves its value consistent, because each change here is one
 /// step.

@@ -1,5 +1,6 @@
-//! A second source of records. A record is the same on every member, so a peer's copy can stand in
-//! for a damaged one until the host has replaced the store.
+//! A second source of records, for a store without a [`Mender`](crate::Mender). A record is the same
+//! on every member, so a peer's copy can stand in for a damaged one until the host has replaced the
+//! store.
 
 use quorate_kv::{KvEvent, RecordId};
 

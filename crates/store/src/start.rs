@@ -11,6 +11,7 @@ use crate::engine::Engine;
 use crate::error::StoreError;
 use crate::position::{Identity, Position};
 use crate::store::Store;
+use crate::stored_kv::Home;
 
 /// The entries that are durable in the log.
 pub struct LogExtent<'a> {
@@ -30,13 +31,12 @@ struct Candidate {
 }
 
 /// Returns the latest state whose position is in the log, or `None` if there is no state and the
-/// log has all entries.
+/// log has all entries. The log had entries up to `lost_through`, whose terms are unknown.
 pub(crate) fn choose(
-    directory: &Arc<Directory>,
+    Home { directory, identity, config, .. }: &Home,
     names: &[StateName],
-    identity: Identity,
     log: &LogExtent<'_>,
-    cache_bytes: usize,
+    lost_through: u64,
 ) -> Result<Option<(StateName, Arc<Store>)>, StoreError> {
     if names.is_empty() {
         if log.first == 0 {
@@ -47,7 +47,7 @@ pub(crate) fn choose(
     }
     let (mut candidates, mut damaged) = (Vec::new(), None);
     for name in names {
-        match open(directory, *name, identity, cache_bytes) {
+        match open(directory, *name, *identity, config.cache_bytes) {
             Ok(candidate) => candidates.push(candidate),
             // Matters only if no other state can be used.
             Err(error @ StoreError::Corrupt { .. }) => damaged = Some(error),
@@ -55,7 +55,9 @@ pub(crate) fn choose(
         }
     }
     candidates.sort_by_key(|candidate| candidate.position.index);
-    let valid = candidates.iter().rposition(|candidate| log.holds(&candidate.position));
+    let was_held = |position: &Position| (log.first + 1..=lost_through).contains(&position.index);
+    let fits = |it: &Candidate| log.holds(&it.position) || was_held(&it.position);
+    let valid = candidates.iter().rposition(fits);
     if let Some(valid) = valid {
         let chosen = candidates.swap_remove(valid);
         return Ok(Some((chosen.name, chosen.store)));

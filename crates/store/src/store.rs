@@ -2,10 +2,12 @@
 //! and the host's rows. Batches are written one at a time, each atomically. Any number of threads
 //! can read old records meanwhile.
 
+mod batches;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::ops::ControlFlow;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
 use quorate_kv::{
@@ -17,11 +19,12 @@ use crate::codec::{CHECKSUM_BYTES, seal, unsealed, verified};
 use crate::directory::Directory;
 use crate::engine::{Commit, Engine, Fault, Tables, View};
 use crate::error::{Damage, Part, StoreError};
-use crate::items::{self, Item};
+use crate::items::Item;
+use crate::jobs::Done;
 use crate::lease;
 use crate::lock;
 use crate::position::{Identity, POSITION_ROW, Position, PositionRow, SystemSum};
-use crate::record::{self, Key, Record, key_after, key_from, key_of};
+use crate::record::{self, Key, Record, key_after, key_from};
 use crate::sequence::Sequence;
 use crate::tally::Tally;
 
@@ -31,14 +34,28 @@ use crate::tally::Tally;
 /// - Position, records, leases and system rows are always from the same batch.
 /// - After a failed write nothing more is written.
 pub struct Store {
-    engine: Arc<Engine>,
+    /// A rebuild replaces it.
+    engine: Mutex<Arc<Engine>>,
+    file: PathBuf,
     /// Also keeps the directory locked while this store may write to its file.
     pub(crate) directory: Arc<Directory>,
     /// The content after the last batch. Locked only for moments, so readers never wait for a
     /// batch.
     written: Mutex<Arc<Written>>,
-    /// Locked while a batch is written.
-    writing: Mutex<()>,
+    /// Locked while a batch is written, and during a step of a rebuild.
+    pub(crate) writing: Mutex<Writing>,
+    /// The result of the delayed batch, once the rebuild has written it.
+    delayed_done: Mutex<Option<Done>>,
+}
+
+/// What flushes and a rebuild tell each other.
+#[derive(Default)]
+pub(crate) struct Writing {
+    /// During a rebuild: the records that flushes have removed since its last step.
+    pub(crate) removed: Option<Vec<RecordId>>,
+    /// A batch that has met damage.
+    pub(crate) delayed: Option<Batch>,
+    was_rebuilt: bool,
 }
 
 /// The content of the file, except for records and leases.
@@ -61,26 +78,6 @@ pub(crate) struct Batch {
     pub(crate) marks: BTreeSet<Revision>,
 }
 
-impl Batch {
-    /// Checks the caller's duties, before the call into the engine, where a panic would count as
-    /// damage.
-    fn check(&self, row: &PositionRow) {
-        let first = RecordId::first_of(row.state.revision.next());
-        let mut ids = self.flush.records.iter().map(|(id, _)| *id);
-        assert!(ids.next().is_none_or(|id| id >= first), "records are new");
-        assert!(self.flush.records.is_sorted_by(|a, b| a.0 < b.0), "records are in order");
-        assert!(self.position.index >= row.position.index, "a store does not go back");
-        assert!(self.flush.state.revision >= row.state.revision, "a store does not go back");
-        let own = self.system.iter().any(|(number, _)| *number == POSITION_ROW);
-        assert!(!own, "row 0 is the store's own");
-        let new_marks = self.marks.iter().filter(|revision| !row.marks.contains_key(revision));
-        for revision in new_marks {
-            let early = row.state.revision <= *revision;
-            assert!(early, "a mark is set before the records after it are written");
-        }
-    }
-}
-
 impl Store {
     /// A store with this content, on an engine that does not have it yet: see `write_first`.
     pub(crate) fn new(
@@ -88,23 +85,24 @@ impl Store {
         engine: Arc<Engine>,
         written: Written,
     ) -> Arc<Self> {
+        directory.alarm.iter().for_each(|alarm| engine.tolerate_damage(alarm));
         Arc::new(Self {
-            engine,
+            file: engine.file().into(),
+            engine: Mutex::new(engine),
             directory: Arc::clone(directory),
             written: Mutex::new(Arc::new(written)),
-            writing: Mutex::new(()),
+            writing: Mutex::default(),
+            delayed_done: Mutex::default(),
         })
     }
 
     /// Writes the position and the system rows of a new store. Only then can the file be opened.
     pub(crate) fn write_first(&self) -> Result<(), StoreError> {
-        let written = self.written();
-        self.engine.commit(Commit::Quick, |tables| {
-            for (number, row) in &written.system {
-                tables.set_system(*number, Some(row))?;
-            }
-            tables.set_system(POSITION_ROW, Some(&written.row.encode()))
-        })
+        self.engine().commit(Commit::Quick, |tables| self.written().write_rows(tables))
+    }
+
+    pub(crate) fn engine(&self) -> Arc<Engine> {
+        Arc::clone(&lock(&self.engine))
     }
 
     /// Opens the store on an engine, which must belong to `identity`.
@@ -166,22 +164,31 @@ impl Store {
         self.written().row.marks.get(&revision).map_or(0, |tally| tally.bytes)
     }
 
+    pub(crate) fn has_mark(&self, checkpoint: Revision) -> bool {
+        self.written().row.marks.contains_key(&checkpoint)
+    }
+
+    /// Whether the file is damaged, and a mender takes care of that.
+    pub(crate) fn is_being_mended(&self) -> bool {
+        self.directory.alarm.is_some() && self.failure().is_some_and(|error| error.is_corrupt())
+    }
+
     /// The length of the file. If it has holes, it takes less space on the disk.
     ///
     /// # Errors
     /// Errors of the disk.
     pub fn file_bytes(&self) -> Result<u64, StoreError> {
-        self.engine.length()
+        self.engine().length()
     }
 
     /// The file.
     pub fn file(&self) -> &Path {
-        self.engine.file()
+        &self.file
     }
 
     /// The reason for the last [`HistoryError`], or for refused writes.
     pub fn failure(&self) -> Option<StoreError> {
-        self.engine.failure()
+        self.engine().failure()
     }
 
     /// Checks a page of the file, counted from 0, without the store's cache. Only pages that were
@@ -191,63 +198,16 @@ impl Store {
     /// # Errors
     /// [`StoreError::Corrupt`], and errors of the disk.
     pub fn scrub(&self, page: u64) -> Result<Option<usize>, StoreError> {
-        self.engine.scrub(page)
+        self.engine().scrub(page)
     }
 
     /// A view of the current content, which later batches do not change.
     pub(crate) fn view(&self) -> Result<View, StoreError> {
-        self.engine.view()
+        self.engine().view()
     }
 
     pub(crate) fn written(&self) -> Arc<Written> {
         Arc::clone(&lock(&self.written))
-    }
-
-    /// Writes a batch, which is durable when this returns. Returns the bytes of its records.
-    pub(crate) fn write(&self, batch: &Batch) -> Result<u64, StoreError> {
-        let _writing = lock(&self.writing);
-        let written = self.written();
-        batch.check(&written.row);
-        let (next, record_bytes) = self.engine.commit(Commit::Quick, |tables| {
-            let mut next = Written::clone(&written);
-            next.row.position = batch.position.clone();
-            next.set_marks(&batch.marks);
-            let mut row = Vec::new();
-            let mut added = Tally::default();
-            let records = &batch.flush.records;
-            tables.append(records.iter().enumerate().map(|(place, (id, event))| {
-                let ends_revision =
-                    records.get(place + 1).is_none_or(|(after, _)| after.main > id.main);
-                record::encode(*id, event, ends_revision, &mut row);
-                next.each_tally(*id, |tally| tally.add(*id, row.len()));
-                added.add(*id, row.len());
-                (key_of(*id), row.clone())
-            }))?;
-            for id in &batch.flush.forgotten {
-                // It may already have been removed before the last start.
-                if let Some(bytes) = tables.remove(&key_of(*id))? {
-                    next.each_tally(*id, |tally| tally.remove(*id, bytes));
-                }
-            }
-            for (id, there) in &batch.flush.leases {
-                next.change_lease(tables, *id, *there)?;
-            }
-            for (number, content) in &batch.system {
-                let row = (!content.is_empty()).then(|| seal_system(*number, content));
-                tables.set_system(*number, row.as_deref())?;
-                match row {
-                    Some(row) => next.system.insert(*number, row),
-                    None => next.system.remove(number),
-                };
-            }
-            items::write(tables, &mut next.system, &batch.items)?;
-            next.row.state = batch.flush.state;
-            next.row.system = SystemSum::of(&next.system);
-            tables.set_system(POSITION_ROW, Some(&next.row.encode()))?;
-            Ok::<_, Fault>((next, added.bytes))
-        })?;
-        *lock(&self.written) = Arc::new(next);
-        Ok(record_bytes)
     }
 
     /// Reads records. A record that the file does not have is `None`.
@@ -260,7 +220,7 @@ impl Store {
         self.view()?.records(&keys, |place, row| {
             let record = row.map(|row| record::decode(ids[place], row)).transpose();
             let record =
-                record.map_err(|damage| self.engine.corrupt(Part::Record(ids[place]), damage))?;
+                record.map_err(|damage| self.engine().corrupt(Part::Record(ids[place]), damage))?;
             events.push(record.map(|record| record.event));
             Ok(())
         })?;
@@ -268,7 +228,7 @@ impl Store {
     }
 
     fn read_records(&self, ids: &[RecordId]) -> Result<Vec<KvEvent>, StoreError> {
-        let missing = |id| self.engine.corrupt(Part::Record(id), Damage::Missing);
+        let missing = |id| self.engine().corrupt(Part::Record(id), Damage::Missing);
         let found = self.find_records(ids)?.into_iter().zip(ids);
         found.map(|(event, id)| event.ok_or_else(|| missing(*id))).collect()
     }
@@ -279,7 +239,8 @@ impl Store {
         through: Revision,
         count_max: usize,
     ) -> Result<Vec<(RecordId, KvEvent)>, StoreError> {
-        let view = self.view()?;
+        // Watchers and compactions try again, and the latter must not delay commands.
+        let view = self.view()?.impatient();
         let state = PositionRow::read(&view)?.state;
         let mut sequence = Sequence::new(&state, from, through);
         let mut records = Vec::new();
@@ -287,7 +248,7 @@ impl Store {
             return Ok(records);
         }
         walk_records(&view, &key_from(from), Some(&key_after(through)), |id, record, _| {
-            sequence.next(id, record.ends_revision).map_err(|gap| gap.error(&self.engine))?;
+            sequence.next(id, record.ends_revision).map_err(|gap| gap.error(view.engine()))?;
             records.push((id, record.event));
             Ok(if records.len() == count_max {
                 ControlFlow::Break(())
@@ -296,7 +257,7 @@ impl Store {
             })
         })?;
         if records.len() < count_max {
-            sequence.end().map_err(|gap| gap.error(&self.engine))?;
+            sequence.end().map_err(|gap| gap.error(view.engine()))?;
         }
         Ok(records)
     }
@@ -336,7 +297,7 @@ impl History for Store {
 
 impl PositionRow {
     /// Reads the position from a view.
-    fn read(view: &View) -> Result<Self, StoreError> {
+    pub(crate) fn read(view: &View) -> Result<Self, StoreError> {
         Self::found(view.engine(), view.system_row(POSITION_ROW)?)
     }
 
@@ -368,38 +329,12 @@ impl Written {
         self.system.iter().map(|(number, row)| (*number, content(row))).collect()
     }
 
-    /// Changes the tallies that include this record.
-    fn each_tally(&mut self, id: RecordId, change: impl Fn(&mut Tally)) {
-        change(&mut self.row.records);
-        for (_, tally) in self.row.marks.range_mut(..id.main) {
-            change(tally);
+    /// Writes the position and the system rows to a new file.
+    pub(crate) fn write_rows(&self, tables: &mut Tables<'_>) -> Result<(), Fault> {
+        for (number, row) in &self.system {
+            tables.set_system(*number, Some(row))?;
         }
-    }
-
-    /// Writes a lease, or removes it.
-    fn change_lease(
-        &mut self,
-        tables: &mut Tables<'_>,
-        id: LeaseId,
-        there: Option<KeptLease>,
-    ) -> Result<(), Fault> {
-        let row = there.map(|kept| lease::encode(id, kept));
-        if let Some(bytes) = tables.set_lease(lease::lease_number(id), row.as_deref())? {
-            self.row.leases.remove(lease::counted(id), bytes);
-        }
-        if let Some(row) = row {
-            self.row.leases.add(lease::counted(id), row.len());
-        }
-        Ok(())
-    }
-
-    /// Removes the marks that are no longer wanted, and adds the new ones, whose tallies are empty
-    /// because no later record is on disk yet.
-    fn set_marks(&mut self, wanted: &BTreeSet<Revision>) {
-        self.row.marks.retain(|revision, _| wanted.contains(revision));
-        for revision in wanted {
-            self.row.marks.entry(*revision).or_default();
-        }
+        tables.set_system(POSITION_ROW, Some(&self.row.encode()))
     }
 }
 

@@ -1,27 +1,27 @@
 //! The key-value store with its disk: applies commands, and makes the jobs for the store thread.
 
+mod open;
+
 use std::collections::BTreeSet;
-use std::path::Path;
 use std::sync::Arc;
 
-use quorate_disk::Disk;
 use quorate_kv::{
     Applied, CheckpointCursor, Command, HistoryError, Kv, KvConfig, KvError, LongRead, LongRequest,
-    MemoryHistory, RangeCursor, RangeRequest, RangeResponse, Revision, WatchRead,
+    RangeCursor, RangeRequest, RangeResponse, Revision, WatchRead,
 };
 
+pub use self::open::{MendingStart, Trust};
 use crate::checkpoint::CheckpointWriter;
 use crate::config::StoreConfig;
 use crate::directory::{Directory, StagedName, StateName};
-use crate::engine::Engine;
 use crate::error::StoreError;
 use crate::items::Item;
 use crate::jobs::{CheckpointStep, Done, Job, StoreDone, StoreJob};
-use crate::load::{Loaded, UsedCheckpoint, load};
-use crate::position::{Identity, Position, PositionRow};
+use crate::load::UsedCheckpoint;
+use crate::mender::Mender;
+use crate::position::{Identity, Position};
 use crate::snapshot::{SnapshotReader, SnapshotWriter};
-use crate::start::{LogExtent, choose};
-use crate::store::{Batch, Store, Written};
+use crate::store::{Batch, Store};
 
 /// The key-value store with its disk. Use [`kv`](Self::kv) to read from it.
 #[derive(Debug)]
@@ -35,6 +35,11 @@ pub struct StoredKv {
     is_flushing: bool,
     /// Bytes of the records and leases on disk after the last confirmed flush.
     flushed_bytes: u64,
+    is_flush_delayed: bool,
+    mender: Option<Arc<Mender>>,
+    /// The damaged states that a stand-in replaces.
+    replaced: Vec<StateName>,
+    replayed_after: Option<StoreError>,
 }
 
 /// The directory and the configuration of a member's states.
@@ -86,48 +91,37 @@ pub struct StagedKv {
 }
 
 impl StoredKv {
-    /// Opens the store in `root`. Creates it if there is none and the log has all entries. The
-    /// directory stays locked until everything returned from here is dropped.
-    ///
-    /// If a crash interrupted an install, there are two states, and the log decides between them.
-    ///
-    /// # Errors
-    /// [`StoreError::BeyondLog`] and [`StoreError::BehindLog`] if no state fits the log, and other
-    /// errors of the directory. Only the files of interrupted writers were then removed.
-    ///
-    /// # Panics
-    /// If a limit is 0 that must be at least 1 ([`StoreConfig`], [`KvConfig`]).
-    pub fn open(
-        disk: Arc<dyn Disk>,
-        root: &Path,
-        identity: Identity,
-        log: &LogExtent<'_>,
-        config: StoreConfig,
-        kv_config: KvConfig,
-    ) -> Result<Opened, StoreError> {
-        config.check();
-        let (directory, listing) = Directory::open(disk, root)?;
-        let home = Home { directory, identity, config, kv_config };
-        let chosen = choose(&home.directory, &listing.states, identity, log, config.cache_bytes)?;
-        let (name, store) = match chosen {
-            Some(chosen) => chosen,
-            None => home.make()?,
-        };
-        let checkpoints = listing.checkpoints.iter().filter(|(state, _)| *state == name);
-        let checkpoints: Vec<Revision> = checkpoints.map(|(_, revision)| *revision).collect();
-        let loaded = load(&home.directory, name, &store, &checkpoints, kv_config)?;
-        home.directory.set_current(name);
-        // The other states are removed only after this one was read completely.
-        for other in listing.states.iter().filter(|other| **other != name) {
-            home.directory.remove_state(*other)?;
+    fn new(home: Home, name: StateName, store: Arc<Store>, kv: Kv) -> Self {
+        Self {
+            flushed_bytes: store.used_bytes(),
+            kv,
+            store,
+            home,
+            name,
+            checkpoint: None,
+            writing: None,
+            is_flushing: false,
+            is_flush_delayed: false,
+            mender: None,
+            replaced: Vec::new(),
+            replayed_after: None,
         }
-        let Loaded { kv, checkpoint, warnings } = loaded;
-        let used = checkpoint.map(|checkpoint| checkpoint.revision);
-        home.directory.remove_checkpoints(name, used)?;
-        let (flushed_bytes, writing, is_flushing) = (store.used_bytes(), None, false);
-        let stored =
-            Self { kv, store, home, name, checkpoint, writing, is_flushing, flushed_bytes };
-        Ok(Opened { stored, warnings })
+    }
+
+    /// Mends damage; `None` unless the store was [opened for that](Self::open_mending).
+    pub fn mender(&self) -> Option<&Arc<Mender>> {
+        self.mender.as_ref()
+    }
+
+    /// The damage because of which the store began anew when it was opened.
+    pub fn replayed_after(&self) -> Option<&StoreError> {
+        self.replayed_after.as_ref()
+    }
+
+    /// Whether the last flush waits until the mender has rebuilt the file. A later call of
+    /// [`background`](Self::background) completes it.
+    pub fn is_flush_delayed(&self) -> bool {
+        self.is_flush_delayed
     }
 
     /// The key-value store.
@@ -269,7 +263,15 @@ impl StoredKv {
     /// # Errors
     /// As [`apply`](Self::apply).
     pub fn background(&mut self) -> Result<Background, HistoryError> {
-        let walking = !self.kv.compaction_is_done() && self.kv.compact_step()?;
+        if self.is_flush_delayed
+            && let Some(done) = self.store.take_delayed_flush()
+        {
+            let _ = self.done(StoreDone { name: self.name, done });
+        }
+        let walked = if self.kv.compaction_is_done() { Ok(false) } else { self.kv.compact_step() };
+        // The walk continues once the mender has a copy of the records.
+        let walking =
+            walked.or_else(|error| self.store.is_being_mended().then_some(false).ok_or(error))?;
         if self.writing.is_none() && self.checkpoint_is_due() {
             let job = Some(self.begin_checkpoint());
             return Ok(Background { job, more: true, flush: false });
@@ -294,12 +296,16 @@ impl StoredKv {
         match done {
             Done::Flushed { index, record_bytes } => {
                 self.kv.flushed();
-                self.is_flushing = false;
+                (self.is_flushing, self.is_flush_delayed) = (false, false);
                 self.flushed_bytes = self.store.used_bytes();
                 if let Some(checkpoint) = &mut self.checkpoint {
                     checkpoint.record_bytes_since += record_bytes;
                 }
                 Some(index)
+            }
+            Done::Delayed => {
+                self.is_flush_delayed = true;
+                None
             }
             Done::Slice(writer) => {
                 let writing = self.writing.as_mut().expect("a step belongs to a checkpoint");
@@ -327,6 +333,8 @@ impl StoredKv {
 
     fn checkpoint_is_due(&self) -> bool {
         let since = match &self.checkpoint {
+            // A rebuild has removed its mark.
+            Some(checkpoint) if !self.store.has_mark(checkpoint.revision) => return true,
             Some(checkpoint) => checkpoint.record_bytes_since,
             None => self.store.record_bytes(),
         };
@@ -394,6 +402,9 @@ impl Home {
     /// # Errors
     /// Errors of the store.
     pub fn snapshot(&self, store: &Arc<Store>) -> Result<SnapshotReader, StoreError> {
+        if store.file() == self.directory.root {
+            return Err(StoreError::Unloaded { directory: self.directory.root.clone() });
+        }
         SnapshotReader::new(store, self.config.snapshot_chunk_bytes)
     }
 
@@ -403,22 +414,6 @@ impl Home {
     /// [`StoreError::SnapshotUnderWay`], and errors of the disk.
     pub fn receive(&self) -> Result<SnapshotWriter, StoreError> {
         SnapshotWriter::new(self.clone())
-    }
-
-    /// Creates the first state of a member, to which nothing was applied.
-    fn make(&self) -> Result<(StateName, Arc<Store>), StoreError> {
-        let name = StateName { index: 0, term: 0 };
-        let (incoming, file) = self.directory.begin_incoming()?;
-        let path = self.directory.records(name);
-        let engine = Engine::open(file, &path, self.config.cache_bytes, true)?;
-        let history = Arc::new(MemoryHistory::default());
-        let state = Kv::new(self.kv_config, history).take_flush().state;
-        let row = PositionRow::new(self.identity, state);
-        let store =
-            Store::new(&self.directory, engine, Written { row, system: Default::default() });
-        store.write_first()?;
-        incoming.publish(name)?;
-        Ok((name, store))
     }
 }
 
@@ -453,11 +448,14 @@ impl StagedKv {
         stored.checkpoint = None;
         stored.writing = None;
         stored.flushed_bytes = store.used_bytes();
-        stored.is_flushing = false;
+        (stored.is_flushing, stored.is_flush_delayed) = (false, false);
+        stored.mender.iter().for_each(|mender| mender.installed(name, &store));
+        let mut others = std::mem::take(&mut stored.replaced);
+        others.retain(|other| *other != name);
         let old_name = std::mem::replace(&mut stored.name, name);
         let old_store = std::mem::replace(&mut stored.store, store);
         let old_kv = std::mem::replace(&mut stored.kv, kv);
-        StoreJob { name: old_name, store: old_store, job: Job::Retire(Box::new(old_kv)) }
+        StoreJob { name: old_name, store: old_store, job: Job::Retire(Box::new(old_kv), others) }
     }
 
     /// Removes a state that will not be installed. Its snapshot must not be in the log. If the

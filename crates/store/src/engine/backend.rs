@@ -4,6 +4,10 @@
 //! After a failed write or sync the content of the file is unknown, so nothing more is written
 //! ("Can Applications Recover from fsync Failures?", ATC 2020). The engine has such a latch of its
 //! own, but not for every write.
+//!
+//! The engine's latch also closes after a failed read, and then fails all other reads. It holds no
+//! lock of its cache during a read, and survives unwinding. So a read of a damaged page unwinds
+//! instead, if the damage is to be mended.
 
 use std::fmt;
 use std::io;
@@ -24,6 +28,7 @@ struct Shared {
     pages: Pages,
     /// Whether writes are refused.
     latched: AtomicBool,
+    tolerates_damage: AtomicBool,
     /// The first failure.
     failure: Mutex<Option<Failure>>,
 }
@@ -34,6 +39,9 @@ pub(crate) enum Failure {
     Disk(Arc<DiskError>),
     Damage(Part, Damage),
 }
+
+/// The payload with which a read unwinds.
+pub(crate) struct DamagedPage(pub(crate) Part, pub(crate) Damage);
 
 impl From<DiskError> for Failure {
     fn from(error: DiskError) -> Self {
@@ -46,6 +54,7 @@ impl Backend {
         Self(Arc::new(Shared {
             pages: Pages::new(file),
             latched: AtomicBool::new(false),
+            tolerates_damage: AtomicBool::new(false),
             failure: Mutex::new(None),
         }))
     }
@@ -63,6 +72,11 @@ impl Backend {
     /// As [`Pages::scrub`].
     pub(crate) fn scrub(&self, block: u64) -> io::Result<Option<usize>> {
         self.noted(self.0.pages.scrub(block))
+    }
+
+    /// Makes reads of damaged pages unwind with a [`DamagedPage`], where the program can.
+    pub(crate) fn tolerate_damage(&self) {
+        self.0.tolerates_damage.store(cfg!(panic = "unwind"), Ordering::Release);
     }
 
     /// Refuses all writes from now on.
@@ -91,7 +105,14 @@ impl redb::StorageBackend for Backend {
     }
 
     fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
-        self.noted(self.0.pages.read(offset, out))
+        match self.0.pages.read(offset, out) {
+            Err(Failure::Damage(part, damage))
+                if self.0.tolerates_damage.load(Ordering::Acquire) && !std::thread::panicking() =>
+            {
+                std::panic::resume_unwind(Box::new(DamagedPage(part, damage)))
+            }
+            read => self.noted(read),
+        }
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {

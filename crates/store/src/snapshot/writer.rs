@@ -37,6 +37,7 @@ pub struct SnapshotWriter {
 /// The state of a snapshot after its first chunk.
 struct UnderWay {
     snapshot: SnapshotId,
+    name: StateName,
     announced: PositionRow,
     engine: Arc<Engine>,
     store: Arc<Store>,
@@ -126,7 +127,7 @@ impl SnapshotWriter {
         let under_way = self.under_way.take().filter(|_| self.complete);
         let mut under_way = under_way.ok_or_else(|| damaged(Damage::Short))?;
         under_way.commit_from(0)?;
-        let UnderWay { announced, store, loader, records, leases, items, .. } = under_way;
+        let UnderWay { name, announced, store, loader, records, leases, items, .. } = under_way;
         if (records, leases) != (announced.records, announced.leases)
             || items != items::tally(&store.written().system)
         {
@@ -138,13 +139,14 @@ impl SnapshotWriter {
             .map_err(|source| StoreError::Index { file: store.file().into(), source })?;
         let incoming =
             self.incoming.take().expect("only `finish` takes it, and consumes the writer");
-        let name = incoming.publish(name_of(&announced.position))?;
+        let name = incoming.publish(name)?;
         Ok(StagedKv::new(name, store, kv))
     }
 
     fn begin(&mut self, snapshot: SnapshotId, announced: Written) -> Result<UnderWay, StoreError> {
         let Written { row: announced, system } = announced;
-        let path = self.home.directory.records(name_of(&announced.position));
+        let name = self.home.directory.name_at(&announced.position);
+        let path = self.home.directory.records(name);
         let (expected, found) = (self.home.identity.cluster, announced.identity.cluster);
         if found != expected {
             return Err(StoreError::ForeignCluster { file: path, expected, found });
@@ -157,6 +159,7 @@ impl SnapshotWriter {
             .map_err(|source| StoreError::Index { file: path, source })?;
         Ok(UnderWay {
             snapshot,
+            name,
             announced,
             engine,
             store,
@@ -246,10 +249,6 @@ impl UnderWay {
 
 fn index_error(engine: &Engine) -> impl FnOnce(LoadError) -> StoreError {
     |source| StoreError::Index { file: engine.file().into(), source }
-}
-
-fn name_of(position: &Position) -> StateName {
-    StateName { index: position.index, term: position.term }
 }
 
 impl fmt::Debug for SnapshotWriter {
