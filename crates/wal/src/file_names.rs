@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use quorate_disk::{Disk, DiskError, Lock};
 
 use crate::error::WalError;
+use crate::remains;
 
 const LOCK_NAME: &str = "lock";
 const SEGMENT_SUFFIX: &str = ".segment";
@@ -28,7 +29,7 @@ impl Listing {
                 listing.segments.push(segment);
             } else if let Some(spare) = number(&name, SPARE_SUFFIX) {
                 listing.spares.push(spare);
-            } else if name != LOCK_NAME {
+            } else if name != LOCK_NAME && !remains::is_name(&name) {
                 listing.foreign.get_or_insert(name);
             }
         }

@@ -148,6 +148,11 @@ impl SegmentHeader {
         block.repeat(SEGMENT_HEADER_BYTES / BLOCK_BYTES)
     }
 
+    /// Encodes the sector with one copy. The rest of its block may hold a mark.
+    pub(crate) fn encode_copy(&self) -> Vec<u8> {
+        self.encode()[..SECTOR_BYTES].to_vec()
+    }
+
     /// Decodes one copy.
     pub(crate) fn parse(block: &[u8]) -> ParsedHeader {
         Self::try_parse(block).unwrap_or(ParsedHeader::Damaged)
@@ -427,7 +432,9 @@ impl BatchBuilder {
     ) -> (Vec<u8>, BatchDirectory) {
         let batch_bytes = self.batch_bytes();
         let body_offset = self.body_offset();
-        let mut out = vec![0; batch_bytes];
+        // With room for the echo, which is written with the same call.
+        let mut out = Vec::with_capacity(batch_bytes + BLOCK_BYTES);
+        out.resize(batch_bytes, 0);
         out[body_offset..body_offset + self.body.len()].copy_from_slice(&self.body);
         let body_end = body_offset + self.body.len().next_multiple_of(SECTOR_BYTES);
         let mut directory = BatchDirectory {
@@ -461,6 +468,9 @@ pub(crate) struct ChainLink {
 }
 
 impl ChainLink {
+    /// The link of a log's first batch.
+    pub(crate) const FIRST: Self = Self { sequence: 1, previous: 0 };
+
     /// The link of the batch after this one.
     pub(crate) fn after(directory: &BatchDirectory) -> Self {
         Self { sequence: directory.link.sequence.wrapping_add(1), previous: directory.checksum }

@@ -1,8 +1,9 @@
 //! Two marks that make a lost end of the log visible. Without them, it would look as if it had
 //! never been written.
 //!
-//! - A disk loses whole blocks. So a batch of a single block has an *echo* in the block after it,
-//!   written with the same call. The next batch overwrites it.
+//! - A disk loses whole blocks, and one block can hold parts of both directories of a batch. So a
+//!   batch has an *echo* in the block after it, written with the same call. The next batch overwrites
+//!   it.
 //! - A segment is marked as *continued* once the next one exists.
 //!
 //! Programs that do not know the marks ignore them.
@@ -45,6 +46,12 @@ impl Echo {
         echo.encode(place, at).starts_with(sector).then_some(echo)
     }
 
+    /// The last echo in a segment, from the block at `from` on.
+    pub(crate) fn latest(segment: &[u8], from: usize, place: &Place) -> Option<Self> {
+        let mut blocks = (from..segment.len()).step_by(BLOCK_BYTES).rev();
+        blocks.find_map(|at| Self::parse(segment, at, place))
+    }
+
     fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         let mut cursor = Cursor::new(bytes);
         let _checksum = cursor.u32()?;
@@ -79,4 +86,44 @@ pub(crate) fn close(file: &dyn File, place: &Place, end: usize) -> Result<(), Di
 fn seal(magic: [u8; 8], content: &[u8], place: &Place, at: usize) -> Vec<u8> {
     let sum = crc32c::crc32c_append(place.checksum(), &(at as u64).to_le_bytes());
     [&magic[..], &crc32c::crc32c_append(sum, content).to_le_bytes(), content].concat()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::Identity;
+
+    const PLACE: Place =
+        Place { identity: Identity { cluster: 1, member: 2, incarnation: 3 }, segment: 4 };
+    const ECHO: Echo = Echo {
+        hard_state: HardState { term: Term(5), vote: Some(NodeId(6)) },
+        last: EntryId { term: Term(7), index: quorate_raft::LogIndex(8) },
+    };
+
+    /// Later releases read these bytes.
+    #[test]
+    fn the_marks_have_these_bytes() {
+        let numbers = [5_u64, 6, 1, 7, 8].map(u64::to_le_bytes).concat();
+        let block = ECHO.encode(&PLACE, 12_288);
+        assert_eq!(block[..52], [&b"QRTECHO\x01"[..], &[71, 244, 92, 157], &numbers].concat());
+        assert_eq!(block[52..], [0; BLOCK_BYTES - 52]);
+        let mark = [&[0; 4608][..], b"QRTNEXT\x01", &[222, 61, 183, 190]].concat();
+        assert!(is_continued(&mark, &PLACE));
+        assert!(!is_continued(&mark, &Place { segment: 5, ..PLACE }));
+    }
+
+    #[test]
+    fn an_echo_counts_only_in_its_place() {
+        let block = ECHO.encode(&PLACE, 0);
+        assert_eq!(Echo::parse(&block, 0, &PLACE), Some(ECHO));
+        assert_eq!(Echo::parse(&block, 0, &Place { segment: 5, ..PLACE }), None);
+        assert_eq!(Echo::parse(&block.repeat(2), BLOCK_BYTES, &PLACE), None);
+    }
+
+    #[test]
+    fn fuzz_echo() {
+        quorate_fuzz::fuzz(1, &[ECHO.encode(&PLACE, 0)], |input| {
+            Echo::parse(input, 0, &PLACE).inspect(|echo| assert_eq!(*echo, ECHO)).is_some()
+        });
+    }
 }

@@ -75,7 +75,7 @@ impl WalReader {
         let blocks = (0..).step_by(BLOCK_BYTES).zip(bytes.chunks(BLOCK_BYTES)).take(2);
         for (offset, block) in blocks.filter(|_| !batches.is_empty() && !is_shortened) {
             if SegmentHeader::parse(block) != ParsedHeader::Whole(header)
-                && self.overwrite(segment, offset, &header.encode()[..BLOCK_BYTES])?
+                && self.overwrite(segment, offset, &header.encode_copy())?
             {
                 found.restored.push(Repair::HeaderCopy { file: file.clone(), offset });
             }

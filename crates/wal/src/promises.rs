@@ -23,7 +23,7 @@ use crate::file_names::{Listing, lock, segment_path};
 use crate::format::{
     BatchDirectory, ChainLink, HEAD_MAGIC, Place, SEGMENT_HEADER_BYTES, TAIL_MAGIC,
 };
-use crate::marks::{is_continued, is_unwritten};
+use crate::marks::{Echo, is_continued};
 use crate::record::{RecordKind, decode_base, decode_entry_configuration, record_checksum};
 use crate::recovery::read_segment;
 use crate::wal::Wal;
@@ -78,9 +78,12 @@ impl Promises {
             if !is_last {
                 continue;
             }
-            let is_end = end > SEGMENT_HEADER_BYTES
-                && !is_continued(&bytes, &header.place)
-                && is_blank_after(&bytes, end);
+            let echo = Echo::latest(&bytes, end, &header.place);
+            if let Some(Echo { hard_state, last }) = echo {
+                (survey.hard_state, survey.last) = (hard_state, Some(last));
+            }
+            let is_blank = end > SEGMENT_HEADER_BYTES && is_blank_after(&bytes, end);
+            let is_end = (echo.is_some() || is_blank) && !is_continued(&bytes, &header.place);
             let Survey { hard_state, last: Some(last), configuration, .. } = survey else { break };
             if is_end {
                 return Ok(Self { identity, hard_state, last, configuration, _lock });
@@ -122,10 +125,10 @@ impl Promises {
     }
 }
 
-/// Whether nothing follows `end` but the echo of the batch before it.
+/// Whether nothing follows `end` but the sector of an echo, which may be damaged.
 fn is_blank_after(bytes: &[u8], end: usize) -> bool {
-    let (first, rest) = bytes[end..].split_at_checked(SECTOR_BYTES).unwrap_or_default();
-    is_unwritten(first) && rest.iter().all(|&byte| byte == 0)
+    !bytes[end..].starts_with(&HEAD_MAGIC)
+        && bytes[end..].iter().skip(SECTOR_BYTES).all(|&byte| byte == 0)
 }
 
 impl Survey {

@@ -116,16 +116,13 @@ pub(crate) fn replay(
             });
         }
         let scan = SegmentScan { bytes: &bytes, place, path: &path, last, doubtful_end };
-        let last_batch = scan.replay_into(&mut log, &mut lost_copies)?;
-        let end = last_batch.end();
+        let end = scan.replay_into(&mut log, &mut lost_copies)?;
         let dirty_end = to_u32(scan.dirty_end(end));
         let has_echo = Echo::parse(&bytes, end, &place).is_some();
         if !last && (has_echo || !is_continued(&bytes, &place)) {
             unclosed.push((place, end));
         }
-        let is_checkpoint = last_batch.batch_offset as usize == SEGMENT_HEADER_BYTES;
-        let needs_echo = last_batch.batch_bytes as usize == BLOCK_BYTES && !is_checkpoint;
-        lacks_echo = needs_echo && end < bytes.len() && (!has_echo || dirty_end as usize > end);
+        lacks_echo = end < bytes.len() && (!has_echo || dirty_end as usize > end);
         let bytes = to_u32(bytes.len());
         tail = Some((OpenSegment { place, file, bytes, end: to_u32(end) }, dirty_end));
     }
@@ -223,7 +220,7 @@ pub(crate) fn repair(disk: &dyn Disk, repairs: &[Repair]) -> Result<(), WalError
         let mut blocks = [0; SEGMENT_HEADER_BYTES];
         file.read_at(0, &mut blocks)?;
         let header = choose_header(&*file, &blocks, path)?;
-        file.write_durable_at(*offset, &header.encode()[..BLOCK_BYTES])?;
+        file.write_durable_at(*offset, &header.encode_copy())?;
     }
     Ok(())
 }
@@ -279,13 +276,13 @@ pub(crate) fn check_identity(
 }
 
 impl SegmentScan<'_> {
-    /// Applies every batch. Returns the last one.
+    /// Applies every batch. Returns where the last one ends.
     fn replay_into(
         &self,
         log: &mut Option<LogState>,
         lost_copies: &mut Vec<LostCopy>,
-    ) -> Result<BatchDirectory, WalError> {
-        let (mut at, mut last) = (SEGMENT_HEADER_BYTES, None);
+    ) -> Result<usize, WalError> {
+        let mut at = SEGMENT_HEADER_BYTES;
         while let Some(directory) = self.batch_at(at)? {
             if at == SEGMENT_HEADER_BYTES {
                 self.take_checkpoint(&directory, log)?;
@@ -294,10 +291,12 @@ impl SegmentScan<'_> {
             }
             lost_copies.extend(self.lost_copy(&directory));
             at = directory.end();
-            last = Some(directory);
         }
-        // The checkpoint was durable before the segment got its name.
-        last.ok_or_else(|| self.corrupt(at, Damage::Checkpoint))
+        if at == SEGMENT_HEADER_BYTES {
+            // The checkpoint was durable before the segment got its name.
+            return Err(self.corrupt(at, Damage::Checkpoint));
+        }
+        Ok(at)
     }
 
     /// The valid batch that begins here, or `None` if the log ends here, perhaps in a torn batch.
@@ -310,9 +309,9 @@ impl SegmentScan<'_> {
             if self.last && is_damaged_head(self.bytes, at) {
                 return Err(self.corrupt(at, Damage::Directories));
             }
-            let mut later_blocks = (at + BLOCK_BYTES..self.bytes.len()).step_by(BLOCK_BYTES);
-            let has_echo =
-                later_blocks.any(|at| Echo::parse(self.bytes, at, &self.place).is_some());
+            let has_echo = self.last
+                && at > SEGMENT_HEADER_BYTES
+                && Echo::latest(self.bytes, at + BLOCK_BYTES, &self.place).is_some();
             return if has_echo { self.doubt(at) } else { Ok(None) };
         };
         let Err((offset, damage)) = self.check_body(&directory) else {

@@ -11,6 +11,7 @@
 //!
 //! Damaged records are saved too, for an operator. A start skips them.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use quorate_disk::{Disk, DiskError, File, OpenOptions};
@@ -139,6 +140,9 @@ pub(crate) struct RemainsWriter<'a> {
     file: Box<dyn File>,
     end: u64,
     earlier: Option<Summary>,
+    /// The IDs of the records so far, each with a checksum of its bytes. A start that a crash
+    /// interrupts saves the same records again.
+    saved: BTreeSet<(EntryId, u32)>,
 }
 
 impl<'a> RemainsWriter<'a> {
@@ -149,8 +153,8 @@ impl<'a> RemainsWriter<'a> {
     ) -> Result<Self, DiskError> {
         let file = disk.open(&directory.join(NEW_NAME), OpenOptions::Create)?;
         file.set_length(0)?;
-        let end = SUMMARIES_BYTES as u64;
-        let mut writer = Self { disk, directory, identity, file, end, earlier: None };
+        let (end, saved) = (SUMMARIES_BYTES as u64, BTreeSet::new());
+        let mut writer = Self { disk, directory, identity, file, end, earlier: None, saved };
         if let Some(earlier) = RemainsFile::read(disk, directory)? {
             writer.earlier = Some(earlier.summary(identity));
             earlier.records().try_for_each(|(id, sum, bytes)| writer.push(id, sum, bytes))?;
@@ -162,8 +166,10 @@ impl<'a> RemainsWriter<'a> {
         let ids = [id.term.0, id.index.0].map(u64::to_le_bytes).concat();
         let numbers = [sum, bytes.len() as u32].map(u32::to_le_bytes).concat();
         let record = [&ids, &numbers, bytes].concat();
-        self.file.write_at(self.end, &record)?;
-        self.end += record.len() as u64;
+        if self.saved.insert((id, crc32c::crc32c(&record))) {
+            self.file.write_at(self.end, &record)?;
+            self.end += record.len() as u64;
+        }
         Ok(())
     }
 
@@ -177,9 +183,18 @@ impl<'a> RemainsWriter<'a> {
     }
 }
 
+/// Whether this is the name of the file, or of a copy of it.
+pub(crate) fn is_name(name: &str) -> bool {
+    name == NAME || name == NEW_NAME || name.starts_with(KEPT_PREFIX)
+}
+
+pub(crate) fn exists(disk: &dyn Disk, directory: &Path) -> Result<bool, DiskError> {
+    disk.exists(&directory.join(NAME))
+}
+
 /// Durably removes the file, if it exists.
 pub(crate) fn remove(disk: &dyn Disk, directory: &Path) -> Result<(), DiskError> {
-    if disk.exists(&directory.join(NAME))? {
+    if exists(disk, directory)? {
         disk.remove(&directory.join(NAME))?;
         disk.sync_directory(directory)?;
     }
@@ -195,7 +210,10 @@ pub(crate) fn keep(disk: &dyn Disk, directory: &Path, last: EntryId) -> Result<P
     }
     let path = directory.join(format!("{KEPT_PREFIX}{:016x}-{:016x}", last.term.0, last.index.0));
     if let Some(RemainsFile(bytes)) = RemainsFile::read(disk, directory)? {
-        disk.open(&path, OpenOptions::Create)?.write_durable_at(0, &bytes)?;
+        let file = disk.open(&path, OpenOptions::Create)?;
+        file.set_length(bytes.len() as u64)?;
+        file.write_at(0, &bytes)?;
+        file.sync()?;
         disk.sync_directory(directory)?;
     }
     Ok(path)
@@ -229,7 +247,8 @@ mod tests {
         assert_eq!(bytes[..4096], bytes[4096..8192]);
         assert_eq!(bytes[8192..8208], run);
         assert_eq!(bytes[8212..], [1, 0, 0, 0, 0]);
-        assert_eq!((&bytes[12..16], &bytes[8208..8212]), (&[0; 4][..], &[0; 4][..]));
+        assert_eq!(bytes[12..16], [140, 113, 137, 207]);
+        assert_eq!(bytes[8208..8212], [111, 78, 182, 173]);
     }
 
     #[test]

@@ -86,14 +86,17 @@ impl Salvage {
             let mut bytes = vec![0; file.length()?.min(u64::from(u32::MAX)) as usize];
             file.read_at(0, &mut bytes)?;
             let place = Place { identity, segment };
-            let mut end = None;
+            let mut end = SEGMENT_HEADER_BYTES;
             for batch in readable_batches(&bytes, &place) {
                 salvage.take_batch(&bytes, segment, &batch);
-                end = Some(batch.end());
+                end = batch.end();
             }
             if segment == salvage.last_segment {
-                let end = end.filter(|&end| shows_end(&bytes, end, &place));
-                salvage.take_echo(&bytes, end.ok_or_else(end_unknown)?, &place);
+                let echo = Echo::latest(&bytes, end, &place);
+                if is_continued(&bytes, &place) || (echo.is_none() && !shows_end(&bytes, end)) {
+                    return Err(end_unknown());
+                }
+                echo.into_iter().for_each(|echo| salvage.take_echo(echo));
             }
         }
         Ok(salvage)
@@ -138,19 +141,10 @@ impl Salvage {
         }
     }
 
-    /// Takes the latest echo of a lost batch, which would be after `end`.
-    fn take_echo(&mut self, bytes: &[u8], end: usize, place: &Place) {
-        let offsets = (end..bytes.len()).step_by(BLOCK_BYTES).rev();
-        let mut echoes = offsets.filter_map(|at| Some((at, Echo::parse(bytes, at, place)?)));
-        if let Some((_, echo)) = echoes.next().filter(|(at, _)| *at > end || self.is_end_hidden()) {
-            let generation = self.hard_state.generation + 1;
-            self.hard_state = HardStateCopy { generation, state: echo.hard_state };
-            self.history.end_at(echo.last);
-        }
-    }
-
-    fn is_end_hidden(&self) -> bool {
-        self.history.is_end_hidden
+    fn take_echo(&mut self, echo: Echo) {
+        let generation = self.hard_state.generation + 1;
+        self.hard_state = HardStateCopy { generation, state: echo.hard_state };
+        self.history.end_at(echo.last);
     }
 
     /// What the old log tells about its end.
@@ -158,7 +152,7 @@ impl Salvage {
         let ids = self.history.end().clone();
         let latest_possible =
             EntryId { term: self.hard_state.state.term, index: LogIndex(u64::MAX) };
-        let owed = if self.is_end_hidden() { latest_possible } else { ids.last() };
+        let owed = if self.history.is_end_hidden { latest_possible } else { ids.last() };
         Summary { owed, ids, commit: self.history.commit }
     }
 
@@ -199,9 +193,10 @@ impl Salvage {
         };
         let covered = entries.iter().take_while(|(id, _)| id.index <= state.last.index);
         let covered_bytes: u64 = covered.clone().map(|(_, it)| u64::from(it.location.bytes)).sum();
-        let reached = covered.last().map_or(snapshot.last, |(id, _)| *id);
         // A log that has lost its first snapshot lacks the members.
-        let has_members = !snapshot.configuration.members.is_empty() || reached.index.0 > 0;
+        let has_members = snapshot.configuration != Configuration::default()
+            || covered.clone().any(|(_, record)| record.configuration.is_some());
+        let reached = covered.last().map_or(snapshot.last, |(id, _)| *id);
         if reached == state.last && covered_bytes <= COVERED_BYTES_MAX && has_members {
             return (snapshot.clone(), entries);
         }
@@ -277,7 +272,7 @@ impl Salvage {
         let header = SegmentHeader { place, segment_bytes: u64::from(spare.bytes) }.encode();
         spare.file.write_at(0, &header)?;
 
-        let (mut at, mut link) = (header.len() as u32, self.next.expect("a batch was read"));
+        let (mut at, mut link) = (header.len() as u32, self.next.unwrap_or(ChainLink::FIRST));
         let mut write = |batch: BatchBuilder, last: LogIndex| {
             let uncommitted = Uncommitted::new(new.commit.min(last), last);
             let (bytes, directory) = batch.finish(&place, at, link, new.hard_state, uncommitted);
@@ -325,14 +320,13 @@ impl NewLog<'_> {
     }
 }
 
-/// Whether the last segment shows that no acknowledged batch is hidden after `end`.
-fn shows_end(bytes: &[u8], end: usize, place: &Place) -> bool {
-    let has_echo = Echo::parse(bytes, end + BLOCK_BYTES, place).is_some();
+/// Whether a last segment without an echo shows that no acknowledged batch is hidden after `end`.
+fn shows_end(bytes: &[u8], end: usize) -> bool {
     let is_whole =
         SegmentHeader::length_in(bytes).is_some_and(|length| length <= bytes.len() as u64);
     let rest = bytes.get(end..end + BLOCK_BYTES);
     let is_cut = !is_whole && !rest.is_some_and(|rest| rest.chunks(SECTOR_BYTES).all(is_unwritten));
-    !is_continued(bytes, place) && (has_echo || !(is_cut || is_damaged_head(bytes, end)))
+    end > SEGMENT_HEADER_BYTES && !is_cut && !is_damaged_head(bytes, end)
 }
 
 fn read(files: &SegmentFiles, location: Location) -> Result<Vec<u8>, WalError> {

@@ -61,6 +61,8 @@ impl SegmentStart<'_> {
         let offset = u32::try_from(bytes.len()).expect("a header is two blocks");
         let (batch, checkpoint) = checkpoint.finish(&place, offset, link, hard_state, uncommitted);
         bytes.extend(batch);
+        let echo = Echo { hard_state: hard_state.state, last: base.last };
+        bytes.extend(echo.encode(&place, checkpoint.end()));
         spare.file.write_durable_at(0, &bytes)?;
         disk.rename(&spare.path, &segment_path(directory, place.segment))?;
         disk.sync_directory(directory)?;
@@ -88,10 +90,8 @@ impl OpenSegment {
         let (mut bytes, directory) =
             batch.finish(&self.place, self.end, link, hard_state, uncommitted);
         assert!(self.fits(bytes.len()), "a batch that does not fit begins a new segment");
-        if bytes.len() == BLOCK_BYTES {
-            let echo = Echo { hard_state: hard_state.state, last };
-            bytes.extend(echo.encode(&self.place, directory.end()));
-        }
+        let echo = Echo { hard_state: hard_state.state, last };
+        bytes.extend(echo.encode(&self.place, directory.end()));
         self.file.write_durable_at(u64::from(self.end), &bytes)?;
         self.end += directory.batch_bytes;
         Ok(directory)
@@ -100,7 +100,7 @@ impl OpenSegment {
 
 /// The bytes that the write of a batch takes.
 fn with_echo(batch_bytes: usize) -> usize {
-    batch_bytes.max(2 * BLOCK_BYTES)
+    batch_bytes + BLOCK_BYTES
 }
 
 /// Adds a base record. Returns its length.

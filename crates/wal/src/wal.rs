@@ -17,6 +17,7 @@ use crate::pending::{Extent, PendingBatch};
 use crate::reader::{Shared, WalReader};
 use crate::record::Base;
 use crate::recovery::{DoubtfulEnd, LogState, Replayed, location, repair, replay, segment_owner};
+use crate::remains;
 use crate::segment::{OpenSegment, SegmentStart};
 use crate::segment_files::SegmentFiles;
 use crate::spare::Spares;
@@ -81,13 +82,18 @@ impl Wal {
         // Again, because another process may have created a log before this one took the lock.
         let listing = Listing::read(&*disk, directory)?;
         listing.check_empty(directory)?;
+        // The remains of a log that has vanished are no debt of this one.
+        if remains::exists(&*disk, directory)? {
+            remains::keep(&*disk, directory, EntryId::default())?;
+            remains::remove(&*disk, directory)?;
+        }
         let base = Base { snapshot: snapshot.clone(), last: snapshot.last };
         let mut spares = Spares::new(Arc::clone(&disk), directory, &config, listing.spares);
         let hard_state = HardStateCopy::default();
         let start = SegmentStart {
             place: Place { identity, segment: 1 },
             base: &base,
-            link: ChainLink { sequence: 1, previous: 0 },
+            link: ChainLink::FIRST,
             hard_state,
             uncommitted: Uncommitted::default(),
             batch_bytes: 0,
@@ -513,6 +519,10 @@ impl Wal {
         let is_wanted = self.spares.count() < self.config.spare_segments_max;
         let recycled = is_wanted && !self.spares.has(segment);
         self.oldest_segment += 1;
+        // A compaction is the repair for a segment that has vanished.
+        if !self.disk.exists(&path)? {
+            return Ok(true);
+        }
         if recycled {
             self.disk.rename(&path, &spare_path(&self.directory, segment))?;
             // The new name must be durable before the file is filled with zeros. Otherwise a crash

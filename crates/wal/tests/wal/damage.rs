@@ -2,14 +2,13 @@
 //! file and offset. In other systems it has prevented all later starts, or silently removed data
 //! (etcd #14102, NATS 2.12.1).
 
-use std::path::{Path, PathBuf};
-
 use quorate_disk::{Disk, MemoryDisk, OpenOptions};
 use quorate_raft::{EntryId, HardState, LogIndex, Persist, Term};
 use quorate_wal::{Damage, Identity, Promises, Repair, Wal, WalError};
 
 use crate::support::{
-    IDENTITY, Model, config, create, directory, entry, open, persist, shared, snapshot, vote,
+    IDENTITY, Model, config, content, create, directory, entry, open, overwrite, persist, segment,
+    shared, snapshot, vote,
 };
 
 /// Among zeros, one byte in this many is flipped.
@@ -30,22 +29,6 @@ fn small_log() -> (MemoryDisk, Model) {
         wal.append(&[write]).unwrap();
     }
     (disk, model)
-}
-
-fn segment(number: u32) -> PathBuf {
-    directory().join(format!("{number:08x}.segment"))
-}
-
-fn content(disk: &MemoryDisk, path: &Path) -> Vec<u8> {
-    let file = disk.open(path, OpenOptions::ReadOnly).unwrap();
-    let mut bytes = vec![0; usize::try_from(file.length().unwrap()).unwrap()];
-    file.read_at(0, &mut bytes).unwrap();
-    bytes
-}
-
-fn overwrite(disk: &MemoryDisk, path: &Path, offset: usize, bytes: &[u8]) {
-    let file = disk.open(path, OpenOptions::ReadWrite).unwrap();
-    file.write_durable_at(offset as u64, bytes).unwrap();
 }
 
 /// The offsets of the bytes to flip.
@@ -219,7 +202,8 @@ fn a_torn_last_batch_is_removed_and_a_damaged_one_refused() {
     overwrite(&disk, &segment(1), at, &[0; 512]);
     let (wal, recovered) = open(&disk).unwrap();
     before.check(&wal, &recovered);
-    assert!(content(&disk, &segment(1))[at - 1024..].iter().all(|&byte| byte == 0));
+    let rest = content(&disk, &segment(1)).split_off(at - 1024);
+    assert!(rest.starts_with(b"QRTECHO") && rest[512..].iter().all(|&byte| byte == 0));
 }
 
 /// A sector that was written as zeros does not count as missing.
@@ -298,12 +282,14 @@ fn the_promises_survive_every_damaged_sector_or_block() {
 }
 
 #[test]
-fn a_lost_batch_hides_the_last_entry_although_a_vote_follows() {
-    let (disk, _) = small_log();
+fn a_vote_names_the_last_entry_of_a_lost_batch() {
+    let (disk, model) = small_log();
     disk.kill();
-    let last_batch = content(&disk, &segment(1)).iter().rposition(|&it| it != 0).unwrap() / 4096;
     open(&disk).unwrap().0.append(&[vote(4, 2)]).unwrap();
-    overwrite(&disk, &segment(1), last_batch * 4096, &[0; 4096]);
+    overwrite(&disk, &segment(1), 8192 + 3 * 4096, &[0; 4096]);
+    overwrite(&disk, &segment(1), 8192 + 5 * 4096, &[0; 4096]);
+    assert_eq!(Promises::read(&disk, directory()).unwrap().last, model.last());
+    overwrite(&disk, &segment(1), 8192 + 4 * 4096 + 512, &[0xA5; 512]);
     assert!(matches!(Promises::read(&disk, directory()), Err(WalError::EndUnknown { .. })));
 }
 
@@ -332,7 +318,8 @@ fn every_damaged_sector_is_reported() {
     let (disk, model) = small_log();
     let before = content(&disk, &segment(1));
     let mut restored = 0;
-    for at in (0..before.len()).step_by(512).filter(|&at| before[at..at + 512] != [0; 512]) {
+    // Not the echo, which the next batch overwrites.
+    for at in (0..8192 + 4 * 4096).step_by(512).filter(|&at| before[at..at + 512] != [0; 512]) {
         let disk = disk.fork();
         let (wal, _) = open(&disk).unwrap();
         wal.reader().scrub(1).unwrap();

@@ -452,9 +452,9 @@ fn no_append_waits_for_a_segment_to_be_filled() {
         operations_max = operations_max.max(disk.operations() - before);
     }
     assert!(segments(&disk) > 4);
-    // A batch and two steps, or the last step and the creation of the segment. Filling takes 64
-    // steps.
-    assert!(operations_max <= 8, "{operations_max} operations for one append");
+    // A batch and two steps, or the last step and the creation of the segment, and the marks in the
+    // full one. Filling takes 64 steps.
+    assert!(operations_max <= 11, "{operations_max} operations for one append");
 }
 
 /// The batch is durable in the current segment, so the error does not concern it.

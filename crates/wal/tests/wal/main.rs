@@ -10,10 +10,14 @@ mod damage;
 mod faults;
 /// A simple log in memory that can be broken in many ways.
 mod journal;
+/// Damage that is found and mended while the log is in use.
+mod mending;
 /// Random operations, compared with a vector.
 mod model;
 /// Starts after disk errors, and the commit index after a start.
 mod restarts;
+/// Starts from damaged logs, for a member that repairs them.
+mod salvage;
 /// Recycled segment files.
 mod spares;
 /// Shared helpers: small logs, entries and a model of a log.

@@ -1,7 +1,7 @@
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use quorate_disk::{Disk, MemoryDisk};
+use quorate_disk::{Disk, MemoryDisk, OpenOptions};
 use quorate_raft::{
     Configuration, Entry, EntryId, HardState, LogIndex, NodeId, Payload, Persist, Recovered,
     RequestId, SnapshotMeta, Term, WriteId,
@@ -45,6 +45,22 @@ pub(crate) fn open(disk: &MemoryDisk) -> Result<(Wal, Recovered), WalError> {
 
 pub(crate) fn shared(disk: &MemoryDisk) -> Arc<dyn Disk> {
     Arc::new(disk.clone())
+}
+
+pub(crate) fn segment(number: u32) -> PathBuf {
+    directory().join(format!("{number:08x}.segment"))
+}
+
+pub(crate) fn content(disk: &MemoryDisk, path: &Path) -> Vec<u8> {
+    let file = disk.open(path, OpenOptions::ReadOnly).unwrap();
+    let mut bytes = vec![0; usize::try_from(file.length().unwrap()).unwrap()];
+    file.read_at(0, &mut bytes).unwrap();
+    bytes
+}
+
+pub(crate) fn overwrite(disk: &MemoryDisk, path: &Path, offset: usize, bytes: &[u8]) {
+    let file = disk.open(path, OpenOptions::ReadWrite).unwrap();
+    file.write_durable_at(offset as u64, bytes).unwrap();
 }
 
 pub(crate) fn entry(term: u64, index: u64, data: &[u8]) -> Entry {
