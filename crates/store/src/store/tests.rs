@@ -18,7 +18,12 @@ fn path() -> PathBuf {
 
 /// The lock of a store, whose file these tests keep elsewhere.
 fn directory(disk: &MemoryDisk) -> Result<Arc<Directory>, StoreError> {
-    Ok(Directory::open(Arc::new(disk.clone()), Path::new("home"))?.0)
+    Ok(Directory::open(
+        Arc::new(disk.clone()),
+        Path::new("home"),
+        crate::directory::OnDamageDo::Fail,
+    )?
+    .0)
 }
 
 fn make(disk: &MemoryDisk) -> Result<Arc<Store>, StoreError> {
@@ -155,7 +160,7 @@ fn content(store: &Store) -> Result<Content, StoreError> {
         Ok(ControlFlow::Continue(()))
     })?;
     if tally != written.row.records {
-        return Err(store.engine.corrupt(Part::RecordsAfter(RecordId::default()), Damage::Count));
+        return Err(store.engine().corrupt(Part::RecordsAfter(RecordId::default()), Damage::Count));
     }
     assert_eq!(marks, written.row.marks);
     let mut leases = BTreeMap::new();
@@ -202,7 +207,7 @@ fn check_crash(
     // The store accepts the next batch.
     let next = run.batches.iter().find(|batch| batch.position.index > found.index);
     if let Some(batch) = next {
-        store.write(batch).unwrap();
+        store.flush(batch.clone()).unwrap();
         assert_eq!(&content(&store).unwrap(), run.content_at(batch.position.index));
     }
 }
@@ -213,7 +218,7 @@ fn recorded(run: &Run) -> (quorate_disk::Trace, Vec<(u64, usize)>) {
     let store = make(&disk).unwrap();
     let mut acknowledged = vec![(0, disk.trace().len())];
     for batch in &run.batches {
-        store.write(batch).unwrap();
+        store.flush(batch.clone()).unwrap();
         acknowledged.push((batch.position.index, disk.trace().len()));
     }
     (disk.trace(), acknowledged)
@@ -247,18 +252,20 @@ fn after_a_failed_write_or_sync_nothing_is_written() {
         for sync in [false, true] {
             let disk = MemoryDisk::new(after);
             let store = make(&disk).unwrap();
-            store.write(&run.batches[0]).unwrap();
+            store.flush(run.batches[0].clone()).unwrap();
             if sync {
                 disk.fail_sync(after);
             } else {
                 disk.fail_write(after);
             }
-            let Some(failed) = run.batches[1..].iter().position(|b| store.write(b).is_err()) else {
+            let Some(failed) =
+                run.batches[1..].iter().position(|b| store.flush(b.clone()).is_err())
+            else {
                 continue;
             };
             assert!(matches!(store.failure(), Some(StoreError::Disk(_))), "{:?}", store.failure());
             let operations = disk.operations();
-            let again = store.write(&run.batches[failed + 1]);
+            let again = store.flush(run.batches[failed + 1].clone());
             assert!(matches!(again, Err(StoreError::Stopped { .. })));
             drop(store);
             assert_eq!(disk.operations(), operations, "after {after} sync {sync}");
@@ -277,7 +284,7 @@ fn a_full_disk_is_named_and_loses_nothing() {
     let disk = MemoryDisk::new(3);
     let store = make(&disk).unwrap();
     disk.set_quota(Some(store.file_bytes().unwrap() + 8192));
-    let failed = run.batches.iter().position(|batch| store.write(batch).is_err()).unwrap();
+    let failed = run.batches.iter().position(|batch| store.flush(batch.clone()).is_err()).unwrap();
     let error = store.failure().unwrap();
     assert!(error.is_no_space(), "{error}");
     drop(store);
@@ -285,7 +292,7 @@ fn a_full_disk_is_named_and_loses_nothing() {
     let store = open(&disk).unwrap();
     let found = content(&store).unwrap();
     assert_eq!(&found, &run.contents[failed]);
-    store.write(&run.batches[failed]).unwrap();
+    store.flush(run.batches[failed].clone()).unwrap();
 }
 
 /// Flips a bit and reads the store in every possible way. The result must be right or an error.
@@ -316,7 +323,7 @@ fn rot(step: usize, seed: u64) {
     let disk = MemoryDisk::new(seed);
     let store = make(&disk).unwrap();
     for batch in &run.batches {
-        store.write(batch).unwrap();
+        store.flush(batch.clone()).unwrap();
     }
     let length = store.file_bytes().unwrap();
     disk.kill();
@@ -363,7 +370,7 @@ fn reads_say_what_is_missing() {
     let run = Run::new(2, 6);
     let store = make(&disk).unwrap();
     for batch in &run.batches {
-        store.write(batch).unwrap();
+        store.flush(batch.clone()).unwrap();
     }
     let missing = RecordId { main: Revision(999), sub: 0 };
     let told = HistoryError { at: missing, failure: HistoryFailure::Missing };
