@@ -18,6 +18,8 @@ pub(crate) struct History {
     detached: Option<EntryIds>,
     /// Whether a batch was lost since the last record that named the end.
     pub(crate) is_end_hidden: bool,
+    /// The last entry of the latest damaged base record's snapshot.
+    unreadable_root: Option<EntryId>,
     /// The commit index for `rooted`.
     pub(crate) rooted_commit: LogIndex,
     pub(crate) commit: LogIndex,
@@ -30,6 +32,7 @@ impl History {
             rooted: EntryIds::of(EntryId::default()),
             detached: None,
             is_end_hidden: true,
+            unreadable_root: None,
             rooted_commit: LogIndex(0),
             commit: LogIndex(0),
         }
@@ -54,7 +57,15 @@ impl History {
             self.rooted.end_with(id);
             self.is_end_hidden = false;
         } else {
-            self.end_at(id);
+            // A snapshot's last entry is committed, so nothing has replaced it since.
+            if let Some(root) =
+                self.unreadable_root.filter(|root| root.index.next() == id.index && *root < id)
+            {
+                self.end_at(root);
+                self.detached.as_mut().unwrap_or(&mut self.rooted).end_with(id);
+            } else {
+                self.end_at(id);
+            }
         }
     }
 
@@ -93,9 +104,19 @@ impl History {
     /// Takes a damaged base record, of which only the snapshot's last entry is known.
     pub(crate) fn rebase_unreadably(&mut self, root: EntryId) {
         self.commit = self.commit.max(root.index);
+        self.unreadable_root = Some(root);
         // A snapshot keeps the entries after it only if the log contains its last entry.
-        let keeps_end = self.end().contains(root) || root.index < self.end().first().index;
-        if !keeps_end && !self.is_end_hidden {
+        let first = self.end().first();
+        let keeps_end = self.end().contains(root)
+            || root == self.snapshot.last
+            || (root.term == first.term && root < first);
+        if keeps_end || self.is_end_hidden {
+            return;
+        }
+        if root.term < first.term && root.index < first.index {
+            // The entry that the log had at that index is unknown.
+            self.is_end_hidden = true;
+        } else {
             self.end_at(root);
         }
     }

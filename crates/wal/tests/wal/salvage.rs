@@ -352,6 +352,27 @@ fn the_last_batch_may_be_of_any_kind() {
     }
 }
 
+/// The commit index of a batch is counted from the log's end. Here it was counted from the end that
+/// the snapshot had removed, and named entries that were never committed.
+#[test]
+fn a_damaged_snapshot_may_have_replaced_entries_of_a_removed_segment() {
+    for term in [2, 4] {
+        let (mut sample, mut wal) = Sample::begin(0);
+        sample.write(&mut wal, vote(5, 1));
+        for index in 1..=14 {
+            sample.write(&mut wal, persist(vec![marked(3, index, 0)]));
+        }
+        sample.write(&mut wal, Persist { snapshot: Some(snapshot(term, 4)), ..vote(5, 1) });
+        sample.write(&mut wal, persist(vec![marked(5, 5, 0)]));
+        drop(wal);
+        let sample = sample.surveyed();
+        assert_eq!(sample.files.keys().collect::<Vec<_>>(), [&2]);
+        for harm in sample.lost_sectors_and_blocks() {
+            assert!(sample.check(std::slice::from_ref(&harm)), "{harm:?}");
+        }
+    }
+}
+
 #[test]
 fn only_the_last_segment_is_needed_to_know_the_promises() {
     for seed in seeds(6) {
