@@ -6,6 +6,10 @@ mod crash;
 mod directory;
 /// Snapshots from member to member.
 mod install;
+/// Damaged stores that borrow records from each other.
+mod mending;
+/// A store with a mender, and a host that drives it by hand.
+mod patient;
 /// Random operations and crashes, against a model.
 mod random;
 /// Bits that flip.

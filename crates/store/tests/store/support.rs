@@ -106,6 +106,11 @@ impl Model {
         });
     }
 
+    /// The keys at a revision.
+    pub(crate) fn at(&self, revision: i64) -> &Map {
+        &self.maps[usize::try_from(revision - 1).unwrap()]
+    }
+
     /// Compares every readable revision with the model after `index` entries.
     pub(crate) fn check(&self, kv: &Kv, index: u64) {
         let after = &self.after[usize::try_from(index).unwrap()];
