@@ -5,14 +5,17 @@ use quorate_raft::{Entry, LogIndex, NodeId};
 use quorate_replica::{Event, StateMachine};
 
 use crate::checkers::Verdict;
-use crate::counters::Counter;
+use crate::counters::{Counter, RepairCounter};
 use crate::member::{ApplyItem, Input};
 use crate::schedule::{Place, Task};
 use crate::simulation::Simulation;
+use crate::storage::Death;
 use crate::store::stopped;
 use crate::trace::Run;
 use crate::violation::{Checker, Violation};
-use crate::workload::{AfterInstall, BesideEvent, OperationId, Outcome, RecordKind, Workload};
+use crate::workload::{
+    AfterInstall, BesideEvent, MachineError, OperationId, Outcome, RecordKind, Workload,
+};
 
 /// Checks the workload's invariant for a machine that has applied the entry at `index`.
 pub(crate) fn check_invariant<W: Workload>(
@@ -77,7 +80,9 @@ impl<W: Workload> Simulation<W> {
         self.note(format_args!("{} applies {}", self.id_of(place), Run::new(first, last)));
         let last = last.map(|entry| entry.id.index);
         for (entry, waiting) in entries {
-            self.apply(place, &entry, waiting)?;
+            if self.members[place].life.is_some() {
+                self.apply(place, &entry, waiting)?;
+            }
         }
         if let Some(last) = last {
             self.push_input(place, Input::Event(Event::Applied(last)));
@@ -94,8 +99,10 @@ impl<W: Workload> Simulation<W> {
         let (member, index) = (self.id_of(place), entry.id.index);
         let Some(life) = &mut self.members[place].life else { return Ok(()) };
         life.applied = index;
-        let response = life.machine.apply(entry);
-        let response = response.map_err(|error| stopped(place, "apply an entry", &error))?;
+        let response = match life.machine.apply(entry) {
+            Ok(response) => response,
+            Err(error) => return self.fail_apply(place, &error),
+        };
         let machine = life.machine.machine();
         self.checkers.digests.applied(member, index, machine.digest())?;
         check_invariant(&self.workload, machine, member, index)?;
@@ -103,6 +110,18 @@ impl<W: Workload> Simulation<W> {
             self.checkers.freshness.answered(index);
             self.finish(operation, Outcome::Ok(response), None);
         }
+        Ok(())
+    }
+
+    /// Restarts a member whose entry needs a damaged record. The start rebuilds the state.
+    fn fail_apply(&mut self, place: Place, error: &MachineError<W>) -> Verdict {
+        if !self.is_covered(place, error) {
+            return Err(stopped(place, "apply an entry", error));
+        }
+        self.note(format_args!("{} restarts: {error}", self.id_of(place)));
+        self.counters.count_repair(RepairCounter::AppliesFailed);
+        self.members[place].wounds.failed_apply = true;
+        self.restart(place, Death::Kill);
         Ok(())
     }
 
@@ -151,7 +170,8 @@ impl<W: Workload> Simulation<W> {
         let Some((applied, mut reading)) = life.readings.remove(&operation) else { return };
         let applied = applied.unwrap_or(life.applied);
         let response = if given_up { None } else { reading.go_on(life.machine.machine_mut()) };
-        if response.is_none() && !given_up {
+        let failure = reading.take_failure();
+        if response.is_none() && failure.is_none() && !given_up {
             life.readings.insert(operation, (Some(applied), reading));
             return self.schedule_task(place, delay_ms, Task::Read(operation));
         }
@@ -162,6 +182,13 @@ impl<W: Workload> Simulation<W> {
             let overtaken = life.applied > applied;
             self.counters.add(Counter::ReadsBesideApplying, u64::from(overtaken));
             self.finish(operation, Outcome::Ok(response), Some(applied));
+        }
+        if let Some(error) = failure {
+            if !self.is_covered(place, &error) {
+                self.failed_read.get_or_insert(stopped(place, "read", &error));
+            }
+            self.counters.count_repair(RepairCounter::ReadsFailed);
+            self.finish(operation, Outcome::Failed, None);
         }
         self.schedule_background(place);
     }

@@ -122,6 +122,10 @@ impl<W: Workload> Simulation<W> {
     ) {
         let Some(moment) = self.moment(place) else { return };
         let Some(life) = &mut self.members[place].life else { return };
+        // An empty stand-in would answer that nothing exists.
+        if life.repair.lacks_state() {
+            return;
+        }
         for action in self.workload.beside(life.machine.machine_mut(), event, &moment) {
             match action {
                 BesideAction::Ask { number, operation } => self.begin_ask(place, number, operation),
@@ -252,7 +256,7 @@ impl<W: Workload> Simulation<W> {
     }
 
     /// Whether neither member belongs to a group that was abandoned in favour of the other's.
-    fn are_of_one_group(&self, from: Place, to: Place) -> bool {
+    pub(crate) fn are_of_one_group(&self, from: Place, to: Place) -> bool {
         self.members[from].recoveries == self.members[to].recoveries
     }
 }

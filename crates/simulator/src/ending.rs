@@ -16,6 +16,9 @@ use crate::workload::{Outcome, Workload};
 /// Milliseconds between two comparisons of all members, which take longer than most events.
 const LOOK_MS: u64 = 20;
 
+/// Milliseconds for a few repairs after each other, which wait for seconds before their last resorts.
+const REPAIR_MS: u64 = 30_000;
+
 /// The state on which all members must agree at the end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Ending {
@@ -31,6 +34,10 @@ impl<W: Workload> Simulation<W> {
     /// Ends all faults, and checks that the cluster recovers.
     pub(crate) fn run_healed(&mut self) -> Verdict {
         self.heal();
+        if self.damages_disks() {
+            self.serve_without_one()?;
+            self.repair_everything()?;
+        }
         let limit_ms = self.schedule.now_ms() + self.patience_ms();
         let settled = self.run_until(limit_ms, |simulation| {
             simulation.members.iter().all(|member| member.life.is_some())
@@ -103,7 +110,7 @@ impl<W: Workload> Simulation<W> {
         Err(Violation::new(Checker::Liveness, "machines never finished their cleanup"))
     }
 
-    fn converge(&mut self) -> Verdict {
+    pub(crate) fn converge(&mut self) -> Verdict {
         let has_converged = self.poll(LOOK_MS, 0, |simulation| Ok(simulation.has_converged()))?;
         Checker::Liveness.require(has_converged, || {
             let endings: Vec<_> = (0..self.members.len()).map(|place| self.ending(place)).collect();
@@ -158,6 +165,9 @@ impl<W: Workload> Simulation<W> {
             patience_ms += 6 * (raft.snapshot_retry_ms + raft.snapshot_timeout_ms + flush_ms);
             entry_ms += 6 * 10;
         }
+        if self.members.iter().any(|member| member.wounds.had_any) {
+            patience_ms += REPAIR_MS;
+        }
         let committed = self.checkers.committed() as u64;
         let lives = self.members.iter().filter_map(|member| member.life.as_ref());
         let last = lives.map(|life| life.replica().status().last.index.0).max().unwrap_or(0);
@@ -196,7 +206,7 @@ impl<W: Workload> Simulation<W> {
     }
 
     /// Checks that a new write or read at this member succeeds in time.
-    fn probe(&mut self, place: Place, write: bool) -> Verdict {
+    pub(crate) fn probe(&mut self, place: Place, write: bool) -> Verdict {
         const RETRY_MS: u64 = 50;
         let limit_ms = self.schedule.now_ms() + self.patience_ms();
         let succeeded = self.poll(RETRY_MS, 0, |simulation| {
@@ -261,7 +271,9 @@ impl<W: Workload> Simulation<W> {
         let Some(first) = self.ending(0) else { return false };
         let images = &self.checkers.recovery.images;
         let is_idle = |member: &Member<W>| {
-            member.life.as_ref().is_some_and(|life| life.jobs.is_empty() && !life.machine.is_busy())
+            member.life.as_ref().is_some_and(|life| {
+                life.jobs.is_empty() && !life.machine.is_busy() && life.is_repaired()
+            })
         };
         first.last == first.commit
             && first.commit == first.applied

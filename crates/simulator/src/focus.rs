@@ -14,8 +14,9 @@ pub enum Focus {
     LateMessages,
     /// A majority of the disks is lost, and one survivor is recovered by force.
     LostMajorities,
-    /// Members start with damaged, unreadable or foreign disks, and repair them from a peer. Members
-    /// that lost their disks regain their votes. Some commands are too large.
+    /// The disks of several members are damaged, and repaired from peers. Members start with
+    /// unreadable or foreign disks. Those that lost their disks regain their votes. Some commands are
+    /// too large.
     Repairs,
     /// In the end, each sector of one member of three is damaged in turn.
     EverySector,
@@ -71,11 +72,18 @@ impl Focus {
                 options.faults.kinds = vec![FaultKind::StallJob];
             }
             Self::Repairs => {
-                options.loses_majorities = false;
+                (options.first_members, options.loses_majorities) = (options.members, false);
+                options.faults.kinds.retain(|kind| *kind != FaultKind::ChangeMembers);
                 options.raft.command_bytes_max = 2000;
+                // A rebuild commits after this many bytes, which takes most of the run time.
+                options.storage.chunk_bytes = options.storage.chunk_bytes.max(1000);
             }
             Self::EverySector => {
                 (options.members, options.first_members, options.loses_majorities) = (3, 3, false);
+                // The restarts of one follower must not cause an election.
+                let raft = &mut options.raft;
+                (raft.pre_vote, raft.check_quorum, raft.sticky_leader) = (true, true, true);
+                raft.priorities.clear();
                 options.wal.segment_bytes = WalConfig::SEGMENT_BYTES_MIN;
                 let retained = &mut options.storage.flush.log_retained_bytes;
                 *retained = (*retained).min(4096);

@@ -75,6 +75,11 @@ impl<W: Workload> Simulation<W> {
                 }
                 Input::Heard(peer, incarnation) => life.host.peer_connected(peer, incarnation),
                 Input::Staged(announcement, state) => life.host.stage(announcement, state),
+                Input::Repair(event) => life.host.repair_event(event),
+                Input::Adopt { term, meta, state } => {
+                    life.repair.adopted.insert(meta.last);
+                    life.host.adopt(term, meta, state);
+                }
             }
         }
         if life.replica().node().holds_lease() {
@@ -114,7 +119,7 @@ impl<W: Workload> Simulation<W> {
             self.execute_action(place, action)?;
         }
         self.note_readiness(place);
-        Ok(())
+        self.execute_repair_actions(place)
     }
 
     /// Accepts clients as soon as the member is ready.

@@ -26,7 +26,7 @@ use crate::focus::Focus;
 use crate::options::{FaultKind, Options};
 use crate::rng::Rng;
 use crate::workload::{
-    BesideAction, BesideEvent, BoxedReading, Home, Moment, Opened, Request, Workload,
+    BesideAction, BesideEvent, BoxedReading, Home, Losses, Moment, Opened, Request, Workload,
 };
 
 use access::Access;
@@ -177,6 +177,11 @@ impl KvWorkload {
         self.revision + 1 - rng.below(40).cast_signed()
     }
 
+    /// Revisions that compactions leave in addition, so that members can lose different pages.
+    fn kept_revisions(&self) -> i64 {
+        if self.focus == Some(Focus::Repairs) { self.revision / 2 } else { 0 }
+    }
+
     fn as_root(&self, deed: KvOperation) -> KvOperation {
         if self.access.is_some() { KvOperation::As(access::root(), Box::new(deed)) } else { deed }
     }
@@ -208,7 +213,7 @@ impl KvWorkload {
                 KvOperation::CompareAndSet(key, version, self.value(padding))
             }
             57..61 => KvOperation::Shuffle([key, second, third], self.value(padding)),
-            61..65 => KvOperation::Compact(self.old_revision(rng)),
+            61..65 => KvOperation::Compact(self.old_revision(rng) - self.kept_revisions()),
             65..80 => KvOperation::Get(key),
             80..85 => KvOperation::List,
             85..89 => KvOperation::ListAt(self.old_revision(rng)),
@@ -365,7 +370,23 @@ impl Workload for KvWorkload {
     }
 
     fn open(&self, home: &Home<'_>) -> Result<Opened<KvMachine>, MachineError> {
-        let mut opened = open_database::<KvHooks>(home)?;
+        self.open_mending(home, Losses::default())
+    }
+
+    fn scrub(&self, machine: &KvMachine) -> Result<(), MachineError> {
+        machine::scrub(machine)
+    }
+
+    fn readable_records(&self, machine: &KvMachine) -> Vec<bool> {
+        machine::readable_revisions(machine)
+    }
+
+    fn open_mending(
+        &self,
+        home: &Home<'_>,
+        losses: Losses,
+    ) -> Result<Opened<KvMachine>, MachineError> {
+        let mut opened = open_database::<KvHooks>(home, losses)?;
         let (hooks, kv) = opened.machine.hooks_and_kv();
         hooks.slice_keys = home.storage.slice_records;
         hooks.watching =

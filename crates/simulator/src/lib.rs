@@ -25,7 +25,8 @@
 //!
 //! - A seed belongs to one version of the program, because one additional random number changes all
 //!   later ones.
-//! - Simulated disks never lose or corrupt acknowledged data. The log's own tests cover that.
+//! - Simulated disks damage acknowledged data only with [`Focus::Repairs`], and only if the state
+//!   machine has a mender.
 //! - Threads, sockets and the kernel are not simulated. Test your own host separately.
 #![forbid(unsafe_code)]
 
@@ -55,6 +56,7 @@ mod rng;
 mod runner;
 mod schedule;
 mod simulation;
+mod start;
 mod storage;
 mod store;
 mod trace;
@@ -85,8 +87,8 @@ pub use simulation::{Report, Simulation};
 pub use trace::{TraceMode, checksum};
 pub use violation::{Checker, Violation};
 pub use workload::{
-    AfterInstall, BesideAction, BesideEvent, BoxedReading, History, Home, MachineError, Moment,
-    Opened, OperationId, Outcome, Reading, Record, RecordKind, Request, Workload,
+    AfterInstall, BesideAction, BesideEvent, BoxedReading, History, Home, Losses, MachineError,
+    Moment, Opened, OperationId, Outcome, Reading, Record, RecordKind, Request, Workload,
 };
 
 /// The error that stops a member of the key-value store.

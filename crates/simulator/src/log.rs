@@ -3,6 +3,7 @@
 
 use quorate_raft::{Load, LogIndex, Persist, SnapshotMeta};
 use quorate_replica::Event;
+use quorate_replica::repair::RepairEvent;
 use quorate_wal::{Wal, WalError};
 
 use crate::checkers::Verdict;
@@ -124,13 +125,18 @@ impl<W: Workload> Simulation<W> {
     /// Passes loaded entries to the replica, or none if they were truncated meanwhile.
     pub(crate) fn finish_load(&mut self, place: Place, load: Load) -> Verdict {
         let Some(life) = &self.members[place].life else { return Ok(()) };
-        let entries = match life.wal.read(load.from, load.to, load.bytes_max) {
+        let entries = match life.wal.reader().read_intact(load.from, load.to, load.bytes_max) {
             Ok(entries) => entries,
             Err(WalError::OutOfRange { .. }) => {
                 self.counters.count(Counter::LoadsInVain);
                 Vec::new()
             }
-            Err(error) => return Err(broken(place, "load entries", &error)),
+            Err(error) => {
+                let entry = error.damaged_entry();
+                let entry = entry.ok_or_else(|| broken(place, "load entries", &error))?;
+                let load = Some(load);
+                return self.report_damage(place, RepairEvent::EntryDamaged { entry, load });
+            }
         };
         self.push_input(place, Input::Event(Event::EntriesLoaded { load: load.id, entries }));
         Ok(())

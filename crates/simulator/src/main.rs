@@ -180,8 +180,10 @@ impl Totals {
 
     fn conclude(&self, seconds: f64) -> bool {
         say(&self.counters);
-        for counter in self.counters.never_reached() {
-            say(format_args!("never reached: {}\n", counter.name()));
+        let repairs = self.counters.repairs().filter(|(_, value)| *value == 0);
+        let names = self.counters.never_reached().into_iter().map(Counter::name);
+        for name in names.chain(repairs.map(|(name, _)| name)) {
+            say(format_args!("never reached: {name}\n"));
         }
         let (seeds, violations) = (self.counters.value(Counter::Seeds), self.violations);
         let simulated_seconds = self.counters.value(Counter::SimulatedMs) as f64 / 1000.0;

@@ -6,14 +6,17 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use quorate_disk::MemoryDisk;
 use quorate_raft::{
     ConfigurationChange, Entry, EntryId, Envelope, LogIndex, MemberChange, Millis, NodeId, Persist,
-    SnapshotMeta,
+    SnapshotMeta, Term,
 };
+use quorate_replica::repair::RepairEvent;
 use quorate_replica::{
     Applier, Event, Host, JobTicket, Readiness, Reinstatement, Replica, SnapshotIntake,
     StateMachine,
 };
 use quorate_wal::Wal;
 
+use crate::damage::Wounds;
+use crate::repair::Repairing;
 use crate::schedule::{LifeNumber, Occurrence, Place};
 use crate::transfer::{Receiving, Sending, snapshot_of};
 use crate::workload::{BesideEvent, BoxedReading, MachineError, OperationId, Workload};
@@ -32,7 +35,7 @@ pub(crate) struct Member<W: Workload> {
     pub(crate) recoveries_told: u64,
     /// How often it received an empty disk without a record of the loss. This ends connections.
     pub(crate) new_disks: u64,
-    /// Whether it was abandoned for good.
+    /// Whether it was abandoned for good, or must stay down for now.
     pub(crate) absent: bool,
     pub(crate) clock: Clock,
     pub(crate) life: Option<Life<W>>,
@@ -43,6 +46,7 @@ pub(crate) struct Member<W: Workload> {
     pub(crate) disk_full: bool,
     /// Log work that its last death interrupted. Any number of the first writes may have been done.
     pub(crate) interrupted: Vec<LogWork>,
+    pub(crate) wounds: Wounds,
 }
 
 /// Faults that strike the member's next log write, store job or batch of effects.
@@ -104,6 +108,7 @@ pub(crate) struct Life<W: Workload> {
     pub(crate) host: Host<OperationId, OperationId, StagedOf<W>>,
     pub(crate) wal: Wal,
     pub(crate) machine: Applier<W::Machine>,
+    pub(crate) repair: Repairing<W>,
     /// The last entry that the state machine has applied.
     pub(crate) applied: LogIndex,
     /// Distinguishes its requests from those of other lives.
@@ -184,6 +189,13 @@ pub(crate) enum Input<W: Workload> {
     Heard(NodeId, u64),
     /// A snapshot with the message that announced it.
     Staged(Envelope, StagedOf<W>),
+    Repair(RepairEvent),
+    /// A state that a repair has fetched or rebuilt, with the term of the member that had it.
+    Adopt {
+        term: Term,
+        meta: SnapshotMeta,
+        state: StagedOf<W>,
+    },
 }
 
 /// Work of the log's thread.
@@ -269,6 +281,7 @@ impl<W: Workload> Member<W> {
             faults: PendingFaults::default(),
             disk_full: false,
             interrupted: Vec::new(),
+            wounds: Wounds::default(),
         }
     }
 
@@ -301,8 +314,9 @@ impl<W: Workload> Life<W> {
         host: Host<OperationId, OperationId, StagedOf<W>>,
         wal: Wal,
         machine: W::Machine,
-        applied: LogIndex,
+        repair: Repairing<W>,
     ) -> Self {
+        let applied = host.replica().status().applied;
         let written_to = host.replica().status().last.index;
         let readiness = host.replica().readiness();
         Self {
@@ -310,6 +324,7 @@ impl<W: Workload> Life<W> {
             host,
             wal,
             machine: Applier::new(machine),
+            repair,
             applied,
             boot,
             inbox: Vec::new(),
@@ -351,8 +366,11 @@ impl<W: Workload> Life<W> {
         let of = |meta: &SnapshotMeta| meta.last == last;
         let installs = |item: &ApplyItem<W>| matches!(item, ApplyItem::Install(at, _) if of(at));
         let discards = |job: &StoreJob<W>| matches!(&job.kind, JobKind::Discard(at) if of(at));
-        let announced =
-            |input: &Input<W>| matches!(input, Input::Staged(by, _) if of(snapshot_of(by)));
+        let announced = |input: &Input<W>| match input {
+            Input::Staged(by, _) => of(snapshot_of(by)),
+            Input::Adopt { meta, .. } => of(meta),
+            _ => false,
+        };
         self.arrived.contains_key(&last)
             || self.inbox.iter().any(announced)
             || self.host.staged().any(of)

@@ -1,6 +1,6 @@
 //! Injects faults into members, disks and links. The seed decides which kinds, and how often.
 //!
-//! Disks keep what they have acknowledged. Only a minority of the members may lose whole disks.
+//! Disks keep what they have acknowledged, apart from `damage`. Only a minority of the members may lose whole disks.
 
 use quorate_raft::ElectionTimeout;
 use quorate_replica::Event;
@@ -99,7 +99,7 @@ impl<W: Workload> Simulation<W> {
     fn wipe(&mut self, place: Place) -> Verdict {
         let has_lost = |&other: &Place| other == place || self.members[other].may_be_quarantined();
         let losers = (0..self.members.len()).filter(has_lost).count();
-        if 2 * losers >= self.members.len() {
+        if 2 * losers >= self.members.len() || (self.damages_disks() && !self.can_spare(place)?) {
             return Ok(());
         }
         self.restart(place, Death::PowerFailure);

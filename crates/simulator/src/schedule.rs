@@ -7,6 +7,7 @@ use quorate_raft::{Envelope, Load};
 
 use crate::fade::Stage;
 use crate::network::Sent;
+use crate::repair::RepairTask;
 use crate::transfer::{Part, Reply};
 use crate::workload::OperationId;
 
@@ -55,6 +56,7 @@ pub(crate) enum Task {
     },
     /// Reports a received snapshot to its core.
     Announce(Box<Envelope>),
+    Repair(RepairTask),
     /// Stops after a graceful handover.
     Exit,
 }
@@ -76,6 +78,10 @@ pub(crate) enum Occurrence {
     GiveUp(OperationId),
     /// Injects the next fault.
     Fault,
+    /// Damages some disks.
+    Damage,
+    /// Lets a member look for damage.
+    Scrub(Place),
     /// Destroys a majority of the disks.
     LoseMajority,
     /// Replaces an abandoned member with a new one.

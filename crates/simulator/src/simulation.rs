@@ -53,6 +53,10 @@ pub struct Simulation<W: Workload> {
     /// Faults of the workload's tasks outside the log.
     pub(crate) beside_faults: BesideFaults,
     pub(crate) beside_rng: Rng,
+    /// Draws damage, and the delays of repairs.
+    pub(crate) damage_rng: Rng,
+    /// Whether the state machines can mend their files.
+    pub(crate) has_menders: bool,
     /// How often the group was recovered by force.
     pub(crate) recoveries: u64,
     pub(crate) life_last: LifeNumber,
@@ -63,6 +67,8 @@ pub struct Simulation<W: Workload> {
     pub(crate) asked_ms: Vec<u64>,
     /// Requests of members for themselves: the member, its life and the number there.
     pub(crate) asked_beside: BTreeMap<OperationId, (Place, LifeNumber, u64)>,
+    /// The first error of a read that no mender covers.
+    pub(crate) failed_read: Option<Violation>,
     /// Whether the faults are over.
     pub(crate) healed: bool,
     /// The term of the leader when a probe last wrote something.
@@ -126,12 +132,15 @@ impl<W: Workload> Simulation<W> {
             forced_rng: Rng::new(!options.seed ^ 0xF02C_ED00),
             beside_faults: BesideFaults::draw(options.seed),
             beside_rng: Rng::new(!options.seed ^ 0xBE51_DE01),
+            damage_rng: Rng::new(!options.seed ^ 0xDA3A_6E00),
+            has_menders: false,
             recoveries: 0,
             life_last: LifeNumber(0),
             partition_last: 0,
             transfer_last: 0,
             asked_ms: Vec::new(),
             asked_beside: BTreeMap::new(),
+            failed_read: None,
             healed: false,
             written_under: None,
             members,
@@ -198,6 +207,7 @@ impl<W: Workload> Simulation<W> {
             self.schedule_fault();
         }
         self.schedule_majority_loss();
+        self.begin_damage();
         Ok(())
     }
 
@@ -224,7 +234,9 @@ impl<W: Workload> Simulation<W> {
             let Some(occurrence) = self.schedule.next(limit_ms) else { return Ok(done(self)) };
             self.trace.now_ms = self.schedule.now_ms();
             self.handle(occurrence)?;
+            self.hear_alarms()?;
             self.checkers.freshness.verdict()?;
+            self.failed_read.take().map_or(Ok(()), Err)?;
         }
         Ok(true)
     }
@@ -249,6 +261,9 @@ impl<W: Workload> Simulation<W> {
             Occurrence::Client(client) => self.next_operation(client),
             Occurrence::GiveUp(operation) => self.give_up(operation),
             Occurrence::Fault => return self.inject_fault(),
+            Occurrence::Damage => return self.inject_damage(),
+            Occurrence::Scrub(place) if self.members[place].paused => {}
+            Occurrence::Scrub(place) => return self.scrub(place),
             Occurrence::LoseMajority => return self.lose_majority(),
             Occurrence::Replace(place) => return self.replace(place),
             Occurrence::AddNextMember => self.add_next_member(),
@@ -298,6 +313,7 @@ impl<W: Workload> Simulation<W> {
             Task::WritePart { transfer } => return self.write_part(place, transfer),
             Task::ExpireTransfer { connection } => return self.expire_transfer(place, connection),
             Task::Announce(announcement) => self.announce(place, *announcement),
+            Task::Repair(task) => return self.perform_repair(place, task),
             Task::Exit => {
                 self.note(format_args!("{} exits", self.id_of(place)));
                 self.restart(place, Death::Kill);

@@ -1,34 +1,30 @@
-//! Starts members from their disks, and ends their lives: at once, with some work half done.
+//! Creates and replaces the disks of members, and ends their lives: at once, with some work half done.
 
 use std::fmt::Display;
 use std::path::Path;
 use std::sync::Arc;
 
 use quorate_disk::{Disk, MemoryDisk};
-use quorate_raft::{
-    Config, Configuration, Entry, EntryId, LogIndex, Persist, Recovered, SnapshotMeta, Term,
-};
-use quorate_replica::{Event, Host, HostConfig, Replica, ReplicaConfig, StateMachine};
+use quorate_raft::{Configuration, Entry, EntryId, Persist, Recovered, SnapshotMeta};
+use quorate_replica::Event;
 use quorate_wal::{Identity, Wal};
 
 use crate::checkers::Verdict;
 use crate::counters::{Counter, Counters};
-use crate::focus::Focus;
+use crate::damage::Wounds;
 use crate::log::do_log_work;
 use crate::member::{
-    ApplyItem, Input, JobKind, Life, LogWork, PendingFaults, REBORN, REINSTATEMENT, WriteFailure,
-    is_reborn,
+    ApplyItem, Input, JobKind, Life, LogWork, PendingFaults, REBORN, WriteFailure,
 };
-use crate::membership::promoted;
 use crate::rng::Rng;
 use crate::schedule::{Occurrence, Place};
 use crate::simulation::{Simulation, first_id_of};
 use crate::violation::{Checker, Violation};
-use crate::workload::{Home, Opened, Outcome, Workload};
+use crate::workload::{Outcome, Workload};
 
 pub(crate) const LOG_DIRECTORY: &str = "wal";
 pub(crate) const STORE_DIRECTORY: &str = "store";
-const CLUSTER: u64 = 0xC1;
+pub(crate) const CLUSTER: u64 = 0xC1;
 
 /// How a member dies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,7 +47,7 @@ pub(crate) fn first_snapshot(place: Place, members: usize) -> SnapshotMeta {
 }
 
 impl<W: Workload> Simulation<W> {
-    // ---- Start
+    // ---- Disks
 
     /// Creates a member's log, which begins after `base`, on its empty disk.
     pub(crate) fn create_log(&mut self, place: Place, base: &SnapshotMeta) -> Verdict {
@@ -66,7 +62,7 @@ impl<W: Workload> Simulation<W> {
         Ok(())
     }
 
-    /// Opens the log of a member that is down. `what` describes this for errors.
+    /// Opens the log of a member that is down, as an operator's command does. `what` describes this for errors.
     pub(crate) fn open_log(
         &self,
         place: Place,
@@ -76,112 +72,6 @@ impl<W: Workload> Simulation<W> {
         let member = self.id_of(place).0;
         Wal::open(disk, Path::new(LOG_DIRECTORY), CLUSTER, member, self.options.wal)
             .map_err(|error| broken(place, what, &error))
-    }
-
-    /// Starts a member from its disk, if it is down.
-    pub(crate) fn start(&mut self, place: Place) -> Verdict {
-        if self.members[place].life.is_some() || self.members[place].absent {
-            return Ok(());
-        }
-        self.make_room(place);
-        if self.workload.focus() == Some(Focus::Repairs) {
-            self.try_bad_disk(place)?;
-        }
-        let id = self.id_of(place);
-        let disk = self.members[place].disk.clone();
-        let (wal, mut recovered) = self.open_log(place, Arc::new(disk.clone()), "open its log")?;
-        self.check_recovery(place, &wal, &recovered)?;
-        let Opened { machine, position, reached } = self.open_machine(place, &disk, &recovered)?;
-        reached.into_iter().for_each(|counter| self.counters.count(counter));
-        self.note(format_args!(
-            "{id} starts with {:?}, a log after {} up to {}, a state of {:?}",
-            recovered.hard_state,
-            recovered.snapshot.last,
-            recovered.last,
-            position.as_ref().map(|position| position.last.index.0)
-        ));
-        self.checkers.started(place, position.as_ref(), machine.digest())?;
-        // The stored state contains only committed entries.
-        let mut committed = Configuration::default();
-        if let Some(position) = position {
-            recovered.applied = position.last.index;
-            committed = position.configuration;
-        }
-        let applied = recovered.applied;
-        self.counters.add(Counter::StartsFromStore, u64::from(applied > LogIndex(0)));
-        self.life_last.0 += 1;
-        let number = self.life_last;
-        if number.0 > self.members.len() as u64 {
-            self.counters.count(Counter::Restarts);
-        }
-        let (boot, seed) = (self.host_rng.number(), self.host_rng.number());
-        let member = &self.members[place];
-        let quarantined = member.disks_lost > 0;
-        let raft = Config { id, seed, quarantined, ..self.options.raft.clone() };
-        let mut config = ReplicaConfig::new(raft, boot);
-        config.flush = self.workload.keeps_state().then_some(self.options.storage.flush);
-        let now = member.clock.local(self.schedule.now_ms());
-        let mut replica = Replica::new(config, recovered, now);
-        replica.resume_commit(wal.commit());
-        if self.workload.keeps_state() {
-            replica.hold_clients();
-        }
-        let incarnation = if self.records_incarnations() { member.incarnation } else { 0 };
-        let config = HostConfig { boot, incarnation, committed, promoted, is_reborn };
-        let mut host = Host::new(replica, config);
-        if self.reinstates() {
-            host = host.with_reinstatement(REINSTATEMENT);
-            host.set_reinstating(true);
-        }
-        let mut life = Life::new(number, boot, host, wal, machine, applied);
-        self.workload.serves(life.machine.machine_mut(), life.readiness);
-        self.members[place].life = Some(life);
-        self.push_input(place, Input::Event(Event::Tick));
-        self.schedule_background(place);
-        if self.workload.focus() == Some(Focus::EarlyPeers) {
-            self.connect_running_peers(place);
-        }
-        Ok(())
-    }
-
-    fn connect_running_peers(&mut self, place: Place) {
-        for other in (0..self.members.len()).filter(|&other| other != place) {
-            let peer = &self.members[other];
-            if peer.life.is_some() {
-                self.hear(place, peer.id, peer.incarnation);
-            }
-        }
-    }
-
-    pub(crate) fn open_machine(
-        &mut self,
-        place: Place,
-        disk: &MemoryDisk,
-        recovered: &Recovered,
-    ) -> Result<Opened<W::Machine>, Violation> {
-        let member = self.id_of(place);
-        let home = Home {
-            disk: Arc::new(disk.clone()),
-            directory: Path::new(STORE_DIRECTORY),
-            cluster: CLUSTER,
-            member,
-            recovered,
-            log_base: &recovered.snapshot,
-            log_last: recovered.last,
-            log: &|index| term_in(recovered, index),
-            storage: &self.options.storage,
-            options: &self.options,
-        };
-        let opened = self.workload.open(&home).map_err(|error| {
-            let evidence = format!("{member} could not open its store: {error}");
-            Violation::new(Checker::StorePosition, evidence)
-        })?;
-        let index = opened.position.as_ref().map_or(LogIndex(0), |position| position.last.index);
-        let base = recovered.snapshot.last;
-        Checker::StorePosition.require(index >= base.index, || {
-            format!("{member} has a state of {index}, its log is {base}")
-        })?;
-        Ok(opened)
     }
 
     pub(crate) fn read_log(
@@ -235,6 +125,7 @@ impl<W: Workload> Simulation<W> {
         member.disk = disk;
         member.disk_full = false;
         member.interrupted.clear();
+        member.wounds = Wounds::default();
         self.create_log(place, base)
     }
 
@@ -287,6 +178,7 @@ impl<W: Workload> Simulation<W> {
         if let Some(receiving) = &mut life.receiving {
             do_half(rng, &disk, || receiving.write_interrupted());
         }
+        life.repair.interrupt(&mut self.damage_rng, &disk, &mut self.counters);
         self.counters.count(match death {
             Death::PowerFailure => Counter::PowerFailures,
             Death::Kill => Counter::ProcessKills,
@@ -346,7 +238,7 @@ fn count_interrupted_installs<W: Workload>(life: &Life<W>, counters: &mut Counte
 }
 
 /// Does work that a crash interrupts: nothing, everything, or a part of it.
-fn do_half(rng: &mut Rng, disk: &MemoryDisk, act: impl FnOnce()) {
+pub(crate) fn do_half(rng: &mut Rng, disk: &MemoryDisk, act: impl FnOnce()) {
     const STEPS_MAX: u64 = 12;
     let failure = match rng.below(4) {
         0 => return,
@@ -358,19 +250,6 @@ fn do_half(rng: &mut Rng, disk: &MemoryDisk, act: impl FnOnce()) {
     let steps = rng.between(1, STEPS_MAX);
     failure.inject(disk, rng.below(steps));
     act();
-}
-
-/// The term of an entry in the log, or of the entry before the first one.
-fn term_in(recovered: &Recovered, index: LogIndex) -> Option<Term> {
-    let base = recovered.snapshot.last;
-    if index == base.index {
-        return Some(base.term);
-    }
-    if index < base.index || index > recovered.last {
-        return None;
-    }
-    let run = recovered.terms.partition_point(|first| first.index <= index);
-    recovered.terms.get(run.checked_sub(1)?).map(|first| first.term)
 }
 
 #[cfg(test)]

@@ -7,8 +7,8 @@ use quorate_raft::SnapshotMeta;
 use quorate_replica::{Event, JobTicket, Next, StateMachine, StoreWork};
 
 use crate::apply::check_invariant;
-use crate::checkers::Verdict;
-use crate::counters::Counter;
+use crate::checkers::{Origin, Verdict};
+use crate::counters::{Counter, RepairCounter};
 use crate::member::{Input, JobKind, StagedOf, StoreJob};
 use crate::schedule::{Place, Task};
 use crate::simulation::{Simulation, first_id_of};
@@ -108,10 +108,14 @@ impl<W: Workload> Simulation<W> {
         let Some(life) = &mut self.members[place].life else { return };
         match kind {
             JobKind::Flush(at, ticket) => {
-                let event = life.machine.job_done(*ticket);
-                self.checkers.store_position.reached(place, at.last.index);
-                self.note(format_args!("{id} has flushed {}", at.last));
-                event.into_iter().for_each(|event| self.push_input(place, Input::Event(event)));
+                if let Some(event) = life.machine.job_done(*ticket) {
+                    self.checkers.store_position.reached(place, at.last.index);
+                    self.note(format_args!("{id} has flushed {}", at.last));
+                    self.push_input(place, Input::Event(event));
+                } else {
+                    self.note(format_args!("{id} delays its flush of {}", at.last));
+                    self.counters.count_repair(RepairCounter::FlushesDelayed);
+                }
             }
             JobKind::Background(ticket) => {
                 life.machine.job_done(*ticket);
@@ -156,6 +160,11 @@ impl<W: Workload> Simulation<W> {
         let next = life.machine.background();
         match next.map_err(|error| stopped(place, "go on in the background", &error))? {
             Next::Rest | Next::GoOn => {}
+            Next::Tell(event @ Event::Flushed(index)) => {
+                self.checkers.store_position.reached(place, index);
+                self.note(format_args!("{} ends its delayed flush of {index}", self.id_of(place)));
+                self.push_input(place, Input::Event(event));
+            }
             Next::Tell(event) => {
                 self.counters.count(Counter::FlushesWanted);
                 self.push_input(place, Input::Event(event));
@@ -177,11 +186,13 @@ impl<W: Workload> Simulation<W> {
         let Some(life) = &mut self.members[place].life else { return Ok(()) };
         life.machine.install(state).map_err(|error| stopped(place, "install", &error))?;
         life.applied = index;
+        let origin =
+            if life.repair.adopted.remove(&at.last) { Origin::Repair } else { Origin::Leader };
         let digest = life.machine.machine().digest();
         check_invariant(&self.workload, life.machine.machine(), id, index)?;
         self.note(format_args!("{id} installs {}", at.last));
         self.counters.count(Counter::SnapshotsInstalled);
-        self.checkers.installed(place, at, digest)?;
+        self.checkers.installed(place, at, digest, origin)?;
         self.continue_reads_after_install(place);
         self.push_input(place, Input::Event(Event::Applied(index)));
         self.schedule_background(place);

@@ -53,9 +53,36 @@ pub trait Workload {
     /// Opens the machine of a member that starts: an empty one, or the stored state.
     ///
     /// # Errors
-    /// The stored state cannot be used. This is always a violation, because simulated disks never
-    /// lose acknowledged data.
+    /// The stored state cannot be used. This is always a violation.
     fn open(&self, home: &Home<'_>) -> Result<Opened<Self::Machine>, MachineError<Self>>;
+
+    /// Opens a machine that has a [mender](StateMachine::mender), whose disk may be damaged. The
+    /// simulator calls this for every start. If the machine drops a damaged state to apply the log
+    /// again, [`Opened::reached`] must have [`Counter::DisksRepaired`].
+    ///
+    /// # Errors
+    /// As [`open`](Self::open).
+    fn open_mending(
+        &self,
+        home: &Home<'_>,
+        losses: Losses,
+    ) -> Result<Opened<Self::Machine>, MachineError<Self>> {
+        self.open(home)
+    }
+
+    /// Reads the whole durable state of a machine with a mender.
+    ///
+    /// # Errors
+    /// The first damage.
+    fn scrub(&self, machine: &Self::Machine) -> Result<(), MachineError<Self>> {
+        Ok(())
+    }
+
+    /// Whether each record of the durable state is readable, in an order that all members share.
+    /// With this, the simulator also damages different records of all members at once.
+    fn readable_records(&self, machine: &Self::Machine) -> Vec<bool> {
+        Vec::new()
+    }
 
     /// Draws an operation. Use unique values, so that wrong answers are visible.
     fn draw(&mut self, rng: &mut Rng) -> Self::Operation;
@@ -276,6 +303,16 @@ pub struct Home<'a> {
     pub options: &'a Options,
 }
 
+/// What a member knows of damage before it opens its machine.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Losses {
+    /// The log has lost entries up to this index, so the state may end at any of them.
+    pub lost_through: LogIndex,
+    /// Whether the last life ended at damage in the state, which a start may not see.
+    pub is_state_damaged: bool,
+}
+
 /// An opened machine.
 pub struct Opened<M> {
     /// The machine.
@@ -293,6 +330,11 @@ pub type MachineError<W> = <<W as Workload>::Machine as StateMachine>::Error;
 pub trait Reading<W: Workload + ?Sized> {
     /// Does one slice. Returns the answer after the last one.
     fn go_on(&mut self, machine: &mut W::Machine) -> Option<W::Response>;
+
+    /// The error, if the last slice failed. Only the read fails if the machine's mender covers it.
+    fn take_failure(&mut self) -> Option<MachineError<W>> {
+        None
+    }
 
     /// Decides what happens to the read after a snapshot replaced the machine's state.
     fn state_replaced(&mut self) -> AfterInstall {

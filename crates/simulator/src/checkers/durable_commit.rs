@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_raft::{Configuration, LogIndex, NodeId, Status, Term};
+use quorate_raft::{Configuration, EntryId, LogIndex, NodeId, Status, Term};
 
 use super::recovery::Recovery;
 use super::{Verdict, position};
@@ -38,6 +38,10 @@ impl DurableCommit {
     /// The term of the committed entry at this index.
     pub(crate) fn term_at(&self, index: LogIndex) -> Option<Term> {
         self.committed.get(position(index)?).map(|committed| committed.term)
+    }
+
+    pub(crate) fn contains(&self, id: EntryId) -> bool {
+        self.term_at(id.index) == Some(id.term)
     }
 
     pub(crate) fn started(&mut self, place: usize) {

@@ -27,6 +27,12 @@ impl LogMatching {
         self.known.retain(|id, _| id.index <= last);
     }
 
+    /// Whether any member has written this entry.
+    pub(crate) fn knows(&self, entry: &Entry) -> bool {
+        let known = self.known.get(&entry.id);
+        known.is_some_and(|known| known.fingerprint == fingerprint(&entry.payload))
+    }
+
     pub(crate) fn appended(
         &mut self,
         member: NodeId,

@@ -2,6 +2,7 @@
 //! members do: messages sent, entries written, disk acknowledgements and applied entries. They
 //! receive each event at once, so a violation is reported at the step that broke the promise.
 
+mod debts;
 mod digests;
 mod durable_commit;
 mod durable_promises;
@@ -21,7 +22,7 @@ mod vote_once;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 use quorate_raft::{
-    Entry, Envelope, LogIndex, Node, NodeId, Persist, Recovered, SnapshotMeta, Term,
+    Entry, EntryId, Envelope, LogIndex, Node, NodeId, Persist, Recovered, SnapshotMeta, Term,
 };
 
 use crate::member::LogWork;
@@ -29,6 +30,7 @@ use crate::simulation::first_id_of;
 use crate::storage::first_snapshot;
 use crate::violation::{Checker, Violation};
 
+use debts::Debts;
 use digests::Digests;
 use durable_commit::DurableCommit;
 pub(crate) use durable_commit::is_quorum;
@@ -39,7 +41,8 @@ use leader_completeness::LeaderCompleteness;
 pub(crate) use linearizability::check_linearizability;
 use log_matching::LogMatching;
 use outcomes::Outcomes;
-use recovery::Recovery;
+pub(crate) use recovery::Salvaged;
+use recovery::{DiskImage, Recovery};
 use snapshots::check_snapshot;
 use stalled_leader::StalledLeader;
 use state_machine_safety::StateMachineSafety;
@@ -57,6 +60,7 @@ pub(crate) struct Checkers {
     leader_completeness: LeaderCompleteness,
     durable_commit: DurableCommit,
     durable_promises: DurablePromises,
+    debts: Debts,
     vote_once: VoteOnce,
     pub(crate) recovery: Recovery,
     pub(crate) state_machine_safety: StateMachineSafety,
@@ -65,6 +69,20 @@ pub(crate) struct Checkers {
     pub(crate) freshness: Freshness,
     pub(crate) stalled_leader: StalledLeader,
     pub(crate) store_position: StorePosition,
+}
+
+/// Where an installed state comes from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Origin {
+    Leader,
+    Repair,
+}
+
+/// What a member's disk has acknowledged.
+#[derive(Clone, Debug)]
+pub(crate) struct Written {
+    log: DiskImage,
+    stored: LogIndex,
 }
 
 impl Checkers {
@@ -84,6 +102,7 @@ impl Checkers {
     pub(crate) fn sent(&mut self, place: usize, envelope: &Envelope) -> Verdict {
         self.election_safety.sent(envelope)?;
         self.vote_once.sent(envelope)?;
+        self.debts.sent(place, envelope, |id| self.durable_commit.contains(id))?;
         self.durable_promises.sent(place, envelope, &self.recovery.images[place])
     }
 
@@ -99,6 +118,7 @@ impl Checkers {
     /// A member's log acknowledged this work.
     pub(crate) fn durable(&mut self, place: usize, done: &[LogWork]) {
         self.recovery.acknowledged(place, done, self.state_machine_safety.entries());
+        self.debts.reached(place, self.recovery.images[place].last_id());
         for work in done {
             if let LogWork::Write(Persist { snapshot: Some(snapshot), .. }, _) = work {
                 self.store_position.reached(place, snapshot.last.index);
@@ -115,6 +135,7 @@ impl Checkers {
         self.recovery.disk_lost(place, base);
         self.vote_once.forget_candidate(first_id_of(place));
         self.durable_promises.disk_lost(place);
+        self.debts.disk_lost(place);
         self.freshness.disk_lost(place);
         self.store_position.disk_lost(place);
     }
@@ -157,6 +178,48 @@ impl Checkers {
         Ok(survivors)
     }
 
+    /// A member restarted with a log that may have lost entries.
+    pub(crate) fn salvaged(
+        &mut self,
+        place: usize,
+        found: &Salvaged<'_>,
+        interrupted: &[LogWork],
+    ) -> Verdict {
+        let base = &found.recovered.snapshot;
+        if base.last.index > LogIndex(0) {
+            self.check_snapshot(place, "begins its log with", base)?;
+        }
+        let applied = self.state_machine_safety.entries();
+        let was_written = |entry: &Entry| self.log_matching.knows(entry);
+        let lost = self.recovery.salvaged(place, found, interrupted, applied, was_written)?;
+        self.debts.lost(place, lost.into_iter());
+        self.debts.reached(place, found.recovered.last_id());
+        self.store_position.reached(place, base.last.index);
+        if found.is_damaged {
+            // The damage may hide the commit index.
+            self.freshness.disk_lost(place);
+        }
+        Ok(())
+    }
+
+    /// A member owes nothing after this entry any more, because no member has a copy.
+    pub(crate) fn forgiven(&mut self, place: usize, kept: EntryId) -> Verdict {
+        self.durable_promises.disk_lost(place);
+        self.debts.accepts(place, kept, |id| self.durable_commit.contains(id))
+    }
+
+    pub(crate) fn written(&self, place: usize) -> Written {
+        let log = self.recovery.images[place].clone();
+        Written { log, stored: self.store_position.durable(place) }
+    }
+
+    /// A member that has promised nothing since returns to an earlier copy of its disk.
+    pub(crate) fn return_to(&mut self, place: usize, Written { log, stored }: Written) {
+        self.recovery.images[place] = log;
+        self.store_position.disk_lost(place);
+        self.store_position.reached(place, stored);
+    }
+
     // ---- The store
 
     /// A member begins to flush the state after `at`.
@@ -172,11 +235,24 @@ impl Checkers {
         self.store_position.compaction_asked(place, at.last.index)
     }
 
-    /// A member's state machine installed a snapshot.
-    pub(crate) fn installed(&mut self, place: usize, at: &SnapshotMeta, digest: u64) -> Verdict {
+    /// A member's state machine installed a state.
+    pub(crate) fn installed(
+        &mut self,
+        place: usize,
+        at: &SnapshotMeta,
+        digest: u64,
+        origin: Origin,
+    ) -> Verdict {
+        let is_adopted = origin == Origin::Repair;
         self.check_snapshot(place, "installs", at)?;
-        self.store_position.installed(place, at.last.index, &self.recovery.images[place])?;
-        self.state_machine_safety.installed(place, at.last)?;
+        if is_adopted && self.recovery.images[place].term(at.last.index.0) == Some(at.last.term) {
+            // The log stays, and a start finds the state because the log has its last entry.
+            self.store_position.reached(place, at.last.index);
+            self.state_machine_safety.adopted(place, at.last)?;
+        } else {
+            self.store_position.installed(place, at.last.index, &self.recovery.images[place])?;
+            self.state_machine_safety.installed(place, at.last)?;
+        }
         self.digests.found(first_id_of(place), at.last.index, digest)
     }
 
@@ -193,7 +269,10 @@ impl Checkers {
     pub(crate) fn stepped(&mut self, place: usize, node: &Node) -> Verdict {
         let status = &node.status();
         let term_at = |index: LogIndex| node.term_at(index);
-        self.durable_promises.stepped(place, status)?;
+        // `debts` watches a member that owes what it has acknowledged.
+        if node.owed().is_none() {
+            self.durable_promises.stepped(place, status)?;
+        }
         // The entry before the log's first one must be committed; by log matching, all others are.
         let compacted = status.compacted;
         let committed = self.durable_commit.term_at(compacted.index);
@@ -217,14 +296,25 @@ impl Checkers {
         position: Option<&SnapshotMeta>,
         digest: u64,
     ) -> Verdict {
-        self.durable_commit.started(place);
-        self.freshness.started(place);
-        let index = position.map_or(LogIndex(0), |position| position.last.index);
-        self.state_machine_safety.started(place, index);
+        let last = position.map_or(EntryId::default(), |position| position.last);
+        self.started_without_state(place, last.index);
+        self.store_position.started(place, last, &self.recovery.images[place])?;
         let Some(position) = position else { return Ok(()) };
         self.check_snapshot(place, "starts with", position)?;
-        self.store_position.started(place, position.last, &self.recovery.images[place])?;
-        self.digests.found(first_id_of(place), index, digest)
+        self.digests.found(first_id_of(place), last.index, digest)
+    }
+
+    /// A member started, and will apply nothing up to `base`.
+    pub(crate) fn started_without_state(&mut self, place: usize, base: LogIndex) {
+        self.durable_commit.started(place);
+        self.freshness.started(place);
+        self.state_machine_safety.started(place, base);
+    }
+
+    /// The committed entries after this one.
+    pub(crate) fn committed_after(&self, index: LogIndex) -> impl Iterator<Item = EntryId> {
+        let entries = (1..).zip(self.durable_commit.committed()).skip(index.0 as usize);
+        entries.map(|(index, entry)| EntryId::new(entry.term.0, index))
     }
 
     /// The number of committed entries.

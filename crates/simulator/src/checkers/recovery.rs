@@ -1,8 +1,11 @@
 //! Checks that a log has everything after a crash that its disk acknowledged, to the byte, and
 //! nothing else except writes that the crash interrupted. Other checkers use the record of
 //! acknowledged data, which keeps the entries before a truncated log's first one.
+//!
+//! A log that a start has salvaged may lack entries. But it has its term and vote, and votes by its
+//! old end. Without damage it lacks only entries that an interrupted write was replacing.
 
-use quorate_raft::{Entry, HardState, LogIndex, Persist, Recovered, SnapshotMeta, Term};
+use quorate_raft::{Entry, EntryId, HardState, LogIndex, Persist, Recovered, SnapshotMeta, Term};
 
 use super::state_machine_safety::AppliedEntry;
 use super::{fingerprint, position};
@@ -24,6 +27,16 @@ pub(crate) struct Recovery {
     pub(crate) images: Vec<DiskImage>,
     /// By member: the contents of its lost disks.
     lost: Vec<Vec<DiskImage>>,
+}
+
+/// A log that a start may have shortened.
+pub(crate) struct Salvaged<'a> {
+    pub(crate) recovered: &'a Recovered,
+    pub(crate) entries: &'a [Entry],
+    /// The last entry by which the member votes.
+    pub(crate) end: EntryId,
+    /// Whether the disk has damaged the log.
+    pub(crate) is_damaged: bool,
 }
 
 impl DiskImage {
@@ -72,6 +85,20 @@ impl DiskImage {
 
     pub(crate) fn term(&self, index: u64) -> Option<Term> {
         self.log.get(position(LogIndex(index))?).map(|&(term, _)| term)
+    }
+
+    pub(crate) fn last_id(&self) -> EntryId {
+        EntryId { term: self.term(self.last()).unwrap_or_default(), index: LogIndex(self.last()) }
+    }
+
+    /// The entries after this one.
+    pub(crate) fn ids_after(&self, index: LogIndex) -> impl Iterator<Item = EntryId> {
+        let entries = (1..).zip(&self.log).skip(index.0 as usize);
+        entries.map(|(index, (term, _))| EntryId::new(term.0, index))
+    }
+
+    fn has(&self, entry: &Entry) -> bool {
+        position(entry.id.index).and_then(|at| self.log.get(at)) == Some(&identity(entry))
     }
 
     /// Whether a restarted member found exactly this.
@@ -125,6 +152,75 @@ impl Recovery {
         applied: &[AppliedEntry],
     ) {
         done.iter().for_each(|work| self.images[place].take_in(work, applied));
+    }
+
+    /// The acknowledged log, and what it would be after each interrupted write.
+    fn versions(
+        &self,
+        place: usize,
+        interrupted: &[LogWork],
+        applied: &[AppliedEntry],
+    ) -> Vec<DiskImage> {
+        let mut versions = vec![self.images[place].clone()];
+        for work in interrupted {
+            let mut next = versions[versions.len() - 1].clone();
+            next.take_in(work, applied);
+            versions.push(next);
+        }
+        versions
+    }
+
+    /// Whether a member with this term and vote, which votes by `end`, keeps its promises.
+    pub(crate) fn is_kept(
+        &self,
+        place: usize,
+        hard_state: HardState,
+        end: EntryId,
+        interrupted: &[LogWork],
+        applied: &[AppliedEntry],
+    ) -> bool {
+        self.versions(place, interrupted, applied).iter().any(|version| {
+            // A state of a later term raises the term.
+            let is_later = hard_state.term > version.hard_state.term && hard_state.vote.is_none();
+            (hard_state == version.hard_state || is_later) && end >= version.last_id()
+        })
+    }
+
+    /// Checks a log that a start may have shortened. Returns the acknowledged entries that it lacks.
+    pub(crate) fn salvaged(
+        &mut self,
+        place: usize,
+        found: &Salvaged<'_>,
+        interrupted: &[LogWork],
+        applied: &[AppliedEntry],
+        was_written: impl Fn(&Entry) -> bool,
+    ) -> Result<Vec<EntryId>, Violation> {
+        let &Salvaged { recovered, entries, end, is_damaged } = found;
+        let mut image = DiskImage { hard_state: recovered.hard_state, ..DiskImage::default() };
+        image.begin_anew(&recovered.snapshot, applied);
+        image.log.extend(entries.iter().map(identity));
+        let (before, versions) = (&self.images[place], self.versions(place, interrupted, applied));
+        let lacks = |image: &DiskImage, id: &EntryId| image.term(id.index.0) != Some(id.term);
+        let ids = before.ids_after(recovered.snapshot.last.index);
+        let lost: Vec<EntryId> = ids.filter(|id| lacks(&image, id)).collect();
+        let is_replaced =
+            |id| recovered.snapshot != before.base || versions.iter().any(|it| lacks(it, id));
+        let is_known = |entry| versions.iter().any(|it| it.has(entry)) || was_written(entry);
+        let is_right = self.is_kept(place, recovered.hard_state, end, interrupted, applied)
+            && entries.iter().all(is_known)
+            && (is_damaged || lost.iter().all(is_replaced));
+        Checker::Recovery.require(is_right, || {
+            format!(
+                "the disk of n{} had acknowledged {}; after the restart it has {}, and votes by {end}",
+                place + 1,
+                summary(before.hard_state, &before.base, before.last()),
+                summary(image.hard_state, &image.base, image.last()),
+            )
+        })?;
+        let before = std::mem::replace(&mut self.images[place], image);
+        // A leader may still count them.
+        self.lost[place].extend((!lost.is_empty()).then_some(before));
+        Ok(lost)
     }
 
     /// Checks the log of a restarted member. Returns how many interrupted writes are in it.

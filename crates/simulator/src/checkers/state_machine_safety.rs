@@ -74,6 +74,11 @@ impl StateMachineSafety {
         })
     }
 
+    /// A repair has replaced a member's state, perhaps by one of the same entry.
+    pub(crate) fn adopted(&mut self, place: usize, state: EntryId) -> Verdict {
+        if self.applied[place] == state.index { Ok(()) } else { self.installed(place, state) }
+    }
+
     pub(crate) fn applied(&mut self, place: usize, entry: &Entry) -> Verdict {
         let (member, id) = (first_id_of(place), entry.id);
         let before = self.applied[place];

@@ -22,7 +22,7 @@ pub(crate) struct StorePosition {
 }
 
 impl StorePosition {
-    fn durable(&self, place: usize) -> LogIndex {
+    pub(crate) fn durable(&self, place: usize) -> LogIndex {
         self.durable.get(&place).copied().unwrap_or_default()
     }
 

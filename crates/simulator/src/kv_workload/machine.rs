@@ -8,9 +8,9 @@ use quorate_kv::{
     Command, History, KeyRange, Kv, KvConfig, KvError, KvEvent, LeaseId, LeaseTime, RangeRequest,
     RangeResponse, RecordId, Response, ResponseOp, Revision,
 };
-use quorate_raft::{EntryId, LogIndex, SnapshotMeta};
+use quorate_raft::EntryId;
 use quorate_replica::{Query, Step};
-use quorate_store::{Identity, StoreConfig, StoredKv};
+use quorate_store::{Identity, MendingStart, StoreConfig, StoredKv, Trust};
 
 use super::leasing::Leasing;
 use super::quota::QuotaTask;
@@ -18,7 +18,7 @@ use super::watching::Watching;
 use super::{KvAnswer, KvWorkload};
 use crate::counters::Counter;
 use crate::options::StorageOptions;
-use crate::workload::{AfterInstall, Home, Opened, Reading};
+use crate::workload::{AfterInstall, Home, Losses, Opened, Reading};
 
 /// The state machine of the key-value store.
 pub type KvMachine = Database<KvHooks>;
@@ -72,17 +72,18 @@ impl Hooks for KvHooks {
 /// Opens the database with the limits of the seed.
 pub(crate) fn open_database<H: Hooks>(
     home: &Home<'_>,
+    losses: Losses,
 ) -> Result<Opened<Database<H>>, MachineError> {
     let identity = Identity { cluster: home.cluster, member: home.member.0 };
-    let reached = reached(home);
+    let mut reached = reached(home);
     let (disk, config) = (Arc::clone(&home.disk), config(home.storage));
-    let (machine, applied, _warnings) =
-        Database::<H>::open(disk, home.directory, identity, home.recovered, config)?;
-    let position = (applied > LogIndex(0)).then(|| {
-        let last = EntryId::new(machine.store().position().term, applied.0);
-        SnapshotMeta { last, configuration: machine.configuration().clone() }
-    });
-    Ok(Opened { machine, position, reached })
+    let mut start = MendingStart::default();
+    start.lost_through = losses.lost_through.0;
+    start.trust = if losses.is_state_damaged { Trust::Damaged } else { Trust::Full };
+    let log = (home.recovered, start);
+    let opened = Database::<H>::open_mending(disk, home.directory, identity, log, config)?;
+    reached.extend(opened.replayed_after.map(|_| Counter::DisksRepaired));
+    Ok(Opened { machine: opened.database, position: opened.state, reached })
 }
 
 fn config(storage: &StorageOptions) -> DatabaseConfig {
@@ -127,7 +128,24 @@ fn reached(home: &Home<'_>) -> Vec<Counter> {
 pub(super) fn records(machine: &KvMachine) -> Vec<(RecordId, KvEvent)> {
     let first = RecordId::first_of(Revision(0));
     let (store, through) = (machine.store(), machine.kv().revision());
-    store.slice(first, through, usize::MAX).expect("simulated disks allow every read")
+    store.slice(first, through, usize::MAX).expect("all damage was repaired before")
+}
+
+/// Reads all records and pages on disk, as the server's scrub does.
+pub(super) fn scrub(machine: &KvMachine) -> Result<(), MachineError> {
+    let (store, first) = (machine.store(), RecordId::first_of(Revision(0)));
+    store.slice(first, store.state().revision, usize::MAX).map_err(|error| {
+        store.failure().map_or(MachineError::History(error), MachineError::Store)
+    })?;
+    let mut pages = (0..).map_while(|page| store.scrub(page).transpose());
+    Ok(pages.try_for_each(|checked| checked.map(drop))?)
+}
+
+/// Whether the records of each revision on disk are readable.
+pub(super) fn readable_revisions(machine: &KvMachine) -> Vec<bool> {
+    let store = machine.store();
+    let revisions = (0..=store.state().revision.0).map(Revision);
+    revisions.map(|it| store.slice(RecordId::first_of(it), it, usize::MAX).is_ok()).collect()
 }
 
 /// Returns all leases with their keys.
@@ -150,6 +168,7 @@ pub(super) struct RangeReading {
     is_finishing: bool,
     /// The first key of the range and its reader, until the first step.
     first_key: Option<(Vec<u8>, Option<Requester>)>,
+    failure: Option<MachineError>,
 }
 
 impl RangeReading {
@@ -160,29 +179,30 @@ impl RangeReading {
     ) -> Self {
         let first_key = Some((request.range.key.clone(), requester.clone()));
         let query = RangeQuery::new(Arc::new(request), slice_keys).requested_by(requester);
-        Self { query: Some(query), is_finishing: false, first_key }
+        Self { query: Some(query), is_finishing: false, first_key, failure: None }
     }
 }
 
 impl Reading<KvWorkload> for RangeReading {
     fn go_on(&mut self, machine: &mut KvMachine) -> Option<KvAnswer> {
-        const WELL: &str = "simulated disks allow every read";
         if let Some((key, requester)) = self.first_key.take() {
             check_recent_keys(machine, key, requester.as_ref());
         }
-        let found = if self.is_finishing {
-            self.query.take()?.finish().expect(WELL)
-        } else {
-            match self.query.as_mut()?.step(machine).expect(WELL) {
-                Step::More => return None,
-                Step::Finish => {
-                    self.is_finishing = true;
-                    return None;
-                }
-                Step::Answer(found) => found,
-            }
+        let step = match self.is_finishing {
+            true => self.query.take()?.finish().map(Step::Answer),
+            false => self.query.as_mut()?.step(machine),
         };
-        Some(found.map_or_else(refused, answer))
+        match step {
+            Ok(Step::More) => {}
+            Ok(Step::Finish) => self.is_finishing = true,
+            Ok(Step::Answer(found)) => return Some(found.map_or_else(refused, answer)),
+            Err(error) => self.failure = Some(error),
+        }
+        None
+    }
+
+    fn take_failure(&mut self) -> Option<MachineError> {
+        self.failure.take()
     }
 
     fn state_replaced(&mut self) -> AfterInstall {
@@ -204,7 +224,10 @@ fn check_recent_keys(machine: &KvMachine, key: Vec<u8>, requester: Option<&Reque
     let in_memory = machine.range_from_memory(requester, &get);
     if shown != Ok(None) {
         let stored = in_memory.map(|found| found.or_else(|| machine.kv().range(&get).ok()));
-        assert_eq!(shown, stored, "the view of recent keys differs from the store");
+        let is_unreadable = stored == Ok(None) && machine.store().failure().is_some();
+        if !is_unreadable {
+            assert_eq!(shown, stored, "the view of recent keys differs from the store");
+        }
     }
 }
 

@@ -277,12 +277,21 @@ impl Watching {
         let (mut read, store) = self.begun.remove(place);
         if let Some(store) = store {
             lock(&self.watchers).counters.count(Counter::WatchersCold);
-            read.read(&*store).expect("simulated disks allow every read");
+            if read.read(&*store).is_err() {
+                return self.end_streams(stored);
+            }
         }
         if read.is_done() {
             return self.hub.pulled(read.into_pulled());
         }
         self.step(stored, read);
+    }
+
+    /// Ends all streams after a read has met damage. Their clients continue on any member.
+    fn end_streams(&mut self, stored: &StoredKv) {
+        let mut next = Self::new(&self.watchers, stored.kv().revision());
+        (next.readiness, next.heard_before) = (self.readiness, self.heard_before);
+        *self = next;
     }
 
     fn sent(&mut self, stream: StreamId) {

@@ -11,6 +11,7 @@ mod sending;
 use std::sync::Arc;
 
 use quorate_raft::{Envelope, Message, SnapshotMeta};
+use quorate_replica::StateMachine;
 
 pub(crate) use receiving::Receiving;
 pub(crate) use sending::Sending;
@@ -35,6 +36,30 @@ pub(crate) enum Reply {
     Refused,
     /// The transfer has ended, and the snapshot was staged or not.
     Done { delivered: bool },
+}
+
+/// A whole snapshot.
+#[derive(PartialEq, Eq)]
+pub(crate) struct State {
+    pub(crate) meta: SnapshotMeta,
+    pub(crate) chunks: Vec<Vec<u8>>,
+}
+
+impl State {
+    /// Reads a machine's durable state. `None` if it has no snapshots, or this one is not wanted.
+    pub(crate) fn of<M: StateMachine>(
+        machine: &M,
+        is_wanted: impl FnOnce(&SnapshotMeta) -> bool,
+    ) -> Result<Option<Self>, M::Error> {
+        let Some(source) = machine.snapshot_source() else { return Ok(None) };
+        let mut reader = source.open()?;
+        if !is_wanted(reader.meta()) {
+            return Ok(None);
+        }
+        let chunks = (0..).map_while(|number| reader.chunk(number).transpose());
+        let chunks = chunks.collect::<Result<_, _>>()?;
+        Ok(Some(Self { meta: reader.meta().clone(), chunks }))
+    }
 }
 
 /// The snapshot that a message announces.

@@ -298,5 +298,6 @@ fn accepts<W: Workload>(life: &Life<W>, announcement: &Envelope, all_the_same: b
     let (last, status) = (snapshot_of(announcement).last, life.replica().status());
     let is_there = last.index <= life.applied || life.has_received(last);
     let is_needed = announcement.term >= status.role.term && last.index > status.commit;
-    !is_there && (is_needed || all_the_same)
+    let fetches = life.repair.fetching.as_ref().is_some_and(|fetching| fetching.is_writing());
+    !is_there && !fetches && (is_needed || all_the_same)
 }

@@ -6,13 +6,13 @@ use quorate_replica::{Event, SnapshotReader, StateMachine};
 
 use super::{Part, Reply};
 use crate::checkers::Verdict;
-use crate::counters::Counter;
+use crate::counters::{Counter, RepairCounter};
 use crate::member::Input;
 use crate::schedule::{Occurrence, Place, Task};
 use crate::simulation::Simulation;
 use crate::store::stopped;
 use crate::violation::Violation;
-use crate::workload::Workload;
+use crate::workload::{MachineError, Workload};
 
 /// The number of connections in a row without progress after which a sender stops.
 const CONNECTIONS_MAX: u32 = 6;
@@ -90,7 +90,10 @@ impl<W: Workload> Simulation<W> {
             return Ok(false);
         };
         let term = life.replica().status().role.term;
-        let reader = source.open().map_err(|error| stopped(place, "open a snapshot", &error))?;
+        let reader = match source.open() {
+            Ok(reader) => reader,
+            Err(error) => return self.fail_sending(place, to, &error).map(|()| false),
+        };
         let snapshot = reader.meta().clone();
         let measured =
             Event::SnapshotMeasured { to: self.id_of(to), bytes: reader.bytes_estimate() };
@@ -114,6 +117,17 @@ impl<W: Workload> Simulation<W> {
             sending.announcement = Some(announcement);
         }
         Ok(true)
+    }
+
+    /// Ends a transfer that has met damage. Any other error stops the member.
+    fn fail_sending(&mut self, place: Place, to: Place, error: &MachineError<W>) -> Verdict {
+        if !self.is_covered(place, error) {
+            return Err(stopped(place, "read a snapshot", error));
+        }
+        self.counters.count_repair(RepairCounter::SnapshotsFailed);
+        self.connection_broke(place, to);
+        self.end_sending(place, to, false);
+        Ok(())
     }
 
     fn sending(&mut self, place: Place, to: Place) -> Option<&mut Sending<W>> {
@@ -187,11 +201,10 @@ impl<W: Workload> Simulation<W> {
                     sending.connections = 0;
                 }
                 let Some(reader) = &mut sending.reader else { return Ok(()) };
-                let chunk = reader.chunk(number);
-                let chunk = chunk.map_err(|error| stopped(place, "read a snapshot", &error))?;
-                let part = match chunk {
-                    Some(bytes) => Part::Chunk { number, bytes: bytes.into() },
-                    None => Part::End { chunks: number },
+                let part = match reader.chunk(number) {
+                    Ok(Some(bytes)) => Part::Chunk { number, bytes: bytes.into() },
+                    Ok(None) => Part::End { chunks: number },
+                    Err(error) => return self.fail_sending(place, from, &error),
                 };
                 if number > 0 {
                     let event = Event::SnapshotAdvanced(self.id_of(from));

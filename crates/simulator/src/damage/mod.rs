@@ -1,0 +1,186 @@
+//! Damages the disks of any number of members, running or down, for `Focus::Repairs`. The `atlas`
+//! allows only damage that leaves a copy of everything that was acknowledged.
+
+mod atlas;
+mod blows;
+mod ending;
+mod trials;
+
+use quorate_raft::LogIndex;
+use quorate_replica::StateMachine;
+
+use self::blows::{Blow, Target};
+use crate::checkers::Verdict;
+use crate::counters::RepairCounter;
+use crate::focus::Focus;
+use crate::options::FaultKind;
+use crate::schedule::{Occurrence, Place};
+use crate::simulation::Simulation;
+use crate::storage::Death;
+use crate::violation::Violation;
+use crate::workload::Workload;
+
+/// The average number of moments with damage in a run of the minimum length.
+const BURSTS: u64 = 5;
+/// Scrubs of any member between two such moments, on average.
+const SCRUBS_PER_BURST: u64 = 2;
+
+/// The damage that a member's disk may have, whether or not the member knows of it.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Wounds {
+    /// Whether the disk was ever damaged.
+    pub(crate) had_any: bool,
+    /// Blows to the log since the last start, which leaves an intact one.
+    pub(crate) in_log: u32,
+    /// Whether the store was damaged, and not seen intact since.
+    pub(crate) in_store: bool,
+    /// What the store can still read, if only records are damaged.
+    holes: Option<Holes>,
+    /// Whether the last life ended because an entry needed a damaged record.
+    pub(crate) failed_apply: bool,
+    /// Whether a crash has interrupted a start, which may have replaced the log.
+    pub(crate) cut_start: bool,
+}
+
+/// The readable records of a damaged state.
+#[derive(Clone, Debug)]
+struct Holes {
+    position: LogIndex,
+    /// As [`Workload::readable_records`].
+    readable: Vec<bool>,
+}
+
+impl Wounds {
+    pub(crate) fn started(&mut self) {
+        (self.in_log, self.failed_apply, self.cut_start) = (0, false, false);
+    }
+
+    fn is_any(&self) -> bool {
+        self.in_log > 0 || self.in_store || self.failed_apply
+    }
+}
+
+impl<W: Workload> Simulation<W> {
+    /// Whether this run damages disks. The atlas knows only one configuration.
+    pub(crate) fn damages_disks(&self) -> bool {
+        let options = &self.options;
+        self.workload.focus() == Some(Focus::Repairs)
+            && self.has_menders
+            && options.first_members == options.members
+            && !options.loses_majorities
+            && !options.faults.kinds.contains(&FaultKind::ChangeMembers)
+    }
+
+    pub(crate) fn begin_damage(&mut self) {
+        let mut lives = self.members.iter().filter_map(|member| member.life.as_ref());
+        self.has_menders = lives.all(|life| life.machine.machine().mender().is_some());
+        if self.damages_disks() {
+            self.schedule_damage();
+        }
+    }
+
+    fn schedule_damage(&mut self) {
+        let interval_ms = (self.options.length.duration_ms_min / BURSTS).max(1);
+        for _ in 0..SCRUBS_PER_BURST {
+            let place = self.damage_rng.position(self.members.len());
+            let delay_ms = self.damage_rng.between(1, interval_ms);
+            self.schedule.after(delay_ms, Occurrence::Scrub(place));
+        }
+        let delay_ms = self.damage_rng.between(1, 2 * interval_ms);
+        self.schedule.after(delay_ms, Occurrence::Damage);
+    }
+
+    /// Damages some disks, often after a crash of their members or of all, and schedules the next time.
+    pub(crate) fn inject_damage(&mut self) -> Verdict {
+        if self.healed {
+            return Ok(());
+        }
+        self.schedule_damage();
+        if self.damage_rng.chance(200) {
+            self.note(format_args!("fault PowerFailure of all"));
+            self.counters.count_repair(RepairCounter::PowerFailuresOfAll);
+            (0..self.members.len()).for_each(|place| self.restart(place, Death::PowerFailure));
+        }
+        self.damage_some_members()
+    }
+
+    fn damage_some_members(&mut self) -> Verdict {
+        let (rng, members) = (&mut self.damage_rng, self.members.len());
+        let (first, count) = (rng.position(members), rng.pick(&[1, 2, 2, members, members]));
+        let (target, stops_permille) = (Target::draw(rng), rng.pick(&[0, 0, 500, 1000]));
+        let victims = (first..first + count.min(members)).map(|place| place % members);
+        let victims: Vec<Place> = victims.filter(|&place| !self.members[place].absent).collect();
+        for &place in &victims {
+            if self.damage_rng.chance(stops_permille) {
+                let death = self.damage_rng.pick(&[Death::Kill, Death::PowerFailure]);
+                self.restart(place, death);
+            }
+        }
+        let (mut atlas, mut damaged) = (self.atlas()?, 0);
+        for place in victims {
+            let is_mixed = self.damage_rng.chance(200);
+            let target = if is_mixed { Target::draw(&mut self.damage_rng) } else { target };
+            damaged += usize::from(self.damage_member(place, target, &mut atlas)?);
+        }
+        if damaged > 1 {
+            self.counters.count_repair(match damaged == members {
+                true => RepairCounter::AllDamaged,
+                false => RepairCounter::SeveralDamaged,
+            });
+        }
+        Ok(())
+    }
+
+    /// Deals a blow that the atlas allows. Returns whether it found one.
+    fn damage_member(
+        &mut self,
+        place: Place,
+        target: Target,
+        atlas: &mut atlas::Atlas,
+    ) -> Result<bool, Violation> {
+        const ATTEMPTS: usize = 2;
+        for _ in 0..ATTEMPTS {
+            let member = &self.members[place];
+            let runs = member.life.is_some();
+            let Some(blow) = Blow::draw(&mut self.damage_rng, &member.disk, target, runs) else {
+                continue;
+            };
+            self.note(format_args!("{} may suffer {blow}", self.id_of(place)));
+            if self.allow(atlas, place, &blow)? {
+                self.note(format_args!("fault {blow} of {}", self.id_of(place)));
+                blow.count(&mut self.counters);
+                if runs {
+                    self.counters.count_repair(RepairCounter::RunningDamaged);
+                }
+                blow.strike(&self.members[place].disk);
+                return Ok(true);
+            }
+            self.counters.count_repair(RepairCounter::LastCopiesSpared);
+        }
+        Ok(false)
+    }
+
+    /// Sometimes lets a start that has something to repair end in a crash first.
+    pub(crate) fn interrupt_start(&mut self, place: Place) {
+        const PERMILLE: u64 = 300;
+        /// More than most starts need.
+        const OPERATIONS_MAX: u64 = 40;
+        let member = &self.members[place];
+        let has_work = member.wounds.is_any() || !member.interrupted.is_empty();
+        if self.healed || !has_work || !self.damage_rng.chance(PERMILLE) {
+            return;
+        }
+        let (disk, operations) = (member.disk.clone(), self.damage_rng.below(OPERATIONS_MAX));
+        disk.cut_power_after(operations);
+        let found = self.open_disk(place, &disk);
+        if self.damage_rng.chance(700) {
+            disk.crash();
+        }
+        self.note(format_args!("{} dies in step {operations} of its start", self.id_of(place)));
+        if found.is_err() {
+            self.counters.count_repair(RepairCounter::CrashesInStarts);
+        }
+        let member = &mut self.members[place];
+        (member.disk, member.wounds.cut_start) = (disk.fork(), true);
+    }
+}

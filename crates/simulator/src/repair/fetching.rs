@@ -1,0 +1,159 @@
+//! Fetches the whole state of a peer for a repair, in a few steps. The connection may break at each.
+
+use std::collections::VecDeque;
+
+use quorate_raft::{LogIndex, NodeId, SnapshotMeta, Term};
+use quorate_replica::repair::RepairEvent;
+use quorate_replica::{SnapshotSink, StateMachine};
+
+use super::RepairTask;
+use crate::checkers::Verdict;
+use crate::counters::{Counter, RepairCounter};
+use crate::member::{Input, StagedOf};
+use crate::schedule::Place;
+use crate::simulation::{Simulation, place_of};
+use crate::store::stopped;
+use crate::transfer::State;
+use crate::violation::Violation;
+use crate::workload::{MachineError, Workload};
+
+/// The steps in which the chunks arrive.
+const STEPS: usize = 3;
+
+/// A state that a member fetches.
+pub(crate) struct Fetching<W: Workload> {
+    peer: NodeId,
+    at_least: LogIndex,
+    /// `None` until the peer has fixed its state.
+    arriving: Option<Arriving<W>>,
+}
+
+struct Arriving<W: Workload> {
+    /// The peer's term, once its state was fixed.
+    term: Term,
+    meta: SnapshotMeta,
+    /// With their numbers.
+    chunks: VecDeque<(u64, Vec<u8>)>,
+    step_chunks: usize,
+    sink: Option<Box<dyn SnapshotSink<W::Machine>>>,
+    staged: Option<StagedOf<W>>,
+}
+
+impl<W: Workload> Arriving<W> {
+    /// Writes the next chunks, or stages the state after the last one.
+    fn write(&mut self) -> Result<(), MachineError<W>> {
+        if let Some(sink) = self.sink.take_if(|_| self.chunks.is_empty()) {
+            self.staged = Some(sink.finish()?);
+        } else if let Some(sink) = &mut self.sink {
+            let mut chunks = self.chunks.drain(..self.step_chunks.min(self.chunks.len()));
+            chunks.try_for_each(|(number, bytes)| sink.write(number, &bytes))?;
+        }
+        Ok(())
+    }
+}
+
+impl<W: Workload> Fetching<W> {
+    /// Whether it uses the file for incoming states.
+    pub(crate) fn is_writing(&self) -> bool {
+        self.arriving.is_some()
+    }
+
+    /// Does the step that a crash is about to interrupt.
+    pub(super) fn write_interrupted(&mut self) {
+        self.arriving.iter_mut().for_each(|arriving| drop(arriving.write()));
+    }
+}
+
+impl<W: Workload> Simulation<W> {
+    pub(super) fn begin_fetch(&mut self, place: Place, peer: NodeId, at_least: LogIndex) {
+        self.note(format_args!("{} asks {peer} for a state of {at_least}", self.id_of(place)));
+        let Some(life) = &self.members[place].life else { return };
+        assert!(life.repair.fetching.is_none(), "one state is fetched at a time");
+        self.schedule_fetch(place, Fetching { peer, at_least, arriving: None });
+    }
+
+    fn schedule_fetch(&mut self, place: Place, fetching: Fetching<W>) {
+        let Some(delay_ms) = self.network.stream(place_of(fetching.peer), place) else {
+            return self.tell_repair(place, RepairEvent::FetchFailed);
+        };
+        let write_ms_max = if self.healed { 1 } else { self.options.host.store_ms_max };
+        let write_ms = self.damage_rng.between(0, write_ms_max) * u64::from(fetching.is_writing());
+        let Some(life) = &mut self.members[place].life else { return };
+        life.repair.fetching = Some(fetching);
+        self.schedule_repair(place, delay_ms + write_ms, RepairTask::Fetch);
+    }
+
+    pub(super) fn continue_fetch(&mut self, place: Place) -> Verdict {
+        let Some(life) = &mut self.members[place].life else { return Ok(()) };
+        let Fetching { peer, at_least, arriving } =
+            life.repair.fetching.take().expect("it was scheduled");
+        let arriving = match arriving {
+            _ if !self.can_serve(place, peer) => None,
+            None => self.open_fetch(place, place_of(peer), at_least)?,
+            Some(mut arriving) => match arriving.write() {
+                Ok(()) => Some(arriving),
+                Err(_) if self.members[place].disk_full => None,
+                Err(error) => return Err(stopped(place, "write a fetched state", &error)),
+            },
+        };
+        match arriving {
+            None => self.tell_repair(place, RepairEvent::FetchFailed),
+            Some(Arriving { term, meta, staged: Some(state), .. }) => {
+                self.end_fetch(place, peer, Input::Adopt { term, meta, state });
+            }
+            arriving => self.schedule_fetch(place, Fetching { peer, at_least, arriving }),
+        }
+        Ok(())
+    }
+
+    /// Fixes the peer's state. `None` if it has none that helps, or the member cannot receive it now.
+    fn open_fetch(
+        &mut self,
+        place: Place,
+        from: Place,
+        at_least: LogIndex,
+    ) -> Result<Option<Arriving<W>>, Violation> {
+        let (member, peer) = (&self.members[place], &self.members[from]);
+        let (Some(life), Some(peers_life)) = (&member.life, &peer.life) else { return Ok(None) };
+        if peer.paused || !self.network.passes(place, from) || life.receiving.is_some() {
+            return Ok(None);
+        }
+        let helps =
+            |meta: &SnapshotMeta| meta.last.index >= at_least && !life.has_received(meta.last);
+        let State { meta, chunks } = match State::of(peers_life.machine.machine(), helps) {
+            Ok(Some(state)) => state,
+            Err(error) if !self.is_covered(from, &error) => {
+                return Err(stopped(from, "read its state", &error));
+            }
+            _ => return Ok(None),
+        };
+        self.checkers.snapshot_named(from, &meta)?;
+        let source = life.machine.machine().snapshot_source().expect("its peer has snapshots");
+        let sink = match source.receive(&meta) {
+            Ok(sink) => Some(sink),
+            Err(_) if member.disk_full => return Ok(None),
+            Err(error) => return Err(stopped(place, "receive a fetched state", &error)),
+        };
+        let (term, step_chunks) =
+            (peers_life.replica().node().term(), chunks.len().div_ceil(STEPS));
+        let chunks = (0..).zip(chunks).collect();
+        Ok(Some(Arriving { term, meta, chunks, step_chunks, sink, staged: None }))
+    }
+
+    fn end_fetch(&mut self, place: Place, peer: NodeId, adoption: Input<W>) {
+        let Some(life) = &self.members[place].life else { return };
+        let Input::Adopt { meta, state, .. } = &adoption else { return };
+        if life.repair.mender.as_ref().is_some_and(|mender| !mender.accepts(peer, state)) {
+            return self.tell_repair(place, RepairEvent::FetchFailed);
+        }
+        let status = life.host.repair_status();
+        self.counters.count(Counter::DisksRepaired);
+        self.counters.count_repair(match status.owed {
+            Some(_) => RepairCounter::StatesFetchedForDebts,
+            None if !status.damaged_entries.is_empty() => RepairCounter::StatesFetchedForHoles,
+            None => RepairCounter::StatesFetchedForStores,
+        });
+        self.note(format_args!("{} has fetched {} from {peer}", self.id_of(place), meta.last));
+        self.push_input(place, adoption);
+    }
+}

@@ -1,0 +1,224 @@
+//! Carries out the actions of a member's [repair](quorate_replica::repair), as the server does.
+//! Questions and answers are delayed and lost like all other messages, and end with the life of
+//! either member.
+
+mod fetching;
+mod mending;
+mod questions;
+
+use std::collections::{BTreeSet, VecDeque};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use quorate_raft::{EntryId, NodeId};
+use quorate_replica::StateMachine;
+use quorate_replica::repair::{
+    Answer, Mender, Question, RepairAction, RepairEvent, RepairStatus, Report, Round,
+};
+
+use self::fetching::Fetching;
+use crate::checkers::Verdict;
+use crate::counters::RepairCounter;
+use crate::member::{Input, Life};
+use crate::schedule::{LifeNumber, Place, Task};
+use crate::simulation::Simulation;
+use crate::storage::Death;
+use crate::violation::{Checker, Violation};
+use crate::workload::{MachineError, Workload};
+
+/// The work of a repair in one life of a member.
+pub(crate) struct Repairing<W: Workload> {
+    pub(crate) mender: Option<Arc<dyn Mender<W::Machine>>>,
+    /// Set by whatever finds damage in the state.
+    alarm: Arc<AtomicBool>,
+    /// Actions on the log, which keep their order.
+    log_actions: VecDeque<RepairAction>,
+    /// The call of the mender that is under way.
+    call: Option<MenderCall>,
+    pub(crate) fetching: Option<Fetching<W>>,
+    /// The states that it has offered to the host, and not installed.
+    pub(crate) adopted: BTreeSet<EntryId>,
+    /// What the member owed at its start, unless that was forgiven.
+    owed: Option<EntryId>,
+}
+
+struct MenderCall {
+    loan: Option<Arc<[u8]>>,
+}
+
+/// An event of a repair, for one life of a member.
+#[derive(Clone, Debug)]
+pub(crate) enum RepairTask {
+    /// Answers a question.
+    Asked { by: Asker, question: Question },
+    /// Receives an answer.
+    Answered { peer: NodeId, round: Round, answer: Answer },
+    /// Does the first action on the log.
+    ChangeLog,
+    /// Calls the mender.
+    Mend,
+    /// Does the next step of fetching a state.
+    Fetch,
+}
+
+/// Where an answer goes.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Asker {
+    place: Place,
+    life: LifeNumber,
+    round: Round,
+}
+
+impl<W: Workload> Repairing<W> {
+    pub(crate) fn new(machine: &W::Machine, owed: Option<EntryId>) -> Self {
+        let (mender, alarm) = (machine.mender(), Arc::new(AtomicBool::new(false)));
+        if let Some(mender) = &mender {
+            let alarm = Arc::clone(&alarm);
+            // There is only one thread, so a read cannot wait for its copy.
+            mender.watch(Box::new(move |_| alarm.store(true, Ordering::Relaxed)));
+        }
+        Self {
+            mender,
+            alarm,
+            log_actions: VecDeque::new(),
+            call: None,
+            fetching: None,
+            adopted: BTreeSet::new(),
+            owed,
+        }
+    }
+
+    /// Whether the state machine is an empty stand-in.
+    pub(crate) fn lacks_state(&self) -> bool {
+        self.mender.as_ref().is_some_and(|mender| mender.lacks_state())
+    }
+}
+
+impl<W: Workload> Life<W> {
+    /// Whether the member knows of no damage, and has no repair to finish.
+    pub(crate) fn is_repaired(&self) -> bool {
+        let Repairing { log_actions, call, fetching, .. } = &self.repair;
+        self.host.repair_status() == RepairStatus::default()
+            && log_actions.is_empty()
+            && call.is_none()
+            && fetching.is_none()
+            && !self.inbox.iter().any(|input| matches!(input, Input::Repair(_)))
+    }
+}
+
+impl<W: Workload> Simulation<W> {
+    pub(crate) fn execute_repair_actions(&mut self, place: Place) -> Verdict {
+        let Some(life) = &mut self.members[place].life else { return Ok(()) };
+        for action in life.host.take_repair_actions() {
+            self.execute_repair_action(place, action)?;
+        }
+        Ok(())
+    }
+
+    fn execute_repair_action(&mut self, place: Place, action: RepairAction) -> Verdict {
+        let id = self.id_of(place);
+        match action {
+            RepairAction::Ask { peer, round, question } => {
+                self.send_question(place, peer, round, question);
+            }
+            RepairAction::KeepRemains { kept, owed } => {
+                self.note(format_args!("{id} drops its entries after {kept} up to {owed}"));
+                self.counters.count_repair(RepairCounter::DebtsForgiven);
+                self.checkers.forgiven(place, kept)?;
+                self.members[place].life.iter_mut().for_each(|life| life.repair.owed = None);
+                self.queue_log_action(place, action);
+            }
+            RepairAction::MendEntry(_) | RepairAction::RemoveRemains | RepairAction::Load(_) => {
+                self.queue_log_action(place, action);
+            }
+            RepairAction::MendState { loan } => self.begin_mending(place, MenderCall { loan }),
+            RepairAction::FetchState { peer, at_least } => self.begin_fetch(place, peer, at_least),
+            RepairAction::Restart(entry) => {
+                self.note(format_args!("{id} restarts, because it has lost {entry}"));
+                self.counters.count_repair(RepairCounter::HolesOwed);
+                self.restart(place, Death::Kill);
+            }
+            RepairAction::Report(report) => return self.take_report(place, &report),
+            other => unreachable!("the simulator does not know {other:?}"),
+        }
+        Ok(())
+    }
+
+    fn take_report(&mut self, place: Place, report: &Report) -> Verdict {
+        let id = self.id_of(place);
+        self.note(format_args!("{id} reports {report:?}"));
+        let Some(life) = &self.members[place].life else { return Ok(()) };
+        let node = life.replica().node();
+        let counter = match report {
+            Report::LogRestored => match life.repair.owed {
+                None => return Ok(()),
+                Some(owed) if node.term_at(owed.index) != Some(owed.term) => {
+                    RepairCounter::DebtsOvertaken
+                }
+                Some(_) if node.leader().is_none() => RepairCounter::DebtsPaidWithoutLeader,
+                Some(_) => RepairCounter::DebtsPaid,
+            },
+            Report::WaitsFor { .. } => RepairCounter::DebtsWaited,
+            Report::EntryMended(_) => RepairCounter::HolesMended,
+            Report::EntriesCovered(_) => RepairCounter::HolesCovered,
+            Report::CommittedEntryLost(index) => {
+                let evidence = format!("{id} finds no copy of the committed entry {index}");
+                return Err(Violation::new(Checker::Recovery, evidence));
+            }
+            _ => return Ok(()),
+        };
+        self.counters.count_repair(counter);
+        Ok(())
+    }
+
+    pub(crate) fn perform_repair(&mut self, place: Place, task: RepairTask) -> Verdict {
+        match task {
+            RepairTask::Asked { by, question } => self.answer_question(place, by, &question),
+            RepairTask::Answered { peer, round, answer } => {
+                self.tell_repair(place, RepairEvent::Answered { peer, round, answer });
+                Ok(())
+            }
+            RepairTask::ChangeLog => self.change_log(place),
+            RepairTask::Mend => self.call_mender(place),
+            RepairTask::Fetch => self.continue_fetch(place),
+        }
+    }
+
+    fn schedule_repair(&mut self, place: Place, delay_ms: u64, task: RepairTask) {
+        self.schedule_task(place, delay_ms, Task::Repair(task));
+    }
+
+    fn tell_repair(&mut self, place: Place, event: RepairEvent) {
+        self.push_input(place, Input::Repair(event));
+    }
+
+    /// Reports damage that a member has found, which must have been injected.
+    pub(crate) fn report_damage(&mut self, place: Place, event: RepairEvent) -> Verdict {
+        let id = self.id_of(place);
+        self.note(format_args!("{id} finds {event:?}"));
+        Checker::Fault.require(self.members[place].wounds.had_any, || {
+            format!("{id} finds damage on an intact disk: {event:?}")
+        })?;
+        self.tell_repair(place, event);
+        Ok(())
+    }
+
+    /// Reports the damage that any use of a state machine has met.
+    pub(crate) fn hear_alarms(&mut self) -> Verdict {
+        for place in 0..self.members.len() {
+            let life = self.members[place].life.as_ref();
+            if life.is_some_and(|life| life.repair.alarm.load(Ordering::Relaxed)) {
+                life.iter().for_each(|life| life.repair.alarm.store(false, Ordering::Relaxed));
+                self.report_damage(place, RepairEvent::StateDamaged)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether the member's mender takes care of the cause of this error.
+    pub(crate) fn is_covered(&self, place: Place, error: &MachineError<W>) -> bool {
+        let member = &self.members[place];
+        let mender = member.life.as_ref().and_then(|life| life.repair.mender.as_ref());
+        member.wounds.had_any && mender.is_some_and(|mender| mender.covers(error))
+    }
+}
