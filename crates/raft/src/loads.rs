@@ -89,6 +89,12 @@ impl Node {
         }
     }
 
+    /// Stops waiting for entries to apply. The load may be stuck at a damaged one.
+    pub(crate) fn abandon_load_for_applying(&mut self) {
+        self.loads.under_way.retain(|_, load| !matches!(load.purpose, Purpose::Apply));
+        self.loads.applying = false;
+    }
+
     pub(crate) fn load_for_peer(&mut self, peer: NodeId, from: LogIndex, to: LogIndex) {
         if let Some(progress) = self.role.progress_mut(peer) {
             progress.catching_up = true;

@@ -154,6 +154,7 @@ impl Node {
         if last.index > self.log.handed_out() {
             self.end_proposals_before(last.term.next(), ProposalOutcome::Unknown);
         }
+        self.abandon_load_for_applying();
         if is_in_log {
             self.log.skip_to(last.index);
             self.ready.install = Some(state);
