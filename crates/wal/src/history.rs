@@ -57,15 +57,7 @@ impl History {
             self.rooted.end_with(id);
             self.is_end_hidden = false;
         } else {
-            // A snapshot's last entry is committed, so nothing has replaced it since.
-            if let Some(root) =
-                self.unreadable_root.filter(|root| root.index.next() == id.index && *root < id)
-            {
-                self.end_at(root);
-                self.detached.as_mut().unwrap_or(&mut self.rooted).end_with(id);
-            } else {
-                self.end_at(id);
-            }
+            self.end_at(id);
         }
     }
 
@@ -80,15 +72,19 @@ impl History {
         } else {
             self.detached = Some(EntryIds::of(id));
         }
+        // A snapshot's last entry is committed, so every later log contains it.
+        if let Some((root, detached)) = self.unreadable_root.zip(self.detached.as_mut())
+            && precedes(root, detached)
+        {
+            detached.begin_with(root);
+        }
     }
 
     /// Takes a base record.
     pub(crate) fn rebase(&mut self, Base { snapshot, last }: Base) {
         self.end_at(last);
-        let (root, first) = (snapshot.last, self.end().first());
-        let precedes =
-            root < first && (root.term == first.term || root.index.next() == first.index);
-        if self.end().contains(root) || precedes {
+        let root = snapshot.last;
+        if self.end().contains(root) || precedes(root, self.end()) {
             self.rooted = self.detached.take().unwrap_or_else(|| self.rooted.clone());
             self.rooted.begin_with(root);
         } else if self.rooted.contains(root) {
@@ -128,4 +124,10 @@ impl History {
             self.rooted_commit = self.rooted_commit.max(commit);
         }
     }
+}
+
+/// Whether no unknown entry lies between `root` and `ids`, which are of the same log.
+fn precedes(root: EntryId, ids: &EntryIds) -> bool {
+    let first = ids.first();
+    root < first && (root.term == first.term || root.index.next() == first.index)
 }

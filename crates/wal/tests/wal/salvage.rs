@@ -313,9 +313,11 @@ fn start(disk: &MemoryDisk, state: Option<&SnapshotMeta>) -> Result<StartedLog, 
     read(disk)?.finish(state)
 }
 
-/// The seeds of the logs. `QUORATE_SEEDS` raises their number.
+/// The seeds of the logs. `QUORATE_SEEDS=FROM..TO` chooses others.
 fn seeds(count: u64) -> Range<u64> {
-    0..std::env::var("QUORATE_SEEDS").map_or(count, |text| text.parse().unwrap())
+    let Ok(text) = std::env::var("QUORATE_SEEDS") else { return 0..count };
+    let (from, to) = text.split_once("..").unwrap();
+    from.parse().unwrap()..to.parse().unwrap()
 }
 
 /// Five entries, each in a batch of its own.
@@ -331,6 +333,7 @@ fn lose(sample: &Sample, index: u64) -> Harm {
 #[test]
 fn no_single_sector_or_block_hides_a_promise() {
     for seed in seeds(3) {
+        println!("seed {seed}");
         let sample = Sample::random(seed, 16 + seed as usize % 9);
         for harm in sample.lost_sectors_and_blocks() {
             assert!(sample.check(std::slice::from_ref(&harm)), "seed {seed}: {harm:?}");
