@@ -15,6 +15,8 @@ mod limits;
 mod member;
 /// Messages under way, held messages and broken links.
 mod network;
+/// Members that have lost the end of their log, or their state.
+mod owing;
 /// The paper's claims, each quoted above its test.
 mod paper;
 /// Output of messages and states.

@@ -17,6 +17,8 @@ mod map;
 mod print;
 /// Lost and delayed messages.
 mod proxy;
+/// Each path of a repair, with peers that the test plays.
+mod repair;
 /// Snapshots between members.
 mod snapshots;
 /// The commands of the scripts.
