@@ -212,7 +212,8 @@ fn take_loan(store: &Store, loan: &[u8]) -> ControlFlow<()> {
         let is_exact = piece.is_exact && (walked >= own || piece.span.start.main > own);
         let suits = removed.suits(&piece.span, &state);
         if is_exact && suits {
-            gaps.patch(&Patch { span: piece.span, removed, rows: piece.rows });
+            let patch = Patch { span: piece.span, removed, rows: piece.rows };
+            gaps.patch(&patch.without_tombstones_before(own));
             has_patched = true;
         } else {
             gaps.keep_copies(piece.rows);

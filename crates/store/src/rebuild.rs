@@ -125,7 +125,7 @@ impl Rebuild {
                 return Err(view.engine().corrupt(part, Damage::Count));
             }
             let removed = &mut written.row.state.checkpoint_min;
-            *removed = gaps.tombstones_removed_through().max(*removed);
+            *removed = gaps.tombstones_removed_through.max(*removed);
         }
         written.row.records = self.records;
         // A checkpoint may need tombstones that a patch lacks.

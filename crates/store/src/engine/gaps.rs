@@ -9,7 +9,9 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
-use quorate_kv::{KvState, RecordId, Revision};
+use quorate_kv::{KvEvent, KvState, RecordId, Revision};
+
+use crate::record::decode;
 
 /// Bytes of copies in memory. A larger damage needs a whole state.
 const COPIED_BYTES_MAX: usize = 128 << 20;
@@ -52,6 +54,22 @@ pub(crate) struct Patch {
     pub(crate) rows: Rows,
 }
 
+impl Patch {
+    /// Leaves out the tombstones that the store's compaction has passed. Its index does not know them
+    /// any more, so it would never remove them.
+    #[must_use]
+    pub(crate) fn without_tombstones_before(mut self, walked: Revision) -> Self {
+        let is_obsolete = |(id, row): &mut (RecordId, Vec<u8>)| {
+            id.main < walked
+                && decode(*id, row).is_ok_and(|it| matches!(it.event, KvEvent::Delete { .. }))
+        };
+        for (id, _) in self.rows.extract_if(.., is_obsolete) {
+            self.removed.tombstones_through = self.removed.tombstones_through.max(id.main);
+        }
+        self
+    }
+}
+
 /// Invariant: no two gaps or patches overlap.
 #[derive(Debug, Default)]
 pub(crate) struct Gaps {
@@ -62,6 +80,9 @@ pub(crate) struct Gaps {
     copies: BTreeMap<RecordId, Vec<u8>>,
     bytes: usize,
     pub(crate) was_patched: bool,
+    /// The last revision whose tombstones a patch may lack, also one that is forgotten: a rebuild may
+    /// have copied it.
+    pub(crate) tombstones_removed_through: Revision,
     /// Whether only a whole state helps.
     pub(crate) is_hopeless: bool,
 }
@@ -69,13 +90,6 @@ pub(crate) struct Gaps {
 impl Gaps {
     pub(crate) fn open(&self) -> impl Iterator<Item = Span> {
         self.open.iter().map(|(&start, &end)| start..end)
-    }
-
-    /// The last revision whose tombstones a patch may lack.
-    pub(crate) fn tombstones_removed_through(&self) -> Revision {
-        let old =
-            self.patches.values().filter(|it| it.span.start.main <= it.removed.replaced_through);
-        old.map(|patch| patch.removed.tombstones_through).max().unwrap_or_default()
     }
 
     pub(crate) fn patch_at(&self, id: RecordId) -> Option<Arc<Patch>> {
@@ -127,6 +141,10 @@ impl Gaps {
             let rows: Rows = rows.iter().filter(|(id, _)| covered.contains(id)).cloned().collect();
             self.count(rows.iter().map(|(_, row)| row.len()).sum());
             let patch = Patch { span: covered, removed: *removed, rows };
+            if patch.span.start.main <= removed.replaced_through {
+                let through = &mut self.tombstones_removed_through;
+                *through = removed.tombstones_through.max(*through);
+            }
             self.patches.insert(patch.span.start, Arc::new(patch));
             self.was_patched = true;
         }

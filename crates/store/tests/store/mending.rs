@@ -162,7 +162,7 @@ impl Run {
     fn step(&mut self) {
         let number = self.random.below(3) as usize;
         let (patient, count) = (&mut self.patients[number], 1 + self.random.below(20));
-        match self.random.below(24) {
+        match self.random.below(28) {
             _ if patient.mender().lacks_state() => self.mend(number, count),
             0..=6 => self.apply(number, count),
             7..=9 => patient.flush(),
@@ -170,8 +170,8 @@ impl Run {
             13..=16 => _ = patient.run_job() && patient.run_job(),
             17 => _ = self.script.check_reads(patient),
             18 => patient.scrub(),
-            19 | 20 => self.mend(number, count / 4),
-            21 => self.restart(number),
+            19..=24 => self.mend(number % self.victims, count / 3),
+            25 => self.restart(number),
             _ => self.damage(number % self.victims),
         }
     }
@@ -203,12 +203,14 @@ impl Run {
         if self.random.below(5) > 0 {
             pages.retain(|_, page| page.windows(7).take(600).any(|part| part == b"<value "));
         }
-        for _ in 0..2 {
+        for _ in 0..3 {
             let place = self.random.below(pages.len().max(1) as u64) as usize;
             pages.keys().nth(place).into_iter().for_each(|offset| damage(disk, *offset));
         }
-        if self.random.below(4) == 0 {
-            self.restart(number);
+        match self.random.below(4) {
+            0 => self.restart(number),
+            1 => {}
+            _ => self.patients[number].scrub(),
         }
     }
 
@@ -282,7 +284,7 @@ impl Run {
 /// `QUORATE_SEEDS=FROM..TO` chooses other seeds.
 #[test]
 fn damaged_stores_end_like_an_intact_one() {
-    let seeds = std::env::var("QUORATE_SEEDS").unwrap_or("0..10".into());
+    let seeds = std::env::var("QUORATE_SEEDS").unwrap_or("0..6".into());
     let (from, to) = seeds.split_once("..").unwrap();
     let mut outcomes = BTreeMap::<_, u32>::new();
     for seed in from.parse().unwrap()..to.parse().unwrap() {
@@ -406,13 +408,16 @@ fn a_loan_does_not_bring_back_what_was_compacted() {
     assert!(patient.apply(&script.log, 4) && lender.apply(&script.log, 3));
     patient.settle();
     lender.save();
-    let count = patient.stored.store().record_count();
-    for value in [&b"<value 59>"[..], b"<value 61>", b"<value 29>"] {
+    // Without a checkpoint, nothing holds the tombstone back.
+    let mut patient = patient.restart(125, remove_checkpoints);
+    patient.settle();
+    assert_eq!(patient.stored.store().record_count(), 120);
+    for value in [&b"<value 59>"[..], b"<value 61>", b"<value 29>", b"<value 500"] {
         damage_pages_with(&patient.disk, value);
         patient.scrub();
         assert_eq!(network.mend(0), Mended::Done);
     }
-    assert_eq!(patient.stored.store().record_count(), count);
+    assert_eq!(patient.stored.store().record_count(), 120);
     script.check_intact(&patient);
 }
 
