@@ -26,7 +26,8 @@
 //! their places and checksums, has a checksum of every sector of the body, and holds the member's
 //! term and vote with a count of their changes. So term, vote and the identity of each entry are in
 //! every batch twice. Batches begin and end at blocks of 4 KiB, and are never overwritten,
-//! except to mend damage.
+//! except to mend damage. The block after the last batch holds its *echo*: term, vote and the last
+//! entry's ID a third time, so that the loss of a whole block does not hide them.
 //!
 //! ```text
 //!  8192      8704        9728          11776     12288            16384
@@ -79,7 +80,7 @@
 //! - If the last batch loses a whole sector to zeros *after* it was acknowledged, [`Wal::open`]
 //!   removes it. The core notices when its leader names an entry that it acknowledged
 //!   (`Fault::AcknowledgedEntryLost`).
-//! - A last batch that vanishes together with the block after it leaves no trace.
+//! - A last batch that loses both directories and its echo looks as if it had never been written.
 //! - Opening reads all segments, one at a time in full.
 //! - There is no direct IO, no compression and no encryption.
 #![forbid(unsafe_code)]
