@@ -1,6 +1,7 @@
 //! The machine on a disk in memory: commands, flushes and starts, snapshots, reads in slices.
 
 mod guard;
+mod mending;
 mod recent;
 mod registry;
 

@@ -36,8 +36,9 @@ impl Removed {
     /// Whether a store in this state can do without those records in `span`.
     pub(crate) fn suits(self, span: &Span, state: &KvState) -> bool {
         let first = span.start.main;
-        let is_readable =
-            first > self.replaced_through || state.compact_revision >= self.replaced_through;
+        // The compact revision is -1 at first, and no record is before revision 2.
+        let oldest_read = state.compact_revision.max(Revision(1));
+        let is_readable = first > self.replaced_through || oldest_read >= self.replaced_through;
         // The store has removed the puts of earlier tombstones already.
         let walked = state.compacted_before.main;
         let needs_tombstones = span.end > RecordId::first_of(walked);

@@ -315,7 +315,8 @@ fn get(patient: &Patient, number: u64) -> bool {
 #[test]
 fn the_read_that_meets_damage_gets_its_value_with_a_loan_of_one_page() {
     let script = many_keys();
-    let (network, [patient, _lender]) = group(&script, 121);
+    // Before the first compaction.
+    let (network, [patient, _lender]) = group(&script, 120);
     for number in [0, 50, 115] {
         damage_pages_with(&patient.disk, format!("<value {number}>").as_bytes());
         assert!(get(&patient, number) && patient.mender().damage().is_some());
