@@ -9,7 +9,7 @@
 //! id        main | sub                       revisions are zigzag varints, other numbers varints
 //! ```
 //!
-//! *Walked* is the revision that the asker's compaction has reached. An *exact* piece has all records
+//! *Walked* is the revision that the asker's compaction has reached on disk. An *exact* piece has all records
 //! of its span, except those that a record up to that revision has replaced. The asker's index does
 //! not know these any more, so it would never remove them.
 

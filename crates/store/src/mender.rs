@@ -187,7 +187,8 @@ impl Mender {
 
 /// What the store needs before it can be rebuilt.
 fn need(store: &Store) -> Option<Mended> {
-    let walked = store.next_state(&lock(&store.writing)).compacted_before.main;
+    // Not that of a delayed batch, which makes its own removals. The peers may not have flushed so far.
+    let walked = store.state().compacted_before.main;
     let engine = store.engine();
     let gaps = lock(&engine.gaps);
     if gaps.is_hopeless {
@@ -205,10 +206,10 @@ fn take_loan(store: &Store, loan: &[u8]) -> ControlFlow<()> {
     // Held, so that no flush changes the state meanwhile.
     let writing = lock(&store.writing);
     let (state, engine) = (store.next_state(&writing), store.engine());
+    let own = store.state().compacted_before.main;
     let mut gaps = lock(&engine.gaps);
     let (mut is_unfit, mut has_patched) = (false, false);
     for piece in pieces {
-        let own = state.compacted_before.main;
         let is_exact = piece.is_exact && (walked >= own || piece.span.start.main > own);
         let suits = removed.suits(&piece.span, &state);
         if is_exact && suits {

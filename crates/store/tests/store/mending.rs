@@ -356,27 +356,26 @@ fn without_a_copy_only_the_damaged_records_are_unreadable() {
     assert!(matches!(network.mend(0), Mended::Needs(_)));
 }
 
+/// Neither has flushed the revision of the compaction, so neither may wait for the other to do that.
 #[test]
-fn a_flush_that_meets_damage_completes_with_the_rebuild() {
+fn flushes_that_meet_damage_complete_with_the_rebuild() {
     let script = many_keys();
-    let (network, [mut patient, mut lender]) = group(&script, 121);
-    damage_pages_with(&patient.disk, b"<value 30>");
-    assert!(patient.apply(&script.log, 4));
-    patient.settle();
-    assert!(patient.stored.is_flush_delayed());
-    assert!(script.check_reads(&patient));
-    // The lender cannot know yet which of its records the compaction has removed.
-    assert!(matches!(network.mend(0), Mended::Needs(_)));
-    assert!(lender.apply(&script.log, 3));
-    lender.save();
-    assert_eq!(network.mend(0), Mended::Done);
-    patient.settle();
-    assert_eq!((patient.stored.is_flush_delayed(), patient.durable()), (false, 125));
-    script.check_intact(&patient);
-    assert_eq!(
-        patient.stored.store().record_count() - patient.stored.kv().deferred_count() as u64,
-        120
-    );
+    let (network, mut patients) = group::<2>(&script, 121);
+    for (patient, value) in patients.iter_mut().zip([b"<value 30>", b"<value 60>"]) {
+        damage_pages_with(&patient.disk, value);
+        assert!(patient.apply(&script.log, 4));
+        patient.settle();
+        assert!(patient.stored.is_flush_delayed());
+    }
+    for patient in &mut patients {
+        assert!(script.check_reads(patient));
+        assert_eq!(network.mend(patient.number), Mended::Done);
+        patient.settle();
+        assert_eq!((patient.stored.is_flush_delayed(), patient.durable()), (false, 125));
+        script.check_intact(patient);
+        let deferred = patient.stored.kv().deferred_count() as u64;
+        assert_eq!(patient.stored.store().record_count() - deferred, 120);
+    }
 }
 
 /// The lender has removed the tombstone, but the damaged member still has the put on another page.
