@@ -16,13 +16,22 @@ pub(crate) struct History {
     pub(crate) rooted: EntryIds,
     /// The end of the log, if it is not known to continue `rooted`.
     detached: Option<EntryIds>,
-    /// Whether a batch was lost since the last record that named the end.
-    pub(crate) is_end_hidden: bool,
+    certainty: Certainty,
     /// The last entry of the latest damaged base record's snapshot.
     unreadable_root: Option<EntryId>,
     /// The commit index for `rooted`.
     pub(crate) rooted_commit: LogIndex,
     pub(crate) commit: LogIndex,
+}
+
+/// Whether the log still ends as [`History::end`] says.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Certainty {
+    Certain,
+    /// It does, unless the snapshot at this index has emptied it.
+    UnlessEmptiedAt(LogIndex),
+    /// A batch was lost since the last record that named the end.
+    None,
 }
 
 impl History {
@@ -31,7 +40,7 @@ impl History {
             snapshot: SnapshotMeta::default(),
             rooted: EntryIds::of(EntryId::default()),
             detached: None,
-            is_end_hidden: true,
+            certainty: Certainty::None,
             unreadable_root: None,
             rooted_commit: LogIndex(0),
             commit: LogIndex(0),
@@ -43,9 +52,21 @@ impl History {
         self.detached.as_ref().unwrap_or(&self.rooted)
     }
 
+    pub(crate) fn is_end_hidden(&self) -> bool {
+        self.certainty != Certainty::Certain
+    }
+
+    pub(crate) fn lose_batch(&mut self) {
+        self.certainty = Certainty::None;
+    }
+
     /// Takes an entry, which replaces all entries from its index on.
     pub(crate) fn append(&mut self, id: EntryId) {
-        let is_unbroken = !self.is_end_hidden;
+        let is_unbroken = match std::mem::replace(&mut self.certainty, Certainty::Certain) {
+            Certainty::Certain => true,
+            Certainty::UnlessEmptiedAt(index) => id.index > index.next(),
+            Certainty::None => false,
+        };
         let previous = self.end().at(id.index.previous());
         let follows_commit = id.index.0 > 0
             && id.index.previous() <= self.rooted_commit
@@ -55,7 +76,6 @@ impl History {
         } else if follows_commit {
             self.detached = None;
             self.rooted.end_with(id);
-            self.is_end_hidden = false;
         } else {
             self.end_at(id);
         }
@@ -63,7 +83,7 @@ impl History {
 
     /// Takes the news that the log ends with this entry.
     pub(crate) fn end_at(&mut self, id: EntryId) {
-        self.is_end_hidden = false;
+        self.certainty = Certainty::Certain;
         if let Some(detached) = self.detached.as_mut().filter(|ids| ids.leads_to(id)) {
             detached.end_with(id);
         } else if self.rooted.leads_to(id) {
@@ -106,12 +126,14 @@ impl History {
         let keeps_end = self.end().contains(root)
             || root == self.snapshot.last
             || (root.term == first.term && root < first);
-        if keeps_end || self.is_end_hidden {
+        if keeps_end {
             return;
         }
-        if root.term < first.term && root.index < first.index {
+        if self.is_end_hidden() {
+            self.lose_batch();
+        } else if root.term < first.term && root.index < first.index {
             // The entry that the log had at that index is unknown.
-            self.is_end_hidden = true;
+            self.certainty = Certainty::UnlessEmptiedAt(root.index);
         } else {
             self.end_at(root);
         }

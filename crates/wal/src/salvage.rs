@@ -104,7 +104,7 @@ impl Salvage {
 
     fn take_batch(&mut self, bytes: &[u8], segment: u32, batch: &BatchDirectory) {
         if self.next.replace(ChainLink::after(batch)) != Some(batch.link) {
-            self.history.is_end_hidden = true;
+            self.history.lose_batch();
         }
         self.hard_state = batch.hard_state;
         for record in batch.records.iter().filter(|record| record.group == GROUP) {
@@ -136,7 +136,7 @@ impl Salvage {
             }
         }
         let commit = batch.uncommitted.commit(self.history.end().last().index);
-        if let Some(commit) = commit.filter(|_| !self.history.is_end_hidden) {
+        if let Some(commit) = commit.filter(|_| !self.history.is_end_hidden()) {
             self.history.commit_to(commit);
         }
     }
@@ -152,7 +152,7 @@ impl Salvage {
         let ids = self.history.end().clone();
         let latest_possible =
             EntryId { term: self.hard_state.state.term, index: LogIndex(u64::MAX) };
-        let owed = if self.history.is_end_hidden { latest_possible } else { ids.last() };
+        let owed = if self.history.is_end_hidden() { latest_possible } else { ids.last() };
         Summary { owed, ids, commit: self.history.commit }
     }
 

@@ -378,6 +378,24 @@ fn flushes_that_meet_damage_complete_with_the_rebuild() {
     }
 }
 
+#[test]
+fn a_rebuild_follows_the_flushes_between_its_steps() {
+    let script = many_keys();
+    let (network, [mut patient, _lender]) = group(&script, 121);
+    damage_pages_with(&patient.disk, b"<value 90>");
+    assert!(get(&patient, 90));
+    // Each step copies eight records, so these pass the two that the compaction removes.
+    assert!((0..9).all(|_| network.step(0) == Mended::More));
+    assert!(patient.apply(&script.log, 4));
+    patient.settle();
+    assert_eq!(patient.durable(), 125);
+    assert_eq!(network.mend(0), Mended::Done);
+    patient.settle();
+    script.check_intact(&patient);
+    let deferred = patient.stored.kv().deferred_count() as u64;
+    assert_eq!(patient.stored.store().record_count() - deferred, 120);
+}
+
 /// The lender has removed the tombstone, but the damaged member still has the put on another page.
 #[test]
 fn a_loan_without_a_tombstone_that_is_still_needed_does_not_fit() {

@@ -332,7 +332,8 @@ fn lose(sample: &Sample, index: u64) -> Harm {
 
 #[test]
 fn no_single_sector_or_block_hides_a_promise() {
-    for seed in seeds(3) {
+    // In the last two, a damaged base record leaves it open whether the log was emptied.
+    for seed in seeds(3).chain([75, 150]) {
         println!("seed {seed}");
         let sample = Sample::random(seed, 16 + seed as usize % 9);
         for harm in sample.lost_sectors_and_blocks() {
