@@ -75,8 +75,12 @@ impl Focus {
                 (options.first_members, options.loses_majorities) = (options.members, false);
                 options.faults.kinds.retain(|kind| *kind != FaultKind::ChangeMembers);
                 options.raft.command_bytes_max = 2000;
-                // A rebuild commits after this many bytes, which takes most of the run time.
-                options.storage.chunk_bytes = options.storage.chunk_bytes.max(1000);
+                // Commits of stores and large segments would take most of the run time.
+                let storage = &mut options.storage;
+                storage.chunk_bytes = storage.chunk_bytes.max(4000);
+                storage.flush.flush_bytes = storage.flush.flush_bytes.max(4096);
+                storage.flush.flush_interval_ms = storage.flush.flush_interval_ms.max(2000);
+                options.wal.segment_bytes = options.wal.segment_bytes.min(1 << 17);
             }
             Self::EverySector => {
                 (options.members, options.first_members, options.loses_majorities) = (3, 3, false);

@@ -4,6 +4,7 @@ use quorate_raft::{
     AppendResult, Configuration, DropReason, Envelope, Message, Persist, ProposalEnd,
     ProposalOutcome, ReadId, RequestId, Role, RoleStatus, Term,
 };
+use quorate_replica::repair::RepairAction;
 use quorate_replica::{Action, Event, Readiness, StopCause, Submitted};
 
 use crate::checkers::Verdict;
@@ -105,6 +106,12 @@ impl<W: Workload> Simulation<W> {
         let crash_after = self.members[place].faults.crash_after_effects.take();
         let Some(life) = &mut self.members[place].life else { return Ok(()) };
         let actions = life.host.take_actions();
+        let repairs = life.host.take_repair_actions();
+        for repair in &repairs {
+            if let RepairAction::KeepRemains { kept, .. } = repair {
+                self.checkers.forgiven(place, *kept)?;
+            }
+        }
         // Before other members can observe the step, and before this one can die of it.
         self.checkers.stepped(place, life.replica().node())?;
         self.trace.log_of(life.replica().node());
@@ -119,7 +126,7 @@ impl<W: Workload> Simulation<W> {
             self.execute_action(place, action)?;
         }
         self.note_readiness(place);
-        self.execute_repair_actions(place)
+        repairs.into_iter().try_for_each(|action| self.execute_repair_action(place, action))
     }
 
     /// Accepts clients as soon as the member is ready.

@@ -47,6 +47,8 @@ pub(crate) struct Member<W: Workload> {
     /// Log work that its last death interrupted. Any number of the first writes may have been done.
     pub(crate) interrupted: Vec<LogWork>,
     pub(crate) wounds: Wounds,
+    /// Where its log began, with the members that its flags name.
+    pub(crate) first_base: SnapshotMeta,
 }
 
 /// Faults that strike the member's next log write, store job or batch of effects.
@@ -282,6 +284,7 @@ impl<W: Workload> Member<W> {
             disk_full: false,
             interrupted: Vec::new(),
             wounds: Wounds::default(),
+            first_base: SnapshotMeta::default(),
         }
     }
 

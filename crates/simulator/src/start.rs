@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use quorate_disk::MemoryDisk;
 use quorate_raft::repair::Remains;
-use quorate_raft::{Config, Configuration, EntryId, LogIndex, Recovered, Term};
+use quorate_raft::{Config, Configuration, EntryId, LogIndex, Recovered, SnapshotMeta, Term};
 use quorate_replica::{Event, Host, HostConfig, Replica, ReplicaConfig, StateMachine};
 use quorate_wal::{LogStart, StartedLog, Wal, WalError};
 
@@ -136,8 +136,12 @@ impl<W: Workload> Simulation<W> {
         let (lost_through, is_state_damaged) = (start.lost_through(), member.wounds.failed_apply);
         let losses = Losses { lost_through, is_state_damaged };
         let opened = self.open_machine(place, disk, start.recovered(), losses, storage)?;
+        // A log that has lost its first snapshot lacks the members, which the flags still name.
+        let lacks_members =
+            problem.is_some() && start.recovered().snapshot == SnapshotMeta::default();
+        let founders = lacks_members.then_some(&member.first_base);
         let StartedLog { log: wal, recovered, remains, .. } = start
-            .finish(opened.position.as_ref())
+            .finish(opened.position.as_ref().or(founders))
             .map_err(|error| broken(place, "replace its log", &error))?;
         Ok(Some(Found { wal, recovered, remains, problem, opened }))
     }

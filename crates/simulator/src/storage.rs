@@ -54,7 +54,7 @@ impl<W: Workload> Simulation<W> {
         let member = &mut self.members[place];
         let reborn = if member.disks_lost > 0 { REBORN } else { 0 };
         let incarnation = reborn + 1 + member.disks_lost + member.recoveries;
-        member.incarnation = incarnation;
+        (member.incarnation, member.first_base) = (incarnation, base.clone());
         let identity = Identity { cluster: CLUSTER, member: member.id.0, incarnation };
         let disk = Arc::new(member.disk.clone());
         Wal::create(disk, Path::new(LOG_DIRECTORY), identity, base, self.options.wal)

@@ -238,7 +238,7 @@ impl Debt {
             return self.report_once(context, waits);
         }
         if answers.iter().any(|answer| answer.is_searching) {
-            return;
+            return self.report_once(context, None);
         }
         // Every entry that can still be had is in the most up-to-date of all logs.
         let own = node.status().last;

@@ -12,7 +12,7 @@ use super::messages::{Answer, Question, RepairAction, Report, Round};
 
 /// Damaged entries that are mended singly. Further ones need a compaction.
 const HOLES_MAX: usize = 256;
-/// Milliseconds that an uncommitted entry waits for a copy, before the member restarts.
+/// Milliseconds that an unapplied entry waits to be mended, before the member restarts.
 const PATIENCE_MS: u64 = 4000;
 
 #[derive(Debug, Default)]
@@ -132,7 +132,9 @@ impl Holes {
         }
         self.wanted_state = Wanted::from(self.sources.iter().copied(), entry.index);
         let is_committed = entry.index <= context.replica.status().commit;
-        if self.wanted_state.is_none() && !is_committed && is_overdue {
+        // A copy that could not be written will not help either.
+        let is_hopeless = !is_committed || self.mending.contains(&entry);
+        if self.wanted_state.is_none() && is_hopeless && is_overdue {
             context.request(RepairAction::Restart(entry));
         }
     }

@@ -34,6 +34,8 @@
 //!
 //! - Before any event, pass the log's remains to [`Host::owe`](crate::Host::owe), and call
 //!   [`Host::lack_state`](crate::Host::lack_state) if the state machine could not be loaded.
+//! - A log that has lost its first snapshot, without a state, names no peers. Let it begin with the
+//!   founding members again, if they are known. Otherwise the member waits for a leader.
 //! - After [`take_actions`](crate::Host::take_actions), carry out
 //!   [`take_repair_actions`](crate::Host::take_repair_actions). Those on the log keep their order.
 //! - Answer a peer's [`Question::Log`] with [`Host::describe_log`](crate::Host::describe_log) and the

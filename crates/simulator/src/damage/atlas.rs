@@ -10,7 +10,7 @@
 use std::collections::BTreeSet;
 
 use quorate_disk::MemoryDisk;
-use quorate_raft::{EntryId, LogIndex};
+use quorate_raft::{Entry, EntryId, EntryIds, LogIndex};
 
 use super::blows::Blow;
 use super::{Holes, Wounds};
@@ -130,7 +130,15 @@ impl<W: Workload> Simulation<W> {
         };
         let Found { wal, recovered, remains, opened, .. } = &found;
         let entries = Self::read_log(place, wal, recovered)?;
-        let entries = entries.iter().chain(remains.iter().flat_map(|remains| &remains.entries));
+        // A copy is of use only if the entry before it is known. A lost batch may hide that.
+        let is_placed = |Entry { id, .. }: &&Entry| {
+            let previous = id.index.previous();
+            let is_listed = |ids: &EntryIds| ids.contains(*id) && ids.at(previous).is_some();
+            remains.as_ref().is_some_and(|remains| is_listed(&remains.ids))
+                || self.checkers.recovery.holds(place, previous.0, id.term)
+        };
+        let remaining = remains.iter().flat_map(|remains| &remains.entries).filter(is_placed);
+        let entries = entries.iter().chain(remaining);
         // A running member continues with the state that a start would drop.
         let is_dropped = found.replays()
             || (wounds.in_store && found.position() < self.checkers.store_position.durable(place));
@@ -192,7 +200,12 @@ impl<W: Workload> Simulation<W> {
         if blow.is_in_store() {
             (wounds.in_store, wounds.holes) = (true, None);
         }
-        let mut holding = self.survey(place, &disk, &wounds)?;
+        // Several faults together can erase all traces of a batch. One must not.
+        let is_single = wounds.in_log <= 1 && !has_torn_log(member);
+        let mut holding = match self.survey(place, &disk, &wounds) {
+            Err(_) if !is_single && self.is_behind_store(place, &disk) => return Ok(false),
+            holding => holding?,
+        };
         let is_first = blow.is_in_page() && !member.wounds.in_store;
         if is_first && !matches!(holding.state, StateCopy::Intact(LogIndex(1..))) {
             wounds.holes = self.holes_after(place, blow)?;
@@ -201,8 +214,6 @@ impl<W: Workload> Simulation<W> {
             }
         }
         if holding.has_forgotten {
-            // Several faults together can erase all traces of a batch. One must not.
-            let is_single = wounds.in_log <= 1 && !has_torn_log(member);
             Checker::Recovery.require(!is_single, || {
                 format!("after {blow}, {} does not know what it has promised", member.id)
             })?;
@@ -216,6 +227,13 @@ impl<W: Workload> Simulation<W> {
             atlas.0[place] = before;
         }
         Ok(is_allowed)
+    }
+
+    /// Whether the log on this disk seems to end before the member's state, which stops a start.
+    fn is_behind_store(&self, place: Place, disk: &MemoryDisk) -> bool {
+        let acknowledged = LogIndex(self.checkers.recovery.images[place].last());
+        let start = self.read_log_start(place, disk);
+        start.is_ok_and(|start| start.recovered().last.max(start.lost_through()) < acknowledged)
     }
 
     /// Whether the other members have a copy of everything, and a majority of the votes.

@@ -112,6 +112,10 @@ impl Blow {
         let directory = if target == Target::Store { STORE_DIRECTORY } else { LOG_DIRECTORY };
         let mut paths = files(disk, directory);
         let last_segment = paths.iter().rfind(|path| has_suffix(path, SEGMENT_SUFFIX)).cloned();
+        // A start would ignore a state that the member is about to use, so the atlas cannot see it.
+        if runs && paths.iter().filter(|path| has_suffix(path, ".records")).count() > 1 {
+            return None;
+        }
         let prefers_records = target == Target::Store && rng.chance(900);
         paths.retain(|path| match target {
             Target::LogEnd => Some(path) == last_segment.as_ref(),

@@ -95,7 +95,10 @@ impl<W: Workload> Simulation<W> {
         if self.healed {
             return Ok(());
         }
-        self.schedule_damage();
+        // A run with slow clients lasts much longer, and would never get anywhere.
+        if self.schedule.now_ms() < 2 * self.options.length.duration_ms_min {
+            self.schedule_damage();
+        }
         if self.damage_rng.chance(200) {
             self.note(format_args!("fault PowerFailure of all"));
             self.counters.count_repair(RepairCounter::PowerFailuresOfAll);

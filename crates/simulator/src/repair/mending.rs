@@ -15,10 +15,21 @@ use crate::schedule::Place;
 use crate::simulation::Simulation;
 use crate::storage::{broken, do_half};
 use crate::store::stopped;
+use crate::violation::Checker;
 use crate::workload::Workload;
 
 /// The longest slice of a mender's work, in milliseconds. A rebuild has many.
 const SLICE_MS_MAX: u64 = 50;
+
+/// More calls of a mender would be a busy loop, because simulated stores are small.
+const CALLS_PER_SECOND_MAX: u32 = 300;
+
+/// How often a mender was called in the latest simulated second.
+#[derive(Default)]
+pub(super) struct CallsInSecond {
+    second: u64,
+    count: u32,
+}
 
 impl<W: Workload> Repairing<W> {
     /// Does the work that a crash is about to interrupt.
@@ -71,7 +82,8 @@ impl<W: Workload> Simulation<W> {
         let earlier = life.repair.call.replace(call);
         assert!(earlier.is_none(), "one call of the mender runs at a time");
         let delay_ms_max = if self.healed { 1 } else { self.options.host.store_ms_max };
-        let delay_ms = self.damage_rng.between(0, delay_ms_max.min(SLICE_MS_MAX));
+        // Time must pass, or a mender that never ends would hang the run.
+        let delay_ms = self.damage_rng.between(1, delay_ms_max.clamp(1, SLICE_MS_MAX));
         self.schedule_repair(place, delay_ms, RepairTask::Mend);
     }
 
@@ -80,6 +92,14 @@ impl<W: Workload> Simulation<W> {
         let Some(life) = &mut member.life else { return Ok(()) };
         let MenderCall { loan } = life.repair.call.take().expect("it was scheduled");
         let mender = Arc::clone(life.repair.mender.as_ref().expect("only a mender reports damage"));
+        let (second, calls) = (self.schedule.now_ms() / 1000, &mut life.repair.calls);
+        *calls = CallsInSecond {
+            second,
+            count: if calls.second == second { calls.count + 1 } else { 1 },
+        };
+        Checker::Liveness.require(calls.count <= CALLS_PER_SECOND_MAX, || {
+            format!("the mender of {} is called without a pause", member.id)
+        })?;
         let was_damaged = mender.damage().is_some();
         let mending = match mender.work(loan.as_deref()) {
             Ok(mending) => mending,

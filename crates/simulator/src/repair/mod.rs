@@ -35,6 +35,7 @@ pub(crate) struct Repairing<W: Workload> {
     log_actions: VecDeque<RepairAction>,
     /// The call of the mender that is under way.
     call: Option<MenderCall>,
+    calls: CallsInSecond,
     pub(crate) fetching: Option<Fetching<W>>,
     /// The states that it has offered to the host, and not installed.
     pub(crate) adopted: BTreeSet<EntryId>,
@@ -107,15 +108,10 @@ impl<W: Workload> Life<W> {
 }
 
 impl<W: Workload> Simulation<W> {
-    pub(crate) fn execute_repair_actions(&mut self, place: Place) -> Verdict {
-        let Some(life) = &mut self.members[place].life else { return Ok(()) };
-        for action in life.host.take_repair_actions() {
-            self.execute_repair_action(place, action)?;
+    pub(crate) fn execute_repair_action(&mut self, place: Place, action: RepairAction) -> Verdict {
+        if self.members[place].life.is_none() {
+            return Ok(());
         }
-        Ok(())
-    }
-
-    fn execute_repair_action(&mut self, place: Place, action: RepairAction) -> Verdict {
         let id = self.id_of(place);
         match action {
             RepairAction::Ask { peer, round, question } => {
@@ -124,7 +120,6 @@ impl<W: Workload> Simulation<W> {
             RepairAction::KeepRemains { kept, owed } => {
                 self.note(format_args!("{id} drops its entries after {kept} up to {owed}"));
                 self.counters.count_repair(RepairCounter::DebtsForgiven);
-                self.checkers.forgiven(place, kept)?;
                 self.members[place].life.iter_mut().for_each(|life| life.repair.owed = None);
                 self.queue_log_action(place, action);
             }
