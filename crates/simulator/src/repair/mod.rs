@@ -17,6 +17,7 @@ use quorate_replica::repair::{
 };
 
 use self::fetching::Fetching;
+use self::mending::CallsInSecond;
 use crate::checkers::Verdict;
 use crate::counters::RepairCounter;
 use crate::member::{Input, Life};
@@ -83,6 +84,7 @@ impl<W: Workload> Repairing<W> {
             alarm,
             log_actions: VecDeque::new(),
             call: None,
+            calls: CallsInSecond::default(),
             fetching: None,
             adopted: BTreeSet::new(),
             owed,
