@@ -63,15 +63,15 @@ struct Record {
 impl Salvage {
     /// Reads the segments, and changes nothing. The caller holds the lock.
     pub(crate) fn read(
-        disk: Arc<dyn Disk>,
+        disk: &Arc<dyn Disk>,
         directory: &Path,
         segments: &[u32],
     ) -> Result<Self, WalError> {
         let end_unknown = || WalError::EndUnknown { directory: directory.to_owned() };
-        let owner = |&segment: &u32| segment_owner(&*disk, &segment_path(directory, segment)).ok();
+        let owner = |&segment: &u32| segment_owner(&**disk, &segment_path(directory, segment)).ok();
         let identity = segments.iter().rev().find_map(owner).ok_or_else(end_unknown)?;
         let mut salvage = Self {
-            disk: Arc::clone(&disk),
+            disk: Arc::clone(disk),
             directory: directory.to_owned(),
             identity,
             last_segment: *segments.last().ok_or_else(end_unknown)?,

@@ -65,12 +65,13 @@ impl LogStart {
         let replayed = Wal::replay(&*disk, directory, cluster, member, DoubtfulEnd::Report);
         let (content, recovered) = match replayed {
             Ok(replayed) => {
-                let (log, recovered) = Wal::resume(&disk, directory, config, replayed, lock)?;
+                let (log, recovered) =
+                    Wal::resume(Arc::clone(&disk), directory, config, replayed, lock)?;
                 (Content::Whole(Box::new(log)), recovered)
             }
             Err(cause @ WalError::Corrupt { .. }) => {
                 let segments = Listing::read(&*disk, directory)?.segments;
-                let salvage = Box::new(Salvage::read(Arc::clone(&disk), directory, &segments)?);
+                let salvage = Box::new(Salvage::read(&disk, directory, &segments)?);
                 check_identity(salvage.identity, directory, cluster, member)?;
                 let recovered = salvage.recovered();
                 (Content::Damaged { salvage, cause, lock }, recovered)
@@ -149,7 +150,7 @@ impl LogStart {
         let Self { disk, directory, config, recovered, summary, content } = self;
         let reopen = |lock| {
             let replayed = Wal::replay(&*disk, &directory, cluster, member, DoubtfulEnd::Report)?;
-            Wal::resume(&disk, &directory, config, replayed, lock)
+            Wal::resume(Arc::clone(&disk), &directory, config, replayed, lock)
         };
         let (mut log, mut recovered) = match content {
             Content::Whole(log) => (*log, recovered),

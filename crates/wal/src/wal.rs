@@ -123,7 +123,7 @@ impl Wal {
     ) -> Result<(Self, Recovered), WalError> {
         let lock = lock_log(&*disk, directory)?;
         let replayed = Self::replay(&*disk, directory, cluster, member, DoubtfulEnd::Drop)?;
-        Self::resume(&disk, directory, config, replayed, lock)
+        Self::resume(disk, directory, config, replayed, lock)
     }
 
     /// Reads the log, and changes nothing. The caller holds the lock.
@@ -142,7 +142,7 @@ impl Wal {
 
     /// Removes what a crash has left, and continues the log.
     pub(crate) fn resume(
-        disk: &Arc<dyn Disk>,
+        disk: Arc<dyn Disk>,
         directory: &Path,
         config: WalConfig,
         replayed: Replayed,
@@ -150,7 +150,7 @@ impl Wal {
     ) -> Result<(Self, Recovered), WalError> {
         let Replayed { log, segment, dirty_end, mut repairs, lost_copies, unclosed, lacks_echo } =
             replayed;
-        let listing = Listing::read(&**disk, directory)?;
+        let listing = Listing::read(&*disk, directory)?;
         let (left_over, segments) = split_left_over(&listing.segments);
         if dirty_end > segment.end {
             // Part of a torn batch could otherwise complete a later one.
@@ -162,9 +162,9 @@ impl Wal {
             let block = echo.encode(&segment.place, segment.end as usize);
             segment.file.write_durable_at(u64::from(segment.end), &block)?;
         }
-        repair(&**disk, &repairs)?;
+        repair(&*disk, &repairs)?;
         for copy in lost_copies {
-            repairs.extend(copy.restore(&**disk)?);
+            repairs.extend(copy.restore(&*disk)?);
         }
         // The name of the last segment must be durable before a mark refers to it, and before the
         // segments that it replaces are removed.
@@ -181,9 +181,8 @@ impl Wal {
             disk.sync_directory(directory)?;
         }
 
-        let spares = Spares::new(Arc::clone(disk), directory, &config, listing.spares.clone());
-        let mut wal =
-            Self::assemble(Arc::clone(disk), directory, config, log, segment, spares, lock);
+        let spares = Spares::new(Arc::clone(&disk), directory, &config, listing.spares.clone());
+        let mut wal = Self::assemble(disk, directory, config, log, segment, spares, lock);
         wal.oldest_segment = segments[0];
         wal.repairs = repairs;
         let recovered = wal.recovered();

@@ -113,7 +113,7 @@ impl Member {
             for action in repairs {
                 match action {
                     RepairAction::Ask { round, question, .. } => {
-                        self.asked = Some((round, question))
+                        self.asked = Some((round, question));
                     }
                     RepairAction::Load(load) => self.load(load),
                     other => self.requested.push(other),

@@ -154,7 +154,8 @@ impl Run {
         };
         let patients = (0..3).map(&mut start).collect();
         let keeper = Patient::start(&Arc::default(), 0, MemoryDisk::new(0), store_config(), 0);
-        let (script, victims) = (Script::random(seed, 240), if seed % 2 == 0 { 1 } else { 3 });
+        let (script, victims) =
+            (Script::random(seed, 240), if seed.is_multiple_of(2) { 1 } else { 3 });
         let (firsts, outcomes) = Default::default();
         Self { script, random, network, patients, victims, keeper, firsts, outcomes }
     }
@@ -190,7 +191,7 @@ impl Run {
         let forgets = self.random.below(2) == 0;
         let change = |disk: &MemoryDisk| {
             if forgets {
-                remove_checkpoints(disk)
+                remove_checkpoints(disk);
             }
         };
         self.patients.insert(number, patient.restart(self.firsts[number], change));

@@ -103,10 +103,10 @@ impl Patient {
         let (mender, peers) = (stored.mender().unwrap(), Arc::clone(network));
         network.menders.lock().unwrap().insert(number, Arc::downgrade(mender));
         mender.watch(Box::new(move |is_over| {
-            while !is_over()
-                && !peers.is_working.load(Ordering::Relaxed)
-                && peers.step(number) == Mended::More
-            {}
+            let mut is_possible = !peers.is_working.load(Ordering::Relaxed);
+            while is_possible && !is_over() {
+                is_possible = peers.step(number) == Mended::More;
+            }
         }));
         let (applied, network) = (stored.store().position().index, Arc::clone(network));
         let jobs = VecDeque::new();
