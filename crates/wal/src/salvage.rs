@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use quorate_disk::{Disk, OpenOptions, SECTOR_BYTES};
+use quorate_disk::{Disk, OpenOptions};
 use quorate_raft::{
     Configuration, EntryId, EntryIds, HardState, LogIndex, Recovered, SnapshotMeta,
 };
@@ -28,7 +28,7 @@ use crate::format::{
 };
 use crate::history::History;
 use crate::index::Location;
-use crate::marks::{Echo, is_continued, is_unwritten};
+use crate::marks::{Echo, is_continued};
 use crate::record::{Base, RecordKind, decode_base, decode_entry_configuration, record_checksum};
 use crate::recovery::{is_damaged_head, location, readable_batches, segment_owner};
 use crate::remains::{RemainsWriter, Summary};
@@ -324,9 +324,7 @@ impl NewLog<'_> {
 fn shows_end(bytes: &[u8], end: usize) -> bool {
     let is_whole =
         SegmentHeader::length_in(bytes).is_some_and(|length| length <= bytes.len() as u64);
-    let rest = bytes.get(end..end + BLOCK_BYTES);
-    let is_cut = !is_whole && !rest.is_some_and(|rest| rest.chunks(SECTOR_BYTES).all(is_unwritten));
-    end > SEGMENT_HEADER_BYTES && !is_cut && !is_damaged_head(bytes, end)
+    end > SEGMENT_HEADER_BYTES && is_whole && !is_damaged_head(bytes, end)
 }
 
 fn read(files: &SegmentFiles, location: Location) -> Result<Vec<u8>, WalError> {

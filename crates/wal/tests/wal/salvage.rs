@@ -414,6 +414,15 @@ fn two_faults_hide_no_promise_unless_they_erase_the_last_batch_and_its_echo() {
     }
 }
 
+/// The zeros looked like the end of the log.
+#[test]
+fn a_lost_block_before_the_cut_of_a_shortened_segment_hides_the_end() {
+    let sample = five_entries();
+    let at = sample.places[&EntryId::new(1, 4)].directories[0].1.start;
+    let harms = [Harm::Fill(Span(1, at..at + BLOCK), 0), Harm::Shorten(1, at + BLOCK)];
+    assert!(matches!(read(&sample.harmed(&harms)), Err(WalError::EndUnknown { .. })));
+}
+
 #[test]
 fn a_crash_at_any_step_of_a_start_loses_nothing() {
     let sample = Sample::random(7, 30);
