@@ -4,6 +4,7 @@
 use std::ops::RangeInclusive;
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
+use quorate_disk::DiskError;
 use quorate_raft::{Entry, EntryId, LogIndex};
 
 use crate::GROUP;
@@ -156,10 +157,11 @@ impl WalReader {
 
     fn read_run(&self, run: &[Wanted], entries: &mut Vec<Entry>) -> Result<(), WalError> {
         let Some(first) = run.first() else { return Ok(()) };
-        let file = self
-            .files
-            .open(first.location.segment)
-            .map_err(|error| self.gone(first).unwrap_or(WalError::Disk(error)))?;
+        let file = self.files.open(first.location.segment).map_err(|error| match error {
+            // Peers can replace the entries of a missing segment.
+            DiskError::NotFound { .. } => self.damaged(first, Damage::Record { entry: first.id }),
+            error => self.gone(first).unwrap_or(WalError::Disk(error)),
+        })?;
         let mut bytes = vec![0; run.iter().map(|wanted| wanted.location.bytes as usize).sum()];
         let count = file.read_at(u64::from(first.location.offset), &mut bytes)?;
         let mut rest = &bytes[..count];
