@@ -80,6 +80,8 @@ pub(crate) enum Occurrence {
     Fault,
     /// Damages some disks.
     Damage,
+    /// Damages the end of a member's log.
+    DamageEnd(Place),
     /// Lets a member look for damage.
     Scrub(Place),
     /// Destroys a majority of the disks.

@@ -262,6 +262,7 @@ impl<W: Workload> Simulation<W> {
             Occurrence::GiveUp(operation) => self.give_up(operation),
             Occurrence::Fault => return self.inject_fault(),
             Occurrence::Damage => return self.inject_damage(),
+            Occurrence::DamageEnd(place) => return self.damage_end(place),
             Occurrence::Scrub(place) if self.members[place].paused => {}
             Occurrence::Scrub(place) => return self.scrub(place),
             Occurrence::LoseMajority => return self.lose_majority(),

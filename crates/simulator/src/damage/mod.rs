@@ -13,6 +13,7 @@ use self::blows::{Blow, Target};
 use crate::checkers::Verdict;
 use crate::counters::RepairCounter;
 use crate::focus::Focus;
+use crate::member::Member;
 use crate::options::FaultKind;
 use crate::schedule::{Occurrence, Place};
 use crate::simulation::Simulation;
@@ -104,7 +105,37 @@ impl<W: Workload> Simulation<W> {
             self.counters.count_repair(RepairCounter::PowerFailuresOfAll);
             (0..self.members.len()).for_each(|place| self.restart(place, Death::PowerFailure));
         }
+        if self.damage_rng.chance(250) {
+            self.isolate_for_damage();
+        }
         self.damage_some_members()
+    }
+
+    /// Cuts off a member, often the leader, whose last entries are damaged soon. They may be
+    /// uncommitted and without a copy, or compacted by the others when it returns.
+    fn isolate_for_damage(&mut self) {
+        /// Longer than a damaged entry waits for a copy.
+        const ISOLATION_MS_MAX: u64 = 7000;
+        let any = self.damage_rng.position(self.members.len());
+        let leader = self.members.iter().position(Member::leads);
+        let place = leader.filter(|_| self.damage_rng.chance(500)).unwrap_or(any);
+        self.note(format_args!("fault Isolation of {}", self.id_of(place)));
+        self.network.partition(|from, to| (from == place) != (to == place));
+        self.partition_last += 1;
+        let isolation_ms = self.damage_rng.between(1, ISOLATION_MS_MAX);
+        self.schedule.after(isolation_ms, Occurrence::Heal(self.partition_last));
+        let delay_ms = self.damage_rng.between(0, isolation_ms / 2);
+        self.schedule.after(delay_ms, Occurrence::DamageEnd(place));
+    }
+
+    /// Damages the end of a member's log, and lets the member find it.
+    pub(crate) fn damage_end(&mut self, place: Place) -> Verdict {
+        if !self.healed {
+            let mut atlas = self.atlas()?;
+            self.damage_member(place, Target::LogEnd, &mut atlas)?;
+            self.schedule.after(0, Occurrence::Scrub(place));
+        }
+        Ok(())
     }
 
     fn damage_some_members(&mut self) -> Verdict {

@@ -125,7 +125,13 @@ impl<W: Workload> Simulation<W> {
             Err(error) if !self.is_covered(from, &error) => {
                 return Err(stopped(from, "read its state", &error));
             }
-            _ => return Ok(None),
+            Err(_) => {
+                if !peers_life.repair.lacks_state() {
+                    self.counters.count_repair(RepairCounter::SnapshotsFailed);
+                }
+                return Ok(None);
+            }
+            Ok(None) => return Ok(None),
         };
         self.checkers.snapshot_named(from, &meta)?;
         let source = life.machine.machine().snapshot_source().expect("its peer has snapshots");

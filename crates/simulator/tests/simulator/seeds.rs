@@ -1,6 +1,6 @@
 use quorate_simulator::{
     Checker, Comparison, Counter, Counters, Focus, KvWorkload, Length, Options, Simulation,
-    TraceMode, compare_twice, run_seed,
+    TraceMode, compare_twice, run_seed, run_seed_of,
 };
 
 #[test]
@@ -88,12 +88,17 @@ fn a_group_recovers_from_a_lost_majority() {
 
 #[test]
 fn repaired_members_keep_every_promise() {
-    let repairs = (1..=4).map(|seed| {
-        let workload = KvWorkload::default().focused(Some(Focus::Repairs));
-        let options = Options::draw(seed, Length::default());
-        let report = Simulation::new(options, workload, TraceMode::Off).run();
+    let length = Length { duration_ms_min: 8000, operations_min: 60 };
+    let make = || KvWorkload::default().focused(Some(Focus::Repairs));
+    let mut counters = Counters::default();
+    for seed in 1..=12 {
+        let report = run_seed_of(seed, length, TraceMode::Off, make());
         assert_eq!(report.violation, None, "seed {seed}");
-        report.counters.value(Counter::DisksRepaired)
-    });
-    assert!(repairs.sum::<u64>() > 0);
+        counters.merge(&report.counters);
+    }
+    for path in ["to all members", "debts after damage", "states rebuilt", "states fetched"] {
+        let is_reached = counters.repairs().any(|(name, count)| name.contains(path) && count > 0);
+        assert!(is_reached, "{path} was reached");
+    }
+    assert!(matches!(compare_twice(make, 2, length), Comparison::Same { .. }));
 }
