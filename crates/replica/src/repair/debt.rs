@@ -184,6 +184,14 @@ impl Debt {
     fn need(&mut self, node: &Node) -> Need {
         let own = node.entry_ids();
         self.ids.extend_back(&own);
+        // A lost batch between two others may have replaced entries, but not those of a sole voter.
+        if own.last().index.next() == self.ids.first().index
+            && own.last() < self.ids.first()
+            && is_sole_voter(node)
+        {
+            self.ids.begin_with(own.last());
+            self.ids.extend_back(&own);
+        }
         let previous = self.ids.last_common(&own);
         let index = previous.unwrap_or(own.last()).index.next();
         Need { previous, index, id: previous.and_then(|_| self.ids.at(index)) }
@@ -269,6 +277,16 @@ impl Debt {
             report.into_iter().for_each(|report| context.report(report));
         }
     }
+}
+
+/// Whether no other member can have led since the last entry that is known to be committed.
+fn is_sole_voter(node: &Node) -> bool {
+    let committed = node.snapshot_at(node.status().commit).map(|at| at.configuration);
+    let latest = node.configuration();
+    committed
+        .is_some_and(|committed| committed.voters == latest.voters && committed.outgoing.is_empty())
+        && latest.outgoing.is_empty()
+        && latest.voters.iter().eq([&node.id()])
 }
 
 /// Copies entries, and stops after the one that reaches [`ANSWER_BYTES`].

@@ -16,6 +16,9 @@ use super::messages::{Answer, Question, RepairAction, Report, Round};
 const PATIENCE_MS: u64 = 3000;
 /// Milliseconds between two looks at a mender that waits for a whole state.
 const LOST_PAUSE_MS: u64 = 500;
+/// Milliseconds between two calls without a loan, while the mender waits for one. Each call lets the
+/// machine try its work again, which reports the same damage.
+const RECALL_MS: u64 = 20;
 /// Milliseconds before failed work is tried again.
 const FAILED_PAUSE_MS: u64 = 5000;
 
@@ -24,6 +27,8 @@ pub(super) struct State {
     phase: Phase,
     /// Whether the mender should be called, even without a loan.
     is_called_for: bool,
+    /// It is not called for that before this.
+    callable_at: Millis,
     /// The call under way, with the peer whose loan it has.
     call: Option<Option<NodeId>>,
     /// The latest answer of each peer that the mender has not seen.
@@ -59,7 +64,8 @@ impl State {
 
     pub(super) fn next_deadline(&self) -> Option<Millis> {
         let waits = matches!(self.phase, Phase::Asking { .. } | Phase::Resting);
-        waits.then(|| self.inquiry.next_deadline())
+        let call = (self.is_called_for && self.call.is_none()).then_some(self.callable_at);
+        waits.then(|| self.inquiry.next_deadline()).into_iter().chain(call).min()
     }
 
     pub(super) fn damaged(&mut self) {
@@ -81,6 +87,8 @@ impl State {
 
     pub(super) fn worked(&mut self, context: &mut Context<'_>, mending: Mending) {
         let (now, lender) = (context.now, self.call.take().flatten());
+        let waits = matches!(mending, Mending::Needs(_) | Mending::Unfit);
+        self.callable_at = if waits { now.after(RECALL_MS) } else { now };
         match mending {
             Mending::Done => {
                 if self.phase != Phase::Intact {
@@ -97,7 +105,11 @@ impl State {
                     self.advance(Phase::Asking { question: needed, since: now });
                 }
             }
-            Mending::Unfit => self.unfit.extend(lender),
+            Mending::Unfit => {
+                self.unfit.extend(lender);
+                // A late loan may have met a new need, whose question is still unknown.
+                self.is_called_for |= self.phase == Phase::Working;
+            }
             Mending::Lost => {
                 self.phase = Phase::Resting;
                 self.inquiry.pause(now, LOST_PAUSE_MS);
@@ -139,7 +151,8 @@ impl State {
                 }
             }
         }
-        if self.call.is_none() && (self.is_called_for || !self.loans.is_empty()) {
+        let is_due = self.is_called_for && self.callable_at <= now;
+        if self.call.is_none() && (is_due || !self.loans.is_empty()) {
             let (lender, loan) = self.loans.pop_first().unzip();
             (self.call, self.is_called_for) = (Some(lender), false);
             context.request(RepairAction::MendState { loan });
