@@ -9,12 +9,12 @@ use crate::run::{self, command, run_command};
 use crate::suites::{self, Profile};
 use crate::{tidy, web};
 
-/// The simulator's runs: 1,000 seeds with etcd's keys, and some with the registry.
+/// The simulator's runs: 1,050 seeds with etcd's keys, and some with the registry.
 const SIMULATED: [&str; 5] = [
     "--count 600",
     "--from 601 --count 300 --watch --leases",
     "--from 901 --count 50 --leases --users",
-    "--from 951 --count 50 --focus repairs",
+    "--from 951 --count 100 --focus repairs --seconds-min 8 --operations-min 60",
     "--count 50 --registry",
 ];
 /// Adds watchers and leases. Leases are in the log, so the same seeds give different runs.

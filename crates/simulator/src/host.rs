@@ -1,7 +1,7 @@
 //! Drives the host of a member, as the server's consensus thread does.
 
 use quorate_raft::{
-    AppendResult, Configuration, DropReason, Envelope, Message, Persist, ProposalEnd,
+    AppendResult, Configuration, DropReason, Envelope, Message, NodeId, Persist, ProposalEnd,
     ProposalOutcome, ReadId, RequestId, Role, RoleStatus, Term,
 };
 use quorate_replica::repair::RepairAction;
@@ -22,6 +22,21 @@ type ActionOf<W> = Action<OperationId, OperationId, StagedOf<W>>;
 
 /// How often in a row a member may request to be woken immediately. More would be a busy loop.
 const SPINS_MAX: u32 = 1000;
+
+/// What a member has just processed.
+#[derive(Clone, Copy)]
+struct Step {
+    has_heartbeat: bool,
+}
+
+/// A member answers every heartbeat, whatever it repairs. Otherwise damage could end the quorum.
+fn check_answered<P, R, S>(member: NodeId, actions: &[Action<P, R, S>]) -> Verdict {
+    let is_answered = actions.iter().any(|action| match action {
+        Action::Send(envelope) => matches!(envelope.message, Message::HeartbeatResponse { .. }),
+        other => matches!(other, Action::Stop(_)),
+    });
+    Checker::Liveness.require(is_answered, || format!("{member} does not answer a heartbeat"))
+}
 
 impl<W: Workload> Simulation<W> {
     /// Adds to a member's inbox, and schedules the member to process it.
@@ -47,13 +62,15 @@ impl<W: Workload> Simulation<W> {
 
     /// Passes the inbox to the host, and executes the resulting actions.
     pub(crate) fn run_member(&mut self, place: Place) -> Verdict {
-        let local = self.members[place].clock.local(self.schedule.now_ms());
+        let (id, local) =
+            (self.id_of(place), self.members[place].clock.local(self.schedule.now_ms()));
         let Some(life) = &mut self.members[place].life else { return Ok(()) };
         life.run_scheduled = false;
         let log_is_behind = life.writes.len() >= self.options.host.writes_waiting_max;
         life.host.begin(local, log_is_behind);
         let mut rejected = Vec::new();
         let mut reads = 0;
+        let has_heartbeat = life.inbox.iter().any(|input| input.is_heartbeat_for(id));
         for input in std::mem::take(&mut life.inbox) {
             match input {
                 Input::Event(event) => {
@@ -97,12 +114,12 @@ impl<W: Workload> Simulation<W> {
         for operation in rejected {
             self.finish(operation, Outcome::Failed, None);
         }
-        self.execute_actions(place)?;
+        self.execute_actions(place, Step { has_heartbeat })?;
         self.schedule_beside(place);
         self.schedule_wake(place)
     }
 
-    fn execute_actions(&mut self, place: Place) -> Verdict {
+    fn execute_actions(&mut self, place: Place, step: Step) -> Verdict {
         let crash_after = self.members[place].faults.crash_after_effects.take();
         let Some(life) = &mut self.members[place].life else { return Ok(()) };
         let actions = life.host.take_actions();
@@ -114,6 +131,9 @@ impl<W: Workload> Simulation<W> {
         }
         // Before other members can observe the step, and before this one can die of it.
         self.checkers.stepped(place, life.replica().node())?;
+        if step.has_heartbeat {
+            check_answered(life.replica().node().id(), &actions)?;
+        }
         self.trace.log_of(life.replica().node());
         for (count, action) in actions.into_iter().enumerate() {
             if crash_after == Some(count) {

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use quorate_disk::MemoryDisk;
 use quorate_raft::{
-    ConfigurationChange, Entry, EntryId, Envelope, LogIndex, MemberChange, Millis, NodeId, Persist,
-    SnapshotMeta, Term,
+    ConfigurationChange, Entry, EntryId, Envelope, LogIndex, MemberChange, Message, Millis, NodeId,
+    Persist, SnapshotMeta, Term,
 };
 use quorate_replica::repair::RepairEvent;
 use quorate_replica::{
@@ -243,6 +243,11 @@ pub(crate) enum JobKind {
 }
 
 impl<W: Workload> Input<W> {
+    pub(crate) fn is_heartbeat_for(&self, member: NodeId) -> bool {
+        let Self::Event(Event::Peer(envelope)) = self else { return false };
+        envelope.to == member && matches!(envelope.message, Message::Heartbeat { .. })
+    }
+
     pub(crate) fn change_of(steps: Vec<MemberChange>) -> Self {
         Self::Change(ConfigurationChange { steps, ..ConfigurationChange::default() })
     }

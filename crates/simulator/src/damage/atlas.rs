@@ -11,6 +11,7 @@ use std::collections::BTreeSet;
 
 use quorate_disk::MemoryDisk;
 use quorate_raft::{Entry, EntryId, EntryIds, LogIndex};
+use quorate_wal::WalError;
 
 use super::blows::Blow;
 use super::{Holes, Wounds};
@@ -169,7 +170,11 @@ impl<W: Workload> Simulation<W> {
 
     /// The records that an intact store can read after a blow to one of its pages. `None` unless the
     /// page holds some of them.
-    fn holes_after(&self, place: Place, blow: &Blow) -> Result<Option<Holes>, Violation> {
+    pub(super) fn holes_after(
+        &self,
+        place: Place,
+        blow: &Blow,
+    ) -> Result<Option<Holes>, Violation> {
         let disk = self.members[place].disk.fork();
         disk.set_quota(None);
         let mut storage = self.options.storage.clone();
@@ -203,7 +208,7 @@ impl<W: Workload> Simulation<W> {
         // Several faults together can erase all traces of a batch. One must not.
         let is_single = wounds.in_log <= 1 && !has_torn_log(member);
         let mut holding = match self.survey(place, &disk, &wounds) {
-            Err(_) if !is_single && self.is_behind_store(place, &disk) => return Ok(false),
+            Err(_) if !is_single && self.is_disguised(place, &disk) => return Ok(false),
             holding => holding?,
         };
         let is_first = blow.is_in_page() && !member.wounds.in_store;
@@ -229,11 +234,14 @@ impl<W: Workload> Simulation<W> {
         Ok(is_allowed)
     }
 
-    /// Whether the log on this disk seems to end before the member's state, which stops a start.
-    fn is_behind_store(&self, place: Place, disk: &MemoryDisk) -> bool {
+    /// Whether the damaged log on this disk looks like a shorter one, or like one of a later version.
+    /// Either stops a start.
+    fn is_disguised(&self, place: Place, disk: &MemoryDisk) -> bool {
         let acknowledged = LogIndex(self.checkers.recovery.images[place].last());
-        let start = self.read_log_start(place, disk);
-        start.is_ok_and(|start| start.recovered().last.max(start.lost_through()) < acknowledged)
+        match self.read_log_start(place, disk) {
+            Ok(start) => start.recovered().last.max(start.lost_through()) < acknowledged,
+            Err(error) => matches!(error, WalError::NewerFormat { .. }),
+        }
     }
 
     /// Whether the other members have a copy of everything, and a majority of the votes.

@@ -15,6 +15,9 @@ use crate::workload::Workload;
 /// Milliseconds between two looks at the repairs.
 const LOOK_MS: u64 = 100;
 
+/// How often the records of all members are damaged at once, per thousand.
+const RECORDS_PERMILLE: u64 = 200;
+
 impl<W: Workload> Simulation<W> {
     /// Sometimes keeps a member down after the other faults have ended, and damages the others. They
     /// must serve, unless one owes entries that only the absent member may know to be uncommitted.
@@ -28,7 +31,10 @@ impl<W: Workload> Simulation<W> {
         self.counters.count_repair(RepairCounter::MembersKeptDown);
         self.die(down, Death::PowerFailure);
         self.members[down].absent = true;
-        self.damage_some_members()?;
+        match self.damage_rng.chance(RECORDS_PERMILLE) {
+            true => self.damage_records_of_all()?,
+            false => self.damage_some_members()?,
+        }
         let others = (0..self.members.len()).filter(|&place| place != down);
         let mut probes =
             [true, false].into_iter().flat_map(|it| others.clone().map(move |at| (at, it)));
@@ -53,6 +59,9 @@ impl<W: Workload> Simulation<W> {
 
     /// Checks that members find all their damage, and repair it.
     pub(crate) fn repair_everything(&mut self) -> Verdict {
+        if self.members.len() <= 3 && self.damage_rng.chance(RECORDS_PERMILLE) {
+            self.damage_records_of_all()?;
+        }
         self.scrub_until_intact()?;
         // A start also finds damage in the parts of a log that a running member never reads.
         for place in 0..self.members.len() {

@@ -122,9 +122,9 @@ impl<W: Workload> Simulation<W> {
         self.note(format_args!("fault Isolation of {}", self.id_of(place)));
         self.network.partition(|from, to| (from == place) != (to == place));
         self.partition_last += 1;
-        let isolation_ms = self.damage_rng.between(1, ISOLATION_MS_MAX);
+        let isolation_ms = self.damage_rng.between(1, 2 * ISOLATION_MS_MAX).min(ISOLATION_MS_MAX);
         self.schedule.after(isolation_ms, Occurrence::Heal(self.partition_last));
-        let delay_ms = self.damage_rng.between(0, isolation_ms / 2);
+        let delay_ms = self.damage_rng.between(0, isolation_ms / 5);
         self.schedule.after(delay_ms, Occurrence::DamageEnd(place));
     }
 
@@ -132,7 +132,9 @@ impl<W: Workload> Simulation<W> {
     pub(crate) fn damage_end(&mut self, place: Place) -> Verdict {
         if !self.healed {
             let mut atlas = self.atlas()?;
-            self.damage_member(place, Target::LogEnd, &mut atlas)?;
+            for _ in 0..2 {
+                self.damage_member(place, Target::LogEnd, &mut atlas)?;
+            }
             self.schedule.after(0, Occurrence::Scrub(place));
         }
         Ok(())
@@ -179,19 +181,55 @@ impl<W: Workload> Simulation<W> {
             let Some(blow) = Blow::draw(&mut self.damage_rng, &member.disk, target, runs) else {
                 continue;
             };
-            self.note(format_args!("{} may suffer {blow}", self.id_of(place)));
-            if self.allow(atlas, place, &blow)? {
-                self.note(format_args!("fault {blow} of {}", self.id_of(place)));
-                blow.count(&mut self.counters);
-                if runs {
-                    self.counters.count_repair(RepairCounter::RunningDamaged);
-                }
-                blow.strike(&self.members[place].disk);
+            if self.deal(place, &blow, atlas)? {
                 return Ok(true);
             }
-            self.counters.count_repair(RepairCounter::LastCopiesSpared);
         }
         Ok(false)
+    }
+
+    /// Deals this blow if the atlas allows it. Returns whether it does.
+    fn deal(
+        &mut self,
+        place: Place,
+        blow: &Blow,
+        atlas: &mut atlas::Atlas,
+    ) -> Result<bool, Violation> {
+        self.note(format_args!("{} may suffer {blow}", self.id_of(place)));
+        if !self.allow(atlas, place, blow)? {
+            self.counters.count_repair(RepairCounter::LastCopiesSpared);
+            return Ok(false);
+        }
+        self.note(format_args!("fault {blow} of {}", self.id_of(place)));
+        blow.count(&mut self.counters);
+        if self.members[place].life.is_some() {
+            self.counters.count_repair(RepairCounter::RunningDamaged);
+        }
+        blow.strike(&self.members[place].disk);
+        Ok(true)
+    }
+
+    /// Damages other records on each member, and lets all find that at once. So no lender is intact.
+    fn damage_records_of_all(&mut self) -> Verdict {
+        /// Many pages hold no records.
+        const ATTEMPTS: usize = 6;
+        let mut atlas = self.atlas()?;
+        for place in 0..self.members.len() {
+            for _ in 0..ATTEMPTS {
+                let member = &self.members[place];
+                if member.absent || member.wounds.in_store {
+                    break;
+                }
+                let runs = member.life.is_some();
+                let blow = Blow::draw(&mut self.damage_rng, &member.disk, Target::Store, runs);
+                if let Some(blow) = blow.filter(Blow::is_in_page)
+                    && self.holes_after(place, &blow)?.is_some()
+                {
+                    self.deal(place, &blow, &mut atlas)?;
+                }
+            }
+        }
+        (0..self.members.len()).try_for_each(|place| self.scrub(place))
     }
 
     /// Sometimes lets a start that has something to repair end in a crash first.
