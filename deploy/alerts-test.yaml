@@ -109,6 +109,8 @@ tests:
         values: "0x10"
       - series: 'quorate_alarm_nospace{job="quorate", instance="m1"}'
         values: "1x10"
+      - series: 'quorate_damaged{job="quorate", instance="m1"}'
+        values: "1x10"
       - series: 'quorate_alarm_corrupt{job="quorate", instance="m1"}'
         values: "1x10"
     alert_rule_test:
@@ -133,10 +135,17 @@ tests:
             exp_annotations:
               summary: "Quorate has the alarm NOSPACE"
               description: "Puts and new leases are refused. Delete keys and compact, or raise --quota-backend-bytes."
+      - alertname: QuorateDamaged
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: { instance: m1, job: quorate, severity: warning }
+            exp_annotations:
+              summary: "Quorate member m1 has not finished a repair"
+              description: "Run quorate doctor. Start the members that are down, and keep all data directories."
       - alertname: QuorateCorrupt
         eval_time: 6m
         exp_alerts:
           - exp_labels: { severity: critical }
             exp_annotations:
               summary: "Quorate has the alarm CORRUPT"
-              description: "Compare the members with quorate endpoint hashkv --cluster, and replace the one that differs."
+              description: "A member differs from the others, or the cluster has lost writes. Run quorate doctor."

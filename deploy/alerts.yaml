@@ -98,9 +98,17 @@ groups:
           summary: "Quorate has the alarm NOSPACE"
           description: "Puts and new leases are refused. Delete keys and compact, or raise --quota-backend-bytes."
 
+      - alert: QuorateDamaged
+        expr: quorate_damaged{job="quorate"} == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Quorate member {{ $labels.instance }} has not finished a repair"
+          description: "Run quorate doctor. Start the members that are down, and keep all data directories."
+
       - alert: QuorateCorrupt
         expr: max by (cluster) (quorate_alarm_corrupt{job="quorate"}) == 1
         labels: { severity: critical }
         annotations:
           summary: "Quorate has the alarm CORRUPT"
-          description: "Compare the members with quorate endpoint hashkv --cluster, and replace the one that differs."
+          description: "A member differs from the others, or the cluster has lost writes. Run quorate doctor."

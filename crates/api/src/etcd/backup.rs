@@ -5,15 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_database::backup::{Backup, BackupError, ClusterInfo, Member};
-use quorate_node::runtime::{Handle, StopReason};
 use quorate_store::Store;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 use tokio_stream::StreamExt as _;
 use tokio_stream::wrappers::ReceiverStream;
+use tonic::Status;
 use tonic::codegen::BoxStream;
-use tonic::{Code, Status};
 
 use super::access::Access;
 use super::error::ApiError;
@@ -65,7 +64,7 @@ impl Backups {
         });
         tokio::spawn(async move {
             let _permit = permit;
-            if let Err(status) = send(&gate, source, sender.clone()).await {
+            if let Err(status) = send(source, sender.clone()).await {
                 // The client may have gone.
                 let _ = sender.send(Err(status)).await;
             }
@@ -78,8 +77,6 @@ impl Backups {
 struct Source {
     store: Arc<Store>,
     cluster: ClusterInfo,
-    /// [`Handle::successors`] when the store was chosen.
-    repairs: usize,
 }
 
 /// Waits for a store with everything that was acknowledged until now.
@@ -90,7 +87,7 @@ async fn source(gate: &Gate) -> Result<Source, ApiError> {
     let committed = gate.status().commit.0;
     let written = async {
         loop {
-            // A snapshot or a repair may replace the store.
+            // A snapshot may replace the store.
             let store = gate.read(true, |machine: &KvMachine| Arc::clone(machine.store())).await?;
             if store.position().index >= committed {
                 return Ok::<_, ApiError>(store);
@@ -102,66 +99,31 @@ async fn source(gate: &Gate) -> Result<Source, ApiError> {
     let store = timeout(limit, written).await.map_err(|_| ApiError::TimedOut)??;
     let version = storage_version(&gate.info().emulated_version);
     let members = members.to_wire().into_iter().map(member).collect();
-    let repairs = gate.handle().successors();
-    Ok(Source { store, cluster: ClusterInfo { members, version }, repairs })
+    Ok(Source { store, cluster: ClusterInfo { members, version } })
 }
 
-/// Measuring reads everything. So it finds damage before the first byte is sent, and the backup can
-/// begin again after the repair.
-async fn send(gate: &Gate, mut from: Source, messages: mpsc::Sender<Answer>) -> Result<(), Status> {
-    let measure = |store: &_, cluster| {
-        let backup = Backup::new(store, cluster)?;
-        Ok((backup.measure()?, backup))
-    };
-    let (layout, backup) = match work(gate.handle(), &from, measure).await {
-        Err(status) if status.code() == Code::Unavailable => {
-            drop(from);
-            if !gate.handle().repaired().await {
-                return Err(status);
-            }
-            from = source(gate).await?;
-            work(gate.handle(), &from, measure).await?
-        }
-        measured => measured?,
-    };
-    let write = move |_: &_, ClusterInfo { version, .. }| {
+/// Measuring reads everything. So it meets any damage before the first byte is sent.
+async fn send(from: Source, messages: mpsc::Sender<Answer>) -> Result<(), Status> {
+    let write = move || {
+        let version = from.cluster.version.clone();
+        let backup = Backup::new(&from.store, from.cluster)?;
+        let layout = backup.measure()?;
         let (messages, remaining) = (&messages, layout.bytes());
         backup.write(&layout, &mut Messages { messages, version, remaining, message: Vec::new() })
     };
-    work(gate.handle(), &from, write).await
+    spawn_blocking(write).await.map_err(|_| ApiError::Stopped)?.map_err(|error| failure(&error))
 }
 
-/// Runs a step of a backup on a thread that may block.
-async fn work<T: Send + 'static>(
-    handle: &Handle<KvMachine>,
-    from: &Source,
-    step: impl FnOnce(&Arc<Store>, ClusterInfo) -> Result<T, BackupError> + Send + 'static,
-) -> Result<T, Status> {
-    let (store, cluster) = (Arc::clone(&from.store), from.cluster.clone());
-    match spawn_blocking(move || step(&store, cluster)).await.map_err(|_| ApiError::Stopped)? {
-        Ok(result) => Ok(result),
-        // Damage in a replaced store must not start another repair.
-        Err(error) if handle.successors() != from.repairs => Err(Status::unavailable(format!(
-            "{error}; the member has repaired its data: try again"
-        ))),
-        Err(error) => Err(failure(handle, error).await),
-    }
-}
-
-/// Reports damage to the host. etcd's client repeats an unavailable backup without a limit, so that
-/// code needs a repair to follow.
-async fn failure(handle: &Handle<KvMachine>, error: BackupError) -> Status {
+/// Never `Unavailable`, because etcd's client repeats such a backup without a limit.
+fn failure(error: &BackupError) -> Status {
     tracing::warn!(%error, "the backup failed");
-    let cause = match &error {
-        BackupError::Store(cause) if cause.is_corrupt() => cause.clone(),
-        _ => return Status::internal(error.to_string()),
-    };
-    match handle.report_damage(StopReason::Machine(cause.into())).await {
-        true => Status::unavailable(format!("{error}; the member repairs its data: try again")),
-        false => {
-            Status::internal(format!("{error}; this member's data is damaged: ask another member"))
+    let advice = match error {
+        BackupError::Store(cause) if cause.is_corrupt() => {
+            "; this member's data is damaged: ask another member, or try again after the repair"
         }
-    }
+        _ => "",
+    };
+    Status::internal(format!("{error}{advice}"))
 }
 
 fn member(member: wire::Member) -> Member {

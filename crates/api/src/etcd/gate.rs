@@ -1,7 +1,7 @@
 //! The entry point that all services of etcd's API share. It checks the metadata of requests,
 //! passes them to the member, retries proposals that had no effect, and fills in response headers.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_database::{LongQuery, RecentKeys, Round};
@@ -38,8 +38,7 @@ pub(super) struct Gate {
     handle: Handle<KvMachine>,
     info: Arc<ClusterInfo>,
     published: OnceCell<Published>,
-    /// With the number of the handle's successors, because each has a view of its own.
-    recent_keys: Mutex<Option<(usize, RecentKeys)>>,
+    recent_keys: OnceCell<RecentKeys>,
     page_counts: PageCounts,
     pub(super) weighings: Weighings,
     /// Set when the hub starts.
@@ -63,19 +62,14 @@ impl Gate {
         Ok(&self.published().await?.accounts)
     }
 
-    /// The recently used keys and the store's revision. A repair outdates the view, so get it after
-    /// confirming a read.
-    pub(super) async fn recent_keys(&self) -> Result<RecentKeys, ReadError> {
-        let known = || self.recent_keys.lock().unwrap_or_else(PoisonError::into_inner);
-        let successors = self.handle.successors();
-        if let Some((_, keys)) = known().as_ref().filter(|(of, _)| *of == successors) {
-            return Ok(keys.clone());
+    /// The recently used keys and the store's revision.
+    pub(super) async fn recent_keys(&self) -> Result<&RecentKeys, ReadError> {
+        if let Some(keys) = self.recent_keys.get() {
+            return Ok(keys);
         }
         let find = |machine: &KvMachine| machine.recent_keys().clone();
         // Boxed, because it would enlarge the future of every request.
-        let keys = Box::pin(self.handle.read_local(find)).await?;
-        *known() = Some((successors, keys.clone()));
-        Ok(keys)
+        Box::pin(self.recent_keys.get_or_try_init(|| self.handle.read_local(find))).await
     }
 
     pub(super) async fn registry_feed(&self) -> Result<Arc<RegistryFeed>, ApiError> {
@@ -125,11 +119,7 @@ impl Gate {
         let mut role = self.handle.role_changes();
         // The member outlives its streams.
         while role.wait_for(|role| role.leader.is_none()).await.is_ok() {
-            let (found, repairs) =
-                (role.wait_for(|it| it.leader.is_some()), self.handle.successors());
-            let is_late = timeout(patience, found).await.is_err();
-            // A repair has its own limit. etcd's client does not resume a watch that lost its leader.
-            if is_late && !self.handle.awaits_repair() && self.handle.successors() == repairs {
+            if timeout(patience, role.wait_for(|role| role.leader.is_some())).await.is_err() {
                 return;
             }
         }

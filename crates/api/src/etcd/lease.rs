@@ -1,7 +1,6 @@
 //! The Lease service. Grants and revocations go through the log. The leader knows how much time a
 //! lease has left, and renews it ([`crate::lease`]).
 
-use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -29,39 +28,6 @@ const KEEP_ALIVE_ANSWERS_MAX: usize = 16;
 
 /// Election timeouts without a leader after which a stream ends whose client needs one.
 const LEADERLESS_TIMEOUTS: u64 = 3;
-
-/// Leases of a stream whose renewals may wait for a repair.
-const RENEWED_MAX: usize = 1024;
-/// The part of a TTL that Go's client needs for its two pauses of 0.5 s, and for a new connection.
-const RECONNECT_SECONDS: i64 = 2;
-
-/// The leases that a stream has renewed.
-#[derive(Default)]
-struct Renewed {
-    ids: HashSet<i64>,
-    shortest_ttl_seconds: Option<i64>,
-}
-
-impl Renewed {
-    fn note(&mut self, id: i64, ttl_seconds: i64) {
-        if ttl_seconds <= 0 {
-            self.ids.remove(&id);
-            return;
-        }
-        self.shortest_ttl_seconds =
-            self.shortest_ttl_seconds.into_iter().chain([ttl_seconds]).min();
-        if self.ids.len() < RENEWED_MAX {
-            self.ids.insert(id);
-        }
-    }
-
-    /// How long a renewal may wait. Clients renew after a third of the TTL, and need the last third to
-    /// renew through another member. An unknown lease may be as short as any.
-    fn patience(&self, id: i64) -> Duration {
-        let ttl_seconds = self.shortest_ttl_seconds.filter(|_| self.ids.contains(&id)).unwrap_or(0);
-        Duration::from_secs(u64::try_from(ttl_seconds - RECONNECT_SECONDS).unwrap_or(0)) / 3
-    }
-}
 
 /// See the module. Cheap to clone.
 #[derive(Clone)]
@@ -95,19 +61,6 @@ impl LeaseService {
         Ok(wire::LeaseKeepAliveResponse { header, id, ttl })
     }
 
-    /// As `keep_alive`, but waits for a repair only for `patience`.
-    async fn keep_alive_in_time(
-        &self,
-        author: &Author,
-        (id, patience): (i64, Duration),
-    ) -> Result<wire::LeaseKeepAliveResponse, ApiError> {
-        let renewal = self.keep_alive(author, id);
-        if !self.gate.handle().awaits_repair() {
-            return renewal.await;
-        }
-        tokio::time::timeout(patience, renewal).await.unwrap_or(Err(ApiError::Stopped))
-    }
-
     /// Serves a keep-alive stream until either side ends it, or until there was no leader for too
     /// long and the client needs one.
     async fn keep_alive_stream(
@@ -134,7 +87,6 @@ impl LeaseService {
         mut requests: Streaming<wire::LeaseKeepAliveRequest>,
         answers: &mpsc::Sender<Result<wire::LeaseKeepAliveResponse, Status>>,
     ) {
-        let mut renewed = Renewed::default();
         loop {
             let request = tokio::select! {
                 request = requests.message() => request,
@@ -142,15 +94,11 @@ impl LeaseService {
             };
             let answer = match request {
                 Ok(Some(request)) => {
-                    let patience = renewed.patience(request.id);
-                    self.keep_alive_in_time(author, (request.id, patience))
-                        .await
-                        .map_err(Status::from)
+                    self.keep_alive(author, request.id).await.map_err(Status::from)
                 }
                 Ok(None) => return,
                 Err(status) => Err(in_etcd_words(status)),
             };
-            answer.iter().for_each(|answer| renewed.note(answer.id, answer.ttl));
             let failed = answer.is_err();
             if answers.send(answer).await.is_err() || failed {
                 return;
@@ -295,23 +243,6 @@ impl From<LeaseError> for ApiError {
             LeaseError::Overload => Self::TooManyRequests,
             LeaseError::TimedOut => Self::TimedOut,
             LeaseError::Stopped => Self::Stopped,
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_renewal_waits_only_as_long_as_every_lease_of_its_stream_allows() {
-        let mut renewed = Renewed::default();
-        let seconds = |renewed: &Renewed| [1, 2].map(|id| renewed.patience(id).as_secs());
-        for (id, ttl, expected) in
-            [(1, 62, [20, 0]), (2, 8, [2, 2]), (2, 0, [2, 0]), (3, 1, [0, 0])]
-        {
-            renewed.note(id, ttl);
-            assert_eq!(seconds(&renewed), expected);
         }
     }
 }

@@ -17,7 +17,7 @@ use super::format_level::use_users_format;
 use super::gate::Gate;
 use super::hash::hash;
 use super::members::Members;
-use super::{Reply, downgrade, not_implemented};
+use super::{Reply, damage, downgrade, not_implemented};
 use crate::machine::{
     Alarm, AlarmAction, AlarmKind, Applied, Author, Command, KvMachine, USERS_LEVEL,
 };
@@ -36,7 +36,8 @@ const QUARANTINED: &str = "quorate: this member lost its data once and takes no 
 /// Status of an added voter that is still catching up.
 const WAITS_FOR_VOTE: &str = "quorate: this member gets its vote once it has caught up";
 
-/// With this metadata, a status also lists solved problems. Other tools would take them for failures.
+/// With this metadata, a status also lists problems that the member solves by itself. Other tools
+/// would take them for failures.
 pub const NOTES_HEADER: &str = "quorate-notes";
 
 pub(super) struct MaintenanceService {
@@ -134,13 +135,10 @@ impl Maintenance for MaintenanceService {
     async fn status(&self, request: Request<wire::StatusRequest>) -> Reply<wire::StatusResponse> {
         let own = self.gate.info().member_id;
         let read = move |machine: &KvMachine| {
-            let members = Members::of(machine);
-            let standing = (members.is_learner(own), members.waits_for_vote(own));
             let alarms: Vec<Alarm> = machine.alarms().iter().collect();
-            ((machine.kv().revision(), alarms), Arc::clone(machine.store()), standing)
+            ((machine.kv().revision(), alarms), Arc::clone(machine.store()), Members::of(machine))
         };
-        let ((revision, alarms), store, (is_learner, waits_for_vote)) =
-            self.gate.read(true, read).await?;
+        let ((revision, alarms), store, members) = self.gate.read(true, read).await?;
         self.gate.check_access(Access::User, &Caller::of(&request).author()?)?;
         let bytes = |bytes: u64| i64::try_from(bytes).unwrap_or(i64::MAX).max(DB_SIZE_BYTES_MIN);
         let db_size_in_use = bytes(store.record_bytes());
@@ -149,20 +147,26 @@ impl Maintenance for MaintenanceService {
         let status = self.gate.status();
         let info = self.gate.info();
         let (_code, no_leader) = ApiError::NoLeader.code_and_text();
-        let repairs = self.gate.handle().metrics().repairs.get();
-        let repaired = format!("quorate: repairs since the start: {repairs}; check the disk");
         let problems = [
             (status.role.leader.is_none(), no_leader),
-            (waits_for_vote, WAITS_FOR_VOTE),
+            (members.waits_for_vote(own), WAITS_FOR_VOTE),
             (info.quarantined || self.gate.handle().is_quarantined(), QUARANTINED),
-            (repairs > 0 && request.metadata().contains_key(NOTES_HEADER), &repaired),
         ];
         let problems = problems.into_iter().filter(|(exists, _)| *exists);
-        let alarms = alarms.iter().map(|alarm| match alarm.member {
+        let mut errors: Vec<_> = problems.map(|(_, text)| text.to_owned()).collect();
+        let repair = self.gate.handle().repair_status();
+        errors.extend(damage::problem(&repair, &members));
+        if request.metadata().contains_key(NOTES_HEADER) {
+            errors.extend(damage::notes(&repair));
+            let repairs = self.gate.handle().metrics().repairs.get();
+            let repaired = format!("quorate: repairs since the start: {repairs}; check the disk");
+            errors.extend((repairs > 0).then_some(repaired));
+        }
+        errors.extend(alarms.iter().map(|alarm| match alarm.member {
             // etcd prints a protobuf message, which omits zeros.
             0 => format!("alarm:{}", alarm_name(alarm.kind)),
             member => format!("memberID:{member} alarm:{}", alarm_name(alarm.kind)),
-        });
+        }));
         Ok(Response::new(wire::StatusResponse {
             header: self.gate.header(revision),
             version: info.emulated_version.clone(),
@@ -171,9 +175,9 @@ impl Maintenance for MaintenanceService {
             raft_index: status.commit.0,
             raft_term: status.role.term.0,
             raft_applied_index: status.applied.0,
-            errors: problems.map(|(_, text)| text.to_owned()).chain(alarms).collect(),
+            errors,
             db_size_in_use,
-            is_learner,
+            is_learner: members.is_learner(own),
             storage_version: storage_version(&info.emulated_version),
             db_size_quota: info.limits.quota_bytes,
             downgrade_info: Some(wire::DowngradeInfo::default()),

@@ -16,6 +16,7 @@ mod cluster;
 mod convert;
 mod corruption;
 mod counted;
+mod damage;
 mod direct;
 mod downgrade;
 mod election;

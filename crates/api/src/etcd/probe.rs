@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use quorate_node::runtime::Handle;
+use quorate_node::runtime::RepairStatus;
 use quorate_raft::Status;
 
 use super::ClusterInfo;
@@ -33,6 +34,11 @@ impl Probe {
     /// The consensus status.
     pub fn status(&self) -> Status {
         self.gate.status()
+    }
+
+    /// Whether the member knows of damage that it has not repaired yet.
+    pub(crate) fn is_damaged(&self) -> bool {
+        self.gate.handle().repair_status() != RepairStatus::default()
     }
 
     /// Reads as a client would: from this member alone if `serializable`, otherwise after a

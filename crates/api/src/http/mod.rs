@@ -115,6 +115,7 @@ fn json(body: String) -> Response {
 async fn metrics(headers: HeaderMap, State(site): State<Site>) -> Response {
     // Without a sample the other metrics are still useful.
     let sample = site.probe.sample().await.unwrap_or_default();
+    site.metrics.damaged.set(site.probe.is_damaged().into());
     let text = site.metrics.scrape(&site.probe.status(), &sample);
     let accepted = headers.get(header::ACCEPT).and_then(|value| value.to_str().ok());
     let (kind, text) = match accepted {

@@ -36,7 +36,7 @@ impl Lessor {
                     under_way = None;
                     match self.lead(term).await {
                         Ok(()) => continue,
-                        Err(ReadError::Stopped) if !self.handle.awaits_repair() => return,
+                        Err(ReadError::Stopped) => return,
                         Err(_busy) => Some(now_ms.saturating_add(retry_ms)),
                     }
                 }

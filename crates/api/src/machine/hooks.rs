@@ -76,6 +76,8 @@ impl ServerHooks {
 
     /// Replaces the hooks of a repaired database, which must not be behind that of these hooks. To
     /// the tasks that follow them, this is an installed snapshot.
+    #[deprecated(note = "a member repairs its data without a restart")]
+    #[doc(hidden)]
     pub fn move_to(mut self, machine: &mut KvMachine) {
         self.auth_changed(machine.auth());
         self.registry.loaded(machine.registry());

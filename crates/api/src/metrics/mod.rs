@@ -41,6 +41,7 @@ pub struct Metrics {
     sampled: Sampled,
     process: process::ProcessMetrics,
     host: Option<HostMetrics>,
+    pub(crate) damaged: Gauge,
     /// Health probes.
     pub health: HealthMetrics,
     /// The log, the store and proposals.
@@ -74,6 +75,7 @@ impl Metrics {
         Self {
             sampled: Sampled::register(&mut registry),
             process: process::ProcessMetrics::register(&mut registry),
+            damaged: register(&mut registry, "quorate_damaged", "Whether a repair is in progress"),
             health: HealthMetrics::register(&mut registry),
             runtime: RuntimeMetrics::register(&mut registry),
             peers: PeerMetrics::register(&mut registry, facts.member),

@@ -37,7 +37,7 @@ pub struct Sample {
 /// Reads the value of a metric.
 type Read = fn(&Status, &Sample) -> i64;
 
-const GAUGES: [(&str, &str, Read); 16] = [
+const GAUGES: [(&str, &str, Read); 19] = [
     ("etcd_server_has_leader", "Whether this member knows a leader", |status, _| {
         i64::from(status.role.leader.is_some())
     }),
@@ -52,6 +52,15 @@ const GAUGES: [(&str, &str, Read); 16] = [
     }),
     ("etcd_server_proposals_applied_total", "Index of the last applied entry", |status, _| {
         number(status.applied.0)
+    }),
+    ("quorate_log_first_index", "Index of the first entry in the log", |status, _| {
+        number(status.compacted.index.next().0)
+    }),
+    ("quorate_log_last_index", "Index of the last entry in the log", |status, _| {
+        number(status.last.index.0)
+    }),
+    ("quorate_log_last_term", "Term of the last entry in the log", |status, _| {
+        number(status.last.term.0)
     }),
     ("etcd_mvcc_db_total_size_in_bytes", "Size of the store in bytes", |_, sample| {
         number(sample.file_bytes)

@@ -173,12 +173,9 @@ impl CheckState {
     }
 
     async fn expire(&self, consul: &Consul) {
-        let (mut reports, handle) = (self.result.subscribe(), consul.backend.handle());
+        let mut reports = self.result.subscribe();
         loop {
-            let repairs = handle.successors();
-            let is_reported = timeout(self.definition.ttl.0, reports.changed()).await.is_ok();
-            // Reports wait during a repair, so the TTL begins again, as after a restart.
-            if is_reported || handle.awaits_repair() || handle.successors() != repairs {
+            if timeout(self.definition.ttl.0, reports.changed()).await.is_ok() {
                 continue;
             }
             let output = match &*reports.borrow().output {

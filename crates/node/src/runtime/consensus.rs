@@ -8,10 +8,12 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 
+use quorate_raft::repair::Remains;
 use quorate_raft::{
     Configuration, DropReason, Entry, Member, NodeId, Payload, ProposalOutcome, Role, RoleStatus,
     StepDown,
 };
+use quorate_replica::repair::RepairStatus;
 use quorate_replica::{Action, Event, Host, HostConfig, Reinstatement, Replica, StopCause};
 use tokio::time::{Sleep, sleep_until};
 
@@ -36,6 +38,8 @@ pub(super) struct Consensus<M: HostedMachine> {
     member: NodeId,
     /// Whether any member is known to have lost its data.
     has_reborn: bool,
+    /// As it was published last.
+    repair_status: RepairStatus,
 }
 
 /// The new record of a learner that was added to become a voter, once it is one.
@@ -55,6 +59,7 @@ impl<M: HostedMachine> Consensus<M> {
         clock: Clock,
         (boot, incarnation): (u64, Incarnation),
         committed: Configuration,
+        remains: Option<Remains>,
     ) -> Self {
         let member = replica.status().id;
         let config = HostConfig {
@@ -64,11 +69,16 @@ impl<M: HostedMachine> Consensus<M> {
             promoted,
             is_reborn: |incarnation| Incarnation(incarnation).is_reborn(),
         };
-        let host = Host::new(replica, config).with_reinstatement(Reinstatement {
+        let mut host = Host::new(replica, config).with_reinstatement(Reinstatement {
             reinstated: |incarnation| Incarnation(incarnation).reinstated().0,
             is_replaced_by: |own, other| Incarnation(own).is_replaced_by(Incarnation(other)),
         });
-        Self { shared, host, transport, clock, member, has_reborn: incarnation.is_reborn() }
+        remains.into_iter().for_each(|remains| host.owe(remains));
+        if shared.mender().is_some_and(|mender| mender.lacks_state()) {
+            host.lack_state();
+        }
+        let (has_reborn, repair_status) = (incarnation.is_reborn(), RepairStatus::default());
+        Self { shared, host, transport, clock, member, has_reborn, repair_status }
     }
 
     pub(super) async fn run(mut self) -> Result<(), StopReason> {
@@ -135,6 +145,12 @@ impl<M: HostedMachine> Consensus<M> {
                     self.host.peer_connected(peer, incarnation.0);
                 }
                 Input::Disowned => self.host.disowned(),
+                Input::Repair(event) => self.host.repair_event(event),
+                Input::DescribeLog { from, to, respond } => {
+                    // The peer may have given up.
+                    let _ = respond.send(self.host.describe_log(from, to));
+                }
+                Input::Adopt { term, meta, staged } => self.host.adopt(term, meta, staged),
                 Input::Staged { announcement, staged } => self.host.stage(announcement, staged),
             }
         }
@@ -198,11 +214,23 @@ impl<M: HostedMachine> Consensus<M> {
         }
         self.publish_status();
         match stop {
-            None => Ok(()),
+            None => self.repair(),
             Some(StopCause::Fault(fault)) => Err(StopReason::Fault(fault)),
             Some(StopCause::Removed) => Err(StopReason::Removed),
             Some(StopCause::Disowned) => Err(StopReason::Disowned),
         }
+    }
+
+    fn repair(&mut self) -> Result<(), StopReason> {
+        let status = self.host.repair_status();
+        if let Some(repairer) =
+            self.shared.repairer.as_ref().filter(|_| status != self.repair_status)
+        {
+            self.repair_status = status.clone();
+            repairer.status.send_replace(status);
+        }
+        let mut actions = self.host.take_repair_actions().into_iter();
+        actions.try_for_each(|action| self.shared.carry_out(&*self.transport, action))
     }
 
     fn publish_status(&self) {

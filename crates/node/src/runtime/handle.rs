@@ -17,14 +17,15 @@ use tokio::runtime;
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 
 use super::callers::Callers;
-use super::damage::DamageReport;
+#[expect(deprecated, reason = "the released way to report damage")]
+use super::compat::{Call, DamageReport, Succession};
 use super::input::{ApplyItem, CommandTimes, Input, LogItem, Reader, StoreItem};
 use super::mailbox::{Mailbox, Refused};
 use super::query::{BoxedRead, LongRead, Query};
+use super::repair::Repairer;
 use super::requests::Requests;
 use super::running::StopReason;
 use super::snapshots::Source;
-use super::succession::{Call, Succession};
 use super::{HostedMachine, RuntimeConfig};
 use crate::metrics::RuntimeMetrics;
 use crate::transport::{
@@ -33,7 +34,7 @@ use crate::transport::{
 };
 
 /// A reference to a running member. Cheap to clone. After the member stopped, calls return an error
-/// that says so, unless they wait for a [successor](Handle::suspend).
+/// that says so.
 pub struct Handle<M: StateMachine> {
     pub(super) shared: Arc<Shared<M>>,
 }
@@ -57,6 +58,8 @@ pub(super) struct Shared<M: StateMachine> {
     /// Limits the long reads in progress.
     pub(super) long_reads: Arc<Semaphore>,
     pub(super) source: Mutex<Option<Source<M>>>,
+    /// `None` if damage stops the member.
+    pub(super) repairer: Option<Repairer<M>>,
     pub(super) succession: Succession<M>,
     pub(super) status: watch::Sender<Status>,
     /// Unlike `role`, it is set before any other thread works for that term.
@@ -77,6 +80,7 @@ pub(super) struct Shared<M: StateMachine> {
     /// Set by [`Handle::record_requests`].
     pub(super) record_requests: OnceLock<mpsc::Sender<RecordsRequest>>,
     /// Set by [`Handle::damage_reports`].
+    #[expect(deprecated, reason = "the released way to report damage")]
     pub(super) damage_reports: OnceLock<mpsc::Sender<DamageReport>>,
     /// Set after the start, because the transport is made from a handle, which it keeps.
     pub(super) transport: OnceLock<Weak<dyn Transport>>,
@@ -257,7 +261,7 @@ impl<M: HostedMachine> Handle<M> {
         let permit = Arc::clone(&self.latest().long_reads).try_acquire_owned();
         let permit = permit.map_err(|_| ReadError::Failed(ReadFailure::Overload))?;
         let (respond, response) = oneshot::channel();
-        Ok((Box::new(LongRead::new(query, respond, permit)), response))
+        Ok((Box::new(LongRead::new(query, respond, permit, self.latest().mender())), response))
     }
 
     async fn serve_linearizable<T>(
@@ -418,9 +422,10 @@ impl<M: HostedMachine> Handle<M> {
         self.latest().reinstates.store(reinstates, Ordering::Relaxed);
     }
 
-    /// Waits until old entries or records cannot be read, or a job finds damage in the store. That
-    /// usually stops the member at once. While this call waits, and after it has returned, only that
-    /// work fails, and the caller must stop the member. So other requests can finish first.
+    /// Waits until old entries or records cannot be read, or a job finds damage in the store, and no
+    /// repair takes care of it. That usually stops the member at once. While this call waits, and
+    /// after it has returned, only that work fails, and the caller must stop the member. So other
+    /// requests can finish first.
     pub async fn failed_read(&self) -> StopReason {
         let mut failed = self.latest().failed_read.subscribe();
         let reason = failed.wait_for(Option::is_some).await.ok().and_then(|it| it.clone());

@@ -7,11 +7,11 @@ use quorate_replica::Event;
 
 use super::input::Input;
 use super::snapshots::{Incoming, Outgoing};
-use super::{Handle, HostedMachine, RuntimeConfig, StopReason};
+use super::{Handle, HostedMachine, RuntimeConfig, StopReason, copies};
 use crate::identity::Incarnation;
 use crate::transport::{
-    Admission, ChecksumRequest, Inbox, LeaseMessage, OutgoingSnapshot, PeerStatus, RecordsRequest,
-    SnapshotOffer, StateDigestRequest, entry_bytes,
+    Admission, ChecksumRequest, CopiesRequest, Inbox, LeaseMessage, OutgoingSnapshot, PeerStatus,
+    RecordsRequest, SnapshotOffer, StateDigestRequest, entry_bytes,
 };
 
 impl<M: HostedMachine> Inbox for Handle<M> {
@@ -54,6 +54,10 @@ impl<M: HostedMachine> Inbox for Handle<M> {
         if let Some(inbox) = self.shared.record_requests.get() {
             let _ = inbox.try_send(request);
         }
+    }
+
+    fn copies_requested(&self, request: CopiesRequest) {
+        self.shared.consensus_runtime.spawn(copies::lend(Arc::clone(&self.shared), request));
     }
 
     fn status_requested(&self) -> Option<PeerStatus> {

@@ -6,8 +6,9 @@ use std::time::Instant;
 
 use quorate_raft::{
     Configuration, ConfigurationChange, Entry, Envelope, LogIndex, Node, NodeId, Persist,
-    SnapshotMeta,
+    SnapshotMeta, Term,
 };
+use quorate_replica::repair::{LogAnswer, RepairEvent};
 use quorate_replica::{Event, JobTicket, StateMachine, StoreWork};
 use tokio::sync::oneshot;
 
@@ -103,6 +104,19 @@ pub(super) enum Input<M: StateMachine> {
     },
     /// A peer has a newer committed configuration, and this member is not in it.
     Disowned,
+    Repair(RepairEvent),
+    /// A peer asks what the log holds, and for these entries.
+    DescribeLog {
+        from: LogIndex,
+        to: LogIndex,
+        respond: oneshot::Sender<LogAnswer>,
+    },
+    /// The repair has fetched or rebuilt a state. `term` is that of the member that had it.
+    Adopt {
+        term: Term,
+        meta: SnapshotMeta,
+        staged: StagedState<M::Staged>,
+    },
     /// A peer's snapshot has arrived completely.
     Staged {
         announcement: Envelope,

@@ -101,7 +101,7 @@ impl LogWriter for Wal {
 
 impl LogReader for WalReader {
     fn read(&self, from: LogIndex, to: LogIndex, bytes_max: usize) -> Result<Vec<Entry>, LogError> {
-        Ok(Self::read(self, from, to, bytes_max)?)
+        Ok(self.read_intact(from, to, bytes_max)?)
     }
 }
 
@@ -197,7 +197,8 @@ pub(super) fn run_reader<M: StateMachine>(
     shared: &Shared<M>,
     log: &impl LogReader,
 ) -> Result<(), StopReason> {
-    shared.loads.handle_all(|Load { id, from, to, bytes_max }| {
+    shared.loads.handle_all(|load| {
+        let Load { id, from, to, bytes_max } = load;
         let entries = match log.read(from, to, bytes_max) {
             Ok(entries) => entries,
             // They may have been deleted since the request, which the core knows.
@@ -206,6 +207,7 @@ pub(super) fn run_reader<M: StateMachine>(
             }
             // The writer failed, and stops the member with the reason.
             Err(LogError::Wal(WalError::Poisoned)) => return Ok(()),
+            Err(LogError::Wal(error)) if shared.mends_entry(&error, Some(load)) => return Ok(()),
             Err(error) => return shared.read_failed(error.into()),
         };
         shared.inputs.push(Input::Event(Event::EntriesLoaded { load: id, entries }));

@@ -20,6 +20,9 @@
 //! messages are dropped, as on a network. The traffic between the threads is bounded by the
 //! replica's work in progress, whose limits are in its own configuration.
 //!
+//! A member that was started with [`start_repairing`] has one more thread, which mends damaged
+//! entries and records with the copies of its peers.
+//!
 //! Every error after which the member must not continue stops it with one [`StopReason`]: a failed
 //! write to the log or store, a failed check in the replica, a command of a later version, or a
 //! panic.
@@ -27,8 +30,9 @@
 mod apply;
 mod callers;
 mod clock;
+mod compat;
 mod consensus;
-mod damage;
+mod copies;
 mod handle;
 mod inbox;
 mod input;
@@ -36,16 +40,17 @@ mod log;
 mod mailbox;
 mod memory_log;
 mod query;
+mod repair;
 mod requests;
 mod running;
 mod snapshots;
 mod store;
-mod succession;
 #[cfg(test)]
 mod tests;
 
 pub use clock::Clock;
-pub use damage::DamageReport;
+#[expect(deprecated, reason = "programs that stop a member for its repair")]
+pub use compat::{DamageReport, ResumeError, Suspended, start_successor};
 pub use handle::{Handle, ProposeError, ReadError};
 pub use input::CommandTimes;
 pub use log::{LogError, LogReader, LogWriter};
@@ -53,8 +58,9 @@ pub use memory_log::MemoryLog;
 pub use query::{Query, Step};
 pub use quorate_database::{CommandError, MachineError};
 use quorate_replica::StateMachine;
-pub use running::{Parts, Running, StopReason, start, start_successor};
-pub use succession::{ResumeError, Suspended};
+pub use quorate_replica::repair::{Condition, RepairStatus};
+pub use repair::{RepairNews, Repairs};
+pub use running::{Parts, Running, StopReason, start, start_repairing};
 
 /// A state machine that a member can run: it can move to a thread, and its errors can be reported.
 pub trait HostedMachine:

@@ -1,9 +1,10 @@
 //! Runs long reads: in steps on the apply thread between batches of commands, and the parts that
 //! wait for a disk on the history thread.
 
-use std::marker::PhantomData;
+use std::sync::Arc;
 
 use quorate_replica::StateMachine;
+use quorate_replica::repair::Mender;
 pub use quorate_replica::{Query, Step};
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
@@ -55,7 +56,7 @@ pub(super) struct LongRead<M: StateMachine, Q: Query<M>> {
     query: Q,
     respond: oneshot::Sender<Result<Q::Answer, ReadError>>,
     permit: OwnedSemaphorePermit,
-    machine: PhantomData<fn(&M)>,
+    mender: Option<Arc<dyn Mender<M>>>,
 }
 
 impl<M: StateMachine, Q: Query<M>> LongRead<M, Q> {
@@ -63,8 +64,9 @@ impl<M: StateMachine, Q: Query<M>> LongRead<M, Q> {
         query: Q,
         respond: oneshot::Sender<Result<Q::Answer, ReadError>>,
         permit: OwnedSemaphorePermit,
+        mender: Option<Arc<dyn Mender<M>>>,
     ) -> Self {
-        Self { query, respond, permit, machine: PhantomData }
+        Self { query, respond, permit, mender }
     }
 }
 
@@ -74,15 +76,15 @@ impl<M: StateMachine + 'static, Q: Query<M>> PendingRead<M> for LongRead<M, Q> {
         if self.respond.is_closed() {
             return Ok(Stepped::Answered);
         }
-        Ok(match self.query.step(machine)? {
-            Step::More => Stepped::More(self),
-            Step::Finish => Stepped::Finish(self),
-            Step::Answer(answer) => {
-                let Self { respond, permit, .. } = *self;
-                answer_to(respond, permit, answer);
-                Stepped::Answered
-            }
-        })
+        let answer = match self.query.step(machine) {
+            Ok(Step::More) => return Ok(Stepped::More(self)),
+            Ok(Step::Finish) => return Ok(Stepped::Finish(self)),
+            Ok(Step::Answer(answer)) => Ok(answer),
+            Err(error) => Err(unless_fatal(self.mender.as_deref(), error)?),
+        };
+        let Self { respond, permit, .. } = *self;
+        answer_to(respond, permit, answer);
+        Ok(Stepped::Answered)
     }
 
     fn restart(&mut self) {
@@ -90,9 +92,13 @@ impl<M: StateMachine + 'static, Q: Query<M>> PendingRead<M> for LongRead<M, Q> {
     }
 
     fn finish(self: Box<Self>) -> Result<(), M::Error> {
-        let Self { query, respond, permit, .. } = *self;
+        let Self { query, respond, permit, mender } = *self;
         if !respond.is_closed() {
-            answer_to(respond, permit, query.finish()?);
+            let answer = match query.finish() {
+                Ok(answer) => Ok(answer),
+                Err(error) => Err(unless_fatal(mender.as_deref(), error)?),
+            };
+            answer_to(respond, permit, answer);
         }
         Ok(())
     }
@@ -106,10 +112,22 @@ impl<M: StateMachine + 'static, Q: Query<M>> PendingRead<M> for LongRead<M, Q> {
 fn answer_to<A>(
     respond: oneshot::Sender<Result<A, ReadError>>,
     permit: OwnedSemaphorePermit,
-    answer: A,
+    answer: Result<A, ReadError>,
 ) {
     drop(permit);
-    let _ = respond.send(Ok(answer));
+    let _ = respond.send(answer);
+}
+
+/// The error for a read that has waited in vain for the copy of a damaged record.
+fn unless_fatal<M: StateMachine>(
+    mender: Option<&dyn Mender<M>>,
+    error: M::Error,
+) -> Result<ReadError, M::Error> {
+    if mender.is_some_and(|mender| mender.covers(&error)) {
+        Ok(ReadError::TimedOut)
+    } else {
+        Err(error)
+    }
 }
 
 /// The history thread.

@@ -1,7 +1,7 @@
 //! Starts and stops the threads of a member.
 
 use std::io;
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
@@ -14,12 +14,13 @@ use tokio::sync::{Semaphore, oneshot, watch};
 use super::apply::ApplyThread;
 use super::callers::Callers;
 use super::clock::Clock;
+use super::compat::Succession;
 use super::consensus::Consensus;
 use super::handle::{Handle, Shared};
 use super::log::{LogError, LogReader, LogWriter, run_reader, run_writer};
 use super::mailbox::Mailbox;
+use super::repair::{self, Repairer, Repairs};
 use super::requests::Requests;
-use super::succession::{Succession, Suspended};
 use super::{HostedMachine, MachineError, RuntimeConfig, query, store};
 use crate::identity::Incarnation;
 use crate::metrics::RuntimeMetrics;
@@ -141,17 +142,26 @@ where
     W: LogWriter,
     R: LogReader,
 {
-    start_successor(parts, None, transport)
+    launch(parts, None, None, transport)
 }
 
-/// As [`start`]. The receivers of the stopped `predecessor` get this member's status, role, readiness
-/// and lease messages. Its calls wait until [`Suspended::resume`].
+/// As [`start`], for a member that repairs its log and its state from its peers, and lends to them.
 ///
 /// # Errors
 /// A thread cannot be started.
-pub fn start_successor<M: HostedMachine, W: LogWriter, R: LogReader>(
+pub fn start_repairing<M: HostedMachine, W: LogWriter, R: LogReader>(
     parts: Parts<M, W, R>,
-    predecessor: Option<&Suspended<M>>,
+    repairs: Repairs,
+    transport: impl FnOnce(&Handle<M>) -> Arc<dyn Transport>,
+) -> io::Result<Running<M>> {
+    launch(parts, Some(repairs), None, transport)
+}
+
+/// Starts a member. It publishes to the receivers of `earlier`, if there is one.
+pub(super) fn launch<M: HostedMachine, W: LogWriter, R: LogReader>(
+    parts: Parts<M, W, R>,
+    mut repairs: Option<Repairs>,
+    earlier: Option<&Shared<M>>,
     transport: impl FnOnce(&Handle<M>) -> Arc<dyn Transport>,
 ) -> io::Result<Running<M>> {
     let Parts { machine, mut writer, reader, committed, config, metrics, .. } = parts;
@@ -165,44 +175,20 @@ pub fn start_successor<M: HostedMachine, W: LogWriter, R: LogReader>(
         replica.hold_clients();
     }
     let runtime = UnusedRuntime::new()?;
-    let earlier = predecessor.map(|suspended| &suspended.0);
+    let remains = repairs.as_mut().and_then(|repairs| repairs.remains.take());
     let shared = Arc::new(Shared {
-        consensus_runtime: runtime.handle.clone(),
-        long_reads: Arc::new(Semaphore::new(config.queries_max.min(Semaphore::MAX_PERMITS))),
-        config,
-        metrics,
-        callers: Callers::default(),
-        requests: Requests::new(),
-        inputs: Mailbox::new(),
-        applies: Mailbox::new(),
-        idle_machine: Mutex::new(None),
-        writes: Mailbox::new(),
-        loads: Mailbox::new(),
-        jobs: Mailbox::new(),
-        finishes: Mailbox::new(),
+        repairer: repairs.map(|repairs| Repairer::new(repairs, machine.mender())),
         source: Mutex::new(machine.snapshot_source()),
-        succession: Succession::new(),
-        status: publish(earlier.map(|it| &it.status), replica.status()),
-        term: replica.status().role.term.0.into(),
-        role: publish(earlier.map(|it| &it.role), replica.status().role),
-        readiness: publish(earlier.map(|it| &it.readiness), replica.readiness()),
-        stopped: watch::Sender::new(None),
-        failed_read: watch::Sender::new(None),
-        is_quarantined: replica.node().is_quarantined().into(),
-        reinstates: false.into(),
-        lease_messages: earlier.map(|it| it.lease_messages.clone()).unwrap_or_default(),
-        checksum_requests: OnceLock::new(),
-        state_digest_requests: OnceLock::new(),
-        record_requests: OnceLock::new(),
-        damage_reports: OnceLock::new(),
-        transport: OnceLock::new(),
+        ..Shared::new(config, metrics, runtime.handle.clone(), &replica, earlier)
     });
+    shared.watch_mender();
     let handle = Handle { shared: Arc::clone(&shared) };
     let transport = transport(&handle);
     let _ = shared.transport.set(Arc::downgrade(&transport));
     transport.committed(committed.version);
     let apply = ApplyThread::new(Arc::clone(&shared), machine);
-    let consensus = Consensus::new(shared, replica, transport, clock, incarnations, committed);
+    let consensus =
+        Consensus::new(shared, replica, transport, clock, incarnations, committed, remains);
 
     let (keep, released) = oneshot::channel();
     let mut running = Running { handle, threads: Vec::new(), keep_connections: Some(keep) };
@@ -210,6 +196,9 @@ pub fn start_successor<M: HostedMachine, W: LogWriter, R: LogReader>(
     running.spawn("log-reader", move |shared| run_reader(shared, &reader))?;
     running.spawn("store", store::run)?;
     running.spawn("history", query::run)?;
+    if running.handle.shared.repairer.is_some() {
+        running.spawn("repair", repair::run)?;
+    }
     running.spawn("apply", move |_| apply.run())?;
     running.spawn("consensus", move |shared| {
         runtime.take().block_on(run_consensus(shared, consensus, released));
@@ -329,6 +318,60 @@ impl<M: StateMachine> Drop for Running<M> {
 }
 
 impl<M: StateMachine> Shared<M> {
+    fn new(
+        config: RuntimeConfig,
+        metrics: RuntimeMetrics,
+        consensus_runtime: runtime::Handle,
+        replica: &Replica,
+        earlier: Option<&Self>,
+    ) -> Self {
+        Self {
+            consensus_runtime,
+            long_reads: Arc::new(Semaphore::new(config.queries_max.min(Semaphore::MAX_PERMITS))),
+            config,
+            metrics,
+            callers: Callers::default(),
+            requests: Requests::new(),
+            inputs: Mailbox::new(),
+            applies: Mailbox::new(),
+            idle_machine: Mutex::new(None),
+            writes: Mailbox::new(),
+            loads: Mailbox::new(),
+            jobs: Mailbox::new(),
+            finishes: Mailbox::new(),
+            source: Mutex::new(None),
+            repairer: None,
+            succession: Succession::new(),
+            status: publish(earlier.map(|it| &it.status), replica.status()),
+            term: replica.status().role.term.0.into(),
+            role: publish(earlier.map(|it| &it.role), replica.status().role),
+            readiness: publish(earlier.map(|it| &it.readiness), replica.readiness()),
+            stopped: watch::Sender::new(None),
+            failed_read: watch::Sender::new(None),
+            is_quarantined: replica.node().is_quarantined().into(),
+            reinstates: false.into(),
+            lease_messages: earlier.map(|it| it.lease_messages.clone()).unwrap_or_default(),
+            checksum_requests: OnceLock::new(),
+            state_digest_requests: OnceLock::new(),
+            record_requests: OnceLock::new(),
+            damage_reports: OnceLock::new(),
+            transport: OnceLock::new(),
+        }
+    }
+
+    /// Releases the data of a member whose threads have ended, because its handles may live on.
+    fn retire(&self) {
+        self.source().take();
+        if let Some(repairer) = &self.repairer {
+            repairer.mender.lock().unwrap_or_else(PoisonError::into_inner).take();
+        }
+        self.inputs.clear();
+        self.applies.clear();
+        self.jobs.clear();
+        self.finishes.clear();
+        self.await_successor();
+    }
+
     /// Leaves the stop to the caller of [`Handle::failed_read`], if there is one.
     pub(super) fn read_failed(&self, reason: StopReason) -> Result<(), StopReason> {
         if self.failed_read.borrow().is_some() {
@@ -355,6 +398,7 @@ impl<M: StateMachine> Shared<M> {
         self.loads.close();
         self.jobs.close();
         self.finishes.close();
+        self.repairer.iter().for_each(|repairer| repairer.jobs.close());
         self.stopped.send_if_modified(|held| {
             let first = held.is_none();
             if first {

@@ -37,8 +37,11 @@ pub(super) struct Incoming<M: HostedMachine> {
 }
 
 impl<M: HostedMachine> Outgoing<M> {
-    /// Stops the member: it cannot read its own state.
+    /// Stops the member, which cannot read its own state, unless it mends that.
     fn stop(&self, error: M::Error) -> SnapshotFailed {
+        if self.shared.mender().is_some_and(|mender| mender.covers(&error)) {
+            return SnapshotFailed;
+        }
         if let Err(reason) = self.shared.store_failed(error.into()) {
             self.shared.stop(reason);
         }

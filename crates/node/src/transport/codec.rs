@@ -18,7 +18,9 @@ use thiserror::Error;
 
 use super::LeaseMessage;
 use crate::proto as wire;
-pub(super) use entry::{configuration_from_wire, configuration_to_wire};
+pub(super) use entry::{
+    configuration_from_wire, configuration_to_wire, entry_from_wire, entry_to_wire,
+};
 pub(super) use items::for_each_part;
 pub(super) use lease::encode_lease;
 use wire::envelope::Message as WireMessage;

@@ -62,13 +62,15 @@ pub(super) enum Purpose {
     Status,
     /// One question for records of the receiver's store.
     Records,
+    /// One question of a repair.
+    Copies,
     /// A purpose of a later version.
     Unknown(u32),
 }
 
 impl Purpose {
     /// The number of purposes that this version supports.
-    pub(super) const COUNT: u32 = 9;
+    pub(super) const COUNT: u32 = 10;
 
     fn number(self) -> u32 {
         match self {
@@ -81,6 +83,7 @@ impl Purpose {
             Self::Repair => 6,
             Self::Status => 7,
             Self::Records => 8,
+            Self::Copies => 9,
             Self::Unknown(number) => number,
         }
     }
@@ -258,6 +261,7 @@ impl Hello {
                 6 => Purpose::Repair,
                 7 => Purpose::Status,
                 8 => Purpose::Records,
+                9 => Purpose::Copies,
                 number => Purpose::Unknown(number),
             },
             cluster: from.get_u64_le(),

@@ -25,7 +25,7 @@ use super::roster::{self, Roster};
 use super::senders::Senders;
 use super::snapshot::{SnapshotReceiver, send_state};
 use super::{Inbox, Links, PeerIdentity, PeerListener, TransportConfig};
-use super::{checksums, peer_status, records};
+use super::{checksums, copies, peer_status, records};
 use crate::description::Description;
 use crate::identity::{ClusterId, Incarnation};
 use crate::rate_limit::RateLimit;
@@ -39,8 +39,8 @@ const ACCEPT_PAUSE_MS: u64 = 100;
 const READ_BYTES: usize = 64 << 10;
 /// Peers that may ask for this member's state at a time.
 const REPAIRS_MAX: usize = 4;
-/// Questions for records that are answered at once. Each holds its records in memory.
-const RECORD_QUESTIONS_MAX: usize = 4;
+/// Questions for records or copies that are answered at once. Each holds its answer in memory.
+const RECORD_QUESTIONS_MAX: usize = 8;
 /// Senders whose last refusal is remembered, so that a retry is not logged again.
 const REPORTED_MAX: usize = 256;
 
@@ -220,6 +220,7 @@ impl Inbound {
             },
             Purpose::Repair => self.serve_repair(stream, hello.sender).await,
             Purpose::Records => self.serve_records(stream, hello.sender).await,
+            Purpose::Copies => self.serve_copies(stream, hello.sender).await,
             Purpose::Status => peer_status::answer(stream, &self).await,
             Purpose::Checksums => {
                 if let Err(error) = checksums::answer(stream, &self).await {
@@ -248,6 +249,13 @@ impl Inbound {
         let Ok(_permit) = self.record_questions.try_acquire() else { return };
         if let Err(error) = records::answer(stream, self).await {
             tracing::debug!(peer = %hex(sender), %error, "cannot send records");
+        }
+    }
+
+    async fn serve_copies(&self, stream: Stream, sender: NodeId) {
+        let Ok(_permit) = self.record_questions.try_acquire() else { return };
+        if let Err(error) = copies::answer(stream, self).await {
+            tracing::debug!(peer = %hex(sender), %error, "cannot send copies");
         }
     }
 

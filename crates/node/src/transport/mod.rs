@@ -29,6 +29,7 @@
 
 mod checksums;
 mod codec;
+mod copies;
 mod dial;
 mod exchange;
 mod frame;
@@ -49,9 +50,11 @@ mod snapshot;
 #[cfg(test)]
 mod tests;
 
+use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use quorate_raft::{Configuration, Envelope, NodeId};
+use quorate_replica::repair::Answer;
 use tokio::sync::oneshot;
 
 use crate::identity::Incarnation;
@@ -59,6 +62,7 @@ use crate::metrics::PeerMetrics;
 use crate::socket::Listener;
 use crate::tls::{TlsClient, TlsServer};
 pub use checksums::{ChecksumQuestion, ChecksumRequest, Checksums, StateDigestRequest};
+pub use copies::CopiesRequest;
 pub use history::RESTORED_VERSION;
 use inbound::Inbound;
 use known::Known;
@@ -134,9 +138,20 @@ pub trait Transport: Send + Sync + 'static {
     /// Asks a peer for records. Drops the request as [`Transport::ask_checksums`] does.
     fn ask_records(&self, _peer: NodeId, _request: RecordsRequest) {}
 
+    /// Passes a question of a repair to a peer. Drops the request if the peer is not connected.
+    fn ask_copies(&self, _peer: NodeId, _request: CopiesRequest) {}
+
+    /// Asks a peer for the offer of its committed state. `None` if the peer is unknown.
+    fn ask_state(&self, _peer: NodeId) -> Option<AskedState> {
+        None
+    }
+
     /// Cancels all snapshots being sent, without reporting their outcome.
     fn stop_snapshots(&self) {}
 }
+
+/// The result of [`Transport::ask_state`]. It must run within a tokio runtime.
+pub type AskedState = Pin<Box<dyn Future<Output = Result<PeerState, StateError>> + Send>>;
 
 /// Receives messages and events from a member's peers.
 pub trait Inbox: Send + Sync + 'static {
@@ -154,6 +169,9 @@ pub trait Inbox: Send + Sync + 'static {
 
     /// A peer asks for records of this member's store. Must not block.
     fn records_requested(&self, _request: RecordsRequest) {}
+
+    /// A peer's repair has a question. Must not block.
+    fn copies_requested(&self, _request: CopiesRequest) {}
 
     /// A peer asks for this member's status. Must not block.
     fn status_requested(&self) -> Option<PeerStatus> {
@@ -449,6 +467,19 @@ impl Transport for PeerTransport {
 
     fn ask_records(&self, peer: NodeId, request: RecordsRequest) {
         self.peers.ask(peer, handshake::Purpose::Records, |dialer| records::ask(dialer, request));
+    }
+
+    fn ask_copies(&self, peer: NodeId, request: CopiesRequest) {
+        let purpose = handshake::Purpose::Copies;
+        if self.peers.is_known_to_lack(peer, purpose) {
+            let _ = request.respond.send(Answer::Unsupported);
+        } else {
+            self.peers.ask(peer, purpose, |dialer| copies::ask(dialer, request));
+        }
+    }
+
+    fn ask_state(&self, peer: NodeId) -> Option<AskedState> {
+        Some(Box::pin(PeerState::ask_with(self.peers.dialer(peer)?)))
     }
 
     fn stop_snapshots(&self) {

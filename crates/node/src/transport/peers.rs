@@ -134,6 +134,12 @@ impl Peers {
         }
     }
 
+    /// Whether the peer has said that it does not support the purpose.
+    pub(super) fn is_known_to_lack(&self, id: NodeId, purpose: Purpose) -> bool {
+        let accepted = self.lock().get(&id).and_then(|peer| *peer.accepted.borrow());
+        accepted.is_some_and(|accepted| !accepted.supports(purpose))
+    }
+
     /// Whether no connected peer lacks this purpose.
     pub(super) fn connected_support(&self, purpose: Purpose) -> bool {
         self.lock()

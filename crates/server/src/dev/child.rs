@@ -23,7 +23,7 @@ const READY_TEXT: &str = "ready to serve client requests";
 /// Texts in a member's log, and how the playground reports them.
 const NOTABLE: [(&str, &str); 2] = [
     ("the data of this member is damaged", "found damage in its data"),
-    ("repaired the data of this member", "repaired its data from a peer"),
+    ("repaired the data of this member", "repaired its data"),
 ];
 /// Pause before a restart. It doubles with each failed start.
 const RESTART_MS_MIN: u64 = 500;

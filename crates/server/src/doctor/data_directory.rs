@@ -3,13 +3,18 @@
 use std::time::SystemTime;
 
 use quorate_api::metrics::Host as _;
+use quorate_node::runtime::MachineError;
 use quorate_wal::WalError;
 
 use super::facts::seconds;
 use super::{Finding, Settings, flags, limits};
 use crate::cli::counted;
 use crate::config::ServerConfig;
-use crate::member::{DataDirectory, Inspection, RecoveryError};
+use crate::member::{DataDirectory, Inspection, LogInspection, LogRange, RecoveryError};
+
+const REPAIRS_ITSELF: &str = "start this member and the others: it repairs itself from their \
+     copies. Keep this directory, because it may hold the last copy of a write (docs/recovery.md)";
+const SEE_THE_MANUAL: &str = "see docs/troubleshooting.md, and docs/recovery.md for a lost disk";
 
 /// Checks the data, flags, disks and certificates of a member. Returns a summary and the findings,
 /// failures first.
@@ -23,38 +28,64 @@ pub(crate) fn examine_directory(settings: &Settings) -> (String, Vec<Finding>) {
     for (flag, expires) in config.certificates() {
         findings.extend(limits::certificate(&member, flag, expires - now));
     }
+    // Whatever keeps the log from being read also fails the next step, which reports it.
+    let log = LogInspection::of(config.directories()).ok();
+    findings.extend(log.as_ref().and_then(lost_end));
+    let holds = log.map(|log| format!("; its log has {}", log.intact)).unwrap_or_default();
     let data = inspect(&config);
     findings.extend(flags::forced(&config, data.as_ref().ok().and_then(Option::as_ref)));
     let summary = match data {
         Ok(Some(data)) => {
             findings.extend(flags::examine(&given, &config, &data));
             let (id, keys) = (data.member.0, counted(data.keys, "key"));
-            format!("member {id:x} has usable data, {keys} at revision {}", data.revision)
+            format!("member {id:x} has usable data, {keys} at revision {}{holds}", data.revision)
         }
         Ok(None) => "a running member uses this directory, so its data was neither read nor \
                      compared with the flags"
             .to_owned(),
-        Err(problem) => {
-            let remedy = "see docs/troubleshooting.md, and docs/recovery.md for a lost disk";
-            findings.push(Finding::failure(problem, remedy));
-            "no usable data was found".to_owned()
+        Err(finding) => {
+            findings.push(finding);
+            format!("no usable data was found{holds}")
         }
     };
     findings.sort_by_key(|finding| !finding.is_failure);
     (summary, findings)
 }
 
+fn lost_end(log: &LogInspection) -> Option<Finding> {
+    let LogInspection { intact: LogRange { last, .. }, lost_through } = log;
+    (*lost_through > last.index).then(|| {
+        let problem = format!(
+            "the log is intact up to entry {}, and this member may have acknowledged later ones",
+            last.index
+        );
+        Finding::warning(problem, REPAIRS_ITSELF)
+    })
+}
+
 /// The member's data, `None` if the member runs, or why the data cannot be used.
-fn inspect(config: &ServerConfig) -> Result<Option<Inspection>, String> {
-    match Inspection::of(config.directories()) {
-        Ok(data) => Ok(Some(data)),
-        Err(RecoveryError::Log(WalError::InUse { .. })) => Ok(None),
+fn inspect(config: &ServerConfig) -> Result<Option<Inspection>, Finding> {
+    let error = match Inspection::of(config.directories()) {
+        Ok(data) => return Ok(Some(data)),
+        Err(RecoveryError::Log(WalError::InUse { .. })) => return Ok(None),
+        Err(error) => error,
+    };
+    let is_damage = match &error {
+        RecoveryError::Log(WalError::Corrupt { .. }) => true,
+        RecoveryError::Unusable { error: MachineError::Store(cause) }
+        | RecoveryError::StoreCanBeMadeAnew { error: MachineError::Store(cause), .. } => {
+            cause.is_corrupt()
+        }
+        _ => false,
+    };
+    let problem = match error {
         // A start knows the usual causes: a wrong --wal-dir, or a directory of etcd.
-        Err(error @ RecoveryError::NoLog { .. }) => match DataDirectory::has_log(config) {
-            Ok(_) => Err(error.to_string()),
-            Err(cause) => Err(cause.to_string()),
+        RecoveryError::NoLog { .. } => match DataDirectory::has_log(config) {
+            Ok(_) => error.to_string(),
+            Err(cause) => cause.to_string(),
         },
-        Err(RecoveryError::Unusable { error }) => Err(format!("the store is unusable: {error}")),
-        Err(error) => Err(error.to_string()),
-    }
+        RecoveryError::Unusable { error } => format!("the store is unusable: {error}"),
+        error => error.to_string(),
+    };
+    Err(Finding::failure(problem, if is_damage { REPAIRS_ITSELF } else { SEE_THE_MANUAL }))
 }

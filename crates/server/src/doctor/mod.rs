@@ -6,6 +6,7 @@
 mod data_directory;
 mod facts;
 mod flags;
+mod holdings;
 mod limits;
 mod page;
 mod settings;
@@ -63,6 +64,7 @@ impl fmt::Display for Finding {
 pub(crate) fn examine(cluster: &ClusterFacts) -> Vec<Finding> {
     let mut findings = quorum(cluster);
     findings.extend(alarms(cluster));
+    findings.extend(holdings::of_damaged_cluster(cluster));
     for member in &cluster.members {
         findings.extend(progress(member, cluster));
         findings.extend(resources(member));
@@ -134,8 +136,17 @@ fn alarms(cluster: &ClusterFacts) -> Vec<Finding> {
                  alarm disarm`"
             }
             error if error.contains("CORRUPT") => {
-                "compare the members (quorate endpoint hashkv --cluster), and replace the one that \
-                 differs (docs/recovery.md)"
+                "if that member has the file lost-writes in its data directory, keep the directories \
+                 that the file names: they have writes that the cluster has lost. Otherwise compare \
+                 the members (quorate endpoint hashkv --cluster), and replace the one that differs \
+                 (docs/recovery.md)"
+            }
+            error if error.contains("waits for a copy") => {
+                "start that member, and keep all data directories. If its disk is lost, see \
+                 docs/recovery.md"
+            }
+            error if error.contains("is repairing") => {
+                "keep all members running until it has finished, then check its disk"
             }
             _ => "see docs/troubleshooting.md",
         };
@@ -143,7 +154,7 @@ fn alarms(cluster: &ClusterFacts) -> Vec<Finding> {
             [member] => format!("{member} reports: {error}"),
             members => format!("{} members report: {error}", members.len()),
         };
-        match error.contains("repairs since the start") {
+        match error.contains("repairs since the start") || error.contains("is repairing") {
             true => Finding::warning(problem, remedy),
             false => Finding::failure(problem, remedy),
         }

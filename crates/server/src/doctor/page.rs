@@ -4,8 +4,10 @@
 use std::collections::BTreeMap;
 
 use quorate_api::metrics::DiskSpace;
+use quorate_raft::{EntryId, LogIndex};
 
 use super::OrderedSeconds;
+use crate::member::LogRange;
 
 /// The metric with the time of log writes.
 const LOG_WRITES: &str = "etcd_disk_wal_fsync_duration_seconds";
@@ -68,6 +70,17 @@ impl Page {
             Some(DiskSpace { directory, free_bytes: bytes("free")?, total_bytes: bytes("total")? })
         };
         ["data", "log"].into_iter().filter_map(disk).collect()
+    }
+
+    pub(super) fn is_damaged(&self) -> bool {
+        self.number("quorate_damaged") == Some(1)
+    }
+
+    /// Earlier releases do not report it.
+    pub(super) fn log_range(&self) -> Option<LogRange> {
+        let number = |what| self.number(&format!("quorate_log_{what}"));
+        let last = EntryId::new(number("last_term")?, number("last_index")?);
+        Some(LogRange { first: LogIndex(number("first_index")?), last })
     }
 
     /// The used bytes and the quota, if the member enforces one and warns of it.

@@ -154,3 +154,16 @@ fn old_and_mixed_programs_are_found() {
     assert!(all(Page::default())[0].contains("an early release"));
     assert_eq!(all(built("99.0.0", "aa")), [""; 0]);
 }
+
+#[test]
+fn a_damaged_member_makes_the_doctor_list_what_each_holds() {
+    let found = problems(|cluster| {
+        let log = "quorate_log_first_index 7\nquorate_log_last_index 9\nquorate_log_last_term 2";
+        let damaged = Page::parse(&format!("{log}\nquorate_damaged 1"));
+        page(cluster).values.extend(damaged.values);
+        cluster.members[2].status = Err("timed out".to_owned());
+    });
+    let holdings = "m1 has applied entry 100000; m2 has applied entry 100000, and its log has \
+                    entries 7 to 9, the last of term 2, with damage; m3 is unknown";
+    assert!(found[1].ends_with(holdings), "{found:?}");
+}

@@ -8,9 +8,10 @@ use quorate_console::{Damage, Options, console_pages, now_ms};
 
 use crate::config::ServerConfig;
 
-/// The damage that this process has found. It outlasts the member, which a repair restarts. The
-/// limit of repairs bounds it.
+/// The damage that this process has found. It outlasts a restart of the member.
 static DAMAGE: Mutex<Vec<Damage>> = Mutex::new(Vec::new());
+/// The console shows only the latest damage.
+const DAMAGE_MAX: usize = 16;
 
 /// The pages under `/console`; none with `--enable-console=false`.
 pub(super) fn pages(config: &ServerConfig, backend: Backend) -> Router {
@@ -29,5 +30,9 @@ pub(super) fn pages(config: &ServerConfig, backend: Backend) -> Router {
 /// Remembers why the member repairs its data.
 pub(super) fn note_damage(cause: &str) {
     let damage = Damage { at_ms: now_ms(), cause: cause.to_owned() };
-    DAMAGE.lock().unwrap_or_else(PoisonError::into_inner).push(damage);
+    let mut found = DAMAGE.lock().unwrap_or_else(PoisonError::into_inner);
+    if found.len() == DAMAGE_MAX {
+        found.remove(0);
+    }
+    found.push(damage);
 }

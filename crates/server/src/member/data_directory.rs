@@ -175,6 +175,47 @@ fn restrict_access(directories: &[&Path]) {
     }
 }
 
+/// Makes the directories of log and store private, and their names durable. A process that was killed
+/// may have named them without a sync.
+pub(super) fn secure_names(
+    Directories { data, log_parent }: Directories<'_>,
+) -> Result<(), DiskError> {
+    restrict_access(&[&log_parent.join(LOG_DIRECTORY), &data.join(STORE_DIRECTORY)]);
+    for parent in [log_parent, data] {
+        if RealDisk.exists(parent)? {
+            RealDisk.sync_directory(parent)?;
+        }
+    }
+    Ok(())
+}
+
+/// Logs the start of a member whose store has the entries up to `recovered.applied`.
+pub(super) fn log_opened_store(
+    machine: &KvMachine,
+    recovered: &Recovered,
+    warnings: &[StoreError],
+    began: Instant,
+) {
+    // Begins the log. Not earlier, because a member that cannot start prints only the error.
+    tracing::info!(version = env!("CARGO_PKG_VERSION"), commit = COMMIT, "starting quorate");
+    for warning in warnings {
+        tracing::warn!(
+            %warning,
+            "ignored an unusable index checkpoint: the start took longer, but no data was lost"
+        );
+    }
+    tracing::info!(
+        index = recovered.applied.0,
+        entries_to_replay = recovered.last.0 - recovered.applied.0,
+        revision = machine.kv().revision().0,
+        keys = machine.kv().key_count(),
+        records = machine.store().record_count(),
+        checkpoint_revision = machine.checkpoint_revision().map(|revision| revision.0),
+        duration_ms = began.elapsed().as_millis() as u64,
+        "opened the store"
+    );
+}
+
 fn is_disk_fault(error: &DiskError) -> bool {
     use std::io::ErrorKind::{IsADirectory, NotADirectory, PermissionDenied, ReadOnlyFilesystem};
     match error {
@@ -301,13 +342,7 @@ impl DataDirectory {
         let disk: Arc<dyn Disk> = Arc::new(RealDisk);
         let log_directory = directories.log_parent.join(LOG_DIRECTORY);
         if Self::find_log(directories)? {
-            restrict_access(&[&log_directory, &directories.data.join(STORE_DIRECTORY)]);
-            // A process that was killed may have named the log or the store without a sync.
-            for parent in [directories.log_parent, directories.data] {
-                if disk.exists(parent)? {
-                    disk.sync_directory(parent)?;
-                }
-            }
+            secure_names(directories)?;
             let (log, recovered) =
                 Wal::open(disk, &log_directory, cluster, member, WalConfig::default())?;
             for repair in log.repairs() {
@@ -340,25 +375,8 @@ impl DataDirectory {
         let root = directory.join(STORE_DIRECTORY);
         let (machine, applied, warnings) =
             KvMachine::open(disk, &root, identity, &self.recovered, config)?;
-        // Begins the log. Not earlier, because a member that cannot start prints only the error.
-        tracing::info!(version = env!("CARGO_PKG_VERSION"), commit = COMMIT, "starting quorate");
-        for warning in warnings {
-            tracing::warn!(
-                %warning,
-                "ignored an unusable index checkpoint: the start took longer, but no data was lost"
-            );
-        }
-        tracing::info!(
-            index = applied.0,
-            entries_to_replay = self.recovered.last.0 - applied.0,
-            revision = machine.kv().revision().0,
-            keys = machine.kv().key_count(),
-            records = machine.store().record_count(),
-            checkpoint_revision = machine.checkpoint_revision().map(|revision| revision.0),
-            duration_ms = began.elapsed().as_millis() as u64,
-            "opened the store"
-        );
         self.recovered.applied = applied;
+        log_opened_store(&machine, &self.recovered, &warnings, began);
         Ok(machine)
     }
 }

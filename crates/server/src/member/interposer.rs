@@ -10,7 +10,7 @@ use quorate_replica::ReplicaConfig;
 
 static INTERPOSER: OnceLock<Box<dyn Interposer>> = OnceLock::new();
 
-/// Is called at each start of the member, also after a repair.
+/// Is called at each start of the member, also after a restart within the process.
 pub(crate) trait Interposer: Send + Sync {
     /// Changes the policies of the replica.
     fn configure(&self, config: ReplicaConfig) -> ReplicaConfig;

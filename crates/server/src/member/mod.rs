@@ -14,8 +14,12 @@ mod healing;
 mod host;
 pub(crate) mod interposer;
 mod joining;
+mod lending;
+mod lost_writes;
 mod memory;
 mod notify;
+mod old_data;
+mod opening;
 mod ping_answers;
 mod pings;
 mod ports;
@@ -24,16 +28,14 @@ mod readiness;
 mod recovery;
 mod rejoin;
 mod remedy;
-mod repair;
+mod repair_news;
 mod restore;
 mod rosters;
 mod scrub;
 mod serving;
 mod signals;
 mod space;
-mod spare;
 mod traces;
-mod waiting;
 
 use std::cell::Cell;
 use std::io;
@@ -43,18 +45,19 @@ use std::sync::Arc;
 
 use quorate_api::auth::JwtError;
 use quorate_api::etcd::{ApiLimits, ClusterInfo, WatchLimits, until_outvoted};
-use quorate_api::machine::{DatabaseConfig, KvMachine, LeaseClock};
+use quorate_api::machine::{KvMachine, LeaseClock};
 use quorate_api::metrics::{Facts, Metrics};
 use quorate_kv::KvLimits;
 use quorate_node::identity::ClusterId;
 use quorate_node::random_u64;
-use quorate_node::runtime::{Parts, Running, RuntimeConfig, StopReason, start_successor};
+use quorate_node::runtime::{Parts, Running, RuntimeConfig, StopReason, start_repairing};
 use quorate_node::tls::TlsError;
 use quorate_node::transport::{
     Inbox, Links, PeerIdentity, PeerListener, PeerTransport, TransportConfig,
 };
 use quorate_raft::{Config, Configuration, ElectionTimeout, LeaseReads, NodeId};
 use quorate_replica::{FlushConfig, ReplicaConfig};
+use quorate_store::Trust;
 use thiserror::Error;
 use tokio::task::JoinSet;
 
@@ -67,16 +70,17 @@ pub use discovery::{DiscoveryError, DnsError, discover};
 use healing::Healer;
 pub use joining::{JoinError, Joined};
 use joining::{StoredList, ask_once, join, load_joined, store_joined};
+use opening::Opened;
 use ports::{Bound, KeptPorts, Ports};
 pub(crate) use reachability::{any_leads_to_same, is_served};
 use reachability::{warn_if_moved, warn_if_not_listening};
-pub(crate) use recovery::Inspection;
 use recovery::force_new_cluster;
 pub use recovery::{Answer, KnownMember, Recovery, RecoveryError, Up};
+pub(crate) use recovery::{Inspection, LogInspection, LogRange};
 pub use remedy::{after_refusal, after_stop};
 pub use restore::{RestoreError, restore};
 use scrub::Scrubber;
-use serving::{Apis, DRAIN_MS_MAX, Next, Predecessor, Stop};
+use serving::{Apis, DRAIN_MS_MAX, Stop};
 pub use signals::{stop_or_hangup_requested, stop_requested, survive_file_size_limit};
 use traces::Traces;
 
@@ -204,80 +208,50 @@ fn run_once(
     healer: &mut Healer,
     signal: impl Future<Output = &'static str>,
 ) -> Result<StopReason, StartError> {
-    let (runtime, kept) = match healer.recall_apis() {
-        Some((runtime, apis, predecessor)) => (runtime, Some((apis, predecessor))),
-        None => (new_runtime()?, None),
-    };
-    let Ended { running, damage, apis, next } =
-        runtime.block_on(start_and_serve(healer, kept, signal))?;
-    healer.starts_again = matches!(next, Next::Replace);
-    if let Next::WaitForRepair(predecessor) = next {
-        healer.keep_apis((runtime, apis, *predecessor));
-    } else {
-        runtime.block_on(apis.close());
-        // Closes the clients' connections, so that no new requests arrive while the threads end.
-        drop(runtime);
-    }
+    let runtime = new_runtime()?;
+    let (running, damage) = runtime.block_on(start_and_serve(healer, signal))?;
+    // Closes the clients' connections, so that no new requests arrive while the threads end.
+    drop(runtime);
+    healer.repairs = running.handle().metrics().repairs.get();
     let reason = running.stop();
     Ok(damage.unwrap_or(reason))
 }
 
-/// A member that serves no longer.
-struct Ended {
-    running: Running<KvMachine>,
-    damage: Option<StopReason>,
-    apis: Apis,
-    next: Next,
-}
-
-/// Uses the `kept` APIs if there are any. Leaves the certificates for peers in `links`.
+/// Returns the member once it serves no longer, with the reason if its data is unusable. Leaves the
+/// certificates for peers in `links`.
 async fn start_and_serve(
-    Healer { config, links, ports, repairs, .. }: &mut Healer,
-    kept: Option<(Apis, Predecessor)>,
+    Healer { config, links, ports, repairs, trust, .. }: &mut Healer,
     signal: impl Future<Output = &'static str>,
-) -> Result<Ended, StartError> {
-    let (config, (apis, predecessor)) = (&*config, kept.unzip());
+) -> Result<(Running<KvMachine>, Option<StopReason>), StartError> {
+    let config = &*config;
     let authentication = authentication(&config.auth)?;
     // Bind before writing anything: a member that fails to start must not leave data behind.
     let bound = Bound::bind(config, ports).await?;
     let Ports { peers, clients, tls } = bound.secure(config)?;
     let consul = ConsulApi::prepare(config, ports).await?;
     links.tls = tls;
-    let (data, known) = open_data(config, &peers, links).await?;
+    let traces = Traces::start(config.traces.as_ref())?;
+    let (opened, known) = open_data(config, &peers, links, std::mem::take(trust)).await?;
     warn_if_not_listening(config);
-    let info = Arc::new(cluster_info(config, &data));
-    let metrics = apis.as_ref().map_or_else(|| metrics(config, &info), |it| it.metrics.clone());
+    let info = Arc::new(cluster_info(config, &opened.data));
+    let metrics = metrics(config, &info);
     links.metrics = metrics.peers.clone();
-    *repairs += u64::from(!data.log.repairs().is_empty());
-    metrics.runtime.repairs.inc_by(*repairs - metrics.runtime.repairs.get());
-    let (log, identity) = (data.log.reader(), data.log.identity());
-    let traces = Traces::start(config.traces.as_ref().filter(|_| apis.is_none()))?;
-    let peers = (peers, links.clone());
-    let (running, leases) =
-        start_member(config, (data, predecessor.as_ref()), &known, peers, &metrics)?;
+    metrics.runtime.repairs.inc_by(*repairs);
+    let log = opened.data.log.reader();
+    let (running, leases) = start_member(config, opened, &known, (peers, links.clone()), &metrics)?;
     let handle = running.handle();
-    let mut apis = match apis {
-        Some(apis) => apis,
-        None => {
-            let identity = (Arc::clone(&info), authentication);
-            Apis::start(config, identity, (handle, leases), consul, (metrics, traces)).await
-        }
-    };
-    let scrubber = Scrubber { handle: handle.clone(), log, identity, links: links.clone() };
+    let identity = (Arc::clone(&info), authentication);
+    let apis = Apis::start(config, identity, (handle, leases), consul, (metrics, traces)).await;
     let mut helpers = JoinSet::new();
-    helpers.spawn(spare::lend(handle.clone()));
-    if config.auto_repair {
-        helpers.spawn(spare::borrow(handle.clone()));
-        helpers.spawn(scrubber.clone().judge_reports());
-    }
-    let mut damage = None;
+    helpers.spawn(lending::lend(handle.clone()));
+    let (scrubber, mut damage) = (Scrubber { handle: handle.clone(), log }, None);
     let stop = until_stop(config, (scrubber, info), ports, signal, &mut damage);
-    let next = apis.serve(config, (&running, predecessor), clients, stop).await;
+    apis.serve(config, &running, clients, stop).await;
     helpers.shutdown().await;
-    Ok(Ended { running, damage, apis, next })
+    Ok((running, damage))
 }
 
-/// Waits for the signal to stop, or for `damage`.
+/// Waits for the signal to stop, or for `damage` that the running member cannot repair.
 async fn until_stop(
     config: &ServerConfig,
     (scrubber, info): (Scrubber, Arc<ClusterInfo>),
@@ -286,23 +260,26 @@ async fn until_stop(
     damage: &mut Option<StopReason>,
 ) -> Stop {
     let handle = &scrubber.handle;
-    let (reason, stop) = tokio::select! {
+    let outvoted = async {
+        // First, because a member that agrees with the others clears its own alarm.
+        lost_writes::until_disarmed(config, handle, &info).await;
+        until_outvoted(handle.clone(), Arc::clone(&info)).await;
+    };
+    let reason = tokio::select! {
         signal = signal => {
             tracing::info!(signal, "stopping");
             ports.close();
             return Stop::Asked;
         }
-        reason = handle.failed_read() => (reason, Stop::ForRepair),
-        reason = scrubber.find_damage(config), if config.auto_repair => (reason, Stop::ForRepair),
-        () = until_outvoted(handle.clone(), info), if config.auto_repair => {
-            (StopReason::Differs, Stop::Unusable)
-        }
+        reason = handle.failed_read() => reason,
+        reason = scrubber.run(config), if config.auto_repair => reason,
+        () = outvoted, if config.auto_repair => StopReason::Differs,
     };
     tracing::error!(%reason, "stopping, because the data of this member is unusable");
     // Further damage must not end the current requests.
     handle.report_failed_read(reason.clone());
     *damage = Some(reason);
-    if config.auto_repair { stop } else { Stop::Unusable }
+    Stop::Unusable
 }
 
 fn metrics(config: &ServerConfig, info: &ClusterInfo) -> Arc<Metrics> {
@@ -320,7 +297,8 @@ async fn open_data(
     config: &ServerConfig,
     listeners: &[PeerListener],
     links: &Links,
-) -> Result<(DataDirectory, Configuration), StartError> {
+    trust: Trust,
+) -> Result<(Opened, Configuration), StartError> {
     if !DataDirectory::has_log(config)? {
         if config.initial_state == InitialState::Existing
             || first_start::must_rejoin(config, listeners, links).await?
@@ -328,12 +306,16 @@ async fn open_data(
             let joined = join(config, listeners, links).await?;
             store_joined(&config.data_directory, &joined.configuration)
                 .map_err(DataDirectoryError::from)?;
-            return Ok((DataDirectory::join(config, &joined)?, joined.configuration));
+            drop(DataDirectory::join(config, &joined)?);
+            return Ok((opening::open(config, Trust::Full)?, joined.configuration));
         }
+        drop(DataDirectory::open(config)?);
     } else if config.force_new_cluster {
         force_new_cluster(config.directories()).await?;
     }
-    let data = DataDirectory::open(config)?;
+    let opened = opening::open(config, trust)?;
+    let Opened { data, machine, .. } = &opened;
+    data.check_owner(config, |id| Some(machine.member(id)?.name.clone()))?;
     let member = NodeId(data.log.identity().member);
     let mut known = data.recovered.configuration().clone();
     if !known.members.contains_key(&member) {
@@ -358,16 +340,18 @@ async fn open_data(
         known = latest;
     }
     warn_if_moved(config, member, &known);
-    Ok((data, known))
+    Ok((opened, known))
 }
 
 fn start_member(
     config: &ServerConfig,
-    (mut data, predecessor): (DataDirectory, Option<&Predecessor>),
+    mut opened: Opened,
     known: &Configuration,
     (listeners, links): (Vec<PeerListener>, Links),
     metrics: &Metrics,
 ) -> Result<(Running<KvMachine>, Arc<LeaseClock>), StartError> {
+    let repairs = repair_news::begin(config, &mut opened, known, &metrics.runtime);
+    let Opened { data, machine, .. } = opened;
     let quarantined = is_quarantined(data.log.identity(), &data.recovered);
     if quarantined {
         tracing::warn!(
@@ -378,8 +362,7 @@ fn start_member(
     let identity = data.log.identity();
     let (cluster, member) = (identity.cluster, NodeId(identity.member));
     let incarnation = data.incarnation;
-    let machine = open_machine(config, &mut data)?;
-    tracing::info!(lease_reads = ?config.lease_reads, "lease read mode");
+    log_settings(config);
     let leases = machine.hooks().lease_clock();
     let request_timeout_ms = ApiLimits::request_timeout_ms_for(config.election_timeout_ms);
     // Leases rely on followers that wait for the election timeout, so they exclude an immediate
@@ -424,7 +407,7 @@ fn start_member(
         metrics: metrics.runtime.clone(),
     };
     let identity = PeerIdentity { cluster, member, incarnation };
-    let running = start_successor(parts, predecessor.map(|it| &it.member), |handle| {
+    let running = start_repairing(parts, repairs, |handle| {
         let inbox: Arc<dyn Inbox> = Arc::new(handle.clone());
         let limits = TransportConfig {
             snapshot_bytes_per_second_max: config.catch_up_bytes_per_second,
@@ -440,11 +423,7 @@ fn start_member(
     Ok((running, leases))
 }
 
-/// Opens the state machine, and checks that the data is that of the member in the flags.
-fn open_machine(
-    config: &ServerConfig,
-    data: &mut DataDirectory,
-) -> Result<KvMachine, DataDirectoryError> {
+fn log_settings(config: &ServerConfig) {
     if config.allows_long_requests() {
         tracing::warn!(
             bytes = config.request_bytes_max,
@@ -452,21 +431,14 @@ fn open_machine(
              all members run this version with such a limit, and delay other requests"
         );
     }
-    let budget = config.memory_budget;
-    let mut limits = DatabaseConfig::default();
-    limits.kv.cached_bytes_max = budget.value_bytes();
-    limits.kv.ring_bytes_max = budget.ring_bytes();
-    limits.store.cache_bytes = budget.page_bytes();
-    let machine = data.open_machine(&config.data_directory, limits)?;
-    data.check_owner(config, |id| Some(machine.member(id)?.name.clone()))?;
-    tracing::info!(bytes = budget.bytes, "memory budget");
+    tracing::info!(bytes = config.memory_budget.bytes, "memory budget");
+    tracing::info!(lease_reads = ?config.lease_reads, "lease read mode");
     if !config.ignored_flags.is_empty() {
         tracing::info!(
             flags = config.ignored_flags.join(","),
             "ignored the flags of a new member: this one has data, which names its cluster"
         );
     }
-    Ok(machine)
 }
 
 /// A member that lags by more than the log holds needs a snapshot, which costs more than entries.

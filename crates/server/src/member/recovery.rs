@@ -32,7 +32,7 @@ use thiserror::Error;
 
 use super::data_directory::{LOG_DIRECTORY, STORE_DIRECTORY, is_quarantined};
 use crate::config::{Directories, Url};
-pub(crate) use inspection::Inspection;
+pub(crate) use inspection::{Inspection, LogInspection, LogRange};
 use preview::Preview;
 
 /// Timeout for each member's answer.
@@ -320,6 +320,8 @@ impl Recovery {
     /// [`Recovery::check`] fails, or the log cannot be written.
     pub fn force(mut self, members: &[KnownMember]) -> Result<EntryId, RecoveryError> {
         self.check(members)?;
+        // The forced entry ends the debt of a damaged log, and the next start would remove its remains.
+        self.log.reader().keep_remains(self.last())?;
         let identity = self.log.identity();
         let survivor = NodeId(identity.member);
         let mut forced = self.recovered.force_sole_voter(survivor);

@@ -13,10 +13,12 @@ use super::StartError;
 use super::data_directory::DataDirectoryError;
 use crate::config::Url;
 
-const WITHOUT_ITS_DATA: &str = "; to continue without this data, move the directory away and \
-     start the member with an empty one and --initial-cluster-state existing (docs/recovery.md)";
+const WITHOUT_ITS_DATA: &str = "; keep this directory: it may hold the last copy of a write. If \
+     quorate doctor shows that the other members serve, move it away and start the member with an \
+     empty one and --initial-cluster-state existing (docs/recovery.md)";
 const WITHOUT_ITS_STORE: &str = "; run quorate recover --data-dir DIR: it says whether moving DIR/store \
-     away is enough. If not, move the whole directory away and start the member with an empty one \
+     away is enough. If not, keep the directory: it may hold the last copy of a write. If quorate \
+     doctor shows that the other members serve, move it away and start the member with an empty one \
      and --initial-cluster-state existing (docs/recovery.md)";
 const NOT_A_DIRECTORY: &str = "; set --data-dir, and --wal-dir if used, to a directory";
 const NOT_PERMITTED: &str = "; run quorate as the user that owns the data directory, or give that \
@@ -64,7 +66,9 @@ pub fn after_refusal(error: &StartError) -> &'static str {
             ErrorKind::NotADirectory => NOT_A_DIRECTORY,
             _ => "",
         },
-        DataDirectoryError::Log(WalError::Corrupt { .. }) => WITHOUT_ITS_DATA,
+        DataDirectoryError::Log(WalError::Corrupt { .. } | WalError::EndUnknown { .. }) => {
+            WITHOUT_ITS_DATA
+        }
         DataDirectoryError::Store(MachineError::Store(error)) => of_store(error),
         _ => "",
     }

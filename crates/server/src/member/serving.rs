@@ -1,5 +1,4 @@
-//! Serves clients until the member stops. The APIs can outlast a stop for a repair, so that streams
-//! such as watches continue.
+//! Serves clients until the member stops.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,9 +9,9 @@ use quorate_api::etcd::{
 };
 use quorate_api::http::Access;
 use quorate_api::lease::{LeaseConfig, Lessor};
-use quorate_api::machine::{KvMachine, LeaseClock, ServerHooks};
+use quorate_api::machine::{KvMachine, LeaseClock};
 use quorate_api::metrics::Metrics;
-use quorate_node::runtime::{Handle, ResumeError, Running, StopReason, Suspended};
+use quorate_node::runtime::{Handle, Running, StopReason};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
@@ -37,38 +36,21 @@ const DRAIN_MAX: Duration = Duration::from_millis(DRAIN_MS_MAX);
 #[derive(PartialEq, Eq)]
 pub(super) enum Stop {
     Asked,
-    /// Its contents differ, or it may not repair them. Its streams end.
+    /// Its data differs or is unreadable, and it cannot repair that while it runs.
     Unusable,
-    ForRepair,
-    /// After a repair, it is behind the streams that waited for it.
-    Behind,
-}
-
-/// What becomes of the APIs after their member has stopped.
-pub(super) enum Next {
-    Close,
-    /// The member should start again, with new ones.
-    Replace,
-    WaitForRepair(Box<Predecessor>),
 }
 
 /// The services for clients, and their connections.
 pub(super) struct Apis {
-    pub(super) metrics: Arc<Metrics>,
+    metrics: Arc<Metrics>,
     info: Arc<ClusterInfo>,
     services: ClientServices,
     health: Health,
     limit: ConnectionLimit,
     traces: Traces,
-    /// One task for each port and run of the member. It ends with its last connection.
+    /// One task for each port. It ends with its last connection.
     servers: JoinSet<()>,
     consul_tasks: JoinSet<()>,
-}
-
-/// What the APIs need of a member that has stopped for a repair.
-pub(super) struct Predecessor {
-    pub(super) member: Suspended<KvMachine>,
-    hooks: ServerHooks,
 }
 
 impl Apis {
@@ -104,25 +86,14 @@ impl Apis {
 
     /// Serves clients until the member is asked to stop or fails, then finishes the current requests.
     pub(super) async fn serve(
-        &mut self,
+        mut self,
         config: &ServerConfig,
-        (running, predecessor): (&Running<KvMachine>, Option<Predecessor>),
+        running: &Running<KvMachine>,
         clients: Vec<ClientListener>,
         stop: impl Future<Output = Stop>,
-    ) -> Next {
+    ) {
         let (handle, (stopping, _)) = (running.handle(), watch::channel(false));
-        let mut chores = None;
-        let open = async {
-            match take_over(handle, predecessor).await {
-                Ok(()) => chores = Some(self.open(config, handle, clients, &stopping)),
-                Err(ResumeError::Stopped) => {}
-                Err(error @ ResumeError::Behind) => {
-                    tracing::warn!(%error, "closing the streams of clients");
-                    return Stop::Behind;
-                }
-            }
-            std::future::pending().await
-        };
+        let chores = self.open(config, handle, clients, &stopping);
         let why = tokio::select! {
             why = stop => Some(why),
             // The current requests then fail with an unknown outcome.
@@ -130,15 +101,10 @@ impl Apis {
                 log_stop(&reason);
                 None
             }
-            why = open => Some(why),
         };
         self.health.set(false).await;
-        let mut suspended = None;
         // A member that hands over refuses proposals, so its clients move first.
-        if why == Some(Stop::ForRepair) && chores.is_some() {
-            self.drain(&stopping).await;
-            suspended = suspend(handle).await;
-        } else if why == Some(Stop::Unusable) {
+        if why == Some(Stop::Unusable) {
             self.finish(&stopping).await;
         }
         if why.is_some() && !handle.connected_peers().is_empty() {
@@ -146,11 +112,9 @@ impl Apis {
         }
         drop(chores);
         self.health.set(false).await;
-        if let Some(predecessor) = suspended {
-            return Next::WaitForRepair(Box::new(predecessor));
-        }
         self.finish(&stopping).await;
-        if why == Some(Stop::Behind) { Next::Replace } else { Next::Close }
+        // The connections end with the runtime.
+        self.traces.stop().await;
     }
 
     /// Serves the ports, and returns the member's background tasks.
@@ -180,16 +144,11 @@ impl Apis {
         chores
     }
 
-    /// As `drain`, for a member whose streams will not continue.
+    /// Closes the ports for clients, and waits for the current requests. Open connections take no
+    /// new ones, so clients send those to other members.
     async fn finish(&mut self, stopping: &watch::Sender<bool>) {
         self.consul_tasks.abort_all();
         self.services.consul.as_ref().inspect(|consul| consul.stop());
-        self.drain(stopping).await;
-    }
-
-    /// Closes the ports for clients, and waits for the current requests. Open connections take no
-    /// new ones, so clients send those to other members.
-    async fn drain(&mut self, stopping: &watch::Sender<bool>) {
         if stopping.send_replace(true) {
             return;
         }
@@ -197,26 +156,6 @@ impl Apis {
         // Streams such as watches do not end by themselves.
         let _ = tokio::time::timeout(DRAIN_MAX, drained).await;
     }
-
-    /// Sends the last traces. The connections end with the runtime.
-    pub(super) async fn close(self) {
-        self.traces.stop().await;
-    }
-}
-
-/// Makes the APIs wait for a repair. `None` if the member has stopped already.
-async fn suspend(handle: &Handle<KvMachine>) -> Option<Predecessor> {
-    let hooks = handle.read_local(|machine: &KvMachine| machine.hooks().clone()).await.ok()?;
-    Some(Predecessor { member: handle.suspend(DRAIN_MAX).await, hooks })
-}
-
-/// Connects the APIs to a repaired member.
-async fn take_over(
-    handle: &Handle<KvMachine>,
-    predecessor: Option<Predecessor>,
-) -> Result<(), ResumeError> {
-    let Some(Predecessor { member, hooks }) = predecessor else { return Ok(()) };
-    member.resume(handle, |machine| hooks.move_to(machine)).await
 }
 
 fn log_stop(reason: &StopReason) {

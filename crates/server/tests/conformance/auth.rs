@@ -16,7 +16,7 @@ use tonic::{Code, Request, Status, Streaming};
 use crate::cluster::{Cluster, put};
 use crate::http_client::{ask, get};
 use crate::process::until;
-use crate::repair::{MARK, SCRUB_OFTEN, repair_log};
+use crate::repair::{MARK, SCRUB_OFTEN, repair};
 
 const ROOT: &str = "root";
 const ROOT_PASSWORD: &str = "the password of root";
@@ -429,24 +429,12 @@ async fn a_disarmed_alarm_returns_only_with_the_next_write() {
 }
 
 #[tokio::test]
-async fn a_repair_keeps_tokens_unless_they_may_have_ended() {
+async fn a_repair_keeps_tokens() {
     let cluster = Cluster::start_with(3, &[QUICK_HASHES, SCRUB_OFTEN]).await;
     let (root, _) = set_up(&cluster).await;
-    let mark = async || cluster.kv(1).put(with(&root, put("key".into(), MARK.into()))).await;
     let read = async || cluster.kv(0).range(with(&root, range("key"))).await;
-    mark().await.expect("written");
+    cluster.kv(1).put(with(&root, put("key".into(), MARK.into()))).await.expect("written");
     read().await.expect("it has the value");
-    repair_log(&cluster, async {}).await;
+    repair(&cluster, "log", async {}).await;
     read().await.expect("the token is still valid");
-
-    mark().await.expect("written");
-    read().await.expect("it has the value");
-    let off_and_on = async {
-        let off = with(&root, wire::AuthDisableRequest {});
-        auth(&cluster, 1).auth_disable(off).await.expect("disabled");
-        auth(&cluster, 1).auth_enable(wire::AuthEnableRequest {}).await.expect("enabled");
-    };
-    repair_log(&cluster, off_and_on).await;
-    let is_refused = async || read().await.is_err_and(|it| it.code() == Code::Unauthenticated);
-    until("the end of the token", is_refused).await;
 }

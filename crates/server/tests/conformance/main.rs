@@ -77,7 +77,9 @@ mod recovery;
 mod released;
 /// Damaged data is repaired from a peer.
 mod repair;
+mod repair_losses;
 mod repair_streams;
+mod repair_together;
 /// Restarts of all members at once.
 mod restart;
 /// Restored clusters, and members of the old ones.

@@ -1,4 +1,4 @@
-//! A member with damaged data repairs it from a peer, and keeps its vote.
+//! A member with damaged data repairs it from its peers while it serves, and keeps its vote.
 
 use std::cell::Cell;
 use std::fs;
@@ -11,7 +11,7 @@ use tokio::net::UnixStream;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::Code;
 
-use crate::bad_input::{REFUSED, assert_no_panic};
+use crate::bad_input::assert_no_panic;
 use crate::cluster::proto::etcdserverpb::request_op::Request;
 use crate::cluster::proto::etcdserverpb::response_op::Response;
 use crate::cluster::proto::etcdserverpb::{CompactionRequest, RangeRequest, RequestOp, TxnRequest};
@@ -20,11 +20,11 @@ use crate::http_client;
 use crate::load::{Record, load_at, verify};
 use crate::process::{Ended, PATIENCE, quorate, run, until};
 
-const FLAGS: &[&str] =
+pub(crate) const FLAGS: &[&str] =
     &["--heartbeat-interval=50", "--election-timeout=500", "--memory-budget=8MiB"];
+pub(crate) const FOUND: &str = "the data of this member is damaged";
 pub(crate) const REPAIRED: &str = "repaired the data of this member";
 pub(crate) const SCRUB_OFTEN: &str = "--scrub-interval=200ms";
-pub(crate) const SLOW_REPAIRS: &str = "--catch-up-bytes-per-second=20000";
 pub(crate) const MARK: &str = "the value that is damaged";
 
 /// Three members with more data than their cache of pages holds, all of it flushed.
@@ -44,7 +44,12 @@ pub(crate) async fn filled() -> Cluster {
 
 /// Flips a bit in every copy of the marked value, also if that was done before.
 pub(crate) fn flip(cluster: &Cluster, member: usize, part: &str) {
-    let (mut flipped, rest) = (0, &MARK.as_bytes()[1..]);
+    flip_text(cluster, member, part, MARK);
+}
+
+/// The same for another text that has a `g`.
+pub(crate) fn flip_text(cluster: &Cluster, member: usize, part: &str, text: &str) {
+    let (mut flipped, rest) = (0, &text.as_bytes()[1..]);
     for entry in fs::read_dir(cluster.data_directory(member).join(part)).expect("a directory") {
         let path = entry.expect("an entry").path();
         let bytes = fs::read(&path).expect("a file");
@@ -78,18 +83,16 @@ pub(crate) async fn restart_with(cluster: &mut Cluster, flag: &str) {
     cluster.wait_until_it_serves(0).await;
 }
 
-/// Damages the marked value in the log of member 0, which must scrub often. Runs `meanwhile` once the
-/// member has stopped, and waits until it serves again.
-pub(crate) async fn repair_log(cluster: &Cluster, meanwhile: impl Future<Output = ()>) {
+/// Damages the marked value in one part of member 0, which must scrub often. Runs `meanwhile` once the
+/// member has found that, and waits for the repair.
+pub(crate) async fn repair(cluster: &Cluster, part: &str, meanwhile: impl Future<Output = ()>) {
     let logged = cluster.log(0).len();
     let has_logged = |text| cluster.log(0)[logged..].contains(text);
-    flip(cluster, 0, "log");
-    until("the stop", async || has_logged("repairing it from a peer")).await;
+    flip(cluster, 0, part);
+    until("the damage", async || has_logged(FOUND)).await;
     meanwhile.await;
     until("the repair", async || has_logged(REPAIRED)).await;
-    let is_live =
-        async || http_client::get(&cluster.client_address(0), "/livez").await.status == 200;
-    until("the start", is_live).await;
+    assert!(!has_logged("stopp"), "{}", cluster.log(0));
 }
 
 /// In the end all three were repaired, so an election needs the votes of repaired members.
@@ -107,10 +110,8 @@ async fn damage_is_repaired_at_the_start_and_the_member_keeps_its_vote() {
     let leader = cluster.leader().await;
     cluster.kill(leader);
     cluster.leader().await;
-    // As after a crash between the last two steps of a repair.
-    fs::remove_dir_all(cluster.data_directory(leader).join("store")).expect("removed");
     cluster.start_member(leader);
-    until_repaired(&cluster, leader, 2).await;
+    cluster.wait_until_it_serves(leader).await;
     assert_eq!(cluster.everything(leader, "key").await.len(), 604);
 }
 
@@ -134,7 +135,7 @@ async fn scrubbing_finds_damage_in_a_running_member() {
 }
 
 /// Member 0 has the marked value, of revision 2, only on its disk.
-async fn with_an_old_value() -> Cluster {
+pub(crate) async fn with_an_old_value() -> Cluster {
     let mut cluster = filled().await;
     cluster.put(0, "key", "newer").await;
     cluster.stop(0).await;
@@ -169,10 +170,10 @@ pub(crate) async fn find_damage_under_load(find: impl AsyncFnOnce(&Cluster)) {
     assert_eq!(record.failures(&(began..Instant::now())), [""; 0]);
     until_repaired(&cluster, 0, 1).await;
     verify(&cluster, &[0, 1, 2], &record).await;
-    assert!(!cluster.log(0).contains("cannot accept"), "{}", cluster.log(0));
+    assert_eq!(cluster.log(0).matches("ready to serve").count(), 2, "{}", cluster.log(0));
 }
 
-fn old_value() -> RangeRequest {
+pub(crate) fn old_value() -> RangeRequest {
     RangeRequest { key: "key".into(), revision: 2, ..RangeRequest::default() }
 }
 
@@ -236,22 +237,15 @@ async fn a_backup_that_finds_damage_succeeds_after_the_repair() {
 }
 
 #[tokio::test]
-async fn a_backup_that_finds_damage_stops_no_member_of_the_last_quorum() {
+async fn a_backup_that_finds_damage_succeeds_while_a_member_is_down() {
     let mut cluster = with_an_old_value().await;
     cluster.stop(1).await;
     cluster.leader().await;
     flip(&cluster, 0, "store");
     let saved = save(&cluster).await;
-    assert_eq!(saved.status, Some(1));
-    assert!(saved.stderr.contains("damaged"), "{}", saved.stderr);
-    cluster.put(0, "key", "still served").await;
-    let log = cluster.log(0);
-    assert!(log.contains("a repair needs three or more") && !log.contains("unusable"), "{log}");
-
-    cluster.start_member(1);
-    cluster.wait_until_it_serves(1).await;
-    until("a backup", async || save(&cluster).await.status == Some(0)).await;
+    assert_eq!(saved.status, Some(0), "{}", saved.stderr);
     assert_backup_has_the_value(&cluster);
+    cluster.put(0, "key", "still served").await;
 }
 
 #[tokio::test]
@@ -261,6 +255,10 @@ async fn a_read_that_finds_damage_fails_if_no_peer_answers() {
     (1..3).for_each(|peer| cluster.process(peer).pause());
     let read = cluster.kv(0).range(RangeRequest { serializable: true, ..old_value() }).await;
     assert_eq!(read.expect_err("no copy is in reach").code(), Code::Unavailable);
+    let metrics = http_client::get(&cluster.client_address(0), "/metrics").await.body;
+    assert!(metrics.contains("\nquorate_damaged 1\n"));
+    let intact = RangeRequest { key: "key0".into(), serializable: true, ..RangeRequest::default() };
+    assert_eq!(cluster.kv(0).range(intact).await.expect("it is intact").get_ref().count, 1);
     (1..3).for_each(|peer| cluster.process(peer).resume());
     until_repaired(&cluster, 0, 1).await;
     let read = cluster.kv(0).range(old_value()).await.expect("repaired").into_inner();
@@ -281,7 +279,7 @@ pub(crate) async fn during_a_repair<T>(
     cluster.leader().await;
     (1..3).for_each(|peer| cluster.process(peer).pause());
     cluster.start_member_with(0, flags);
-    until("the damage", async || cluster.log(0).contains("repairing it from a peer")).await;
+    until("the damage", async || cluster.log(0).contains(FOUND)).await;
     let resume = async {
         // Lets the client connect and send.
         sleep(Duration::from_millis(200)).await;
@@ -327,30 +325,4 @@ async fn members_that_lose_their_disks_in_turn_regain_their_votes() {
         assert_eq!(cluster.everything(member, "key").await.len(), round + 1);
     }
     assert_no_panic(&cluster);
-}
-
-/// With that state, it would help to elect a leader that lacks an acknowledged write (NATS 2.12.1).
-#[tokio::test]
-async fn a_peer_that_lacks_an_acknowledged_write_is_not_copied() {
-    let mut cluster = Cluster::start_with(3, FLAGS).await;
-    let leader = cluster.leader().await;
-    let (damaged, behind) = ((leader + 1) % 3, (leader + 2) % 3);
-    cluster.put(behind, "early", "value").await;
-    until("a flush", async || cluster.status(behind).await.is_ok_and(|it| it.db_size_in_use > 1))
-        .await;
-    cluster.kill(behind);
-    cluster.put(leader, "key", MARK).await;
-    cluster.kill(leader);
-    cluster.kill(damaged);
-    flip(&cluster, damaged, "log");
-    cluster.start_member(behind);
-    cluster.start_member(damaged);
-    assert_eq!(cluster.ended(damaged).await, Some(REFUSED));
-    let log = cluster.log(damaged);
-    assert!(log.contains("may have acknowledged") && log.contains("nothing was changed"), "{log}");
-
-    cluster.start_member(leader);
-    cluster.start_member(damaged);
-    until_repaired(&cluster, damaged, 1).await;
-    assert_eq!(cluster.get(damaged, "key").await.expect("it serves"), Some(MARK.into()));
 }

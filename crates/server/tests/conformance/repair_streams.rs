@@ -7,15 +7,14 @@ use quorate_api::proto::v3lockpb::lock_client::LockClient;
 use quorate_api::proto::v3lockpb::{LockRequest, UnlockRequest};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Code, Status, Streaming};
+use tonic::{Status, Streaming};
 
 use crate::cluster::Cluster;
 use crate::cluster::proto::etcdserverpb as wire;
 use crate::lease::grant;
 use crate::process::until;
 use crate::repair::{
-    MARK, REPAIRED, SCRUB_OFTEN, SLOW_REPAIRS, filled, find_damage_under_load, flip, repair_log,
-    restart_with,
+    MARK, REPAIRED, SCRUB_OFTEN, filled, find_damage_under_load, repair, restart_with,
 };
 use crate::watch::{Watch, key};
 
@@ -81,7 +80,7 @@ async fn a_watch_that_finds_damage_gets_every_event() {
 }
 
 #[tokio::test]
-async fn a_backup_that_finds_damage_waits_for_the_repair() {
+async fn a_backup_that_finds_damage_gets_the_value_of_a_peer() {
     find_damage_under_load(async |cluster| {
         let bytes = rest_of(begin_backup(cluster).await).await;
         assert!(bytes.windows(MARK.len()).any(|it| it == MARK.as_bytes()));
@@ -110,16 +109,13 @@ async fn watches_renewals_locks_and_backups_outlast_a_repair() {
     until("the waiter", async || cluster.everything(0, "lock").await.len() == 2).await;
     let mut backup = begin_backup(&cluster).await;
     backup.message().await.expect("its first bytes");
-    // The member now answers this key from memory.
     cluster.put(0, "key", "before").await;
 
-    repair_log(&cluster, async {
+    repair(&cluster, "store", async {
         cluster.put(1, "key", "during").await;
-        assert_eq!(renewals.renew(2).await.expect("it waits"), LONG_S);
+        assert_eq!(renewals.renew(2).await.expect("renewed"), LONG_S);
     })
     .await;
-    // tonic notices only with a new call that its connection takes no more.
-    cluster.wait_until_it_serves(0).await;
     cluster.put(1, "key", "after").await;
     assert_eq!(cluster.get(0, "key").await.expect("it serves"), Some("after".into()));
     assert_eq!(values(&mut watch, 3).await, ["before", "during", "after"]);
@@ -127,23 +123,6 @@ async fn watches_renewals_locks_and_backups_outlast_a_repair() {
     assert!(!waiting.is_finished());
     locks(1).unlock(UnlockRequest { key: held.key }).await.expect("unlocked");
     waiting.await.expect("no panic").expect("it gets the lock");
-}
-
-#[tokio::test]
-async fn leases_expire_under_a_repaired_leader() {
-    let mut cluster = filled().await;
-    restart_with(&mut cluster, SCRUB_OFTEN).await;
-    repair_log(&cluster, async {}).await;
-    let request = wire::MoveLeaderRequest { target_id: cluster.id(0).await };
-    until("the lead", async || {
-        cluster.maintenance(cluster.leader().await).move_leader(request).await.is_ok()
-    })
-    .await;
-    grant(&cluster, 0, 1, 1).await;
-    let request = wire::LeaseTimeToLiveRequest { id: 1, keys: false };
-    let time_left = async || cluster.lease(1).lease_time_to_live(request).await;
-    until("the expiry", async || time_left().await.is_ok_and(|it| it.get_ref().ttl == -1)).await;
-    assert_eq!(cluster.leader().await, 0);
 }
 
 /// Damages the second copy of the header of member 0's first segment.
@@ -155,7 +134,6 @@ fn damage_a_header(cluster: &Cluster) {
     segment.expect("a file").write_all_at(b"damaged", 4096).expect("written");
 }
 
-/// The member opens the same store again, and applies the end of its log a second time.
 #[tokio::test]
 async fn a_watch_outlasts_the_repair_of_a_header() {
     let mut cluster = filled().await;
@@ -164,63 +142,7 @@ async fn a_watch_outlasts_the_repair_of_a_header() {
     watch.create(key("key")).await;
     cluster.put(0, "key", "before").await;
     damage_a_header(&cluster);
-    until("the stop", async || cluster.log(0).contains("unusable")).await;
-    cluster.put(1, "key", "after").await;
-    cluster.wait_until_it_serves(0).await;
-    cluster.put(0, "key", "last").await;
-    assert_eq!(values(&mut watch, 3).await, ["before", "after", "last"]);
-    assert!(!cluster.log(0).contains(REPAIRED), "it needs no peer");
-}
-
-/// The log notes a commit index late, so the member probably cannot reach its earlier state.
-#[tokio::test]
-async fn a_repaired_member_without_a_quorum_serves_local_reads() {
-    let mut cluster = filled().await;
-    restart_with(&mut cluster, SCRUB_OFTEN).await;
-    let mut watch = Watch::open(&cluster, 0).await;
-    watch.create(key("key")).await;
-    damage_a_header(&cluster);
-    until("the stop", async || cluster.log(0).contains("unusable")).await;
-    cluster.put(1, "key", "last").await;
-    watch.events(1).await;
-    (1..3).for_each(|peer| cluster.kill(peer));
-    let read = wire::RangeRequest { key: "key0".into(), serializable: true, ..Default::default() };
-    until("a read", async || cluster.kv(0).range(read.clone()).await.is_ok()).await;
-}
-
-/// Otherwise the member would reuse pages that the backup has yet to read.
-#[tokio::test]
-async fn a_store_is_not_opened_again_while_a_backup_reads_it() {
-    let mut cluster = filled().await;
-    enlarge(&cluster).await;
-    restart_with(&mut cluster, SCRUB_OFTEN).await;
-    let mut backup = begin_backup(&cluster).await;
-    backup.message().await.expect("its first bytes");
-    damage_a_header(&cluster);
-    until("the stop", async || cluster.log(0).contains("unusable")).await;
-    let since_stop = || cluster.log(0).split_once("unusable").expect("logged").1.to_owned();
-    until("the start", async || since_stop().contains("ready to serve")).await;
-    assert!(since_stop().contains("closing the streams"), "{}", since_stop());
-}
-
-#[tokio::test]
-async fn a_long_repair_sends_the_clients_to_other_members() {
-    let mut cluster = filled().await;
-    for member in 1..3 {
-        cluster.stop(member).await;
-        cluster.start_member_with(member, &[SLOW_REPAIRS.to_owned()]);
-        cluster.wait_until_it_serves(member).await;
-    }
-    restart_with(&mut cluster, SCRUB_OFTEN).await;
-    let watch = Watch::try_open(cluster.channel(0), &[("hasleader", "true")]).await;
-    let (mut watch, mut renewals) = (watch.expect("a stream"), Renewals::open(&cluster).await);
-    watch.create(key("key")).await;
-    flip(&cluster, 0, "log");
-    until("the stop", async || cluster.log(0).contains("repairing it from a peer")).await;
-    let late = renewals.renew(1).await.expect_err("the lease may be short");
-    assert_eq!((late.code(), late.message()), (Code::Unavailable, "etcdserver: server stopped"));
-    let end = watch.next().await.expect_err("it ends");
-    assert_ne!(end.message(), "etcdserver: no leader", "etcd's client would not resume it");
-    let log = cluster.log(0);
-    assert!(log.contains("closing the streams") && !log.contains(REPAIRED), "{log}");
+    until("the repair", async || cluster.log(0).contains(REPAIRED)).await;
+    cluster.put(0, "key", "after").await;
+    assert_eq!(values(&mut watch, 2).await, ["before", "after"]);
 }

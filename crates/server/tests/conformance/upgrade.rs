@@ -18,6 +18,7 @@ use crate::consistency::Clients;
 use crate::http_client::ask;
 use crate::number;
 use crate::process::{free_port, until};
+use crate::repair::{MARK, REPAIRED, flip};
 
 const MEMBERS: [usize; 3] = [0, 1, 2];
 /// Answers of each member between two steps.
@@ -104,6 +105,30 @@ async fn members_go_back_while_they_serve() {
         replace(&mut cluster, &clients, round, Some(&released)).await;
         judge_silence("way back", &clients);
         clients.finish_and_find_writes(&cluster).await;
+    }
+}
+
+/// Each program repairs its store from members that run the other one.
+#[tokio::test]
+#[ignore = "needs the program of an earlier build: cargo xtask upgrade"]
+async fn members_of_two_versions_repair_each_other() {
+    if is_released_at_level_0() {
+        return;
+    }
+    let released = released();
+    for (damaged, others) in [(None, Some(&*released)), (Some(&*released), None)] {
+        let mut cluster = start(others).await;
+        let is_flushed = async || cluster.status(0).await.is_ok_and(|it| it.db_size_in_use > 5000);
+        cluster.put(0, "key", &MARK.repeat(200)).await;
+        until("a flush", is_flushed).await;
+        cluster.stop(0).await;
+        flip(&cluster, 0, "store");
+        flip(&cluster, 0, "log");
+        cluster.install(0, damaged);
+        cluster.start_member(0);
+        until("the repair", async || cluster.log(0).contains(REPAIRED)).await;
+        cluster.wait_until_it_serves(0).await;
+        assert_eq!(cluster.get(0, "key").await.expect("it serves"), Some(MARK.repeat(200).into()));
     }
 }
 

@@ -1,4 +1,5 @@
 //! Handles that outlast their member.
+#![expect(deprecated, reason = "released programs use these names")]
 
 use super::*;
 

@@ -36,7 +36,7 @@ pub(super) fn proposal_from_wire(command: &wire::Command) -> Result<Proposal, Co
     Ok(Proposal { request: request_id_from_wire(request), data: Arc::from(command.data.as_ref()) })
 }
 
-pub(super) fn entry_to_wire(entry: &Entry) -> wire::Entry {
+pub(in crate::transport) fn entry_to_wire(entry: &Entry) -> wire::Entry {
     let mut configuration_request = None;
     let payload = match &entry.payload {
         Payload::Empty => None,
@@ -52,7 +52,7 @@ pub(super) fn entry_to_wire(entry: &Entry) -> wire::Entry {
     wire::Entry { term: term.0, index: index.0, payload, configuration_request }
 }
 
-pub(super) fn entry_from_wire(entry: wire::Entry) -> Result<Entry, CodecError> {
+pub(in crate::transport) fn entry_from_wire(entry: wire::Entry) -> Result<Entry, CodecError> {
     let payload = match entry.payload {
         None => Payload::Empty,
         Some(WirePayload::Command(command)) => {

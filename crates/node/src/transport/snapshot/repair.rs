@@ -1,6 +1,6 @@
-//! Sends a member's committed state to a peer that repairs its data. That peer takes no part in its
-//! cluster meanwhile, so it opens the connection itself, to any member. The frames are those of a
-//! snapshot, without resumption.
+//! Sends a member's committed state to a peer that repairs its data. That peer needs no leader, so
+//! it opens the connection itself, to any member. The frames are those of a snapshot, without
+//! resumption.
 //!
 //! ```text
 //!   damaged member  <- Offer -----------  peer
@@ -70,10 +70,14 @@ impl PeerState {
         identity: PeerIdentity,
         (peer, addresses): (NodeId, &[Url]),
     ) -> Result<Self, StateError> {
-        let (limits, addresses) =
-            (config.snapshot_wire_limits(), Arc::new(Mutex::new(addresses.to_vec())));
+        let addresses = Arc::new(Mutex::new(addresses.to_vec()));
         let (config, links) = (config.clone(), links.clone());
         let dialer = Dialer { config, links, identity, peer, addresses, standing: Arc::default() };
+        Self::ask_with(dialer).await
+    }
+
+    pub(in crate::transport) async fn ask_with(dialer: Dialer) -> Result<Self, StateError> {
+        let limits = dialer.config.snapshot_wire_limits();
         let (stream, _) = dialer.dial(Purpose::Repair).await.map_err(failed)?;
         let (parts, replies) = tokio::io::split(stream);
         let mut parts = FrameStream::new(parts, limits);

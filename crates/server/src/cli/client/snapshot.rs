@@ -19,7 +19,7 @@ use crate::client::{Client, ClientError, Result};
 
 /// Received bytes after which the disk is asked to begin with them.
 const WRITEBACK_BYTES: u64 = 8 << 20;
-/// Attempts after an interruption. Each waits up to 1.5 s for a member, so a repair has 12 s.
+/// Attempts after an interruption. Each waits up to 1.5 s for a member, so a restart has 12 s.
 const RETRIES_MAX: usize = 8;
 
 /// The commands of `quorate snapshot`.
@@ -84,7 +84,7 @@ async fn save(client: &Client, file: &Path) -> Result<u64> {
     named
 }
 
-/// Begins again if the member stops or repairs its data. If that fails, reports the first error.
+/// Begins again if the member stops. If that fails, reports the first error.
 async fn receive_with_retries(client: &Client, part: &Path) -> Result<u64> {
     let first = match receive(client, part).await? {
         Ok(bytes) => return Ok(bytes),

@@ -5,8 +5,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use quorate_node::transport::{
-    ChecksumRequest, LeaseMessage, OutgoingSnapshot, PeerStatus, PeerTransport, RecordsRequest,
-    StateDigestRequest, Transport,
+    AskedState, ChecksumRequest, CopiesRequest, LeaseMessage, OutgoingSnapshot, PeerStatus,
+    PeerTransport, RecordsRequest, StateDigestRequest, Transport,
 };
 use quorate_raft::{AppendResult, Configuration, Envelope, Message, NodeId};
 use tokio::sync::{Notify, oneshot, watch};
@@ -196,6 +196,16 @@ impl Transport for FaultyLinks {
         if self.reaches(peer) {
             self.peers.ask_status(peer, respond);
         }
+    }
+
+    fn ask_copies(&self, peer: NodeId, request: CopiesRequest) {
+        if self.reaches(peer) {
+            self.peers.ask_copies(peer, request);
+        }
+    }
+
+    fn ask_state(&self, peer: NodeId) -> Option<AskedState> {
+        self.peers.ask_state(peer).filter(|_| self.reaches(peer))
     }
 
     fn ask_records(&self, peer: NodeId, request: RecordsRequest) {

@@ -250,11 +250,11 @@ const DAMAGED_DISK: Story = Story {
         },
         Step {
             title: "Start m3 again",
-            look_for: "m3 finds the wrong checksum and copies the committed state from a peer. Its \
-                       log then begins at that state, and it returns the right value.",
+            look_for: "m3 finds the wrong checksum and replaces what it has lost, from its store or \
+                       from a peer. It returns the right value.",
             moves: &[Start(3), Until(Repaired(3)), Until(Settled), Read(3, PRECIOUS)],
         },
     ],
     lesson: "m3 had acknowledged the entry, so it must not just cut its log there: it could then \
-             vote for a leader that lacks the entry. It takes part again only after the repair.",
+             vote for a leader that lacks the entry. Until the repair, it votes as if it had the entry.",
 };

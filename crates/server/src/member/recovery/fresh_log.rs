@@ -1,6 +1,6 @@
 //! Rewrites the log of a member that lost its data once, when it is recovered as the last survivor.
 //! Every segment of the old log has an incarnation that quarantines the member at each start. The
-//! new log has a fresh one. A repair replaces a log in the same steps.
+//! new log has a fresh one.
 //!
 //! ```text
 //!   <data-dir>/log.recovering    the new log, until it is complete and renamed to `log`
@@ -50,7 +50,7 @@ pub(super) fn replace(
 }
 
 /// Replaces the log with the log that `create` makes in a new directory.
-pub(in crate::member) fn replace_with(
+fn replace_with(
     directory: &Path,
     create: impl FnOnce(&Path) -> Result<(), WalError>,
 ) -> Result<(), WalError> {

@@ -1,12 +1,13 @@
 //! Reads the data of a stopped member as a start would, but repairs nothing.
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::sync::Arc;
 
 use quorate_disk::RealDisk;
 use quorate_node::description::Description;
-use quorate_raft::NodeId;
-use quorate_wal::{Wal, WalConfig};
+use quorate_raft::{EntryId, LogIndex, NodeId};
+use quorate_wal::{Identity, LogStart, Wal, WalConfig};
 
 use super::dry_disk::DryDisk;
 use super::{LOG_DIRECTORY, Preview, RecoveryError, STORE_DIRECTORY};
@@ -30,9 +31,7 @@ impl Inspection {
     pub(crate) fn of(directories: Directories<'_>) -> Result<Self, RecoveryError> {
         let Directories { data, log_parent } = directories;
         let directory = log_parent.join(LOG_DIRECTORY);
-        let Some(owner) = Wal::owner(&RealDisk, &directory)? else {
-            return Err(RecoveryError::NoLog { directory: log_parent.display().to_string() });
-        };
+        let owner = owner(directories)?;
         let (disk, config) = (Arc::new(DryDisk::with_locks()), WalConfig::default());
         let (log, recovered) = Wal::open(disk, &directory, owner.cluster, owner.member, config)?;
         let Preview { keys, revision, mut names, client_urls, used_bytes } =
@@ -43,5 +42,48 @@ impl Inspection {
         });
         let (member, members) = (NodeId(owner.member), members.collect());
         Ok(Self { member, members, client_urls, keys, revision, used_bytes })
+    }
+}
+
+/// What the log of a member holds, also if it is damaged.
+#[derive(Clone, Debug)]
+pub(crate) struct LogInspection {
+    /// The entries before the first lost one.
+    pub(crate) intact: LogRange,
+    /// The last entry that the member may have acknowledged; 0 if it has lost none.
+    pub(crate) lost_through: LogIndex,
+}
+
+impl LogInspection {
+    pub(crate) fn of(directories: Directories<'_>) -> Result<Self, RecoveryError> {
+        let directory = directories.log_parent.join(LOG_DIRECTORY);
+        let owner = owner(directories)?;
+        let (disk, config) = (Arc::new(DryDisk::with_locks()), WalConfig::default());
+        let start = LogStart::read(disk, &directory, owner.cluster, owner.member, config)?;
+        let log = start.recovered();
+        let intact = LogRange { first: log.snapshot.last.index.next(), last: log.last_id() };
+        Ok(Self { intact, lost_through: start.lost_through() })
+    }
+}
+
+fn owner(Directories { log_parent, .. }: Directories<'_>) -> Result<Identity, RecoveryError> {
+    let owner = Wal::owner(&RealDisk, &log_parent.join(LOG_DIRECTORY))?;
+    owner.ok_or_else(|| RecoveryError::NoLog { directory: log_parent.display().to_string() })
+}
+
+/// The entries in a member's log. Its store has the earlier ones.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct LogRange {
+    pub(crate) first: LogIndex,
+    pub(crate) last: EntryId,
+}
+
+impl fmt::Display for LogRange {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { first, last: EntryId { term, index } } = self;
+        match first <= index {
+            true => write!(f, "entries {first} to {index}, the last of term {term}"),
+            false => write!(f, "no entries after entry {index} of term {term}"),
+        }
     }
 }

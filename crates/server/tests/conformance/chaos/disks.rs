@@ -69,7 +69,7 @@ impl Drop for Disk {
     }
 }
 
-pub(super) async fn copy_directory(from: &Path, to: &Path) {
+pub(crate) async fn copy_directory(from: &Path, to: &Path) {
     let status = tokio::process::Command::new("cp").arg("-a").arg(from.join(".")).arg(to).status();
     assert!(status.await.expect("cp exists").success());
 }
@@ -94,4 +94,15 @@ pub(super) async fn damage(directory: &Path, text: &str) {
         }
     };
     tokio::task::spawn_blocking(work).await.expect("it does not panic");
+}
+
+/// Sets the last written sector of a log to zero.
+pub(crate) fn zero_last_sector(log: &Path) {
+    let paths = fs::read_dir(log).expect("a directory").map(|it| it.expect("an entry").path());
+    let last = paths.filter(|it| it.extension().is_some_and(|it| it == "segment")).max();
+    let last = last.expect("a segment");
+    let bytes = fs::read(&last).expect("it is readable");
+    let sector = bytes.chunks(512).rposition(|sector| *sector != [0; 512]).expect("a header");
+    let file = File::options().write(true).open(last).expect("it is writable");
+    file.write_all_at(&[0; 512], sector as u64 * 512).expect("written");
 }

@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use super::disks::{copy_directory, damage};
 use super::links::Condition;
 use super::testbed::Testbed;
-use super::{MEMBERS, hold};
+use super::{MEMBERS, damage, hold};
 use crate::cluster::proto::etcdserverpb::{DeleteRangeRequest, MoveLeaderRequest};
 use crate::cluster::put;
 use crate::process::until;
@@ -30,6 +30,9 @@ pub(super) enum Fault {
     Wipe,
     OldCopy,
     Damage,
+    DamageAll,
+    DamageWithOneDown,
+    DamageAndKill,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,7 +54,7 @@ pub(super) enum Cut {
     Flapping,
 }
 
-const FAULTS: [(&str, Fault); 21] = [
+const FAULTS: [(&str, Fault); 24] = [
     ("upgrade", Fault::Upgrade),
     ("restart", Fault::Restart),
     ("kill-follower", Fault::Kill(Victim::Follower)),
@@ -73,6 +76,9 @@ const FAULTS: [(&str, Fault); 21] = [
     ("data-wipe", Fault::Wipe),
     ("data-old-copy", Fault::OldCopy),
     ("data-damage", Fault::Damage),
+    ("several-running", Fault::DamageAll),
+    ("several-one-down", Fault::DamageWithOneDown),
+    ("several-killed", Fault::DamageAndKill),
 ];
 
 impl fmt::Display for Fault {
@@ -109,6 +115,9 @@ impl Fault {
                 | Self::Wipe
                 | Self::OldCopy
                 | Self::Damage
+                | Self::DamageAll
+                | Self::DamageWithOneDown
+                | Self::DamageAndKill
                 | Self::Link(Condition::Losing | Condition::Corrupting)
         )
     }
@@ -145,6 +154,9 @@ impl Fault {
             }
             Self::OldCopy => restore_old_copy(bed, mortal).await,
             Self::Damage => return damage_running(bed, mortal).await,
+            Self::DamageAll => damage::all_running(bed).await,
+            Self::DamageWithOneDown => damage::while_one_is_down(bed).await,
+            Self::DamageAndKill => damage::all_killed(bed).await,
         }
         bed.links.heal();
         began
@@ -261,7 +273,7 @@ async fn restore_old_copy(bed: &mut Testbed, victim: usize) {
 }
 
 async fn damage_running(bed: &mut Testbed, victim: usize) -> Instant {
-    bed.restart(victim, &["--scrub-interval=500ms"]).await;
+    bed.ensure_scrubbing(victim).await;
     if bed.random.below(2) == 0 {
         let (leader, target_id) = (bed.cluster.leader().await, bed.cluster.id(victim).await);
         let request = MoveLeaderRequest { target_id };
@@ -278,7 +290,7 @@ async fn damage_running(bed: &mut Testbed, victim: usize) -> Instant {
         bed.cluster.put(other, "marked", &mark.repeat(500)).await;
         damage(&part, &mark).await;
         hold(Duration::from_millis(500)).await;
-        has_logged("is unusable") || has_logged("repairing")
+        has_logged("repairing")
     })
     .await;
     until("the repair", async || has_logged("repaired the data")).await;

@@ -2,7 +2,8 @@
 //! be linearizable, watches complete and in order, no acknowledged put lost, and the contents equal.
 //! After each fault, all members must serve again without an operator.
 
-mod disks;
+mod damage;
+pub(crate) mod disks;
 mod faults;
 mod links;
 mod report;

@@ -15,6 +15,7 @@ use crate::process::until;
 
 /// Small, so that caches and log reach their limits within minutes.
 const LIMITS: [&str; 2] = ["--memory-budget=16MiB", "--log-retained-bytes=1048576"];
+const SCRUB: &str = "--scrub-interval=500ms";
 /// Lines of each member's log that a failure prints.
 const LOG_LINES: usize = 40;
 
@@ -29,6 +30,7 @@ pub(super) struct Testbed {
     pub(super) fault: Option<Fault>,
     pub(super) stalls: usize,
     program: PathBuf,
+    scrubs: [bool; MEMBERS.len()],
 }
 
 impl Testbed {
@@ -60,7 +62,8 @@ impl Testbed {
         std::fs::copy(built, &program).expect("copied");
         let released = released.filter(|_| plan.faults.contains(&Fault::Upgrade));
         let random = Random::new(plan.seed);
-        let mut bed = Self { disks, cluster, links, plan, random, fault: None, stalls: 0, program };
+        let (fault, stalls, scrubs) = Default::default();
+        let mut bed = Self { disks, cluster, links, plan, random, fault, stalls, program, scrubs };
         for member in MEMBERS {
             if released.is_some() {
                 bed.cluster.install(member, released.as_deref());
@@ -80,6 +83,7 @@ impl Testbed {
     }
 
     pub(super) fn start_member(&mut self, member: usize, more: &[&str]) {
+        self.scrubs[member] = more.contains(&SCRUB);
         let mut flags = self.timers();
         if !self.plan.is_etcd {
             flags.extend(LIMITS.iter().chain(more).map(ToString::to_string));
@@ -94,6 +98,17 @@ impl Testbed {
         assert!(status == Some(0) || self.plan.is_etcd, "m{member} ended with {status:?}");
         self.start_member(member, flags);
         self.settle().await;
+    }
+
+    /// Starts a member that finds damage at once.
+    pub(super) fn start_scrubbing(&mut self, member: usize) {
+        self.start_member(member, &[SCRUB]);
+    }
+
+    pub(super) async fn ensure_scrubbing(&mut self, member: usize) {
+        if !self.scrubs[member] {
+            self.restart(member, &[SCRUB]).await;
+        }
     }
 
     /// Waits until all members serve, vote, and report no problem.

@@ -4,7 +4,6 @@ use serde_json::json;
 
 use super::Agents;
 use crate::process::{free_port, until};
-use crate::repair::{MARK, SCRUB_OFTEN, SLOW_REPAIRS, flip};
 
 /// Answers every request with status 429. Returns its address.
 async fn overloaded_server() -> std::net::SocketAddr {
@@ -181,18 +180,4 @@ async fn a_second_member_with_the_same_node_name_is_reported_and_changes_nothing
     until("the warning", async || agents.cluster.log(1).contains("give each its own node_name"))
         .await;
     assert_eq!(agents.clients[0].get("catalog/node/m0").await, node);
-}
-
-/// Its reports wait for the repair. A critical check would end its sessions.
-#[tokio::test]
-async fn a_ttl_check_does_not_expire_during_a_repair() {
-    let agents = Agents::start(3, &[SCRUB_OFTEN, SLOW_REPAIRS], "").await;
-    let (cluster, client) = (&agents.cluster, &agents.clients[0]);
-    cluster.put(0, "large", &"x".repeat(1 << 20)).await;
-    cluster.put(0, "key", MARK).await;
-    client.put("agent/check/register", r#"{"Name": "a", "TTL": "6s", "Status": "passing"}"#).await;
-    flip(cluster, 0, "log");
-    until("the long repair", async || cluster.log(0).contains("closing the streams")).await;
-    let log = cluster.log(0);
-    assert!(!log.split_once("unusable").expect("the stop").1.contains("check changed"), "{log}");
 }

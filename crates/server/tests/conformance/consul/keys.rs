@@ -7,7 +7,7 @@ use serde_json::json;
 use super::{Agents, Client};
 use crate::cluster::put;
 use crate::process::until;
-use crate::repair::{MARK, SCRUB_OFTEN, repair_log};
+use crate::repair::{MARK, SCRUB_OFTEN, repair};
 
 /// Starts a query that waits for the next change of its result.
 async fn follow(
@@ -167,7 +167,7 @@ async fn a_blocking_query_outlasts_a_repair() {
     client.put("kv/a", "old").await;
     let path = format!("kv/a?raw&wait=5m&index={}", client.index("kv/a").await);
     let change = async {
-        repair_log(&agents.cluster, async {}).await;
+        repair(&agents.cluster, "log", async {}).await;
         other.put("kv/a", "new").await;
     };
     assert_eq!(tokio::join!(client.ask("GET", &path, ""), change).0.body, "new");

@@ -4,11 +4,13 @@
 use quorate_replica::StateMachine;
 use tokio::sync::{mpsc, oneshot};
 
-use super::handle::Handle;
-use super::running::StopReason;
+use crate::runtime::handle::Handle;
+use crate::runtime::running::StopReason;
 
 /// Damage that need not stop the member. The reporter waits until this is dropped.
 #[derive(Debug)]
+#[deprecated(note = "a member that was started with `start_repairing` needs no restart")]
+#[doc(hidden)]
 pub struct DamageReport {
     /// The argument for [`Handle::report_failed_read`], if the member is to stop.
     pub reason: StopReason,
@@ -17,12 +19,16 @@ pub struct DamageReport {
 
 impl<M: StateMachine> Handle<M> {
     /// Receives the reports of [`Handle::report_damage`]. Only the first call returns a receiver.
+    #[deprecated(note = "a member that was started with `start_repairing` needs no restart")]
+    #[doc(hidden)]
     pub fn damage_reports(&self, waiting_max: usize) -> Option<mpsc::Receiver<DamageReport>> {
         let (sender, receiver) = mpsc::channel(waiting_max);
         self.latest().damage_reports.set(sender).is_ok().then_some(receiver)
     }
 
     /// Reports damage and waits for the host's decision. Returns whether the member stops.
+    #[deprecated(note = "a member that was started with `start_repairing` needs no restart")]
+    #[doc(hidden)]
     pub async fn report_damage(&self, reason: StopReason) -> bool {
         let run = self.latest();
         if let Some(reports) = run.damage_reports.get() {

@@ -14,16 +14,18 @@ use thiserror::Error;
 use tokio::sync::{SetOnce, oneshot};
 use tokio::time::{Instant, sleep};
 
-use super::HostedMachine;
-use super::handle::{Handle, ReadError, Shared};
-use super::input::ApplyItem;
-use super::query::{PendingRead, Stepped};
+use crate::runtime::handle::{Handle, ReadError, Shared};
+use crate::runtime::input::ApplyItem;
+use crate::runtime::query::{PendingRead, Stepped};
+use crate::runtime::running::launch;
+use crate::runtime::{HostedMachine, LogReader, LogWriter, Parts, Running};
+use crate::transport::Transport;
 
 /// How often [`Handle::suspend`] looks whether the calls have ended.
 const POLL: Duration = Duration::from_millis(2);
 
 /// The calls of one run of a member, and the run that follows it.
-pub(super) struct Succession<M: StateMachine> {
+pub(in crate::runtime) struct Succession<M: StateMachine> {
     calls: AtomicUsize,
     is_suspended: AtomicBool,
     /// The commit index once the threads have ended.
@@ -32,18 +34,18 @@ pub(super) struct Succession<M: StateMachine> {
 }
 
 impl<M: StateMachine> Succession<M> {
-    pub(super) fn new() -> Self {
+    pub(in crate::runtime) fn new() -> Self {
         let (last_commit, successor) = (SetOnce::new(), SetOnce::new());
         Self { calls: 0.into(), is_suspended: false.into(), last_commit, successor }
     }
 }
 
 /// A call in progress, and the run that serves it.
-pub(super) struct Call<'a, M: StateMachine>(pub(super) &'a Arc<Shared<M>>);
+pub(in crate::runtime) struct Call<'a, M: StateMachine>(pub(in crate::runtime) &'a Arc<Shared<M>>);
 
 impl<'a, M: StateMachine> Call<'a, M> {
     /// `None` if the calls of this run are suspended.
-    pub(super) fn begin(run: &'a Arc<Shared<M>>) -> Option<Self> {
+    pub(in crate::runtime) fn begin(run: &'a Arc<Shared<M>>) -> Option<Self> {
         // Counted first, so that `suspend` either sees this call or is seen by it.
         run.succession.calls.fetch_add(1, Ordering::SeqCst);
         Some(Self(run)).filter(|_| !run.succession.is_suspended.load(Ordering::SeqCst))
@@ -57,10 +59,29 @@ impl<M: StateMachine> Drop for Call<'_, M> {
 }
 
 /// A member whose handles wait for a successor. See [`Handle::suspend`].
-pub struct Suspended<M: StateMachine>(pub(super) Arc<Shared<M>>);
+#[deprecated(note = "a member that was started with `start_repairing` needs no restart")]
+#[doc(hidden)]
+pub struct Suspended<M: StateMachine>(pub(in crate::runtime) Arc<Shared<M>>);
+
+/// As [`start`](crate::runtime::start). The receivers of the stopped `predecessor` get this member's
+/// status, role, readiness and lease messages. Its calls wait until [`Suspended::resume`].
+///
+/// # Errors
+/// A thread cannot be started.
+#[deprecated(note = "a member that was started with `start_repairing` needs no restart")]
+#[doc(hidden)]
+pub fn start_successor<M: HostedMachine, W: LogWriter, R: LogReader>(
+    parts: Parts<M, W, R>,
+    predecessor: Option<&Suspended<M>>,
+    transport: impl FnOnce(&Handle<M>) -> Arc<dyn Transport>,
+) -> std::io::Result<Running<M>> {
+    launch(parts, None, predecessor.map(|suspended| &*suspended.0), transport)
+}
 
 /// Why a successor does not serve the handles of its predecessor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+#[deprecated(note = "a member that was started with `start_repairing` needs no restart")]
+#[doc(hidden)]
 pub enum ResumeError {
     /// It has stopped.
     #[error("the member stopped")]
@@ -76,22 +97,28 @@ impl<M: StateMachine> Handle<M> {
     }
 
     /// The run that serves this handle now.
-    pub(super) fn latest(&self) -> &Arc<Shared<M>> {
+    pub(in crate::runtime) fn latest(&self) -> &Arc<Shared<M>> {
         self.runs().last().expect("there is a first run")
     }
 
     /// How many successors have taken over this handle. Anything that a caller has kept of the state
     /// machine is outdated when this changes.
+    #[deprecated(note = "a member that was started with `start_repairing` needs no restart")]
+    #[doc(hidden)]
     pub fn successors(&self) -> usize {
         self.runs().count() - 1
     }
 
     /// Whether a read has [failed](Handle::failed_read), and no successor has taken over yet.
+    #[deprecated(note = "a member that was started with `start_repairing` needs no restart")]
+    #[doc(hidden)]
     pub fn awaits_repair(&self) -> bool {
         self.latest().failed_read.borrow().is_some()
     }
 
     /// Waits until [`Handle::awaits_repair`] is false. Returns `false` after the request timeout.
+    #[deprecated(note = "a member that was started with `start_repairing` needs no restart")]
+    #[doc(hidden)]
     pub async fn repaired(&self) -> bool {
         let run = self.latest();
         let has_failed = run.failed_read.borrow().is_some();
@@ -99,7 +126,7 @@ impl<M: StateMachine> Handle<M> {
     }
 
     /// Begins a call. `None` if calls stay suspended for the request timeout.
-    pub(super) async fn call(&self) -> Option<Call<'_, M>> {
+    pub(in crate::runtime) async fn call(&self) -> Option<Call<'_, M>> {
         loop {
             let run = self.latest();
             if let Some(call) = Call::begin(run) {
@@ -110,9 +137,11 @@ impl<M: StateMachine> Handle<M> {
         }
     }
 
-    /// Makes new proposals and reads wait for a [successor](super::start_successor), each for up to
+    /// Makes new proposals and reads wait for a [successor](start_successor), each for up to
     /// the request timeout. Gives the current ones `wait_max` to end. The host must then stop the
     /// member.
+    #[deprecated(note = "a member that was started with `start_repairing` needs no restart")]
+    #[doc(hidden)]
     pub async fn suspend(&self, wait_max: Duration) -> Suspended<M> {
         let (run, deadline) = (self.latest(), Instant::now() + wait_max);
         run.succession.is_suspended.store(true, Ordering::SeqCst);
@@ -162,13 +191,8 @@ impl<M: HostedMachine> Suspended<M> {
 }
 
 impl<M: StateMachine> Shared<M> {
-    /// Releases the data of a member whose threads have ended, because its handles may live on.
-    pub(super) fn retire(&self) {
-        self.source().take();
-        self.inputs.clear();
-        self.applies.clear();
-        self.jobs.clear();
-        self.finishes.clear();
+    /// Tells a successor how far this member has come. Its threads have ended.
+    pub(in crate::runtime) fn await_successor(&self) {
         if self.succession.is_suspended.load(Ordering::SeqCst) {
             self.status.send_modify(|it| (it.role.role, it.role.leader) = (Role::Follower, None));
             self.role.send_replace(self.status.borrow().role);

@@ -1,0 +1,136 @@
+//! Files that are missing, and losses that no repair can prevent.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use crate::bad_input::assert_no_panic;
+use crate::chaos::disks::copy_directory;
+use crate::cluster::Cluster;
+use crate::process::{quorate, run, until};
+use crate::repair::{FLAGS, MARK, flip};
+
+fn segments(log: &Path) -> Vec<PathBuf> {
+    let paths = fs::read_dir(log).expect("a directory").map(|it| it.expect("an entry").path());
+    let mut segments: Vec<_> =
+        paths.filter(|it| it.extension() == Some("segment".as_ref())).collect();
+    segments.sort();
+    segments
+}
+
+#[tokio::test]
+async fn a_member_returns_whatever_is_missing() {
+    let mut cluster = Cluster::start_with(3, FLAGS).await;
+    let (data, value) = (cluster.data_directory(0), "x".repeat(1 << 20));
+    let (log, mut number) = (data.join("log"), 0);
+    for missing in ["the first segment", "the store", "the last segment", "the log"] {
+        cluster.put(1, missing, "value").await;
+        while missing.ends_with("segment") && segments(&log).len() < 2 {
+            cluster.put(0, &format!("large{}", number % 4), &value).await;
+            number += 1;
+        }
+        cluster.wait_until_caught_up(0).await;
+        cluster.kill(0);
+        let removed = match missing {
+            "the first segment" => fs::remove_file(&segments(&log)[0]),
+            "the last segment" => fs::remove_file(segments(&log).last().expect("a segment")),
+            "the store" => fs::remove_dir_all(data.join("store")),
+            _ => fs::remove_dir_all(&log),
+        };
+        removed.expect("removed");
+        cluster.start_member(0);
+        let is_well = async || cluster.status(0).await.is_ok_and(|it| it.errors.is_empty());
+        until(&format!("the return without {missing}"), is_well).await;
+        cluster.wait_until_it_serves(0).await;
+        assert_eq!(cluster.everything(0, "the").await, cluster.everything(1, "the").await);
+    }
+    assert_no_panic(&cluster);
+}
+
+/// A power failure can leave any sector of the last write unwritten.
+#[tokio::test]
+async fn a_single_member_keeps_the_remains_of_a_torn_write_and_serves() {
+    let mut cluster = Cluster::start_with(1, FLAGS).await;
+    cluster.put(0, "key", "old").await;
+    let segment = &segments(&cluster.data_directory(0).join("log"))[0];
+    cluster.put(0, "key", &"torn".repeat(1000)).await;
+    cluster.kill(0);
+    let mut bytes = fs::read(segment).expect("a segment");
+    let at = bytes.windows(8).position(|it| it == b"torntorn").expect("it is logged") / 512 * 512;
+    bytes[at + 1024..at + 1536].fill(0);
+    fs::write(segment, bytes).expect("written");
+    cluster.start_member(0);
+    cluster.wait_until_it_serves(0).await;
+    cluster.put(0, "after", "value").await;
+    let log = cluster.log(0);
+    if cluster.get(0, "key").await.expect("it serves") == Some("old".into()) {
+        let line = log.lines().find(|line| line.contains("no member has an intact copy"));
+        let line: serde_json::Value = serde_json::from_str(line.expect("a warning")).expect("JSON");
+        assert!(Path::new(line["remains"].as_str().expect("a path")).exists(), "{log}");
+    } else {
+        assert!(log.contains("repaired the data"), "only the store can have the value: {log}");
+    }
+}
+
+#[tokio::test]
+async fn a_single_member_with_a_damaged_committed_entry_changes_nothing() {
+    let mut cluster = Cluster::start_with(1, FLAGS).await;
+    cluster.put(0, "key", MARK).await;
+    cluster.put(0, "later", "value").await;
+    cluster.stop(0).await;
+    flip(&cluster, 0, "log");
+    fs::remove_dir_all(cluster.data_directory(0).join("store")).expect("removed");
+    let segment = &segments(&cluster.data_directory(0).join("log"))[0];
+    let before = fs::read(segment).expect("a segment");
+    cluster.start_member(0);
+    assert_ne!(cluster.ended(0).await, Some(0));
+    assert!(cluster.log(0).contains("may hold the last copy"), "{}", cluster.log(0));
+    assert!(fs::read(segment).expect("a segment") == before);
+}
+
+/// Two directories of three return to an earlier state, as with snapshots of virtual machines.
+#[tokio::test]
+async fn a_member_that_must_discard_committed_entries_keeps_them_and_raises_an_alarm() {
+    let mut cluster = Cluster::start_with(3, FLAGS).await;
+    let copies = tempfile::tempdir().expect("a directory");
+    let copy = |member: usize| copies.path().join(member.to_string());
+    cluster.put(0, "key", "old").await;
+    for member in 1..3 {
+        cluster.wait_until_caught_up(member).await;
+        cluster.process(member).pause();
+        copy_directory(&cluster.data_directory(member), &copy(member)).await;
+        cluster.process(member).resume();
+    }
+    cluster.leader().await;
+    cluster.put(0, "key", MARK).await;
+    cluster.stop(0).await;
+    for member in 1..3 {
+        cluster.kill(member);
+        fs::remove_dir_all(cluster.data_directory(member)).expect("removed");
+        copy_directory(&copy(member), &cluster.data_directory(member)).await;
+    }
+    // Later terms than member 0 has seen.
+    for _ in 0..3 {
+        (1..3).for_each(|member| cluster.start_member(member));
+        cluster.leader().await;
+        cluster.put(1, "other", "value").await;
+        (1..3).for_each(|member| cluster.kill(member));
+    }
+    (1..3).for_each(|member| cluster.start_member(member));
+    cluster.leader().await;
+    cluster.start_member(0);
+    let errors = async || cluster.status(1).await.expect("it is up").errors;
+    until("the alarm", async || errors().await.concat().contains("CORRUPT")).await;
+    let note = cluster.data_directory(0).join("lost-writes");
+    let kept = fs::read_to_string(&note).expect("a note");
+    assert!(cluster.log(0).contains(kept.trim_end()), "{}", cluster.log(0));
+    let log = Path::new(kept.split(' ').next().expect("a directory"));
+    let bytes = fs::read(&segments(log)[0]).expect("a segment");
+    assert!(bytes.windows(MARK.len()).any(|it| it == MARK.as_bytes()));
+
+    let mut disarm = quorate();
+    disarm.args(["--endpoints", &cluster.client_address(1), "alarm", "disarm"]);
+    assert_eq!(run(disarm).await.status, Some(0));
+    until("the end of the note", async || !note.exists()).await;
+    cluster.put(0, "after", "value").await;
+    assert!(log.exists());
+}
