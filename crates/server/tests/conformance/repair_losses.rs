@@ -101,7 +101,12 @@ async fn a_member_that_must_discard_committed_entries_keeps_them_and_raises_an_a
         cluster.process(member).resume();
     }
     cluster.leader().await;
-    cluster.put(0, "key", MARK).await;
+    // More entries than the others will write in a term of the same number.
+    for _ in 0..20 {
+        cluster.put(0, "key", MARK).await;
+    }
+    let is_flushed = async || cluster.status(0).await.is_ok_and(|it| it.db_size_in_use > 800);
+    until("a store that shows the entries as committed", is_flushed).await;
     cluster.stop(0).await;
     for member in 1..3 {
         cluster.kill(member);
