@@ -460,3 +460,53 @@ fn a_member_without_a_state_appends_but_applies_nothing_until_it_has_one() {
     member.report(RepairEvent::StateWorked(Mending::Done));
     assert_eq!((member.applied(), member.host.repair_status().state), (4, Condition::Intact));
 }
+
+#[test]
+fn a_waiting_mender_is_not_called_for_each_report_of_its_damage() {
+    let mut member = with_damaged_state();
+    member.report(RepairEvent::StateDamaged);
+    assert_eq!(member.take(), []);
+    member.wait(100);
+    assert_eq!(member.take(), [work(None)], "it may have found another gap");
+}
+
+#[test]
+fn a_mender_continues_after_a_late_loan_that_does_not_fit() {
+    let mut member = with_damaged_state();
+    member.answer([b"a", b"b"].map(|loan| Answer::State(Arc::from(&loan[..]))));
+    member.report(RepairEvent::StateWorked(Mending::More));
+    assert_eq!(member.take(), [work(Some(b"a")), work(Some(b"b"))]);
+    member.report(RepairEvent::StateWorked(Mending::Unfit));
+    member.wait(100);
+    assert_eq!(member.take(), [work(None)]);
+}
+
+#[test]
+fn only_a_sole_voter_joins_its_remains_across_a_lost_batch() {
+    for (voters, owed) in [(&[1][..], None), (&[1, 2, 3], Some(EntryId::new(2, 4)))] {
+        let mut member = Member::of(voters);
+        let (from, to, message) =
+            (NodeId(2), NodeId(1), Message::HeartbeatResponse { sequence: 0 });
+        let first = Entry { id: EntryId::new(2, 4), ..entry(4) };
+        let mut remains = Remains::new(EntryIds::of(first.id));
+        (remains.commit, remains.entries) = (first.id.index, vec![first]);
+        member.host.owe(remains);
+        // Raises its term to that of the entry.
+        let envelope = Envelope { group: GroupId(0), from, to, term: Term(2), message };
+        member.host.event(Event::Peer(envelope));
+        member.settle();
+        member.wait(100);
+        assert_eq!(member.owed(), owed);
+    }
+}
+
+#[test]
+fn an_unapplied_entry_that_cannot_be_overwritten_needs_a_restart() {
+    let mut member = with_committed_hole();
+    let hole = member.unreadable.expect("it has one");
+    let copy = log(0, 3, &[hole.index.0]);
+    member.answer([copy.clone(), Answer::None]);
+    member.report(RepairEvent::EntriesUnusable { through: hole.index });
+    member.keep_answering(&[copy, Answer::None]);
+    assert!(member.take().contains(&RepairAction::Restart(hole)));
+}

@@ -77,11 +77,23 @@ impl<W: Workload> Simulation<W> {
         })
     }
 
+    /// Without an entry on election, a leader commits nothing before a write. So no peer might reach
+    /// the state that a repair needs.
+    fn write_under_new_leader(&mut self) {
+        let Some((place, _)) = self.leading() else { return };
+        let status = self.members[place].life.as_ref().map(|life| life.replica().status());
+        if status.is_some_and(|status| status.last.term < status.role.term) {
+            let write = self.workload.probe_write();
+            self.ask(place, write);
+        }
+    }
+
     pub(super) fn scrub_until_intact(&mut self) -> Verdict {
         let is_repaired =
             |member: &Member<W>| member.life.as_ref().is_some_and(|life| life.is_repaired());
         let is_intact = self.poll(LOOK_MS, 0, |simulation| {
             if !simulation.members.iter().all(is_repaired) {
+                simulation.write_under_new_leader();
                 return Ok(false);
             }
             for place in 0..simulation.members.len() {

@@ -113,6 +113,7 @@ impl<W: Workload> Simulation<W> {
         from: Place,
         at_least: LogIndex,
     ) -> Result<Option<Arriving<W>>, Violation> {
+        self.forget_abandoned_transfer(place);
         let (member, peer) = (&self.members[place], &self.members[from]);
         let (Some(life), Some(peers_life)) = (&member.life, &peer.life) else { return Ok(None) };
         if peer.paused || !self.network.passes(place, from) || life.receiving.is_some() {

@@ -246,6 +246,17 @@ impl<W: Workload> Simulation<W> {
         Ok(())
     }
 
+    /// Forgets a transfer whose sender has given up, because a repair needs its file.
+    pub(crate) fn forget_abandoned_transfer(&mut self, place: Place) {
+        let receiving = self.members[place].life.as_ref().and_then(|life| life.receiving.as_ref());
+        let Some(&Receiving { from, id, .. }) = receiving else { return };
+        let sender = self.members[from].life.as_ref();
+        if !sender.is_some_and(|life| life.sending.contains_key(&place)) {
+            self.counters.count(Counter::SnapshotsForgotten);
+            self.end_receiving(place, id, false);
+        }
+    }
+
     /// Keeps a complete snapshot, which is durable, and reports it to the core, sometimes late.
     fn stage(&mut self, place: Place, announcement: Envelope, state: StagedOf<W>) {
         let id = snapshot_of(&announcement).last;

@@ -134,3 +134,15 @@ fn a_replayed_lease_keeps_its_time() {
     let report = run_seed_of(87025, Length::default(), TraceMode::Off, workload);
     assert!(report.violation.is_none(), "{:?}", report.violation);
 }
+
+/// A member waited for a state: without an entry on election, no peer reached it before a write
+/// (565); an abandoned snapshot kept the file for it (2130).
+#[test]
+fn a_repair_gets_the_state_that_it_needs() {
+    let length = Length { duration_ms_min: 8000, operations_min: 60 };
+    for seed in [565, 2130] {
+        let workload = KvWorkload::default().focused(Some(Focus::Repairs));
+        let report = run_seed_of(seed, length, TraceMode::Off, workload);
+        assert_eq!(report.violation, None, "seed {seed}");
+    }
+}
