@@ -146,3 +146,11 @@ fn a_repair_gets_the_state_that_it_needs() {
         assert_eq!(report.violation, None, "seed {seed}");
     }
 }
+
+/// A member without a state crashed before its log had recorded a fetched one, and never started again.
+#[test]
+fn a_state_that_the_log_has_not_recorded_stops_no_start() {
+    let length = Length { duration_ms_min: 8000, operations_min: 60 };
+    let workload = KvWorkload::default().focused(Some(Focus::Repairs));
+    assert_eq!(run_seed_of(2672, length, TraceMode::Off, workload).violation, None);
+}

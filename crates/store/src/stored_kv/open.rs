@@ -94,7 +94,8 @@ impl StoredKv {
         config.check();
         let (directory, listing) = Directory::open(disk, root, OnDamageDo::Mend)?;
         let home = Home { directory, identity, config, kv_config };
-        let chosen = choose(&home, &listing.states, log, start.lost_through);
+        let chosen = choose(&home, &listing.states, log, start.lost_through)
+            .map_err(|error| without_unrecorded_state(error, &listing));
         let state = chosen.clone().ok().flatten().filter(|_| start.trust != Trust::Wrong);
         let distrusted =
             StoreError::Corrupt { file: root.into(), part: Part::File, damage: Damage::Reported };
@@ -121,6 +122,19 @@ impl StoredKv {
         let subject = Subject::InUse(opened.stored.name, Arc::clone(&opened.stored.store));
         opened.stored.mender = Some(Mender::new(home, subject));
         Ok(opened)
+    }
+}
+
+/// A member without a state may have received one, and crashed before its log recorded that. Such a
+/// state is still at the entry that names it. The member then lacks its state, as before.
+fn without_unrecorded_state(error: StoreError, listing: &Listing) -> StoreError {
+    match error {
+        StoreError::BeyondLog { file, index, first, .. }
+            if first > 0 && listing.states.iter().any(|name| name.index == index) =>
+        {
+            StoreError::BehindLog { file, index: 0, first }
+        }
+        error => error,
     }
 }
 
