@@ -50,10 +50,13 @@ impl<W: Workload> Simulation<W> {
         }
         let disk = &self.members[place].disk;
         let Some(intact) = self.contents(place, &disk.fork())? else { return Ok(()) };
-        let failing = disk.fork();
-        failing.fail_read(self.damage_rng.below(30));
-        let is_noticed = self.is_noticed(place, &failing, &intact)?;
-        self.counters.add(Counter::DiskReadsFailed, u64::from(is_noticed));
+        // The first reads are those of the log.
+        for reads in (0..4).chain([self.damage_rng.below(30)]) {
+            let failing = self.members[place].disk.fork();
+            failing.fail_read(reads);
+            let is_noticed = self.is_noticed(place, &failing, &intact)?;
+            self.counters.add(Counter::DiskReadsFailed, u64::from(is_noticed));
+        }
         Ok(())
     }
 
