@@ -143,9 +143,9 @@ impl<W: Workload> Simulation<W> {
         // A running member continues with the state that a start would drop.
         let is_dropped = found.replays()
             || (wounds.in_store && found.position() < self.checkers.store_position.durable(place));
-        let is_intact = !found.lacks_state()
-            && !(is_dropped && member.life.is_some())
-            && (!wounds.in_store || self.workload.scrub(&opened.machine).is_ok());
+        let is_lost = found.lacks_state() || (is_dropped && member.life.is_some());
+        let is_intact =
+            !is_lost && (!wounds.in_store || self.workload.scrub(&opened.machine).is_ok());
         let lacks_state = member.life.as_ref().map(|life| life.repair.lacks_state());
         let (recovery, hard_state) = (&self.checkers.recovery, recovered.hard_state);
         let applied = self.checkers.state_machine_safety.entries();
