@@ -172,7 +172,7 @@ impl Node {
         }
     }
 
-    /// Records that a leader is told of the entries up to `matched`.
+    /// Records an acknowledgement of the entries up to `matched`.
     pub(crate) fn acknowledge(&mut self, matched: LogIndex) {
         if let Some(loss) = &mut self.loss {
             loss.acknowledged = loss.acknowledged.max(matched);

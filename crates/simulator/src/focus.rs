@@ -15,7 +15,7 @@ pub enum Focus {
     /// A majority of the disks is lost, and one survivor is recovered by force.
     LostMajorities,
     /// The disks of several members are damaged, and repaired from peers. Members start with
-    /// unreadable or foreign disks. Those that lost their disks regain their votes. Some commands are
+    /// unreadable or foreign disks. After a lost disk, a member regains its vote. Some commands are
     /// too large.
     Repairs,
     /// In the end, each sector of one member of three is damaged in turn.

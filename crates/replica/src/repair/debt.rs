@@ -1,7 +1,7 @@
 //! Gets back the entries that the log has lost at its end.
 //!
 //! The IDs of the old log say which entries to look for. A copy with the right ID is the right entry,
-//! whoever has it. Where the damage hides IDs, any log with a later one of the IDs reveals them.
+//! on any member. Where the damage hides IDs, any log with a later one of the IDs reveals them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_raft::{EntryId, Load, LogIndex, Millis, NodeId};
+use quorate_raft::{EntryId, Load, LogIndex, Millis, Node, NodeId};
 
 use super::Context;
 use super::fetch::Wanted;
@@ -21,8 +21,8 @@ pub(super) struct Holes {
     damaged: BTreeMap<EntryId, Millis>,
     /// Those whose copies are being written.
     mending: BTreeSet<EntryId>,
-    /// The core has at most one for each peer, and one for applying.
-    loads: Vec<Load>,
+    /// The core has at most one for each peer, and one for applying. Each with the entry that it met.
+    loads: Vec<(Load, EntryId)>,
     unusable_through: Option<LogIndex>,
     inquiry: Inquiry,
     /// The entry of the current round.
@@ -59,7 +59,7 @@ impl Holes {
         } else {
             self.unusable(entry.index);
         }
-        self.loads.extend(load);
+        self.loads.extend(load.map(|load| (load, entry)));
     }
 
     pub(super) fn unusable(&mut self, through: LogIndex) {
@@ -105,9 +105,7 @@ impl Holes {
         }
         self.compact(context);
         let (node, count) = (context.replica.node(), self.damaged.len());
-        let compacted = node.status().compacted.index;
-        self.damaged
-            .retain(|id, _| id.index > compacted && node.term_at(id.index) == Some(id.term));
+        self.damaged.retain(|id, _| is_in_log(node, *id));
         if self.damaged.len() < count {
             self.continue_loads(context);
         }
@@ -154,6 +152,18 @@ impl Holes {
     fn continue_loads(&mut self, context: &mut Context<'_>) {
         self.mending.retain(|entry| self.damaged.contains_key(entry));
         self.ask_again();
-        self.loads.drain(..).for_each(|load| context.request(RepairAction::Load(load)));
+        for (load, entry) in self.loads.drain(..) {
+            let node = context.replica.node_mut();
+            if is_in_log(node, entry) {
+                context.request(RepairAction::Load(load));
+            } else {
+                // The disk may keep the damaged entry until a slow write has ended.
+                node.entries_loaded(load.id, Vec::new());
+            }
+        }
     }
+}
+
+fn is_in_log(node: &Node, entry: EntryId) -> bool {
+    entry.index > node.status().compacted.index && node.term_at(entry.index) == Some(entry.term)
 }

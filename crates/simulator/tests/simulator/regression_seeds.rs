@@ -154,3 +154,11 @@ fn a_state_that_the_log_has_not_recorded_stops_no_start() {
     let workload = KvWorkload::default().focused(Some(Focus::Repairs));
     assert_eq!(run_seed_of(2672, length, TraceMode::Off, workload).violation, None);
 }
+
+/// A member loaded a damaged entry without a pause, while its log waited to compact that entry.
+#[test]
+fn a_compacted_entry_is_not_loaded_again() {
+    let length = Length { duration_ms_min: 8000, operations_min: 60 };
+    let workload = KvWorkload::default().focused(Some(Focus::Repairs));
+    assert_eq!(run_seed_of(3801, length, TraceMode::Off, workload).violation, None);
+}
