@@ -63,6 +63,9 @@ impl<W: Workload> Simulation<W> {
     /// Damages each sector of a follower, and of a snapshot for it, in a quiet cluster. The follower
     /// must repair what it notices.
     pub(crate) fn damage_every_sector(&mut self) -> Verdict {
+        // A late message could still add an entry, and then the follower could not return.
+        self.run_for(self.options.network.slow_ms_max)?;
+        self.converge()?;
         let place = self.members.iter().position(|member| !member.leads()).expect("one leads");
         self.die(place, Death::Kill);
         let disk = self.members[place].disk.fork();
