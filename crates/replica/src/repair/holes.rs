@@ -140,8 +140,9 @@ impl Holes {
     /// Drops the unusable entries, once the state machine has stored them.
     fn compact(&mut self, context: &mut Context<'_>) {
         let Some(through) = self.unusable_through else { return };
-        if context.replica.store_status().is_some_and(|store| store.flushed >= through) {
-            context.replica.node_mut().compact(through);
+        // In parts, because a later entry may wait for a copy, and only the first hole is asked for.
+        if let Some(store) = context.replica.store_status() {
+            context.replica.node_mut().compact(through.min(store.flushed));
         }
         if context.replica.status().compacted.index >= through {
             self.unusable_through = None;

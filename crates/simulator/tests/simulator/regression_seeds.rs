@@ -162,3 +162,11 @@ fn a_compacted_entry_is_not_loaded_again() {
     let workload = KvWorkload::default().focused(Some(Focus::Repairs));
     assert_eq!(run_seed_of(3801, length, TraceMode::Off, workload).violation, None);
 }
+
+/// A damaged entry without a copy waited for a compaction beyond a later one, which nothing asked for.
+#[test]
+fn an_early_hole_does_not_block_a_later_one() {
+    let length = Length { duration_ms_min: 8000, operations_min: 60 };
+    let workload = KvWorkload::default().focused(Some(Focus::Repairs));
+    assert_eq!(run_seed_of(3944, length, TraceMode::Off, workload).violation, None);
+}
