@@ -141,7 +141,9 @@ impl Holes {
     fn compact(&mut self, context: &mut Context<'_>) {
         let Some(through) = self.unusable_through else { return };
         // In parts, because a later entry may wait for a copy, and only the first hole is asked for.
-        if let Some(store) = context.replica.store_status() {
+        // A state that is being installed counts as flushed, but has not replaced the old one yet.
+        let applied = context.replica.status().applied;
+        if let Some(store) = context.replica.store_status().filter(|it| it.flushed <= applied) {
             context.replica.node_mut().compact(through.min(store.flushed));
         }
         if context.replica.status().compacted.index >= through {

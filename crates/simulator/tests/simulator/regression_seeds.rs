@@ -170,3 +170,11 @@ fn an_early_hole_does_not_block_a_later_one() {
     let workload = KvWorkload::default().focused(Some(Focus::Repairs));
     assert_eq!(run_seed_of(3944, length, TraceMode::Off, workload).violation, None);
 }
+
+/// A member dropped entries that only a state had which it was still installing.
+#[test]
+fn a_log_is_not_cut_during_an_install() {
+    let length = Length { duration_ms_min: 8000, operations_min: 60 };
+    let workload = KvWorkload::default().focused(Some(Focus::Repairs));
+    assert_eq!(run_seed_of(419, length, TraceMode::Off, workload).violation, None);
+}
