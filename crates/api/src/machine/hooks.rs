@@ -95,9 +95,7 @@ impl ServerHooks {
         if self.is_auth_revised {
             self.accounts.forget_tokens();
         }
-        // This member does not lead. The next leader counts the leases of the new state.
-        self.leases.deadlines().follow();
-        self.leases.note_ended();
+        self.leases.state_replaced();
     }
 
     pub(crate) fn registry_feed(&self) -> Arc<RegistryFeed> {

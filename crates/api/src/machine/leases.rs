@@ -55,6 +55,14 @@ impl LeaseClock {
         self.ended.send_modify(|ended| *ended += 1);
     }
 
+    /// Forgets the deadlines of the old state. A leader, whose state a repair has replaced, then counts
+    /// the leases of the new one.
+    pub(super) fn state_replaced(&self) {
+        self.deadlines().follow();
+        self.note_ended();
+        self.nearer.notify_one();
+    }
+
     /// Starts to count the leases of `kv` as the leader of `term`. Each gets its full time from now
     /// on, plus `allowance_ms`.
     pub fn lead(&self, kv: &Kv, term: u64, allowance_ms: u64) {
@@ -80,5 +88,20 @@ impl LeaseClock {
         } else if is_nearer {
             self.nearer.notify_one();
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    /// A leader whose state a repair had replaced neither renewed nor ended any lease.
+    #[tokio::test]
+    async fn a_new_state_wakes_the_task_that_counts_leases() {
+        let clock = LeaseClock::default();
+        clock.state_replaced();
+        assert!(tokio::time::timeout(Duration::ZERO, clock.nearer()).await.is_ok());
     }
 }
