@@ -34,7 +34,7 @@ pub struct Inspection {
 
 impl WalReader {
     /// Reads a segment, checks the entries that the log still has in it, and restores damaged copies
-    /// of its header and directories.
+    /// of its header and directories. If the last segment has vanished, the next write begins a new one.
     ///
     /// # Errors
     /// [`WalError::Disk`], [`WalError::Poisoned`].
@@ -49,6 +49,9 @@ impl WalReader {
             Err(DiskError::NotFound { .. }) => Vec::new(),
             read => read?,
         };
+        if segment == last && bytes.len() < end as usize {
+            self.shared_mut().lost_segment = Some(segment);
+        }
         let header = SegmentHeader { place, segment_bytes: bytes.len() as u64 };
         bytes.truncate(if segment == last { end as usize } else { usize::MAX });
         let batches: Vec<BatchDirectory> = readable_batches(&bytes, &place).collect();

@@ -26,6 +26,8 @@ pub(crate) struct Shared {
     /// The segment and the offset at which the durable batches end.
     pub(crate) end: (u32, u32),
     pub(crate) poisoned: bool,
+    /// A segment whose file has vanished or lost its end. It takes no more batches.
+    pub(crate) lost_segment: Option<u32>,
 }
 
 /// Reads entries of a log. Cheap to clone and to send to another thread.
@@ -49,7 +51,8 @@ impl WalReader {
         end: (u32, u32),
         identity: Identity,
     ) -> Self {
-        let shared = Arc::new(RwLock::new(Shared { index, end, poisoned: false }));
+        let shared =
+            Arc::new(RwLock::new(Shared { index, end, poisoned: false, lost_segment: None }));
         Self { shared, files: Arc::new(files), identity }
     }
 

@@ -455,7 +455,8 @@ impl Wal {
             pending.push_base(&self.reader.shared().index.base(), usize::MAX)?;
         }
         let last = pending.last().expect("the batch has a record");
-        if !self.segment.fits(pending.batch_bytes()) {
+        let is_lost = self.reader.shared().lost_segment == Some(self.segment.place.segment);
+        if is_lost || !self.segment.fits(pending.batch_bytes()) {
             self.begin_segment(pending.batch_bytes())?;
         }
         let mut hard_state = self.hard_state;
