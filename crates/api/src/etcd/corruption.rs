@@ -214,7 +214,7 @@ async fn raise_alarms(gate: &Gate, survey: &Survey, compared: &str) {
             compared,
             checksums = %survey,
             "no majority has the data of this member; raising the alarm CORRUPT. If it stays, \
-             replace the member that is wrong"
+             replace the member that differs, and keep its data directory"
         );
         if let Err(status) = raise_alarm(gate, suspect).await {
             tracing::error!(member, error = status.message(), "cannot raise the alarm CORRUPT");

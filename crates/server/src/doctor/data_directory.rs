@@ -12,8 +12,10 @@ use crate::cli::counted;
 use crate::config::ServerConfig;
 use crate::member::{DataDirectory, Inspection, LogInspection, LogRange, RecoveryError};
 
-const REPAIRS_ITSELF: &str = "start this member and the others: it repairs itself from their \
-     copies. Keep this directory, because it may hold the last copy of a write (docs/recovery.md)";
+const REPAIRS_ITSELF: &str = "start this member: it repairs itself if its own files or its peers \
+     have copies. Keep this directory, because it may hold the last copy of a write (docs/repair.md)";
+const MUST_REJOIN: &str = "this member can only rejoin, which it does at a start if the others are a \
+     quorum. If they are not, keep this directory and recover the cluster (docs/recovery.md)";
 const SEE_THE_MANUAL: &str = "see docs/troubleshooting.md, and docs/recovery.md for a lost disk";
 
 /// Checks the data, flags, disks and certificates of a member. Returns a summary and the findings,
@@ -28,8 +30,12 @@ pub(crate) fn examine_directory(settings: &Settings) -> (String, Vec<Finding>) {
     for (flag, expires) in config.certificates() {
         findings.extend(limits::certificate(&member, flag, expires - now));
     }
-    // Whatever keeps the log from being read also fails the next step, which reports it.
-    let log = LogInspection::of(config.directories()).ok();
+    let log = LogInspection::of(config.directories());
+    // The next step reports all other reasons.
+    if let Err(error @ RecoveryError::Log(WalError::EndUnknown { .. })) = &log {
+        findings.push(Finding::failure(error.to_string(), MUST_REJOIN));
+    }
+    let log = log.ok();
     findings.extend(log.as_ref().and_then(lost_end));
     let holds = log.map(|log| format!("; its log has {}", log.intact)).unwrap_or_default();
     let data = inspect(&config);
@@ -45,7 +51,10 @@ pub(crate) fn examine_directory(settings: &Settings) -> (String, Vec<Finding>) {
             .to_owned(),
         Err(finding) => {
             findings.push(finding);
-            format!("no usable data was found{holds}")
+            match holds.is_empty() {
+                true => "no usable data was found".to_owned(),
+                false => format!("the data cannot be used as it is{holds}"),
+            }
         }
     };
     findings.sort_by_key(|finding| !finding.is_failure);

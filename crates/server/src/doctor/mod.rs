@@ -138,8 +138,8 @@ fn alarms(cluster: &ClusterFacts) -> Vec<Finding> {
             error if error.contains("CORRUPT") => {
                 "if that member has the file lost-writes in its data directory, keep the directories \
                  that the file names: they have writes that the cluster has lost. Otherwise compare \
-                 the members (quorate endpoint hashkv --cluster), and replace the one that differs \
-                 (docs/recovery.md)"
+                 the members (quorate endpoint hashkv --cluster), replace the one that differs, and \
+                 keep its data directory (docs/recovery.md)"
             }
             error if error.contains("waits for a copy") => {
                 "start that member, and keep all data directories. If its disk is lost, see \

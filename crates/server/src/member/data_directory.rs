@@ -83,7 +83,8 @@ pub enum DataDirectoryError {
     /// The log is missing, and a new one would not match the store.
     #[error(
         "data directory: {} contains a store but no log; set --wal-dir if the log is elsewhere, \
-         restore the log from the same copy as the store, or start with an empty directory and \
+         or restore the log from the same copy as the store. Keep the store: it may hold the last \
+         copy of a write. If the other members serve, move it away and start with \
          --initial-cluster-state existing",
         directory.display()
     )]

@@ -129,7 +129,8 @@ impl Healer {
                 self.trust = Trust::Damaged;
                 return true;
             }
-            Problem::Differs => return self.discard_store(),
+            // Its log may differ too, with entries that the others have lost and numbered anew.
+            Problem::Differs => OldData::Keep,
             // The member created this log while the others were down.
             _ if self.is_log_empty() => OldData::Remove,
             // It may be a wrong directory, and the right one may exist.
@@ -138,7 +139,8 @@ impl Healer {
             Problem::RolledBack(entry) => OldData::LastCopy(entry),
         };
         let cause = ended.as_ref().map_or_else(ToString::to_string, ToString::to_string);
-        self.config.auto_rejoin && self.rejoin(&cause, old).await
+        (self.config.auto_rejoin && self.rejoin(&cause, old).await)
+            || (problem == Problem::Differs && self.discard_store())
     }
 
     fn discard_store(&mut self) -> bool {

@@ -12,9 +12,9 @@ use super::recovery::fresh_log::remove;
 pub(super) enum OldData {
     /// It has no entries.
     Remove,
-    /// It stays as `NAME.discarded` until the next time.
+    /// It stays as `NAME.discarded`.
     Keep,
-    /// It has this committed entry, which the cluster has lost. It stays for good.
+    /// It has this committed entry, which the cluster has lost. It stays as `NAME.lost-TERM-INDEX`.
     LastCopy(EntryId),
 }
 
@@ -34,7 +34,7 @@ impl OldData {
         if let Some(kept) = self.kept_name(name).map(|kept| parent.join(kept))
             && RealDisk.exists(&old)?
         {
-            remove(&kept)?;
+            make_way(&kept)?;
             RealDisk.rename(&old, &kept)?;
             tracing::warn!(
                 directory = %kept.display(),
@@ -43,5 +43,38 @@ impl OldData {
         }
         remove(&old)?;
         RealDisk.sync_directory(parent)
+    }
+}
+
+/// Gives a number to earlier data of this name, because it may be the last copy of a write.
+fn make_way(kept: &Path) -> Result<(), DiskError> {
+    let (mut free, mut number) = (kept.to_owned(), 0);
+    while RealDisk.exists(&free)? {
+        number += 1;
+        let mut name = kept.as_os_str().to_owned();
+        name.push(format!(".{number}"));
+        free = name.into();
+    }
+    if number == 0 { Ok(()) } else { RealDisk.rename(kept, &free) }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+
+    #[test]
+    fn kept_data_never_replaces_earlier_data() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let path = |name: &str| directory.path().join(name);
+        for content in ["first", "second", "third"] {
+            fs::create_dir(path("log")).expect("the name is free");
+            fs::write(path("log/file"), content).expect("written");
+            OldData::Keep.clear(directory.path(), "log").expect("moved");
+        }
+        let read = |name| fs::read_to_string(path(name).join("file")).expect("it was kept");
+        let kept = ["log.discarded.1", "log.discarded.2", "log.discarded"].map(read);
+        assert_eq!(kept, ["first", "second", "third"]);
     }
 }

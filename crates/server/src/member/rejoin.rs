@@ -44,7 +44,10 @@ pub(super) async fn give_up_data(
     };
     while !is_misled && !others_can_serve(config, links, own).await {
         if Instant::now() > deadline {
-            tracing::error!("cannot replace the data of this member: the others are no quorum");
+            tracing::error!(
+                "cannot replace the data of this member: the others are no quorum. Start them; if \
+                 their logs are lost too, recover the cluster (docs/recovery.md)"
+            );
             return false;
         }
         tokio::time::sleep(PAUSE).await;

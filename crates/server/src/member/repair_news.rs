@@ -89,8 +89,8 @@ impl Reporter {
     fn report(&self, report: &Report) {
         let repaired = |how: &str| repaired(&self.metrics, how);
         match report {
-            Report::LogRestored if self.was_log_damaged => repaired("its log is complete again"),
-            Report::LogRestored => tracing::info!("the log is complete again"),
+            Report::LogRestored if self.was_log_damaged => repaired("its log needs no more copies"),
+            Report::LogRestored => tracing::info!("the log needs no more copies"),
             Report::EntryMended(entry) => {
                 repaired(&format!("a peer's copy replaces entry {entry}"))
             }
@@ -113,7 +113,8 @@ impl Reporter {
             ),
             Report::StateWaits => tracing::error!(
                 "no running peer has sent the damaged records, so reads of them fail; start the \
-                 members that are down, and keep all data directories as they are"
+                 members that are down, and keep all data directories as they are. If all run, \
+                 see docs/repair.md"
             ),
             _ => {}
         }

@@ -7,7 +7,7 @@ use crate::bad_input::assert_no_panic;
 use crate::chaos::disks::copy_directory;
 use crate::cluster::Cluster;
 use crate::process::{quorate, run, until};
-use crate::repair::{FLAGS, MARK, flip};
+use crate::repair::{FLAGS, MARK, REPAIRED, SCRUB_OFTEN, flip};
 
 fn segments(log: &Path) -> Vec<PathBuf> {
     let paths = fs::read_dir(log).expect("a directory").map(|it| it.expect("an entry").path());
@@ -44,6 +44,22 @@ async fn a_member_returns_whatever_is_missing() {
         assert_eq!(cluster.everything(0, "the").await, cluster.everything(1, "the").await);
     }
     assert_no_panic(&cluster);
+}
+
+/// The member kept writing to the removed file, and could not start again.
+#[tokio::test]
+async fn a_running_member_replaces_its_removed_segment() {
+    let mut cluster = Cluster::start_with(1, &[FLAGS, &[SCRUB_OFTEN]].concat()).await;
+    cluster.put(0, "before", "value").await;
+    fs::remove_file(&segments(&cluster.data_directory(0).join("log"))[0]).expect("removed");
+    until("the repair", async || cluster.log(0).contains(REPAIRED)).await;
+    cluster.put(0, "after", "value").await;
+    cluster.kill(0);
+    cluster.start_member(0);
+    cluster.wait_until_it_serves(0).await;
+    for key in ["before", "after"] {
+        assert_eq!(cluster.get(0, key).await.expect("it serves"), Some("value".into()));
+    }
 }
 
 /// A power failure can leave any sector of the last write unwritten.

@@ -5,6 +5,8 @@ use std::os::unix::fs::FileExt as _;
 
 use crate::bad_input::assert_no_panic;
 use crate::cluster::Cluster;
+use crate::cluster::proto::etcdserverpb::LeaseTimeToLiveRequest;
+use crate::lease::grant;
 use crate::process::{quorate, run, until};
 use crate::repair::{FLAGS, MARK, REPAIRED, flip, flip_text, old_value, with_an_old_value};
 
@@ -25,7 +27,9 @@ async fn with_three_values() -> Cluster {
         cluster.put(0, &format!("filler{number}"), &"x".repeat(100_000)).await;
     }
     for member in MEMBERS {
-        cluster.wait_until_caught_up(member).await;
+        let is_flushed =
+            async || cluster.status(member).await.is_ok_and(|it| it.db_size_in_use > 4_000_000);
+        until("a flush", is_flushed).await;
     }
     for member in MEMBERS {
         cluster.stop(member).await;
@@ -54,6 +58,11 @@ async fn until_all_are_repaired(cluster: &Cluster) {
         assert!(!cluster.log(member).contains("unusable"), "{}", cluster.log(member));
     }
     cluster.put(0, "after", "value").await;
+    // The leader may have got its state only after its election.
+    grant(cluster, 0, 1, 1).await;
+    let request = LeaseTimeToLiveRequest { id: 1, keys: false };
+    let time_left = async || cluster.lease(1).lease_time_to_live(request).await;
+    until("the expiry", async || time_left().await.is_ok_and(|it| it.get_ref().ttl == -1)).await;
     assert_no_panic(cluster);
 }
 

@@ -226,7 +226,7 @@ async fn a_member_that_was_down_for_long_receives_a_snapshot() {
 }
 
 #[tokio::test]
-async fn a_damaged_store_is_refused_and_left_as_it_is() {
+async fn a_damaged_store_is_refused_without_repairs_and_else_rebuilt_from_the_log() {
     let mut cluster = Cluster::start_with(1, QUICK).await;
     cluster.put(0, "key", "value").await;
     until_flushed(&cluster, 0, 1).await;
@@ -237,14 +237,11 @@ async fn a_damaged_store_is_refused_and_left_as_it_is() {
     let bad: Vec<u8> = good.iter().map(|byte| byte ^ 0x10).collect();
     fs::write(&file, &bad).expect("written");
     let shown = file.display().to_string();
-    refused(
-        cluster.command(0),
-        REFUSED,
-        &["data directory", &shown, "--initial-cluster-state existing"],
-    )
-    .await;
+    let mut command = cluster.command(0);
+    command.arg("--auto-repair=false");
+    refused(command, REFUSED, &["data directory", &shown, "--initial-cluster-state existing"])
+        .await;
     assert!(fs::read(&file).expect("there") == bad, "the file was changed");
-    fs::write(&file, &good).expect("written");
     cluster.start_member(0);
     cluster.wait_until_it_serves(0).await;
     assert_eq!(at(&cluster, 0, "key", 0).await, "value");
