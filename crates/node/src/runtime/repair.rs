@@ -56,7 +56,7 @@ pub enum RepairNews<'a> {
 }
 
 impl Repairs {
-    /// For an intact log. Entries are mended, and nobody is told.
+    /// For an intact log. It mends entries, and reports nothing.
     pub fn new(log: WalReader) -> Self {
         Self { log, remains: None, mends_entries: true, tell: Box::new(|_| {}) }
     }
