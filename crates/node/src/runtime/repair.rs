@@ -134,12 +134,12 @@ impl<M: HostedMachine> Shared<M> {
         let Some(Repairer { parts, jobs, .. }) = &self.repairer else { return Ok(()) };
         match action {
             RepairAction::Ask { peer, round, question } => {
-                self.ask(transport, peer, round, question)
+                self.ask(transport, peer, round, question);
             }
             RepairAction::MendEntry(entry) => jobs.push(RepairJob::MendEntry(entry)),
             RepairAction::Load(load) => self.loads.push(load),
             RepairAction::KeepRemains { kept, owed } => {
-                jobs.push(RepairJob::KeepRemains { kept, owed })
+                jobs.push(RepairJob::KeepRemains { kept, owed });
             }
             RepairAction::RemoveRemains => jobs.push(RepairJob::RemoveRemains),
             RepairAction::MendState { loan } => jobs.push(RepairJob::MendState(loan)),

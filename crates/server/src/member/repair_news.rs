@@ -92,7 +92,7 @@ impl Reporter {
             Report::LogRestored if self.was_log_damaged => repaired("its log needs no more copies"),
             Report::LogRestored => tracing::info!("the log needs no more copies"),
             Report::EntryMended(entry) => {
-                repaired(&format!("a peer's copy replaces entry {entry}"))
+                repaired(&format!("a peer's copy replaces entry {entry}"));
             }
             Report::EntriesCovered(index) => {
                 repaired(&format!(

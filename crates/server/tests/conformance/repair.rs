@@ -67,7 +67,7 @@ pub(crate) fn flip_text(cluster: &Cluster, member: usize, part: &str, text: &str
 }
 
 async fn until_repaired(cluster: &Cluster, member: usize, times: usize) {
-    until("the repair", async || cluster.log(member).matches(REPAIRED).count() == times).await;
+    until("the repair", async || cluster.log(member).matches(REPAIRED).count() >= times).await;
     cluster.wait_until_it_serves(member).await;
     assert_eq!(
         cluster.everything(member, "key").await,

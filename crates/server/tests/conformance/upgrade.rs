@@ -117,14 +117,18 @@ async fn members_of_two_versions_repair_each_other() {
     }
     let released = released();
     for (damaged, others) in [(None, Some(&*released)), (Some(&*released), None)] {
-        let mut cluster = start(others).await;
+        let mut cluster = Cluster::prepare(MEMBERS.len(), &[]);
+        for member in MEMBERS {
+            cluster.install(member, if member == 0 { damaged } else { others });
+            cluster.start_member(member);
+        }
+        cluster.leader().await;
         let is_flushed = async || cluster.status(0).await.is_ok_and(|it| it.db_size_in_use > 5000);
         cluster.put(0, "key", &MARK.repeat(200)).await;
         until("a flush", is_flushed).await;
         cluster.stop(0).await;
         flip(&cluster, 0, "store");
         flip(&cluster, 0, "log");
-        cluster.install(0, damaged);
         cluster.start_member(0);
         until("the repair", async || cluster.log(0).contains(REPAIRED)).await;
         cluster.wait_until_it_serves(0).await;

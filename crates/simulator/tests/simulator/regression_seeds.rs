@@ -178,3 +178,11 @@ fn a_log_is_not_cut_during_an_install() {
     let workload = KvWorkload::default().focused(Some(Focus::Repairs));
     assert_eq!(run_seed_of(419, length, TraceMode::Off, workload).violation, None);
 }
+
+/// A checker refused a rebuilt state that followed a fetched one of the same entry.
+#[test]
+fn a_repair_may_install_the_same_entry_twice() {
+    let length = Length { duration_ms_min: 8000, operations_min: 60 };
+    let workload = KvWorkload::default().focused(Some(Focus::Repairs));
+    assert_eq!(run_seed_of(4938, length, TraceMode::Off, workload).violation, None);
+}
