@@ -95,7 +95,7 @@ impl<W: Workload> Simulation<W> {
                 Input::Staged(announcement, state) => life.host.stage(announcement, state),
                 Input::Repair(event) => life.host.repair_event(event),
                 Input::Adopt { term, meta, state } => {
-                    life.repair.adopted.insert(meta.last);
+                    life.repair.adopted.push(meta.last);
                     life.host.adopt(term, meta, state);
                 }
             }

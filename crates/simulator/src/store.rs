@@ -186,8 +186,8 @@ impl<W: Workload> Simulation<W> {
         let Some(life) = &mut self.members[place].life else { return Ok(()) };
         life.machine.install(state).map_err(|error| stopped(place, "install", &error))?;
         life.applied = index;
-        let origin =
-            if life.repair.adopted.remove(&at.last) { Origin::Repair } else { Origin::Leader };
+        let adopted = life.repair.adopted.extract_if(.., |last| *last == at.last).next();
+        let origin = if adopted.is_some() { Origin::Repair } else { Origin::Leader };
         let digest = life.machine.machine().digest();
         check_invariant(&self.workload, life.machine.machine(), id, index)?;
         self.note(format_args!("{id} installs {}", at.last));

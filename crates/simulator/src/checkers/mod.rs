@@ -248,12 +248,9 @@ impl Checkers {
         if is_adopted && self.recovery.images[place].term(at.last.index.0) == Some(at.last.term) {
             // The log stays, and a start finds the state because the log has its last entry.
             self.store_position.reached(place, at.last.index);
-        } else {
-            self.store_position.installed(place, at.last.index, &self.recovery.images[place])?;
-        }
-        if is_adopted {
             self.state_machine_safety.adopted(place, at.last)?;
         } else {
+            self.store_position.installed(place, at.last.index, &self.recovery.images[place])?;
             self.state_machine_safety.installed(place, at.last)?;
         }
         self.digests.found(first_id_of(place), at.last.index, digest)

@@ -6,7 +6,7 @@ mod fetching;
 mod mending;
 mod questions;
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -38,8 +38,8 @@ pub(crate) struct Repairing<W: Workload> {
     call: Option<MenderCall>,
     calls: CallsInSecond,
     pub(crate) fetching: Option<Fetching<W>>,
-    /// The states that it has offered to the host, and not installed.
-    pub(crate) adopted: BTreeSet<EntryId>,
+    /// The states that it has offered to the host, and not installed. Two may end at the same entry.
+    pub(crate) adopted: Vec<EntryId>,
     /// What the member owed at its start, unless that was forgiven.
     owed: Option<EntryId>,
 }
@@ -86,7 +86,7 @@ impl<W: Workload> Repairing<W> {
             call: None,
             calls: CallsInSecond::default(),
             fetching: None,
-            adopted: BTreeSet::new(),
+            adopted: Vec::new(),
             owed,
         }
     }
