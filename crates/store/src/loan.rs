@@ -10,7 +10,7 @@
 //! ```
 //!
 //! *Walked* is the revision that the asker's compaction has reached on disk. An *exact* piece has all records
-//! of its span, except those that a record up to that revision has replaced. The asker's index does
+//! of its span, except the records that were replaced up to that revision. The asker's index does
 //! not know these any more, so it would never remove them.
 
 use std::collections::BTreeMap;

@@ -1,7 +1,7 @@
 //! Copies a damaged file to a new one in steps, while reads and flushes continue.
 //!
 //! Records never change, and new ones come at the end. So a step copies the next records as of the
-//! latest flush, and removes those that flushes have removed from the part that it copied before.
+//! latest flush, and repeats in the copy the removals that flushes have made since the last step.
 //! The last step copies everything else, and the new file takes the old one's name.
 
 use std::ops::ControlFlow;

@@ -140,7 +140,7 @@ fn forgiving_only_lowers_the_debt() {
 fn a_heartbeat_that_names_lost_entries_is_no_fault_and_commits_nothing() {
     let mut node = debtor();
     assert_eq!(answers(&mut node, 2, heartbeat(5)), [Message::HeartbeatResponse { sequence: 1 }]);
-    // Its entry 3 may be one that the lost end had replaced.
+    // The lost end of the log may have replaced entry 3.
     answers(&mut node, 2, heartbeat(3));
     assert_eq!(node.status().commit, LogIndex(0));
     assert!(node.restore_entries(Term(2), id(1, 3), entries(&[(2, 4), (2, 5)])));

@@ -208,7 +208,7 @@ impl Debt {
         }
     }
 
-    /// Asks for the entries up to the next one that the remains have.
+    /// Asks for the next missing entries, and stops before the first entry with a copy.
     fn ask(&mut self, context: &mut Context<'_>, need: Need) {
         let lacks = |index: &u64| {
             self.ids.at(LogIndex(*index)).is_some_and(|id| !self.copies.contains_key(&id))
@@ -289,7 +289,7 @@ fn is_sole_voter(node: &Node) -> bool {
         && latest.voters.iter().eq([&node.id()])
 }
 
-/// Copies entries, and stops after the one that reaches [`ANSWER_BYTES`].
+/// Copies entries until their total size reaches [`ANSWER_BYTES`].
 fn up_to_answer_bytes<'a>(entries: impl Iterator<Item = &'a Entry>) -> impl Iterator<Item = Entry> {
     let mut bytes = 0;
     let has_room = move |entry: &&Entry| {

@@ -138,7 +138,7 @@ fn alarms(cluster: &ClusterFacts) -> Vec<Finding> {
             error if error.contains("CORRUPT") => {
                 "if that member has the file lost-writes in its data directory, keep the directories \
                  that the file names: they have writes that the cluster has lost. Otherwise compare \
-                 the members (quorate endpoint hashkv --cluster), replace the one that differs, and \
+                 the members (quorate endpoint hashkv --cluster), replace the odd member, and \
                  keep its data directory (docs/recovery.md)"
             }
             error if error.contains("waits for a copy") => {

@@ -48,7 +48,7 @@ impl<W: Workload> Simulation<W> {
         Ok(())
     }
 
-    /// Whether a member names this one as the one that it needs, for entries that are not committed.
+    /// Whether any member waits for `absent` to supply entries that are not committed.
     pub(crate) fn waits_for(&self, absent: Place) -> bool {
         let committed = self.checkers.committed_after(LogIndex(0)).last();
         self.members.iter().filter_map(|member| member.life.as_ref()).any(|life| {

@@ -81,8 +81,8 @@ pub(crate) struct Gaps {
     copies: BTreeMap<RecordId, Vec<u8>>,
     bytes: usize,
     pub(crate) was_patched: bool,
-    /// The last revision whose tombstones a patch may lack, also one that is forgotten: a rebuild may
-    /// have copied it.
+    /// The last revision whose tombstones a patch may lack. Forgotten patches count too, because a
+    /// rebuild may have copied them.
     pub(crate) tombstones_removed_through: Revision,
     /// Whether only a whole state helps.
     pub(crate) is_hopeless: bool,
