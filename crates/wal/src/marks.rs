@@ -30,13 +30,19 @@ pub(crate) struct Echo {
 impl Echo {
     /// Encodes the block for the offset `at`, where the batch ends.
     pub(crate) fn encode(&self, place: &Place, at: usize) -> Vec<u8> {
+        let mut block = Vec::with_capacity(BLOCK_BYTES);
+        self.append_to(&mut block, place, at);
+        block
+    }
+
+    /// Appends that block to the bytes of its batch.
+    pub(crate) fn append_to(&self, bytes: &mut Vec<u8>, place: &Place, at: usize) {
         let HardState { term, vote } = self.hard_state;
         let (has_vote, vote) = (u64::from(vote.is_some()), vote.unwrap_or_default());
         let numbers = [term.0, vote.0, has_vote, self.last.term.0, self.last.index.0];
-        let content: Vec<u8> = numbers.iter().flat_map(|number| number.to_le_bytes()).collect();
-        let mut block = seal(ECHO_MAGIC, &content, place, at);
-        block.resize(BLOCK_BYTES, 0);
-        block
+        let end = bytes.len() + BLOCK_BYTES;
+        bytes.extend(seal(ECHO_MAGIC, numbers.map(u64::to_le_bytes).as_flattened(), place, at));
+        bytes.resize(end, 0);
     }
 
     /// Decodes the echo at `at` in a segment. `None` if it is damaged or belongs elsewhere.

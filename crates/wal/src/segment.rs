@@ -62,7 +62,7 @@ impl SegmentStart<'_> {
         let (batch, checkpoint) = checkpoint.finish(&place, offset, link, hard_state, uncommitted);
         bytes.extend(batch);
         let echo = Echo { hard_state: hard_state.state, last: base.last };
-        bytes.extend(echo.encode(&place, checkpoint.end()));
+        echo.append_to(&mut bytes, &place, checkpoint.end());
         spare.file.write_durable_at(0, &bytes)?;
         disk.rename(&spare.path, &segment_path(directory, place.segment))?;
         disk.sync_directory(directory)?;
@@ -91,7 +91,7 @@ impl OpenSegment {
             batch.finish(&self.place, self.end, link, hard_state, uncommitted);
         assert!(self.fits(bytes.len()), "a batch that does not fit begins a new segment");
         let echo = Echo { hard_state: hard_state.state, last };
-        bytes.extend(echo.encode(&self.place, directory.end()));
+        echo.append_to(&mut bytes, &self.place, directory.end());
         self.file.write_durable_at(u64::from(self.end), &bytes)?;
         self.end += directory.batch_bytes;
         Ok(directory)

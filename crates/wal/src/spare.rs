@@ -143,7 +143,9 @@ impl SpareFile {
             }
             self.zeroed += u32::try_from(count).expect("a spare's length has 32 bits");
         } else if !self.synced {
-            self.file.sync()?;
+            // Linux caches large writes in large folios, and then walks a whole folio for each
+            // small batch. Batches fill whole blocks, so nothing has to be read again.
+            self.file.drop_cache()?;
             self.synced = true;
         }
         Ok(self.synced)
