@@ -25,6 +25,7 @@
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use quorate_disk::{DiskError, File, SECTOR_BYTES};
@@ -44,12 +45,17 @@ const SUMS_MAGIC: [u8; 4] = *b"QRTP";
 /// The offset of the header's checksum.
 const HEADER_SUM_AT: usize = SECTOR_BYTES - 4;
 
+/// Written bytes after which the file is synced, even within a commit. The log shares the disk, and
+/// its next write waits for all that one sync sends there.
+const UNSYNCED_BYTES_MAX: usize = 4 << 20;
+
 /// A file of verified blocks.
 pub(crate) struct Pages {
     file: Arc<dyn File>,
     sums: Mutex<Sums>,
     /// Locked while a block and its sum differ, so that scrubbing does not see that.
     writing: Mutex<()>,
+    unsynced_bytes: AtomicUsize,
 }
 
 /// The sums that were read or changed so far, at most a thousandth of the file.
@@ -73,7 +79,12 @@ impl Sums {
 
 impl Pages {
     pub(crate) fn new(file: Box<dyn File>) -> Self {
-        Self { file: Arc::from(file), sums: Mutex::default(), writing: Mutex::default() }
+        Self {
+            file: Arc::from(file),
+            sums: Mutex::default(),
+            writing: Mutex::default(),
+            unsynced_bytes: AtomicUsize::new(0),
+        }
     }
 
     /// The length that the engine set.
@@ -131,6 +142,10 @@ impl Pages {
         for (block, run) in runs(first, count) {
             let start = bytes_of(block - first);
             let part = &bytes[start..start + bytes_of(run)];
+            if self.unsynced_bytes.fetch_add(part.len(), Ordering::Relaxed) >= UNSYNCED_BYTES_MAX {
+                self.unsynced_bytes.store(part.len(), Ordering::Relaxed);
+                self.file.sync()?;
+            }
             self.file.write_at(place(block), part)?;
             let mut sums = self.sums();
             for (number, content) in (block..).zip(part.chunks_exact(BLOCK_BYTES)) {
@@ -153,6 +168,7 @@ impl Pages {
             self.file.write_at(stripe * STRIPE_BLOCKS * BLOCK_BYTES as u64, block)?;
         }
         drop(sums);
+        self.unsynced_bytes.store(0, Ordering::Relaxed);
         Ok(self.file.sync()?)
     }
 
@@ -326,6 +342,17 @@ mod tests {
                 assert_eq!((found, why.to_string()), (part, damage.to_string()));
             }
         }
+    }
+
+    #[test]
+    fn a_large_commit_reaches_the_disk_in_pieces() {
+        let disk = MemoryDisk::new(1);
+        let (file, mebibyte) = (pages(&disk), content(1, 256));
+        file.set_length(11 << 20).unwrap();
+        file.sync().unwrap();
+        disk.fail_sync(0);
+        let fails = |number: &u64| file.write(number << 20, &mebibyte).is_err();
+        assert_eq!((1..10).find(fails), Some(5));
     }
 
     #[test]
