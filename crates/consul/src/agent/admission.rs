@@ -40,7 +40,8 @@ pub(super) fn check_change(
     for check in after.checks_beyond(before) {
         check_count("bytes in a check", json::encode(check).len(), bytes_max)?;
     }
-    check_products(before, after)
+    check_products(before, after)?;
+    check_file(before, after)
 }
 
 fn check_products(before: &Registrations, after: &Registrations) -> Result<(), Refusal> {
@@ -62,7 +63,8 @@ fn check_products(before: &Registrations, after: &Registrations) -> Result<(), R
 }
 
 /// Checks the size of the file after a change.
-pub(super) fn check_file(before: &Registrations, bytes: usize) -> Result<(), Refusal> {
+fn check_file(before: &Registrations, after: &Registrations) -> Result<(), Refusal> {
+    let bytes = json::encoded_bytes(after);
     if bytes <= FILE_BYTES_MAX || bytes <= json::encoded_bytes(before) {
         return Ok(());
     }

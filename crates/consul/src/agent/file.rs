@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use thiserror::Error;
 
 use super::Registrations;
-use crate::formats::{hex, sha256};
+use crate::formats::{hex, json, sha256};
 
 const NAME: &str = "consul-agent";
 const NEW_NAME: &str = "consul-agent.new";
@@ -34,8 +34,8 @@ pub enum StateError {
     Unreadable(PathBuf),
 }
 
-fn first_line(body: &str) -> String {
-    format!("{VERSION} {}", hex(&sha256(body.as_bytes())))
+fn first_line(body: &[u8]) -> String {
+    format!("{VERSION} {}", hex(&sha256(body)))
 }
 
 pub(super) fn load(directory: &Path) -> Result<Registrations, StateError> {
@@ -49,20 +49,21 @@ pub(super) fn load(directory: &Path) -> Result<Registrations, StateError> {
         read => read.map_err(|error| StateError::Disk { path: path.clone(), error })?,
     };
     let text = String::from_utf8_lossy(&bytes);
-    let intact = text.split_once('\n').filter(|(line, body)| *line == first_line(body));
+    let intact = text.split_once('\n').filter(|(line, body)| *line == first_line(body.as_bytes()));
     intact.and_then(|(_, body)| serde_json::from_str(body).ok()).ok_or(StateError::Unreadable(path))
 }
 
 /// Replaces the file atomically and durably by one with these registrations in JSON. Blocks.
-pub(super) fn store(directory: &Path, body: &str) -> Result<(), StateError> {
+pub(super) fn store(directory: &Path, registrations: &Registrations) -> Result<(), StateError> {
+    let body = json::encode_large(registrations);
     let path = directory.join(NAME);
     let write = || {
         let new = directory.join(NEW_NAME);
         // The headers of checks may contain passwords.
         let mut file =
             OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&new)?;
-        file.write_all(format!("{}\n", first_line(body)).as_bytes())?;
-        for (number, part) in body.as_bytes().chunks(SYNCED_BYTES_MAX).enumerate() {
+        file.write_all(format!("{}\n", first_line(&body)).as_bytes())?;
+        for (number, part) in body.chunks(SYNCED_BYTES_MAX).enumerate() {
             if number > 0 {
                 file.sync_data()?;
             }
@@ -78,7 +79,6 @@ pub(super) fn store(directory: &Path, body: &str) -> Result<(), StateError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::formats::json;
 
     /// The first format, which later builds must read.
     const SAMPLE: &str = r#"{"services":{"web":{"Id":"web","Name":"web","Port":80}},"checks":{"c":{"CheckId":"c","Name":"c","Ttl":"10s","ServiceId":"web"}},"configured":[[],[]]}"#;
@@ -87,11 +87,11 @@ mod tests {
     fn registrations_survive_and_damage_is_refused() {
         let directory = tempfile::tempdir().unwrap();
         let (directory, path) = (directory.path(), directory.path().join(NAME));
-        fs::write(&path, format!("{}\n{SAMPLE}", first_line(SAMPLE))).unwrap();
+        fs::write(&path, format!("{}\n{SAMPLE}", first_line(SAMPLE.as_bytes()))).unwrap();
         let loaded = load(directory).unwrap();
         assert_eq!((loaded.services["web"].port, loaded.checks["c"].ttl.0.as_secs()), (80, 10));
 
-        store(directory, &json::encode(&loaded)).unwrap();
+        store(directory, &loaded).unwrap();
         assert_eq!(load(directory).unwrap(), loaded);
 
         fs::write(&path, fs::read_to_string(&path).unwrap().replace(":80", ":81")).unwrap();

@@ -33,7 +33,6 @@ pub(crate) use synchronization::synchronize;
 
 use crate::acl;
 use crate::consul::{Consul, StartError};
-use crate::formats::json;
 use crate::http::{Call, RIGHTS_AGE_MAX, Refusal};
 use crate::settings::Settings;
 
@@ -154,15 +153,10 @@ async fn change(
             if after == *before {
                 return Ok(None);
             }
-            let body = match &client {
-                None => json::encode(&after),
-                Some(call) => {
-                    admission::check_change(call, &before, &after)?;
-                    let body = json::encode(&after);
-                    admission::check_file(&before, body.len()).map(|()| body)?
-                }
-            };
-            file::store(&directory, &body).map_err(Refusal::failed).map(|()| Some(after))
+            if let Some(call) = &client {
+                admission::check_change(call, &before, &after)?;
+            }
+            file::store(&directory, &after).map_err(Refusal::failed).map(|()| Some(after))
         };
         if let Some(after) = spawn_blocking(store).await.map_err(Refusal::failed)?? {
             checks::update(&own, &after);

@@ -42,6 +42,13 @@ pub(crate) fn encode(value: &impl serde::Serialize) -> String {
     serde_json::to_string(value).expect("all maps have texts as keys")
 }
 
+/// Measures the value first, because a buffer that grows takes several times the memory.
+pub(crate) fn encode_large(value: &impl serde::Serialize) -> Vec<u8> {
+    let mut bytes = Vec::with_capacity(encoded_bytes(value));
+    serde_json::to_writer(&mut bytes, value).expect("all maps have texts as keys");
+    bytes
+}
+
 /// The length of what [`encode`] returns, without the memory for it.
 pub(crate) fn encoded_bytes(value: &impl serde::Serialize) -> usize {
     struct Counter(usize);
