@@ -11,7 +11,7 @@ use crate::names::NAME_BYTES_MAX;
 use crate::rows::Row;
 use crate::types::{Check, Document, Entry, Node, Service, Session};
 
-const VERSION: u8 = 1;
+pub(crate) const VERSION: u8 = 1;
 
 /// A command in the log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -29,6 +29,7 @@
 
 mod catalog;
 mod command;
+mod compat;
 mod keys;
 mod names;
 mod registry;
@@ -36,6 +37,7 @@ mod restore;
 mod rows;
 mod scope;
 mod sessions;
+mod snapshot_reader;
 mod tags;
 #[cfg(test)]
 mod tests;

@@ -3,14 +3,14 @@
 
 use std::sync::Arc;
 
-use crate::command::{Command, DecodeError, Failure, decode, encode, encode_large};
+use crate::command::{Failure, encode_large};
 use crate::names::{LAST, NAME_BYTES_MAX, RESTORED, Table};
 use crate::registry::{Registry, Step};
 use crate::rows::Row;
 use crate::types::{Stored, Timer};
 
 /// Bytes of rows in a part, unless it has a single row.
-const PART_BYTES_MAX: usize = 256 << 10;
+pub(crate) const PART_BYTES_MAX: usize = 256 << 10;
 /// Milliseconds after the last part until the rows of an unfinished restore are removed.
 const STAGED_MS: u64 = 60_000;
 /// A restored index leaves room for later commands, and stays exact in JavaScript.
@@ -18,47 +18,18 @@ const INDEX_MAX: u64 = 1 << 52;
 
 /// The content of a registry at one index.
 #[derive(Debug)]
-pub struct Snapshot(Vec<(String, Row)>);
+pub struct Snapshot(pub(crate) Vec<(String, Row)>);
 
 impl Snapshot {
-    /// Encodes the snapshot.
+    /// Encodes the snapshot, for [`read_commands`](Self::read_commands).
     pub fn encode(&self) -> Vec<u8> {
         encode_large(&self.0)
     }
+}
 
-    /// Decodes a snapshot. Accepts any bytes.
-    ///
-    /// # Errors
-    /// See [`DecodeError`].
-    pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
-        let rows: Vec<(String, Row)> = decode(bytes)?;
-        // A name has up to three parts.
-        let is_valid = |name: &str| (1..4 * NAME_BYTES_MAX).contains(&name.len()) && is_saved(name);
-        if rows.iter().all(|(name, _)| is_valid(name)) {
-            Ok(Self(rows))
-        } else {
-            Err(DecodeError::Malformed)
-        }
-    }
-
-    /// The commands that restore it, in order. `id` must be unique.
-    pub fn into_commands(self, id: &str) -> Vec<Command> {
-        let last = Command::Restore { restore: id.to_owned(), rows: self.0.len() as u64 };
-        let (mut commands, mut bytes) = (Vec::new(), 0);
-        for row in self.0 {
-            let row_bytes = encode(&row).len();
-            bytes += row_bytes;
-            match commands.last_mut() {
-                Some(Command::Stage { rows, .. }) if bytes <= PART_BYTES_MAX => rows.push(row),
-                _ => {
-                    commands.push(Command::Stage { restore: id.to_owned(), rows: vec![row] });
-                    bytes = row_bytes;
-                }
-            }
-        }
-        commands.push(last);
-        commands
-    }
+/// Whether a snapshot may contain a row of this name, which has up to three parts.
+pub(crate) fn is_restorable(name: &str) -> bool {
+    (1..4 * NAME_BYTES_MAX).contains(&name.len()) && is_saved(name)
 }
 
 /// The mirror and unfinished restores belong to the cluster, not to its content.

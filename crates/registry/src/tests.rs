@@ -160,9 +160,55 @@ fn an_expiry_is_void_after_a_renewal_or_in_another_term() {
     assert!(registry.session("a").is_none());
 }
 
+fn read_commands(bytes: &[u8], row_bytes_max: usize) -> Result<Vec<Command>, String> {
+    let mut commands = Vec::new();
+    let emit = |command| {
+        commands.push(command);
+        Ok(())
+    };
+    let read = Snapshot::read_commands(bytes, "r", row_bytes_max, emit);
+    let restores = matches!(commands.last(), Some(Command::Restore { .. }));
+    assert_eq!(read.is_ok(), restores);
+    read.map(|()| commands).map_err(|error| error.to_string())
+}
+
+fn restoring(registry: &Registry) -> Vec<Command> {
+    read_commands(&registry.snapshot().encode(), 1 << 20).unwrap()
+}
+
+#[test]
+#[allow(deprecated)]
+fn a_snapshot_read_row_by_row_equals_one_decoded_whole() {
+    let mut source = registry();
+    for number in 0..60 {
+        let value = vec![7; if number == 30 { 400_000 } else { number * 997 }];
+        let large = Entry { value, ..entry(&format!("k{number}"), "") };
+        run(&mut source, [Operation::Key(Verb::Set, large)]).unwrap();
+    }
+    let whole = Snapshot::decode(&source.snapshot().encode()).unwrap().into_commands("r");
+    assert!(whole.len() > 8);
+    assert_eq!(restoring(&source), whole);
+}
+
+#[test]
+fn a_snapshot_that_no_registry_wrote_is_refused() {
+    let malformed = Err(DecodeError::Malformed.to_string());
+    let bytes = registry().snapshot().encode();
+    for length in 0..bytes.len() {
+        assert_eq!(read_commands(&bytes[..length], 1000), malformed);
+    }
+    assert_eq!(read_commands(&[&bytes[..], &[0]].concat(), 1000), malformed);
+    assert_eq!(read_commands(&bytes, 10), Err("an item exceeds 10 bytes".to_owned()));
+    assert!(read_commands(&[2], 1000).unwrap_err().contains("version 2"));
+    for names in [["a", "a"], ["b", "a"], ["", "a"]] {
+        let rows = names.map(|name| (name.to_owned(), Row::Mark(1)));
+        assert_eq!(read_commands(&Snapshot(rows.into()).encode(), 1000), malformed);
+    }
+}
+
 #[test]
 fn a_restore_is_whole_or_has_no_effect() {
-    let commands = registry().snapshot().into_commands("r");
+    let commands = restoring(&registry());
     let mut target = Registry::default();
     run(&mut target, [key(Verb::Set, "old")]).unwrap();
     let index = target.index();
@@ -177,7 +223,7 @@ fn a_restore_is_whole_or_has_no_effect() {
 #[test]
 fn the_parts_of_an_abandoned_restore_expire() {
     let mut target = Registry::default();
-    target.apply(TERM, registry().snapshot().into_commands("r").remove(0)).0.unwrap();
+    target.apply(TERM, restoring(&registry()).remove(0)).0.unwrap();
     let expiry = Deadlines::new(&target, TERM, 0).due(60_001).unwrap();
     target.apply(TERM, expiry).0.unwrap();
     assert_eq!(target.rows.len(), 1, "only the last index stays");
@@ -299,7 +345,7 @@ fn a_later_version_is_refused_by_number() {
 
 #[test]
 fn fuzz_registry_commands() {
-    let stage = registry().snapshot().into_commands("r").remove(0);
+    let stage = restoring(&registry()).remove(0);
     quorate_fuzz::fuzz(4, &[Command::Transaction(filled()).encode(), stage.encode()], |bytes| {
         Command::decode(bytes).map(|command| registry().apply(TERM, command)).is_ok()
     });
@@ -309,7 +355,7 @@ fn fuzz_registry_commands() {
 #[test]
 fn fuzz_registry_snapshots() {
     quorate_fuzz::fuzz(8, &[registry().snapshot().encode()], |bytes| {
-        let Ok(snapshot) = Snapshot::decode(bytes) else { return false };
+        let Ok(commands) = read_commands(bytes, 1000) else { return false };
         let mut target = Registry::default();
         let removal = Operation::Node(Verb::Delete, Node { name: "n".into(), ..Node::default() });
         let later = [
@@ -317,7 +363,7 @@ fn fuzz_registry_snapshots() {
             Command::Transaction(vec![removal]),
             Command::Transaction(filled()),
         ];
-        for command in snapshot.into_commands("r").into_iter().chain(later) {
+        for command in commands.into_iter().chain(later) {
             let (_, changes) = target.apply(TERM, command);
             target.mirrored(&changes);
             target.instances(None);

@@ -11,7 +11,7 @@ use flate2::write::GzEncoder;
 use quorate_registry::{Command, Registry, Snapshot};
 use ring::digest::{Context, SHA256};
 use serde_json::{Value, json};
-use tokio::sync::SemaphorePermit;
+use tokio::sync::{SemaphorePermit, mpsc};
 use tokio::task::spawn_blocking;
 
 use crate::acl::{self, Level, Resource, tokens};
@@ -23,6 +23,9 @@ use crate::http::{Answer, Call, Refusal, Reply, with_leader_headers};
 const BYTES_MAX: usize = 1 << 30;
 /// Bytes of each other file in it.
 const SMALL_FILE_BYTES_MAX: u64 = 64 << 10;
+/// Bytes that an item may have under any limit for requests. The cluster that saved it may have had
+/// a higher one.
+const ROW_BYTES_MIN: usize = 3 << 20;
 const META: &str = "meta.json";
 const STATE: &str = "state.bin";
 const SUMS: &str = "SHA256SUMS";
@@ -65,15 +68,15 @@ pub(crate) async fn save(call: &Call) -> Answer {
 pub(crate) async fn restore(call: &Call) -> Answer {
     let _permit = admit(call)?;
     let archive = call.body(BYTES_MAX).await?;
-    let split = move || {
-        let snapshot = unpack(&archive)?;
-        drop(archive);
-        io::Result::Ok(snapshot.into_commands(&random_uuid()))
-    };
-    let commands = spawn_blocking(split).await.map_err(Refusal::failed)?;
-    let commands = commands
-        .map_err(|error| Refusal::failed(format!("failed to read snapshot file: {error}")))?;
-    for command in commands {
+    let request_bytes_max = call.consul.backend.info().limits.request_bytes_max;
+    let row_bytes_max = request_bytes_max.saturating_mul(2).max(ROW_BYTES_MIN);
+    let (sender, mut commands) = mpsc::channel(1);
+    let reading = spawn_blocking(move || {
+        // Sending fails once the request has ended.
+        let emit = |command| sender.blocking_send(command).map_err(io::Error::other);
+        unpack(&archive, row_bytes_max, emit)
+    });
+    while let Some(command) = commands.recv().await {
         if matches!(command, Command::Restore { .. }) {
             // The parts can take minutes.
             acl::rights_of(call).await?.require(Resource::Acl, "", Level::Write)?;
@@ -83,6 +86,8 @@ pub(crate) async fn restore(call: &Call) -> Answer {
             Refusal::failed("The restore was interrupted, and has changed nothing: try again")
         })?;
     }
+    let read = reading.await.map_err(Refusal::failed)?;
+    read.map_err(|error| Refusal::failed(format!("failed to read snapshot file: {error}")))?;
     tracing::warn!("restored the keys, sessions, catalog and ACLs of Consul's API from a snapshot");
     tokens::set_up(&call.consul).await?;
     call.consul.agent.note_restore();
@@ -146,15 +151,39 @@ fn read_files(
     Ok(files)
 }
 
-pub(crate) fn unpack(archive: &[u8]) -> io::Result<Snapshot> {
-    // The state can be a thousand times as large as the archive, so the first pass only checks it.
-    let (mut digest, mut state_bytes, mut beginning) = (Context::new(&SHA256), 0, Vec::<u8>::new());
+/// Passes the commands that restore an archive to `emit`, but none unless all of it is valid.
+///
+/// The state can be a thousand times as large as the archive. So it is read three times instead of
+/// being kept: for its checksum, for its form, and for the commands.
+pub(crate) fn unpack(
+    archive: &[u8],
+    row_bytes_max: usize,
+    mut emit: impl FnMut(Command) -> io::Result<()>,
+) -> io::Result<()> {
+    verify_sums(archive)?;
+    let id = random_uuid();
+    let read = |emit: &mut dyn FnMut(Command) -> io::Result<()>| {
+        read_files(archive, |state| {
+            let mut beginning = Vec::new();
+            state.take(MAGIC.len() as u64).read_to_end(&mut beginning)?;
+            if beginning != MAGIC {
+                return Err(io::Error::other(
+                    "Consul wrote it: move its keys with `consul kv export` and `consul kv import`",
+                ));
+            }
+            Snapshot::read_commands(state, &id, row_bytes_max, &mut *emit)
+        })
+    };
+    read(&mut |_| Ok(()))?;
+    read(&mut emit).map(drop)
+}
+
+fn verify_sums(archive: &[u8]) -> io::Result<()> {
+    let mut digest = Context::new(&SHA256);
     let files = read_files(archive, |state| {
         let mut buffer = vec![0; SMALL_FILE_BYTES_MAX as usize];
         while let length @ 1.. = state.read(&mut buffer)? {
             digest.update(&buffer[..length]);
-            beginning.extend(buffer[..length].iter().take(MAGIC.len() - beginning.len()));
-            state_bytes += length;
         }
         Ok(())
     })?;
@@ -167,15 +196,5 @@ pub(crate) fn unpack(archive: &[u8]) -> io::Result<Snapshot> {
             return Err(io::Error::other(format!("{name} does not match its checksum")));
         }
     }
-    let foreign = || {
-        io::Error::other(
-            "Consul wrote it: move its keys with `consul kv export` and `consul kv import`",
-        )
-    };
-    if beginning != MAGIC {
-        return Err(foreign());
-    }
-    let mut state = Vec::with_capacity(state_bytes);
-    read_files(archive, |file| file.read_to_end(&mut state).map(drop))?;
-    Snapshot::decode(&state[MAGIC.len()..]).map_err(io::Error::other)
+    Ok(())
 }

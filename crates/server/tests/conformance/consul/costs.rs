@@ -6,9 +6,10 @@
 
 mod meter;
 
-use std::io::Write as _;
-
+use flate2::Compression;
+use flate2::write::GzEncoder;
 use serde_json::{Value, json};
+use sha2::{Digest, Sha256};
 
 use super::dns::look_up;
 use meter::Meter;
@@ -280,9 +281,7 @@ async fn full_agent(meter: &mut Meter) {
     // Each check repeats the name of the service four times.
     let named = |letter: &str, checks: usize| json!({"Name": letter.repeat(4000), "Checks": vec![json!({"TTL": "1h"}); checks]});
     meter.send("PUT agent/service/register", named("a", 990)).await;
-    if !IS_QUICK {
-        meter.count_flush().await;
-    }
+    meter.count_rest().await;
     meter.refused("PUT agent/service/register", named("b", 30), 413, "of this agent").await;
     if !IS_QUICK {
         meter.send("PUT agent/maintenance?enable=0", "").await;
@@ -422,15 +421,20 @@ async fn constant(meter: &mut Meter) {
     meter.expect("POST acl/login", padded(json!({"AuthMethod": "etcd"})), 400).await;
 }
 
-/// A small archive with 96 MiB of state, and without checksums.
+/// A small archive with right checksums, whose state announces one row and then has only zeros.
 fn inflating_archive() -> Vec<u8> {
-    let mut header = tar::Header::new_ustar();
-    header.set_path("state.bin").unwrap();
-    header.set_size(96 * MIB as u64);
-    header.set_cksum();
-    let mut encoder = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
-    encoder.write_all(&[header.as_bytes(), &vec![0; 96 * MIB][..]].concat()).unwrap();
-    encoder.finish().unwrap()
+    let state = [b"quorate registry\n\x01\x01", &vec![0; 96 * MIB][..]].concat();
+    let sum = |bytes| String::from_iter(Sha256::digest(bytes).iter().map(|it| format!("{it:02x}")));
+    let sums = format!("{}  meta.json\n{}  state.bin\n", sum(&b"{}"[..]), sum(&state));
+    let mut archive = tar::Builder::new(GzEncoder::new(Vec::new(), Compression::fast()));
+    for (name, bytes) in
+        [("meta.json", &b"{}"[..]), ("state.bin", &state), ("SHA256SUMS", sums.as_bytes())]
+    {
+        let mut header = tar::Header::new_ustar();
+        header.set_size(bytes.len() as u64);
+        archive.append_data(&mut header, name, bytes).unwrap();
+    }
+    archive.into_inner().unwrap().finish().unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
@@ -451,9 +455,9 @@ async fn no_permitted_request_exceeds_its_memory() {
     constant(&mut meter).await;
     let archive = meter.expect("GET snapshot", "", 200).await;
     meter.send_as(&meter.root.clone(), "PUT snapshot", &archive, 200).await;
-    if !IS_QUICK {
+    let refusal =
         meter.send_as(&meter.root.clone(), "PUT snapshot", &inflating_archive(), 500).await;
-    }
+    assert!(String::from_utf8_lossy(&refusal).contains("malformed"));
     for node in ["a", "b", "c", "wide"] {
         meter.send("PUT catalog/deregister", padded(json!({"Node": node}))).await;
     }

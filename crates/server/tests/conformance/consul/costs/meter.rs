@@ -14,6 +14,9 @@ use crate::consul::{Agents, Cap, Client, DENY, route_of, routes};
 use crate::http_client::get;
 use crate::process::Process;
 
+const CATALOG_PATIENCE: Duration = Duration::from_secs(120);
+const FLUSHES: &str = "etcd_disk_backend_commit_duration_seconds_count ";
+
 struct Cost {
     route: String,
     size: usize,
@@ -21,6 +24,14 @@ struct Cost {
     changed: usize,
     memory: usize,
     delay: Duration,
+    stored_before: usize,
+    memory_before: usize,
+}
+
+impl Cost {
+    fn set_changed(&mut self, bytes: usize) {
+        (self.size, self.changed) = (self.size - self.changed + bytes, bytes);
+    }
 }
 
 /// A member under a memory cap, and the costs of its requests so far.
@@ -76,30 +87,46 @@ impl Meter {
         } else {
             self.stored_bytes().await.abs_diff(stored)
         };
-        self.costs.push(Cost { route, size: bytes + changed, changed, memory, delay });
+        self.costs.push(Cost {
+            route,
+            size: bytes + changed,
+            changed,
+            memory,
+            delay,
+            stored_before: stored,
+            memory_before: before,
+        });
     }
 
     /// Counts these bytes as the data that the last request has changed. The quota hides a delete of
     /// keys: the history of their copies grows by about as much as the keys free.
     pub(super) fn count_deleted(&mut self, bytes: usize) {
-        let cost = self.costs.last_mut().expect("a request");
-        (cost.size, cost.changed) = (cost.size - cost.changed + bytes, bytes);
+        self.costs.last_mut().expect("a request").set_changed(bytes);
     }
 
-    /// Waits until the store has the data of the last request, and charges the delay to that request.
-    /// The log waits while the store syncs megabytes, which a later request would be blamed for.
-    pub(super) async fn count_flush(&mut self) {
-        const FLUSHES: &str = "etcd_disk_backend_commit_duration_seconds_count ";
+    /// Waits until catalog and store have the data of the last request, and charges that work to it.
+    /// An agent answers before a large change has reached them, and a later request would be blamed.
+    pub(super) async fn count_rest(&mut self) {
+        let mut pace = interval(Duration::from_millis(200));
         let is_done = Arc::new(AtomicBool::new(false));
         let other = tokio::spawn(longest_delay(self.root.clone(), Arc::clone(&is_done)));
-        // A flush may have begun before the request ended.
+        // The agent brings its changes to the catalog in order.
+        self.root.put("agent/service/register", json!({"Name": "last"})).await;
+        let began = Instant::now();
+        while self.root.get("catalog/service/last").await == json!([]) {
+            assert!(began.elapsed() < CATALOG_PATIENCE, "the catalog does not follow the agent");
+            pace.tick().await;
+        }
+        // A flush may have begun before that.
         let awaited = self.metric(FLUSHES).await + 2;
-        let mut pace = interval(Duration::from_millis(200));
         while self.metric(FLUSHES).await < awaited {
             pace.tick().await;
         }
         is_done.store(true, Ordering::Relaxed);
+        let (stored, peak) = (self.stored_bytes().await, self.memory("VmHWM:"));
         let cost = self.costs.last_mut().expect("a request");
+        cost.set_changed(stored.abs_diff(cost.stored_before));
+        cost.memory = cost.memory.max(peak.saturating_sub(cost.memory_before));
         cost.delay = cost.delay.max(other.await.unwrap());
     }
 
