@@ -1,4 +1,4 @@
-//! Tells the program which commit it is built from, in the variable `QUORATE_COMMIT`.
+//! Tells an optimised program which commit it is built from, in the variable `QUORATE_COMMIT`.
 
 use std::path::Path;
 use std::process::Command;
@@ -8,7 +8,9 @@ const ROOT: &str = "../..";
 
 fn main() {
     println!("cargo::rerun-if-changed=build.rs");
-    let commit = commit().unwrap_or_else(|| "unknown".to_owned());
+    // Otherwise every commit would rebuild the server and its tests.
+    let is_optimised = std::env::var("PROFILE").is_ok_and(|profile| profile == "release");
+    let commit = is_optimised.then(commit).flatten().unwrap_or_else(|| "unknown".to_owned());
     println!("cargo::rustc-env=QUORATE_COMMIT={commit}");
 }
 
