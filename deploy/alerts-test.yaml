@@ -24,7 +24,7 @@ tests:
           - exp_labels: { cluster: main, severity: critical }
             exp_annotations:
               summary: "Quorate has no quorum (members up: 1)"
-              description: "Writes and linearizable reads fail. Start the missing members. If their disks are lost, see docs/recovery.md."
+              description: "Writes and linearizable reads fail. Start the missing members. If their disks are lost, see docs/operating/recovery.md."
       - alertname: QuorateMemberDown
         eval_time: 9m
         exp_alerts:
@@ -45,7 +45,7 @@ tests:
           - exp_labels: { severity: critical }
             exp_annotations:
               summary: "Quorate has no quorum (members up: 0)"
-              description: "Writes and linearizable reads fail. Start the missing members. If their disks are lost, see docs/recovery.md."
+              description: "Writes and linearizable reads fail. Start the missing members. If their disks are lost, see docs/operating/recovery.md."
 
   - name: one member does not catch up
     interval: 1m

@@ -9,7 +9,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "Quorate has no quorum (members up: {{ $value }})"
-          description: "Writes and linearizable reads fail. Start the missing members. If their disks are lost, see docs/recovery.md."
+          description: "Writes and linearizable reads fail. Start the missing members. If their disks are lost, see docs/operating/recovery.md."
 
       - alert: QuorateMemberDown
         expr: up{job="quorate"} == 0

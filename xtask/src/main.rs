@@ -38,7 +38,8 @@ Usage: cargo xtask COMMAND
   long seeds|crash-images|fuzz [--until N]
                              continue a long run until N have passed on the present code
   chaos [--faults NAME,...] [--rounds N | --minutes N] [--election-timeout MS] [--seed S] [--server etcd]
-                             rotate faults on three real members under load (docs/reliability.md)
+                             rotate faults on three real members under load
+                             (docs/internals/reliability.md)
   raft-node [--runs N]       run the scenarios of the RaftNode API on five processes, N times
   kill-leader [--rounds N]   kill the leader under load, N times; no acknowledged write may be lost
   consistency [--rounds N]   use all members at once; no answer may be older than an earlier one. Then

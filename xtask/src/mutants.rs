@@ -45,9 +45,9 @@ impl Finder {
     /// The page of the manual with a table of all variants.
     fn page(self) -> &'static str {
         match self {
-            Self::Simulator => "docs/simulator.md",
-            Self::Explorer => "docs/exploration.md",
-            Self::Test => "docs/testing.md",
+            Self::Simulator => "docs/internals/simulator.md",
+            Self::Explorer => "docs/internals/exploration.md",
+            Self::Test => "docs/internals/testing.md",
         }
     }
 }

@@ -60,8 +60,8 @@
 //!
 //! # Caveats
 //!
-//! - The file never shrinks, but space freed by compaction is reused. `docs/data-directory.md` says
-//!   how much larger than its content it can be.
+//! - The file never shrinks, but space freed by compaction is reused.
+//!   `docs/internals/data-directory.md` says how much larger than its content it can be.
 //! - While a snapshot is read, space that compaction frees is not reused.
 //! - A [`Mender`] rebuilds a damaged file beside the old one, so the disk needs room for both.
 //! - A received snapshot has no checkpoint. The first one begins at once, but a start before its

@@ -1,5 +1,5 @@
-//! The bytes of a segment: its header, and the batches after it. `docs/data-directory.md` describes
-//! them in full.
+//! The bytes of a segment: its header, and the batches after it. `docs/internals/data-directory.md`
+//! describes them in full.
 //!
 //! ```text
 //! segment:  | header | header, again | batch | batch | ... | zeros

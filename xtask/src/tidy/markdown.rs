@@ -7,7 +7,7 @@ use super::{Finding, Source};
 use crate::run::root;
 
 /// The document that names a test for each fixed bug.
-const TESTING: &str = "docs/testing.md";
+const TESTING: &str = "docs/internals/testing.md";
 
 pub(crate) fn check(sources: &[Source], findings: &mut Vec<Finding>) {
     for source in sources.iter().filter(|source| source.path.ends_with(".md")) {

@@ -1,4 +1,4 @@
-//! Files of bbolt, the database below etcd. `docs/etcd-file.md` has their layout.
+//! Files of bbolt, the database below etcd. `docs/internals/etcd-file.md` has their layout.
 
 mod database;
 mod meta;

@@ -4,8 +4,8 @@
 //! This is a bench target so that the program and the load are both optimised, and so that the load
 //! can use the generated clients. Commands such as `cargo xtask big-store` run it.
 //!
-//! Every command prints the machine, tables for `docs/performance.md`, and limits with the measured
-//! figures. If a limit is exceeded, the exit status is 1.
+//! Every command prints the machine, tables for `docs/reference/performance.md`, and limits with
+//! the measured figures. If a limit is exceeded, the exit status is 1.
 
 /// The options of a command.
 mod arguments;

@@ -13,10 +13,13 @@ use crate::config::ServerConfig;
 use crate::member::{DataDirectory, Inspection, LogInspection, LogRange, RecoveryError};
 
 const REPAIRS_ITSELF: &str = "start this member: it repairs itself if its own files or its peers \
-     have copies. Keep this directory, because it may hold the last copy of a write (docs/repair.md)";
+     have copies. Keep this directory, because it may hold the last copy of a write \
+     (docs/operating/repair.md)";
 const MUST_REJOIN: &str = "this member can only rejoin, which it does at a start if the others are a \
-     quorum. If they are not, keep this directory and recover the cluster (docs/recovery.md)";
-const SEE_THE_MANUAL: &str = "see docs/troubleshooting.md, and docs/recovery.md for a lost disk";
+     quorum. If they are not, keep this directory and recover the cluster \
+     (docs/operating/recovery.md)";
+const SEE_THE_MANUAL: &str =
+    "see docs/operating/troubleshooting.md, and docs/operating/recovery.md for a lost disk";
 
 /// Checks the data, flags, disks and certificates of a member. Returns a summary and the findings,
 /// failures first.

@@ -47,7 +47,9 @@ pub(super) fn forced(config: &ServerConfig, data: Option<&Inspection>) -> Option
     config.force_new_cluster.then(|| Finding {
         is_failure: data.is_some_and(|data| data.members.len() > 1),
         problem: "--force-new-cluster is on: each start tries to remove all other members".into(),
-        remedy: "remove the flag, unless the majority is lost for good (docs/recovery.md)".into(),
+        remedy:
+            "remove the flag, unless the majority is lost for good (docs/operating/recovery.md)"
+                .into(),
     })
 }
 

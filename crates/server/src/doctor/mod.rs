@@ -86,7 +86,7 @@ fn quorum(cluster: &ClusterFacts) -> Vec<Finding> {
     if up <= count / 2 {
         findings.push(Finding::failure(
             format!("no quorum: only {up} of {count} voters answer, so no write succeeds"),
-            "start the other members. If their disks are lost, see docs/recovery.md",
+            "start the other members. If their disks are lost, see docs/operating/recovery.md",
         ));
     } else if !cluster.members.iter().any(|member| member.leader() != 0) {
         findings.push(Finding::failure(
@@ -105,7 +105,7 @@ fn quorum(cluster: &ClusterFacts) -> Vec<Finding> {
             Err(error) => findings.push(Finding::failure(
                 format!("{member} does not answer: {error}"),
                 "start it, or see why it stopped (journalctl -u quorate). If its disk is lost, see \
-                 docs/recovery.md",
+                 docs/operating/recovery.md",
             )),
         }
     }
@@ -139,16 +139,16 @@ fn alarms(cluster: &ClusterFacts) -> Vec<Finding> {
                 "if that member has the file lost-writes in its data directory, keep the directories \
                  that the file names: they have writes that the cluster has lost. Otherwise compare \
                  the members (quorate endpoint hashkv --cluster), replace the odd member, and \
-                 keep its data directory (docs/recovery.md)"
+                 keep its data directory (docs/operating/recovery.md)"
             }
             error if error.contains("waits for a copy") => {
                 "start that member, and keep all data directories. If its disk is lost, see \
-                 docs/recovery.md"
+                 docs/operating/recovery.md"
             }
             error if error.contains("is repairing") => {
                 "keep all members running until it has finished, then check its disk"
             }
-            _ => "see docs/troubleshooting.md",
+            _ => "see docs/operating/troubleshooting.md",
         };
         let problem = match members.as_slice() {
             [member] => format!("{member} reports: {error}"),
@@ -237,7 +237,7 @@ fn builds(cluster: &ClusterFacts) -> Option<Finding> {
     });
     Some(Finding::warning(
         format!("{problem}: {}", builds.collect::<Vec<_>>().join("; ")),
-        "upgrade one member at a time (docs/operations.md)",
+        "upgrade one member at a time (docs/operating/cluster.md)",
     ))
 }
 
@@ -249,7 +249,8 @@ fn versions(cluster: &ClusterFacts) -> Option<Finding> {
     (versions.len() > 1).then(|| {
         Finding::warning(
             format!("the members report different versions of etcd: {}", versions.join(", ")),
-            "finish the upgrade (docs/operations.md), or give all the same --emulated-version",
+            "finish the upgrade (docs/operating/cluster.md), or give all the same \
+             --emulated-version",
         )
     })
 }

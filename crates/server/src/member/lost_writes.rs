@@ -50,8 +50,8 @@ pub(super) async fn until_disarmed(
     tracing::error!(
         kept_in = %String::from_utf8_lossy(&text).trim_end(),
         "the cluster has lost acknowledged writes, because data directories were rolled back; this \
-         member has kept its old data. Raising the alarm CORRUPT: see docs/recovery.md, then run \
-         quorate alarm disarm"
+         member has kept its old data. Raising the alarm CORRUPT: see docs/operating/recovery.md, \
+         then run quorate alarm disarm"
     );
     let alarm = Alarm { kind: AlarmKind::Corrupt, member: info.member_id.0 };
     let raise = Command::Alarm { author: Author::Member, action: AlarmAction::Activate, alarm };

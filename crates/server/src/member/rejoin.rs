@@ -46,7 +46,7 @@ pub(super) async fn give_up_data(
         if Instant::now() > deadline {
             tracing::error!(
                 "cannot replace the data of this member: the others are no quorum. Start them; if \
-                 their logs are lost too, recover the cluster (docs/recovery.md)"
+                 their logs are lost too, recover the cluster (docs/operating/recovery.md)"
             );
             return false;
         }

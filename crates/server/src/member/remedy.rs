@@ -15,11 +15,11 @@ use crate::config::Url;
 
 const WITHOUT_ITS_DATA: &str = "; keep this directory: it may hold the last copy of a write. If \
      quorate doctor shows that the other members serve, move it away and start the member with an \
-     empty one and --initial-cluster-state existing (docs/recovery.md)";
+     empty one and --initial-cluster-state existing (docs/operating/recovery.md)";
 const WITHOUT_ITS_STORE: &str = "; run quorate recover --data-dir DIR: it says whether moving DIR/store \
      away is enough. If not, keep the directory: it may hold the last copy of a write. If quorate \
      doctor shows that the other members serve, move it away and start the member with an empty one \
-     and --initial-cluster-state existing (docs/recovery.md)";
+     and --initial-cluster-state existing (docs/operating/recovery.md)";
 const NOT_A_DIRECTORY: &str = "; set --data-dir, and --wal-dir if used, to a directory";
 const NOT_PERMITTED: &str = "; run quorate as the user that owns the data directory, or give that \
      directory to the user that runs quorate (chown -R)";

@@ -114,7 +114,7 @@ impl Reporter {
             Report::StateWaits => tracing::error!(
                 "no running peer has sent the damaged records, so reads of them fail; start the \
                  members that are down, and keep all data directories as they are. If all run, \
-                 see docs/repair.md"
+                 see docs/operating/repair.md"
             ),
             _ => {}
         }

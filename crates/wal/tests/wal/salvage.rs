@@ -143,7 +143,7 @@ impl Sample {
         SnapshotMeta { last: last.map_or(self.model.snapshot.last, |it| it.id), ..snapshot(0, 0) }
     }
 
-    /// Finds the places of the entries, as `docs/data-directory.md` describes them.
+    /// Finds the places of the entries, as `docs/internals/data-directory.md` describes them.
     fn surveyed(mut self) -> Self {
         let numbers = (1..64).filter(|&number| self.disk.exists(&segment(number)).unwrap());
         self.files =

@@ -1,4 +1,5 @@
-// Reads the file of `quorate-simulate --seed N --trace FILE`. docs/simulator.md describes its lines.
+// Reads the file of `quorate-simulate --seed N --trace FILE`.
+// docs/internals/simulator.md describes its lines.
 
 import type { Flight, Member, Period, Scene } from "./scene";
 

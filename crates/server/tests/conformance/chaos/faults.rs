@@ -16,7 +16,7 @@ use crate::process::until;
 /// The lengths of stalls, in turn.
 const STALL_SECONDS: [u64; 5] = [3, 1, 5, 15, 60];
 
-/// `docs/reliability.md` describes them.
+/// `docs/internals/reliability.md` describes them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Fault {
     Upgrade,

@@ -1,8 +1,8 @@
 //! Generates users, roles and permissions, and chooses who makes each call.
 //!
 //! Two requests are never generated, because the users of both sides would differ on purpose after
-//! them (`docs/etcd-compatibility.md`): a new user with a hash but no password, and a repeated grant
-//! that etcd would add beside the first one ([`Users::may_be_duplicated`]).
+//! them (`docs/reference/etcd-compatibility.md`): a new user with a hash but no password, and a
+//! repeated grant that etcd would add beside the first one ([`Users::may_be_duplicated`]).
 
 use std::collections::{BTreeMap, BTreeSet};
 
