@@ -1,32 +1,19 @@
-//! Checks that each document has a title, that its links to files lead somewhere, and that the tests
-//! that it names exist.
+//! Checks that each document has a title, and that the tests that it names exist.
 
 use std::path::Path;
 
 use super::{Finding, Source};
-use crate::run::root;
 
 /// The document that names a test for each fixed bug.
 const TESTING: &str = "docs/internals/testing.md";
 
 pub(crate) fn check(sources: &[Source], findings: &mut Vec<Finding>) {
     for source in sources.iter().filter(|source| source.path.ends_with(".md")) {
-        if !source.text.starts_with("# ") {
+        if !has_title(&source.text) {
             findings.push(Finding {
                 place: source.path.clone(),
                 what: "a document begins with its title".to_owned(),
             });
-        }
-        let folder = Path::new(&source.path).parent().unwrap_or(Path::new(""));
-        for (number, line) in source.text.lines().enumerate() {
-            for target in link_targets(line) {
-                if !root().join(folder).join(target).exists() {
-                    findings.push(Finding {
-                        place: format!("{}:{}", source.path, number + 1),
-                        what: format!("the link to `{target}` leads nowhere"),
-                    });
-                }
-            }
         }
     }
     for testing in sources.iter().filter(|source| source.path == TESTING) {
@@ -37,6 +24,11 @@ pub(crate) fn check(sources: &[Source], findings: &mut Vec<Finding>) {
             });
         }
     }
+}
+
+/// Whether the title comes first. A tutorial whose commands are tested has a mark before it.
+fn has_title(document: &str) -> bool {
+    document.strip_prefix("<!-- tested -->\n").unwrap_or(document).starts_with("# ")
 }
 
 /// Returns the names in backquotes in the last column of tables that belong to no function and no
@@ -58,14 +50,6 @@ fn unknown_tests<'a>(document: &'a str, sources: &[Source]) -> Vec<(usize, &'a s
     names.filter(|(_, name)| !is_known(name)).collect()
 }
 
-/// Returns the files to which a line links. Addresses and parts of the same document do not count.
-fn link_targets(line: &str) -> impl Iterator<Item = &str> {
-    line.split("](").skip(1).filter_map(|rest| {
-        let target = rest.split([')', '#', ' ']).next()?;
-        (!target.is_empty() && !target.contains("://")).then_some(target)
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -80,8 +64,8 @@ mod tests {
     }
 
     #[test]
-    fn targets_of_links() {
-        let line = "[a](b.md#c) and [d](https://e.f) and [g](#h) and [i](../j)";
-        assert_eq!(link_targets(line).collect::<Vec<_>>(), ["b.md", "../j"]);
+    fn only_the_mark_of_a_tutorial_may_precede_the_title() {
+        let texts = ["# A", "<!-- tested -->\n# A", "<!-- tested -->\nA", "A\n# A"];
+        assert_eq!(texts.map(has_title), [true, true, false, false]);
     }
 }

@@ -3,6 +3,7 @@
 
 mod arrows;
 mod files;
+mod links;
 mod markdown;
 mod packages;
 mod phrases;
@@ -38,6 +39,7 @@ pub(crate) fn run() -> Result<()> {
     packages::check(&sources, &mut findings);
     text::check(&sources, &mut findings);
     markdown::check(&sources, &mut findings);
+    links::check(&sources, &mut findings);
     phrases::check(&sources, &mut findings);
     for Finding { place, what } in &findings {
         println!("{place}: {what}");
