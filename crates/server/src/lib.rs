@@ -21,9 +21,10 @@
 //!
 //! # Caveats
 //!
-//! - There are no users and roles yet. Every client that can reach a port, with a valid certificate
+//! - Until authentication is enabled, every client that can reach a port, with a valid certificate
 //!   if one is required, has full access.
-//! - A member that lost its data returns without a vote, until it is replaced.
+//! - A member that lost its data has no vote until it has caught up, and all other voters have
+//!   answered the leader.
 
 pub mod api;
 mod child_process;
