@@ -67,7 +67,7 @@ pub(crate) enum ApiError {
     TimedOut,
 }
 
-/// The limits of requests that etcd does not have. `docs/operating/security.md` lists them.
+/// The limits of requests that etcd does not have. `docs/reference/limits.md` lists them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Limit {
     ListElements,

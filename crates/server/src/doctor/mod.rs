@@ -237,7 +237,7 @@ fn builds(cluster: &ClusterFacts) -> Option<Finding> {
     });
     Some(Finding::warning(
         format!("{problem}: {}", builds.collect::<Vec<_>>().join("; ")),
-        "upgrade one member at a time (docs/operating/cluster.md)",
+        "upgrade one member at a time (docs/operating/upgrade.md)",
     ))
 }
 
@@ -249,7 +249,7 @@ fn versions(cluster: &ClusterFacts) -> Option<Finding> {
     (versions.len() > 1).then(|| {
         Finding::warning(
             format!("the members report different versions of etcd: {}", versions.join(", ")),
-            "finish the upgrade (docs/operating/cluster.md), or give all the same \
+            "finish the upgrade (docs/operating/upgrade.md), or give all the same \
              --emulated-version",
         )
     })

@@ -28,7 +28,7 @@ use std::process::Command;
 use crate::cluster::Cluster;
 use crate::process::{Ended, run};
 
-/// Exit statuses, as documented in `docs/operating/cluster.md`.
+/// Exit statuses, as documented in `docs/reference/configuration.md`.
 pub(crate) const REFUSED: i32 = 1;
 const USAGE: i32 = 2;
 const FAULT: i32 = 3;

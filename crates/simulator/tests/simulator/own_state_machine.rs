@@ -1,5 +1,5 @@
 //! A custom state machine under all faults: a counter with its own `Workload`, as
-//! `docs/internals/simulator.md` describes.
+//! `docs/embedding/testing.md` describes.
 
 use std::cell::Cell;
 use std::convert::Infallible;

@@ -123,7 +123,7 @@ const FLAGS: &[Flag] = &[
     number("heartbeat-interval", "100", "milliseconds between heartbeats"),
     number("election-timeout", "1000", "milliseconds without a leader before an election"),
     switch("pre-vote", "true", "run a pre-vote before each election"),
-    text("lease-reads", "off", "off, promise or serve; see docs/operating/cluster.md"),
+    text("lease-reads", "off", "off, promise or serve; see docs/operating/hardware.md"),
     number("log-retained-bytes", "33554432", "log bytes kept for slow members"),
     number("catch-up-bytes-per-second", "16777216", "maximum rate of data sent to a slow member"),
     number("max-request-bytes", "1572864", "maximum size of a request in bytes"),
