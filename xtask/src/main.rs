@@ -2,6 +2,7 @@
 //! hand and in CI.
 
 mod ci;
+mod deny;
 mod long;
 mod measure;
 mod mutants;
@@ -27,6 +28,7 @@ Usage: cargo xtask COMMAND
   ci                         run everything that must pass before a change lands
   web build|test|screenshots build the pages of console and playground; check them and test them in
                              Chromium; take the pictures in docs/images from an optimised build
+  deny                       check the dependencies: licences, duplicates, sources, advisories
   mutants [--check | NAME...]
                              break the code on purpose, and check that the simulator notices. With
                              names, only the variants whose names contain one of them; with --check,
@@ -110,6 +112,7 @@ fn execute(name: &str, options: &[&str]) -> Option<Result<()>> {
         ("web", ["build"]) => web::build(),
         ("web", ["test"]) => web::test(),
         ("web", ["screenshots"]) => web::screenshots(),
+        ("deny", []) => deny::run(),
         ("console-load", _) => measure::run(name, options),
         ("mutants", ["--check"]) => mutants::check(Finder::Simulator),
         ("mutants", names) => mutants::run(Finder::Simulator, names),
