@@ -3,14 +3,18 @@
 
 mod ci;
 mod deny;
+mod dist;
 mod long;
 mod measure;
 mod mutants;
 mod processes;
+mod program;
+mod reference;
 mod released;
 mod run;
 mod suites;
 mod tidy;
+mod tutorials;
 mod web;
 
 use std::process::ExitCode;
@@ -18,6 +22,7 @@ use std::process::ExitCode;
 use anyhow::Result;
 
 use mutants::Finder;
+use program::Program;
 use suites::Profile;
 
 const USAGE: &str = "\
@@ -29,6 +34,10 @@ Usage: cargo xtask COMMAND
   web build|test|screenshots build the pages of console and playground; check them and test them in
                              Chromium; take the pictures in docs/images from an optimised build
   deny                       check the dependencies: licences, duplicates, sources, advisories
+  dist [--program PATH]      build the release archive, or package this program
+  reference [--check] [--program PATH]
+                             write the manual's pages of flags and metrics; with --check, compare them
+  tutorials [--program PATH] run the commands of the manual's tutorials
   mutants [--check | NAME...]
                              break the code on purpose, and check that the simulator notices. With
                              names, only the variants whose names contain one of them; with --check,
@@ -113,6 +122,9 @@ fn execute(name: &str, options: &[&str]) -> Option<Result<()>> {
         ("web", ["test"]) => web::test(),
         ("web", ["screenshots"]) => web::screenshots(),
         ("deny", []) => deny::run(),
+        ("dist", _) => dist::run(Program::from_options(options)?),
+        ("reference", _) => reference::run(reference::Options::parse(options)?),
+        ("tutorials", _) => tutorials::run(Program::from_options(options)?),
         ("console-load", _) => measure::run(name, options),
         ("mutants", ["--check"]) => mutants::check(Finder::Simulator),
         ("mutants", names) => mutants::run(Finder::Simulator, names),

@@ -1,0 +1,76 @@
+//! Finds or builds the program `quorate` for the commands that run it.
+
+use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+use anyhow::{Context, Result, ensure};
+
+use crate::run::{self, root};
+
+/// Where the program comes from.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) enum Program<'a> {
+    /// From the sources in this repository.
+    Built,
+    /// From the option `--program`.
+    Given(&'a str),
+}
+
+impl<'a> Program<'a> {
+    /// Returns `None` if there are other options than `--program PATH`.
+    pub(crate) fn from_options(options: &[&'a str]) -> Option<Self> {
+        match *options {
+            [] => Some(Self::Built),
+            ["--program", path] => Some(Self::Given(path)),
+            _ => None,
+        }
+    }
+
+    /// The absolute path of the program to test.
+    pub(crate) fn for_tests(self) -> Result<PathBuf> {
+        // This builds the program as `cargo test` does, so that nothing is built twice.
+        let build = ["test", "--quiet", "--workspace", "--no-run", "--test", "conformance"];
+        self.path(&build, "debug")
+    }
+
+    /// The absolute path of the program to release.
+    pub(crate) fn for_release(self) -> Result<PathBuf> {
+        self.path(&["build", "--locked", "--profile", "dist", "--bin", "quorate"], "dist")
+    }
+
+    fn path(self, build: &[&str], profile: &str) -> Result<PathBuf> {
+        let path = match self {
+            Self::Given(path) => std::path::absolute(path)?,
+            Self::Built => {
+                run::run("cargo", build)?;
+                target_directory().join(profile).join("quorate")
+            }
+        };
+        ensure!(path.is_file(), "there is no program {}", path.display());
+        Ok(path)
+    }
+}
+
+/// The directory in which cargo builds.
+pub(crate) fn target_directory() -> PathBuf {
+    root().join(std::env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into()))
+}
+
+/// Prepares the program to run in the same way on every machine: under its usual name, which its
+/// help prints, and without environment variables, which would set flags.
+pub(crate) fn command(program: &Path) -> Command {
+    let mut command = Command::new(program);
+    command.arg0("quorate").env_clear().stdin(Stdio::null());
+    command
+}
+
+/// Runs the program, and returns its standard output.
+pub(crate) fn output(program: &Path, arguments: &[&str]) -> Result<String> {
+    let name = format!("{} {}", program.display(), arguments.join(" "));
+    let output = command(program).args(arguments).output();
+    let output = output.with_context(|| format!("cannot run `{name}`"))?;
+    let errors = String::from_utf8_lossy(&output.stderr);
+    ensure!(output.status.success(), "`{name}` failed: {}\n{}", output.status, errors.trim());
+    Ok(String::from_utf8(output.stdout)?)
+}
