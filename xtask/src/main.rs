@@ -59,6 +59,7 @@ Usage: cargo xtask COMMAND
   upgrade [--rounds N]       upgrade members of each release under load, and back, N times
   restored                   test membership, repair and users on restored and imported clusters
   replace-members            replace three members under load, one after the other
+  large-repair               damage one value in a store of 1 GB; no request may fail during the repair
   many-leases [--leases N]   grant N leases, of which half end at once, and none early
   core-benchmark [--rounds N]
                              compare the core's speed with the crates raft and openraft, N times
@@ -143,6 +144,7 @@ fn execute(name: &str, options: &[&str]) -> Option<Result<()>> {
         ("upgrade", _) => suites::upgrade(PROFILE, value("--rounds", "5")?),
         ("restored", []) => suites::restored(PROFILE).and_then(|()| suites::imported(PROFILE)),
         ("replace-members", []) => suites::replace_members(PROFILE),
+        ("large-repair", []) => suites::large_repair(PROFILE),
         ("many-leases", _) => suites::many_leases(PROFILE, value("--leases", "100000")?),
         ("core-benchmark", _) => suites::core_benchmark(value("--rounds", "5")?),
         ("etcdctl", []) => suites::etcdctl(PROFILE),

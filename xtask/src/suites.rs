@@ -149,6 +149,12 @@ pub(crate) fn replace_members(profile: Profile) -> Result<()> {
     conformance(profile, &["--exact", "membership::all_members_are_replaced_under_load"], &[])
 }
 
+/// Damages one value in a store of 1 GB, and uses the member during its repair.
+pub(crate) fn large_repair(profile: Profile) -> Result<()> {
+    let test = "repair_streams::a_member_with_a_gigabyte_serves_during_its_repair";
+    conformance(profile, &["--exact", test], &[])
+}
+
 /// Grants many leases, and lets half of them end.
 pub(crate) fn many_leases(profile: Profile, leases: &str) -> Result<()> {
     let test = "many_leases::each_lasts_as_long_as_it_must_and_hardly_longer";

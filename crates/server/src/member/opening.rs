@@ -13,7 +13,9 @@ use quorate_replica::StateMachine as _;
 use quorate_store::{MendingStart, StoreError, Trust};
 use quorate_wal::{LogStart, StartedLog, Wal, WalConfig, WalError};
 
-use super::data_directory::{LOG_DIRECTORY, STORE_DIRECTORY, log_opened_store, secure_names};
+use super::data_directory::{
+    LOG_DIRECTORY, STORE_DIRECTORY, first_configuration, log_opened_store, secure_names,
+};
 use super::{DataDirectory, DataDirectoryError};
 use crate::config::ServerConfig;
 
@@ -63,12 +65,24 @@ pub(super) fn open(config: &ServerConfig, trust: Trust) -> Result<Opened, DataDi
         }
     }
     let log_damage = start.problem().filter(|_| start.is_damaged()).map(describe);
-    let StartedLog { log, mut recovered, remains, .. } = start.finish(state.as_ref())?;
+    let founders = founders(config, &start);
+    let StartedLog { log, mut recovered, remains, .. } =
+        start.finish(state.as_ref().or(founders.as_ref()))?;
     recovered.applied = state.map_or(recovered.snapshot.last.index, |state| state.last.index);
     log_opened_store(&machine, &recovered, &warnings, began);
     let data =
         DataDirectory { incarnation: Incarnation(log.identity().incarnation), log, recovered };
     Ok(Opened { data, machine, remains, log_damage, replayed_after })
+}
+
+/// The first snapshot of a log that has lost it, if the flags are those that founded its cluster.
+/// Without it and without a store, the member would know no peers, and could not be elected.
+fn founders(config: &ServerConfig, log: &LogStart) -> Option<SnapshotMeta> {
+    let quorate_wal::Identity { cluster, member, .. } = log.identity();
+    let is_founder = (cluster, member) == (config.cluster.0, config.member.0);
+    let is_lost = log.is_damaged() && log.recovered().snapshot == SnapshotMeta::default();
+    (is_founder && is_lost)
+        .then(|| SnapshotMeta { configuration: first_configuration(config), ..Default::default() })
 }
 
 fn open_store(

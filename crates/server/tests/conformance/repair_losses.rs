@@ -3,11 +3,13 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use tokio::net::TcpStream;
+
 use crate::bad_input::assert_no_panic;
-use crate::chaos::disks::copy_directory;
+use crate::chaos::disks::{copy_directory, damage};
 use crate::cluster::Cluster;
 use crate::process::{quorate, run, until};
-use crate::repair::{FLAGS, MARK, REPAIRED, SCRUB_OFTEN, flip};
+use crate::repair::{FLAGS, FOUND, MARK, REPAIRED, SCRUB_OFTEN, flip};
 
 fn segments(log: &Path) -> Vec<PathBuf> {
     let paths = fs::read_dir(log).expect("a directory").map(|it| it.expect("an entry").path());
@@ -44,6 +46,56 @@ async fn a_member_returns_whatever_is_missing() {
         assert_eq!(cluster.everything(0, "the").await, cluster.everything(1, "the").await);
     }
     assert_no_panic(&cluster);
+}
+
+/// The only member with a member list was behind, so no member could be elected.
+#[tokio::test]
+async fn logs_that_lose_their_member_list_take_it_from_the_flags() {
+    let mut cluster = Cluster::start_with(3, FLAGS).await;
+    cluster.wait_until_caught_up(2).await;
+    cluster.kill(2);
+    cluster.leader().await;
+    cluster.put(0, "key", "value").await;
+    for member in 0..2 {
+        cluster.kill(member);
+        let data = cluster.data_directory(member);
+        fs::remove_dir_all(data.join("store")).expect("removed");
+        damage(&data.join("log"), "127.0.0.1").await;
+    }
+    (0..3).for_each(|member| cluster.start_member(member));
+    cluster.leader().await;
+    for member in 0..3 {
+        cluster.wait_until_it_serves(member).await;
+        assert_eq!(cluster.get(member, "key").await.expect("it serves"), Some("value".into()));
+    }
+    assert!(cluster.log(0).contains(FOUND), "{}", cluster.log(0));
+}
+
+/// The leader notices that the directory was rolled back, and the member starts again in its process.
+#[tokio::test]
+async fn the_port_for_clients_stays_open_while_a_member_rejoins() {
+    let (mut cluster, copy) = (Cluster::start(3).await, tempfile::tempdir().expect("a directory"));
+    let leader = cluster.leader().await;
+    let (member, old) = ((leader + 1) % 3, copy.path().join("old"));
+    let (data, address) = (cluster.data_directory(member), cluster.client_address(member));
+    cluster.wait_until_caught_up(member).await;
+    cluster.stop(member).await;
+    copy_directory(&data, &old).await;
+    cluster.start_member(member);
+    cluster.put(leader, "key", "value").await;
+    cluster.wait_until_it_serves(member).await;
+    cluster.wait_until_caught_up(member).await;
+    cluster.kill(member);
+    fs::remove_dir_all(&data).expect("removed");
+    copy_directory(&old, &data).await;
+
+    cluster.start_member(member);
+    until("the port", async || TcpStream::connect(&address).await.is_ok()).await;
+    until("the rejoin", async || {
+        TcpStream::connect(&address).await.expect("the port stays open");
+        cluster.log(member).contains("votes again")
+    })
+    .await;
 }
 
 /// The member kept writing to the removed file, and could not start again.

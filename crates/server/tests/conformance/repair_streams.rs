@@ -2,10 +2,12 @@
 
 use std::fs;
 use std::os::unix::fs::FileExt as _;
+use std::time::{Duration, Instant};
 
 use quorate_api::proto::v3lockpb::lock_client::LockClient;
 use quorate_api::proto::v3lockpb::{LockRequest, UnlockRequest};
 use tokio::sync::mpsc;
+use tokio::time::interval;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
@@ -14,7 +16,7 @@ use crate::cluster::proto::etcdserverpb as wire;
 use crate::lease::grant;
 use crate::process::until;
 use crate::repair::{
-    MARK, REPAIRED, SCRUB_OFTEN, filled, find_damage_under_load, repair, restart_with,
+    MARK, REPAIRED, SCRUB_OFTEN, filled, find_damage_under_load, flip, repair, restart_with,
 };
 use crate::watch::{Watch, key};
 
@@ -123,6 +125,37 @@ async fn watches_renewals_locks_and_backups_outlast_a_repair() {
     assert!(!waiting.is_finished());
     locks(1).unlock(UnlockRequest { key: held.key }).await.expect("unlocked");
     waiting.await.expect("no panic").expect("it gets the lock");
+}
+
+#[tokio::test]
+#[ignore = "writes 6 GB: cargo xtask large-repair"]
+async fn a_member_with_a_gigabyte_serves_during_its_repair() {
+    let (cluster, padding) = (Cluster::start(3).await, ".".repeat(1_000_000));
+    for number in 0..1000 {
+        let mark = if number == 300 { MARK } else { "" };
+        cluster.put(0, &format!("large{number}"), &format!("{mark}{padding}{mark}")).await;
+    }
+    let is_flushed =
+        async || cluster.status(0).await.is_ok_and(|it| it.db_size_in_use > 1_000_000_000);
+    until("a flush", is_flushed).await;
+    let mut watch = Watch::open(&cluster, 0).await;
+    watch.create(key("key")).await;
+    flip(&cluster, 0, "store");
+
+    let began = Instant::now();
+    let value = cluster.get(0, "large300").await.expect("a peer has it").expect("it exists");
+    assert!(value.starts_with(MARK.as_bytes()) && value.ends_with(MARK.as_bytes()));
+    println!("the damaged value arrived after {:.1?}", began.elapsed());
+    let (mut pace, mut puts) = (interval(Duration::from_millis(20)), 0);
+    while !cluster.log(0).contains(REPAIRED) {
+        cluster.put(0, "key", &puts.to_string()).await;
+        assert_eq!(values(&mut watch, 1).await, [puts.to_string()]);
+        cluster.get(0, &format!("large{}", puts % 1000)).await.expect("it serves");
+        puts += 1;
+        pace.tick().await;
+    }
+    println!("repaired after {:.1?}, beside {puts} puts, reads and events", began.elapsed());
+    assert!(puts > 0);
 }
 
 /// Damages the second copy of the header of member 0's first segment.

@@ -75,7 +75,7 @@ pub(crate) async fn copy_directory(from: &Path, to: &Path) {
 }
 
 /// Changes a byte in every sector with this text, in the files of a directory.
-pub(super) async fn damage(directory: &Path, text: &str) {
+pub(crate) async fn damage(directory: &Path, text: &str) {
     let (entries, text) = (fs::read_dir(directory), text.as_bytes().to_vec());
     let open = |entry: fs::DirEntry| File::options().read(true).write(true).open(entry.path());
     // The member may remove files meanwhile.
