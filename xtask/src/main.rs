@@ -84,7 +84,7 @@ Usage: cargo xtask COMMAND
   check-perf [...]           run `etcdctl check perf` with each load, beside a real etcd
   scale [...]                measure the cost of a key, watcher, lease and connection at large numbers
 
-The options of the last nine are in crates/server/benches/measure/main.rs.
+The options of the last nine are in tests/benchmarks/src/main.rs.
 ";
 
 fn main() -> ExitCode {

@@ -29,8 +29,8 @@ impl<'a> Program<'a> {
 
     /// The absolute path of the program to test.
     pub(crate) fn for_tests(self) -> Result<PathBuf> {
-        // This builds the program as `cargo test` does, so that nothing is built twice.
-        let build = ["test", "--quiet", "--workspace", "--no-run", "--test", "conformance"];
+        // With a test, the dependencies get the features of `cargo test`, and are not built twice.
+        let build = ["build", "--quiet", "--workspace", "--bins", "--test", "conformance"];
         self.path(&build, "debug")
     }
 

@@ -15,13 +15,13 @@ pub(crate) enum Profile {
     Release,
 }
 
-/// Runs tests of the server's conformance suite, including tests that `cargo test` ignores.
+/// Runs tests of the conformance suite, including tests that `cargo test` ignores.
 fn conformance(profile: Profile, arguments: &[&str], variables: &[(&str, &str)]) -> Result<()> {
     let mut cargo = command("cargo", &["test", "--quiet"]);
     match profile {
         // The same packages as in `cargo test` get the same features, and are not built again.
         Profile::Debug => cargo.arg("--workspace"),
-        Profile::Release => cargo.args(["--release", "--package", "quorate-server"]),
+        Profile::Release => cargo.args(["--release", "--package", "conformance"]),
     };
     cargo.args(["--test", "conformance", "--"]);
     cargo

@@ -2,6 +2,7 @@
 
 use anyhow::Result;
 
+use crate::program::Program;
 use crate::run::{self, command, root, run_command};
 
 /// Writes the files that `crates/console` embeds.
@@ -14,9 +15,8 @@ pub(crate) fn build() -> Result<()> {
 pub(crate) fn test() -> Result<()> {
     install()?;
     npm(&["run", "check"], "debug")?;
-    // This builds both programs as `cargo test` does, so that nothing is built twice.
-    let tests = ["--test", "conformance", "--test", "simulator"];
-    run::run("cargo", &[&["test", "--quiet", "--workspace", "--no-run"], &tests[..]].concat())?;
+    // This builds the simulator too.
+    Program::Built.for_tests()?;
     npm(&["test"], "debug")
 }
 

@@ -1,0 +1,172 @@
+//! The data of `released/9dd7da5`: three killed members with users and Consul's API, a backup and a
+//! snapshot of the registry.
+
+use std::path::Path;
+
+use testkit::http_client::{ask, try_ask};
+use testkit::origin::succeed;
+use testkit::process::{Process, quorate, until};
+use serde_json::{Value, json};
+use tempfile::TempDir;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+
+use super::{RELEASED, object, unpack};
+use crate::network::Network;
+
+const ARCHIVE: &str = "9dd7da5/three-members-killed.tar.gz";
+const MEMBERS: [u16; 3] = [1, 2, 3];
+const CLUSTER: &str = "--initial-cluster=m1=http://127.0.0.1:24481,m2=http://127.0.0.1:24482,m3=http://127.0.0.1:24483";
+/// Each member adds its number to these.
+const ETCD_PORT: u16 = 24470;
+const PEER_PORT: u16 = 24480;
+const CONSUL_PORT: u16 = 24490;
+const MANAGEMENT: (&str, &str) = ("X-Consul-Token", "11111111-2222-4333-8444-555555555555");
+
+fn address(port: u16, member: u16) -> String {
+    format!("127.0.0.1:{}", port + member)
+}
+
+async fn network() -> Option<Network> {
+    let ports = [ETCD_PORT, PEER_PORT, CONSUL_PORT].map(|port| MEMBERS.map(|member| port + member));
+    Network::with_ports(ports.as_flattened()).await
+}
+
+/// What the released build answered.
+fn answers() -> Value {
+    let file = Path::new(RELEASED).join("9dd7da5/answers.json");
+    serde_json::from_str(&std::fs::read_to_string(file).expect("it is tracked")).expect("JSON")
+}
+
+/// Starts all members, and waits until they serve.
+async fn start(home: &TempDir) -> [Process; 3] {
+    let processes = MEMBERS.map(|member| {
+        let (client, peer) = (address(ETCD_PORT, member), address(PEER_PORT, member));
+        let mut command = quorate();
+        command.current_dir(home).stderr(std::process::Stdio::null());
+        command.args(["server", CLUSTER, "--consul-config=consul.hcl"]).args([
+            format!("--name=m{member}"),
+            format!("--data-dir=m{member}"),
+            format!("--listen-client-urls=http://{client}"),
+            format!("--advertise-client-urls=http://{client}"),
+            format!("--listen-peer-urls=http://{peer}"),
+            format!("--initial-advertise-peer-urls=http://{peer}"),
+            format!("--consul-http-addr={}", address(CONSUL_PORT, member)),
+        ]);
+        Process::start(&mut command)
+    });
+    for address in MEMBERS.map(|member| address(CONSUL_PORT, member)) {
+        let serves = async || {
+            let answer = try_ask(&address, "GET", "/v1/acl/policies", &[MANAGEMENT], "").await;
+            answer.is_ok_and(|answer| answer.status == 200)
+        };
+        until("a released member to serve", serves).await;
+    }
+    processes
+}
+
+async fn check_etcd(member: u16) {
+    let (address, expected) = (address(ETCD_PORT, member), &answers()["etcd"]);
+    let call = async |token: &Value, path: &str, body: Value| {
+        let token = Vec::from_iter(token.as_str().map(|token| ("Authorization", token)));
+        object(&ask(&address, "POST", &format!("/v3/{path}"), &token, &body.to_string()).await)
+    };
+    let log_in = async |name: &str| {
+        let login = json!({ "name": name, "password": "sample-password" });
+        call(&Value::Null, "auth/authenticate", login).await["token"].take()
+    };
+    let (root, app) = (log_in("root").await, log_in("app").await);
+    let all = |revision: &str| json!({ "key": "AA==", "range_end": "AA==", "revision": revision });
+    assert_eq!(call(&root, "kv/range", all("0")).await["kvs"], expected["latest"]);
+    assert_eq!(call(&root, "kv/range", all("45")).await["kvs"], expected["at_45"]);
+    assert_eq!(call(&root, "lease/leases", json!({})).await["leases"], expected["leases"]);
+    assert_eq!(
+        call(&root, "auth/role/get", json!({ "role": "app" })).await["perm"],
+        expected["role"]
+    );
+    assert_eq!(
+        call(&app, "kv/range", json!({ "key": "YXBwLzE=" })).await["kvs"],
+        expected["as_app"]
+    );
+    assert_eq!(call(&app, "kv/range", all("0")).await["message"], "etcdserver: permission denied");
+}
+
+async fn check_consul(member: u16) {
+    let (address, expected) = (address(CONSUL_PORT, member), &answers()["consul"]);
+    for (name, path, fields) in [
+        ("keys", "kv/?recurse", &["Key", "Value", "Flags", "Session", "LockIndex"][..]),
+        ("sessions", "session/list", &["ID", "Name"]),
+        (
+            "service",
+            "catalog/service/billing",
+            &["Node", "ServiceID", "ServicePort", "ServiceTags"],
+        ),
+        ("policies", "acl/policies", &["ID", "Name"]),
+    ] {
+        let answer = object(&ask(&address, "GET", &format!("/v1/{path}"), &[MANAGEMENT], "").await);
+        let row = |item: &Value| Value::from_iter(fields.iter().map(|field| item[field].clone()));
+        let rows = Value::from_iter(answer.as_array().expect("a list").iter().map(row));
+        assert_eq!(rows, expected[name], "{name}");
+    }
+}
+
+fn remove_members(home: &TempDir) {
+    for member in MEMBERS {
+        std::fs::remove_dir_all(home.path().join(format!("m{member}"))).expect("it was unpacked");
+    }
+}
+
+#[tokio::test]
+async fn three_members_that_were_killed_go_on() {
+    let Some(_network) = network().await else { return };
+    let home = unpack(ARCHIVE);
+    // The first start replays the logs, and the second reads what that stored.
+    for _ in 0..2 {
+        let processes = start(&home).await;
+        check_etcd(2).await;
+        for member in MEMBERS {
+            check_consul(member).await;
+        }
+        for mut process in processes {
+            process.terminate();
+            assert_eq!(process.ended().await, Some(0));
+        }
+    }
+}
+
+#[tokio::test]
+async fn the_backup_is_restored() {
+    let Some(_network) = network().await else { return };
+    let home = unpack(ARCHIVE);
+    remove_members(&home);
+    for member in MEMBERS {
+        let mut restore = quorate();
+        restore.current_dir(&home).args(["snapshot", "restore", "backup.db", CLUSTER]);
+        restore.args([format!("--name=m{member}"), format!("--data-dir=m{member}")]);
+        succeed(restore).await;
+    }
+    let _processes = start(&home).await;
+    check_etcd(1).await;
+    check_consul(3).await;
+}
+
+#[tokio::test]
+async fn the_snapshot_of_the_registry_is_restored() {
+    let Some(_network) = network().await else { return };
+    let home = unpack(ARCHIVE);
+    remove_members(&home);
+    let _processes = start(&home).await;
+    let snapshot = std::fs::read(home.path().join("consul.snap")).expect("it was unpacked");
+    let head = format!(
+        "PUT /v1/snapshot HTTP/1.1\r\nHost: a\r\nConnection: close\r\n{}: {}\r\nContent-Length: {}\r\n\r\n",
+        MANAGEMENT.0,
+        MANAGEMENT.1,
+        snapshot.len()
+    );
+    let mut stream = TcpStream::connect(address(CONSUL_PORT, 1)).await.expect("it serves");
+    stream.write_all(&[head.as_bytes(), &snapshot].concat()).await.expect("it reads");
+    let mut answer = String::new();
+    stream.read_to_string(&mut answer).await.expect("text");
+    assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
+    check_consul(2).await;
+}

@@ -1,0 +1,246 @@
+//! Upgrades a running cluster from a released build to this one, member by member, as an operator
+//! does: stop a member, and start the new program on the same data. Then goes back. `cargo xtask
+//! upgrade` builds the released program.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use testkit::cluster::Cluster;
+use testkit::cluster::proto::etcdserverpb::alarm_request::AlarmAction;
+use testkit::cluster::proto::etcdserverpb::{AlarmRequest, AlarmType, MemberUpdateRequest};
+use testkit::http_client::ask;
+use testkit::process::{free_port, until};
+use quorate_disk::RealDisk;
+use quorate_raft::{Entry, EntryId, Payload, Persist, RequestId, WriteId};
+use quorate_wal::{Wal, WalConfig};
+use serde_json::json;
+
+use crate::consistency::Clients;
+use crate::number;
+use crate::repair::{MARK, REPAIRED, flip};
+
+const MEMBERS: [usize; 3] = [0, 1, 2];
+/// Answers of each member between two steps.
+const ANSWERS: usize = 50;
+
+fn released() -> PathBuf {
+    let program = std::env::var_os("QUORATE_RELEASED");
+    program.expect("QUORATE_RELEASED names the released program: run `cargo xtask upgrade`").into()
+}
+
+/// Whether the released program supports only format level 0.
+fn is_released_at_level_0() -> bool {
+    number("QUORATE_RELEASED_LEVEL", 0) == 0
+}
+
+/// Starts a cluster with this program; `None` for this build.
+async fn start(program: Option<&Path>) -> Cluster {
+    let mut cluster = Cluster::prepare(MEMBERS.len(), &[]);
+    for member in MEMBERS {
+        cluster.install(member, program);
+        cluster.start_member(member);
+    }
+    cluster.leader().await;
+    cluster
+}
+
+/// The format level of the cluster, as a member reports it. A program of level 0 does not.
+async fn format_level(cluster: &Cluster, member: usize) -> Option<u64> {
+    let answer = ask(&cluster.client_address(member), "GET", "/debug/vars", &[], "").await;
+    let vars: serde_json::Value = serde_json::from_str(&answer.body).expect("JSON");
+    vars["quorate.format_level"]["used"].as_u64()
+}
+
+/// Replaces the program of one member after the other, starting with `first`, while clients use all
+/// of them.
+async fn replace(cluster: &mut Cluster, clients: &Clients, first: usize, program: Option<&Path>) {
+    clients.wait_for_answers(&MEMBERS, ANSWERS).await;
+    for place in 0..MEMBERS.len() {
+        let member = (first + place) % MEMBERS.len();
+        assert_eq!(cluster.stop(member).await, Some(0), "{}", cluster.log(member));
+        cluster.install(member, program);
+        cluster.start_member(member);
+        cluster.wait_until_it_serves(member).await;
+        let reports_level = program.is_none() || !is_released_at_level_0();
+        assert_eq!(format_level(cluster, member).await.is_some(), reports_level);
+        clients.wait_for_answers(&MEMBERS, ANSWERS).await;
+        clients.check();
+    }
+}
+
+/// Prints the longest time without a successful write; fails above `QUORATE_SILENCE_MS_MAX`.
+fn judge_silence(what: &str, clients: &Clients) {
+    let silence = clients.longest_silence();
+    println!("{what}: {} ms without a successful write at most", silence.as_millis());
+    let limit = number("QUORATE_SILENCE_MS_MAX", usize::MAX);
+    assert!(silence <= Duration::from_millis(limit as u64), "more than {limit} ms");
+}
+
+#[tokio::test]
+#[ignore = "needs the program of an earlier build: cargo xtask upgrade"]
+async fn members_are_upgraded_while_they_serve() {
+    let released = released();
+    for round in 0..number("QUORATE_ROUNDS", 1) {
+        let mut cluster = start(Some(&released)).await;
+        let clients = Clients::start(&cluster).await;
+        replace(&mut cluster, &clients, round, None).await;
+        judge_silence("upgrade", &clients);
+        clients.finish_and_find_writes(&cluster).await;
+    }
+}
+
+/// The clients send only linearizable requests: a released member serves immediately after its
+/// start, from a state that may be older than before.
+#[tokio::test]
+#[ignore = "needs the program of an earlier build: cargo xtask upgrade"]
+async fn members_go_back_while_they_serve() {
+    let released = released();
+    for round in 0..number("QUORATE_ROUNDS", 1) {
+        let mut cluster = start(None).await;
+        let peer_urls = vec![cluster.peer_url(0), format!("http://127.0.0.1:{}", free_port())];
+        let request = MemberUpdateRequest { id: cluster.id(0).await, peer_urls };
+        cluster.cluster(0).member_update(request).await.expect("free URLs");
+        let clients = Clients::start_linearizable(&cluster).await;
+        replace(&mut cluster, &clients, round, Some(&released)).await;
+        judge_silence("way back", &clients);
+        clients.finish_and_find_writes(&cluster).await;
+    }
+}
+
+/// Each program repairs its store from members that run the other one.
+#[tokio::test]
+#[ignore = "needs the program of an earlier build: cargo xtask upgrade"]
+async fn members_of_two_versions_repair_each_other() {
+    if is_released_at_level_0() {
+        return;
+    }
+    let released = released();
+    for (damaged, others) in [(None, Some(&*released)), (Some(&*released), None)] {
+        let mut cluster = Cluster::prepare(MEMBERS.len(), &[]);
+        for member in MEMBERS {
+            cluster.install(member, if member == 0 { damaged } else { others });
+            cluster.start_member(member);
+        }
+        cluster.leader().await;
+        let is_flushed = async || cluster.status(0).await.is_ok_and(|it| it.db_size_in_use > 5000);
+        cluster.put(0, "key", &MARK.repeat(200)).await;
+        until("a flush", is_flushed).await;
+        cluster.stop(0).await;
+        flip(&cluster, 0, "store");
+        flip(&cluster, 0, "log");
+        cluster.start_member(0);
+        until("the repair", async || cluster.log(0).contains(REPAIRED)).await;
+        cluster.wait_until_it_serves(0).await;
+        assert_eq!(cluster.get(0, "key").await.expect("it serves"), Some(MARK.repeat(200).into()));
+    }
+}
+
+/// Members of both programs compare their data while users, leases and the registry change.
+#[tokio::test]
+#[ignore = "needs the program of an earlier build: cargo xtask upgrade"]
+async fn members_of_two_versions_share_users_and_the_registry() {
+    if is_released_at_level_0() {
+        return;
+    }
+    let mut cluster = Cluster::prepare(MEMBERS.len(), &["--compact-hash-check-time=50ms"]);
+    let consul = MEMBERS.map(|_| format!("127.0.0.1:{}", free_port()));
+    let flags = |member: usize| [format!("--consul-http-addr={}", consul[member])];
+    for member in MEMBERS {
+        cluster.install(member, Some(&released()));
+        cluster.start_member_with(member, &flags(member));
+    }
+    for upgraded in MEMBERS {
+        for member in MEMBERS {
+            cluster.wait_until_it_serves(member).await;
+            let (etcd, name) = (cluster.client_address(member), format!("n{upgraded}{member}"));
+            let service = json!({"Node": name, "Address": "192.0.2.1",
+                "Service": {"Service": "web", "Tags": ["a"]}, "Check": {"Name": "c", "ServiceID": "web"}});
+            for (address, method, path, body) in [
+                (&etcd, "POST", "/v3/auth/role/add", json!({ "name": name })),
+                (&etcd, "POST", "/v3/lease/grant", json!({ "TTL": 600 })),
+                (&consul[member], "PUT", "/v1/catalog/register", service),
+            ] {
+                let body = body.to_string();
+                until(path, async || ask(address, method, path, &[], &body).await.status == 200)
+                    .await;
+            }
+        }
+        assert_eq!(cluster.stop(upgraded).await, Some(0));
+        cluster.install(upgraded, None);
+        cluster.start_member_with(upgraded, &flags(upgraded));
+    }
+    let passed = async || cluster.log(2).matches("initial corruption check passed").count() == 2;
+    until("the comparison after the last upgrade", passed).await;
+    for log in MEMBERS.map(|member| cluster.log(member)) {
+        assert!(!log.contains("CORRUPT") && !log.contains("different histories"), "{log}");
+    }
+}
+
+/// A program of level 0 drops the request for a later format, so the member must repeat it.
+#[tokio::test]
+#[ignore = "needs the program of an earlier build: cargo xtask upgrade"]
+async fn a_request_during_the_upgrade_succeeds_after_it() {
+    if !is_released_at_level_0() {
+        return;
+    }
+    let mut cluster = start(Some(&released())).await;
+    let (action, alarm) = (AlarmAction::Activate.into(), AlarmType::Nospace.into());
+    let request = AlarmRequest { action, member_id: 9, alarm };
+    for member in MEMBERS {
+        assert_eq!(cluster.stop(member).await, Some(0), "{}", cluster.log(member));
+        cluster.install(member, None);
+        cluster.start_member(member);
+        cluster.wait_until_it_serves(member).await;
+        if member == 0 {
+            let error = cluster.maintenance(0).alarm(request).await.expect_err("two are old");
+            assert!(error.message().contains("start or upgrade m"), "{error}");
+        }
+    }
+    until("the alarm", async || cluster.maintenance(0).alarm(request).await.is_ok()).await;
+    for member in MEMBERS {
+        until("the new level", async || format_level(&cluster, member).await > Some(0)).await;
+    }
+}
+
+/// Appends an entry to the log of a stopped member, then marks it as committed.
+fn append(cluster: &Cluster, (cluster_id, member_id): (u64, u64), payload: Payload) {
+    let directory = cluster.data_directory(0).join("log");
+    let (disk, config) = (Arc::new(RealDisk), WalConfig::default());
+    let (mut log, recovered) =
+        Wal::open(disk, &directory, cluster_id, member_id, config).expect("a good log");
+    let term = recovered.terms.last().expect("it has entries").term;
+    let id = EntryId { term, index: recovered.last.next() };
+    let entries = vec![Entry { id, payload }];
+    let persist = Persist { write: WriteId(1), hard_state: None, snapshot: None, entries };
+    log.append(&[persist]).expect("written");
+    log.append_with_commit(&[], id.index).expect("written");
+}
+
+/// A member cannot go back once newer commands are in use. Checks the error of the released
+/// program.
+#[tokio::test]
+#[ignore = "needs the program of an earlier build: cargo xtask upgrade"]
+async fn a_released_member_stops_at_a_newer_command() {
+    let mut cluster = Cluster::start(1).await;
+    cluster.put(0, "key", "value").await;
+    let header = cluster.status(0).await.expect("it is up").header.expect("a header");
+    let identity = (header.cluster_id, header.member_id);
+    assert_eq!(cluster.stop(0).await, Some(0));
+
+    append(&cluster, identity, Payload::Empty);
+    cluster.install(0, Some(&released()));
+    cluster.start_member(0);
+    cluster.wait_until_it_serves(0).await;
+    assert_eq!(cluster.get(0, "key").await.expect("it serves"), Some(b"value".to_vec()));
+    assert_eq!(cluster.stop(0).await, Some(0));
+
+    let (request, data) = (RequestId::default(), Arc::from([0xFE]));
+    append(&cluster, identity, Payload::Command { request, data });
+    cluster.start_member(0);
+    assert_eq!(cluster.ended(0).await, Some(3));
+    let log = cluster.log(0);
+    let advice = "start this member with the version of quorate that the others run";
+    assert!(log.contains(advice), "{log}");
+    println!("{}", log.lines().last().unwrap_or_default());
+}

@@ -1,0 +1,157 @@
+//! The program under test as a child process that cannot outlive its test.
+
+use std::net::TcpListener;
+use std::path::Path;
+use std::process::{Child, Command, Output, Stdio};
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::Duration;
+
+use tokio::time::{interval, timeout};
+
+use crate::time_limit::limit_this_test;
+
+/// Timeout for a program to end, or for a condition to become true.
+pub const PATIENCE: Duration = Duration::from_secs(20);
+/// Interval between checks.
+const POLL: Duration = Duration::from_millis(5);
+
+/// A running `quorate`, killed when dropped.
+pub struct Process(Child);
+
+/// The program without arguments. Sets the time limit of the test.
+pub fn quorate() -> Command {
+    program(crate::program_path())
+}
+
+/// Another build of the program.
+pub fn program(path: &Path) -> Command {
+    limit_this_test();
+    let mut command = Command::new(path);
+    command.stdin(Stdio::null());
+    command
+}
+
+impl Process {
+    /// Starts it.
+    pub fn start(command: &mut Command) -> Self {
+        Self(command.spawn().expect("the program was built with this test"))
+    }
+
+    /// Asks it to stop.
+    pub fn terminate(&self) {
+        self.signal(libc::SIGTERM);
+    }
+
+    /// Pauses it until it is resumed.
+    pub fn pause(&self) {
+        self.signal(libc::SIGSTOP);
+        // On a busy machine, its threads can still answer for a moment after the signal.
+        let events = libc::WSTOPPED | libc::WEXITED | libc::WNOWAIT;
+        // SAFETY: the call writes only the given structure, for which zeros are valid.
+        unsafe { libc::waitid(libc::P_PID, self.0.id(), &mut std::mem::zeroed(), events) };
+    }
+
+    /// Resumes it.
+    pub fn resume(&self) {
+        self.signal(libc::SIGCONT);
+    }
+
+    fn signal(&self, signal: libc::c_int) {
+        let id = libc::pid_t::try_from(self.0.id()).expect("process ids are small");
+        // SAFETY: kill has no memory effects; the process has not been waited for, so the number
+        // is still its own.
+        unsafe { libc::kill(id, signal) };
+    }
+
+    /// Its process ID.
+    pub fn id(&self) -> u32 {
+        self.0.id()
+    }
+
+    /// Waits until it has ended, and returns its exit status; `None` if a signal ended it.
+    pub async fn ended(&mut self) -> Option<i32> {
+        let mut status = None;
+        until("the process to end", async || {
+            status = self.0.try_wait().expect("it is our child");
+            status.is_some()
+        })
+        .await;
+        status.and_then(|status| status.code())
+    }
+
+    /// Whether it is still running.
+    pub fn is_running(&mut self) -> bool {
+        self.0.try_wait().expect("a child can be asked about").is_none()
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        // It may have ended already, which is fine.
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
+/// Below the range that systems use for outgoing connections. A port in that range could be taken
+/// between the check and its use.
+const PORT_MIN: u32 = 10_000;
+const PORTS: u32 = 20_000;
+
+/// The exit status and the output of a program.
+pub struct Ended {
+    /// `None` if a signal ended it.
+    pub status: Option<i32>,
+    /// Its standard output.
+    pub stdout: String,
+    /// Its standard error.
+    pub stderr: String,
+}
+
+/// Runs a program until it ends.
+pub async fn run(command: Command) -> Ended {
+    run_with_input(command, b"").await
+}
+
+/// Runs a program with this standard input until it ends.
+pub async fn run_with_input(command: Command, input: &[u8]) -> Ended {
+    use tokio::io::AsyncWriteExt;
+    let shown = format!("{command:?}");
+    let mut command = tokio::process::Command::from(command);
+    command.kill_on_drop(true).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+    let mut child = command.spawn().expect("the program was built with this test");
+    let mut stdin = child.stdin.take().expect("it is piped");
+    // A program that does not read its input may have ended already.
+    let _ = stdin.write_all(input).await;
+    drop(stdin);
+    let ended = timeout(PATIENCE, child.wait_with_output()).await;
+    let Output { status, stdout, stderr } =
+        ended.unwrap_or_else(|_| panic!("it does not end: {shown}")).expect("it is our child");
+    let text = |bytes: Vec<u8>| String::from_utf8_lossy(&bytes).into_owned();
+    Ended { status: status.code(), stdout: text(stdout), stderr: text(stderr) }
+}
+
+/// Waits until the condition holds.
+pub async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
+    let waited = timeout(PATIENCE, async {
+        let mut pace = interval(POLL);
+        while !holds().await {
+            pace.tick().await;
+        }
+    });
+    assert!(waited.await.is_ok(), "waited in vain for {what}");
+}
+
+/// A free port that this process returns only once.
+pub fn free_port() -> u16 {
+    static GIVEN: AtomicU32 = AtomicU32::new(0);
+    // Concurrent test processes start at different ports.
+    let begin = std::process::id().wrapping_mul(997);
+    loop {
+        let next = begin.wrapping_add(GIVEN.fetch_add(1, Ordering::Relaxed)) % PORTS;
+        let port = u16::try_from(PORT_MIN + next).expect("the range fits");
+        if TcpListener::bind(("127.0.0.1", port)).is_ok() {
+            return port;
+        }
+    }
+}
