@@ -2,15 +2,13 @@
 //!
 //! # Design
 //!
-//! This crate contains the command line, and starts a member from its flags, data directory and
-//! ports. The threads of a member and its connections to peers are in `quorate-node`, the APIs for
-//! clients in `quorate-api`.
+//! This crate contains the command line. It publishes the parts of the internal crates
+//! `quorate-member` and `quorate-client` that programs may use.
 //!
 //! ```text
-//!   cli ----> member ----> quorate-api ----> quorate-node ----> the other members
-//!    |          |
-//!    |          +--> config
-//!    +-----> dev, client, raft_node ----> quorate-raft-node
+//!   cli ----> quorate-member ----> quorate-api ----> quorate-node ----> the other members
+//!    |------> dev, doctor ----> quorate-client
+//!    `------> raft_node ----> quorate-raft-node
 //! ```
 //!
 //! - [`cli`] parses a command and returns an exit status.
@@ -29,16 +27,25 @@
 pub mod api;
 mod child_process;
 pub mod cli;
-pub mod client;
-pub mod config;
 mod dev;
 mod doctor;
 mod logging;
-pub mod member;
 mod raft_node;
 
-/// The commit that this program was built from, or "unknown".
-const COMMIT: &str = env!("QUORATE_COMMIT");
+/// The client behind the command line.
+pub mod client {
+    pub use quorate_client::{Client, ClientConfig, ClientError, Credentials, Endpoint, EndpointError, Environment, Password, SyntaxError, find_endpoints, record_path, sections, words};
+}
+
+/// The configuration of a member. It is checked completely before any file or port is opened.
+pub mod config {
+    pub use quorate_member::config::{AuthOptions, AutoCompaction, ClusterMember, ConfigError, ConnectionOptions, ConsulOptions, CorruptionChecks, Directories, Discovery, DnsDiscovery, FlagError, Flags, HttpOptions, InitialState, JwtOptions, LeaseMode, LogFormat, LogOptions, LogOutput, MemoryBudget, RegistryDiscovery, ServerConfig, SlowLimits, TlsOptions, TlsSide, TlsVersion, TokenOptions, TraceOptions, USAGE_HINT, Url, UrlError, flag_help};
+}
+
+/// Runs one member of a cluster.
+pub mod member {
+    pub use quorate_member::{Answer, DataDirectory, DataDirectoryError, DiscoveryError, DnsError, JoinError, Joined, KnownMember, Recovery, RecoveryError, RestoreError, StartError, Up, after_refusal, after_stop, discover, restore, run, stop_or_hangup_requested, stop_requested, survive_file_size_limit};
+}
 
 pub use quorate_api::{lease, machine};
 pub use quorate_node::{identity, runtime, tls, transport};

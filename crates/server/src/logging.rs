@@ -6,6 +6,7 @@ use std::fs::OpenOptions;
 use std::io::{self, IsTerminal};
 use std::path::PathBuf;
 
+use quorate_member::config::{LogFormat, LogOptions, LogOutput};
 use quorate_consul::LogMonitor;
 use thiserror::Error;
 use tracing_subscriber::EnvFilter;
@@ -13,7 +14,6 @@ use tracing_subscriber::fmt::writer::{BoxMakeWriter, MakeWriterExt};
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 
-use crate::config::{LogFormat, LogOptions, LogOutput};
 use lines::JsonLines;
 
 /// A log file cannot be opened.
@@ -30,7 +30,7 @@ pub(crate) fn start_logging(options: &LogOptions) -> Result<(), LogFileError> {
     let directives = std::env::var(EnvFilter::DEFAULT_ENV).unwrap_or_default();
     let filter = EnvFilter::builder()
         .with_default_directive(options.level.into())
-        .parse_lossy(with_parts_of_the_server(&directives));
+        .parse_lossy(with_moved_targets(&directives));
     let is_for_a_terminal = options.outputs == [LogOutput::Stderr] && io::stderr().is_terminal();
     // A member must keep running when its log cannot be written.
     let builder = tracing_subscriber::fmt()
@@ -68,19 +68,36 @@ fn open(outputs: &[LogOutput]) -> Result<BoxMakeWriter, LogFileError> {
     Ok(all)
 }
 
-/// These crates were once part of `quorate_server`.
-const PARTS: [&str; 4] = ["quorate_server", "quorate_node", "quorate_api", "quorate_raft_node"];
+/// A module or crate that has a new name, or whose parts went to another crate.
+struct Move {
+    from: &'static str,
+    to: &'static str,
+}
 
-/// Repeats each filter for `quorate_server` for its former parts.
-fn with_parts_of_the_server(directives: &str) -> String {
-    let parts = directives.split(',').flat_map(|directive| {
-        let rest = directive.trim().strip_prefix(PARTS[0]);
-        match rest {
-            Some(rest) => PARTS.map(|part| format!("{part}{rest}")).to_vec(),
-            None => vec![directive.to_owned()],
-        }
-    });
-    parts.collect::<Vec<_>>().join(",")
+/// In the order in which they were made. Filters that were written for a release keep working.
+const MOVES: &[Move] = &[
+    Move { from: "quorate_server", to: "quorate_node" },
+    Move { from: "quorate_server", to: "quorate_api" },
+    Move { from: "quorate_server", to: "quorate_raft_node" },
+    Move { from: "quorate_server::member", to: "quorate_member" },
+    Move { from: "quorate_server::config", to: "quorate_member::config" },
+    Move { from: "quorate_server::client", to: "quorate_client" },
+];
+
+/// Repeats each filter for the places to which its code has moved.
+fn with_moved_targets(directives: &str) -> String {
+    let mut all = Vec::from_iter(directives.split(',').map(|it| it.trim().to_owned()));
+    for Move { from, to } in MOVES {
+        let moved = |directive: &String| {
+            let (target, rest) = directive.split_at(directive.find(['[', '=']).unwrap_or(directive.len()));
+            // A filter matches every target that begins with its own.
+            let covers = !target.is_empty() && from.starts_with(target);
+            let inner = if covers { "" } else { target.strip_prefix(from)? };
+            Some(format!("{to}{inner}{rest}"))
+        };
+        all.extend(Vec::from_iter(all.iter().filter_map(moved)));
+    }
+    all.join(",")
 }
 
 #[cfg(test)]
@@ -106,11 +123,18 @@ mod tests {
     }
 
     #[test]
-    fn a_filter_for_the_server_applies_to_its_former_parts() {
-        let all = with_parts_of_the_server("info, quorate_server::runtime=debug");
-        let expected = "info,quorate_server::runtime=debug,quorate_node::runtime=debug,\
-        quorate_api::runtime=debug,quorate_raft_node::runtime=debug";
-        assert_eq!(all, expected);
-        assert_eq!(with_parts_of_the_server(""), "");
+    fn a_filter_follows_its_code_to_other_crates() {
+        for (written, moved) in [
+            ("info, quorate_server::runtime=debug", "quorate_node::runtime=debug"),
+            ("quorate_server=debug", "quorate_member=debug"),
+            ("quorate_server::member::scrub", "quorate_member::scrub"),
+        ] {
+            let all = with_moved_targets(written);
+            assert!(all.split(',').any(|directive| directive == moved), "{all}");
+        }
+        assert!(!with_moved_targets("quorate_server::dev=off").contains("quorate_member"));
+        for unchanged in ["", "info,h2=off"] {
+            assert_eq!(with_moved_targets(unchanged), unchanged);
+        }
     }
 }

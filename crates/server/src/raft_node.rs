@@ -3,6 +3,8 @@
 use std::convert::Infallible;
 use std::path::Path;
 
+use quorate_member::connections::{ClientConnection, ConnectionLimit, PingIntervals, accept};
+use quorate_member::{DataDirectory, StartError, stop_requested, survive_file_size_limit};
 use quorate_node::identity::{Incarnation, cluster_id};
 use quorate_node::runtime::StopReason;
 use quorate_node::url::Url;
@@ -14,8 +16,6 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Server;
 use tonic::transport::server::Connected;
 
-use crate::member::connections::{ClientConnection, ConnectionLimit, PingIntervals, accept};
-use crate::member::{DataDirectory, StartError, stop_requested, survive_file_size_limit};
 
 const HOST: &str = "127.0.0.1";
 

@@ -9,11 +9,11 @@ use super::{Finding, Source};
 
 const PREFIX: &str = "quorate-";
 /// Crates that run tasks and threads.
-const RUNNING: &[&str] = &["node", "api", "console", "consul", "raft-node", "server"];
+const RUNNING: &[&str] = &["node", "api", "console", "consul", "raft-node", "client", "member", "server"];
 /// Crates that serve clients.
-const SERVING: &[&str] = &["api", "console", "consul", "raft-node", "server"];
+const SERVING: &[&str] = &["api", "console", "consul", "raft-node", "client", "member", "server"];
 /// Crates with protobuf messages.
-const ENCODING: &[&str] = &["node", "api", "raft-node", "server", "etcd-file"];
+const ENCODING: &[&str] = &["node", "api", "raft-node", "member", "server", "etcd-file"];
 /// Dependencies that only some crates may have.
 const RESERVED: [(&str, &[&str]); 6] = [
     ("axum", SERVING),

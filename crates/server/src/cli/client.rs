@@ -16,12 +16,12 @@ mod tls;
 
 use std::io::{self, IsTerminal as _, Read};
 
+use quorate_client::{
+    Client, ClientConfig, ClientError, Environment, Result, find_endpoints, unavailable,
+};
 use clap::{Args, Subcommand, ValueEnum};
 use quorate_node::tls::ClientTlsOptions;
 
-use crate::client::{
-    Client, ClientConfig, ClientError, Environment, Result, find_endpoints, unavailable,
-};
 use output::Output;
 use requests::{DelArguments, GetArguments, PutArguments, Shape, WatchArguments};
 

@@ -6,11 +6,11 @@ mod translation;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::PathBuf;
 
+use quorate_member::config::Flags;
 use quorate_consul::{EMULATED_VERSION, Settings, Source};
 use quorate_node::random_u64;
 
 use super::{EXIT_DONE, EXIT_REFUSED, EXIT_USAGE, complain, say, server};
-use crate::config::Flags;
 use arguments::Arguments;
 
 pub(super) const HELP: &str = "\
@@ -103,7 +103,7 @@ enum AgentError {
     #[error(transparent)]
     Translation(#[from] translation::TranslationError),
     #[error(transparent)]
-    Flag(#[from] crate::config::FlagError),
+    Flag(#[from] quorate_member::config::FlagError),
     #[error("cannot create {}: {}", .0.display(), .1)]
     Create(PathBuf, std::io::Error),
 }

@@ -15,10 +15,11 @@ use std::fmt::Display;
 use std::io::{Write, stderr, stdout};
 use std::path::PathBuf;
 use std::process::ExitCode;
+use std::sync::LazyLock;
 
+use quorate_member::config::flag_help;
 use clap::{CommandFactory as _, Parser, Subcommand};
 
-use crate::config::flag_help;
 use crate::dev::DevOptions;
 pub(crate) use server::{read_flags, variables};
 pub(crate) use snapshot::rounded;
@@ -38,7 +39,8 @@ const EXIT_USAGE: u8 = 2;
 const EXIT_FAULT: u8 = 3;
 
 /// The first line is for scripts, and must not change.
-const VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), "\ncommit ", env!("QUORATE_COMMIT"));
+static VERSION: LazyLock<String> =
+    LazyLock::new(|| format!("{}\ncommit {}", env!("CARGO_PKG_VERSION"), quorate_member::COMMIT));
 
 const EXAMPLES: &str = "\
 Examples:
@@ -48,7 +50,7 @@ Examples:
 
 /// A replicated key-value store that speaks etcd's API and keeps every acknowledged write.
 #[derive(Debug, Parser)]
-#[command(name = "quorate", version = VERSION, after_help = EXAMPLES)]
+#[command(name = "quorate", version = VERSION.as_str(), after_help = EXAMPLES)]
 struct Arguments {
     #[command(flatten)]
     client: client::ClientOptions,

@@ -2,13 +2,13 @@
 
 use std::path::PathBuf;
 
+use quorate_member::config::{LogFormat, LogOptions, LogOutput};
 use clap::Args;
 use clap::builder::RangedU64ValueParser;
 use quorate_node::runtime::StopReason;
 use quorate_raft_node::RaftNodeConfig;
 
 use super::{EXIT_DONE, EXIT_FAULT, EXIT_REFUSED, EXIT_USAGE, complain, counted};
-use crate::config::{LogFormat, LogOptions, LogOutput};
 use crate::logging::start_logging;
 use crate::raft_node;
 

@@ -2,11 +2,11 @@
 
 use std::path::PathBuf;
 
+use quorate_member::config::{Directories, Url};
+use quorate_member::{Answer, KnownMember, Recovery, RecoveryError};
 use clap::Args;
 
 use super::{counted, say};
-use crate::config::{Directories, Url};
-use crate::member::{Answer, KnownMember, Recovery, RecoveryError};
 
 #[derive(Debug, Args)]
 pub(super) struct RecoverArguments {

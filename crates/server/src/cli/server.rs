@@ -1,12 +1,12 @@
 //! `quorate server`: one member, with etcd's flags.
 
+use quorate_member::config::{ConfigError, Flags, ServerConfig, USAGE_HINT, flag_help};
+use quorate_member::{DataDirectory, after_refusal, after_stop, discover};
 use quorate_consul::Settings;
 use quorate_node::runtime::StopReason;
 
 use super::{EXIT_DONE, EXIT_FAULT, EXIT_REFUSED, EXIT_USAGE, complain, say};
-use crate::config::{ConfigError, Flags, ServerConfig, USAGE_HINT, flag_help};
 use crate::logging::start_logging;
-use crate::member::{self, DataDirectory, after_refusal, after_stop, discover};
 
 /// Alternative to `--config-file`.
 const CONFIG_FILE_VARIABLE: &str = "ETCD_CONFIG_FILE";
@@ -64,7 +64,7 @@ pub(super) fn run_with(flags: &Flags, adjust: impl FnOnce(&mut ServerConfig)) ->
         Err(status) => return status,
     };
     adjust(&mut config);
-    match member::run(&config) {
+    match quorate_member::run(&config) {
         Ok(StopReason::Asked) => EXIT_DONE,
         // Whether a removed member learns of it from its own log or from its peers is a matter of
         // timing. No restart helps it, and a service manager restarts only after a failure.

@@ -5,6 +5,8 @@ use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use std::{panic, thread};
 
+use quorate_member::config::{ConfigError, Flags, ServerConfig};
+use quorate_member::{RestoreError, restore as restore_member, survive_file_size_limit};
 use clap::{Args, ValueEnum};
 use quorate_database::backup::{Checked, EtcdVersion, ImportError, Report};
 use quorate_etcd_file::{DataDirectory, Database, Error, Status, verify_snapshot};
@@ -12,8 +14,6 @@ use serde_json::json;
 
 use super::progress::Progress;
 use super::{complain, counted, say};
-use crate::config::{ConfigError, Flags, ServerConfig};
-use crate::member::{RestoreError, restore as restore_member, survive_file_size_limit};
 
 #[derive(Debug, Args)]
 pub(super) struct StatusArguments {

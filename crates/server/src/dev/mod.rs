@@ -37,14 +37,14 @@ use std::net::{Ipv4Addr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use quorate_member::stop_requested;
+use quorate_client::state_directory;
 use clap::{Args, Subcommand};
 use quorate_disk::{Disk, DiskError, RealDisk};
 use thiserror::Error;
 use tokio::sync::mpsc;
 
 use crate::cli::{counted, say};
-use crate::client::state_directory;
-use crate::member::stop_requested;
 use child::News;
 use cluster::Cluster;
 pub(crate) use control::control;

@@ -6,10 +6,10 @@ use std::fs;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
+use quorate_client::record_path;
 use quorate_disk::{Disk, DiskError, Lock, RealDisk};
 
 use super::DevError;
-use crate::client::record_path;
 
 /// The locked file with the comma-separated endpoints of this cluster. The system releases the lock
 /// even if the process is killed.

@@ -2,6 +2,8 @@
 
 use std::time::SystemTime;
 
+use quorate_member::config::ServerConfig;
+use quorate_member::{DataDirectory, Inspection, LogInspection, LogRange, RecoveryError};
 use quorate_api::metrics::Host as _;
 use quorate_node::runtime::MachineError;
 use quorate_wal::WalError;
@@ -9,8 +11,6 @@ use quorate_wal::WalError;
 use super::facts::seconds;
 use super::{Finding, Settings, flags, limits};
 use crate::cli::counted;
-use crate::config::ServerConfig;
-use crate::member::{DataDirectory, Inspection, LogInspection, LogRange, RecoveryError};
 
 const REPAIRS_ITSELF: &str = "start this member: it repairs itself if its own files or its peers \
      have copies. Keep this directory, because it may hold the last copy of a write \

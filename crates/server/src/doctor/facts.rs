@@ -3,11 +3,11 @@
 use std::fmt;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use quorate_client::{Client, Endpoint, Result};
 use quorate_api::proto::etcdserverpb::{Member, StatusResponse};
 use tokio::task::{JoinSet, LocalSet};
 
 use super::page::Page;
-use crate::client::{Client, Endpoint, Result};
 
 /// The state of a cluster.
 #[derive(Clone, Debug)]

@@ -3,11 +3,11 @@
 
 use std::collections::BTreeSet;
 
+use quorate_member::config::{Flags, ServerConfig, Url};
+use quorate_member::{Inspection, any_leads_to_same, is_served};
 use quorate_node::description::Description;
 
 use super::{Finding, limits};
-use crate::config::{Flags, ServerConfig, Url};
-use crate::member::{Inspection, any_leads_to_same, is_served};
 
 /// The flags of a member, and what its data says about it.
 struct Compared<'a> {

@@ -3,11 +3,11 @@
 
 use std::collections::BTreeMap;
 
+use quorate_member::LogRange;
 use quorate_api::metrics::DiskSpace;
 use quorate_raft::{EntryId, LogIndex};
 
 use super::OrderedSeconds;
-use crate::member::LogRange;
 
 /// The metric with the time of log writes.
 const LOG_WRITES: &str = "etcd_disk_wal_fsync_duration_seconds";

@@ -3,11 +3,11 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use quorate_member::config::{ConfigError, Flags, ServerConfig};
 use clap::Args;
 
 use super::Finding;
 use crate::cli::{read_flags, variables};
-use crate::config::{ConfigError, Flags, ServerConfig};
 
 /// Where the data and the flags of a member on this machine are.
 #[derive(Debug, Default, PartialEq, Eq, Args)]

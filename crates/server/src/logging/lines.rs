@@ -139,7 +139,7 @@ mod tests {
     #[test]
     fn callers_include_the_directory() {
         let of = |file| caller(file, Some(7));
-        assert_eq!(of(Some("crates/server/src/member/mod.rs")), "member/mod.rs:7");
+        assert_eq!(of(Some("crates/server/src/dev/mod.rs")), "dev/mod.rs:7");
         assert_eq!(of(Some("main.rs")), "main.rs:7");
         assert_eq!(of(None), "unknown:7");
     }

@@ -1,5 +1,6 @@
 //! `quorate auth | user | role ...`: authentication, users and roles.
 
+use quorate_client::{Client, ClientError, Password, Result};
 use clap::{Args, Subcommand, ValueEnum};
 use quorate_api::proto::authpb::permission::Type;
 use quorate_api::proto::authpb::{Permission, UserAddOptions};
@@ -8,7 +9,6 @@ use quorate_api::proto::etcdserverpb as wire;
 use super::credentials::new_password;
 use super::requests::KeysArguments;
 use super::{Arguments, ClientOptions, EXIT_HELP};
-use crate::client::{Client, ClientError, Password, Result};
 
 /// The user and the role that authentication requires.
 const ROOT: &str = "root";

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
+use quorate_client::{Client, ClientError, Load, Measured, Result};
 use clap::{Args, Subcommand, ValueEnum};
 use quorate_api::proto::etcdserverpb as wire;
 
 use super::output::Output;
 use super::requests::after_prefix;
 use super::{Arguments, ClientOptions, EXIT_HELP};
-use crate::client::{Client, ClientError, Load, Measured, Result};
 
 const SECONDS: u64 = 60;
 const KEY_BYTES: usize = 256;

@@ -3,10 +3,10 @@
 use std::ffi::OsString;
 use std::io::{self, BufRead as _, IsTerminal as _};
 
+use quorate_client::{ClientError, Credentials, Password, Result};
 use clap::Args;
 
 use super::tls::PREFIXES;
-use crate::client::{ClientError, Credentials, Password, Result};
 
 /// The user on the command line. `None` means not given.
 #[derive(Clone, Debug, Default, Args)]

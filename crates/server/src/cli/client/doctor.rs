@@ -1,7 +1,8 @@
 //! `quorate doctor`: finds what is wrong with a cluster or a data directory.
 
+use quorate_client::{Client, ClientError, Result};
+
 use super::output::Output;
-use crate::client::{Client, ClientError, Result};
 use crate::doctor::{Settings, collect, examine, examine_directory};
 
 pub(super) async fn run((member, client, output): (Settings, Client, Output)) -> Result<()> {

@@ -7,6 +7,8 @@ use std::pin::pin;
 use std::process::ExitStatus;
 use std::time::Duration;
 
+use quorate_member::stop_or_hangup_requested;
+use quorate_client::{Client, ClientError, Held, Result, Session};
 use clap::Args;
 use tokio::process::Command;
 use tokio::time::timeout;
@@ -14,8 +16,6 @@ use tokio::time::timeout;
 use super::output::Output;
 use super::report;
 use crate::child_process::{Family, stop_with_parent};
-use crate::client::{Client, ClientError, Held, Result, Session};
-use crate::member::stop_or_hangup_requested;
 
 /// Environment variables of a command that runs under a lock, as in etcdctl.
 const KEY_VARIABLE: &str = "ETCD_LOCK_KEY";

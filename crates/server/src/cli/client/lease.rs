@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
+use quorate_client::{Client, ClientError, Result};
 use clap::{Args, Subcommand};
 use quorate_api::proto::etcdserverpb::LeaseTimeToLiveRequest;
 
 use super::output::Output;
 use super::{Arguments, ClientOptions, EXIT_HELP};
-use crate::client::{Client, ClientError, Result};
 
 /// The commands of `quorate lease`.
 #[derive(Debug, Subcommand)]

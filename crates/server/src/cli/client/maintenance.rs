@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use quorate_client::{Answers, Client, ClientError, Result};
 use clap::{Args, Subcommand};
 use quorate_api::proto::etcdserverpb as wire;
 use quorate_api::proto::etcdserverpb::kv_client::KvClient;
@@ -9,7 +10,6 @@ use quorate_api::proto::etcdserverpb::maintenance_client::MaintenanceClient;
 
 use super::member::MemberId;
 use super::{Arguments, ClientOptions, EXIT_HELP, status};
-use crate::client::{Answers, Client, ClientError, Result};
 
 /// The key that a health check reads. It need not exist, as in etcdctl.
 const HEALTH_KEY: &[u8] = b"health";

@@ -1,10 +1,10 @@
 //! `quorate member ...`: lists and changes the members of the cluster.
 
+use quorate_client::Result;
 use clap::{Args, Subcommand};
 use quorate_api::proto::etcdserverpb::{MemberAddRequest, MemberUpdateRequest};
 
 use super::{Arguments, ClientOptions, EXIT_HELP};
-use crate::client::Result;
 
 /// The commands of `quorate member`.
 #[derive(Debug, Subcommand)]

@@ -6,6 +6,7 @@ use std::ops::ControlFlow;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use quorate_client::{Client, ClientConfig, Environment, Password, Result, find_endpoints};
 use clap::Args;
 use quorate_api::proto::etcdserverpb as wire;
 use quorate_api::proto::mvccpb::event::EventType;
@@ -16,7 +17,6 @@ use wire::request_op::Request;
 use super::credentials::CredentialsArguments;
 use super::output::Output;
 use super::requests::{NO_END, after_prefix};
-use crate::client::{Client, ClientConfig, Environment, Password, Result, find_endpoints};
 
 /// The number of mirrored keys is printed so often.
 const REPORT: Duration = Duration::from_secs(30);

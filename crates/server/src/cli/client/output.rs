@@ -10,6 +10,7 @@ mod watched;
 use std::io::{self, Write};
 use std::ops::ControlFlow;
 
+use quorate_client::{ClientError, Endpoint, EndpointError, Result};
 use quorate_api::proto::etcdserverpb as wire;
 use quorate_api::proto::etcdserverpb::response_op::Response;
 use quorate_api::proto::mvccpb::KeyValue;
@@ -17,7 +18,6 @@ use serde_json::{Value, json};
 
 use super::OutputFormat;
 use super::requests::Shape;
-use crate::client::{ClientError, Endpoint, EndpointError, Result};
 use leases::id_text;
 use watched::{watched_json, watched_text};
 

@@ -7,6 +7,7 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
+use quorate_client::{Client, ClientError, Result};
 use clap::{Args, Subcommand};
 use quorate_etcd_file::SnapshotCheck;
 use tonic::{Code, Status};
@@ -15,7 +16,6 @@ use super::{Arguments, ClientOptions, EXIT_HELP};
 use crate::cli::finish;
 use crate::cli::progress::Progress;
 use crate::cli::snapshot::{RestoreArguments, StatusArguments, restore, status};
-use crate::client::{Client, ClientError, Result};
 
 /// Received bytes after which the disk is asked to begin with them.
 const WRITEBACK_BYTES: u64 = 8 << 20;

@@ -3,10 +3,10 @@
 use std::ffi::OsString;
 use std::path::PathBuf;
 
+use quorate_client::{ClientError, Result};
 use clap::Args;
 use quorate_node::tls::ClientTlsOptions;
 
-use crate::client::{ClientError, Result};
 
 /// Prefixes of the environment variables, in order of precedence.
 pub(super) const PREFIXES: [&str; 2] = ["QUORATE_", "ETCDCTL_"];

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::time::Duration;
 
+use quorate_member::interposer::{self, Interposer};
 use quorate_api::machine::KvMachine;
 use quorate_console::role_name;
 use quorate_node::runtime::Handle;
@@ -19,7 +20,6 @@ use tokio::time::sleep;
 
 use super::DevError;
 use super::protocol::{Report, Rules, Timers, Update};
-use crate::member::interposer::{self, Interposer};
 use links::FaultyLinks;
 
 /// The entries at the end of the log whose terms are reported.

@@ -1,5 +1,6 @@
 //! Prints users and roles, as text in etcdctl's format.
 
+use quorate_client::Result;
 use quorate_api::proto::authpb::Permission;
 use quorate_api::proto::authpb::permission::Type;
 use quorate_api::proto::etcdserverpb as wire;
@@ -7,7 +8,6 @@ use serde_json::{Value, json};
 
 use super::{Output, bytes_json};
 use crate::cli::client::requests::{NO_END, after_prefix};
-use crate::client::Result;
 
 /// The role that permits everything, without permissions of its own.
 const ROOT: &str = "root";

@@ -1,9 +1,9 @@
 //! Prints locks and elections.
 
+use quorate_client::{Held, Result};
 use quorate_api::proto::v3electionpb::LeaderResponse;
 
 use super::{Output, bytes_json, key_value_json, key_value_line, line};
-use crate::client::{Held, Result};
 
 impl Output {
     /// Prints a lock, or a leadership with its proposal.

@@ -1,10 +1,10 @@
 //! Prints leases, as text in etcdctl's format.
 
+use quorate_client::Result;
 use quorate_api::proto::etcdserverpb as wire;
 use serde_json::{Value, json};
 
 use super::{Output, bytes_json};
-use crate::client::Result;
 
 impl Output {
     pub(crate) fn lease_granted(&self, granted: &wire::LeaseGrantResponse) -> Result<()> {

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
+use quorate_client::{Answers, EndpointError, Result};
 use quorate_api::proto::etcdserverpb as wire;
 use serde_json::{Value, json};
 
 use super::{Output, table};
 use crate::cli::counted;
-use crate::client::{Answers, EndpointError, Result};
 use crate::doctor::Finding;
 
 impl Output {
@@ -117,7 +117,7 @@ impl Output {
     fn answers<T>(
         &self,
         answers: &Answers<T>,
-        line: impl Fn(&crate::client::Endpoint, &Result<T, EndpointError>) -> String,
+        line: impl Fn(&quorate_client::Endpoint, &Result<T, EndpointError>) -> String,
         json: impl Fn(&T) -> Value,
     ) -> Result<()> {
         let text = || {

@@ -1,10 +1,10 @@
 //! Prints members.
 
+use quorate_client::Result;
 use quorate_api::proto::etcdserverpb as wire;
 use serde_json::{Value, json};
 
 use super::{Output, table};
-use crate::client::Result;
 
 impl Output {
     pub(crate) fn members(&self, response: &wire::MemberListResponse) -> Result<()> {

@@ -1,10 +1,10 @@
-//! Runs one member of a cluster: opens its ports and data directory, then starts its replica, its
-//! connections to peers and its APIs.
+#![doc = include_str!("../README.md")]
 
 mod authentication;
 mod authority;
 mod clients;
-pub(crate) mod connections;
+pub mod connections;
+pub mod config;
 mod console;
 mod consul;
 mod data_directory;
@@ -12,7 +12,7 @@ mod discovery;
 mod first_start;
 mod healing;
 mod host;
-pub(crate) mod interposer;
+pub mod interposer;
 mod joining;
 mod lending;
 mod lost_writes;
@@ -72,11 +72,11 @@ pub use joining::{JoinError, Joined};
 use joining::{StoredList, ask_once, join, load_joined, store_joined};
 use opening::Opened;
 use ports::{Bound, KeptPorts, Ports};
-pub(crate) use reachability::{any_leads_to_same, is_served};
+pub use reachability::{any_leads_to_same, is_served};
 use reachability::{warn_if_moved, warn_if_not_listening};
 use recovery::force_new_cluster;
 pub use recovery::{Answer, KnownMember, Recovery, RecoveryError, Up};
-pub(crate) use recovery::{Inspection, LogInspection, LogRange};
+pub use recovery::{Inspection, LogInspection, LogRange};
 pub use remedy::{after_refusal, after_stop};
 pub use restore::{RestoreError, restore};
 use scrub::Scrubber;
@@ -85,6 +85,9 @@ pub use signals::{stop_or_hangup_requested, stop_requested, survive_file_size_li
 use traces::Traces;
 
 use crate::config::{InitialState, LeaseMode, ServerConfig, Url};
+
+/// The commit that this program was built from, or "unknown".
+pub const COMMIT: &str = env!("QUORATE_COMMIT");
 
 /// Why a member did not start. Each message is one line that names the remedy.
 #[derive(Debug, Error)]
@@ -483,3 +486,7 @@ fn cluster_info(config: &ServerConfig, data: &DataDirectory) -> ClusterInfo {
         },
     }
 }
+
+#[cfg(test)]
+#[global_allocator]
+static ALLOCATOR: quorate_fuzz::Counting = quorate_fuzz::Counting;

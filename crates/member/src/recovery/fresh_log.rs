@@ -67,7 +67,7 @@ fn replace_with(
 }
 
 /// Finishes a replacement that a crash interrupted between the renames.
-pub(in crate::member) fn finish(directory: &Path) -> Result<(), DiskError> {
+pub(crate) fn finish(directory: &Path) -> Result<(), DiskError> {
     let [log, new, old] =
         [LOG_DIRECTORY, NEW_DIRECTORY, OLD_DIRECTORY].map(|name| directory.join(name));
     if !RealDisk.exists(&log)? && RealDisk.exists(&new)? && RealDisk.exists(&old)? {
@@ -78,7 +78,7 @@ pub(in crate::member) fn finish(directory: &Path) -> Result<(), DiskError> {
 }
 
 /// Removes a directory with its content, if it exists.
-pub(in crate::member) fn remove(directory: &Path) -> Result<(), DiskError> {
+pub(crate) fn remove(directory: &Path) -> Result<(), DiskError> {
     match fs::remove_dir_all(directory) {
         Err(source) if source.kind() != io::ErrorKind::NotFound => {
             let (operation, path) = (Operation::Remove, directory.to_owned());

@@ -4,14 +4,13 @@
 mod flags;
 mod server;
 
-pub(crate) use flags::parse_switch;
-pub use flags::{FlagError, Flags, USAGE_HINT, flag_help};
+pub use flags::{FlagError, Flags, USAGE_HINT, flag_help, parse_switch};
 pub use server::{
     AuthOptions, AutoCompaction, ClusterMember, ConfigError, ConnectionOptions, ConsulOptions,
     CorruptionChecks, Directories, Discovery, DnsDiscovery, HttpOptions, InitialState, JwtOptions,
     LeaseMode, LogFormat, LogOptions, LogOutput, MemoryBudget, RegistryDiscovery, ServerConfig,
-    SlowLimits, TlsOptions, TlsSide, TlsVersion, TokenOptions, TraceOptions,
+    SlowLimits, TlsOptions, TlsSide, TlsVersion, TokenOptions, TraceOptions, own_address,
 };
-pub(crate) use server::{SAMPLES_MAX, own_address};
+pub(crate) use server::SAMPLES_MAX;
 
 pub use quorate_node::url::{Url, UrlError};

@@ -13,6 +13,7 @@ mod srv;
 
 use std::ops::ControlFlow;
 
+use quorate_client::{Client, ClientConfig, ClientError, Endpoint};
 use bytes::Bytes;
 use quorate_api::proto::etcdserverpb::{
     PutRequest, RangeRequest, WatchCreateRequest, WatchResponse,
@@ -20,7 +21,6 @@ use quorate_api::proto::etcdserverpb::{
 use quorate_api::proto::mvccpb::KeyValue;
 use thiserror::Error;
 
-use crate::client::{Client, ClientConfig, ClientError, Endpoint};
 use crate::config::{Discovery, RegistryDiscovery, ServerConfig};
 pub use srv::DnsError;
 
