@@ -1,24 +1,26 @@
-//! Runs the checks that every change must pass, by hand and in CI. They change no source file.
+//! The parts of the gate that `.ci/run` runs after the lints. They change no source file.
+//!
+//! Tests with processes mostly wait, and the simulator and the builds of other programs only compute.
+//! So `.ci/run` runs [`compute`] at the lowest priority, beside the tests and [`run_suites`].
 
 use std::time::Duration;
 
 use anyhow::Result;
 
-use crate::mutants::{self, Finder};
+use crate::program::Program;
 use crate::run::{self, command, run_command};
 use crate::suites::{self, Profile};
-use crate::{tidy, web};
+use crate::{deny, reference, released, tutorials, web};
 
 /// The simulator's runs: 1,050 seeds with etcd's keys, and some with the registry.
-const SIMULATED: [&str; 5] = [
+const SIMULATED: [&str; 6] = [
     "--count 600",
     "--from 601 --count 300 --watch --leases",
     "--from 901 --count 50 --leases --users",
     "--from 951 --count 100 --focus repairs --seconds-min 8 --operations-min 60",
     "--count 50 --registry",
+    "--seed 1 --twice --watch --leases",
 ];
-/// Adds watchers and leases. Leases are in the log, so the same seeds give different runs.
-const CLIENTS_TOO: [&str; 2] = ["--watch", "--leases"];
 /// Bounds that the explorer covers completely within seconds.
 const EXPLORED: [&str; 5] = [
     "--terms 1 --commands 1 --crashes 0",
@@ -38,29 +40,32 @@ const COMMAND_LIMIT: Duration = Duration::from_secs(40 * 60);
 const PACKAGE: [&str; 6] =
     ["package", "--workspace", "--no-verify", "--exclude-lockfile", "--allow-dirty", "--quiet"];
 
-/// Checks formatting, lints, documentation and the repository's own rules, and runs the simulator
-/// and the suites with real clients. `.ci/run` runs the tests before.
-pub(crate) fn run() -> Result<()> {
+/// Builds the other programs that the suites need, and then runs the simulator and the explorer.
+/// It never builds in `target/debug`, whose lock the tests need.
+pub(crate) fn compute() -> Result<()> {
     run::limit_commands(COMMAND_LIMIT);
-    run::run("cargo", &["fmt", "--all", "--check"])?;
-    tidy::run()?;
+    suites::build_clients()?;
+    for release in released::ALL {
+        released::program(release)?;
+    }
+    let simulate = |options: &str| {
+        let cargo = "run --quiet --release --package quorate-simulator --";
+        run::run("cargo", &Vec::from_iter(cargo.split(' ').chain(options.split(' '))))
+    };
+    SIMULATED.into_iter().try_for_each(simulate)?;
+    EXPLORED.into_iter().try_for_each(|bounds| simulate(&format!("explore {bounds}")))
+}
+
+/// Checks packages, dependencies and documentation, and runs the suites with real clients. A suite
+/// whose tools are missing fails.
+pub(crate) fn run_suites() -> Result<()> {
+    run::limit_commands(COMMAND_LIMIT);
     run::run("cargo", &PACKAGE)?;
-    mutants::check(Finder::Simulator)?;
-    mutants::check(Finder::Explorer)?;
-    mutants::check(Finder::Test)?;
-    run::run("cargo", &["clippy", "--workspace", "--all-targets", "--", "-D", "warnings"])?;
+    deny::run()?;
     let mut doc = command("cargo", &["doc", "--workspace", "--no-deps", "--quiet"]);
     run_command(doc.env("RUSTDOCFLAGS", "-D warnings"))?;
-    let simulate = ["run", "--quiet", "--release", "--package", "quorate-simulator", "--"];
-    for options in SIMULATED {
-        run::run("cargo", &[&simulate[..], &Vec::from_iter(options.split(' '))].concat())?;
-    }
-    let twice = ["--seed", "1", "--twice"];
-    run::run("cargo", &[&simulate[..], &twice[..], &CLIENTS_TOO[..]].concat())?;
-    for bounds in EXPLORED {
-        let bounds: Vec<&str> = bounds.split(' ').collect();
-        run::run("cargo", &[&simulate[..], &["explore"], &bounds[..]].concat())?;
-    }
+    reference::run(reference::Options::parse(&["--check"]).expect("a known option"))?;
+    tutorials::run(Program::Built)?;
     web::test()?;
     suites::etcdctl(Profile::Debug)?;
     suites::etcd_file(Profile::Debug)?;
@@ -69,8 +74,8 @@ pub(crate) fn run() -> Result<()> {
     suites::differential(Profile::Debug, SEQUENCES, "1")?;
     suites::kill_leader(Profile::Debug, KILLS)?;
     suites::chaos(Profile::Debug, &["--faults", "kill,partition,link-lose,data-wipe,data-old"])?;
-    suites::upgrade_once(Profile::Debug)?;
     suites::restored(Profile::Debug)?;
+    suites::upgrade_once(Profile::Debug)?;
     // This suite depends on tenths of a second, so it may fail on a busy machine. The same
     // scenarios in simulated time, which are among the tests, are decisive.
     if let Err(error) = suites::raft_node(Profile::Debug, "1") {

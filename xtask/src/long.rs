@@ -32,7 +32,10 @@ const RUNS: [Run; 3] = [
         name: "fuzz",
         unit: "inputs:",
         goal: 100_000_000,
-        crates: &["wal", "store", "registry", "database", "node", "api", "consul", "client", "member", "server"],
+        crates: &[
+            "wal", "store", "registry", "database", "node", "api", "consul", "client", "member",
+            "server",
+        ],
     },
 ];
 

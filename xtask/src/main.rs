@@ -1,6 +1,7 @@
 //! `cargo xtask`: the repository's own checks, test suites and measurements. They run the same by
 //! hand and in CI.
 
+mod check;
 mod ci;
 mod deny;
 mod dist;
@@ -28,9 +29,10 @@ use suites::Profile;
 const USAGE: &str = "\
 Usage: cargo xtask COMMAND
 
+  check [--no-tests]         check formatting, tidy and clippy, and run the tests without processes
   tidy                       check the sources: dependencies, lengths, phrases, links
   lines                      print the lines of each crate that are not for tests
-  ci                         run everything that must pass before a change lands
+  ci [compute|suites]        run what .ci/run runs besides the tests, or one of its two parts
   web build|test|screenshots build the pages of console and playground; check them and test them in
                              Chromium; take the pictures in docs/images from an optimised build
   deny                       check the dependencies: licences, duplicates, sources, advisories
@@ -46,6 +48,7 @@ Usage: cargo xtask COMMAND
                              the same for the explorer
   test-mutants [--check | NAME...]
                              the same for ordinary tests
+  compile-mutants COMMIT     check that the variants whose files changed since COMMIT still compile
   long seeds|crash-images|fuzz [--until N]
                              continue a long run until N have passed on the present code
   chaos [--faults NAME,...] [--rounds N | --minutes N] [--election-timeout MS] [--seed S] [--server etcd]
@@ -106,20 +109,15 @@ fn main() -> ExitCode {
 
 /// Executes a command. Returns `None` if the command line is invalid.
 fn execute(name: &str, options: &[&str]) -> Option<Result<()>> {
-    const PROFILE: Profile = Profile::Release;
-    /// Sequences of calls for `differential`, and their first seed.
-    const SEQUENCES: &str = "5000";
-    const SEED: &str = "1";
-    // The value of the command's only option.
-    let value = |flag: &str, default| match *options {
-        [] => Some(default),
-        [name, value] if name == flag => Some(value),
-        _ => None,
-    };
     Some(match (name, options) {
         ("tidy", []) => tidy::run(),
         ("lines", []) => tidy::lines(),
-        ("ci", []) => ci::run(),
+        ("check", []) => check::run(),
+        ("check", ["--no-tests"]) => check::lints(),
+        ("ci", []) => check::lints().and_then(|()| ci::compute()).and_then(|()| ci::run_suites()),
+        ("ci", ["compute"]) => ci::compute(),
+        ("ci", ["suites"]) => ci::run_suites(),
+        ("compile-mutants", [commit]) => mutants::compile_changed(commit),
         ("web", ["build"]) => web::build(),
         ("web", ["test"]) => web::test(),
         ("web", ["screenshots"]) => web::screenshots(),
@@ -136,6 +134,23 @@ fn execute(name: &str, options: &[&str]) -> Option<Result<()>> {
         ("test-mutants", names) => mutants::run(Finder::Test, names),
         ("long", [name]) => long::run(name, None),
         ("long", [name, "--until", goal]) => long::run(name, Some(goal)),
+        _ => return execute_suite(name, options),
+    })
+}
+
+/// The same for suites and measurements.
+fn execute_suite(name: &str, options: &[&str]) -> Option<Result<()>> {
+    const PROFILE: Profile = Profile::Release;
+    /// Sequences of calls for `differential`, and their first seed.
+    const SEQUENCES: &str = "5000";
+    const SEED: &str = "1";
+    // The value of the command's only option.
+    let value = |flag: &str, default| match *options {
+        [] => Some(default),
+        [name, value] if name == flag => Some(value),
+        _ => None,
+    };
+    Some(match (name, options) {
         ("chaos", _) => suites::chaos(PROFILE, options),
         ("raft-node", _) => suites::raft_node(PROFILE, value("--runs", "1")?),
         ("kill-leader", _) => suites::kill_leader(PROFILE, value("--rounds", "20")?),

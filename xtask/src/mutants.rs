@@ -34,6 +34,8 @@ struct Mutant {
 }
 
 impl Finder {
+    pub(crate) const ALL: [Self; 3] = [Self::Simulator, Self::Explorer, Self::Test];
+
     fn folder(self) -> &'static str {
         match self {
             Self::Simulator => "crates/simulator/mutants",
@@ -95,8 +97,8 @@ pub(crate) fn check(finder: Finder) -> Result<()> {
     for mutant in &mutants {
         apply(&root(), mutant, &["--check"])
             .with_context(|| format!("mutant {} no longer applies", mutant.name))?;
-        println!("mutant {}: applies ({})", mutant.name, mutant.checker);
     }
+    println!("{}: {} patches apply", finder.folder(), mutants.len());
     let page = finder.page();
     let manual = std::fs::read_to_string(root().join(page)).context(page)?;
     compare_with_manual(&mutants, &manual).context(page)
@@ -142,19 +144,9 @@ pub(crate) fn run(finder: Finder, names: &[&str]) -> Result<()> {
     mutants
         .retain(|mutant| names.is_empty() || names.iter().any(|name| mutant.name.contains(name)));
     ensure!(!mutants.is_empty(), "no variant has a name that contains one of {names:?}");
-    let folder = root().join("target").join("mutants");
-    let tree = folder.join("tree");
-    let tree_name = tree.to_string_lossy().into_owned();
-    if !tree.exists() {
-        // By force, since git may still know a worktree that was deleted with `target`.
-        output("git", &["worktree", "add", "--force", "--detach", &tree_name, "HEAD"])?;
-    }
-    let head = output("git", &["rev-parse", "HEAD"])?;
-    let mut missed = Vec::new();
+    let (folder, mut missed) = (copy_directory(), Vec::new());
     for mutant in mutants {
-        // This writes only files that differ, so that cargo builds only those again.
-        output("git", &["-C", &tree_name, "reset", "--hard", "--quiet", head.trim()])?;
-        apply(&tree, &mutant, &[])?;
+        apply_to_copy(&mutant)?;
         println!("mutant {}: {} must fire", mutant.name, mutant.checker);
         let is_detected = match finder {
             Finder::Simulator | Finder::Explorer => simulate(&mutant, &folder),
@@ -166,6 +158,49 @@ pub(crate) fn run(finder: Finder, names: &[&str]) -> Result<()> {
     }
     ensure!(missed.is_empty(), "not detected: {}", missed.join(", "));
     Ok(())
+}
+
+/// Checks that the variants compile whose files or patches differ between `commit` and `HEAD`. A
+/// patch can still apply, and name something that no longer exists.
+pub(crate) fn compile_changed(commit: &str) -> Result<()> {
+    let changed = output("git", &["diff", "--name-only", commit, "HEAD", "--"])?;
+    let mut broken = Vec::new();
+    for finder in Finder::ALL {
+        for mutant in all(finder)? {
+            if !changed.lines().any(|it| it == mutant.file || mutant.path.ends_with(it)) {
+                continue;
+            }
+            println!("mutant {}: must compile", mutant.name);
+            apply_to_copy(&mutant)?;
+            let name = mutant.file.split('/').nth(1).context("a file of a crate")?;
+            let check = ["check", "--quiet", "--package", &format!("quorate-{name}")];
+            let mut check = cargo(&copy_directory(), &check);
+            if run_command(check.env("RUSTFLAGS", "--allow warnings")).is_err() {
+                broken.push(mutant.name);
+            }
+        }
+    }
+    ensure!(broken.is_empty(), "these variants do not compile: {}", broken.join(", "));
+    Ok(())
+}
+
+/// Holds the copy of the repository, and its builds.
+fn copy_directory() -> PathBuf {
+    root().join("target").join("mutants")
+}
+
+/// Makes the copy of the repository equal to `HEAD` with one patch.
+fn apply_to_copy(mutant: &Mutant) -> Result<()> {
+    let tree = copy_directory().join("tree");
+    let name = tree.to_string_lossy();
+    if !tree.exists() {
+        // By force, since git may still know a worktree that was deleted with `target`.
+        output("git", &["worktree", "add", "--force", "--detach", &name, "HEAD"])?;
+    }
+    let head = output("git", &["rev-parse", "HEAD"])?;
+    // This writes only files that differ, so that cargo builds only those again.
+    output("git", &["-C", &name, "reset", "--hard", "--quiet", head.trim()])?;
+    apply(&tree, mutant, &[])
 }
 
 /// Cargo, in the copy of the repository.

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 
 use crate::run::{command, output, root, run, run_command};
 
@@ -14,8 +14,9 @@ pub(crate) struct Release {
     pub(crate) format_level: &'static str,
 }
 
-pub(crate) const FIRST: Release = Release { commit: "a857804", format_level: "0" };
+const FIRST: Release = Release { commit: "a857804", format_level: "0" };
 pub(crate) const LATEST: Release = Release { commit: "9dd7da5", format_level: "3" };
+pub(crate) const ALL: [Release; 2] = [FIRST, LATEST];
 
 /// Whether the history contains the release. A shallow clone may lack it.
 pub(crate) fn is_in_history(Release { commit, .. }: Release) -> bool {
@@ -24,8 +25,16 @@ pub(crate) fn is_in_history(Release { commit, .. }: Release) -> bool {
 
 /// Builds the released `quorate` in `target/released`, unless it exists. Returns the path of the
 /// program.
-pub(crate) fn program(Release { commit, .. }: Release) -> Result<PathBuf> {
-    let folder = root().join("target/released");
+pub(crate) fn program(release: Release) -> Result<PathBuf> {
+    let (commit, folder) = (release.commit, root().join("target/released"));
+    ensure!(
+        is_in_history(release),
+        "this clone has no commit {commit}, which upgrades begin with: run `git fetch --unshallow`"
+    );
+    // Another part of the gate may be building it.
+    std::fs::create_dir_all(&folder)?;
+    let lock = std::fs::File::create(folder.join("lock"))?;
+    lock.lock()?;
     let program = folder.join(format!("quorate-{commit}"));
     if program.exists() {
         return Ok(program);

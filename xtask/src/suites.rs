@@ -3,8 +3,9 @@
 
 use anyhow::{Context, Result, bail, ensure};
 
+use crate::program::target_directory;
 use crate::released::{self, Release};
-use crate::run::{command, exists, run_command};
+use crate::run::{command, exists, root, run_command};
 
 /// The build profile of the tested program.
 #[derive(Clone, Copy)]
@@ -96,29 +97,17 @@ const SILENCE: (&str, &str) = ("QUORATE_SILENCE_MS_MAX", "2500");
 
 /// Upgrades a cluster from each release to this build and back, member by member, under load.
 pub(crate) fn upgrade(profile: Profile, rounds: &str) -> Result<()> {
-    for release in [released::FIRST, released::LATEST] {
-        ensure!(
-            released::is_in_history(release),
-            "this clone has no commit {}, which the upgrade begins with: run `git fetch --unshallow`",
-            release.commit
-        );
+    for release in released::ALL {
         upgrade_from(profile, release, &[("QUORATE_ROUNDS", count(rounds)?), SILENCE])?;
     }
     Ok(())
 }
 
-/// Runs one round of [`upgrade`] for `cargo xtask ci`. It prints the longest pause but does not
+/// Runs one round of [`upgrade`] for the gate. It prints the longest pause but does not
 /// limit it, because a busy machine may be slow for other reasons.
 pub(crate) fn upgrade_once(profile: Profile) -> Result<()> {
-    for release in [released::FIRST, released::LATEST] {
-        if released::is_in_history(release) {
-            upgrade_from(profile, release, &[("QUORATE_ROUNDS", "1")])?;
-        } else {
-            let commit = release.commit;
-            println!("==> SKIPPED: upgrade from {commit}: this clone does not have the commit");
-        }
-    }
-    Ok(())
+    let once = |release| upgrade_from(profile, release, &[("QUORATE_ROUNDS", "1")]);
+    released::ALL.into_iter().try_for_each(once)
 }
 
 fn upgrade_from(profile: Profile, release: Release, variables: &[(&str, &str)]) -> Result<()> {
@@ -185,10 +174,7 @@ pub(crate) fn clients(profile: Profile) -> Result<()> {
     with_go("etcd's Go client against quorate", || {
         conformance(profile, &["--exact", "clients::go"], &[])
     })?;
-    if !exists("npm", "--version") {
-        println!("==> SKIPPED: the Node client against quorate: Node is not installed");
-        return Ok(());
-    }
+    ensure!(exists("npm", "--version"), "the Node client against quorate: install Node");
     conformance(profile, &["--exact", "clients::node"], &[])
 }
 
@@ -229,12 +215,32 @@ pub(crate) fn consul_differential(profile: Profile, sequences: &str) -> Result<(
     conformance(profile, &test, &[("QUORATE_SEQUENCES", count(sequences)?)])
 }
 
-/// Runs a suite with programs of etcd, which are Go modules. Without Go, reports that it was
-/// skipped.
-fn with_go(name: &str, suite: impl FnOnce() -> Result<()>) -> Result<()> {
-    if exists("go", "version") {
-        return suite();
+/// Compiles the programs in Go and the client in Rust, so that their suites find them in the caches.
+pub(crate) fn build_clients() -> Result<()> {
+    let within = |folder: &str, program: &str, arguments: &str| {
+        let mut command = command(program, &Vec::from_iter(arguments.split(' ')));
+        command.current_dir(root().join("tools").join(folder));
+        command
+    };
+    with_go("etcd's programs", || {
+        let programs =
+            ["server", "etcdctl", "etcdutl"].map(|it| format!("go.etcd.io/etcd/{it}/v3"));
+        // With several packages, Go links nothing.
+        run_command(&mut within("etcd", "go", &format!("build {}", programs.join(" "))))?;
+        run_command(&mut within("go-client", "go", "test -run ^$ ./..."))
+    })?;
+    // The same directory as in the test `clients::rust`.
+    let target = target_directory().join("tmp/rust-client");
+    for arguments in ["build --quiet --package protoc", "test --quiet --no-run --package client"] {
+        let mut cargo = within("rust-client", "cargo", arguments);
+        cargo.env("CARGO_TARGET_DIR", &target);
+        run_command(cargo.env("PROTOC", target.join("debug/protoc")))?;
     }
-    println!("==> SKIPPED: {name}: Go, which builds etcd's programs, is not installed");
     Ok(())
+}
+
+/// Runs a suite with programs of etcd, which are Go modules.
+fn with_go(name: &str, suite: impl FnOnce() -> Result<()>) -> Result<()> {
+    ensure!(exists("go", "version"), "{name}: install Go 1.21 or later, which builds etcd");
+    suite()
 }

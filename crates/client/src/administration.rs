@@ -12,11 +12,12 @@ use super::credentials::Connection;
 use super::{Client, ClientError, Endpoint, EndpointError, Result};
 
 /// The answer of each member, in the order of the endpoints.
-pub(crate) type Answers<T> = Vec<(Endpoint, Result<T, EndpointError>)>;
+pub type Answers<T> = Vec<(Endpoint, Result<T, EndpointError>)>;
 
+#[doc(hidden)]
 impl Client {
     /// Sends a request that changes users, roles or authentication.
-    pub(crate) async fn change_auth<T>(
+    pub async fn change_auth<T>(
         &self,
         send: impl AsyncFnOnce(AuthClient<Connection>) -> Result<Response<T>, Status>,
     ) -> Result<T> {
@@ -24,7 +25,7 @@ impl Client {
     }
 
     /// Sends a request that reads users, roles or the state of authentication.
-    pub(crate) async fn read_auth<T>(
+    pub async fn read_auth<T>(
         &self,
         send: impl AsyncFn(AuthClient<Connection>) -> Result<Response<T>, Status>,
     ) -> Result<T> {
@@ -32,17 +33,17 @@ impl Client {
     }
 
     /// Compacts the history before a revision.
-    pub(crate) async fn compact(&self, request: CompactionRequest) -> Result<CompactionResponse> {
+    pub async fn compact(&self, request: CompactionRequest) -> Result<CompactionResponse> {
         self.write(async |connection| KvClient::new(connection).compact(request).await).await
     }
 
     /// Lists, activates or deactivates alarms. Repeating such a request does no harm.
-    pub(crate) async fn alarm(&self, request: AlarmRequest) -> Result<AlarmResponse> {
+    pub async fn alarm(&self, request: AlarmRequest) -> Result<AlarmResponse> {
         self.read(async |connection| MaintenanceClient::new(connection).alarm(request).await).await
     }
 
     /// Sends a request to every member, and waits for each up to the request timeout.
-    pub(crate) async fn each<T>(
+    pub async fn each<T>(
         &self,
         send: impl AsyncFn(Connection) -> Result<Response<T>, Status>,
     ) -> Answers<T> {
@@ -61,7 +62,7 @@ impl Client {
     }
 
     /// Has the leader pass its office to another member. Returns the ID of the previous leader.
-    pub(crate) async fn move_leader(&self, target_id: u64) -> Result<u64> {
+    pub async fn move_leader(&self, target_id: u64) -> Result<u64> {
         let (deadline, mut attempts) = (self.deadline(), Vec::new());
         for endpoint in &self.endpoints {
             let (connection, status) = match self.probe(endpoint, deadline).await {
@@ -91,7 +92,7 @@ impl Client {
     }
 
     /// Starts to receive a snapshot of the store from the first member that answers.
-    pub(crate) async fn snapshot(&self) -> Result<Streaming<SnapshotResponse>> {
+    pub async fn snapshot(&self) -> Result<Streaming<SnapshotResponse>> {
         self.read(async |connection| {
             let client = MaintenanceClient::new(connection);
             client.max_decoding_message_size(usize::MAX).snapshot(SnapshotRequest {}).await
@@ -100,7 +101,7 @@ impl Client {
     }
 
     /// The members as one of them knows them. Needs no quorum.
-    pub(crate) async fn known_members(&self) -> Result<Vec<Member>> {
+    pub async fn known_members(&self) -> Result<Vec<Member>> {
         let request = MemberListRequest { linearizable: false };
         let list =
             self.read(async |connection| ClusterClient::new(connection).member_list(request).await);
@@ -108,13 +109,13 @@ impl Client {
     }
 
     /// A client of every member of the cluster, at the URLs that the members advertise.
-    pub(crate) async fn of_all_members(&self) -> Result<Self> {
+    pub async fn of_all_members(&self) -> Result<Self> {
         let members = self.member_list().await?.members;
         self.at(members.iter().flat_map(|member| &member.client_urls))
     }
 
     /// The same client with other endpoints.
-    pub(crate) fn at<'a>(&self, urls: impl IntoIterator<Item = &'a String>) -> Result<Self> {
+    pub fn at<'a>(&self, urls: impl IntoIterator<Item = &'a String>) -> Result<Self> {
         let mut endpoints = Vec::new();
         for url in urls {
             let endpoint = Endpoint::parse(url, false)?;

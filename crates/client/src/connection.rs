@@ -102,7 +102,8 @@ impl Client {
     }
 
     /// Requests the status of every member, in the order of the endpoints.
-    pub(crate) async fn status(&self) -> Vec<(Endpoint, Result<StatusResponse, EndpointError>)> {
+    #[doc(hidden)]
+    pub async fn status(&self) -> Vec<(Endpoint, Result<StatusResponse, EndpointError>)> {
         let deadline = self.deadline();
         let mut statuses = Vec::new();
         for endpoint in &self.endpoints {
@@ -312,7 +313,7 @@ pub(super) async fn within<T>(
 
 /// The error if no member could be used. All members refuse missing or wrong credentials alike, so
 /// that is the answer of the cluster.
-pub(crate) fn unavailable(attempts: Vec<EndpointError>) -> ClientError {
+pub fn unavailable(attempts: Vec<EndpointError>) -> ClientError {
     let is_refusal = |attempt: &&EndpointError| {
         [NO_USER_TEXT, WRONG_PASSWORD_TEXT].iter().any(|text| attempt.text.starts_with(text))
     };

@@ -22,7 +22,8 @@ pub struct Password(String);
 
 impl Password {
     /// The password itself.
-    pub(crate) fn expose(&self) -> &str {
+    #[doc(hidden)]
+    pub fn expose(&self) -> &str {
         &self.0
     }
 
@@ -58,7 +59,7 @@ pub(crate) type Connection = InterceptedService<Channel, Token>;
 
 /// The token of a user; none without credentials, and on clusters without authentication.
 #[derive(Clone, Default)]
-pub(crate) struct Token(Option<MetadataValue<Ascii>>);
+pub struct Token(Option<MetadataValue<Ascii>>);
 
 impl Interceptor for Token {
     fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {

@@ -82,7 +82,7 @@ pub struct Environment<'a> {
 
 /// The user's state directory: `$XDG_STATE_HOME/quorate`, or `~/.local/state/quorate`. `None` if
 /// neither variable is an absolute path.
-pub(crate) fn state_directory(variable: &dyn Fn(&str) -> Option<OsString>) -> Option<PathBuf> {
+pub fn state_directory(variable: &dyn Fn(&str) -> Option<OsString>) -> Option<PathBuf> {
     let absolute = |name| variable(name).map(PathBuf::from).filter(|path| path.is_absolute());
     let state = absolute("XDG_STATE_HOME")
         .or_else(|| absolute("HOME").map(|home| home.join(".local").join("state")))?;

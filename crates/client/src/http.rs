@@ -17,15 +17,17 @@ const PAGE_BYTES_MAX: usize = 8 << 20;
 
 /// A page of a member.
 #[derive(Clone, Debug)]
-pub(crate) struct HttpPage {
-    pub(crate) text: String,
+pub struct HttpPage {
+    /// Its body.
+    pub text: String,
     /// The member's time when it answered.
-    pub(crate) date: Option<SystemTime>,
+    pub date: Option<SystemTime>,
 }
 
+#[doc(hidden)]
 impl Client {
     /// Reads a page; `None` if the member does not serve it in time.
-    pub(crate) async fn page(&self, endpoint: &Endpoint, path: &str) -> Option<HttpPage> {
+    pub async fn page(&self, endpoint: &Endpoint, path: &str) -> Option<HttpPage> {
         let limit = Duration::from_millis(self.config.request_timeout_ms);
         timeout(limit, self.read_page(endpoint, path)).await.ok()?
     }
@@ -46,7 +48,7 @@ impl Client {
     }
 
     /// When the certificate of a member expires, in seconds since 1970. `None` without TLS.
-    pub(crate) async fn certificate_expires(&self, endpoint: &Endpoint) -> Option<i64> {
+    pub async fn certificate_expires(&self, endpoint: &Endpoint) -> Option<i64> {
         let tls = self.tls.as_ref().filter(|_| endpoint.is_secure())?;
         let url = Url::parse(endpoint.as_str()).ok()?;
         let limit = Duration::from_millis(self.config.connect_timeout_ms);

@@ -16,15 +16,17 @@ mod watch;
 pub use administration::Answers;
 pub use connection::unavailable;
 pub use connection::{Client, ClientConfig};
-pub use credentials::{Credentials, Password};
+pub use credentials::{Credentials, Password, Token};
 pub use endpoints::state_directory;
 pub use endpoints::{Endpoint, Environment, find_endpoints, record_path};
 pub use error::{ClientError, EndpointError};
+pub use http::HttpPage;
 pub use load::{Load, Measured};
 pub use session::{Held, Session};
 pub use txn_language::parse_comparison;
 pub use txn_language::{SyntaxError, sections, words};
 
+/// The result of a request.
 pub type Result<T, E = ClientError> = std::result::Result<T, E>;
 
 #[cfg(test)]

@@ -16,34 +16,34 @@ use super::{Client, Result};
 
 /// A load.
 #[derive(Clone, Debug)]
-pub(crate) struct Load {
+pub struct Load {
     /// Puts that are due per second.
-    pub(crate) puts_per_second: u32,
+    pub puts_per_second: u32,
     /// Puts in progress at a time, at most.
-    pub(crate) clients: usize,
+    pub clients: usize,
     /// How long puts become due.
-    pub(crate) duration: Duration,
+    pub duration: Duration,
     /// The prefix of the keys.
-    pub(crate) prefix: Vec<u8>,
+    pub prefix: Vec<u8>,
     /// Bytes of each key after the prefix.
-    pub(crate) key_bytes: usize,
+    pub key_bytes: usize,
     /// Bytes of each value.
-    pub(crate) value_bytes: usize,
+    pub value_bytes: usize,
 }
 
 /// The results of a load.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct Measured {
+pub struct Measured {
     /// Successful puts.
-    pub(crate) puts: u64,
+    pub puts: u64,
     /// Successful puts per second, until the last answer.
-    pub(crate) puts_per_second: f64,
+    pub puts_per_second: f64,
     /// Seconds of the slowest put.
-    pub(crate) slowest_seconds: f64,
+    pub slowest_seconds: f64,
     /// Standard deviation of the seconds that puts took.
-    pub(crate) deviation_seconds: f64,
+    pub deviation_seconds: f64,
     /// How many puts failed, by error.
-    pub(crate) errors: BTreeMap<String, u64>,
+    pub errors: BTreeMap<String, u64>,
 }
 
 /// Sums for [`Measured`].
@@ -56,12 +56,13 @@ struct Sums {
     errors: BTreeMap<String, u64>,
 }
 
+#[doc(hidden)]
 impl Client {
     /// Runs a load on all members that answer, in turn.
     ///
     /// # Errors
     /// No member answers.
-    pub(crate) async fn run_load(&self, load: Load) -> Result<Measured> {
+    pub async fn run_load(&self, load: Load) -> Result<Measured> {
         let (deadline, mut attempts, mut connections) = (self.deadline(), Vec::new(), Vec::new());
         for endpoint in &self.endpoints {
             match self.probe(endpoint, deadline).await {

@@ -19,46 +19,47 @@ fn lease(connection: Connection) -> LeaseClient<Connection> {
     LeaseClient::new(connection).max_decoding_message_size(usize::MAX)
 }
 
+#[doc(hidden)]
 impl Client {
-    pub(crate) async fn range(&self, request: &RangeRequest) -> Result<RangeResponse> {
+    pub async fn range(&self, request: &RangeRequest) -> Result<RangeResponse> {
         let answer =
             self.read(async |connection| kv(connection).range(request.clone()).await).await;
         self.with_oldest_revision(answer).await
     }
 
-    pub(crate) async fn put(&self, request: PutRequest) -> Result<PutResponse> {
+    pub async fn put(&self, request: PutRequest) -> Result<PutResponse> {
         self.write(async |connection| kv(connection).put(request).await).await
     }
 
-    pub(crate) async fn delete(&self, request: DeleteRangeRequest) -> Result<DeleteRangeResponse> {
+    pub async fn delete(&self, request: DeleteRangeRequest) -> Result<DeleteRangeResponse> {
         self.write(async |connection| kv(connection).delete_range(request).await).await
     }
 
     /// Runs a transaction. It counts as a write, even if it only reads.
-    pub(crate) async fn txn(&self, request: TxnRequest) -> Result<TxnResponse> {
+    pub async fn txn(&self, request: TxnRequest) -> Result<TxnResponse> {
         let answer = self.write(async |connection| kv(connection).txn(request).await).await;
         self.with_oldest_revision(answer).await
     }
 
-    pub(crate) async fn member_list(&self) -> Result<MemberListResponse> {
+    pub async fn member_list(&self) -> Result<MemberListResponse> {
         let request = MemberListRequest { linearizable: true };
         self.read(async |connection| ClusterClient::new(connection).member_list(request).await)
             .await
     }
 
-    pub(crate) async fn member_add(&self, request: MemberAddRequest) -> Result<MemberAddResponse> {
+    pub async fn member_add(&self, request: MemberAddRequest) -> Result<MemberAddResponse> {
         self.write(async |connection| ClusterClient::new(connection).member_add(request).await)
             .await
     }
 
-    pub(crate) async fn member_remove(&self, id: u64) -> Result<MemberRemoveResponse> {
+    pub async fn member_remove(&self, id: u64) -> Result<MemberRemoveResponse> {
         let request = MemberRemoveRequest { id };
         self.write(async |connection| ClusterClient::new(connection).member_remove(request).await)
             .await
     }
 
     /// Changes the peer URLs of a member.
-    pub(crate) async fn member_update(
+    pub async fn member_update(
         &self,
         request: MemberUpdateRequest,
     ) -> Result<MemberUpdateResponse> {
@@ -67,26 +68,26 @@ impl Client {
     }
 
     /// Promotes a learner to a voter.
-    pub(crate) async fn member_promote(&self, id: u64) -> Result<MemberPromoteResponse> {
+    pub async fn member_promote(&self, id: u64) -> Result<MemberPromoteResponse> {
         let request = MemberPromoteRequest { id };
         self.write(async |connection| ClusterClient::new(connection).member_promote(request).await)
             .await
     }
 
     /// Creates a lease with a time to live in seconds.
-    pub(crate) async fn lease_grant(&self, ttl: i64) -> Result<LeaseGrantResponse> {
+    pub async fn lease_grant(&self, ttl: i64) -> Result<LeaseGrantResponse> {
         let request = LeaseGrantRequest { ttl, id: 0 };
         self.write(async |connection| lease(connection).lease_grant(request).await).await
     }
 
     /// Revokes a lease, which deletes its keys.
-    pub(crate) async fn lease_revoke(&self, id: i64) -> Result<LeaseRevokeResponse> {
+    pub async fn lease_revoke(&self, id: i64) -> Result<LeaseRevokeResponse> {
         let request = LeaseRevokeRequest { id };
         self.write(async |connection| lease(connection).lease_revoke(request).await).await
     }
 
     /// Renews a lease once. Retried like a read, because a second renewal does no harm.
-    pub(crate) async fn lease_keep_alive(&self, id: i64) -> Result<LeaseKeepAliveResponse> {
+    pub async fn lease_keep_alive(&self, id: i64) -> Result<LeaseKeepAliveResponse> {
         self.read(async |connection| {
             let request = tokio_stream::iter([LeaseKeepAliveRequest { id }]);
             let mut answers = lease(connection).lease_keep_alive(request).await?.into_inner();
@@ -97,14 +98,14 @@ impl Client {
     }
 
     /// Returns the remaining time of a lease and, if requested, its keys.
-    pub(crate) async fn lease_time_to_live(
+    pub async fn lease_time_to_live(
         &self,
         request: LeaseTimeToLiveRequest,
     ) -> Result<LeaseTimeToLiveResponse> {
         self.read(async |connection| lease(connection).lease_time_to_live(request).await).await
     }
 
-    pub(crate) async fn lease_list(&self) -> Result<LeaseLeasesResponse> {
+    pub async fn lease_list(&self) -> Result<LeaseLeasesResponse> {
         self.read(async |connection| lease(connection).lease_leases(LeaseLeasesRequest {}).await)
             .await
     }

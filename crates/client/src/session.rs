@@ -29,7 +29,7 @@ const STOPPING: u32 = 8;
 const STOPPING_MS_MAX: u64 = 2000;
 
 /// A lease, and the client that renews it.
-pub(crate) struct Session<'a> {
+pub struct Session<'a> {
     client: &'a Client,
     lease: i64,
     ttl: Duration,
@@ -38,14 +38,17 @@ pub(crate) struct Session<'a> {
 
 /// The key that represents a held lock or leadership, and its creation revision.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Held {
-    pub(crate) key: Bytes,
-    pub(crate) revision: i64,
+pub struct Held {
+    /// The key, below the name of the lock or election.
+    pub key: Bytes,
+    /// The revision that created it. It grows from one holder to the next.
+    pub revision: i64,
 }
 
+#[doc(hidden)]
 impl Client {
     /// Creates a lease with a time to live in seconds.
-    pub(crate) async fn session(&self, ttl_seconds: i64) -> Result<Session<'_>> {
+    pub async fn session(&self, ttl_seconds: i64) -> Result<Session<'_>> {
         let granted = Instant::now();
         let wire::LeaseGrantResponse { id, ttl, .. } = self.lease_grant(ttl_seconds).await?;
         let ttl = Duration::from_secs(u64::try_from(ttl).unwrap_or(0));
@@ -57,7 +60,7 @@ impl Client {
     ///
     /// # Errors
     /// No member answers at first, a member refuses, or `show` fails.
-    pub(crate) async fn observe(
+    pub async fn observe(
         &self,
         name: &[u8],
         mut show: impl FnMut(&LeaderResponse) -> Result<bool>,
@@ -111,14 +114,14 @@ impl Client {
     }
 
     /// Waits before all members are tried again.
-    pub(crate) async fn pause(&self) {
+    pub async fn pause(&self) {
         sleep(Duration::from_millis(self.config.watch_retry_ms)).await;
     }
 }
 
 impl Session<'_> {
     /// Renews the lease until it is lost, or could be, and returns the reason.
-    pub(crate) async fn expired(&self) -> ClientError {
+    pub async fn expired(&self) -> ClientError {
         let stopping = (self.ttl / STOPPING).min(Duration::from_millis(STOPPING_MS_MAX));
         let mut ends = self.granted + self.ttl - stopping;
         loop {
@@ -144,7 +147,7 @@ impl Session<'_> {
     ///
     /// # Errors
     /// A member refuses.
-    pub(crate) async fn lock(&self, name: &[u8]) -> Result<Held> {
+    pub async fn lock(&self, name: &[u8]) -> Result<Held> {
         self.acquire(async |channel| {
             let request = LockRequest { name: name.to_vec().into(), lease: self.lease };
             Ok(LockClient::new(channel).lock(request).await?.map(|answer| answer.key))
@@ -156,7 +159,7 @@ impl Session<'_> {
     ///
     /// # Errors
     /// A member refuses.
-    pub(crate) async fn campaign(&self, name: &[u8], value: &[u8]) -> Result<Held> {
+    pub async fn campaign(&self, name: &[u8], value: &[u8]) -> Result<Held> {
         self.acquire(async |channel| {
             let (name, value) = (name.to_vec().into(), value.to_vec().into());
             let request = CampaignRequest { name, lease: self.lease, value };
@@ -193,7 +196,7 @@ impl Session<'_> {
 
     /// Waits until the lock or leadership is lost, and returns the reason: the lease is lost, as
     /// `expired` reports, or the key was deleted.
-    pub(crate) async fn lost(
+    pub async fn lost(
         &self,
         held: &Held,
         expired: impl Future<Output = ClientError>,
@@ -237,7 +240,7 @@ impl Session<'_> {
 
     /// Revokes the lease, which releases the lock or leadership. Without an answer, the lease
     /// expires.
-    pub(crate) async fn close(self) -> Result<()> {
+    pub async fn close(self) -> Result<()> {
         self.client.lease_revoke(self.lease).await.map(|_| ())
     }
 }

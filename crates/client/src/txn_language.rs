@@ -87,7 +87,7 @@ pub fn sections(text: &str) -> [Vec<&str>; 3] {
 }
 
 /// Parses a comparison: `target("key") operator "operand"`.
-pub(crate) fn parse_comparison(line: &str) -> Result<Compare, SyntaxError> {
+pub fn parse_comparison(line: &str) -> Result<Compare, SyntaxError> {
     let malformed = || SyntaxError::Comparison { line: line.to_owned() };
     let (target, rest) = line.split_once('(').ok_or_else(malformed)?;
     let (key, rest) = quoted(line, rest.trim_start())?.ok_or_else(malformed)?;

@@ -22,6 +22,7 @@ const COMPACTED_TEXT: &str = "etcdserver: mvcc: required revision has been compa
 /// Metadata that makes a member end the stream when it has no leader.
 const NEEDS_LEADER: &str = "hasleader";
 
+#[doc(hidden)]
 impl Client {
     /// Passes on the answer to a read. If the requested revision was compacted, the error names the
     /// oldest one that is left. Members report that one only to watches, so this starts one.
@@ -47,7 +48,7 @@ impl Client {
     ///
     /// # Errors
     /// No member answers at first, a member refuses or cancels the watch, or `show` fails.
-    pub(crate) async fn watch(
+    pub async fn watch(
         &self,
         create: wire::WatchCreateRequest,
         mut show: impl FnMut(&wire::WatchResponse) -> Result<ControlFlow<()>>,
@@ -56,7 +57,7 @@ impl Client {
     }
 
     /// As [`watch`](Self::watch), and waits for `show` before it reads the next response.
-    pub(crate) async fn watch_with(
+    pub async fn watch_with(
         &self,
         mut create: wire::WatchCreateRequest,
         mut show: impl AsyncFnMut(&wire::WatchResponse) -> Result<ControlFlow<()>>,

@@ -42,14 +42,14 @@ const SILENCE_MS_MAX: u64 = 30_000;
 
 /// The maximum number of connections on all client ports together.
 #[derive(Clone, Debug)]
-pub(crate) struct ConnectionLimit {
+pub struct ConnectionLimit {
     permits: Arc<Semaphore>,
     connections_max: usize,
 }
 
 impl ConnectionLimit {
     /// Raises the limit of open files, and derives the limit of connections from it.
-    pub(crate) fn of_system() -> Self {
+    pub fn of_system() -> Self {
         Self::of_files(raise_file_limit())
     }
 
@@ -98,7 +98,7 @@ pub(super) fn raise_file_limit() -> u64 {
 pub(super) type ConnectionInfo = (ServedAt, CertificateName);
 
 /// A client's connection. It counts towards the limit until it is dropped.
-pub(crate) struct ClientConnection {
+pub struct ClientConnection {
     stream: Stream,
     /// Closes the connection if the client stays silent. `None` once its protocol is known.
     silence: Option<Pin<Box<Sleep>>>,
@@ -120,15 +120,17 @@ const HANDSHAKE_RECORD: u8 = 22;
 /// The minimum interval between a client's pings, in milliseconds; 0 for no limit. Clients that
 /// ping more often are disconnected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct PingIntervals {
-    pub(crate) plain_min_ms: u64,
-    pub(crate) tls_min_ms: u64,
+pub struct PingIntervals {
+    /// On connections without TLS.
+    pub plain_min_ms: u64,
+    /// On connections with TLS.
+    pub tls_min_ms: u64,
 }
 
 /// Returns the connections that arrive at the listener, until `stop` ends and all accepted ones are
 /// returned. Connections beyond the limit are closed at once, so that their clients try another
 /// member. If `plain` is set as well as `tls`, the first byte of a connection decides.
-pub(crate) fn accept(
+pub fn accept(
     listener: Listener,
     (tls, plain, names_users): (Option<TlsServer>, bool, bool),
     limit: ConnectionLimit,
@@ -274,6 +276,13 @@ impl ClientConnection {
         }
         io::Error::from(io::ErrorKind::ConnectionAborted)
     }
+}
+
+/// Lets tonic's own server take these connections.
+impl tonic::transport::server::Connected for ClientConnection {
+    type ConnectInfo = ();
+
+    fn connect_info(&self) {}
 }
 
 impl AsyncRead for ClientConnection {

@@ -13,12 +13,12 @@ mod srv;
 
 use std::ops::ControlFlow;
 
-use quorate_client::{Client, ClientConfig, ClientError, Endpoint};
 use bytes::Bytes;
 use quorate_api::proto::etcdserverpb::{
     PutRequest, RangeRequest, WatchCreateRequest, WatchResponse,
 };
 use quorate_api::proto::mvccpb::KeyValue;
+use quorate_client::{Client, ClientConfig, ClientError, Endpoint};
 use thiserror::Error;
 
 use crate::config::{Discovery, RegistryDiscovery, ServerConfig};

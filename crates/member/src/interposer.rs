@@ -11,7 +11,7 @@ use quorate_replica::ReplicaConfig;
 static INTERPOSER: OnceLock<Box<dyn Interposer>> = OnceLock::new();
 
 /// Is called at each start of the member, also after a restart within the process.
-pub(crate) trait Interposer: Send + Sync {
+pub trait Interposer: Send + Sync {
     /// Changes the policies of the replica.
     fn configure(&self, config: ReplicaConfig) -> ReplicaConfig;
 
@@ -20,7 +20,7 @@ pub(crate) trait Interposer: Send + Sync {
 }
 
 /// Sets the interposer of this process. Only the first call has an effect.
-pub(crate) fn install(interposer: impl Interposer + 'static) {
+pub fn install(interposer: impl Interposer + 'static) {
     INTERPOSER.get_or_init(|| Box::new(interposer));
 }
 

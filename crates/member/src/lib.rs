@@ -3,8 +3,8 @@
 mod authentication;
 mod authority;
 mod clients;
-pub mod connections;
 pub mod config;
+pub mod connections;
 mod console;
 mod consul;
 mod data_directory;

@@ -27,7 +27,7 @@ pub(super) fn warn_if_moved(config: &ServerConfig, member: NodeId, known: &Confi
 }
 
 /// Whether a URL of one list leads to the address of one in the other.
-pub(crate) fn any_leads_to_same(one: &[Url], other: &[Url]) -> bool {
+pub fn any_leads_to_same(one: &[Url], other: &[Url]) -> bool {
     let any =
         |same: fn(&Url, &Url) -> bool| one.iter().any(|url| other.iter().any(|o| same(url, o)));
     // Resolving names takes time.
@@ -53,7 +53,8 @@ pub(super) fn warn_if_not_listening(config: &ServerConfig) {
     let _ = std::thread::Builder::new().spawn(check);
 }
 
-pub(crate) fn is_served(advertised: &Url, listening: &[Url]) -> bool {
+/// Whether the member listens where an advertised URL leads.
+pub fn is_served(advertised: &Url, listening: &[Url]) -> bool {
     listening.iter().any(|listening| {
         let is_any = listening.bind_address().is_some_and(|(ip, _)| ip.is_unspecified());
         let is_same_port = (listening.port(), listening.is_secure())

@@ -32,7 +32,7 @@ use thiserror::Error;
 
 use super::data_directory::{LOG_DIRECTORY, STORE_DIRECTORY, is_quarantined};
 use crate::config::{Directories, Url};
-pub(crate) use inspection::{Inspection, LogInspection, LogRange};
+pub use inspection::{Inspection, LogInspection, LogRange};
 use preview::Preview;
 
 /// Timeout for each member's answer.

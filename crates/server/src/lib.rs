@@ -34,17 +34,31 @@ mod raft_node;
 
 /// The client behind the command line.
 pub mod client {
-    pub use quorate_client::{Client, ClientConfig, ClientError, Credentials, Endpoint, EndpointError, Environment, Password, SyntaxError, find_endpoints, record_path, sections, words};
+    pub use quorate_client::{
+        Client, ClientConfig, ClientError, Credentials, Endpoint, EndpointError, Environment,
+        Password, SyntaxError, find_endpoints, record_path, sections, words,
+    };
 }
 
 /// The configuration of a member. It is checked completely before any file or port is opened.
 pub mod config {
-    pub use quorate_member::config::{AuthOptions, AutoCompaction, ClusterMember, ConfigError, ConnectionOptions, ConsulOptions, CorruptionChecks, Directories, Discovery, DnsDiscovery, FlagError, Flags, HttpOptions, InitialState, JwtOptions, LeaseMode, LogFormat, LogOptions, LogOutput, MemoryBudget, RegistryDiscovery, ServerConfig, SlowLimits, TlsOptions, TlsSide, TlsVersion, TokenOptions, TraceOptions, USAGE_HINT, Url, UrlError, flag_help};
+    pub use quorate_member::config::{
+        AuthOptions, AutoCompaction, ClusterMember, ConfigError, ConnectionOptions, ConsulOptions,
+        CorruptionChecks, Directories, Discovery, DnsDiscovery, FlagError, Flags, HttpOptions,
+        InitialState, JwtOptions, LeaseMode, LogFormat, LogOptions, LogOutput, MemoryBudget,
+        RegistryDiscovery, ServerConfig, SlowLimits, TlsOptions, TlsSide, TlsVersion, TokenOptions,
+        TraceOptions, USAGE_HINT, Url, UrlError, flag_help,
+    };
 }
 
 /// Runs one member of a cluster.
 pub mod member {
-    pub use quorate_member::{Answer, DataDirectory, DataDirectoryError, DiscoveryError, DnsError, JoinError, Joined, KnownMember, Recovery, RecoveryError, RestoreError, StartError, Up, after_refusal, after_stop, discover, restore, run, stop_or_hangup_requested, stop_requested, survive_file_size_limit};
+    pub use quorate_member::{
+        Answer, DataDirectory, DataDirectoryError, DiscoveryError, DnsError, JoinError, Joined,
+        KnownMember, Recovery, RecoveryError, RestoreError, StartError, Up, after_refusal,
+        after_stop, discover, restore, run, stop_or_hangup_requested, stop_requested,
+        survive_file_size_limit,
+    };
 }
 
 pub use quorate_api::{lease, machine};

@@ -6,8 +6,8 @@ use std::fs::OpenOptions;
 use std::io::{self, IsTerminal};
 use std::path::PathBuf;
 
-use quorate_member::config::{LogFormat, LogOptions, LogOutput};
 use quorate_consul::LogMonitor;
+use quorate_member::config::{LogFormat, LogOptions, LogOutput};
 use thiserror::Error;
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::fmt::writer::{BoxMakeWriter, MakeWriterExt};
@@ -89,7 +89,8 @@ fn with_moved_targets(directives: &str) -> String {
     let mut all = Vec::from_iter(directives.split(',').map(|it| it.trim().to_owned()));
     for Move { from, to } in MOVES {
         let moved = |directive: &String| {
-            let (target, rest) = directive.split_at(directive.find(['[', '=']).unwrap_or(directive.len()));
+            let (target, rest) =
+                directive.split_at(directive.find(['[', '=']).unwrap_or(directive.len()));
             // A filter matches every target that begins with its own.
             let covers = !target.is_empty() && from.starts_with(target);
             let inner = if covers { "" } else { target.strip_prefix(from)? };

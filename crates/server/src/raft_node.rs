@@ -3,7 +3,7 @@
 use std::convert::Infallible;
 use std::path::Path;
 
-use quorate_member::connections::{ClientConnection, ConnectionLimit, PingIntervals, accept};
+use quorate_member::connections::{ConnectionLimit, PingIntervals, accept};
 use quorate_member::{DataDirectory, StartError, stop_requested, survive_file_size_limit};
 use quorate_node::identity::{Incarnation, cluster_id};
 use quorate_node::runtime::StopReason;
@@ -14,8 +14,6 @@ use tokio::net::TcpListener;
 use tokio_stream::StreamExt as _;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Server;
-use tonic::transport::server::Connected;
-
 
 const HOST: &str = "127.0.0.1";
 
@@ -49,12 +47,6 @@ fn start_durable(directory: &Path, config: &RaftNodeConfig) -> Result<RaftNode, 
         DataDirectory::open_or_create(directory, identity, (configuration, Incarnation::fresh()))?;
     let reader = data.log.reader();
     Ok(RaftNode::start(config, data.recovered, data.log, reader)?)
-}
-
-impl Connected for ClientConnection {
-    type ConnectInfo = ();
-
-    fn connect_info(&self) {}
 }
 
 /// Serves the port with the connection limit and the handshake deadline of a member's client port.

@@ -3,10 +3,10 @@
 
 use std::time::{Duration, Instant};
 
+use anyhow::{Context, Result, ensure};
 use testkit::cluster::Cluster;
 use testkit::cluster::proto::etcdserverpb::request_op::Request;
 use testkit::cluster::proto::etcdserverpb::{RangeRequest, RequestOp, TxnRequest};
-use anyhow::{Context, Result, ensure};
 use tokio::time::{MissedTickBehavior, interval};
 
 use crate::arguments::Arguments;

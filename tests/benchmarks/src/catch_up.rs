@@ -9,8 +9,8 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use testkit::cluster::Cluster;
 use anyhow::{Context, Result, bail, ensure};
+use testkit::cluster::Cluster;
 use tokio::time::{MissedTickBehavior, interval, sleep_until};
 
 use crate::arguments::Arguments;

@@ -1,10 +1,10 @@
 //! Checks that all members have the same keys, including all acknowledged puts, each in its own
 //! state.
 
+use anyhow::{Context, Result, ensure};
 use testkit::cluster::Cluster;
 use testkit::cluster::proto::etcdserverpb::RangeRequest;
 use testkit::cluster::proto::mvccpb::KeyValue;
-use anyhow::{Context, Result, ensure};
 
 use crate::content::Content;
 use crate::ledger::Ledger;

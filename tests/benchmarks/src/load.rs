@@ -7,10 +7,10 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use anyhow::{Context, Result, ensure};
 use testkit::cluster::Cluster;
 use testkit::cluster::proto::etcdserverpb::kv_client::KvClient;
 use testkit::cluster::proto::etcdserverpb::{PutRequest, RequestOp, TxnRequest, request_op};
-use anyhow::{Context, Result, ensure};
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use tokio::task::JoinSet;
 use tonic::Status;

@@ -41,7 +41,6 @@ mod watch_load;
 /// Watchers that check whether they receive every event.
 mod watchers;
 
-
 use std::process::ExitCode;
 
 use anyhow::Result;

@@ -5,9 +5,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 
+use anyhow::{Result, ensure};
 use testkit::cluster::Cluster;
 use testkit::cluster::proto::etcdserverpb::{CompactionRequest, PutRequest};
-use anyhow::{Result, ensure};
 use tonic::Status;
 
 use crate::arguments::Arguments;

@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use testkit::cluster::Cluster;
-use testkit::cluster::proto::etcdserverpb::{CompactionRequest, RangeRequest};
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
+use testkit::cluster::Cluster;
+use testkit::cluster::proto::etcdserverpb::{CompactionRequest, RangeRequest};
 use tokio::time::sleep_until;
 
 use crate::arguments::Arguments;

@@ -6,20 +6,19 @@
 
 use std::collections::BTreeMap;
 
+use anyhow::{Context, Result, bail, ensure};
+use bytes::Bytes;
 use testkit::cluster::Cluster;
 use testkit::cluster::proto::etcdserverpb as wire;
 use testkit::cluster::proto::etcdserverpb::watch_client::WatchClient;
 use testkit::cluster::proto::etcdserverpb::watch_request::RequestUnion;
 use testkit::cluster::proto::mvccpb::Event;
-use anyhow::{Context, Result, bail, ensure};
-use bytes::Bytes;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Duration, timeout};
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::Streaming;
 use tonic::transport::{Channel, Endpoint};
-
 
 /// Timeout for the remaining events after the last put.
 const PATIENCE: Duration = Duration::from_secs(60);

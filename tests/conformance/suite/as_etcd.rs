@@ -9,12 +9,11 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
+use tempfile::TempDir;
 use testkit::cluster::proto::etcdserverpb::MemberAddRequest;
 use testkit::cluster::{Cluster, put};
 use testkit::http_client::get;
 use testkit::process::{Process, free_port, quorate, run, until};
-use tempfile::TempDir;
-
 
 /// A directory that contains the program under the name `etcd`.
 struct Installed {

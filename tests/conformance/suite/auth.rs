@@ -3,9 +3,6 @@
 
 use std::path::Path;
 
-use testkit::cluster::{Cluster, put};
-use testkit::http_client::{ask, get};
-use testkit::process::until;
 use quorate_api::proto::authpb::{Permission, permission::Type};
 use quorate_api::proto::etcdserverpb as wire;
 use quorate_api::proto::etcdserverpb::auth_client::AuthClient;
@@ -13,6 +10,9 @@ use quorate_api::proto::etcdserverpb::lease_client::LeaseClient;
 use quorate_api::proto::etcdserverpb::request_op::Request as Operation;
 use quorate_api::proto::etcdserverpb::watch_client::WatchClient;
 use quorate_api::proto::etcdserverpb::watch_request::RequestUnion;
+use testkit::cluster::{Cluster, put};
+use testkit::http_client::{ask, get};
+use testkit::process::until;
 use tonic::transport::Channel;
 use tonic::{Code, Request, Status, Streaming};
 

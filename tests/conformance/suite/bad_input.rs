@@ -28,7 +28,6 @@ use std::process::Command;
 use testkit::cluster::Cluster;
 use testkit::process::{Ended, run};
 
-
 /// Exit statuses, as documented in `docs/reference/configuration.md`.
 pub(crate) const REFUSED: i32 = 1;
 const USAGE: i32 = 2;

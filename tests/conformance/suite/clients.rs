@@ -6,7 +6,6 @@ use std::process::Command;
 
 use testkit::cluster::Cluster;
 
-
 fn tools(folder: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tools").join(folder)
 }

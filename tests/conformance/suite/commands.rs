@@ -5,11 +5,11 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::process::Command;
 
-use testkit::cluster::Cluster;
-use testkit::process::{Ended, Process, quorate, run, run_with_input, until};
 use prost::Message;
 use quorate_api::proto::etcdserverpb as wire;
 use serde_json::{Value, json};
+use testkit::cluster::Cluster;
+use testkit::process::{Ended, Process, quorate, run, run_with_input, until};
 
 use crate::routes::{Caller, base64};
 

@@ -3,6 +3,9 @@
 use std::fs::File;
 use std::path::Path;
 
+use quorate_database::backup::Checked;
+use quorate_etcd_file::Database;
+use quorate_server::config::{Flags, ServerConfig};
 use testkit::cluster::proto::etcdserverpb::alarm_request::AlarmAction;
 use testkit::cluster::proto::etcdserverpb::{
     AlarmRequest, AlarmType, CompactionRequest, HashKvRequest, MemberRemoveRequest,
@@ -11,9 +14,6 @@ use testkit::cluster::{Cluster, put};
 use testkit::http_client::ask;
 use testkit::origin::save;
 use testkit::process::{free_port, until};
-use quorate_database::backup::Checked;
-use quorate_etcd_file::Database;
-use quorate_server::config::{Flags, ServerConfig};
 
 use crate::bad_input::QUICK;
 

@@ -12,11 +12,11 @@ mod bench;
 
 use std::net::TcpListener;
 
-use testkit::cluster::{Cluster, put};
 use prost::Message as _;
 use quorate_api::proto::etcdserverpb as wire;
 use quorate_api::proto::v3electionpb::CampaignResponse;
 use serde_json::{Value, json};
+use testkit::cluster::{Cluster, put};
 use tonic::transport::Channel;
 use wire::kv_client::KvClient;
 

@@ -6,7 +6,6 @@ use testkit::cluster::Cluster;
 use testkit::http_client::{get, try_ask};
 use testkit::process::{Process, free_port, quorate, until};
 
-
 const ALERTS: &str = include_str!("../../../deploy/alerts.yaml");
 const DASHBOARD: &str = include_str!("../../../deploy/dashboard.json");
 const SETTINGS: &str = include_str!("../../../deploy/quorate.env");

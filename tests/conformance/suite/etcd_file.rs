@@ -9,14 +9,13 @@ use std::fs::File;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use testkit::etcd_programs::{etcd, etcdctl, etcdutl};
-use testkit::process::{Process, free_port, run, until};
 use quorate_etcd_file::log::{Change, Entry, Request};
 use quorate_etcd_file::{
     DataDirectory, Database, Error, KeyRecord, KeyValue, Layout, Lease, Metadata, Revision, Writer,
 };
 use serde_json::{Value, json};
-
+use testkit::etcd_programs::{etcd, etcdctl, etcdutl};
+use testkit::process::{Process, free_port, run, until};
 
 const LEASE: i64 = 0x1234;
 /// Enough for branches above branches.

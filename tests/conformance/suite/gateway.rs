@@ -2,13 +2,12 @@
 
 use std::process::Command;
 
+use serde_json::json;
 use testkit::cluster::Cluster;
 use testkit::http_client::{Answer, Objects, ask, get};
 use testkit::process::until;
-use serde_json::json;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
-
 
 const NOT_ENABLED: &str = "etcdserver: authentication is not enabled";
 

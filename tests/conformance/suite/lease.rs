@@ -9,7 +9,6 @@ use testkit::process::until;
 use tokio::time::Instant;
 use tonic::Code;
 
-
 const MEMBERS: usize = 3;
 /// Long enough that no slow test lets it expire.
 const LONG_S: i64 = 600;

@@ -15,7 +15,6 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 use tonic::transport::Channel;
 
-
 /// Puts a second.
 const RATE: u64 = 500;
 /// Maximum number of unanswered puts. Beyond it, the load waits.

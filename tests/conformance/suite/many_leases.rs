@@ -15,7 +15,6 @@ use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until};
 use tokio_stream::StreamExt as _;
 use tokio_stream::wrappers::ReceiverStream;
 
-
 const LEASES_DEFAULT: usize = 100_000;
 /// Number of clients that share the leases, each with one stream of renewals.
 const CLIENTS: usize = 48;

@@ -7,7 +7,6 @@ use testkit::cluster::proto::etcdserverpb::DeleteRangeRequest;
 use testkit::http_client::{ask, get};
 use testkit::process::until;
 
-
 /// The metrics in etcd's own mixin of alerts and dashboards.
 const MIXIN: [&str; 21] = [
     "etcd_server_has_leader",

@@ -11,7 +11,6 @@ use testkit::cluster::Cluster;
 use testkit::cluster::proto::etcdserverpb::{MemberAddRequest, MemberListRequest};
 use testkit::process::{quorate, run, until};
 
-
 const QUICK: &[&str] = &["--heartbeat-interval=20", "--election-timeout=200"];
 
 fn recover(directory: &Path, flags: &[&str]) -> Command {

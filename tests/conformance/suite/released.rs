@@ -6,11 +6,11 @@ mod with_users;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use testkit::http_client::{Answer, ask};
-use testkit::process::{Process, quorate, until};
 use flate2::read::GzDecoder;
 use serde_json::{Value, json};
 use tempfile::TempDir;
+use testkit::http_client::{Answer, ask};
+use testkit::process::{Process, quorate, until};
 
 use crate::network::Network;
 

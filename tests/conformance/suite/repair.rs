@@ -8,7 +8,9 @@ use std::time::Duration;
 
 use testkit::cluster::proto::etcdserverpb::request_op::Request;
 use testkit::cluster::proto::etcdserverpb::response_op::Response;
-use testkit::cluster::proto::etcdserverpb::{CompactionRequest, RangeRequest, RequestOp, TxnRequest};
+use testkit::cluster::proto::etcdserverpb::{
+    CompactionRequest, RangeRequest, RequestOp, TxnRequest,
+};
 use testkit::cluster::{Cluster, put};
 use testkit::http_client;
 use testkit::process::{Ended, PATIENCE, quorate, run, until};

@@ -4,11 +4,11 @@ use std::fs;
 use std::os::unix::fs::FileExt as _;
 use std::time::{Duration, Instant};
 
+use quorate_api::proto::v3lockpb::lock_client::LockClient;
+use quorate_api::proto::v3lockpb::{LockRequest, UnlockRequest};
 use testkit::cluster::Cluster;
 use testkit::cluster::proto::etcdserverpb as wire;
 use testkit::process::until;
-use quorate_api::proto::v3lockpb::lock_client::LockClient;
-use quorate_api::proto::v3lockpb::{LockRequest, UnlockRequest};
 use tokio::sync::mpsc;
 use tokio::time::interval;
 use tokio_stream::wrappers::ReceiverStream;

@@ -6,7 +6,6 @@ use testkit::http_client::get;
 use testkit::process::{free_port, until};
 use tonic::Status;
 
-
 /// The revision and the value of the key `last` in this member's own state.
 async fn serializable(cluster: &Cluster, index: usize) -> Result<(i64, Option<Vec<u8>>), Status> {
     let request =

@@ -4,14 +4,14 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use testkit::cluster::Cluster;
-use testkit::process::until;
 use base64::Engine as _;
 use bytes::Bytes;
 use prost::Message as _;
 use quorate_api::etcd::{ROUTES, RouteAccess as Access};
 use quorate_api::proto::etcdserverpb as wire;
 use serde_json::{Value, json};
+use testkit::cluster::Cluster;
+use testkit::process::until;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Endpoint;

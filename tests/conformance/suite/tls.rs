@@ -4,17 +4,16 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use testkit::cluster::Cluster;
-use testkit::http_client::{ask, get};
-use testkit::process::{Ended, free_port, quorate, run, until};
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateRevocationListParams, DnType, IsCa, Issuer,
     KeyIdMethod, KeyPair, KeyUsagePurpose, RevokedCertParams, SerialNumber, date_time_ymd,
 };
+use testkit::cluster::Cluster;
+use testkit::http_client::{ask, get};
+use testkit::process::{Ended, free_port, quorate, run, until};
 
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
-
 
 /// A certificate authority, with its files in a directory.
 struct Authority {

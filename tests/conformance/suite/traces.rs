@@ -2,8 +2,6 @@
 
 use std::sync::{Arc, Mutex};
 
-use testkit::cluster::{Cluster, put};
-use testkit::process::{free_port, until};
 use opentelemetry_proto::tonic::collector::trace::v1::trace_service_server::{
     TraceService, TraceServiceServer,
 };
@@ -13,11 +11,12 @@ use opentelemetry_proto::tonic::collector::trace::v1::{
 use opentelemetry_proto::tonic::common::v1::KeyValue;
 use opentelemetry_proto::tonic::common::v1::any_value::Value;
 use opentelemetry_proto::tonic::trace::v1::Span;
+use testkit::cluster::{Cluster, put};
+use testkit::process::{free_port, until};
 use tokio::net::TcpListener;
 use tonic::transport::Server;
 use tonic::transport::server::TcpIncoming;
 use tonic::{Request, Response, Status};
-
 
 /// The trace and the span of a sampled client.
 const TRACE: &str = "0af7651916cd43dd8448eb211c80319c";

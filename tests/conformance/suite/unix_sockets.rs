@@ -5,11 +5,10 @@ use std::os::unix::fs::{FileTypeExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use testkit::process::{Process, quorate, run, until};
 use tempfile::TempDir;
+use testkit::process::{Process, quorate, run, until};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
-
 
 /// A member in a working directory, with relative and absolute sockets.
 struct Member<'a> {

@@ -6,15 +6,15 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_disk::RealDisk;
+use quorate_raft::{Entry, EntryId, Payload, Persist, RequestId, WriteId};
+use quorate_wal::{Wal, WalConfig};
+use serde_json::json;
 use testkit::cluster::Cluster;
 use testkit::cluster::proto::etcdserverpb::alarm_request::AlarmAction;
 use testkit::cluster::proto::etcdserverpb::{AlarmRequest, AlarmType, MemberUpdateRequest};
 use testkit::http_client::ask;
 use testkit::process::{free_port, until};
-use quorate_disk::RealDisk;
-use quorate_raft::{Entry, EntryId, Payload, Persist, RequestId, WriteId};
-use quorate_wal::{Wal, WalConfig};
-use serde_json::json;
 
 use crate::consistency::Clients;
 use crate::number;

@@ -240,11 +240,7 @@ impl Cluster {
     }
 
     /// A linearizable read of one key.
-    pub async fn get(
-        &self,
-        index: usize,
-        key: &str,
-    ) -> Result<Option<Vec<u8>>, tonic::Status> {
+    pub async fn get(&self, index: usize, key: &str) -> Result<Option<Vec<u8>>, tonic::Status> {
         let request = RangeRequest { key: key.to_owned().into(), ..RangeRequest::default() };
         let response = self.kv(index).range(request).await?.into_inner();
         Ok(response.kvs.first().map(|kv| kv.value.to_vec()))
@@ -296,6 +292,7 @@ impl Cluster {
         }
     }
 
+    /// Asks a member for its status, with a short timeout.
     pub async fn status(&self, index: usize) -> Result<StatusResponse, tonic::Status> {
         let mut request = tonic::Request::new(StatusRequest::default());
         request.set_timeout(STATUS_TIMEOUT);

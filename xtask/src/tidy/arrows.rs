@@ -9,7 +9,8 @@ use super::{Finding, Source};
 
 const PREFIX: &str = "quorate-";
 /// Crates that run tasks and threads.
-const RUNNING: &[&str] = &["node", "api", "console", "consul", "raft-node", "client", "member", "server"];
+const RUNNING: &[&str] =
+    &["node", "api", "console", "consul", "raft-node", "client", "member", "server"];
 /// Crates that serve clients.
 const SERVING: &[&str] = &["api", "console", "consul", "raft-node", "client", "member", "server"];
 /// Crates with protobuf messages.

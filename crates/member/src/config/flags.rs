@@ -225,7 +225,8 @@ impl Flags {
     }
 
     /// The value of a flag: the given one, or its default.
-    pub(crate) fn value(&self, name: &str) -> &str {
+    #[doc(hidden)]
+    pub fn value(&self, name: &str) -> &str {
         self.text(name).unwrap_or_else(|| default_value(name))
     }
 
@@ -241,7 +242,7 @@ fn is_off(value: &str) -> bool {
 }
 
 /// Accepts the spellings of Go's `strconv.ParseBool`.
-pub(crate) fn parse_switch(value: &str) -> Option<bool> {
+pub fn parse_switch(value: &str) -> Option<bool> {
     match value {
         "1" | "t" | "T" | "true" | "TRUE" | "True" => Some(true),
         "0" | "f" | "F" | "false" | "FALSE" | "False" => Some(false),

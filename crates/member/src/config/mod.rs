@@ -5,12 +5,12 @@ mod flags;
 mod server;
 
 pub use flags::{FlagError, Flags, USAGE_HINT, flag_help, parse_switch};
+pub(crate) use server::SAMPLES_MAX;
 pub use server::{
     AuthOptions, AutoCompaction, ClusterMember, ConfigError, ConnectionOptions, ConsulOptions,
     CorruptionChecks, Directories, Discovery, DnsDiscovery, HttpOptions, InitialState, JwtOptions,
     LeaseMode, LogFormat, LogOptions, LogOutput, MemoryBudget, RegistryDiscovery, ServerConfig,
     SlowLimits, TlsOptions, TlsSide, TlsVersion, TokenOptions, TraceOptions, own_address,
 };
-pub(crate) use server::SAMPLES_MAX;
 
 pub use quorate_node::url::{Url, UrlError};

@@ -15,20 +15,28 @@ use crate::config::Directories;
 
 /// What the data of a member says, with its whole log applied.
 #[derive(Clone, Debug)]
-pub(crate) struct Inspection {
-    pub(crate) member: NodeId,
+pub struct Inspection {
+    /// The member that owns the directory.
+    pub member: NodeId,
     /// All members, with the names that they published last.
-    pub(crate) members: BTreeMap<NodeId, Description>,
+    pub members: BTreeMap<NodeId, Description>,
     /// The client URLs that this member published last.
-    pub(crate) client_urls: Vec<String>,
-    pub(crate) keys: usize,
-    pub(crate) revision: i64,
+    /// The URLs for clients that it published last.
+    pub client_urls: Vec<String>,
+    /// The number of keys.
+    pub keys: usize,
+    /// The revision of its keys.
+    pub revision: i64,
     /// Bytes that count towards the quota.
-    pub(crate) used_bytes: u64,
+    pub used_bytes: u64,
 }
 
 impl Inspection {
-    pub(crate) fn of(directories: Directories<'_>) -> Result<Self, RecoveryError> {
+    /// Reads the files of a stopped member, and changes nothing.
+    ///
+    /// # Errors
+    /// They are missing, in use, or cannot be read.
+    pub fn of(directories: Directories<'_>) -> Result<Self, RecoveryError> {
         let Directories { data, log_parent } = directories;
         let directory = log_parent.join(LOG_DIRECTORY);
         let owner = owner(directories)?;
@@ -47,15 +55,19 @@ impl Inspection {
 
 /// What the log of a member holds, also if it is damaged.
 #[derive(Clone, Debug)]
-pub(crate) struct LogInspection {
+pub struct LogInspection {
     /// The entries before the first lost one.
-    pub(crate) intact: LogRange,
+    pub intact: LogRange,
     /// The last entry that the member may have acknowledged; 0 if it has lost none.
-    pub(crate) lost_through: LogIndex,
+    pub lost_through: LogIndex,
 }
 
 impl LogInspection {
-    pub(crate) fn of(directories: Directories<'_>) -> Result<Self, RecoveryError> {
+    /// Reads the files of a stopped member, and changes nothing.
+    ///
+    /// # Errors
+    /// They are missing, in use, or cannot be read.
+    pub fn of(directories: Directories<'_>) -> Result<Self, RecoveryError> {
         let directory = directories.log_parent.join(LOG_DIRECTORY);
         let owner = owner(directories)?;
         let (disk, config) = (Arc::new(DryDisk::with_locks()), WalConfig::default());
@@ -73,9 +85,11 @@ fn owner(Directories { log_parent, .. }: Directories<'_>) -> Result<Identity, Re
 
 /// The entries in a member's log. Its store has the earlier ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct LogRange {
-    pub(crate) first: LogIndex,
-    pub(crate) last: EntryId,
+pub struct LogRange {
+    /// The index of the first entry.
+    pub first: LogIndex,
+    /// The last entry.
+    pub last: EntryId,
 }
 
 impl fmt::Display for LogRange {

@@ -16,10 +16,10 @@ mod tls;
 
 use std::io::{self, IsTerminal as _, Read};
 
+use clap::{Args, Subcommand, ValueEnum};
 use quorate_client::{
     Client, ClientConfig, ClientError, Environment, Result, find_endpoints, unavailable,
 };
-use clap::{Args, Subcommand, ValueEnum};
 use quorate_node::tls::ClientTlsOptions;
 
 use output::Output;

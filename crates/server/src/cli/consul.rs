@@ -6,8 +6,8 @@ mod translation;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::PathBuf;
 
-use quorate_member::config::Flags;
 use quorate_consul::{EMULATED_VERSION, Settings, Source};
+use quorate_member::config::Flags;
 use quorate_node::random_u64;
 
 use super::{EXIT_DONE, EXIT_REFUSED, EXIT_USAGE, complain, say, server};

@@ -17,8 +17,8 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::LazyLock;
 
-use quorate_member::config::flag_help;
 use clap::{CommandFactory as _, Parser, Subcommand};
+use quorate_member::config::flag_help;
 
 use crate::dev::DevOptions;
 pub(crate) use server::{read_flags, variables};

@@ -2,9 +2,9 @@
 
 use std::path::PathBuf;
 
-use quorate_member::config::{LogFormat, LogOptions, LogOutput};
 use clap::Args;
 use clap::builder::RangedU64ValueParser;
+use quorate_member::config::{LogFormat, LogOptions, LogOutput};
 use quorate_node::runtime::StopReason;
 use quorate_raft_node::RaftNodeConfig;
 

@@ -2,9 +2,9 @@
 
 use std::path::PathBuf;
 
+use clap::Args;
 use quorate_member::config::{Directories, Url};
 use quorate_member::{Answer, KnownMember, Recovery, RecoveryError};
-use clap::Args;
 
 use super::{counted, say};
 

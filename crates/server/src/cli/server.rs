@@ -1,8 +1,8 @@
 //! `quorate server`: one member, with etcd's flags.
 
+use quorate_consul::Settings;
 use quorate_member::config::{ConfigError, Flags, ServerConfig, USAGE_HINT, flag_help};
 use quorate_member::{DataDirectory, after_refusal, after_stop, discover};
-use quorate_consul::Settings;
 use quorate_node::runtime::StopReason;
 
 use super::{EXIT_DONE, EXIT_FAULT, EXIT_REFUSED, EXIT_USAGE, complain, say};

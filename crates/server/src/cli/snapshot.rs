@@ -5,11 +5,11 @@ use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use std::{panic, thread};
 
-use quorate_member::config::{ConfigError, Flags, ServerConfig};
-use quorate_member::{RestoreError, restore as restore_member, survive_file_size_limit};
 use clap::{Args, ValueEnum};
 use quorate_database::backup::{Checked, EtcdVersion, ImportError, Report};
 use quorate_etcd_file::{DataDirectory, Database, Error, Status, verify_snapshot};
+use quorate_member::config::{ConfigError, Flags, ServerConfig};
+use quorate_member::{RestoreError, restore as restore_member, survive_file_size_limit};
 use serde_json::json;
 
 use super::progress::Progress;

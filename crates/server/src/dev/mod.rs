@@ -37,10 +37,10 @@ use std::net::{Ipv4Addr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use quorate_member::stop_requested;
-use quorate_client::state_directory;
 use clap::{Args, Subcommand};
+use quorate_client::state_directory;
 use quorate_disk::{Disk, DiskError, RealDisk};
+use quorate_member::stop_requested;
 use thiserror::Error;
 use tokio::sync::mpsc;
 

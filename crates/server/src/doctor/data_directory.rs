@@ -2,9 +2,9 @@
 
 use std::time::SystemTime;
 
+use quorate_api::metrics::Host as _;
 use quorate_member::config::ServerConfig;
 use quorate_member::{DataDirectory, Inspection, LogInspection, LogRange, RecoveryError};
-use quorate_api::metrics::Host as _;
 use quorate_node::runtime::MachineError;
 use quorate_wal::WalError;
 

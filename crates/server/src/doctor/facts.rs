@@ -3,8 +3,8 @@
 use std::fmt;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use quorate_client::{Client, Endpoint, Result};
 use quorate_api::proto::etcdserverpb::{Member, StatusResponse};
+use quorate_client::{Client, Endpoint, Result};
 use tokio::task::{JoinSet, LocalSet};
 
 use super::page::Page;

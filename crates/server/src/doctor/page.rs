@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use quorate_member::LogRange;
 use quorate_api::metrics::DiskSpace;
+use quorate_member::LogRange;
 use quorate_raft::{EntryId, LogIndex};
 
 use super::OrderedSeconds;

@@ -3,8 +3,8 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use quorate_member::config::{ConfigError, Flags, ServerConfig};
 use clap::Args;
+use quorate_member::config::{ConfigError, Flags, ServerConfig};
 
 use super::Finding;
 use crate::cli::{read_flags, variables};

@@ -1,9 +1,9 @@
 //! The cost of many watchers, leases and connections.
 
+use anyhow::{Context, Result, ensure};
 use testkit::cluster::proto::etcdserverpb as wire;
 use testkit::cluster::proto::etcdserverpb::watch_client::WatchClient;
 use testkit::cluster::proto::etcdserverpb::watch_request::RequestUnion;
-use anyhow::{Context, Result, ensure};
 use tokio_stream::{self as stream, StreamExt as _};
 
 use super::Member;

@@ -1,7 +1,7 @@
 //! The cost of many keys, of long ranges and of large values.
 
-use testkit::cluster::proto::etcdserverpb::RangeRequest;
 use anyhow::{Result, ensure};
+use testkit::cluster::proto::etcdserverpb::RangeRequest;
 
 use super::Member;
 use crate::content::{Content, KeyShape, mixed};

@@ -6,8 +6,8 @@ mod clients;
 /// Keys, ranges and large values.
 mod keys;
 
-use testkit::cluster::Cluster;
 use anyhow::{Result, bail};
+use testkit::cluster::Cluster;
 
 use crate::arguments::Arguments;
 use crate::bars::Bars;

@@ -7,8 +7,8 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use testkit::cluster::put;
 use anyhow::{Context, Result, ensure};
+use testkit::cluster::put;
 
 use super::figures::{Figure, Figures};
 use super::members::{MEMBERS, Members};

@@ -1,7 +1,7 @@
 //! Runs `etcdctl check perf` with each of its loads, for a minute on a new cluster of each side.
 
-use testkit::etcd_programs;
 use anyhow::{Result, ensure};
+use testkit::etcd_programs;
 use tokio::process::Command;
 
 use super::members::{MEMBERS, Members, Program};

@@ -2,8 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use testkit::cluster::put;
 use anyhow::{Context, Result};
+use testkit::cluster::put;
 use tokio::task::JoinSet;
 use tokio::time::{interval, sleep, timeout};
 

@@ -5,13 +5,13 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use testkit::cluster::Cluster;
-use testkit::process::Process;
-use testkit::http_client;
 use anyhow::{Context, Result, bail};
+use testkit::cluster::Cluster;
+use testkit::http_client;
+use testkit::process::Process;
 use tokio::time::{sleep, timeout};
 
-use crate::{machine};
+use crate::machine;
 
 /// Members of a cluster.
 pub(super) const MEMBERS: usize = 3;

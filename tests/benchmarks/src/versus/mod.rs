@@ -32,13 +32,13 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use testkit::etcd_programs;
 use anyhow::{Context, Result};
+use testkit::etcd_programs;
 
 use crate::arguments::Arguments;
 use crate::bars::Bars;
 use crate::load::Width;
-use crate::{machine};
+use crate::machine;
 use members::Program;
 use report::Measured;
 use rows::Work;

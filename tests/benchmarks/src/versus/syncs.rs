@@ -6,8 +6,8 @@
 use std::path::PathBuf;
 use std::process::Command;
 
-use testkit::cluster::put;
 use anyhow::{Result, ensure};
+use testkit::cluster::put;
 
 use super::members::{MEMBERS, Members, Program};
 

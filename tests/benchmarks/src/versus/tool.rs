@@ -5,8 +5,8 @@ use std::process::Stdio;
 use std::sync::LazyLock;
 use std::time::Duration;
 
-use testkit::etcd_programs;
 use anyhow::{Context, Result, bail, ensure};
+use testkit::etcd_programs;
 use tokio::process::Command;
 use tokio::time::timeout;
 

@@ -4,8 +4,8 @@ use std::fs;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use testkit::process::{Process, quorate, run, until};
 use tempfile::TempDir;
+use testkit::process::{Process, quorate, run, until};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::MutexGuard;
 

@@ -6,8 +6,8 @@ use std::process::Stdio;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use testkit::process::{Process, free_port, quorate, run, until};
 use tempfile::TempDir;
+use testkit::process::{Process, free_port, quorate, run, until};
 use tonic::transport::{Channel, Endpoint, Server};
 use tonic::{Code, Request, Response};
 

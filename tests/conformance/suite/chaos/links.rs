@@ -4,8 +4,8 @@
 use std::io;
 use std::time::Duration;
 
-use testkit::cluster::Cluster;
 use quorate_fuzz::Random;
+use testkit::cluster::Cluster;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::tcp::{ReadHalf, WriteHalf};
 use tokio::net::{TcpListener, TcpStream};

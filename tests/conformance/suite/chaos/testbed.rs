@@ -3,10 +3,10 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use quorate_fuzz::Random;
 use testkit::cluster::Cluster;
 use testkit::etcd_programs::etcd;
 use testkit::process::until;
-use quorate_fuzz::Random;
 
 use super::disks::Disk;
 use super::faults::Fault;

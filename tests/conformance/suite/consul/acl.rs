@@ -1,7 +1,7 @@
 //! Tokens, policies, and the users of etcd's API.
 
-use testkit::http_client::ask;
 use serde_json::{Value, json};
+use testkit::http_client::ask;
 
 use super::dns::look_up;
 use super::{Agents, Client, DENY};

@@ -1,7 +1,7 @@
 //! The agent's registrations and checks, and the health of nodes.
 
-use testkit::process::{free_port, until};
 use serde_json::json;
+use testkit::process::{free_port, until};
 
 use super::Agents;
 

@@ -2,8 +2,8 @@
 
 use std::process::Stdio;
 
-use testkit::process::{Process, free_port, program, quorate, run};
 use serde_json::json;
+use testkit::process::{Process, free_port, program, quorate, run};
 
 use super::Client;
 

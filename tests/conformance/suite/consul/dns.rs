@@ -1,9 +1,9 @@
 //! DNS over UDP and TCP.
 
-use testkit::time_limit::limit_this_test;
 use domain::base::{Message, MessageBuilder, Name, ParsedName, Rtype};
 use domain::rdata::AllRecordData;
 use serde_json::json;
+use testkit::time_limit::limit_this_test;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpStream, UdpSocket};
 

@@ -1,8 +1,8 @@
 //! The catalog keeps showing true health when space, descriptors or memory are short.
 
+use serde_json::{Value, json};
 use testkit::http_client::ask;
 use testkit::process::until;
-use serde_json::{Value, json};
 use tokio::net::TcpListener;
 
 use super::dns::look_up;

@@ -2,9 +2,9 @@
 
 use std::time::{Duration, Instant};
 
+use serde_json::json;
 use testkit::cluster::put;
 use testkit::process::until;
-use serde_json::json;
 
 use super::{Agents, Client};
 use crate::repair::{MARK, SCRUB_OFTEN, repair};

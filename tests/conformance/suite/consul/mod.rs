@@ -15,13 +15,12 @@ mod rights;
 use std::os::unix::process::CommandExt as _;
 use std::process::Stdio;
 
+use serde_json::Value;
 use testkit::cluster::Cluster;
 use testkit::http_client::{Answer, ask, try_ask};
 use testkit::process::{Process, free_port, until};
-use serde_json::Value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
-
 
 /// Settings with ACLs, and the management token `root`.
 const DENY: &str =

@@ -1,7 +1,7 @@
 //! Snapshots, backups, lost disks, and data of the first build with Consul's API.
 
-use testkit::process::{quorate, run};
 use serde_json::json;
+use testkit::process::{quorate, run};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 

@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 use std::os::unix::process::CommandExt as _;
 use std::time::{Duration, Instant};
 
-use testkit::cluster::Cluster;
-use testkit::process::Process;
 use bytes::Bytes;
 use serde_json::{Value, json};
+use testkit::cluster::Cluster;
+use testkit::process::Process;
 use tokio::sync::oneshot;
 use tonic::codec::CompressionEncoding;
 use tonic::transport::Endpoint;

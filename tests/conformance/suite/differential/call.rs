@@ -1,7 +1,7 @@
 //! Calls of a sequence and their answers. Revisions are relative until the call is made.
 
-use testkit::cluster::proto::etcdserverpb as wire;
 use bytes::Bytes;
+use testkit::cluster::proto::etcdserverpb as wire;
 use tonic::Status;
 
 use super::auth::{AuthAnswer, AuthCall, Caller};

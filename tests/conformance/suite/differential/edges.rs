@@ -1,9 +1,9 @@
 //! Fixed sequences for edge cases: limits, the ends of the key space, and requests with several
 //! errors.
 
-use testkit::cluster::proto::etcdserverpb as wire;
 use bytes::Bytes;
 use prost::Message;
+use testkit::cluster::proto::etcdserverpb as wire;
 
 use super::call::{Call, everything, from_begin, from_compacted, from_now};
 use wire::compare::{CompareTarget, TargetUnion};

@@ -17,8 +17,8 @@ mod leases;
 mod transactions;
 mod watch;
 
-use testkit::cluster::proto::etcdserverpb as wire;
 use bytes::Bytes;
+use testkit::cluster::proto::etcdserverpb as wire;
 
 use super::auth::{AuthCall, Caller, ROOT};
 use super::call::{Call, Step, everything, from_begin, from_compacted, from_now, operations};

@@ -6,11 +6,11 @@ use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
+use tempfile::TempDir;
 use testkit::cluster::Cluster;
 use testkit::cluster::proto::etcdserverpb as wire;
 use testkit::etcd_programs;
 use testkit::process::{Process, free_port, until};
-use tempfile::TempDir;
 use tonic::Status;
 use tonic::transport::{Channel, Endpoint};
 

@@ -15,10 +15,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use bytes::Bytes;
 use testkit::cluster::proto::etcdserverpb as wire;
 use testkit::cluster::proto::etcdserverpb::watch_client::WatchClient;
 use testkit::cluster::proto::etcdserverpb::watch_request::RequestUnion;
-use bytes::Bytes;
 use tokio::sync::mpsc;
 use tokio::task::AbortHandle;
 use tokio::time::timeout;

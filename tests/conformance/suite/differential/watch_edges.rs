@@ -1,7 +1,7 @@
 //! Fixed sequences for edge cases of watches, leases and streamed ranges.
 
-use testkit::cluster::proto::etcdserverpb as wire;
 use bytes::Bytes;
+use testkit::cluster::proto::etcdserverpb as wire;
 
 use super::call::{Call, everything, from_begin, from_compacted, from_now};
 use super::edges::{bytes, call, calls, compact, delete, odd_puts, odd_ranges, put, then};

@@ -8,11 +8,11 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 
+use quorate_api::proto::etcdserverpb as wire;
+use quorate_etcd_file::DataDirectory;
 use testkit::cluster::Cluster;
 use testkit::etcd_programs::{etcd, etcdctl, etcdutl};
 use testkit::process::{Process, program, until};
-use quorate_api::proto::etcdserverpb as wire;
-use quorate_etcd_file::DataDirectory;
 use wire::lease_client::LeaseClient;
 use wire::request_op::Request as Operation;
 

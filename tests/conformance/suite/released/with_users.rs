@@ -3,11 +3,11 @@
 
 use std::path::Path;
 
+use serde_json::{Value, json};
+use tempfile::TempDir;
 use testkit::http_client::{ask, try_ask};
 use testkit::origin::succeed;
 use testkit::process::{Process, quorate, until};
-use serde_json::{Value, json};
-use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 

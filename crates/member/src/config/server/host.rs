@@ -11,7 +11,7 @@ const ROUTES: &str = "/proc/net/route";
 const UP: u32 = 1;
 
 /// The first IPv4 address of the interface that leads out of this machine. `None` if no route does.
-pub(crate) fn own_address() -> Option<Ipv4Addr> {
+pub fn own_address() -> Option<Ipv4Addr> {
     let routes = std::fs::read_to_string(ROUTES).ok()?;
     address_of(default_interface(&routes)?)
 }

@@ -33,7 +33,7 @@ pub use consul::ConsulOptions;
 use corruption::corruption_checks;
 pub use discovery::{Discovery, DnsDiscovery, RegistryDiscovery};
 pub use error::ConfigError;
-pub(crate) use host::own_address;
+pub use host::own_address;
 pub use http::{ConnectionOptions, HttpOptions};
 pub use logs::{LogFormat, LogOptions, LogOutput};
 pub use memory::MemoryBudget;

@@ -1,10 +1,10 @@
 //! `quorate auth | user | role ...`: authentication, users and roles.
 
-use quorate_client::{Client, ClientError, Password, Result};
 use clap::{Args, Subcommand, ValueEnum};
 use quorate_api::proto::authpb::permission::Type;
 use quorate_api::proto::authpb::{Permission, UserAddOptions};
 use quorate_api::proto::etcdserverpb as wire;
+use quorate_client::{Client, ClientError, Password, Result};
 
 use super::credentials::new_password;
 use super::requests::KeysArguments;

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use quorate_client::{Client, ClientError, Load, Measured, Result};
 use clap::{Args, Subcommand, ValueEnum};
 use quorate_api::proto::etcdserverpb as wire;
+use quorate_client::{Client, ClientError, Load, Measured, Result};
 
 use super::output::Output;
 use super::requests::after_prefix;

@@ -3,8 +3,8 @@
 use std::ffi::OsString;
 use std::io::{self, BufRead as _, IsTerminal as _};
 
-use quorate_client::{ClientError, Credentials, Password, Result};
 use clap::Args;
+use quorate_client::{ClientError, Credentials, Password, Result};
 
 use super::tls::PREFIXES;
 

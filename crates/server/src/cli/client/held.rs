@@ -7,9 +7,9 @@ use std::pin::pin;
 use std::process::ExitStatus;
 use std::time::Duration;
 
-use quorate_member::stop_or_hangup_requested;
-use quorate_client::{Client, ClientError, Held, Result, Session};
 use clap::Args;
+use quorate_client::{Client, ClientError, Held, Result, Session};
+use quorate_member::stop_or_hangup_requested;
 use tokio::process::Command;
 use tokio::time::timeout;
 

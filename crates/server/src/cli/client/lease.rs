@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use quorate_client::{Client, ClientError, Result};
 use clap::{Args, Subcommand};
 use quorate_api::proto::etcdserverpb::LeaseTimeToLiveRequest;
+use quorate_client::{Client, ClientError, Result};
 
 use super::output::Output;
 use super::{Arguments, ClientOptions, EXIT_HELP};

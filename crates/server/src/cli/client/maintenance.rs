@@ -2,11 +2,11 @@
 
 use std::time::{Duration, Instant};
 
-use quorate_client::{Answers, Client, ClientError, Result};
 use clap::{Args, Subcommand};
 use quorate_api::proto::etcdserverpb as wire;
 use quorate_api::proto::etcdserverpb::kv_client::KvClient;
 use quorate_api::proto::etcdserverpb::maintenance_client::MaintenanceClient;
+use quorate_client::{Answers, Client, ClientError, Result};
 
 use super::member::MemberId;
 use super::{Arguments, ClientOptions, EXIT_HELP, status};

@@ -1,8 +1,8 @@
 //! `quorate member ...`: lists and changes the members of the cluster.
 
-use quorate_client::Result;
 use clap::{Args, Subcommand};
 use quorate_api::proto::etcdserverpb::{MemberAddRequest, MemberUpdateRequest};
+use quorate_client::Result;
 
 use super::{Arguments, ClientOptions, EXIT_HELP};
 

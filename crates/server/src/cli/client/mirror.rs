@@ -6,11 +6,11 @@ use std::ops::ControlFlow;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use quorate_client::{Client, ClientConfig, Environment, Password, Result, find_endpoints};
 use clap::Args;
 use quorate_api::proto::etcdserverpb as wire;
 use quorate_api::proto::mvccpb::event::EventType;
 use quorate_api::proto::mvccpb::{Event, KeyValue};
+use quorate_client::{Client, ClientConfig, Environment, Password, Result, find_endpoints};
 use quorate_node::tls::ClientTlsOptions;
 use wire::request_op::Request;
 

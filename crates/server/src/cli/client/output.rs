@@ -10,10 +10,10 @@ mod watched;
 use std::io::{self, Write};
 use std::ops::ControlFlow;
 
-use quorate_client::{ClientError, Endpoint, EndpointError, Result};
 use quorate_api::proto::etcdserverpb as wire;
 use quorate_api::proto::etcdserverpb::response_op::Response;
 use quorate_api::proto::mvccpb::KeyValue;
+use quorate_client::{ClientError, Endpoint, EndpointError, Result};
 use serde_json::{Value, json};
 
 use super::OutputFormat;

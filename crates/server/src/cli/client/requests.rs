@@ -2,9 +2,9 @@
 
 use std::ffi::OsString;
 
-use quorate_client::{ClientError, Result, SyntaxError, parse_comparison, sections, words};
 use clap::{Args, Parser, ValueEnum};
 use quorate_api::proto::etcdserverpb as wire;
+use quorate_client::{ClientError, Result, SyntaxError, parse_comparison, sections, words};
 
 use wire::range_request::{SortOrder, SortTarget};
 use wire::request_op::Request;

@@ -7,8 +7,8 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
-use quorate_client::{Client, ClientError, Result};
 use clap::{Args, Subcommand};
+use quorate_client::{Client, ClientError, Result};
 use quorate_etcd_file::SnapshotCheck;
 use tonic::{Code, Status};
 

@@ -3,10 +3,9 @@
 use std::ffi::OsString;
 use std::path::PathBuf;
 
-use quorate_client::{ClientError, Result};
 use clap::Args;
+use quorate_client::{ClientError, Result};
 use quorate_node::tls::ClientTlsOptions;
-
 
 /// Prefixes of the environment variables, in order of precedence.
 pub(super) const PREFIXES: [&str; 2] = ["QUORATE_", "ETCDCTL_"];

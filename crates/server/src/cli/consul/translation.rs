@@ -3,10 +3,9 @@
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, ToSocketAddrs};
 
-use quorate_member::config::own_address;
 use quorate_consul::Settings;
+use quorate_member::config::own_address;
 use thiserror::Error;
-
 
 const SERVER_PORT: i32 = 8300;
 /// Addresses to join usually name Consul's gossip port, or none.

@@ -8,9 +8,9 @@ use std::sync::Arc;
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::time::Duration;
 
-use quorate_member::interposer::{self, Interposer};
 use quorate_api::machine::KvMachine;
 use quorate_console::role_name;
+use quorate_member::interposer::{self, Interposer};
 use quorate_node::runtime::Handle;
 use quorate_node::transport::{PeerTransport, Transport};
 use quorate_raft::{Config, ElectionTimeout, LogIndex, Node};

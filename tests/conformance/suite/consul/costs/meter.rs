@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use serde_json::{Value, json};
 use testkit::http_client::get;
 use testkit::process::Process;
-use serde_json::{Value, json};
 use tokio::time::{MissedTickBehavior, interval};
 
 use super::{IS_QUICK, MIB};

@@ -10,15 +10,14 @@ mod transcript;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use testkit::process::{Process, free_port, program, quorate};
 use serde_json::json;
+use testkit::process::{Process, free_port, program, quorate};
 
 use super::Client;
 use crate::number;
 use transcript::Transcript;
 
-const RECORDINGS: &str =
-    concat!(env!("CARGO_MANIFEST_DIR"), "/suite/consul/differential");
+const RECORDINGS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/suite/consul/differential");
 const RECORDED_SEQUENCES: u64 = 25;
 const REQUEST: &str = ">>> ";
 /// The request that begins a sequence, with new numbers for sessions and indexes.

@@ -6,9 +6,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use bytes::Bytes;
 use testkit::cluster::proto::authpb::{Permission, UserAddOptions, permission::Type};
 use testkit::cluster::proto::etcdserverpb as wire;
-use bytes::Bytes;
 
 use super::Generator;
 use crate::differential::auth::{AuthCall, Caller, PASSWORDS, ROOT};

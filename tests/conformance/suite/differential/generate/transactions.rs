@@ -1,7 +1,7 @@
 //! Generates transactions and their comparisons.
 
-use testkit::cluster::proto::etcdserverpb as wire;
 use bytes::Bytes;
+use testkit::cluster::proto::etcdserverpb as wire;
 
 use super::super::call;
 use super::{Generator, crashes_etcd};

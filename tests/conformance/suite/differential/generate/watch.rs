@@ -1,7 +1,7 @@
 //! Generates requests for watch streams.
 
-use testkit::cluster::proto::etcdserverpb as wire;
 use bytes::Bytes;
+use testkit::cluster::proto::etcdserverpb as wire;
 
 use super::Generator;
 use crate::differential::call::{Call, from_begin, from_compacted, from_now};

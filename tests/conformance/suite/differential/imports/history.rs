@@ -1,8 +1,8 @@
 //! Sends random requests to etcd as different users. Many are refused, which is intended.
 
-use testkit::cluster::proto::etcdserverpb as wire;
 use quorate_api::proto::v3electionpb::CampaignRequest;
 use quorate_api::proto::v3electionpb::election_client::ElectionClient;
+use testkit::cluster::proto::etcdserverpb as wire;
 
 use super::super::auth::{AuthCall, PASSWORDS, ROOT, signed};
 use super::super::call::Call;

@@ -1,7 +1,7 @@
 //! Random requests over few keys, leases, users and roles, so that they often meet.
 
-use testkit::cluster::proto::{authpb, etcdserverpb as wire};
 use bytes::Bytes;
+use testkit::cluster::proto::{authpb, etcdserverpb as wire};
 
 use super::super::auth::{AuthCall, PASSWORDS, ROOT};
 use super::super::call::Call;

@@ -1,9 +1,9 @@
 //! Prints users and roles, as text in etcdctl's format.
 
-use quorate_client::Result;
 use quorate_api::proto::authpb::Permission;
 use quorate_api::proto::authpb::permission::Type;
 use quorate_api::proto::etcdserverpb as wire;
+use quorate_client::Result;
 use serde_json::{Value, json};
 
 use super::{Output, bytes_json};

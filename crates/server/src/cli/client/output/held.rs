@@ -1,7 +1,7 @@
 //! Prints locks and elections.
 
-use quorate_client::{Held, Result};
 use quorate_api::proto::v3electionpb::LeaderResponse;
+use quorate_client::{Held, Result};
 
 use super::{Output, bytes_json, key_value_json, key_value_line, line};
 

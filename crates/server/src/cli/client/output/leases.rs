@@ -1,7 +1,7 @@
 //! Prints leases, as text in etcdctl's format.
 
-use quorate_client::Result;
 use quorate_api::proto::etcdserverpb as wire;
+use quorate_client::Result;
 use serde_json::{Value, json};
 
 use super::{Output, bytes_json};

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use quorate_client::{Answers, EndpointError, Result};
 use quorate_api::proto::etcdserverpb as wire;
+use quorate_client::{Answers, EndpointError, Result};
 use serde_json::{Value, json};
 
 use super::{Output, table};
