@@ -148,6 +148,8 @@ fn read_files(
             entry.read_to_end(content)?;
         }
     }
+    // Only the end of the stream shows that the archive is complete. Padding comes before it.
+    io::copy(&mut archive.into_inner().take(SMALL_FILE_BYTES_MAX), &mut io::sink())?;
     Ok(files)
 }
 
@@ -160,7 +162,10 @@ pub(crate) fn unpack(
     row_bytes_max: usize,
     mut emit: impl FnMut(Command) -> io::Result<()>,
 ) -> io::Result<()> {
-    verify_sums(archive)?;
+    verify_sums(archive).map_err(|error| match error.kind() {
+        io::ErrorKind::UnexpectedEof => io::Error::other("it is truncated"),
+        _ => error,
+    })?;
     let id = random_uuid();
     let read = |emit: &mut dyn FnMut(Command) -> io::Result<()>| {
         read_files(archive, |state| {
@@ -197,4 +202,13 @@ fn verify_sums(archive: &[u8]) -> io::Result<()> {
         }
     }
     Ok(())
+}
+
+#[test]
+fn a_truncated_archive_restores_nothing() {
+    let archive = pack(json!({}), &Registry::default().snapshot()).unwrap();
+    for length in 0..archive.len() {
+        let refused = unpack(&archive[..length], 1000, |_| panic!("{length} bytes are accepted"));
+        assert_eq!(refused.unwrap_err().to_string(), "it is truncated", "{length} bytes");
+    }
 }
