@@ -257,6 +257,22 @@ mod tests {
         assert_eq!(decode_configuration(&[]), Some(Configuration::default()));
     }
 
+    /// Zeros are omitted, except in a list; a member without content is not.
+    #[test]
+    fn a_joint_configuration_with_extreme_values_has_these_bytes() {
+        let mut configuration = Configuration::of_voters([NodeId(0)]);
+        configuration.outgoing.insert(NodeId(u64::MAX));
+        let member = Member { incarnation: u64::MAX, context: [].into() };
+        configuration.members.insert(NodeId(u64::MAX), member);
+        let largest = [0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 1];
+        let voters = [&[10, 1, 0][..], &[18, 10], &largest].concat();
+        let members = [&[34, 0][..], &[34, 20, 8], &largest, &[17], &[0xFF; 8]].concat();
+        let golden = [voters, members].concat();
+        assert_eq!(encode_configuration(&configuration), golden);
+        assert_eq!(decode_configuration(&golden), Some(configuration));
+        assert_eq!(encode_configuration(&Configuration::default()), [0; 0]);
+    }
+
     #[test]
     fn fields_may_come_in_any_order_and_be_unknown() {
         let encoded = [
