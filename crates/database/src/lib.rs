@@ -22,7 +22,6 @@ mod alarms;
 mod author;
 pub mod backup;
 mod command;
-mod configuration;
 mod database;
 mod error;
 mod fingerprints;
@@ -47,7 +46,6 @@ pub use command::{
     Command, FORMAT_LEVEL, LEVEL_0_COMMAND_BYTES_MAX, MemberAttributes, Publication,
     REGISTRY_LEVEL, TOKEN_DIGEST_BYTES, Token, USERS_LEVEL,
 };
-pub use configuration::{decode_configuration, encode_configuration};
 pub use database::{Applied, Database, DatabaseConfig};
 pub use error::{CommandError, MachineError};
 pub use fingerprints::{Fingerprint, Fingerprints};
@@ -55,6 +53,7 @@ pub use hooks::Hooks;
 pub use kv_machine::KvMachineHooks;
 pub use mending::OpenedDatabase;
 pub use queries::{LongQuery, RangeQuery, Round, TxnQuery, WatchQuery};
+pub use quorate_replica::protobuf::{decode_configuration, encode_configuration};
 pub use quota::{Quota, QuotaStep};
 pub use recent::RecentKeys;
 pub use snapshots::Staged;

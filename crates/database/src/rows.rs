@@ -12,11 +12,11 @@ use std::collections::BTreeMap;
 
 use quorate_raft::{Configuration, EntryId, NodeId, SnapshotMeta};
 use quorate_registry::{DecodeError, Registry};
+use quorate_replica::protobuf::{decode_configuration, encode_configuration};
 use quorate_store::{Item, Position};
 use serde::{Deserialize, Serialize};
 
 use super::command::{FORMAT_LEVEL, MemberAttributes, Publication, is_zero};
-use super::configuration::{decode_configuration, encode_configuration};
 use super::error::MachineError;
 
 /// The number of the row with the attributes of the members.

@@ -71,6 +71,8 @@ mod event;
 pub mod flush;
 mod host;
 mod machine;
+#[cfg(feature = "protobuf")]
+pub mod protobuf;
 mod query;
 mod readiness;
 mod reads;

@@ -13,7 +13,7 @@ const RUNNING: &[&str] = &["node", "api", "console", "consul", "raft-node", "ser
 /// Crates that serve clients.
 const SERVING: &[&str] = &["api", "console", "consul", "raft-node", "server"];
 /// Crates with protobuf messages.
-const ENCODING: &[&str] = &["node", "api", "raft-node", "server", "etcd-file"];
+const ENCODING: &[&str] = &["node", "api", "raft-node", "server", "etcd-file", "replica"];
 /// Dependencies that only some crates may have.
 const RESERVED: [(&str, &[&str]); 6] = [
     ("axum", SERVING),

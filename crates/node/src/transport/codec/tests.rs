@@ -223,7 +223,7 @@ fn from_protobuf(bytes: &[u8]) -> Result<Configuration, CodecError> {
     Ok(configuration)
 }
 
-/// The code for the store encodes and decodes configurations by hand.
+/// `quorate-replica` declares these messages a second time.
 #[test]
 fn configurations_are_encoded_as_peer_proto_defines() {
     let state = &mut 7;
