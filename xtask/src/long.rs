@@ -32,7 +32,7 @@ const RUNS: [Run; 3] = [
         name: "fuzz",
         unit: "inputs:",
         goal: 100_000_000,
-        crates: &["wal", "store", "registry", "database", "node", "api", "consul", "server"],
+        crates: &["wal", "store", "registry", "database", "net", "node", "api", "consul", "server"],
     },
 ];
 

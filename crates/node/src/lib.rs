@@ -1,19 +1,14 @@
 #![doc = include_str!("../README.md")]
 
-pub mod description;
+#[macro_use]
+mod delegate;
 pub mod duration;
-pub mod identity;
 pub mod metrics;
 mod proto;
-mod random;
-pub mod rate_limit;
 pub mod runtime;
-pub mod socket;
-pub mod tls;
 pub mod transport;
-pub mod url;
 
-pub use random::random_u64;
+pub use quorate_net::{description, identity, random_u64, rate_limit, socket, tls, url};
 
 #[cfg(test)]
 #[global_allocator]

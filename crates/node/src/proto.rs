@@ -1,4 +1,4 @@
-//! The generated types of `peer.proto`.
+//! The generated types of `store.proto`.
 
 #[allow(
     missing_docs,

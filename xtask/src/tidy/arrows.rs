@@ -9,11 +9,11 @@ use super::{Finding, Source};
 
 const PREFIX: &str = "quorate-";
 /// Crates that run tasks and threads.
-const RUNNING: &[&str] = &["node", "api", "console", "consul", "raft-node", "server"];
+const RUNNING: &[&str] = &["net", "node", "api", "console", "consul", "raft-node", "server"];
 /// Crates that serve clients.
 const SERVING: &[&str] = &["api", "console", "consul", "raft-node", "server"];
 /// Crates with protobuf messages.
-const ENCODING: &[&str] = &["node", "api", "raft-node", "server", "etcd-file", "replica"];
+const ENCODING: &[&str] = &["net", "node", "api", "raft-node", "server", "etcd-file", "replica"];
 /// Dependencies that only some crates may have.
 const RESERVED: [(&str, &[&str]); 6] = [
     ("axum", SERVING),
@@ -116,7 +116,7 @@ mod tests {
             what,
             [
                 "`wal` must not depend on `kv` (ARCHITECTURE.md)",
-                "only node, api, console, consul, raft-node, server may depend on `tokio`"
+                "only net, node, api, console, consul, raft-node, server may depend on `tokio`"
             ]
         );
     }

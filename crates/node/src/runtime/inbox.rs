@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use quorate_net::transport::entry_bytes;
 use quorate_raft::{Configuration, Envelope, Message, NodeId};
 use quorate_replica::Event;
 
@@ -11,7 +12,7 @@ use super::{Handle, HostedMachine, RuntimeConfig, StopReason, copies};
 use crate::identity::Incarnation;
 use crate::transport::{
     Admission, ChecksumRequest, CopiesRequest, Inbox, LeaseMessage, OutgoingSnapshot, PeerStatus,
-    RecordsRequest, SnapshotOffer, StateDigestRequest, entry_bytes,
+    RecordsRequest, SnapshotOffer, StateDigestRequest,
 };
 
 impl<M: HostedMachine> Inbox for Handle<M> {

@@ -1,21 +1,15 @@
-//! Asks a peer for the checksums of its data. Each question has a connection of its own, because
-//! the answer may take as long as reading the whole store.
+//! Encodes the questions for the checksums of a peer's data, and their answers.
 
-use std::time::Duration;
-
+use bytes::Bytes;
+use prost::Message as _;
 use quorate_database::Fingerprint;
 use quorate_kv::Revision;
+use quorate_net::transport::{Answering, Request, RequestKind};
 use quorate_raft::LogIndex;
-use tokio::io::AsyncReadExt;
 use tokio::sync::oneshot;
-use tokio::time::timeout;
 
-use super::dial::Dialer;
-use super::exchange::{ExchangeError, receive, send};
-use super::handshake::Purpose;
-use super::inbound::{Inbound, hex};
+use super::inbox::Inbox;
 use crate::proto as wire;
-use crate::tls::Stream;
 
 /// Which checksums a member should report.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,89 +49,55 @@ pub struct StateDigestRequest {
     pub respond: oneshot::Sender<u64>,
 }
 
-/// Passes a request to the dialer's peer.
-pub(super) async fn ask(dialer: Dialer, ChecksumRequest { question, respond }: ChecksumRequest) {
-    let ChecksumQuestion { index: LogIndex(index), with_contents } = question;
-    let question = wire::ChecksumQuestion { index, with_contents, of_state: false };
-    exchange(
-        dialer,
-        question,
-        respond,
-        |wire::Checksums { revision, digest, contents, .. }| {
-            Some(Checksums {
-                fingerprint: Fingerprint { revision: Revision(revision), digest },
-                contents,
-            })
-        },
-    )
-    .await;
+pub(super) fn request(ChecksumQuestion { index, with_contents }: ChecksumQuestion) -> Request {
+    encode_question(wire::ChecksumQuestion { index: index.0, with_contents, of_state: false })
 }
 
-/// Passes a request to the dialer's peer.
-pub(super) async fn ask_state(dialer: Dialer, request: StateDigestRequest) {
-    let question =
-        wire::ChecksumQuestion { index: request.index.0, with_contents: false, of_state: true };
-    exchange(dialer, question, request.respond, |answer| answer.state).await;
+pub(super) fn digest_request(LogIndex(index): LogIndex) -> Request {
+    encode_question(wire::ChecksumQuestion { index, with_contents: false, of_state: true })
 }
 
-async fn exchange<T>(
-    dialer: Dialer,
-    question: wire::ChecksumQuestion,
-    mut respond: oneshot::Sender<T>,
-    decode: fn(wire::Checksums) -> Option<T>,
-) {
-    let exchange = async {
-        let (mut stream, _) = dialer.dial(Purpose::Checksums).await?;
-        send(&mut stream, &question).await?;
-        receive::<wire::Checksums>(&mut stream).await
-    };
-    let answer = tokio::select! {
-        answer = exchange => answer,
-        () = respond.closed() => return,
-    };
-    match answer.map(decode) {
-        Ok(Some(answer)) => drop(respond.send(answer)),
-        Ok(None) => {}
-        Err(error) => tracing::debug!(peer = %hex(dialer.peer), %error, "peer sent no checksums"),
-    }
+fn encode_question(question: wire::ChecksumQuestion) -> Request {
+    let question = question.encode_to_vec().into();
+    Request { kind: RequestKind::Checksums, question, answer_frames: 1 }
 }
 
-/// Answers the question on a peer's connection, or closes it if there is no answer.
-pub(super) async fn answer(mut stream: Stream, inbound: &Inbound) -> Result<(), ExchangeError> {
-    let patience = Duration::from_millis(inbound.config.handshake_timeout_ms);
-    let question =
-        timeout(patience, receive(&mut stream)).await.map_err(std::io::Error::from)??;
-    let answer = tokio::select! {
-        answer = own_checksums(question, inbound) => answer,
-        // The peer sends nothing more, so any result means that it has given up.
-        _ = stream.read_u8() => None,
-    };
-    let Some(answer) = answer else { return Ok(()) };
-    send(&mut stream, &answer).await
+pub(super) fn decode(mut frames: Vec<Bytes>) -> Option<Checksums> {
+    let answer = wire::Checksums::decode(frames.pop()?).ok()?;
+    let fingerprint = Fingerprint { revision: Revision(answer.revision), digest: answer.digest };
+    Some(Checksums { fingerprint, contents: answer.contents })
 }
 
-async fn own_checksums(
-    wire::ChecksumQuestion { index, with_contents, of_state }: wire::ChecksumQuestion,
-    inbound: &Inbound,
-) -> Option<wire::Checksums> {
+/// `None` also from a peer that does not know this question.
+pub(super) fn decode_digest(mut frames: Vec<Bytes>) -> Option<u64> {
+    wire::Checksums::decode(frames.pop()?).ok()?.state
+}
+
+/// Passes a peer's question to the inbox. `None` if it is malformed.
+pub(super) fn answer(question: Bytes, inbox: &(impl Inbox + ?Sized)) -> Option<Answering> {
+    let wire::ChecksumQuestion { index, with_contents, of_state } =
+        wire::ChecksumQuestion::decode(question).ok()?;
     let index = LogIndex(index);
+    let frames = |answer: wire::Checksums| Some(vec![answer.encode_to_vec().into()]);
     if of_state {
-        let (respond, response) = oneshot::channel();
-        inbound.inbox.state_digest_requested(StateDigestRequest { index, respond });
-        return Some(wire::Checksums { state: Some(response.await.ok()?), ..Default::default() });
+        let (respond, digest) = oneshot::channel();
+        inbox.state_digest_requested(StateDigestRequest { index, respond });
+        return Some(Box::pin(async move {
+            frames(wire::Checksums { state: Some(digest.await.ok()?), ..Default::default() })
+        }));
     }
-    let ((respond, response), question) =
-        (oneshot::channel(), ChecksumQuestion { index, with_contents });
-    inbound.inbox.checksums_requested(ChecksumRequest { question, respond });
-    let Checksums { fingerprint, contents } = response.await.ok()?;
-    let Fingerprint { revision: Revision(revision), digest } = fingerprint;
-    Some(wire::Checksums { revision, digest, contents, state: None })
+    let (respond, checksums) = oneshot::channel();
+    let question = ChecksumQuestion { index, with_contents };
+    inbox.checksums_requested(ChecksumRequest { question, respond });
+    Some(Box::pin(async move {
+        let Checksums { fingerprint, contents } = checksums.await.ok()?;
+        let Fingerprint { revision: Revision(revision), digest } = fingerprint;
+        frames(wire::Checksums { revision, digest, contents, state: None })
+    }))
 }
 
 #[cfg(test)]
 mod tests {
-    use prost::Message as _;
-
     use super::*;
 
     /// Members of other releases read these bytes.

@@ -1,24 +1,17 @@
-//! Asks a peer for single records of its store, in place of damaged ones. Each question has a
-//! connection of its own, and each record a frame.
+//! Encodes the questions for single records of a peer's store, in place of damaged ones. Each record
+//! of the answer is a frame.
 
-use std::time::Duration;
-
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
+use prost::Message as _;
 use quorate_kv::{KeyValue, LeaseId, RecordId, Revision};
+use quorate_net::transport::{Answering, Request, RequestKind};
 use tokio::sync::oneshot;
-use tokio::time::timeout;
 
-use super::dial::Dialer;
-use super::exchange::{ExchangeError, receive_within, send_within};
-use super::handshake::Purpose;
-use super::inbound::{Inbound, hex};
+use super::inbox::Inbox;
 use crate::proto as wire;
-use crate::tls::Stream;
 
 /// Maximum records in a question. A store reads no more at once.
 const RECORDS_MAX: usize = 1024;
-/// An ID takes at most 19 bytes.
-const QUESTION_BYTES_MAX: usize = RECORDS_MAX * 20;
 
 /// A question for records. Dropping it means that there is no answer; dropping the receiver of the
 /// answer cancels it.
@@ -30,45 +23,26 @@ pub struct RecordsRequest {
     pub respond: oneshot::Sender<Vec<KeyValue>>,
 }
 
-/// Passes a request to the dialer's peer.
-pub(super) async fn ask(dialer: Dialer, RecordsRequest { ids, mut respond }: RecordsRequest) {
-    let exchange = async {
-        let (mut stream, _) = dialer.dial(Purpose::Records).await?;
-        send_within(&mut stream, &encode_question(&ids), QUESTION_BYTES_MAX).await?;
-        let (mut buffer, mut records) = (BytesMut::new(), Vec::new());
-        for &id in &ids {
-            let record = receive_within(&mut stream, &mut buffer, dialer.config.frame_bytes_max);
-            records.push(decode_record(id, record.await?));
-        }
-        Ok::<_, ExchangeError>(records)
-    };
-    let answer = tokio::select! {
-        answer = exchange => answer,
-        () = respond.closed() => return,
-    };
-    match answer {
-        Ok(records) => drop(respond.send(records)),
-        Err(error) => tracing::debug!(peer = %hex(dialer.peer), %error, "peer sent no records"),
-    }
+pub(super) fn request(ids: &[RecordId]) -> Request {
+    let question = encode_question(ids).encode_to_vec().into();
+    Request { kind: RequestKind::Records, question, answer_frames: ids.len() }
 }
 
-/// Answers the question on a peer's connection, or closes it if there is no answer.
-pub(super) async fn answer(mut stream: Stream, inbound: &Inbound) -> Result<(), ExchangeError> {
-    let exchange = async {
-        let question =
-            receive_within(&mut stream, &mut BytesMut::new(), QUESTION_BYTES_MAX).await?;
-        let Some(ids) = decode_question(&question) else { return Ok(()) };
-        let (respond, response) = oneshot::channel();
-        inbound.inbox.records_requested(RecordsRequest { ids, respond });
-        for record in response.await.unwrap_or_default() {
-            send_within(&mut stream, &encode_record(record), inbound.config.frame_bytes_max)
-                .await?;
-        }
-        Ok(())
-    };
-    // A client's request waits for the answer, so a later one is of no use.
-    let patience = Duration::from_millis(inbound.config.handshake_timeout_ms);
-    timeout(patience, exchange).await.map_err(std::io::Error::from)?
+/// `None` if a record is malformed.
+pub(super) fn decode(ids: &[RecordId], frames: Vec<Bytes>) -> Option<Vec<KeyValue>> {
+    let decode = |(&id, frame)| Some(decode_record(id, wire::Record::decode(frame).ok()?));
+    ids.iter().zip(frames).map(decode).collect()
+}
+
+/// Passes a peer's question to the inbox. `None` if it is malformed or beyond the limit.
+pub(super) fn answer(question: Bytes, inbox: &(impl Inbox + ?Sized)) -> Option<Answering> {
+    let ids = decode_question(&wire::RecordsQuestion::decode(question).ok()?)?;
+    let (respond, records) = oneshot::channel();
+    inbox.records_requested(RecordsRequest { ids, respond });
+    Some(Box::pin(async move {
+        let encode = |record| encode_record(record).encode_to_vec().into();
+        Some(records.await.ok()?.into_iter().map(encode).collect())
+    }))
 }
 
 fn encode_question(ids: &[RecordId]) -> wire::RecordsQuestion {
@@ -101,9 +75,6 @@ fn decode_record(id: RecordId, record: wire::Record) -> KeyValue {
 
 #[cfg(test)]
 mod tests {
-    use prost::Message as _;
-
-    use super::super::handshake::Accepted;
     use super::*;
 
     const ID: RecordId = RecordId { main: Revision(7), sub: 1 };
@@ -129,7 +100,7 @@ mod tests {
     #[test]
     fn the_longest_question_fits_and_a_longer_one_is_refused() {
         let mut ids = vec![RecordId { main: Revision(i64::MAX), sub: u32::MAX }; RECORDS_MAX];
-        assert!(encode_question(&ids).encoded_len() <= QUESTION_BYTES_MAX);
+        assert!(encode_question(&ids).encoded_len() <= RequestKind::Records.question_bytes_max());
         assert_eq!(decode_question(&encode_question(&ids)).as_ref(), Some(&ids));
         ids.push(ID);
         assert_eq!(decode_question(&encode_question(&ids)), None);
@@ -143,10 +114,5 @@ mod tests {
             let record = wire::Record::decode(input).map(|it| decode_record(ID, it));
             ids.is_some() | record.is_ok()
         });
-    }
-
-    #[test]
-    fn earlier_versions_are_not_asked() {
-        assert!(!Accepted { latest: 0, purposes: 8 }.supports(Purpose::Records));
     }
 }

@@ -1,0 +1,18 @@
+#![doc = include_str!("../README.md")]
+
+pub mod description;
+pub mod identity;
+pub mod metrics;
+mod proto;
+mod random;
+pub mod rate_limit;
+pub mod socket;
+pub mod tls;
+pub mod transport;
+pub mod url;
+
+pub use random::random_u64;
+
+#[cfg(test)]
+#[global_allocator]
+static ALLOCATOR: quorate_fuzz::Counting = quorate_fuzz::Counting;

@@ -1,0 +1,205 @@
+//! Opens a connection to a peer: connect, TLS, handshake.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use quorate_raft::NodeId;
+use thiserror::Error;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+
+use super::config::{Links, PeerIdentity, TransportConfig};
+use super::handshake::{
+    ANSWER_BYTES, Accepted, HandshakeError, Hello, Purpose, Refusal, VERSION, decode_answer,
+};
+use super::known::Standing;
+use crate::socket::Socket;
+use crate::tls::{Stream, explain};
+use crate::url::Url;
+
+/// The least time for an attempt to connect, before another one begins beside it.
+const ATTEMPT_MIN: Duration = Duration::from_millis(300);
+/// Maximum simultaneous attempts.
+const ATTEMPTS_MAX: usize = 16;
+
+/// Connects to one peer.
+#[derive(Clone)]
+pub(super) struct Dialer {
+    pub(super) config: TransportConfig,
+    pub(super) links: Links,
+    pub(super) identity: PeerIdentity,
+    pub(super) peer: NodeId,
+    /// Tried in turn, the last one that worked first. At least one. A change applies to the next
+    /// connection.
+    pub(super) addresses: Arc<Mutex<Vec<Url>>>,
+    pub(super) standing: Arc<Standing>,
+}
+
+/// An accepted connection.
+pub(super) struct Dialed {
+    pub(super) stream: Stream,
+    pub(super) accepted: Accepted,
+    /// The time of the successful attempt.
+    pub(super) took: Duration,
+}
+
+/// Why there is no connection.
+#[derive(Debug, Error)]
+pub(super) enum DialError {
+    #[error("connection timed out")]
+    Late,
+    #[error("the member accepts connections but does not answer: it may be paused or overloaded")]
+    Silent,
+    #[error(transparent)]
+    Handshake(#[from] HandshakeError),
+    #[error(transparent)]
+    Refused(#[from] Refusal),
+    #[error(
+        "TLS handshake failed: {}; check --peer-cert-file and --peer-trusted-ca-file on both \
+         members, that the peer's --listen-peer-urls is https, and that its certificate is valid for \
+         the host in its URL",
+        explain(error)
+    )]
+    Tls { error: std::io::Error },
+    #[error(
+        "the peer uses TLS, but its URL is http: use https in --initial-cluster, or correct the URL \
+         that the cluster has (quorate member update)"
+    )]
+    PeerUsesTls,
+    #[error(
+        "the peer's URL is https, but this member has no certificates for peers: set \
+         --peer-trusted-ca-file or --peer-auto-tls"
+    )]
+    NoTls,
+    #[error("{}", explain(.0))]
+    Socket(#[from] std::io::Error),
+}
+
+impl Dialer {
+    /// Returns an accepted connection, and what the peer answered.
+    pub(super) async fn dial(&self, purpose: Purpose) -> Result<(Stream, Accepted), DialError> {
+        let mut result = Err(DialError::Late);
+        for address in self.addresses() {
+            result = self.dial_at(&address, purpose).await;
+            if is_from_peer(&result) {
+                put_first(&mut self.lock(), &address);
+                break;
+            }
+        }
+        result
+    }
+
+    /// As `dial`, but begins further attempts while none has ended: an attempt whose bytes were lost
+    /// would hide the end of a partition until its timeout. `expected` is the time that the last
+    /// successful attempt took, so that slow links get a single attempt.
+    pub(super) async fn dial_repeatedly(
+        &self,
+        purpose: Purpose,
+        expected: Duration,
+    ) -> Result<Dialed, DialError> {
+        let mut attempts = JoinSet::new();
+        loop {
+            if attempts.len() < ATTEMPTS_MAX {
+                let (dialer, began) = (self.clone(), Instant::now());
+                attempts.spawn(async move {
+                    let (stream, accepted) = dialer.dial(purpose).await?;
+                    Ok(Dialed { stream, accepted, took: began.elapsed() })
+                });
+            }
+            if let Ok(ended) = timeout(ATTEMPT_MIN.max(expected * 2), attempts.join_next()).await {
+                return ended.and_then(Result::ok).unwrap_or(Err(DialError::Late));
+            }
+        }
+    }
+
+    pub(super) fn addresses(&self) -> Vec<Url> {
+        self.lock().clone()
+    }
+
+    pub(super) fn set_addresses(&self, mut addresses: Vec<Url>) {
+        let mut known = self.lock();
+        if let Some(first) = known.first() {
+            put_first(&mut addresses, first);
+        }
+        *known = addresses;
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Vec<Url>> {
+        self.addresses.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    async fn dial_at(&self, url: &Url, purpose: Purpose) -> Result<(Stream, Accepted), DialError> {
+        let deadline = Duration::from_millis(self.config.handshake_timeout_ms);
+        let connecting = timeout(deadline, Socket::connect(url)).await;
+        let stream = connecting.map_err(|_elapsed| DialError::Late)??;
+        // A peer without room for many bytes is slow, not gone.
+        let unacknowledged_ms_max = match purpose {
+            Purpose::Snapshot | Purpose::LargeMessages => self.config.snapshot_stall_ms_max,
+            _ => self.config.unacknowledged_ms_max,
+        };
+        stream.limit_unacknowledged(unacknowledged_ms_max)?;
+        let securing = timeout(deadline, self.secure(url, stream)).await;
+        let mut stream = securing.map_err(|_elapsed| DialError::Silent)??;
+        let hello = Hello {
+            version: VERSION,
+            purpose,
+            cluster: self.identity.cluster,
+            sender: self.identity.member,
+            incarnation: self.identity.incarnation,
+            receiver: self.peer,
+            configuration: self.standing.latest(),
+        };
+        let began = Instant::now();
+        let greeting = async {
+            stream.write_all(&hello.encode()).await?;
+            stream.flush().await?;
+            Ok::<_, DialError>(decode_answer(&read_answer(&mut stream).await?)??)
+        };
+        let greeted = timeout(deadline, greeting).await;
+        let accepted = greeted.map_err(|_elapsed| DialError::Silent)??;
+        if purpose == Purpose::Messages {
+            self.links.metrics.connected(self.peer, began.elapsed());
+        }
+        Ok((stream, accepted))
+    }
+
+    async fn secure(&self, url: &Url, stream: Socket) -> Result<Stream, DialError> {
+        if !url.is_secure() {
+            return Ok(Stream::Plain(stream));
+        }
+        let tls = self.links.tls.as_ref().ok_or(DialError::NoTls)?;
+        let secured = tls.connect(url.host(), stream).await;
+        secured.map_err(|error| DialError::Tls { error })
+    }
+}
+
+/// Reads the answer. A port with TLS sends an alert instead, which is shorter.
+async fn read_answer(stream: &mut Stream) -> Result<[u8; ANSWER_BYTES], DialError> {
+    /// The type of an alert, and the first part of the version.
+    const TLS_ALERT: [u8; 2] = [21, 3];
+    let mut answer = [0; ANSWER_BYTES];
+    let (start, rest) = answer.split_at_mut(TLS_ALERT.len());
+    stream.read_exact(start).await?;
+    if *start == TLS_ALERT {
+        return Err(DialError::PeerUsesTls);
+    }
+    stream.read_exact(rest).await?;
+    Ok(answer)
+}
+
+/// Whether the peer itself accepted or refused. If so, no other URL is tried: the peer would answer
+/// the same there, and a failure to connect would hide the refusal.
+fn is_from_peer<T>(result: &Result<T, DialError>) -> bool {
+    match result {
+        Ok(_) => true,
+        Err(DialError::Refused(refusal)) => {
+            !matches!(refusal, Refusal::WrongCluster { .. } | Refusal::WrongMember { .. })
+        }
+        Err(_) => false,
+    }
+}
+
+fn put_first(urls: &mut [Url], first: &Url) {
+    urls.sort_by_key(|url| url != first);
+}

@@ -1,0 +1,77 @@
+//! The connections between members, each opened by the sender. A member sends its messages to a peer
+//! on two of them: those with entries and proposals, which can be large, and all others. So a
+//! heartbeat never waits behind a large request. Messages may be lost or overtake each other, and the
+//! layers above expect that, so a slow peer costs messages but never memory or time. Snapshots use
+//! connections of their own (`snapshot`).
+//!
+//! ```text
+//!   sender  -- Hello ------> receiver      cluster, member, incarnation, version, purpose
+//!           <- Answer ------               accepted, or refused with the reason
+//!           -- frame frame ->              length, checksum, protobuf
+//! ```
+//!
+//! A damaged, oversized or malformed frame ends the connection, and so does any other protocol.
+//!
+//! A member that lost its data may have voted and forgotten it:
+//!
+//! - If it knows of the loss, which its incarnation shows, it is admitted. The core learns of the
+//!   loss before any later message of the member arrives, and receives no earlier one after that.
+//! - If it does not, it is refused. The configuration records the incarnation of every member;
+//!   until it does, the peers remember the first one that connected.
+//!
+//! The members are those of the configuration in force. A new member that does not know them
+//! requests the list (`roster`). A member that missed changes receives it (`known`). A restored
+//! cluster keeps the members of its predecessor out (`history`).
+//!
+//! A state machine talks to its peers in bytes that this crate does not interpret. A [`Notice`] is
+//! short, travels between the heartbeats, and may be lost. A [`Request`] has a connection of its own.
+//!
+//! If a peer's URL is `https`, all of this runs over TLS. The certificate only permits a Hello, and
+//! the Hello identifies the peer. With [`verifying_identity`](crate::tls::TlsServer::verifying_identity),
+//! the certificate must also be valid for one of that peer's URLs.
+
+mod codec;
+mod compat;
+mod config;
+mod copies;
+mod dial;
+mod exchange;
+mod frame;
+mod handshake;
+mod history;
+mod inbound;
+mod inbox;
+mod known;
+mod newcomer;
+mod notice;
+mod off_runtime;
+mod outbound;
+mod outbox;
+mod peer_status;
+mod peer_transport;
+mod peers;
+mod queue;
+mod request;
+mod roster;
+mod senders;
+mod snapshot;
+#[cfg(test)]
+mod tests;
+
+pub use codec::{CodecError, for_each_part};
+pub use config::{Links, PeerIdentity, PeerListener, TransportConfig};
+pub use copies::CopiesRequest;
+pub use history::RESTORED_VERSION;
+pub use inbox::Inbox;
+pub use newcomer::{Caller, answer_during, wait_for_caller};
+pub use notice::{Notice, NoticeKind};
+pub use outbox::{AskedState, Transport};
+pub use peer_status::PeerStatus;
+pub use peer_transport::PeerTransport;
+pub use queue::entry_bytes;
+pub use request::{Answering, Request, RequestKind};
+pub use roster::{Roster, RosterError, ask_roster};
+pub use snapshot::state::{
+    Admission, Delivery, IncomingSnapshot, OutgoingSnapshot, SnapshotFailed, SnapshotOffer,
+};
+pub use snapshot::{PeerState, StateError};

@@ -1,0 +1,320 @@
+//! The connections that a member opens to one peer, again and again: one for large messages, and one
+//! for all others, which must not wait behind them. A peer of an earlier version accepts only one
+//! connection. All waiting small messages are written at once, so that a batch costs one system
+//! call.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::BytesMut;
+use quorate_raft::NodeId;
+use thiserror::Error;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+
+use super::codec::{envelope_to_wire, notice_to_wire};
+use super::dial::{DialError, Dialed, Dialer};
+use super::frame::write_message;
+use super::handshake::{Accepted, Purpose, Refusal};
+use super::history::is_restored;
+use super::inbound::Inbound;
+use super::inbox::Inbox;
+use super::known::recoveries;
+use super::off_runtime::{self, SMALL_BYTES_MAX};
+use super::queue::{Batch, Lane, SendQueue};
+use super::roster::{self, Roster};
+use crate::description::Description;
+use crate::identity::hex;
+use crate::metrics::PeerMetrics;
+use crate::random::random_u64;
+use crate::tls::{Stream, explain};
+use crate::url::Url;
+
+/// A send buffer that has grown beyond this is freed after the batch.
+const BUFFER_BYTES_KEPT: usize = 1 << 20;
+
+pub(super) struct Outbound {
+    dialer: Dialer,
+    queue: Arc<SendQueue>,
+    inbound: Arc<Inbound>,
+    /// The peer's answer to the handshake, while it is connected.
+    accepted: watch::Sender<Option<Accepted>>,
+    /// The last reported error. A retry that fails in the same way is not reported again.
+    reported: Option<String>,
+    /// How long the last successful attempt to connect took.
+    handshake: Duration,
+}
+
+/// Why there is no connection.
+#[derive(Debug, Error)]
+enum OutboundError {
+    #[error(transparent)]
+    Dial(#[from] DialError),
+    #[error(
+        "the peer refuses this member, but seems to have data from before this cluster was restored: \
+         if so, stop the peer, move its data directory away, and start it again"
+    )]
+    OtherHistory,
+    #[error("the peer closed the connection")]
+    Closed,
+    #[error("{}", explain(.0))]
+    Socket(#[from] std::io::Error),
+}
+
+impl Outbound {
+    pub(super) fn new(dialer: Dialer, queue: Arc<SendQueue>, inbound: Arc<Inbound>) -> Self {
+        Self {
+            dialer,
+            queue,
+            inbound,
+            accepted: watch::Sender::new(None),
+            reported: None,
+            handshake: Duration::ZERO,
+        }
+    }
+
+    /// Follows the peer's answer to the handshake; `None` without a connection.
+    pub(super) fn accepted(&self) -> watch::Receiver<Option<Accepted>> {
+        self.accepted.subscribe()
+    }
+
+    /// Connects and sends until the runtime ends.
+    pub(super) async fn run(mut self) {
+        let mut pause_ms = self.dialer.config.reconnect_ms_min;
+        loop {
+            match self.dialer.dial_repeatedly(Purpose::Messages, self.handshake).await {
+                Ok(Dialed { stream, accepted, took }) => {
+                    self.handshake = took;
+                    pause_ms = self.dialer.config.reconnect_ms_min;
+                    self.reported = None;
+                    self.inbound.history.forget_refusal(self.dialer.peer);
+                    // Scripts in images for etcd wait for its message, which is the second half.
+                    tracing::info!(
+                        peer = %hex(self.dialer.peer),
+                        "connected to peer: established TCP streaming connection with remote peer"
+                    );
+                    self.accepted.send_replace(Some(accepted));
+                    self.queue.open();
+                    if accepted.latest < self.dialer.standing.latest() {
+                        self.send_roster().await;
+                    }
+                    let error = self.send(stream, accepted).await;
+                    self.metrics().disconnected(self.dialer.peer);
+                    self.queue.close();
+                    self.accepted.send_replace(None);
+                    self.inbound.inbox.unreachable(self.dialer.peer);
+                    self.report(&error);
+                }
+                Err(error) => {
+                    let error = self.handle_refusal(error).await;
+                    self.report(&error);
+                }
+            }
+            // Jitter, so that two members do not keep colliding.
+            let jitter_ms = random_u64() % (pause_ms / 2 + 1);
+            tokio::time::sleep(Duration::from_millis(pause_ms + jitter_ms)).await;
+            pause_ms = (pause_ms * 2).min(self.dialer.config.reconnect_ms_max);
+        }
+    }
+
+    /// A refusal may mean that the cluster continues without this member, or that the peer is
+    /// behind. Returns the error to report.
+    async fn handle_refusal(&self, error: DialError) -> OutboundError {
+        let standing = &self.dialer.standing;
+        let stop: Option<fn(&dyn Inbox)> = match error {
+            DialError::Refused(Refusal::UnknownSender { committed }) => {
+                if recoveries(committed) > standing.recoveries() {
+                    // The peer joined after the recovery.
+                    Some(|inbox| inbox.fenced())
+                } else if standing.is_ended_by(committed) {
+                    Some(|inbox| inbox.disowned())
+                } else {
+                    if committed < standing.latest() {
+                        self.send_roster().await;
+                    }
+                    None
+                }
+            }
+            DialError::Refused(Refusal::Recovered { theirs }) if theirs > standing.recoveries() => {
+                Some(|inbox| inbox.fenced())
+            }
+            DialError::Refused(Refusal::OtherIncarnation { .. }) => Some(|inbox| inbox.forgotten()),
+            DialError::Refused(Refusal::WrongCluster { .. }) if self.is_expected_there().await => {
+                Some(|inbox| inbox.forgotten())
+            }
+            _ => None,
+        };
+        match stop {
+            Some(stop) if self.believes_refusal().await => stop(&*self.inbound.inbox),
+            // The text of the refusal would advise giving up this member's data.
+            Some(_) => return OutboundError::OtherHistory,
+            None => self.inbound.history.forget_refusal(self.dialer.peer),
+        }
+        error.into()
+    }
+
+    /// In a restored cluster, the peer may be a member of the old one.
+    async fn believes_refusal(&self) -> bool {
+        if !is_restored(self.dialer.standing.latest()) {
+            return true;
+        }
+        let believes = |roster| self.inbound.history.believes_refusal(self.dialer.peer, &roster);
+        self.ask_roster().await.is_some_and(believes)
+    }
+
+    /// Whether this member has only just created its log, and the peer's restored cluster has a
+    /// member at its URLs. The flags do not give the ID of such a cluster, so a member that lost its
+    /// disk while the others were down has chosen a wrong one.
+    async fn is_expected_there(&self) -> bool {
+        if self.dialer.standing.latest() != 0 {
+            return false;
+        }
+        let Some(theirs) = self.ask_roster().await.filter(Roster::is_restored) else {
+            return false;
+        };
+        let ours = self.inbound.roster().configuration;
+        let urls = |member| Description::of(member).peer_urls;
+        let own = ours.members.get(&self.dialer.identity.member).map(urls);
+        theirs.configuration.members.values().any(|member| Some(urls(member)) == own)
+    }
+
+    async fn ask_roster(&self) -> Option<Roster> {
+        let Dialer { config, links, .. } = &self.dialer;
+        roster::ask_any(config, links, &self.dialer.addresses()).await.ok()
+    }
+
+    /// Sends the member list to a peer that missed changes. It may be waiting for this member: the
+    /// list lets it admit this member and find it.
+    async fn send_roster(&self) {
+        if let Ok((mut stream, _)) = self.dialer.dial(Purpose::Tell).await {
+            let sent = roster::send(&mut stream, &self.inbound.roster(), &self.dialer.config).await;
+            if let Err(error) = sent {
+                let peer = hex(self.dialer.peer);
+                tracing::debug!(%peer, %error, "cannot send the member list to peer");
+            }
+        }
+    }
+
+    /// Sends until a connection breaks, and closes the other one.
+    async fn send(&self, stream: Stream, accepted: Accepted) -> OutboundError {
+        let sending = || Sending { dialer: self.dialer.clone(), queue: Arc::clone(&self.queue) };
+        if !accepted.supports(Purpose::LargeMessages) {
+            return sending().run(stream, Lane::Both).await;
+        }
+        // A task of its own: encoding a large message must not delay the small ones either. The set
+        // ends it.
+        let mut large = JoinSet::new();
+        let (sending_large, handshake) = (sending(), self.handshake);
+        large.spawn(async move {
+            match sending_large.dialer.dial_repeatedly(Purpose::LargeMessages, handshake).await {
+                Ok(Dialed { stream, .. }) => sending_large.run(stream, Lane::Large).await,
+                Err(error) => error.into(),
+            }
+        });
+        tokio::select! {
+            error = sending().run(stream, Lane::Small) => error,
+            ended = large.join_next() => match ended {
+                Some(Ok(error)) => error,
+                // It panicked. The panic message is on standard error.
+                _ => OutboundError::Closed,
+            },
+        }
+    }
+
+    fn metrics(&self) -> &PeerMetrics {
+        &self.dialer.links.metrics
+    }
+
+    fn report(&mut self, error: &OutboundError) {
+        self.metrics().sending_failed(self.dialer.peer);
+        let text = error.to_string();
+        if self.reported.as_ref() != Some(&text) {
+            let address = Url::list(&self.dialer.addresses());
+            let peer = hex(self.dialer.peer);
+            tracing::warn!(%peer, address, %error, "peer connection failed");
+            self.reported = Some(text);
+        }
+    }
+}
+
+/// One open connection.
+struct Sending {
+    dialer: Dialer,
+    queue: Arc<SendQueue>,
+}
+
+impl Sending {
+    /// Sends the messages of the lane until the connection breaks.
+    async fn run(self, stream: Stream, lane: Lane) -> OutboundError {
+        let (mut receiving, mut sending) = tokio::io::split(stream);
+        let mut buffer = BytesMut::new();
+        let bytes_sent = self.dialer.links.metrics.sent_to(self.dialer.peer);
+        let mut unexpected = [0; 1];
+        loop {
+            let batch = tokio::select! {
+                batch = self.queue.take(lane) => batch,
+                // The peer sends nothing here, so any result is the end.
+                ended = receiving.read(&mut unexpected) => {
+                    return ended.map_or_else(OutboundError::from, |_| OutboundError::Closed);
+                }
+            };
+            buffer = match self.encode(batch, buffer).await {
+                Ok(buffer) => buffer,
+                Err(error) => return error.into(),
+            };
+            let written = async {
+                sending.write_all(&buffer).await?;
+                sending.flush().await
+            };
+            if let Err(error) = written.await {
+                return error.into();
+            }
+            bytes_sent.inc_by(buffer.len() as u64);
+            buffer.clear();
+            if buffer.capacity() > BUFFER_BYTES_KEPT {
+                buffer = BytesMut::new();
+            }
+        }
+    }
+
+    /// Appends the frames of the batch to the buffer.
+    async fn encode(&self, batch: Batch, mut buffer: BytesMut) -> io::Result<BytesMut> {
+        let Dialer { identity, peer, config, .. } = &self.dialer;
+        let encoder = Encoder { from: identity.member, to: *peer, limit: config.frame_bytes_max };
+        if batch.bytes <= SMALL_BYTES_MAX {
+            encoder.write_all(batch, &mut buffer);
+            return Ok(buffer);
+        }
+        off_runtime::run(move || {
+            encoder.write_all(batch, &mut buffer);
+            buffer
+        })
+        .await
+    }
+}
+
+/// Writes the frames of one connection, on any thread.
+struct Encoder {
+    from: NodeId,
+    to: NodeId,
+    /// Maximum bytes of a frame.
+    limit: usize,
+}
+
+impl Encoder {
+    fn write_all(self, batch: Batch, buffer: &mut BytesMut) {
+        let Self { from, to, limit } = self;
+        let report = |error| {
+            // The replica sends it again, in smaller parts if possible.
+            tracing::warn!(peer = %hex(to), %error, "cannot send a message to peer");
+        };
+        for message in batch.messages {
+            write_message(&envelope_to_wire(&message), limit, buffer).unwrap_or_else(report);
+        }
+        for notice in batch.notices {
+            write_message(&notice_to_wire(from, to, notice), limit, buffer).unwrap_or_else(report);
+        }
+    }
+}

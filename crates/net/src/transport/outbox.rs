@@ -1,0 +1,61 @@
+//! What a member asks of its connections.
+
+use std::pin::Pin;
+
+use quorate_raft::{Configuration, Envelope, NodeId};
+use tokio::sync::oneshot;
+
+use super::copies::CopiesRequest;
+use super::peer_status::PeerStatus;
+use super::snapshot::state::OutgoingSnapshot;
+use super::snapshot::{PeerState, StateError};
+
+/// Sends a member's messages to its peers.
+pub trait Transport: Send + Sync + 'static {
+    /// Sends the messages, in order for each receiver. Never waits; drops what exceeds its limits.
+    fn send(&self, messages: Vec<Envelope>);
+
+    /// Sets the members to connect to and to admit, by the configuration in force, committed or
+    /// not. One without members changes nothing.
+    fn configure(&self, _configuration: &Configuration) {}
+
+    /// The configuration of this version is committed.
+    fn committed(&self, _version: u64) {}
+
+    /// A peer sent its member list, which may be newer than the log's.
+    fn configuration_received(&self, _configuration: Configuration) {}
+
+    /// The members with an open connection.
+    fn connected(&self) -> Vec<NodeId> {
+        Vec::new()
+    }
+
+    /// Whether the connected members know that a member which lost its data can regain its vote.
+    fn peers_know_reinstatement(&self) -> bool {
+        false
+    }
+
+    /// Starts to send a snapshot to this member, unless one is being sent already. Returns whether
+    /// snapshots can be sent to it at all. The inbox receives the outcome.
+    fn send_snapshot(&self, _to: NodeId, _snapshot: Box<dyn OutgoingSnapshot>) -> bool {
+        false
+    }
+
+    /// Asks a peer for its status. Drops `respond` if the peer is not connected, or runs a version
+    /// without such questions.
+    fn ask_status(&self, _peer: NodeId, _respond: oneshot::Sender<PeerStatus>) {}
+
+    /// Passes a question of a repair to a peer. Drops the request if the peer is not connected.
+    fn ask_copies(&self, _peer: NodeId, _request: CopiesRequest) {}
+
+    /// Asks a peer for the offer of its committed state. `None` if the peer is unknown.
+    fn ask_state(&self, _peer: NodeId) -> Option<AskedState> {
+        None
+    }
+
+    /// Cancels all snapshots being sent, without reporting their outcome.
+    fn stop_snapshots(&self) {}
+}
+
+/// The result of [`Transport::ask_state`]. It must run within a tokio runtime.
+pub type AskedState = Pin<Box<dyn Future<Output = Result<PeerState, StateError>> + Send>>;

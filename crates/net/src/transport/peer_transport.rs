@@ -1,0 +1,146 @@
+//! Starts a member's connections, and passes its messages and questions to them.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use bytes::Bytes;
+use quorate_raft::{Configuration, Envelope, NodeId};
+use quorate_replica::repair::Answer;
+use tokio::sync::oneshot;
+
+use super::config::{Links, PeerIdentity, PeerListener, TransportConfig};
+use super::copies::{self, CopiesRequest};
+use super::handshake::Purpose;
+use super::inbound::Inbound;
+use super::inbox::Inbox;
+use super::known::Known;
+use super::notice::Notice;
+use super::outbox::{AskedState, Transport};
+use super::peer_status::{self, PeerStatus};
+use super::peers::Peers;
+use super::request::{self, Request};
+use super::snapshot::state::OutgoingSnapshot;
+use super::snapshot::{PeerState, SnapshotSender};
+
+/// The connections of one member to its peers.
+pub struct PeerTransport {
+    peers: Peers,
+    inbound: Arc<Inbound>,
+    pub(super) snapshots: SnapshotSender,
+    known: Mutex<Known>,
+}
+
+impl PeerTransport {
+    /// Starts to listen, and to connect to the members of `configuration`, which is used until the
+    /// log has a later one. Must be called within a tokio runtime. All connections end with it.
+    pub fn start(
+        config: &TransportConfig,
+        links: &Links,
+        identity: PeerIdentity,
+        configuration: &Configuration,
+        listeners: Vec<PeerListener>,
+        inbox: &Arc<dyn Inbox>,
+    ) -> Self {
+        let inbound = Inbound::new(config.clone(), links.clone(), identity, Arc::clone(inbox));
+        inbound.history.learn(identity, configuration);
+        let transport = Self {
+            peers: Peers::new(Arc::clone(&inbound)),
+            inbound,
+            snapshots: SnapshotSender::new(Arc::clone(inbox)),
+            known: Mutex::new(Known::new(identity, config.told_members_max, configuration)),
+        };
+        transport.apply(&transport.lock_known());
+        for listener in listeners {
+            tokio::spawn(Arc::clone(&transport.inbound).listen(listener));
+        }
+        transport
+    }
+
+    /// Sends a notice. Returns whether there was a connection and room for it. It may still be lost.
+    pub fn send_notice(&self, to: NodeId, notice: Notice) -> bool {
+        self.peers.send_notice(to, notice)
+    }
+
+    /// Returns an exchange with a peer, which yields the frames of its answer, if it gives one. The
+    /// exchange must run within a tokio runtime, and has no timeout; dropping it cancels the question.
+    /// `None` if the peer is not connected, or runs a version without this kind of request.
+    pub fn ask(
+        &self,
+        peer: NodeId,
+        request: Request,
+    ) -> Option<impl Future<Output = Option<Vec<Bytes>>> + Send + use<>> {
+        Some(request::ask(self.peers.dialer_for(peer, request.kind.purpose())?, request))
+    }
+
+    fn lock_known(&self) -> MutexGuard<'_, Known> {
+        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn apply(&self, known: &Known) {
+        let members = known.combined();
+        self.inbound.configure(members.clone(), known);
+        self.peers.configure(known, &members);
+    }
+}
+
+impl Transport for PeerTransport {
+    fn send(&self, messages: Vec<Envelope>) {
+        self.peers.send(messages);
+    }
+
+    fn configure(&self, configuration: &Configuration) {
+        let mut known = self.lock_known();
+        known.set_logged(configuration.clone());
+        self.inbound.history.learn(self.inbound.identity, configuration);
+        self.apply(&known);
+    }
+
+    fn committed(&self, version: u64) {
+        self.inbound.committed(version);
+    }
+
+    fn configuration_received(&self, configuration: Configuration) {
+        let mut known = self.lock_known();
+        let version = configuration.version;
+        if known.receive(configuration) {
+            tracing::info!(version, "received a newer member list from a peer");
+            self.apply(&known);
+        }
+    }
+
+    fn connected(&self) -> Vec<NodeId> {
+        self.peers.connected()
+    }
+
+    fn peers_know_reinstatement(&self) -> bool {
+        // No release has one without the other.
+        self.peers.connected_support(Purpose::Repair)
+    }
+
+    fn send_snapshot(&self, to: NodeId, snapshot: Box<dyn OutgoingSnapshot>) -> bool {
+        self.peers.dialer(to).is_some_and(|dialer| {
+            self.snapshots.send(dialer, snapshot);
+            true
+        })
+    }
+
+    fn ask_status(&self, peer: NodeId, respond: oneshot::Sender<PeerStatus>) {
+        self.peers.ask(peer, Purpose::Status, |dialer| peer_status::ask(dialer, respond));
+    }
+
+    fn ask_copies(&self, peer: NodeId, request: CopiesRequest) {
+        let purpose = Purpose::Copies;
+        if self.peers.is_known_to_lack(peer, purpose) {
+            let _ = request.respond.send(Answer::Unsupported);
+        } else {
+            self.peers.ask(peer, purpose, |dialer| copies::ask(dialer, request));
+        }
+    }
+
+    fn ask_state(&self, peer: NodeId) -> Option<AskedState> {
+        Some(Box::pin(PeerState::ask_with(self.peers.dialer(peer)?)))
+    }
+
+    fn stop_snapshots(&self) {
+        self.snapshots.stop_all();
+    }
+}

@@ -1,0 +1,168 @@
+//! The outgoing connections: one to each member of the configuration in force. A removed member
+//! stays connected for a while, so that it learns of its removal.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use quorate_raft::{Configuration, Envelope, NodeId};
+use tokio::runtime::Handle;
+use tokio::sync::watch;
+use tokio::task::AbortHandle;
+
+use super::dial::Dialer;
+use super::handshake::{Accepted, Purpose};
+use super::inbound::Inbound;
+use super::known::{Known, Standing};
+use super::notice::Notice;
+use super::outbound::Outbound;
+use super::queue::SendQueue;
+use crate::description::Description;
+use crate::url::Url;
+
+/// Cheap to clone.
+#[derive(Clone)]
+pub(super) struct Peers {
+    inbound: Arc<Inbound>,
+    runtime: Handle,
+    standing: Arc<Standing>,
+    peers: Arc<Mutex<BTreeMap<NodeId, Peer>>>,
+}
+
+struct Peer {
+    dialer: Dialer,
+    queue: Arc<SendQueue>,
+    accepted: watch::Receiver<Option<Accepted>>,
+    task: AbortHandle,
+    /// Closes the connection of a removed member after a while.
+    leaving: Option<AbortHandle>,
+}
+
+impl Peers {
+    /// Must be called within a tokio runtime. The connections end with it.
+    pub(super) fn new(inbound: Arc<Inbound>) -> Self {
+        let (standing, peers) = (Arc::default(), Arc::default());
+        Self { inbound, runtime: Handle::current(), standing, peers }
+    }
+
+    /// Connects to the members of `combined`, which is [`Known::combined`].
+    pub(super) fn configure(&self, known: &Known, combined: &Configuration) {
+        self.standing.update(known);
+        let mut peers = self.lock();
+        for (&id, member) in &combined.members {
+            let addresses = Description::of(member).peer_urls;
+            if id == self.inbound.identity.member || addresses.is_empty() {
+                continue;
+            }
+            if let Some(peer) = peers.get_mut(&id) {
+                if let Some(leaving) = peer.leaving.take() {
+                    leaving.abort();
+                }
+                peer.dialer.set_addresses(addresses);
+            } else {
+                peers.insert(id, self.connect(id, addresses));
+            }
+        }
+        for (&id, peer) in peers.iter_mut() {
+            if !combined.members.contains_key(&id) && peer.leaving.is_none() {
+                peer.leaving = Some(self.disconnect_later(id));
+            }
+        }
+    }
+
+    fn connect(&self, peer: NodeId, addresses: Vec<Url>) -> Peer {
+        let inbound = &self.inbound;
+        inbound.links.metrics.know(peer);
+        let dialer = Dialer {
+            config: inbound.config.clone(),
+            links: inbound.links.clone(),
+            identity: inbound.identity,
+            peer,
+            addresses: Arc::new(Mutex::new(addresses)),
+            standing: Arc::clone(&self.standing),
+        };
+        let queue = Arc::new(SendQueue::new(&inbound.config));
+        let outbound = Outbound::new(dialer.clone(), Arc::clone(&queue), Arc::clone(inbound));
+        let accepted = outbound.accepted();
+        let task = self.runtime.spawn(outbound.run()).abort_handle();
+        Peer { dialer, queue, accepted, task, leaving: None }
+    }
+
+    fn disconnect_later(&self, id: NodeId) -> AbortHandle {
+        let peers = self.clone();
+        let task = self.runtime.spawn(async move {
+            let wait = Duration::from_millis(peers.inbound.config.leaving_ms_max);
+            tokio::time::sleep(wait).await;
+            peers.inbound.links.metrics.forget(id);
+            if let Some(peer) = peers.lock().remove(&id) {
+                peer.task.abort();
+            }
+            peers.inbound.close(id);
+        });
+        task.abort_handle()
+    }
+
+    /// Queues the messages. Drops those to unknown peers.
+    pub(super) fn send(&self, messages: Vec<Envelope>) {
+        let mut by_peer: BTreeMap<NodeId, Vec<Envelope>> = BTreeMap::new();
+        for message in messages {
+            by_peer.entry(message.to).or_default().push(message);
+        }
+        let peers = self.lock();
+        for (id, messages) in by_peer {
+            if let Some(peer) = peers.get(&id) {
+                peer.queue.push(messages);
+            }
+        }
+    }
+
+    /// Queues a notice, and returns whether that was possible.
+    pub(super) fn send_notice(&self, to: NodeId, notice: Notice) -> bool {
+        self.lock().get(&to).is_some_and(|peer| peer.queue.push_notice(notice))
+    }
+
+    /// Starts an exchange on a connection of its own. Drops it unless the peer has said that it supports
+    /// the purpose.
+    pub(super) fn ask<F>(&self, id: NodeId, purpose: Purpose, exchange: impl FnOnce(Dialer) -> F)
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
+        if let Some(dialer) = self.dialer_for(id, purpose) {
+            self.runtime.spawn(exchange(dialer));
+        }
+    }
+
+    /// `None` unless the peer has said that it supports the purpose.
+    pub(super) fn dialer_for(&self, id: NodeId, purpose: Purpose) -> Option<Dialer> {
+        let supports = |peer: &&Peer| peer.accepted.borrow().is_some_and(|it| it.supports(purpose));
+        self.lock().get(&id).filter(supports).map(|peer| peer.dialer.clone())
+    }
+
+    /// Whether the peer has said that it does not support the purpose.
+    pub(super) fn is_known_to_lack(&self, id: NodeId, purpose: Purpose) -> bool {
+        let accepted = self.lock().get(&id).and_then(|peer| *peer.accepted.borrow());
+        accepted.is_some_and(|accepted| !accepted.supports(purpose))
+    }
+
+    /// Whether no connected peer lacks this purpose.
+    pub(super) fn connected_support(&self, purpose: Purpose) -> bool {
+        self.lock()
+            .values()
+            .all(|peer| peer.accepted.borrow().is_none_or(|it| it.supports(purpose)))
+    }
+
+    pub(super) fn dialer(&self, id: NodeId) -> Option<Dialer> {
+        self.lock().get(&id).map(|peer| peer.dialer.clone())
+    }
+
+    /// The peers with an open connection.
+    pub(super) fn connected(&self) -> Vec<NodeId> {
+        let peers = self.lock();
+        let connected = peers.iter().filter(|(_, peer)| peer.queue.is_connected());
+        connected.map(|(&id, _)| id).collect()
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeId, Peer>> {
+        self.peers.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
