@@ -2,6 +2,8 @@
 
 #[macro_use]
 mod delegate;
+
+mod compat;
 pub mod duration;
 pub mod metrics;
 mod proto;

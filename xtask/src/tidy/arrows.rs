@@ -9,7 +9,8 @@ use super::{Finding, Source};
 
 const PREFIX: &str = "quorate-";
 /// Crates that run tasks and threads.
-const RUNNING: &[&str] = &["net", "node", "api", "console", "consul", "raft-node", "server"];
+const RUNNING: &[&str] =
+    &["net", "runtime", "node", "api", "console", "consul", "raft-node", "server"];
 /// Crates that serve clients.
 const SERVING: &[&str] = &["api", "console", "consul", "raft-node", "server"];
 /// Crates with protobuf messages.
@@ -116,7 +117,7 @@ mod tests {
             what,
             [
                 "`wal` must not depend on `kv` (ARCHITECTURE.md)",
-                "only net, node, api, console, consul, raft-node, server may depend on `tokio`"
+                "only net, runtime, node, api, console, consul, raft-node, server may depend on `tokio`"
             ]
         );
     }

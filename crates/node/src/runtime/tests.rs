@@ -1,25 +1,22 @@
-//! Members on real threads: a group of three in one process, and each reason to stop.
+//! Members on real threads: the errors of the store, and handles that outlast their member.
 
 mod damage;
-mod stored;
 mod succession;
 
-use std::collections::BTreeMap;
 use std::convert::Infallible;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_raft::{
-    Config, Configuration, DropReason, ElectionTimeout, EntryId, Envelope, LogIndex, NodeId,
-    Persist, Recovered, RequestId, Role, SnapshotMeta,
+    Config, Configuration, DropReason, EntryId, Envelope, NodeId, Recovered, RequestId,
+    SnapshotMeta,
 };
 use quorate_replica::{ReplicaConfig, StateMachine};
-use quorate_wal::Prepared;
 
 use super::*;
 use crate::identity::Incarnation;
 use crate::metrics::RuntimeMetrics;
-use crate::transport::{Inbox, Transport};
+use crate::transport::Transport;
 
 /// Only a failing test waits this long.
 const PATIENCE: Duration = Duration::from_secs(20);
@@ -60,210 +57,49 @@ impl StateMachine for Journal {
     }
 }
 
-/// Delivers messages between members within the process.
-#[derive(Clone, Default)]
-struct Wires(Arc<Mutex<BTreeMap<NodeId, Handle<Journal>>>>);
+/// A group of one member sends nothing.
+struct Alone;
 
-impl Transport for Wires {
-    fn send(&self, messages: Vec<Envelope>) {
-        let members = self.0.lock().expect("no test panics while it holds the lock");
-        for message in messages {
-            if let Some(member) = members.get(&message.to) {
-                member.deliver(message);
-            }
-        }
-    }
+impl Transport for Alone {
+    fn send(&self, _: Vec<Envelope>) {}
 }
 
-/// A log that cannot write entries.
-struct FailingLog;
-
-impl LogWriter for FailingLog {
-    fn append(&mut self, batch: &[Persist]) -> Result<(), LogError> {
-        if batch.iter().any(|persist| !persist.entries.is_empty()) {
-            return Err(LogError::Missing { index: LogIndex(1) });
-        }
-        Ok(())
-    }
-
-    fn compact(&mut self, _snapshot: &SnapshotMeta) -> Result<(), LogError> {
-        Ok(())
-    }
-
-    fn prepare(&mut self) -> Result<Prepared, LogError> {
-        Ok(Prepared::Ready)
-    }
-}
-
-fn parts<M, W>(
-    id: u64,
-    members: u64,
-    machine: M,
-    config: RuntimeConfig,
-    writer: W,
-) -> Parts<M, W, MemoryLog> {
-    let raft = Config {
-        election_timeout: ElectionTimeout::Randomized(100),
-        heartbeat_interval_ms: 10,
-        ..Config::new(NodeId(id), id)
-    };
-    let configuration = Configuration::of_voters((1..=members).map(NodeId));
+fn parts<M>(machine: M, config: RuntimeConfig) -> Parts<M, MemoryLog, MemoryLog> {
+    let configuration = Configuration::of_voters([NodeId(1)]);
     let snapshot = SnapshotMeta { configuration, ..SnapshotMeta::default() };
     Parts {
-        replica: ReplicaConfig::new(raft, id),
+        replica: ReplicaConfig::new(Config::new(NodeId(1), 1), 1),
         recovered: Recovered { snapshot, ..Recovered::default() },
         committed: Configuration::default(),
         incarnation: Incarnation::default(),
         machine,
-        writer,
+        writer: MemoryLog::new(),
         reader: MemoryLog::new(),
         config,
         metrics: RuntimeMetrics::default(),
     }
 }
 
-fn start_one(
-    id: u64,
-    members: u64,
-    wires: &Wires,
-    config: RuntimeConfig,
-    writer: impl LogWriter,
-) -> Running<Journal> {
-    let wires = wires.clone();
-    start(parts(id, members, Journal::default(), config, writer), move |handle| {
-        wires.0.lock().expect("as above").insert(NodeId(id), handle.clone());
-        Arc::new(wires)
-    })
-    .expect("threads are to be had")
-}
-
-async fn leads(running: &Running<Journal>) {
-    let mut status = running.handle().status_changes();
-    let leading = status.wait_for(|status| status.role.role == Role::Leader);
-    tokio::time::timeout(PATIENCE, leading).await.expect("in time").expect("it runs");
-}
-
-async fn stopped(running: &Running<Journal>) -> StopReason {
-    tokio::time::timeout(PATIENCE, running.stopped()).await.expect("in time")
+fn start_alone<M: HostedMachine>(machine: M, config: RuntimeConfig) -> Running<M> {
+    start(parts(machine, config), |_| Arc::new(Alone)).expect("threads are to be had")
 }
 
 #[tokio::test]
-async fn a_brief_read_uses_an_idle_state_machine_but_never_a_failed_one() {
-    let running = start_one(1, 1, &Wires::default(), RuntimeConfig::default(), MemoryLog::new());
-    let handle = running.handle();
-    let read = |journal: &Journal| (journal.commands.len(), std::thread::current().id());
-    handle.propose(vec![1]).await.expect("it leads");
-    let on_this_thread = async {
-        loop {
-            let (commands, thread) = handle.read_local_briefly(read).await.expect("it runs");
-            assert_eq!(commands, 1);
-            if thread == std::thread::current().id() {
-                break;
-            }
-            tokio::time::sleep(Duration::from_millis(1)).await;
-        }
-    };
-    tokio::time::timeout(PATIENCE, on_this_thread).await.expect("the apply thread becomes idle");
-    handle.propose(BAD_COMMAND.to_vec()).await.expect_err("it stops the member");
-    stopped(&running).await;
-    assert_eq!(handle.read_local_briefly(read).await, Err(ReadError::Stopped));
-}
-
-#[tokio::test]
-async fn a_proposal_to_any_member_is_readable_at_all() {
-    let wires = Wires::default();
-    let group: Vec<_> = (1..=3)
-        .map(|id| start_one(id, 3, &wires, RuntimeConfig::default(), MemoryLog::new()))
-        .collect();
-    for (number, member) in group.iter().enumerate() {
-        let answered = member.handle().propose(vec![number as u8]).await;
-        assert_eq!(answered, Ok(number + 1));
-    }
-    for member in &group {
-        let read = member.handle().read(|journal| journal.commands.clone()).await;
-        assert_eq!(read, Ok(vec![vec![0], vec![1], vec![2]]));
-    }
-    let leader = group.iter().position(|m| m.handle().status().role.role == Role::Leader);
-    let leader = &group[leader.expect("one leads")];
-    let before = leader.handle().status().role.term;
-    leader.hand_over(20_000).await;
-    assert_ne!(leader.handle().status().role.role, Role::Leader);
-    assert!(leader.handle().status().role.term > before);
-    for member in group {
-        assert!(matches!(member.stop(), StopReason::Asked));
+async fn the_reason_to_stop_has_the_error_of_the_state_machine() {
+    let member = start_alone(Journal::default(), RuntimeConfig::default());
+    assert_eq!(member.handle().propose(BAD_COMMAND.to_vec()).await, Err(ProposeError::Stopped));
+    let stopped = tokio::time::timeout(PATIENCE, member.stopped()).await.expect("in time");
+    for reason in [stopped, member.stop()] {
+        let StopReason::Apply { error: MachineError::Command(error), .. } = reason else {
+            panic!("{reason}")
+        };
+        assert_eq!(error, CommandError::Newer { found: 9, known: 1 });
     }
 }
 
 #[tokio::test]
-async fn a_command_of_a_later_version_stops_the_member_before_it_is_applied() {
-    let wires = Wires::default();
-    let member = start_one(1, 1, &wires, RuntimeConfig::default(), MemoryLog::new());
-    assert_eq!(member.handle().propose(b"good".to_vec()).await, Ok(1));
-    let outcome = member.handle().propose(BAD_COMMAND.to_vec()).await;
-    assert_eq!(outcome, Err(ProposeError::Stopped));
-    let reason = stopped(&member).await;
-    let error = CommandError::Newer { found: 9, known: 1 };
-    assert!(
-        matches!(reason, StopReason::Apply { error: MachineError::Command(found), .. } if found == error)
-    );
-    // A stopped member accepts nothing.
-    let refused = Err(ProposeError::Dropped(DropReason::Stopping));
-    assert_eq!(member.handle().propose(b"late".to_vec()).await, refused);
-    assert_eq!(member.handle().read(|_| ()).await, Err(ReadError::Stopped));
-    assert_eq!(member.handle().read_local(|_| ()).await, Err(ReadError::Stopped));
-    assert!(matches!(member.stop(), StopReason::Apply { .. }));
-}
-
-#[tokio::test]
-async fn a_failed_write_stops_the_member() {
-    let member = start_one(1, 1, &Wires::default(), RuntimeConfig::default(), FailingLog);
-    let reason = stopped(&member).await;
-    assert!(matches!(&reason, StopReason::Log(_)), "{reason}");
-    let refused = Err(ProposeError::Dropped(DropReason::Stopping));
-    assert_eq!(member.handle().propose(b"x".to_vec()).await, refused);
-}
-
-#[tokio::test]
-async fn a_panic_in_one_thread_stops_the_whole_member() {
-    let wires = Wires::default();
-    let member = start_one(1, 1, &wires, RuntimeConfig::default(), MemoryLog::new());
-    let read = member.handle().read_local(|_| assert_eq!(1, 2, "on purpose")).await;
-    assert_eq!(read, Err(ReadError::Stopped));
-    let reason = stopped(&member).await;
-    assert!(matches!(reason, StopReason::Panicked { thread: "apply" }), "{reason}");
-}
-
-#[tokio::test]
-async fn requests_beyond_the_limit_are_refused_as_overload() {
-    let config = RuntimeConfig { requests_waiting_max: 0, ..RuntimeConfig::default() };
-    let member = start_one(1, 1, &Wires::default(), config, MemoryLog::new());
-    let handle = member.handle();
-    let overload = ProposeError::Dropped(DropReason::Overload);
-    assert_eq!(handle.propose(b"x".to_vec()).await, Err(overload));
-    let overload = ReadError::Failed(quorate_raft::ReadFailure::Overload);
-    assert_eq!(handle.read(|_| ()).await, Err(overload));
-    assert_eq!(handle.read_local(|_| ()).await, Err(overload));
-}
-
-#[tokio::test]
-async fn a_log_that_is_behind_refuses_proposals() {
-    let config = RuntimeConfig { log_writes_waiting_max: 0, ..RuntimeConfig::default() };
-    let member = start_one(1, 1, &Wires::default(), config, MemoryLog::new());
-    leads(&member).await;
-    let overload = ProposeError::Dropped(DropReason::Overload);
-    assert_eq!(member.handle().propose(b"x".to_vec()).await, Err(overload));
-}
-
-#[tokio::test]
-async fn requests_without_a_leader_time_out() {
-    let config = RuntimeConfig { request_timeout_ms: Some(1), ..RuntimeConfig::default() };
-    // Two of three members are missing.
-    let member = start_one(1, 3, &Wires::default(), config, MemoryLog::new());
-    assert_eq!(member.handle().propose(b"x".to_vec()).await, Err(ProposeError::TimedOut));
-    assert_eq!(member.handle().read(|_| ()).await, Err(ReadError::TimedOut));
-    let local = tokio::time::timeout(PATIENCE, async {
-        // A local read needs no leader. Only a slow machine can miss the deadline.
-        while member.handle().read_local(|journal| journal.commands.len()).await != Ok(0) {}
-    });
-    local.await.expect("in time");
+async fn a_reported_reason_comes_back_unchanged() {
+    let member = start_alone(Journal::default(), RuntimeConfig::default());
+    member.handle().report_failed_read(StopReason::Differs);
+    assert!(matches!(member.handle().failed_read().await, StopReason::Differs));
 }

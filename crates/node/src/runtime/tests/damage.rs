@@ -51,9 +51,7 @@ impl StateMachine for Failing {
 }
 
 fn start_failing(error: StoreError, in_job: bool) -> Running<Failing> {
-    let machine = Failing { error, in_job, has_applied: false };
-    let parts = parts(1, 1, machine, RuntimeConfig::default(), MemoryLog::new());
-    start(parts, |_| Arc::new(Wires::default())).expect("threads are to be had")
+    start_alone(Failing { error, in_job, has_applied: false }, RuntimeConfig::default())
 }
 
 fn damage() -> StoreError {

@@ -7,7 +7,7 @@ const WAIT: Duration = Duration::from_millis(50);
 
 /// A member that has committed three commands, and has stopped for a successor.
 async fn suspended(config: RuntimeConfig) -> (Handle<Journal>, Suspended<Journal>) {
-    let running = start_one(1, 1, &Wires::default(), config, MemoryLog::new());
+    let running = start_alone(Journal::default(), config);
     let handle = running.handle().clone();
     for number in 0..3 {
         handle.propose(vec![number]).await.expect("it leads");
@@ -22,8 +22,8 @@ async fn calls_wait_until_the_successor_has_caught_up() {
     let (handle, suspended) = suspended(RuntimeConfig::default()).await;
     let mut roles = handle.role_changes();
     assert_eq!(roles.borrow().leader, None);
-    let parts = parts(1, 1, Journal::default(), RuntimeConfig::default(), MemoryLog::new());
-    let successor = start_successor(parts, Some(&suspended), |_| Arc::new(Wires::default()));
+    let parts = parts(Journal::default(), RuntimeConfig::default());
+    let successor = start_successor(parts, Some(&suspended), |_| Arc::new(Alone));
     let successor = successor.expect("threads are to be had");
     let resume = suspended.resume(successor.handle(), |journal| journal.commands.push(vec![3]));
     let read = handle.read_local_briefly(|journal| journal.commands.len());
@@ -49,7 +49,7 @@ async fn calls_without_a_successor_time_out_and_have_no_effect() {
 
 #[tokio::test]
 async fn a_suspension_waits_for_the_current_calls() {
-    let running = start_one(1, 1, &Wires::default(), RuntimeConfig::default(), MemoryLog::new());
+    let running = start_alone(Journal::default(), RuntimeConfig::default());
     let (release, released) = std::sync::mpsc::channel::<()>();
     let read = running.handle().read_local(move |_| released.recv());
     let suspend = async {

@@ -5,7 +5,7 @@ use quorate_replica::StateMachine;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::runtime::handle::Handle;
-use crate::runtime::running::StopReason;
+use crate::runtime::stop::StopReason;
 
 /// Damage that need not stop the member. The reporter waits until this is dropped.
 #[derive(Debug)]
@@ -23,7 +23,7 @@ impl<M: StateMachine> Handle<M> {
     #[doc(hidden)]
     pub fn damage_reports(&self, waiting_max: usize) -> Option<mpsc::Receiver<DamageReport>> {
         let (sender, receiver) = mpsc::channel(waiting_max);
-        self.latest().damage_reports.set(sender).is_ok().then_some(receiver)
+        self.latest().succession.damage_reports.set(sender).is_ok().then_some(receiver)
     }
 
     /// Reports damage and waits for the host's decision. Returns whether the member stops.
@@ -31,11 +31,11 @@ impl<M: StateMachine> Handle<M> {
     #[doc(hidden)]
     pub async fn report_damage(&self, reason: StopReason) -> bool {
         let run = self.latest();
-        if let Some(reports) = run.damage_reports.get() {
+        if let Some(reports) = run.succession.damage_reports.get() {
             let (_decided, decision) = oneshot::channel();
             let _ = reports.send(DamageReport { reason, _decided }).await;
             let _ = decision.await;
         }
-        run.failed_read.borrow().is_some()
+        run.group.has_failed_read()
     }
 }

@@ -4,51 +4,70 @@
 //! Invariant: a successor takes over only after it has applied all that its predecessor knew to be
 //! committed. So callers never see the state go back, as if a snapshot had been installed.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use quorate_raft::{LogIndex, Role};
+use quorate_raft::LogIndex;
 use quorate_replica::{Readiness, StateMachine};
+use quorate_runtime::{LogReader, LogWriter, Parts, RuntimeConfig};
 use thiserror::Error;
-use tokio::sync::{SetOnce, oneshot};
-use tokio::time::{Instant, sleep};
+use tokio::sync::{SetOnce, mpsc};
+use tokio::time::{Instant, sleep, timeout};
 
-use crate::runtime::handle::{Handle, ReadError, Shared};
-use crate::runtime::input::ApplyItem;
-use crate::runtime::query::{PendingRead, Stepped};
-use crate::runtime::running::launch;
-use crate::runtime::{HostedMachine, LogReader, LogWriter, Parts, Running};
+use super::damage::DamageReport;
+use crate::runtime::handle::{Handle, Run};
+use crate::runtime::running::{Running, launch};
+use crate::runtime::stop::HostedMachine;
 use crate::transport::Transport;
 
 /// How often [`Handle::suspend`] looks whether the calls have ended.
 const POLL: Duration = Duration::from_millis(2);
 
 /// The calls of one run of a member, and the run that follows it.
-pub(in crate::runtime) struct Succession<M: StateMachine> {
+pub(crate) struct Succession<M: StateMachine> {
     calls: AtomicUsize,
     is_suspended: AtomicBool,
     /// The commit index once the threads have ended.
     last_commit: SetOnce<LogIndex>,
-    successor: SetOnce<Arc<Shared<M>>>,
+    successor: SetOnce<Arc<Run<M>>>,
+    /// How long a call waits for the successor.
+    patience: Duration,
+    /// Set by [`Handle::damage_reports`].
+    pub(super) damage_reports: OnceLock<mpsc::Sender<DamageReport>>,
 }
 
 impl<M: StateMachine> Succession<M> {
-    pub(in crate::runtime) fn new() -> Self {
-        let (last_commit, successor) = (SetOnce::new(), SetOnce::new());
-        Self { calls: 0.into(), is_suspended: false.into(), last_commit, successor }
+    pub(crate) fn new(config: &RuntimeConfig) -> Self {
+        Self {
+            calls: 0.into(),
+            is_suspended: false.into(),
+            last_commit: SetOnce::new(),
+            successor: SetOnce::new(),
+            patience: config.request_timeout_ms.map_or(Duration::MAX, Duration::from_millis),
+            damage_reports: OnceLock::new(),
+        }
+    }
+
+    /// Waits for the successor. `None` after the request timeout.
+    async fn successor_in_time(&self) -> Option<()> {
+        timeout(self.patience, self.successor.wait()).await.ok().map(drop)
     }
 }
 
 /// A call in progress, and the run that serves it.
-pub(in crate::runtime) struct Call<'a, M: StateMachine>(pub(in crate::runtime) &'a Arc<Shared<M>>);
+pub(crate) struct Call<'a, M: StateMachine>(&'a Arc<Run<M>>);
 
 impl<'a, M: StateMachine> Call<'a, M> {
     /// `None` if the calls of this run are suspended.
-    pub(in crate::runtime) fn begin(run: &'a Arc<Shared<M>>) -> Option<Self> {
+    fn begin(run: &'a Arc<Run<M>>) -> Option<Self> {
         // Counted first, so that `suspend` either sees this call or is seen by it.
         run.succession.calls.fetch_add(1, Ordering::SeqCst);
         Some(Self(run)).filter(|_| !run.succession.is_suspended.load(Ordering::SeqCst))
+    }
+
+    pub(crate) fn group(&self) -> &quorate_runtime::Handle<M> {
+        &self.0.group
     }
 }
 
@@ -61,7 +80,7 @@ impl<M: StateMachine> Drop for Call<'_, M> {
 /// A member whose handles wait for a successor. See [`Handle::suspend`].
 #[deprecated(note = "a member that was started with `start_repairing` needs no restart")]
 #[doc(hidden)]
-pub struct Suspended<M: StateMachine>(pub(in crate::runtime) Arc<Shared<M>>);
+pub struct Suspended<M: StateMachine>(Arc<Run<M>>);
 
 /// As [`start`](crate::runtime::start). The receivers of the stopped `predecessor` get this member's
 /// status, role, readiness and lease messages. Its calls wait until [`Suspended::resume`].
@@ -92,12 +111,12 @@ pub enum ResumeError {
 }
 
 impl<M: StateMachine> Handle<M> {
-    fn runs(&self) -> impl Iterator<Item = &Arc<Shared<M>>> {
-        std::iter::successors(Some(&self.shared), |run| run.succession.successor.get())
+    fn runs(&self) -> impl Iterator<Item = &Arc<Run<M>>> {
+        std::iter::successors(Some(&self.run), |run| run.succession.successor.get())
     }
 
     /// The run that serves this handle now.
-    pub(in crate::runtime) fn latest(&self) -> &Arc<Shared<M>> {
+    pub(crate) fn latest(&self) -> &Arc<Run<M>> {
         self.runs().last().expect("there is a first run")
     }
 
@@ -113,7 +132,7 @@ impl<M: StateMachine> Handle<M> {
     #[deprecated(note = "a member that was started with `start_repairing` needs no restart")]
     #[doc(hidden)]
     pub fn awaits_repair(&self) -> bool {
-        self.latest().failed_read.borrow().is_some()
+        self.latest().group.has_failed_read()
     }
 
     /// Waits until [`Handle::awaits_repair`] is false. Returns `false` after the request timeout.
@@ -121,19 +140,18 @@ impl<M: StateMachine> Handle<M> {
     #[doc(hidden)]
     pub async fn repaired(&self) -> bool {
         let run = self.latest();
-        let has_failed = run.failed_read.borrow().is_some();
-        !has_failed || run.within_deadline(run.succession.successor.wait()).await.is_some()
+        !run.group.has_failed_read() || run.succession.successor_in_time().await.is_some()
     }
 
     /// Begins a call. `None` if calls stay suspended for the request timeout.
-    pub(in crate::runtime) async fn call(&self) -> Option<Call<'_, M>> {
+    pub(crate) async fn call(&self) -> Option<Call<'_, M>> {
         loop {
             let run = self.latest();
             if let Some(call) = Call::begin(run) {
                 return Some(call);
             }
             // Boxed, because it would enlarge the future of every request.
-            Box::pin(run.within_deadline(run.succession.successor.wait())).await?;
+            Box::pin(run.succession.successor_in_time()).await?;
         }
     }
 
@@ -163,9 +181,9 @@ impl<M: HostedMachine> Suspended<M> {
         successor: &Handle<M>,
         prepare: impl FnOnce(&mut M) + Send + 'static,
     ) -> Result<(), ResumeError> {
-        let (run, commit) = (&successor.shared, *self.0.succession.last_commit.wait().await);
-        let (mut status, mut readiness) = (run.status.subscribe(), run.readiness.subscribe());
-        let mut stopped = run.stopped.subscribe();
+        let (run, commit) = (&successor.run, *self.0.succession.last_commit.wait().await);
+        let (mut status, mut readiness) =
+            (run.group.status_changes(), run.group.readiness_changes());
         let caught_up = async {
             // The senders live in `run`.
             let admitted = readiness.wait_for(|readiness| *readiness != Readiness::Waiting).await;
@@ -179,43 +197,23 @@ impl<M: HostedMachine> Suspended<M> {
         };
         tokio::select! {
             caught_up = caught_up => caught_up?,
-            _ = stopped.wait_for(Option::is_some) => return Err(ResumeError::Stopped),
+            _ = run.group.stopped() => return Err(ResumeError::Stopped),
         }
-        let (done, is_done) = oneshot::channel();
-        run.applies.push(ApplyItem::Serve(vec![Box::new(Prepare(prepare, done))]));
-        is_done.await.map_err(|_| ResumeError::Stopped)?;
+        if !run.group.change_machine(prepare).await {
+            return Err(ResumeError::Stopped);
+        }
         let is_first = self.0.succession.successor.set(Arc::clone(run)).is_ok();
         assert!(is_first, "a member has one successor");
         Ok(())
     }
 }
 
-impl<M: StateMachine> Shared<M> {
+impl<M: HostedMachine> Run<M> {
     /// Tells a successor how far this member has come. Its threads have ended.
-    pub(in crate::runtime) fn await_successor(&self) {
+    pub(crate) fn await_successor(&self) {
         if self.succession.is_suspended.load(Ordering::SeqCst) {
-            self.status.send_modify(|it| (it.role.role, it.role.leader) = (Role::Follower, None));
-            self.role.send_replace(self.status.borrow().role);
+            self.group.publish_absence();
         }
-        let _ = self.succession.last_commit.set(self.status.borrow().commit);
+        let _ = self.succession.last_commit.set(self.group.status().commit);
     }
-}
-
-/// Changes a state machine between two commands, and reports that.
-struct Prepare<F>(F, oneshot::Sender<()>);
-
-impl<M: StateMachine, F: FnOnce(&mut M) + Send> PendingRead<M> for Prepare<F> {
-    fn step(self: Box<Self>, machine: &mut M) -> Result<Stepped<M>, M::Error> {
-        self.0(machine);
-        let _ = self.1.send(());
-        Ok(Stepped::Answered)
-    }
-
-    fn restart(&mut self) {}
-
-    fn finish(self: Box<Self>) -> Result<(), M::Error> {
-        Ok(())
-    }
-
-    fn fail(self: Box<Self>, _: ReadError) {}
 }

@@ -14,6 +14,14 @@ pub(super) const BUSY_REQUESTS_MIN: usize = 8;
 /// The longest time for which a busy member delays a request.
 const GATHER_MAX: Duration = Duration::from_millis(2);
 
+/// When the consensus thread takes new requests.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Pace {
+    AtOnce,
+    /// Once per interval, because the member is busy.
+    Gathering,
+}
+
 /// The waiting requests. No thread waits for this mailbox.
 pub(super) struct Requests<T> {
     waiting: Mailbox<T>,
@@ -42,8 +50,8 @@ impl<T> Requests<T> {
 
     /// When to take the waiting requests, if the previous ones were taken at `previous`. `None` if
     /// there are none.
-    pub(super) fn due(&self, previous: Instant, is_busy: bool) -> Option<Instant> {
-        let due = if is_busy { previous + GATHER_MAX } else { previous };
+    pub(super) fn due(&self, previous: Instant, pace: Pace) -> Option<Instant> {
+        let due = if pace == Pace::Gathering { previous + GATHER_MAX } else { previous };
         self.is_announced.load(Ordering::SeqCst).then_some(due)
     }
 
@@ -70,11 +78,11 @@ mod tests {
     fn a_batch_wakes_once_and_waits_only_on_a_busy_member() {
         let (requests, now, mut wakes) = (Requests::new(), Instant::now(), 0);
         for batch in 1..=2 {
-            assert_eq!(requests.due(now, false), None);
+            assert_eq!(requests.due(now, Pace::AtOnce), None);
             let pushed = [1, 2, 3].map(|request| requests.push(request, 2, || wakes += 1));
             assert_eq!((pushed, wakes), ([Ok(()), Ok(()), Err(Refused::Full)], batch));
-            assert_eq!(requests.due(now, false), Some(now));
-            assert_eq!(requests.due(now, true), Some(now + GATHER_MAX));
+            assert_eq!(requests.due(now, Pace::AtOnce), Some(now));
+            assert_eq!(requests.due(now, Pace::Gathering), Some(now + GATHER_MAX));
             assert_eq!(requests.take(), [1, 2]);
         }
         requests.push(4, 2, || ()).unwrap();

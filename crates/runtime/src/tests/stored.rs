@@ -1,6 +1,8 @@
 //! Members whose state machine has a store: flushes, compaction of the log, snapshots, background
 //! jobs, and reads in steps.
 
+use quorate_net::identity::Incarnation;
+use quorate_net::transport::{Admission, Delivery, Inbox, OutgoingSnapshot, SnapshotOffer};
 use quorate_replica::{
     Background, BoxedJob, FlushConfig, Job, SnapshotReader, SnapshotSink, SnapshotSource,
 };
@@ -9,9 +11,6 @@ use quorate_raft::{Entry, EntryId, GroupId, Message, Payload, Term};
 use std::sync::Condvar;
 
 use super::*;
-use crate::identity::Incarnation;
-use crate::metrics::RuntimeMetrics;
-use crate::transport::{Admission, Inbox, OutgoingSnapshot, SnapshotOffer};
 
 /// Stores every command, in memory and on a fake disk.
 #[derive(Debug, Default)]
@@ -231,7 +230,7 @@ impl Transport for Wires {
                 }
                 incoming.finish().expect("it is whole");
             }
-            sender.snapshot_sent(to, true);
+            sender.snapshot_sent(to, Delivery::Delivered);
         });
         true
     }
@@ -300,7 +299,7 @@ fn start_one(id: u64, members: u64, wires: &Wires, config: RuntimeConfig) -> Mem
         metrics: RuntimeMetrics::default(),
     };
     let wires = Wires { from: NodeId(id), ..wires.clone() };
-    let running = start(parts, move |handle| {
+    let running = start(parts, Options::default(), move |handle| {
         wires.members.lock().expect("as above").insert(NodeId(id), handle.clone());
         Arc::new(wires)
     });
@@ -408,9 +407,10 @@ async fn a_store_that_fails_stops_the_member() {
     member.disk.with(|disk| disk.broken = true);
     // The store fails at the same time, so the response may be lost.
     let _ = member.running.handle().propose(vec![1]).await;
-    let reason = tokio::time::timeout(PATIENCE, member.running.stopped()).await.expect("in time");
+    let reason =
+        tokio::time::timeout(PATIENCE, member.running.handle().stopped()).await.expect("in time");
     assert!(
-        matches!(reason, StopReason::Machine(MachineError::Command(CommandError::Malformed))),
+        matches!(&reason, StopReason::Machine(it) if it.downcast_ref() == Some(&CommandError::Malformed)),
         "{reason}"
     );
 }
@@ -495,7 +495,8 @@ async fn a_read_that_fails_in_the_store_stops_the_member() {
     }
     let read = handle.query(WaitsFor { commands: 13, slices: 0 }).await;
     assert_eq!(read, Err(ReadError::Stopped));
-    let reason = tokio::time::timeout(PATIENCE, member.running.stopped()).await.expect("in time");
+    let reason =
+        tokio::time::timeout(PATIENCE, member.running.handle().stopped()).await.expect("in time");
     assert!(matches!(reason, StopReason::Machine(_)), "{reason}");
 }
 

@@ -1,20 +1,18 @@
 //! Connects the transport's snapshots, which are numbered chunks of bytes, with those of the state
 //! machine. All of it runs on threads of the transport.
 
+use std::error::Error;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
+use quorate_net::transport::{IncomingSnapshot, OutgoingSnapshot, SnapshotFailed, SnapshotOffer};
 use quorate_raft::{Envelope, GroupId, Message, NodeId, SnapshotMeta, Term};
-use quorate_replica::{Event, SnapshotReader, SnapshotSink, SnapshotSource};
+use quorate_replica::{Event, SnapshotReader, SnapshotSink};
 
-use super::handle::Shared;
+use super::config::HostedMachine;
 use super::input::{Input, StagedState};
-use super::{HostedMachine, MachineError};
-use crate::transport::{IncomingSnapshot, OutgoingSnapshot, SnapshotFailed, SnapshotOffer};
-
-/// Reads and receives the snapshots of a state machine.
-pub(super) type Source<M> = Arc<dyn SnapshotSource<M>>;
+use super::shared::{Shared, Source};
 
 /// A snapshot being sent to a peer.
 pub(super) struct Outgoing<M: HostedMachine> {
@@ -42,7 +40,7 @@ impl<M: HostedMachine> Outgoing<M> {
         if self.shared.mender().is_some_and(|mender| mender.covers(&error)) {
             return SnapshotFailed;
         }
-        if let Err(reason) = self.shared.store_failed(error.into()) {
+        if let Err(reason) = self.shared.store_failed(error) {
             self.shared.stop(reason);
         }
         SnapshotFailed
@@ -81,18 +79,18 @@ impl<M: HostedMachine> OutgoingSnapshot for Outgoing<M> {
 impl<M: HostedMachine> Incoming<M> {
     /// Takes the sink, which is opened on first use.
     fn take_sink(&mut self) -> Result<Box<dyn SnapshotSink<M>>, SnapshotFailed> {
-        self.sink.take().map_or_else(|| self.source.receive(&self.meta).map_err(failed::<M>), Ok)
+        self.sink.take().map_or_else(|| self.source.receive(&self.meta).map_err(failed), Ok)
     }
 }
 
 impl<M: HostedMachine> IncomingSnapshot for Incoming<M> {
     fn write(&mut self, number: u64, chunk: Bytes) -> Result<(), SnapshotFailed> {
         let sink = self.take_sink()?;
-        self.sink.insert(sink).write(number, &chunk).map_err(failed::<M>)
+        self.sink.insert(sink).write(number, &chunk).map_err(failed)
     }
 
     fn finish(mut self: Box<Self>) -> Result<(), SnapshotFailed> {
-        let staged = self.take_sink()?.finish().map_err(failed::<M>)?;
+        let staged = self.take_sink()?.finish().map_err(failed)?;
         let Self { shared, announcement, .. } = *self;
         let staged = StagedState::new(staged);
         shared.inputs.push(Input::Staged { announcement, staged });
@@ -101,8 +99,7 @@ impl<M: HostedMachine> IncomingSnapshot for Incoming<M> {
 }
 
 /// The member continues without the snapshot, and the leader sends another.
-fn failed<M: HostedMachine>(error: M::Error) -> SnapshotFailed {
-    let error: MachineError = error.into();
+fn failed(error: impl Error) -> SnapshotFailed {
     tracing::warn!(%error, "cannot store the received snapshot; the leader will send another");
     SnapshotFailed
 }

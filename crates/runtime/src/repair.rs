@@ -1,111 +1,30 @@
 //! Carries out the work of a member's repair (`quorate_replica::repair`). What waits for the disk runs
 //! on the repair thread, and what waits for a peer is a task beside the connections.
 
-use std::error::Error;
-use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use quorate_raft::repair::Remains;
-use quorate_raft::{Entry, EntryId, Load, NodeId, Term};
-use quorate_replica::StateMachine;
+use quorate_net::transport::{CopiesRequest, Transport};
+use quorate_raft::{NodeId, Term};
 use quorate_replica::repair::{
-    Answer, Mender, Mending, Question, RepairAction, RepairEvent, RepairStatus, Report, Round,
+    Answer, Mender, Mending, Question, RepairAction, RepairEvent, RepairStatus, Round,
 };
-use quorate_wal::{Inspection, WalError, WalReader};
-use tokio::sync::watch;
+use quorate_wal::Inspection;
 
-use super::handle::{Handle, Shared};
+use super::config::HostedMachine;
+use super::copies;
+use super::error::StopReason;
+use super::handle::Handle;
 use super::input::{ApplyItem, Input, StagedState};
-use super::mailbox::Mailbox;
-use super::running::StopReason;
-use super::{HostedMachine, LogError, MachineError, copies};
-use crate::transport::{CopiesRequest, Transport};
+use super::log::LogError;
+use super::repairer::{RepairJob, RepairNews, Repairer};
+use super::shared::Shared;
 
 /// How long a read that meets damage waits for a peer's copy. It may be a command's, and then delays
 /// all later ones.
 const COPY_WAIT_MAX: Duration = Duration::from_secs(3);
 /// How often it looks for that copy.
 const COPY_POLL: Duration = Duration::from_millis(1);
-
-/// What a member needs to repair itself. Its state is mended if the state machine has a
-/// [mender](StateMachine::mender).
-#[non_exhaustive]
-pub struct Repairs {
-    /// The member's log.
-    pub log: WalReader,
-    /// What the log has lost (`quorate_wal::StartedLog::remains`).
-    pub remains: Option<Remains>,
-    /// Whether a damaged entry is mended. Otherwise it stops the member.
-    pub mends_entries: bool,
-    /// Tells the operator. It is called on the member's threads, and must not wait.
-    pub tell: Box<dyn Fn(RepairNews<'_>) + Send + Sync>,
-}
-
-/// What a repair has found or done.
-#[derive(Debug)]
-#[non_exhaustive]
-pub enum RepairNews<'a> {
-    /// Log or store are damaged.
-    Found(&'a (dyn Error + 'static)),
-    /// No member has the entries after `kept` up to `owed`.
-    #[expect(missing_docs, reason = "the variant describes its fields")]
-    Dropped { kept: EntryId, owed: EntryId, remains: &'a Path },
-    /// Progress, or the lack of it.
-    Report(&'a Report),
-}
-
-impl Repairs {
-    /// For an intact log. It mends entries, and reports nothing.
-    pub fn new(log: WalReader) -> Self {
-        Self { log, remains: None, mends_entries: true, tell: Box::new(|_| {}) }
-    }
-}
-
-/// The part of a member's shared state that belongs to its repair.
-pub(super) struct Repairer<M: StateMachine> {
-    pub(super) parts: Repairs,
-    pub(super) jobs: Mailbox<RepairJob>,
-    /// Taken when the member has stopped, because it keeps the store open.
-    pub(super) mender: Mutex<Option<Arc<dyn Mender<M>>>>,
-    pub(super) status: watch::Sender<RepairStatus>,
-}
-
-/// Work for the repair thread.
-pub(super) enum RepairJob {
-    MendEntry(Entry),
-    KeepRemains { kept: EntryId, owed: EntryId },
-    RemoveRemains,
-    MendState(Option<Arc<[u8]>>),
-}
-
-impl<M: StateMachine> Repairer<M> {
-    pub(super) fn new(parts: Repairs, mender: Option<Arc<dyn Mender<M>>>) -> Self {
-        let status = watch::Sender::default();
-        Self { parts, jobs: Mailbox::new(), mender: Mutex::new(mender), status }
-    }
-}
-
-impl<M: StateMachine> Shared<M> {
-    pub(super) fn mender(&self) -> Option<Arc<dyn Mender<M>>> {
-        self.repairer.as_ref()?.mender.lock().unwrap_or_else(PoisonError::into_inner).clone()
-    }
-
-    pub(super) fn tell_repair(&self, event: RepairEvent) {
-        self.inputs.push(Input::Repair(event));
-    }
-
-    /// Leaves an error of the log to the repair, if it is a damaged entry. Returns whether it did.
-    pub(super) fn mends_entry(&self, error: &WalError, load: Option<Load>) -> bool {
-        let repairer = self.repairer.as_ref().filter(|repairer| repairer.parts.mends_entries);
-        let Some((repairer, entry)) = repairer.zip(error.damaged_entry()) else { return false };
-        if !repairer.status.borrow().damaged_entries.contains(&entry) {
-            (repairer.parts.tell)(RepairNews::Found(error));
-        }
-        self.tell_repair(RepairEvent::EntryDamaged { entry, load });
-        true
-    }
-}
 
 impl<M: HostedMachine> Shared<M> {
     /// Connects the mender with the repair.
@@ -175,13 +94,13 @@ impl<M: HostedMachine> Shared<M> {
 impl<M: HostedMachine> Handle<M> {
     /// The damage that this member knows of.
     pub fn repair_status(&self) -> RepairStatus {
-        let repairer = self.latest().repairer.as_ref();
+        let repairer = self.shared.repairer.as_ref();
         repairer.map(|repairer| repairer.status.borrow().clone()).unwrap_or_default()
     }
 
     /// Repairs what an inspection of the log has found.
     pub fn repair_log(&self, found: &Inspection) {
-        let member = self.latest();
+        let member = &self.shared;
         for &entry in &found.damaged {
             member.tell_repair(RepairEvent::EntryDamaged { entry, load: None });
         }
@@ -228,13 +147,14 @@ fn mend_state<M: HostedMachine>(
     loan: Option<&[u8]>,
 ) -> Result<Mending, StopReason> {
     let mending = mender.work(loan).unwrap_or_else(|error| {
-        let error: MachineError = error.into();
         tracing::error!(%error, "cannot rebuild the store; it needs room for a second copy");
         Mending::Failed
     });
     // A delayed flush or a compaction may be able to continue.
     shared.applies.push(ApplyItem::Serve(Vec::new()));
-    if let Some((meta, state)) = mender.take_state().map_err(StopReason::machine)? {
+    if let Some((meta, state)) =
+        mender.take_state().map_err(|error| shared.machine_failed(error))?
+    {
         shared.inputs.push(Input::Adopt { term: Term(0), meta, staged: StagedState::new(state) });
     }
     Ok(mending)

@@ -8,6 +8,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 
+use quorate_net::description::Description;
+use quorate_net::identity::Incarnation;
+use quorate_net::transport::Transport;
 use quorate_raft::repair::Remains;
 use quorate_raft::{
     Configuration, DropReason, Entry, Member, NodeId, Payload, ProposalOutcome, Role, RoleStatus,
@@ -17,23 +20,20 @@ use quorate_replica::repair::RepairStatus;
 use quorate_replica::{Action, Event, Host, HostConfig, Reinstatement, Replica, StopCause};
 use tokio::time::{Sleep, sleep_until};
 
-use super::HostedMachine;
 use super::clock::Clock;
-use super::handle::{ProposeError, ReadError, Shared};
+use super::config::HostedMachine;
+use super::error::{ProposeError, ReadError, StopReason};
 use super::input::{ApplyItem, Input, LogItem, Reader, StagedState, StoreItem, Waiter};
 use super::mailbox::{Mailbox, Taken};
-use super::requests::BUSY_REQUESTS_MIN;
-use super::running::StopReason;
+use super::requests::{BUSY_REQUESTS_MIN, Pace};
+use super::shared::Shared;
 use super::snapshots::Outgoing;
-use crate::description::Description;
-use crate::identity::Incarnation;
-use crate::transport::Transport;
 
 /// The thread's state.
-pub(super) struct Consensus<M: HostedMachine> {
+pub(super) struct Consensus<M: HostedMachine, T> {
     shared: Arc<Shared<M>>,
     host: Host<Waiter<M>, Reader<M>, StagedState<M::Staged>>,
-    transport: Arc<dyn Transport>,
+    transport: Arc<T>,
     clock: Clock,
     member: NodeId,
     /// Whether any member is known to have lost its data.
@@ -51,24 +51,26 @@ fn promoted(member: &Member) -> Option<Member> {
     })
 }
 
-impl<M: HostedMachine> Consensus<M> {
+pub(super) fn host_config(
+    boot: u64,
+    incarnation: Incarnation,
+    committed: Configuration,
+) -> HostConfig {
+    let is_reborn = |incarnation| Incarnation(incarnation).is_reborn();
+    HostConfig { boot, incarnation: incarnation.0, committed, promoted, is_reborn }
+}
+
+impl<M: HostedMachine, T: Transport> Consensus<M, T> {
     pub(super) fn new(
         shared: Arc<Shared<M>>,
         replica: Replica,
-        transport: Arc<dyn Transport>,
+        transport: Arc<T>,
         clock: Clock,
-        (boot, incarnation): (u64, Incarnation),
-        committed: Configuration,
+        config: HostConfig,
         remains: Option<Remains>,
     ) -> Self {
         let member = replica.status().id;
-        let config = HostConfig {
-            boot,
-            incarnation: incarnation.0,
-            committed,
-            promoted,
-            is_reborn: |incarnation| Incarnation(incarnation).is_reborn(),
-        };
+        let has_reborn = Incarnation(config.incarnation).is_reborn();
         let mut host = Host::new(replica, config).with_reinstatement(Reinstatement {
             reinstated: |incarnation| Incarnation(incarnation).reinstated().0,
             is_replaced_by: |own, other| Incarnation(own).is_replaced_by(Incarnation(other)),
@@ -77,7 +79,7 @@ impl<M: HostedMachine> Consensus<M> {
         if shared.mender().is_some_and(|mender| mender.lacks_state()) {
             host.lack_state();
         }
-        let (has_reborn, repair_status) = (incarnation.is_reborn(), RepairStatus::default());
+        let repair_status = RepairStatus::default();
         Self { shared, host, transport, clock, member, has_reborn, repair_status }
     }
 
@@ -89,15 +91,15 @@ impl<M: HostedMachine> Consensus<M> {
             // The replica has actions from the start, before any input.
             self.act()?;
             let deadline = self.host.next_deadline().and_then(|at| self.clock.instant(at));
-            let is_busy = self.is_busy();
-            let requests_due = self.shared.requests.due(requests_taken, is_busy);
+            let pace = self.pace();
+            let requests_due = self.shared.requests.due(requests_taken, pace);
             let deadline = deadline.into_iter().chain(requests_due).min();
             wait(&self.shared.inputs, timer.as_mut(), deadline).await;
             let now = Instant::now();
             if self.shared.inputs.take(&mut inputs, Some(now)) == Taken::Closed {
                 return Ok(());
             }
-            if self.shared.requests.due(requests_taken, is_busy).is_some_and(|due| due <= now) {
+            if self.shared.requests.due(requests_taken, pace).is_some_and(|due| due <= now) {
                 inputs.extend(self.shared.requests.take());
                 requests_taken = now;
             }
@@ -105,10 +107,11 @@ impl<M: HostedMachine> Consensus<M> {
         }
     }
 
-    fn is_busy(&self) -> bool {
+    fn pace(&self) -> Pace {
         let reads = self.host.waiting_reads().map(drop);
         let waiting = self.host.waiting_proposals().map(drop).chain(reads);
-        waiting.take(BUSY_REQUESTS_MIN).count() == BUSY_REQUESTS_MIN
+        let is_busy = waiting.take(BUSY_REQUESTS_MIN).count() == BUSY_REQUESTS_MIN;
+        if is_busy { Pace::Gathering } else { Pace::AtOnce }
     }
 
     fn pass_to_host(&mut self, inputs: &mut Vec<Input<M>>) {
@@ -166,7 +169,7 @@ impl<M: HostedMachine> Consensus<M> {
             match action {
                 Action::Send(envelope) => messages.push(envelope),
                 Action::Persist { persist, commit } => {
-                    self.shared.writes.push(LogItem::Persist(persist, commit));
+                    self.shared.writes.push(LogItem::Persist { persist, commit });
                 }
                 Action::NoteCommit(commit) => self.shared.writes.push(LogItem::Commit(commit)),
                 Action::CompactLog(meta) => self.shared.writes.push(LogItem::Compact(meta)),
@@ -264,7 +267,7 @@ impl<M: HostedMachine> Consensus<M> {
                 self.transport.committed(configuration.version);
             }
         }
-        self.shared.applies.push(ApplyItem::Apply(entries, Instant::now()));
+        self.shared.applies.push(ApplyItem::Apply { entries, committed: Instant::now() });
     }
 
     /// The state machine has applied everything that these readers must see.

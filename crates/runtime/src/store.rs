@@ -5,10 +5,10 @@ use std::time::Instant;
 
 use quorate_replica::StoreWork;
 
-use super::HostedMachine;
-use super::handle::Shared;
+use super::config::HostedMachine;
+use super::error::StopReason;
 use super::input::{ApplyItem, StoreItem};
-use super::running::StopReason;
+use super::shared::Shared;
 
 pub(super) fn run<M: HostedMachine>(shared: &Shared<M>) -> Result<(), StopReason> {
     let mut has_failed = false;
@@ -19,7 +19,7 @@ pub(super) fn run<M: HostedMachine>(shared: &Shared<M>) -> Result<(), StopReason
                 let began = Instant::now();
                 if let Err(error) = job.run() {
                     has_failed = true;
-                    return shared.store_failed(error.into());
+                    return shared.store_failed(error);
                 }
                 let took = began.elapsed();
                 shared.metrics.store_jobs.observe(took.as_secs_f64());

@@ -5,6 +5,8 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::Registry;
 
+use super::error::ReadError;
+
 /// Counts what happens on a member's threads. Clones share their values. The default is not
 /// registered.
 #[derive(Clone, Debug)]
@@ -78,9 +80,9 @@ impl RuntimeMetrics {
         PendingProposal(self.pending.clone())
     }
 
-    /// Records a failed linearizable read. `late` says whether it timed out.
-    pub fn read_failed(&self, late: bool) {
-        let count = if late { &self.slow_reads } else { &self.failed_reads };
+    pub(crate) fn count_failed_read(&self, error: ReadError) {
+        let count =
+            if error == ReadError::TimedOut { &self.slow_reads } else { &self.failed_reads };
         count.inc();
     }
 }

@@ -2,18 +2,20 @@
 
 use std::sync::Arc;
 
+use quorate_net::identity::Incarnation;
 use quorate_net::transport::entry_bytes;
+use quorate_net::transport::{
+    Admission, CopiesRequest, Delivery, Inbox, OutgoingSnapshot, PeerStatus, SnapshotOffer,
+};
 use quorate_raft::{Configuration, Envelope, Message, NodeId};
 use quorate_replica::Event;
 
+use super::config::{HostedMachine, RuntimeConfig};
+use super::copies;
+use super::error::StopReason;
+use super::handle::Handle;
 use super::input::Input;
 use super::snapshots::{Incoming, Outgoing};
-use super::{Handle, HostedMachine, RuntimeConfig, StopReason, copies};
-use crate::identity::Incarnation;
-use crate::transport::{
-    Admission, ChecksumRequest, CopiesRequest, Inbox, LeaseMessage, OutgoingSnapshot, PeerStatus,
-    RecordsRequest, SnapshotOffer, StateDigestRequest,
-};
 
 impl<M: HostedMachine> Inbox for Handle<M> {
     /// Dropped beyond the limits, as on a network.
@@ -27,34 +29,6 @@ impl<M: HostedMachine> Inbox for Handle<M> {
             peer_messages_waiting_max,
             peer_bytes_waiting_max,
         );
-    }
-
-    /// Dropped beyond the limit, and if [`Handle::lease_messages`] was not called.
-    fn deliver_lease_message(&self, from: NodeId, message: LeaseMessage) {
-        if let Some(inbox) = self.shared.lease_messages.get() {
-            let _ = inbox.try_send((from, message));
-        }
-    }
-
-    /// Dropped beyond the limit, and if [`Handle::checksum_requests`] was not called.
-    fn checksums_requested(&self, request: ChecksumRequest) {
-        if let Some(inbox) = self.shared.checksum_requests.get() {
-            let _ = inbox.try_send(request);
-        }
-    }
-
-    /// Dropped beyond the limit, and if [`Handle::state_digest_requests`] was not called.
-    fn state_digest_requested(&self, request: StateDigestRequest) {
-        if let Some(inbox) = self.shared.state_digest_requests.get() {
-            let _ = inbox.try_send(request);
-        }
-    }
-
-    /// Dropped beyond the limit, and if [`Handle::record_requests`] was not called.
-    fn records_requested(&self, request: RecordsRequest) {
-        if let Some(inbox) = self.shared.record_requests.get() {
-            let _ = inbox.try_send(request);
-        }
     }
 
     fn copies_requested(&self, request: CopiesRequest) {
@@ -101,7 +75,8 @@ impl<M: HostedMachine> Inbox for Handle<M> {
         self.shared.notify(Event::SnapshotAdvanced(to));
     }
 
-    fn snapshot_sent(&self, to: NodeId, delivered: bool) {
+    fn snapshot_sent(&self, to: NodeId, delivery: Delivery) {
+        let delivered = delivery == Delivery::Delivered;
         self.shared.inputs.push(Input::Event(Event::SnapshotSent { to, delivered }));
     }
 
@@ -134,34 +109,4 @@ impl<M: HostedMachine> Inbox for Handle<M> {
         let (shared, meta) = (Arc::clone(&self.shared), meta.clone());
         Admission::Wanted(Box::new(Incoming { shared, source, announcement, meta, sink: None }))
     }
-}
-
-/// Keeps the names that these methods had before [`Inbox`].
-macro_rules! earlier_names {
-    ($($old:ident => $new:ident($($argument:ident: $type:ty),*) $(-> $result:ty)?;)*) => {
-        impl<M: HostedMachine> Handle<M> {
-            $(
-                #[doc = concat!("The earlier name of [`Inbox::", stringify!($new), "`].")]
-                #[deprecated(note = "use the method of `Inbox`")]
-                pub fn $old(&self, $($argument: $type),*) $(-> $result)? {
-                    self.$new($($argument),*)
-                }
-            )*
-        }
-    };
-}
-
-earlier_names! {
-    peer_message => deliver(envelope: Envelope);
-    peer_lease_message => deliver_lease_message(from: NodeId, message: LeaseMessage);
-    peer_unreachable => unreachable(peer: NodeId);
-    peer_reborn => reborn(peer: NodeId);
-    peer_heard => peer_connected(peer: NodeId, incarnation: Incarnation);
-    peer_expelled => disowned();
-    peer_told => configuration_received(configuration: Configuration);
-    stop_as_fenced => fenced();
-    stop_as_forgotten => forgotten();
-    peer_snapshot_advanced => snapshot_advanced(to: NodeId);
-    peer_snapshot_sent => snapshot_sent(to: NodeId, delivered: bool);
-    peer_snapshot_offered => snapshot_offered(offer: &SnapshotOffer) -> Admission;
 }

@@ -1,7 +1,5 @@
 //! The metrics of a member's threads and connections, under etcd's names. Updating one costs an
 //! atomic operation or a short lock.
 
-mod runtime;
-
 pub use quorate_net::metrics::PeerMetrics;
-pub use runtime::RuntimeMetrics;
+pub use quorate_runtime::RuntimeMetrics;

@@ -3,16 +3,17 @@
 
 use std::sync::Arc;
 
+use quorate_net::transport::{AskedState, CopiesRequest, StateError};
 use quorate_raft::{LogIndex, NodeId};
 use quorate_replica::repair::{ANSWER_BYTES, Answer, LogAnswer, Question, RepairEvent};
 use thiserror::Error;
 use tokio::sync::oneshot;
 use tokio::task::{JoinError, spawn_blocking};
 
-use super::handle::Shared;
+use super::config::HostedMachine;
+use super::error::Failure;
 use super::input::{Input, StagedState};
-use super::{HostedMachine, MachineError};
-use crate::transport::{AskedState, CopiesRequest, StateError};
+use super::shared::Shared;
 
 /// Answers the question of a peer.
 pub(super) async fn lend<M: HostedMachine>(shared: Arc<Shared<M>>, request: CopiesRequest) {
@@ -64,8 +65,8 @@ enum FetchError {
     Behind { offered: LogIndex, needed: LogIndex },
     #[error("its data is known to be wrong")]
     Refused,
-    #[error(transparent)]
-    Store(MachineError),
+    #[error("{0}")]
+    Store(Failure),
     #[error(transparent)]
     Thread(#[from] JoinError),
 }
@@ -121,5 +122,5 @@ async fn receive<M: HostedMachine>(
 async fn on_disk<M: HostedMachine, T: Send + 'static>(
     work: impl FnOnce() -> Result<T, M::Error> + Send + 'static,
 ) -> Result<T, FetchError> {
-    spawn_blocking(work).await?.map_err(|error| FetchError::Store(error.into()))
+    spawn_blocking(work).await?.map_err(|error| FetchError::Store(Failure::new(error)))
 }

@@ -3,15 +3,11 @@
 
 use std::sync::Arc;
 
-use quorate_replica::StateMachine;
 use quorate_replica::repair::Mender;
-pub use quorate_replica::{Query, Step};
+use quorate_replica::{Query, StateMachine, Step};
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
-use super::HostedMachine;
-use super::handle::{ReadError, Shared};
-use super::input::ApplyItem;
-use super::running::StopReason;
+use super::error::ReadError;
 
 /// What remains of a query after a step.
 pub(super) enum Stepped<M: StateMachine> {
@@ -128,14 +124,4 @@ fn unless_fatal<M: StateMachine>(
     } else {
         Err(error)
     }
-}
-
-/// The history thread.
-pub(super) fn run<M: HostedMachine>(shared: &Shared<M>) -> Result<(), StopReason> {
-    shared.finishes.handle_all(|query| {
-        query.finish().or_else(|error| shared.read_failed(StopReason::machine(error)))?;
-        // Wakes the apply thread, which may now clean up what the state machine kept for the query.
-        shared.applies.push(ApplyItem::Serve(Vec::new()));
-        Ok(())
-    })
 }

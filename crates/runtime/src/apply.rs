@@ -9,12 +9,12 @@ use quorate_raft::{Configuration, Entry, LogIndex, Payload};
 use quorate_replica::{Applier, Event, Next};
 use tokio::sync::oneshot;
 
-use super::HostedMachine;
-use super::handle::{ProposeError, Shared};
+use super::config::HostedMachine;
+use super::error::{ProposeError, StopReason};
 use super::input::{ApplyItem, CommandTimes, Input, StoreItem, Waiter};
 use super::mailbox::Taken;
 use super::query::{BoxedRead, Stepped};
-use super::running::StopReason;
+use super::shared::Shared;
 
 type Outcome<R> = Result<(R, CommandTimes), ProposeError>;
 /// The outcome of a command, with its caller.
@@ -73,7 +73,7 @@ impl<M: HostedMachine> ApplyThread<M> {
             Ok(next) => self.carry_out(next),
             Err(error) => {
                 self.has_failed = true;
-                self.shared.store_failed(error.into())?;
+                self.shared.store_failed(error)?;
             }
         }
         Ok(())
@@ -81,7 +81,7 @@ impl<M: HostedMachine> ApplyThread<M> {
 
     fn handle(&mut self, item: ApplyItem<M>) -> Result<(), StopReason> {
         match item {
-            ApplyItem::Apply(entries, committed) => {
+            ApplyItem::Apply { entries, committed } => {
                 let mut answers = Vec::new();
                 let applied: Result<(), StopReason> =
                     entries.into_iter().try_for_each(|(entry, waiter)| {
@@ -103,7 +103,8 @@ impl<M: HostedMachine> ApplyThread<M> {
                 self.carry_out(next);
             }
             ApplyItem::Install { index, staged } => {
-                self.machine.install(staged.into_inner()).map_err(StopReason::machine)?;
+                let installed = self.machine.install(staged.into_inner());
+                installed.map_err(|error| self.shared.machine_failed(error))?;
                 self.applied = Some(index);
                 for read in &mut self.reads {
                     read.restart();
@@ -129,7 +130,7 @@ impl<M: HostedMachine> ApplyThread<M> {
         let response = self
             .machine
             .apply(entry)
-            .map_err(|error| StopReason::Apply { index, error: error.into() })?;
+            .map_err(|error| StopReason::Apply { index, error: (self.shared.failure)(error) })?;
         self.applied = Some(index);
         match (waiter, response, &entry.payload) {
             (Some(Waiter::Command(respond)), Some(response), _) => {
@@ -158,7 +159,8 @@ impl<M: HostedMachine> ApplyThread<M> {
     }
 
     fn step(&mut self, read: BoxedRead<M>) -> Result<(), StopReason> {
-        match read.step(self.machine.machine_mut()).map_err(StopReason::machine)? {
+        let stepped = read.step(self.machine.machine_mut());
+        match stepped.map_err(|error| self.shared.machine_failed(error))? {
             Stepped::Answered => {}
             Stepped::More(read) => self.reads.push(read),
             Stepped::Finish(read) => self.shared.finishes.push(read),

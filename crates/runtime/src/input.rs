@@ -4,6 +4,7 @@ use std::mem::ManuallyDrop;
 use std::sync::Arc;
 use std::time::Instant;
 
+use quorate_net::identity::Incarnation;
 use quorate_raft::{
     Configuration, ConfigurationChange, Entry, Envelope, LogIndex, Node, NodeId, Persist,
     SnapshotMeta, Term,
@@ -12,9 +13,8 @@ use quorate_replica::repair::{LogAnswer, RepairEvent};
 use quorate_replica::{Event, JobTicket, StateMachine, StoreWork};
 use tokio::sync::oneshot;
 
-use super::handle::{ProposeError, ReadError};
+use super::error::{ProposeError, ReadError};
 use super::query::BoxedRead;
-use crate::identity::Incarnation;
 
 /// When a command passed the stages of its way, to explain why a request was slow.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -127,7 +127,7 @@ pub(super) enum Input<M: StateMachine> {
 /// An item for the apply thread.
 pub(super) enum ApplyItem<M: StateMachine> {
     /// Apply these entries, which were committed at this time, and answer the callers that wait.
-    Apply(Vec<(Entry, Option<Waiter<M>>)>, Instant),
+    Apply { entries: Vec<(Entry, Option<Waiter<M>>)>, committed: Instant },
     /// Serve these reads from the current state.
     Serve(Vec<BoxedRead<M>>),
     /// Make the current state durable.
@@ -148,7 +148,7 @@ pub(super) enum StoreItem<M: StateMachine> {
 /// An item for the log thread.
 pub(super) enum LogItem {
     /// Write this, and the commit index.
-    Persist(Persist, LogIndex),
+    Persist { persist: Persist, commit: LogIndex },
     /// Write the commit index alone.
     Commit(LogIndex),
     /// Delete the entries that the snapshot covers.

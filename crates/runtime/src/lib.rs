@@ -1,0 +1,71 @@
+#![doc = include_str!("../README.md")]
+//!
+//! # Threads
+//!
+//! The replica and its connections to peers have a thread of their own, so that nothing else delays
+//! consensus. So has each task that may take long.
+//!
+//! ```text
+//!   APIs --requests--> +-----------+ --writes--> log thread ----Persisted--+
+//!   peers --messages-> | consensus | --loads---> log reader ----Loaded-----|
+//!          <--messages-|  thread   | --entries-> apply thread --Applied,   |
+//!                      +-----------+             |  ^    |      Flushed----|
+//!                            ^                   jobs    queries           |
+//!                            |                   v  |    v                 |
+//!                            |         store thread      history thread    |
+//!                            +---------------------------------------------+
+//! ```
+//!
+//! Each thread takes everything from its mailbox and handles it at once: many commands in one
+//! proposal, one append to the log, one sync. Threads sleep until something arrives or the
+//! replica's next deadline.
+//!
+//! Mailboxes are bounded. Beyond the limit, client requests are refused as overload, and peer
+//! messages are dropped, as on a network. The traffic between the threads is bounded by the
+//! replica's work in progress, whose limits are in its own configuration.
+//!
+//! A member that was started with [`Repairs`] has one more thread, which mends damaged
+//! entries and records with the copies of its peers.
+//!
+//! Every error after which the member must not continue stops it with one [`StopReason`]: a failed
+//! write to the log or store, a failed check in the replica, a command of a later version, or a
+//! panic.
+
+mod apply;
+mod callers;
+mod clock;
+mod compat;
+mod config;
+mod consensus;
+mod copies;
+mod error;
+mod handle;
+mod history;
+mod inbox;
+mod input;
+mod log;
+mod log_threads;
+mod mailbox;
+mod memory_log;
+mod metrics;
+mod query;
+mod repair;
+mod repairer;
+mod requests;
+mod running;
+mod shared;
+mod snapshots;
+mod store;
+#[cfg(test)]
+mod tests;
+
+pub use clock::Clock;
+pub use config::{HostedMachine, Parts, RuntimeConfig};
+pub use error::{Failure, ProposeError, ReadError, StopReason};
+pub use handle::Handle;
+pub use input::CommandTimes;
+pub use log::{LogError, LogReader, LogWriter};
+pub use memory_log::MemoryLog;
+pub use metrics::RuntimeMetrics;
+pub use repairer::{RepairNews, Repairs};
+pub use running::{Options, Running, start};

@@ -1,0 +1,72 @@
+//! What a member keeps for its repair, and what it tells its host about it.
+
+use std::error::Error;
+use std::path::Path;
+use std::sync::{Arc, Mutex};
+
+use quorate_raft::repair::Remains;
+use quorate_raft::{Entry, EntryId};
+use quorate_replica::StateMachine;
+use quorate_replica::repair::{Mender, RepairStatus, Report};
+use quorate_wal::WalReader;
+use tokio::sync::watch;
+
+use super::mailbox::Mailbox;
+
+/// What a member needs to repair itself. Its state is mended if the state machine has a
+/// [mender](StateMachine::mender).
+#[non_exhaustive]
+pub struct Repairs {
+    /// The member's log.
+    pub log: WalReader,
+    /// What the log has lost (`quorate_wal::StartedLog::remains`).
+    pub remains: Option<Remains>,
+    /// Whether a damaged entry is mended. Otherwise it stops the member.
+    pub mends_entries: bool,
+    /// Tells the operator. It is called on the member's threads, and must not wait.
+    pub tell: Box<dyn Fn(RepairNews<'_>) + Send + Sync>,
+}
+
+/// What a repair has found or done.
+#[derive(Debug)]
+#[non_exhaustive]
+pub enum RepairNews<'a> {
+    /// Log or store are damaged.
+    Found(&'a (dyn Error + 'static)),
+    /// No member has the entries after `kept` up to `owed`.
+    #[expect(missing_docs, reason = "the variant describes its fields")]
+    Dropped { kept: EntryId, owed: EntryId, remains: &'a Path },
+    /// Progress, or the lack of it.
+    Report(&'a Report),
+}
+
+impl Repairs {
+    /// For an intact log. It mends entries, and reports nothing.
+    pub fn new(log: WalReader) -> Self {
+        Self { log, remains: None, mends_entries: true, tell: Box::new(|_| {}) }
+    }
+}
+
+/// The part of a member's shared state that belongs to its repair.
+pub(super) struct Repairer<M: StateMachine> {
+    pub(super) parts: Repairs,
+    pub(super) jobs: Mailbox<RepairJob>,
+    /// Taken when the member has stopped, because it keeps the store open.
+    pub(super) mender: Mutex<Option<Arc<dyn Mender<M>>>>,
+    pub(super) status: watch::Sender<RepairStatus>,
+}
+
+/// Work for the repair thread.
+pub(super) enum RepairJob {
+    MendEntry(Entry),
+    KeepRemains { kept: EntryId, owed: EntryId },
+    RemoveRemains,
+    MendState(Option<Arc<[u8]>>),
+}
+
+impl<M: StateMachine> Repairer<M> {
+    pub(super) fn new(parts: Repairs, mender: Option<Arc<dyn Mender<M>>>) -> Self {
+        let status = watch::Sender::default();
+        Self { parts, jobs: Mailbox::new(), mender: Mutex::new(mender), status }
+    }
+}

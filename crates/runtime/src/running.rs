@@ -1,0 +1,212 @@
+//! Starts and stops the threads of a member.
+
+use std::io;
+use std::sync::{Arc, Mutex, Weak};
+use std::thread::JoinHandle;
+use std::time::Duration;
+
+use quorate_net::transport::Transport;
+use quorate_raft::Role;
+use quorate_replica::{Replica, StateMachine};
+use tokio::runtime::{self, Runtime};
+use tokio::sync::oneshot;
+
+use super::apply::ApplyThread;
+use super::clock::Clock;
+use super::config::{HostedMachine, Parts};
+use super::consensus::{Consensus, host_config};
+use super::error::{Failure, StopReason};
+use super::handle::Handle;
+use super::log::{LogReader, LogWriter};
+use super::log_threads::{run_reader, run_writer};
+use super::repairer::{Repairer, Repairs};
+use super::shared::Shared;
+use super::{history, repair, store};
+
+/// The optional parts of a member.
+pub struct Options<M: StateMachine> {
+    /// With them, the member repairs its log and its state from its peers, and lends to them.
+    /// Without them, damage stops it.
+    pub repairs: Option<Repairs>,
+    /// Wraps an error of the state machine. The default is [`Failure::new`].
+    pub failure: fn(M::Error) -> Failure,
+    /// A stopped member, whose receivers get this one's status, role and readiness.
+    pub(super) predecessor: Option<Handle<M>>,
+}
+
+impl<M: StateMachine> Default for Options<M> {
+    fn default() -> Self {
+        Self { repairs: None, failure: Failure::new, predecessor: None }
+    }
+}
+
+/// A running member. Dropping it stops the member.
+pub struct Running<M: StateMachine> {
+    handle: Handle<M>,
+    threads: Vec<JoinHandle<()>>,
+    /// Dropping it closes the connections to peers. They outlive the replica, for its last messages.
+    keep_connections: Option<oneshot::Sender<()>>,
+}
+
+/// Starts a member. `transport` makes the transport from the member's handle, to which it delivers
+/// messages.
+///
+/// # Errors
+/// A thread cannot be started.
+pub fn start<M: HostedMachine, W: LogWriter, R: LogReader, T: Transport>(
+    parts: Parts<M, W, R>,
+    options: Options<M>,
+    transport: impl FnOnce(&Handle<M>) -> Arc<T>,
+) -> io::Result<Running<M>> {
+    let Options { mut repairs, failure, predecessor } = options;
+    let earlier = predecessor.as_ref().map(|handle| &*handle.shared);
+    let Parts { machine, mut writer, reader, committed, config, metrics, .. } = parts;
+    let clock = Clock::start();
+    let host = host_config(parts.replica.boot, parts.incarnation, committed);
+    // A state on disk lags behind the answers that clients received.
+    let keeps_state = parts.replica.flush.is_some();
+    let mut replica = Replica::new(parts.replica, parts.recovered, clock.now());
+    replica.resume_commit(writer.commit());
+    if keeps_state {
+        replica.hold_clients();
+    }
+    let runtime = UnusedRuntime::new()?;
+    let remains = repairs.as_mut().and_then(|repairs| repairs.remains.take());
+    let shared = Arc::new(Shared {
+        repairer: repairs.map(|repairs| Repairer::new(repairs, machine.mender())),
+        source: Mutex::new(machine.snapshot_source()),
+        failure,
+        ..Shared::new(config, metrics, runtime.handle.clone(), &replica, earlier)
+    });
+    shared.watch_mender();
+    let handle = Handle { shared: Arc::clone(&shared) };
+    let transport = transport(&handle);
+    let _ = shared.transport.set(Arc::downgrade(&transport) as Weak<dyn Transport>);
+    transport.committed(host.committed.version);
+    let apply = ApplyThread::new(Arc::clone(&shared), machine);
+    let consensus = Consensus::new(shared, replica, transport, clock, host, remains);
+
+    let (keep, released) = oneshot::channel();
+    let mut running = Running { handle, threads: Vec::new(), keep_connections: Some(keep) };
+    running.spawn("log", move |shared| run_writer(shared, &mut writer))?;
+    running.spawn("log-reader", move |shared| run_reader(shared, &reader))?;
+    running.spawn("store", store::run)?;
+    running.spawn("history", history::run)?;
+    if running.handle.shared.repairer.is_some() {
+        running.spawn("repair", repair::run)?;
+    }
+    running.spawn("apply", move |_| apply.run())?;
+    running.spawn("consensus", move |shared| {
+        runtime.take().block_on(run_consensus(shared, consensus, released));
+        Ok(())
+    })?;
+    Ok(running)
+}
+
+/// Runs the replica, and then only the connections to peers until they are `released`.
+async fn run_consensus<M: HostedMachine>(
+    shared: &Shared<M>,
+    consensus: Consensus<M, impl Transport>,
+    released: oneshot::Receiver<()>,
+) {
+    // Spawned, because the connections wake a task without a system call.
+    let ended = tokio::spawn(consensus.run()).await;
+    if let Err(reason) = ended.unwrap_or(Err(StopReason::Panicked { thread: "consensus" })) {
+        shared.stop(reason);
+    }
+    let _ = released.await;
+}
+
+/// A runtime on its way to its thread. A failed start may drop it within a task, where dropping a
+/// plain runtime would panic.
+struct UnusedRuntime {
+    handle: runtime::Handle,
+    runtime: Option<Runtime>,
+}
+
+impl UnusedRuntime {
+    fn new() -> io::Result<Self> {
+        let runtime =
+            runtime::Builder::new_current_thread().thread_name("peers").enable_all().build()?;
+        Ok(Self { handle: runtime.handle().clone(), runtime: Some(runtime) })
+    }
+
+    fn take(mut self) -> Runtime {
+        self.runtime.take().expect("only this call and the drop take it")
+    }
+}
+
+impl Drop for UnusedRuntime {
+    fn drop(&mut self) {
+        if let Some(runtime) = self.runtime.take() {
+            runtime.shutdown_background();
+        }
+    }
+}
+
+impl<M: HostedMachine> Running<M> {
+    /// The member's handle.
+    pub fn handle(&self) -> &Handle<M> {
+        &self.handle
+    }
+
+    /// Transfers leadership if this member leads. Waits up to `wait_ms_max` for it to step down.
+    pub async fn hand_over(&self, wait_ms_max: u64) {
+        let mut status = self.handle.status_changes();
+        self.handle.hand_over();
+        let follows = status.wait_for(|status| status.role.role != Role::Leader);
+        // Otherwise the others elect a leader after their election timeout.
+        let _ = tokio::time::timeout(Duration::from_millis(wait_ms_max), follows).await;
+    }
+
+    /// Stops the threads and waits for them. The log completes its waiting writes first.
+    pub fn stop(mut self) -> StopReason {
+        self.handle.shared.stop(StopReason::Asked);
+        self.keep_connections = None;
+        for thread in self.threads.drain(..) {
+            // A panic has been reported as the reason.
+            let _ = thread.join();
+        }
+        self.handle.shared.retire();
+        self.handle.shared.stopped.borrow().clone().unwrap_or(StopReason::Asked)
+    }
+
+    /// Starts a thread. If `run` fails, the member stops.
+    fn spawn(
+        &mut self,
+        name: &'static str,
+        run: impl FnOnce(&Shared<M>) -> Result<(), StopReason> + Send + 'static,
+    ) -> io::Result<()> {
+        let shared = Arc::clone(&self.handle.shared);
+        let thread = std::thread::Builder::new().name(name.to_owned()).spawn(move || {
+            let _guard = StopOnPanic { shared: Arc::clone(&shared), thread: name };
+            if let Err(reason) = run(&shared) {
+                shared.stop(reason);
+            }
+        })?;
+        self.threads.push(thread);
+        Ok(())
+    }
+}
+
+/// Stops the member, also after an error during its start.
+impl<M: StateMachine> Drop for Running<M> {
+    fn drop(&mut self) {
+        self.handle.shared.stop(StopReason::Asked);
+    }
+}
+
+/// Stops the whole member if one of its threads panics. Otherwise it would look alive but answer
+/// nothing.
+struct StopOnPanic<M: StateMachine> {
+    shared: Arc<Shared<M>>,
+    thread: &'static str,
+}
+
+impl<M: StateMachine> Drop for StopOnPanic<M> {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            self.shared.stop(StopReason::Panicked { thread: self.thread });
+        }
+    }
+}

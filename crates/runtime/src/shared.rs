@@ -1,0 +1,193 @@
+//! The mailboxes and the published state of a member, which its threads and handles share.
+
+use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+
+use quorate_net::transport::Transport;
+use quorate_raft::{Load, RoleStatus, Status};
+use quorate_replica::repair::{Mender, RepairEvent};
+use quorate_replica::{Applier, Event, Readiness, Replica, SnapshotSource, StateMachine};
+use quorate_wal::WalError;
+use tokio::runtime;
+use tokio::sync::{Semaphore, watch};
+
+use super::callers::Callers;
+use super::config::RuntimeConfig;
+use super::error::{Failure, StopReason};
+use super::input::{ApplyItem, Input, LogItem, StoreItem};
+use super::mailbox::Mailbox;
+use super::metrics::RuntimeMetrics;
+use super::query::BoxedRead;
+use super::repairer::{RepairNews, Repairer};
+use super::requests::Requests;
+
+/// Reads and receives the snapshots of a state machine.
+pub(super) type Source<M> = Arc<dyn SnapshotSource<M>>;
+
+/// What the threads and handles of a member share.
+pub(super) struct Shared<M: StateMachine> {
+    pub(super) config: RuntimeConfig,
+    pub(super) metrics: RuntimeMetrics,
+    pub(super) consensus_runtime: runtime::Handle,
+    pub(super) callers: Callers,
+    pub(super) requests: Requests<Input<M>>,
+    pub(super) inputs: Mailbox<Input<M>>,
+    pub(super) applies: Mailbox<ApplyItem<M>>,
+    /// The state machine, while the apply thread waits for work.
+    pub(super) idle_machine: Mutex<Option<Box<Applier<M>>>>,
+    pub(super) writes: Mailbox<LogItem>,
+    pub(super) loads: Mailbox<Load>,
+    pub(super) jobs: Mailbox<StoreItem<M>>,
+    /// Reads that only need the disk any more.
+    pub(super) finishes: Mailbox<BoxedRead<M>>,
+    /// Limits the long reads in progress.
+    pub(super) long_reads: Arc<Semaphore>,
+    pub(super) source: Mutex<Option<Source<M>>>,
+    /// `None` if damage stops the member.
+    pub(super) repairer: Option<Repairer<M>>,
+    /// See `Options::failure`.
+    pub(super) failure: fn(M::Error) -> Failure,
+    pub(super) status: watch::Sender<Status>,
+    /// Unlike `role`, it is set before any other thread works for that term.
+    pub(super) term: AtomicU64,
+    pub(super) role: watch::Sender<RoleStatus>,
+    pub(super) readiness: watch::Sender<Readiness>,
+    pub(super) stopped: watch::Sender<Option<StopReason>>,
+    /// The first read that failed while `Handle::failed_read` waited.
+    pub(super) failed_read: watch::Sender<Option<StopReason>>,
+    pub(super) is_quarantined: AtomicBool,
+    pub(super) reinstates: AtomicBool,
+    /// Set after the start, because the transport is made from a handle, which it keeps.
+    pub(super) transport: OnceLock<Weak<dyn Transport>>,
+}
+
+impl<M: StateMachine> Shared<M> {
+    /// Publishes to the receivers of `earlier`, if there is one.
+    pub(super) fn new(
+        config: RuntimeConfig,
+        metrics: RuntimeMetrics,
+        consensus_runtime: runtime::Handle,
+        replica: &Replica,
+        earlier: Option<&Self>,
+    ) -> Self {
+        Self {
+            consensus_runtime,
+            long_reads: Arc::new(Semaphore::new(config.queries_max.min(Semaphore::MAX_PERMITS))),
+            config,
+            metrics,
+            callers: Callers::default(),
+            requests: Requests::new(),
+            inputs: Mailbox::new(),
+            applies: Mailbox::new(),
+            idle_machine: Mutex::new(None),
+            writes: Mailbox::new(),
+            loads: Mailbox::new(),
+            jobs: Mailbox::new(),
+            finishes: Mailbox::new(),
+            source: Mutex::new(None),
+            repairer: None,
+            failure: Failure::new,
+            status: publish(earlier.map(|it| &it.status), replica.status()),
+            term: replica.status().role.term.0.into(),
+            role: publish(earlier.map(|it| &it.role), replica.status().role),
+            readiness: publish(earlier.map(|it| &it.readiness), replica.readiness()),
+            stopped: watch::Sender::new(None),
+            failed_read: watch::Sender::new(None),
+            is_quarantined: replica.node().is_quarantined().into(),
+            reinstates: false.into(),
+            transport: OnceLock::new(),
+        }
+    }
+
+    /// Releases the data of a member whose threads have ended, because its handles may live on.
+    pub(super) fn retire(&self) {
+        self.source().take();
+        if let Some(repairer) = &self.repairer {
+            repairer.mender.lock().unwrap_or_else(PoisonError::into_inner).take();
+        }
+        self.inputs.clear();
+        self.applies.clear();
+        self.jobs.clear();
+        self.finishes.clear();
+    }
+
+    /// Leaves the stop to the caller of `Handle::failed_read`, if there is one.
+    pub(super) fn read_failed(&self, reason: StopReason) -> Result<(), StopReason> {
+        if self.failed_read.borrow().is_some() {
+            return Ok(());
+        }
+        self.failed_read.send(Some(reason.clone())).map_err(|_| reason)
+    }
+
+    /// As `read_failed` if the store is damaged. The log has all entries that the store lacks, so
+    /// commands can go on for a moment.
+    pub(super) fn store_failed(&self, error: M::Error) -> Result<(), StopReason> {
+        match self.machine_failed(error) {
+            reason @ StopReason::Machine(Failure { is_damage: true, .. }) => {
+                self.read_failed(reason)
+            }
+            reason => Err(reason),
+        }
+    }
+
+    pub(super) fn machine_failed(&self, error: M::Error) -> StopReason {
+        StopReason::Machine((self.failure)(error))
+    }
+
+    /// Ends all threads. Keeps the first reason.
+    pub(super) fn stop(&self, reason: StopReason) {
+        // Closed before the reason is published, so that nothing is accepted after it.
+        self.requests.close();
+        self.inputs.close();
+        self.applies.close();
+        self.writes.close();
+        self.loads.close();
+        self.jobs.close();
+        self.finishes.close();
+        self.repairer.iter().for_each(|repairer| repairer.jobs.close());
+        self.stopped.send_if_modified(|held| {
+            let first = held.is_none();
+            if first {
+                *held = Some(reason);
+            }
+            first
+        });
+    }
+
+    /// Passes a rare event of an operator or of the transport to the replica. It counts as a
+    /// request, and is dropped beyond their limit.
+    pub(super) fn notify(&self, event: Event) {
+        let _ = self.inputs.try_push(Input::Event(event), self.config.requests_waiting_max);
+    }
+
+    /// `None` for a state machine without snapshots, and after the stop.
+    pub(super) fn source(&self) -> MutexGuard<'_, Option<Source<M>>> {
+        self.source.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn mender(&self) -> Option<Arc<dyn Mender<M>>> {
+        self.repairer.as_ref()?.mender.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    pub(super) fn tell_repair(&self, event: RepairEvent) {
+        self.inputs.push(Input::Repair(event));
+    }
+
+    /// Leaves an error of the log to the repair, if it is a damaged entry. Returns whether it did.
+    pub(super) fn mends_entry(&self, error: &WalError, load: Option<Load>) -> bool {
+        let repairer = self.repairer.as_ref().filter(|repairer| repairer.parts.mends_entries);
+        let Some((repairer, entry)) = repairer.zip(error.damaged_entry()) else { return false };
+        if !repairer.status.borrow().damaged_entries.contains(&entry) {
+            (repairer.parts.tell)(RepairNews::Found(error));
+        }
+        self.tell_repair(RepairEvent::EntryDamaged { entry, load });
+        true
+    }
+}
+
+/// Publishes a first value, to the receivers of `earlier` if there is one.
+fn publish<T>(earlier: Option<&watch::Sender<T>>, value: T) -> watch::Sender<T> {
+    let Some(sender) = earlier else { return watch::Sender::new(value) };
+    sender.send_replace(value);
+    sender.clone()
+}
