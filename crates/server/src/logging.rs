@@ -80,7 +80,15 @@ fn with_parts_of_the_server(directives: &str) -> String {
             None => vec![directive.to_owned()],
         }
     });
-    parts.collect::<Vec<_>>().join(",")
+    parts.flat_map(with_parts_of_the_node).collect::<Vec<_>>().join(",")
+}
+
+/// Repeats a filter for `quorate_node` for its former parts.
+fn with_parts_of_the_node(directive: String) -> Vec<String> {
+    let Some(rest) = directive.trim().strip_prefix("quorate_node") else { return vec![directive] };
+    let net = format!("quorate_net{rest}");
+    let runtime = format!("quorate_runtime{}", rest.trim_start_matches("::runtime"));
+    vec![directive, net, runtime]
 }
 
 #[cfg(test)]
@@ -109,6 +117,7 @@ mod tests {
     fn a_filter_for_the_server_applies_to_its_former_parts() {
         let all = with_parts_of_the_server("info, quorate_server::runtime=debug");
         let expected = "info,quorate_server::runtime=debug,quorate_node::runtime=debug,\
+        quorate_net::runtime=debug,quorate_runtime=debug,\
         quorate_api::runtime=debug,quorate_raft_node::runtime=debug";
         assert_eq!(all, expected);
         assert_eq!(with_parts_of_the_server(""), "");
