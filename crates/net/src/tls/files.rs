@@ -14,8 +14,8 @@ use tokio_rustls::rustls::sign::{CertifiedKey, SigningKey, SingleCertAndKey};
 use tokio_rustls::rustls::{InconsistentKeys, RootCertStore};
 use x509_parser::num_bigint::BigUint;
 
-use super::TlsError;
 use super::certificate::{Certificate, SEQUENCE, Usage, revoked_serials};
+use super::error::TlsError;
 
 /// Where systems keep their trusted authorities.
 const SYSTEM_BUNDLES: [&str; 4] = [

@@ -14,7 +14,7 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
-use super::TlsError;
+use super::error::TlsError;
 
 /// How long a connection waits for the check.
 const CHECK_MS_MAX: u64 = 1000;

@@ -10,8 +10,8 @@ use rcgen::{
     CertificateParams, DnType, ExtendedKeyUsagePurpose, KeyPair, KeyUsagePurpose, date_time_ymd,
 };
 
-use super::TlsError;
-use super::{TlsOptions, TlsSide};
+use super::error::TlsError;
+use super::options::{TlsOptions, TlsSide};
 use crate::url::Url;
 
 const CERT_FILE: &str = "cert.pem";

@@ -4,7 +4,7 @@ use tokio_rustls::rustls::SupportedCipherSuite;
 use tokio_rustls::rustls::crypto::CryptoProvider;
 use tokio_rustls::rustls::crypto::ring;
 
-use super::TlsError;
+use super::error::TlsError;
 
 /// A secure suite to suggest.
 const SUGGESTED: &str = "TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256";

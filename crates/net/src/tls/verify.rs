@@ -17,8 +17,8 @@ use tokio_rustls::rustls::{
 };
 use x509_parser::num_bigint::BigUint;
 
-use super::TlsOptions;
 use super::certificate::{Certificate, Usage};
+use super::options::TlsOptions;
 use super::unusual::{UnusualVerifier, verify_tls12, verify_tls13};
 
 /// The names of which a valid certificate must have one. An empty list allows all.
