@@ -33,7 +33,7 @@ const RUNS: [Run; 3] = [
         unit: "inputs:",
         goal: 100_000_000,
         crates: &[
-            "wal", "store", "registry", "database", "node", "api", "consul", "client", "member",
+            "wal", "store", "registry", "database", "net", "node", "api", "consul", "client", "member",
             "server",
         ],
     },

@@ -82,6 +82,8 @@ const MOVES: &[Move] = &[
     Move { from: "quorate_server::member", to: "quorate_member" },
     Move { from: "quorate_server::config", to: "quorate_member::config" },
     Move { from: "quorate_server::client", to: "quorate_client" },
+    Move { from: "quorate_node", to: "quorate_net" },
+    Move { from: "quorate_node::runtime", to: "quorate_runtime" },
 ];
 
 /// Repeats each filter for the places to which its code has moved.
@@ -126,7 +128,7 @@ mod tests {
     #[test]
     fn a_filter_follows_its_code_to_other_crates() {
         for (written, moved) in [
-            ("info, quorate_server::runtime=debug", "quorate_node::runtime=debug"),
+            ("info, quorate_server::runtime=debug", "quorate_runtime=debug"),
             ("quorate_server=debug", "quorate_member=debug"),
             ("quorate_server::member::scrub", "quorate_member::scrub"),
         ] {

@@ -10,11 +10,11 @@ use super::{Finding, Source};
 const PREFIX: &str = "quorate-";
 /// Crates that run tasks and threads.
 const RUNNING: &[&str] =
-    &["node", "api", "console", "consul", "raft-node", "client", "member", "server"];
+    &["net", "runtime", "node", "api", "console", "consul", "raft-node", "client", "member", "server"];
 /// Crates that serve clients.
 const SERVING: &[&str] = &["api", "console", "consul", "raft-node", "client", "member", "server"];
 /// Crates with protobuf messages.
-const ENCODING: &[&str] = &["node", "api", "raft-node", "member", "server", "etcd-file"];
+const ENCODING: &[&str] = &["net", "node", "api", "raft-node", "server", "etcd-file", "replica"];
 /// Dependencies that only some crates may have.
 const RESERVED: [(&str, &[&str]); 6] = [
     ("axum", SERVING),
@@ -117,7 +117,7 @@ mod tests {
             what,
             [
                 "`wal` must not depend on `kv` (ARCHITECTURE.md)",
-                "only node, api, console, consul, raft-node, server may depend on `tokio`"
+                "only net, runtime, node, api, console, consul, raft-node, server may depend on `tokio`"
             ]
         );
     }

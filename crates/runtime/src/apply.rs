@@ -1,0 +1,182 @@
+//! The apply thread. Only it changes the state machine, so commands are applied in the order of the
+//! log, and every read falls between two of them. Long work runs in steps, one of each between two
+//! batches. While the thread waits, it lends the state machine to short reads on other threads.
+
+use std::sync::{Arc, PoisonError};
+use std::time::Instant;
+
+use quorate_raft::{Configuration, Entry, LogIndex, Payload};
+use quorate_replica::{Applier, Event, Next};
+use tokio::sync::oneshot;
+
+use super::config::HostedMachine;
+use super::error::{ProposeError, StopReason};
+use super::input::{ApplyItem, CommandTimes, Input, StoreItem, Waiter};
+use super::mailbox::Taken;
+use super::query::{BoxedRead, Stepped};
+use super::shared::Shared;
+
+type Outcome<R> = Result<(R, CommandTimes), ProposeError>;
+/// The outcome of a command, with its caller.
+type Answer<R> = (oneshot::Sender<Outcome<R>>, Outcome<R>);
+
+/// The thread's state.
+pub(super) struct ApplyThread<M: HostedMachine> {
+    shared: Arc<Shared<M>>,
+    machine: Box<Applier<M>>,
+    /// The last applied entry, until it is reported.
+    applied: Option<LogIndex>,
+    /// Reads with steps left.
+    reads: Vec<BoxedRead<M>>,
+    /// Background work has found damage, and is not repeated.
+    has_failed: bool,
+}
+
+impl<M: HostedMachine> ApplyThread<M> {
+    pub(super) fn new(shared: Arc<Shared<M>>, machine: M) -> Self {
+        let machine = Box::new(Applier::new(machine));
+        Self { shared, machine, applied: None, reads: Vec::new(), has_failed: false }
+    }
+
+    pub(super) fn run(mut self) -> Result<(), StopReason> {
+        let mut items = Vec::new();
+        loop {
+            // Do not wait while there are steps left.
+            let busy = self.has_background_work() || !self.reads.is_empty();
+            let idle = || self.shared.idle_machine.lock().unwrap_or_else(PoisonError::into_inner);
+            *idle() = Some(self.machine);
+            let taken = self.shared.applies.take(&mut items, busy.then(Instant::now));
+            // If anything below fails, the state machine is never lent again.
+            self.machine = idle().take().expect("readers leave the state machine in its place");
+            for item in items.drain(..) {
+                self.handle(item)?;
+            }
+            if let Some(index) = self.applied.take() {
+                self.notify(Event::Applied(index));
+            }
+            if taken == Taken::Closed {
+                return Ok(());
+            }
+            self.step_reads()?;
+            if self.has_background_work() {
+                self.step_background()?;
+            }
+        }
+    }
+
+    fn has_background_work(&self) -> bool {
+        self.machine.is_busy() && !self.has_failed
+    }
+
+    fn step_background(&mut self) -> Result<(), StopReason> {
+        match self.machine.background() {
+            Ok(next) => self.carry_out(next),
+            Err(error) => {
+                self.has_failed = true;
+                self.shared.store_failed(error)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn handle(&mut self, item: ApplyItem<M>) -> Result<(), StopReason> {
+        match item {
+            ApplyItem::Apply { entries, committed } => {
+                let mut answers = Vec::new();
+                let applied: Result<(), StopReason> =
+                    entries.into_iter().try_for_each(|(entry, waiter)| {
+                        answers.extend(self.apply(&entry, waiter, committed)?);
+                        Ok(())
+                    });
+                self.shared.callers.answer(answers);
+                applied?;
+            }
+            ApplyItem::Serve(reads) => {
+                // A read may release what the state machine kept for it.
+                self.machine.disturb();
+                for read in reads {
+                    self.step(read)?;
+                }
+            }
+            ApplyItem::Flush(at) => {
+                let next = self.machine.flush(&at);
+                self.carry_out(next);
+            }
+            ApplyItem::Install { index, staged } => {
+                let installed = self.machine.install(staged.into_inner());
+                installed.map_err(|error| self.shared.machine_failed(error))?;
+                self.applied = Some(index);
+                for read in &mut self.reads {
+                    read.restart();
+                }
+            }
+            ApplyItem::JobDone(ticket) => {
+                let event = self.machine.job_done(ticket);
+                event.into_iter().for_each(|event| self.notify(event));
+            }
+        }
+        Ok(())
+    }
+
+    /// Applies one entry, and returns the answer if a caller waits for its command.
+    fn apply(
+        &mut self,
+        entry: &Entry,
+        waiter: Option<Waiter<M>>,
+        committed: Instant,
+    ) -> Result<Option<Answer<M::Response>>, StopReason> {
+        let index = entry.id.index;
+        let began = Instant::now();
+        let response = self
+            .machine
+            .apply(entry)
+            .map_err(|error| StopReason::Apply { index, error: (self.shared.failure)(error) })?;
+        self.applied = Some(index);
+        match (waiter, response, &entry.payload) {
+            (Some(Waiter::Command(respond)), Some(response), _) => {
+                let times = CommandTimes { committed, began, applied: Instant::now() };
+                return Ok(Some((respond, Ok((response, times)))));
+            }
+            (Some(Waiter::Change(respond)), _, Payload::Configuration { configuration, .. }) => {
+                // The caller may have given up.
+                let _ = respond.send(Ok(Configuration::clone(configuration)));
+            }
+            _ => {}
+        }
+        Ok(None)
+    }
+
+    /// Runs one step of each read.
+    fn step_reads(&mut self) -> Result<(), StopReason> {
+        let before = self.reads.len();
+        for read in std::mem::take(&mut self.reads) {
+            self.step(read)?;
+        }
+        if self.reads.len() < before {
+            self.machine.disturb();
+        }
+        Ok(())
+    }
+
+    fn step(&mut self, read: BoxedRead<M>) -> Result<(), StopReason> {
+        let stepped = read.step(self.machine.machine_mut());
+        match stepped.map_err(|error| self.shared.machine_failed(error))? {
+            Stepped::Answered => {}
+            Stepped::More(read) => self.reads.push(read),
+            Stepped::Finish(read) => self.shared.finishes.push(read),
+        }
+        Ok(())
+    }
+
+    fn carry_out(&self, next: Next<M::Error>) {
+        match next {
+            Next::Rest | Next::GoOn => {}
+            Next::Run(work) => self.shared.jobs.push(StoreItem::Work(work)),
+            Next::Tell(event) => self.notify(event),
+        }
+    }
+
+    fn notify(&self, event: Event) {
+        self.shared.inputs.push(Input::Event(event));
+    }
+}

@@ -1,0 +1,374 @@
+//! The consensus thread. It owns the replica's host, passes all inputs to it, and passes its
+//! actions to the other threads. The host runs as a task, so that the connections to peers can share
+//! its thread: a message then needs no second thread to enter or leave.
+
+use std::future::poll_fn;
+use std::pin::{Pin, pin};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Instant;
+
+use quorate_net::description::Description;
+use quorate_net::identity::Incarnation;
+use quorate_net::transport::Transport;
+use quorate_raft::repair::Remains;
+use quorate_raft::{
+    Configuration, DropReason, Entry, Member, NodeId, Payload, ProposalOutcome, Role, RoleStatus,
+    StepDown,
+};
+use quorate_replica::repair::RepairStatus;
+use quorate_replica::{Action, Event, Host, HostConfig, Reinstatement, Replica, StopCause};
+use tokio::time::{Sleep, sleep_until};
+
+use super::clock::Clock;
+use super::config::HostedMachine;
+use super::error::{ProposeError, ReadError, StopReason};
+use super::input::{ApplyItem, Input, LogItem, Reader, StagedState, StoreItem, Waiter};
+use super::mailbox::{Mailbox, Taken};
+use super::requests::{BUSY_REQUESTS_MIN, Pace};
+use super::shared::Shared;
+use super::snapshots::Outgoing;
+
+/// The thread's state.
+pub(super) struct Consensus<M: HostedMachine, T> {
+    shared: Arc<Shared<M>>,
+    host: Host<Waiter<M>, Reader<M>, StagedState<M::Staged>>,
+    transport: Arc<T>,
+    clock: Clock,
+    member: NodeId,
+    /// Whether any member is known to have lost its data.
+    has_reborn: bool,
+    /// As it was published last.
+    repair_status: RepairStatus,
+}
+
+/// The new record of a learner that was added to become a voter, once it is one.
+fn promoted(member: &Member) -> Option<Member> {
+    let description = Description::of(member);
+    description.becomes_voter.then(|| {
+        let context = Description { becomes_voter: false, ..description }.encode();
+        Member { context, ..member.clone() }
+    })
+}
+
+pub(super) fn host_config(
+    boot: u64,
+    incarnation: Incarnation,
+    committed: Configuration,
+) -> HostConfig {
+    let is_reborn = |incarnation| Incarnation(incarnation).is_reborn();
+    HostConfig { boot, incarnation: incarnation.0, committed, promoted, is_reborn }
+}
+
+impl<M: HostedMachine, T: Transport> Consensus<M, T> {
+    pub(super) fn new(
+        shared: Arc<Shared<M>>,
+        replica: Replica,
+        transport: Arc<T>,
+        clock: Clock,
+        config: HostConfig,
+        remains: Option<Remains>,
+    ) -> Self {
+        let member = replica.status().id;
+        let has_reborn = Incarnation(config.incarnation).is_reborn();
+        let mut host = Host::new(replica, config).with_reinstatement(Reinstatement {
+            reinstated: |incarnation| Incarnation(incarnation).reinstated().0,
+            is_replaced_by: |own, other| Incarnation(own).is_replaced_by(Incarnation(other)),
+        });
+        remains.into_iter().for_each(|remains| host.owe(remains));
+        if shared.mender().is_some_and(|mender| mender.lacks_state()) {
+            host.lack_state();
+        }
+        let repair_status = RepairStatus::default();
+        Self { shared, host, transport, clock, member, has_reborn, repair_status }
+    }
+
+    pub(super) async fn run(mut self) -> Result<(), StopReason> {
+        let mut inputs = Vec::new();
+        let mut requests_taken = Instant::now();
+        let mut timer = pin!(sleep_until(requests_taken.into()));
+        loop {
+            // The replica has actions from the start, before any input.
+            self.act()?;
+            let deadline = self.host.next_deadline().and_then(|at| self.clock.instant(at));
+            let pace = self.pace();
+            let requests_due = self.shared.requests.due(requests_taken, pace);
+            let deadline = deadline.into_iter().chain(requests_due).min();
+            wait(&self.shared.inputs, timer.as_mut(), deadline).await;
+            let now = Instant::now();
+            if self.shared.inputs.take(&mut inputs, Some(now)) == Taken::Closed {
+                return Ok(());
+            }
+            if self.shared.requests.due(requests_taken, pace).is_some_and(|due| due <= now) {
+                inputs.extend(self.shared.requests.take());
+                requests_taken = now;
+            }
+            self.pass_to_host(&mut inputs);
+        }
+    }
+
+    fn pace(&self) -> Pace {
+        let reads = self.host.waiting_reads().map(drop);
+        let waiting = self.host.waiting_proposals().map(drop).chain(reads);
+        let is_busy = waiting.take(BUSY_REQUESTS_MIN).count() == BUSY_REQUESTS_MIN;
+        if is_busy { Pace::Gathering } else { Pace::AtOnce }
+    }
+
+    fn pass_to_host(&mut self, inputs: &mut Vec<Input<M>>) {
+        let waiting_writes = self.shared.writes.waiting();
+        let log_is_behind = waiting_writes >= self.shared.config.log_writes_waiting_max;
+        self.host.begin(self.clock.now(), log_is_behind);
+        let reinstates = self.has_reborn && self.shared.reinstates.load(Ordering::Relaxed);
+        self.host.set_reinstating(reinstates && self.transport.peers_know_reinstatement());
+        if inputs.is_empty() {
+            self.host.event(Event::Tick);
+        }
+        for input in inputs.drain(..) {
+            match input {
+                Input::Requests => {}
+                Input::Event(event) => {
+                    self.host.event(event);
+                }
+                Input::Propose { command, respond } => {
+                    if let Err(waiter) = self.host.propose(command, Waiter::Command(respond)) {
+                        waiter.fail(ProposeError::Dropped(DropReason::Overload));
+                    }
+                }
+                Input::Change { change, respond } => {
+                    self.host.change(change, Some(Waiter::Change(respond)));
+                }
+                Input::Read(read) => self.host.read(read),
+                Input::Inspect(look) => {
+                    // The core learns the time only with an event.
+                    self.host.event(Event::Tick);
+                    look(self.host.replica().node());
+                }
+                Input::PeerConnected { peer, incarnation } => {
+                    self.has_reborn |= incarnation.is_reborn();
+                    self.host.peer_connected(peer, incarnation.0);
+                }
+                Input::Disowned => self.host.disowned(),
+                Input::Repair(event) => self.host.repair_event(event),
+                Input::DescribeLog { from, to, respond } => {
+                    // The peer may have given up.
+                    let _ = respond.send(self.host.describe_log(from, to));
+                }
+                Input::Adopt { term, meta, staged } => self.host.adopt(term, meta, staged),
+                Input::Staged { announcement, staged } => self.host.stage(announcement, staged),
+            }
+        }
+    }
+
+    /// Carries out the host's actions. Fails if the member must stop.
+    fn act(&mut self) -> Result<(), StopReason> {
+        let mut messages = Vec::new();
+        let mut stop = None;
+        let actions = self.host.take_actions();
+        self.shared.term.store(self.host.replica().node().term().0, Ordering::SeqCst);
+        for action in actions {
+            match action {
+                Action::Send(envelope) => messages.push(envelope),
+                Action::Persist { persist, commit } => {
+                    self.shared.writes.push(LogItem::Persist { persist, commit });
+                }
+                Action::NoteCommit(commit) => self.shared.writes.push(LogItem::Commit(commit)),
+                Action::CompactLog(meta) => self.shared.writes.push(LogItem::Compact(meta)),
+                Action::Load(load) => self.shared.loads.push(load),
+                Action::Apply(entries) => self.apply(entries),
+                Action::Flush(at) => self.shared.applies.push(ApplyItem::Flush(at)),
+                Action::Install { meta, state } => {
+                    self.transport.committed(meta.configuration.version);
+                    let index = meta.last.index;
+                    self.shared.applies.push(ApplyItem::Install { index, staged: state });
+                }
+                Action::Discard { meta, state } => {
+                    let index = meta.last.index.0;
+                    tracing::info!(index, "discarded a received snapshot that is no longer needed");
+                    self.shared.jobs.push(StoreItem::Discard(state));
+                }
+                Action::SendSnapshot(to) => self.send_snapshot(to),
+                Action::EndProposal { end, waiting } => {
+                    if let Some(waiter) = waiting {
+                        waiter.fail(propose_error(end.outcome));
+                    }
+                }
+                Action::ServeReads { waiting, .. } => self.serve(waiting),
+                Action::FailReads { waiting, failure, .. } => {
+                    waiting.into_iter().for_each(|read| read.fail(ReadError::Failed(failure)));
+                }
+                Action::ChangeRole { change, stepped_down } => {
+                    stepped_down.into_iter().for_each(log_step_down);
+                    log_role(self.member, &change);
+                    // They announce an earlier term, so every receiver would ignore them.
+                    self.transport.stop_snapshots();
+                }
+                Action::Configure(configuration) => {
+                    log_configuration(&configuration);
+                    self.transport.configure(&configuration);
+                }
+                Action::Leave => tracing::info!(
+                    "this member was removed from its cluster; it stops once the other members know"
+                ),
+                Action::Stop(cause) => stop = Some(cause),
+            }
+        }
+        if !messages.is_empty() {
+            self.transport.send(messages);
+        }
+        self.publish_status();
+        match stop {
+            None => self.repair(),
+            Some(StopCause::Fault(fault)) => Err(StopReason::Fault(fault)),
+            Some(StopCause::Removed) => Err(StopReason::Removed),
+            Some(StopCause::Disowned) => Err(StopReason::Disowned),
+        }
+    }
+
+    fn repair(&mut self) -> Result<(), StopReason> {
+        let status = self.host.repair_status();
+        if let Some(repairer) =
+            self.shared.repairer.as_ref().filter(|_| status != self.repair_status)
+        {
+            self.repair_status = status.clone();
+            repairer.status.send_replace(status);
+        }
+        let mut actions = self.host.take_repair_actions().into_iter();
+        actions.try_for_each(|action| self.shared.carry_out(&*self.transport, action))
+    }
+
+    fn publish_status(&self) {
+        let replica = self.host.replica();
+        if self.shared.is_quarantined.load(Ordering::Relaxed) && !replica.node().is_quarantined() {
+            self.shared.is_quarantined.store(false, Ordering::Relaxed);
+            tracing::info!("this member has caught up after the loss of its data, and votes again");
+        }
+        let readiness = replica.readiness();
+        self.shared
+            .readiness
+            .send_if_modified(|held| std::mem::replace(held, readiness) != readiness);
+        let status = replica.status();
+        let role = status.role;
+        self.shared.status.send_if_modified(|held| {
+            let leader = status.role.leader;
+            if leader.is_some() && leader != held.role.leader {
+                self.shared.metrics.leader_changes.inc();
+            }
+            let changed = *held != status;
+            *held = status;
+            changed
+        });
+        // After the status, which the woken tasks may read.
+        self.shared.role.send_if_modified(|held| std::mem::replace(held, role) != role);
+    }
+
+    fn apply(&self, entries: Vec<(Entry, Option<Waiter<M>>)>) {
+        for (entry, _) in &entries {
+            if let Payload::Configuration { configuration, .. } = &entry.payload {
+                self.transport.committed(configuration.version);
+            }
+        }
+        self.shared.applies.push(ApplyItem::Apply { entries, committed: Instant::now() });
+    }
+
+    /// The state machine has applied everything that these readers must see.
+    fn serve(&self, readers: Vec<Reader<M>>) {
+        let (mut reads, mut confirmations) = (Vec::new(), Vec::new());
+        for reader in readers {
+            match reader {
+                Reader::Read(read) => reads.push(read),
+                Reader::Confirm(respond) => confirmations.push((respond, Ok(()))),
+            }
+        }
+        self.shared.callers.answer(confirmations);
+        if !reads.is_empty() {
+            self.shared.applies.push(ApplyItem::Serve(reads));
+        }
+    }
+
+    /// Sends the latest durable state, on threads of the transport.
+    fn send_snapshot(&self, to: NodeId) {
+        let source = self.shared.source().clone();
+        let sent = source.is_some_and(|source| {
+            let outgoing = Outgoing {
+                shared: Arc::clone(&self.shared),
+                source,
+                from: self.member,
+                to,
+                term: Some(self.host.replica().status().role.term),
+                reader: None,
+            };
+            self.transport.send_snapshot(to, Box::new(outgoing))
+        });
+        if !sent {
+            tracing::warn!(peer = %format_args!("{:x}", to.0), "cannot send a snapshot to peer");
+            let event = Event::SnapshotSent { to, delivered: false };
+            self.shared.inputs.push(Input::Event(event));
+        }
+    }
+}
+
+/// Waits for an input or the deadline. The connections get a turn even if either is there already.
+async fn wait<T>(inputs: &Mailbox<T>, mut timer: Pin<&mut Sleep>, deadline: Option<Instant>) {
+    if inputs.waiting() > 0 || deadline.is_some_and(|deadline| deadline <= Instant::now()) {
+        return tokio::task::yield_now().await;
+    }
+    if let Some(deadline) = deadline {
+        timer.as_mut().reset(deadline.into());
+    }
+    tokio::select! {
+        () = poll_fn(|context| inputs.poll_ready(context)) => {}
+        () = timer, if deadline.is_some() => {}
+    }
+}
+
+fn propose_error(outcome: ProposalOutcome) -> ProposeError {
+    match outcome {
+        ProposalOutcome::Superseded => ProposeError::Superseded,
+        ProposalOutcome::Dropped(reason) => ProposeError::Dropped(reason),
+        // A committed proposal is answered when its entry is applied, so it has no waiter here.
+        ProposalOutcome::Committed(_) | ProposalOutcome::Unknown => ProposeError::Unknown,
+    }
+}
+
+fn log_configuration(configuration: &Configuration) {
+    let Configuration { version, voters, learners, members, .. } = configuration;
+    let recorded = members.values().filter(|member| member.incarnation != 0).count();
+    let (voters, learners) = (voters.len(), learners.len());
+    let joint = configuration.is_joint();
+    tracing::info!(version, voters, learners, joint, recorded, "using cluster configuration");
+}
+
+fn log_step_down(why: StepDown) {
+    let (is_problem, reason) = match why {
+        StepDown::DiskStalled => {
+            (true, "the disk of --data-dir has not completed a write for an election timeout")
+        }
+        StepDown::QuorumLost => (true, "no contact with a quorum for an election timeout"),
+        StepDown::Fault => (true, "this member has a fault, reported next"),
+        StepDown::LaterTerm => (false, "another member has a higher term"),
+        StepDown::HandedOver => (false, "transferred leadership to another member"),
+        StepDown::Removed => (false, "this member is no longer a voter"),
+    };
+    if is_problem {
+        tracing::warn!("stepped down as leader: {reason}");
+    } else {
+        tracing::info!("stepped down as leader: {reason}");
+    }
+}
+
+fn log_role(member: NodeId, change: &RoleStatus) {
+    let role = match change.role {
+        Role::Follower => "follower",
+        Role::PreCandidate => "pre-candidate",
+        Role::Candidate => "candidate",
+        Role::Leader => "leader",
+    };
+    let leader = change.leader.map_or_else(|| "none".to_owned(), |id| format!("{:x}", id.0));
+    tracing::info!(
+        member = %format_args!("{:x}", member.0),
+        role,
+        term = change.term.0,
+        leader,
+        "role changed"
+    );
+}

@@ -1,0 +1,156 @@
+//! The items in the mailboxes between a member's threads.
+
+use std::mem::ManuallyDrop;
+use std::sync::Arc;
+use std::time::Instant;
+
+use quorate_net::identity::Incarnation;
+use quorate_raft::{
+    Configuration, ConfigurationChange, Entry, Envelope, LogIndex, Node, NodeId, Persist,
+    SnapshotMeta, Term,
+};
+use quorate_replica::repair::{LogAnswer, RepairEvent};
+use quorate_replica::{Event, JobTicket, StateMachine, StoreWork};
+use tokio::sync::oneshot;
+
+use super::error::{ProposeError, ReadError};
+use super::query::BoxedRead;
+
+/// When a command passed the stages of its way, to explain why a request was slow.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct CommandTimes {
+    /// A majority had it.
+    pub committed: Instant,
+    /// The commands before it were applied.
+    pub began: Instant,
+    /// It was applied.
+    pub applied: Instant,
+}
+
+/// Returns the outcome of a proposal. Dropped unused if the member stops.
+type Respond<T> = oneshot::Sender<Result<T, ProposeError>>;
+
+/// A caller on this member that waits for an entry to be applied.
+pub(super) enum Waiter<M: StateMachine> {
+    Command(Respond<(M::Response, CommandTimes)>),
+    /// Receives the committed configuration.
+    Change(Respond<Configuration>),
+}
+
+impl<M: StateMachine> Waiter<M> {
+    pub(super) fn fail(self, error: ProposeError) {
+        // The caller may have given up.
+        match self {
+            Self::Command(respond) => drop(respond.send(Err(error))),
+            Self::Change(respond) => drop(respond.send(Err(error))),
+        }
+    }
+}
+
+/// A caller on this member that waits until the state is known to be up to date.
+pub(super) enum Reader<M: StateMachine> {
+    /// Its read then runs on the apply thread.
+    Read(BoxedRead<M>),
+    /// It then reads by itself.
+    Confirm(oneshot::Sender<Result<(), ReadError>>),
+}
+
+impl<M: StateMachine> Reader<M> {
+    pub(super) fn fail(self, error: ReadError) {
+        match self {
+            Self::Read(read) => read.fail(error),
+            Self::Confirm(respond) => _ = respond.send(Err(error)),
+        }
+    }
+}
+
+/// A state received from a peer. Dropping it deletes it from the disk, which must not happen by
+/// accident once the log may refer to it, for example when a thread ends. So only
+/// [`StagedState::into_inner`] releases it. The next start cleans up what a process leaves behind.
+pub(super) struct StagedState<S>(ManuallyDrop<S>);
+
+impl<S> StagedState<S> {
+    pub(super) fn new(staged: S) -> Self {
+        Self(ManuallyDrop::new(staged))
+    }
+
+    /// Releases the state, to be installed or dropped.
+    pub(super) fn into_inner(self) -> S {
+        ManuallyDrop::into_inner(self.0)
+    }
+}
+
+/// An item for the consensus thread, which assigns request IDs. All reads that it finds waiting
+/// share one.
+pub(super) enum Input<M: StateMachine> {
+    /// Requests of clients wait in their own mailbox.
+    Requests,
+    Event(Event),
+    Propose {
+        command: Arc<[u8]>,
+        respond: Respond<(M::Response, CommandTimes)>,
+    },
+    Change {
+        change: ConfigurationChange,
+        respond: Respond<Configuration>,
+    },
+    /// A linearizable read.
+    Read(Reader<M>),
+    /// Looks at the core.
+    Inspect(Box<dyn FnOnce(&Node) + Send>),
+    PeerConnected {
+        peer: NodeId,
+        incarnation: Incarnation,
+    },
+    /// A peer has a newer committed configuration, and this member is not in it.
+    Disowned,
+    Repair(RepairEvent),
+    /// A peer asks what the log holds, and for these entries.
+    DescribeLog {
+        from: LogIndex,
+        to: LogIndex,
+        respond: oneshot::Sender<LogAnswer>,
+    },
+    /// The repair has fetched or rebuilt a state. `term` is that of the member that had it.
+    Adopt {
+        term: Term,
+        meta: SnapshotMeta,
+        staged: StagedState<M::Staged>,
+    },
+    /// A peer's snapshot has arrived completely.
+    Staged {
+        announcement: Envelope,
+        staged: StagedState<M::Staged>,
+    },
+}
+
+/// An item for the apply thread.
+pub(super) enum ApplyItem<M: StateMachine> {
+    /// Apply these entries, which were committed at this time, and answer the callers that wait.
+    Apply { entries: Vec<(Entry, Option<Waiter<M>>)>, committed: Instant },
+    /// Serve these reads from the current state.
+    Serve(Vec<BoxedRead<M>>),
+    /// Make the current state durable.
+    Flush(SnapshotMeta),
+    /// Replace the state by this one.
+    Install { index: LogIndex, staged: StagedState<M::Staged> },
+    /// A job of the state machine is done.
+    JobDone(JobTicket),
+}
+
+/// An item for the store thread.
+pub(super) enum StoreItem<M: StateMachine> {
+    Work(StoreWork<M::Error>),
+    /// Delete a received state that is not needed any more.
+    Discard(StagedState<M::Staged>),
+}
+
+/// An item for the log thread.
+pub(super) enum LogItem {
+    /// Write this, and the commit index.
+    Persist { persist: Persist, commit: LogIndex },
+    /// Write the commit index alone.
+    Commit(LogIndex),
+    /// Delete the entries that the snapshot covers.
+    Compact(SnapshotMeta),
+}
