@@ -1,21 +1,17 @@
 #![doc = include_str!("../README.md")]
 
-pub mod auth;
 pub mod etcd;
 pub mod gateway;
 pub mod http;
-pub mod lease;
-pub mod machine;
-pub mod metrics;
+#[cfg(test)]
+mod methods;
 mod off_thread;
-mod proposal;
 #[doc(hidden)]
 pub mod proto;
-pub mod recent_requests;
-mod slow;
-#[cfg(test)]
-mod test_member;
 pub mod traces;
+
+#[doc(inline)]
+pub use quorate_service::{auth, lease, machine, metrics, recent_requests};
 
 #[cfg(test)]
 #[global_allocator]

@@ -58,35 +58,6 @@ debug_without_secrets! {
     AuthUserChangePasswordRequest: name,
 }
 
-/// Which sides of a method are streams.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum MethodKind {
-    Unary,
-    ServerStream,
-    ClientStream,
-    BothStream,
-}
-
-impl MethodKind {
-    /// The name in Go's gRPC middleware.
-    pub(crate) fn name(self) -> &'static str {
-        match self {
-            Self::Unary => "unary",
-            Self::ServerStream => "server_stream",
-            Self::ClientStream => "client_stream",
-            Self::BothStream => "bidi_stream",
-        }
-    }
-}
-
-/// A method that clients may call.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Method {
-    /// `/package.Service/Method`.
-    pub(crate) path: String,
-    pub(crate) kind: MethodKind,
-}
-
 /// The descriptors of etcd's API, with etcd's names of fields.
 pub fn descriptors() -> &'static DescriptorPool {
     static POOL: LazyLock<DescriptorPool> = LazyLock::new(|| {
@@ -94,30 +65,6 @@ pub fn descriptors() -> &'static DescriptorPool {
         DescriptorPool::decode(bytes).expect("the build has checked the descriptors")
     });
     &POOL
-}
-
-/// Every method of the client port.
-pub(crate) fn methods() -> Vec<Method> {
-    let health = [("Check", MethodKind::Unary), ("Watch", MethodKind::ServerStream)];
-    let health = health.into_iter().map(|(name, kind)| {
-        let path = format!("/grpc.health.v1.Health/{name}");
-        Method { path, kind }
-    });
-    let services = descriptors().services();
-    let described = services.flat_map(|service| {
-        let methods = service.methods().map(|method| {
-            let path = format!("/{}/{}", service.full_name(), method.name());
-            let kind = match (method.is_client_streaming(), method.is_server_streaming()) {
-                (false, false) => MethodKind::Unary,
-                (false, true) => MethodKind::ServerStream,
-                (true, false) => MethodKind::ClientStream,
-                (true, true) => MethodKind::BothStream,
-            };
-            Method { path, kind }
-        });
-        methods.collect::<Vec<_>>()
-    });
-    described.chain(health).collect()
 }
 
 #[cfg(test)]
@@ -136,16 +83,5 @@ mod tests {
         let member = ["ID", "name", "peerURLs", "clientURLs", "isLearner"];
         assert_eq!(names("etcdserverpb.Member"), member);
         assert_eq!(names("v3electionpb.LeaderKey"), ["name", "key", "rev", "lease"]);
-    }
-
-    #[test]
-    fn every_method_is_known() {
-        let methods = methods();
-        let kind = |path: &str| methods.iter().find(|method| method.path == path).map(|m| m.kind);
-        assert_eq!(kind("/etcdserverpb.KV/Range"), Some(MethodKind::Unary));
-        assert_eq!(kind("/etcdserverpb.Watch/Watch"), Some(MethodKind::BothStream));
-        assert_eq!(kind("/v3electionpb.Election/Observe"), Some(MethodKind::ServerStream));
-        assert_eq!(kind("/grpc.health.v1.Health/Check"), Some(MethodKind::Unary));
-        assert_eq!(kind("/raft.RaftNode/Propose"), None);
     }
 }

@@ -1,22 +1,20 @@
 //! Traces of gRPC requests, as spans of OpenTelemetry. Each request has a span with the names and
-//! attributes that etcd's have, and a child for each of its stages (`slow`).
+//! attributes that etcd's have, and a child for each of its stages (`quorate_service::stages`).
 
 use std::sync::Arc;
-use std::time::{Instant, SystemTime};
 
 use axum::body::Body;
 use opentelemetry::propagation::{Extractor, TextMapPropagator};
 use opentelemetry::trace::{
-    Span, SpanKind, Status as SpanStatus, TraceContextExt, Tracer, TracerProvider,
+    SpanKind, Status as SpanStatus, TraceContextExt, Tracer, TracerProvider,
 };
 use opentelemetry::{Context, KeyValue};
 use opentelemetry_sdk::propagation::TraceContextPropagator;
 use opentelemetry_sdk::trace::{SdkTracer, SdkTracerProvider};
 use quorate_node::socket::Address;
+use quorate_service::stages::StageTracer;
 use tonic::codegen::http::{HeaderMap, Request};
 use tonic::{Code, Status};
-
-use crate::slow::Stage;
 
 /// The address at which a client's connection arrived, if it is known. A server that adds it to the
 /// extensions of its requests has it in their spans.
@@ -54,7 +52,7 @@ impl RequestTracer {
         }
         let span = self.0.span_builder(method).with_kind(SpanKind::Server);
         let span = span.with_attributes(attributes).start_with_context(&*self.0, &parent);
-        let context = parent.with_span(span).with_value(self.clone());
+        let context = parent.with_span(span).with_value(StageTracer(Arc::clone(&self.0)));
         RequestSpan { context, has_ended: false }
     }
 }
@@ -70,7 +68,7 @@ fn address_attributes(address: &Address) -> Vec<KeyValue> {
 }
 
 impl RequestSpan {
-    /// The context in which the request must run, so that [`add_stages`] finds the span.
+    /// The context in which the request must run, so that its stages find the span.
     pub(crate) fn context(&self) -> Context {
         self.context.clone()
     }
@@ -92,22 +90,6 @@ impl RequestSpan {
 impl Drop for RequestSpan {
     fn drop(&mut self) {
         self.end(&Status::cancelled(""));
-    }
-}
-
-/// Adds the stages of the current request to its trace, if it has one.
-pub(crate) fn add_stages(began: Instant, stages: &[Stage]) {
-    let context = Context::current();
-    let Some(RequestTracer(tracer)) = context.get() else { return };
-    if !context.span().is_recording() {
-        return;
-    }
-    let (now, now_of_clock) = (Instant::now(), SystemTime::now());
-    let time_of = |at: Instant| now_of_clock - now.saturating_duration_since(at);
-    let begins = std::iter::once(began).chain(stages.iter().map(|&(_, end)| end));
-    for (&(name, end), begin) in stages.iter().zip(begins) {
-        let span = tracer.span_builder(name).with_start_time(time_of(begin));
-        span.start_with_context(&**tracer, &context).end_with_timestamp(time_of(end));
     }
 }
 
@@ -162,10 +144,11 @@ impl Extractor for Headers<'_> {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
+    use std::time::{Duration, Instant};
 
     use opentelemetry::trace::{FutureExt, SpanId, TraceId};
     use opentelemetry_sdk::trace::{InMemorySpanExporter, SpanData};
+    use quorate_service::stages::add_stages;
 
     use super::*;
 

@@ -28,10 +28,10 @@ use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use axum::Router;
-use quorate_api::etcd::Backend;
-use quorate_api::metrics::Host;
-use quorate_api::recent_requests::RecentRequests;
 use quorate_raft::Role;
+use quorate_service::Backend;
+use quorate_service::metrics::Host;
+use quorate_service::recent_requests::RecentRequests;
 
 pub use files::playground_files;
 pub use frame::Damage;

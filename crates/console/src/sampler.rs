@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use quorate_api::etcd::{Backend, Probe};
-use quorate_api::machine::{AlarmKind, KvMachine};
-use quorate_api::recent_requests::RecentRequests;
+use quorate_service::machine::{AlarmKind, KvMachine};
+use quorate_service::recent_requests::RecentRequests;
+use quorate_service::{Backend, Probe};
 use tokio::sync::{Notify, watch};
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout_at};
@@ -98,7 +98,7 @@ impl Sampler {
         let members = self.members().await?;
         let services = self.services().await?;
         let watcher_count = self.backend.watcher_count().await?;
-        let (sample, alarms) = (self.probe.sample().await.ok()?, self.alarms().await?);
+        let (sample, alarms) = (self.probe.take_sample().await.ok()?, self.alarms().await?);
         let figures = |machine: &KvMachine| {
             let kv = machine.kv();
             (kv.index_bytes() + kv.cached_bytes(), kv.lease_count(), leases(machine))
@@ -180,7 +180,7 @@ impl Sampler {
     }
 
     async fn alarms(&self) -> Option<Vec<frame::Alarm>> {
-        let alarms = self.probe.alarms().await.ok()?.into_iter().map(|alarm| frame::Alarm {
+        let alarms = self.probe.active_alarms().await.ok()?.into_iter().map(|alarm| frame::Alarm {
             member: hex(alarm.member),
             kind: match alarm.kind {
                 AlarmKind::NoSpace => "NOSPACE",

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use quorate_api::recent_requests::{Latencies, RecentRequests, SlowRequest};
+use quorate_service::recent_requests::{Latencies, RecentRequests, SlowRequest};
 use serde::Serialize;
 
 /// The counters at one moment.

@@ -3,12 +3,11 @@
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 
-use quorate_api::etcd::{Backend, BackendError};
-use quorate_api::http::Site;
-use quorate_api::machine::{AlarmKind, KvMachine};
 use quorate_registry::{
     Command, Document, Failure, Operation, Outcome, Registry, Row, Scope, Verb,
 };
+use quorate_service::machine::{AlarmKind, KvMachine};
+use quorate_service::{Backend, BackendError, Consistency, Site};
 use thiserror::Error;
 use tokio::sync::{Semaphore, watch};
 
@@ -162,7 +161,7 @@ impl Consul {
         &self,
         read: impl FnOnce(&Registry) -> T + Send + 'static,
     ) -> Result<T, BackendError> {
-        self.backend.read(false, read).await
+        self.backend.read_registry(Consistency::Linearizable, read).await
     }
 
     /// Runs a transaction.

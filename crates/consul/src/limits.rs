@@ -3,8 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_api::etcd::BackendError;
 use quorate_registry::{Check, Command, Operation, Registry, Service, Verb};
+use quorate_service::BackendError;
 
 use crate::consul::Consul;
 use crate::formats::json;

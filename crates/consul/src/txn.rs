@@ -171,7 +171,8 @@ pub(crate) async fn run(call: &Call) -> Answer {
         let outcome = call.consul.write(sent).await?;
         return answer(call, operations, outcome, None).await;
     }
-    let outcome = call.consul.backend.read(call.is_stale(), move |it| it.read(&sent)).await?;
+    let outcome =
+        call.consul.backend.read_registry(call.consistency(), move |it| it.read(&sent)).await?;
     let consistency = json!({ "Index": 0, "LastContact": 0, "KnownLeader": call.consul.knows_leader(), "ConsistencyLevel": "" });
     Ok(with_leader_headers(call, answer(call, operations, outcome, Some(consistency)).await?))
 }

@@ -9,9 +9,11 @@ use super::{Finding, Source};
 
 const PREFIX: &str = "quorate-";
 /// Crates that run tasks and threads.
-const RUNNING: &[&str] = &["node", "api", "console", "consul", "raft-node", "server"];
+const RUNNING: &[&str] = &["node", "service", "api", "console", "consul", "raft-node", "server"];
 /// Crates that serve clients.
 const SERVING: &[&str] = &["api", "console", "consul", "raft-node", "server"];
+/// Crates that speak gRPC, and `service`, whose `compat` names a status code.
+const GRPC: &[&str] = &["service", "api", "consul", "raft-node", "server"];
 /// Crates with protobuf messages.
 const ENCODING: &[&str] = &["node", "api", "raft-node", "server", "etcd-file"];
 /// Dependencies that only some crates may have.
@@ -20,7 +22,7 @@ const RESERVED: [(&str, &[&str]); 6] = [
     ("clap", &["server"]),
     ("prost", ENCODING),
     ("tokio", RUNNING),
-    ("tonic", SERVING),
+    ("tonic", GRPC),
     ("tracing", RUNNING),
 ];
 
@@ -116,7 +118,7 @@ mod tests {
             what,
             [
                 "`wal` must not depend on `kv` (ARCHITECTURE.md)",
-                "only node, api, console, consul, raft-node, server may depend on `tokio`"
+                "only node, service, api, console, consul, raft-node, server may depend on `tokio`"
             ]
         );
     }

@@ -10,15 +10,13 @@ use quorate_kv::KeyRange;
 use quorate_kv::auth::{
     Auth as Accounts, AuthCommand, AuthError, PasswordHash, Permission, PermissionKind, ROOT_ROLE,
 };
+use quorate_service::admission::Turns;
+use quorate_service::admission::{check_growth, check_hash};
+use quorate_service::{Callers, Consistency, Gate, ServiceError};
 use tonic::{Request, Response, Status};
 
-use super::Reply;
-use super::account_limits::{check_growth, check_hash};
-use super::admission::Turns;
-use super::callers::Callers;
-use super::error::ApiError;
-use super::format_level::use_users_format;
-use super::gate::Gate;
+use super::error::{ApiError, Reply, to_status};
+use super::gate::{EtcdGate, use_users_format};
 use crate::machine::{Author, Command, KvMachine, USERS_LEVEL};
 use crate::proto::authpb;
 use crate::proto::etcdserverpb as wire;
@@ -51,7 +49,7 @@ impl AuthService {
 
     async fn header(&self) -> Result<Header, ApiError> {
         let gate = self.gate();
-        Ok(gate.header(gate.revision(true).await?))
+        Ok(gate.header(gate.revision(Consistency::Stale).await?))
     }
 
     /// Replicates a change. A change that would fail, or change nothing, does not make a cluster use the
@@ -60,11 +58,12 @@ impl AuthService {
         let limits = &self.gate().info().limits;
         let proposal = Command::Auth { author: author.clone(), command: command.clone() };
         if proposal.encode().len() > limits.request_bytes_max {
-            return Err(ApiError::RequestTooLarge.into());
+            return Err(to_status(ServiceError::RequestTooLarge));
         }
-        let turn = self.changes.take(self.gate()).await?;
+        let turn = self.changes.take(self.gate()).await.map_err(to_status)?;
         let read = |machine: &KvMachine| (machine.format_level(), Arc::clone(machine.auth()));
-        let (format_level, before) = self.gate().read(false, read).await?;
+        let (format_level, before) =
+            self.gate().read(Consistency::Linearizable, read).await.map_err(to_status)?;
         let plan = plan(format_level, &before, &author, &command)?;
         drop(before);
         if plan == Plan::LatestFormat {
@@ -77,7 +76,7 @@ impl AuthService {
                 let _turn = turn;
                 gate.propose(&proposal).await
             });
-            proposed.await.unwrap_or(Err(ApiError::TimedOut))?;
+            proposed.await.unwrap_or(Err(ServiceError::TimedOut)).map_err(to_status)?;
         }
         Ok(self.header().await?)
     }
@@ -85,7 +84,7 @@ impl AuthService {
     /// As [`given_hash`], within the limits.
     fn limited_hash(&self, text: &str) -> Result<PasswordHash, ApiError> {
         let hash = given_hash(text)?;
-        check_hash(&hash, self.callers.passwords().cost())?;
+        check_hash(&hash, self.callers.password_cost())?;
         Ok(hash)
     }
 
@@ -95,7 +94,7 @@ impl AuthService {
         look: impl FnOnce(&Accounts) -> Result<T, AuthError> + Send + 'static,
     ) -> Result<(Header, T), ApiError> {
         let read = move |machine: &KvMachine| (machine.kv().revision(), look(machine.auth()));
-        let (revision, found) = self.gate().read(false, read).await?;
+        let (revision, found) = self.gate().read(Consistency::Linearizable, read).await?;
         Ok((self.gate().header(revision), found?))
     }
 }
@@ -191,7 +190,7 @@ impl Auth for AuthService {
         request: Request<wire::AuthenticateRequest>,
     ) -> Reply<wire::AuthenticateResponse> {
         let (_, wire::AuthenticateRequest { name, password }) = self.gate().admit(request).await?;
-        let token = self.callers.authenticate(&name, &password).await?;
+        let token = self.callers.authenticate(&name, &password).await.map_err(to_status)?;
         Ok(Response::new(wire::AuthenticateResponse { header: self.header().await?, token }))
     }
 
@@ -208,7 +207,7 @@ impl Auth for AuthService {
         } else if password.is_empty() && !hashed_password.is_empty() {
             Some(self.limited_hash(&hashed_password)?)
         } else {
-            Some(self.callers.passwords().hash(password).await.map_err(ApiError::from)?)
+            Some(self.callers.hash_password(password).await.map_err(to_status)?)
         };
         let header = self.change(author, AuthCommand::UserAdd { name, password }).await?;
         Ok(Response::new(wire::AuthUserAddResponse { header }))
@@ -263,7 +262,7 @@ impl Auth for AuthService {
         let wire::AuthUserChangePasswordRequest { name, password, hashed_password } = request;
         let password = match &*password {
             "" => self.limited_hash(&hashed_password)?,
-            _ => self.callers.passwords().hash(password).await.map_err(ApiError::from)?,
+            _ => self.callers.hash_password(password).await.map_err(to_status)?,
         };
         let header =
             self.change(author, AuthCommand::UserChangePassword { name, password }).await?;
@@ -345,7 +344,7 @@ impl Auth for AuthService {
         request: Request<wire::AuthRoleGrantPermissionRequest>,
     ) -> Reply<wire::AuthRoleGrantPermissionResponse> {
         let (author, request) = self.gate().admit(request).await?;
-        let permission = permission(request.perm).map_err(ApiError::from)?;
+        let permission = permission(request.perm).map_err(to_status)?;
         let command = AuthCommand::RoleGrantPermission { role: request.name, permission };
         let header = self.change(author, command).await?;
         Ok(Response::new(wire::AuthRoleGrantPermissionResponse { header }))

@@ -9,10 +9,9 @@ use std::time::{Duration, Instant};
 use quorate_kv::{CompactionRequest, KvError, Revision};
 use quorate_node::runtime::Handle;
 use quorate_raft::Role;
+use quorate_service::{ClusterInfo, Consistency, Gate, ServiceError};
 
-use super::ClusterInfo;
-use super::error::ApiError;
-use super::gate::Gate;
+use super::error::etcd_text;
 use crate::machine::{Author, KvMachine};
 
 /// How much history automatic compaction keeps.
@@ -53,19 +52,19 @@ pub async fn compact_by_itself(
     let began = Instant::now();
     loop {
         let now_ms = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
-        if let Ok(revision) = gate.revision(true).await {
+        if let Ok(revision) = gate.revision(Consistency::Stale).await {
             schedule.note(now_ms, revision);
         }
         let leads = gate.status().role.role == Role::Leader;
         if let Some(revision) = schedule.due(now_ms).filter(|_| leads) {
             match gate.apply(&Author::Member, CompactionRequest { revision, physical: false }).await
             {
-                Ok(_) | Err(ApiError::Kv(KvError::Compacted)) => {
+                Ok(_) | Err(ServiceError::Kv(KvError::Compacted)) => {
                     tracing::info!(revision = revision.0, "finished automatic compaction");
                     schedule.compacted(now_ms, revision);
                 }
                 Err(error) => {
-                    let (_code, reason) = error.code_and_text();
+                    let reason = etcd_text(error);
                     tracing::warn!(revision = revision.0, reason, "automatic compaction failed");
                 }
             }

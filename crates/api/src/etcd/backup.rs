@@ -5,6 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_database::backup::{Backup, BackupError, ClusterInfo, Member};
+use quorate_service::members::Members;
+use quorate_service::{Consistency, Gate, ServiceError};
 use quorate_store::Store;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::task::spawn_blocking;
@@ -15,10 +17,10 @@ use tonic::Status;
 use tonic::codegen::BoxStream;
 
 use super::access::Access;
-use super::error::ApiError;
-use super::gate::Gate;
+use super::cluster::members_to_wire;
+use super::error::{ApiError, to_status};
+use super::gate::EtcdGate;
 use super::maintenance::storage_version;
-use super::members::Members;
 use crate::machine::{Author, KvMachine};
 use crate::proto::etcdserverpb as wire;
 
@@ -53,7 +55,7 @@ impl Backups {
         author: Author,
     ) -> Result<BoxStream<wire::SnapshotResponse>, ApiError> {
         let permit = Arc::clone(&self.0).try_acquire_owned();
-        let permit = permit.map_err(|_| ApiError::TooManyRequests)?;
+        let permit = permit.map_err(|_| ServiceError::TooManyRequests)?;
         let source = source(&gate).await?;
         gate.check_access(Access::Root, &author)?;
         let (sender, receiver) = mpsc::channel(WAITING_MAX);
@@ -82,13 +84,15 @@ struct Source {
 /// Waits for a store with everything that was acknowledged until now.
 async fn source(gate: &Gate) -> Result<Source, ApiError> {
     let is_local = gate.status().role.leader.is_none();
-    let members = gate.read(is_local, Members::of).await?;
+    let members = gate.read(Consistency::stale_if(is_local), Members::of).await?;
     // A write is acknowledged a moment before the status counts it as applied.
     let committed = gate.status().commit.0;
     let written = async {
         loop {
             // A snapshot may replace the store.
-            let store = gate.read(true, |machine: &KvMachine| Arc::clone(machine.store())).await?;
+            let store = gate
+                .read(Consistency::Stale, |machine: &KvMachine| Arc::clone(machine.store()))
+                .await?;
             if store.position().index >= committed {
                 return Ok::<_, ApiError>(store);
             }
@@ -96,9 +100,9 @@ async fn source(gate: &Gate) -> Result<Source, ApiError> {
         }
     };
     let limit = Duration::from_millis(gate.info().limits.request_timeout_ms);
-    let store = timeout(limit, written).await.map_err(|_| ApiError::TimedOut)??;
+    let store = timeout(limit, written).await.map_err(|_| ServiceError::TimedOut)??;
     let version = storage_version(&gate.info().emulated_version);
-    let members = members.to_wire().into_iter().map(member).collect();
+    let members = members_to_wire(&members).into_iter().map(member).collect();
     Ok(Source { store, cluster: ClusterInfo { members, version } })
 }
 
@@ -111,7 +115,10 @@ async fn send(from: Source, messages: mpsc::Sender<Answer>) -> Result<(), Status
         let (messages, remaining) = (&messages, layout.bytes());
         backup.write(&layout, &mut Messages { messages, version, remaining, message: Vec::new() })
     };
-    spawn_blocking(write).await.map_err(|_| ApiError::Stopped)?.map_err(|error| failure(&error))
+    spawn_blocking(write)
+        .await
+        .map_err(|_| to_status(ServiceError::Stopped))?
+        .map_err(|error| failure(&error))
 }
 
 /// Never `Unavailable`, because etcd's client repeats such a backup without a limit.

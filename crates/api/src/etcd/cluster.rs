@@ -6,13 +6,13 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use quorate_kv::Revision;
 use quorate_node::url::Url;
 use quorate_raft::{ChangeRefusal, NodeId};
+use quorate_service::members::{ClusterMember, Members, NewMember};
+use quorate_service::{Consistency, Gate, Limit, ServiceError};
 use tonic::{Request, Response};
 
-use super::Reply;
 use super::access::Access;
-use super::error::{ApiError, Limit};
-use super::gate::Gate;
-use super::members::Members;
+use super::error::{ApiError, Reply, to_status};
+use super::gate::EtcdGate;
 use crate::proto::etcdserverpb as wire;
 use crate::proto::etcdserverpb::cluster_server::Cluster;
 
@@ -30,9 +30,21 @@ impl ClusterService {
     }
 }
 
+/// All members, ordered by ID as in etcd.
+pub(super) fn members_to_wire(members: &Members) -> Vec<wire::Member> {
+    let to_wire = |member: ClusterMember| wire::Member {
+        id: member.id.0,
+        name: member.name,
+        peer_urls: member.peer_urls.iter().map(Url::to_string).collect(),
+        client_urls: member.client_urls,
+        is_learner: members.is_learner(member.id),
+    };
+    members.iter().map(to_wire).collect()
+}
+
 fn peer_urls(texts: &[String]) -> Result<Vec<Url>, ApiError> {
     if texts.len() > PEER_URLS_MAX || texts.iter().any(|text| text.len() > URL_BYTES_MAX) {
-        return Err(ApiError::Limit(Limit::PeerUrls));
+        return Err(ServiceError::Limit(Limit::PeerUrls).into());
     }
     let mut urls = texts
         .iter()
@@ -56,7 +68,9 @@ impl Cluster for ClusterService {
         request: Request<wire::MemberListRequest>,
     ) -> Reply<wire::MemberListResponse> {
         let (author, request) = self.gate.admit(request).await?;
-        let members = self.gate.read(!request.linearizable, Members::of).await?.to_wire();
+        let members =
+            self.gate.read(Consistency::stale_if(!request.linearizable), Members::of).await;
+        let members = members_to_wire(&members.map_err(to_status)?);
         self.gate.check_access(Access::User, &author)?;
         Ok(Response::new(wire::MemberListResponse { header: self.header(), members }))
     }
@@ -66,19 +80,19 @@ impl Cluster for ClusterService {
         request: Request<wire::MemberAddRequest>,
     ) -> Reply<wire::MemberAddResponse> {
         let (author, request) = self.gate.admit(request).await?;
-        let urls = peer_urls(&request.peer_urls)?;
+        let new =
+            NewMember { peer_urls: peer_urls(&request.peer_urls)?, is_learner: request.is_learner };
         let limits = &self.gate.info().limits;
         let mut added = None;
-        let add = |members: &Members, active: &_| {
-            let (id, change) =
-                members.add(&urls, request.is_learner, (active, now_unix_s()), limits)?;
+        let add = |members: &Members, reachable: &_| {
+            let (id, change) = members.add(&new, now_unix_s(), reachable, limits)?;
             added = Some(id);
             Ok(change)
         };
-        let members = self.gate.change_members(&author, add).await?;
-        let member = added.and_then(|id| members.member_to_wire(id));
-        let (header, members) = (self.header(), members.to_wire());
-        Ok(Response::new(wire::MemberAddResponse { header, member, members }))
+        let members =
+            members_to_wire(&self.gate.change_members(&author, add).await.map_err(to_status)?);
+        let member = members.iter().find(|member| Some(NodeId(member.id)) == added).cloned();
+        Ok(Response::new(wire::MemberAddResponse { header: self.header(), member, members }))
     }
 
     async fn member_remove(
@@ -88,10 +102,9 @@ impl Cluster for ClusterService {
         let (author, request) = self.gate.admit(request).await?;
         let id = NodeId(request.id);
         let info = self.gate.info();
-        let remove = |members: &Members, active: &_| {
-            members.remove(id, (info.member_id, active), &info.limits)
-        };
-        let members = self.gate.change_members(&author, remove).await?.to_wire();
+        let remove = |members: &Members, reachable: &_| members.remove(id, reachable, &info.limits);
+        let members =
+            members_to_wire(&self.gate.change_members(&author, remove).await.map_err(to_status)?);
         Ok(Response::new(wire::MemberRemoveResponse { header: self.header(), members }))
     }
 
@@ -105,12 +118,12 @@ impl Cluster for ClusterService {
         let update = |members: &Members, _: &_| members.update(NodeId(id), &urls);
         let members = match self.gate.change_members(&author, update).await {
             // The member has these URLs already, which etcd accepts.
-            Err(ApiError::Change(ChangeRefusal::Unchanged)) => {
-                self.gate.read(false, Members::of).await?
+            Err(ServiceError::Change(ChangeRefusal::Unchanged)) => {
+                self.gate.read(Consistency::Linearizable, Members::of).await
             }
-            changed => changed?,
+            changed => changed,
         };
-        let (header, members) = (self.header(), members.to_wire());
+        let (header, members) = (self.header(), members_to_wire(&members.map_err(to_status)?));
         Ok(Response::new(wire::MemberUpdateResponse { header, members }))
     }
 
@@ -122,7 +135,8 @@ impl Cluster for ClusterService {
         let id = NodeId(request.id);
         let limits = &self.gate.info().limits;
         let promote = |members: &Members, _: &_| members.promote(id, limits);
-        let members = self.gate.change_members(&author, promote).await?.to_wire();
+        let members =
+            members_to_wire(&self.gate.change_members(&author, promote).await.map_err(to_status)?);
         Ok(Response::new(wire::MemberPromoteResponse { header: self.header(), members }))
     }
 }

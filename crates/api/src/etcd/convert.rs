@@ -4,9 +4,9 @@
 use bytes::Bytes;
 use quorate_kv as kv;
 use quorate_kv::{KvError, LeaseId, Revision};
+use quorate_service::store_request::ReceivedPut;
 
 use super::error::ApiError;
-use super::store_request::ReceivedPut;
 use crate::proto::etcdserverpb as wire;
 use crate::proto::mvccpb;
 
@@ -270,7 +270,7 @@ mod tests {
             ..Default::default()
         };
         assert_eq!(txn_request(&outer, 2), Err(ApiError::InvalidSortOption));
-        assert_eq!(txn_request(&outer, 1), Err(ApiError::Kv(KvError::TooManyOperations)));
+        assert_eq!(txn_request(&outer, 1), Err(KvError::TooManyOperations.into()));
     }
 
     /// If a request has several errors, the first in etcd's order is returned.
@@ -279,7 +279,7 @@ mod tests {
         use wire::request_op::Request;
         let op = |request| wire::RequestOp { request: Some(request) };
         let unsorted = wire::RangeRequest { sort_order: 3, ..Default::default() };
-        assert_eq!(range_request(&unsorted), Err(ApiError::Kv(KvError::EmptyKey)));
+        assert_eq!(range_request(&unsorted), Err(KvError::EmptyKey.into()));
 
         let unsorted = wire::RangeRequest { key: "a".into(), ..unsorted };
         let valued = wire::PutRequest {
@@ -291,9 +291,9 @@ mod tests {
         let nothing = wire::RequestOp { request: None };
         let wrongs = [
             (op(Request::RequestRange(unsorted)), ApiError::InvalidSortOption),
-            (op(Request::RequestPut(valued)), ApiError::Kv(KvError::ValueProvided)),
-            (op(Request::RequestDeleteRange(Default::default())), ApiError::Kv(KvError::EmptyKey)),
-            (nothing, ApiError::Kv(KvError::KeyNotFound)),
+            (op(Request::RequestPut(valued)), KvError::ValueProvided.into()),
+            (op(Request::RequestDeleteRange(Default::default())), KvError::EmptyKey.into()),
+            (nothing, KvError::KeyNotFound.into()),
         ];
         for (first, expected) in &wrongs {
             for (second, _) in &wrongs {
@@ -304,8 +304,8 @@ mod tests {
                 };
                 assert_eq!(txn_request(&txn, 1), Err(*expected));
                 txn.compare = vec![wire::Compare { result: 4, ..Default::default() }];
-                assert_eq!(txn_request(&txn, 1), Err(ApiError::Kv(KvError::EmptyKey)));
-                assert_eq!(txn_request(&txn, 0), Err(ApiError::Kv(KvError::TooManyOperations)));
+                assert_eq!(txn_request(&txn, 1), Err(KvError::EmptyKey.into()));
+                assert_eq!(txn_request(&txn, 0), Err(KvError::TooManyOperations.into()));
             }
         }
     }
@@ -316,7 +316,7 @@ mod tests {
             success: vec![wire::RequestOp { request: None }],
             ..Default::default()
         };
-        assert_eq!(txn_request(&request, 1), Err(ApiError::Kv(KvError::KeyNotFound)));
+        assert_eq!(txn_request(&request, 1), Err(KvError::KeyNotFound.into()));
     }
 
     #[test]

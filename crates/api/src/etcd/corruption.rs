@@ -14,13 +14,12 @@ use std::time::Duration;
 use quorate_kv::Revision;
 use quorate_node::runtime::Handle;
 use quorate_raft::{NodeId, Role};
+use quorate_service::{ClusterInfo, Consistency, Gate, ServiceError};
 use tokio::time::{Instant, sleep};
 
 use self::survey::{Survey, answer_peers};
-use super::ClusterInfo;
-use super::error::ApiError;
-use super::format_level::use_users_format;
-use super::gate::Gate;
+use super::error::to_status;
+use super::gate::use_users_format;
 use crate::machine::{Alarm, AlarmAction, AlarmKind, Author, Command, KvMachine};
 
 /// How often a started member asks until all members answer. They may be starting, too.
@@ -82,7 +81,7 @@ pub async fn until_outvoted(handle: Handle<KvMachine>, info: Arc<ClusterInfo>) {
     loop {
         sleep(ALARM_POLL).await;
         let is_raised = move |machine: &KvMachine| machine.alarms().clears_itself(alarm);
-        if gate.read(true, is_raised).await != Ok(true) {
+        if gate.read(Consistency::Stale, is_raised).await != Ok(true) {
             continue;
         }
         let began = Instant::now();
@@ -158,7 +157,7 @@ impl<'a> Checker<'a> {
     }
 
     /// Also compares the contents if necessary. Returns the last answers.
-    async fn compare_digests(&mut self) -> Result<Survey, ApiError> {
+    async fn compare_digests(&mut self) -> Result<Survey, ServiceError> {
         let state = compare_state(self.gate).await?;
         if !state.suspects().is_empty() {
             return Ok(state);
@@ -193,14 +192,14 @@ impl<'a> Checker<'a> {
 }
 
 /// Compares all keys and values, and raises the alarms.
-async fn compare_contents(gate: &Gate) -> Result<Survey, ApiError> {
+async fn compare_contents(gate: &Gate) -> Result<Survey, ServiceError> {
     let survey = Survey::of_contents(gate).await?;
     raise_alarms(gate, &survey, "keys and values (`quorate endpoint hashkv --cluster`)").await;
     Ok(survey)
 }
 
 /// Compares the registry, users and leases, and raises the alarms.
-async fn compare_state(gate: &Gate) -> Result<Survey, ApiError> {
+async fn compare_state(gate: &Gate) -> Result<Survey, ServiceError> {
     let survey = Survey::of_state(gate).await?;
     raise_alarms(gate, &survey, "users, roles, leases, and the data of Consul's API").await;
     Ok(survey)
@@ -226,6 +225,6 @@ async fn raise_alarm(gate: &Gate, member: NodeId) -> Result<(), tonic::Status> {
     use_users_format(gate, "alarms").await?;
     let alarm = Alarm { kind: AlarmKind::Corrupt, member: member.0 };
     let (author, action) = (Author::Member, AlarmAction::Activate);
-    gate.propose(&Command::Alarm { author, action, alarm }).await?;
+    gate.propose(&Command::Alarm { author, action, alarm }).await.map_err(to_status)?;
     Ok(())
 }

@@ -10,11 +10,12 @@ use axum::Router;
 use axum::body::{Body, Bytes, HttpBody};
 use http_body::{Frame, SizeHint};
 use opentelemetry::trace::FutureExt;
+use quorate_service::CertificateName;
+use quorate_service::admission::{RequestBudget, RequestBytes};
 use tonic::codegen::http::{Request, Response};
 use tonic::codegen::{BoxFuture, Service};
 use tonic::{Code, Status};
 
-use super::callers::CertificateName;
 use super::direct::{DirectCalls, DirectRequest, Peeked, success};
 use super::lists::ListLimit;
 use super::transport_errors::{Deadline, within};
@@ -28,12 +29,14 @@ pub struct CountedServices {
     direct: Option<Arc<DirectCalls>>,
     metrics: Arc<Metrics>,
     tracer: Option<RequestTracer>,
+    /// That of the services, if they came with direct calls.
+    budget: RequestBudget,
 }
 
 impl CountedServices {
     /// Counts the calls of `services` in `metrics`.
     pub fn new(services: Router, metrics: Arc<Metrics>) -> Self {
-        Self { services, direct: None, metrics, tracer: None }
+        Self { services, direct: None, metrics, tracer: None, budget: RequestBudget::default() }
     }
 
     /// Also traces the calls.
@@ -45,13 +48,18 @@ impl CountedServices {
     /// Lets [`serve`](Self::serve) answer frequent calls without the router, unless calls are traced.
     #[must_use]
     pub fn with_direct_calls(self, direct: DirectCalls) -> Self {
-        Self { direct: Some(Arc::new(direct)), ..self }
+        Self { budget: direct.budget.clone(), direct: Some(Arc::new(direct)), ..self }
     }
 
     /// The limit of the services for lists; the default if they did not come with direct calls.
     pub(crate) fn list_limit(&self) -> ListLimit {
         let limits = self.direct.as_ref().map(|direct| direct.kv.gate.info().limits.kv);
         ListLimit::of(&limits.unwrap_or_default())
+    }
+
+    /// Starts to count the bytes of a request that is converted to a call.
+    pub(crate) fn request_bytes(&self) -> RequestBytes {
+        self.budget.begin()
     }
 
     /// Answers a gRPC request from a client's connection, within the client's deadline.
@@ -87,11 +95,11 @@ fn end_direct_call(mut call: Call, answer: Result<Bytes, Status>) -> Response<Bo
     match answer {
         Ok(message) => {
             call.sent(message.len());
-            call.end(Code::Ok);
+            call.end_with(Code::Ok.into());
             success(message)
         }
         Err(status) => {
-            call.end(status.code());
+            call.end_with(status.code().into());
             status.into_http()
         }
     }
@@ -105,7 +113,7 @@ struct Record {
 
 impl Record {
     fn end(&mut self, status: &Status) {
-        self.call.end(status.code());
+        self.call.end_with(status.code().into());
         if let Some(span) = &mut self.span {
             span.end(status);
         }

@@ -1,12 +1,11 @@
 //! Describes, for a status, the damage that a member has not repaired yet.
 
 use quorate_node::runtime::{Condition, RepairStatus};
-
-use super::members::Members;
+use quorate_service::members::Members;
 
 /// The problem that an operator must solve, if the repair waits for members that do not answer.
 pub(super) fn problem(repair: &RepairStatus, members: &Members) -> Option<String> {
-    let name = |&id| match members.member_to_wire(id) {
+    let name = |&id| match members.get(id) {
         Some(member) if !member.name.is_empty() => member.name,
         _ => format!("member {:x}", id.0),
     };

@@ -12,19 +12,23 @@ use bytes::{BufMut, Bytes};
 use http_body::Frame;
 use http_body_util::BodyExt as _;
 use prost::Message;
+use quorate_service::admission::{RequestBudget, SMALL_REQUEST_BYTES_MAX};
+use quorate_service::{Backend, Callers, CertificateName};
 use tonic::Status;
 use tonic::codegen::http::{HeaderMap, HeaderValue, Method, Request, Response, header};
 
-use super::callers::{Callers, CertificateName};
+use super::callers::admit;
+use super::error::to_status;
 use super::kv::KvService;
 use super::messages::{ENCODING, PREFIX_BYTES};
-use super::request_bytes::SMALL_REQUEST_BYTES_MAX;
 use crate::proto::etcdserverpb as wire;
 
 /// Answers frequent calls without the router: see [`CountedServices`](super::CountedServices).
 pub struct DirectCalls {
     pub(super) kv: KvService,
     pub(super) callers: Arc<Callers>,
+    pub(super) budget: RequestBudget,
+    pub(super) backend: Backend,
 }
 
 /// The message of a call.
@@ -56,6 +60,11 @@ impl DirectRequest {
 }
 
 impl DirectCalls {
+    /// The member behind these services.
+    pub fn backend(&self) -> Backend {
+        self.backend.clone()
+    }
+
     /// Returns the encoded response with its prefix.
     pub(super) async fn answer(
         &self,
@@ -65,7 +74,7 @@ impl DirectCalls {
     ) -> Result<Bytes, Status> {
         if !self.kv.gate.is_open() {
             head.extensions_mut().insert(certificate.clone());
-            Box::pin(self.callers.admit(&mut head)).await?;
+            Box::pin(admit(&self.callers, &mut head)).await.map_err(to_status)?;
         }
         let (kv, head) = (&self.kv, tonic::Request::from_http(head));
         match message {

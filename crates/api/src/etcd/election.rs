@@ -8,8 +8,10 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status};
 
+use super::convert;
+use super::error::Reply;
+use super::gate::EtcdGate;
 use super::queue::{Entered, Place, Queue, QueueError, WaitingPlace};
-use super::{Reply, convert};
 use crate::proto::v3electionpb as wire;
 use crate::proto::v3electionpb::election_server::Election;
 

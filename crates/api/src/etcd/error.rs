@@ -3,153 +3,109 @@
 
 use quorate_kv::KvError;
 use quorate_kv::auth::AuthError;
-use quorate_node::runtime::{ProposeError, ReadError};
-use quorate_raft::{ChangeRefusal, DropReason, ReadFailure};
+use quorate_raft::ChangeRefusal;
+use quorate_service::ServiceError;
 use tonic::Code::{
     DataLoss, FailedPrecondition, InvalidArgument, NotFound, OutOfRange, PermissionDenied,
     ResourceExhausted, Unauthenticated, Unavailable, Unknown,
 };
-use tonic::{Code, Status};
+use tonic::{Code, Response, Status};
 
-use crate::auth::PasswordError;
-use crate::proposal::ProposalError;
+/// What a service method returns.
+pub(super) type Reply<T> = Result<Response<T>, Status>;
 
 /// Why etcd's API refuses a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ApiError {
-    Kv(KvError),
+    /// The request is well-formed, but the member refused it.
+    Service(ServiceError),
     InvalidSortOption,
     /// Unknown comparison. etcd treats it as true, but to guess the meaning of a newer client's
     /// request would be worse than to refuse it.
     InvalidCompare,
-    /// The request is longer than `--max-request-bytes`.
-    RequestTooLarge,
     /// The client's version in the metadata is not text.
     InvalidClientApiVersion,
-    NoLeader,
-    /// The leader changed before the request had an effect.
-    LeaderChanged,
     /// The peer URLs are missing or invalid.
     BadPeerUrls,
-    PeerUrlsExist,
-    /// The cluster has `--max-learners` learners.
-    TooManyLearners,
-    /// After the change, too few of the voters would have been started.
-    NotEnoughStartedMembers,
-    /// This member reaches too few of the voters.
-    UnhealthyCluster,
-    /// Only the leader can do it, and this member does not lead.
-    NotLeader,
-    /// The target of a leadership transfer is not a voting member.
-    BadLeaderTransferee,
-    /// The target of a leadership transfer did not become the leader in time.
-    LeaderTransferTimedOut,
-    Change(ChangeRefusal),
     /// The target of a downgrade is not a version.
     WrongDowngradeVersionFormat,
     /// The target of a downgrade is not the previous minor version.
     InvalidDowngradeTarget,
     /// Unknown action of a downgrade.
     UnknownMethod,
-    /// Some member runs a version that does not know the request.
-    NotCapable,
-    /// The password has more bytes than count.
-    PasswordTooLong,
     /// The hash of a password is not base64.
     MalformedHash,
-    /// This member has only the public key of tokens.
-    NoSigningKey,
-    /// The request exceeds a limit that etcd does not have.
-    Limit(Limit),
-    TooManyRequests,
-    Stopped,
-    /// The outcome is unknown.
-    TimedOut,
-}
-
-/// The limits of requests that etcd does not have. `docs/reference/limits.md` lists them.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Limit {
-    ListElements,
-    NameBytes,
-    PasswordHash,
-    AccountBytes,
-    Alarms,
-    PeerUrls,
-    WatchedBytes,
-}
-
-impl Limit {
-    fn text(self) -> &'static str {
-        match self {
-            Self::ListElements => "quorate: the lists of the request have too many elements",
-            Self::NameBytes => "quorate: the name of a user or role may have at most 512 bytes",
-            Self::PasswordHash => {
-                "quorate: a password's hash may have at most 256 bytes, and a cost of at most 14 or \
-                 --bcrypt-cost"
-            }
-            Self::AccountBytes => {
-                "quorate: users, roles and permissions would exceed 8 MiB: delete some, or grant \
-                 prefixes instead of single keys"
-            }
-            Self::Alarms => "quorate: 256 alarms are active: disarm some first",
-            Self::PeerUrls => "quorate: a member may have at most 16 peer URLs of 512 bytes each",
-            Self::WatchedBytes => {
-                "quorate: the keys that the stream watches would exceed 8 MiB: use another stream"
-            }
-        }
-    }
 }
 
 impl ApiError {
     /// The code and text that etcd sends.
-    pub(crate) fn code_and_text(self) -> (Code, &'static str) {
+    fn code_and_text(self) -> (Code, &'static str) {
         match self {
-            Self::Kv(error) => kv_code_and_text(error),
+            Self::Service(error) => service_code_and_text(error),
             Self::InvalidSortOption => (InvalidArgument, "etcdserver: invalid sort option"),
             Self::InvalidCompare => {
                 (InvalidArgument, "etcdserver: unknown comparison in txn request")
             }
-            Self::RequestTooLarge => (InvalidArgument, "etcdserver: request is too large"),
             Self::InvalidClientApiVersion => {
                 (InvalidArgument, "etcdserver: invalid client api version")
             }
-            Self::NoLeader => (Unavailable, "etcdserver: no leader"),
-            Self::LeaderChanged => (Unavailable, "etcdserver: leader changed"),
-            Self::NotLeader => (FailedPrecondition, "etcdserver: not leader"),
-            Self::BadLeaderTransferee => (FailedPrecondition, "etcdserver: bad leader transferee"),
-            // etcd's table lacks this error, so etcd sends Unknown.
-            Self::LeaderTransferTimedOut => {
-                (Unknown, "etcdserver: request timed out, leader transfer took too long")
-            }
             Self::BadPeerUrls => (InvalidArgument, "etcdserver: given member URLs are invalid"),
-            Self::PeerUrlsExist => (FailedPrecondition, "etcdserver: Peer URLs already exists"),
-            Self::TooManyLearners => {
-                (FailedPrecondition, "etcdserver: too many learner members in cluster")
-            }
-            Self::NotEnoughStartedMembers => change_code_and_text(ChangeRefusal::NoVoters),
-            Self::UnhealthyCluster => change_code_and_text(ChangeRefusal::Pending),
-            Self::Change(refusal) => change_code_and_text(refusal),
             Self::WrongDowngradeVersionFormat => {
                 (InvalidArgument, "etcdserver: wrong downgrade target version format")
             }
             Self::InvalidDowngradeTarget => {
                 (InvalidArgument, "etcdserver: invalid downgrade target version")
             }
-            Self::NotCapable => (FailedPrecondition, "etcdserver: not capable"),
             Self::UnknownMethod => (Unknown, "etcdserver: unknown method"),
-            // etcd's table lacks these errors, too.
-            Self::PasswordTooLong => (Unknown, "bcrypt: password length exceeds 72 bytes"),
+            // etcd's table lacks this error, so etcd sends Unknown.
             Self::MalformedHash => {
                 (Unknown, "auth: authentication failed, password was given for no password user")
             }
-            Self::NoSigningKey => (Unknown, "auth: token signing attempted with verify-only key"),
-            Self::Limit(limit) => (InvalidArgument, limit.text()),
-            // etcd's table says ResourceExhausted, but etcd sends Unknown.
-            Self::TooManyRequests => (Unknown, "etcdserver: too many requests"),
-            Self::Stopped => (Unavailable, "etcdserver: server stopped"),
-            Self::TimedOut => (Unavailable, "etcdserver: request timed out"),
         }
+    }
+}
+
+/// The gRPC status that etcd sends for an error.
+pub(crate) fn to_status(error: impl Into<ApiError>) -> Status {
+    error.into().into()
+}
+
+/// The text that etcd sends for an error.
+pub(crate) fn etcd_text(error: impl Into<ApiError>) -> &'static str {
+    error.into().code_and_text().1
+}
+
+fn service_code_and_text(error: ServiceError) -> (Code, &'static str) {
+    match error {
+        ServiceError::Kv(error) => kv_code_and_text(error),
+        ServiceError::RequestTooLarge => (InvalidArgument, "etcdserver: request is too large"),
+        ServiceError::NoLeader => (Unavailable, "etcdserver: no leader"),
+        ServiceError::LeaderChanged => (Unavailable, "etcdserver: leader changed"),
+        ServiceError::NotLeader => (FailedPrecondition, "etcdserver: not leader"),
+        ServiceError::BadLeaderTransferee => {
+            (FailedPrecondition, "etcdserver: bad leader transferee")
+        }
+        ServiceError::PeerUrlsExist => (FailedPrecondition, "etcdserver: Peer URLs already exists"),
+        ServiceError::TooManyLearners => {
+            (FailedPrecondition, "etcdserver: too many learner members in cluster")
+        }
+        ServiceError::NotEnoughStartedMembers => change_code_and_text(ChangeRefusal::NoVoters),
+        ServiceError::UnhealthyCluster => change_code_and_text(ChangeRefusal::Pending),
+        ServiceError::Change(refusal) => change_code_and_text(refusal),
+        ServiceError::NotCapable => (FailedPrecondition, "etcdserver: not capable"),
+        // etcd's table lacks these errors, so etcd sends Unknown.
+        ServiceError::LeaderTransferTimedOut => {
+            (Unknown, "etcdserver: request timed out, leader transfer took too long")
+        }
+        ServiceError::PasswordTooLong => (Unknown, "bcrypt: password length exceeds 72 bytes"),
+        ServiceError::NoSigningKey => {
+            (Unknown, "auth: token signing attempted with verify-only key")
+        }
+        ServiceError::Limit(limit) => (InvalidArgument, limit.text()),
+        // etcd's table says ResourceExhausted, but etcd sends Unknown.
+        ServiceError::TooManyRequests => (Unknown, "etcdserver: too many requests"),
+        ServiceError::Stopped => (Unavailable, "etcdserver: server stopped"),
+        ServiceError::TimedOut => (Unavailable, "etcdserver: request timed out"),
     }
 }
 
@@ -264,76 +220,9 @@ fn auth_code_and_text(error: AuthError) -> (Code, &'static str) {
     }
 }
 
-impl From<AuthError> for ApiError {
-    fn from(error: AuthError) -> Self {
-        Self::Kv(error.into())
-    }
-}
-
-impl From<PasswordError> for ApiError {
-    fn from(error: PasswordError) -> Self {
-        match error {
-            PasswordError::TooLong => Self::PasswordTooLong,
-            PasswordError::Overload => Self::TooManyRequests,
-            PasswordError::NoRandomNumbers => Self::Stopped,
-        }
-    }
-}
-
-impl From<quorate_kv::ReadError> for ApiError {
-    fn from(error: quorate_kv::ReadError) -> Self {
-        match error {
-            quorate_kv::ReadError::Refused(error) => Self::Kv(error),
-            // A record that cannot be read stops the member.
-            _ => Self::Stopped,
-        }
-    }
-}
-
-impl From<KvError> for ApiError {
-    fn from(error: KvError) -> Self {
-        Self::Kv(error)
-    }
-}
-
-impl From<ProposeError> for ApiError {
-    fn from(error: ProposeError) -> Self {
-        match error {
-            ProposeError::Dropped(reason) => match reason {
-                DropReason::NoLeader => Self::NoLeader,
-                DropReason::Overload => Self::TooManyRequests,
-                // Members forward proposals, so a leader that refused one leads no longer.
-                DropReason::Transfer | DropReason::NotLeader { .. } => Self::LeaderChanged,
-                DropReason::TooLarge => Self::RequestTooLarge,
-                DropReason::Change(refusal) => Self::Change(refusal),
-                DropReason::Stopping => Self::Stopped,
-            },
-            ProposeError::Superseded => Self::LeaderChanged,
-            ProposeError::Unknown | ProposeError::TimedOut | ProposeError::Stopped => {
-                Self::TimedOut
-            }
-        }
-    }
-}
-
-impl From<ProposalError> for ApiError {
-    fn from(error: ProposalError) -> Self {
-        match error {
-            ProposalError::NotKnownByAll => Self::NotCapable,
-            ProposalError::Ended(error) => error.into(),
-        }
-    }
-}
-
-impl From<ReadError> for ApiError {
-    fn from(error: ReadError) -> Self {
-        match error {
-            ReadError::Failed(ReadFailure::NoLeader) => Self::NoLeader,
-            ReadError::Failed(ReadFailure::LeaderChanged) => Self::LeaderChanged,
-            ReadError::Failed(ReadFailure::Overload) => Self::TooManyRequests,
-            ReadError::Failed(ReadFailure::TimedOut) | ReadError::TimedOut => Self::TimedOut,
-            ReadError::Stopped => Self::Stopped,
-        }
+impl<E: Into<ServiceError>> From<E> for ApiError {
+    fn from(error: E) -> Self {
+        Self::Service(error.into())
     }
 }
 
@@ -346,6 +235,10 @@ impl From<ApiError> for Status {
 
 #[cfg(test)]
 mod tests {
+    use quorate_node::runtime::{ProposeError, ReadError};
+    use quorate_raft::{DropReason, NodeId, ReadFailure};
+    use quorate_service::BackendError;
+
     use super::*;
 
     fn check(error: impl Into<ApiError>, code: Code, text: &str) {
@@ -386,13 +279,13 @@ mod tests {
         let cases = [
             (ApiError::InvalidSortOption, Code::InvalidArgument, "invalid sort option"),
             (ApiError::InvalidCompare, Code::InvalidArgument, "unknown comparison in txn request"),
-            (ApiError::RequestTooLarge, Code::InvalidArgument, "request is too large"),
+            (ServiceError::RequestTooLarge.into(), Code::InvalidArgument, "request is too large"),
             (
                 ApiError::InvalidClientApiVersion,
                 Code::InvalidArgument,
                 "invalid client api version",
             ),
-            (ApiError::NotCapable, Code::FailedPrecondition, "not capable"),
+            (ServiceError::NotCapable.into(), Code::FailedPrecondition, "not capable"),
         ];
         for (error, code, text) in cases {
             check(error, code, &format!("etcdserver: {text}"));
@@ -421,6 +314,28 @@ mod tests {
         check(ProposeError::Superseded, unavailable, "etcdserver: leader changed");
         for unknown in [ProposeError::Unknown, ProposeError::TimedOut, ProposeError::Stopped] {
             check(unknown, unavailable, "etcdserver: request timed out");
+        }
+    }
+
+    #[test]
+    fn other_front_ends_give_the_same_explanations() {
+        use AuthError::*;
+        use ChangeRefusal::*;
+        use ServiceError::*;
+        let id = NodeId(1);
+        let own = [NotEnoughStartedMembers, UnhealthyCluster, NotLeader, BadLeaderTransferee];
+        let more = [LeaderTransferTimedOut, NotCapable, NoSigningKey, Stopped, TimedOut];
+        let alarms = [KvError::NoSpace, KvError::Corrupt].map(Kv);
+        let changes = [NotReady, Pending, NoVoters, TooMany, Unchanged].map(Change);
+        let members = [Member(id), NotMember(id), NotLearner(id), NotCaughtUp(id), NotVoter(id)];
+        let text = |error| etcd_text(error).trim_start_matches("etcdserver: ");
+        for error in [&own[..], &more, &alarms, &changes, &members.map(Change)].concat() {
+            assert_eq!(BackendError::from(error), BackendError::Failed(text(error)));
+        }
+        let logins =
+            [NotEnabled, AuthenticationFailed, InvalidToken, UserEmpty, UserNotFound, OldRevision];
+        for error in logins.map(ServiceError::from) {
+            assert_eq!(BackendError::from(error), BackendError::Credentials(text(error)));
         }
     }
 

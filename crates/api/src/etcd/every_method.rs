@@ -13,6 +13,7 @@ use quorate_kv::auth::{AuthCommand, ROOT_ROLE, ROOT_USER};
 use quorate_node::identity::ClusterId;
 use quorate_node::runtime::Handle;
 use quorate_raft::NodeId;
+use quorate_service::test_member::{OWN, start_member};
 use tokio::time::timeout;
 use tonic::Status;
 use tonic::codegen::{Service as _, http};
@@ -22,9 +23,8 @@ use super::{
 };
 use crate::lease::{LeaseConfig, Lessor};
 use crate::machine::{Author, Command, KvMachine};
+use crate::methods::methods;
 use crate::metrics::{Facts, Metrics};
-use crate::proto::methods;
-use crate::test_member::{OWN, start_member};
 
 /// Longer than anything here takes; only a test that fails waits for it.
 const PATIENCE: Duration = Duration::from_secs(20);

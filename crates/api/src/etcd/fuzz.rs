@@ -5,10 +5,10 @@ use std::time::Duration;
 use prost::Message as _;
 use prost_reflect::{DynamicMessage, Kind, MessageDescriptor, Value};
 use quorate_fuzz::{Random, fuzz};
+use quorate_service::test_member::start_member;
 
 use super::every_method::{call, services};
 use crate::proto::descriptors;
-use crate::test_member::start_member;
 
 /// Methods that would shut out the later requests, or whose work is slow by design.
 const LEFT_OUT: [&str; 9] = [

@@ -4,9 +4,8 @@
 //! results of its last compactions to repeat them.)
 
 use quorate_kv::{KeyRange, KeyValue, KvError, RangeRequest, RangeResponse, Revision};
+use quorate_service::{Consistency, Gate, ServiceError};
 
-use super::error::ApiError;
-use super::gate::Gate;
 use crate::machine::KvMachine;
 
 /// The checksum of an empty store. JSON omits zeros, and tools expect a checksum.
@@ -31,9 +30,9 @@ pub(super) struct Hash {
 ///
 /// # Errors
 /// The revision is in the future, or was compacted before the last piece was read.
-pub(super) async fn hash(gate: &Gate, at: Revision) -> Result<Hash, ApiError> {
+pub(super) async fn hash(gate: &Gate, at: Revision) -> Result<Hash, ServiceError> {
     let read = |machine: &KvMachine| (machine.kv().revision(), machine.kv().compact_revision());
-    let (revision, compact_revision) = gate.read(true, read).await?;
+    let (revision, compact_revision) = gate.read(Consistency::Stale, read).await?;
     if at < Revision(0) {
         return Ok(Hash { value: 0, at, revision, compact_revision });
     }

@@ -6,15 +6,16 @@ use prost::encoding::encoded_len_varint;
 use prost::{Message, length_delimiter_len};
 use quorate_kv::{Revision, TxnRequest, TxnResponse};
 use quorate_raft::NodeId;
+use quorate_service::admission::RequestBytes;
+use quorate_service::admission::weigh;
+use quorate_service::store_request::StoreRequest;
+use quorate_service::{Consistency, Gate, ServiceError};
 use tonic::codegen::BoxStream;
 use tonic::{Request, Response};
 
-use super::admission::weigh;
-use super::error::ApiError;
-use super::gate::Gate;
-use super::request_bytes::RequestBytes;
-use super::store_request::StoreRequest;
-use super::{Reply, convert, long_range, range_stream};
+use super::error::{ApiError, Reply, to_status};
+use super::gate::EtcdGate;
+use super::{convert, long_range, range_stream};
 use crate::machine::Author;
 use crate::proto::etcdserverpb as wire;
 use crate::proto::etcdserverpb::kv_server::Kv;
@@ -37,10 +38,10 @@ impl KvService {
         Ok(Admitted { author, message, bytes })
     }
 
-    fn check_size(&self, message: &impl Message) -> Result<(), ApiError> {
+    fn check_size(&self, message: &impl Message) -> Result<(), ServiceError> {
         let info = self.gate.info();
         if replicated_bytes(message, info.member_id) > info.limits.request_bytes_max {
-            return Err(ApiError::RequestTooLarge);
+            return Err(ServiceError::RequestTooLarge);
         }
         Ok(())
     }
@@ -50,7 +51,7 @@ impl KvService {
         &self,
         request: R,
         admitted: Admitted<impl Message>,
-    ) -> Result<R::Response, ApiError> {
+    ) -> Result<R::Response, ServiceError> {
         let Admitted { author, message, bytes } = admitted;
         self.check_size(&message)?;
         // A large request should not be in memory twice while it waits.
@@ -64,7 +65,7 @@ impl KvService {
             let _bytes = bytes;
             gate.apply(&author, request).await
         });
-        applied.await.unwrap_or(Err(ApiError::TimedOut))
+        applied.await.unwrap_or(Err(ServiceError::TimedOut))
     }
 
     /// A read-only transaction runs as a read, without an entry in the log.
@@ -72,10 +73,10 @@ impl KvService {
         &self,
         mut txn: TxnRequest,
         admitted: Admitted<wire::TxnRequest>,
-    ) -> Result<TxnResponse, ApiError> {
+    ) -> Result<TxnResponse, ServiceError> {
         if txn.is_read_only() {
-            let is_serializable = is_serializable(&admitted.message);
-            let read = self.gate.read_transaction(&admitted.author, is_serializable, txn);
+            let consistency = Consistency::stale_if(is_serializable(&admitted.message));
+            let read = self.gate.read_transaction(&admitted.author, consistency, txn);
             // Both are boxed, because they would enlarge the future of every request.
             return Box::pin(read).await;
         }
@@ -120,12 +121,12 @@ impl KvService {
     ) -> Result<wire::RangeResponse, ApiError> {
         let (author, request) = self.gate.admit(request).await?;
         let range = convert::range_request(&request)?;
+        let consistency = Consistency::stale_if(request.serializable);
         if long_range::may_have_pieces(&range) {
             // Boxed, because it would enlarge the future of every request.
-            return Box::pin(long_range::read(&self.gate, &author, request.serializable, range))
-                .await;
+            return Ok(Box::pin(long_range::read(&self.gate, &author, consistency, range)).await?);
         }
-        let response = self.gate.range(&author, request.serializable, range).await?;
+        let response = self.gate.range(&author, consistency, range).await?;
         let header = self.gate.header(response.revision);
         Ok(wire::RangeResponse { header, ..convert::range_response(response) })
     }
@@ -203,9 +204,12 @@ impl Kv for KvService {
     ) -> Reply<wire::CompactionResponse> {
         let admitted = self.admit(request).await?;
         let request = admitted.message;
-        let revision = self.propose(convert::compaction_request(request), admitted).await?;
+        let revision = self
+            .propose(convert::compaction_request(request), admitted)
+            .await
+            .map_err(to_status)?;
         if request.physical {
-            self.gate.compacted(Revision(request.revision)).await?;
+            self.gate.compacted(Revision(request.revision)).await.map_err(to_status)?;
         }
         Ok(Response::new(wire::CompactionResponse { header: self.gate.header(revision) }))
     }

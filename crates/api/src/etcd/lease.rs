@@ -7,17 +7,17 @@ use std::time::Duration;
 use quorate_kv::auth::AuthError;
 use quorate_kv::{KvError, LEASE_TTL_SECONDS_MAX, LeaseGrantRequest, LeaseGrantResponse, LeaseId};
 use quorate_node::random_u64;
+use quorate_service::{Consistency, Gate, ServiceError};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::Reply;
 use super::access::Access;
-use super::error::ApiError;
-use super::gate::Gate;
+use super::error::{Reply, to_status};
+use super::gate::{EtcdGate, Leader};
 use super::transport_errors::in_etcd_words;
-use crate::lease::{LeaseError, Lessor};
+use crate::lease::Lessor;
 use crate::machine::{Author, KvMachine};
 use crate::proto::etcdserverpb as wire;
 use crate::proto::etcdserverpb::lease_server::Lease;
@@ -43,7 +43,7 @@ impl LeaseService {
         &self,
         author: &Author,
         id: i64,
-    ) -> Result<wire::LeaseKeepAliveResponse, ApiError> {
+    ) -> Result<wire::LeaseKeepAliveResponse, ServiceError> {
         let (lease, author) = (LeaseId(id), author.clone());
         let check = move |machine: &KvMachine| {
             let kv = machine.kv();
@@ -53,7 +53,7 @@ impl LeaseService {
         // With authentication, the check needs the keys of the lease.
         let revision = match self.gate.is_open() {
             true => Ok(self.gate.recent_keys().await?.revision()),
-            false => self.gate.read(true, check).await?,
+            false => self.gate.read(Consistency::Stale, check).await?,
         };
         let header = self.gate.header(revision?);
         let time = self.lessor.renew(lease).await?;
@@ -66,7 +66,7 @@ impl LeaseService {
     async fn keep_alive_stream(
         &self,
         author: Author,
-        needs_leader: bool,
+        leader: Leader,
         requests: Streaming<wire::LeaseKeepAliveRequest>,
         answers: mpsc::Sender<Result<wire::LeaseKeepAliveResponse, Status>>,
     ) {
@@ -74,9 +74,9 @@ impl LeaseService {
         let patience = Duration::from_millis(patience_ms.saturating_mul(LEADERLESS_TIMEOUTS));
         tokio::select! {
             () = self.keep_alive_all(&author, requests, &answers) => {}
-            () = self.gate.leader_lost(needs_leader, patience) => {
+            error = leader.missed(&self.gate, patience) => {
                 // The client may be gone.
-                let _ = answers.send(Err(ApiError::NoLeader.into())).await;
+                let _ = answers.send(Err(to_status(error))).await;
             }
         }
     }
@@ -93,9 +93,7 @@ impl LeaseService {
                 () = answers.closed() => return,
             };
             let answer = match request {
-                Ok(Some(request)) => {
-                    self.keep_alive(author, request.id).await.map_err(Status::from)
-                }
+                Ok(Some(request)) => self.keep_alive(author, request.id).await.map_err(to_status),
                 Ok(None) => return,
                 Err(status) => Err(in_etcd_words(status)),
             };
@@ -121,7 +119,7 @@ pub(super) async fn grant(
     lessor: &Lessor,
     author: &Author,
     (id, ttl_seconds): (i64, i64),
-) -> Result<LeaseGrantResponse, ApiError> {
+) -> Result<LeaseGrantResponse, ServiceError> {
     let ttl_seconds_min = lessor.config().ttl_seconds_min.min(LEASE_TTL_SECONDS_MAX);
     loop {
         let lease = if id == 0 { random_lease() } else { LeaseId(id) };
@@ -129,7 +127,7 @@ pub(super) async fn grant(
         // The store checks the duration, after the alarms as in etcd.
         match gate.apply(author, grant).await {
             // Our choice was taken.
-            Err(ApiError::Kv(KvError::LeaseExists)) if id == 0 => {}
+            Err(ServiceError::Kv(KvError::LeaseExists)) if id == 0 => {}
             granted => return granted,
         }
     }
@@ -142,7 +140,8 @@ impl Lease for LeaseService {
         request: Request<wire::LeaseGrantRequest>,
     ) -> Reply<wire::LeaseGrantResponse> {
         let (author, wire::LeaseGrantRequest { id, ttl }) = self.gate.admit(request).await?;
-        let granted = grant(&self.gate, &self.lessor, &author, (id, ttl)).await?;
+        let granted =
+            grant(&self.gate, &self.lessor, &author, (id, ttl)).await.map_err(to_status)?;
         Ok(Response::new(wire::LeaseGrantResponse {
             header: self.gate.header(granted.revision),
             id: granted.lease.0,
@@ -156,7 +155,7 @@ impl Lease for LeaseService {
         request: Request<wire::LeaseRevokeRequest>,
     ) -> Reply<wire::LeaseRevokeResponse> {
         let (author, request) = self.gate.admit(request).await?;
-        let revision = self.gate.apply(&author, LeaseId(request.id)).await?;
+        let revision = self.gate.apply(&author, LeaseId(request.id)).await.map_err(to_status)?;
         Ok(Response::new(wire::LeaseRevokeResponse { header: self.gate.header(revision) }))
     }
 
@@ -166,12 +165,12 @@ impl Lease for LeaseService {
         &self,
         request: Request<Streaming<wire::LeaseKeepAliveRequest>>,
     ) -> Reply<Self::LeaseKeepAliveStream> {
-        let needs_leader = Gate::needs_leader(request.metadata());
+        let leader = Leader::of(request.metadata());
         let (author, requests) = self.gate.admit(request).await?;
         let (answers, stream) = mpsc::channel(KEEP_ALIVE_ANSWERS_MAX);
         let service = self.clone();
         tokio::spawn(async move {
-            service.keep_alive_stream(author, needs_leader, requests, answers).await;
+            service.keep_alive_stream(author, leader, requests, answers).await;
         });
         Ok(Response::new(Box::pin(ReceiverStream::new(stream))))
     }
@@ -183,10 +182,11 @@ impl Lease for LeaseService {
         let (author, request) = self.gate.admit(request).await?;
         let wire::LeaseTimeToLiveRequest { id, keys } = request;
         let lease = LeaseId(id);
-        let time = self.lessor.time_to_live(lease).await.map_err(ApiError::from)?;
+        let time = self.lessor.time_to_live(lease).await.map_err(to_status)?;
         self.gate.check_access(Access::User, &author)?;
         let Some(time) = time else {
-            let header = self.gate.header(self.gate.revision(true).await?);
+            let header =
+                self.gate.header(self.gate.revision(Consistency::Stale).await.map_err(to_status)?);
             let missing =
                 wire::LeaseTimeToLiveResponse { header, id, ttl: -1, ..Default::default() };
             return Ok(Response::new(missing));
@@ -200,7 +200,12 @@ impl Lease for LeaseService {
             let attached: Vec<Vec<u8>> = attached.map(<[u8]>::to_vec).collect();
             Ok::<_, AuthError>((machine.kv().revision(), attached))
         };
-        let (revision, attached) = self.gate.read(!keys, read).await?.map_err(ApiError::from)?;
+        let (revision, attached) = self
+            .gate
+            .read(Consistency::stale_if(!keys), read)
+            .await
+            .map_err(to_status)?
+            .map_err(to_status)?;
         Ok(Response::new(wire::LeaseTimeToLiveResponse {
             header: self.gate.header(revision),
             id,
@@ -227,22 +232,15 @@ impl Lease for LeaseService {
             }
             Ok::<_, AuthError>((kv.revision(), leases))
         };
-        let (revision, leases) = self.gate.read(true, read).await?.map_err(ApiError::from)?;
+        let (revision, leases) = self
+            .gate
+            .read(Consistency::Stale, read)
+            .await
+            .map_err(to_status)?
+            .map_err(to_status)?;
         let counted = self.lessor.by_deadline();
         let leases = if counted.is_empty() { leases } else { counted };
         let leases = leases.into_iter().map(|lease| wire::LeaseStatus { id: lease.0 }).collect();
         Ok(Response::new(wire::LeaseLeasesResponse { header: self.gate.header(revision), leases }))
-    }
-}
-
-impl From<LeaseError> for ApiError {
-    fn from(error: LeaseError) -> Self {
-        match error {
-            LeaseError::NoLeader => Self::NoLeader,
-            LeaseError::LeaderChanged => Self::LeaderChanged,
-            LeaseError::Overload => Self::TooManyRequests,
-            LeaseError::TimedOut => Self::TimedOut,
-            LeaseError::Stopped => Self::Stopped,
-        }
     }
 }

@@ -10,9 +10,10 @@ use std::sync::LazyLock;
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
 use prost_reflect::{Kind, MessageDescriptor};
 use quorate_kv::{KvError, KvLimits};
+use quorate_service::{Limit, ServiceError};
 use tonic::Status;
 
-use super::error::{ApiError, Limit};
+use super::error::to_status;
 use crate::proto::descriptors;
 
 /// Elements of all lists of a request together, unless `--max-txn-ops` allows more.
@@ -64,8 +65,8 @@ impl ListLimit {
 
 fn too_many(kind: &MessageDescriptor) -> Status {
     match kind.name() {
-        "TxnRequest" => ApiError::from(KvError::TooManyOperations).into(),
-        _ => ApiError::Limit(Limit::ListElements).into(),
+        "TxnRequest" => to_status(KvError::TooManyOperations),
+        _ => to_status(ServiceError::Limit(Limit::ListElements)),
     }
 }
 

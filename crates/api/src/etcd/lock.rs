@@ -2,7 +2,8 @@
 
 use tonic::{Request, Response, Status};
 
-use super::Reply;
+use super::error::Reply;
+use super::gate::EtcdGate;
 use super::queue::{Queue, WaitingPlace};
 use crate::proto::v3lockpb as wire;
 use crate::proto::v3lockpb::lock_server::Lock;

@@ -2,10 +2,10 @@
 //! several times the memory that a short key has in the response.
 
 use quorate_kv::{KvError, RangeRequest, SortOrder, SortTarget};
+use quorate_service::{Consistency, Gate, ServiceError};
 
 use super::convert;
-use super::error::ApiError;
-use super::gate::Gate;
+use super::gate::EtcdGate;
 use crate::machine::Author;
 use crate::proto::etcdserverpb as wire;
 
@@ -26,11 +26,11 @@ pub(super) fn may_have_pieces(request: &RangeRequest) -> bool {
 pub(super) async fn read(
     gate: &Gate,
     author: &Author,
-    serializable: bool,
+    consistency: Consistency,
     request: RangeRequest,
-) -> Result<wire::RangeResponse, ApiError> {
+) -> Result<wire::RangeResponse, ServiceError> {
     let mut next = RangeRequest { limit: PIECE_KEYS, ..request.clone() };
-    let first = gate.range(author, serializable, next.clone()).await?;
+    let first = gate.range(author, consistency, next.clone()).await?;
     if request.revision.0 <= 0 {
         next.revision = first.revision;
     }
@@ -43,11 +43,11 @@ pub(super) async fn read(
         next.range.key = [&last.key[..], &[0]].concat();
         next.limit = left.min(PIECE_KEYS);
         // The revision is fixed, so a serializable read returns the same.
-        let piece = match gate.range(author, true, next.clone()).await {
+        let piece = match gate.range(author, Consistency::Stale, next.clone()).await {
             // Nothing pins the revision between the pieces. A read in one piece does.
-            Err(ApiError::Kv(KvError::Compacted)) => {
+            Err(ServiceError::Kv(KvError::Compacted)) => {
                 drop(whole);
-                let again = gate.range(author, serializable, request).await?;
+                let again = gate.range(author, consistency, request).await?;
                 let header = gate.header(again.revision);
                 return Ok(wire::RangeResponse { header, ..convert::range_response(again) });
             }

@@ -5,19 +5,19 @@ use std::sync::Arc;
 use quorate_kv::Revision;
 use quorate_kv::auth::AuthError;
 use quorate_raft::NodeId;
+use quorate_service::admission::Turns;
+use quorate_service::members::Members;
+use quorate_service::{Consistency, Gate, Limit, ServiceError};
 use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status};
 
 use super::access::Access;
-use super::admission::Turns;
 use super::backup::Backups;
 use super::callers::Caller;
-use super::error::{ApiError, Limit};
-use super::format_level::use_users_format;
-use super::gate::Gate;
+use super::error::{ApiError, Reply, etcd_text, to_status};
+use super::gate::{EtcdGate, use_users_format};
 use super::hash::hash;
-use super::members::Members;
-use super::{Reply, damage, downgrade, not_implemented};
+use super::{damage, downgrade};
 use crate::machine::{
     Alarm, AlarmAction, AlarmKind, Applied, Author, Command, KvMachine, USERS_LEVEL,
 };
@@ -78,7 +78,7 @@ impl MaintenanceService {
             let alarms = machine.alarms().iter();
             Ok(alarms.filter(|alarm| kind.is_none_or(|kind| kind == alarm.kind)).collect())
         };
-        Ok(self.gate.read(false, read).await??)
+        Ok(self.gate.read(Consistency::Linearizable, read).await??)
     }
 
     /// Raises or clears an alarm. Returns it if it is active now or was until now. Without a kind,
@@ -98,10 +98,17 @@ impl MaintenanceService {
             ))
         };
         let _turn = match action {
-            AlarmAction::Activate => Some(self.activations.take(&self.gate).await?),
+            AlarmAction::Activate => {
+                Some(self.activations.take(&self.gate).await.map_err(to_status)?)
+            }
             AlarmAction::Deactivate => None,
         };
-        let (has_alarms, active) = self.gate.read(false, look).await?.map_err(ApiError::from)?;
+        let (has_alarms, active) = self
+            .gate
+            .read(Consistency::Linearizable, look)
+            .await
+            .map_err(to_status)?
+            .map_err(to_status)?;
         let Some(kind) = kind else { return Ok(None) };
         if !has_alarms {
             if action == AlarmAction::Deactivate {
@@ -112,13 +119,23 @@ impl MaintenanceService {
         let alarm = Alarm { kind, member };
         let is_new = action == AlarmAction::Activate && active.iter().all(|other| other != alarm);
         if is_new && active.iter().count() >= ALARMS_MAX {
-            return Err(ApiError::Limit(Limit::Alarms).into());
+            return Err(to_status(ServiceError::Limit(Limit::Alarms)));
         }
-        match self.gate.propose(&Command::Alarm { author, action, alarm }).await? {
+        match self
+            .gate
+            .propose(&Command::Alarm { author, action, alarm })
+            .await
+            .map_err(to_status)?
+        {
             Applied::Alarm(alarm) => Ok(alarm),
             _ => Ok(None),
         }
     }
+}
+
+/// The response of a method that is not implemented yet.
+fn not_implemented(method: &str) -> Status {
+    Status::unimplemented(format!("quorate: {method} is not implemented by this version"))
 }
 
 /// etcd's storage version, which has no patch level: "3.7.0" for "3.7.1".
@@ -138,15 +155,16 @@ impl Maintenance for MaintenanceService {
             let alarms: Vec<Alarm> = machine.alarms().iter().collect();
             ((machine.kv().revision(), alarms), Arc::clone(machine.store()), Members::of(machine))
         };
-        let ((revision, alarms), store, members) = self.gate.read(true, read).await?;
-        self.gate.check_access(Access::User, &Caller::of(&request).author()?)?;
+        let ((revision, alarms), store, members) =
+            self.gate.read(Consistency::Stale, read).await.map_err(to_status)?;
+        self.gate.check_access(Access::User, &Caller::of(&request).author().map_err(to_status)?)?;
         let bytes = |bytes: u64| i64::try_from(bytes).unwrap_or(i64::MAX).max(DB_SIZE_BYTES_MIN);
         let db_size_in_use = bytes(store.record_bytes());
         // If the system does not report the file's size, its records are the lower bound.
         let db_size = store.file_bytes().map_or(db_size_in_use, bytes);
         let status = self.gate.status();
         let info = self.gate.info();
-        let (_code, no_leader) = ApiError::NoLeader.code_and_text();
+        let no_leader = etcd_text(ServiceError::NoLeader);
         let problems = [
             (status.role.leader.is_none(), no_leader),
             (members.waits_for_vote(own), WAITS_FOR_VOTE),
@@ -207,7 +225,8 @@ impl Maintenance for MaintenanceService {
             }
         };
         let alarms = alarms.into_iter().map(alarm_to_wire).collect();
-        let header = self.gate.header(self.gate.revision(true).await?);
+        let header =
+            self.gate.header(self.gate.revision(Consistency::Stale).await.map_err(to_status)?);
         Ok(Response::new(wire::AlarmResponse { header, alarms }))
     }
 
@@ -222,7 +241,7 @@ impl Maintenance for MaintenanceService {
 
     async fn hash(&self, request: Request<wire::HashRequest>) -> Reply<wire::HashResponse> {
         let (author, _) = self.gate.admit(request).await?;
-        let hash = hash(&self.gate, Revision(0)).await?;
+        let hash = hash(&self.gate, Revision(0)).await.map_err(to_status)?;
         self.gate.check_access(Access::Root, &author)?;
         let header = self.gate.header(hash.revision);
         Ok(Response::new(wire::HashResponse { header, hash: hash.value }))
@@ -230,7 +249,7 @@ impl Maintenance for MaintenanceService {
 
     async fn hash_kv(&self, request: Request<wire::HashKvRequest>) -> Reply<wire::HashKvResponse> {
         let (author, request) = self.gate.admit(request).await?;
-        let hash = hash(&self.gate, Revision(request.revision)).await?;
+        let hash = hash(&self.gate, Revision(request.revision)).await.map_err(to_status)?;
         self.gate.check_access(Access::Root, &author)?;
         Ok(Response::new(wire::HashKvResponse {
             header: self.gate.header(hash.revision),
@@ -255,7 +274,7 @@ impl Maintenance for MaintenanceService {
         request: Request<wire::MoveLeaderRequest>,
     ) -> Reply<wire::MoveLeaderResponse> {
         let (_, request) = self.gate.admit(request).await?;
-        self.gate.move_leader(NodeId(request.target_id)).await?;
+        self.gate.move_leader(NodeId(request.target_id)).await.map_err(to_status)?;
         // etcd, too, sends no header here.
         Ok(Response::new(wire::MoveLeaderResponse { header: None }))
     }
@@ -276,7 +295,9 @@ impl Maintenance for MaintenanceService {
         if action == DowngradeAction::Enable {
             return Err(not_implemented("Downgrade"));
         }
-        let header = self.gate.header(self.gate.revision(false).await?);
+        let header = self
+            .gate
+            .header(self.gate.revision(Consistency::Linearizable).await.map_err(to_status)?);
         let version = downgrade::cluster_version(current);
         Ok(Response::new(wire::DowngradeResponse { header, version }))
     }

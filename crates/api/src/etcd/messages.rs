@@ -14,14 +14,15 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use flate2::bufread::MultiGzDecoder;
 use http_body::Frame;
 use prost_reflect::MessageDescriptor;
+use quorate_service::ServiceError;
+use quorate_service::admission::RequestBytes;
 use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::BoxFuture;
 use tonic::codegen::http::{HeaderValue, Request};
 
-use super::error::ApiError;
+use super::error::to_status;
 use super::lists::{ListLimit, request_with_lists};
-use super::request_bytes::RequestBytes;
 use crate::off_thread::off_thread;
 
 /// The header that names the compression of the request's messages.
@@ -105,7 +106,7 @@ impl Counted {
         Self { body, bytes, prefix: [0; PREFIX_BYTES], prefix_bytes: 0, arrived: 0, missing: 0 }
     }
 
-    fn count(&mut self, mut data: &[u8]) -> Result<(), ApiError> {
+    fn count(&mut self, mut data: &[u8]) -> Result<(), ServiceError> {
         while !data.is_empty() {
             let passed = self.missing.min(data.len());
             self.missing -= passed;
@@ -140,7 +141,7 @@ impl http_body::Body for Counted {
             && let Some(data) = frame.data_ref()
             && let Err(refused) = self.count(data)
         {
-            return Poll::Ready(Some(Err(refused.into())));
+            return Poll::Ready(Some(Err(to_status(refused))));
         }
         Poll::Ready(frame)
     }
@@ -189,7 +190,7 @@ impl Whole {
             let Some(message) = self.take_message()? else {
                 // The last message counts until the next one begins.
                 if !self.arrived.is_empty() {
-                    self.bytes.set(self.arrived.len())?;
+                    self.bytes.set(self.arrived.len()).map_err(to_status)?;
                 }
                 return Poll::Ready(Ok(None));
             };
@@ -198,10 +199,12 @@ impl Whole {
                 break message;
             }
             let (compressed, bytes_max) = (message.slice(PREFIX_BYTES..), self.limits.bytes_max);
-            self.bytes.set(compressed.len() + declared_length(&compressed).min(bytes_max))?;
+            self.bytes
+                .set(compressed.len() + declared_length(&compressed).min(bytes_max))
+                .map_err(to_status)?;
             self.decompressing = Some(Box::pin(decompress_in_turn(compressed, bytes_max)));
         };
-        self.bytes.set(message.len())?;
+        self.bytes.set(message.len()).map_err(to_status)?;
         if let Some(kind) = self.kind {
             self.limits.lists.check(kind, &message[PREFIX_BYTES..])?;
         }
@@ -280,10 +283,10 @@ mod tests {
     use flate2::Compression;
     use flate2::write::GzEncoder;
     use http_body_util::BodyExt as _;
+    use quorate_service::admission::RequestBudget;
     use tonic::Code;
 
     use super::*;
-    use crate::etcd::request_bytes::Budget;
 
     const BYTES_MAX: usize = 1000;
 
@@ -315,7 +318,7 @@ mod tests {
     }
 
     async fn read(pieces: Vec<Vec<u8>>) -> Result<Bytes, Status> {
-        let request = prepare(request(GZIP, pieces), RequestBytes::new(), BYTES_MAX)?;
+        let request = prepare(request(GZIP, pieces), RequestBudget::default().begin(), BYTES_MAX)?;
         assert_eq!(request.headers()[ACCEPTED], GZIP, "the response is compressed, too");
         Ok(request.into_body().collect().await?.to_bytes())
     }
@@ -350,7 +353,8 @@ mod tests {
         assert_eq!(status.code(), Code::Internal);
         assert!(status.message().starts_with("grpc: failed to read"), "{status}");
         let status =
-            prepare(request(b"zstd", Vec::new()), RequestBytes::new(), BYTES_MAX).unwrap_err();
+            prepare(request(b"zstd", Vec::new()), RequestBudget::default().begin(), BYTES_MAX)
+                .unwrap_err();
         assert_eq!(status.code(), Code::Unimplemented);
         let text = "grpc: Decompressor is not installed for grpc-encoding \"zstd\"";
         assert_eq!(status.message(), text);
@@ -360,20 +364,20 @@ mod tests {
     #[test]
     fn responses_are_compressed_only_if_the_request_was() {
         let request = request(IDENTITY, Vec::new());
-        let request = prepare(request, RequestBytes::new(), BYTES_MAX).unwrap();
+        let request = prepare(request, RequestBudget::default().begin(), BYTES_MAX).unwrap();
         assert!(request.headers().is_empty(), "{:?}", request.headers());
     }
 
     /// A thousand clients with a megabyte each once used all memory while there was no leader.
     #[tokio::test]
     async fn messages_are_refused_while_others_use_the_memory() {
-        static BUDGET: Budget = Budget::new(50_000);
-        let other = RequestBytes::within(&BUDGET);
+        let budget = RequestBudget::new(50_000);
+        let other = budget.begin();
         other.set(45_000).unwrap();
         let read = async |encoding| {
             let sent = vec![compressed(&[7; 10_000])];
             let sent = if encoding == GZIP { sent } else { vec![prefixed(0, &[7; 10_000])] };
-            let bytes = RequestBytes::within(&BUDGET);
+            let bytes = budget.begin();
             prepare(request(encoding, sent), bytes, 10_000).unwrap().into_body().collect().await
         };
         for encoding in [IDENTITY, GZIP] {
@@ -394,7 +398,7 @@ mod tests {
         let sent = [prefixed(0, &[7; LARGE]), prefixed(0, b"small")];
         for encoding in [IDENTITY, GZIP] {
             for pieces in [vec![sent.concat()], sent.to_vec()] {
-                let bytes = RequestBytes::new();
+                let bytes = RequestBudget::default().begin();
                 let all = pieces.len() == 1;
                 let request = prepare(request(encoding, pieces), bytes.clone(), LARGE).unwrap();
                 let mut body = request.into_body();

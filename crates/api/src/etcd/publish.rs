@@ -6,10 +6,9 @@ use std::time::Duration;
 
 use quorate_node::runtime::Handle;
 use quorate_raft::NodeId;
+use quorate_service::{ClusterInfo, Consistency, Gate, ServiceError};
 
-use super::ClusterInfo;
-use super::error::ApiError;
-use super::gate::Gate;
+use super::error::etcd_text;
 use crate::machine::{KvMachine, MemberAttributes, Publication};
 
 /// Pause after a failed attempt, in milliseconds.
@@ -43,7 +42,7 @@ pub async fn publish(handle: Handle<KvMachine>, info: Arc<ClusterInfo>, publicat
     let gate = Gate::new(handle, info);
     let known = publication.format_level;
     loop {
-        let published = gate.read(false, published(&publication)).await;
+        let published = gate.read(Consistency::Linearizable, published(&publication)).await;
         // Founders must not make each other's levels invalid: one of them may fail soon.
         let asks_for_levels =
             known > 0 && !published.is_ok_and(|it| it.is_first || it.format_level >= known);
@@ -52,9 +51,9 @@ pub async fn publish(handle: Handle<KvMachine>, info: Arc<ClusterInfo>, publicat
             return;
         }
         match gate.propose(&Publication { asks_for_levels, ..publication.clone() }).await {
-            Ok(_) | Err(ApiError::Stopped | ApiError::RequestTooLarge) => return,
+            Ok(_) | Err(ServiceError::Stopped | ServiceError::RequestTooLarge) => return,
             Err(error) => {
-                let (_code, reason) = error.code_and_text();
+                let reason = etcd_text(error);
                 tracing::warn!(
                     reason,
                     "cannot publish this member's name and client URLs; retrying"
@@ -78,14 +77,14 @@ pub async fn follow_upgrade(
     let mut was_behind = false;
     loop {
         pace.tick().await;
-        match gate.read(true, published(&publication)).await {
+        match gate.read(Consistency::Stale, published(&publication)).await {
             Ok(Published { format_level, .. }) if format_level >= known => break,
             Ok(Published { is_current: true, .. }) => {}
             Ok(Published { is_current: false, .. }) => {
                 // If this fails, the next check repeats it.
                 let _ = gate.propose(&publication).await;
             }
-            Err(ApiError::Stopped) => return,
+            Err(ServiceError::Stopped) => return,
             Err(_) => {}
         }
         was_behind = true;
@@ -110,10 +109,11 @@ fn published(publication: &Publication) -> impl FnOnce(&KvMachine) -> Published 
 
 #[cfg(test)]
 mod tests {
+    use quorate_service::Proposable;
+    use quorate_service::test_member::{OTHER, OWN, cluster_info, start_member};
+
     use super::*;
     use crate::machine::Applied;
-    use crate::proposal::Proposable;
-    use crate::test_member::{OTHER, OWN, cluster_info, start_member};
 
     /// Longer than anything here takes; only a test that fails waits for it.
     const PATIENCE: Duration = Duration::from_secs(20);
@@ -156,11 +156,11 @@ mod tests {
         begin(0).await;
         hear(publication(OTHER, 0)).await;
         begin(1).await;
-        assert_eq!(newer().await, Err(ApiError::NotCapable));
+        assert_eq!(newer().await, Err(ServiceError::NotCapable));
 
         // The other one is upgraded, and has to hear the level of this one again.
         hear(Publication { asks_for_levels: true, ..publication(OTHER, 1) }).await;
-        assert_eq!(newer().await, Err(ApiError::NotCapable));
+        assert_eq!(newer().await, Err(ServiceError::NotCapable));
         let follow = follow_upgrade(handle.clone(), Arc::clone(&info), publication(OWN, 1));
         tokio::time::timeout(PATIENCE, follow).await.expect("in time");
         assert_eq!(newer().await, Ok(Applied::MemberPublished));

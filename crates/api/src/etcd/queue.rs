@@ -16,10 +16,10 @@ use quorate_kv::{
     LeaseId, PutRequest, RangeRequest, RequestOp, ResponseOp, Revision, SortOrder, SortTarget,
     TxnRequest, TxnResponse, WatchRequest,
 };
+use quorate_service::{Consistency, Gate, ServiceError};
 use tonic::Status;
 
-use super::error::ApiError;
-use super::gate::Gate;
+use super::error::{ApiError, etcd_text};
 use super::lease::grant;
 use super::watch::{Hub, OwnWatch};
 use crate::lease::Lessor;
@@ -69,7 +69,7 @@ impl<E: Into<ApiError>> From<E> for QueueError {
 
 impl From<QueueError> for Status {
     fn from(QueueError(error): QueueError) -> Self {
-        Self::unknown(error.code_and_text().1)
+        Self::unknown(etcd_text(error))
     }
 }
 
@@ -136,7 +136,7 @@ impl Queue {
                 max_create_revision: Revision(place.created.0 - 1),
                 ..Default::default()
             };
-            let (revision, before) = self.one(request, true).await?;
+            let (revision, before) = self.one(request, Consistency::Stale).await?;
             let Some(before) = before else {
                 let auth = self.gate.accounts().await?.auth();
                 return Ok(auth.check_write(self.author.requester(), &only(&place.key))?);
@@ -150,7 +150,8 @@ impl Queue {
 
     /// The key with its latest value, if it exists, and the store's revision.
     pub(super) async fn get(&self, key: &[u8]) -> Result<(Revision, Option<KeyValue>), QueueError> {
-        self.one(RangeRequest { range: only(key), ..Default::default() }, false).await
+        self.one(RangeRequest { range: only(key), ..Default::default() }, Consistency::Linearizable)
+            .await
     }
 
     /// The earliest key, which has its turn, and the store's revision.
@@ -165,7 +166,7 @@ impl Queue {
             sort_target: SortTarget::Create,
             ..Default::default()
         };
-        self.one(request, false).await
+        self.one(request, Consistency::Linearizable).await
     }
 
     /// Waits for the first key that is put under the name at `start` or later. `None` if that
@@ -223,9 +224,9 @@ impl Queue {
     }
 
     /// `--max-request-bytes` limits the keys and values of a command, as for the KV service.
-    fn check_size(&self, bytes: usize) -> Result<(), ApiError> {
+    fn check_size(&self, bytes: usize) -> Result<(), ServiceError> {
         let fits = bytes <= self.gate.info().limits.request_bytes_max;
-        if fits { Ok(()) } else { Err(ApiError::RequestTooLarge) }
+        if fits { Ok(()) } else { Err(ServiceError::RequestTooLarge) }
     }
 
     /// Deletes a key, whichever client created it.
@@ -240,9 +241,9 @@ impl Queue {
     async fn one(
         &self,
         request: RangeRequest,
-        serializable: bool,
+        consistency: Consistency,
     ) -> Result<(Revision, Option<KeyValue>), QueueError> {
-        let response = self.gate.range(&self.author, serializable, request).await?;
+        let response = self.gate.range(&self.author, consistency, request).await?;
         Ok((response.revision, response.kvs.into_iter().next()))
     }
 }

@@ -8,12 +8,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_node::runtime::Handle;
+use quorate_service::{ClusterInfo, Consistency, Gate, ServiceError};
 use tokio::time::{Instant, sleep};
 
-use super::ClusterInfo;
-use super::error::ApiError;
-use super::format_level::use_users_format;
-use super::gate::Gate;
+use super::error::to_status;
+use super::gate::use_users_format;
 use crate::machine::{AlarmAction, Author, Command, KvMachine, Quota, QuotaStep};
 
 /// Interval between two checks, in milliseconds.
@@ -46,7 +45,7 @@ pub async fn enforce_space(
         let read = |machine: &KvMachine| {
             (machine.used_bytes(), machine.kv().revision(), Arc::clone(machine.alarms()))
         };
-        match gate.handle().read_local_briefly(read).await.map_err(ApiError::from) {
+        match gate.handle().read_local_briefly(read).await.map_err(ServiceError::from) {
             Ok((used_bytes, revision, alarms)) => {
                 if alarms.iter().any(|alarm| alarm == quota.alarm()) {
                     alarmed_at = Some(revision);
@@ -69,11 +68,11 @@ pub async fn enforce_space(
                     let is_done = take(&gate, &quota, step, (used_bytes, quota_bytes)).await;
                     // A client may disarm the alarm before the next check sees it.
                     if is_done && step == QuotaStep::Raise {
-                        alarmed_at = gate.revision(true).await.ok();
+                        alarmed_at = gate.revision(Consistency::Stale).await.ok();
                     }
                 }
             }
-            Err(ApiError::Stopped) => return,
+            Err(ServiceError::Stopped) => return,
             // The next check repeats it.
             Err(_) => {}
         }
@@ -131,6 +130,6 @@ async fn change_alarm(
 ) -> Result<(), tonic::Status> {
     use_users_format(gate, "quotas").await?;
     let (author, alarm) = (Author::Member, quota.alarm());
-    gate.propose(&Command::Alarm { author, action, alarm }).await?;
+    gate.propose(&Command::Alarm { author, action, alarm }).await.map_err(to_status)?;
     Ok(())
 }

@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 use prost::Message;
 use quorate_kv::{RangeRequest, RangeResponse, Revision, SortOrder, SortTarget};
+use quorate_service::{Consistency, Gate, ServiceError};
 use tokio::sync::mpsc;
 use tokio_stream::StreamExt;
 use tokio_stream::wrappers::ReceiverStream;
@@ -18,8 +19,8 @@ use tonic::Status;
 use tonic::codegen::BoxStream;
 
 use super::convert;
-use super::error::ApiError;
-use super::gate::Gate;
+use super::error::to_status;
+use super::gate::EtcdGate;
 use crate::machine::Author;
 use crate::proto::etcdserverpb as wire;
 use crate::proto::mvccpb::KeyValue;
@@ -57,7 +58,7 @@ pub(super) fn chunks(
         range: RangeRequest { sort_target: SortTarget::Key, keys_only, ..range },
         sort_target,
         strips_values,
-        serializable: request.serializable,
+        consistency: Consistency::stale_if(request.serializable),
         revision: None,
     };
     tokio::spawn(async move {
@@ -73,10 +74,10 @@ pub(super) fn chunks(
         }
     });
     let chunks = ReceiverStream::new(receiver);
-    Ok(Box::pin(chunks.map(|chunk| chunk.map_err(Status::from))))
+    Ok(Box::pin(chunks.map(|chunk| chunk.map_err(to_status))))
 }
 
-type Chunks = mpsc::Sender<Result<wire::RangeStreamResponse, ApiError>>;
+type Chunks = mpsc::Sender<Result<wire::RangeStreamResponse, ServiceError>>;
 
 struct Reader {
     gate: Arc<Gate>,
@@ -87,13 +88,13 @@ struct Reader {
     sort_target: SortTarget,
     /// The client wants only keys, but sorted by value: values are read, and removed after sorting.
     strips_values: bool,
-    serializable: bool,
+    consistency: Consistency,
     /// The store's revision when the first chunk was read.
     revision: Option<Revision>,
 }
 
 impl Reader {
-    async fn read(&mut self, chunks: &Chunks) -> Result<(), ApiError> {
+    async fn read(&mut self, chunks: &Chunks) -> Result<(), ServiceError> {
         if self.range.count_only {
             let answer = self.query(self.range.clone(), true).await?;
             self.send(chunks, Vec::new(), Some((answer.count, false))).await;
@@ -136,12 +137,13 @@ impl Reader {
         &mut self,
         request: RangeRequest,
         counts_all: bool,
-    ) -> Result<RangeResponse, ApiError> {
+    ) -> Result<RangeResponse, ServiceError> {
         // After the first chunk the revision is fixed, so a serializable read returns the same.
-        let serializable = self.serializable || self.revision.is_some();
+        let consistency =
+            if self.revision.is_some() { Consistency::Stale } else { self.consistency };
         let answer = match counts_all {
-            true => self.gate.range(&self.author, serializable, request).await?,
-            false => self.gate.range_uncounted(&self.author, serializable, request).await?,
+            true => self.gate.range(&self.author, consistency, request).await?,
+            false => self.gate.range_uncounted(&self.author, consistency, request).await?,
         };
         if self.revision.is_none() {
             self.revision = Some(answer.revision);

@@ -8,15 +8,15 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use quorate_kv::KvError;
+use quorate_service::admission::RequestBudget;
 use tokio::time::{Instant, timeout_at};
 use tonic::body::Body;
 use tonic::codegen::{BoxFuture, Service, http};
 use tonic::server::NamedService;
 use tonic::{Code, Request, Status};
 
-use super::error::ApiError;
+use super::error::to_status;
 use super::messages::{MessageLimits, prepare};
-use super::request_bytes::RequestBytes;
 
 /// The header with the client's timeout: digits, and a letter for the unit.
 pub const TIMEOUT_HEADER: &str = "grpc-timeout";
@@ -83,11 +83,12 @@ pub fn parse_timeout(text: &str) -> Option<Duration> {
 pub(super) struct InEtcdWords<S> {
     service: S,
     limits: MessageLimits,
+    budget: RequestBudget,
 }
 
 impl<S> InEtcdWords<S> {
-    pub(super) fn new(service: S, limits: MessageLimits) -> Self {
-        Self { service, limits }
+    pub(super) fn new(service: S, limits: MessageLimits, budget: &RequestBudget) -> Self {
+        Self { service, limits, budget: budget.clone() }
     }
 }
 
@@ -110,7 +111,7 @@ where
 
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
         let deadline = request.extensions().get::<Deadline>().copied();
-        let bytes = RequestBytes::new();
+        let bytes = self.budget.begin();
         let request = match prepare(request, bytes.clone(), self.limits) {
             Ok(mut request) => {
                 request.extensions_mut().insert(bytes.clone());
@@ -148,7 +149,7 @@ fn reword(status: &Status) -> Option<Status> {
 fn reword_too_deep(status: &Status) -> Option<Status> {
     const DECODERS_TEXT: &str = "recursion limit reached";
     let too_deep = status.code() == Code::Internal && status.message().ends_with(DECODERS_TEXT);
-    too_deep.then(|| ApiError::from(KvError::TooManyOperations).into())
+    too_deep.then(|| to_status(KvError::TooManyOperations))
 }
 
 fn reword_too_large(status: &Status) -> Option<Status> {

@@ -24,7 +24,8 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use quorate_kv::{KeyRange, Revision, WatchConfig, WatchId, WatchRequest};
+use quorate_kv::{KeyRange, Revision, WatchId, WatchRequest};
+use quorate_service::Gate;
 use tonic::body::Body;
 use tonic::codec::CompressionEncoding;
 use tonic::codegen::{BoxFuture, Service, http};
@@ -32,38 +33,13 @@ use tonic::server::{Grpc, NamedService, StreamingService};
 use tonic::{Request, Response, Status, Streaming};
 
 use self::encode::WatchCodec;
-pub(super) use self::hub::{Hub, WatcherCount};
+pub(super) use self::hub::Hub;
 pub(super) use self::own::OwnWatch;
 use self::stream::Responses;
-use super::Reply;
 use super::callers::Caller;
-use super::gate::Gate;
+use super::error::{Reply, to_status};
+use super::gate::{EtcdGate, Leader};
 use crate::proto::etcdserverpb as wire;
-
-/// The limits of watches.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct WatchLimits {
-    /// The limits of the hub.
-    pub hub: WatchConfig,
-    /// Requests of all streams that may wait for the hub. Beyond that, streams wait.
-    pub requests_waiting_max: usize,
-    /// Milliseconds without events after which a watcher gets a progress notification, if it wants
-    /// them: `--watch-progress-notify-interval`. Each stream adds up to a tenth.
-    pub progress_interval_ms: u64,
-    /// Milliseconds after which a read is repeated that the member was too busy for.
-    pub pull_retry_ms: u64,
-}
-
-impl Default for WatchLimits {
-    fn default() -> Self {
-        Self {
-            hub: WatchConfig::default(),
-            requests_waiting_max: 1024,
-            progress_interval_ms: 600_000,
-            pull_retry_ms: 20,
-        }
-    }
-}
 
 /// The service.
 #[derive(Clone)]
@@ -85,12 +61,13 @@ impl WatchServer {
     }
 
     async fn watch(self, request: Request<Streaming<wire::WatchRequest>>) -> Reply<Responses> {
-        let needs_leader = Gate::needs_leader(request.metadata());
+        let leader = Leader::of(request.metadata());
         // As in etcd, an invalid token ends only the watchers, each with its reason.
         let caller = Caller::of(&request);
         let requests = self.gate.check_metadata(request).await?;
-        let client = (caller, needs_leader);
-        let responses = Responses::open(&self.hub, self.gate, requests, client).await?;
+        let responses = Responses::open(&self.hub, self.gate, requests, caller, leader)
+            .await
+            .map_err(to_status)?;
         Ok(Response::new(responses))
     }
 }

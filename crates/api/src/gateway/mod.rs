@@ -32,7 +32,7 @@ use http_body_util::BodyExt as _;
 use prost_reflect::MethodDescriptor;
 use tonic::{Code, Status};
 
-use crate::etcd::{CountedServices, RequestBytes};
+use crate::etcd::{CountedServices, to_status};
 use call::call;
 use stream::answer_lines;
 
@@ -92,6 +92,7 @@ impl Gateway {
                 body,
                 self.body_bytes_max,
                 self.services.list_limit(),
+                self.services.request_bytes(),
             )
         } else {
             Body::from(call::frame(&self.one_message(&method, body).await?))
@@ -115,7 +116,7 @@ impl Gateway {
         method: &MethodDescriptor,
         mut body: Body,
     ) -> Result<Bytes, Status> {
-        let (mut text, counted) = (BytesMut::new(), RequestBytes::new());
+        let (mut text, counted) = (BytesMut::new(), self.services.request_bytes());
         while let Some(frame) = body.frame().await {
             let frame = frame.map_err(|_| Status::invalid_argument("unexpected EOF"))?;
             let data = frame.into_data().unwrap_or_default();
@@ -123,7 +124,7 @@ impl Gateway {
             if length > self.body_bytes_max {
                 return Err(too_large(self.body_bytes_max));
             }
-            counted.set(length)?;
+            counted.set(length).map_err(to_status)?;
             text.extend_from_slice(&data);
         }
         json::request(method.input(), text.freeze(), self.services.list_limit()).await?

@@ -8,6 +8,7 @@ use axum::body::{Body, Bytes, HttpBody};
 use axum::http::StatusCode;
 use axum::response::Response;
 use prost_reflect::MessageDescriptor;
+use quorate_service::admission::RequestBytes;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
@@ -15,7 +16,7 @@ use tonic::Status;
 use super::call::{Messages, frame};
 use super::values::{Value, Values};
 use super::{json, page, too_large};
-use crate::etcd::{ListLimit, RequestBytes};
+use crate::etcd::{ListLimit, to_status};
 
 /// Messages of a call that may wait, in each direction. Each can have megabytes.
 const MESSAGES_WAITING_MAX: usize = 2;
@@ -28,10 +29,11 @@ pub(super) fn messages_of(
     mut body: Body,
     bytes_max: usize,
     lists: ListLimit,
+    bytes: RequestBytes,
 ) -> Body {
     let (sender, messages) = mpsc::channel::<Result<Bytes, Status>>(MESSAGES_WAITING_MAX);
     tokio::spawn(async move {
-        let (mut values, bytes) = (Values::default(), RequestBytes::new());
+        let mut values = Values::default();
         loop {
             let frame_in = tokio::select! {
                 // The call has ended.
@@ -47,7 +49,7 @@ pub(super) fn messages_of(
                 None => return,
             };
             if let Err(refused) = bytes.set(values.waiting_bytes() + data.len()) {
-                let _ = sender.send(Err(refused.into())).await;
+                let _ = sender.send(Err(to_status(refused))).await;
                 return;
             }
             values.push(&data);
@@ -114,6 +116,7 @@ mod tests {
 
     use super::*;
     use prost::Message as _;
+    use quorate_service::admission::RequestBudget;
 
     use crate::proto::{descriptors, etcdserverpb as wire};
 
@@ -124,12 +127,18 @@ mod tests {
         let pieces = pieces.into_iter().map(|piece| Ok::<_, io::Error>(Bytes::from(piece)));
         let body = |pieces: Vec<_>| Body::from_stream(tokio_stream::iter(pieces));
         let lists = ListLimit::of(&quorate_kv::KvLimits::default());
-        let messages = messages_of(kind.clone(), body(pieces.collect()), 100, lists);
+        let messages = messages_of(
+            kind.clone(),
+            body(pieces.collect()),
+            100,
+            lists,
+            RequestBudget::default().begin(),
+        );
         let bytes = axum::body::to_bytes(messages, 1000).await.unwrap();
         let message = |id| frame(&wire::LeaseKeepAliveRequest { id }.encode_to_vec());
         assert_eq!(bytes, [message(1), message(2)].concat());
         let gone = vec![Ok(Bytes::from("{\"ID\":1}{")), Err(io::Error::other("gone"))];
-        let messages = messages_of(kind, body(gone), 100, lists);
+        let messages = messages_of(kind, body(gone), 100, lists, RequestBudget::default().begin());
         assert!(axum::body::to_bytes(messages, 1000).await.is_err(), "no end like any other");
     }
 }

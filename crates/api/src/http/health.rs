@@ -6,9 +6,10 @@ use axum::extract::State;
 use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, any};
+use quorate_service::{Consistency, Site};
 
-use super::{Site, plain_text};
-use crate::etcd::alarm_name;
+use super::plain_text;
+use crate::etcd::{alarm_name, etcd_text};
 use crate::machine::AlarmKind;
 use crate::metrics::{HealthCheck, HealthChecked};
 
@@ -38,13 +39,17 @@ impl Check {
     async fn run(self, site: &Site) -> Result<(), &'static str> {
         match self {
             Self::DataCorruption => {
-                let alarms = site.probe.alarms().await?;
+                let alarms = site.probe.active_alarms().await.map_err(etcd_text)?;
                 let is_corrupt = alarms.iter().any(|alarm| alarm.kind == AlarmKind::Corrupt);
                 if is_corrupt { Err("alarm activated: CORRUPT") } else { Ok(()) }
             }
-            Self::SerializableRead => site.probe.read(true).await,
-            Self::LinearizableRead => site.probe.read(false).await,
-            Self::NonLearner if site.probe.sample().await?.is_learner => {
+            Self::SerializableRead => {
+                site.probe.check_read(Consistency::Stale).await.map_err(etcd_text)
+            }
+            Self::LinearizableRead => {
+                site.probe.check_read(Consistency::Linearizable).await.map_err(etcd_text)
+            }
+            Self::NonLearner if site.probe.take_sample().await.map_err(etcd_text)?.is_learner => {
                 Err("not supported for learner")
             }
             Self::NonLearner => Ok(()),
@@ -76,8 +81,8 @@ async fn health(uri: Uri, State(site): State<Site>) -> Response {
     } else if !serializable && site.probe.status().role.leader.is_none() {
         Some("RAFT NO LEADER".to_owned())
     } else {
-        let read = site.probe.read(serializable).await;
-        read.err().map(|text| format!("RANGE ERROR:{text}"))
+        let read = site.probe.check_read(Consistency::stale_if(serializable)).await;
+        read.err().map(|error| format!("RANGE ERROR:{}", etcd_text(error)))
     };
     site.metrics.health.asked(problem.is_none());
     match problem {
@@ -93,7 +98,7 @@ async fn health(uri: Uri, State(site): State<Site>) -> Response {
 /// The name of an active alarm that the request does not exclude. A member that cannot tell fails the
 /// next check.
 async fn alarm(uri: &Uri, site: &Site) -> Option<&'static str> {
-    let alarms = site.probe.alarms().await.unwrap_or_default();
+    let alarms = site.probe.active_alarms().await.unwrap_or_default();
     let mut names = alarms.into_iter().map(|alarm| alarm_name(alarm.kind));
     names.find(|name| parameters(uri).all(|pair| pair != ("exclude", *name)))
 }

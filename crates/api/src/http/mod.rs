@@ -15,21 +15,11 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::any;
 
 pub use access::Access;
+pub use quorate_service::Site;
 
-use crate::etcd::{Probe, storage_version};
+use crate::etcd::storage_version;
 use crate::machine::FORMAT_LEVEL;
-use crate::metrics::{Metrics, to_plain_text};
-
-/// The data behind all pages. Cheap to clone.
-#[derive(Clone)]
-pub struct Site {
-    /// Reads from the member.
-    pub probe: Probe,
-    /// The metrics.
-    pub metrics: Arc<Metrics>,
-    /// The commit that the program was built from.
-    pub commit: &'static str,
-}
+use crate::metrics::to_plain_text;
 
 /// The pages of a client port; `gateway` serves `/v3/`.
 pub fn client_pages(site: Site, access: Access, secure: bool, gateway: Option<Router>) -> Router {
@@ -102,7 +92,7 @@ async fn debug_vars(State(site): State<Site>) -> Response {
         },
         "quorate.format_level": {
             "known": FORMAT_LEVEL,
-            "used": site.probe.format_level().await.ok(),
+            "used": site.probe.used_format_level().await.ok(),
         },
     });
     json(format!("{vars:#}\n"))
@@ -113,10 +103,7 @@ fn json(body: String) -> Response {
 }
 
 async fn metrics(headers: HeaderMap, State(site): State<Site>) -> Response {
-    // Without a sample the other metrics are still useful.
-    let sample = site.probe.sample().await.unwrap_or_default();
-    site.metrics.damaged.set(site.probe.is_damaged().into());
-    let text = site.metrics.scrape(&site.probe.status(), &sample);
+    let text = site.scrape().await;
     let accepted = headers.get(header::ACCEPT).and_then(|value| value.to_str().ok());
     let (kind, text) = match accepted {
         Some(accepted) if accepted.contains("application/openmetrics-text") => {

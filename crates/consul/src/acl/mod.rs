@@ -13,8 +13,8 @@ pub(crate) mod tokens;
 use std::sync::PoisonError;
 
 use axum::http::{HeaderMap, StatusCode, header};
-use quorate_api::etcd::CertificateName;
 use quorate_registry::{Document, Indexed, Registry, Row, Stored};
+use quorate_service::{CertificateName, Consistency};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
@@ -51,7 +51,13 @@ fn secret_of(call: &Call) -> &str {
 pub(crate) async fn rights_of(call: &Call) -> Result<Rights, Refusal> {
     // The agent's own paths work without a leader, with the tokens that the member knows.
     let is_stale = call.is_stale() || (call.is_local && !call.consul.knows_leader());
-    resolve(&call.consul, secret_of(call), call.certificate.clone(), is_stale).await
+    resolve(
+        &call.consul,
+        secret_of(call),
+        call.certificate.clone(),
+        Consistency::stale_if(is_stale),
+    )
+    .await
 }
 
 /// The rights of a token, or else of a certificate, or else of the agent's default token.
@@ -59,7 +65,7 @@ pub(crate) async fn resolve(
     consul: &Consul,
     secret: &str,
     certificate: Option<CertificateName>,
-    is_stale: bool,
+    consistency: Consistency,
 ) -> Result<Rights, Refusal> {
     // While etcd's API requires users, this one must not be a way around them.
     let has_users = consul.backend.auth().await?.is_enabled();
@@ -77,7 +83,7 @@ pub(crate) async fn resolve(
     let datacenter = consul.settings.datacenter.clone();
     let read = |grants: Option<Grants>| {
         let (secret, datacenter) = (secret.to_owned(), datacenter.clone());
-        consul.backend.read(is_stale, move |registry| {
+        consul.backend.read_registry(consistency, move |registry| {
             let grants = grants.or_else(|| Some(Token::with_secret(registry, &secret)?.grants))?;
             Some(grants.resolve(registry, &datacenter))
         })

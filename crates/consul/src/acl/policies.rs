@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use quorate_registry::{Document, Indexed, Operation, Registry, Scope, Stored, Verb};
+use quorate_service::Consistency;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -449,7 +450,13 @@ pub(crate) async fn write<T: Named>(call: &Call) -> Answer {
         Ok(old_name.into_iter().chain(operations(Verb::Set, &object)).collect())
     };
     let document = written(call.consul.update(COLLECTION, plan).await?);
-    Ok(call.json(&call.consul.backend.read(true, move |it| render::<T>(it, &document)).await?))
+    Ok(call.json(
+        &call
+            .consul
+            .backend
+            .read_registry(Consistency::Stale, move |it| render::<T>(it, &document))
+            .await?,
+    ))
 }
 
 pub(crate) async fn delete<T: Named>(call: &Call) -> Answer {

@@ -3,6 +3,7 @@
 use std::sync::PoisonError;
 
 use quorate_registry::{Document, Indexed, Operation, Registry, Scope, Verb};
+use quorate_service::Consistency;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use time::OffsetDateTime;
@@ -249,7 +250,7 @@ where
     let document = written(call.consul.update(COLLECTION, plan).await?);
     call.consul
         .backend
-        .read(true, move |it| render(it, &document, true))
+        .read_registry(Consistency::Stale, move |it| render(it, &document, true))
         .await?
         .ok_or_else(not_found)
 }
@@ -297,7 +298,7 @@ pub(crate) async fn login(call: &Call) -> Answer {
         credentials.ok_or_else(|| Refusal::bad("BearerToken must have the form user:password"))?;
     let secret =
         call.consul.backend.authenticate(user, password).await.map_err(|error| match error {
-            quorate_api::etcd::BackendError::Credentials(why) => {
+            quorate_service::BackendError::Credentials(why) => {
                 Refusal::forbidden(format!("{}: {why}", denied()))
             }
             error => error.into(),

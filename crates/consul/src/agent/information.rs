@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use quorate_api::metrics::to_plain_text;
 use quorate_raft::Role;
+use quorate_service::metrics::to_plain_text;
 use serde_json::{Value, json};
 
 use super::synchronization::own_node;
@@ -88,7 +88,7 @@ pub(crate) async fn host(call: &Call) -> Answer {
 pub(crate) async fn metrics(call: &Call) -> Answer {
     call.rights.require(Resource::Agent, call.consul.node_name(), Level::Read)?;
     let site = &call.consul.site;
-    let sample = site.probe.sample().await.unwrap_or_default();
+    let sample = site.probe.take_sample().await.unwrap_or_default();
     let text = to_plain_text(&site.metrics.scrape(&site.probe.status(), &sample));
     if call.value("format") == "prometheus" {
         return Ok(Reply::new("text/plain; version=0.0.4; charset=utf-8", text));

@@ -7,9 +7,9 @@ use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use axum::http::StatusCode;
-use quorate_api::etcd::ClusterMember;
 use quorate_node::rate_limit::RateLimit;
 use quorate_registry::{Command, Health, Node, Operation, Registry, Scope, Service, Verb};
+use quorate_service::members::ClusterMember;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 

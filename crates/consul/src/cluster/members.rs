@@ -1,8 +1,9 @@
 //! Lists the members, and answers the calls that Consul serves by gossip.
 
-use quorate_api::etcd::{Backend, ClusterMember};
 use quorate_raft::NodeId;
 use quorate_registry::{Health, Scope};
+use quorate_service::members::ClusterMember;
+use quorate_service::{Backend, Consistency};
 use serde_json::{Value, json};
 
 use super::node_health::agents;
@@ -58,7 +59,8 @@ impl Servers {
     /// The members as this one knows them, also without a leader.
     pub(crate) async fn local(consul: &Consul) -> Result<Self, Refusal> {
         let (backend, handle) = (&consul.backend, consul.backend.handle());
-        let (agents, connected) = (backend.read(true, agents).await?, handle.connected_peers());
+        let (agents, connected) =
+            (backend.read_registry(Consistency::Stale, agents).await?, handle.connected_peers());
         let (own, leader) = (backend.info().member_id, handle.role().leader);
         let mut servers = Vec::from_iter(backend.members().await?.into_iter().map(|member| {
             let id = member.id;
@@ -83,7 +85,7 @@ impl Servers {
 
     /// The members with all committed changes, unless the client accepts stale data.
     pub(super) async fn of(call: &Call) -> Result<Self, Refusal> {
-        call.consul.backend.read(call.is_stale(), |_| ()).await?;
+        call.consul.backend.read_registry(call.consistency(), |_| ()).await?;
         Self::local(&call.consul).await
     }
 

@@ -4,11 +4,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_api::etcd::{Backend, BackendError};
 use quorate_raft::{NodeId, Role};
 use quorate_registry::{
     Check, Command, Health, Node, Operation, Placement, Registry, Scope, Stored, Verb,
 };
+use quorate_service::{Backend, BackendError, Consistency};
 use tokio::time::sleep;
 
 use crate::catalog::{CheckDetails, NODE_CHECK, SERVER_SERVICE};
@@ -71,7 +71,7 @@ pub async fn maintain(backend: Backend, silence_max: Duration) {
 async fn follow_members(backend: &Backend, silence_max: Duration) -> Result<(), BackendError> {
     let _ = backend.handle().role_changes().wait_for(|it| it.role == Role::Leader).await;
     let mut changes = backend.subscribe(Scope::Service(SERVER_SERVICE.to_owned())).await?;
-    let agents = backend.read(true, agents).await?;
+    let agents = backend.read_registry(Consistency::Stale, agents).await?;
     if agents.is_empty() {
         changes.changed().await;
         return Ok(());

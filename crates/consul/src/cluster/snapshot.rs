@@ -50,8 +50,9 @@ fn admit(call: &Call) -> Result<SemaphorePermit<'_>, Refusal> {
 pub(crate) async fn save(call: &Call) -> Answer {
     let _permit = admit(call)?;
     let backend = &call.consul.backend;
-    let (index, snapshot) =
-        backend.read(call.is_stale(), |it: &Registry| (it.index(), it.snapshot())).await?;
+    let (index, snapshot) = backend
+        .read_registry(call.consistency(), |it: &Registry| (it.index(), it.snapshot()))
+        .await?;
     let term = backend.handle().role().term.0;
     let id = format!("{term}-{index}-{}", now().unix_timestamp() * 1000);
     let meta = json!({ "Version": VERSION, "ID": id, "Index": index, "Term": term, "ConfigurationIndex": 0 });

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use domain::base::iana::{OptRcode, Rtype};
 use quorate_node::random_u64;
 use quorate_registry::{Health, Node, Placement, Registry};
+use quorate_service::Consistency;
 
 use super::names::Subject;
 use crate::acl::{self, Resource, Rights};
@@ -98,11 +99,11 @@ async fn items(
     subject: &Subject,
     kind: Rtype,
 ) -> Result<Option<Vec<Item>>, Refusal> {
-    let is_stale = consul.settings.dns_config.allow_stale;
-    let (rights, own) = (acl::resolve(consul, "", None, is_stale).await?, Arc::clone(consul));
+    let consistency = Consistency::stale_if(consul.settings.dns_config.allow_stale);
+    let (rights, own) = (acl::resolve(consul, "", None, consistency).await?, Arc::clone(consul));
     let instances_of = |name: &str| {
         let name = name.to_owned();
-        consul.backend.read(is_stale, move |it| it.placements(Some(&name)))
+        consul.backend.read_registry(consistency, move |it| it.placements(Some(&name)))
     };
     Ok(match subject {
         Subject::Service { name, tag } => {
@@ -115,7 +116,10 @@ async fn items(
         }
         Subject::Node(name) => {
             let name = name.clone();
-            let node = consul.backend.read(is_stale, move |it| it.node(&name).cloned()).await?;
+            let node = consul
+                .backend
+                .read_registry(consistency, move |it| it.node(&name).cloned())
+                .await?;
             node.filter(|node| rights.reads(Resource::Node, &node.name))
                 .map(|node| of_node(&node, kind))
         }
@@ -146,8 +150,10 @@ async fn name_with(
     rights: Rights,
 ) -> Result<Option<String>, Refusal> {
     let all = |it: &Registry| (it.nodes(), it.services(None));
-    let (nodes, services) =
-        consul.backend.read(consul.settings.dns_config.allow_stale, all).await?;
+    let (nodes, services) = consul
+        .backend
+        .read_registry(Consistency::stale_if(consul.settings.dns_config.allow_stale), all)
+        .await?;
     let own = Arc::clone(consul);
     let job = move |work: &Work| {
         let has_ip = |address: &str| address.parse() == Ok(ip);

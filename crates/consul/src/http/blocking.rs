@@ -5,6 +5,7 @@ use std::time::Duration;
 use quorate_node::duration::parse_duration;
 use quorate_node::random_u64;
 use quorate_registry::Registry;
+use quorate_service::Consistency;
 use tokio::time::{Instant, sleep_until};
 
 use super::call::Call;
@@ -62,7 +63,11 @@ impl Blocking {
             // silence as good news, so the query then fails as a new one would.
             let is_cut_off = roles.borrow_and_update().leader.is_none() && !call.is_stale();
             let scope = origin.scope.clone();
-            if backend.read(!is_cut_off, move |it: &Registry| it.index_of(&scope)).await?
+            if backend
+                .read_registry(Consistency::stale_if(!is_cut_off), move |it: &Registry| {
+                    it.index_of(&scope)
+                })
+                .await?
                 != origin.seen
             {
                 return Ok(());

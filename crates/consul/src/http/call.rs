@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 use axum::body::{Body, Bytes};
 use axum::http::{HeaderMap, Request, header};
 use http_body_util::{BodyExt, LengthLimitError, Limited};
-use quorate_api::etcd::CertificateName;
 use quorate_registry::{Registry, Scope};
+use quorate_service::{CertificateName, Consistency};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -136,6 +136,10 @@ impl Call {
         self.has("stale") || self.has("max_stale")
     }
 
+    pub(crate) fn consistency(&self) -> Consistency {
+        Consistency::stale_if(self.is_stale())
+    }
+
     /// The expression of `?filter`, for values with the fields of `sample`.
     pub(crate) fn filter(&self, sample: &Value) -> Result<Filter, Refusal> {
         let refuse = |error| {
@@ -234,7 +238,7 @@ impl Call {
             let index = registry.index_of(&scope);
             (read(registry), Origin { scope, seen: index, index })
         };
-        Ok(self.consul.backend.read(self.is_stale(), read).await?)
+        Ok(self.consul.backend.read_registry(self.consistency(), read).await?)
     }
 
     /// A reply in JSON, indented for `?pretty`.

@@ -23,7 +23,7 @@ use crate::consul::Consul;
 
 impl Consul {
     /// Answers an HTTP request. A verified client certificate is an extension of the type
-    /// [`quorate_api::etcd::CertificateName`].
+    /// [`quorate_service::CertificateName`].
     pub async fn answer(self: Arc<Self>, request: Request<Body>) -> Response<Body> {
         route(self, request).await.unwrap_or_else(Reply::from).response
     }

@@ -4,8 +4,8 @@ use std::fmt::Display;
 
 use axum::body::Body;
 use axum::http::{HeaderValue, Response, StatusCode};
-use quorate_api::etcd::BackendError;
 use quorate_registry::{NAME_BYTES_MAX, Operation, Scope};
+use quorate_service::BackendError;
 use thiserror::Error;
 
 pub(crate) type Answer = Result<Reply, Refusal>;

@@ -9,12 +9,11 @@ use std::time::Duration;
 use quorate_kv::Revision;
 use quorate_node::transport::{ChecksumQuestion, ChecksumRequest, Checksums};
 use quorate_raft::{Configuration, LogIndex, NodeId};
+use quorate_service::{Consistency, Gate, ServiceError};
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 
-use crate::etcd::error::ApiError;
-use crate::etcd::gate::Gate;
 use crate::etcd::hash::hash;
 use crate::machine::{Alarm, AlarmKind, Alarms, KvMachine};
 
@@ -44,23 +43,23 @@ pub(super) struct Survey {
 
 impl Survey {
     /// Asks for the running checksums of all changes.
-    pub(super) async fn of_digests(gate: &Gate) -> Result<Self, ApiError> {
+    pub(super) async fn of_digests(gate: &Gate) -> Result<Self, ServiceError> {
         Self::of_keys(gate, false).await
     }
 
     /// Asks for the checksums of all keys and values.
-    pub(super) async fn of_contents(gate: &Gate) -> Result<Self, ApiError> {
+    pub(super) async fn of_contents(gate: &Gate) -> Result<Self, ServiceError> {
         Self::of_keys(gate, true).await
     }
 
     /// Asks for the checksums of the registry, users, roles and leases, which cost no read.
-    pub(super) async fn of_state(gate: &Gate) -> Result<Self, ApiError> {
+    pub(super) async fn of_state(gate: &Gate) -> Result<Self, ServiceError> {
         let ask = |peer, index| gate.handle().ask_state_digest(peer, index);
         let answer = |checksum| Some(Answer { revision: None, checksum });
         Self::take(gate, ask, |index| state_digest(gate, index), answer).await
     }
 
-    async fn of_keys(gate: &Gate, with_contents: bool) -> Result<Self, ApiError> {
+    async fn of_keys(gate: &Gate, with_contents: bool) -> Result<Self, ServiceError> {
         let question = |index| ChecksumQuestion { index, with_contents };
         let ask = |peer, index| gate.handle().ask_checksums(peer, question(index));
         let answer = |Checksums { fingerprint, contents }| {
@@ -76,7 +75,7 @@ impl Survey {
         ask_peer: impl Fn(NodeId, LogIndex) -> oneshot::Receiver<Reply>,
         ask_self: impl FnOnce(LogIndex) -> Own,
         answer: impl Fn(Reply) -> Option<Answer>,
-    ) -> Result<Self, ApiError> {
+    ) -> Result<Self, ServiceError> {
         let begin = |machine: &KvMachine| {
             let survey = Self {
                 answers: BTreeMap::new(),
@@ -86,7 +85,7 @@ impl Survey {
             };
             (survey, machine.fingerprints().last_index())
         };
-        let (mut survey, changed) = gate.read(false, begin).await?;
+        let (mut survey, changed) = gate.read(Consistency::Linearizable, begin).await?;
         // A restarted peer knows nothing from before its start, so the latest index is best.
         let index = changed.max(gate.status().commit);
         let own = gate.info().member_id;
@@ -172,7 +171,7 @@ async fn answer_about_state(gate: &Gate) {
 /// As [`checksums`].
 async fn state_digest(gate: &Gate, index: LogIndex) -> Option<u64> {
     let look_up = move |machine: &KvMachine| machine.fingerprints().state_digest_at(index);
-    gate.read(false, look_up).await.ok()?
+    gate.read(Consistency::Linearizable, look_up).await.ok()?
 }
 
 async fn answer_about_keys(gate: Arc<Gate>) {
@@ -200,7 +199,7 @@ async fn answer_about_keys(gate: Arc<Gate>) {
 async fn checksums(gate: &Gate, question: ChecksumQuestion) -> Option<Checksums> {
     // The entry was committed before this read began, so the read waits until it is applied.
     let look_up = move |machine: &KvMachine| machine.fingerprints().at(question.index);
-    let fingerprint = gate.read(false, look_up).await.ok()??;
+    let fingerprint = gate.read(Consistency::Linearizable, look_up).await.ok()??;
     let contents = match question.with_contents {
         true => Some(hash(gate, fingerprint.revision).await.ok()?.value),
         false => None,

@@ -14,7 +14,7 @@ use tonic::codec::{Codec, EncodeBuf, Encoder};
 use tonic_prost::ProstDecoder;
 
 use crate::etcd::convert;
-use crate::etcd::error::ApiError;
+use crate::etcd::error::etcd_text;
 use crate::proto::mvccpb::event::EventType;
 use crate::proto::{etcdserverpb as wire, mvccpb};
 
@@ -66,7 +66,7 @@ pub(super) fn messages(
 
 fn refusal_text(refusal: WatchRefusal) -> &'static str {
     match refusal {
-        WatchRefusal::NegativeStart => ApiError::Kv(kv::KvError::Compacted).code_and_text().1,
+        WatchRefusal::NegativeStart => etcd_text(kv::KvError::Compacted),
         WatchRefusal::EmptyRange => "mvcc: watcher range is empty",
         WatchRefusal::DuplicateId => "mvcc: duplicate watch ID provided on the WatchStream",
         WatchRefusal::TooMany => "quorate: the stream has as many watchers as it may",

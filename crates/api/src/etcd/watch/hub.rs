@@ -9,6 +9,7 @@ use std::time::Duration;
 use quorate_kv::{NotPulled, Pull, Pulled, Revision, StreamId, WatchHub, WatchRead, WatchRequest};
 use quorate_node::random_u64;
 use quorate_node::runtime::ReadError;
+use quorate_service::{Gate, ServiceError, Watchers};
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
@@ -17,8 +18,6 @@ use super::StreamRequest;
 use super::encode::Encoded;
 use super::permissions::{Answer, Permissions};
 use crate::etcd::callers::Caller;
-use crate::etcd::error::ApiError;
-use crate::etcd::gate::Gate;
 use crate::machine::{KvMachine, WatchQuery};
 
 /// A handle to the task.
@@ -44,18 +43,18 @@ pub(super) enum Note {
 }
 
 /// Asks the task for the number of watchers, without keeping it alive.
-pub(in crate::etcd) struct WatcherCount(mpsc::WeakUnboundedSender<Note>);
+struct WatcherCount(mpsc::WeakUnboundedSender<Note>);
 
-impl WatcherCount {
-    pub(in crate::etcd) async fn ask(&self) -> Option<usize> {
-        let (respond, answer) = oneshot::channel();
-        self.0.upgrade()?.send(Note::Count(respond)).ok()?;
-        answer.await.ok()
+impl Watchers for WatcherCount {
+    fn count(&self, respond: oneshot::Sender<usize>) {
+        if let Some(notes) = self.0.upgrade() {
+            let _ = notes.send(Note::Count(respond));
+        }
     }
 }
 
 /// Sends responses to a stream, and finally the error that ends it. Bounded by the outbox.
-pub(super) type Sender = mpsc::UnboundedSender<Result<Answer, ApiError>>;
+pub(super) type Sender = mpsc::UnboundedSender<Result<Answer, ServiceError>>;
 
 /// Counts the bytes of responses that wait for a client.
 #[derive(Debug, Default)]
@@ -88,9 +87,13 @@ impl Hub {
         let limits = gate.info().limits.watch;
         let (requests, waiting) = mpsc::channel(limits.requests_waiting_max.max(1));
         let (notes, noted) = mpsc::unbounded_channel();
-        gate.watchers.get_or_init(|| WatcherCount(notes.downgrade()));
         tokio::spawn(run(gate, waiting, noted));
         Self { requests, notes }
+    }
+
+    /// Counts the watchers for other front ends.
+    pub(in crate::etcd) fn watchers(&self) -> Arc<dyn Watchers> {
+        Arc::new(WatcherCount(self.notes.downgrade()))
     }
 
     /// Opens a stream. Fails if there are too many.
@@ -98,13 +101,13 @@ impl Hub {
         &self,
         responses: Sender,
         outbox: Arc<Outbox>,
-    ) -> Result<StreamId, ApiError> {
+    ) -> Result<StreamId, ServiceError> {
         let (opened, answer) = oneshot::channel();
         self.note(Note::Open { responses, outbox, opened });
         match answer.await {
             Ok(Some(id)) => Ok(id),
-            Ok(None) => Err(ApiError::TooManyRequests),
-            Err(_ended) => Err(ApiError::Stopped),
+            Ok(None) => Err(ServiceError::TooManyRequests),
+            Err(_ended) => Err(ServiceError::Stopped),
         }
     }
 
@@ -153,7 +156,7 @@ async fn run(
             // Without streams, commands need not wake this thread.
             changed = task.revisions.changed(), if !task.streams.is_empty() => {
                 if changed.is_err() {
-                    return task.end(ApiError::Stopped);
+                    return task.end(ServiceError::Stopped);
                 }
                 let revision = *task.revisions.borrow_and_update();
                 task.hub.announce(revision);
@@ -165,7 +168,7 @@ async fn run(
                 // Also after damage, which a repair removes. A final stop ends `revisions`.
                 Ok(Err(ticket)) => task.hub.not_pulled(ticket),
                 // The read panicked, and its watchers would wait forever.
-                Err(_) => return task.end(ApiError::Stopped),
+                Err(_) => return task.end(ServiceError::Stopped),
             },
             () = sleep_until(tick.unwrap_or_else(Instant::now)), if tick.is_some() => {
                 task.hub.tick(task.now_ms());
@@ -286,7 +289,7 @@ impl Task {
         }
     }
 
-    fn end(self, error: ApiError) {
+    fn end(self, error: ServiceError) {
         for (responses, _) in self.streams.values() {
             let _ = responses.send(Err(error));
         }

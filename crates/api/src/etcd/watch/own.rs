@@ -4,20 +4,20 @@
 use std::sync::Arc;
 
 use quorate_kv::{StreamId, WatchContent, WatchEvent, WatchRequest};
+use quorate_service::ServiceError;
 use tokio::sync::mpsc;
 
 use super::StreamRequest;
 use super::encode::Encoded;
 use super::hub::{Hub, Note, Outbox};
 use super::permissions::Answer;
-use crate::etcd::error::ApiError;
 use crate::machine::Author;
 
 /// See the module. Dropping it ends the watch.
 pub(in crate::etcd) struct OwnWatch {
     id: StreamId,
     hub: Hub,
-    receiver: mpsc::UnboundedReceiver<Result<Answer, ApiError>>,
+    receiver: mpsc::UnboundedReceiver<Result<Answer, ServiceError>>,
     outbox: Arc<Outbox>,
 }
 
@@ -30,14 +30,14 @@ impl Hub {
         &self,
         author: &Author,
         request: WatchRequest,
-    ) -> Result<OwnWatch, ApiError> {
+    ) -> Result<OwnWatch, ServiceError> {
         let (sender, receiver) = mpsc::unbounded_channel();
         let outbox = Arc::new(Outbox::default());
         let id = self.open(sender, Arc::clone(&outbox)).await?;
         let watch = OwnWatch { id, hub: self.clone(), receiver, outbox };
         let create = StreamRequest::Create(author.clone().into(), request);
         if !self.request(id, create).await {
-            return Err(ApiError::Stopped);
+            return Err(ServiceError::Stopped);
         }
         Ok(watch)
     }
@@ -50,9 +50,9 @@ impl OwnWatch {
     /// The client may not read the keys, or the member has stopped.
     pub(in crate::etcd) async fn next(
         &mut self,
-    ) -> Result<Option<Vec<Arc<WatchEvent<Encoded>>>>, ApiError> {
+    ) -> Result<Option<Vec<Arc<WatchEvent<Encoded>>>>, ServiceError> {
         loop {
-            let answer = self.receiver.recv().await.ok_or(ApiError::Stopped)??;
+            let answer = self.receiver.recv().await.ok_or(ServiceError::Stopped)??;
             let Answer { response, denied } = answer;
             let weight_bytes = response.weight_bytes();
             self.outbox.take(weight_bytes);

@@ -9,12 +9,12 @@ use std::sync::Arc;
 
 use quorate_kv::auth::{Auth, AuthError};
 use quorate_kv::{KeyRange, KvError, Revision, StreamId, WatchContent, WatchId};
+use quorate_service::{Limit, ServiceError};
 use tokio::sync::watch;
-use tonic::Status;
 
 use super::encode::WatchResponse;
 use crate::etcd::callers::Caller;
-use crate::etcd::error::{ApiError, Limit};
+use crate::etcd::error::to_status;
 use crate::machine::Author;
 
 /// The smallest key, for which an empty key stands.
@@ -29,27 +29,27 @@ pub(super) struct Answer {
     pub(super) response: WatchResponse,
     /// Why the client may not watch the keys. The response is then `Cancelled`, also for a watcher
     /// that was never created and has no ID.
-    pub(super) denied: Option<ApiError>,
+    pub(super) denied: Option<ServiceError>,
 }
 
 impl Answer {
     /// Refuses to create a watcher.
-    pub(super) fn denied(error: ApiError, revision: Revision) -> Self {
+    pub(super) fn denied(error: ServiceError, revision: Revision) -> Self {
         let (id, content) = (WatchId::NONE, WatchContent::Cancelled);
         Self { response: WatchResponse { id, revision, content }, denied: Some(error) }
     }
 }
 
 /// The text that etcd's clients expect as the reason: the whole error of a gRPC call in Go.
-pub(super) fn reason(error: ApiError) -> String {
+pub(super) fn reason(error: ServiceError) -> String {
     let known = matches!(
         error,
-        ApiError::Kv(KvError::Auth(
+        ServiceError::Kv(KvError::Auth(
             AuthError::InvalidToken | AuthError::OldRevision | AuthError::UserEmpty
-        )) | ApiError::Limit(_)
+        )) | ServiceError::Limit(_)
     );
     let error = if known { error } else { AuthError::PermissionDenied.into() };
-    let status = Status::from(error);
+    let status = to_status(error);
     format!("rpc error: code = {:?} desc = {}", status.code(), status.message())
 }
 
@@ -72,7 +72,7 @@ pub(super) struct Permissions {
     /// The watcher that was just created, until its ID is known.
     created: Option<Watcher>,
     /// Watchers that are being cancelled.
-    denied: BTreeMap<WatcherKey, ApiError>,
+    denied: BTreeMap<WatcherKey, ServiceError>,
     /// The bytes of the ranges in `watchers`.
     watched_bytes: BTreeMap<StreamId, usize>,
 }
@@ -91,7 +91,7 @@ impl Permissions {
         stream: StreamId,
         caller: Caller,
         range: &KeyRange,
-    ) -> Result<(), ApiError> {
+    ) -> Result<(), ServiceError> {
         let mut range = range.clone();
         if range.key.is_empty() {
             range.key = FIRST_KEY.to_vec();
@@ -104,7 +104,7 @@ impl Permissions {
         let watcher = Watcher { author, range, has_ended: false };
         watcher.check(&self.changes.borrow())?;
         if self.watched_bytes.get(&stream).unwrap_or(&0) + watcher.bytes() > WATCHED_BYTES_MAX {
-            return Err(ApiError::Limit(Limit::WatchedBytes));
+            return Err(ServiceError::Limit(Limit::WatchedBytes));
         }
         self.created = Some(watcher);
         Ok(())

@@ -8,6 +8,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use quorate_kv::StreamId;
+use quorate_service::{Gate, ServiceError};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::AbortHandle;
 use tokio_stream::Stream;
@@ -18,8 +19,8 @@ use super::encode::{Message, messages};
 use super::hub::{Hub, Note, Outbox, Sender};
 use super::permissions::{Answer, reason};
 use crate::etcd::callers::Caller;
-use crate::etcd::error::ApiError;
-use crate::etcd::gate::Gate;
+use crate::etcd::error::to_status;
+use crate::etcd::gate::{EtcdGate, Leader};
 use crate::etcd::transport_errors::in_etcd_words;
 use crate::proto::etcdserverpb as wire;
 
@@ -32,7 +33,7 @@ pub(super) struct Responses {
     id: StreamId,
     hub: Hub,
     gate: Arc<Gate>,
-    receiver: mpsc::UnboundedReceiver<Result<Answer, ApiError>>,
+    receiver: mpsc::UnboundedReceiver<Result<Answer, ServiceError>>,
     outbox: Arc<Outbox>,
     /// Sent bytes that the hub does not know of yet.
     unreported_bytes: usize,
@@ -54,8 +55,9 @@ impl Responses {
         hub: &Hub,
         gate: Arc<Gate>,
         requests: Streaming<wire::WatchRequest>,
-        (caller, needs_leader): (Caller, bool),
-    ) -> Result<Self, ApiError> {
+        caller: Caller,
+        leader: Leader,
+    ) -> Result<Self, ServiceError> {
         let (sender, receiver) = mpsc::unbounded_channel();
         let outbox = Arc::new(Outbox::default());
         let id = hub.open(sender.clone(), Arc::clone(&outbox)).await?;
@@ -72,7 +74,7 @@ impl Responses {
         let reader = tokio::spawn(async move {
             tokio::join!(
                 reader.read(requests, refuse),
-                reader.end_without_leader(&watched, needs_leader)
+                reader.end_without_leader(&watched, leader)
             );
         });
         Ok(Self {
@@ -130,7 +132,7 @@ impl Stream for Responses {
                 Some(Ok(response)) => self.take(&response),
                 Some(Err(error)) => {
                     self.ended = true;
-                    return Poll::Ready(Some(Err(error.into())));
+                    return Poll::Ready(Some(Err(to_status(error))));
                 }
                 None => return Poll::Ready(None),
             }
@@ -183,9 +185,8 @@ impl Reader {
     }
 
     /// Ends the stream if there was no leader for too long and the client needs one.
-    async fn end_without_leader(&self, gate: &Gate, needs_leader: bool) {
+    async fn end_without_leader(&self, gate: &Gate, leader: Leader) {
         let patience = Duration::from_millis(gate.info().limits.leaderless_ms_max);
-        gate.leader_lost(needs_leader, patience).await;
-        let _ = self.responses.send(Err(ApiError::NoLeader));
+        let _ = self.responses.send(Err(leader.missed(gate, patience).await));
     }
 }

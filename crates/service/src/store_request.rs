@@ -11,7 +11,7 @@ use crate::machine::{Author, Command as LogCommand};
 use crate::proposal::EncodedCommand;
 
 /// A request that changes the store: what a kind of [`Command`] contains.
-pub(super) trait StoreRequest: Send + 'static {
+pub trait StoreRequest: Send + 'static {
     /// What the store returns for it.
     type Response: Send + 'static;
     /// The command for the log.
@@ -21,10 +21,11 @@ pub(super) trait StoreRequest: Send + 'static {
 }
 
 /// A put whose value is still in the receive buffer, and is copied from there into the log entry.
-pub(super) struct ReceivedPut {
+pub struct ReceivedPut {
     /// Without its value.
-    pub(super) put: PutRequest,
-    pub(super) value: Bytes,
+    pub put: PutRequest,
+    /// The value.
+    pub value: Bytes,
 }
 
 impl StoreRequest for ReceivedPut {

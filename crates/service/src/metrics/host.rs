@@ -7,8 +7,8 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 
-use super::sampled::number;
-use super::{Labels, Sample, register};
+use super::registering::{Labels, number, register};
+use super::sampled::Sample;
 use crate::machine::Quota;
 
 /// The program that runs a member. Disks and certificates are read at each scrape.

@@ -1,20 +1,40 @@
-//! Answers health probes, metrics scrapers and HTTP pages. They use the same [`Gate`] as clients,
+//! Answers health probes, metrics scrapers and HTTP pages. They use the same gate as clients,
 //! so they see the errors that clients see.
 
 use std::sync::Arc;
 
-use quorate_node::runtime::Handle;
-use quorate_node::runtime::RepairStatus;
+use quorate_node::runtime::{Handle, RepairStatus};
 use quorate_raft::Status;
 
-use super::ClusterInfo;
-use super::error::ApiError;
-use super::gate::Gate;
-use super::members::Members;
+use crate::error::ServiceError;
+use crate::gate::{Consistency, Gate};
+use crate::info::ClusterInfo;
 use crate::machine::{Alarm, AlarmKind, KvMachine};
-use crate::metrics::Sample;
+use crate::members::Members;
+use crate::metrics::{Metrics, Sample};
 
-/// See the module. Cheap to clone.
+/// The data behind all pages. Cheap to clone.
+#[derive(Clone)]
+pub struct Site {
+    /// Reads from the member.
+    pub probe: Probe,
+    /// The metrics.
+    pub metrics: Arc<Metrics>,
+    /// The commit that the program was built from.
+    pub commit: &'static str,
+}
+
+impl Site {
+    /// The current metrics in the text format of OpenMetrics.
+    pub async fn scrape(&self) -> String {
+        // Without a sample the other metrics are still useful.
+        let sample = self.probe.take_sample().await.unwrap_or_default();
+        self.metrics.damaged.set(self.probe.is_damaged().into());
+        self.metrics.scrape(&self.probe.status(), &sample)
+    }
+}
+
+/// Reads the health and figures of a member. Cheap to clone.
 #[derive(Clone)]
 pub struct Probe {
     gate: Arc<Gate>,
@@ -37,41 +57,28 @@ impl Probe {
     }
 
     /// Whether the member knows of damage that it has not repaired yet.
-    pub(crate) fn is_damaged(&self) -> bool {
+    fn is_damaged(&self) -> bool {
         self.gate.handle().repair_status() != RepairStatus::default()
     }
 
-    /// Reads as a client would: from this member alone if `serializable`, otherwise after a
-    /// majority has confirmed the leader.
-    ///
-    /// # Errors
-    /// The text that a client would get.
-    pub async fn read(&self, serializable: bool) -> Result<(), &'static str> {
-        self.gate.revision(serializable).await.map(drop).map_err(text)
+    /// Reads as a client would.
+    pub async fn check_read(&self, consistency: Consistency) -> Result<(), ServiceError> {
+        self.gate.revision(consistency).await.map(drop)
     }
 
     /// The active alarms of all members.
-    ///
-    /// # Errors
-    /// As above.
-    pub async fn alarms(&self) -> Result<Vec<Alarm>, &'static str> {
+    pub async fn active_alarms(&self) -> Result<Vec<Alarm>, ServiceError> {
         let alarms = |machine: &KvMachine| machine.alarms().iter().collect();
-        self.gate.read(true, alarms).await.map_err(text)
+        self.gate.read(Consistency::Stale, alarms).await
     }
 
     /// The format level that the cluster uses, as far as this member knows.
-    ///
-    /// # Errors
-    /// As above.
-    pub async fn format_level(&self) -> Result<u8, &'static str> {
-        self.gate.read(true, KvMachine::format_level).await.map_err(text)
+    pub async fn used_format_level(&self) -> Result<u8, ServiceError> {
+        self.gate.read(Consistency::Stale, KvMachine::format_level).await
     }
 
     /// Current figures of the store and of this member.
-    ///
-    /// # Errors
-    /// As above.
-    pub async fn sample(&self) -> Result<Sample, &'static str> {
+    pub async fn take_sample(&self) -> Result<Sample, ServiceError> {
         let own = self.gate.info().member_id;
         let read = move |machine: &KvMachine| {
             let is_learner = Members::of(machine).is_learner(own);
@@ -90,13 +97,9 @@ impl Probe {
             };
             (sample, store)
         };
-        let (sample, store) = self.gate.read(true, read).await.map_err(text)?;
+        let (sample, store) = self.gate.read(Consistency::Stale, read).await?;
         let record_bytes = store.record_bytes();
         let file_bytes = store.file_bytes().unwrap_or(record_bytes);
         Ok(Sample { file_bytes, record_bytes, ..sample })
     }
-}
-
-fn text(error: ApiError) -> &'static str {
-    error.code_and_text().1
 }

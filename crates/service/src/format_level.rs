@@ -7,12 +7,11 @@ use std::time::Duration;
 use quorate_node::runtime::Handle;
 use quorate_raft::NodeId;
 use tokio::time::{Instant, interval, sleep};
-use tonic::Status;
 
-use super::ClusterInfo;
-use super::error::ApiError;
-use super::gate::Gate;
-use crate::machine::{FORMAT_LEVEL, KvMachine, MemberAttributes, Publication, USERS_LEVEL};
+use crate::error::ServiceError;
+use crate::gate::{Consistency, Gate};
+use crate::info::ClusterInfo;
+use crate::machine::{FORMAT_LEVEL, KvMachine, MemberAttributes, Publication};
 
 /// How long a request waits for the other members, in milliseconds.
 const PATIENCE_MS: u64 = 4000;
@@ -66,31 +65,23 @@ impl Support {
     }
 }
 
-async fn support(gate: &Gate, serializable: bool) -> Result<Support, ApiError> {
+async fn support(gate: &Gate, consistency: Consistency) -> Result<Support, ServiceError> {
     let own = gate.info().member_id;
-    gate.read(serializable, move |machine: &KvMachine| Support::of(machine, own)).await
-}
-
-/// As [`use_format`], for users, roles and alarms.
-pub(super) async fn use_users_format(gate: &Gate, what: &str) -> Result<(), Status> {
-    let Some(missing) = use_format(gate, USERS_LEVEL).await? else { return Ok(()) };
-    Err(Status::failed_precondition(format!(
-        "quorate: {what} need this version of quorate on all members: start or upgrade {missing}, \
-         and try again"
-    )))
+    gate.read(consistency, move |machine: &KvMachine| Support::of(machine, own)).await
 }
 
 /// Publishes that this member supports the latest format, asks the others for the same, and waits
 /// until the cluster uses at least the `needed` level. If it does not in time, returns the names of
 /// the members that run an earlier version, or are down.
-pub(super) async fn use_format(gate: &Gate, needed: u8) -> Result<Option<String>, ApiError> {
+pub async fn use_format(gate: &Gate, needed: u8) -> Result<Option<String>, ServiceError> {
     let deadline = Instant::now() + Duration::from_millis(PATIENCE_MS);
     // What others published before may no longer be true, so it does not count.
     let mut asks_for_levels = true;
     // A repeated request makes all members look missing for a moment.
     let mut fewest_missing = Vec::new();
     loop {
-        let Support { used, unpublished, missing, .. } = support(gate, false).await?;
+        let Support { used, unpublished, missing, .. } =
+            support(gate, Consistency::Linearizable).await?;
         if used >= needed {
             return Ok(None);
         }
@@ -119,7 +110,7 @@ pub async fn support_latest_format(handle: Handle<KvMachine>, info: Arc<ClusterI
     let (mut was_unused, mut has_asked, mut unanswered) = (false, false, 0);
     loop {
         pace.tick().await;
-        let due = match support(&gate, true).await {
+        let due = match support(&gate, Consistency::Stale).await {
             Ok(Support { used: FORMAT_LEVEL.., .. }) => break,
             // An earlier program on this member may have dropped some levels. So its first answer
             // asks again: all members must count the same publications.
@@ -131,7 +122,7 @@ pub async fn support_latest_format(handle: Handle<KvMachine>, info: Arc<ClusterI
                 unanswered += 1;
                 (unanswered >= ASK_AGAIN_LOOKS).then_some((attributes, true))
             }
-            Err(ApiError::Stopped) => return,
+            Err(ServiceError::Stopped) => return,
             Ok(_) | Err(_) => None,
         };
         if let Some((attributes, asks_for_levels)) = due {

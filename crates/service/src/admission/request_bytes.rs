@@ -7,50 +7,55 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use super::error::ApiError;
+use crate::error::ServiceError;
 
-/// Limit for the bytes of all large requests in progress, over all clients of this process.
+/// Limit for the bytes of all large requests in progress, over all clients of a member.
 /// Further ones are refused. A single request may exceed it.
 const LARGE_REQUESTS_BYTES_MAX: usize = 128 << 20;
 /// Requests up to this size do not count. The replica limits their number.
-pub(super) const SMALL_REQUEST_BYTES_MAX: usize = 4 << 10;
+pub const SMALL_REQUEST_BYTES_MAX: usize = 4 << 10;
 
-static LARGE_REQUESTS: Budget = Budget::new(LARGE_REQUESTS_BYTES_MAX);
+/// The bytes of all large requests that one member has in progress. Clones share the count.
+#[derive(Clone, Debug)]
+pub struct RequestBudget(Arc<Budget>);
 
 #[derive(Debug)]
-pub(super) struct Budget {
+struct Budget {
     used_bytes: AtomicUsize,
     bytes_max: usize,
 }
 
-impl Budget {
-    pub(super) const fn new(bytes_max: usize) -> Self {
-        Self { used_bytes: AtomicUsize::new(0), bytes_max }
+impl RequestBudget {
+    /// A budget of this many bytes.
+    pub fn new(bytes_max: usize) -> Self {
+        Self(Arc::new(Budget { used_bytes: AtomicUsize::new(0), bytes_max }))
+    }
+
+    /// Starts to count a request of which nothing has arrived.
+    pub fn begin(&self) -> RequestBytes {
+        RequestBytes(Arc::new(Counted { budget: Arc::clone(&self.0), bytes: AtomicUsize::new(0) }))
+    }
+}
+
+impl Default for RequestBudget {
+    fn default() -> Self {
+        Self::new(LARGE_REQUESTS_BYTES_MAX)
     }
 }
 
 /// The counted bytes of one request. Released with the last clone.
 #[derive(Clone, Debug)]
-pub(crate) struct RequestBytes(Arc<Counted>);
+pub struct RequestBytes(Arc<Counted>);
 
 #[derive(Debug)]
 struct Counted {
-    budget: &'static Budget,
+    budget: Arc<Budget>,
     bytes: AtomicUsize,
 }
 
 impl RequestBytes {
-    /// For a request of which nothing has arrived.
-    pub(crate) fn new() -> Self {
-        Self::within(&LARGE_REQUESTS)
-    }
-
-    pub(super) fn within(budget: &'static Budget) -> Self {
-        Self(Arc::new(Counted { budget, bytes: AtomicUsize::new(0) }))
-    }
-
     /// Whether the request counts.
-    pub(super) fn is_large(&self) -> bool {
+    pub fn is_large(&self) -> bool {
         self.0.bytes.load(Ordering::Relaxed) > 0
     }
 
@@ -58,7 +63,7 @@ impl RequestBytes {
     ///
     /// # Errors
     /// Too many requests. The earlier number still counts.
-    pub(crate) fn set(&self, bytes: usize) -> Result<(), ApiError> {
+    pub fn set(&self, bytes: usize) -> Result<(), ServiceError> {
         let Counted { budget, bytes: counted } = &*self.0;
         let bytes = if bytes > SMALL_REQUEST_BYTES_MAX { bytes } else { 0 };
         let before = counted.load(Ordering::Relaxed);
@@ -70,7 +75,7 @@ impl RequestBytes {
         let used = budget.used_bytes.fetch_add(added, Ordering::Relaxed) + added;
         if used > budget.bytes_max && used > bytes {
             budget.used_bytes.fetch_sub(added, Ordering::Relaxed);
-            return Err(ApiError::TooManyRequests);
+            return Err(ServiceError::TooManyRequests);
         }
         counted.store(bytes, Ordering::Relaxed);
         Ok(())
@@ -91,12 +96,12 @@ mod tests {
 
     #[test]
     fn large_requests_are_refused_beyond_the_limit_until_others_end() {
-        static BUDGET: Budget = Budget::new(3 * LARGE);
-        let requests: Vec<_> = (0..4).map(|_| RequestBytes::within(&BUDGET)).collect();
+        let budget = RequestBudget::new(3 * LARGE);
+        let requests: Vec<_> = (0..4).map(|_| budget.begin()).collect();
         for request in &requests[..3] {
             assert_eq!(request.set(LARGE), Ok(()));
         }
-        let refused = Err(ApiError::TooManyRequests);
+        let refused = Err(ServiceError::TooManyRequests);
         assert_eq!(requests[3].set(SMALL_REQUEST_BYTES_MAX + 1), refused);
         assert_eq!(requests[0].set(LARGE + 1), refused);
         assert_eq!(requests[3].set(SMALL_REQUEST_BYTES_MAX), Ok(()), "small ones do not count");
@@ -105,17 +110,17 @@ mod tests {
         assert_eq!(requests[3].set(LARGE / 2), Ok(()));
         let kept = requests[0].clone();
         drop(requests);
-        assert_eq!(BUDGET.used_bytes.load(Ordering::Relaxed), LARGE / 2);
+        assert_eq!(budget.0.used_bytes.load(Ordering::Relaxed), LARGE / 2);
         drop(kept);
-        assert_eq!(BUDGET.used_bytes.load(Ordering::Relaxed), 0);
+        assert_eq!(budget.0.used_bytes.load(Ordering::Relaxed), 0);
     }
 
     #[test]
     fn a_single_request_may_exceed_the_limit() {
-        static BUDGET: Budget = Budget::new(LARGE);
-        let (first, second) = (RequestBytes::within(&BUDGET), RequestBytes::within(&BUDGET));
+        let budget = RequestBudget::new(LARGE);
+        let (first, second) = (budget.begin(), budget.begin());
         assert_eq!(first.set(2 * LARGE), Ok(()));
-        assert_eq!(second.set(2 * LARGE), Err(ApiError::TooManyRequests));
+        assert_eq!(second.set(2 * LARGE), Err(ServiceError::TooManyRequests));
         drop(first);
         assert_eq!(second.set(2 * LARGE), Ok(()));
     }

@@ -5,7 +5,7 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 
-use super::{Labels, register};
+use super::registering::{Labels, register};
 
 /// See the module.
 #[derive(Debug)]

@@ -4,7 +4,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 use quorate_raft::{Role, Status};
 
-use super::register;
+use super::registering::{number, register};
 use crate::machine::ChangeCounts;
 
 /// Figures of a member at one time.
@@ -108,8 +108,4 @@ impl Sampled {
             gauge.set(read(status, sample));
         }
     }
-}
-
-pub(super) fn number(value: u64) -> i64 {
-    i64::try_from(value).unwrap_or(i64::MAX)
 }

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use quorate_kv::KeyRange;
 use quorate_kv::auth::{Auth, AuthCommand, PasswordHash, ROOT_ROLE, Role};
 
-use super::error::{ApiError, Limit};
+use crate::error::{Limit, ServiceError};
 
 /// Bytes of the name of a user or role. Each token and each command of a user contains it.
 const NAME_BYTES_MAX: usize = 512;
@@ -25,17 +25,17 @@ const WEIGHT_BYTES_MAX: usize = 8 << 20;
 const ENTRY_BYTES: usize = 128;
 
 /// Checks a hash that a client has sent. This member's own hashes have `own_cost`.
-pub(super) fn check_hash(hash: &PasswordHash, own_cost: u32) -> Result<(), ApiError> {
+pub fn check_hash(hash: &PasswordHash, own_cost: u32) -> Result<(), ServiceError> {
     // As in "$2a$10$...". A text of another form matches no password, at no cost.
     let mut parts = hash.as_str().split('$').filter(|part| !part.is_empty());
     let cost = parts.nth(1).and_then(|cost| cost.parse::<u32>().ok()).unwrap_or(0);
     let fits = hash.as_str().len() <= HASH_BYTES_MAX && cost <= HASH_COST_MAX.max(own_cost);
-    if fits { Ok(()) } else { Err(ApiError::Limit(Limit::PasswordHash)) }
+    if fits { Ok(()) } else { Err(ServiceError::Limit(Limit::PasswordHash)) }
 }
 
 /// Checks that the change leaves users and roles within the limits. A change that will fail for
-/// another reason passes, so that it gets etcd's error.
-pub(super) fn check_growth(auth: &Auth, command: &AuthCommand) -> Result<(), ApiError> {
+/// another reason passes, so that it gets that error.
+pub fn check_growth(auth: &Auth, command: &AuthCommand) -> Result<(), ServiceError> {
     let added = match command {
         AuthCommand::UserAdd { name, password } if auth.user(name).is_none() => {
             name_weight(name)? + password.as_ref().map_or(0, |hash| hash.as_str().len())
@@ -60,14 +60,14 @@ pub(super) fn check_growth(auth: &Auth, command: &AuthCommand) -> Result<(), Api
         _ => 0,
     };
     if added > 0 && weight(auth).saturating_add(added) > WEIGHT_BYTES_MAX {
-        return Err(ApiError::Limit(Limit::AccountBytes));
+        return Err(ServiceError::Limit(Limit::AccountBytes));
     }
     Ok(())
 }
 
-fn name_weight(name: &str) -> Result<usize, ApiError> {
+fn name_weight(name: &str) -> Result<usize, ServiceError> {
     let fits = name.len() <= NAME_BYTES_MAX;
-    if fits { Ok(ENTRY_BYTES + name.len()) } else { Err(ApiError::Limit(Limit::NameBytes)) }
+    if fits { Ok(ENTRY_BYTES + name.len()) } else { Err(ServiceError::Limit(Limit::NameBytes)) }
 }
 
 /// A single key is kept as a range that ends after it.
@@ -96,7 +96,7 @@ mod tests {
 
     use super::*;
 
-    const FULL: Result<(), ApiError> = Err(ApiError::Limit(Limit::AccountBytes));
+    const FULL: Result<(), ServiceError> = Err(ServiceError::Limit(Limit::AccountBytes));
 
     fn permit(key: Vec<u8>, kind: PermissionKind) -> AuthCommand {
         let range = KeyRange { key, range_end: vec![0] };
@@ -153,7 +153,7 @@ mod tests {
     fn a_hash_may_cost_as_much_as_the_members_own() {
         let hash = |cost: u32| PasswordHash::new(format!("$2a${cost}${}", "a".repeat(53)));
         assert_eq!(check_hash(&hash(14), 10), Ok(()));
-        assert_eq!(check_hash(&hash(15), 10), Err(ApiError::Limit(Limit::PasswordHash)));
+        assert_eq!(check_hash(&hash(15), 10), Err(ServiceError::Limit(Limit::PasswordHash)));
         assert_eq!(check_hash(&hash(15), 15), Ok(()));
     }
 }

@@ -11,24 +11,59 @@ use quorate_raft::{
     ChangeRefusal, Configuration, ConfigurationChange, Member, MemberChange, NodeId,
 };
 
-use super::ApiLimits;
-use super::error::ApiError;
+use crate::error::ServiceError;
+use crate::info::ApiLimits;
 use crate::machine::{KvMachine, MemberAttributes};
-use crate::proto::etcdserverpb as wire;
 
 /// The members, with the attributes that they have published.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Members {
+pub struct Members {
     configuration: Configuration,
     published: BTreeMap<NodeId, MemberAttributes>,
 }
 
-/// The members that can be reached from this one, including itself.
-pub(super) type Active = Vec<NodeId>;
+/// A member of the cluster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ClusterMember {
+    /// Its ID.
+    pub id: NodeId,
+    /// Its name; empty until its first start.
+    pub name: String,
+    /// Its URLs for peers.
+    pub peer_urls: Vec<Url>,
+    /// Its URLs for clients.
+    pub client_urls: Vec<String>,
+    /// Whether it votes.
+    pub is_voter: bool,
+}
+
+/// The members that the one which serves a request can reach.
+#[derive(Clone, Debug)]
+pub struct Reachable {
+    /// That member itself.
+    pub own: NodeId,
+    /// The peers with which it is connected.
+    pub peers: Vec<NodeId>,
+}
+
+impl Reachable {
+    fn contains(&self, id: NodeId) -> bool {
+        id == self.own || self.peers.contains(&id)
+    }
+}
+
+/// A member that a client wants to add.
+#[derive(Clone, Debug)]
+pub struct NewMember {
+    /// Its URLs for peers.
+    pub peer_urls: Vec<Url>,
+    /// Whether it stays a learner until a client promotes it.
+    pub is_learner: bool,
+}
 
 impl Members {
     /// The members that the machine has applied.
-    pub(super) fn of(machine: &KvMachine) -> Self {
+    pub fn of(machine: &KvMachine) -> Self {
         let configuration = machine.configuration().clone();
         let published = configuration.members.keys().filter_map(|&id| machine.member(id).cloned());
         let published = published.map(|attributes| (NodeId(attributes.member_id), attributes));
@@ -36,27 +71,29 @@ impl Members {
     }
 
     /// Replaces the configuration.
-    pub(super) fn with(self, configuration: Configuration) -> Self {
+    pub(crate) fn with(self, configuration: Configuration) -> Self {
         Self { configuration, ..self }
     }
 
-    /// All members, ordered by ID as in etcd.
-    pub(super) fn to_wire(&self) -> Vec<wire::Member> {
-        self.configuration.members.keys().filter_map(|&id| self.member_to_wire(id)).collect()
+    /// All members, ordered by ID.
+    pub fn iter(&self) -> impl Iterator<Item = ClusterMember> {
+        self.configuration.members.keys().filter_map(|&id| self.get(id))
     }
 
-    pub(super) fn member_to_wire(&self, id: NodeId) -> Option<wire::Member> {
-        let description = Description::of(self.configuration.members.get(&id)?);
+    /// The member with this ID.
+    pub fn get(&self, id: NodeId) -> Option<ClusterMember> {
+        let Description { name, peer_urls, .. } =
+            Description::of(self.configuration.members.get(&id)?);
         let (name, client_urls) = match self.published.get(&id) {
             Some(published) => (published.name.clone(), published.client_urls.clone()),
-            None => (description.name, Vec::new()),
+            None => (name, Vec::new()),
         };
-        Some(wire::Member {
-            id: id.0,
+        Some(ClusterMember {
+            id,
             name,
-            peer_urls: description.peer_urls.iter().map(Url::to_string).collect(),
+            peer_urls,
             client_urls,
-            is_learner: self.is_learner(id),
+            is_voter: self.configuration.is_voter(id),
         })
     }
 
@@ -66,12 +103,12 @@ impl Members {
     }
 
     /// Whether the member was added as a voter and is still catching up.
-    pub(super) fn waits_for_vote(&self, id: NodeId) -> bool {
+    pub fn waits_for_vote(&self, id: NodeId) -> bool {
         self.configuration.learners.contains(&id) && !self.is_learner(id)
     }
 
     /// Whether the member was added as a learner and not promoted.
-    pub(super) fn is_learner(&self, id: NodeId) -> bool {
+    pub fn is_learner(&self, id: NodeId) -> bool {
         let described = self.configuration.members.get(&id).map(Description::of);
         let becomes_voter = described.is_some_and(|description| description.becomes_voter);
         let counts = self.configuration.is_voter(id) || becomes_voter;
@@ -80,7 +117,7 @@ impl Members {
 
     /// Whether the member has ever been started: before that, it has no name.
     fn is_started(&self, id: NodeId) -> bool {
-        self.member_to_wire(id).is_some_and(|member| !member.name.is_empty())
+        self.get(id).is_some_and(|member| !member.name.is_empty())
     }
 
     fn change(&self, step: MemberChange) -> ConfigurationChange {
@@ -95,29 +132,33 @@ impl Members {
     ///
     /// # Errors
     /// What etcd reports, in etcd's order.
-    pub(super) fn add(
+    pub fn add(
         &self,
-        urls: &[Url],
-        learner: bool,
-        (active, now_unix_s): (&Active, u64),
+        new: &NewMember,
+        now_unix_s: u64,
+        reachable: &Reachable,
         limits: &ApiLimits,
-    ) -> Result<(NodeId, ConfigurationChange), ApiError> {
+    ) -> Result<(NodeId, ConfigurationChange), ServiceError> {
         if limits.strict_reconfiguration {
-            if !learner {
+            if !new.is_learner {
                 self.check_one_voter_more(0)?;
             }
-            self.check_reachable(active)?;
+            self.check_reachable(reachable)?;
         }
+        let urls = &new.peer_urls;
         let texts: Vec<_> = urls.iter().map(Url::to_string).collect();
         // The version makes the ID unique, even if members are added in the same second.
         let id = member_id(&texts, &self.configuration.version.to_string(), Some(now_unix_s));
         self.check_urls(id, urls)?;
         let learners = self.configuration.learners.iter().filter(|&&id| self.is_learner(id));
-        if learner && learners.count() >= limits.learners_max {
-            return Err(ApiError::TooManyLearners);
+        if new.is_learner && learners.count() >= limits.learners_max {
+            return Err(ServiceError::TooManyLearners);
         }
-        let description =
-            Description { name: String::new(), peer_urls: urls.to_vec(), becomes_voter: !learner };
+        let description = Description {
+            name: String::new(),
+            peer_urls: urls.to_vec(),
+            becomes_voter: !new.is_learner,
+        };
         let member = Member { incarnation: 0, context: description.encode() };
         Ok((id, self.change(MemberChange::AddLearner { id, member })))
     }
@@ -125,64 +166,64 @@ impl Members {
     /// Requires that a quorum of the voters, with one more, has been started. The second voter of a
     /// cluster is an exception, because there is no other way to add it. `started_too` is 1 if the
     /// new voter itself has been started.
-    fn check_one_voter_more(&self, started_too: usize) -> Result<(), ApiError> {
+    fn check_one_voter_more(&self, started_too: usize) -> Result<(), ServiceError> {
         let voters = self.voters().count() + 1;
         let started = self.voters().filter(|&voter| self.is_started(voter)).count();
         let second = started == 1 && voters == 2;
         if second || started + started_too > voters / 2 {
             Ok(())
         } else {
-            Err(ApiError::NotEnoughStartedMembers)
+            Err(ServiceError::NotEnoughStartedMembers)
         }
     }
 
     /// Requires that the reachable voters are a quorum after one more is added, which may never
     /// start. etcd checks this for a learner too, because it will probably be promoted.
-    fn check_reachable(&self, active: &Active) -> Result<(), ApiError> {
+    fn check_reachable(&self, reachable: &Reachable) -> Result<(), ServiceError> {
         let voters = self.voters().count();
-        let up = self.voters().filter(|voter| active.contains(voter)).count();
+        let up = self.voters().filter(|&voter| reachable.contains(voter)).count();
         match voters == 1 || up > voters.div_ceil(2) {
             true => Ok(()),
-            false => Err(ApiError::UnhealthyCluster),
+            false => Err(ServiceError::UnhealthyCluster),
         }
     }
 
-    fn check_urls(&self, id: NodeId, urls: &[Url]) -> Result<(), ApiError> {
+    fn check_urls(&self, id: NodeId, urls: &[Url]) -> Result<(), ServiceError> {
         let others = self.configuration.members.iter().filter(|&(&other, _)| other != id);
         let mut taken = others.flat_map(|(_, member)| Description::of(member).peer_urls);
         match taken.any(|taken| urls.contains(&taken)) {
-            true => Err(ApiError::PeerUrlsExist),
+            true => Err(ServiceError::PeerUrlsExist),
             false => Ok(()),
         }
     }
 
-    /// Plans to remove a member; `own` is the member that serves the request.
+    /// Plans to remove a member.
     ///
     /// # Errors
     /// As [`Members::add`].
-    pub(super) fn remove(
+    pub fn remove(
         &self,
         id: NodeId,
-        (own, active): (NodeId, &Active),
+        reachable: &Reachable,
         limits: &ApiLimits,
-    ) -> Result<ConfigurationChange, ApiError> {
+    ) -> Result<ConfigurationChange, ServiceError> {
         if limits.strict_reconfiguration && !self.is_learner(id) {
             let voters: Vec<_> = self.voters().collect();
             let left = || voters.iter().filter(|&&voter| voter != id);
             let started = left().filter(|&&voter| self.is_started(voter)).count();
             if started <= left().count() / 2 {
-                return Err(ApiError::NotEnoughStartedMembers);
+                return Err(ServiceError::NotEnoughStartedMembers);
             }
             // Voters that are up but still catching up count in no quorum yet: wait for them first.
             let mut pending = left().filter(|&&voter| !self.configuration.is_voter(voter));
-            if pending.any(|voter| active.contains(voter)) {
-                return Err(ApiError::Change(ChangeRefusal::Pending));
+            if pending.any(|&voter| reachable.contains(voter)) {
+                return Err(ServiceError::Change(ChangeRefusal::Pending));
             }
             // Removing a member that is down does not weaken the quorum.
-            let is_down = id != own && !active.contains(&id);
-            let up = voters.iter().filter(|voter| active.contains(voter)).count();
+            let is_down = !reachable.contains(id);
+            let up = voters.iter().filter(|&&voter| reachable.contains(voter)).count();
             if !is_down && up < 2 + voters.len().saturating_sub(1) / 2 {
-                return Err(ApiError::UnhealthyCluster);
+                return Err(ServiceError::UnhealthyCluster);
             }
         }
         Ok(self.change(MemberChange::Remove { id }))
@@ -192,7 +233,7 @@ impl Members {
     ///
     /// # Errors
     /// As [`Members::add`].
-    pub(super) fn update(&self, id: NodeId, urls: &[Url]) -> Result<ConfigurationChange, ApiError> {
+    pub fn update(&self, id: NodeId, urls: &[Url]) -> Result<ConfigurationChange, ServiceError> {
         let known = self.configuration.members.get(&id).cloned().unwrap_or_default();
         self.check_urls(id, urls)?;
         let peer_urls = urls.to_vec();
@@ -204,13 +245,13 @@ impl Members {
     ///
     /// # Errors
     /// As [`Members::add`].
-    pub(super) fn promote(
+    pub fn promote(
         &self,
         id: NodeId,
         limits: &ApiLimits,
-    ) -> Result<ConfigurationChange, ApiError> {
+    ) -> Result<ConfigurationChange, ServiceError> {
         if self.configuration.members.contains_key(&id) && !self.is_learner(id) {
-            return Err(ApiError::Change(ChangeRefusal::NotLearner(id)));
+            return Err(ServiceError::Change(ChangeRefusal::NotLearner(id)));
         }
         if limits.strict_reconfiguration && self.is_learner(id) {
             self.check_one_voter_more(usize::from(self.is_started(id)))?;
@@ -243,25 +284,34 @@ mod tests {
         members
     }
 
-    fn ids(ids: &[u64]) -> Active {
-        ids.iter().map(|&id| NodeId(id)).collect()
+    /// As member 1 sees them.
+    fn ids(ids: &[u64]) -> Reachable {
+        Reachable { own: NodeId(1), peers: ids.iter().map(|&id| NodeId(id)).collect() }
     }
 
-    fn add(members: &Members, port: u16, learner: bool, active: &[u64]) -> Result<(), ApiError> {
-        let at = (&ids(active), 1);
-        members.add(&[url(port)], learner, at, &ApiLimits::default()).map(|_| ())
+    fn new(port: u16, is_learner: bool) -> NewMember {
+        NewMember { peer_urls: vec![url(port)], is_learner }
+    }
+
+    fn add(
+        members: &Members,
+        port: u16,
+        learner: bool,
+        active: &[u64],
+    ) -> Result<(), ServiceError> {
+        members.add(&new(port, learner), 1, &ids(active), &ApiLimits::default()).map(|_| ())
     }
 
     #[test]
     fn a_voter_is_added_only_where_the_quorum_can_stand_it() {
         assert_eq!(add(&members(&ALL, 3), 4, false, &ALL), Ok(()));
-        let not_enough = Err(ApiError::NotEnoughStartedMembers);
+        let not_enough = Err(ServiceError::NotEnoughStartedMembers);
         assert_eq!(add(&members(&ALL, 2), 4, false, &ALL), not_enough);
-        assert_eq!(add(&members(&ALL, 3), 4, false, &[1, 2]), Err(ApiError::UnhealthyCluster));
+        assert_eq!(add(&members(&ALL, 3), 4, false, &[1, 2]), Err(ServiceError::UnhealthyCluster));
         assert_eq!(add(&members(&[1], 1), 2, false, &[1]), Ok(()), "the second of two");
         assert_eq!(add(&members(&[1, 2], 1), 3, false, &[1, 2]), not_enough);
         let lax = ApiLimits { strict_reconfiguration: false, ..ApiLimits::default() };
-        let added = members(&ALL, 1).add(&[url(4)], false, (&ids(&[1]), 1), &lax);
+        let added = members(&ALL, 1).add(&new(4, false), 1, &ids(&[1]), &lax);
         assert!(added.is_ok());
     }
 
@@ -269,7 +319,7 @@ mod tests {
     #[test]
     fn a_member_is_added_if_the_reachable_voters_stay_a_quorum() {
         let ids = [1, 2, 3, 4, 5];
-        let unhealthy = Err(ApiError::UnhealthyCluster);
+        let unhealthy = Err(ServiceError::UnhealthyCluster);
         for (voters, needed) in [(2, 2), (3, 3), (4, 3), (5, 4)] {
             let members = members(&ids[..voters], voters);
             for learner in [true, false] {
@@ -284,7 +334,7 @@ mod tests {
         let mut members = members(&ALL, 2);
         assert_eq!(add(&members, 4, true, &ALL), Ok(()));
         members.configuration.learners.insert(NodeId(9));
-        assert_eq!(add(&members, 4, true, &ALL), Err(ApiError::TooManyLearners));
+        assert_eq!(add(&members, 4, true, &ALL), Err(ServiceError::TooManyLearners));
     }
 
     /// As in etcd, clients see a voter that is not up yet.
@@ -292,20 +342,20 @@ mod tests {
     fn a_voter_begins_as_a_learner_that_becomes_one() {
         let mut members = members(&ALL, 3);
         let all = ids(&ALL);
-        let added = members.add(&[url(4)], false, (&all, 1), &ApiLimits::default());
+        let added = members.add(&new(4, false), 1, &all, &ApiLimits::default());
         let (id, change) = added.expect("all are up");
         let context = b"=http://h:4 voter".as_slice().into();
         let member = Member { incarnation: 0, context };
         assert_eq!(change.steps, [MemberChange::AddLearner { id, member: member.clone() }]);
         members.configuration.learners.insert(id);
         members.configuration.members.insert(id, member);
-        assert!(!members.member_to_wire(id).expect("added").is_learner);
+        assert!(members.get(id).is_some() && !members.is_learner(id));
         let promoted = members.promote(id, &ApiLimits::default());
-        assert_eq!(promoted, Err(ApiError::Change(ChangeRefusal::NotLearner(id))));
+        assert_eq!(promoted, Err(ServiceError::Change(ChangeRefusal::NotLearner(id))));
         // Of four voters one is down. Three of five would be a quorum, two would not.
         assert_eq!(add(&members, 5, false, &ALL), Ok(()));
         assert_eq!(add(&members, 5, true, &ALL), Ok(()));
-        assert_eq!(add(&members, 5, true, &ALL[..2]), Err(ApiError::UnhealthyCluster));
+        assert_eq!(add(&members, 5, true, &ALL[..2]), Err(ServiceError::UnhealthyCluster));
     }
 
     #[test]
@@ -318,19 +368,18 @@ mod tests {
         members.configuration.members.insert(waiting, Member { incarnation: 3, context });
         assert!(members.waits_for_vote(waiting));
         let remove = |id: u64, active: &[u64]| {
-            let at = (NodeId(1), &ids(active));
-            members.remove(NodeId(id), at, &ApiLimits::default()).map(|_| ())
+            members.remove(NodeId(id), &ids(active), &ApiLimits::default()).map(|_| ())
         };
-        assert_eq!(remove(2, &ALL), Err(ApiError::Change(ChangeRefusal::Pending)));
+        assert_eq!(remove(2, &ALL), Err(ServiceError::Change(ChangeRefusal::Pending)));
         assert_eq!(remove(3, &ALL), Ok(()), "itself");
         assert_eq!(remove(2, &[1]), Ok(()), "a member that is down may stay down");
     }
 
     #[test]
     fn an_address_belongs_to_one_member() {
-        assert_eq!(add(&members(&ALL, 3), 2, false, &ALL), Err(ApiError::PeerUrlsExist));
+        assert_eq!(add(&members(&ALL, 3), 2, false, &ALL), Err(ServiceError::PeerUrlsExist));
         let update = |port| members(&ALL, 3).update(NodeId(1), &[url(port)]);
-        assert_eq!(update(2), Err(ApiError::PeerUrlsExist));
+        assert_eq!(update(2), Err(ServiceError::PeerUrlsExist));
         let change = update(1).expect("its own");
         let member = Member { incarnation: 1, context: b"m1=http://h:1".as_slice().into() };
         assert_eq!(change.steps, [MemberChange::Record { id: NodeId(1), member }]);
@@ -339,14 +388,13 @@ mod tests {
     #[test]
     fn a_member_is_removed_only_where_a_quorum_stays_up() {
         let remove = |members: &Members, id, active: &[u64]| {
-            let at = (NodeId(1), &ids(active));
-            members.remove(NodeId(id), at, &ApiLimits::default()).map(|_| ())
+            members.remove(NodeId(id), &ids(active), &ApiLimits::default()).map(|_| ())
         };
         assert_eq!(remove(&members(&ALL, 3), 2, &ALL), Ok(()));
         assert_eq!(remove(&members(&ALL, 3), 3, &[1, 2]), Ok(()), "it is down");
-        let unhealthy = Err(ApiError::UnhealthyCluster);
+        let unhealthy = Err(ServiceError::UnhealthyCluster);
         assert_eq!(remove(&members(&ALL, 3), 2, &[1, 2]), unhealthy);
-        let not_enough = Err(ApiError::NotEnoughStartedMembers);
+        let not_enough = Err(ServiceError::NotEnoughStartedMembers);
         assert_eq!(remove(&members(&ALL, 2), 2, &ALL), not_enough);
         assert_eq!(remove(&members(&[1], 1), 1, &[1]), not_enough, "no voter would be left");
     }

@@ -12,13 +12,13 @@ use quorate_raft::{Config, Configuration, Envelope, Member, NodeId, Recovered, S
 use quorate_replica::ReplicaConfig;
 use quorate_store::Identity;
 
-use crate::etcd::{ApiLimits, ClusterInfo, EMULATED_VERSION};
+use crate::info::{ApiLimits, ClusterInfo, EMULATED_VERSION};
 use crate::machine::{DatabaseConfig, KvMachine};
 
 /// The ID of the member.
-pub(crate) const OWN: u64 = 1;
+pub const OWN: u64 = 1;
 /// The ID of a learner, for which a test can speak.
-pub(crate) const OTHER: u64 = 2;
+pub const OTHER: u64 = 2;
 
 /// Sends nothing.
 struct Alone;
@@ -28,7 +28,7 @@ impl Transport for Alone {
 }
 
 /// The only voter, and a learner that the test speaks for.
-pub(crate) fn start_member() -> Running<KvMachine> {
+pub fn start_member() -> Running<KvMachine> {
     let mut configuration = Configuration::of_voters([NodeId(OWN)]);
     configuration.learners.insert(NodeId(OTHER));
     configuration.members.insert(NodeId(OTHER), Member::default());
@@ -53,7 +53,7 @@ pub(crate) fn start_member() -> Running<KvMachine> {
 }
 
 /// What the services know about that member.
-pub(crate) fn cluster_info() -> Arc<ClusterInfo> {
+pub fn cluster_info() -> Arc<ClusterInfo> {
     Arc::new(ClusterInfo {
         cluster_id: ClusterId(1),
         member_id: NodeId(OWN),

@@ -12,13 +12,14 @@ use quorate_raft::DropReason;
 use thiserror::Error;
 
 use crate::machine::{Applied, Command, KvMachine, LEVEL_0_COMMAND_BYTES_MAX, Publication};
-use crate::slow::{self, SlowLimits, Stage};
+use crate::slow::{self, SlowLimits};
+use crate::stages::Stage;
 
 /// The format level of commands longer than [`LEVEL_0_COMMAND_BYTES_MAX`].
 const LONG_COMMANDS_LEVEL: u8 = 1;
 
 /// A command for the log.
-pub(crate) trait Proposable {
+pub trait Proposable {
     /// The format level that the cluster must use before the log may contain this command.
     fn format_level(&self) -> u8;
     /// Encodes the command for the log.
@@ -43,7 +44,7 @@ impl Proposable for Command {
 
 /// A command of the store. It has an author only while authentication is on. The level was checked
 /// when that was enabled, and levels never fall.
-pub(crate) struct EncodedCommand(pub(crate) Arc<[u8]>);
+pub struct EncodedCommand(pub(crate) Arc<[u8]>);
 
 impl Proposable for EncodedCommand {
     fn format_level(&self) -> u8 {

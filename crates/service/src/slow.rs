@@ -12,7 +12,7 @@ use quorate_node::runtime::{CommandTimes, Query, Step};
 
 use crate::machine::{Command, KvMachine};
 use crate::recent_requests::{self, SlowRequest};
-use crate::traces::add_stages;
+use crate::stages::{Stage, add_stages};
 
 /// Characters of a key that are shown.
 const KEY_CHARS_MAX: usize = 100;
@@ -45,9 +45,6 @@ impl SlowLimits {
                 && [APPLYING, READING].contains(last)
     }
 }
-
-/// A stage of a request, and when it ended.
-pub(crate) type Stage = (&'static str, Instant);
 
 /// The first stage of a command: until a majority of the disks has it. Without a leader, it waits.
 pub(crate) const REPLICATING: &str = "replicating";

@@ -9,10 +9,33 @@ use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::Registry;
-use tonic::Code;
 
-use super::{Labels, register};
-use crate::proto::{Method, methods};
+use super::registering::{Labels, register};
+
+/// The services of the client port and their methods. A test of `quorate-api` compares them with its
+/// descriptors.
+const METHODS: &[(&str, &str)] = &[
+    (
+        "etcdserverpb.Auth",
+        "AuthDisable AuthEnable AuthStatus Authenticate RoleAdd RoleDelete RoleGet \
+         RoleGrantPermission RoleList RoleRevokePermission UserAdd UserChangePassword \
+         UserDelete UserGet UserGrantRole UserList UserRevokeRole",
+    ),
+    ("etcdserverpb.Cluster", "MemberAdd MemberList MemberPromote MemberRemove MemberUpdate"),
+    ("etcdserverpb.KV", "Compact DeleteRange Put Range RangeStream Txn"),
+    ("etcdserverpb.Lease", "LeaseGrant LeaseKeepAlive LeaseLeases LeaseRevoke LeaseTimeToLive"),
+    (
+        "etcdserverpb.Maintenance",
+        "Alarm Defragment Downgrade Hash HashKV MoveLeader Snapshot Status",
+    ),
+    ("etcdserverpb.Watch", "Watch"),
+    ("grpc.health.v1.Health", "Check Watch"),
+    ("v3electionpb.Election", "Campaign Leader Observe Proclaim Resign"),
+    ("v3lockpb.Lock", "Lock Unlock"),
+];
+
+/// The status code of a call whose client has left.
+const CANCELLED: i32 = 1;
 
 /// Go's names of the status codes, by number.
 const CODES: [&str; 17] = [
@@ -54,7 +77,7 @@ struct MethodMetrics {
     handling: Option<Histogram>,
 }
 
-/// A call in progress. If it is dropped before [`end`](Self::end), its client has cancelled it.
+/// A call in progress. If it is dropped before [`Call::end_with`], its client has cancelled it.
 #[derive(Debug)]
 pub struct Call {
     method: Option<Arc<MethodMetrics>>,
@@ -70,14 +93,14 @@ impl GrpcMetrics {
         let handling: Family<Labels, Histogram, fn() -> Histogram> =
             Family::new_with_constructor(|| Histogram::new(HANDLING_SECONDS));
         let mut by_path = HashMap::new();
-        for Method { path, kind } in methods() {
-            let (service, method) =
-                path.trim_start_matches('/').split_once('/').unwrap_or_default();
+        let methods =
+            METHODS.iter().flat_map(|&(service, all)| all.split(' ').map(move |it| (service, it)));
+        for (service, method) in methods {
             // In alphabetical order like Go's library, because some tools search for whole lines.
             let labels = [
                 ("grpc_method", method.to_owned()),
                 ("grpc_service", service.to_owned()),
-                ("grpc_type", kind.name().to_owned()),
+                ("grpc_type", kind_of(service, method).to_owned()),
             ];
             let with_code = |code: &&str| {
                 let labels = [&[("grpc_code", (*code).to_owned())], &labels[..]].concat();
@@ -88,7 +111,7 @@ impl GrpcMetrics {
                 handled: CODES.iter().map(with_code).collect(),
                 handling: extensive.then(|| handling.get_or_create_owned(&labels.to_vec())),
             };
-            by_path.insert(path, Arc::new(metrics));
+            by_path.insert(format!("/{service}/{method}"), Arc::new(metrics));
         }
         registry.register("grpc_server_started", "gRPC calls started", started);
         registry.register("grpc_server_handled", "gRPC calls completed, by status code", handled);
@@ -125,6 +148,15 @@ impl GrpcMetrics {
     }
 }
 
+/// Go's name for the sides of a method that are streams.
+fn kind_of(service: &str, method: &str) -> &'static str {
+    match (service, method) {
+        ("etcdserverpb.Watch", _) | (_, "LeaseKeepAlive") => "bidi_stream",
+        (_, "Observe" | "RangeStream" | "Snapshot" | "Watch") => "server_stream",
+        _ => "unary",
+    }
+}
+
 impl Call {
     /// The counter for bytes from the client.
     pub fn received_bytes(&self) -> Counter {
@@ -141,8 +173,8 @@ impl Call {
         self.sent_bytes.inc_by(bytes as u64);
     }
 
-    /// Counts the end of the call. Only the first one has an effect.
-    pub fn end(&mut self, code: Code) {
+    /// Counts the end of the call with the number of its gRPC status. Only the first end counts.
+    pub fn end_with(&mut self, code: i32) {
         if let Some(method) = self.method.take() {
             if let Some(count) = method.handled.get(code as usize) {
                 count.inc();
@@ -156,6 +188,6 @@ impl Call {
 
 impl Drop for Call {
     fn drop(&mut self) {
-        self.end(Code::Cancelled);
+        self.end_with(CANCELLED);
     }
 }

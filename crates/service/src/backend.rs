@@ -1,38 +1,44 @@
-//! Gives other front ends, such as Consul's API and the console, the same way into the member as
-//! etcd's API has: the same retries, users, and checks of membership changes.
-
-mod figures;
+//! All that a front end of the registry needs from its member: reads, writes, users and members.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use http::HeaderMap;
 use quorate_database::REGISTRY_LEVEL;
 use quorate_kv::KvError;
 use quorate_kv::auth::{Auth, User};
-use quorate_node::description::Description;
 use quorate_node::runtime::Handle;
 use quorate_node::transport::PeerStatus;
-use quorate_node::url::Url;
 use quorate_raft::{NodeId, Role};
 use quorate_registry::{Command as RegistryCommand, Outcome, Registry, Scope};
 use thiserror::Error;
+use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout_at};
-use tonic::codegen::http::HeaderMap;
 
-use super::callers::{Callers, CertificateName};
-use super::error::ApiError;
-use super::format_level::use_format;
-use super::gate::Gate;
-use super::members::Members;
-use super::{ClusterInfo, DirectCalls};
+use crate::callers::{Callers, CertificateName};
+use crate::error::ServiceError;
+use crate::format_level::use_format;
+use crate::gate::{Consistency, Gate};
+use crate::info::ClusterInfo;
 use crate::machine::{Applied, Author, Command, KvMachine, Subscription};
+use crate::members::{ClusterMember, Members};
+use crate::probe::Probe;
 
 /// Pause after the member was too busy to start its timers.
 const RETRY: Duration = Duration::from_millis(50);
 
 /// A running member. Cheap to clone. It checks no permissions: the front end must.
 #[derive(Clone)]
-pub struct Backend(Arc<Callers>);
+pub struct Backend {
+    callers: Arc<Callers>,
+    watchers: Arc<dyn Watchers>,
+}
+
+/// The task that serves the watches of a member's clients.
+pub trait Watchers: Send + Sync {
+    /// Requests the number of watchers. Drops `respond` if the task has ended.
+    fn count(&self, respond: oneshot::Sender<usize>);
+}
 
 /// Why the member did not serve a request.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -57,45 +63,27 @@ pub enum BackendError {
     Failed(&'static str),
 }
 
-impl From<ApiError> for BackendError {
-    fn from(error: ApiError) -> Self {
-        let text = error.code_and_text().1.trim_start_matches("etcdserver: ");
+impl From<ServiceError> for BackendError {
+    fn from(error: ServiceError) -> Self {
         match error {
-            ApiError::NoLeader | ApiError::LeaderChanged => Self::NoLeader,
-            ApiError::TooManyRequests => Self::Overload,
-            ApiError::RequestTooLarge => Self::TooLarge,
-            ApiError::Kv(KvError::Auth(_)) => Self::Credentials(text),
-            _ => Self::Failed(text),
+            ServiceError::NoLeader | ServiceError::LeaderChanged => Self::NoLeader,
+            ServiceError::TooManyRequests => Self::Overload,
+            ServiceError::RequestTooLarge => Self::TooLarge,
+            ServiceError::Kv(KvError::Auth(_)) => Self::Credentials(error.text()),
+            _ => Self::Failed(error.text()),
         }
-    }
-}
-
-/// A member of the cluster.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ClusterMember {
-    /// Its ID.
-    pub id: NodeId,
-    /// Its name; empty until its first start.
-    pub name: String,
-    /// Its URLs for peers.
-    pub peer_urls: Vec<Url>,
-    /// Its URLs for clients.
-    pub client_urls: Vec<String>,
-    /// Whether it votes.
-    pub is_voter: bool,
-}
-
-impl DirectCalls {
-    /// The member behind these services.
-    pub fn backend(&self) -> Backend {
-        Backend(Arc::clone(&self.callers))
     }
 }
 
 /// Each method that can fail returns a [`BackendError`].
 impl Backend {
+    /// The member of these callers.
+    pub fn new(callers: Arc<Callers>, watchers: Arc<dyn Watchers>) -> Self {
+        Self { callers, watchers }
+    }
+
     fn gate(&self) -> &Gate {
-        self.0.gate()
+        self.callers.gate()
     }
 
     /// The member's threads.
@@ -108,19 +96,31 @@ impl Backend {
         self.gate().info()
     }
 
-    /// Reads the registry: linearizably, unless the caller accepts stale data.
-    pub async fn read<T: Send + 'static>(
+    /// The number of watchers of this member's clients; `None` once it has stopped.
+    pub async fn watcher_count(&self) -> Option<usize> {
+        let (respond, answer) = oneshot::channel();
+        self.watchers.count(respond);
+        answer.await.ok()
+    }
+
+    /// Reads alarms and the figures of the store.
+    pub fn probe(&self) -> Probe {
+        Probe::new(self.handle().clone(), Arc::new(self.info().clone()))
+    }
+
+    /// Reads the registry.
+    pub async fn read_registry<T: Send + 'static>(
         &self,
-        is_stale: bool,
+        consistency: Consistency,
         read: impl FnOnce(&Registry) -> T + Send + 'static,
     ) -> Result<T, BackendError> {
         let checked =
             |machine: &KvMachine| machine.check_own_data().map(|()| read(machine.registry()));
-        match self.gate().read(is_stale, checked).await {
-            Err(ApiError::TimedOut) if self.handle().role().leader.is_none() => {
+        match self.gate().read(consistency, checked).await {
+            Err(ServiceError::TimedOut) if self.handle().role().leader.is_none() => {
                 Err(BackendError::NoLeader)
             }
-            read => Ok(read?.map_err(ApiError::Kv)?),
+            read => Ok(read?.map_err(ServiceError::Kv)?),
         }
     }
 
@@ -128,7 +128,7 @@ impl Backend {
     pub async fn write(&self, command: RegistryCommand) -> Result<Outcome, BackendError> {
         let command = Command::Registry(command);
         let applied = match self.gate().propose(&command).await {
-            Err(ApiError::NotCapable) => {
+            Err(ServiceError::NotCapable) => {
                 if let Some(missing) = use_format(self.gate(), REGISTRY_LEVEL).await? {
                     return Err(BackendError::NotUpgraded(missing));
                 }
@@ -159,7 +159,7 @@ impl Backend {
                 feed.lead(machine.registry(), term);
                 feed
             };
-            let Ok(feed) = self.gate().read(true, lead).await else {
+            let Ok(feed) = self.gate().read(Consistency::Stale, lead).await else {
                 sleep(RETRY).await;
                 continue;
             };
@@ -187,40 +187,29 @@ impl Backend {
         headers: &HeaderMap,
         certificate: Option<CertificateName>,
     ) -> Result<Option<User>, BackendError> {
-        let accounts = self.0.accounts().await?;
+        let accounts = self.callers.accounts().await?;
         if !accounts.is_enabled() {
             return Ok(None);
         }
-        let author = self.0.author(accounts, headers, certificate).await?;
+        let author = self.callers.author(accounts, headers, certificate).await?;
         Ok(Some(
-            accounts.auth().check_requester(author.requester()).map_err(ApiError::from)?.clone(),
+            accounts
+                .auth()
+                .check_requester(author.requester())
+                .map_err(ServiceError::from)?
+                .clone(),
         ))
     }
 
-    /// Checks a password and makes a token, as `Auth.Authenticate` does.
+    /// Checks a password and makes a token.
     pub async fn authenticate(&self, user: &str, password: &str) -> Result<String, BackendError> {
-        Ok(self.0.authenticate(user, password).await?)
+        Ok(self.callers.authenticate(user, password).await?)
     }
 
     /// The members that this one knows, ordered by name.
     pub async fn members(&self) -> Result<Vec<ClusterMember>, BackendError> {
-        let list = |machine: &KvMachine| {
-            let configuration = machine.configuration();
-            Vec::from_iter(configuration.members.iter().map(|(&id, member)| {
-                let Description { name, peer_urls, .. } = Description::of(member);
-                let published = machine.member(id).cloned();
-                let (name, client_urls) =
-                    published.map_or((name, Vec::new()), |it| (it.name, it.client_urls));
-                ClusterMember {
-                    id,
-                    name,
-                    peer_urls,
-                    client_urls,
-                    is_voter: configuration.is_voter(id),
-                }
-            }))
-        };
-        let mut members = self.gate().read(true, list).await?;
+        let mut members =
+            Vec::from_iter(self.gate().read(Consistency::Stale, Members::of).await?.iter());
         members.sort_by(|a, b| a.name.cmp(&b.name));
         Ok(members)
     }
@@ -243,9 +232,7 @@ impl Backend {
     /// Removes a member, unless that would probably cost the quorum.
     pub async fn remove_member(&self, id: NodeId) -> Result<(), BackendError> {
         let info = self.info();
-        let remove = |members: &Members, active: &_| {
-            members.remove(id, (info.member_id, active), &info.limits)
-        };
+        let remove = |members: &Members, reachable: &_| members.remove(id, reachable, &info.limits);
         Ok(self.gate().change_members(&Author::Member, remove).await.map(drop)?)
     }
 

@@ -4,8 +4,7 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 
-use super::register;
-use super::sampled::number;
+use super::registering::{number, register};
 
 /// The memory budget and its parts.
 #[derive(Clone, Debug)]

@@ -13,13 +13,14 @@ mod health;
 mod host;
 mod memory;
 mod process;
+mod registering;
 mod sampled;
 
 use std::sync::Arc;
 
 use prometheus_client::encoding::text::encode;
 use prometheus_client::metrics::gauge::Gauge;
-use prometheus_client::registry::{Metric, Registry};
+use prometheus_client::registry::Registry;
 use quorate_node::metrics::{PeerMetrics, RuntimeMetrics};
 use quorate_raft::{NodeId, Status};
 
@@ -28,11 +29,9 @@ pub use health::{HealthCheck, HealthChecked, HealthMetrics};
 use host::HostMetrics;
 pub use host::{DiskSpace, Host};
 pub use memory::MemoryMetrics;
+use registering::register;
 pub use sampled::Sample;
 use sampled::Sampled;
-
-/// The labels of a metric.
-type Labels = Vec<(&'static str, String)>;
 
 /// All metrics of a member.
 #[derive(Debug)]
@@ -105,13 +104,6 @@ impl Metrics {
         encode(&mut text, &self.registry).expect("writing to a string does not fail");
         text
     }
-}
-
-/// Registers a metric and returns a handle to it.
-fn register<M: Metric + Clone + Default>(registry: &mut Registry, name: &str, help: &str) -> M {
-    let metric = M::default();
-    registry.register(name, help, metric.clone());
-    metric
 }
 
 fn register_facts(registry: &mut Registry, facts: &Facts) {

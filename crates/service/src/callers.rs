@@ -1,0 +1,183 @@
+//! Finds out who sent a request: the user of a token in its headers, or the name in the client's
+//! verified certificate. Also checks passwords and makes tokens.
+
+use std::sync::Arc;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use http::HeaderMap;
+use quorate_kv::auth::{AuthError, PasswordHash, Requester, User};
+use quorate_node::rate_limit::RateLimit;
+use tokio::sync::OnceCell;
+
+use crate::auth::{Authentication, Passwords, TokenKind, random_letters, token_digest};
+use crate::error::ServiceError;
+use crate::gate::{Consistency, Gate};
+use crate::machine::{Accounts, Author, Command, KvMachine, Token};
+
+/// The metadata with a token, in the order in which etcd looks for it.
+const TOKEN_HEADERS: [&str; 2] = ["token", "authorization"];
+const BEARER: &str = "Bearer ";
+/// Set by etcd's JSON gateway. The certificate of its connection is its own, not the client's.
+const GATEWAY_HEADER: &str = "grpcgateway-accept";
+/// The token for logins while authentication is off. It has the form of no real token, so clients
+/// log in again once authentication is enabled.
+const PLACEHOLDER_TOKEN: &str = "authentication-is-not-enabled";
+/// How often a password is checked again because the users changed meanwhile.
+const PASSWORD_CHECKS_MAX: usize = 5;
+
+/// The common name in the verified certificate of a client's connection. The host adds it to the
+/// extensions of each request if certificates name users: `--client-cert-auth`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CertificateName(pub Arc<str>);
+
+/// Finds the users of requests, and makes their tokens.
+pub struct Callers {
+    gate: Arc<Gate>,
+    config: Authentication,
+    passwords: Passwords,
+    refusals: RateLimit,
+    accounts: OnceCell<Arc<Accounts>>,
+}
+
+impl Callers {
+    /// For the member behind this gate.
+    pub fn new(gate: Arc<Gate>, config: Authentication) -> Self {
+        let passwords = Passwords::new(config.bcrypt_cost);
+        Self { gate, config, passwords, refusals: RateLimit::default(), accounts: OnceCell::new() }
+    }
+
+    /// The member's gate.
+    pub fn gate(&self) -> &Arc<Gate> {
+        &self.gate
+    }
+
+    /// The cost of new hashes of passwords.
+    pub fn password_cost(&self) -> u32 {
+        self.passwords.cost()
+    }
+
+    /// Hashes a new password on another thread.
+    ///
+    /// # Errors
+    /// It has more than 72 bytes, or too many passwords wait.
+    pub async fn hash_password(&self, password: String) -> Result<PasswordHash, ServiceError> {
+        Ok(self.passwords.hash(password).await?)
+    }
+
+    /// As [`Gate::accounts`], with the configured lifetime of tokens.
+    pub async fn accounts(&self) -> Result<&Arc<Accounts>, ServiceError> {
+        let find = async || {
+            let accounts = self.gate.accounts().await?;
+            if let TokenKind::Simple { ttl } = self.config.tokens {
+                accounts.set_token_ttl(ttl);
+            }
+            Ok(Arc::clone(accounts))
+        };
+        self.accounts.get_or_try_init(find).await
+    }
+
+    /// The author of a request while authentication is on. A token counts before a certificate.
+    ///
+    /// # Errors
+    /// The token is invalid.
+    pub async fn author(
+        &self,
+        accounts: &Accounts,
+        headers: &HeaderMap,
+        certificate: Option<CertificateName>,
+    ) -> Result<Author, ServiceError> {
+        let token = TOKEN_HEADERS.iter().find_map(|name| headers.get(*name));
+        let Some(token) = token else {
+            let is_own = !headers.contains_key(GATEWAY_HEADER);
+            let name = certificate.filter(|CertificateName(name)| is_own && !name.is_empty());
+            let auth_revision = accounts.auth().revision();
+            let requester = name.map(|CertificateName(name)| Requester {
+                user: name.as_ref().to_owned(),
+                auth_revision,
+            });
+            return Ok(requester.into());
+        };
+        let token = token.to_str().map_err(|_| AuthError::InvalidToken)?;
+        let token = token.strip_prefix(BEARER).unwrap_or(token);
+        let requester = match &self.config.tokens {
+            TokenKind::Simple { .. } => self.user_of_simple_token(accounts, token).await,
+            TokenKind::Jwt(keys) => keys.verify(token, now_s()),
+        };
+        Ok(Author::User(requester.ok_or(AuthError::InvalidToken)?))
+    }
+
+    async fn user_of_simple_token(&self, accounts: &Accounts, token: &str) -> Option<Requester> {
+        let (letters, index) = token.split_once('.')?;
+        let (digest, index) = (token_digest(letters), index.parse::<u64>().ok()?);
+        if let Some(requester) = accounts.use_token(&digest) {
+            return Some(requester);
+        }
+        // Another member may have made the token a moment ago. If the read fails, the client has to
+        // authenticate again.
+        let has_entry = self.gate.status().applied.0 >= index;
+        self.gate.read(Consistency::stale_if(has_entry), |_: &KvMachine| ()).await.ok()?;
+        accounts.use_token(&digest)
+    }
+
+    /// Checks a password and makes a token.
+    ///
+    /// # Errors
+    /// The answer is the same for an unknown user, a user without a password, and a wrong password.
+    pub async fn authenticate(&self, user: &str, password: &str) -> Result<String, ServiceError> {
+        // The latest password counts.
+        self.gate.read(Consistency::Linearizable, |_: &KvMachine| ()).await?;
+        let accounts = self.accounts().await?;
+        let mut checks = 0;
+        loop {
+            let auth = accounts.auth();
+            if !auth.is_enabled() {
+                if self.config.accepts_logins_while_off {
+                    return Ok(PLACEHOLDER_TOKEN.to_owned());
+                }
+                return Err(AuthError::NotEnabled.into());
+            }
+            let hash = auth.user(user).and_then(User::password).cloned();
+            checks += 1;
+            if !self.passwords.check(password.to_owned(), hash).await? {
+                self.report_refusal(auth.user(user).map(|_| user));
+                return Err(AuthError::AuthenticationFailed.into());
+            }
+            let requester = Requester { user: user.to_owned(), auth_revision: auth.revision() };
+            match self.make_token(accounts, requester).await {
+                // The password or the user changed during the check.
+                Err(ServiceError::Kv(quorate_kv::KvError::Auth(
+                    AuthError::OldRevision | AuthError::UserNotFound,
+                ))) if checks < PASSWORD_CHECKS_MAX => {}
+                made => return made,
+            }
+        }
+    }
+
+    async fn make_token(
+        &self,
+        accounts: &Accounts,
+        requester: Requester,
+    ) -> Result<String, ServiceError> {
+        if let TokenKind::Jwt(keys) = &self.config.tokens {
+            accounts.auth().check_requester(Some(&requester))?;
+            return keys.sign(&requester, now_s()).ok_or(ServiceError::NoSigningKey);
+        }
+        let letters = random_letters().ok_or(ServiceError::Stopped)?;
+        let digest = token_digest(&letters);
+        self.gate.propose(&Command::Token(Token { requester, digest })).await?;
+        let index = accounts.index_of(&digest).ok_or(AuthError::OldRevision)?;
+        Ok(format!("{letters}.{index}"))
+    }
+
+    /// A name that is not that of a user is not logged: it may be a password.
+    fn report_refusal(&self, user: Option<&str>) {
+        if let Some(unreported) = self.refusals.report() {
+            tracing::warn!(user, unreported, "rejected a user name or password");
+        }
+    }
+}
+
+/// Seconds since 1970.
+fn now_s() -> u64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs())
+}
