@@ -31,7 +31,6 @@ use axum::Router;
 use quorate_raft::Role;
 use quorate_service::Backend;
 use quorate_service::metrics::Host;
-use quorate_service::recent_requests::RecentRequests;
 
 pub use files::playground_files;
 pub use frame::Damage;
@@ -52,7 +51,6 @@ pub struct Options {
 
 /// The pages under `/console`. Must be called within a tokio runtime; the console's tasks end with it.
 pub fn console_pages(backend: Backend, options: Options) -> Router {
-    RecentRequests::record();
     let has_json_api = options.has_json_api;
     let frames = sampler::start(backend.clone(), options);
     files::console_files().merge(stream::routes(backend, frames, has_json_api))

@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use quorate_service::machine::{AlarmKind, KvMachine};
-use quorate_service::recent_requests::RecentRequests;
 use quorate_service::{Backend, Probe};
 use tokio::sync::{Notify, watch};
 use tokio::task::spawn_blocking;
@@ -75,6 +74,8 @@ struct Sampler {
 
 impl Sampler {
     async fn run(mut self, frames: Arc<Frames>) {
+        // The first page also shows the slow requests from before it was opened.
+        let _ = self.backend.recent_requests().await;
         loop {
             while frames.latest.is_closed() {
                 frames.latest.send_replace(None);
@@ -105,7 +106,7 @@ impl Sampler {
         };
         let handle = self.backend.handle().clone();
         let (keys_bytes, lease_count, leases) = handle.read_local_briefly(figures).await.ok()?;
-        let (status, requests) = (handle.status(), RecentRequests::now());
+        let (status, requests) = (handle.status(), self.backend.recent_requests().await.ok()?);
         let slowest = requests.slowest.iter().map(Slow::from).collect();
         self.count(Counters { at: Instant::now(), commit: status.commit.0, requests });
         let Options { host, memory_budget_bytes, damage, .. } = &self.options;

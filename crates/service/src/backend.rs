@@ -23,6 +23,7 @@ use crate::info::ClusterInfo;
 use crate::machine::{Applied, Author, Command, KvMachine, Subscription};
 use crate::members::{ClusterMember, Members};
 use crate::probe::Probe;
+use crate::recent_requests::RecentRequests;
 
 /// Pause after the member was too busy to start its timers.
 const RETRY: Duration = Duration::from_millis(50);
@@ -101,6 +102,13 @@ impl Backend {
         let (respond, answer) = oneshot::channel();
         self.watchers.count(respond);
         answer.await.ok()
+    }
+
+    /// The figures of this member's requests. They are recorded from the first call on.
+    pub async fn recent_requests(&self) -> Result<RecentRequests, BackendError> {
+        let recorder = self.gate().recorder().await?;
+        recorder.turn_on();
+        Ok(recorder.now())
     }
 
     /// Reads alarms and the figures of the store.

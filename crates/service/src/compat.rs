@@ -8,6 +8,7 @@ use crate::gate::Consistency;
 use crate::machine::Alarm;
 use crate::metrics::Sample;
 use crate::probe::Probe;
+use crate::recent_requests::{PROCESS_REQUESTS, RecentRequests};
 
 #[doc(hidden)]
 impl Backend {
@@ -41,6 +42,19 @@ impl Probe {
     #[deprecated(note = "use `take_sample`")]
     pub async fn sample(&self) -> Result<Sample, &'static str> {
         self.take_sample().await.map_err(etcd_text)
+    }
+}
+
+#[doc(hidden)]
+impl RecentRequests {
+    #[deprecated(note = "counts all members of the process; use `Backend::recent_requests`")]
+    pub fn record() {
+        PROCESS_REQUESTS.turn_on();
+    }
+
+    #[deprecated(note = "counts all members of the process; use `Backend::recent_requests`")]
+    pub fn now() -> Self {
+        PROCESS_REQUESTS.now()
     }
 }
 

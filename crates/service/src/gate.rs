@@ -21,6 +21,8 @@ use crate::info::ClusterInfo;
 use crate::machine::{Accounts, Applied, Author, Command, KvMachine, RegistryFeed};
 use crate::members::{Members, Reachable};
 use crate::proposal::{EncodedCommand, Proposable, propose};
+use crate::recent_requests::Recorder;
+use crate::slow::Observers;
 use crate::store_request::StoreRequest;
 
 /// Pause before a change is proposed again that had no effect.
@@ -59,6 +61,7 @@ pub struct Gate {
 struct Published {
     accounts: Arc<Accounts>,
     registry_feed: Arc<RegistryFeed>,
+    recorder: Arc<Recorder>,
 }
 
 impl Gate {
@@ -93,6 +96,15 @@ impl Gate {
         Ok(Arc::clone(&self.published().await?.registry_feed))
     }
 
+    pub(crate) async fn recorder(&self) -> Result<&Recorder, ServiceError> {
+        Ok(&self.published().await?.recorder)
+    }
+
+    fn observers(&self) -> Observers<'_> {
+        let recorder = self.published.get().map(|published| &*published.recorder);
+        Observers { limits: self.info.limits.slow, recorder }
+    }
+
     async fn published(&self) -> Result<&Published, ServiceError> {
         if let Some(published) = self.published.get() {
             return Ok(published);
@@ -100,6 +112,7 @@ impl Gate {
         let find = |machine: &KvMachine| Published {
             accounts: machine.hooks().accounts(),
             registry_feed: machine.hooks().registry_feed(),
+            recorder: machine.hooks().recorder(),
         };
         // Boxed, because it would enlarge the future of every request.
         Box::pin(self.published.get_or_try_init(|| self.read(Consistency::Stale, find))).await
@@ -147,9 +160,11 @@ impl Gate {
     /// while there is no leader. A command that had no effect because leadership changed is
     /// proposed again.
     pub async fn propose(&self, command: &impl Proposable) -> Result<Applied, ServiceError> {
+        // The console also shows the commands of gates that serve no client.
+        let _ = self.published().await;
         let deadline = self.deadline();
         loop {
-            match propose(&self.handle, self.info.limits.slow, command).await {
+            match propose(&self.handle, self.observers(), command).await {
                 Ok(response) => return Ok(response?),
                 Err(error) => pause_after(error.into(), deadline).await?,
             }

@@ -12,7 +12,7 @@ use quorate_raft::DropReason;
 use thiserror::Error;
 
 use crate::machine::{Applied, Command, KvMachine, LEVEL_0_COMMAND_BYTES_MAX, Publication};
-use crate::slow::{self, SlowLimits};
+use crate::slow::{self, Observers};
 use crate::stages::Stage;
 
 /// The format level of commands longer than [`LEVEL_0_COMMAND_BYTES_MAX`].
@@ -90,7 +90,7 @@ pub(crate) enum ProposalError {
 /// Replicates a command and returns the response of the database.
 pub(crate) async fn propose(
     handle: &Handle<KvMachine>,
-    slow_limits: SlowLimits,
+    observers: Observers<'_>,
     command: &impl Proposable,
 ) -> Result<Result<Applied, KvError>, ProposalError> {
     let needed = command.format_level();
@@ -111,7 +111,7 @@ pub(crate) async fn propose(
     }
     let began = Instant::now();
     let report = |stages: &[Stage], error: Option<&dyn Display>| {
-        slow::report(slow_limits, || command.describe(), began, stages, error);
+        slow::report(observers, || command.describe(), began, stages, error);
     };
     match handle.propose_timed(encoded).await {
         Ok((response, times)) => {

@@ -1,6 +1,7 @@
-//! Counts the requests of this process by duration, and keeps the slowest recent ones, for the
-//! console. A request costs one uncontended lock, and none until [`RecentRequests::record`] is called.
+//! Counts the requests of a member by duration, and keeps the slowest recent ones, for the console.
+//! A request costs one uncontended lock, and none until the figures are first requested.
 
+use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -12,10 +13,10 @@ const SLOWEST_MAX: usize = 10;
 /// How long a slow request stays in the list.
 const RECENT: Duration = Duration::from_secs(300);
 
-static IS_RECORDING: AtomicBool = AtomicBool::new(false);
-static REQUESTS: Mutex<RecentRequests> = Mutex::new(RecentRequests::NONE);
+/// The requests of all members, for the released functions in `compat`. Off unless they are used.
+pub(crate) static PROCESS_REQUESTS: Recorder = Recorder::new();
 
-/// The reads of keys and the commands of this process.
+/// The reads of keys and the commands of a member.
 #[derive(Clone, Debug)]
 pub struct RecentRequests {
     /// All reads since the start.
@@ -80,18 +81,6 @@ impl RecentRequests {
         slowest: Vec::new(),
     };
 
-    /// Records all requests from now on.
-    pub fn record() {
-        IS_RECORDING.store(true, Ordering::Relaxed);
-    }
-
-    /// A copy of the current figures.
-    pub fn now() -> Self {
-        let mut copy = REQUESTS.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        copy.slowest.retain(|request| request.ended.elapsed() < RECENT);
-        copy
-    }
-
     fn rank(&mut self, ended: Instant, took: Duration, describe: impl FnOnce() -> SlowRequest) {
         let oldest = ended.checked_sub(RECENT);
         self.slowest.retain(|request| Some(request.ended) > oldest);
@@ -103,20 +92,55 @@ impl RecentRequests {
     }
 }
 
-/// Counts a request. `describe` is called only if it is among the slowest.
-pub(crate) fn note(
-    is_write: bool,
-    (began, ended): (Instant, Instant),
-    describe: impl FnOnce() -> SlowRequest,
-) {
-    if !IS_RECORDING.load(Ordering::Relaxed) {
-        return;
+/// Which of the two latencies counts a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum RequestKind {
+    Read,
+    Write,
+}
+
+/// Keeps the [`RecentRequests`] of one member.
+#[derive(Debug)]
+pub(crate) struct Recorder {
+    is_on: AtomicBool,
+    requests: Mutex<RecentRequests>,
+}
+
+impl Recorder {
+    pub(crate) const fn new() -> Self {
+        Self { is_on: AtomicBool::new(false), requests: Mutex::new(RecentRequests::NONE) }
     }
-    let took = ended.saturating_duration_since(began);
-    let mut requests = REQUESTS.lock().unwrap_or_else(PoisonError::into_inner);
-    let latencies = if is_write { &mut requests.writes } else { &mut requests.reads };
-    latencies.add(took);
-    requests.rank(ended, took, describe);
+
+    /// Records all requests from now on.
+    pub(crate) fn turn_on(&self) {
+        self.is_on.store(true, Ordering::Relaxed);
+    }
+
+    /// A copy of the current figures.
+    pub(crate) fn now(&self) -> RecentRequests {
+        let mut copy = self.requests.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        copy.slowest.retain(|request| request.ended.elapsed() < RECENT);
+        copy
+    }
+
+    /// Counts a request. `describe` is called only if it is among the slowest.
+    pub(crate) fn note(
+        &self,
+        kind: RequestKind,
+        time: Range<Instant>,
+        describe: impl FnOnce() -> SlowRequest,
+    ) {
+        if !self.is_on.load(Ordering::Relaxed) {
+            return;
+        }
+        let took = time.end.saturating_duration_since(time.start);
+        let mut requests = self.requests.lock().unwrap_or_else(PoisonError::into_inner);
+        match kind {
+            RequestKind::Read => requests.reads.add(took),
+            RequestKind::Write => requests.writes.add(took),
+        }
+        requests.rank(time.end, took, describe);
+    }
 }
 
 #[cfg(test)]

@@ -11,7 +11,7 @@ use quorate_node::rate_limit::RateLimit;
 use quorate_node::runtime::{CommandTimes, Query, Step};
 
 use crate::machine::{Command, KvMachine};
-use crate::recent_requests::{self, SlowRequest};
+use crate::recent_requests::{PROCESS_REQUESTS, Recorder, RequestKind, SlowRequest};
 use crate::stages::{Stage, add_stages};
 
 /// Characters of a key that are shown.
@@ -62,10 +62,18 @@ pub(crate) fn stages_of(times: &CommandTimes) -> [Stage; 3] {
     ]
 }
 
+/// What a member does with the times of its requests.
+#[derive(Clone, Copy)]
+pub(crate) struct Observers<'a> {
+    pub(crate) limits: SlowLimits,
+    /// `None` until the state machine has handed it out.
+    pub(crate) recorder: Option<&'a Recorder>,
+}
+
 /// Adds the stages of a request to its trace. Reports the request if it was slow, and why it failed,
 /// if it did.
 pub(crate) fn report(
-    limits: SlowLimits,
+    Observers { limits, recorder }: Observers<'_>,
     request: impl Fn() -> String,
     began: Instant,
     stages: &[Stage],
@@ -73,7 +81,8 @@ pub(crate) fn report(
 ) {
     add_stages(began, stages);
     if let (Some(&(first, _)), Some(&(_, ended))) = (stages.first(), stages.last()) {
-        recent_requests::note(first == REPLICATING, (began, ended), || {
+        let kind = if first == REPLICATING { RequestKind::Write } else { RequestKind::Read };
+        let describe = || {
             let Took { total: took, stages } = Took::of(began, stages).expect("there is a stage");
             SlowRequest {
                 request: request(),
@@ -82,7 +91,11 @@ pub(crate) fn report(
                 stages,
                 error: error.map(ToString::to_string),
             }
-        });
+        };
+        if let Some(recorder) = recorder {
+            recorder.note(kind, began..ended, describe);
+        }
+        PROCESS_REQUESTS.note(kind, began..ended, describe);
     }
     if limits.are_exceeded(began, stages)
         && let Some(took) = Took::of(began, stages)

@@ -74,15 +74,15 @@ impl Gate {
             Consistency::Linearizable => "confirming the leader",
         };
         let ended = Instant::now();
-        let limits = self.info.limits.slow;
+        let observers = self.observers();
         match answer {
             Ok((answer, began)) => {
                 let stages = [(first, began), (slow::READING, ended)];
-                slow::report(limits, describe, asked, &stages, None);
+                slow::report(observers, describe, asked, &stages, None);
                 Ok(answer)
             }
             Err(error) => {
-                slow::report(limits, describe, asked, &[(first, ended)], Some(&error));
+                slow::report(observers, describe, asked, &[(first, ended)], Some(&error));
                 Err(error.into())
             }
         }
@@ -192,6 +192,8 @@ impl Gate {
         &self,
         request: RangeRequest,
     ) -> Result<RangeResponse, ServiceError> {
+        // The console also shows the reads of gates that serve no client.
+        let _ = self.published().await;
         let piece =
             |request, keys| RangeQuery::unguarded(request, keys).with_bytes_max(PIECE_BYTES);
         self.query_range(&Author::Member, Consistency::Stale, Arc::new(request), piece).await
@@ -263,6 +265,20 @@ mod tests {
             drop(release);
         };
         let _ = tokio::join!(long_work, gets);
+    }
+
+    #[tokio::test]
+    async fn each_member_records_the_requests_of_all_its_gates() {
+        let members = [start_member(), start_member()];
+        let gate = |place: usize| Gate::new(members[place].handle().clone(), cluster_info());
+        let gates = [gate(0), gate(1)];
+        for gate in &gates {
+            gate.recorder().await.expect("it runs").turn_on();
+        }
+        put(&gate(0), "a").await;
+        for (gate, writes) in gates.iter().zip([1, 0]) {
+            assert_eq!(gate.recorder().await.expect("it runs").now().writes.count(), writes);
+        }
     }
 
     #[tokio::test]

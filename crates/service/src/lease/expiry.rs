@@ -14,6 +14,7 @@ use super::{LeaseConfig, Lessor};
 use crate::machine::{Command, KvMachine};
 use crate::proposal::ProposalError::{Ended, NotKnownByAll};
 use crate::proposal::propose;
+use crate::slow::Observers;
 
 /// The current proposal, if any. It returns its term and outcome.
 type UnderWay<'a> = Option<Pin<Box<dyn Future<Output = (u64, LeaseExpiryOutcome)> + Send + 'a>>>;
@@ -76,8 +77,10 @@ impl Lessor {
         let allowance_ms = self.config.leader_allowance_ms;
         let lead = move |machine: &KvMachine| {
             machine.hooks().lease_clock().lead(machine.kv(), term, allowance_ms);
+            machine.hooks().recorder()
         };
-        self.handle.read_local(lead).await?;
+        let recorder = self.handle.read_local(lead).await?;
+        self.recorder.get_or_init(|| recorder);
         // Requests may still wait for an expiry of another term, which has no effect.
         self.clock.note_ended();
         Ok(())
@@ -94,7 +97,9 @@ impl Lessor {
     async fn end(&self, request: LeaseExpireRequest) -> (u64, LeaseExpiryOutcome) {
         let (term, count) = (request.term, request.leases.len());
         let command = Command::Kv(StoreCommand::LeaseExpire(request));
-        let outcome = match propose(&self.handle, self.config.slow, &command).await {
+        let observers =
+            Observers { limits: self.config.slow, recorder: self.recorder.get().map(Arc::as_ref) };
+        let outcome = match propose(&self.handle, observers, &command).await {
             Ok(_) => LeaseExpiryOutcome::Applied,
             Err(Ended(ProposeError::Unknown | ProposeError::TimedOut | ProposeError::Stopped)) => {
                 LeaseExpiryOutcome::Unknown

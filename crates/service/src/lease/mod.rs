@@ -9,7 +9,7 @@ mod ask;
 mod expiry;
 mod forward;
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use quorate_kv::{LeaseAsked, LeaseId, LeaseTime};
@@ -19,6 +19,7 @@ use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::time::Instant;
 
 use crate::machine::{KvMachine, LeaseClock};
+use crate::recent_requests::Recorder;
 use crate::slow::SlowLimits;
 use forward::Forwards;
 
@@ -99,6 +100,8 @@ pub struct Lessor {
     clock: Arc<LeaseClock>,
     forwards: Forwards,
     renewals: mpsc::Sender<Waiting>,
+    /// Set when the member first leads.
+    recorder: OnceLock<Arc<Recorder>>,
 }
 
 /// A waiting renewal, and the sender for its result.
@@ -114,8 +117,8 @@ impl Lessor {
         let (renewals, waiting) = mpsc::channel(config.renewals_waiting_max);
         let messages = handle.lease_messages(config.messages_waiting_max);
         let member = handle.status().id;
-        let forwards = Forwards::new();
-        let lessor = Arc::new(Self { config, member, handle, clock, forwards, renewals });
+        let (forwards, recorder) = (Forwards::new(), OnceLock::new());
+        let lessor = Arc::new(Self { config, member, handle, clock, forwards, renewals, recorder });
         tokio::spawn(Arc::clone(&lessor).expire());
         tokio::spawn(Arc::clone(&lessor).renew_waiting(waiting));
         if let Some(messages) = messages {

@@ -12,6 +12,7 @@ use quorate_store::{StoreError, StoredKv};
 use tokio::sync::watch;
 
 use super::{Accounts, KvMachine, LeaseClock, RegistryFeed};
+use crate::recent_requests::Recorder;
 
 /// The hooks of the server. A clone notifies the same tasks, and keeps their receivers open.
 #[derive(Clone, Debug)]
@@ -19,6 +20,7 @@ pub struct ServerHooks {
     leases: Arc<LeaseClock>,
     accounts: Arc<Accounts>,
     registry: Arc<RegistryFeed>,
+    recorder: Arc<Recorder>,
     /// The revision of the last finished compaction.
     compacted: watch::Sender<Revision>,
     /// The store's revision. Its receivers were last woken for `announced`.
@@ -102,6 +104,11 @@ impl ServerHooks {
         Arc::clone(&self.registry)
     }
 
+    /// It is here because the hooks are all that the gates and the lessor of a member share.
+    pub(crate) fn recorder(&self) -> Arc<Recorder> {
+        Arc::clone(&self.recorder)
+    }
+
     /// Does not wake the receivers, because more commands of the batch may follow.
     fn note_revision(&self, kv: &Kv) {
         self.revisions.send_if_modified(|noted| {
@@ -120,6 +127,7 @@ impl Hooks for ServerHooks {
             leases: Arc::default(),
             accounts: Arc::default(),
             registry: Arc::new(RegistryFeed::new()),
+            recorder: Arc::new(Recorder::new()),
             compacted: watch::Sender::new(compacted),
             revisions: watch::Sender::new(kv.revision()),
             announced: kv.revision(),
