@@ -7,8 +7,8 @@ use quorate_registry::Registry;
 use serde_json::json;
 
 use crate::acl::parse_rules;
-use crate::cluster::snapshot::{pack, unpack};
 use crate::dns::{Query, Transport};
+use crate::endpoints::cluster::snapshot::{pack, unpack};
 use crate::formats::filter::Filter;
 use crate::settings::{Settings, Source};
 use crate::work::Work;

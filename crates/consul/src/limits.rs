@@ -6,10 +6,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use quorate_registry::{Check, Command, Operation, Registry, Service, Verb};
 use quorate_service::BackendError;
 
-use crate::consul::Consul;
 use crate::formats::json;
-use crate::http::Refusal;
+use crate::refusal::Refusal;
+use crate::store::Store;
 
+/// Consul's limit for a value, and for a transaction.
+pub(crate) const BODY_BYTES_MAX: usize = 512 << 10;
 /// A stored node, service, check or session.
 pub(crate) const ITEM_BYTES_MAX: usize = 256 << 10;
 pub(crate) const TAGS_MAX: usize = 1024;
@@ -50,7 +52,7 @@ fn writes(verb: Verb) -> bool {
 }
 
 /// Checks the size of the node, service, check or session that an operation writes.
-pub(crate) fn check_item(consul: &Consul, operation: &Operation) -> Result<(), Refusal> {
+pub(crate) fn check_item(store: &Store, operation: &Operation) -> Result<(), Refusal> {
     let kind = match operation {
         Operation::Node(verb, _) if writes(*verb) => "node",
         Operation::Check(verb, _) if writes(*verb) => "check",
@@ -70,27 +72,27 @@ pub(crate) fn check_item(consul: &Consul, operation: &Operation) -> Result<(), R
         }
         _ => return Ok(()),
     };
-    let bytes_max = ITEM_BYTES_MAX.min(consul.backend.info().limits.request_bytes_max);
+    let bytes_max = ITEM_BYTES_MAX.min(store.backend.info().limits.request_bytes_max);
     check_count(&format!("bytes in a {kind}"), encoded_bytes(operation), bytes_max)
 }
 
 /// Checks the limits that depend on stored items. A full database accepts every write of a check and
 /// every release of a lock, so this also keeps those from adding data to it.
-pub(crate) async fn admit(consul: &Consul, operations: &[Operation]) -> Result<(), Refusal> {
+pub(crate) async fn admit(store: &Store, operations: &[Operation]) -> Result<(), Refusal> {
     let writes_checks =
         operations.iter().any(|it| matches!(it, Operation::Check(verb, _) if writes(*verb)));
     if !writes_checks && !operations.iter().any(|it| matches!(it, Operation::Unlock(_))) {
         return Ok(());
     }
     Refusal::check_names(operations)?;
-    if !writes_checks && !consul.is_full().await? {
+    if !writes_checks && !store.is_full().await? {
         return Ok(());
     }
     let operations = operations.to_vec();
-    let effect = consul.read(move |registry| Effect::of(registry, &operations)).await?;
+    let effect = store.read(move |registry| Effect::of(registry, &operations)).await?;
     check_copies(effect.copied_bytes)?;
     check_count("checks of a node itself", effect.node_checks, NODE_CHECKS_MAX)?;
-    if effect.adds_data && consul.is_full().await? {
+    if effect.adds_data && store.is_full().await? {
         return Err(BackendError::Failed("mvcc: database space exceeded").into());
     }
     Ok(())

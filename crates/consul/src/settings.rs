@@ -11,9 +11,9 @@ use serde::Deserialize;
 use serde_json::{Map, Value};
 use thiserror::Error;
 
-use crate::agent::{CheckDefinition, Registrations};
-use crate::catalog::{ServiceDefinition, check_meta};
+use crate::definitions::{CheckDefinition, ServiceDefinition, check_meta};
 use crate::formats::{GoDuration, hcl, is_uuid, json};
+use crate::registrations::Registrations;
 
 /// A part of the configuration. Later parts replace values, and add to lists.
 #[derive(Clone, Debug, PartialEq, Eq)]

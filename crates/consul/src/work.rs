@@ -13,7 +13,7 @@ use axum::http::StatusCode;
 use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
 
-use crate::http::Refusal;
+use crate::refusal::Refusal;
 
 const BRIEF: Duration = Duration::from_millis(2);
 /// How long a job may take in each group of threads. After the last, it is refused.

@@ -23,10 +23,10 @@ impl Directory for Registry {
 }
 
 /// The policies and roles at one index, for use outside the apply thread.
-pub(super) struct Excerpt(Vec<Stored<Document>>);
+pub(crate) struct Excerpt(Vec<Stored<Document>>);
 
 impl Excerpt {
-    pub(super) fn of(registry: &Registry) -> Self {
+    pub(crate) fn of(registry: &Registry) -> Self {
         let all = |kind| registry.documents(COLLECTION, &document_id(kind, ""));
         Self(["policy", "role"].map(all).concat())
     }

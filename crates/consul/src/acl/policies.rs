@@ -2,22 +2,19 @@
 
 use std::collections::BTreeMap;
 
-use quorate_registry::{Document, Indexed, Operation, Registry, Scope, Stored, Verb};
-use quorate_service::Consistency;
+use quorate_registry::{Document, Indexed, Operation, Registry, Stored, Verb};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::directory::{Directory, Excerpt};
+use super::directory::Directory;
 use super::rules::{Level, Resource, Rule, parse_rules};
-use super::{COLLECTION, MANAGEMENT, document_id, load, not_found, require, stamped, written};
-use crate::consul::document;
-use crate::formats::{hcl, json, random_uuid};
-use crate::http::{Answer, Call, List, Refusal};
+use super::{COLLECTION, MANAGEMENT, document_id, load, stamped};
+use crate::formats::{hcl, json};
 use crate::limits::check_count;
-use crate::work::Steps;
+use crate::refusal::Refusal;
+use crate::store::document;
 
-const NAME_BYTES_MAX: usize = 128;
 /// Policies, roles and identities of one token or role.
 const GRANTS_MAX: usize = 512;
 /// Roles among these.
@@ -41,15 +38,15 @@ session_prefix "" { policy = "write" }
 #[serde(default, rename_all = "PascalCase")]
 pub(crate) struct Link {
     #[serde(rename = "ID")]
-    pub(super) id: String,
-    pub(super) name: String,
+    pub(crate) id: String,
+    pub(crate) name: String,
 }
 
 /// The rights that a service usually needs.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
 #[serde(default, rename_all = "PascalCase")]
-pub(super) struct ServiceIdentity {
-    pub(super) service_name: String,
+pub(crate) struct ServiceIdentity {
+    pub(crate) service_name: String,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     datacenters: Vec<String>,
 }
@@ -57,7 +54,7 @@ pub(super) struct ServiceIdentity {
 /// The rights that a node usually needs.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
 #[serde(default, rename_all = "PascalCase")]
-pub(super) struct NodeIdentity {
+pub(crate) struct NodeIdentity {
     node_name: String,
     datacenter: String,
 }
@@ -67,32 +64,32 @@ pub(super) struct NodeIdentity {
 #[serde(default, rename_all = "PascalCase")]
 pub(crate) struct Grants {
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub(super) policies: Vec<Link>,
+    pub(crate) policies: Vec<Link>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub(super) roles: Vec<Link>,
+    pub(crate) roles: Vec<Link>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub(super) service_identities: Vec<ServiceIdentity>,
+    pub(crate) service_identities: Vec<ServiceIdentity>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub(super) node_identities: Vec<NodeIdentity>,
+    pub(crate) node_identities: Vec<NodeIdentity>,
 }
 
 /// The rules of policies, still as text, and those of identities.
 #[derive(Default)]
 pub(crate) struct Granted {
-    pub(super) texts: Vec<String>,
-    pub(super) rules: Vec<Rule>,
+    pub(crate) texts: Vec<String>,
+    pub(crate) rules: Vec<Rule>,
 }
 
 /// The stored policies of a token, each once, and the rules of its identities.
 #[derive(Default)]
-pub(super) struct Sources {
+pub(crate) struct Sources {
     policies: BTreeMap<String, Stored<Document>>,
     rules: Vec<Rule>,
 }
 
 impl Sources {
     /// The size of the policies. Fails if they are too large to parse for each request.
-    pub(super) fn bytes(&self) -> Result<usize, Refusal> {
+    pub(crate) fn bytes(&self) -> Result<usize, Refusal> {
         let bytes = self.policies.values().map(|policy| policy.body.len()).sum();
         if bytes <= POLICY_BYTES_MAX {
             return Ok(bytes);
@@ -103,7 +100,7 @@ impl Sources {
         )))
     }
 
-    pub(super) fn granted(&self, datacenter: &str) -> Granted {
+    pub(crate) fn granted(&self, datacenter: &str) -> Granted {
         let policies = self.policies.values().map(|it| json::stored::<Policy>(&it.body));
         let texts =
             policies.filter(|it| applies_in(&it.datacenters, datacenter)).map(|it| it.rules);
@@ -112,7 +109,7 @@ impl Sources {
 }
 
 /// Checks the size of a token or role.
-pub(super) fn check_holder(holder: &impl Serialize) -> Result<(), Refusal> {
+pub(crate) fn check_holder(holder: &impl Serialize) -> Result<(), Refusal> {
     check_count("bytes in a token or role", json::encode(holder).len(), HOLDER_BYTES_MAX)
 }
 
@@ -121,7 +118,7 @@ fn applies_in(datacenters: &[String], datacenter: &str) -> bool {
 }
 
 impl Grants {
-    pub(super) fn resolve(&self, registry: &Registry, datacenter: &str) -> Sources {
+    pub(crate) fn resolve(&self, registry: &Registry, datacenter: &str) -> Sources {
         let roles = self.roles.iter().filter_map(|link| find::<Role>(registry, link));
         let mut granted = Sources::default();
         for grants in roles.map(|role| role.grants).chain([self.clone()]) {
@@ -161,7 +158,7 @@ impl Grants {
     }
 
     /// Gives each link its ID, and refuses links to nothing.
-    pub(super) fn bind(&mut self, registry: &Registry) -> Result<(), Refusal> {
+    pub(crate) fn bind(&mut self, registry: &Registry) -> Result<(), Refusal> {
         let Self { policies, roles, service_identities, node_identities } = self;
         let count = policies.len() + roles.len() + service_identities.len() + node_identities.len();
         check_count("policies, roles and identities", count, GRANTS_MAX)?;
@@ -171,7 +168,7 @@ impl Grants {
     }
 
     /// Adds the grants to an answer, with the current names and without deleted policies and roles.
-    pub(super) fn add_to(&self, value: &mut Value, directory: &impl Directory) {
+    pub(crate) fn add_to(&self, value: &mut Value, directory: &impl Directory) {
         let current = |kind, links: &[Link]| {
             Vec::from_iter(links.iter().filter_map(|link| directory.link(kind, &link.id)))
         };
@@ -221,15 +218,15 @@ pub(crate) trait Named:
 #[derive(Clone, Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub(crate) struct Body {
-    id: String,
-    name: String,
+    pub(crate) id: String,
+    pub(crate) name: String,
     description: String,
     rules: String,
     datacenters: Vec<String>,
     policies: Vec<Link>,
     service_identities: Vec<ServiceIdentity>,
     node_identities: Vec<NodeIdentity>,
-    templated_policies: Vec<Value>,
+    pub(crate) templated_policies: Vec<Value>,
 }
 
 #[derive(Clone, Default, Deserialize, Serialize)]
@@ -242,7 +239,7 @@ pub(crate) struct Policy {
 }
 
 impl Policy {
-    pub(super) fn management() -> Self {
+    pub(crate) fn management() -> Self {
         Self {
             link: Link { id: MANAGEMENT.to_owned(), name: "global-management".to_owned() },
             description: "Builtin Policy that grants unlimited access".to_owned(),
@@ -329,11 +326,11 @@ impl Named for Role {
 }
 
 /// The ID of the document that leads from a name to an ID.
-fn name_kind<T: Named>() -> String {
+pub(crate) fn name_kind<T: Named>() -> String {
     format!("{}-name", T::KIND)
 }
 
-fn id_of<T: Named>(registry: &Registry, link: &Link) -> Option<String> {
+pub(crate) fn id_of<T: Named>(registry: &Registry, link: &Link) -> Option<String> {
     if link.id.is_empty() {
         load(registry, &name_kind::<T>(), &link.name)
     } else {
@@ -346,7 +343,7 @@ fn find<T: Named>(registry: &Registry, link: &Link) -> Option<T> {
 }
 
 /// The operations that write or delete an object and its name.
-pub(super) fn operations<T: Named>(verb: Verb, object: &T) -> [Operation; 2] {
+pub(crate) fn operations<T: Named>(verb: Verb, object: &T) -> [Operation; 2] {
     let Link { id, name } = object.link();
     [
         document(verb, COLLECTION, document_id(&name_kind::<T>(), &name), &id),
@@ -354,125 +351,12 @@ pub(super) fn operations<T: Named>(verb: Verb, object: &T) -> [Operation; 2] {
     ]
 }
 
-fn render<T: Named>(directory: &impl Directory, document: &Indexed<Document>) -> Value {
+pub(crate) fn render<T: Named>(directory: &impl Directory, document: &Indexed<Document>) -> Value {
     stamped(json::stored::<T>(&document.body).render(directory), document)
 }
 
-pub(crate) async fn list<T: Named>(call: &Call) -> Answer {
-    require(call, Level::Read)?;
-    let read =
-        |it: &Registry| (it.documents(COLLECTION, &document_id(T::KIND, "")), Excerpt::of(it));
-    let ((all, directory), origin) =
-        call.read(Scope::Collection(COLLECTION.to_owned()), read).await?;
-    let reply = call.render(move |call, work| {
-        let rendered = work.over(&all).map(|document| {
-            let mut object = render::<T>(&directory, document);
-            object.as_object_mut().and_then(|fields| fields.remove("Rules"));
-            object
-        });
-        let linked = rendered.filter(|object| is_linked(object, "Policies", call.value("policy")));
-        call.long_json(work, &List::of(linked))
-    });
-    Ok(reply.await?.read_at(origin))
-}
-
 /// Whether a rendered object links to this ID, or the ID is empty.
-pub(super) fn is_linked(object: &Value, field: &str, id: &str) -> bool {
+pub(crate) fn is_linked(object: &Value, field: &str, id: &str) -> bool {
     id.is_empty()
         || object[field].as_array().is_some_and(|links| links.iter().any(|link| link["ID"] == id))
-}
-
-pub(crate) async fn read<T: Named>(call: &Call) -> Answer {
-    require(call, Level::Read)?;
-    let link = match call.required("ID")?.strip_prefix("name/") {
-        Some(name) => Link { id: String::new(), name: name.to_owned() },
-        None => Link { id: call.name.clone(), name: String::new() },
-    };
-    let read = move |it: &Registry| {
-        Some(render::<T>(
-            it,
-            it.document(COLLECTION, &document_id(T::KIND, &id_of::<T>(it, &link)?))?,
-        ))
-    };
-    match call.read(Scope::Collection(COLLECTION.to_owned()), read).await? {
-        (Some(value), origin) => call.found(&value, origin),
-        (None, _) if T::KIND == Role::KIND => Err(Refusal::missing("")),
-        (None, _) => Err(not_found()),
-    }
-}
-
-/// Creates an object, or replaces the object with the ID in the path.
-pub(crate) async fn write<T: Named>(call: &Call) -> Answer {
-    require(call, Level::Write)?;
-    let (mut body, is_new): (Body, _) = (call.decode().await?, call.name.is_empty());
-    if !body.templated_policies.is_empty() {
-        return Err(Refusal::unsupported("templated policies"));
-    }
-    if !body.id.is_empty() && !body.id.eq_ignore_ascii_case(&call.name) {
-        return Err(Refusal::bad(format!(
-            "The {} ID in the URL and payload do not match",
-            T::KIND
-        )));
-    }
-    let name = body.name.clone();
-    if !(1..=NAME_BYTES_MAX).contains(&name.len())
-        || !name.chars().all(|c| c.is_ascii_alphanumeric() || "-_".contains(c))
-    {
-        return Err(Refusal::failed(format!(
-            "Invalid {}: the Name needs 1 to {NAME_BYTES_MAX} letters, digits, '-' or '_'",
-            T::KIND
-        )));
-    }
-    body.id = if is_new { random_uuid() } else { call.name.to_ascii_lowercase() };
-    let (id, object) = (body.id.clone(), T::of(body));
-    let checked = move |_: &_| object.check().map(|()| object.clone());
-    let mut object = call.consul.workers.run(Steps::Long, checked).await?;
-    let plan = move |registry: &Registry| {
-        let old: Option<T> = load(registry, T::KIND, &id);
-        if old.is_none() && !is_new {
-            return Err(Refusal::failed(format!("cannot find {} {id:?}", T::KIND)));
-        }
-        if load::<String>(registry, &name_kind::<T>(), &name).is_some_and(|owner| owner != id) {
-            return Err(Refusal::failed(format!(
-                "Invalid {0}: a {0} with name {name:?} already exists",
-                T::KIND
-            )));
-        }
-        object.bind(registry)?;
-        let old_name = old.map(|old| {
-            document(
-                Verb::Delete,
-                COLLECTION,
-                document_id(&name_kind::<T>(), &old.link().name),
-                &(),
-            )
-        });
-        Ok(old_name.into_iter().chain(operations(Verb::Set, &object)).collect())
-    };
-    let document = written(call.consul.update(COLLECTION, plan).await?);
-    Ok(call.json(
-        &call
-            .consul
-            .backend
-            .read_registry(Consistency::Stale, move |it| render::<T>(it, &document))
-            .await?,
-    ))
-}
-
-pub(crate) async fn delete<T: Named>(call: &Call) -> Answer {
-    require(call, Level::Write)?;
-    let id = call.required("ID")?;
-    if id == MANAGEMENT {
-        return Err(Refusal::failed(
-            "Delete operation not permitted on the builtin global-management policy",
-        ));
-    }
-    let plan = move |it: &Registry| {
-        Ok(load::<T>(it, T::KIND, &id)
-            .iter()
-            .flat_map(|old| operations(Verb::Delete, old))
-            .collect())
-    };
-    call.consul.update(COLLECTION, plan).await?;
-    Ok(call.json(&true))
 }

@@ -8,7 +8,7 @@ use quorate_registry::{Check, Service};
 
 use super::policies::Granted;
 use super::rules::{Level, Resource, Rule, parse_rules};
-use crate::http::Refusal;
+use crate::refusal::Refusal;
 
 /// The greatest level for each name.
 #[derive(Debug, Default)]
@@ -75,11 +75,11 @@ pub(crate) struct Rights {
 }
 
 impl Rights {
-    pub(super) fn unenforced() -> Self {
+    pub(crate) fn unenforced() -> Self {
         Self { is_unenforced: true, ..Self::default() }
     }
 
-    pub(super) fn new(Granted { texts, rules }: Granted, allows_by_default: bool) -> Self {
+    pub(crate) fn new(Granted { texts, rules }: Granted, allows_by_default: bool) -> Self {
         // Policies are checked before they are stored.
         let parsed = texts.iter().flat_map(|text| parse_rules(text).unwrap_or_default());
         let mut tables = Tables::default();
@@ -156,7 +156,7 @@ impl Rights {
     }
 }
 
-pub(super) fn denied() -> Refusal {
+pub(crate) fn denied() -> Refusal {
     Refusal::forbidden("Permission denied")
 }
 

@@ -9,12 +9,12 @@ use tokio::sync::watch;
 use tokio::task::AbortHandle;
 use tokio::time::{sleep, timeout};
 
-use super::probes::Probe;
-use super::{CheckDefinition, Registrations};
-use crate::catalog::{CheckDetails, health_name, parse_health};
-use crate::consul::Consul;
+use super::Agent;
+use crate::definitions::{CheckDefinition, CheckDetails, health_name, parse_health};
 use crate::formats::{GoDuration, json};
 use crate::limits::OUTPUT_BYTES_MAX;
+use crate::probes::Probe;
+use crate::registrations::Registrations;
 
 /// As in Consul, shorter intervals are raised to this.
 const INTERVAL_MIN: Duration = Duration::from_secs(1);
@@ -32,8 +32,8 @@ struct CheckResult {
 
 /// A check and its latest result. Cheap to clone.
 #[derive(Clone)]
-pub(super) struct CheckState {
-    pub(super) definition: Arc<CheckDefinition>,
+pub(crate) struct CheckState {
+    pub(crate) definition: Arc<CheckDefinition>,
     result: watch::Sender<CheckResult>,
 }
 
@@ -50,8 +50,8 @@ impl Drop for RunningCheck {
 }
 
 /// Starts and stops checks to match the registrations.
-pub(super) fn update(consul: &Arc<Consul>, registrations: &Registrations) {
-    let mut running = consul.agent.running();
+pub(super) fn update(agent: &Arc<Agent>, registrations: &Registrations) {
+    let mut running = agent.running();
     running.retain(|id, _| registrations.checks.contains_key(id));
     for (id, definition) in &registrations.checks {
         let earlier = running.get(id).map(|check| &check.state);
@@ -66,7 +66,7 @@ pub(super) fn update(consul: &Arc<Consul>, registrations: &Registrations) {
         let result = earlier.map_or(first, |earlier| earlier.result.borrow().clone());
         let state =
             CheckState { definition: Arc::clone(definition), result: watch::Sender::new(result) };
-        let task = tokio::spawn(state.clone().run(Arc::clone(consul))).abort_handle();
+        let task = tokio::spawn(state.clone().run(Arc::clone(agent))).abort_handle();
         running.insert(id.clone(), RunningCheck { state, task });
     }
 }
@@ -95,15 +95,15 @@ impl RunningCheck {
 }
 
 /// A check with the result that it had at one moment.
-pub(super) struct Reported {
-    pub(super) definition: Arc<CheckDefinition>,
-    pub(super) health: Health,
+pub(crate) struct Reported {
+    pub(crate) definition: Arc<CheckDefinition>,
+    pub(crate) health: Health,
     output: Arc<str>,
 }
 
 impl Reported {
     /// The check without the name and tags of its service, which the catalog adds itself.
-    pub(super) fn to_check(&self, node: &str) -> Check {
+    pub(crate) fn to_check(&self, node: &str) -> Check {
         let Self { definition, health, output } = self;
         let (name, notes, kind) =
             (definition.name.clone(), definition.notes.clone(), definition.kind().to_owned());
@@ -122,7 +122,7 @@ impl Reported {
 impl CheckState {
     /// Notes a result. Only a change of health reaches the catalog at once: many outputs differ each
     /// time, and would wake every client that watches the service.
-    pub(super) fn report(&self, consul: &Consul, health: Health, output: &str) {
+    pub(crate) fn report(&self, agent: &Agent, health: Health, output: &str) {
         let bytes_max = Some(self.definition.output_max_size)
             .filter(|bytes| (1..OUTPUT_BYTES_MAX).contains(bytes));
         let output =
@@ -135,29 +135,29 @@ impl CheckState {
                 status = health_name(health),
                 "check changed"
             );
-            consul.agent.note_change();
+            agent.note_change();
         }
     }
 
-    async fn run(self, consul: Arc<Consul>) {
+    async fn run(self, agent: Arc<Agent>) {
         let observe = async {
             match Probe::of(&self.definition) {
-                Ok(Some(probe)) => self.repeat(&consul, &probe).await,
+                Ok(Some(probe)) => self.repeat(&agent, &probe).await,
                 Ok(None) if self.definition.ttl.is_zero() => {}
-                Ok(None) => self.expire(&consul).await,
-                Err(error) => self.report(&consul, Health::Critical, &error.to_string()),
+                Ok(None) => self.expire(&agent).await,
+                Err(error) => self.report(&agent, Health::Critical, &error.to_string()),
             }
         };
-        tokio::join!(observe, self.deregister_when_critical(&consul));
+        tokio::join!(observe, self.deregister_when_critical(&agent));
     }
 
-    async fn repeat(&self, consul: &Consul, probe: &Probe) {
+    async fn repeat(&self, agent: &Agent, probe: &Probe) {
         let CheckDefinition { interval, success_before_passing, failures_before_critical, .. } =
             *self.definition;
         sleep(Duration::from_millis(random_u64() % FIRST_DELAY_MAX_MS)).await;
         let (mut successes, mut failures) = (0_u32, 0_u32);
         loop {
-            let (health, output) = probe.run(&consul.agent.descriptors).await;
+            let (health, output) = probe.run(&agent.descriptors).await;
             let is_settled = if health == Health::Critical {
                 (successes, failures) = (0, failures.saturating_add(1));
                 failures >= failures_before_critical
@@ -166,13 +166,13 @@ impl CheckState {
                 successes >= success_before_passing
             };
             if is_settled {
-                self.report(consul, health, &output);
+                self.report(agent, health, &output);
             }
             sleep(interval.0.max(INTERVAL_MIN)).await;
         }
     }
 
-    async fn expire(&self, consul: &Consul) {
+    async fn expire(&self, agent: &Agent) {
         let mut reports = self.result.subscribe();
         loop {
             if timeout(self.definition.ttl.0, reports.changed()).await.is_ok() {
@@ -183,21 +183,19 @@ impl CheckState {
                 last if last.starts_with("TTL expired") => last.to_owned(),
                 last => format!("TTL expired (last output before timeout follows): {last}"),
             };
-            self.report(consul, Health::Critical, &output);
+            self.report(agent, Health::Critical, &output);
             reports.mark_unchanged();
             let _ = reports.changed().await;
         }
     }
 
-    async fn deregister_when_critical(&self, consul: &Arc<Consul>) {
+    async fn deregister_when_critical(&self, agent: &Arc<Agent>) {
         let CheckDefinition { service_id, deregister_critical_service_after: after, .. } =
             &*self.definition;
         if service_id.is_empty() || after.is_zero() {
             return;
         }
-        let after = after
-            .0
-            .max(consul.settings.check_deregister_interval_min.unwrap_or(DEREGISTER_AFTER_MIN).0);
+        let after = after.0.max(agent.deregister_after_min.unwrap_or(DEREGISTER_AFTER_MIN).0);
         let mut results = self.result.subscribe();
         loop {
             let _ = results.wait_for(|it| it.health == Health::Critical).await;
@@ -215,7 +213,7 @@ impl CheckState {
                 all.remove_service(&id);
                 Ok(())
             };
-            if let Err(error) = super::change(consul, None, remove).await {
+            if let Err(error) = agent.change(remove).await {
                 tracing::warn!(service = service_id, %error, "cannot deregister the service");
             }
         }

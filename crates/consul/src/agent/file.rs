@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 
 use thiserror::Error;
 
-use super::Registrations;
 use crate::formats::{hex, json, sha256};
+use crate::registrations::Registrations;
 
 const NAME: &str = "consul-agent";
 const NEW_NAME: &str = "consul-agent.new";
@@ -38,7 +38,7 @@ fn first_line(body: &[u8]) -> String {
     format!("{VERSION} {}", hex(&sha256(body)))
 }
 
-pub(super) fn load(directory: &Path) -> Result<Registrations, StateError> {
+pub(crate) fn load(directory: &Path) -> Result<Registrations, StateError> {
     let path = directory.join(NAME);
     let bytes = match fs::read(&path) {
         Err(error)

@@ -1,17 +1,9 @@
 //! The agent: the services and checks that are registered at this member. They are in a file, so they
 //! outlive restarts and need no leader. The catalog gets copies.
 
-mod admission;
 mod checks;
-mod definition;
-mod descriptors;
-pub(crate) mod endpoints;
 mod file;
-pub(crate) mod information;
-pub(crate) mod monitor;
 mod plan;
-mod probes;
-mod registrations;
 mod synchronization;
 
 use std::collections::BTreeMap;
@@ -23,18 +15,17 @@ use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout};
 
-use checks::{Reported, RunningCheck};
-pub(crate) use definition::CheckDefinition;
-pub(crate) use descriptors::Descriptors;
+pub(crate) use checks::Reported;
+use checks::{CheckState, RunningCheck};
 pub use file::StateError;
-pub use monitor::LogMonitor;
-pub(crate) use registrations::Registrations;
-pub(crate) use synchronization::synchronize;
+pub(crate) use file::load;
+pub(crate) use synchronization::{Synchronizer, own_node};
 
-use crate::acl;
-use crate::consul::{Consul, StartError};
-use crate::http::{Call, RIGHTS_AGE_MAX, Refusal};
-use crate::settings::Settings;
+use crate::formats::GoDuration;
+use crate::probes::Descriptors;
+use crate::refusal::Refusal;
+use crate::registrations::Registrations;
+use crate::store::Store;
 
 /// How long a request waits for the catalog to follow the agent.
 const CATALOG_PATIENCE: Duration = Duration::from_secs(2);
@@ -51,12 +42,14 @@ pub(crate) struct Agent {
     /// The count at the last attempt to update the catalog; `None` before the first.
     attempted: watch::Sender<Option<u64>>,
     leaderless_since: Mutex<Option<Instant>>,
+    /// The setting `check_deregister_interval_min`.
+    deregister_after_min: Option<GoDuration>,
 }
 
 /// The services, and the checks with their results, at one moment.
-struct Contents {
-    registrations: Arc<Registrations>,
-    checks: Vec<Reported>,
+pub(crate) struct Contents {
+    pub(crate) registrations: Arc<Registrations>,
+    pub(crate) checks: Vec<Reported>,
 }
 
 #[derive(Clone, Copy, Default)]
@@ -67,10 +60,13 @@ struct Wanted {
 }
 
 impl Agent {
-    pub(crate) fn load(directory: &Path, settings: &Settings) -> Result<Self, StartError> {
-        let mut registrations = file::load(directory)?;
-        settings.add_to(&mut registrations)?;
-        Ok(Self {
+    /// An agent whose file is in `directory`. Its checks do not run yet.
+    pub(crate) fn new(
+        directory: &Path,
+        registrations: Registrations,
+        deregister_after_min: Option<GoDuration>,
+    ) -> Self {
+        Self {
             directory: directory.to_owned(),
             registrations: watch::Sender::new(Arc::new(registrations)),
             changing: tokio::sync::Mutex::default(),
@@ -79,7 +75,8 @@ impl Agent {
             wanted: watch::Sender::default(),
             attempted: watch::Sender::default(),
             leaderless_since: Mutex::new(Some(Instant::now())),
-        })
+            deregister_after_min,
+        }
     }
 
     pub(crate) fn registrations(&self) -> Arc<Registrations> {
@@ -90,7 +87,17 @@ impl Agent {
         self.running.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn contents(&self) -> Contents {
+    /// Follows the registrations.
+    pub(crate) fn changes(&self) -> watch::Receiver<Arc<Registrations>> {
+        self.registrations.subscribe()
+    }
+
+    /// The running check with this ID.
+    pub(crate) fn check(&self, id: &str) -> Option<CheckState> {
+        self.running().get(id).map(|check| check.state.clone())
+    }
+
+    pub(crate) fn contents(&self) -> Contents {
         let checks = self.running().values().map(RunningCheck::latest).collect();
         Contents { registrations: self.registrations(), checks }
     }
@@ -121,60 +128,62 @@ impl Agent {
             .unwrap_or_else(PoisonError::into_inner)
             .map(|since| since.elapsed())
     }
-}
 
-/// Starts the checks of a loaded agent.
-pub(crate) fn start_checks(consul: &Arc<Consul>) {
-    checks::update(consul, &consul.agent.registrations());
-    consul.agent.running().values().for_each(RunningCheck::mark_as_restarted);
-}
+    /// Starts the checks of a loaded agent.
+    pub(crate) fn start_checks(self: &Arc<Self>) {
+        checks::update(self, &self.registrations());
+        self.running().values().for_each(RunningCheck::mark_as_restarted);
+    }
 
-/// Changes the registrations durably, or not at all. Then waits briefly for the catalog. The change of
-/// a client must be within its rights and the limits.
-async fn change(
-    consul: &Arc<Consul>,
-    mut client: Option<Call>,
-    edit: impl FnOnce(&mut Registrations) -> Result<(), Refusal> + Send + 'static,
-) -> Result<(), Refusal> {
-    let (own, began) = (Arc::clone(consul), Instant::now());
-    // In a task, so that file and memory agree even if the client disconnects.
-    let changed = tokio::spawn(async move {
-        let agent = &own.agent;
-        let _only_writer = agent.changing.lock().await;
-        if let Some(call) =
-            client.as_mut().filter(|it| it.rights.is_enforced() && began.elapsed() > RIGHTS_AGE_MAX)
-        {
-            call.rights = acl::rights_of(call).await?;
-        }
-        let (before, directory) = (agent.registrations(), agent.directory.clone());
-        let store = move || {
-            let mut after = Registrations::clone(&before);
-            edit(&mut after)?;
-            if after == *before {
-                return Ok(None);
+    /// Changes the registrations durably, or not at all.
+    pub(crate) async fn change(
+        self: &Arc<Self>,
+        edit: impl FnOnce(&mut Registrations) -> Result<(), Refusal> + Send + 'static,
+    ) -> Result<(), Refusal> {
+        self.change_checked(async { Ok(|_: &Registrations, _: &Registrations| Ok(())) }, edit).await
+    }
+
+    /// As [`Agent::change`], for a client. `checker` runs when the change has its turn. Its result
+    /// judges the registrations before and after the change.
+    pub(crate) async fn change_checked<Check>(
+        self: &Arc<Self>,
+        checker: impl Future<Output = Result<Check, Refusal>> + Send + 'static,
+        edit: impl FnOnce(&mut Registrations) -> Result<(), Refusal> + Send + 'static,
+    ) -> Result<(), Refusal>
+    where
+        Check: FnOnce(&Registrations, &Registrations) -> Result<(), Refusal> + Send + 'static,
+    {
+        let agent = Arc::clone(self);
+        // In a task, so that file and memory agree even if the client disconnects.
+        let changed = tokio::spawn(async move {
+            let _only_writer = agent.changing.lock().await;
+            let check = checker.await?;
+            let (before, directory) = (agent.registrations(), agent.directory.clone());
+            let store = move || {
+                let mut after = Registrations::clone(&before);
+                edit(&mut after)?;
+                if after == *before {
+                    return Ok(None);
+                }
+                check(&before, &after)?;
+                file::store(&directory, &after).map_err(Refusal::failed).map(|()| Some(after))
+            };
+            if let Some(after) = spawn_blocking(store).await.map_err(Refusal::failed)?? {
+                checks::update(&agent, &after);
+                agent.registrations.send_replace(Arc::new(after));
+                agent.note_change();
             }
-            if let Some(call) = &client {
-                admission::check_change(call, &before, &after)?;
-            }
-            file::store(&directory, &after).map_err(Refusal::failed).map(|()| Some(after))
-        };
-        if let Some(after) = spawn_blocking(store).await.map_err(Refusal::failed)?? {
-            checks::update(&own, &after);
-            agent.registrations.send_replace(Arc::new(after));
-            agent.note_change();
-        }
-        Ok::<_, Refusal>(())
-    });
-    changed.await.map_err(Refusal::failed)??;
-    wait_for_catalog(consul).await;
-    Ok(())
-}
+            Ok(())
+        });
+        changed.await.map_err(Refusal::failed)?
+    }
 
-/// Lets a client find its change in the catalog. Without a leader, the catalog gets it later.
-pub(crate) async fn wait_for_catalog(consul: &Consul) {
-    let (wanted, mut attempted) =
-        (consul.agent.wanted.borrow().changes, consul.agent.attempted.subscribe());
-    if consul.knows_leader() {
-        let _ = timeout(CATALOG_PATIENCE, attempted.wait_for(|&count| count >= Some(wanted))).await;
+    /// Lets a client find its change in the catalog. Without a leader, the catalog gets it later.
+    pub(crate) async fn wait_for_catalog(&self, store: &Store) {
+        let (wanted, mut attempted) = (self.wanted.borrow().changes, self.attempted.subscribe());
+        if store.knows_leader() {
+            let _ =
+                timeout(CATALOG_PATIENCE, attempted.wait_for(|&count| count >= Some(wanted))).await;
+        }
     }
 }

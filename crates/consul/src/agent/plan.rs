@@ -5,9 +5,8 @@ use std::collections::BTreeMap;
 use quorate_registry::{Check, Health, Operation, Row, Service, Stored, Verb};
 
 use super::Contents;
-use crate::catalog::{NODE_CHECK, SERVER_SERVICE};
-use crate::http::BODY_BYTES_MAX;
-use crate::limits::{COPIED_BYTES_MAX, encoded_bytes};
+use crate::definitions::{NODE_CHECK, SERVER_SERVICE};
+use crate::limits::{BODY_BYTES_MAX, COPIED_BYTES_MAX, encoded_bytes};
 
 /// Operations in one transaction.
 const BATCH_MAX: usize = 64;

@@ -13,54 +13,53 @@ use quorate_service::members::ClusterMember;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
+use super::Agent;
 use super::plan::{Known, Plan, Space};
 use crate::EMULATED_VERSION;
 use crate::acl::tokens;
-use crate::catalog::{CatalogNode, SERVER_SERVICE, ServiceDefinition};
-use crate::cluster::{member_of, node_check};
-use crate::consul::Consul;
-use crate::http::Refusal;
+use crate::definitions::{CatalogNode, SERVER_SERVICE, ServiceDefinition};
+use crate::node_health::{member_of, node_check};
+use crate::refusal::Refusal;
+use crate::settings::Settings;
+use crate::store::Store;
 
 const COMPARISON_INTERVAL: Duration = Duration::from_secs(60);
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
 /// The pause before the agent tries again what the catalog has no room for.
 const POSTPONEMENT: Duration = Duration::from_secs(1);
 
-/// Never ends.
-pub(crate) async fn synchronize(consul: &Arc<Consul>) {
-    tokio::join!(
-        follow_agent(consul),
-        follow_leader(consul),
-        follow_restores(consul),
-        expire_tokens(consul)
-    );
+/// An agent, and what it needs to reach the catalog.
+pub(crate) struct Synchronizer<'a> {
+    pub(crate) agent: &'a Agent,
+    pub(crate) store: &'a Store,
+    pub(crate) settings: &'a Settings,
+    /// The prefix for copies of all keys among etcd's; empty for no copies, `None` for no change.
+    pub(crate) mirror: Option<&'a str>,
 }
 
-async fn expire_tokens(consul: &Consul) {
-    loop {
-        sleep(COMPARISON_INTERVAL).await;
-        if let Err(error) = tokens::remove_expired(consul).await {
-            tracing::debug!(%error, "cannot remove expired tokens");
-        }
+impl Synchronizer<'_> {
+    /// Never ends.
+    pub(crate) async fn run(&self) {
+        tokio::join!(follow_agent(self), follow_leader(self), follow_restores(self));
     }
 }
 
 /// A snapshot may be restored through any member, and replaces the registrations of all.
-async fn follow_restores(consul: &Consul) {
-    let Ok(mut restores) = consul.backend.subscribe(Scope::Restore).await else { return };
+async fn follow_restores(sync: &Synchronizer<'_>) {
+    let Ok(mut restores) = sync.store.backend.subscribe(Scope::Restore).await else { return };
     loop {
         restores.changed().await;
-        consul.agent.note_restore();
+        sync.agent.note_restore();
     }
 }
 
-async fn follow_leader(consul: &Consul) {
-    let mut roles = consul.backend.handle().role_changes();
+async fn follow_leader(sync: &Synchronizer<'_>) {
+    let mut roles = sync.store.backend.handle().role_changes();
     loop {
         let has_leader = roles.borrow_and_update().leader.is_some();
         {
             let mut since =
-                consul.agent.leaderless_since.lock().unwrap_or_else(PoisonError::into_inner);
+                sync.agent.leaderless_since.lock().unwrap_or_else(PoisonError::into_inner);
             *since = (!has_leader).then(|| since.unwrap_or_else(Instant::now));
         }
         if roles.changed().await.is_err() {
@@ -69,8 +68,8 @@ async fn follow_leader(consul: &Consul) {
     }
 }
 
-async fn follow_agent(consul: &Arc<Consul>) {
-    let (mut wanted, warnings) = (consul.agent.wanted.subscribe(), RateLimit::default());
+async fn follow_agent(sync: &Synchronizer<'_>) {
+    let (mut wanted, warnings) = (sync.agent.wanted.subscribe(), RateLimit::default());
     let mut progress = Progress {
         known: None,
         comparison_at: Instant::now(),
@@ -84,8 +83,8 @@ async fn follow_agent(consul: &Arc<Consul>) {
         if counts.comparisons != progress.comparisons || Instant::now() >= progress.comparison_at {
             (progress.known, progress.comparisons) = (None, counts.comparisons);
         }
-        let updated = progress.update(consul).await;
-        consul.agent.attempted.send_replace(Some(counts.changes));
+        let updated = progress.update(sync).await;
+        sync.agent.attempted.send_replace(Some(counts.changes));
         let postponed = progress.postponed.take();
         if let Some(error) = updated.as_ref().err().or(postponed.as_ref())
             && warnings.report().is_some()
@@ -118,10 +117,10 @@ fn no_space() -> Refusal {
 }
 
 impl Progress {
-    async fn update(&mut self, consul: &Arc<Consul>) -> Result<(), Refusal> {
-        let space = if consul.is_full().await? { Space::Full } else { Space::Free };
+    async fn update(&mut self, sync: &Synchronizer<'_>) -> Result<(), Refusal> {
+        let space = if sync.store.is_full().await? { Space::Full } else { Space::Free };
         if !self.is_set_up {
-            match tokens::set_up(consul).await.and(set_mirror(consul).await) {
+            match tokens::set_up(sync.store, sync.settings).await.and(set_mirror(sync).await) {
                 Ok(()) => self.is_set_up = true,
                 Err(error) if space == Space::Full => self.postponed = Some(error),
                 Err(error) => return Err(error),
@@ -131,10 +130,10 @@ impl Progress {
             Some(known) => (known, true),
             None => {
                 self.comparison_at = Instant::now() + COMPARISON_INTERVAL;
-                compare(consul, space).await?
+                compare(sync, space).await?
             }
         };
-        let (wanted, node) = (consul.agent.contents(), consul.node_name().to_owned());
+        let (wanted, node) = (sync.agent.contents(), sync.settings.node_name.clone());
         let planned = spawn_blocking(move || (Plan::new(&known, &wanted, &node, space), known));
         let (plan, mut known) = planned.await.map_err(Refusal::failed)?;
         if plan.is_partial || !is_registered {
@@ -149,7 +148,7 @@ impl Progress {
             );
         }
         self.shortened.clone_from(&plan.shortened);
-        self.send(consul, &mut known, plan).await?;
+        self.send(sync, &mut known, plan).await?;
         self.known = is_registered.then_some(known);
         Ok(())
     }
@@ -157,7 +156,7 @@ impl Progress {
     /// Runs a plan. An operation that is too large costs only itself, and the checks that need it.
     async fn send(
         &mut self,
-        consul: &Consul,
+        sync: &Synchronizer<'_>,
         known: &mut Known,
         plan: Plan,
     ) -> Result<(), Refusal> {
@@ -177,7 +176,7 @@ impl Progress {
             if operations.is_empty() {
                 continue;
             }
-            match consul.write(operations.clone()).await {
+            match sync.store.write(operations.clone()).await {
                 Ok(Ok(results)) => known.note(&operations, results),
                 Ok(Err(_)) => return Err(removed()),
                 Err(error) if error.status != StatusCode::PAYLOAD_TOO_LARGE => return Err(error),
@@ -198,17 +197,17 @@ fn removed() -> Refusal {
     )
 }
 
-async fn write(consul: &Consul, operations: Vec<Operation>) -> Result<(), Refusal> {
-    consul.write(operations).await?.map(drop).map_err(|_| removed())
+async fn write(sync: &Synchronizer<'_>, operations: Vec<Operation>) -> Result<(), Refusal> {
+    sync.store.write(operations).await?.map(drop).map_err(|_| removed())
 }
 
-async fn set_mirror(consul: &Consul) -> Result<(), Refusal> {
-    let Some(prefix) = consul.mirror.clone() else { return Ok(()) };
+async fn set_mirror(sync: &Synchronizer<'_>) -> Result<(), Refusal> {
+    let Some(prefix) = sync.mirror.map(str::to_owned) else { return Ok(()) };
     // A full database would refuse the command.
-    if consul.read(|it| it.mirror().unwrap_or_default().to_owned()).await? == prefix {
+    if sync.store.read(|it| it.mirror().unwrap_or_default().to_owned()).await? == prefix {
         return Ok(());
     }
-    if consul.backend.write(Command::Mirror(prefix.clone())).await?.is_err() {
+    if sync.store.backend.write(Command::Mirror(prefix.clone())).await?.is_err() {
         tracing::error!(
             prefix,
             "--consul-kv-prefix has no effect, because etcd keys with this prefix exist: \
@@ -220,15 +219,15 @@ async fn set_mirror(consul: &Consul) -> Result<(), Refusal> {
 
 /// Registers the node if necessary, and returns its items in the catalog. Also returns whether the
 /// node itself is up to date, which needs space.
-async fn compare(consul: &Arc<Consul>, space: Space) -> Result<(Known, bool), Refusal> {
-    let members = consul.backend.members().await?;
-    let (node, server) = (own_node(consul), own_service(consul, &members));
+async fn compare(sync: &Synchronizer<'_>, space: Space) -> Result<(Known, bool), Refusal> {
+    let members = sync.store.backend.members().await?;
+    let (node, server) = (own_node(sync.settings), own_service(sync, &members));
     let name = node.name.clone();
     let read = move |it: &Registry| {
         (it.node(&name).cloned(), it.services(Some(&name)), it.checks(Some(&name)))
     };
-    let (stored, services, checks) = consul.read(read).await?;
-    let member = consul.backend.info().member_id;
+    let (stored, services, checks) = sync.store.read(read).await?;
+    let member = sync.store.backend.info().member_id;
     let owner = checks.iter().find_map(|check| member_of(check));
     if let Some(other) = members.iter().find(|it| Some(it.id) == owner && it.id != member) {
         return Err(Refusal::failed(format!(
@@ -252,20 +251,20 @@ async fn compare(consul: &Arc<Consul>, space: Space) -> Result<(Known, bool), Re
         missing.push(Operation::Check(Verb::Set, node_check(node.name, member, Health::Passing)));
     }
     if !missing.is_empty() {
-        write(consul, missing).await?;
+        write(sync, missing).await?;
     }
     for check in &checks {
-        consul.agent.running().get(&check.id).inspect(|running| running.resume(check));
+        sync.agent.running().get(&check.id).inspect(|running| running.resume(check));
     }
     let known = Known::new(services, checks);
-    adopt_tags(consul, &known).await;
+    adopt_tags(sync.agent, &known).await;
     Ok((known, is_registered))
 }
 
 /// With `EnableTagOverride`, the tags in the catalog win.
-async fn adopt_tags(consul: &Consul, known: &Known) {
-    let _only_writer = consul.agent.changing.lock().await;
-    consul.agent.registrations.send_if_modified(|registrations| {
+async fn adopt_tags(agent: &Agent, known: &Known) {
+    let _only_writer = agent.changing.lock().await;
+    agent.registrations.send_if_modified(|registrations| {
         let adopted = Vec::from_iter(known.services.values().filter(|stored| {
             registrations
                 .services
@@ -283,8 +282,7 @@ async fn adopt_tags(consul: &Consul, known: &Known) {
     });
 }
 
-pub(super) fn own_node(consul: &Consul) -> Node {
-    let settings = &consul.settings;
+pub(crate) fn own_node(settings: &Settings) -> Node {
     let address = settings.advertise_addr.clone();
     let family = address
         .parse::<IpAddr>()
@@ -304,11 +302,11 @@ pub(super) fn own_node(consul: &Consul) -> Node {
     .into_node()
 }
 
-fn own_service(consul: &Consul, members: &[ClusterMember]) -> Service {
-    let own = members.iter().find(|member| member.id == consul.backend.info().member_id);
+fn own_service(sync: &Synchronizer<'_>, members: &[ClusterMember]) -> Service {
+    let own = members.iter().find(|member| member.id == sync.store.backend.info().member_id);
     let mut service = ServiceDefinition::default();
     (service.id, service.name) = (SERVER_SERVICE.to_owned(), SERVER_SERVICE.to_owned());
     service.port = own.and_then(|own| own.peer_urls.first()).map_or(0, |url| url.port());
     service.meta = BTreeMap::from([("version".to_owned(), EMULATED_VERSION.to_owned())]);
-    service.to_service(consul.node_name())
+    service.to_service(&sync.settings.node_name)
 }

@@ -10,11 +10,12 @@ use quorate_registry::{Health, Node, Placement, Registry};
 use quorate_service::Consistency;
 
 use super::names::Subject;
-use crate::acl::{self, Resource, Rights};
-use crate::catalog::{SERVER_SERVICE, ServiceDetails};
+use crate::access;
+use crate::acl::{Resource, Rights};
 use crate::consul::Consul;
+use crate::definitions::{SERVER_SERVICE, ServiceDetails};
 use crate::formats::{hex, json};
-use crate::http::Refusal;
+use crate::refusal::Refusal;
 use crate::settings::Settings;
 use crate::work::{Steps, Work};
 
@@ -100,10 +101,10 @@ async fn items(
     kind: Rtype,
 ) -> Result<Option<Vec<Item>>, Refusal> {
     let consistency = Consistency::stale_if(consul.settings.dns_config.allow_stale);
-    let (rights, own) = (acl::resolve(consul, "", None, consistency).await?, Arc::clone(consul));
+    let (rights, own) = (access::resolve(consul, "", None, consistency).await?, Arc::clone(consul));
     let instances_of = |name: &str| {
         let name = name.to_owned();
-        consul.backend.read_registry(consistency, move |it| it.placements(Some(&name)))
+        consul.store.backend.read_registry(consistency, move |it| it.placements(Some(&name)))
     };
     Ok(match subject {
         Subject::Service { name, tag } => {
@@ -117,6 +118,7 @@ async fn items(
         Subject::Node(name) => {
             let name = name.clone();
             let node = consul
+                .store
                 .backend
                 .read_registry(consistency, move |it| it.node(&name).cloned())
                 .await?;
@@ -151,6 +153,7 @@ async fn name_with(
 ) -> Result<Option<String>, Refusal> {
     let all = |it: &Registry| (it.nodes(), it.services(None));
     let (nodes, services) = consul
+        .store
         .backend
         .read_registry(Consistency::stale_if(consul.settings.dns_config.allow_stale), all)
         .await?;

@@ -1,9 +1,5 @@
 //! The rules that hold for every endpoint: paths, methods, tokens, consistency and headers.
 
-mod blocking;
-mod call;
-mod rendering;
-mod reply;
 mod routes;
 
 use std::sync::Arc;
@@ -12,14 +8,10 @@ use axum::body::Body;
 use axum::http::{Method, Request, Response, StatusCode};
 use percent_encoding::percent_decode_str;
 
-pub(crate) use blocking::Blocking;
-pub(crate) use call::{BODY_BYTES_MAX, Call, RIGHTS_AGE_MAX};
-pub(crate) use rendering::{List, Object};
-pub(crate) use reply::{Answer, Origin, Refusal, Reply};
-use routes::Route;
-
-use crate::acl;
+use self::routes::Route;
 use crate::consul::Consul;
+use crate::exchange::{Answer, Blocking, Call, Reply, with_leader_headers};
+use crate::refusal::Refusal;
 
 impl Consul {
     /// Answers an HTTP request. A verified client certificate is an extension of the type
@@ -83,7 +75,7 @@ async fn serve(mut call: Call, route: &Route) -> Answer {
     let blocking = Blocking::of(&call)?;
     loop {
         // A token can be revoked while its query waits.
-        call.rights = acl::rights_of(&call).await?;
+        call.rights = call.current_rights().await?;
         let mut reply = match (route.endpoint)(&call).await {
             Err(refusal) if refusal == Refusal::start_over() => continue,
             answer => answer?,
@@ -112,13 +104,6 @@ fn with_read_headers(call: &Call, route: &Route, reply: Reply) -> Reply {
     }
     let strong = if call.has("consistent") { "consistent" } else { "leader" };
     reply.header("x-consul-effective-consistency", if call.is_stale() { "stale" } else { strong })
-}
-
-/// Adds how current the member's data is.
-pub(crate) fn with_leader_headers(call: &Call, reply: Reply) -> Reply {
-    let leaderless = if call.is_stale() { call.consul.agent.leaderless_for() } else { None };
-    let reply = reply.header("x-consul-knownleader", leaderless.is_none());
-    reply.header("x-consul-lastcontact", leaderless.unwrap_or_default().as_millis())
 }
 
 #[cfg(test)]

@@ -4,13 +4,14 @@ use std::pin::Pin;
 
 use axum::http::Method;
 
-use super::call::Call;
-use super::reply::{Answer, Refusal};
-use crate::acl::{policies, tokens};
-use crate::agent::{endpoints as agent, information, monitor};
-use crate::catalog::{health, reads, writes};
-use crate::cluster::{members, operator, snapshot};
-use crate::{events, kv, sessions, txn};
+use crate::acl::policies::{Policy, Role};
+use crate::endpoints::acl::{policies, tokens};
+use crate::endpoints::agent::{self, information, monitor};
+use crate::endpoints::catalog::{health, reads, writes};
+use crate::endpoints::cluster::{members, operator, snapshot};
+use crate::endpoints::{events, kv, sessions, txn};
+use crate::exchange::{Answer, Call};
+use crate::refusal::Refusal;
 
 type Endpoint = for<'a> fn(&'a Call) -> Pin<Box<dyn Future<Output = Answer> + Send + 'a>>;
 
@@ -106,16 +107,16 @@ static ROUTES: &[Route] = routes! {
     GET "acl/token/" tokens::read;
     PUT "acl/token/" tokens::update;
     DELETE "acl/token/" tokens::delete;
-    GET "acl/policies" policies::list::<policies::Policy>;
-    PUT "acl/policy" policies::write::<policies::Policy>;
-    GET "acl/policy/" policies::read::<policies::Policy>;
-    PUT "acl/policy/" policies::write::<policies::Policy>;
-    DELETE "acl/policy/" policies::delete::<policies::Policy>;
-    GET "acl/roles" policies::list::<policies::Role>;
-    PUT "acl/role" policies::write::<policies::Role>;
-    GET "acl/role/" policies::read::<policies::Role>;
-    PUT "acl/role/" policies::write::<policies::Role>;
-    DELETE "acl/role/" policies::delete::<policies::Role>;
+    GET "acl/policies" policies::list::<Policy>;
+    PUT "acl/policy" policies::write::<Policy>;
+    GET "acl/policy/" policies::read::<Policy>;
+    PUT "acl/policy/" policies::write::<Policy>;
+    DELETE "acl/policy/" policies::delete::<Policy>;
+    GET "acl/roles" policies::list::<Role>;
+    PUT "acl/role" policies::write::<Role>;
+    GET "acl/role/" policies::read::<Role>;
+    PUT "acl/role/" policies::write::<Role>;
+    DELETE "acl/role/" policies::delete::<Role>;
 };
 
 /// Prefixes of Consul's other paths, and their feature. The first match counts.

@@ -1,0 +1,379 @@
+//! Nodes, services and checks as clients send them, and the details that the registry keeps as text.
+
+mod check;
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+
+use quorate_registry::{Check, Health, Node, Service};
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
+
+pub(crate) use self::check::CheckDefinition;
+use crate::formats::{GoDuration, is_uuid, json};
+use crate::limits::OUTPUT_BYTES_MAX;
+use crate::refusal::Refusal;
+
+type Labels = BTreeMap<String, String>;
+
+/// The check that says whether a member is alive. Consul names it after its gossip library.
+pub(crate) const NODE_CHECK: &str = "serfHealth";
+/// The service that every member has.
+pub(crate) const SERVER_SERVICE: &str = "consul";
+
+const META_PAIRS_MAX: usize = 64;
+const META_KEY_BYTES_MAX: usize = 128;
+const META_VALUE_BYTES_MAX: usize = 512;
+
+pub(crate) fn health_name(health: Health) -> &'static str {
+    match health {
+        Health::Passing => "passing",
+        Health::Warning => "warning",
+        Health::Critical => "critical",
+    }
+}
+
+pub(crate) fn parse_health(name: &str) -> Option<Health> {
+    [Health::Passing, Health::Warning, Health::Critical]
+        .into_iter()
+        .find(|&it| health_name(it) == name)
+}
+
+/// Checks Consul's limits for labels.
+pub(crate) fn check_meta(meta: &Labels) -> Result<(), Refusal> {
+    if meta.len() > META_PAIRS_MAX {
+        return Err(Refusal::bad(format!(
+            "Node metadata cannot contain more than {META_PAIRS_MAX} key/value pairs"
+        )));
+    }
+    for (key, value) in meta {
+        let problem = if key.is_empty() {
+            "Key cannot be blank".to_owned()
+        } else if !key.chars().all(|c| c.is_ascii_alphanumeric() || "_-".contains(c)) {
+            "Key contains invalid characters".to_owned()
+        } else if key.len() > META_KEY_BYTES_MAX {
+            format!("Key is too long (limit: {META_KEY_BYTES_MAX} characters)")
+        } else if value.len() > META_VALUE_BYTES_MAX {
+            format!("Value is too long (limit: {META_VALUE_BYTES_MAX} characters)")
+        } else {
+            continue;
+        };
+        return Err(Refusal::bad(format!(
+            "Couldn't load metadata pair ('{key}', '{value}'): {problem}"
+        )));
+    }
+    Ok(())
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub(crate) struct CatalogNode {
+    pub(crate) id: String,
+    pub(crate) node: String,
+    pub(crate) address: String,
+    pub(crate) tagged_addresses: Labels,
+    pub(crate) meta: Labels,
+    pub(crate) modify_index: u64,
+}
+
+#[derive(Default, Deserialize, Serialize)]
+#[serde(default)]
+pub(crate) struct NodeDetails {
+    pub(crate) tagged_addresses: Labels,
+}
+
+impl CatalogNode {
+    pub(crate) fn check(&self) -> Result<(), Refusal> {
+        if self.node.is_empty() {
+            return Err(Refusal::failed("Must provide node"));
+        }
+        if !self.id.is_empty() && !is_uuid(&self.id) {
+            return Err(Refusal::failed("Bad node ID: expected a UUID"));
+        }
+        Ok(())
+    }
+
+    pub(crate) fn into_node(self) -> Node {
+        let Self { id, node: name, address, tagged_addresses, meta, .. } = self;
+        Node { name, id, address, meta, details: json::encode(&NodeDetails { tagged_addresses }) }
+    }
+}
+
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Eq, Serialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub(crate) struct TaggedAddress {
+    address: String,
+    port: u16,
+}
+
+/// The weights of an instance in DNS.
+#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq, Serialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub(crate) struct Weights {
+    pub(crate) passing: u16,
+    pub(crate) warning: u16,
+}
+
+impl Default for Weights {
+    fn default() -> Self {
+        Self { passing: 1, warning: 1 }
+    }
+}
+
+/// A service, for the agent or the catalog.
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Eq, Serialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub(crate) struct ServiceDefinition {
+    pub(crate) id: String,
+    /// The agent's field for the name.
+    pub(crate) name: String,
+    /// The catalog's field for the name.
+    #[serde(skip_serializing)]
+    service: String,
+    pub(crate) tags: Vec<String>,
+    address: String,
+    pub(crate) port: u16,
+    tagged_addresses: BTreeMap<String, TaggedAddress>,
+    pub(crate) meta: Labels,
+    weights: Weights,
+    pub(crate) enable_tag_override: bool,
+    kind: String,
+    proxy: Map<String, Value>,
+    connect: Map<String, Value>,
+    locality: Map<String, Value>,
+    #[serde(skip_serializing)]
+    pub(crate) check: CheckDefinition,
+    #[serde(skip_serializing)]
+    pub(crate) checks: Vec<CheckDefinition>,
+    #[serde(skip_serializing)]
+    pub(crate) modify_index: u64,
+    /// Without effect: the agent writes to the catalog with the rights of its member.
+    #[serde(skip_serializing)]
+    token: String,
+}
+
+/// The fields of the service mesh are kept for other programs, and have no effect.
+#[derive(Default, Deserialize, Serialize)]
+#[serde(default)]
+pub(crate) struct ServiceDetails {
+    pub(crate) tagged_addresses: BTreeMap<String, TaggedAddress>,
+    pub(crate) meta: Labels,
+    pub(crate) weights: Weights,
+    pub(crate) enable_tag_override: bool,
+    pub(crate) kind: String,
+    pub(crate) proxy: Map<String, Value>,
+    pub(crate) connect: Map<String, Value>,
+    pub(crate) locality: Map<String, Value>,
+}
+
+fn field<'a>(fields: &'a Map<String, Value>, name: &str) -> &'a Value {
+    fields
+        .iter()
+        .find(|(given, _)| json::is_same_name(given, name))
+        .map_or(&Value::Null, |(_, value)| value)
+}
+
+/// The services that a proxy names as its destination. Clients differ in which spelling they read.
+fn destinations<'a>(kind: &str, proxy: &'a Map<String, Value>) -> impl Iterator<Item = &'a str> {
+    let is_proxy = kind == "connect-proxy";
+    proxy
+        .iter()
+        .filter(move |(name, _)| is_proxy && json::is_same_name(name, "DestinationServiceName"))
+        .filter_map(|(_, value)| value.as_str())
+}
+
+impl ServiceDetails {
+    /// The services for which this one is a proxy.
+    pub(crate) fn destinations(&self) -> impl Iterator<Item = &str> {
+        destinations(&self.kind, &self.proxy)
+    }
+
+    pub(crate) fn is_native_proxy(&self) -> bool {
+        *field(&self.connect, "Native") == true
+    }
+}
+
+impl ServiceDefinition {
+    /// The services for which this one is a proxy.
+    pub(crate) fn destinations(&self) -> impl Iterator<Item = &str> {
+        destinations(&self.kind, &self.proxy)
+    }
+
+    /// Checks the service, and fills in its ID.
+    pub(crate) fn check_for_catalog(&mut self) -> Result<(), Refusal> {
+        if self.service.is_empty() {
+            return Err(Refusal::failed("Must provide service name with ID"));
+        }
+        self.name = std::mem::take(&mut self.service);
+        if self.weights.passing == 0 {
+            // Go's client sends zeros for weights that are not set.
+            self.weights = Weights::default();
+        }
+        self.check_fields().map_err(Refusal::failed)
+    }
+
+    /// Checks the service, and fills in its ID and tagged addresses.
+    pub(crate) fn check_for_agent(&mut self) -> Result<(), Refusal> {
+        if self.name.is_empty() {
+            return Err(Refusal::bad("Missing service name"));
+        }
+        if self.weights.passing == 0 {
+            return Err(Refusal::bad("Invalid Weights: Passing must be greater than 0"));
+        }
+        if !field(&self.connect, "SidecarService").is_null() {
+            return Err(Refusal::unsupported("the service mesh: remove SidecarService"));
+        }
+        self.check_fields()?;
+        if let Ok(ip) = self.address.parse::<IpAddr>() {
+            for tag in
+                if ip.is_ipv4() { ["lan_ipv4", "wan_ipv4"] } else { ["lan_ipv6", "wan_ipv6"] }
+            {
+                let own = TaggedAddress { address: self.address.clone(), port: self.port };
+                self.tagged_addresses.entry(tag.to_owned()).or_insert(own);
+            }
+        }
+        Ok(())
+    }
+
+    fn check_fields(&mut self) -> Result<(), Refusal> {
+        if self.id.is_empty() {
+            self.id.clone_from(&self.name);
+        }
+        if self
+            .address
+            .trim_matches(['[', ']'])
+            .parse::<IpAddr>()
+            .is_ok_and(|ip| ip.is_unspecified())
+        {
+            return Err(Refusal::bad("Invalid service address"));
+        }
+        check_meta(&self.meta)
+            .map_err(|error| Refusal::bad(format!("Invalid Service Meta: {error}")))
+    }
+
+    pub(crate) fn to_service(&self, node: &str) -> Service {
+        let Self {
+            id,
+            name,
+            tags,
+            address,
+            port,
+            tagged_addresses,
+            meta,
+            weights,
+            enable_tag_override,
+            kind,
+            proxy,
+            connect,
+            locality,
+            ..
+        } = self.clone();
+        let details = ServiceDetails {
+            tagged_addresses,
+            meta,
+            weights,
+            enable_tag_override,
+            kind,
+            proxy,
+            connect,
+            locality,
+        };
+        Service {
+            node: node.to_owned(),
+            id,
+            name,
+            tags,
+            address,
+            port,
+            details: json::encode(&details),
+        }
+    }
+}
+
+/// How another program runs a check in the catalog.
+#[derive(Default, Deserialize, Serialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub(crate) struct ExternalCheck {
+    #[serde(rename = "HTTP", skip_serializing_if = "String::is_empty")]
+    http: String,
+    #[serde(rename = "TLSSkipVerify", skip_serializing_if = "std::ops::Not::not")]
+    tls_skip_verify: bool,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    header: BTreeMap<String, Vec<String>>,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    method: String,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    body: String,
+    #[serde(rename = "TCP", skip_serializing_if = "String::is_empty")]
+    tcp: String,
+    #[serde(skip_serializing_if = "GoDuration::is_zero")]
+    interval: GoDuration,
+    #[serde(skip_serializing_if = "GoDuration::is_zero")]
+    timeout: GoDuration,
+    #[serde(skip_serializing_if = "GoDuration::is_zero")]
+    deregister_critical_service_after: GoDuration,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub(crate) struct CatalogCheck {
+    pub(crate) node: String,
+    check_id: String,
+    name: String,
+    status: String,
+    notes: String,
+    output: String,
+    service_id: String,
+    r#type: String,
+    definition: ExternalCheck,
+    pub(crate) modify_index: u64,
+}
+
+#[derive(Default, Deserialize, Serialize)]
+#[serde(default)]
+pub(crate) struct CheckDetails {
+    pub(crate) name: String,
+    pub(crate) notes: String,
+    pub(crate) kind: String,
+    pub(crate) definition: ExternalCheck,
+    /// The ID of the member whose life the check shows.
+    pub(crate) member: Option<u64>,
+}
+
+impl CatalogCheck {
+    /// Derives a missing type from the definition.
+    pub(crate) fn fill_in_type(&mut self) {
+        let ExternalCheck { http, tcp, interval, .. } = &self.definition;
+        let kind =
+            [("http", http), ("tcp", tcp)].into_iter().find(|(_, target)| !target.is_empty());
+        if let Some((kind, _)) = kind.filter(|_| self.r#type.is_empty() && !interval.is_zero()) {
+            kind.clone_into(&mut self.r#type);
+        }
+    }
+
+    pub(crate) fn into_check(self) -> Result<Check, Refusal> {
+        let Self {
+            node,
+            check_id,
+            name,
+            status,
+            notes,
+            mut output,
+            service_id,
+            r#type: kind,
+            definition,
+            ..
+        } = self;
+        let health = if status.is_empty() { Some(Health::Critical) } else { parse_health(&status) };
+        let health =
+            health.ok_or_else(|| Refusal::bad(format!("Invalid check status: '{status}'")))?;
+        let id = if check_id.is_empty() { name.clone() } else { check_id };
+        if id.is_empty() {
+            return Err(Refusal::failed("Must provide check ID or name"));
+        }
+        output.truncate(output.floor_char_boundary(OUTPUT_BYTES_MAX));
+        output.shrink_to_fit();
+        let details = json::encode(&CheckDetails { name, notes, kind, definition, member: None });
+        Ok(Check { node, id, health, output, service_id, details, ..Check::default() })
+    }
+}

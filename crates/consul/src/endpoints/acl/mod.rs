@@ -1,0 +1,31 @@
+//! The endpoints that manage tokens, policies and roles.
+
+pub(crate) mod policies;
+pub(crate) mod tokens;
+
+use axum::http::StatusCode;
+use quorate_registry::{Document, Row, Stored};
+
+use crate::acl::{Level, Resource};
+use crate::exchange::Call;
+use crate::refusal::Refusal;
+
+fn require_enabled(call: &Call) -> Result<(), Refusal> {
+    if call.rights.is_enforced() {
+        Ok(())
+    } else {
+        Err(Refusal::new(StatusCode::UNAUTHORIZED, "ACL support disabled"))
+    }
+}
+
+/// Checks the right to read or manage ACLs.
+fn require(call: &Call, level: Level) -> Result<(), Refusal> {
+    require_enabled(call)?;
+    call.rights.require(Resource::Acl, "", level)
+}
+
+/// The document that an update has written.
+fn written(row: Option<Row>) -> Stored<Document> {
+    let Some(Row::Document(document)) = row else { unreachable!("the plan ends with a write") };
+    document
+}

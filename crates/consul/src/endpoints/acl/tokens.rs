@@ -1,0 +1,178 @@
+//! Lists, reads and changes tokens, and logs in etcd's users.
+
+use std::sync::PoisonError;
+
+use quorate_registry::{Operation, Registry, Scope, Verb};
+use quorate_service::{BackendError, Consistency};
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::{require, require_enabled, written};
+use crate::acl::directory::Excerpt;
+use crate::acl::policies::is_linked;
+use crate::acl::tokens::{self, ANONYMOUS_ACCESSOR, Body, TOKEN, Token, render};
+use crate::acl::{COLLECTION, Level, Resource, denied, document_id, load, not_found};
+use crate::exchange::{Answer, Call, List, Reply};
+use crate::refusal::Refusal;
+
+/// Runs a plan that ends with the write of a token, and returns the token.
+async fn write<P>(call: &Call, plan: P) -> Result<Value, Refusal>
+where
+    P: FnOnce(&Registry) -> Result<Vec<Operation>, Refusal> + Clone + Send + 'static,
+{
+    let document = written(call.consul.store.update(COLLECTION, plan).await?);
+    call.consul
+        .store
+        .backend
+        .read_registry(Consistency::Stale, move |it| render(it, &document, true))
+        .await?
+        .ok_or_else(not_found)
+}
+
+pub(crate) async fn bootstrap(call: &Call) -> Answer {
+    require_enabled(call)?;
+    // With users, the cluster has an administrator already.
+    if call.consul.store.backend.auth().await?.is_enabled() {
+        require(call, Level::Write)?;
+    }
+    let mut token = write(call, tokens::plan_bootstrap).await?;
+    token["ID"] = token["SecretID"].clone();
+    Ok(call.json(&token))
+}
+
+/// Exchanges `user:password` for a token of etcd's API, which this API accepts too.
+pub(crate) async fn login(call: &Call) -> Answer {
+    #[derive(Default, Deserialize)]
+    #[serde(default, rename_all = "PascalCase")]
+    struct Login {
+        auth_method: String,
+        bearer_token: String,
+    }
+    require_enabled(call)?;
+    let Login { auth_method, bearer_token } = call.decode().await?;
+    if auth_method != "etcd" {
+        return Err(Refusal::forbidden(format!(
+            "{}: the only auth method is \"etcd\"",
+            not_found()
+        )));
+    }
+    let credentials = bearer_token.trim_end_matches(['\r', '\n']).split_once(':');
+    let (user, password) =
+        credentials.ok_or_else(|| Refusal::bad("BearerToken must have the form user:password"))?;
+    let secret =
+        call.consul.store.backend.authenticate(user, password).await.map_err(
+            |error| match error {
+                BackendError::Credentials(why) => {
+                    Refusal::forbidden(format!("{}: {why}", denied()))
+                }
+                error => error.into(),
+            },
+        )?;
+    Ok(call.json(&json!({ "SecretID": secret, "AuthMethod": auth_method, "Description": format!("etcd user {user}"), "Local": true })))
+}
+
+pub(crate) async fn replication(call: &Call) -> Answer {
+    require_enabled(call)?;
+    Ok(call.json(&json!({ "Enabled": false, "Running": false, "SourceDatacenter": "", "ReplicatedIndex": 0 })))
+}
+
+pub(crate) async fn list(call: &Call) -> Answer {
+    require(call, Level::Read)?;
+    let shows_secrets = require(call, Level::Write).is_ok();
+    let read = |it: &Registry| (it.documents(COLLECTION, &document_id(TOKEN, "")), Excerpt::of(it));
+    let ((all, directory), origin) =
+        call.read(Scope::Collection(COLLECTION.to_owned()), read).await?;
+    let reply = call.render(move |call, work| {
+        let tokens = work.over(&all).filter_map(|token| render(&directory, token, shows_secrets));
+        let linked = tokens.filter(|it| {
+            is_linked(it, "Policies", call.value("policy"))
+                && is_linked(it, "Roles", call.value("role"))
+        });
+        call.long_json(work, &List::of(linked))
+    });
+    Ok(reply.await?.read_at(origin))
+}
+
+async fn answer(
+    call: &Call,
+    shows_secret: bool,
+    find: impl FnOnce(&Registry) -> Option<Token> + Send + 'static,
+) -> Answer {
+    let read = move |it: &Registry| {
+        render(it, it.document(COLLECTION, &document_id(TOKEN, &find(it)?.accessor))?, shows_secret)
+    };
+    let (token, origin) = call.read(Scope::Collection(COLLECTION.to_owned()), read).await?;
+    call.found(&token.ok_or_else(not_found)?, origin)
+}
+
+pub(crate) async fn own(call: &Call) -> Answer {
+    require_enabled(call)?;
+    let secret = call.secret().to_owned();
+    answer(call, true, move |it| Token::with_secret(it, &secret)).await
+}
+
+pub(crate) async fn read(call: &Call) -> Answer {
+    require(call, Level::Read)?;
+    let accessor = call.required("token ID")?;
+    answer(call, require(call, Level::Write).is_ok(), move |it| Token::with_accessor(it, &accessor))
+        .await
+}
+
+pub(crate) async fn create(call: &Call) -> Answer {
+    require(call, Level::Write)?;
+    let token = call.decode::<Body>().await?.into_token()?;
+    Ok(call.json(&write(call, move |it| token.add(it)).await?))
+}
+
+/// Changes a token, or with `/clone` after the ID copies it.
+pub(crate) async fn update(call: &Call) -> Answer {
+    require(call, Level::Write)?;
+    let (path, new) = (call.required("token ID")?, call.decode::<Body>().await?.into_token()?);
+    let plan = move |registry: &Registry| tokens::plan_update(registry, &path, new);
+    Ok(call.json(&write(call, plan).await?))
+}
+
+pub(crate) async fn delete(call: &Call) -> Answer {
+    require(call, Level::Write)?;
+    let accessor = call.required("token ID")?;
+    if accessor == ANONYMOUS_ACCESSOR {
+        return Err(Refusal::failed("Delete operation not permitted on the anonymous token"));
+    }
+    let plan = move |it: &Registry| {
+        Ok(load::<Token>(it, TOKEN, &accessor)
+            .map(|old| old.operations(Verb::Delete))
+            .unwrap_or_default())
+    };
+    call.consul.store.update(COLLECTION, plan).await?;
+    Ok(call.json(&true))
+}
+
+/// Sets a token of the agent until it stops. Only the default token has an effect.
+pub(crate) async fn set_for_agent(call: &Call) -> Answer {
+    const WITHOUT_EFFECT: [&str; 8] = [
+        "agent",
+        "acl_agent_token",
+        "agent_master",
+        "acl_agent_master_token",
+        "agent_recovery",
+        "replication",
+        "acl_replication_token",
+        "config_file_service_registration",
+    ];
+    #[derive(Default, Deserialize)]
+    #[serde(default, rename_all = "PascalCase")]
+    struct Setting {
+        token: String,
+    }
+    require_enabled(call)?;
+    call.rights.require(Resource::Agent, call.consul.node_name(), Level::Write)?;
+    let Setting { token } = call.decode().await?;
+    match &*call.name {
+        "default" | "acl_token" => {
+            *call.consul.default_token.lock().unwrap_or_else(PoisonError::into_inner) = token;
+        }
+        name if WITHOUT_EFFECT.contains(&name) => {}
+        name => return Err(Refusal::missing(format!("Token {name:?} is unknown"))),
+    }
+    Ok(Reply::empty())
+}

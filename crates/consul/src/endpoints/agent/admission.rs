@@ -1,0 +1,76 @@
+//! Decides whether a client may make a change to the agent's registrations.
+//!
+//! Limits hold only for what a change adds. The agent's file and its configuration may exceed them,
+//! and must still load, get results and shrink.
+
+use std::collections::BTreeSet;
+
+use quorate_registry::{Operation, Service, Verb};
+
+use crate::acl::{Level, Resource};
+use crate::exchange::Call;
+use crate::formats::json;
+use crate::limits::{self, ITEM_BYTES_MAX, NODE_CHECKS_MAX, check_count};
+use crate::refusal::Refusal;
+use crate::registrations::Registrations;
+
+/// All registrations in JSON. Each change rewrites them.
+const FILE_BYTES_MAX: usize = 16 << 20;
+
+/// Checks the right to write every item that a change adds, changes or removes, and then its limits.
+pub(super) fn check_change(
+    call: &Call,
+    before: &Registrations,
+    after: &Registrations,
+) -> Result<(), Refusal> {
+    let mut owners = BTreeSet::new();
+    for (one, other) in [(after, before), (before, after)] {
+        owners.extend(one.services_beyond(other).map(|service| Some(service.name.as_str())));
+        owners.extend(one.checks_beyond(other).map(|check| one.owner_of(check)));
+    }
+    let node = call.consul.node_name();
+    owners.into_iter().try_for_each(|service| call.rights.require_owner(node, service))?;
+
+    for service in after.services_beyond(before) {
+        for name in service.destinations() {
+            call.rights.require(Resource::Service, name, Level::Write)?;
+        }
+        limits::check_item(
+            &call.consul.store,
+            &Operation::Service(Verb::Set, service.to_service(node)),
+        )?;
+    }
+    let bytes_max = ITEM_BYTES_MAX.min(call.consul.store.backend.info().limits.request_bytes_max);
+    for check in after.checks_beyond(before) {
+        check_count("bytes in a check", json::encode(check).len(), bytes_max)?;
+    }
+    check_products(before, after)?;
+    check_file(before, after)
+}
+
+fn check_products(before: &Registrations, after: &Registrations) -> Result<(), Refusal> {
+    let counts_before = before.check_counts();
+    for (id, count) in after.check_counts() {
+        let count_before = counts_before.get(id).copied().unwrap_or(0);
+        if id.is_empty() && count > count_before {
+            check_count("checks of a node itself", count, NODE_CHECKS_MAX)?;
+        }
+        let copy_bytes = |all: &Registrations| {
+            all.services.get(id).map_or(0, |it| Service::copy_bytes(&it.tags))
+        };
+        let bytes = count * copy_bytes(after);
+        if bytes > count_before * copy_bytes(before) {
+            limits::check_copies(bytes)?;
+        }
+    }
+    Ok(())
+}
+
+/// Checks the size of the file after a change.
+fn check_file(before: &Registrations, after: &Registrations) -> Result<(), Refusal> {
+    let bytes = json::encoded_bytes(after);
+    if bytes <= FILE_BYTES_MAX || bytes <= json::encoded_bytes(before) {
+        return Ok(());
+    }
+    check_count("bytes in the services and checks of this agent", bytes, FILE_BYTES_MAX)
+}

@@ -1,0 +1,108 @@
+//! `/v1/health`: checks, and instances with their checks.
+
+use quorate_registry::{Check, Health, Indexed, Placement, Registry, Scope, Stored};
+use serde::Serialize;
+use serde_json::{Value, json};
+
+use super::reads::{Selection, filtered, has_meta};
+use super::render;
+use crate::definitions::health_name;
+use crate::exchange::{Answer, Call, List, Origin};
+use crate::formats::filter::Test;
+use crate::refusal::Refusal;
+use crate::work::Work;
+
+pub(crate) async fn node(call: &Call) -> Answer {
+    let node = call.required("node name")?;
+    list_checks(call, move |it| it.checks(Some(&node))).await
+}
+
+pub(crate) async fn checks(call: &Call) -> Answer {
+    let name = call.required("service name")?;
+    let is_wanted = move |check: &Stored<Check>| check.service_name.eq_ignore_ascii_case(&name);
+    list_checks(call, move |it| it.checks(None).into_iter().filter(is_wanted).collect()).await
+}
+
+pub(crate) async fn state(call: &Call) -> Answer {
+    let state = call.required("check state")?;
+    let is_wanted =
+        move |check: &Stored<Check>| state == "any" || state == health_name(check.health);
+    list_checks(call, move |it| it.checks(None).into_iter().filter(is_wanted).collect()).await
+}
+
+async fn list_checks(
+    call: &Call,
+    read: impl FnOnce(&Registry) -> Vec<Stored<Check>> + Send + 'static,
+) -> Answer {
+    // The labels of nodes are not in the scope of checks.
+    let scope = if call.has("node-meta") { Scope::Catalog } else { Scope::Checks };
+    let with_nodes = |registry: &Registry| {
+        let with_node = |check: Stored<Check>| Some((registry.node(&check.node)?.clone(), check));
+        Vec::from_iter(read(registry).into_iter().filter_map(with_node))
+    };
+    let (checks, origin) = call.read(scope, with_nodes).await?;
+    let reply = call.render(move |call, work| {
+        let shown = work
+            .over(&checks)
+            .filter(|(node, check)| has_meta(call, node) && call.rights.reads_check(check));
+        let rendered = shown.map(|(_, check)| render::check(check));
+        let sample = render::check(&Indexed::default());
+        call.long_json(work, &List::of(filtered(call, work, &sample, rendered)?))
+    });
+    Ok(reply.await?.read_at(origin))
+}
+
+pub(crate) async fn service(call: &Call) -> Answer {
+    list_instances(call, Selection::instances(call).await?).await
+}
+
+pub(crate) async fn proxies(call: &Call) -> Answer {
+    list_instances(call, Selection::proxies(call).await?).await
+}
+
+/// An instance in an answer. It can have too many checks to render them all at once.
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct Rendered<C> {
+    checks: C,
+    node: Value,
+    service: Value,
+}
+
+async fn list_instances(call: &Call, (selection, origin): (Selection, Origin)) -> Answer {
+    let only_passing = match call.value("passing") {
+        "" => call.has("passing"),
+        _ => call.boolean("passing").ok_or_else(|| Refusal::bad("Invalid value for ?passing"))?,
+    };
+    let reply = call.render(move |call, work| {
+        let datacenter = &call.consul.settings.datacenter;
+        let checks = json!([render::check(&Indexed::default())]);
+        let filter = call.filter(&render::instance(&Placement::default(), datacenter, checks))?;
+        let mut instances = selection.shown(call, work);
+        instances.retain(|instance| !only_passing || instance.health() == Health::Passing);
+        let rendered = work.over(instances).filter_map(|instance| {
+            // Enough for `Checks is empty`.
+            let checks = Value::from_iter(instance.checks().take(1).map(|_| json!({})));
+            let mut value = render::instance(instance, datacenter, checks);
+            let is_accepted =
+                filter.accepts_by(&|path, test| holds(work, instance, &value, path, test));
+            is_accepted.then(|| Rendered {
+                checks: List::of(work.over(instance.checks()).map(|check| render::check(check))),
+                node: value["Node"].take(),
+                service: value["Service"].take(),
+            })
+        });
+        call.long_json(work, &List::of(rendered))
+    });
+    Ok(reply.await?.read_at(origin))
+}
+
+/// Applies a test of a filter to an instance, whose `value` lacks the checks.
+fn holds(work: &Work, instance: &Placement, value: &Value, path: &[String], test: &Test) -> bool {
+    match path {
+        [first, rest @ ..] if first == "Checks" && !rest.is_empty() => {
+            work.over(instance.checks()).any(|check| test.holds_at(rest, &render::check(check)))
+        }
+        _ => work.goes_on() && test.holds_at(path, value),
+    }
+}

@@ -1,0 +1,8 @@
+//! The catalog: nodes, their services, and the health of both.
+
+pub(crate) mod health;
+pub(crate) mod reads;
+pub(crate) mod render;
+pub(crate) mod writes;
+
+pub(crate) use writes::authorize_step;

@@ -1,0 +1,213 @@
+//! The reads of `/v1/catalog`.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use quorate_registry::{Indexed, Node, Placement, Registry, Scope, Service};
+use serde::Serialize;
+use serde_json::Value;
+
+use super::render;
+use crate::acl::Resource;
+use crate::definitions::ServiceDetails;
+use crate::exchange::{Answer, Call, List, Object, Origin};
+use crate::formats::json::stored;
+use crate::refusal::Refusal;
+use crate::work::Work;
+
+/// Whether a node has the labels of `?node-meta=key:value`.
+pub(super) fn has_meta(call: &Call, node: &Node) -> bool {
+    call.values("node-meta").all(|pair| {
+        let (key, value) = pair.split_once(':').unwrap_or((pair, ""));
+        node.meta.get(key).is_some_and(|given| given == value)
+    })
+}
+
+/// The rendered values that pass `?filter`.
+pub(crate) fn filtered(
+    call: &Call,
+    work: &Work,
+    sample: &Value,
+    values: impl Iterator<Item = Value>,
+) -> Result<impl Iterator<Item = Value>, Refusal> {
+    let filter = call.filter(sample)?;
+    Ok(values.filter(move |value| filter.accepts(work, value)))
+}
+
+/// The instances among which a request selects.
+pub(super) struct Selection {
+    instances: Vec<Placement>,
+    /// The service whose proxies are wanted.
+    destination: Option<String>,
+}
+
+impl Selection {
+    async fn all(call: &Call) -> Result<(Self, Origin), Refusal> {
+        let (instances, origin) = call.read(Scope::Catalog, |it| it.placements(None)).await?;
+        Ok((Self { instances, destination: None }, origin))
+    }
+
+    pub(super) async fn instances(call: &Call) -> Result<(Self, Origin), Refusal> {
+        let name = call.required("service name")?;
+        let (instances, origin) =
+            call.read(Scope::Service(name.clone()), move |it| it.placements(Some(&name))).await?;
+        Ok((Self { instances, destination: None }, origin))
+    }
+
+    /// The instances that are registered as proxies of a service.
+    pub(super) async fn proxies(call: &Call) -> Result<(Self, Origin), Refusal> {
+        let destination = Some(call.required("service name")?);
+        let (all, origin) = Self::all(call).await?;
+        Ok((Self { destination, ..all }, origin))
+    }
+
+    /// The instances that the client may read, and selects by tags and labels. Both `/v1/catalog` and
+    /// `/v1/health` list them in this order: Traefik pairs the two lists by position.
+    pub(super) fn shown(&self, call: &Call, work: &Work) -> Vec<&Placement> {
+        let mut shown = Vec::from_iter(work.over(&self.instances).filter(|instance| {
+            let Placement { node, service, .. } = instance;
+            let has_tag = |tag| service.tags.iter().any(|given| given.eq_ignore_ascii_case(tag));
+            call.values("tag").all(has_tag)
+                && has_meta(call, node)
+                && call.rights.reads(Resource::Node, &node.name)
+                && call.rights.reads_service(service)
+                // No instance is imported from a peer.
+                && call.value("peer").is_empty()
+                && self.destination.as_ref().is_none_or(|name| {
+                    call.rights.reads(Resource::Service, name) && is_proxy_for(service, name)
+                })
+        }));
+        if self.destination.is_some() {
+            shown.sort_by_key(|it| (&it.node.name, &it.service.id));
+        }
+        shown
+    }
+}
+
+fn is_proxy_for(service: &Service, name: &str) -> bool {
+    let details: ServiceDetails = stored(&service.details);
+    let served =
+        details.destinations().next().or(details.is_native_proxy().then_some(&service.name));
+    served.is_some_and(|served| served.eq_ignore_ascii_case(name))
+}
+
+pub(crate) async fn datacenters(call: &Call) -> Answer {
+    Ok(call.json(&[&call.consul.settings.datacenter]))
+}
+
+pub(crate) async fn nodes(call: &Call) -> Answer {
+    let (nodes, origin) = call.read(Scope::Nodes, Registry::nodes).await?;
+    let reply = call.render(move |call, work| {
+        let render = |node: &Indexed<Node>| render::node(node, &call.consul.settings.datacenter);
+        let shown = work
+            .over(&nodes)
+            .filter(|it| has_meta(call, it) && call.rights.reads(Resource::Node, &it.name));
+        let sample = render(&Indexed::default());
+        call.long_json(work, &List::of(filtered(call, work, &sample, shown.map(|it| render(it)))?))
+    });
+    Ok(reply.await?.read_at(origin))
+}
+
+/// How an answer has the services of a node.
+#[derive(Clone, Copy)]
+enum Arrangement {
+    ById,
+    List,
+}
+
+pub(crate) async fn node(call: &Call) -> Answer {
+    node_with(call, Arrangement::ById).await
+}
+
+pub(crate) async fn node_services(call: &Call) -> Answer {
+    node_with(call, Arrangement::List).await
+}
+
+async fn node_with(call: &Call, arrangement: Arrangement) -> Answer {
+    #[derive(Serialize)]
+    #[serde(rename_all = "PascalCase")]
+    struct Rendered<S> {
+        node: Value,
+        services: S,
+    }
+    let name = call.required("node name")?;
+    let read = move |registry: &Registry| {
+        let node = registry.node(&name).or_else(|| registry.node_with_id(&name))?;
+        Some((node.clone(), registry.services(Some(&node.name))))
+    };
+    let (found, origin) = call.read(Scope::Catalog, read).await?;
+    let Some((node, services)) =
+        found.filter(|(node, _)| call.rights.reads(Resource::Node, &node.name))
+    else {
+        return call.found(&Value::Null, origin);
+    };
+    let reply = call.render(move |call, work| {
+        let shown = work.over(&services).filter(|service| call.rights.reads_service(service));
+        let sample = render::service(&Indexed::default());
+        let services = filtered(call, work, &sample, shown.map(|it| render::service(it)))?;
+        let node = render::node(&node, &call.consul.settings.datacenter);
+        match arrangement {
+            Arrangement::List => {
+                call.long_json(work, &Rendered { node, services: List::of(services) })
+            }
+            Arrangement::ById => {
+                let services = Object::of(services.map(|it| (it["ID"].clone(), it)));
+                call.long_json(work, &Rendered { node, services })
+            }
+        }
+    });
+    Ok(reply.await?.read_at(origin))
+}
+
+pub(crate) async fn services(call: &Call) -> Answer {
+    if !call.has("node-meta") && !call.has("filter") {
+        // Results of checks do not wake this query.
+        let (services, origin) = call.read(Scope::Services, |it| it.services(None)).await?;
+        let reply = call.render(move |call, work| {
+            let shown = work.over(&services).filter(|it| call.rights.reads_service(it));
+            tags_by_name(call, work, shown.map(|it| &it.item))
+        });
+        return Ok(reply.await?.read_at(origin));
+    }
+    let (selection, origin) = Selection::all(call).await?;
+    let reply = call.render(move |call, work| {
+        let render = |it: &Placement| render::service_on_node(it, &call.consul.settings.datacenter);
+        let filter = call.filter(&render(&Placement::default()))?;
+        let shown =
+            work.over(selection.shown(call, work)).filter(|it| filter.accepts(work, &render(it)));
+        tags_by_name(call, work, shown.map(|it| &it.service.item))
+    });
+    Ok(reply.await?.read_at(origin))
+}
+
+fn tags_by_name<'a>(
+    call: &Call,
+    work: &Work,
+    services: impl Iterator<Item = &'a Service>,
+) -> Answer {
+    let mut by_name = BTreeMap::<&str, Vec<&Service>>::new();
+    services.for_each(|service| by_name.entry(&service.name).or_default().push(service));
+    let with_tags = work.over(by_name).map(|(name, instances)| {
+        let mut tags = BTreeSet::new();
+        work.over(instances).for_each(|instance| tags.extend(&instance.tags));
+        (name, tags)
+    });
+    call.long_json(work, &Object::of(with_tags))
+}
+
+pub(crate) async fn service(call: &Call) -> Answer {
+    list(call, Selection::instances(call).await?).await
+}
+
+pub(crate) async fn proxies(call: &Call) -> Answer {
+    list(call, Selection::proxies(call).await?).await
+}
+
+async fn list(call: &Call, (selection, origin): (Selection, Origin)) -> Answer {
+    let reply = call.render(move |call, work| {
+        let render = |it: &Placement| render::service_on_node(it, &call.consul.settings.datacenter);
+        let rendered = work.over(selection.shown(call, work)).map(render);
+        let sample = render(&Placement::default());
+        call.long_json(work, &List::of(filtered(call, work, &sample, rendered)?))
+    });
+    Ok(reply.await?.read_at(origin))
+}

@@ -1,0 +1,5 @@
+//! The members of the cluster as Consul's servers, and the calls of operators.
+
+pub(crate) mod members;
+pub(crate) mod operator;
+pub(crate) mod snapshot;

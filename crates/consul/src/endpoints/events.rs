@@ -1,0 +1,121 @@
+//! `/v1/event`: short messages to all agents. Consul spreads them by gossip; here they are in the log.
+
+use quorate_node::random_u64;
+use quorate_registry::{Registry, Row, Scope, Verb};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use crate::acl::{Level, Resource};
+use crate::exchange::{Answer, Call};
+use crate::formats::pattern::Patterns;
+use crate::formats::{Base64, json, uuid};
+use crate::refusal::Refusal;
+use crate::registrations::Registrations;
+use crate::store::document;
+use crate::work::{Steps, Work};
+
+const COLLECTION: &str = "events";
+/// The latest events are kept.
+const EVENTS_MAX: usize = 256;
+/// Consul's limit for an event.
+const EVENT_BYTES_MAX: usize = 512;
+
+#[derive(Clone, Default, Deserialize, Serialize)]
+#[serde(default)]
+struct Event {
+    name: String,
+    payload: Vec<u8>,
+    /// Patterns for the node, and for the name and a tag of a service.
+    filters: [String; 3],
+    number: u64,
+    random: u64,
+}
+
+impl Event {
+    fn render(&self) -> Value {
+        let [node, service, tag] = &self.filters;
+        json!({
+            // Clients derive the index from the ID, as the exclusive or of its halves.
+            "ID": uuid(self.random, self.random ^ self.number),
+            "Name": self.name,
+            "Payload": Base64(&self.payload),
+            "NodeFilter": node,
+            "ServiceFilter": service,
+            "TagFilter": tag,
+            "Version": 1,
+            "LTime": self.number,
+        })
+    }
+
+    fn is_for(&self, work: &Work, node_name: &str, registrations: &Registrations) -> bool {
+        let mut patterns = Patterns::default();
+        let [Ok(node), Ok(service), Ok(tag)] =
+            self.filters.each_ref().map(|it| patterns.compile(it))
+        else {
+            return false;
+        };
+        let has_service = || {
+            work.over(registrations.services.values()).any(|it| {
+                service.is_match(&it.name)
+                    && (self.filters[2].is_empty() || it.tags.iter().any(|it| tag.is_match(it)))
+            })
+        };
+        node.is_match(node_name) && (self.filters[1].is_empty() || has_service())
+    }
+}
+
+pub(crate) async fn fire(call: &Call) -> Answer {
+    let name = call.required("name")?;
+    call.rights.require(Resource::Event, &name, Level::Write)?;
+    let filters = ["node", "service", "tag"].map(|name| call.value(name).to_owned());
+    let payload = Vec::from(call.body(EVENT_BYTES_MAX).await?);
+    if name.len() + filters.concat().len() > EVENT_BYTES_MAX {
+        return Err(Refusal::bad(format!(
+            "The name and filters of an event exceed {EVENT_BYTES_MAX} bytes"
+        )));
+    }
+    let mut patterns = Patterns::default();
+    if let Some(error) = filters.iter().find_map(|pattern| patterns.compile(pattern).err()) {
+        return Err(Refusal::failed(format!("Invalid filter: {error}")));
+    }
+    if filters[1].is_empty() && !filters[2].is_empty() {
+        return Err(Refusal::failed("Cannot provide tag filter without service filter"));
+    }
+    let mut event = Event { name, payload, filters, number: 0, random: random_u64() };
+    let plan = move |registry: &Registry| {
+        event.number = registry.index_of(&Scope::Collection(COLLECTION.to_owned())) + 1;
+        let kept = registry.documents(COLLECTION, "");
+        let old = kept
+            .iter()
+            .rev()
+            .skip(EVENTS_MAX - 1)
+            .map(|it| document(Verb::Delete, COLLECTION, it.id.clone(), &()));
+        Ok(old
+            .chain([document(Verb::Set, COLLECTION, format!("{:020}", event.number), &event)])
+            .collect())
+    };
+    let Some(Row::Document(stored)) = call.consul.store.update(COLLECTION, plan).await? else {
+        unreachable!("the plan ends with a write")
+    };
+    Ok(call.json(&json::stored::<Event>(&stored.body).render()))
+}
+
+pub(crate) async fn list(call: &Call) -> Answer {
+    let (stored, mut origin) = call
+        .read(Scope::Collection(COLLECTION.to_owned()), |it| it.documents(COLLECTION, ""))
+        .await?;
+    let (own, registrations) = (call.clone(), call.consul.agent.registrations());
+    let job = move |work: &Work| {
+        let events = work.over(&stored).map(|it| json::stored::<Event>(&it.body));
+        let events = Vec::from_iter(events.filter(|event| {
+            ["", &event.name].contains(&own.value("name"))
+                && own.rights.reads(Resource::Event, &event.name)
+                && event.is_for(work, own.consul.node_name(), &registrations)
+        }));
+        let reply = own.json(&Vec::from_iter(events.iter().map(Event::render)));
+        Ok((reply, events.last().map_or(1, |event| event.number)))
+    };
+    let (reply, index) = call.consul.workers.run(Steps::Long, job).await?;
+    origin.index = index;
+    Ok(reply.read_at(origin))
+}

@@ -1,0 +1,83 @@
+//! Blocking queries: a read with `?index` waits until its result has a higher index.
+
+use std::time::Duration;
+
+use quorate_node::duration::parse_duration;
+use quorate_node::random_u64;
+use quorate_registry::Registry;
+use quorate_service::Consistency;
+use tokio::time::{Instant, sleep_until};
+
+use super::call::Call;
+use super::reply::Origin;
+use crate::refusal::Refusal;
+
+const WAIT_DEFAULT: Duration = Duration::from_secs(300);
+const WAIT_MAX: Duration = Duration::from_secs(600);
+/// Up to this part of the wait is added, so that clients do not return all at once.
+const JITTER_DIVISOR: u32 = 16;
+
+/// The index that the client has, and how long it waits for a higher one.
+pub(crate) struct Blocking {
+    index: u64,
+    deadline: Instant,
+}
+
+impl Blocking {
+    pub(crate) fn of(call: &Call) -> Result<Self, Refusal> {
+        let wait = match call.value("wait") {
+            "" => Duration::ZERO,
+            text => parse_duration(text).ok_or_else(|| Refusal::bad("Invalid wait time"))?,
+        };
+        let wait = if wait.is_zero() { WAIT_DEFAULT } else { wait.min(WAIT_MAX) };
+        let index = match call.value("index") {
+            "" => 0,
+            text => text.parse().map_err(|_| Refusal::bad("Invalid index"))?,
+        };
+        let jitter = (wait / JITTER_DIVISOR).mul_f64(random_u64() as f64 / u64::MAX as f64);
+        Ok(Self { index, deadline: Instant::now() + wait + jitter })
+    }
+
+    /// Whether a reply is not new to the client, and there is time to wait for a better one.
+    pub(crate) fn holds(&self, call: &Call, origin: &Origin) -> bool {
+        origin.index <= self.index
+            && Instant::now() < self.deadline
+            && !*call.consul.stopping.borrow()
+    }
+
+    /// Waits until the time is over, or the member stops.
+    pub(crate) async fn ended(&self, call: &Call) {
+        let mut stopping = call.consul.stopping.subscribe();
+        tokio::select! {
+            () = sleep_until(self.deadline) => {}
+            _ = stopping.wait_for(|&stops| stops) => {}
+        }
+    }
+
+    /// Waits until the origin has changed, or the wait has ended.
+    pub(crate) async fn wait(&self, call: &Call, origin: Origin) -> Result<(), Refusal> {
+        let backend = &call.consul.store.backend;
+        let mut changes = backend.subscribe(origin.scope.clone()).await?;
+        let mut roles = backend.handle().role_changes();
+        loop {
+            // A member without a leader learns of no change. The holder of a lock must not take that
+            // silence as good news, so the query then fails as a new one would.
+            let is_cut_off = roles.borrow_and_update().leader.is_none() && !call.is_stale();
+            let scope = origin.scope.clone();
+            if backend
+                .read_registry(Consistency::stale_if(!is_cut_off), move |it: &Registry| {
+                    it.index_of(&scope)
+                })
+                .await?
+                != origin.seen
+            {
+                return Ok(());
+            }
+            tokio::select! {
+                () = changes.changed() => {}
+                Ok(()) = roles.changed() => {}
+                () = self.ended(call) => return Ok(()),
+            }
+        }
+    }
+}

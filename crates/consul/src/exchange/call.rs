@@ -1,0 +1,302 @@
+//! A request, as endpoints see it.
+
+use std::io;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use axum::body::{Body, Bytes};
+use axum::http::{HeaderMap, Request, header};
+use http_body_util::{BodyExt, LengthLimitError, Limited};
+use quorate_registry::{Registry, Scope};
+use quorate_service::{CertificateName, Consistency};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+use serde_json::ser::{PrettyFormatter, Serializer};
+
+use super::reply::{Answer, Origin, Reply};
+use crate::access;
+use crate::acl::Rights;
+use crate::consul::Consul;
+use crate::formats::filter::Filter;
+use crate::formats::json;
+use crate::limits::{BODY_BYTES_MAX, check_count};
+use crate::refusal::Refusal;
+
+/// How long a client may pause within a body.
+const BODY_PAUSE_MAX: Duration = Duration::from_secs(30);
+/// Parameters in a URL. Some are compared with every item of a list.
+const PARAMETERS_MAX: usize = 256;
+/// After a longer wait, the rights of a request are resolved again.
+pub(crate) const RIGHTS_AGE_MAX: Duration = Duration::from_millis(10);
+
+enum Content {
+    Unread(Body),
+    /// Kept for an endpoint that starts over.
+    Read(Bytes),
+}
+
+/// Cheap to clone.
+#[derive(Clone)]
+pub(crate) struct Call {
+    pub(crate) consul: Arc<Consul>,
+    /// The decoded path after that of the route: a key, a name or an ID.
+    pub(crate) name: String,
+    pub(crate) headers: Arc<HeaderMap>,
+    pub(crate) certificate: Option<CertificateName>,
+    pub(crate) rights: Rights,
+    /// Whether the request has a path that works without a leader.
+    pub(crate) is_local: bool,
+    query: Arc<[(String, String)]>,
+    body: Arc<Mutex<Content>>,
+}
+
+impl Call {
+    pub(crate) fn new(
+        consul: Arc<Consul>,
+        request: Request<Body>,
+        name: String,
+        is_local: bool,
+    ) -> Result<Self, Refusal> {
+        let (mut head, body) = request.into_parts();
+        let query = form_urlencoded::parse(head.uri.query().unwrap_or_default().as_bytes());
+        if query.count() > PARAMETERS_MAX {
+            return Err(Refusal::bad(format!(
+                "A URL can have at most {PARAMETERS_MAX} parameters"
+            )));
+        }
+        Ok(Self {
+            consul,
+            name,
+            query: query.into_owned().collect(),
+            certificate: head.extensions.remove(),
+            headers: Arc::new(head.headers),
+            rights: Rights::default(),
+            is_local,
+            body: Arc::new(Mutex::new(Content::Unread(body))),
+        })
+    }
+
+    /// All values of a parameter.
+    pub(crate) fn values<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a str> {
+        self.query.iter().filter(move |(given, _)| given == name).map(|(_, value)| value.as_str())
+    }
+
+    /// Whether a parameter is given, even without a value.
+    pub(crate) fn has(&self, name: &str) -> bool {
+        self.values(name).next().is_some()
+    }
+
+    /// The first value of a parameter; empty if it is missing.
+    pub(crate) fn value<'a>(&'a self, name: &'a str) -> &'a str {
+        self.values(name).next().unwrap_or_default()
+    }
+
+    pub(crate) fn number(&self, name: &str) -> Result<Option<u64>, Refusal> {
+        let parse = |text: &str| {
+            let is_long = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
+            let problem = if is_long { "value out of range" } else { "invalid syntax" };
+            text.parse().map_err(|_| {
+                Refusal::failed(format!("strconv.ParseUint: parsing {text:?}: {problem}"))
+            })
+        };
+        self.values(name).next().map(parse).transpose()
+    }
+
+    /// The value of a parameter, with the spellings of Go's `ParseBool`; `None` for any other.
+    pub(crate) fn boolean(&self, name: &str) -> Option<bool> {
+        match &*self.value(name).to_ascii_lowercase() {
+            "1" | "t" | "true" => Some(true),
+            "0" | "f" | "false" => Some(false),
+            _ => None,
+        }
+    }
+
+    /// Refuses a request with several of these parameters.
+    pub(crate) fn check_exclusive(&self, names: &[&str]) -> Result<(), Refusal> {
+        if names.iter().filter(|name| self.has(name)).count() < 2 {
+            return Ok(());
+        }
+        let mut pairs = Vec::from_iter(self.query.iter().filter(|(name, _)| name != "token"));
+        pairs.sort();
+        let query = form_urlencoded::Serializer::new(String::new()).extend_pairs(pairs).finish();
+        Err(Refusal::bad(format!("Conflicting flags: {query}")))
+    }
+
+    /// The name in the path, which must not be empty.
+    pub(crate) fn required(&self, what: &str) -> Result<String, Refusal> {
+        if self.name.is_empty() {
+            Err(Refusal::bad(format!("Missing {what}")))
+        } else {
+            Ok(self.name.clone())
+        }
+    }
+
+    pub(crate) fn is_stale(&self) -> bool {
+        self.has("stale") || self.has("max_stale")
+    }
+
+    pub(crate) fn consistency(&self) -> Consistency {
+        Consistency::stale_if(self.is_stale())
+    }
+
+    /// The token that a request presents; empty for none.
+    pub(crate) fn secret(&self) -> &str {
+        let header = |name| self.headers.get(name).and_then(|value| value.to_str().ok());
+        let bearer = header("authorization").and_then(|value| value.split_once(' '));
+        let bearer = bearer
+            .filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"))
+            .map(|(_, token)| token);
+        let mut given =
+            [Some(self.value("token")), header("x-consul-token"), bearer].into_iter().flatten();
+        given.find(|token| !token.is_empty()).unwrap_or_default().trim()
+    }
+
+    /// Resolves the rights of the request anew.
+    pub(crate) async fn current_rights(&self) -> Result<Rights, Refusal> {
+        // The agent's own paths work without a leader, with the tokens that the member knows.
+        let is_stale = self.is_stale() || (self.is_local && !self.consul.store.knows_leader());
+        access::resolve(
+            &self.consul,
+            self.secret(),
+            self.certificate.clone(),
+            Consistency::stale_if(is_stale),
+        )
+        .await
+    }
+
+    /// The expression of `?filter`, for values with the fields of `sample`.
+    pub(crate) fn filter(&self, sample: &Value) -> Result<Filter, Refusal> {
+        let refuse = |error| {
+            Refusal::failed(format!("Failed to create boolean expression evaluator: {error}"))
+        };
+        Filter::parse(self.value("filter"), sample).map_err(refuse)
+    }
+
+    /// Takes the body. A client can send it slowly while its token is revoked, so after a wait the
+    /// endpoint starts over. It must have had no effect yet.
+    pub(crate) async fn body(&self, bytes_max: usize) -> Result<Bytes, Refusal> {
+        let replace = |content| {
+            std::mem::replace(
+                &mut *self.body.lock().unwrap_or_else(PoisonError::into_inner),
+                content,
+            )
+        };
+        let body = match replace(Content::Read(Bytes::new())) {
+            Content::Read(bytes) => return Ok(bytes),
+            Content::Unread(body) => body,
+        };
+        let began = Instant::now();
+        let bytes = self.receive(body, bytes_max).await?;
+        if began.elapsed() <= RIGHTS_AGE_MAX {
+            return Ok(bytes);
+        }
+        replace(Content::Read(bytes));
+        Err(Refusal::start_over())
+    }
+
+    /// Takes a body in JSON, without decoding it.
+    pub(crate) async fn json_body(&self) -> Result<Bytes, Refusal> {
+        let body = self.body(BODY_BYTES_MAX).await?;
+        check_count("values in the body", json::count_values(&body), json::VALUES_MAX)?;
+        Ok(body)
+    }
+
+    async fn receive(&self, body: Body, bytes_max: usize) -> Result<Bytes, Refusal> {
+        let announced = self
+            .headers
+            .get(header::CONTENT_LENGTH)
+            .and_then(|it| it.to_str().ok()?.parse::<usize>().ok());
+        let too_large = || {
+            let size = announced.map(|bytes| format!("({bytes} bytes)")).unwrap_or_default();
+            Refusal::too_large(format!(
+                "Request body{size} too large, max size: {bytes_max} bytes."
+            ))
+        };
+        let (mut body, mut bytes) = (Limited::new(body, bytes_max), Vec::new());
+        loop {
+            match tokio::time::timeout(BODY_PAUSE_MAX, body.frame()).await {
+                Ok(None) => return Ok(bytes.into()),
+                Ok(Some(Ok(frame))) => {
+                    bytes.extend_from_slice(&frame.into_data().unwrap_or_default());
+                }
+                Ok(Some(Err(error))) if error.is::<LengthLimitError>() => return Err(too_large()),
+                _ => return Err(Refusal::bad("The request body is incomplete")),
+            }
+        }
+    }
+
+    /// Decodes the body, and ignores unknown fields. An empty body has no fields.
+    pub(crate) async fn decode<T: DeserializeOwned>(&self) -> Result<T, Refusal> {
+        Ok(self.decode_with_unknown().await?.0)
+    }
+
+    /// Decodes the body, and refuses unknown fields.
+    pub(crate) async fn decode_exactly<T: DeserializeOwned>(&self) -> Result<T, Refusal> {
+        let (decoded, unknown) = self.decode_with_unknown().await?;
+        match unknown.first() {
+            Some(name) => {
+                Err(Refusal::bad(format!("Request decode failed: json: unknown field {name:?}")))
+            }
+            None => Ok(decoded),
+        }
+    }
+
+    async fn decode_with_unknown<T: DeserializeOwned>(&self) -> Result<(T, Vec<String>), Refusal> {
+        let body = self.json_body().await?;
+        let body = match body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&body).trim_ascii() {
+            b"" | b"null" => b"{}",
+            body => body,
+        };
+        serde_json::from_slice(body)
+            .and_then(json::decode)
+            .map_err(|error| Refusal::bad(format!("Request decode failed: {error}")))
+    }
+
+    /// Reads a scope of the registry with the consistency that the client asked for.
+    pub(crate) async fn read<T: Send + 'static>(
+        &self,
+        scope: Scope,
+        read: impl FnOnce(&Registry) -> T + Send + 'static,
+    ) -> Result<(T, Origin), Refusal> {
+        let read = |registry: &Registry| {
+            let index = registry.index_of(&scope);
+            (read(registry), Origin { scope, seen: index, index })
+        };
+        Ok(self.consul.store.backend.read_registry(self.consistency(), read).await?)
+    }
+
+    /// A reply in JSON, indented for `?pretty`.
+    pub(crate) fn json(&self, value: &impl Serialize) -> Reply {
+        let mut bytes = Vec::new();
+        self.write_json(&mut bytes, value).expect("all maps have texts as keys");
+        Reply::new("application/json", bytes)
+    }
+
+    pub(super) fn write_json(
+        &self,
+        mut to: impl io::Write,
+        value: &impl Serialize,
+    ) -> io::Result<()> {
+        if !self.has("pretty") {
+            return Ok(serde_json::to_writer(to, value)?);
+        }
+        value.serialize(&mut Serializer::with_formatter(
+            &mut to,
+            PrettyFormatter::with_indent(b"    "),
+        ))?;
+        to.write_all(b"\n")
+    }
+
+    /// The reply to a read.
+    pub(crate) fn found(&self, value: &impl Serialize, origin: Origin) -> Answer {
+        Ok(self.json(value).read_at(origin))
+    }
+}
+
+/// Adds how current the member's data is.
+pub(crate) fn with_leader_headers(call: &Call, reply: Reply) -> Reply {
+    let leaderless = if call.is_stale() { call.consul.agent.leaderless_for() } else { None };
+    let reply = reply.header("x-consul-knownleader", leaderless.is_none());
+    reply.header("x-consul-lastcontact", leaderless.unwrap_or_default().as_millis())
+}

@@ -1,0 +1,66 @@
+//! The answers of endpoints.
+
+use std::fmt::Display;
+
+use axum::body::Body;
+use axum::http::{HeaderValue, Response, StatusCode};
+use quorate_registry::Scope;
+
+use crate::refusal::Refusal;
+
+pub(crate) type Answer = Result<Reply, Refusal>;
+
+/// The part of the registry from which a reply was made.
+#[derive(Clone, Debug)]
+pub(crate) struct Origin {
+    pub(super) scope: Scope,
+    /// The index of the scope at that time.
+    pub(super) seen: u64,
+    /// The index for the client, usually the same.
+    pub(crate) index: u64,
+}
+
+/// A response, and what a blocking query for it must wait for.
+pub(crate) struct Reply {
+    pub(crate) response: Response<Body>,
+    pub(crate) origin: Option<Origin>,
+}
+
+impl Reply {
+    pub(crate) fn empty() -> Self {
+        Self { response: Response::default(), origin: None }
+    }
+
+    pub(crate) fn new(content_type: &str, body: impl Into<Body>) -> Self {
+        Self { response: Response::new(body.into()), origin: None }
+            .header("content-type", content_type)
+    }
+
+    pub(crate) fn text(text: impl Into<Body>) -> Self {
+        // Errors quote the client's input, which a browser must not run.
+        Self::new("text/plain; charset=utf-8", text).header("x-content-type-options", "nosniff")
+    }
+
+    pub(crate) fn status(mut self, status: StatusCode) -> Self {
+        *self.response.status_mut() = status;
+        self
+    }
+
+    /// Adds a header, unless the value has characters that HTTP does not allow.
+    pub(crate) fn header(mut self, name: &'static str, value: impl Display) -> Self {
+        if let Ok(value) = HeaderValue::try_from(value.to_string()) {
+            self.response.headers_mut().insert(name, value);
+        }
+        self
+    }
+
+    pub(crate) fn read_at(self, origin: Origin) -> Self {
+        Self { origin: Some(origin), ..self }
+    }
+}
+
+impl From<Refusal> for Reply {
+    fn from(Refusal { status, text }: Refusal) -> Self {
+        if text.is_empty() { Self::empty() } else { Self::text(text) }.status(status)
+    }
+}
