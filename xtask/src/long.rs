@@ -33,8 +33,8 @@ const RUNS: [Run; 3] = [
         unit: "inputs:",
         goal: 100_000_000,
         crates: &[
-            "wal", "store", "registry", "database", "net", "node", "api", "consul", "client", "member",
-            "server",
+            "wal", "store", "registry", "database", "net", "node", "service", "api", "consul",
+            "client", "member", "server",
         ],
     },
 ];

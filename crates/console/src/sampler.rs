@@ -3,9 +3,8 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use quorate_api::etcd::{Backend, Probe};
-use quorate_api::machine::{AlarmKind, KvMachine};
-use quorate_api::recent_requests::RecentRequests;
+use quorate_service::machine::{AlarmKind, KvMachine};
+use quorate_service::{Backend, Probe};
 use tokio::sync::{Notify, watch};
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout_at};
@@ -75,6 +74,8 @@ struct Sampler {
 
 impl Sampler {
     async fn run(mut self, frames: Arc<Frames>) {
+        // The first page also shows the slow requests from before it was opened.
+        let _ = self.backend.recent_requests().await;
         loop {
             while frames.latest.is_closed() {
                 frames.latest.send_replace(None);
@@ -98,14 +99,14 @@ impl Sampler {
         let members = self.members().await?;
         let services = self.services().await?;
         let watcher_count = self.backend.watcher_count().await?;
-        let (sample, alarms) = (self.probe.sample().await.ok()?, self.alarms().await?);
+        let (sample, alarms) = (self.probe.take_sample().await.ok()?, self.alarms().await?);
         let figures = |machine: &KvMachine| {
             let kv = machine.kv();
             (kv.index_bytes() + kv.cached_bytes(), kv.lease_count(), leases(machine))
         };
         let handle = self.backend.handle().clone();
         let (keys_bytes, lease_count, leases) = handle.read_local_briefly(figures).await.ok()?;
-        let (status, requests) = (handle.status(), RecentRequests::now());
+        let (status, requests) = (handle.status(), self.backend.recent_requests().await.ok()?);
         let slowest = requests.slowest.iter().map(Slow::from).collect();
         self.count(Counters { at: Instant::now(), commit: status.commit.0, requests });
         let Options { host, memory_budget_bytes, damage, .. } = &self.options;
@@ -180,7 +181,7 @@ impl Sampler {
     }
 
     async fn alarms(&self) -> Option<Vec<frame::Alarm>> {
-        let alarms = self.probe.alarms().await.ok()?.into_iter().map(|alarm| frame::Alarm {
+        let alarms = self.probe.active_alarms().await.ok()?.into_iter().map(|alarm| frame::Alarm {
             member: hex(alarm.member),
             kind: match alarm.kind {
                 AlarmKind::NoSpace => "NOSPACE",

@@ -6,7 +6,7 @@
 //! `quorate-member` and `quorate-client` that programs may use.
 //!
 //! ```text
-//!   cli ----> quorate-member ----> quorate-api ----> quorate-node ----> the other members
+//!   cli ----> quorate-member ----> quorate-api ----> quorate-service ----> the other members
 //!    |------> dev, doctor ----> quorate-client
 //!    `------> raft_node ----> quorate-raft-node
 //! ```

@@ -84,6 +84,8 @@ const MOVES: &[Move] = &[
     Move { from: "quorate_server::client", to: "quorate_client" },
     Move { from: "quorate_node", to: "quorate_net" },
     Move { from: "quorate_node::runtime", to: "quorate_runtime" },
+    Move { from: "quorate_api", to: "quorate_service" },
+    Move { from: "quorate_api::etcd", to: "quorate_service" },
 ];
 
 /// Repeats each filter for the places to which its code has moved.

@@ -9,10 +9,23 @@ use super::{Finding, Source};
 
 const PREFIX: &str = "quorate-";
 /// Crates that run tasks and threads.
-const RUNNING: &[&str] =
-    &["net", "runtime", "node", "api", "console", "consul", "raft-node", "client", "member", "server"];
+const RUNNING: &[&str] = &[
+    "net",
+    "runtime",
+    "node",
+    "service",
+    "api",
+    "console",
+    "consul",
+    "raft-node",
+    "client",
+    "member",
+    "server",
+];
 /// Crates that serve clients.
 const SERVING: &[&str] = &["api", "console", "consul", "raft-node", "client", "member", "server"];
+/// Crates that speak gRPC, and `service`, whose `compat` names a status code.
+const GRPC: &[&str] = &["service", "api", "consul", "raft-node", "client", "member", "server"];
 /// Crates with protobuf messages.
 const ENCODING: &[&str] = &["net", "node", "api", "raft-node", "server", "etcd-file", "replica"];
 /// Dependencies that only some crates may have.
@@ -21,7 +34,7 @@ const RESERVED: [(&str, &[&str]); 6] = [
     ("clap", &["server"]),
     ("prost", ENCODING),
     ("tokio", RUNNING),
-    ("tonic", SERVING),
+    ("tonic", GRPC),
     ("tracing", RUNNING),
 ];
 
@@ -117,7 +130,8 @@ mod tests {
             what,
             [
                 "`wal` must not depend on `kv` (ARCHITECTURE.md)",
-                "only net, runtime, node, api, console, consul, raft-node, server may depend on `tokio`"
+                "only net, runtime, node, service, api, console, consul, raft-node, client, member, \
+                 server may depend on `tokio`"
             ]
         );
     }

@@ -1,0 +1,251 @@
+//! All that a front end of the registry needs from its member: reads, writes, users and members.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use http::HeaderMap;
+use quorate_database::REGISTRY_LEVEL;
+use quorate_kv::KvError;
+use quorate_kv::auth::{Auth, User};
+use quorate_node::runtime::Handle;
+use quorate_node::transport::PeerStatus;
+use quorate_raft::{NodeId, Role};
+use quorate_registry::{Command as RegistryCommand, Outcome, Registry, Scope};
+use thiserror::Error;
+use tokio::sync::oneshot;
+use tokio::time::{Instant, sleep, timeout_at};
+
+use crate::callers::{Callers, CertificateName};
+use crate::error::ServiceError;
+use crate::format_level::use_format;
+use crate::gate::{Consistency, Gate};
+use crate::info::ClusterInfo;
+use crate::machine::{Applied, Author, Command, KvMachine, Subscription};
+use crate::members::{ClusterMember, Members};
+use crate::probe::Probe;
+use crate::recent_requests::RecentRequests;
+
+/// Pause after the member was too busy to start its timers.
+const RETRY: Duration = Duration::from_millis(50);
+
+/// A running member. Cheap to clone. It checks no permissions: the front end must.
+#[derive(Clone)]
+pub struct Backend {
+    callers: Arc<Callers>,
+    watchers: Arc<dyn Watchers>,
+}
+
+/// The task that serves the watches of a member's clients.
+pub trait Watchers: Send + Sync {
+    /// Requests the number of watchers. Drops `respond` if the task has ended.
+    fn count(&self, respond: oneshot::Sender<usize>);
+}
+
+/// Why the member did not serve a request.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+pub enum BackendError {
+    /// The request had no effect, because there is no leader.
+    #[error("no leader")]
+    NoLeader,
+    /// The request had no effect, because the member is overloaded.
+    #[error("too many requests")]
+    Overload,
+    /// The request exceeds `--max-request-bytes`.
+    #[error("the request is too large for --max-request-bytes")]
+    TooLarge,
+    /// The credentials are missing or invalid.
+    #[error("{0}")]
+    Credentials(&'static str),
+    /// The members with these names are down, or run an earlier version.
+    #[error("all members need this version of quorate: start or upgrade {0}, and try again")]
+    NotUpgraded(String),
+    /// Any other cause. After a timeout or a stop, a write may have had an effect.
+    #[error("{0}")]
+    Failed(&'static str),
+}
+
+impl From<ServiceError> for BackendError {
+    fn from(error: ServiceError) -> Self {
+        match error {
+            ServiceError::NoLeader | ServiceError::LeaderChanged => Self::NoLeader,
+            ServiceError::TooManyRequests => Self::Overload,
+            ServiceError::RequestTooLarge => Self::TooLarge,
+            ServiceError::Kv(KvError::Auth(_)) => Self::Credentials(error.text()),
+            _ => Self::Failed(error.text()),
+        }
+    }
+}
+
+/// Each method that can fail returns a [`BackendError`].
+impl Backend {
+    /// The member of these callers.
+    pub fn new(callers: Arc<Callers>, watchers: Arc<dyn Watchers>) -> Self {
+        Self { callers, watchers }
+    }
+
+    fn gate(&self) -> &Gate {
+        self.callers.gate()
+    }
+
+    /// The member's threads.
+    pub fn handle(&self) -> &Handle<KvMachine> {
+        self.gate().handle()
+    }
+
+    /// The member's IDs and limits.
+    pub fn info(&self) -> &ClusterInfo {
+        self.gate().info()
+    }
+
+    /// The number of watchers of this member's clients; `None` once it has stopped.
+    pub async fn watcher_count(&self) -> Option<usize> {
+        let (respond, answer) = oneshot::channel();
+        self.watchers.count(respond);
+        answer.await.ok()
+    }
+
+    /// The figures of this member's requests. They are recorded from the first call on.
+    pub async fn recent_requests(&self) -> Result<RecentRequests, BackendError> {
+        let recorder = self.gate().recorder().await?;
+        recorder.turn_on();
+        Ok(recorder.now())
+    }
+
+    /// Reads alarms and the figures of the store.
+    pub fn probe(&self) -> Probe {
+        Probe::new(self.handle().clone(), Arc::new(self.info().clone()))
+    }
+
+    /// Reads the registry.
+    pub async fn read_registry<T: Send + 'static>(
+        &self,
+        consistency: Consistency,
+        read: impl FnOnce(&Registry) -> T + Send + 'static,
+    ) -> Result<T, BackendError> {
+        let checked =
+            |machine: &KvMachine| machine.check_own_data().map(|()| read(machine.registry()));
+        match self.gate().read(consistency, checked).await {
+            Err(ServiceError::TimedOut) if self.handle().role().leader.is_none() => {
+                Err(BackendError::NoLeader)
+            }
+            read => Ok(read?.map_err(ServiceError::Kv)?),
+        }
+    }
+
+    /// Replicates a command of the registry. The first one raises the cluster's format level.
+    pub async fn write(&self, command: RegistryCommand) -> Result<Outcome, BackendError> {
+        let command = Command::Registry(command);
+        let applied = match self.gate().propose(&command).await {
+            Err(ServiceError::NotCapable) => {
+                if let Some(missing) = use_format(self.gate(), REGISTRY_LEVEL).await? {
+                    return Err(BackendError::NotUpgraded(missing));
+                }
+                self.gate().propose(&command).await
+            }
+            applied => applied,
+        };
+        let Applied::Registry(outcome) = applied? else {
+            unreachable!("the registry answers its own commands")
+        };
+        Ok(outcome)
+    }
+
+    /// Follows a scope of the registry.
+    pub async fn subscribe(&self, scope: Scope) -> Result<Subscription, BackendError> {
+        Ok(self.gate().registry_feed().await?.subscribe(scope))
+    }
+
+    /// Ends the registry's expired sessions and lock delays whenever this member leads. Every member
+    /// must run this, whichever front ends it serves. Never ends.
+    pub async fn run_timers(self) {
+        let mut roles = self.handle().role_changes();
+        loop {
+            let role = *roles.borrow_and_update();
+            let term = (role.role == Role::Leader).then_some(role.term.0);
+            let lead = move |machine: &KvMachine| {
+                let feed = machine.hooks().registry_feed();
+                feed.lead(machine.registry(), term);
+                feed
+            };
+            let Ok(feed) = self.gate().read(Consistency::Stale, lead).await else {
+                sleep(RETRY).await;
+                continue;
+            };
+            let expire = async {
+                loop {
+                    // The timers of a failed expiry become due again.
+                    let _ = self.write(feed.expiry().await).await;
+                }
+            };
+            tokio::select! {
+                _ = roles.changed() => {}
+                () = expire => {}
+            }
+        }
+    }
+
+    /// The users and roles.
+    pub async fn auth(&self) -> Result<Arc<Auth>, BackendError> {
+        Ok(self.gate().accounts().await?.auth())
+    }
+
+    /// The user of a request with etcd's token or a certificate; `None` while authentication is off.
+    pub async fn user(
+        &self,
+        headers: &HeaderMap,
+        certificate: Option<CertificateName>,
+    ) -> Result<Option<User>, BackendError> {
+        let accounts = self.callers.accounts().await?;
+        if !accounts.is_enabled() {
+            return Ok(None);
+        }
+        let author = self.callers.author(accounts, headers, certificate).await?;
+        Ok(Some(
+            accounts
+                .auth()
+                .check_requester(author.requester())
+                .map_err(ServiceError::from)?
+                .clone(),
+        ))
+    }
+
+    /// Checks a password and makes a token.
+    pub async fn authenticate(&self, user: &str, password: &str) -> Result<String, BackendError> {
+        Ok(self.callers.authenticate(user, password).await?)
+    }
+
+    /// The members that this one knows, ordered by name.
+    pub async fn members(&self) -> Result<Vec<ClusterMember>, BackendError> {
+        let mut members =
+            Vec::from_iter(self.gate().read(Consistency::Stale, Members::of).await?.iter());
+        members.sort_by(|a, b| a.name.cmp(&b.name));
+        Ok(members)
+    }
+
+    /// Asks these members for their status, all at once. `None` for each that does not answer in time.
+    pub async fn statuses(
+        &self,
+        members: &[NodeId],
+        patience: Duration,
+    ) -> Vec<Option<PeerStatus>> {
+        let deadline = Instant::now() + patience;
+        let asked: Vec<_> = members.iter().map(|&id| self.handle().ask_status(id)).collect();
+        let mut statuses = Vec::new();
+        for answer in asked {
+            statuses.push(timeout_at(deadline, answer).await.ok().and_then(Result::ok));
+        }
+        statuses
+    }
+
+    /// Removes a member, unless that would probably cost the quorum.
+    pub async fn remove_member(&self, id: NodeId) -> Result<(), BackendError> {
+        let info = self.info();
+        let remove = |members: &Members, reachable: &_| members.remove(id, reachable, &info.limits);
+        Ok(self.gate().change_members(&Author::Member, remove).await.map(drop)?)
+    }
+
+    /// Transfers leadership from this member, and waits until `to` leads.
+    pub async fn move_leader(&self, to: NodeId) -> Result<(), BackendError> {
+        Ok(self.gate().move_leader(to).await?)
+    }
+}

@@ -1,0 +1,144 @@
+//! Makes the cluster use the latest format when a client first needs it. Until then, its members can
+//! return to an earlier version of the program.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_node::runtime::Handle;
+use quorate_raft::NodeId;
+use tokio::time::{Instant, interval, sleep};
+
+use crate::error::ServiceError;
+use crate::gate::{Consistency, Gate};
+use crate::info::ClusterInfo;
+use crate::machine::{FORMAT_LEVEL, KvMachine, MemberAttributes, Publication};
+
+/// How long a request waits for the other members, in milliseconds.
+const PATIENCE_MS: u64 = 4000;
+/// Pause between two looks at what they have published, in milliseconds.
+const POLL_MS: u64 = 50;
+/// Interval at which a member looks whether another one needs the latest format, in milliseconds.
+const FOLLOW_MS: u64 = 1000;
+/// Looks after which a member repeats its unanswered request for the latest format. The others need
+/// up to two to answer.
+const ASK_AGAIN_LOOKS: u32 = 5;
+
+/// Which members have published that they support the latest format.
+#[derive(Debug, Default)]
+struct Support {
+    /// The level that the cluster uses.
+    used: u8,
+    /// The attributes of this member, if it has not published its support.
+    unpublished: Option<MemberAttributes>,
+    /// The attributes of this member, if it has.
+    published: Option<MemberAttributes>,
+    /// Another member has published its support.
+    is_asked_for: bool,
+    /// The names of the members that have not.
+    missing: Vec<String>,
+}
+
+impl Support {
+    fn of(machine: &KvMachine, own: NodeId) -> Self {
+        let mut support = Self { used: machine.format_level(), ..Self::default() };
+        for &id in machine.configuration().members.keys() {
+            let attributes = machine.member(id).cloned();
+            let is_published = attributes.clone().is_some_and(|attributes| {
+                let (format_level, asks_for_levels) = (FORMAT_LEVEL, false);
+                machine.has_published(&Publication { attributes, format_level, asks_for_levels })
+            });
+            if is_published {
+                if id == own {
+                    support.published = attributes;
+                } else {
+                    support.is_asked_for = true;
+                }
+                continue;
+            }
+            let name = attributes.as_ref().map(|attributes| attributes.name.clone());
+            support.missing.push(name.unwrap_or_else(|| format!("{:x}", id.0)));
+            if id == own {
+                support.unpublished = attributes;
+            }
+        }
+        support
+    }
+}
+
+async fn support(gate: &Gate, consistency: Consistency) -> Result<Support, ServiceError> {
+    let own = gate.info().member_id;
+    gate.read(consistency, move |machine: &KvMachine| Support::of(machine, own)).await
+}
+
+/// Publishes that this member supports the latest format, asks the others for the same, and waits
+/// until the cluster uses at least the `needed` level. If it does not in time, returns the names of
+/// the members that run an earlier version, or are down.
+pub async fn use_format(gate: &Gate, needed: u8) -> Result<Option<String>, ServiceError> {
+    let deadline = Instant::now() + Duration::from_millis(PATIENCE_MS);
+    // What others published before may no longer be true, so it does not count.
+    let mut asks_for_levels = true;
+    // A repeated request makes all members look missing for a moment.
+    let mut fewest_missing = Vec::new();
+    loop {
+        let Support { used, unpublished, missing, .. } =
+            support(gate, Consistency::Linearizable).await?;
+        if used >= needed {
+            return Ok(None);
+        }
+        if fewest_missing.is_empty() || missing.len() <= fewest_missing.len() {
+            fewest_missing = missing;
+        }
+        if Instant::now() >= deadline {
+            return Ok(Some(fewest_missing.join(", ")));
+        }
+        if let Some(attributes) = unpublished {
+            let format_level = FORMAT_LEVEL;
+            let publication = Publication { attributes, format_level, asks_for_levels };
+            gate.propose(&publication).await?;
+            asks_for_levels = false;
+        } else {
+            sleep(Duration::from_millis(POLL_MS)).await;
+        }
+    }
+}
+
+/// Publishes that this member supports the latest format as soon as another member needs it. Ends
+/// when the cluster uses it.
+pub async fn support_latest_format(handle: Handle<KvMachine>, info: Arc<ClusterInfo>) {
+    let gate = Gate::new(handle, info);
+    let mut pace = interval(Duration::from_millis(FOLLOW_MS));
+    let (mut was_unused, mut has_asked, mut unanswered) = (false, false, 0);
+    loop {
+        pace.tick().await;
+        let due = match support(&gate, Consistency::Stale).await {
+            Ok(Support { used: FORMAT_LEVEL.., .. }) => break,
+            // An earlier program on this member may have dropped some levels. So its first answer
+            // asks again: all members must count the same publications.
+            Ok(Support { is_asked_for: true, unpublished: Some(attributes), .. }) => {
+                Some((attributes, !has_asked))
+            }
+            // A member that was upgraded after the request knows nothing of it.
+            Ok(Support { published: Some(attributes), .. }) => {
+                unanswered += 1;
+                (unanswered >= ASK_AGAIN_LOOKS).then_some((attributes, true))
+            }
+            Err(ServiceError::Stopped) => return,
+            Ok(_) | Err(_) => None,
+        };
+        if let Some((attributes, asks_for_levels)) = due {
+            let format_level = FORMAT_LEVEL;
+            let publication = Publication { attributes, format_level, asks_for_levels };
+            // If this fails, a later look repeats it.
+            has_asked |= gate.propose(&publication).await.is_ok();
+            unanswered = 0;
+        }
+        was_unused = true;
+    }
+    if was_unused {
+        tracing::info!(
+            format_level = FORMAT_LEVEL,
+            "the cluster now uses the latest format: members can no longer be downgraded to an \
+             earlier version"
+        );
+    }
+}
