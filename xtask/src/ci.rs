@@ -37,8 +37,8 @@ const KILLS: &str = "5";
 const COMMAND_LIMIT: Duration = Duration::from_secs(40 * 60);
 
 /// Creates the packages as for publication, without building them again.
-const PACKAGE: [&str; 6] =
-    ["package", "--workspace", "--no-verify", "--exclude-lockfile", "--allow-dirty", "--quiet"];
+const PACKAGE: &str = "package --workspace --no-verify --exclude-lockfile --allow-dirty --quiet \
+    --exclude benchmarks --exclude conformance --exclude testkit";
 
 /// Builds the other programs that the suites need, and then runs the simulator and the explorer.
 /// It never builds in `target/debug`, whose lock the tests need.
@@ -60,7 +60,7 @@ pub(crate) fn compute() -> Result<()> {
 /// whose tools are missing fails.
 pub(crate) fn run_suites() -> Result<()> {
     run::limit_commands(COMMAND_LIMIT);
-    run::run("cargo", &PACKAGE)?;
+    run::run("cargo", &Vec::from_iter(PACKAGE.split(' ')))?;
     deny::run()?;
     let mut doc = command("cargo", &["doc", "--workspace", "--no-deps", "--quiet"]);
     run_command(doc.env("RUSTDOCFLAGS", "-D warnings"))?;
