@@ -1,4 +1,4 @@
-//! The encoding of a checkpoint's rows. The storage verifies that blocks are intact, but the reader
+//! The encoding of a checkpoint's rows. The storage verifies that blocks are intact, but the decoder
 //! accepts any bytes without panicking.
 //!
 //! ```text
@@ -16,7 +16,8 @@
 //! Keys rise. `latest` is the last entry up to the checkpoint's revision. If the key has a later
 //! record, the numbers of `latest` are unknown, and 0, 1, 0 are written instead.
 
-use crate::codec::{Reader, write_bytes, write_number, write_varint};
+use quorate_codec::{Decoder, put_bytes, put_signed, put_varint};
+
 use crate::index::{Entry, KeyHistory, Numbers};
 use crate::loader::LoadError;
 use crate::revision::{LeaseId, RecordId, Revision};
@@ -52,22 +53,22 @@ impl<'a> RowWriter<'a> {
         self.entries.extend(history.entries().take_while(|entry| entry.main <= self.revision));
         let Some(latest) = self.entries.pop() else { return };
         self.start(key);
-        write_varint(self.block, with_flag(self.entries.len() as u64, latest.tombstone));
+        put_varint(self.block, with_flag(self.entries.len() as u64, latest.tombstone));
         let main = latest.main;
         self.id(latest.id());
         if !latest.tombstone {
             let unknown = Numbers { create_revision: main, version: 1, lease: LeaseId(0) };
             let known = history.live().filter(|_| history.latest() == latest);
             let Numbers { create_revision, version, lease } = *known.unwrap_or(&unknown);
-            write_varint(self.block, (main.0 - create_revision.0).cast_unsigned());
-            write_varint(self.block, version.cast_unsigned());
-            write_number(self.block, lease.0);
+            put_varint(self.block, (main.0 - create_revision.0).cast_unsigned());
+            put_varint(self.block, version.cast_unsigned());
+            put_signed(self.block, lease.0);
         }
         let mut newer = main;
         for entry in self.entries.iter().rev() {
             let less = (newer.0 - entry.main.0).cast_unsigned();
-            write_varint(self.block, with_flag(less, entry.tombstone));
-            write_varint(self.block, u64::from(entry.id().sub));
+            put_varint(self.block, with_flag(less, entry.tombstone));
+            put_varint(self.block, u64::from(entry.id().sub));
             newer = entry.main;
         }
     }
@@ -82,15 +83,15 @@ impl<'a> RowWriter<'a> {
             self.block.push(ROWS_VERSION);
         }
         let shared = key.iter().zip(&self.before).take_while(|(left, right)| left == right).count();
-        write_varint(self.block, shared as u64);
-        write_bytes(self.block, &key[shared..]);
+        put_varint(self.block, shared as u64);
+        put_bytes(self.block, &key[shared..]);
         self.before.truncate(shared);
         self.before.extend_from_slice(&key[shared..]);
     }
 
     fn id(&mut self, id: RecordId) {
-        write_varint(self.block, id.main.0.cast_unsigned());
-        write_varint(self.block, u64::from(id.sub));
+        put_varint(self.block, id.main.0.cast_unsigned());
+        put_varint(self.block, u64::from(id.sub));
     }
 }
 
@@ -99,7 +100,7 @@ fn with_flag(number: u64, flag: bool) -> u64 {
 }
 
 pub(crate) struct RowReader<'a> {
-    reader: Reader<'a>,
+    decoder: Decoder<'a>,
     revision: Revision,
     key: Vec<u8>,
 }
@@ -107,29 +108,28 @@ pub(crate) struct RowReader<'a> {
 impl<'a> RowReader<'a> {
     /// Reads a block of the checkpoint of `revision`.
     pub(crate) fn new(block: &'a [u8], revision: Revision) -> Result<Self, LoadError> {
-        let mut reader = Reader::new(block);
+        let mut decoder = Decoder::new(block);
         // A block without rows is empty.
         if !block.is_empty() {
-            let version = reader.byte()?;
+            let version = decoder.u8()?;
             if version != ROWS_VERSION {
                 return Err(LoadError::UnknownRows { version });
             }
         }
-        Ok(RowReader { reader, revision, key: Vec::new() })
+        Ok(RowReader { decoder, revision, key: Vec::new() })
     }
 
     /// The next row; `None` at the end of the block.
     pub(crate) fn row(&mut self) -> Result<Option<Row>, LoadError> {
-        if self.reader.rest.is_empty() {
+        if self.decoder.is_empty() {
             return Ok(None);
         }
-        let shared = usize::try_from(self.reader.varint()?).unwrap_or(usize::MAX);
+        let shared = usize::try_from(self.decoder.varint()?).unwrap_or(usize::MAX);
         if shared > self.key.len() {
             return Err(LoadError::InvalidRow { what: "more shared bytes than there are" });
         }
-        let suffix = self.reader.varint()?;
         self.key.truncate(shared);
-        self.key.extend_from_slice(self.reader.take(suffix)?);
+        self.key.extend_from_slice(self.decoder.bytes()?);
         if self.key.is_empty() {
             return Ok(Some(Row::Deferred(self.id()?)));
         }
@@ -138,14 +138,14 @@ impl<'a> RowReader<'a> {
     }
 
     fn history(&mut self) -> Result<KeyHistory, LoadError> {
-        let (older, tombstone) = flag_of(self.reader.varint()?);
+        let (older, tombstone) = flag_of(self.decoder.varint()?);
         let id = self.id()?;
         let numbers = if tombstone { Numbers::default() } else { self.numbers(id.main)? };
         let mut history = KeyHistory::new(Entry::new(id, tombstone), numbers);
         let mut newer = id;
         for _ in 0..older {
-            let (less, tombstone) = flag_of(self.reader.varint()?);
-            let sub = self.reader.varint()?;
+            let (less, tombstone) = flag_of(self.decoder.varint()?);
+            let sub = self.decoder.varint()?;
             let id = record_id(lower_by(newer.main, less), sub).filter(|id| *id < newer);
             let id = id.ok_or(LoadError::InvalidRow { what: "entries out of order" })?;
             history.push_older_front(Entry::new(id, tombstone));
@@ -155,8 +155,8 @@ impl<'a> RowReader<'a> {
     }
 
     fn numbers(&mut self, main: Revision) -> Result<Numbers, LoadError> {
-        let (less, version) = (self.reader.varint()?, self.reader.varint()?);
-        let lease = LeaseId(self.reader.number()?);
+        let (less, version) = (self.decoder.varint()?, self.decoder.varint()?);
+        let lease = LeaseId(self.decoder.signed()?);
         let create = lower_by(main, less).and_then(|create| i64::try_from(create).ok());
         let version = i64::try_from(version).ok().filter(|version| *version > 0);
         match (create, version) {
@@ -168,7 +168,7 @@ impl<'a> RowReader<'a> {
     }
 
     fn id(&mut self) -> Result<RecordId, LoadError> {
-        let (main, sub) = (self.reader.varint()?, self.reader.varint()?);
+        let (main, sub) = (self.decoder.varint()?, self.decoder.varint()?);
         let id = record_id(Some(main), sub).filter(|id| id.main <= self.revision);
         id.ok_or(LoadError::InvalidRow { what: "a revision after the checkpoint's" })
     }

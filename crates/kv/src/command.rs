@@ -32,11 +32,11 @@ pub(crate) mod body;
 
 use std::sync::Arc;
 
+use quorate_codec::{Malformed};
 use thiserror::Error;
 
 use self::body::{Input, Part, write_flags};
 use crate::auth::{AuthCommand, Requester};
-use crate::codec::Malformed;
 use crate::config::TXN_DEPTH_MAX;
 use crate::request::{Command, PutRequest};
 
@@ -97,6 +97,7 @@ impl From<Malformed> for DecodeError {
         match malformed {
             Malformed::Truncated { needed } => DecodeError::Truncated { needed },
             Malformed::NumberTooLong => DecodeError::NumberTooLong,
+            Malformed::Trailing(count) => DecodeError::TrailingBytes { count },
         }
     }
 }
@@ -174,13 +175,13 @@ impl Requester {
     pub fn decode(bytes: &[u8]) -> Result<(Requester, &[u8]), DecodeError> {
         let mut input = Input::new(bytes);
         let requester = Requester::read(&mut input)?;
-        Ok((requester, input.reader.rest))
+        Ok((requester, input.decoder.rest()))
     }
 }
 
 fn decode_versioned<T: Part>(bytes: &[u8]) -> Result<T, DecodeError> {
     let mut input = Input::new(bytes);
-    let version = input.reader.byte()?;
+    let version = input.decoder.u8()?;
     if version == 0 || version > COMMAND_VERSION {
         return Err(DecodeError::UnknownVersion { version });
     }

@@ -106,7 +106,6 @@ pub mod auth;
 mod cache;
 mod checkpoint;
 mod checkpoint_rows;
-mod codec;
 mod command;
 mod compaction;
 mod config;

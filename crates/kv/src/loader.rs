@@ -3,10 +3,10 @@
 
 use std::sync::Arc;
 
+use quorate_codec::{Malformed};
 use thiserror::Error;
 
 use crate::checkpoint_rows::{ROWS_VERSION, Row, RowReader};
-use crate::codec::Malformed;
 use crate::config::{KvConfig, LEASE_TTL_SECONDS_MAX};
 use crate::history::{History, KeptLease, KvState};
 use crate::index::{Entry, Index, KeyHistory};

@@ -5,6 +5,7 @@ use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use quorate_codec::Malformed;
 use quorate_disk::DiskError;
 use quorate_kv::{LeaseId, LoadError, RecordId};
 
@@ -186,6 +187,15 @@ pub enum Damage {
     /// The storage engine panicked.
     #[error("is damaged: the storage engine stopped at {0:?}")]
     EnginePanicked(Arc<str>),
+}
+
+impl From<Malformed> for Damage {
+    fn from(malformed: Malformed) -> Self {
+        match malformed {
+            Malformed::Truncated { .. } => Self::Short,
+            Malformed::NumberTooLong | Malformed::Trailing(_) => Self::Field,
+        }
+    }
 }
 
 impl StoreError {

@@ -10,7 +10,7 @@ use quorate_kv::{
     PutRequest, RangeRequest, RecordId, Revision,
 };
 
-use crate::codec::{checksum, seal};
+use crate::checksum::{checksum, seal};
 use crate::position::{POSITION_ROW, PositionRow};
 use crate::{Identity, LogExtent, Position, StoreConfig, StoredKv, record};
 

@@ -12,9 +12,10 @@
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
+use quorate_codec::{Decoder};
 use quorate_kv::{RecordId, Revision};
 
-use crate::codec::{CHECKSUM_BYTES, Decoder, checksum, seal, unsealed, verified};
+use crate::checksum::{CHECKSUM_BYTES, checksum, seal, unsealed, verified};
 use crate::engine::{Fault, Tables, View};
 use crate::error::{Damage, Part, StoreError};
 use crate::store::seal_system;

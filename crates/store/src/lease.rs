@@ -8,9 +8,10 @@
 //!       | index of the entry that granted it varint; not in version 1
 //! ```
 
+use quorate_codec::{Decoder, put_varint};
 use quorate_kv::{KeptLease, LeaseId, RecordId, Revision};
 
-use crate::codec::{Decoder, put_varint, seal, unsealed, verified};
+use crate::checksum::{seal, unsealed, verified};
 use crate::error::Damage;
 
 const LEASE_VERSION: u8 = 2;

@@ -69,7 +69,7 @@
 #![forbid(unsafe_code)]
 
 mod checkpoint;
-mod codec;
+mod checksum;
 mod config;
 mod directory;
 mod engine;

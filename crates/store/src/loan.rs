@@ -16,9 +16,9 @@
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
+use quorate_codec::{Decoder, put_bytes, put_signed, put_varint};
 use quorate_kv::{KvState, RecordId, Revision};
 
-use crate::codec::{Decoder, put_bytes, put_signed, put_varint};
 use crate::engine::{Removed, Rows, Span, View};
 use crate::error::{Damage, StoreError};
 use crate::position::PositionRow;

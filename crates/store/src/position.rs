@@ -18,9 +18,10 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use quorate_codec::{Decoder};
 use quorate_kv::{KvState, RecordId, Revision};
 
-use crate::codec::{Decoder, checksum, seal, unsealed, verified};
+use crate::checksum::{checksum, seal, unsealed, verified};
 use crate::error::{Damage, Part, StoreError};
 use crate::tally::Tally;
 

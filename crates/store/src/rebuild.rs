@@ -10,7 +10,7 @@ use std::sync::Arc;
 use quorate_disk::OpenOptions;
 use quorate_kv::{KvState, RecordId};
 
-use crate::codec::verified;
+use crate::checksum::verified;
 use crate::config::StoreConfig;
 use crate::directory::Directory;
 use crate::engine::{Commit, Engine, Fault, Rows, Tables, View};

@@ -15,9 +15,10 @@
 
 use std::sync::Arc;
 
+use quorate_codec::{Decoder, put_bytes, put_signed, put_varint};
 use quorate_kv::{KeyValue, KvEvent, LeaseId, RecordId, Revision};
 
-use crate::codec::{CHECKSUM_BYTES, Decoder, put_bytes, put_signed, put_varint, seal, verified};
+use crate::checksum::{CHECKSUM_BYTES, seal, verified};
 use crate::error::Damage;
 
 /// A row's key.

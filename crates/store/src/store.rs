@@ -15,7 +15,7 @@ use quorate_kv::{
     Revision,
 };
 
-use crate::codec::{CHECKSUM_BYTES, seal, unsealed, verified};
+use crate::checksum::{CHECKSUM_BYTES, seal, unsealed, verified};
 use crate::directory::Directory;
 use crate::engine::{Commit, Engine, Fault, Tables, View};
 use crate::error::{Damage, Part, StoreError};

@@ -14,11 +14,12 @@
 //! every sector of the body, and the term and vote. So one damaged sector never hides what the
 //! batch contains, and a missing sector can be distinguished from a damaged one.
 
+use quorate_codec::{Decoder};
 use quorate_disk::SECTOR_BYTES;
 use quorate_raft::{EntryId, GroupId, HardState, LogIndex, NodeId, Term};
 
 use crate::config::Identity;
-use crate::decode::{Cursor, DecodeError};
+use crate::decode::{DecodeError};
 use crate::record::{RecordKind, record_checksum};
 
 /// The version in every segment's header.
@@ -167,21 +168,21 @@ impl SegmentHeader {
     }
 
     fn try_parse(block: &[u8]) -> Result<ParsedHeader, DecodeError> {
-        let mut cursor = Cursor::new(block.get(..SEGMENT_HEADER_USED_BYTES).unwrap_or_default());
-        if cursor.take(MAGIC_BYTES)? != SEGMENT_MAGIC {
+        let mut decoder = Decoder::new(block.get(..SEGMENT_HEADER_USED_BYTES).unwrap_or_default());
+        if decoder.take(MAGIC_BYTES)? != SEGMENT_MAGIC {
             return Ok(ParsedHeader::Damaged);
         }
-        let version = cursor.u32()?;
+        let version = decoder.u32()?;
         if version > FORMAT_VERSION {
             return Ok(ParsedHeader::Newer(version));
         }
-        if cursor.u32()? != header_checksum(block) {
+        if decoder.u32()? != header_checksum(block) {
             return Ok(ParsedHeader::Damaged);
         }
         let identity =
-            Identity { cluster: cursor.u64()?, member: cursor.u64()?, incarnation: cursor.u64()? };
-        let Ok(segment) = u32::try_from(cursor.u64()?) else { return Ok(ParsedHeader::Damaged) };
-        let segment_bytes = cursor.u64()?;
+            Identity { cluster: decoder.u64()?, member: decoder.u64()?, incarnation: decoder.u64()? };
+        let Ok(segment) = u32::try_from(decoder.u64()?) else { return Ok(ParsedHeader::Damaged) };
+        let segment_bytes = decoder.u64()?;
         Ok(ParsedHeader::Whole(Self { place: Place { identity, segment }, segment_bytes }))
     }
 }
@@ -281,48 +282,48 @@ impl BatchDirectory {
     /// The bytes of a copy of the directory, and of the batch, according to an unreadable head at
     /// `at`. `None` if there is nothing like a head.
     pub(crate) fn claimed_extent(segment: &[u8], at: usize) -> Option<(usize, usize)> {
-        let mut cursor = Cursor::new(segment.get(at..)?);
-        if cursor.take(MAGIC_BYTES).ok()? != HEAD_MAGIC {
+        let mut decoder = Decoder::new(segment.get(at..)?);
+        if decoder.take(MAGIC_BYTES).ok()? != HEAD_MAGIC {
             return None;
         }
-        cursor.u32().ok()?;
-        let copy = cursor.count().ok()?.next_multiple_of(SECTOR_BYTES);
-        let batch = cursor.count().ok()?;
+        decoder.u32().ok()?;
+        let copy = decoder.count().ok()?.next_multiple_of(SECTOR_BYTES);
+        let batch = decoder.count().ok()?;
         (copy <= batch).then_some((copy, batch))
     }
 
     fn try_parse(bytes: &[u8], place: &Place) -> Result<Option<Self>, DecodeError> {
-        let mut cursor = Cursor::new(bytes);
-        cursor.take(MAGIC_BYTES)?;
-        let checksum = cursor.u32()?;
-        let length = Cursor::new(&bytes[DIRECTORY_CHECKED_FROM..]).count()?;
+        let mut decoder = Decoder::new(bytes);
+        decoder.take(MAGIC_BYTES)?;
+        let checksum = decoder.u32()?;
+        let length = Decoder::new(&bytes[DIRECTORY_CHECKED_FROM..]).count()?;
         let checked = bytes.get(DIRECTORY_CHECKED_FROM..length).ok_or(DecodeError::Truncated)?;
         if crc32c::crc32c_append(place.checksum(), checked) != checksum {
             return Ok(None);
         }
-        let mut cursor = Cursor::new(checked);
-        cursor.u32()?;
-        let batch_bytes = cursor.u32()?;
-        let batch_offset = cursor.u32()?;
-        let link = ChainLink { sequence: cursor.u64()?, previous: cursor.u32()? };
-        let record_count = cursor.count()?;
-        let body_offset = cursor.u32()?;
-        let body_bytes = cursor.u32()?;
-        let generation = cursor.u64()?;
-        let term = Term(cursor.u64()?);
-        let vote = NodeId(cursor.u64()?);
-        let vote = (cursor.u32()? != 0).then_some(vote);
-        let uncommitted = Uncommitted(cursor.u32()?);
+        let mut decoder = Decoder::new(checked);
+        decoder.u32()?;
+        let batch_bytes = decoder.u32()?;
+        let batch_offset = decoder.u32()?;
+        let link = ChainLink { sequence: decoder.u64()?, previous: decoder.u32()? };
+        let record_count = decoder.count()?;
+        let body_offset = decoder.u32()?;
+        let body_bytes = decoder.u32()?;
+        let generation = decoder.u64()?;
+        let term = Term(decoder.u64()?);
+        let vote = NodeId(decoder.u64()?);
+        let vote = (decoder.u32()? != 0).then_some(vote);
+        let uncommitted = Uncommitted(decoder.u32()?);
         let mut records = Vec::new();
         for _ in 0..record_count {
-            let Some(record) = RecordHeader::parse(&mut cursor)? else { return Ok(None) };
+            let Some(record) = RecordHeader::parse(&mut decoder)? else { return Ok(None) };
             records.push(record);
         }
         let mut sector_checksums = Vec::new();
         for _ in 0..(body_bytes as usize).div_ceil(SECTOR_BYTES) {
-            sector_checksums.push(cursor.u32()?);
+            sector_checksums.push(decoder.u32()?);
         }
-        cursor.end()?;
+        decoder.end()?;
         let hard_state = HardStateCopy { generation, state: HardState { term, vote } };
         Ok(Some(Self {
             batch_offset,
@@ -356,13 +357,13 @@ impl BatchDirectory {
 }
 
 impl RecordHeader {
-    fn parse(cursor: &mut Cursor<'_>) -> Result<Option<Self>, DecodeError> {
-        let kind = RecordKind::from_byte(cursor.u8()?);
-        cursor.take(3)?;
-        let checksum = cursor.u32()?;
-        let group = GroupId(cursor.u64()?);
-        let id = EntryId { term: Term(cursor.u64()?), index: LogIndex(cursor.u64()?) };
-        let (offset, bytes) = (cursor.u32()?, cursor.u32()?);
+    fn parse(decoder: &mut Decoder<'_>) -> Result<Option<Self>, DecodeError> {
+        let kind = RecordKind::from_byte(decoder.u8()?);
+        decoder.take(3)?;
+        let checksum = decoder.u32()?;
+        let group = GroupId(decoder.u64()?);
+        let id = EntryId { term: Term(decoder.u64()?), index: LogIndex(decoder.u64()?) };
+        let (offset, bytes) = (decoder.u32()?, decoder.u32()?);
         Ok(kind.map(|kind| Self { kind, group, id, checksum, offset, bytes }))
     }
 }

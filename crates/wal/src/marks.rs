@@ -8,10 +8,11 @@
 //!
 //! Programs that do not know the marks ignore them.
 
+use quorate_codec::{Decoder};
 use quorate_disk::{DiskError, File, SECTOR_BYTES};
 use quorate_raft::{EntryId, HardState, NodeId, Term};
 
-use crate::decode::{Cursor, DecodeError};
+use crate::decode::{DecodeError};
 use crate::format::{BLOCK_BYTES, Place};
 
 const ECHO_MAGIC: [u8; 8] = *b"QRTECHO\x01";
@@ -59,11 +60,11 @@ impl Echo {
     }
 
     fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
-        let mut cursor = Cursor::new(bytes);
-        let _checksum = cursor.u32()?;
-        let (term, vote) = (Term(cursor.u64()?), NodeId(cursor.u64()?));
-        let hard_state = HardState { term, vote: (cursor.u64()? != 0).then_some(vote) };
-        Ok(Self { hard_state, last: EntryId::new(cursor.u64()?, cursor.u64()?) })
+        let mut decoder = Decoder::new(bytes);
+        let _checksum = decoder.u32()?;
+        let (term, vote) = (Term(decoder.u64()?), NodeId(decoder.u64()?));
+        let hard_state = HardState { term, vote: (decoder.u64()? != 0).then_some(vote) };
+        Ok(Self { hard_state, last: EntryId::new(decoder.u64()?, decoder.u64()?) })
     }
 }
 

@@ -19,12 +19,13 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use quorate_codec::{Decoder};
 use quorate_raft::{
     Configuration, Entry, EntryId, GroupId, LogIndex, Member, NodeId, Payload, RequestId,
     SnapshotMeta, Term,
 };
 
-use crate::decode::{Cursor, DecodeError};
+use crate::decode::{DecodeError};
 
 /// The kind of a record, with its number on disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -95,29 +96,29 @@ fn encode_request(request: RequestId, out: &mut Vec<u8>) {
     }
 }
 
-fn decode_request(cursor: &mut Cursor<'_>) -> Result<RequestId, DecodeError> {
-    let member = NodeId(cursor.u64()?);
-    Ok(RequestId { member, boot: cursor.u64()?, sequence: cursor.u64()? })
+fn decode_request(decoder: &mut Decoder<'_>) -> Result<RequestId, DecodeError> {
+    let member = NodeId(decoder.u64()?);
+    Ok(RequestId { member, boot: decoder.u64()?, sequence: decoder.u64()? })
 }
 
 pub(crate) fn decode_entry(id: EntryId, bytes: &[u8]) -> Result<Entry, DecodeError> {
-    let mut cursor = Cursor::new(bytes);
-    let payload = match cursor.u8()? {
+    let mut decoder = Decoder::new(bytes);
+    let payload = match decoder.u8()? {
         PAYLOAD_EMPTY => {
-            cursor.end()?;
+            decoder.end()?;
             Payload::Empty
         }
         PAYLOAD_COMMAND => {
-            let request = decode_request(&mut cursor)?;
-            Payload::Command { request, data: cursor.rest().into() }
+            let request = decode_request(&mut decoder)?;
+            Payload::Command { request, data: decoder.rest().into() }
         }
         PAYLOAD_CONFIGURATION => {
-            let request = match cursor.u8()? {
+            let request = match decoder.u8()? {
                 0 => None,
-                1 => Some(decode_request(&mut cursor)?),
+                1 => Some(decode_request(&mut decoder)?),
                 kind => return Err(DecodeError::UnknownKind(kind)),
             };
-            let configuration = decode_configuration(cursor)?.into();
+            let configuration = decode_configuration(decoder)?.into();
             Payload::Configuration { request, configuration }
         }
         kind => return Err(DecodeError::UnknownKind(kind)),
@@ -146,9 +147,9 @@ pub(crate) fn encode_base(base: &Base, out: &mut Vec<u8>) {
 
 /// Decodes a base. `id`, from the record's header, is the snapshot's last entry.
 pub(crate) fn decode_base(id: EntryId, bytes: &[u8]) -> Result<Base, DecodeError> {
-    let mut cursor = Cursor::new(bytes);
-    let last = EntryId { term: Term(cursor.u64()?), index: LogIndex(cursor.u64()?) };
-    let configuration = decode_configuration(cursor)?;
+    let mut decoder = Decoder::new(bytes);
+    let last = EntryId { term: Term(decoder.u64()?), index: LogIndex(decoder.u64()?) };
+    let configuration = decode_configuration(decoder)?;
     Ok(Base { snapshot: SnapshotMeta { last: id, configuration }, last })
 }
 
@@ -176,31 +177,31 @@ fn encode_count(count: usize, out: &mut Vec<u8>) {
 }
 
 /// Decodes a configuration, which must end with the bytes.
-fn decode_configuration(mut cursor: Cursor<'_>) -> Result<Configuration, DecodeError> {
+fn decode_configuration(mut decoder: Decoder<'_>) -> Result<Configuration, DecodeError> {
     let mut configuration = Configuration {
-        voters: decode_nodes(&mut cursor)?,
-        outgoing: decode_nodes(&mut cursor)?,
-        learners: decode_nodes(&mut cursor)?,
+        voters: decode_nodes(&mut decoder)?,
+        outgoing: decode_nodes(&mut decoder)?,
+        learners: decode_nodes(&mut decoder)?,
         ..Configuration::default()
     };
-    for _ in 0..cursor.count()? {
-        let node = NodeId(cursor.u64()?);
-        let incarnation = cursor.u64()?;
-        let length = cursor.count()?;
-        let context = cursor.take(length)?.into();
+    for _ in 0..decoder.count()? {
+        let node = NodeId(decoder.u64()?);
+        let incarnation = decoder.u64()?;
+        let length = decoder.count()?;
+        let context = decoder.take(length)?.into();
         configuration.members.insert(node, Member { incarnation, context });
     }
-    if !cursor.is_empty() {
-        configuration.version = cursor.u64()?;
+    if !decoder.is_empty() {
+        configuration.version = decoder.u64()?;
     }
-    cursor.end()?;
+    decoder.end()?;
     Ok(configuration)
 }
 
-fn decode_nodes(cursor: &mut Cursor<'_>) -> Result<BTreeSet<NodeId>, DecodeError> {
+fn decode_nodes(decoder: &mut Decoder<'_>) -> Result<BTreeSet<NodeId>, DecodeError> {
     let mut nodes = BTreeSet::new();
-    for _ in 0..cursor.count()? {
-        nodes.insert(NodeId(cursor.u64()?));
+    for _ in 0..decoder.count()? {
+        nodes.insert(NodeId(decoder.u64()?));
     }
     Ok(nodes)
 }

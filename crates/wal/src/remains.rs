@@ -14,13 +14,14 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
+use quorate_codec::{Decoder};
 use quorate_disk::{Disk, DiskError, File, OpenOptions};
 use quorate_raft::repair::Remains;
 use quorate_raft::{Entry, EntryId, EntryIds, LogIndex};
 
 use crate::GROUP;
 use crate::config::Identity;
-use crate::decode::{Cursor, DecodeError};
+use crate::decode::{DecodeError};
 use crate::format::{BLOCK_BYTES, Place};
 use crate::record::{RecordKind, decode_entry, record_checksum};
 
@@ -62,16 +63,16 @@ impl Summary {
     }
 
     fn decode(block: &[u8], identity: Identity) -> Result<Option<Self>, DecodeError> {
-        let mut cursor = Cursor::new(block);
-        let (magic, sum) = (cursor.take(MAGIC.len())?, cursor.u32()?);
-        let body = cursor.rest();
+        let mut decoder = Decoder::new(block);
+        let (magic, sum) = (decoder.take(MAGIC.len())?, decoder.u32()?);
+        let body = decoder.rest();
         if magic != MAGIC || sum != checksum(identity, body) {
             return Ok(None);
         }
-        let mut cursor = Cursor::new(body);
-        let owed = EntryId::new(cursor.u64()?, cursor.u64()?);
-        let (commit, last) = (LogIndex(cursor.u64()?), LogIndex(cursor.u64()?));
-        let runs = (0..cursor.count()?).map(|_| Ok(EntryId::new(cursor.u64()?, cursor.u64()?)));
+        let mut decoder = Decoder::new(body);
+        let owed = EntryId::new(decoder.u64()?, decoder.u64()?);
+        let (commit, last) = (LogIndex(decoder.u64()?), LogIndex(decoder.u64()?));
+        let runs = (0..decoder.count()?).map(|_| Ok(EntryId::new(decoder.u64()?, decoder.u64()?)));
         let ids = EntryIds::from_runs(runs.collect::<Result<_, DecodeError>>()?, last);
         Ok(ids.map(|ids| Self { owed, ids, commit }))
     }
@@ -109,11 +110,11 @@ impl RemainsFile {
 
     /// The records, each with its checksum, up to the first whose length is damaged.
     fn records(&self) -> impl Iterator<Item = (EntryId, u32, &[u8])> {
-        let mut cursor = Cursor::new(self.0.get(SUMMARIES_BYTES..).unwrap_or_default());
+        let mut decoder = Decoder::new(self.0.get(SUMMARIES_BYTES..).unwrap_or_default());
         std::iter::from_fn(move || {
-            let id = EntryId::new(cursor.u64().ok()?, cursor.u64().ok()?);
-            let (sum, length) = (cursor.u32().ok()?, cursor.count().ok()?);
-            Some((id, sum, cursor.take(length).ok()?))
+            let id = EntryId::new(decoder.u64().ok()?, decoder.u64().ok()?);
+            let (sum, length) = (decoder.u32().ok()?, decoder.count().ok()?);
+            Some((id, sum, decoder.take(length).ok()?))
         })
     }
 

@@ -12,8 +12,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use quorate_codec::{put_varint};
+
 use super::{Access, Auth, Role, User};
-use crate::codec::write_varint;
 use crate::command::DecodeError;
 use crate::command::body::{Input, Part, write_flags};
 
@@ -47,7 +48,7 @@ impl Part for User {
     fn write(&self, buffer: &mut Vec<u8>) {
         let User { password, roles, credentials_revision, access: _ } = self;
         password.write(buffer);
-        write_varint(buffer, roles.len() as u64);
+        put_varint(buffer, roles.len() as u64);
         roles.iter().for_each(|role| role.write(buffer));
         credentials_revision.write(buffer);
     }
@@ -71,7 +72,7 @@ impl Part for Role {
 
 impl<K: Part + Ord, V: Part> Part for BTreeMap<K, V> {
     fn write(&self, buffer: &mut Vec<u8>) {
-        write_varint(buffer, self.len() as u64);
+        put_varint(buffer, self.len() as u64);
         for (key, value) in self {
             key.write(buffer);
             value.write(buffer);
@@ -80,7 +81,7 @@ impl<K: Part + Ord, V: Part> Part for BTreeMap<K, V> {
 
     fn read(input: &mut Input<'_>) -> Result<Self, DecodeError> {
         let mut map = BTreeMap::new();
-        for _ in 0..input.reader.varint()? {
+        for _ in 0..input.decoder.varint()? {
             map.insert(K::read(input)?, V::read(input)?);
         }
         Ok(map)

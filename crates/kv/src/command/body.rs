@@ -1,9 +1,10 @@
 //! Encodes and decodes the parts of commands. The two tables define the format of all types but
 //! transactions.
 
+use quorate_codec::{Decoder, put_bytes, put_signed, put_varint};
+
 use super::DecodeError;
 use crate::auth::{AuthCommand, PasswordHash, Permission, PermissionKind, Requester};
-use crate::codec::{Reader, write_bytes, write_number, write_varint};
 use crate::config::TXN_DEPTH_MAX;
 use crate::request::{
     Command, CompactionRequest, Compare, CompareResult, CompareTarget, DeleteRangeRequest,
@@ -19,28 +20,26 @@ pub(crate) trait Part: Sized {
 
 /// The rest of an encoded command.
 pub(crate) struct Input<'a> {
-    pub(crate) reader: Reader<'a>,
+    pub(crate) decoder: Decoder<'a>,
     /// Levels of nested transactions that are still allowed.
     depth_left: usize,
 }
 
 impl<'a> Input<'a> {
     pub(crate) fn new(bytes: &'a [u8]) -> Self {
-        Input { reader: Reader::new(bytes), depth_left: TXN_DEPTH_MAX }
+        Input { decoder: Decoder::new(bytes), depth_left: TXN_DEPTH_MAX }
     }
 
     /// Reads a value that must end with the input.
     pub(crate) fn read_all<T: Part>(&mut self) -> Result<T, DecodeError> {
         let value = T::read(self)?;
-        match self.reader.rest.len() {
-            0 => Ok(value),
-            count => Err(DecodeError::TrailingBytes { count }),
-        }
+        self.decoder.end()?;
+        Ok(value)
     }
 
     /// Reads `COUNT` flags. Other bits must not be set.
     pub(crate) fn flags<const COUNT: usize>(&mut self) -> Result<[bool; COUNT], DecodeError> {
-        let bits = self.reader.byte()?;
+        let bits = self.decoder.u8()?;
         if bits >> COUNT != 0 {
             return Err(DecodeError::UnknownTag { what: "flags", tag: bits });
         }
@@ -107,7 +106,7 @@ macro_rules! enumerations {
             }
 
             fn read(input: &mut Input<'_>) -> Result<Self, DecodeError> {
-                match input.reader.byte()? {
+                match input.decoder.u8()? {
                     $($tag => {
                         $(let $body = Part::read(input)?;)?
                         $($(let $field = Part::read(input)?;)*)?
@@ -155,14 +154,14 @@ impl Part for TxnRequest {
 
 impl<T: Part> Part for Vec<T> {
     fn write(&self, buffer: &mut Vec<u8>) {
-        write_varint(buffer, self.len() as u64);
+        put_varint(buffer, self.len() as u64);
         self.iter().for_each(|item| item.write(buffer));
     }
 
     fn read(input: &mut Input<'_>) -> Result<Self, DecodeError> {
         // The count may be wrong, so it must not determine the capacity.
         let mut items = Vec::new();
-        for _ in 0..input.reader.varint()? {
+        for _ in 0..input.decoder.varint()? {
             items.push(T::read(input)?);
         }
         Ok(items)
@@ -171,18 +170,17 @@ impl<T: Part> Part for Vec<T> {
 
 impl Part for Vec<u8> {
     fn write(&self, buffer: &mut Vec<u8>) {
-        write_bytes(buffer, self);
+        put_bytes(buffer, self);
     }
 
     fn read(input: &mut Input<'_>) -> Result<Self, DecodeError> {
-        let length = input.reader.varint()?;
-        Ok(input.reader.take(length)?.to_vec())
+        Ok(input.decoder.bytes()?.to_vec())
     }
 }
 
 impl Part for String {
     fn write(&self, buffer: &mut Vec<u8>) {
-        write_bytes(buffer, self.as_bytes());
+        put_bytes(buffer, self.as_bytes());
     }
 
     fn read(input: &mut Input<'_>) -> Result<Self, DecodeError> {
@@ -214,21 +212,21 @@ impl<T: Part> Part for Option<T> {
 
 impl Part for u64 {
     fn write(&self, buffer: &mut Vec<u8>) {
-        write_varint(buffer, *self);
+        put_varint(buffer, *self);
     }
 
     fn read(input: &mut Input<'_>) -> Result<Self, DecodeError> {
-        Ok(input.reader.varint()?)
+        Ok(input.decoder.varint()?)
     }
 }
 
 impl Part for i64 {
     fn write(&self, buffer: &mut Vec<u8>) {
-        write_number(buffer, *self);
+        put_signed(buffer, *self);
     }
 
     fn read(input: &mut Input<'_>) -> Result<Self, DecodeError> {
-        Ok(input.reader.number()?)
+        Ok(input.decoder.signed()?)
     }
 }
 

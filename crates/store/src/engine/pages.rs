@@ -31,7 +31,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use quorate_disk::{DiskError, File, SECTOR_BYTES};
 
 use super::backend::Failure;
-use crate::codec::checksum;
+use crate::checksum::checksum;
 use crate::error::{Damage, Part};
 use crate::lock;
 

@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use crate::codec::{Decoder, checksum, seal, verified};
+use quorate_codec::{Decoder};
+
+use crate::checksum::{checksum, seal, verified};
 use crate::error::{Damage, Part, StoreError};
 use crate::position::{FORMAT_VERSION, Identity, Position, PositionRow, SystemSum, check_format};
 use crate::record::Key;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use quorate_kv::Revision;
 
 use super::chunk::{ChunkWriter, Kind, SnapshotId, encode_announcement};
-use crate::codec::verified;
+use crate::checksum::verified;
 use crate::engine::View;
 use crate::error::{Part, StoreError};
 use crate::items;

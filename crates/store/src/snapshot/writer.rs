@@ -8,7 +8,7 @@ use quorate_disk::File;
 use quorate_kv::{LoadError, Loader};
 
 use super::chunk::{Body, Chunk, Rows, SnapshotId, decode_announcement};
-use crate::codec::verified;
+use crate::checksum::verified;
 use crate::directory::{Incoming, StateName};
 use crate::engine::{Commit, Engine};
 use crate::error::{Damage, Part, StoreError};
