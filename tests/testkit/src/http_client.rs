@@ -1,9 +1,13 @@
-//! A minimal HTTP/1.1 client that uses one connection per request.
+//! Makes HTTP/1.1 requests, each on a connection of its own.
 
 use std::io;
 use std::time::Duration;
 
-use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+use http_body_util::BodyExt as _;
+use hyper::body::Incoming;
+use hyper::client::conn::http1;
+use hyper::{HeaderMap, Request, Response};
+use hyper_util::rt::TokioIo;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
@@ -15,19 +19,16 @@ const PATIENCE: Duration = Duration::from_secs(20);
 pub struct Answer {
     /// The status code.
     pub status: u16,
-    /// All header lines, unchanged.
-    pub headers: String,
-    /// The body, without the lengths of chunks.
+    /// The headers.
+    pub headers: HeaderMap,
+    /// The body.
     pub body: String,
 }
 
 impl Answer {
     /// The value of a header.
     pub fn header(&self, name: &str) -> Option<&str> {
-        self.headers.lines().find_map(|line| {
-            let (known, value) = line.split_once(':')?;
-            known.eq_ignore_ascii_case(name).then(|| value.trim())
-        })
+        self.headers.get(name)?.to_str().ok()
     }
 }
 
@@ -55,73 +56,61 @@ pub async fn try_ask(
     headers: &[(&str, &str)],
     body: &str,
 ) -> io::Result<Answer> {
-    let mut request = format!("{method} {path} HTTP/1.1\r\nConnection: close\r\n");
-    if !headers.iter().any(|(name, _)| *name == "Host") {
-        request.push_str(&format!("Host: {address}\r\n"));
-    }
-    for (name, value) in headers {
-        request.push_str(&format!("{name}: {value}\r\n"));
-    }
-    request.push_str(&format!("Content-Length: {}\r\n\r\n{body}", body.len()));
     let asked = timeout(PATIENCE, async {
-        let mut stream = TcpStream::connect(address).await?;
-        stream.write_all(request.as_bytes()).await?;
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).await?;
-        io::Result::Ok(answer)
+        let (head, body) = send(address, method, path, headers, body).await?.into_parts();
+        let body = body.collect().await.map_err(io::Error::other)?.to_bytes();
+        let body = String::from_utf8(body.into()).map_err(io::Error::other)?;
+        Ok(Answer { status: head.status.as_u16(), headers: head.headers, body })
     });
-    let text = asked.await.unwrap_or_else(|_| panic!("no answer in time: {method} {path}"))?;
-    let cut_off = || io::Error::from(io::ErrorKind::UnexpectedEof);
-    let (head, rest) = text.split_once("\r\n\r\n").ok_or_else(cut_off)?;
-    let (line, headers) = head.split_once("\r\n").unwrap_or((head, ""));
-    let status = line.split(' ').nth(1).and_then(|status| status.parse().ok());
-    let status = status.unwrap_or_else(|| panic!("no status: {line}"));
-    let mut answer = Answer { status, headers: headers.to_owned(), body: rest.to_owned() };
-    if answer.header("transfer-encoding") == Some("chunked") {
-        answer.body = unchunked(&answer.body);
+    asked.await.unwrap_or_else(|_| panic!("no answer in time: {method} {path}"))
+}
+
+async fn send(
+    address: &str,
+    method: &str,
+    path: &str,
+    headers: &[(&str, &str)],
+    body: &str,
+) -> io::Result<Response<Incoming>> {
+    let mut request = Request::builder().method(method).uri(path);
+    if !headers.iter().any(|(name, _)| *name == "Host") {
+        request = request.header("Host", address);
     }
-    Ok(answer)
+    for &(name, value) in headers {
+        request = request.header(name, value);
+    }
+    let request = request.body(body.to_owned()).expect("a valid request");
+    let stream = TokioIo::new(TcpStream::connect(address).await?);
+    let (mut sender, connection) = http1::handshake(stream).await.map_err(io::Error::other)?;
+    tokio::spawn(connection);
+    sender.send_request(request).await.map_err(io::Error::other)
 }
 
 /// A streamed answer with one JSON object per line.
 pub struct Objects {
-    stream: BufReader<TcpStream>,
+    body: Incoming,
+    /// What has arrived after the last returned line.
+    received: Vec<u8>,
 }
 
 impl Objects {
     /// Sends a request with a streamed answer.
     pub async fn post(address: &str, path: &str, body: &str) -> Self {
-        let length = body.len();
-        let request = format!(
-            "POST {path} HTTP/1.1\r\nHost: {address}\r\nContent-Length: {length}\r\n\r\n{body}"
-        );
-        let mut stream = TcpStream::connect(address).await.expect("it listens");
-        stream.write_all(request.as_bytes()).await.expect("it takes requests");
-        Self { stream: BufReader::new(stream) }
+        let answer = timeout(PATIENCE, send(address, "POST", path, &[], body)).await;
+        let body = answer.expect("an answer in time").expect("an answer").into_body();
+        Self { body, received: Vec::new() }
     }
 
-    /// The next object. Skips the lengths of chunks between the objects.
+    /// The next object.
     pub async fn next(&mut self) -> serde_json::Value {
-        let reading = async {
-            loop {
-                let mut line = String::new();
-                let bytes = self.stream.read_line(&mut line).await.expect("it answers in text");
-                assert!(bytes > 0, "the answer has ended");
-                if line.starts_with('{') {
-                    return serde_json::from_str(&line).expect("an object a line");
-                }
+        loop {
+            if let Some(end) = self.received.iter().position(|&byte| byte == b'\n') {
+                let line = Vec::from_iter(self.received.drain(..=end));
+                return serde_json::from_slice(&line).expect("an object a line");
             }
-        };
-        timeout(PATIENCE, reading).await.expect("the next line")
+            let frame = timeout(PATIENCE, self.body.frame()).await.expect("the next line in time");
+            let frame = frame.expect("the answer goes on").expect("the connection lasts");
+            self.received.extend(frame.into_data().unwrap_or_default());
+        }
     }
-}
-
-fn unchunked(mut rest: &str) -> String {
-    let mut body = String::new();
-    while let Some((length, after)) = rest.split_once("\r\n") {
-        let length = usize::from_str_radix(length.trim(), 16).expect("a chunk has a length");
-        body.push_str(&after[..length]);
-        rest = &after[(length + 2).min(after.len())..];
-    }
-    body
 }

@@ -39,7 +39,18 @@ async fn blocking_queries_return_only_for_their_own_changes() {
     first.put("kv/app/a", "2").await;
     let answer = key.await.unwrap();
     assert_eq!(answer.body, "2");
-    assert!(answer.headers.contains("X-Consul-Index: "), "{}", answer.headers);
+}
+
+/// Scripts search the output of curl for it.
+#[tokio::test]
+async fn the_index_header_has_consuls_spelling() {
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+    let agents = Agents::start(1, &[], "").await;
+    let mut stream = tokio::net::TcpStream::connect(&agents.clients[0].address).await.unwrap();
+    stream.write_all(b"GET /v1/kv/key HTTP/1.0\r\n\r\n").await.unwrap();
+    let mut answer = String::new();
+    stream.read_to_string(&mut answer).await.unwrap();
+    assert!(answer.contains("\r\nX-Consul-Index: "), "{answer}");
 }
 
 #[tokio::test]
