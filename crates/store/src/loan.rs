@@ -67,7 +67,8 @@ impl Question {
         while !decoder.is_empty() && question.spans.len() < SPANS_MAX {
             question.spans.push(span(&mut decoder)?);
         }
-        decoder.end().map(|()| question)
+        decoder.end()?;
+        Ok(question)
     }
 }
 
@@ -109,7 +110,8 @@ impl Loan {
             }
             pieces.push(Piece { span, is_exact, rows });
         }
-        decoder.end().map(|()| Self { walked, removed, pieces })
+        decoder.end()?;
+        Ok(Self { walked, removed, pieces })
     }
 
     /// Answers a question with what the store can read. It leaves out its own gaps.
@@ -167,7 +169,7 @@ impl Loan {
         let (own, walked) = (state.compacted_before.main, self.walked);
         let rows =
             self.pieces.iter().flat_map(|piece| &piece.rows).filter(|(id, _)| id.main <= walked);
-        let key_in = |id, row: &[u8]| Ok(decode(id, row)?.event.key().to_vec());
+        let key_in = |id, row: &[u8]| decode(id, row).map(|record| record.event.key().to_vec());
         let latest = rows.map(|(id, row)| Ok((key_in(*id, row)?, *id)));
         let mut latest = latest.collect::<Result<BTreeMap<_, _>, Damage>>()?;
         if own > walked || latest.is_empty() {

@@ -18,7 +18,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use quorate_codec::{Decoder};
+use quorate_codec::Decoder;
 use quorate_kv::{KvState, RecordId, Revision};
 
 use crate::checksum::{checksum, seal, unsealed, verified};
@@ -127,7 +127,7 @@ impl PositionRow {
             |damage| StoreError::Corrupt { file: file.into(), part: Part::Position, damage };
         let body = verified(&POSITION_ROW.to_le_bytes(), row).map_err(corrupt)?;
         let mut decoder = Decoder::new(body);
-        let format = decoder.u32().map_err(corrupt)?;
+        let format = decoder.u32().map_err(|short| corrupt(short.into()))?;
         check_format(file, format)?;
         Self::decode_body(format, decoder).map_err(corrupt)
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use quorate_codec::{Decoder};
+use quorate_codec::Decoder;
 
 use crate::checksum::{checksum, seal, verified};
 use crate::error::{Damage, Part, StoreError};
@@ -113,7 +113,7 @@ impl<'a> Chunk<'a> {
     pub(crate) fn decode(file: &Path, bytes: &'a [u8], expected: u64) -> Result<Self, StoreError> {
         let damaged = |damage| StoreError::DamagedSnapshot { part: Part::Chunk(expected), damage };
         let mut decoder = Decoder::new(verified(&[], bytes).map_err(damaged)?);
-        let format = decoder.u32().map_err(damaged)?;
+        let format = decoder.u32().map_err(|short| damaged(short.into()))?;
         check_format(file, format)?;
         Self::decode_body(format, decoder).map_err(damaged)
     }
