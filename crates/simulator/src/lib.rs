@@ -17,7 +17,7 @@
 //! - [`Workload::keeps_state`], for a machine with its state on the member's disk. The simulator
 //!   flushes it, truncates its log, and sends and installs snapshots.
 //!
-//! [`run_seeds_of`] runs many seeds, and [`Report::violation`] names the broken promise.
+//! [`Runner`] runs many seeds, and [`Report::violation`] names the broken promise.
 //! [`Options::draw`] creates a cluster from a seed. To simulate a cluster like yours, change its
 //! result and pass it to [`Simulation::new`].
 //!
@@ -34,6 +34,7 @@ mod apply;
 mod beside;
 mod checkers;
 mod clients;
+mod compat;
 mod counters;
 mod damage;
 mod ending;
@@ -64,6 +65,7 @@ mod transfer;
 mod violation;
 mod workload;
 
+pub use compat::*;
 pub use counters::{Counter, CounterKind, Counters};
 pub use explore::{Bounds, BoundsError, Change, Exploration, MEMBERS_MAX, Start, explore};
 pub use focus::Focus;
@@ -79,10 +81,7 @@ pub use registry_workload::{
     RegistryAnswer, RegistryHooks, RegistryModel, RegistryOperation, RegistryWorkload,
 };
 pub use rng::Rng;
-pub use runner::{
-    Comparison, TAIL_LINES, compare_twice, run_seed, run_seed_of, run_seed_with_tail, run_seeds,
-    run_seeds_of,
-};
+pub use runner::{Comparison, Runner, TAIL_LINES, run_seed_of};
 pub use simulation::{Report, Simulation};
 pub use trace::{TraceMode, checksum};
 pub use violation::{Checker, Violation};
@@ -90,11 +89,3 @@ pub use workload::{
     AfterInstall, BesideAction, BesideEvent, BoxedReading, History, Home, Losses, MachineError,
     Moment, Opened, OperationId, Outcome, Reading, Record, RecordKind, Request, Workload,
 };
-
-/// The error that stops a member of the key-value store.
-#[deprecated(note = "renamed to `quorate_database::MachineError`")]
-pub type KvMachineError = quorate_database::MachineError;
-
-/// A received snapshot of the key-value store.
-#[deprecated(note = "renamed to `quorate_database::Staged`")]
-pub type KvStaged = quorate_database::Staged;

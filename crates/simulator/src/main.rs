@@ -10,8 +10,8 @@ use std::time::Instant;
 
 use arguments::Arguments;
 use quorate_simulator::{
-    Checker, Comparison, Counter, Counters, KvWorkload, RegistryWorkload, Report, TAIL_LINES,
-    TraceMode, Workload, compare_twice, run_seed_of, run_seeds_of,
+    Checker, Comparison, Counter, Counters, KvWorkload, RegistryWorkload, Report, Runner,
+    TAIL_LINES, TraceMode, Workload, run_seed_of,
 };
 
 #[global_allocator]
@@ -119,7 +119,7 @@ fn run_one(arguments: &Arguments, workload: impl Workload) -> bool {
 fn run_twice<W: Workload>(arguments: &Arguments, make: impl Fn() -> W) -> bool {
     let mut same = true;
     for seed in arguments.seeds.clone() {
-        match compare_twice(&make, seed, arguments.length) {
+        match Runner::new(&make).length(arguments.length).compare_twice(seed) {
             Comparison::Same { lines, checksum } => {
                 say(format_args!(
                     "seed {seed}: twice the same {lines} lines, checksum {checksum:016x}\n"
@@ -140,9 +140,8 @@ fn run_many<W: Workload>(arguments: &Arguments, make: impl Fn() -> W + Sync) -> 
     #[expect(clippy::disallowed_methods, reason = "measures real time")]
     let started = Instant::now();
     let mut totals = Totals::default();
-    let count = seeds.end.saturating_sub(seeds.start);
     let take = |report: Report| totals.take(&report, arguments);
-    run_seeds_of(make, seeds.start, count, *length, *threads, take);
+    Runner::new(make).length(*length).threads(*threads).run_all(seeds.clone(), take);
     match expect {
         Some(checker) => totals.conclude_expected(*checker),
         None => totals.conclude(started.elapsed().as_secs_f64()),

@@ -1,9 +1,8 @@
 //! Runs seeds, several at a time. Each run uses one thread.
 
+use std::ops::Range;
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicU64, Ordering};
 
-use crate::kv_workload::KvWorkload;
 use crate::options::{Length, Options};
 use crate::simulation::{Report, Simulation};
 use crate::trace::{TraceMode, checksum};
@@ -12,12 +11,7 @@ use crate::workload::Workload;
 /// The trace lines that are kept of a failed run.
 pub const TAIL_LINES: usize = 60;
 
-/// Runs one seed with the key-value store.
-pub fn run_seed(seed: u64, length: Length, trace: TraceMode) -> Report {
-    run_seed_of(seed, length, trace, KvWorkload::default())
-}
-
-/// Runs one seed with any workload.
+/// Runs one seed.
 pub fn run_seed_of<W: Workload>(
     seed: u64,
     length: Length,
@@ -29,57 +23,69 @@ pub fn run_seed_of<W: Workload>(
     Simulation::new(options, workload, trace).run()
 }
 
-/// Runs one seed with the key-value store. If it fails, runs it again to record the end of its
-/// trace.
-pub fn run_seed_with_tail(seed: u64, length: Length) -> Report {
-    run_with_tail(seed, length, &KvWorkload::default)
+/// Runs seeds, each with a new workload.
+pub struct Runner<F> {
+    make: F,
+    length: Length,
+    threads: usize,
 }
 
-fn run_with_tail<W: Workload>(seed: u64, length: Length, make: &impl Fn() -> W) -> Report {
-    let report = run_seed_of(seed, length, TraceMode::Off, make());
-    if report.violation.is_none() {
-        return report;
+impl<W: Workload, F: Fn() -> W> Runner<F> {
+    /// `make` creates the workload of each run.
+    pub fn new(make: F) -> Self {
+        Self { make, length: Length::default(), threads: 1 }
     }
-    run_seed_of(seed, length, TraceMode::Tail(TAIL_LINES), make())
-}
 
-/// Runs `count` seeds, beginning with `from`, with the key-value store. See [`run_seeds_of`].
-pub fn run_seeds(
-    from: u64,
-    count: u64,
-    length: Length,
-    threads: usize,
-    each: impl FnMut(Report) -> bool + Send,
-) {
-    run_seeds_of(KvWorkload::default, from, count, length, threads, each);
-}
+    /// Sets the minimum length of each run.
+    #[must_use]
+    pub fn length(self, length: Length) -> Self {
+        Self { length, ..self }
+    }
 
-/// Runs `count` seeds, beginning with `from`, on this many threads. `make` creates a workload for
-/// each run. `each` receives the reports, in no particular order; a failed run's report has the end
-/// of its trace. If `each` returns false, no further seeds are started.
-pub fn run_seeds_of<W: Workload>(
-    make: impl Fn() -> W + Sync,
-    from: u64,
-    count: u64,
-    length: Length,
-    threads: usize,
-    each: impl FnMut(Report) -> bool + Send,
-) {
-    let next = AtomicU64::new(0);
-    let each = Mutex::new(each);
-    let run = || {
-        loop {
-            let position = next.fetch_add(1, Ordering::Relaxed);
-            if position >= count {
-                return;
-            }
-            let report = run_with_tail(from + position, length, &make);
-            if !each.lock().is_ok_and(|mut each| each(report)) {
-                next.store(count, Ordering::Relaxed);
-            }
+    /// Sets how many seeds run at a time; one by default.
+    #[must_use]
+    pub fn threads(self, threads: usize) -> Self {
+        Self { threads, ..self }
+    }
+
+    /// Runs one seed. If it fails, runs it again to record the end of its trace.
+    pub fn run(&self, seed: u64) -> Report {
+        let report = self.trace(seed, TraceMode::Off);
+        if report.violation.is_none() {
+            return report;
         }
-    };
-    std::thread::scope(|scope| (0..threads).for_each(|_| drop(scope.spawn(run))));
+        self.trace(seed, TraceMode::Tail(TAIL_LINES))
+    }
+
+    /// [Runs](Self::run) these seeds. `each` receives the reports, in no particular order. If it
+    /// returns false, no further seeds are started.
+    pub fn run_all(&self, seeds: Range<u64>, each: impl FnMut(Report) -> bool + Send)
+    where
+        F: Sync,
+    {
+        let (left, each) = (Mutex::new(seeds), Mutex::new(each));
+        let left = || left.lock().expect("a range does not panic");
+        let next = || left().next();
+        let run = || {
+            while let Some(seed) = next() {
+                let report = self.run(seed);
+                if !each.lock().is_ok_and(|mut each| each(report)) {
+                    *left() = 0..0;
+                }
+            }
+        };
+        std::thread::scope(|scope| (0..self.threads).for_each(|_| drop(scope.spawn(run))));
+    }
+
+    /// Runs a seed twice, and compares the traces.
+    pub fn compare_twice(&self, seed: u64) -> Comparison {
+        let lines = || self.trace(seed, TraceMode::All).trace;
+        compare(&lines(), &lines())
+    }
+
+    fn trace(&self, seed: u64, trace: TraceMode) -> Report {
+        run_seed_of(seed, self.length, trace, (self.make)())
+    }
 }
 
 /// The result of running a seed twice.
@@ -101,12 +107,6 @@ pub enum Comparison {
         /// This line in the second run.
         second: String,
     },
-}
-
-/// Runs a seed twice, each time with a new workload, and compares the traces.
-pub fn compare_twice<W: Workload>(make: impl Fn() -> W, seed: u64, length: Length) -> Comparison {
-    let trace = || run_seed_of(seed, length, TraceMode::All, make()).trace;
-    compare(&trace(), &trace())
 }
 
 fn compare(first: &[String], second: &[String]) -> Comparison {

@@ -2,7 +2,7 @@
 //! when the simulator draws something new, so each bug is also kept as a patch under `mutants`.
 
 use quorate_simulator::{
-    Counter, Focus, KvWorkload, Length, RegistryWorkload, TraceMode, run_seed, run_seed_of,
+    Counter, Focus, KvWorkload, Length, RegistryWorkload, TraceMode, run_seed_of,
 };
 
 /// The seed, the bug, and the patch with which the seed fails again.
@@ -61,7 +61,7 @@ fn seeds_with_leases_that_once_failed() {
 #[test]
 fn seeds_that_once_failed() {
     for (seed, bug, mutant) in SEEDS {
-        let report = run_seed(*seed, Length::default(), TraceMode::Off);
+        let report = run_seed_of(*seed, Length::default(), TraceMode::Off, KvWorkload::default());
         assert_eq!(report.violation, None, "seed {seed}: {bug} (mutants/{mutant}.patch)");
     }
 }

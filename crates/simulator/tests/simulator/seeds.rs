@@ -1,13 +1,13 @@
 use quorate_simulator::{
-    Checker, Comparison, Counter, Counters, Focus, KvWorkload, Length, Options, Simulation,
-    TraceMode, compare_twice, run_seed, run_seed_of,
+    Checker, Comparison, Counter, Counters, Focus, KvWorkload, Length, Options, Runner, Simulation,
+    TraceMode, run_seed_of,
 };
 
 #[test]
 fn seeds_keep_every_promise() {
     let mut counters = Counters::default();
     for seed in 1..=8 {
-        let report = run_seed(seed, Length::default(), TraceMode::Off);
+        let report = run_seed_of(seed, Length::default(), TraceMode::Off, KvWorkload::default());
         assert_eq!(report.violation, None, "seed {seed}");
         let length = Length::default();
         assert!(report.counters.value(Counter::Operations) >= length.operations_min as u64);
@@ -55,7 +55,7 @@ fn the_same_seed_gives_the_same_run() {
     let length = Length { duration_ms_min: 20_000, operations_min: 100 };
     for seed in [2, 3] {
         for make in [KvWorkload::default, || KvWorkload::watched(1).with_leases()] {
-            let comparison = compare_twice(make, seed, length);
+            let comparison = Runner::new(make).length(length).compare_twice(seed);
             assert!(matches!(comparison, Comparison::Same { .. }), "seed {seed}: {comparison:?}");
         }
     }
@@ -64,14 +64,14 @@ fn the_same_seed_gives_the_same_run() {
 #[test]
 fn different_seeds_give_different_runs() {
     let length = Length { duration_ms_min: 2000, operations_min: 10 };
-    let trace = |seed| run_seed(seed, length, TraceMode::All).trace;
+    let trace = |seed| run_seed_of(seed, length, TraceMode::All, KvWorkload::default()).trace;
     assert_ne!(trace(1), trace(2));
 }
 
 /// The group continues with one survivor and new members, even if old members return.
 #[test]
 fn a_group_recovers_from_a_lost_majority() {
-    let report = run_seed(76, Length::default(), TraceMode::Off);
+    let report = run_seed_of(76, Length::default(), TraceMode::Off, KvWorkload::default());
     assert_eq!(report.violation, None);
     let counters = report.counters;
     for counter in [
@@ -100,5 +100,5 @@ fn repaired_members_keep_every_promise() {
         let is_reached = counters.repairs().any(|(name, count)| name.contains(path) && count > 0);
         assert!(is_reached, "{path} was reached");
     }
-    assert!(matches!(compare_twice(make, 2, length), Comparison::Same { .. }));
+    assert!(matches!(Runner::new(make).length(length).compare_twice(2), Comparison::Same { .. }));
 }
