@@ -16,6 +16,7 @@
 //! - A member knows only the role and log position of its peers. All other figures are its own.
 //! - Client certificates admit a browser, but do not name its user.
 
+mod compat;
 mod files;
 mod frame;
 mod leaders;
@@ -32,28 +33,38 @@ use quorate_raft::Role;
 use quorate_service::Backend;
 use quorate_service::metrics::Host;
 
+#[expect(deprecated, reason = "released names")]
+pub use compat::{Options, console_pages};
 pub use files::playground_files;
 pub use frame::Damage;
 pub use stream::json_lines;
 
-/// What only the program around the member knows.
-#[derive(Clone, Debug)]
-pub struct Options {
+/// The console of one member, with what only the program around the member knows.
+#[derive(Clone)]
+#[non_exhaustive]
+pub struct Console {
     /// Its version, disks and quota.
     pub host: Arc<dyn Host>,
-    /// `--memory-budget` in bytes.
+    /// `--memory-budget` in bytes; 0 by default.
     pub memory_budget_bytes: usize,
-    /// Whether the member serves the JSON API, which keys and logins need.
+    /// Whether the member serves the JSON API, which keys and logins need. It does by default.
     pub has_json_api: bool,
     /// Returns the damage that the program has found and repaired since its start.
-    pub damage: fn() -> Vec<Damage>,
+    pub damage: Arc<dyn Fn() -> Vec<Damage> + Send + Sync>,
 }
 
-/// The pages under `/console`. Must be called within a tokio runtime; the console's tasks end with it.
-pub fn console_pages(backend: Backend, options: Options) -> Router {
-    let has_json_api = options.has_json_api;
-    let frames = sampler::start(backend.clone(), options);
-    files::console_files().merge(stream::routes(backend, frames, has_json_api))
+impl Console {
+    /// A console that shows no damage.
+    pub fn new(host: Arc<dyn Host>) -> Self {
+        Self { host, memory_budget_bytes: 0, has_json_api: true, damage: Arc::new(Vec::new) }
+    }
+
+    /// The pages under `/console`. Must be called within a tokio runtime; its tasks end with that.
+    pub fn pages(self, backend: Backend) -> Router {
+        let has_json_api = self.has_json_api;
+        let frames = sampler::start(backend.clone(), self);
+        files::console_files().merge(stream::routes(backend, frames, has_json_api))
+    }
 }
 
 /// The name of a role, as the pages expect it.

@@ -13,7 +13,7 @@ use crate::frame::{self, Details, Frame, Overview, hex};
 use crate::leaders::Leaders;
 use crate::services::Services;
 use crate::traffic::{Counters, Slow, Traffic};
-use crate::{Options, now_ms, role_name};
+use crate::{Console, now_ms, role_name};
 
 const INTERVAL: Duration = Duration::from_secs(1);
 /// A change of role causes a frame at once, but at most this often.
@@ -46,13 +46,13 @@ impl Frames {
     }
 }
 
-pub(crate) fn start(backend: Backend, options: Options) -> Arc<Frames> {
+pub(crate) fn start(backend: Backend, console: Console) -> Arc<Frames> {
     let frames = Arc::<Frames>::default();
     let sampler = Sampler {
         probe: backend.probe(),
         leaders: Leaders::follow(backend.handle().role_changes()),
         backend,
-        options,
+        console,
         counters: None,
         traffic: None,
         services: (None, Services::default()),
@@ -64,7 +64,7 @@ pub(crate) fn start(backend: Backend, options: Options) -> Arc<Frames> {
 struct Sampler {
     backend: Backend,
     probe: Probe,
-    options: Options,
+    console: Console,
     leaders: watch::Receiver<Leaders>,
     counters: Option<Counters>,
     traffic: Option<Traffic>,
@@ -109,7 +109,7 @@ impl Sampler {
         let (status, requests) = (handle.status(), self.backend.recent_requests().await.ok()?);
         let slowest = requests.slowest.iter().map(Slow::from).collect();
         self.count(Counters { at: Instant::now(), commit: status.commit.0, requests });
-        let Options { host, memory_budget_bytes, damage, .. } = &self.options;
+        let Console { host, memory_budget_bytes, damage, .. } = &self.console;
         let disks = host.disks().into_iter().map(|disk| frame::Disk {
             directory: disk.directory,
             free_bytes: disk.free_bytes,

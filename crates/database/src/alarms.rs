@@ -47,7 +47,7 @@ pub struct Alarms {
 
 /// Who raised an alarm.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Origin {
+pub(super) enum Origin {
     /// A client. Only a client can clear the alarm.
     Client,
     /// A member, which also clears it when the reason is gone.
@@ -75,8 +75,9 @@ impl Alarms {
         &mut self,
         action: AlarmAction,
         alarm: Alarm,
-        by_member: bool,
+        origin: Origin,
     ) -> Option<Alarm> {
+        let by_member = origin == Origin::Member;
         match action {
             AlarmAction::Activate if by_member => {
                 self.active.entry(alarm).or_insert(Origin::Member);

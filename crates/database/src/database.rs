@@ -305,7 +305,9 @@ impl<H: Hooks> Database<H> {
             && self.registry.mirror() != Some(prefix)
             && mirror::is_occupied(self.kv(), prefix)
         {
-            return Ok(Ok(Applied::Registry(Err(vec![(0, Failure::Exists)]))));
+            // The command has one operation, which fails.
+            let outcome = Err(vec![(0, Failure::Exists)]);
+            return Ok(Ok(Applied::Registry(outcome)));
         }
         // The first row changes the version of the members' row.
         self.members_changed |= self.registry.stored_bytes() == 0;

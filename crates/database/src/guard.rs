@@ -7,7 +7,7 @@ use quorate_kv::auth::{Auth, AuthCommand, AuthError, Requester};
 use quorate_kv::{Command, KeyRange, Kv, KvError, TxnRequest};
 use quorate_raft::{Configuration, NodeId};
 
-use super::alarms::{Alarm, AlarmAction, Alarms};
+use super::alarms::{Alarm, AlarmAction, Alarms, Origin};
 use super::author::Author;
 use super::error::MachineError;
 use super::shared_row::{RowContent, SharedRow};
@@ -48,7 +48,7 @@ impl Guard {
         guard.auth.change(|content| *content = auth);
         guard.alarms.change(|content| {
             for alarm in alarms {
-                content.change(AlarmAction::Activate, alarm, false);
+                content.change(AlarmAction::Activate, alarm, Origin::Client);
             }
         });
         guard
@@ -131,14 +131,14 @@ impl Guard {
         alarm: Alarm,
         configuration: &Configuration,
     ) -> Result<(Option<Alarm>, bool), AuthError> {
-        let by_member = *author == Author::Member;
-        if !by_member {
+        let origin = if *author == Author::Member { Origin::Member } else { Origin::Client };
+        if origin == Origin::Client {
             self.auth().check_root(author.requester())?;
         } else if !configuration.members.contains_key(&NodeId(alarm.member)) {
             // It was removed since it proposed this, and could not clear the alarm.
             return Ok((None, false));
         }
-        Ok(self.alarms.change(|alarms| alarms.change(action, alarm, by_member)))
+        Ok(self.alarms.change(|alarms| alarms.change(action, alarm, origin)))
     }
 
     /// Clears the alarms that removed members have raised. Returns whether there were any.

@@ -39,19 +39,20 @@ impl<H: Hooks> Database<H> {
         disk: Arc<dyn Disk>,
         root: &Path,
         identity: Identity,
-        (recovered, mut start): (&Recovered, MendingStart),
+        recovered: &Recovered,
+        mut start: MendingStart,
         config: DatabaseConfig,
     ) -> Result<OpenedDatabase<H>, MachineError> {
         let opened = with_log_extent(recovered, |log| {
             let disk = Arc::clone(&disk);
-            StoredKv::open_mending(disk, root, identity, (log, start), config.store, config.kv)
+            StoredKv::open_mending(disk, root, identity, log, start, config.store, config.kv)
         })?;
         let replayed_after = opened.stored.replayed_after().cloned();
         let database = match Self::load(opened.stored, recovered) {
             // The items are damaged.
             Err(MachineError::Store(error)) if error.is_corrupt() && start.trust == Trust::Full => {
                 start.trust = Trust::Damaged;
-                return Self::open_mending(disk, root, identity, (recovered, start), config);
+                return Self::open_mending(disk, root, identity, recovered, start, config);
             }
             loaded => loaded?,
         };

@@ -87,6 +87,7 @@ impl Quota {
 mod tests {
     use super::*;
     use crate::AlarmAction::{Activate, Deactivate};
+    use crate::alarms::Origin;
 
     /// A member whose proposals are applied at once.
     struct Member {
@@ -110,7 +111,7 @@ mod tests {
                     QuotaStep::Raise => Activate,
                     QuotaStep::Clear => Deactivate,
                 };
-                self.alarms.change(action, self.quota.alarm(), true);
+                self.alarms.change(action, self.quota.alarm(), Origin::Member);
             }
             steps
         }
@@ -137,20 +138,20 @@ mod tests {
     #[test]
     fn an_alarm_of_a_client_stays() {
         let mut member = Member::new(1000);
-        member.alarms.change(Activate, member.quota.alarm(), false);
+        member.alarms.change(Activate, member.quota.alarm(), Origin::Client);
         assert_eq!(member.uses(0), []);
         assert_eq!(member.uses(1000), [QuotaStep::Warn]);
         assert_eq!(member.uses(0), []);
         // Cleared by hand while there is no room, it comes back.
         assert_eq!(member.uses(1000), [QuotaStep::Warn]);
-        member.alarms.change(Deactivate, member.quota.alarm(), false);
+        member.alarms.change(Deactivate, member.quota.alarm(), Origin::Client);
         assert_eq!(member.uses(1000), [QuotaStep::Raise]);
     }
 
     #[test]
     fn alarms_of_other_members_do_not_count() {
         let mut member = Member::new(1000);
-        member.alarms.change(Activate, Alarm { member: 8, ..member.quota.alarm() }, true);
+        member.alarms.change(Activate, Alarm { member: 8, ..member.quota.alarm() }, Origin::Member);
         assert_eq!(member.uses(0), []);
         assert_eq!(member.uses(1000), [QuotaStep::Raise]);
     }

@@ -32,7 +32,7 @@ pub(crate) mod body;
 
 use std::sync::Arc;
 
-use quorate_codec::{Malformed};
+use quorate_codec::Malformed;
 use thiserror::Error;
 
 use self::body::{Input, Part, write_flags};

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use quorate_codec::{Malformed};
+use quorate_codec::Malformed;
 use thiserror::Error;
 
 use crate::checkpoint_rows::{ROWS_VERSION, Row, RowReader};

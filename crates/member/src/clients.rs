@@ -12,16 +12,14 @@ use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
-use quorate_api::etcd::{ClusterInfo, CountedServices, DirectCalls, Probe};
+use quorate_api::etcd::{CountedServices, DirectCalls, Probe};
 use quorate_api::gateway;
 use quorate_api::http::{Access, Site, client_pages, metrics_pages};
 use quorate_api::machine::KvMachine;
-use quorate_api::metrics::Metrics;
 use quorate_api::traces::RequestTracer;
 use quorate_consul::Consul;
 use quorate_node::runtime::Handle;
 use quorate_node::socket::Listener;
-use quorate_node::tls::TlsServer;
 use quorate_replica::Readiness;
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
@@ -32,10 +30,10 @@ use tonic::codegen::http::{Request, Response, header};
 use tonic::service::Routes;
 
 use super::connections::{
-    ClientConnection, ConnectionInfo, ConnectionLimit, PingIntervals, accept,
+    ClientConnection, ConnectionInfo, ConnectionLimit, PingIntervals, Security, accept,
 };
-use crate::COMMIT;
 use crate::config::ConnectionOptions;
+use crate::{COMMIT, Run, console};
 
 /// Maximum size of a request's headers, as in gRPC's library in Go. They may contain long tokens.
 const HEADER_BYTES_MAX: u32 = 16 << 20;
@@ -76,11 +74,7 @@ impl Traffic {
 pub(super) struct ClientListener {
     pub(super) listener: Listener,
     pub(super) traffic: Traffic,
-    pub(super) tls: Option<TlsServer>,
-    /// Whether to accept connections without TLS. Can be combined with `tls`.
-    pub(super) plain: bool,
-    /// Whether verified certificates name users.
-    pub(super) names_users: bool,
+    pub(super) security: Security,
 }
 
 /// All services for clients. Cheap to clone.
@@ -91,17 +85,18 @@ pub(super) struct ClientServices {
     pub(super) consul: Option<Arc<Consul>>,
     access: Access,
     /// The JSON API and the console.
-    gateway: Option<Router>,
+    pages: Router,
 }
 
 impl ClientServices {
     pub(super) fn new(
-        handle: Handle<KvMachine>,
-        (routes, direct): (Routes, DirectCalls),
-        info: &Arc<ClusterInfo>,
-        (metrics, tracer): (&Arc<Metrics>, Option<RequestTracer>),
-        (access, gateway): (Access, bool),
+        Run { config, info, metrics, news }: &Run<'_>,
+        handle: &Handle<KvMachine>,
+        routes: Routes,
+        direct: DirectCalls,
+        tracer: Option<RequestTracer>,
     ) -> Self {
+        let console = console::pages(config, direct.backend(), news.damage.clone());
         let router = routes.into_axum_router();
         let router = router.fallback(async || {
             Status::unimplemented("unknown service or method").into_http::<Body>()
@@ -112,21 +107,20 @@ impl ClientServices {
         let limits = &info.limits;
         let message_bytes_max =
             limits.request_bytes_max.saturating_add(limits.message_overhead_bytes);
-        let gateway = gateway.then(|| gateway::pages(services.clone(), message_bytes_max));
-        let probe = Probe::new(handle, Arc::clone(info));
+        let http = &config.http;
+        let gateway = http.gateway.then(|| gateway::pages(services.clone(), message_bytes_max));
+        let pages = gateway.unwrap_or_default().merge(console);
+        let probe = Probe::new(handle.clone(), Arc::clone(info));
         let site = Site { probe, metrics: Arc::clone(metrics), commit: COMMIT };
-        Self { services, site, consul: None, access, gateway }
+        let access = Access { hosts: http.host_whitelist.clone(), origins: http.cors.clone() };
+        Self { services, site, consul: None, access, pages }
     }
 
-    /// Also serves the pages of the console.
-    pub(super) fn with_console(self, console: Router) -> Self {
-        Self { gateway: Some(self.gateway.unwrap_or_default().merge(console)), ..self }
-    }
-
-    fn front(&self, traffic: Traffic, secure: bool) -> Front {
+    fn front(&self, traffic: Traffic, security: &Security) -> Front {
+        // A port with and without TLS checks host names like a plain one.
+        let secure = !security.plain;
         let pages = || {
-            let gateway = self.gateway.clone();
-            client_pages(self.site.clone(), self.access.clone(), secure, gateway)
+            client_pages(self.site.clone(), self.access.clone(), secure, Some(self.pages.clone()))
         };
         let services = Some(self.services.clone());
         let (services, pages) = match traffic {
@@ -243,11 +237,12 @@ fn protocols(options: ConnectionOptions) -> Builder<TokioExecutor> {
 /// Serves a port from when the member admits clients until it stops, then finishes the current
 /// requests. Earlier connections wait, except on metrics ports, which are served at once.
 pub(super) async fn serve_clients(
-    ClientListener { listener, traffic, tls, plain, names_users }: ClientListener,
+    ClientListener { listener, traffic, security }: ClientListener,
     limit: ConnectionLimit,
     options: ConnectionOptions,
     services: ClientServices,
-    (mut readiness, mut stopping): (watch::Receiver<Readiness>, watch::Receiver<bool>),
+    mut readiness: watch::Receiver<Readiness>,
+    mut stopping: watch::Receiver<bool>,
 ) {
     if traffic != Traffic::Metrics {
         let admitted = tokio::select! {
@@ -258,11 +253,9 @@ pub(super) async fn serve_clients(
             return;
         }
     }
-    // A port with and without TLS checks host names like a plain one.
-    let front = services.front(traffic, !plain);
+    let front = services.front(traffic, &security);
     let pings = traffic.ping_intervals(options.ping_interval_min_ms);
-    let mut accepted =
-        accept(listener, (tls, plain, names_users), limit, pings, stopped(stopping.clone()));
+    let mut accepted = accept(listener, security, limit, pings, stopped(stopping.clone()));
     let mut connections = JoinSet::new();
     loop {
         tokio::select! {

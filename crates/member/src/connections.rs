@@ -127,19 +127,29 @@ pub struct PingIntervals {
     pub tls_min_ms: u64,
 }
 
+/// Which connections a port accepts.
+pub struct Security {
+    /// Accepts connections with TLS.
+    pub tls: Option<TlsServer>,
+    /// Whether to accept connections without TLS. With both, the first byte of a connection decides.
+    pub plain: bool,
+    /// Whether verified certificates name users.
+    pub names_users: bool,
+}
+
 /// Returns the connections that arrive at the listener, until `stop` ends and all accepted ones are
 /// returned. Connections beyond the limit are closed at once, so that their clients try another
-/// member. If `plain` is set as well as `tls`, the first byte of a connection decides.
+/// member.
 pub fn accept(
     listener: Listener,
-    (tls, plain, names_users): (Option<TlsServer>, bool, bool),
+    security: Security,
     limit: ConnectionLimit,
     pings: PingIntervals,
     stop: impl Future<Output = ()> + Send + 'static,
 ) -> mpsc::Receiver<ClientConnection> {
     let (accepted, connections) = mpsc::channel(ACCEPTED_WAITING_MAX);
     let rejections = RateLimit::default();
-    let port = Arc::new(Port { tls, plain, names_users, pings, rejections, accepted });
+    let port = Arc::new(Port { security, pings, rejections, accepted });
     tokio::spawn(async move {
         let (mut stop, mut warned) = (pin!(stop), false);
         loop {
@@ -181,11 +191,7 @@ pub fn accept(
 /// handshake delays no other client. Handshakes share the limit of connections: with a lower one, a
 /// few silent clients could lock out all others.
 struct Port {
-    tls: Option<TlsServer>,
-    /// Whether to accept connections without TLS, too.
-    plain: bool,
-    /// Whether verified certificates name users.
-    names_users: bool,
+    security: Security,
     pings: PingIntervals,
     rejections: RateLimit,
     accepted: mpsc::Sender<ClientConnection>,
@@ -203,7 +209,8 @@ impl Port {
                     Stream::Plain(_) => self.pings.plain_min_ms,
                     _ => self.pings.tls_min_ms,
                 };
-                let name = stream.client_name().filter(|_| self.names_users).unwrap_or_default();
+                let name =
+                    stream.client_name().filter(|_| self.security.names_users).unwrap_or_default();
                 let mut connection = ClientConnection::new(stream, permit, ping_interval_min_ms);
                 connection.name = CertificateName(name.into());
                 // This fails only while the member stops.
@@ -218,8 +225,10 @@ impl Port {
     }
 
     async fn secure(&self, socket: Socket) -> io::Result<Stream> {
-        let Some(tls) = &self.tls else { return Ok(Stream::Plain(socket)) };
-        if self.plain && socket.peek().await?.is_some_and(|first| first != HANDSHAKE_RECORD) {
+        let Some(tls) = &self.security.tls else { return Ok(Stream::Plain(socket)) };
+        if self.security.plain
+            && socket.peek().await?.is_some_and(|first| first != HANDSHAKE_RECORD)
+        {
             return Ok(Stream::Plain(socket));
         }
         tls.accept(socket).await

@@ -4,35 +4,37 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use axum::Router;
 use quorate_api::etcd::Backend;
-use quorate_console::{Damage, Options, console_pages, now_ms};
+use quorate_console::{Console, Damage, now_ms};
 
 use crate::config::ServerConfig;
 
-/// The damage that this process has found. It outlasts a restart of the member.
-static DAMAGE: Mutex<Vec<Damage>> = Mutex::new(Vec::new());
 /// The console shows only the latest damage.
 const DAMAGE_MAX: usize = 16;
 
+/// The damage that a member has found. It outlasts the member's restarts within the process.
+#[derive(Clone, Default)]
+pub(super) struct DamageHistory(Arc<Mutex<Vec<Damage>>>);
+
+impl DamageHistory {
+    /// Remembers why the member repairs its data.
+    pub(super) fn note(&self, cause: &str) {
+        let mut found = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if found.len() == DAMAGE_MAX {
+            found.remove(0);
+        }
+        found.push(Damage { at_ms: now_ms(), cause: cause.to_owned() });
+    }
+}
+
 /// The pages under `/console`; none with `--enable-console=false`.
-pub(super) fn pages(config: &ServerConfig, backend: Backend) -> Router {
+pub(super) fn pages(config: &ServerConfig, backend: Backend, damage: DamageHistory) -> Router {
     if !config.http.console {
         return Router::new();
     }
-    let options = Options {
-        host: Arc::new(config.clone()),
-        memory_budget_bytes: config.memory_budget.bytes,
-        has_json_api: config.http.gateway,
-        damage: || DAMAGE.lock().unwrap_or_else(PoisonError::into_inner).clone(),
-    };
-    console_pages(backend, options)
-}
-
-/// Remembers why the member repairs its data.
-pub(super) fn note_damage(cause: &str) {
-    let damage = Damage { at_ms: now_ms(), cause: cause.to_owned() };
-    let mut found = DAMAGE.lock().unwrap_or_else(PoisonError::into_inner);
-    if found.len() == DAMAGE_MAX {
-        found.remove(0);
-    }
-    found.push(damage);
+    let mut console = Console::new(Arc::new(config.clone()));
+    console.memory_budget_bytes = config.memory_budget.bytes;
+    console.has_json_api = config.http.gateway;
+    console.damage =
+        Arc::new(move || damage.0.lock().unwrap_or_else(PoisonError::into_inner).clone());
+    console.pages(backend)
 }

@@ -272,9 +272,9 @@ impl DataDirectory {
         let directories = config.directories();
         let owner = Wal::owner(&RealDisk, &directories.log_parent.join(LOG_DIRECTORY))?;
         let from_flags = (config.cluster.0, config.member.0);
-        let owner = owner.map_or(from_flags, |owner| (owner.cluster, owner.member));
-        let first = (first_configuration(config), Incarnation::fresh());
-        Self::open_or_create_in(directories, owner, first)
+        let (cluster, member) = owner.map_or(from_flags, |owner| (owner.cluster, owner.member));
+        let identity = wal::Identity { cluster, member, incarnation: Incarnation::fresh().0 };
+        Self::open_or_create_in(directories, identity, first_configuration(config))
     }
 
     /// Creates the log of a member that joins a running cluster. It is empty: even the member list
@@ -283,9 +283,9 @@ impl DataDirectory {
     /// # Errors
     /// The directory cannot be used.
     pub fn join(config: &ServerConfig, joined: &Joined) -> Result<Self, DataDirectoryError> {
-        let identity = (joined.cluster.0, joined.member.0);
-        let first = (Configuration::default(), joined.incarnation);
-        Self::open_or_create_in(config.directories(), identity, first)
+        let (cluster, member) = (joined.cluster.0, joined.member.0);
+        let identity = wal::Identity { cluster, member, incarnation: joined.incarnation.0 };
+        Self::open_or_create_in(config.directories(), identity, Configuration::default())
     }
 
     /// Rejects a directory whose URLs and name differ from the flags if another member has them.
@@ -332,14 +332,17 @@ impl DataDirectory {
         identity: (u64, u64),
         first: (Configuration, Incarnation),
     ) -> Result<Self, DataDirectoryError> {
-        Self::open_or_create_in(Directories::new(directory, None), identity, first)
+        let ((cluster, member), (configuration, Incarnation(incarnation))) = (identity, first);
+        let identity = wal::Identity { cluster, member, incarnation };
+        Self::open_or_create_in(Directories::new(directory, None), identity, configuration)
     }
 
     fn open_or_create_in(
         directories: Directories<'_>,
-        (cluster, member): (u64, u64),
-        (configuration, incarnation): (Configuration, Incarnation),
+        identity: wal::Identity,
+        configuration: Configuration,
     ) -> Result<Self, DataDirectoryError> {
+        let wal::Identity { cluster, member, incarnation } = identity;
         let disk: Arc<dyn Disk> = Arc::new(RealDisk);
         let log_directory = directories.log_parent.join(LOG_DIRECTORY);
         if Self::find_log(directories)? {
@@ -353,11 +356,10 @@ impl DataDirectory {
             return Ok(Self { log, recovered, incarnation });
         }
         disk.create_directory(&log_directory)?;
-        let identity = wal::Identity { cluster, member, incarnation: incarnation.0 };
         let snapshot = SnapshotMeta { configuration, ..SnapshotMeta::default() };
         let log = Wal::create(disk, &log_directory, identity, &snapshot, WalConfig::default())?;
         let recovered = Recovered { snapshot, ..Recovered::default() };
-        Ok(Self { log, recovered, incarnation })
+        Ok(Self { log, recovered, incarnation: Incarnation(incarnation) })
     }
 
     /// Opens or creates the state machine that belongs to the log.

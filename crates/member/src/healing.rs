@@ -10,11 +10,12 @@ use quorate_raft::{EntryId, Fault};
 use quorate_store::{StoreError, Trust};
 use quorate_wal::{Promises, WalError};
 
+use super::console::DamageHistory;
 use super::data_directory::{DataDirectoryError, LOG_DIRECTORY, STORE_DIRECTORY};
 use super::old_data::OldData;
 use super::ports::KeptPorts;
-use super::{StartError, console, rejoin, space};
-use crate::config::{InitialState, ServerConfig};
+use super::{StartError, rejoin, space};
+use crate::config::{InitialState, MemberConfig};
 
 /// Restarts for damage in one run of the program. After that, the disk is not trusted any more.
 const DAMAGE_RESTARTS_MAX: u64 = 3;
@@ -26,9 +27,10 @@ const REJOIN_WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// What lasts from one start of the member to the next.
 pub(super) struct Healer {
-    pub(super) config: ServerConfig,
+    pub(super) config: MemberConfig,
     pub(super) links: Links,
     pub(super) ports: KeptPorts,
+    pub(super) damage: DamageHistory,
     /// Finished repairs.
     pub(super) repairs: u64,
     /// What the next start should think of the store.
@@ -94,11 +96,12 @@ impl Problem {
 }
 
 impl Healer {
-    pub(super) fn new(config: ServerConfig) -> Self {
+    pub(super) fn new(config: MemberConfig) -> Self {
         Self {
             config,
             links: Links::default(),
             ports: KeptPorts::default(),
+            damage: DamageHistory::default(),
             repairs: 0,
             trust: Trust::Full,
             restarts: 0,
@@ -156,7 +159,7 @@ impl Healer {
 
     async fn rejoin(&mut self, cause: &str, old: OldData) -> bool {
         self.repairs += 1;
-        console::note_damage(cause);
+        self.damage.note(cause);
         self.config.initial_state = InitialState::Existing;
         let rejoin = rejoin::give_up_data(&self.config, &self.links, cause, old);
         self.ports.during(REJOIN_WAIT_MAX, rejoin).await

@@ -45,7 +45,7 @@ use std::sync::Arc;
 
 use quorate_api::auth::JwtError;
 use quorate_api::etcd::{ApiLimits, ClusterInfo, WatchLimits, until_outvoted};
-use quorate_api::machine::{KvMachine, LeaseClock};
+use quorate_api::machine::KvMachine;
 use quorate_api::metrics::{Facts, Metrics};
 use quorate_kv::KvLimits;
 use quorate_node::identity::ClusterId;
@@ -78,13 +78,14 @@ use recovery::force_new_cluster;
 pub use recovery::{Answer, KnownMember, Recovery, RecoveryError, Up};
 pub use recovery::{Inspection, LogInspection, LogRange};
 pub use remedy::{after_refusal, after_stop};
+use repair_news::RepairLog;
 pub use restore::{RestoreError, restore};
 use scrub::Scrubber;
 use serving::{Apis, DRAIN_MS_MAX, Stop};
 pub use signals::{stop_or_hangup_requested, stop_requested, survive_file_size_limit};
 use traces::Traces;
 
-use crate::config::{InitialState, LeaseMode, ServerConfig, Url};
+use crate::config::{InitialState, LeaseMode, MemberConfig, ServerConfig, Url};
 
 /// The commit that this program was built from, or "unknown".
 pub const COMMIT: &str = env!("QUORATE_COMMIT");
@@ -162,12 +163,20 @@ impl StartError {
     }
 }
 
+/// What the parts of a member share from one start to the next stop.
+struct Run<'a> {
+    config: &'a MemberConfig,
+    info: Arc<ClusterInfo>,
+    metrics: Arc<Metrics>,
+    news: RepairLog,
+}
+
 /// Runs a member until it is asked to stop, or fails. If its data is damaged or its disk is full, it
 /// continues once that is mended.
 ///
 /// # Errors
 /// The member did not start.
-pub fn run(config: &ServerConfig) -> Result<StopReason, StartError> {
+pub fn run(config: MemberConfig) -> Result<StopReason, StartError> {
     survive_file_size_limit();
     // Must come before the log, which keeps its segments open.
     raise_file_limit();
@@ -182,7 +191,7 @@ pub fn run(config: &ServerConfig) -> Result<StopReason, StartError> {
         is_asked.set(true);
         name
     });
-    let mut healer = Healer::new(config.clone());
+    let mut healer = Healer::new(config);
     loop {
         let ended = run_once(&mut healer, &mut stop);
         if is_asked.get() {
@@ -223,7 +232,7 @@ fn run_once(
 /// Returns the member once it serves no longer, with the reason if its data is unusable. Leaves the
 /// certificates for peers in `links`.
 async fn start_and_serve(
-    Healer { config, links, ports, repairs, trust, .. }: &mut Healer,
+    Healer { config, links, ports, damage, repairs, trust, .. }: &mut Healer,
     signal: impl Future<Output = &'static str>,
 ) -> Result<(Running<KvMachine>, Option<StopReason>), StartError> {
     let config = &*config;
@@ -240,15 +249,17 @@ async fn start_and_serve(
     let metrics = metrics(config, &info);
     links.metrics = metrics.peers.clone();
     metrics.runtime.repairs.inc_by(*repairs);
-    let log = opened.data.log.reader();
-    let (running, leases) = start_member(config, opened, &known, (peers, links.clone()), &metrics)?;
+    let news = RepairLog { metrics: metrics.runtime.clone(), damage: damage.clone() };
+    let run = Run { config, info, metrics, news };
+    let (log, leases) = (opened.data.log.reader(), opened.machine.hooks().lease_clock());
+    let running = start_member(&run, opened, &known, peers, links)?;
     let handle = running.handle();
-    let identity = (Arc::clone(&info), authentication);
-    let apis = Apis::start(config, identity, (handle, leases), consul, (metrics, traces)).await;
+    let apis = Apis::start(&run, handle, leases, authentication, consul, traces).await;
     let mut helpers = JoinSet::new();
     helpers.spawn(lending::lend(handle.clone()));
-    let (scrubber, mut damage) = (Scrubber { handle: handle.clone(), log }, None);
-    let stop = until_stop(config, (scrubber, info), ports, signal, &mut damage);
+    let scrubber = Scrubber { handle: handle.clone(), log, news: run.news.clone() };
+    let mut damage = None;
+    let stop = until_stop(&run, scrubber, ports, signal, &mut damage);
     apis.serve(config, &running, clients, stop).await;
     helpers.shutdown().await;
     Ok((running, damage))
@@ -256,8 +267,8 @@ async fn start_and_serve(
 
 /// Waits for the signal to stop, or for `damage` that the running member cannot repair.
 async fn until_stop(
-    config: &ServerConfig,
-    (scrubber, info): (Scrubber, Arc<ClusterInfo>),
+    Run { config, info, .. }: &Run<'_>,
+    scrubber: Scrubber,
     ports: &mut KeptPorts,
     signal: impl Future<Output = &'static str>,
     damage: &mut Option<StopReason>,
@@ -265,8 +276,8 @@ async fn until_stop(
     let handle = &scrubber.handle;
     let outvoted = async {
         // First, because a member that agrees with the others clears its own alarm.
-        lost_writes::until_disarmed(config, handle, &info).await;
-        until_outvoted(handle.clone(), Arc::clone(&info)).await;
+        lost_writes::until_disarmed(config, handle, info).await;
+        until_outvoted(handle.clone(), Arc::clone(info)).await;
     };
     let reason = tokio::select! {
         signal = signal => {
@@ -347,13 +358,13 @@ async fn open_data(
 }
 
 fn start_member(
-    config: &ServerConfig,
+    Run { config, metrics, news, .. }: &Run<'_>,
     mut opened: Opened,
     known: &Configuration,
-    (listeners, links): (Vec<PeerListener>, Links),
-    metrics: &Metrics,
-) -> Result<(Running<KvMachine>, Arc<LeaseClock>), StartError> {
-    let repairs = repair_news::begin(config, &mut opened, known, &metrics.runtime);
+    listeners: Vec<PeerListener>,
+    links: &Links,
+) -> Result<Running<KvMachine>, StartError> {
+    let repairs = repair_news::begin(config, &mut opened, known, news);
     let Opened { data, machine, .. } = opened;
     let quarantined = is_quarantined(data.log.identity(), &data.recovered);
     if quarantined {
@@ -366,36 +377,15 @@ fn start_member(
     let (cluster, member) = (identity.cluster, NodeId(identity.member));
     let incarnation = data.incarnation;
     log_settings(config);
-    let leases = machine.hooks().lease_clock();
     let request_timeout_ms = ApiLimits::request_timeout_ms_for(config.election_timeout_ms);
-    // Leases rely on followers that wait for the election timeout, so they exclude an immediate
-    // election when the leader's connection breaks.
-    let (fast_failover_ms, lease_reads) = match config.lease_reads {
-        LeaseMode::Off => (config.heartbeat_interval_ms.div_ceil(2), None),
-        mode => {
-            let serve = mode == LeaseMode::Serve;
-            (0, Some(LeaseReads { serve, ..LeaseReads::new(config.election_timeout_ms) }))
-        }
-    };
-    let raft = Config {
-        election_timeout: ElectionTimeout::Randomized(config.election_timeout_ms),
-        heartbeat_interval_ms: config.heartbeat_interval_ms,
-        pre_vote: config.pre_vote,
-        fast_failover_ms,
-        lease_reads,
-        quarantined,
-        proposal_timeout_ms: request_timeout_ms,
-        read_timeout_ms: request_timeout_ms,
-        catch_up_bytes_per_second_max: config.catch_up_bytes_per_second,
-        command_bytes_max: config.request_bytes_max.saturating_add(COMMAND_OVERHEAD_BYTES),
-        memory_bytes_max: config.memory_budget.log_bytes(),
-        ..Config::new(member, random_u64())
-    };
+    let raft = Config { quarantined, ..raft_config(config, member) };
+    let mut replica = ReplicaConfig::new(raft, random_u64());
+    replica.flush = Some(flush_config(config));
+    if let Some(interposer) = &config.interposer {
+        replica = interposer.configure(replica);
+    }
     let parts = Parts {
-        replica: interposer::configure(ReplicaConfig {
-            flush: Some(flush_config(config)),
-            ..ReplicaConfig::new(raft, random_u64())
-        }),
+        replica,
         recovered: data.recovered,
         committed: machine.configuration().clone(),
         machine,
@@ -418,12 +408,41 @@ fn start_member(
         };
         // Heartbeats must not wait while a long request or answer of a client is copied.
         let _entered = handle.consensus_runtime().enter();
-        let peers = PeerTransport::start(&limits, &links, identity, known, listeners, &inbox);
-        interposer::connect(peers, handle)
+        let peers = PeerTransport::start(&limits, links, identity, known, listeners, &inbox);
+        match &config.interposer {
+            Some(interposer) => interposer.connect(peers, handle),
+            None => Arc::new(peers),
+        }
     })?;
     running.handle().set_callers_runtime(tokio::runtime::Handle::current());
     running.handle().set_reinstating(config.auto_rejoin);
-    Ok((running, leases))
+    Ok(running)
+}
+
+fn raft_config(config: &ServerConfig, member: NodeId) -> Config {
+    let request_timeout_ms = ApiLimits::request_timeout_ms_for(config.election_timeout_ms);
+    // Leases rely on followers that wait for the election timeout, so they exclude an immediate
+    // election when the leader's connection breaks.
+    let (fast_failover_ms, lease_reads) = match config.lease_reads {
+        LeaseMode::Off => (config.heartbeat_interval_ms.div_ceil(2), None),
+        mode => {
+            let serve = mode == LeaseMode::Serve;
+            (0, Some(LeaseReads { serve, ..LeaseReads::new(config.election_timeout_ms) }))
+        }
+    };
+    Config {
+        election_timeout: ElectionTimeout::Randomized(config.election_timeout_ms),
+        heartbeat_interval_ms: config.heartbeat_interval_ms,
+        pre_vote: config.pre_vote,
+        fast_failover_ms,
+        lease_reads,
+        proposal_timeout_ms: request_timeout_ms,
+        read_timeout_ms: request_timeout_ms,
+        catch_up_bytes_per_second_max: config.catch_up_bytes_per_second,
+        command_bytes_max: config.request_bytes_max.saturating_add(COMMAND_OVERHEAD_BYTES),
+        memory_bytes_max: config.memory_budget.log_bytes(),
+        ..Config::new(member, random_u64())
+    }
 }
 
 fn log_settings(config: &ServerConfig) {

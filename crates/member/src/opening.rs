@@ -107,7 +107,7 @@ fn open_store(
     }
     let mut start = MendingStart::default();
     (start.lost_through, start.trust) = (log.lost_through().0, trust);
-    let opened = KvMachine::open_mending(disk, &root, identity, (log.recovered(), start), limits)?;
+    let opened = KvMachine::open_mending(disk, &root, identity, log.recovered(), start, limits)?;
     let (machine, state) = (opened.database, opened.state);
     Ok(Store { machine, state, warnings: opened.warnings, replayed_after: opened.replayed_after })
 }

@@ -11,6 +11,7 @@ use quorate_node::transport::PeerListener;
 
 use super::StartError;
 use super::clients::{ClientListener, Traffic};
+use super::connections::Security;
 use crate::config::{ServerConfig, TlsOptions, TlsSide, Url};
 
 /// Keeps the ports for clients open between two runs of the member. Connections and DNS queries wait
@@ -150,7 +151,7 @@ impl Bound {
         let clients = self.clients.into_iter().map(|port| {
             let ClientPort { url, traffic, listener, plain } = port;
             let tls = client_tls.clone().filter(|_| url.is_secure());
-            ClientListener { listener, traffic, tls, plain, names_users }
+            ClientListener { listener, traffic, security: Security { tls, plain, names_users } }
         });
         let peers = self.peers.into_iter().map(|(url, listener)| {
             let tls = peer_tls.clone().filter(|_| url.is_secure());

@@ -331,8 +331,7 @@ impl Recovery {
             // matter.
             let identity = wal::Identity { incarnation: Incarnation::fresh().0, ..identity };
             record_incarnation(&mut forced, survivor, identity.incarnation);
-            let before = (&self.log, &self.recovered);
-            fresh_log::replace(&self.log_parent, before, identity, forced)?;
+            fresh_log::replace(&self.log_parent, &self.log, &self.recovered, identity, forced)?;
         } else {
             self.log.append(&[forced])?;
         }

@@ -10,14 +10,21 @@ use quorate_raft::{Configuration, NodeId};
 use quorate_replica::repair::Report;
 use quorate_wal::WalError;
 
-use super::console;
+use super::console::DamageHistory;
 use super::opening::{Opened, describe};
 use crate::config::ServerConfig;
+
+/// Reports the start and the end of repairs.
+#[derive(Clone)]
+pub(super) struct RepairLog {
+    pub(super) metrics: RuntimeMetrics,
+    pub(super) damage: DamageHistory,
+}
 
 /// The reporter of one start of a member.
 struct Reporter {
     names: BTreeMap<NodeId, String>,
-    metrics: RuntimeMetrics,
+    log: RepairLog,
     /// Whether the log's loss at the start was more than an interrupted write.
     was_log_damaged: bool,
 }
@@ -27,16 +34,16 @@ pub(super) fn begin(
     config: &ServerConfig,
     opened: &mut Opened,
     members: &Configuration,
-    metrics: &RuntimeMetrics,
+    news: &RepairLog,
 ) -> Repairs {
     let log = &opened.data.log;
     log.repairs().iter().for_each(|copy| tracing::warn!("{copy}"));
-    metrics.repairs.inc_by(u64::from(!log.repairs().is_empty()));
+    news.metrics.repairs.inc_by(u64::from(!log.repairs().is_empty()));
     if let Some(damage) = &opened.replayed_after {
-        found(&damage.to_string());
-        repaired(metrics, "its log has every entry, and replaces the store");
+        news.found(&damage.to_string());
+        news.repaired("its log has every entry, and replaces the store");
     }
-    opened.log_damage.iter().for_each(|damage| found(damage));
+    opened.log_damage.iter().for_each(|damage| news.found(damage));
     let last = opened.data.recovered.last_id();
     if opened.remains.as_ref().is_some_and(|remains| remains.owed > last) {
         tracing::warn!(
@@ -51,29 +58,31 @@ pub(super) fn begin(
     };
     let names = members.members.iter().map(name).collect();
     let was_log_damaged = opened.log_damage.is_some();
-    let reporter = Reporter { names, metrics: metrics.clone(), was_log_damaged };
+    let reporter = Reporter { names, log: news.clone(), was_log_damaged };
     let mut repairs = Repairs::new(log.reader());
     (repairs.remains, repairs.mends_entries) = (opened.remains.take(), config.auto_repair);
     repairs.tell = Box::new(move |news| reporter.tell(&news));
     repairs
 }
 
-/// Reports damage that a repair will mend.
-pub(super) fn found(damage: &str) {
-    tracing::warn!(damage, "the data of this member is damaged; repairing it");
-    console::note_damage(damage);
-}
+impl RepairLog {
+    /// Reports damage that a repair will mend.
+    pub(super) fn found(&self, damage: &str) {
+        tracing::warn!(damage, "the data of this member is damaged; repairing it");
+        self.damage.note(damage);
+    }
 
-/// Reports the end of a repair.
-pub(super) fn repaired(metrics: &RuntimeMetrics, how: &str) {
-    metrics.repairs.inc();
-    tracing::warn!(how, "repaired the data of this member; its disk may be failing");
+    /// Reports the end of a repair.
+    pub(super) fn repaired(&self, how: &str) {
+        self.metrics.repairs.inc();
+        tracing::warn!(how, "repaired the data of this member; its disk may be failing");
+    }
 }
 
 impl Reporter {
     fn tell(&self, news: &RepairNews<'_>) {
         match news {
-            RepairNews::Found(damage) => found(&text_of(*damage)),
+            RepairNews::Found(damage) => self.log.found(&text_of(*damage)),
             RepairNews::Dropped { kept, owed, remains } => tracing::warn!(
                 after = %kept,
                 through = %owed,
@@ -87,7 +96,7 @@ impl Reporter {
     }
 
     fn report(&self, report: &Report) {
-        let repaired = |how: &str| repaired(&self.metrics, how);
+        let repaired = |how: &str| self.log.repaired(how);
         match report {
             Report::LogRestored if self.was_log_damaged => repaired("its log needs no more copies"),
             Report::LogRestored => tracing::info!("the log needs no more copies"),

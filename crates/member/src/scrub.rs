@@ -15,7 +15,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
 use super::data_directory::{LOG_DIRECTORY, STORE_DIRECTORY};
-use super::repair_news;
+use super::repair_news::RepairLog;
 use crate::config::ServerConfig;
 
 const BYTES_PER_SECOND_MAX: f64 = 4.0 * 1024.0 * 1024.0;
@@ -27,6 +27,7 @@ const DELAY_MAX: Duration = Duration::from_secs(600);
 pub(super) struct Scrubber {
     pub(super) handle: Handle<KvMachine>,
     pub(super) log: WalReader,
+    pub(super) news: RepairLog,
 }
 
 /// Why a pass ended early.
@@ -83,11 +84,11 @@ impl Scrubber {
             let found =
                 found.map_err(|error| Interrupted::DiskFailed(LogError::Wal(error).into()))?;
             for copy in &found.restored {
-                repair_news::repaired(self.handle.metrics(), &copy.to_string());
+                self.news.repaired(&copy.to_string());
             }
             let first = found.damaged.first().map(|entry| entry.index).or(found.unusable_through);
             if let Some(index) = first {
-                repair_news::found(&format!(
+                self.news.found(&format!(
                     "entry {index} in segment {segment:08x} of the log is damaged"
                 ));
                 self.handle.repair_log(&found);

@@ -7,7 +7,6 @@ use quorate_api::auth::Authentication;
 use quorate_api::etcd::{
     ClusterInfo, Health, check_for_corruption, compact_by_itself, routes_with,
 };
-use quorate_api::http::Access;
 use quorate_api::lease::{LeaseConfig, Lessor};
 use quorate_api::machine::{KvMachine, LeaseClock};
 use quorate_api::metrics::Metrics;
@@ -20,7 +19,7 @@ use super::connections::ConnectionLimit;
 use super::consul::ConsulApi;
 use super::readiness::announce;
 use super::traces::Traces;
-use super::{console, memory, space};
+use super::{Run, memory, space};
 use crate::config::ServerConfig;
 
 /// How long a stopping leader waits until another member has taken over.
@@ -56,27 +55,24 @@ pub(super) struct Apis {
 impl Apis {
     /// Starts the services, without any port.
     pub(super) async fn start(
-        config: &ServerConfig,
-        (info, authentication): (Arc<ClusterInfo>, Authentication),
-        (handle, leases): (&Handle<KvMachine>, Arc<LeaseClock>),
+        run: &Run<'_>,
+        handle: &Handle<KvMachine>,
+        leases: Arc<LeaseClock>,
+        authentication: Authentication,
         consul: ConsulApi,
-        (metrics, traces): (Arc<Metrics>, Traces),
+        traces: Traces,
     ) -> Self {
+        let (config, info, metrics) = (run.config, Arc::clone(&run.info), Arc::clone(&run.metrics));
         let health = Health::not_serving().await;
         let leases_config = LeaseConfig {
             slow: config.slow,
             ..LeaseConfig::new(config.election_timeout_ms, info.limits.request_timeout_ms)
         };
         let lessor = Lessor::start(leases_config, handle.clone(), leases);
-        let access =
-            Access { hosts: config.http.host_whitelist.clone(), origins: config.http.cors.clone() };
-        let access = (access, config.http.gateway);
-        let observers = (&metrics, traces.tracer());
-        let routes =
+        let (routes, direct) =
             routes_with(handle.clone(), lessor, Arc::clone(&info), &health, authentication);
-        let backend = routes.1.backend();
-        let services = ClientServices::new(handle.clone(), routes, &info, observers, access);
-        let mut services = services.with_console(console::pages(config, backend.clone()));
+        let backend = direct.backend();
+        let mut services = ClientServices::new(run, handle, routes, direct, traces.tracer());
         let (servers, mut consul_tasks) = (JoinSet::new(), JoinSet::new());
         let mut limit = ConnectionLimit::of_system();
         services.consul =
@@ -131,7 +127,8 @@ impl Apis {
                 self.limit.clone(),
                 config.connections,
                 self.services.clone(),
-                (handle.readiness_changes(), stopping.subscribe()),
+                handle.readiness_changes(),
+                stopping.subscribe(),
             ));
         }
         let (mut chores, info) = (JoinSet::new(), || Arc::clone(&self.info));

@@ -59,11 +59,7 @@ pub(super) fn operation(value: i32) -> Result<Operation, ArgumentError> {
 }
 
 /// `named` is the field that repeats the sender.
-fn between(
-    from: i32,
-    to: i32,
-    (field, named): (&'static str, i32),
-) -> Result<Between, ArgumentError> {
+fn between(from: i32, to: i32, field: &'static str, named: i32) -> Result<Between, ArgumentError> {
     if named != from {
         return Err(ArgumentError::NotTheSender { field, value: named, from });
     }
@@ -77,7 +73,7 @@ fn envelope((from, to): Between, term: i32, message: Message) -> Result<Envelope
 pub(super) fn vote_request_from_wire(
     args: wire::RequestVoteArgs,
 ) -> Result<Envelope, ArgumentError> {
-    let between = between(args.from, args.to, ("CandidateId", args.candidate_id))?;
+    let between = between(args.from, args.to, "CandidateId", args.candidate_id)?;
     let last_term = number("LastLogTerm", args.last_log_term)?;
     let last = EntryId::new(last_term, number("LastLogIndex", args.last_log_index)?);
     envelope(between, args.term, Message::VoteRequest { last, transfer: false })
@@ -89,7 +85,7 @@ pub(super) fn append_request_from_wire(
     args: wire::AppendEntriesArgs,
     sequence: u64,
 ) -> Result<Envelope, ArgumentError> {
-    let between = between(args.from, args.to, ("LeaderId", args.leader_id))?;
+    let between = between(args.from, args.to, "LeaderId", args.leader_id)?;
     let previous_term = number("PrevLogTerm", args.prev_log_term)?;
     let previous = EntryId::new(previous_term, number("PrevLogIndex", args.prev_log_index)?);
     let entries = (previous.index.0 + 1..).zip(args.entries).map(|(index, entry)| {

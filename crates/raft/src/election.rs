@@ -23,6 +23,15 @@ use crate::types::{EntryId, HardState, NodeId, Term};
 /// disks are slower than the fast failover, each hurried election interrupts the previous one.
 const HURRIED_TERMS_MAX: u64 = 3;
 
+/// Why a member campaigns.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Cause {
+    /// Its election timer ran out, or its host asked for that.
+    Timeout,
+    /// Its leader asked it to take over.
+    Transfer,
+}
+
 impl Node {
     /// Starts an election now. Does nothing on a leader or on a member that may not campaign; with
     /// lease reads, also while a leader is heard or shortly after a start.
@@ -143,7 +152,7 @@ impl Node {
 
     fn begin_campaign(&mut self) {
         if !self.config.pre_vote {
-            return self.become_candidate(false);
+            return self.become_candidate(Cause::Timeout);
         }
         self.reset_election_timer();
         self.hurry();
@@ -163,7 +172,8 @@ impl Node {
 
     /// Raises the term and requests votes, once our own vote is durable. Otherwise we could win,
     /// write, crash before the vote is durable, and win the same term again.
-    pub(crate) fn become_candidate(&mut self, transfer: bool) {
+    pub(crate) fn become_candidate(&mut self, cause: Cause) {
+        let transfer = cause == Cause::Transfer;
         assert!(!matches!(self.role, RoleState::Leader(_)), "a leader does not campaign");
         self.reset_election_timer();
         self.role = RoleState::Candidate { votes: BTreeMap::new() };
@@ -315,7 +325,7 @@ impl Node {
             return;
         }
         match self.role {
-            RoleState::PreCandidate { .. } => self.become_candidate(false),
+            RoleState::PreCandidate { .. } => self.become_candidate(Cause::Timeout),
             _ => self.become_leader(),
         }
     }

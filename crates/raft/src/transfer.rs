@@ -11,6 +11,7 @@
 //!
 //! While it waits, the leader refuses proposals. Otherwise the target might never have the whole log.
 
+use crate::election::Cause;
 use crate::message::Message;
 use crate::node::{Node, RoleState};
 use crate::types::{Millis, NodeId};
@@ -75,7 +76,7 @@ impl Node {
             return;
         }
         if follows && self.log.configuration().is_voter(self.config.id) && !self.disk_is_stalled() {
-            self.become_candidate(true);
+            self.become_candidate(Cause::Transfer);
         }
     }
 }

@@ -56,9 +56,20 @@ pub mod member {
     pub use quorate_member::{
         Answer, DataDirectory, DataDirectoryError, DiscoveryError, DnsError, JoinError, Joined,
         KnownMember, Recovery, RecoveryError, RestoreError, StartError, Up, after_refusal,
-        after_stop, discover, restore, run, stop_or_hangup_requested, stop_requested,
+        after_stop, discover, restore, stop_or_hangup_requested, stop_requested,
         survive_file_size_limit,
     };
+
+    /// Runs a member until it is asked to stop, or fails. If its data is damaged or its disk is full,
+    /// it continues once that is mended.
+    ///
+    /// # Errors
+    /// The member did not start.
+    pub fn run(
+        config: &crate::config::ServerConfig,
+    ) -> Result<crate::runtime::StopReason, StartError> {
+        quorate_member::run(config.clone().into())
+    }
 }
 
 pub use quorate_api::{lease, machine};

@@ -3,7 +3,7 @@
 use std::convert::Infallible;
 use std::path::Path;
 
-use quorate_member::connections::{ConnectionLimit, PingIntervals, accept};
+use quorate_member::connections::{ConnectionLimit, PingIntervals, Security, accept};
 use quorate_member::{DataDirectory, StartError, stop_requested, survive_file_size_limit};
 use quorate_node::identity::{Incarnation, cluster_id};
 use quorate_node::runtime::StopReason;
@@ -51,11 +51,10 @@ fn start_durable(directory: &Path, config: &RaftNodeConfig) -> Result<RaftNode, 
 
 /// Serves the port with the connection limit and the handshake deadline of a member's client port.
 async fn serve(node: &RaftNode, listener: TcpListener) {
-    let (tls, plain, names_users) = (None, true, false);
+    let security = Security { tls: None, plain: true, names_users: false };
     let (limit, pings) =
         (ConnectionLimit::of_system(), PingIntervals { plain_min_ms: 0, tls_min_ms: 0 });
-    let accepted =
-        accept(listener.into(), (tls, plain, names_users), limit, pings, std::future::pending());
+    let accepted = accept(listener.into(), security, limit, pings, std::future::pending());
     let incoming = ReceiverStream::new(accepted).map(Ok::<_, Infallible>);
     let served = Server::builder().add_routes(node.routes()).serve_with_incoming(incoming);
     tokio::select! {

@@ -21,11 +21,11 @@
 use std::fmt;
 use std::path::{Path, PathBuf};
 
-use quorate_codec::{Decoder};
+use quorate_codec::Decoder;
 use quorate_disk::{Disk, File, OpenOptions};
 use quorate_kv::Revision;
 
-use crate::checksum::{checksum};
+use crate::checksum::checksum;
 use crate::error::{Damage, Part, StoreError};
 use crate::position::{FORMAT_VERSION, Identity, check_format};
 

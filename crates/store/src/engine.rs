@@ -100,12 +100,24 @@ impl<E: Into<redb::Error>> From<E> for Fault {
 }
 
 impl Engine {
-    /// Opens an engine on a file, which may be empty only if `make` is set.
+    /// Opens the engine in a file, which must not be empty.
     pub(crate) fn open(
         file: Box<dyn File>,
         path: &Path,
         cache_bytes: usize,
-        make: bool,
+    ) -> Result<Arc<Self>, StoreError> {
+        if file.length()? == 0 {
+            let (part, damage) = (Part::File, Damage::Short);
+            return Err(StoreError::Corrupt { file: path.into(), part, damage });
+        }
+        Self::create(file, path, cache_bytes)
+    }
+
+    /// Creates an engine in an empty file.
+    pub(crate) fn create(
+        file: Box<dyn File>,
+        path: &Path,
+        cache_bytes: usize,
     ) -> Result<Arc<Self>, StoreError> {
         let backend = Backend::new(file);
         let mut engine = Self {
@@ -117,9 +129,6 @@ impl Engine {
             alarm: OnceLock::new(),
             gaps: Mutex::default(),
         };
-        if !make && backend.file_bytes()? == 0 {
-            return Err(engine.corrupt(Part::File, Damage::Short));
-        }
         let database = engine.guarded(|| {
             let mut builder = redb::Builder::new();
             builder.set_cache_size(cache_bytes);

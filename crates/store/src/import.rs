@@ -70,8 +70,7 @@ impl Import {
         let (incoming, file) = directory.begin_incoming()?;
         let file = BulkFile::new(file);
         let cache_bytes = config.snapshot_commit_bytes.saturating_mul(CACHED_COMMITS);
-        let engine =
-            Engine::open(Box::new(file.clone()), &directory.records(name), cache_bytes, true)?;
+        let engine = Engine::create(Box::new(file.clone()), &directory.records(name), cache_bytes)?;
         Ok(Self {
             directory,
             incoming,

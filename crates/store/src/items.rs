@@ -12,7 +12,7 @@
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
-use quorate_codec::{Decoder};
+use quorate_codec::Decoder;
 use quorate_kv::{RecordId, Revision};
 
 use crate::checksum::{CHECKSUM_BYTES, checksum, seal, unsealed, verified};

@@ -45,7 +45,7 @@ pub(crate) fn load(
         // A checkpoint without a mark is a leftover, and the tally of the records after it is
         // unknown.
         let Some(&expected) = row.marks.get(&revision) else { continue };
-        match load_from(directory, state, store, &row, (revision, expected), config) {
+        match load_from(directory, state, store, &row, revision, expected, config) {
             Ok((kv, file_bytes)) => {
                 let record_bytes_since = expected.bytes;
                 let checkpoint = Some(UsedCheckpoint { revision, file_bytes, record_bytes_since });
@@ -65,7 +65,8 @@ fn load_from(
     state: StateName,
     store: &Arc<Store>,
     row: &PositionRow,
-    (revision, expected): (Revision, Tally),
+    revision: Revision,
+    expected: Tally,
     config: KvConfig,
 ) -> Result<(Kv, u64), StoreError> {
     let path = directory.checkpoint(state, revision);
@@ -160,7 +161,7 @@ mod tests {
     fn lose(disk: &MemoryDisk, main: i64) {
         let path = Path::new(RECORDS);
         let file = disk.open(path, OpenOptions::ReadWrite).unwrap();
-        let engine = Engine::open(file, path, 1 << 20, false).unwrap();
+        let engine = Engine::open(file, path, 1 << 20).unwrap();
         let key = key_of(RecordId::first_of(Revision(main)));
         let lost = engine.commit(Commit::Quick, |tables| tables.remove(&key)).unwrap();
         assert!(lost.is_some());
@@ -172,7 +173,7 @@ mod tests {
         stored(&disk);
         let path = Path::new(RECORDS);
         let file = disk.open(path, OpenOptions::ReadWrite).unwrap();
-        let engine = Engine::open(file, path, 1 << 20, false).unwrap();
+        let engine = Engine::open(file, path, 1 << 20).unwrap();
         engine.commit(Commit::Quick, |tables| tables.set_system(1, None)).unwrap();
         drop(engine);
         assert!(matches!(open(&disk), Err(StoreError::Corrupt { damage: Damage::Count, .. })));
@@ -184,7 +185,7 @@ mod tests {
         stored(&disk);
         let path = Path::new(RECORDS);
         let file = disk.open(path, OpenOptions::ReadWrite).unwrap();
-        let engine = Engine::open(file, path, 1 << 20, false).unwrap();
+        let engine = Engine::open(file, path, 1 << 20).unwrap();
         let lost = engine.commit(Commit::Quick, |tables| tables.set_lease(7, None)).unwrap();
         assert!(lost.is_some());
         drop(engine);

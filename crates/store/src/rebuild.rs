@@ -48,7 +48,7 @@ impl Rebuild {
         let file =
             store.directory.disk.open(&store.directory.rebuilt_path(), OpenOptions::Create)?;
         file.set_length(0)?;
-        let engine = Engine::open(file, store.file(), config.cache_bytes, true)?;
+        let engine = Engine::create(file, store.file(), config.cache_bytes)?;
         lock(&store.writing).removed = Some(Vec::new());
         let (next, records) = (RecordId::default(), Tally::default());
         let step_bytes = config.snapshot_commit_bytes;

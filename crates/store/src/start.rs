@@ -78,7 +78,7 @@ fn open(
     let file = directory.disk.open(&path, OpenOptions::ReadWrite)?;
     // After a failed write of an earlier process, the data may be in the cache alone.
     file.drop_cache()?;
-    let store = Store::open(directory, Engine::open(file, &path, cache_bytes, false)?, identity)?;
+    let store = Store::open(directory, Engine::open(file, &path, cache_bytes)?, identity)?;
     let position = store.position();
     Ok(Candidate { name, store, position })
 }

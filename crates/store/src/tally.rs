@@ -2,7 +2,7 @@
 //! engine's tree could hide thousands of records. So the position has the number of records, their
 //! bytes, and the sum of the hashes of their IDs. A walk over all records must add up to the same.
 
-use quorate_codec::{Decoder};
+use quorate_codec::Decoder;
 use quorate_kv::RecordId;
 
 use crate::error::Damage;

@@ -14,12 +14,12 @@
 //! every sector of the body, and the term and vote. So one damaged sector never hides what the
 //! batch contains, and a missing sector can be distinguished from a damaged one.
 
-use quorate_codec::{Decoder};
+use quorate_codec::Decoder;
 use quorate_disk::SECTOR_BYTES;
 use quorate_raft::{EntryId, GroupId, HardState, LogIndex, NodeId, Term};
 
 use crate::config::Identity;
-use crate::decode::{DecodeError};
+use crate::decode::DecodeError;
 use crate::record::{RecordKind, record_checksum};
 
 /// The version in every segment's header.
@@ -179,8 +179,11 @@ impl SegmentHeader {
         if decoder.u32()? != header_checksum(block) {
             return Ok(ParsedHeader::Damaged);
         }
-        let identity =
-            Identity { cluster: decoder.u64()?, member: decoder.u64()?, incarnation: decoder.u64()? };
+        let identity = Identity {
+            cluster: decoder.u64()?,
+            member: decoder.u64()?,
+            incarnation: decoder.u64()?,
+        };
         let Ok(segment) = u32::try_from(decoder.u64()?) else { return Ok(ParsedHeader::Damaged) };
         let segment_bytes = decoder.u64()?;
         Ok(ParsedHeader::Whole(Self { place: Place { identity, segment }, segment_bytes }))

@@ -8,11 +8,11 @@
 //!
 //! Programs that do not know the marks ignore them.
 
-use quorate_codec::{Decoder};
+use quorate_codec::Decoder;
 use quorate_disk::{DiskError, File, SECTOR_BYTES};
 use quorate_raft::{EntryId, HardState, NodeId, Term};
 
-use crate::decode::{DecodeError};
+use crate::decode::DecodeError;
 use crate::format::{BLOCK_BYTES, Place};
 
 const ECHO_MAGIC: [u8; 8] = *b"QRTECHO\x01";

@@ -19,13 +19,13 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use quorate_codec::{Decoder};
+use quorate_codec::Decoder;
 use quorate_raft::{
     Configuration, Entry, EntryId, GroupId, LogIndex, Member, NodeId, Payload, RequestId,
     SnapshotMeta, Term,
 };
 
-use crate::decode::{DecodeError};
+use crate::decode::DecodeError;
 
 /// The kind of a record, with its number on disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

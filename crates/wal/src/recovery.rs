@@ -88,7 +88,8 @@ pub(crate) fn replay(
     disk: &dyn Disk,
     directory: &Path,
     segments: &[u32],
-    (cluster, member): (u64, u64),
+    cluster: u64,
+    member: u64,
     doubtful_end: DoubtfulEnd,
 ) -> Result<Replayed, WalError> {
     let mut log: Option<LogState> = None;

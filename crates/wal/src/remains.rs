@@ -14,14 +14,14 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use quorate_codec::{Decoder};
+use quorate_codec::Decoder;
 use quorate_disk::{Disk, DiskError, File, OpenOptions};
 use quorate_raft::repair::Remains;
 use quorate_raft::{Entry, EntryId, EntryIds, LogIndex};
 
 use crate::GROUP;
 use crate::config::Identity;
-use crate::decode::{DecodeError};
+use crate::decode::DecodeError;
 use crate::format::{BLOCK_BYTES, Place};
 use crate::record::{RecordKind, decode_entry, record_checksum};
 

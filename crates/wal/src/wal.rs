@@ -137,7 +137,7 @@ impl Wal {
         let listing = Listing::read(disk, directory)?;
         listing.check_log(directory)?;
         let (_, segments) = split_left_over(&listing.segments);
-        replay(disk, directory, segments, (cluster, member), doubtful_end)
+        replay(disk, directory, segments, cluster, member, doubtful_end)
     }
 
     /// Removes what a crash has left, and continues the log.

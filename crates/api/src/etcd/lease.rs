@@ -118,7 +118,8 @@ pub(super) async fn grant(
     gate: &Gate,
     lessor: &Lessor,
     author: &Author,
-    (id, ttl_seconds): (i64, i64),
+    id: i64,
+    ttl_seconds: i64,
 ) -> Result<LeaseGrantResponse, ServiceError> {
     let ttl_seconds_min = lessor.config().ttl_seconds_min.min(LEASE_TTL_SECONDS_MAX);
     loop {
@@ -140,8 +141,7 @@ impl Lease for LeaseService {
         request: Request<wire::LeaseGrantRequest>,
     ) -> Reply<wire::LeaseGrantResponse> {
         let (author, wire::LeaseGrantRequest { id, ttl }) = self.gate.admit(request).await?;
-        let granted =
-            grant(&self.gate, &self.lessor, &author, (id, ttl)).await.map_err(to_status)?;
+        let granted = grant(&self.gate, &self.lessor, &author, id, ttl).await.map_err(to_status)?;
         Ok(Response::new(wire::LeaseGrantResponse {
             header: self.gate.header(granted.revision),
             id: granted.lease.0,

@@ -87,7 +87,8 @@ impl MaintenanceService {
         &self,
         author: Author,
         action: AlarmAction,
-        (kind, member): (Option<AlarmKind>, u64),
+        kind: Option<AlarmKind>,
+        member: u64,
     ) -> Result<Option<Alarm>, Status> {
         let who = author.clone();
         let look = move |machine: &KvMachine| {
@@ -220,7 +221,7 @@ impl Maintenance for MaintenanceService {
         let alarms = match action {
             None => self.alarms(author, kind).await?,
             Some(action) => {
-                let changed = self.change_alarm(author, action, (kind, member)).await?;
+                let changed = self.change_alarm(author, action, kind, member).await?;
                 changed.into_iter().collect()
             }
         };

@@ -93,7 +93,7 @@ impl Queue {
         if named != 0 {
             return Ok(LeaseId(named));
         }
-        Ok(grant(&self.gate, &self.lessor, &self.author, (0, SESSION_TTL_SECONDS)).await?.lease)
+        Ok(grant(&self.gate, &self.lessor, &self.author, 0, SESSION_TTL_SECONDS).await?.lease)
     }
 
     /// Takes a place, or finds the place of the lease.

@@ -65,7 +65,7 @@ pub async fn enforce_space(
                     Some(QuotaStep::Warn) | None => true,
                 };
                 if let Some(step) = step.filter(|_| is_due) {
-                    let is_done = take(&gate, &quota, step, (used_bytes, quota_bytes)).await;
+                    let is_done = take(&gate, &quota, step, used_bytes, quota_bytes).await;
                     // A client may disarm the alarm before the next check sees it.
                     if is_done && step == QuotaStep::Raise {
                         alarmed_at = gate.revision(Consistency::Stale).await.ok();
@@ -85,7 +85,8 @@ async fn take(
     gate: &Gate,
     quota: &Quota,
     step: QuotaStep,
-    (used_bytes, quota_bytes): (u64, u64),
+    used_bytes: u64,
+    quota_bytes: u64,
 ) -> bool {
     let action = match step {
         QuotaStep::Warn => {

@@ -96,7 +96,7 @@ struct Reader {
 impl Reader {
     async fn read(&mut self, chunks: &Chunks) -> Result<(), ServiceError> {
         if self.range.count_only {
-            let answer = self.query(self.range.clone(), true).await?;
+            let answer = self.query(self.range.clone()).await?;
             self.send(chunks, Vec::new(), Some((answer.count, false))).await;
             return Ok(());
         }
@@ -105,7 +105,7 @@ impl Reader {
         let mut sent = 0;
         loop {
             let chunk = RangeRequest { limit: keys_max, ..self.range.clone() };
-            let RangeResponse { kvs, more, .. } = self.query(chunk, false).await?;
+            let RangeResponse { kvs, more, .. } = self.query(chunk).await?;
             sent += i64::try_from(kvs.len()).expect("keys in memory are fewer than 2^63");
             if let Some(last) = kvs.last() {
                 self.range.range.key.clone_from(&last.key);
@@ -125,7 +125,7 @@ impl Reader {
             let mut count = sent;
             if more {
                 let rest = RangeRequest { count_only: true, ..self.range.clone() };
-                count += self.query(rest, true).await?.count;
+                count += self.query(rest).await?.count;
             }
             self.send(chunks, kvs, Some((count, more))).await;
             return Ok(());
@@ -133,15 +133,11 @@ impl Reader {
     }
 
     /// Reads a chunk. The first one determines the revision of all.
-    async fn query(
-        &mut self,
-        request: RangeRequest,
-        counts_all: bool,
-    ) -> Result<RangeResponse, ServiceError> {
+    async fn query(&mut self, request: RangeRequest) -> Result<RangeResponse, ServiceError> {
         // After the first chunk the revision is fixed, so a serializable read returns the same.
         let consistency =
             if self.revision.is_some() { Consistency::Stale } else { self.consistency };
-        let answer = match counts_all {
+        let answer = match request.count_only {
             true => self.gate.range(&self.author, consistency, request).await?,
             false => self.gate.range_uncounted(&self.author, consistency, request).await?,
         };

@@ -152,16 +152,23 @@ impl Token {
     }
 }
 
+/// Whether an answer has the secret of a token.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Secret {
+    Shown,
+    Hidden,
+}
+
 /// `None` if the token has expired.
 pub(crate) fn render(
     directory: &impl Directory,
     document: &Indexed<Document>,
-    shows_secret: bool,
+    secret: Secret,
 ) -> Option<Value> {
     let token = Some(json::stored::<Token>(&document.body)).filter(|token| !token.has_expired())?;
     let mut value = json!({
         "AccessorID": token.accessor,
-        "SecretID": if shows_secret { &token.secret } else { "<hidden>" },
+        "SecretID": if secret == Secret::Shown { &token.secret } else { "<hidden>" },
         "Description": token.description,
         "Local": token.is_local,
         "CreateTime": token.created,

@@ -32,7 +32,7 @@ fn damaged(text: &str) -> MemoryDisk {
 }
 
 fn start(disk: &MemoryDisk, log: &Recovered, start: MendingStart) -> OpenedDatabase<Notes> {
-    Machine::open_mending(Arc::new(disk.clone()), &root(), IDENTITY, (log, start), cold()).unwrap()
+    Machine::open_mending(Arc::new(disk.clone()), &root(), IDENTITY, log, start, cold()).unwrap()
 }
 
 #[test]
@@ -86,7 +86,7 @@ fn a_state_may_be_among_the_entries_that_the_log_has_lost() {
     assert!(opened.database.mender().unwrap().lacks_state());
 
     lossy.lost_through = 4;
-    let log = (&log(0, 2), lossy);
-    let refused = Machine::open_mending(Arc::new(saved()), &root(), IDENTITY, log, cold());
+    let log = log(0, 2);
+    let refused = Machine::open_mending(Arc::new(saved()), &root(), IDENTITY, &log, lossy, cold());
     assert!(matches!(refused, Err(MachineError::Store(StoreError::BeyondLog { .. }))));
 }

@@ -4,7 +4,7 @@ use super::records::KeyValue;
 
 const REVISION_BYTES: usize = 17;
 const SEPARATOR: u8 = b'_';
-const TOMBSTONE: u8 = b't';
+pub(super) const TOMBSTONE: u8 = b't';
 
 /// The revision of one change.
 #[derive(Clone, Copy, Debug, Default, Eq, Ord, PartialEq, PartialOrd)]
@@ -46,14 +46,11 @@ impl Revision {
         is_valid.then_some((Self { main, sub }, is_tombstone))
     }
 
-    pub(super) fn to_key(self, is_tombstone: bool) -> Vec<u8> {
+    pub(super) fn to_key(self) -> Vec<u8> {
         let mut key = Vec::with_capacity(REVISION_BYTES + 1);
         key.extend_from_slice(&self.main.to_be_bytes());
         key.push(SEPARATOR);
         key.extend_from_slice(&self.sub.to_be_bytes());
-        if is_tombstone {
-            key.push(TOMBSTONE);
-        }
         key
     }
 }

@@ -6,6 +6,7 @@ use prost::Message;
 
 use super::metadata::Metadata;
 use super::records::Lease;
+use super::revision::TOMBSTONE;
 use super::revision::{KeyRecord, Revision};
 use super::{
     ALARM, AUTH, AUTH_ENABLED, AUTH_REVISION, AUTH_ROLES, AUTH_USERS, CLUSTER, CLUSTER_VERSION,
@@ -49,7 +50,9 @@ impl Writer<'_> {
             let record = record?;
             value.clear();
             record.kv.encode(&mut value).expect("a vector has room");
-            self.add(&record.revision.to_key(record.is_tombstone), &value)?;
+            let mut key = record.revision.to_key();
+            key.extend(record.is_tombstone.then_some(TOMBSTONE));
+            self.add(&key, &value)?;
         }
         self.begin_bucket(LEASE.as_bytes())?;
         for lease in leases {
@@ -112,7 +115,7 @@ impl Metadata {
         ];
         for (name, revision) in compactions {
             if let Some(main) = revision {
-                bucket.insert(name.into(), Revision { main, sub: 0 }.to_key(false));
+                bucket.insert(name.into(), Revision { main, sub: 0 }.to_key());
             }
         }
         if let Some(version) = &self.storage_version {

@@ -12,7 +12,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_codec::{put_varint};
+use quorate_codec::put_varint;
 
 use super::{Access, Auth, Role, User};
 use crate::command::DecodeError;

@@ -2,9 +2,11 @@
 //! error is one line that names the flag and the remedy.
 
 mod flags;
+mod member;
 mod server;
 
 pub use flags::{FlagError, Flags, USAGE_HINT, flag_help, parse_switch};
+pub use member::MemberConfig;
 pub(crate) use server::SAMPLES_MAX;
 pub use server::{
     AuthOptions, AutoCompaction, ClusterMember, ConfigError, ConnectionOptions, ConsulOptions,

@@ -29,7 +29,8 @@ const COPIED_BYTES: usize = 8 << 20;
 /// Replaces the log with a copy that has another identity, followed by `forced`.
 pub(super) fn replace(
     directory: &Path,
-    (log, recovered): (&Wal, &Recovered),
+    log: &Wal,
+    recovered: &Recovered,
     identity: Identity,
     forced: Persist,
 ) -> Result<(), WalError> {

@@ -295,10 +295,10 @@ fn report(error: &ClientError) -> u8 {
 /// Runs a command and returns the exit status.
 async fn execute(command: ClientCommand, before: ClientOptions) -> Result<u8> {
     match command {
-        ClientCommand::Lock(arguments) => return held::lock(arguments.connect(before)?).await,
-        ClientCommand::Elect(arguments) => return held::elect(arguments.connect(before)?).await,
+        ClientCommand::Lock(arguments) => return held::lock(arguments, before).await,
+        ClientCommand::Elect(arguments) => return held::elect(arguments, before).await,
         ClientCommand::Snapshot { command } => return snapshot::execute(command, before).await,
-        ClientCommand::Get(arguments) => get(arguments.connect(before)?).await?,
+        ClientCommand::Get(arguments) => get(arguments, before).await?,
         ClientCommand::Put(arguments) => {
             let (put, client, output) = arguments.connect(before)?;
             let value = match put.value() {
@@ -322,7 +322,10 @@ async fn execute(command: ClientCommand, before: ClientOptions) -> Result<u8> {
         }
         ClientCommand::Lease { command } => lease::execute(command, before).await?,
         ClientCommand::Member { command } => member::execute(command, before).await?,
-        ClientCommand::Status(options) => status(options.connect(before)?).await?,
+        ClientCommand::Status(options) => {
+            let (client, output) = options.connect(before)?;
+            status(&client, &output).await?;
+        }
         ClientCommand::Endpoint { command } => {
             maintenance::execute_endpoint(command, before).await?;
         }
@@ -333,14 +336,15 @@ async fn execute(command: ClientCommand, before: ClientOptions) -> Result<u8> {
         ClientCommand::Compaction(arguments) => maintenance::compact(arguments, before).await?,
         ClientCommand::Defrag(arguments) => maintenance::defragment(arguments, before).await?,
         ClientCommand::MoveLeader(arguments) => maintenance::move_leader(arguments, before).await?,
-        ClientCommand::MakeMirror(arguments) => mirror::run(arguments.connect(before)?).await?,
-        ClientCommand::Doctor(arguments) => doctor::run(arguments.connect(before)?).await?,
+        ClientCommand::MakeMirror(arguments) => mirror::run(arguments, before).await?,
+        ClientCommand::Doctor(arguments) => doctor::run(arguments, before).await?,
         ClientCommand::Check { command } => check::execute(command, before).await?,
     }
     Ok(0)
 }
 
-async fn get((get, client, output): (GetArguments, Client, Output)) -> Result<()> {
+async fn get(arguments: Arguments<GetArguments>, before: ClientOptions) -> Result<()> {
+    let (get, client, output) = arguments.connect(before)?;
     let response = client.range(&get.to_request()?).await?;
     let shape = get.shape();
     output.range(&response, shape)?;
@@ -350,7 +354,7 @@ async fn get((get, client, output): (GetArguments, Client, Output)) -> Result<()
     Ok(())
 }
 
-async fn status((client, output): (Client, Output)) -> Result<()> {
+async fn status(client: &Client, output: &Output) -> Result<()> {
     let statuses = client.status().await;
     output.statuses(&statuses)?;
     let asked = statuses.len();

@@ -13,7 +13,7 @@ pub(super) fn run(mut options: DevOptions) -> u8 {
     match command {
         DevCommand::Control(control) => finish("dev", dev::control(&options, &control)),
         DevCommand::Member { flags } => match dev::attach_to_supervisor() {
-            Ok(()) => server::run(flags),
+            Ok(supervisor) => server::run(flags, Some(supervisor)),
             Err(error) => {
                 complain("dev", error);
                 EXIT_REFUSED

@@ -131,7 +131,7 @@ pub fn run() -> ExitCode {
     // Arguments that are not UTF-8 match no flag; the error shows them in readable form.
     let words = words.map(|word| word.to_string_lossy().into_owned());
     match program.file_name().and_then(OsStr::to_str) {
-        Some(ETCD) => return ExitCode::from(server::run(words.collect())),
+        Some(ETCD) => return ExitCode::from(server::run(words.collect(), None)),
         Some(CONSUL) => return ExitCode::from(consul::run(&Vec::from_iter(words))),
         _ => {}
     }
@@ -165,7 +165,7 @@ pub fn run() -> ExitCode {
         Command::Import(arguments) => finish("import", snapshot::restore(&arguments)),
         Command::Recover(arguments) => finish("recover", recover::run(&arguments)),
         Command::RaftNode(arguments) => raft_node::run(arguments),
-        Command::Server { flags } => server::run(flags),
+        Command::Server { flags } => server::run(flags, None),
         Command::Consul { words } => consul::run(&words),
     };
     ExitCode::from(status)

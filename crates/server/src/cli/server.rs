@@ -1,7 +1,12 @@
 //! `quorate server`: one member, with etcd's flags.
 
+use std::sync::Arc;
+
 use quorate_consul::Settings;
-use quorate_member::config::{ConfigError, Flags, ServerConfig, USAGE_HINT, flag_help};
+use quorate_member::config::{
+    ConfigError, Flags, MemberConfig, ServerConfig, USAGE_HINT, flag_help,
+};
+use quorate_member::interposer::Interposer;
 use quorate_member::{DataDirectory, after_refusal, after_stop, discover};
 use quorate_node::runtime::StopReason;
 
@@ -12,7 +17,7 @@ use crate::logging::start_logging;
 const CONFIG_FILE_VARIABLE: &str = "ETCD_CONFIG_FILE";
 
 /// Runs the member and returns the exit status.
-pub(super) fn run(arguments: Vec<String>) -> u8 {
+pub(super) fn run(arguments: Vec<String>, interposer: Option<Arc<dyn Interposer>>) -> u8 {
     let flags = match read_flags(arguments, variables()) {
         Ok(flags) => flags,
         Err(error) => return refuse(&error),
@@ -25,7 +30,10 @@ pub(super) fn run(arguments: Vec<String>) -> u8 {
         say(version(flags.value("emulated-version")));
         return EXIT_DONE;
     }
-    run_with(&flags, |config| warn_of_consul_tls(config))
+    run_with(&flags, |config| {
+        warn_of_consul_tls(config);
+        config.interposer = interposer;
+    })
 }
 
 /// Only `quorate consul agent` takes its certificates from Consul's settings.
@@ -41,7 +49,7 @@ fn warn_of_consul_tls(config: &ServerConfig) {
 }
 
 /// Runs the member with a configuration that `adjust` may change, and returns the exit status.
-pub(super) fn run_with(flags: &Flags, adjust: impl FnOnce(&mut ServerConfig)) -> u8 {
+pub(super) fn run_with(flags: &Flags, adjust: impl FnOnce(&mut MemberConfig)) -> u8 {
     let config = match ServerConfig::from_flags_and_data(flags, DataDirectory::contains_log) {
         Ok(config) => config,
         Err(error) => return refuse(&error),
@@ -60,11 +68,11 @@ pub(super) fn run_with(flags: &Flags, adjust: impl FnOnce(&mut ServerConfig)) ->
         tracing::warn!(key, "the configuration file sets something that is not known");
     }
     let mut config = match discovered(flags, config) {
-        Ok(config) => config,
+        Ok(config) => MemberConfig::from(config),
         Err(status) => return status,
     };
     adjust(&mut config);
-    match quorate_member::run(&config) {
+    match quorate_member::run(config) {
         Ok(StopReason::Asked) => EXIT_DONE,
         // Whether a removed member learns of it from its own log or from its peers is a matter of
         // timing. No restart helps it, and a service manager restarts only after a failure.

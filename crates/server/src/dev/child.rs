@@ -89,7 +89,8 @@ impl Child {
     pub(super) fn new(
         program: &Path,
         directory: &Path,
-        (cluster, member): (Cluster, usize),
+        cluster: Cluster,
+        member: usize,
         flags: Vec<String>,
     ) -> Self {
         let name = cluster.read(|model| model.members[member].name.clone());

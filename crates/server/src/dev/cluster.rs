@@ -42,13 +42,14 @@ impl Cluster {
     /// Runs a process for each member, with these flags.
     pub(super) fn start(
         &self,
-        (program, directory): (&Path, &Path),
+        program: &Path,
+        directory: &Path,
         flags: impl Fn(usize) -> Vec<String>,
         news: &mpsc::Sender<(String, News)>,
     ) -> Processes {
         let (stop, mut children) = (watch::Sender::new(false), JoinSet::new());
         for member in 0..self.read(|model| model.members.len()) {
-            let child = Child::new(program, directory, (self.clone(), member), flags(member));
+            let child = Child::new(program, directory, self.clone(), member, flags(member));
             children.spawn(child.keep_running(stop.subscribe(), news.clone()));
         }
         Processes { stop, children }

@@ -1,10 +1,15 @@
 //! Sends a command to the playground of a running `quorate dev`.
 
-use std::io::{self, Read as _, Write as _};
-use std::net::{Ipv4Addr, TcpStream};
+use std::io;
+use std::net::Ipv4Addr;
 use std::time::Duration;
 
+use axum::body::{Body, Bytes, to_bytes};
 use clap::Subcommand;
+use hyper::client::conn::http1;
+use hyper::{Request, header};
+use hyper_util::rt::TokioIo;
+use tokio::net::TcpStream;
 
 use super::faults::Action;
 use super::link::PlaygroundLink;
@@ -14,7 +19,7 @@ use crate::cli::say;
 
 /// Longer than any action waits.
 const PATIENCE: Duration = Duration::from_secs(30);
-const REPLY_BYTES_MAX: u64 = 1 << 20;
+const REPLY_BYTES_MAX: usize = 1 << 20;
 
 /// A command for a running cluster.
 #[derive(Debug, Subcommand)]
@@ -32,20 +37,20 @@ pub(crate) fn control(options: &DevOptions, control: &Control) -> Result<(), Dev
     let directory = options.directory()?;
     let not_running = || DevError::NotRunning(directory.clone());
     let link = PlaygroundLink::load(&directory).ok_or_else(not_running)?;
-    let answer = match control {
-        Control::Status | Control::Link => exchange(&link, "GET /api/status", ""),
+    let (request, body) = match control {
+        Control::Status | Control::Link => (Request::get("/api/status"), String::new()),
         Control::Action(action) => {
-            let body = serde_json::to_string(action).map_err(io::Error::from)?;
-            exchange(&link, "POST /api/action", &body)
+            (Request::post("/api/action"), serde_json::to_string(action).map_err(io::Error::from)?)
         }
     };
-    let answer = answer.map_err(|error| match error.kind() {
-        io::ErrorKind::ConnectionRefused => not_running(),
-        _ => DevError::NoAnswer(error),
-    })?;
+    let request = request.header(header::AUTHORIZATION, format!("Bearer {}", link.token));
+    let request = request.body(Body::from(body)).map_err(|_| not_running())?;
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let answer =
+        runtime.block_on(async { tokio::time::timeout(PATIENCE, ask(&link, request)).await });
     // After a kill, another program may have taken the port.
-    let body = answer.split_once("\r\n\r\n").ok_or_else(not_running)?.1;
-    let Reply { is_done, message } = serde_json::from_str(body).map_err(|_| not_running())?;
+    let body = answer.map_err(|late| DevError::NoAnswer(late.into()))?.ok_or_else(not_running)?;
+    let Reply { is_done, message } = serde_json::from_slice(&body).map_err(|_| not_running())?;
     match control {
         _ if !is_done => return Err(DevError::NotDone(message)),
         Control::Link => say(format_args!("{}\n", link.url())),
@@ -54,15 +59,11 @@ pub(crate) fn control(options: &DevOptions, control: &Control) -> Result<(), Dev
     Ok(())
 }
 
-/// In HTTP/1.0, the answer has no chunks and ends with the connection.
-fn exchange(link: &PlaygroundLink, request: &str, body: &str) -> io::Result<String> {
-    let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, link.port))?;
-    stream.set_read_timeout(Some(PATIENCE))?;
-    stream.set_write_timeout(Some(PATIENCE))?;
-    let (token, length) = (&link.token, body.len());
-    let head = format!("Authorization: Bearer {token}\r\nContent-Length: {length}");
-    stream.write_all(format!("{request} HTTP/1.0\r\n{head}\r\n\r\n{body}").as_bytes())?;
-    let mut answer = String::new();
-    stream.take(REPLY_BYTES_MAX).read_to_string(&mut answer)?;
-    Ok(answer)
+/// Returns the body of the answer. `None` if nothing answers in HTTP.
+async fn ask(link: &PlaygroundLink, request: Request<Body>) -> Option<Bytes> {
+    let stream = TcpStream::connect((Ipv4Addr::LOCALHOST, link.port)).await.ok()?;
+    let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.ok()?;
+    tokio::spawn(connection);
+    let answer = sender.send_request(request).await.ok()?;
+    to_bytes(Body::new(answer.into_body()), REPLY_BYTES_MAX).await.ok()
 }

@@ -206,7 +206,7 @@ async fn supervise(
     tokio::spawn(playground::serve(listener, link.clone(), cluster.clone(), Arc::clone(&stage)));
     tokio::spawn(Arc::clone(&stage).end_abandoned());
     let (news, mut received) = mpsc::channel(NEWS_WAITING_MAX);
-    let children = cluster.start((program, directory), |it| layout.flags(directory, it), &news);
+    let children = cluster.start(program, directory, |it| layout.flags(directory, it), &news);
     drop(news);
     let members = counted(layout.members.len(), "member");
     say(format_args!("quorate dev: starting {members} in {}\n", directory.display()));

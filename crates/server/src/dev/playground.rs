@@ -52,10 +52,10 @@ pub(super) async fn serve(
     let api = Router::new()
         .route("/api/status", get(status))
         .route("/api/action", post(action))
-        .route("/api/stream", get(async |State(it)| stream(it, false)))
+        .route("/api/stream", get(async |State(it)| stream(it, Shown::Cluster)))
         .route("/api/stories", get(async || Json(STORIES)))
         .route("/api/story", post(story))
-        .route("/api/story/stream", get(async |State(it)| stream(it, true)))
+        .route("/api/story/stream", get(async |State(it)| stream(it, Shown::Story)))
         .route_layer(from_fn_with_state(link, check_token))
         .with_state(Arc::new(Playground { cluster, stage, places }));
     // It handles its errors itself, and never returns.
@@ -106,8 +106,16 @@ fn refusal(status: StatusCode, message: String) -> Response {
     (status, Json(Reply { is_done: false, message })).into_response()
 }
 
+/// What a page shows.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Shown {
+    Cluster,
+    Story,
+}
+
 /// Sends scenes of the development cluster, or of the current story.
-fn stream(playground: Arc<Playground>, of_story: bool) -> Response {
+fn stream(playground: Arc<Playground>, shown: Shown) -> Response {
+    let of_story = shown == Shown::Story;
     let Ok(place) = Arc::clone(&playground.places).try_acquire_owned() else {
         return refusal(StatusCode::TOO_MANY_REQUESTS, "too many playgrounds are open".to_owned());
     };

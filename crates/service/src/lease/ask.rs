@@ -9,16 +9,23 @@ use tokio::time::{Instant, timeout_at};
 
 use super::{LeaseError, Lessor};
 
+/// What a member asks the leader about leases.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Question {
+    Renew,
+    TimeLeft,
+}
+
 impl Lessor {
     /// Asks the leader until it answers or the request times out, also if the leader changes.
     /// Repeating a renewal is safe, because a lease is renewed from the time at which the renewal
     /// arrived.
     pub(super) async fn ask(
         &self,
-        renew: bool,
+        question: Question,
         asked: &[LeaseAsked],
     ) -> Result<Vec<Option<LeaseTime>>, LeaseError> {
-        let deadline = self.deadline();
+        let (renew, deadline) = (question == Question::Renew, self.deadline());
         let mut role = self.handle.role_changes();
         loop {
             let leader = role.borrow_and_update().leader;

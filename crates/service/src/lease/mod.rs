@@ -154,7 +154,7 @@ impl Lessor {
     /// See [`LeaseError`].
     pub async fn time_to_live(&self, lease: LeaseId) -> Result<Option<LeaseTime>, LeaseError> {
         let asked = LeaseAsked { lease, arrived_ms: self.clock.now_ms() };
-        let times = self.ask(false, &[asked]).await?;
+        let times = self.ask(ask::Question::TimeLeft, &[asked]).await?;
         Ok(times.into_iter().next().flatten())
     }
 
@@ -178,7 +178,7 @@ impl Lessor {
 
     async fn renew_batch(&self, batch: Vec<Waiting>) {
         let (asked, respond): (Vec<_>, Vec<_>) = batch.into_iter().unzip();
-        let times = self.ask(true, &asked).await;
+        let times = self.ask(ask::Question::Renew, &asked).await;
         for (place, respond) in respond.into_iter().enumerate() {
             // The caller may be gone.
             let _ = respond.send(times.as_ref().map(|times| times[place]).map_err(|error| *error));

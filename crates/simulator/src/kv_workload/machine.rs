@@ -80,8 +80,8 @@ pub(crate) fn open_database<H: Hooks>(
     let mut start = MendingStart::default();
     start.lost_through = losses.lost_through.0;
     start.trust = if losses.is_state_damaged { Trust::Damaged } else { Trust::Full };
-    let log = (home.recovered, start);
-    let opened = Database::<H>::open_mending(disk, home.directory, identity, log, config)?;
+    let opened =
+        Database::<H>::open_mending(disk, home.directory, identity, home.recovered, start, config)?;
     reached.extend(opened.replayed_after.map(|_| Counter::DisksRepaired));
     Ok(Opened { machine: opened.database, position: opened.state, reached })
 }

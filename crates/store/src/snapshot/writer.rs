@@ -152,7 +152,7 @@ impl SnapshotWriter {
             return Err(StoreError::ForeignCluster { file: path, expected, found });
         }
         let file = self.file.take().expect("a snapshot begins once");
-        let engine = Engine::open(file, &path, self.home.config.cache_bytes, true)?;
+        let engine = Engine::create(file, &path, self.home.config.cache_bytes)?;
         let row = PositionRow { identity: self.home.identity, ..announced.clone() };
         let store = Store::new(&self.home.directory, Arc::clone(&engine), Written { row, system });
         let loader = Loader::new(self.home.kv_config, announced.state, store.clone(), None)

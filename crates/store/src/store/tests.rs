@@ -29,7 +29,7 @@ fn directory(disk: &MemoryDisk) -> Result<Arc<Directory>, StoreError> {
 fn make(disk: &MemoryDisk) -> Result<Arc<Store>, StoreError> {
     let file = disk.open(&path(), OpenOptions::CreateNew)?;
     disk.sync_directory(Path::new(""))?;
-    let engine = Engine::open(file, &path(), CACHE_BYTES, true)?;
+    let engine = Engine::create(file, &path(), CACHE_BYTES)?;
     let row = PositionRow::new(IDENTITY, state(1, -1));
     let store = Store::new(&directory(disk)?, engine, Written { row, system: BTreeMap::new() });
     store.write_first()?;
@@ -38,7 +38,7 @@ fn make(disk: &MemoryDisk) -> Result<Arc<Store>, StoreError> {
 
 fn open(disk: &MemoryDisk) -> Result<Arc<Store>, StoreError> {
     let file = disk.open(&path(), OpenOptions::ReadWrite)?;
-    Store::open(&directory(disk)?, Engine::open(file, &path(), CACHE_BYTES, false)?, IDENTITY)
+    Store::open(&directory(disk)?, Engine::open(file, &path(), CACHE_BYTES)?, IDENTITY)
 }
 
 fn state(revision: i64, compact_revision: i64) -> KvState {
@@ -354,7 +354,7 @@ fn a_store_is_only_opened_by_its_owner() {
     drop(make(&disk).unwrap());
     let opened = |identity| {
         let file = disk.open(&path(), OpenOptions::ReadWrite).unwrap();
-        let engine = Engine::open(file, &path(), CACHE_BYTES, false).unwrap();
+        let engine = Engine::open(file, &path(), CACHE_BYTES).unwrap();
         Store::open(&directory(&disk).unwrap(), engine, identity)
     };
     let cluster = opened(Identity { cluster: 8, ..IDENTITY });

@@ -87,7 +87,8 @@ impl StoredKv {
         disk: Arc<dyn Disk>,
         root: &Path,
         identity: Identity,
-        (log, start): (&LogExtent<'_>, MendingStart),
+        log: &LogExtent<'_>,
+        start: MendingStart,
         config: StoreConfig,
         kv_config: KvConfig,
     ) -> Result<Opened, StoreError> {
@@ -165,7 +166,7 @@ impl Home {
         let name = StateName { index: 0, term: 0 };
         let (incoming, file) = self.directory.begin_incoming()?;
         let path = self.directory.records(name);
-        let store = self.empty(Engine::open(file, &path, self.config.cache_bytes, true)?)?;
+        let store = self.empty(Engine::create(file, &path, self.config.cache_bytes)?)?;
         incoming.publish(name)?;
         Ok((name, store))
     }
@@ -186,7 +187,7 @@ impl Home {
             *lock(&self.directory.damaged) = Some(*name);
         }
         let file = MemoryDisk::new(0).open(Path::new("stand-in"), OpenOptions::Create)?;
-        let store = self.empty(Engine::open(file, &self.directory.root, 0, true)?)?;
+        let store = self.empty(Engine::create(file, &self.directory.root, 0)?)?;
         let kv = Kv::new(self.kv_config, store.clone());
         let mender = Some(Mender::new(self.clone(), subject));
         let stored = StoredKv { mender, replaced, ..StoredKv::new(self, STAND_IN, store, kv) };

@@ -96,9 +96,11 @@ impl Patient {
         first: u64,
     ) -> Self {
         let term_of = |index| Some(if index == 0 { 0 } else { TERM });
-        let log = (&LogExtent { first, last: 1 << 20, term_of: &term_of }, MendingStart::default());
+        let log = LogExtent { first, last: 1 << 20, term_of: &term_of };
+        let start = MendingStart::default();
         let shared = Arc::new(disk.clone());
-        let opened = StoredKv::open_mending(shared, root(), IDENTITY, log, config, kv_config());
+        let opened =
+            StoredKv::open_mending(shared, root(), IDENTITY, &log, start, config, kv_config());
         let stored = opened.unwrap().stored;
         let (mender, peers) = (stored.mender().unwrap(), Arc::clone(network));
         network.menders.lock().unwrap().insert(number, Arc::downgrade(mender));

@@ -62,8 +62,7 @@ fn replayed(segments: Vec<Vec<BatchBuilder>>, hard_states: &[u64]) -> Result<Ind
         file.set_length(SEGMENT_BYTES).unwrap();
         file.write_durable_at(0, &bytes).unwrap();
     }
-    match replay(&disk, directory, &numbers, (IDENTITY.cluster, IDENTITY.member), DoubtfulEnd::Drop)
-    {
+    match replay(&disk, directory, &numbers, IDENTITY.cluster, IDENTITY.member, DoubtfulEnd::Drop) {
         Ok(replayed) => Ok(replayed.log.index),
         Err(WalError::Corrupt { why, .. }) => Err(why),
         Err(other) => panic!("{other}"),

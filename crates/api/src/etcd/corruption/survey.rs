@@ -41,15 +41,22 @@ pub(super) struct Survey {
     pub(super) compact_revision: Revision,
 }
 
+/// What the checksum of the keys covers.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Checked {
+    Changes,
+    Contents,
+}
+
 impl Survey {
     /// Asks for the running checksums of all changes.
     pub(super) async fn of_digests(gate: &Gate) -> Result<Self, ServiceError> {
-        Self::of_keys(gate, false).await
+        Self::of_keys(gate, Checked::Changes).await
     }
 
     /// Asks for the checksums of all keys and values.
     pub(super) async fn of_contents(gate: &Gate) -> Result<Self, ServiceError> {
-        Self::of_keys(gate, true).await
+        Self::of_keys(gate, Checked::Contents).await
     }
 
     /// Asks for the checksums of the registry, users, roles and leases, which cost no read.
@@ -59,7 +66,8 @@ impl Survey {
         Self::take(gate, ask, |index| state_digest(gate, index), answer).await
     }
 
-    async fn of_keys(gate: &Gate, with_contents: bool) -> Result<Self, ServiceError> {
+    async fn of_keys(gate: &Gate, checked: Checked) -> Result<Self, ServiceError> {
+        let with_contents = checked == Checked::Contents;
         let question = |index| ChecksumQuestion { index, with_contents };
         let ask = |peer, index| gate.handle().ask_checksums(peer, question(index));
         let answer = |Checksums { fingerprint, contents }| {

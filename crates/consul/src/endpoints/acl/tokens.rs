@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use super::{require, require_enabled, written};
 use crate::acl::directory::Excerpt;
 use crate::acl::policies::is_linked;
-use crate::acl::tokens::{self, ANONYMOUS_ACCESSOR, Body, TOKEN, Token, render};
+use crate::acl::tokens::{self, ANONYMOUS_ACCESSOR, Body, Secret, TOKEN, Token, render};
 use crate::acl::{COLLECTION, Level, Resource, denied, document_id, load, not_found};
 use crate::exchange::{Answer, Call, List, Reply};
 use crate::refusal::Refusal;
@@ -24,7 +24,7 @@ where
     call.consul
         .store
         .backend
-        .read_registry(Consistency::Stale, move |it| render(it, &document, true))
+        .read_registry(Consistency::Stale, move |it| render(it, &document, Secret::Shown))
         .await?
         .ok_or_else(not_found)
 }
@@ -78,12 +78,12 @@ pub(crate) async fn replication(call: &Call) -> Answer {
 
 pub(crate) async fn list(call: &Call) -> Answer {
     require(call, Level::Read)?;
-    let shows_secrets = require(call, Level::Write).is_ok();
+    let secret = secret_for(call);
     let read = |it: &Registry| (it.documents(COLLECTION, &document_id(TOKEN, "")), Excerpt::of(it));
     let ((all, directory), origin) =
         call.read(Scope::Collection(COLLECTION.to_owned()), read).await?;
     let reply = call.render(move |call, work| {
-        let tokens = work.over(&all).filter_map(|token| render(&directory, token, shows_secrets));
+        let tokens = work.over(&all).filter_map(|token| render(&directory, token, secret));
         let linked = tokens.filter(|it| {
             is_linked(it, "Policies", call.value("policy"))
                 && is_linked(it, "Roles", call.value("role"))
@@ -93,13 +93,18 @@ pub(crate) async fn list(call: &Call) -> Answer {
     Ok(reply.await?.read_at(origin))
 }
 
+/// Only callers that may write tokens see the secrets of others.
+fn secret_for(call: &Call) -> Secret {
+    require(call, Level::Write).map_or(Secret::Hidden, |_| Secret::Shown)
+}
+
 async fn answer(
     call: &Call,
-    shows_secret: bool,
+    secret: Secret,
     find: impl FnOnce(&Registry) -> Option<Token> + Send + 'static,
 ) -> Answer {
     let read = move |it: &Registry| {
-        render(it, it.document(COLLECTION, &document_id(TOKEN, &find(it)?.accessor))?, shows_secret)
+        render(it, it.document(COLLECTION, &document_id(TOKEN, &find(it)?.accessor))?, secret)
     };
     let (token, origin) = call.read(Scope::Collection(COLLECTION.to_owned()), read).await?;
     call.found(&token.ok_or_else(not_found)?, origin)
@@ -108,14 +113,13 @@ async fn answer(
 pub(crate) async fn own(call: &Call) -> Answer {
     require_enabled(call)?;
     let secret = call.secret().to_owned();
-    answer(call, true, move |it| Token::with_secret(it, &secret)).await
+    answer(call, Secret::Shown, move |it| Token::with_secret(it, &secret)).await
 }
 
 pub(crate) async fn read(call: &Call) -> Answer {
     require(call, Level::Read)?;
     let accessor = call.required("token ID")?;
-    answer(call, require(call, Level::Write).is_ok(), move |it| Token::with_accessor(it, &accessor))
-        .await
+    answer(call, secret_for(call), move |it| Token::with_accessor(it, &accessor)).await
 }
 
 pub(crate) async fn create(call: &Call) -> Answer {

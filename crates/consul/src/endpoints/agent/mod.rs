@@ -339,12 +339,12 @@ pub(crate) async fn health_by_id(call: &Call) -> Answer {
         let Some(service) = contents.registrations.services.get(&id) else {
             let value = json!({ "AggregatedStatus": "critical", "Service": null, "Checks": null });
             let reason = format!("ServiceId {id} not found");
-            return health_reply(call, work, (StatusCode::NOT_FOUND, &reason), &value);
+            return health_reply(call, work, StatusCode::NOT_FOUND, &reason, &value);
         };
         call.rights.require(Resource::Service, &service.name, Level::Read)?;
         let summaries = Summaries::new(&contents);
         let (rank, value) = (summaries.rank(service), summaries.render(call, work, service));
-        health_reply(call, work, (status_code(rank.health), rank.name()), &value)
+        health_reply(call, work, status_code(rank.health), rank.name(), &value)
     })
     .await
 }
@@ -358,16 +358,12 @@ pub(crate) async fn health_by_name(call: &Call) -> Answer {
         let named =
             || work.over(contents.registrations.services.values()).filter(|it| it.name == name);
         let missing = format!("ServiceName {name} Not Found");
-        let status = match named().map(|service| summaries.rank(service)).max() {
+        let (status, reason) = match named().map(|service| summaries.rank(service)).max() {
             Some(rank) => (status_code(rank.health), rank.name()),
             None => (StatusCode::NOT_FOUND, &*missing),
         };
-        health_reply(
-            call,
-            work,
-            status,
-            &List::of(named().map(|it| summaries.render(call, work, it))),
-        )
+        let list = List::of(named().map(|it| summaries.render(call, work, it)));
+        health_reply(call, work, status, reason, &list)
     })
     .await
 }
@@ -383,7 +379,8 @@ fn status_code(health: Health) -> StatusCode {
 fn health_reply(
     call: &Call,
     work: &Work,
-    (status, reason): (StatusCode, &str),
+    status: StatusCode,
+    reason: &str,
     value: &impl Serialize,
 ) -> Answer {
     let accepts_text =

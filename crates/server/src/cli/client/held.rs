@@ -15,6 +15,7 @@ use tokio::time::timeout;
 
 use super::output::Output;
 use super::report;
+use super::{Arguments, ClientOptions};
 use crate::child_process::{Family, stop_with_parent};
 
 /// Environment variables of a command that runs under a lock, as in etcdctl.
@@ -77,17 +78,18 @@ enum Ended {
 }
 
 /// Runs `quorate lock`. Returns the exit status: that of the command, if one was run.
-pub(super) async fn lock(
-    (arguments, client, output): (LockArguments, Client, Output),
-) -> Result<u8> {
+pub(super) async fn lock(arguments: Arguments<LockArguments>, before: ClientOptions) -> Result<u8> {
+    let (arguments, client, output) = arguments.connect(before)?;
     let LockArguments { name, command, lasting } = arguments;
     hold(&client, &output, lasting, name.as_encoded_bytes(), Task::Lock(&command)).await
 }
 
 /// Runs `quorate elect` and returns the exit status.
 pub(super) async fn elect(
-    (arguments, client, output): (ElectArguments, Client, Output),
+    arguments: Arguments<ElectArguments>,
+    before: ClientOptions,
 ) -> Result<u8> {
+    let (arguments, client, output) = arguments.connect(before)?;
     let ElectArguments { name, proposal, listen: _, lasting } = arguments;
     let name = name.as_encoded_bytes();
     let Some(proposal) = proposal else {
@@ -144,7 +146,7 @@ async fn run(
     let lost = session.lost(&held, expired);
     match task {
         Task::Lock([program, words @ ..]) => {
-            return run_command(&held, program, words, (lost, stop)).await;
+            return run_command(&held, program, words, lost, stop).await;
         }
         Task::Lock([]) => output.held(&held, None)?,
         Task::Lead(proposal) => output.held(&held, Some(proposal))?,
@@ -160,7 +162,8 @@ async fn run_command(
     held: &Held,
     program: &OsString,
     words: &[OsString],
-    (lost, stop): (impl Future<Output = ClientError>, impl Future<Output = &'static str>),
+    lost: impl Future<Output = ClientError>,
+    stop: impl Future<Output = &'static str>,
 ) -> Result<Ended> {
     let failed = |error| ClientError::Io { what: "cannot run the command", error };
     let key = String::from_utf8_lossy(&held.key).into_owned();

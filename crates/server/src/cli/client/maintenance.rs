@@ -129,7 +129,7 @@ pub(super) async fn execute_endpoint(
     match command {
         EndpointCommand::Status(arguments) => {
             let (members, client, output) = arguments.connect(before)?;
-            status((members.select(client).await?, output)).await
+            status(&members.select(client).await?, &output).await
         }
         EndpointCommand::Health(arguments) => {
             let (members, client, output) = arguments.connect(before)?;

@@ -15,8 +15,8 @@ use quorate_node::tls::ClientTlsOptions;
 use wire::request_op::Request;
 
 use super::credentials::CredentialsArguments;
-use super::output::Output;
 use super::requests::{NO_END, after_prefix};
+use super::{Arguments, ClientOptions};
 
 /// The number of mirrored keys is printed so often.
 const REPORT: Duration = Duration::from_secs(30);
@@ -77,8 +77,10 @@ struct Mirror {
 }
 
 pub(super) async fn run(
-    (arguments, source, output): (MirrorArguments, Client, Output),
+    arguments: Arguments<MirrorArguments>,
+    before: ClientOptions,
 ) -> Result<()> {
+    let (arguments, source, output) = arguments.connect(before)?;
     let mirror = arguments.mirror()?;
     let report = async {
         loop {

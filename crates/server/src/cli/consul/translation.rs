@@ -143,9 +143,12 @@ fn cluster_flags(settings: &Settings) -> Result<Flags, TranslationError> {
         ("initial-cluster-token", settings.datacenter.clone()),
     ];
     if is_secure {
-        let names =
-            ["peer-cert-file", "peer-key-file", "peer-trusted-ca-file", "peer-client-cert-auth"];
-        flags.extend(tls_flags(settings, names, true));
+        flags.extend([
+            ("peer-cert-file", settings.cert_file.clone()),
+            ("peer-key-file", settings.key_file.clone()),
+            ("peer-trusted-ca-file", settings.ca_file.clone()),
+            ("peer-client-cert-auth", "true".to_owned()),
+        ]);
     }
     if settings.verify_server_hostname {
         flags.push(("peer-verify-identity", "true".to_owned()));
@@ -166,19 +169,6 @@ fn resolve(peer: &str, server_port: u16) -> Result<SocketAddr, TranslationError>
         address.set_port(server_port);
     }
     Ok(address)
-}
-
-/// A trusted authority makes a port require certificates, so clients' ports get it only for that.
-fn tls_flags(
-    settings: &Settings,
-    [cert, key, authority, verifies]: [&'static str; 4],
-    requires: bool,
-) -> Flags {
-    let mut flags = vec![(cert, settings.cert_file.clone()), (key, settings.key_file.clone())];
-    if requires {
-        flags.extend([(authority, settings.ca_file.clone()), (verifies, "true".to_owned())]);
-    }
-    flags
 }
 
 fn client_flags(settings: &Settings) -> Result<Flags, TranslationError> {
@@ -203,9 +193,13 @@ fn client_flags(settings: &Settings) -> Result<Flags, TranslationError> {
         && let Some(port @ 1..) = ports.https
     {
         http.extend(list("https", &addresses.https, port)?);
-        let names = ["cert-file", "key-file", "trusted-ca-file", "client-cert-auth"];
-        flags =
-            tls_flags(settings, names, settings.verify_incoming || settings.verify_incoming_https);
+        flags.push(("cert-file", settings.cert_file.clone()));
+        flags.push(("key-file", settings.key_file.clone()));
+        // A trusted authority makes a port require certificates, so this port gets it only for that.
+        if settings.verify_incoming || settings.verify_incoming_https {
+            flags.push(("trusted-ca-file", settings.ca_file.clone()));
+            flags.push(("client-cert-auth", "true".to_owned()));
+        }
     }
     flags.push(("consul-http-addr", http.join(",")));
     flags.push((

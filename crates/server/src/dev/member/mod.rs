@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use quorate_api::machine::KvMachine;
 use quorate_console::role_name;
-use quorate_member::interposer::{self, Interposer};
+use quorate_member::interposer::Interposer;
 use quorate_node::runtime::Handle;
 use quorate_node::transport::{PeerTransport, Transport};
 use quorate_raft::{Config, ElectionTimeout, LogIndex, Node};
@@ -39,7 +39,7 @@ struct Supervisor {
 }
 
 /// Reads the first rules, so that they apply from the member's first message.
-pub(crate) fn attach_to_supervisor() -> Result<(), DevError> {
+pub(crate) fn attach_to_supervisor() -> Result<Arc<dyn Interposer>, DevError> {
     if io::stdin().is_terminal() {
         return Err(DevError::NoSupervisor);
     }
@@ -55,8 +55,7 @@ pub(crate) fn attach_to_supervisor() -> Result<(), DevError> {
         let write = |update| writeln!(io::stdout(), "{}", serde_json::to_string(&update)?);
         waiting.into_iter().try_for_each(write)
     })?;
-    interposer::install(Supervisor { rules, updates });
-    Ok(())
+    Ok(Arc::new(Supervisor { rules, updates }))
 }
 
 impl Interposer for Supervisor {

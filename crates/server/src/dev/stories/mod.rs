@@ -194,7 +194,7 @@ impl Stage {
         };
         // The terminal shows only the news of the development cluster.
         let (news, _) = mpsc::channel(1);
-        let processes = cluster.start((&self.program, &self.directory), flags, &news);
+        let processes = cluster.start(&self.program, &self.directory, flags, &news);
         let (id, failure) = (story.id, None);
         self.current.send_replace(Some(Current {
             cluster: cluster.clone(),

@@ -104,6 +104,13 @@ pub(super) fn restage(cluster: &Cluster, change: impl FnOnce(&mut Staging)) {
     cluster.change(|model| change(model.staging.get_or_insert_default()));
 }
 
+/// What happens to messages between the two sides of a partition.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Crossing {
+    Lost,
+    Held,
+}
+
 impl Actors {
     pub(super) async fn make(&self, moves: &[Move]) -> Result<(), MoveError> {
         for &next in moves {
@@ -134,9 +141,9 @@ impl Actors {
             Move::Campaign(member) => self.campaign(member).await,
             Move::Elect(member) => self.elect(member).await,
             Move::StartElectionTimers => restage(cluster, |it| it.has_election_timers = true),
-            Move::Partition(apart) => self.divide(apart, false),
-            Move::Hold(apart) => self.divide(apart, true),
-            Move::Reconnect => self.divide(&[], false),
+            Move::Partition(apart) => self.divide(apart, Crossing::Lost),
+            Move::Hold(apart) => self.divide(apart, Crossing::Held),
+            Move::Reconnect => self.divide(&[], Crossing::Lost),
             Move::Write(value) => {
                 while cluster.put(self.leader().await, value).await.is_err() {
                     sleep(RETRY).await;
@@ -171,8 +178,8 @@ impl Actors {
         self.note(format!("{done} m{member}"));
     }
 
-    fn divide(&self, apart: &[usize], holds_messages: bool) {
-        restage(&self.cluster, |staging| staging.holds_messages = holds_messages);
+    fn divide(&self, apart: &[usize], crossing: Crossing) {
+        restage(&self.cluster, |staging| staging.holds_messages = crossing == Crossing::Held);
         self.cluster.change(|model| {
             for (number, member) in (1..).zip(&mut model.members) {
                 member.side = usize::from(apart.contains(&number));
