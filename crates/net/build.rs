@@ -7,6 +7,6 @@ fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo::rerun-if-changed=build.rs");
     let descriptors = protox::compile(["peer.proto"], ["proto"])?;
     // With `bytes`, fields share the receive buffer. Code that keeps one must copy it.
-    tonic_prost_build::configure().bytes(".").compile_fds(descriptors)?;
+    prost_build::Config::new().bytes(["."]).compile_fds(descriptors)?;
     Ok(())
 }

@@ -12,7 +12,7 @@ use quorate_node::transport::{
 };
 use tokio::time::timeout;
 
-use super::joining::{JoinError, ask_all, find_own};
+use super::joining::{JoinError, inquiry};
 use crate::config::{ServerConfig, Url};
 
 /// Timeout for the members in the flags.
@@ -46,7 +46,7 @@ pub(super) async fn must_rejoin(
 /// Whether this is an initial member of a restored cluster. An added member has no name before its
 /// first start.
 fn is_missing_from_restore(config: &ServerConfig, roster: &Roster) -> bool {
-    let own = find_own(config, &roster.configuration);
+    let own = roster.find(&config.peer_urls(config.member));
     roster.is_restored() && own.is_some_and(|(_, own)| !Description::of(own).name.is_empty())
 }
 
@@ -65,8 +65,8 @@ async fn find_cluster(
         };
     }
     // The other members of a new cluster ask this one as well.
-    let asking = ask_all(config, links, None, ASKING_MS_MAX);
-    answer_during(&transport, listeners, asking).await.latest()
+    let inquiry = inquiry(config, links);
+    Ok(answer_during(&transport, listeners, inquiry.ask(None, ASKING_MS_MAX)).await.latest()?)
 }
 
 fn expected_by(Caller { cluster, member, expects }: Caller) -> JoinError {
@@ -78,7 +78,7 @@ fn check_roster(config: &ServerConfig, roster: &Roster) -> Result<(), JoinError>
     let urls = Url::list(&config.peer_urls(config.member));
     let Roster { cluster, configuration } = roster;
     let is_own_cluster = *cluster == config.cluster;
-    match find_own(config, configuration) {
+    match roster.find(&config.peer_urls(config.member)) {
         Some((id, known)) if known.incarnation != 0 => {
             Err(JoinError::DataLost { cluster: *cluster, member: id.0, urls })
         }

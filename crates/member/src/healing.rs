@@ -7,12 +7,12 @@ use quorate_disk::{DiskError, RealDisk};
 use quorate_node::runtime::{LogError, MachineError, StopReason};
 use quorate_node::transport::Links;
 use quorate_raft::{EntryId, Fault};
+use quorate_runtime::OldData;
 use quorate_store::{StoreError, Trust};
 use quorate_wal::{Promises, WalError};
 
 use super::console::DamageHistory;
 use super::data_directory::{DataDirectoryError, LOG_DIRECTORY, STORE_DIRECTORY};
-use super::old_data::OldData;
 use super::ports::KeptPorts;
 use super::{StartError, rejoin, space};
 use crate::config::{InitialState, MemberConfig};

@@ -20,17 +20,15 @@ use std::time::Duration;
 
 use quorate_database::{decode_configuration, encode_configuration};
 use quorate_disk::{Disk, DiskError, OpenOptions, RealDisk};
-use quorate_node::description::Description;
+use quorate_net::transport::{ASKING_ROUND_MS_MAX, Inquiry, Tie};
 use quorate_node::identity::{ClusterId, Incarnation};
 use quorate_node::transport::{
-    Links, PeerListener, Roster, RosterError, TransportConfig, answer_during, ask_roster,
+    Links, PeerListener, Roster, RosterError, TransportConfig, answer_during,
 };
-use quorate_raft::{Configuration, Member, NodeId};
+use quorate_raft::{Configuration, NodeId};
 use thiserror::Error;
-use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use super::rosters::{self, Tie};
 use crate::config::{ServerConfig, Url};
 
 /// Total time to find the ID. The other members may still be starting.
@@ -38,12 +36,8 @@ const ASKING_MS_MAX: u64 = 30_000;
 const ASKING_PAUSE_MS: u64 = 250;
 /// Time after which members that all wait to join give up.
 const NOBODY_RUNS_MS: u64 = 6000;
-/// Timeout of one round of requests.
-pub(super) const ASKING_ROUND_MS_MAX: u64 = 3000;
 /// Timeout for a member that can also start without an answer.
 const ASKING_ONCE_MS_MAX: u64 = 500;
-/// Maximum number of URLs to ask in one round.
-const ADDRESSES_MAX: usize = 256;
 
 /// The result of joining: the identity of this member, and the member list.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -162,6 +156,12 @@ pub enum JoinError {
     },
 }
 
+impl From<Tie> for JoinError {
+    fn from(Tie: Tie) -> Self {
+        Self::TwoClusters
+    }
+}
+
 /// Asks the members in the flags until they know this one. Meanwhile, answers others that also
 /// join.
 ///
@@ -178,10 +178,13 @@ pub(super) async fn join(
 async fn find_self(config: &ServerConfig, links: &Links) -> Result<Joined, JoinError> {
     let began = Instant::now();
     let (mut waiting, mut reported) = (BTreeSet::new(), None);
-    let asked: Vec<_> = config.peers().flat_map(|(id, _)| config.peer_urls(id)).collect();
-    tracing::info!(members = Url::list(&asked), "asking the cluster for the ID of this member");
+    let inquiry = inquiry(config, links);
+    tracing::info!(
+        members = Url::list(&inquiry.peers),
+        "asking the cluster for the ID of this member"
+    );
     loop {
-        let answers = ask_all(config, links, None, ASKING_ROUND_MS_MAX).await;
+        let answers = inquiry.ask(None, ASKING_ROUND_MS_MAX).await;
         let (latest, failures) = (answers.latest()?, answers.failures);
         let waited_ms = began.elapsed().as_millis() as u64;
         // A member that waited may have given up meanwhile.
@@ -228,72 +231,14 @@ pub(super) async fn ask_once(
     links: &Links,
     cluster: ClusterId,
 ) -> Option<Configuration> {
-    let answers = ask_all(config, links, Some(cluster), ASKING_ONCE_MS_MAX).await;
+    let answers = inquiry(config, links).ask(Some(cluster), ASKING_ONCE_MS_MAX).await;
     answers.latest().ok()?.map(|roster| roster.configuration)
 }
 
-/// The answers of the members that were asked.
-#[derive(Default)]
-pub(super) struct Answers {
-    rosters: Vec<Roster>,
-    /// The members without an answer.
-    failures: Vec<(Url, RosterError)>,
-}
-
-impl Answers {
-    /// The latest member list, if a member answered.
-    pub(super) fn latest(&self) -> Result<Option<Roster>, JoinError> {
-        Ok(rosters::latest(&self.rosters).map_err(|Tie| JoinError::TwoClusters)?.cloned())
-    }
-}
-
-/// Asks all members in the flags and in the answers, concurrently. Only answers from `cluster`
-/// count if one is given.
-pub(super) async fn ask_all(
-    config: &ServerConfig,
-    links: &Links,
-    cluster: Option<ClusterId>,
-    patience_ms: u64,
-) -> Answers {
-    // Shorter than the timeout below, so that each failure is known.
-    let handshake_timeout_ms = patience_ms * 9 / 10;
-    let transport = TransportConfig { handshake_timeout_ms, ..TransportConfig::default() };
-    let deadline = Instant::now() + Duration::from_millis(patience_ms);
-    let mut known = config.peer_urls(config.member);
-    let own_count = known.len();
-    let mut next: Vec<Url> = config.peers().flat_map(|(id, _)| config.peer_urls(id)).collect();
-    let mut answers = Answers::default();
-    let mut asking = JoinSet::new();
-    loop {
-        for address in next.drain(..) {
-            if known.len() < ADDRESSES_MAX && !known.contains(&address) {
-                known.push(address.clone());
-                let (transport, links) = (transport.clone(), links.clone());
-                asking.spawn(async move {
-                    let answer = ask_roster(&transport, &links, &address).await;
-                    (address, answer)
-                });
-            }
-        }
-        match tokio::time::timeout_at(deadline, asking.join_next()).await {
-            Ok(Some(Ok((_, Ok(roster))))) if cluster.is_some_and(|own| own != roster.cluster) => {}
-            Ok(Some(Ok((_, Ok(roster))))) => {
-                let members = roster.configuration.members.values();
-                next.extend(members.flat_map(|member| Description::of(member).peer_urls));
-                answers.rosters.push(roster);
-            }
-            Ok(Some(Ok((address, Err(error))))) => answers.failures.push((address, error)),
-            // The task panicked.
-            Ok(Some(Err(_))) => {}
-            Ok(None) => return answers,
-            Err(_elapsed) => {
-                known.drain(..own_count);
-                known.retain(|url| !answers.failures.iter().any(|(at, _)| at == url));
-                answers.failures.extend(known.into_iter().map(|url| (url, RosterError::Late)));
-                return answers;
-            }
-        }
-    }
+/// Asks the members in the flags.
+pub(super) fn inquiry(config: &ServerConfig, links: &Links) -> Inquiry {
+    let peers = config.peers().flat_map(|(id, _)| config.peer_urls(id)).collect();
+    Inquiry { own: config.peer_urls(config.member), peers, links: links.clone() }
 }
 
 const JOINED_FILE: &str = "joined";
@@ -353,28 +298,9 @@ fn verify(bytes: &[u8]) -> Option<&[u8]> {
     (is_whole && version == JOINED_VERSION).then_some(configuration)
 }
 
-/// The member that has the peer URLs of this one, perhaps written in another way.
-pub(super) fn find_own<'a>(
-    config: &ServerConfig,
-    configuration: &'a Configuration,
-) -> Option<(NodeId, &'a Member)> {
-    let urls = config.peer_urls(config.member);
-    let find = |same: fn(&[Url], &[Url]) -> bool| {
-        let mut members = configuration.members.iter();
-        members.find(|(_, known)| same(&Description::of(known).peer_urls, &urls))
-    };
-    // Resolving names takes time.
-    let found = find(<[Url]>::eq).or_else(|| find(Url::lead_to_same));
-    found.map(|(&id, known)| (id, known))
-}
-
 fn find(config: &ServerConfig, roster: &Roster) -> Option<Joined> {
-    let (member, known) = find_own(config, &roster.configuration)?;
-    let incarnation = match known.incarnation {
-        0 => Incarnation::fresh(),
-        // The member has run before, so its data was lost.
-        lost => Incarnation(lost).successor(),
-    };
+    let (member, known) = roster.find(&config.peer_urls(config.member))?;
+    let incarnation = Incarnation::after(known);
     let (cluster, configuration) = (roster.cluster, roster.configuration.clone());
     Some(Joined { cluster, member, incarnation, configuration })
 }
@@ -383,10 +309,11 @@ fn find(config: &ServerConfig, roster: &Roster) -> Option<Joined> {
 mod tests {
     use std::sync::Arc;
 
+    use quorate_node::description::Description;
     use quorate_node::transport::{
         Admission, Inbox, PeerIdentity, PeerListener, PeerTransport, SnapshotOffer,
     };
-    use quorate_raft::Envelope;
+    use quorate_raft::{Envelope, Member};
     use tokio::net::TcpListener;
 
     use super::*;

@@ -13,10 +13,10 @@ use quorate_api::machine::KvMachine;
 use quorate_database::{Alarm, AlarmAction, AlarmKind, Author, Command};
 use quorate_disk::{Disk, DiskError, OpenOptions, RealDisk};
 use quorate_node::runtime::Handle;
+use quorate_runtime::OldData;
 use tokio::time::sleep;
 
 use super::data_directory::{LOG_DIRECTORY, STORE_DIRECTORY};
-use super::old_data::OldData;
 use crate::config::ServerConfig;
 
 const FILE: &str = "lost-writes";

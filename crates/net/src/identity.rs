@@ -3,7 +3,7 @@
 
 use std::fmt;
 
-use quorate_raft::{Configuration, NodeId};
+use quorate_raft::{Configuration, Member, NodeId};
 use sha1::{Digest, Sha1};
 
 use crate::random::random_u64;
@@ -56,6 +56,16 @@ impl Incarnation {
     /// Draws the incarnation of a member that returns under its old ID without its data.
     pub fn reborn() -> Self {
         Self(Self::REBORN << Self::RANDOM_BITS | random_u64() >> (u64::BITS - Self::RANDOM_BITS))
+    }
+
+    /// Draws the incarnation for the empty directory of a member that the cluster knows.
+    #[doc(hidden)]
+    pub fn after(known: &Member) -> Self {
+        match known.incarnation {
+            0 => Self::fresh(),
+            // The member has run before, so its data was lost.
+            lost => Self(lost).successor(),
+        }
     }
 
     /// Draws the incarnation of a member that has lost the data of this one.

@@ -17,6 +17,7 @@ use std::sync::Arc;
 
 use quorate_disk::{Disk, DiskError, Operation, RealDisk};
 use quorate_raft::{Persist, Recovered, WriteId};
+use quorate_runtime::remove_directory;
 use quorate_wal::{Identity, Wal, WalConfig, WalError};
 
 use super::super::data_directory::LOG_DIRECTORY;
@@ -58,13 +59,13 @@ fn replace_with(
     finish(directory)?;
     let [new, old] = [NEW_DIRECTORY, OLD_DIRECTORY].map(|name| directory.join(name));
     // An interrupted recovery may have left them.
-    remove(&new)?;
-    remove(&old)?;
+    remove_directory(&new)?;
+    remove_directory(&old)?;
     create(&new)?;
     RealDisk.rename(&directory.join(LOG_DIRECTORY), &old)?;
     RealDisk.sync_directory(directory)?;
     finish(directory)?;
-    Ok(remove(&old)?)
+    Ok(remove_directory(&old)?)
 }
 
 /// Finishes a replacement that a crash interrupted between the renames.
@@ -76,17 +77,6 @@ pub(crate) fn finish(directory: &Path) -> Result<(), DiskError> {
         RealDisk.sync_directory(directory)?;
     }
     Ok(())
-}
-
-/// Removes a directory with its content, if it exists.
-pub(crate) fn remove(directory: &Path) -> Result<(), DiskError> {
-    match fs::remove_dir_all(directory) {
-        Err(source) if source.kind() != io::ErrorKind::NotFound => {
-            let (operation, path) = (Operation::Remove, directory.to_owned());
-            Err(DiskError::Io { operation, path, source })
-        }
-        _ => Ok(()),
-    }
 }
 
 #[cfg(test)]

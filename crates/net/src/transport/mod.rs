@@ -41,6 +41,7 @@ mod handshake;
 mod history;
 mod inbound;
 mod inbox;
+mod inquiry;
 mod known;
 mod newcomer;
 mod notice;
@@ -53,6 +54,7 @@ mod peers;
 mod queue;
 mod request;
 mod roster;
+mod rosters;
 mod senders;
 mod snapshot;
 #[cfg(test)]
@@ -63,6 +65,7 @@ pub use config::{Links, PeerIdentity, PeerListener, TransportConfig};
 pub use copies::CopiesRequest;
 pub use history::RESTORED_VERSION;
 pub use inbox::Inbox;
+pub use inquiry::{ASKING_ROUND_MS_MAX, Answers, Inquiry};
 pub use newcomer::{Caller, answer_during, wait_for_caller};
 pub use notice::{Notice, NoticeKind};
 pub use outbox::{AskedState, Transport};
@@ -71,6 +74,7 @@ pub use peer_transport::PeerTransport;
 pub use queue::entry_bytes;
 pub use request::{Answering, Request, RequestKind};
 pub use roster::{Roster, RosterError, ask_roster};
+pub use rosters::Tie;
 pub use snapshot::state::{
     Admission, Delivery, IncomingSnapshot, OutgoingSnapshot, SnapshotFailed, SnapshotOffer,
 };

@@ -1,15 +1,14 @@
 //! Moves the log or the store of a member out of the way.
 
 use std::path::Path;
+use std::{fs, io};
 
-use quorate_disk::{Disk, DiskError, RealDisk};
+use quorate_disk::{Disk, DiskError, Operation, RealDisk};
 use quorate_raft::EntryId;
-
-use super::recovery::fresh_log::remove;
 
 /// What happens to data that is replaced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum OldData {
+pub enum OldData {
     /// It has no entries.
     Remove,
     /// It stays as `NAME.discarded`.
@@ -20,7 +19,7 @@ pub(super) enum OldData {
 
 impl OldData {
     /// The name under which a directory stays.
-    pub(super) fn kept_name(self, name: &str) -> Option<String> {
+    pub fn kept_name(self, name: &str) -> Option<String> {
         match self {
             Self::Remove => None,
             Self::Keep => Some(format!("{name}.discarded")),
@@ -29,7 +28,7 @@ impl OldData {
     }
 
     /// Durably frees the name of a directory.
-    pub(super) fn clear(self, parent: &Path, name: &str) -> Result<(), DiskError> {
+    pub fn clear(self, parent: &Path, name: &str) -> Result<(), DiskError> {
         let old = parent.join(name);
         if let Some(kept) = self.kept_name(name).map(|kept| parent.join(kept))
             && RealDisk.exists(&old)?
@@ -41,8 +40,19 @@ impl OldData {
                 "kept the old data; keep it until you have checked that the cluster lacks nothing"
             );
         }
-        remove(&old)?;
+        remove_directory(&old)?;
         RealDisk.sync_directory(parent)
+    }
+}
+
+/// Removes a directory with its content, if it exists.
+pub fn remove_directory(directory: &Path) -> Result<(), DiskError> {
+    match fs::remove_dir_all(directory) {
+        Err(source) if source.kind() != io::ErrorKind::NotFound => {
+            let (operation, path) = (Operation::Remove, directory.to_owned());
+            Err(DiskError::Io { operation, path, source })
+        }
+        _ => Ok(()),
     }
 }
 
@@ -60,8 +70,6 @@ fn make_way(kept: &Path) -> Result<(), DiskError> {
 
 #[cfg(test)]
 mod tests {
-    use std::fs;
-
     use super::*;
 
     #[test]

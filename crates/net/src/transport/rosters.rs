@@ -3,12 +3,13 @@
 
 use std::cmp::Reverse;
 
-use quorate_node::transport::Roster;
 use quorate_raft::Configuration;
+
+use super::roster::Roster;
 
 /// Equally many members of two clusters answered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Tie;
+pub struct Tie;
 
 /// The latest list of the cluster that most answers come from. A restored cluster wins against
 /// equally many members of a cluster that was not restored.
@@ -40,11 +41,11 @@ fn rank(roster: &Roster) -> (u64, Reverse<usize>, usize) {
 
 #[cfg(test)]
 mod tests {
-    use quorate_node::identity::ClusterId;
-    use quorate_node::transport::RESTORED_VERSION;
     use quorate_raft::{Member, NodeId};
 
     use super::*;
+    use crate::identity::ClusterId;
+    use crate::transport::RESTORED_VERSION;
 
     /// The list of a cluster whose first member has this incarnation.
     fn roster(version: u64, incarnation: u64) -> Roster {
