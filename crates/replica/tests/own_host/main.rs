@@ -1,4 +1,4 @@
-//! Runs the example `counter` as a reader would: three processes on loopback, killed and restarted.
+//! Runs the example `own_host` as a reader would: three processes on loopback, killed and restarted.
 //! This makes sure that the example is correct, for example that it does not acknowledge increments
 //! that are not on disk.
 #![expect(clippy::disallowed_methods, reason = "real processes take real time")]
@@ -18,8 +18,8 @@ const PATIENCE: Duration = Duration::from_secs(60);
 fn program() -> PathBuf {
     let test = std::env::current_exe().expect("the test has a path");
     let profile = test.ancestors().nth(2).expect("it is in a directory of the profile");
-    let program = profile.join("examples/counter");
-    assert!(program.exists(), "build it first: cargo build -p quorate-replica --example counter");
+    let program = profile.join("examples/own_host");
+    assert!(program.exists(), "build it first: cargo build -p quorate-replica --example own_host");
     program
 }
 
@@ -158,7 +158,7 @@ impl Group {
 /// The example must stay short enough to read.
 #[test]
 fn the_example_is_short() {
-    assert!(include_str!("../../examples/counter.rs").lines().count() < 200);
+    assert!(include_str!("../../examples/own_host.rs").lines().count() < 200);
 }
 
 #[test]
