@@ -12,6 +12,7 @@ const PREFIX: &str = "quorate-";
 const RUNNING: &[&str] = &[
     "net",
     "runtime",
+    "quorate",
     "node",
     "service",
     "api",

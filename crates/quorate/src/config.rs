@@ -1,0 +1,221 @@
+//! The settings of a member.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_net::tls::{TlsClient, TlsError, TlsOptions, TlsServer, TlsSide};
+use quorate_net::url::Url;
+
+use crate::error::StartError;
+use crate::testing::Partition;
+
+/// A request must fit into one record of the log and one frame between peers.
+const COMMAND_BYTES_LIMIT: usize = 48 << 20;
+const ELECTION_TIMEOUT_MIN: Duration = Duration::from_millis(50);
+/// The longest of all timeouts.
+const TIMEOUT_MAX: Duration = Duration::from_secs(24 * 60 * 60);
+
+/// The settings of one member. [`Member::start`](crate::Member::start) checks them.
+#[derive(Clone, Debug)]
+#[must_use]
+pub struct Config {
+    pub(crate) directory: PathBuf,
+    address: String,
+    peers: Vec<String>,
+    listen_address: Option<String>,
+    tls: Option<Tls>,
+    pub(crate) election_timeout: Duration,
+    pub(crate) request_timeout: Duration,
+    pub(crate) join_timeout: Duration,
+    pub(crate) command_bytes_max: usize,
+    pub(crate) snapshot_after_bytes: u64,
+    pub(crate) catch_up_bytes_per_second: u64,
+    /// Only in a [`Cluster`](crate::testing::Cluster).
+    pub(crate) partition: Option<Arc<Partition>>,
+}
+
+impl Config {
+    /// A member that keeps its data in `directory`, and that the others reach at `address`. An
+    /// address is `HOST:PORT`, or `unix://PATH`. It identifies the member.
+    ///
+    /// `peers` matter while the directory is empty:
+    ///
+    /// - If one of them is in a running group, the member joins that group. It waits until it is
+    ///   [added](crate::Member::add_voter), unless it is a member that has lost its disk.
+    /// - Otherwise, if they include `address`, they found a group. Give all founders the same list.
+    pub fn new(
+        directory: impl Into<PathBuf>,
+        address: impl ToString,
+        peers: impl IntoIterator<Item = impl ToString>,
+    ) -> Self {
+        Self {
+            directory: directory.into(),
+            address: address.to_string(),
+            peers: peers.into_iter().map(|peer| peer.to_string()).collect(),
+            listen_address: None,
+            tls: None,
+            election_timeout: Duration::from_secs(1),
+            request_timeout: Duration::from_secs(10),
+            join_timeout: Duration::from_secs(60),
+            command_bytes_max: 2 << 20,
+            snapshot_after_bytes: 32 << 20,
+            catch_up_bytes_per_second: 32 << 20,
+            partition: None,
+        }
+    }
+
+    /// Listens here instead of at the member's address, for example on `0.0.0.0:7000`.
+    pub fn listen_on(self, address: impl ToString) -> Self {
+        Self { listen_address: Some(address.to_string()), ..self }
+    }
+
+    /// Uses TLS between members. All members of a group must use it, from their first start on.
+    /// Without it, every program that reaches the port can act as a member.
+    pub fn tls(self, tls: Tls) -> Self {
+        Self { tls: Some(tls), ..self }
+    }
+
+    /// Sets how long a leader may be silent before it is replaced: 1 s by default, and at least
+    /// 50 ms. Heartbeats take a tenth of it. A leader whose process ends is replaced at once.
+    pub fn election_timeout(self, election_timeout: Duration) -> Self {
+        Self { election_timeout, ..self }
+    }
+
+    /// Sets how long a call waits and retries: 10 s by default. It may take half a second longer.
+    pub fn request_timeout(self, request_timeout: Duration) -> Self {
+        Self { request_timeout, ..self }
+    }
+
+    /// Sets how long a start waits for a group that has this member: 60 s by default.
+    pub fn join_timeout(self, join_timeout: Duration) -> Self {
+        Self { join_timeout, ..self }
+    }
+
+    /// Limits the size of an encoded command: 2 MiB by default, and at most 48 MiB. Use the same
+    /// limit on all members.
+    pub fn command_bytes_max(self, command_bytes_max: usize) -> Self {
+        Self { command_bytes_max, ..self }
+    }
+
+    /// Takes a snapshot after this many bytes of log, or after as many as the last snapshot had if
+    /// that is more: 32 MiB by default. This much log also stays behind a snapshot, for members
+    /// that lag. Up to eight times as much stays for a member that is known to need it.
+    pub fn snapshot_after_bytes(self, snapshot_after_bytes: u64) -> Self {
+        Self { snapshot_after_bytes, ..self }
+    }
+
+    /// Limits the rate of snapshots and old entries to each member, so that commands continue
+    /// meanwhile: 32 MiB a second by default. It must exceed the rate of commands.
+    pub fn catch_up_bytes_per_second(self, catch_up_bytes_per_second: u64) -> Self {
+        Self { catch_up_bytes_per_second, ..self }
+    }
+
+    /// Checks all settings, and returns the addresses.
+    pub(crate) fn check(&self) -> Result<Addresses, StartError> {
+        let timeouts = [self.election_timeout, self.request_timeout, self.join_timeout];
+        let rules = [
+            (self.directory.as_os_str().is_empty(), "the directory is an empty path"),
+            (self.peers.is_empty(), "there are no peers; for a group of one, give its own address"),
+            (self.election_timeout < ELECTION_TIMEOUT_MIN, "election_timeout is below 50 ms"),
+            (self.request_timeout.is_zero(), "request_timeout is 0"),
+            (timeouts.iter().any(|it| *it > TIMEOUT_MAX), "a timeout exceeds one day"),
+            (self.command_bytes_max == 0, "command_bytes_max is 0"),
+            (self.command_bytes_max > COMMAND_BYTES_LIMIT, "command_bytes_max exceeds 48 MiB"),
+            (self.snapshot_after_bytes == 0, "snapshot_after_bytes is 0"),
+            (self.catch_up_bytes_per_second == 0, "catch_up_bytes_per_second is 0"),
+        ];
+        if let Some((_, problem)) = rules.into_iter().find(|(is_broken, _)| *is_broken) {
+            return Err(StartError::InvalidSetting(problem));
+        }
+        let invalid = |text: &str| StartError::InvalidAddress(text.to_owned());
+        let member = |text: &String| self.member_url(text).ok_or_else(|| invalid(text));
+        let own = member(&self.address)?;
+        let listen = match &self.listen_address {
+            Some(text) => self.url(text).ok_or_else(|| invalid(text))?,
+            None => own.clone(),
+        };
+        let peers = self.peers.iter().map(member).collect::<Result<_, _>>()?;
+        Ok(Addresses { own, listen, peers })
+    }
+
+    /// `None` if the text is no address at which other members can reach one.
+    pub(crate) fn member_url(&self, address: &str) -> Option<Url> {
+        self.url(address)
+            .filter(|url| url.bind_address().is_none_or(|(ip, _)| !ip.is_unspecified()))
+    }
+
+    fn url(&self, address: &str) -> Option<Url> {
+        let (address, secure) = (address.trim(), if self.tls.is_some() { "s" } else { "" });
+        // The member list separates its parts with these.
+        if address.contains([',', '=', ' ']) {
+            return None;
+        }
+        let url = match address.strip_prefix("unix://") {
+            Some(path) => format!("unix{secure}://{path}"),
+            None => format!("http{secure}://{}", address.to_lowercase()),
+        };
+        Url::parse(&url).ok()
+    }
+
+    /// Loads the certificates, if there are any.
+    pub(crate) fn open_tls(&self) -> Result<Option<(TlsServer, TlsClient)>, StartError> {
+        let Some(tls) = &self.tls else { return Ok(None) };
+        let options = TlsOptions {
+            cert_file: Some(tls.certificate.clone()),
+            key_file: Some(tls.key.clone()),
+            trusted_ca_file: Some(tls.authority.clone()),
+            client_cert_auth: true,
+            ..TlsOptions::new(TlsSide::Peer)
+        };
+        let server = TlsServer::open(&options).map_err(|error| tls_error(&error))?;
+        let client = TlsClient::open(&options).map_err(|error| tls_error(&error))?;
+        Ok(Some((server.verifying_identity(true), client)))
+    }
+}
+
+/// The error's own text names the flags of the server.
+fn tls_error(error: &TlsError) -> StartError {
+    let names = [
+        (TlsSide::Peer.cert_flag(), "the TLS certificate"),
+        (TlsSide::Peer.key_flag(), "the TLS key"),
+        (TlsSide::Peer.trusted_ca_flag(), "the TLS authority"),
+    ];
+    let rename =
+        |text: String, (flag, name): (&str, &str)| text.replace(&format!("--{flag}"), name);
+    StartError::Tls(names.into_iter().fold(error.to_string(), rename).into())
+}
+
+/// The checked addresses of a [`Config`].
+#[derive(Clone, Debug)]
+pub(crate) struct Addresses {
+    pub(crate) own: Url,
+    pub(crate) listen: Url,
+    pub(crate) peers: Vec<Url>,
+}
+
+/// An address as programs write it.
+pub(crate) fn address_of(url: &Url) -> String {
+    let scheme = if url.socket_path().is_some() { "unix://" } else { "" };
+    format!("{scheme}{}", url.address())
+}
+
+/// A member's certificate, in PEM files. A member reads them again when they change.
+#[derive(Clone, Debug)]
+pub struct Tls {
+    certificate: PathBuf,
+    key: PathBuf,
+    authority: PathBuf,
+}
+
+impl Tls {
+    /// The certificate must be valid for the host in the member's address, for servers and for
+    /// clients. `authority` has the certificates of those that sign the members' certificates.
+    pub fn new(
+        certificate: impl Into<PathBuf>,
+        key: impl Into<PathBuf>,
+        authority: impl Into<PathBuf>,
+    ) -> Self {
+        Self { certificate: certificate.into(), key: key.into(), authority: authority.into() }
+    }
+}

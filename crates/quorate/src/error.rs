@@ -1,0 +1,191 @@
+//! Why a call fails, why a member does not start, and why it stops.
+
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use quorate_runtime::StopReason;
+use thiserror::Error;
+
+/// An error of a lower layer. Its type is not part of the API.
+pub(crate) type Cause = Box<dyn std::error::Error + Send + Sync>;
+
+/// Why a call failed. [`may_have_applied`](Self::may_have_applied) says whether it had an effect.
+#[derive(Debug, Error)]
+#[non_exhaustive]
+pub enum Error {
+    /// The request timeout passed before this member reached a leader with a majority.
+    #[error("this member reaches no leader, or has not caught up with it; nothing was changed")]
+    Unavailable,
+    /// Too many requests waited for the whole request timeout.
+    #[error("the group is overloaded; nothing was changed")]
+    Overloaded,
+    /// The member has stopped. [`Member::stopped`](crate::Member::stopped) returns the reason.
+    #[error("this member has stopped; nothing was changed")]
+    Stopped,
+    /// The command was sent, but no answer came. It may be applied now or later, or never.
+    #[error("the outcome is unknown: the command may have been applied")]
+    OutcomeUnknown,
+    /// The command exceeds [`Config::command_bytes_max`](crate::Config::command_bytes_max).
+    #[error("the command has {bytes} bytes, but the limit is {bytes_max}")]
+    #[non_exhaustive]
+    TooLarge {
+        /// Its encoded size.
+        bytes: usize,
+        /// The limit.
+        bytes_max: usize,
+    },
+    /// The command cannot be serialised, or not be deserialised again.
+    #[error("the command's type does not decode what it encodes: {0}")]
+    Encoding(Cause),
+    /// The group does not know the ticket's series any more. An earlier call may have applied it.
+    #[error("the ticket has expired: its command may have been applied earlier")]
+    TicketExpired,
+    /// A later ticket of the series was used. An earlier call may have applied this one.
+    #[error("a later ticket was used: this one's command may have been applied earlier")]
+    TicketOutdated,
+    /// An earlier call applied the command, and the group has not kept its response.
+    #[error("the command was applied, but its response was not kept")]
+    ResponseLost,
+    /// This text is not an address.
+    #[error("{0:?} is not an address: use HOST:PORT")]
+    InvalidAddress(String),
+    /// A member has this address already.
+    #[error("{0} is a member already")]
+    AlreadyMember(String),
+    /// No member has this address.
+    #[error("{0} is not a member")]
+    NotMember(String),
+    /// Only a learner can be promoted.
+    #[error("{0} is not a learner")]
+    NotLearner(String),
+    /// Only a voter can lead.
+    #[error("{0} is not a voter")]
+    NotVoter(String),
+    /// This member did not catch up with the leader within the request timeout.
+    #[error("{0} has not caught up with the leader; check that it runs")]
+    NotCaughtUp(String),
+    /// After the change, too few of the voters would be reachable from this member.
+    #[error(
+        "the group would have no majority after this change; start or remove the voters that are down"
+    )]
+    WouldLoseMajority,
+    /// The group has 64 members.
+    #[error("the group has as many members as it can have")]
+    TooManyMembers,
+    /// The condition of [`Member::wait_for`](crate::Member::wait_for) did not hold in time.
+    #[error("the group did not reach the awaited state in time")]
+    TimedOut,
+}
+
+impl Error {
+    /// Whether the command or change may have been applied. If not, this call has had no effect, and
+    /// never will.
+    pub fn may_have_applied(&self) -> bool {
+        matches!(
+            self,
+            Self::OutcomeUnknown | Self::TicketExpired | Self::TicketOutdated | Self::ResponseLost
+        )
+    }
+}
+
+/// Why a member did not start.
+#[derive(Debug, Error)]
+#[non_exhaustive]
+pub enum StartError {
+    /// This text is not an address at which other members can reach one.
+    #[error(
+        "{0:?} is not the address of a member: use HOST:PORT, with a host that the others reach"
+    )]
+    InvalidAddress(String),
+    /// A setting is out of its range. The text names both.
+    #[error("invalid setting: {0}")]
+    InvalidSetting(&'static str),
+    /// The port is in use, or the address is not local.
+    #[error("cannot listen on {address}: {error}")]
+    #[non_exhaustive]
+    Listen {
+        /// The address.
+        address: String,
+        /// The cause.
+        error: io::Error,
+    },
+    /// A certificate or key cannot be used.
+    #[error("{0}")]
+    Tls(Cause),
+    /// The directory is in use, cannot be read or written, or has damage that no peer can repair.
+    #[error("cannot use the member's data: {0}")]
+    Storage(Cause),
+    /// [`StateMachine::restore`](crate::StateMachine::restore) refused an intact snapshot.
+    #[error("the state machine cannot restore {}: {error}", file.display())]
+    #[non_exhaustive]
+    Restore {
+        /// The snapshot.
+        file: PathBuf,
+        /// The state machine's error.
+        error: io::Error,
+    },
+    /// The directory belongs to the member with this address.
+    #[error("the directory belongs to the member at {0}: use that address, or another directory")]
+    OtherMember(String),
+    /// The group has no member with this address: it was not added in time, or was removed.
+    #[error(
+        "the group has no member at {0}: add it on a running member, and start it with an empty directory"
+    )]
+    NotMember(String),
+    /// No peer answered within the join timeout.
+    #[error("no peer answered; the last was {address}: {error}")]
+    #[non_exhaustive]
+    NoAnswer {
+        /// The peer.
+        address: String,
+        /// Why it did not answer.
+        error: Cause,
+    },
+    /// The members that found the group have different lists of peers.
+    #[error("a running member founds the group with other peers: give all founders the same list")]
+    OtherFounders,
+    /// A running group expects its member here, but no peer was given to ask.
+    #[error("a running group has a member at this address: give its other members as peers")]
+    PeersNeeded,
+    /// A thread cannot be started.
+    #[error("cannot start a thread: {0}")]
+    System(io::Error),
+    /// The start panicked, perhaps in the state machine.
+    #[error("the start panicked: standard error has the details")]
+    Panicked,
+}
+
+impl StartError {
+    pub(crate) fn storage(error: impl Into<Cause>) -> Self {
+        Self::Storage(error.into())
+    }
+}
+
+/// Why a member stopped.
+#[derive(Clone, Debug, Error)]
+#[non_exhaustive]
+pub enum Stopped {
+    /// [`Member::stop`](crate::Member::stop) was called.
+    #[error("the member was asked to stop")]
+    Asked,
+    /// The member was removed from its group. Its directory can be deleted.
+    #[error("the member was removed from its group")]
+    Removed,
+    /// Its disk failed, its state machine failed or panicked, or its data contradicts the group's.
+    #[error("the member failed: {0}")]
+    Failed(Arc<dyn std::error::Error + Send + Sync>),
+}
+
+impl Stopped {
+    pub(crate) fn of(ended: Result<StopReason, StartError>) -> Self {
+        match ended {
+            Ok(StopReason::Asked) => Self::Asked,
+            Ok(StopReason::Removed | StopReason::Disowned) | Err(StartError::NotMember(_)) => {
+                Self::Removed
+            }
+            Ok(reason) => Self::Failed(Arc::new(reason)),
+            Err(error) => Self::Failed(Arc::new(error)),
+        }
+    }
+}

@@ -1,0 +1,48 @@
+#![doc = include_str!("../README.md")]
+//!
+//! # Design
+//!
+//! ```text
+//!   Member --calls--> quorate-runtime: consensus, log, repair <--quorate-net--> other members
+//!     |                  ^        |
+//!     | stop             | starts | applies entries
+//!     v                  |        v
+//!   supervisor --> opening      Replicated --> your StateMachine
+//!                                 `----------> snapshots
+//! ```
+//!
+//! The server of Quorate runs on the same threads, log and connections. This crate adds what a state
+//! in memory needs: whole snapshots in files, and tickets. The supervisor starts the threads again
+//! after damage that they cannot repair while they run, so a [`Member`] outlasts them.
+#![forbid(unsafe_code)]
+
+pub mod blocking;
+mod config;
+mod entry;
+mod error;
+mod group;
+mod joining;
+mod machine;
+mod member;
+mod membership;
+mod metrics;
+mod opening;
+mod repair_news;
+mod replicated;
+mod snapshots;
+mod supervisor;
+pub mod testing;
+mod ticket;
+mod timers;
+
+pub use bytes::Bytes;
+pub use config::{Config, Tls};
+pub use error::{Error, StartError, Stopped};
+pub use group::{Group, GroupMember, Role};
+pub use machine::{Snapshot, StateMachine};
+pub use member::Member;
+pub use ticket::{ParseTicketError, Ticket};
+
+#[cfg(test)]
+#[global_allocator]
+static ALLOCATOR: quorate_fuzz::Counting = quorate_fuzz::Counting;

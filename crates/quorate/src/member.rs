@@ -1,0 +1,373 @@
+//! The handle of a member: starts it, proposes, reads, and stops it.
+
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+use std::sync::{Arc, OnceLock};
+use std::time::{Duration, Instant};
+
+use quorate_net::transport::{Inquiry, Links};
+use quorate_raft::{DropReason, NodeId, ReadFailure};
+use quorate_replica::{Readiness, SessionError};
+use quorate_runtime::{ProposeError, ReadError};
+use tokio::sync::{Notify, oneshot, watch};
+
+use crate::config::{Addresses, Config, address_of};
+use crate::entry::Entry;
+use crate::error::{Error, StartError, Stopped};
+use crate::group::Group;
+use crate::machine::StateMachine;
+use crate::opening::{LEADER_WAIT_MS, Opener};
+use crate::replicated::{Applied, Replicated};
+use crate::supervisor::{Phase, Run, Supervisor};
+use crate::ticket::Ticket;
+use crate::timers::Timers;
+
+/// Lets the last attempt learn that there is no leader, so that its outcome is not unknown.
+const GRACE: Duration = Duration::from_millis(2 * LEADER_WAIT_MS);
+const RETRY_PAUSE: Duration = Duration::from_millis(10);
+
+/// One running member of a group. Clones are cheap, and refer to the same member.
+///
+/// Every call works on every member, and on any async executor. It waits for a leader, and retries
+/// while that is safe, until the [request timeout](Config::request_timeout). A command whose future
+/// is dropped may still be applied.
+///
+/// The member stops in the background when the last clone is dropped. Call [`stop`](Self::stop) to
+/// wait for that, for example before you open its directory again.
+pub struct Member<M: StateMachine> {
+    pub(crate) shared: Arc<Shared<M>>,
+}
+
+pub(crate) struct Shared<M: StateMachine> {
+    pub(crate) config: Arc<Config>,
+    pub(crate) timers: Arc<Timers>,
+    address: String,
+    /// Known after the first start.
+    id: OnceLock<NodeId>,
+    phase: watch::Receiver<Phase<M>>,
+    group: watch::Receiver<Group>,
+    stop: Arc<Notify>,
+}
+
+/// Whether a request may be sent again if its outcome is unknown.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Repeat {
+    Never,
+    /// The group applies it only once.
+    Deduplicated,
+    /// It changes nothing that the caller cares about.
+    Harmless,
+}
+
+/// Why one attempt failed.
+pub(crate) enum Failure {
+    /// It has had no effect, and a later one may succeed.
+    Transient(Error),
+    /// It has had no effect, and a later one would fail too.
+    Final(Error),
+    Unknown,
+}
+
+impl<M: StateMachine> Clone for Member<M> {
+    fn clone(&self) -> Self {
+        Self { shared: Arc::clone(&self.shared) }
+    }
+}
+
+impl<M: StateMachine> std::fmt::Debug for Member<M> {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.debug_tuple("Member").field(&self.address()).finish()
+    }
+}
+
+impl<M: StateMachine> Drop for Shared<M> {
+    fn drop(&mut self) {
+        self.stop.notify_one();
+    }
+}
+
+impl<M: StateMachine> Member<M> {
+    /// Starts a member on threads of its own. `initial` creates the state before the first command.
+    /// It is called at each start, and for each snapshot that is restored.
+    ///
+    /// Returns when the member has opened its data, without waiting for a leader. A member that
+    /// joins first waits until it is added.
+    ///
+    /// # Errors
+    /// See [`StartError`].
+    pub async fn start(
+        config: Config,
+        initial: impl Fn() -> M + Send + Sync + 'static,
+    ) -> Result<Self, StartError> {
+        let Addresses { own, listen, peers } = config.check()?;
+        let (tls, to_peers) = config.open_tls()?.unzip();
+        let (phase, group) = (watch::Sender::new(Phase::Starting), watch::Sender::default());
+        let shared = Arc::new(Shared {
+            config: Arc::new(config),
+            timers: Arc::new(Timers::new().map_err(StartError::System)?),
+            address: address_of(&own),
+            id: OnceLock::new(),
+            phase: phase.subscribe(),
+            group: group.subscribe(),
+            stop: Arc::default(),
+        });
+        let links = Links { tls: to_peers, ..Links::default() };
+        let inquiry = Inquiry { own: vec![own], peers, links };
+        let config = Arc::clone(&shared.config);
+        let opener = Opener { config, listen, tls, inquiry, initial: Arc::new(initial) };
+        let (started, result) = oneshot::channel();
+        let (stop, timers) = (Arc::clone(&shared.stop), Arc::clone(&shared.timers));
+        let supervisor = Supervisor { opener, phase, group, stop, started: Some(started) };
+        let thread = std::thread::Builder::new().name("supervisor".to_owned());
+        thread
+            .spawn(move || timers.runtime().block_on(supervisor.run()))
+            .map_err(StartError::System)?;
+        let id = result.await.map_err(|_| StartError::Panicked)??;
+        shared.id.get_or_init(|| id);
+        Ok(Self { shared })
+    }
+
+    /// Applies a command at most once, and returns its response. By then, a majority of the voters
+    /// has the command on disk.
+    ///
+    /// # Errors
+    /// After [`Error::OutcomeUnknown`], proposing again may apply the command twice. Use
+    /// [`propose_once`](Self::propose_once) to avoid that.
+    pub fn propose(
+        &self,
+        command: &M::Command,
+    ) -> impl Future<Output = Result<M::Response, Error>> + Send + use<'_, M> {
+        let entry = self.encode(command).map(|command| Entry::Command(&command).encode());
+        async move { self.commit(entry?, Repeat::Never).await.and_then(response) }
+    }
+
+    /// Begins a series of [tickets](Ticket), and returns the first.
+    ///
+    /// # Errors
+    /// [`Error::Unavailable`], [`Error::Overloaded`] or [`Error::Stopped`].
+    pub async fn ticket(&self) -> Result<Ticket, Error> {
+        match self.commit(Entry::BeginSeries.encode(), Repeat::Harmless).await? {
+            Applied::Begun(ticket) => Ok(ticket),
+            _ => unreachable!("each entry can begin a series"),
+        }
+    }
+
+    /// As [`propose`](Self::propose), but also retries after an unknown outcome. The group applies
+    /// only the first command with this ticket. All later calls with it, on any member, return the
+    /// response of that command.
+    ///
+    /// # Errors
+    /// After [`Error::OutcomeUnknown`] or [`Error::Unavailable`], call again with the same ticket.
+    /// An error describes only this call, and not earlier ones with the ticket.
+    pub fn propose_once(
+        &self,
+        ticket: Ticket,
+        command: &M::Command,
+    ) -> impl Future<Output = Result<M::Response, Error>> + Send + use<'_, M> {
+        let entry = self.encode(command).map(|command| Entry::Ticketed(ticket, &command).encode());
+        async move { self.commit(entry?, Repeat::Deduplicated).await.and_then(response) }
+    }
+
+    /// Reads a state that has every command that was acknowledged before this call, on any member.
+    /// Commands wait while `read` runs. If it panics, this call does, and the member continues.
+    ///
+    /// # Errors
+    /// [`Error::Unavailable`], [`Error::Overloaded`] or [`Error::Stopped`].
+    pub async fn read<T: Send + 'static>(
+        &self,
+        read: impl FnOnce(&M) -> T + Send + 'static,
+    ) -> Result<T, Error> {
+        let confirm =
+            |run: Arc<Run<M>>| async move { Ok(run.handle.confirm_read().await.map(|()| run)?) };
+        self.serve(&*self.retry(Repeat::Harmless, confirm).await?, read).await
+    }
+
+    /// As [`read`](Self::read), but asks no other member, so the state may be old. After its start, a
+    /// member first waits up to five seconds for a leader, and catches up with it.
+    ///
+    /// # Errors
+    /// As there. [`Error::Unavailable`] only while the member starts, or replaces a damaged snapshot.
+    pub async fn read_local<T: Send + 'static>(
+        &self,
+        read: impl FnOnce(&M) -> T + Send + 'static,
+    ) -> Result<T, Error> {
+        let admit = |run: Arc<Run<M>>| async move {
+            let is_waiting = *run.handle.readiness_changes().borrow() == Readiness::Waiting;
+            if is_waiting { Err(Failure::Transient(Error::Unavailable)) } else { Ok(run) }
+        };
+        self.serve(&*self.retry(Repeat::Harmless, admit).await?, read).await
+    }
+
+    /// The address of this member.
+    pub fn address(&self) -> &str {
+        &self.shared.address
+    }
+
+    /// The leader and the members, as far as this member knows them.
+    pub fn group(&self) -> Group {
+        self.shared.group.borrow().clone()
+    }
+
+    /// Waits until the [group](Self::group) meets a condition, and returns it. To wait for any
+    /// change, compare with the group that you saw last. Use `Duration::MAX` for no limit.
+    ///
+    /// # Errors
+    /// [`Error::TimedOut`] or [`Error::Stopped`].
+    pub async fn wait_for(
+        &self,
+        timeout: Duration,
+        mut condition: impl FnMut(&Group) -> bool,
+    ) -> Result<Group, Error> {
+        let mut groups = self.shared.group.clone();
+        let waiting = async {
+            loop {
+                let group = groups.borrow_and_update().clone();
+                if condition(&group) {
+                    return Ok(group);
+                }
+                groups.changed().await.map_err(|_| Error::Stopped)?;
+            }
+        };
+        self.shared.timers.timeout(timeout, waiting).await.map_err(|_| Error::TimedOut)?
+    }
+
+    /// The member's metrics, in the text format of OpenMetrics, which Prometheus reads. Empty while
+    /// the member does not run.
+    pub fn metrics(&self) -> String {
+        self.run().map(|run| run.metrics.text(&run.handle.status())).unwrap_or_default()
+    }
+
+    /// Stops the member for all clones, and waits until its directory and port are free. A leader
+    /// first hands over. The member stays in its group.
+    pub async fn stop(&self) -> Stopped {
+        self.shared.stop.notify_one();
+        self.stopped().await
+    }
+
+    /// Waits until the member has stopped, and returns the reason.
+    pub async fn stopped(&self) -> Stopped {
+        let mut phases = self.shared.phase.clone();
+        match phases.wait_for(|phase| matches!(phase, Phase::Stopped(_))).await.as_deref() {
+            Ok(Phase::Stopped(reason)) => reason.clone(),
+            _ => Stopped::of(Err(StartError::Panicked)),
+        }
+    }
+
+    pub(crate) fn id(&self) -> NodeId {
+        *self.shared.id.get().expect("the member has started")
+    }
+
+    fn encode(&self, command: &M::Command) -> Result<Vec<u8>, Error> {
+        let bytes = rmp_serde::to_vec_named(command).map_err(|it| Error::Encoding(it.into()))?;
+        let bytes_max = self.shared.config.command_bytes_max;
+        if bytes.len() > bytes_max {
+            return Err(Error::TooLarge { bytes: bytes.len(), bytes_max });
+        }
+        // Once committed, a command that cannot be decoded would stop every member for good.
+        rmp_serde::from_slice::<M::Command>(&bytes).map_err(|it| Error::Encoding(it.into()))?;
+        Ok(bytes)
+    }
+
+    async fn commit(&self, entry: Vec<u8>, repeat: Repeat) -> Result<Applied<M::Response>, Error> {
+        let entry = Arc::<[u8]>::from(entry);
+        let propose = |run: Arc<Run<M>>| {
+            let entry = Arc::clone(&entry);
+            async move { Ok(run.handle.propose_timed(entry).await?.0) }
+        };
+        self.retry(repeat, propose).await
+    }
+
+    async fn serve<T: Send + 'static>(
+        &self,
+        run: &Run<M>,
+        read: impl FnOnce(&M) -> T + Send + 'static,
+    ) -> Result<T, Error> {
+        let guarded = |it: &Replicated<M>| {
+            let has_state = !it.snapshots.is_lost();
+            has_state.then(|| catch_unwind(AssertUnwindSafe(|| read(&it.state.machine))))
+        };
+        let Shared { config, timers, .. } = &*self.shared;
+        match timers.timeout(config.request_timeout, run.handle.read_local(guarded)).await {
+            Ok(Ok(Some(answer))) => Ok(answer.unwrap_or_else(|panic| resume_unwind(panic))),
+            Ok(Err(ReadError::Failed(ReadFailure::Overload))) | Err(_) => Err(Error::Overloaded),
+            Ok(_) => Err(Error::Unavailable),
+        }
+    }
+
+    pub(crate) fn run(&self) -> Result<Arc<Run<M>>, Failure> {
+        let phase = &self.shared.phase;
+        match &*phase.borrow() {
+            Phase::Running(run) => Ok(Arc::clone(run)),
+            // Unless the supervisor has panicked.
+            Phase::Starting if phase.has_changed().is_ok() => {
+                Err(Failure::Transient(Error::Unavailable))
+            }
+            _ => Err(Failure::Final(Error::Stopped)),
+        }
+    }
+
+    /// Repeats an attempt while that is safe, until the request timeout.
+    pub(crate) async fn retry<T, F: Future<Output = Result<T, Failure>>>(
+        &self,
+        repeat: Repeat,
+        attempt: impl Fn(Arc<Run<M>>) -> F,
+    ) -> Result<T, Error> {
+        let Shared { config, timers, .. } = &*self.shared;
+        let (mut left, mut may_have_applied) = (config.request_timeout, false);
+        let deadline = Instant::now() + left;
+        loop {
+            // The network may lose a request without a sign, so one that can be repeated is.
+            let patience = match repeat {
+                Repeat::Never => left,
+                _ => left.min(config.election_timeout * 2),
+            };
+            let attempted = match self.run() {
+                Ok(run) => timers.timeout(patience + GRACE, attempt(run)).await,
+                Err(failure) => Ok(Err(failure)),
+            };
+            let (error, is_final) = match attempted.unwrap_or(Err(Failure::Unknown)) {
+                Ok(result) => return Ok(result),
+                Err(Failure::Transient(error)) => (error, false),
+                Err(Failure::Final(error)) => (error, true),
+                Err(Failure::Unknown) => {
+                    may_have_applied = repeat != Repeat::Harmless;
+                    (Error::Unavailable, repeat == Repeat::Never)
+                }
+            };
+            left = deadline.saturating_duration_since(Instant::now() + RETRY_PAUSE);
+            if is_final || left.is_zero() {
+                return Err(if may_have_applied { Error::OutcomeUnknown } else { error });
+            }
+            timers.sleep(RETRY_PAUSE).await;
+        }
+    }
+}
+
+fn response<R: serde::de::DeserializeOwned>(applied: Applied<R>) -> Result<R, Error> {
+    match applied {
+        Applied::Response(response) => Ok(response),
+        Applied::Repeated(kept) => rmp_serde::from_slice(&kept).map_err(|_| Error::ResponseLost),
+        Applied::Refused(SessionError::AnswerNotKept) => Err(Error::ResponseLost),
+        Applied::Refused(SessionError::Expired) => Err(Error::TicketExpired),
+        Applied::Refused(_) => Err(Error::TicketOutdated),
+        Applied::Begun(_) | Applied::Unchanged(_) => unreachable!("the entry has a command"),
+    }
+}
+
+impl From<ProposeError> for Failure {
+    fn from(error: ProposeError) -> Self {
+        match error {
+            ProposeError::Dropped(DropReason::Overload) => Self::Transient(Error::Overloaded),
+            ProposeError::Dropped(_) | ProposeError::Superseded => {
+                Self::Transient(Error::Unavailable)
+            }
+            ProposeError::Unknown | ProposeError::TimedOut | ProposeError::Stopped => Self::Unknown,
+        }
+    }
+}
+
+impl From<ReadError> for Failure {
+    fn from(error: ReadError) -> Self {
+        let is_overload = error == ReadError::Failed(ReadFailure::Overload);
+        Self::Transient(if is_overload { Error::Overloaded } else { Error::Unavailable })
+    }
+}

@@ -1,0 +1,68 @@
+//! The metrics of one run of a member. They have the names that Quorate's server uses.
+
+use prometheus_client::metrics::gauge::Gauge;
+use prometheus_client::registry::Registry;
+use quorate_net::metrics::PeerMetrics;
+use quorate_raft::{NodeId, Status};
+use quorate_runtime::RuntimeMetrics;
+
+/// A gauge that is read from the status.
+struct StatusGauge {
+    name: &'static str,
+    help: &'static str,
+    read: fn(&Status) -> u64,
+}
+
+const GAUGES: [StatusGauge; 4] = [
+    StatusGauge {
+        name: "etcd_server_has_leader",
+        help: "Whether this member knows a leader",
+        read: |status| status.role.leader.is_some().into(),
+    },
+    StatusGauge {
+        name: "etcd_server_is_leader",
+        help: "Whether this member leads",
+        read: |status| (status.role.leader == Some(status.id)).into(),
+    },
+    StatusGauge {
+        name: "etcd_server_proposals_committed_total",
+        help: "The last entry known to be committed",
+        read: |status| status.commit.0,
+    },
+    StatusGauge {
+        name: "etcd_server_proposals_applied_total",
+        help: "The last applied entry",
+        read: |status| status.applied.0,
+    },
+];
+
+pub(crate) struct Metrics {
+    registry: Registry,
+    pub(crate) runtime: RuntimeMetrics,
+    pub(crate) peers: PeerMetrics,
+    gauges: [Gauge; GAUGES.len()],
+}
+
+impl Metrics {
+    pub(crate) fn new(member: NodeId) -> Self {
+        let mut registry = Registry::default();
+        let runtime = RuntimeMetrics::register(&mut registry);
+        let peers = PeerMetrics::register(&mut registry, member);
+        let gauges = GAUGES.map(|StatusGauge { name, help, .. }| {
+            let gauge = Gauge::default();
+            registry.register(name, help, gauge.clone());
+            gauge
+        });
+        Self { registry, runtime, peers, gauges }
+    }
+
+    pub(crate) fn text(&self, status: &Status) -> String {
+        for (gauge, StatusGauge { read, .. }) in self.gauges.iter().zip(GAUGES) {
+            gauge.set(read(status).cast_signed());
+        }
+        let mut text = String::new();
+        prometheus_client::encoding::text::encode(&mut text, &self.registry)
+            .expect("a string takes all text");
+        text
+    }
+}

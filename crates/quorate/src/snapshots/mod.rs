@@ -1,0 +1,260 @@
+//! Keeps a member's snapshots, each in one file.
+//!
+//! ```text
+//!   INDEX-SERIAL.partial    being written or received
+//!   INDEX-SERIAL.snapshot   written by this member, so its log had this entry
+//!   INDEX-SERIAL.received   from a peer; it counts only once the log refers to it
+//! ```
+//!
+//! A file gets its final name when it is durable, and the one before it is then removed. The serial
+//! number keeps two files of one index apart.
+
+mod blocks;
+mod header;
+mod mender;
+mod start;
+#[cfg(test)]
+mod tests;
+mod transfer;
+
+use std::io::{self, Write as _};
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use quorate_disk::{Disk, DiskError, OpenOptions};
+use quorate_raft::{LogIndex, SnapshotMeta};
+use quorate_replica::Sessions;
+use thiserror::Error;
+use tokio::sync::Notify;
+
+use blocks::{BlockReader, BlockWriter, Blocks};
+pub(crate) use header::Header;
+use header::HeaderError;
+pub(crate) use start::{Loaded, Place};
+
+use crate::machine::{Snapshot, StateMachine};
+use crate::replicated::{SERIES_LIMITS, State};
+
+const PARTIAL: &str = "partial";
+const OWN: &str = "snapshot";
+const RECEIVED: &str = "received";
+
+/// Creates the state before the first command.
+pub(crate) type Initial<M> = Arc<dyn Fn() -> M + Send + Sync>;
+
+/// Why the replicated state cannot be changed, saved or loaded.
+#[derive(Debug, Error)]
+pub(crate) enum MachineError {
+    #[error("the entry was written by another program, or by a later version of quorate")]
+    UnknownEntry,
+    #[error("this program cannot decode the command; run the version that proposed it: {0}")]
+    Command(rmp_serde::decode::Error),
+    #[error(transparent)]
+    Disk(#[from] DiskError),
+    #[error("{} is damaged", file.display())]
+    Damaged { file: PathBuf },
+    #[error("{} has no snapshot for the entries before the log", directory.display())]
+    Missing { directory: PathBuf },
+    #[error("{} has entries that the log has lost", file.display())]
+    BeyondLog { file: PathBuf },
+    #[error("{} belongs to another group", file.display())]
+    Foreign { file: PathBuf },
+    #[error("{} has format {version}, which needs a later version of quorate", file.display())]
+    Newer { file: PathBuf, version: u8 },
+    #[error("the state machine cannot write its snapshot: {0}")]
+    Save(io::Error),
+    #[error("the state machine cannot restore {}: {error}", file.display())]
+    Restore { file: PathBuf, error: io::Error },
+}
+
+impl MachineError {
+    /// Whether a new snapshot would help: the file is wrong, gone, or on an unreadable sector.
+    fn is_damage(&self) -> bool {
+        use quorate_disk::Operation::Read;
+        matches!(
+            self,
+            Self::Damaged { .. }
+                | Self::Missing { .. }
+                | Self::Disk(DiskError::NotFound { .. } | DiskError::Io { operation: Read, .. })
+        )
+    }
+}
+
+/// The snapshots of one member. Clones share them.
+pub(crate) struct Snapshots<M>(Arc<Directory<M>>);
+
+impl<M> Clone for Snapshots<M> {
+    fn clone(&self) -> Self {
+        Self(Arc::clone(&self.0))
+    }
+}
+
+struct Directory<M> {
+    place: Place,
+    initial: Initial<M>,
+    next_serial: AtomicU64,
+    latest: Mutex<Latest>,
+    latest_bytes: AtomicU64,
+    /// Whether a snapshot should be taken although it is not due.
+    is_wanted: AtomicBool,
+    wanted: Notify,
+}
+
+/// The snapshot from which a start would continue.
+enum Latest {
+    /// There is none, and the log has every entry.
+    None,
+    File {
+        path: PathBuf,
+        meta: SnapshotMeta,
+    },
+    /// It is damaged or missing. The member needs a peer's, with at least this entry.
+    Lost {
+        needed: LogIndex,
+        is_offered: bool,
+    },
+}
+
+/// A file that is removed unless it is [kept](Snapshots::keep).
+pub(crate) struct Disposable {
+    disk: Arc<dyn Disk>,
+    path: Option<PathBuf>,
+    bytes: u64,
+}
+
+impl Drop for Disposable {
+    fn drop(&mut self) {
+        // The next start removes what is left.
+        let _ = self.path.as_ref().map(|path| self.disk.remove(path));
+    }
+}
+
+/// A peer's snapshot that is durable and restored, but not in use yet.
+pub(crate) struct Staged<M> {
+    pub(crate) state: State<M>,
+    pub(crate) meta: SnapshotMeta,
+    pub(crate) file: Disposable,
+}
+
+impl<M: StateMachine> Snapshots<M> {
+    pub(crate) fn cluster(&self) -> u64 {
+        self.0.place.cluster
+    }
+
+    /// The size of the latest snapshot; 0 without one.
+    pub(crate) fn latest_bytes(&self) -> u64 {
+        self.0.latest_bytes.load(Ordering::Relaxed)
+    }
+
+    /// Whether the state machine is an empty stand-in, which waits for a peer's snapshot.
+    pub(crate) fn is_lost(&self) -> bool {
+        matches!(*self.latest(), Latest::Lost { .. })
+    }
+
+    /// Waits until a snapshot is wanted. The caller must then wake the state machine.
+    pub(crate) async fn wanted(&self) {
+        self.0.wanted.notified().await;
+    }
+
+    pub(crate) fn take_wanted(&self) -> bool {
+        self.0.is_wanted.swap(false, Ordering::Relaxed)
+    }
+
+    fn want(&self) {
+        self.0.is_wanted.store(true, Ordering::Relaxed);
+        self.0.wanted.notify_one();
+    }
+
+    /// Writes a snapshot durably, and removes the one before it.
+    pub(crate) fn save(&self, header: &Header, snapshot: Snapshot) -> Result<(), MachineError> {
+        let (mut blocks, mut file) = self.create(header.meta.last.index)?;
+        let mut output = BlockWriter::new(&blocks);
+        let written = output.write_all(&header.encode()).and_then(|()| snapshot.0(&mut output));
+        output.finish()?;
+        written.map_err(MachineError::Save)?;
+        self.publish(&mut blocks, &mut file, OWN)?;
+        tracing::info!(index = blocks.index.0, bytes = file.bytes, "saved a snapshot");
+        drop(self.keep(file, header.meta.clone()));
+        Ok(())
+    }
+
+    /// Makes a file the latest, unless a later one was installed meanwhile. Returns the other one.
+    pub(crate) fn keep(&self, mut file: Disposable, meta: SnapshotMeta) -> Disposable {
+        let mut latest = self.latest();
+        if matches!(&*latest, Latest::File { meta: kept, .. } if kept.last.index > meta.last.index)
+        {
+            return file;
+        }
+        self.0.latest_bytes.store(file.bytes, Ordering::Relaxed);
+        let path = file.path.take().expect("a file is kept once");
+        if let Latest::File { path: old, .. } =
+            std::mem::replace(&mut *latest, Latest::File { path, meta })
+        {
+            file.path = Some(old);
+        }
+        file
+    }
+
+    fn latest(&self) -> MutexGuard<'_, Latest> {
+        self.0.latest.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn create(&self, index: LogIndex) -> Result<(Blocks, Disposable), MachineError> {
+        let Place { disk, directory, .. } = &self.0.place;
+        let serial = self.0.next_serial.fetch_add(1, Ordering::Relaxed);
+        let path = directory.join(format!("{}-{serial}.{PARTIAL}", index.0));
+        let file = disk.open(&path, OpenOptions::CreateNew)?;
+        let disposable = Disposable { disk: Arc::clone(disk), path: Some(path.clone()), bytes: 0 };
+        Ok((Blocks { file, path, index }, disposable))
+    }
+
+    /// Makes a complete file durable under its final name.
+    fn publish(
+        &self,
+        blocks: &mut Blocks,
+        file: &mut Disposable,
+        extension: &str,
+    ) -> Result<(), MachineError> {
+        let Place { disk, directory, .. } = &self.0.place;
+        blocks.file.sync()?;
+        let path = blocks.path.with_extension(extension);
+        disk.rename(&blocks.path, &path)?;
+        (file.path, file.bytes) = (Some(path.clone()), blocks.file.length()?);
+        blocks.path = path;
+        Ok(disk.sync_directory(directory)?)
+    }
+
+    /// Reads the header, which must belong to this group and to the file's name.
+    fn read_header(
+        &self,
+        blocks: &Blocks,
+        input: &mut BlockReader<'_>,
+    ) -> Result<Header, MachineError> {
+        let (header, file) = (Header::read(input), blocks.path.clone());
+        input.failure.take().map_or(Ok(()), Err)?;
+        match header {
+            Ok(header) if header.cluster != self.cluster() => Err(MachineError::Foreign { file }),
+            Ok(header) if header.meta.last.index == blocks.index => Ok(header),
+            Err(HeaderError::Version(version)) => Err(MachineError::Newer { file, version }),
+            _ => Err(blocks.damaged()),
+        }
+    }
+
+    /// Builds a state from the rest of a file.
+    fn restore(
+        &self,
+        blocks: &Blocks,
+        mut input: BlockReader<'_>,
+        header: Header,
+    ) -> Result<State<M>, MachineError> {
+        let mut machine = (self.0.initial)();
+        // What the program leaves unread must be intact too: peers will get it.
+        let restored =
+            machine.restore(&mut input).and_then(|()| io::copy(&mut input, &mut io::sink()));
+        input.failure.map_or(Ok(()), Err)?;
+        restored.map_err(|error| MachineError::Restore { file: blocks.path.clone(), error })?;
+        let series = Sessions::from_rows(SERIES_LIMITS, header.series);
+        Ok(State { machine, series, commands: header.commands })
+    }
+}

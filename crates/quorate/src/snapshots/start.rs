@@ -1,0 +1,156 @@
+//! Chooses the snapshot from which a member continues. After a crash there may be several. The log
+//! decides, because one of its records is the commit point of an install.
+
+use std::path::PathBuf;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex};
+
+use quorate_disk::{Disk, OpenOptions};
+use quorate_raft::{EntryId, LogIndex, Recovered, SnapshotMeta};
+
+use super::blocks::{BlockReader, Blocks};
+use super::{Directory, Initial, Latest, MachineError, OWN, PARTIAL, RECEIVED, Snapshots};
+use crate::machine::StateMachine;
+use crate::replicated::State;
+
+/// Where a member keeps its snapshots.
+pub(crate) struct Place {
+    pub(crate) disk: Arc<dyn Disk>,
+    pub(crate) directory: PathBuf,
+    pub(crate) cluster: u64,
+}
+
+/// What a start has found.
+pub(crate) struct Loaded<M> {
+    pub(crate) snapshots: Snapshots<M>,
+    pub(crate) state: State<M>,
+    /// `None` for the initial state.
+    pub(crate) meta: Option<SnapshotMeta>,
+    /// Why a snapshot could not be used. Unless the state [is lost](Snapshots::is_lost), the log
+    /// replaces it.
+    pub(crate) damage: Option<MachineError>,
+}
+
+/// A file of ours. The latest is the greatest.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Named {
+    index: LogIndex,
+    serial: u64,
+    extension: &'static str,
+    path: PathBuf,
+}
+
+impl Place {
+    fn list(&self) -> Result<Vec<Named>, MachineError> {
+        self.disk.create_directory(&self.directory)?;
+        let parse = |name: String| {
+            let (numbers, extension) = name.split_once('.')?;
+            let (index, serial) = numbers.split_once('-')?;
+            Some(Named {
+                index: LogIndex(index.parse().ok()?),
+                serial: serial.parse().ok()?,
+                extension: [PARTIAL, OWN, RECEIVED].into_iter().find(|it| *it == extension)?,
+                path: self.directory.join(&name),
+            })
+        };
+        let mut files: Vec<_> =
+            self.disk.list(&self.directory)?.into_iter().filter_map(parse).collect();
+        files.sort();
+        Ok(files)
+    }
+
+    /// Loads the latest snapshot that agrees with the log. That had entries up to `lost_through`,
+    /// whose terms are unknown.
+    pub(crate) fn load<M: StateMachine>(
+        self,
+        initial: Initial<M>,
+        log: &Recovered,
+        lost_through: LogIndex,
+    ) -> Result<Loaded<M>, MachineError> {
+        let (files, disk, directory) =
+            (self.list()?, Arc::clone(&self.disk), self.directory.clone());
+        let snapshots = Snapshots(Arc::new(Directory {
+            place: self,
+            initial,
+            next_serial: files
+                .iter()
+                .map(|it| it.serial.saturating_add(1))
+                .max()
+                .unwrap_or(0)
+                .into(),
+            latest: Mutex::new(Latest::None),
+            latest_bytes: 0.into(),
+            is_wanted: false.into(),
+            wanted: Default::default(),
+        }));
+        let first = log.snapshot.last.index;
+        let (mut chosen, mut damage) = (None, None);
+        for file in files.iter().rev().filter(|it| it.extension != PARTIAL && it.index >= first) {
+            let was_held = file.index > first && file.index <= lost_through;
+            match snapshots.load_if(file, |last| was_held || has_entry(log, last)) {
+                Ok(Some((state, meta))) => {
+                    chosen = Some((file, state, meta));
+                    break;
+                }
+                // The member crashed before its log referred to it.
+                Ok(None) if file.extension == RECEIVED => {}
+                Ok(None) => return Err(MachineError::BeyondLog { file: file.path.clone() }),
+                Err(error) if error.is_damage() => damage = Some(error),
+                Err(error) => return Err(error),
+            }
+        }
+        let is_lost = chosen.is_none() && first > LogIndex(0);
+        // A killed process may not have synced the name, and the log will be truncated up to it.
+        disk.sync_directory(&directory)?;
+        for file in &files {
+            // The damaged file may be the last copy.
+            let is_needed = match &chosen {
+                Some((chosen, ..)) => *chosen == file,
+                None => is_lost && file.extension != PARTIAL,
+            };
+            if !is_needed {
+                disk.remove(&file.path)?;
+            }
+        }
+        if let Some((file, state, meta)) = chosen {
+            *snapshots.latest() = Latest::File { path: file.path.clone(), meta: meta.clone() };
+            return Ok(Loaded { snapshots, state, meta: Some(meta), damage });
+        }
+        if is_lost {
+            *snapshots.latest() = Latest::Lost { needed: first, is_offered: false };
+            damage.get_or_insert(MachineError::Missing { directory });
+        }
+        let state = State::initial((snapshots.0.initial)());
+        Ok(Loaded { snapshots, state, meta: None, damage })
+    }
+}
+
+impl<M: StateMachine> Snapshots<M> {
+    /// `None` if the snapshot's last entry does not fit.
+    fn load_if(
+        &self,
+        Named { index, path, .. }: &Named,
+        fits: impl Fn(EntryId) -> bool,
+    ) -> Result<Option<(State<M>, SnapshotMeta)>, MachineError> {
+        let file = self.0.place.disk.open(path, OpenOptions::ReadWrite)?;
+        // After a failed write of an earlier process, the data may be in the cache alone.
+        file.drop_cache()?;
+        let blocks = Blocks { file, path: path.clone(), index: *index };
+        let mut input = BlockReader::new(&blocks);
+        let header = self.read_header(&blocks, &mut input)?;
+        if !fits(header.meta.last) {
+            return Ok(None);
+        }
+        let meta = header.meta.clone();
+        let state = self.restore(&blocks, input, header)?;
+        self.0.latest_bytes.store(blocks.file.length()?, Ordering::Relaxed);
+        Ok(Some((state, meta)))
+    }
+}
+
+/// Whether the log has this entry, or begins right after it.
+fn has_entry(log: &Recovered, entry: EntryId) -> bool {
+    let run = log.terms.iter().rfind(|first| first.index <= entry.index);
+    entry == log.snapshot.last
+        || (entry.index <= log.last && run.is_some_and(|first| first.term == entry.term))
+}

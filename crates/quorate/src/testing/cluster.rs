@@ -1,0 +1,169 @@
+//! Real members in one process.
+
+use std::os::unix::fs::DirBuilderExt as _;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use quorate_raft::NodeId;
+
+use super::Partition;
+use crate::blocking::Member;
+use crate::snapshots::Initial;
+use crate::{Config, Role, StateMachine};
+
+/// How long a method waits for the members, even on a busy machine.
+const PATIENCE: Duration = Duration::from_secs(60);
+const POLL: Duration = Duration::from_millis(5);
+
+/// A group for tests. Its members have real threads and logs, and talk over Unix sockets. They are
+/// numbered from 0. They take a snapshot after every few dozen commands, and their calls time out
+/// after three seconds.
+///
+/// The methods block, also in async tests, and panic if they fail. Dropping the cluster stops the
+/// members and removes their data.
+///
+/// ```
+/// # use quorate::{Snapshot, StateMachine};
+/// # #[derive(Default)]
+/// # struct Counter(u64);
+/// # impl StateMachine for Counter {
+/// #     type Command = u64;
+/// #     type Response = u64;
+/// #     fn apply(&mut self, amount: u64) -> u64 { self.0 += amount; self.0 }
+/// #     fn snapshot(&self) -> Snapshot { Snapshot::of(self.0) }
+/// #     fn restore(&mut self, input: &mut dyn std::io::Read) -> std::io::Result<()> {
+/// #         Snapshot::read(input).map(|count| self.0 = count)
+/// #     }
+/// # }
+/// let mut cluster = quorate::testing::Cluster::start(3, Counter::default);
+/// let leader = cluster.leader();
+/// cluster.partition(&[leader]);
+/// let other = cluster.member(cluster.leader());
+/// other.propose_once(other.ticket()?, &5)?;
+///
+/// cluster.heal();
+/// cluster.restart(leader);
+/// assert_eq!(cluster.member(leader).read(|counter| counter.0)?, 5);
+/// # Ok::<(), quorate::Error>(())
+/// ```
+pub struct Cluster<M: StateMachine> {
+    root: PathBuf,
+    founders: usize,
+    initial: Initial<M>,
+    partition: Arc<Partition>,
+    /// Each member with its ID, also while it is stopped.
+    members: Vec<(NodeId, Member<M>)>,
+}
+
+impl<M: StateMachine> Cluster<M> {
+    /// Founds a group of `count` voters, and waits for its leader.
+    pub fn start(count: usize, initial: impl Fn() -> M + Send + Sync + 'static) -> Self {
+        assert!(count > 0, "a cluster needs a member");
+        let root = std::env::temp_dir().join(format!("quorate-{:x}", quorate_net::random_u64()));
+        std::fs::DirBuilder::new().mode(0o700).create(&root).expect("a temporary directory");
+        let (initial, partition) = (Arc::new(initial), Arc::default());
+        let mut cluster = Self { root, founders: count, initial, partition, members: Vec::new() };
+        for index in 0..count {
+            cluster.members.push(cluster.start_member(index));
+        }
+        cluster.leader();
+        cluster
+    }
+
+    /// The handle of a member. After a [`restart`](Self::restart), get it again. Use `.into()` for
+    /// the async form.
+    pub fn member(&self, index: usize) -> Member<M> {
+        self.members[index].1.clone()
+    }
+
+    /// The directory of a member.
+    pub fn directory(&self, index: usize) -> PathBuf {
+        self.root.join(index.to_string())
+    }
+
+    /// Waits for a leader that reaches a majority, and returns its number.
+    pub fn leader(&self) -> usize {
+        let deadline = Instant::now() + PATIENCE;
+        loop {
+            let leads = |index: &usize| {
+                let member = &self.members[*index].1;
+                let leads = || member.group().leader.as_deref() == Some(member.address());
+                // A leader that is cut off still believes that it leads, but cannot read.
+                leads() && member.read(|_| ()).is_ok() && leads()
+            };
+            if let Some(leader) = (0..self.members.len()).find(leads) {
+                return leader;
+            }
+            assert!(Instant::now() < deadline, "no leader: is a majority running and connected?");
+            std::thread::sleep(POLL);
+        }
+    }
+
+    /// Cuts these members off from the others. They still reach each other.
+    pub fn partition(&self, apart: &[usize]) {
+        self.partition.sides().apart = apart.iter().map(|&index| self.members[index].0).collect();
+    }
+
+    /// Ends the partition.
+    pub fn heal(&self) {
+        self.partition(&[]);
+    }
+
+    /// Stops a member without notice to the others.
+    pub fn stop(&self, index: usize) {
+        let (id, member) = &self.members[index];
+        self.partition.sides().silenced = Some(*id);
+        member.stop();
+        self.partition.sides().silenced = None;
+    }
+
+    /// Stops a member if it runs, and starts it again from its directory.
+    pub fn restart(&mut self, index: usize) {
+        self.stop(index);
+        self.members[index] = self.start_member(index);
+    }
+
+    /// Restarts a member with an empty directory, as after the loss of its disk.
+    pub fn wipe(&mut self, index: usize) {
+        self.stop(index);
+        std::fs::remove_dir_all(self.directory(index)).expect("the directory is ours");
+        self.restart(index);
+    }
+
+    /// Adds and starts a member, waits until it votes, and returns its number.
+    pub fn add_voter(&mut self) -> usize {
+        let index = self.members.len();
+        let address = self.address(index);
+        self.member(self.leader()).add_voter(&address).expect("the leader adds a member");
+        self.members.push(self.start_member(index));
+        let votes = |group: &crate::Group| group.role_of(&address) == Some(Role::Voter);
+        self.member(index).wait_for(PATIENCE, votes).expect("the new member catches up");
+        index
+    }
+
+    fn address(&self, index: usize) -> String {
+        format!("unix://{}.socket", self.directory(index).display())
+    }
+
+    fn start_member(&self, index: usize) -> (NodeId, Member<M>) {
+        // The first member must know where to ask after the loss of its disk.
+        let peers = (0..self.founders.max(self.members.len())).map(|peer| self.address(peer));
+        let mut config = Config::new(self.directory(index), self.address(index), peers)
+            .election_timeout(Duration::from_millis(400))
+            .request_timeout(Duration::from_secs(3))
+            .snapshot_after_bytes(2048);
+        config.partition = Some(Arc::clone(&self.partition));
+        let initial = Arc::clone(&self.initial);
+        let member = Member::start(config, move || initial())
+            .unwrap_or_else(|error| panic!("member {index} does not start: {error}"));
+        (member.0.id(), member)
+    }
+}
+
+impl<M: StateMachine> Drop for Cluster<M> {
+    fn drop(&mut self) {
+        (0..self.members.len()).for_each(|index| self.stop(index));
+        let _ = std::fs::remove_dir_all(&self.root);
+    }
+}

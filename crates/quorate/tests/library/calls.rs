@@ -1,0 +1,194 @@
+//! Proposals, tickets and reads.
+
+use std::io::{self, Read};
+use std::sync::{Arc, Mutex, mpsc};
+
+use quorate::testing::Cluster;
+use quorate::{Error, Snapshot, StateMachine, Stopped, Ticket};
+use serde::{Deserialize, Serialize};
+
+use crate::{Counter, PATIENCE, count, eventually, increment, snapshots, until};
+
+#[tokio::test]
+async fn every_member_proposes_and_reads_in_both_forms() {
+    let cluster = Cluster::start(3, Counter::default);
+    for index in 0..3 {
+        increment(&cluster.member(index), 1);
+        let other: quorate::Member<Counter> = cluster.member((index + 1) % 3).into();
+        let read = tokio::spawn(async move { other.read(|counter| counter.0).await });
+        assert_eq!(read.await.unwrap().unwrap(), index as u64 + 1);
+    }
+    let metrics = cluster.member(cluster.leader()).metrics();
+    assert!(metrics.contains("\netcd_server_has_leader 1\n"), "{metrics}");
+}
+
+#[test]
+fn a_ticket_counts_once_on_any_member_and_after_snapshots_and_restarts() {
+    let mut cluster = Cluster::start(3, Counter::default);
+    let ticket = eventually(|| cluster.member(0).ticket());
+    assert_eq!(eventually(|| cluster.member(0).propose_once(ticket, &5)), 5);
+    increment(&cluster.member(1), 100);
+    (0..3).for_each(|index| cluster.restart(index));
+    cluster.wipe(2);
+    let ticket: Ticket = ticket.to_string().parse().unwrap();
+    for index in 0..3 {
+        assert_eq!(eventually(|| cluster.member(index).propose_once(ticket, &5)), 5);
+    }
+    assert_eq!(eventually(|| cluster.member(2).propose_once(ticket.next(), &1)), 106);
+
+    let outdated = cluster.member(0).propose_once(ticket, &5).unwrap_err();
+    assert!(matches!(outdated, Error::TicketOutdated) && outdated.may_have_applied());
+    let unknown = cluster.member(0).propose_once("999999-0".parse().unwrap(), &5);
+    assert!(matches!(unknown, Err(Error::TicketExpired)));
+    assert_eq!(count(&cluster.member(0)), 106);
+}
+
+#[test]
+fn errors_say_whether_the_command_may_have_been_applied() {
+    let cluster = Cluster::start(3, Counter::default);
+    increment(&cluster.member(0), 1);
+    let leader = cluster.leader();
+    let cut_off = cluster.member(leader);
+    cluster.partition(&[leader]);
+    // It has the entry in its log, unless it has noticed the partition already.
+    let first = cut_off.propose(&10).unwrap_err();
+    let has_stepped_down = || cut_off.group().leader.is_none();
+    assert!(matches!(first, Error::OutcomeUnknown | Error::Unavailable), "{first}");
+    until("the leader has stepped down", has_stepped_down);
+    let second = cut_off.propose(&100).unwrap_err();
+    assert!(matches!(second, Error::Unavailable) && !second.may_have_applied(), "{second}");
+    assert!(matches!(cut_off.read(|counter| counter.0), Err(Error::Unavailable)));
+
+    increment(&cluster.member(cluster.leader()), 1);
+    assert_eq!(cut_off.read_local(|counter| counter.0).unwrap(), 1);
+    cluster.heal();
+    assert_eq!(count(&cut_off), 2);
+
+    assert!(matches!(cut_off.stop(), Stopped::Asked));
+    assert!(matches!(cut_off.propose(&1), Err(Error::Stopped)));
+    assert!(matches!(cut_off.wait_for(PATIENCE, |_| false), Err(Error::Stopped)));
+}
+
+/// Applies each command only when the test lets it.
+struct Gated(u64, Arc<Mutex<()>>);
+
+impl StateMachine for Gated {
+    type Command = ();
+    type Response = u64;
+
+    fn apply(&mut self, (): ()) -> u64 {
+        drop(self.1.lock());
+        self.0 += 1;
+        self.0
+    }
+
+    fn snapshot(&self) -> Snapshot {
+        Snapshot::of(self.0)
+    }
+
+    fn restore(&mut self, input: &mut dyn Read) -> io::Result<()> {
+        Snapshot::read(input).map(|count| self.0 = count)
+    }
+}
+
+#[test]
+fn a_late_command_is_unknown_and_only_one_with_a_ticket_is_repeated() {
+    let gate = Arc::new(Mutex::new(()));
+    let shared = Arc::clone(&gate);
+    let cluster = Cluster::start(1, move || Gated(0, Arc::clone(&shared)));
+    let member = cluster.member(0);
+    let (ticket, closed) = (member.ticket().unwrap(), gate.lock());
+    std::thread::scope(|scope| {
+        let plain = scope.spawn(|| member.propose(&()));
+        assert!(matches!(member.propose_once(ticket, &()), Err(Error::OutcomeUnknown)));
+        assert!(plain.join().unwrap().unwrap_err().may_have_applied());
+    });
+    drop(closed);
+    assert_eq!(eventually(|| member.read(|gated| gated.0)), 2);
+}
+
+/// Answers with as many bytes as a command asks for.
+#[derive(Default)]
+struct Echo;
+
+#[derive(Serialize, Deserialize)]
+enum Request {
+    Bytes(usize),
+    Text(String),
+    #[serde(skip_deserializing)]
+    OneWay,
+}
+
+impl StateMachine for Echo {
+    type Command = Request;
+    type Response = String;
+
+    fn apply(&mut self, request: Request) -> String {
+        "x".repeat(if let Request::Bytes(count) = request { count } else { 0 })
+    }
+
+    fn snapshot(&self) -> Snapshot {
+        Snapshot::of(())
+    }
+
+    fn restore(&mut self, _: &mut dyn Read) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+#[test]
+fn bad_commands_and_reads_leave_the_member_running() {
+    let cluster = Cluster::start(1, Echo::default);
+    let member = cluster.member(0);
+    assert!(matches!(member.propose(&Request::OneWay), Err(Error::Encoding(_))));
+    let large = member.propose(&Request::Text("x".repeat(2 << 20)));
+    assert!(matches!(large, Err(Error::TooLarge { .. })));
+    let reader = member.clone();
+    assert!(
+        std::thread::spawn(move || reader.read::<()>(|_| panic!("a bad read"))).join().is_err()
+    );
+
+    let ticket = member.ticket().unwrap();
+    assert_eq!(member.propose_once(ticket, &Request::Bytes(5000)).unwrap().len(), 5000);
+    assert!(matches!(member.propose_once(ticket, &Request::Bytes(5000)), Err(Error::ResponseLost)));
+}
+
+/// Its snapshots wait for the test.
+struct Slow(u64, mpsc::Sender<mpsc::Sender<()>>);
+
+impl StateMachine for Slow {
+    type Command = ();
+    type Response = ();
+
+    fn apply(&mut self, (): ()) {
+        self.0 += 1;
+    }
+
+    fn snapshot(&self) -> Snapshot {
+        let (count, test) = (self.0, self.1.clone());
+        Snapshot::new(move |output| {
+            let (release, released) = mpsc::channel();
+            let _ = test.send(release).map(|()| released.recv());
+            output.write_all(&count.to_le_bytes())
+        })
+    }
+
+    fn restore(&mut self, input: &mut dyn Read) -> io::Result<()> {
+        let mut bytes = [0; 8];
+        input.read_exact(&mut bytes).map(|()| self.0 = u64::from_le_bytes(bytes))
+    }
+}
+
+#[test]
+fn commands_continue_while_a_snapshot_is_written() {
+    let (sender, begun) = mpsc::channel();
+    let mut cluster = Cluster::start(1, move || Slow(0, sender.clone()));
+    let member = cluster.member(0);
+    (0..40).for_each(|_| member.propose(&()).unwrap());
+    let release = begun.recv_timeout(PATIENCE).unwrap();
+    (0..100).for_each(|_| member.propose(&()).unwrap());
+    assert!(snapshots(&cluster.directory(0))[0].ends_with(".partial"));
+    drop((release, begun));
+    cluster.restart(0);
+    assert_eq!(eventually(|| cluster.member(0).read_local(|slow| slow.0)), 140);
+}

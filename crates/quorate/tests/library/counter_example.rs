@@ -1,0 +1,155 @@
+//! Runs the example `counter` as a reader would: processes on loopback, killed and restarted.
+
+use std::collections::BTreeSet;
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::path::{Path, PathBuf};
+use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
+use std::sync::{Arc, Mutex};
+use std::thread::JoinHandle;
+
+use crate::{eventually, free_addresses, snapshots, until};
+
+const SOURCE: &str = include_str!("../../examples/counter.rs");
+/// Acknowledged increments between two faults.
+const STEP: usize = 40;
+
+/// `cargo test` builds the examples beside the tests.
+fn program() -> PathBuf {
+    let test = std::env::current_exe().unwrap();
+    let program = test.ancestors().nth(2).unwrap().join("examples/counter");
+    assert!(program.exists(), "build it first: cargo build -p quorate --example counter");
+    program
+}
+
+struct Terminal(ChildStdin, BufReader<ChildStdout>);
+
+impl Terminal {
+    /// Returns what is in `Ok(...)`, or the whole line. That is empty if the process has ended.
+    fn ask(&mut self, line: &str) -> Result<String, String> {
+        let mut answer = String::new();
+        let _ = writeln!(self.0, "{line}").and_then(|()| self.1.read_line(&mut answer));
+        let value = answer.strip_prefix("Ok(").and_then(|rest| rest.strip_suffix(")\n"));
+        value.map(str::to_owned).ok_or_else(|| answer.clone())
+    }
+}
+
+#[derive(Default)]
+struct Ledger {
+    /// The counts that increments have returned.
+    acknowledged: Vec<u64>,
+    /// Increments without an answer.
+    unknown: u64,
+}
+
+struct Process {
+    child: Child,
+    terminal: Arc<Mutex<Terminal>>,
+    typist: Option<JoinHandle<()>>,
+}
+
+impl Process {
+    fn start(directory: &Path, address: &str, peers: &[String]) -> Self {
+        let mut command = Command::new(program());
+        command
+            .arg(directory)
+            .arg(address)
+            .args(peers)
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped());
+        let mut child = command.spawn().unwrap();
+        let (input, output) = (child.stdin.take().unwrap(), child.stdout.take().unwrap());
+        Self {
+            child,
+            terminal: Arc::new(Mutex::new(Terminal(input, BufReader::new(output)))),
+            typist: None,
+        }
+    }
+
+    /// Increments until the process ends.
+    fn under_load(mut self, ledger: &Arc<Mutex<Ledger>>) -> Self {
+        let (terminal, ledger) = (Arc::clone(&self.terminal), Arc::clone(ledger));
+        self.typist = Some(std::thread::spawn(move || {
+            loop {
+                let answer = terminal.lock().unwrap().ask("increment");
+                let mut ledger = ledger.lock().unwrap();
+                match &answer {
+                    Ok(count) => ledger.acknowledged.push(count.parse().unwrap()),
+                    Err(line) if line.contains("Unavailable") => {}
+                    Err(_) => ledger.unknown += 1,
+                }
+                if answer.is_err_and(|line| line.is_empty()) {
+                    return;
+                }
+            }
+        }));
+        self
+    }
+
+    fn ask(&self, line: &str) -> String {
+        eventually(|| self.terminal.lock().unwrap().ask(line))
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        let _ = self.child.kill().and_then(|()| self.child.wait());
+        self.typist.take().map(JoinHandle::join);
+    }
+}
+
+#[test]
+fn no_increment_is_lost_or_counted_twice() {
+    let (root, addresses) = (tempfile::tempdir().unwrap(), free_addresses::<4>());
+    let directory = |index: usize| root.path().join(index.to_string());
+    let start =
+        |index: usize| Process::start(&directory(index), &addresses[index], &addresses[..3]);
+    let ledger = Arc::<Mutex<Ledger>>::default();
+    let progress = || {
+        let acknowledged = || ledger.lock().unwrap().acknowledged.len();
+        let goal = acknowledged() + STEP;
+        until("increments continue", || acknowledged() >= goal);
+    };
+    let mut processes = Vec::from_iter((0..3).map(|index| Some(start(index).under_load(&ledger))));
+    progress();
+    // Each member in turn, and then the first again, without its disk.
+    for round in 0..4 {
+        let index = round % 3;
+        processes[index] = None;
+        progress();
+        if round == 3 {
+            std::fs::remove_dir_all(directory(index)).unwrap();
+        }
+        let process = start(index);
+        process.ask("count");
+        if round == 3 {
+            process.ask(&format!("add {}", addresses[3]));
+        }
+        processes[index] = Some(process.under_load(&ledger));
+    }
+    let joiner = start(3);
+    until("the snapshot", || snapshots(&directory(3)).iter().any(|it| !it.ends_with("partial")));
+    joiner.ask("count");
+    processes.push(Some(joiner.under_load(&ledger)));
+    progress();
+
+    processes.clear();
+    let processes = Vec::from_iter((0..4).map(start));
+    // An increment of an earlier term may still be committed, but not after this one.
+    let last: u64 = processes[0].ask("increment").parse().unwrap();
+    let Ledger { acknowledged, unknown } = &*ledger.lock().unwrap();
+    let distinct = BTreeSet::from_iter(acknowledged);
+    assert_eq!(distinct.len(), acknowledged.len(), "a lost increment repeats a count");
+    assert!(distinct.last() < Some(&&last));
+    let counted = last - 1 - acknowledged.len() as u64;
+    assert!(counted <= *unknown, "{counted} more increments, but only {unknown} without an answer");
+    processes.iter().for_each(|process| assert_eq!(process.ask("count"), last.to_string()));
+}
+
+#[test]
+fn the_example_is_short_and_the_guide_shows_it() {
+    let code = SOURCE.lines().map(str::trim).filter(|it| !it.is_empty() && !it.starts_with("//"));
+    assert!(code.count() <= 40);
+    let guide = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/embedding/guide.md");
+    let program = &SOURCE[SOURCE.find("use std").unwrap()..];
+    assert!(std::fs::read_to_string(guide).unwrap().contains(program));
+}

@@ -1,0 +1,86 @@
+//! Uses the library as programs do: through its public API, with real threads, files and sockets.
+
+mod calls;
+mod counter_example;
+mod damage;
+mod large_state;
+mod membership;
+mod simulation;
+mod starts;
+
+use std::io::{self, Read};
+use std::time::{Duration, Instant};
+
+use quorate::blocking::Member;
+use quorate::{Snapshot, StateMachine};
+
+/// Much longer than anything here takes, even on a busy machine.
+const PATIENCE: Duration = Duration::from_secs(60);
+
+#[derive(Default, PartialEq)]
+struct Counter(u64);
+
+impl StateMachine for Counter {
+    type Command = u64;
+    type Response = u64;
+
+    fn apply(&mut self, amount: u64) -> u64 {
+        self.0 += amount;
+        self.0
+    }
+
+    fn snapshot(&self) -> Snapshot {
+        Snapshot::of(self.0)
+    }
+
+    fn restore(&mut self, input: &mut dyn Read) -> io::Result<()> {
+        Snapshot::read(input).map(|count| self.0 = count)
+    }
+}
+
+/// Repeats a call that a busy machine may delay beyond its timeout.
+fn eventually<T, E: std::fmt::Debug>(mut call: impl FnMut() -> Result<T, E>) -> T {
+    let deadline = Instant::now() + PATIENCE;
+    loop {
+        match call() {
+            Ok(result) => return result,
+            Err(error) => assert!(Instant::now() < deadline, "{error:?}"),
+        }
+        std::thread::sleep(Duration::from_millis(10));
+    }
+}
+
+fn until(what: &str, mut holds: impl FnMut() -> bool) {
+    eventually(|| holds().then_some(()).ok_or(what));
+}
+
+/// Adds 1, this many times.
+fn increment(member: &Member<Counter>, times: u64) {
+    let mut ticket = eventually(|| member.ticket());
+    for _ in 0..times {
+        eventually(|| member.propose_once(ticket, &1));
+        ticket = ticket.next();
+    }
+}
+
+fn count(member: &Member<Counter>) -> u64 {
+    eventually(|| member.read(|counter| counter.0))
+}
+
+/// The names in the snapshot directory of a member.
+fn snapshots(directory: &std::path::Path) -> Vec<String> {
+    let entries = std::fs::read_dir(directory.join("snapshots")).into_iter().flatten();
+    entries.map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect()
+}
+
+/// Addresses with ports that were free a moment ago. Each call has a host of its own, so that other
+/// tests do not take them.
+fn free_addresses<const COUNT: usize>() -> [String; COUNT] {
+    use std::hash::BuildHasher as _;
+    let [a, b, c, ..] = std::hash::RandomState::new().hash_one(0).to_le_bytes();
+    let host =
+        if cfg!(target_os = "linux") { [127, a | 1, b, c % 254 + 1] } else { [127, 0, 0, 1] };
+    let listeners =
+        [(); COUNT].map(|()| std::net::TcpListener::bind((std::net::Ipv4Addr::from(host), 0)));
+    listeners.map(|listener| listener.unwrap().local_addr().unwrap().to_string())
+}
