@@ -16,6 +16,7 @@ mod run;
 mod suites;
 mod tidy;
 mod tutorials;
+mod versus_hashicorp;
 mod web;
 
 use std::process::ExitCode;
@@ -66,6 +67,8 @@ Usage: cargo xtask COMMAND
   many-leases [--leases N]   grant N leases, of which half end at once, and none early
   core-benchmark [--rounds N]
                              compare the core's speed with the crates raft and openraft, N times
+  versus-hashicorp [--pairs N]
+                             compare the library quorate with hashicorp/raft, in N pairs of blocks
   etcdctl                    test three members with the real etcdctl
   etcd-file                  test databases for etcd with the real etcd and etcdutl
   clients                    test three members with the published clients in Go, Node and Rust
@@ -161,6 +164,7 @@ fn execute_suite(name: &str, options: &[&str]) -> Option<Result<()>> {
         ("replace-members", []) => suites::replace_members(PROFILE),
         ("large-repair", []) => suites::large_repair(PROFILE),
         ("many-leases", _) => suites::many_leases(PROFILE, value("--leases", "100000")?),
+        ("versus-hashicorp", _) => versus_hashicorp::run(value("--pairs", "10")?),
         ("core-benchmark", _) => suites::core_benchmark(value("--rounds", "5")?),
         ("etcdctl", []) => suites::etcdctl(PROFILE),
         ("etcd-file", []) => suites::etcd_file(PROFILE),

@@ -1,8 +1,8 @@
 //! Runs the commands of the manual's tutorials, and compares their output with the pages.
 //!
-//! A page in `docs/start` is tested if its first line is `<!-- tested -->`. Its `sh` blocks run in
-//! order, in one bash with `set -e`, in an empty directory, with `quorate` in `PATH`. A `text` block
-//! directly after an `sh` block lists lines that this block must print.
+//! A page in one of [`FOLDERS`] is tested if its first line is `<!-- tested -->`. Its `sh` blocks run in
+//! order, in one bash with `set -e`, in an empty directory, with `quorate` and the examples in `PATH`.
+//! A `text` block directly after an `sh` block lists lines that this block must print.
 
 mod expectation;
 mod page;
@@ -18,18 +18,20 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 
 use crate::program::Program;
-use crate::run::root;
+use crate::run::{self, root};
 use page::{MARKER, Step};
 use session::{Ending, Transcript};
 
-const FOLDER: &str = "docs/start";
+const FOLDERS: [&str; 2] = ["docs/start", "docs/embedding"];
 const PAGE_LIMIT: Duration = Duration::from_secs(3 * 60);
 /// Where the client connects if it finds no cluster of `quorate dev`.
 const DEFAULT_ENDPOINT: &str = "127.0.0.1:2379";
 
 /// Runs all tested pages, also after one has failed.
 pub(crate) fn run(program: Program<'_>) -> Result<()> {
-    let pages = tested_pages(&root().join(FOLDER))?;
+    let pages = FOLDERS.iter().map(|folder| tested_pages(&root().join(folder)));
+    let pages = pages.collect::<Result<Vec<_>>>()?.concat();
+    run::run("cargo", &["build", "--quiet", "--workspace", "--example", "http_service"])?;
     let program = program.for_tests()?;
     let mut failed = 0;
     for path in &pages {
@@ -51,14 +53,16 @@ pub(crate) fn run(program: Program<'_>) -> Result<()> {
 
 fn tested_pages(folder: &Path) -> Result<Vec<PathBuf>> {
     let mut pages = Vec::new();
-    for entry in fs::read_dir(folder).with_context(|| format!("cannot read {FOLDER}"))? {
+    for entry in
+        fs::read_dir(folder).with_context(|| format!("cannot read {}", folder.display()))?
+    {
         let path = entry?.path();
         let is_page = path.extension().is_some_and(|extension| extension == "md");
         if is_page && fs::read_to_string(&path)?.lines().next() == Some(MARKER) {
             pages.push(path);
         }
     }
-    ensure!(!pages.is_empty(), "no page in {FOLDER} begins with `{MARKER}`");
+    ensure!(!pages.is_empty(), "no page in {} begins with `{MARKER}`", folder.display());
     pages.sort();
     Ok(pages)
 }

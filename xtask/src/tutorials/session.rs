@@ -9,6 +9,7 @@ use anyhow::Result;
 
 use super::page::Step;
 use super::processes;
+use crate::program::target_directory;
 
 /// Variables with these prefixes could lead commands to the user's own cluster or files.
 const REMOVED_VARIABLES: [&str; 5] = ["CONSUL_", "ETCD_", "ETCDCTL_", "QUORATE_", "XDG_"];
@@ -80,7 +81,9 @@ fn shell(folder: &Path) -> Result<Command> {
         }
     }
     let path = std::env::var_os("PATH").unwrap_or_default();
-    let path = [folder.join("bin")].into_iter().chain(std::env::split_paths(&path));
+    let path = [folder.join("bin"), target_directory().join("debug/examples")]
+        .into_iter()
+        .chain(std::env::split_paths(&path));
     bash.env("PATH", std::env::join_paths(path)?).env("TRANSCRIPT", folder.join("records"));
     // `quorate dev` keeps its data below the home directory.
     bash.env("HOME", folder.join("home")).current_dir(folder.join("current"));

@@ -1,0 +1,137 @@
+//! Measures the library `quorate` beside hashicorp/raft. Each has three processes on loopback, and
+//! they take turns in short blocks, because the speed of a machine drifts.
+
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::net::TcpListener;
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, bail, ensure};
+use tempfile::TempDir;
+
+use crate::program::target_directory;
+use crate::run::{self, command, root, run_command};
+
+const MEMBERS: usize = 3;
+const MANY_CLIENTS: u32 = 256;
+const BLOCK: Duration = Duration::from_millis(1500);
+const ELECTION_WAIT_MAX: Duration = Duration::from_secs(30);
+const THROUGHPUT_RATIO_MIN: f64 = 3.0;
+const LATENCY_RATIO_MAX: f64 = 1.0;
+
+#[derive(Clone, Copy)]
+struct Block {
+    commits_per_second: f64,
+    median_us: f64,
+}
+
+/// The processes of one library. They end with it.
+struct Group {
+    members: Vec<Child>,
+    directory: TempDir,
+}
+
+impl Group {
+    fn start(program: &Path) -> Result<Self> {
+        let ports = [(); MEMBERS].map(|()| TcpListener::bind("127.0.0.1:0"));
+        let address = |port: std::io::Result<TcpListener>| Ok(port?.local_addr()?.to_string());
+        let addresses: Vec<String> = ports.into_iter().map(address).collect::<Result<_>>()?;
+        let mut group = Self { members: Vec::new(), directory: tempfile::tempdir()? };
+        for (number, address) in addresses.iter().enumerate() {
+            let mut member = Command::new(program);
+            member.arg(group.directory.path().join(number.to_string())).arg(address);
+            member.args(&addresses).stdin(Stdio::piped()).stdout(Stdio::piped());
+            group.members.push(member.spawn().with_context(|| program.display().to_string())?);
+        }
+        Ok(group)
+    }
+
+    /// Has the leader run the clients for one block.
+    fn measure(&mut self, clients: u32) -> Result<Block> {
+        let deadline = Instant::now() + ELECTION_WAIT_MAX;
+        while Instant::now() < deadline {
+            for member in &mut self.members {
+                let (input, output) =
+                    member.stdin.as_mut().zip(member.stdout.as_mut()).expect("piped");
+                writeln!(input, "{clients} {}", BLOCK.as_millis())?;
+                let mut line = String::new();
+                ensure!(BufReader::new(output).read_line(&mut line)? > 0, "a member has ended");
+                if let Some((rate, median)) = line.trim().split_once(' ') {
+                    return Ok(Block {
+                        commits_per_second: rate.parse()?,
+                        median_us: median.parse()?,
+                    });
+                }
+            }
+            std::thread::sleep(Duration::from_millis(100));
+        }
+        bail!("no member leads")
+    }
+}
+
+impl Drop for Group {
+    fn drop(&mut self) {
+        for member in &mut self.members {
+            let _ = member.kill().and_then(|()| member.wait());
+        }
+    }
+}
+
+/// Builds both members, and prints their figures over this many pairs of blocks.
+pub(crate) fn run(pairs: &str) -> Result<()> {
+    let pairs =
+        pairs.parse().ok().filter(|&it| it > 0).context("--pairs needs a number above 0")?;
+    let build = "build --quiet --profile dist --package quorate --example benchmark_member";
+    run::run("cargo", &Vec::from_iter(build.split(' ')))?;
+    let theirs = target_directory().join("dist/hashicorp-member");
+    let mut go = command("go", &["build", "-o"]);
+    run_command(go.arg(&theirs).current_dir(root().join("tools/hashicorp-raft")))?;
+    let ours = target_directory().join("dist/examples/benchmark_member");
+    let mut groups = [Group::start(&ours)?, Group::start(&theirs)?];
+
+    println!(
+        "\n| figure | Quorate | hashicorp/raft | ratio (lowest to highest pair) |\n|---|--:|--:|--:|"
+    );
+    let many = alternate(&mut groups, MANY_CLIENTS, pairs)?;
+    let throughput = print_row("commits a second, 256 clients", &many, |it| it.commits_per_second);
+    print_row("median latency in µs, 256 clients", &many, |it| it.median_us);
+    let one = alternate(&mut groups, 1, pairs)?;
+    let latency = print_row("median latency in µs, one client", &one, |it| it.median_us);
+    ensure!(throughput >= THROUGHPUT_RATIO_MIN, "fewer than three times the commits");
+    ensure!(latency <= LATENCY_RATIO_MAX, "a higher latency with one client");
+    Ok(())
+}
+
+/// Measures in the order AB BA AB, after one pair that warms up.
+fn alternate(
+    [ours, theirs]: &mut [Group; 2],
+    clients: u32,
+    pairs: usize,
+) -> Result<Vec<[Block; 2]>> {
+    let mut measure = |pair: usize| {
+        if pair.is_multiple_of(2) {
+            return Ok([ours.measure(clients)?, theirs.measure(clients)?]);
+        }
+        let first = theirs.measure(clients)?;
+        Ok([ours.measure(clients)?, first])
+    };
+    measure(0)?;
+    (1..=pairs).map(measure).collect()
+}
+
+/// Prints geometric means, and returns their ratio.
+fn print_row(name: &str, pairs: &[[Block; 2]], figure: fn(Block) -> f64) -> f64 {
+    let mean = |side: usize| {
+        let logarithms = pairs.iter().map(|pair| figure(pair[side]).ln());
+        (logarithms.sum::<f64>() / pairs.len() as f64).exp()
+    };
+    let ratios = || pairs.iter().map(|&[ours, theirs]| figure(ours) / figure(theirs));
+    let (lowest, highest) = (ratios().fold(f64::MAX, f64::min), ratios().fold(0.0, f64::max));
+    let (ours, theirs) = (mean(0), mean(1));
+    println!(
+        "| {name} | {ours:.0} | {theirs:.0} | {:.2} ({lowest:.2} to {highest:.2}) |",
+        ours / theirs
+    );
+    ours / theirs
+}
