@@ -25,20 +25,28 @@ Usage: quorate consul agent [flags] [-- flags of `quorate server`]
   -bootstrap              create a cluster of one member
   -bootstrap-expect N     create a cluster of N members: this one, and those of -retry-join
   -retry-join ADDRESS     an initial member; repeat it for each
+  -join ADDRESS           the same as -retry-join
   -bind ADDRESS           listen here for members (default: 0.0.0.0)
   -advertise ADDRESS      address at which others reach this node
   -client ADDRESS         listen here for HTTP and DNS (default: 127.0.0.1)
   -http-port, -dns-port, -server-port, -https-port PORT
                           ports (default: 8500, 8600, 8300, off); -1 turns one off
   -node NAME              name in the catalog (default: the host name)
+  -node-id UUID           ID in the catalog
   -node-meta KEY:VALUE    label of the node
-  -datacenter NAME        (default: dc1)
+  -datacenter NAME        name of the only datacenter (default: dc1)
   -domain NAME            domain for DNS (default: consul)
   -enable-script-checks, -enable-local-script-checks
                           run programs as checks: of any client, or only of configuration files
   -config-file FILE, -config-dir DIRECTORY, -hcl TEXT
                           settings, services and checks, in HCL or JSON
-  -log-level LEVEL, -log-json, -pid-file FILE
+  -log-level LEVEL        lowest level of log messages (default: info)
+  -log-json               log in JSON
+  -pid-file FILE          write the process ID here
+  -encrypt, -grpc-port, -serf-lan-port, -serf-wan-port, -retry-interval, -retry-max
+                          accepted with a value, but without effect
+  -disable-host-node-id, -rejoin, -ui
+                          accepted, but without effect
 
 etcd's API is off unless `-- --listen-client-urls URL --advertise-client-urls URL` turns it on.
 For `kv`, `members` and the other client commands, use Consul's own program.

@@ -119,3 +119,14 @@ fn value(kind: Kind, text: &str) -> Option<Value> {
         Kind::Label => text.split_once(':').map(|(key, value)| json!({ key: value })),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn the_help_names_every_flag() {
+        let words = Vec::from_iter(super::super::HELP.split([' ', ',', '\n']));
+        for (flag, ..) in super::FLAGS {
+            assert!(words.contains(&&*format!("-{flag}")), "-{flag}");
+        }
+    }
+}
