@@ -9,6 +9,7 @@ use flate2::Compression;
 use flate2::write::GzEncoder;
 use sha2::{Digest, Sha256};
 
+use crate::notices;
 use crate::program::{self, Program};
 use crate::run::{output, root};
 
@@ -65,6 +66,8 @@ fn entries(program: &Path) -> Result<Vec<Entry>> {
         let content = fs::read(root().join(path)).context(path)?;
         entries.push(Entry { path, mode: READABLE, content });
     }
+    let content = notices::collect()?.into_bytes();
+    entries.push(Entry { path: "THIRD-PARTY-LICENSES", mode: READABLE, content });
     for Completion { shell, path } in COMPLETIONS {
         let content = program::output(program, &["completion", shell])?.into_bytes();
         entries.push(Entry { path, mode: READABLE, content });

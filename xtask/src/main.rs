@@ -8,6 +8,7 @@ mod dist;
 mod long;
 mod measure;
 mod mutants;
+mod notices;
 mod processes;
 mod program;
 mod reference;
