@@ -40,6 +40,10 @@ const COMMAND_LIMIT: Duration = Duration::from_secs(40 * 60);
 const PACKAGE: &str = "package --workspace --no-verify --exclude-lockfile --allow-dirty --quiet \
     --exclude benchmarks --exclude conformance --exclude testkit";
 
+/// With an example, the dependencies get the features that clippy has checked them with.
+const DOCUMENT: &str = "doc --workspace --no-deps --quiet --lib --example simulate_your_machine \
+    --bin measure --bin quorate-simulate --bin xtask";
+
 /// Builds the other programs that the suites need, and then runs the simulator and the explorer.
 /// It never builds in `target/debug`, whose lock the tests need.
 pub(crate) fn compute() -> Result<()> {
@@ -62,7 +66,7 @@ pub(crate) fn run_suites() -> Result<()> {
     run::limit_commands(COMMAND_LIMIT);
     run::run("cargo", &Vec::from_iter(PACKAGE.split(' ')))?;
     deny::run()?;
-    let mut doc = command("cargo", &["doc", "--workspace", "--no-deps", "--quiet"]);
+    let mut doc = command("cargo", &Vec::from_iter(DOCUMENT.split(' ')));
     run_command(doc.env("RUSTDOCFLAGS", "-D warnings"))?;
     reference::run(reference::Options::parse(&["--check"]).expect("a known option"))?;
     tutorials::run(Program::Built)?;

@@ -51,8 +51,10 @@ pub(crate) fn program(release: Release) -> Result<PathBuf> {
     let build = folder.join("build");
     let mut cargo = command("cargo", &["build", "--quiet", "--locked"]);
     cargo.args(["--package", "quorate-server", "--bin", "quorate"]).current_dir(&source);
-    // Debug information and incremental builds would only slow this build down.
+    // These would only slow the build down. The released program had none of them.
     cargo.env("CARGO_PROFILE_DEV_DEBUG", "0").env("CARGO_INCREMENTAL", "0");
+    cargo.env("CARGO_PROFILE_DEV_DEBUG_ASSERTIONS", "false");
+    cargo.env("CARGO_PROFILE_DEV_OVERFLOW_CHECKS", "false");
     run_command(cargo.env("CARGO_TARGET_DIR", &build))?;
     let copied = std::fs::copy(build.join("debug/quorate"), &program);
     copied.with_context(|| format!("the build of {commit} created no program"))?;

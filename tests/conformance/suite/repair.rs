@@ -33,9 +33,7 @@ pub(crate) const MARK: &str = "the value that is damaged";
 pub(crate) async fn filled() -> Cluster {
     let cluster = Cluster::start_with(3, FLAGS).await;
     cluster.put(0, "key", MARK).await;
-    for number in 0..600 {
-        cluster.put(number % 3, &format!("key{number}"), &"x".repeat(3000)).await;
-    }
+    cluster.put_all((0..600).map(|number| format!("key{number}")), &"x".repeat(3000)).await;
     for member in 0..3 {
         let is_flushed =
             async || cluster.status(member).await.is_ok_and(|it| it.db_size_in_use > 1_800_000);

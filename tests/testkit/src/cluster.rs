@@ -252,6 +252,20 @@ impl Cluster {
         self.kv(index).put(put).await.unwrap_or_else(|error| panic!("put {key}: {error}"));
     }
 
+    /// Puts one value under many keys, through all members. A few puts share each write of the log,
+    /// which saves most of the time.
+    pub async fn put_all(&self, keys: impl Iterator<Item = String>, value: &str) {
+        const AT_A_TIME: usize = 24;
+        for keys in Vec::from_iter(keys).chunks(AT_A_TIME) {
+            let mut puts = tokio::task::JoinSet::new();
+            for (key, member) in keys.iter().zip((0..self.count()).cycle()) {
+                let (mut kv, put) = (self.kv(member), put(key.clone(), value.to_owned()));
+                puts.spawn(async move { kv.put(put).await.expect("a put succeeds") });
+            }
+            puts.join_all().await;
+        }
+    }
+
     /// A client for the leases on one member.
     pub fn lease(&self, index: usize) -> LeaseClient<Channel> {
         LeaseClient::new(self.channel(index)).max_decoding_message_size(MESSAGE_BYTES_MAX)
