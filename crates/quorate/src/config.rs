@@ -1,5 +1,6 @@
 //! The settings of a member.
 
+use std::fmt::Display;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -44,10 +45,12 @@ impl Config {
     /// - If one of them is in a running group, the member joins that group. It waits until it is
     ///   [added](crate::Member::add_voter), unless it is a member that has lost its disk.
     /// - Otherwise, if they include `address`, they found a group. Give all founders the same list.
+    ///   The group begins when all of them run: one that is down may have the data of an earlier
+    ///   start.
     pub fn new(
         directory: impl Into<PathBuf>,
-        address: impl ToString,
-        peers: impl IntoIterator<Item = impl ToString>,
+        address: impl Display,
+        peers: impl IntoIterator<Item = impl Display>,
     ) -> Self {
         Self {
             directory: directory.into(),
@@ -66,7 +69,7 @@ impl Config {
     }
 
     /// Listens here instead of at the member's address, for example on `0.0.0.0:7000`.
-    pub fn listen_on(self, address: impl ToString) -> Self {
+    pub fn listen_on(self, address: impl Display) -> Self {
         Self { listen_address: Some(address.to_string()), ..self }
     }
 
@@ -87,7 +90,8 @@ impl Config {
         Self { request_timeout, ..self }
     }
 
-    /// Sets how long a start waits for a group that has this member: 60 s by default.
+    /// Sets how long a start waits for a group that has this member: 60 s by default. Founders wait
+    /// for each other without a limit.
     pub fn join_timeout(self, join_timeout: Duration) -> Self {
         Self { join_timeout, ..self }
     }

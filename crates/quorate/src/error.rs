@@ -130,7 +130,7 @@ pub enum StartError {
     OtherMember(String),
     /// The group has no member with this address: it was not added in time, or was removed.
     #[error(
-        "the group has no member at {0}: add it on a running member, and start it with an empty directory"
+        "{0} was not added to the group, or was removed: add it, and start it with an empty directory"
     )]
     NotMember(String),
     /// No peer answered within the join timeout.
@@ -184,6 +184,9 @@ impl Stopped {
             Ok(StopReason::Removed | StopReason::Disowned) | Err(StartError::NotMember(_)) => {
                 Self::Removed
             }
+            Ok(StopReason::Forgotten) => Self::Failed(Arc::new(StartError::storage(
+                "the group knows this member with another directory: use that one, or an empty one",
+            ))),
             Ok(reason) => Self::Failed(Arc::new(reason)),
             Err(error) => Self::Failed(Arc::new(error)),
         }

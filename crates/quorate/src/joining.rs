@@ -12,6 +12,7 @@ use quorate_net::transport::{
 use quorate_net::url::Url;
 use quorate_raft::{Configuration, Member, NodeId};
 use quorate_wal::Identity;
+use tokio::sync::Notify;
 
 use crate::config::address_of;
 use crate::error::StartError;
@@ -33,38 +34,74 @@ pub(crate) struct Joining<'a> {
     pub(crate) inquiry: &'a Inquiry,
     pub(crate) listeners: &'a [PeerListener],
     pub(crate) timeout: Duration,
+    /// Notified while a founder waits for the others.
+    pub(crate) waits: &'a Notify,
 }
 
 impl Joining<'_> {
     /// For a member without data.
     pub(crate) async fn found_or_join(&self) -> Result<Found, StartError> {
         let Some(founder) = founder(self.inquiry) else { return self.join(None).await };
-        // A member that lost its disk starts with the same settings as a founder. It must not
-        // replace the data of its group with an empty one.
-        let Some(running) = self.running_group(&founder).await? else { return Ok(founder) };
-        let is_new = running.find(&self.inquiry.own).is_none_or(|(_, it)| it.incarnation == 0);
-        let has_founder = running.cluster.0 == founder.identity.cluster
-            && running.configuration.members.contains_key(&NodeId(founder.identity.member));
-        match running.configuration.version {
-            // The other founders have started a moment ago.
-            _ if is_new && has_founder => Ok(founder),
-            // That group has never had a leader, so it cannot add this member.
-            0 if is_new => Err(StartError::OtherFounders),
-            _ => self.join(None).await,
-        }
-    }
-
-    async fn running_group(&self, founder: &Found) -> Result<Option<Roster>, StartError> {
         let transport = TransportConfig::default();
         if founder.first.members.len() == 1 {
+            // There is no peer to ask, but the members of a group that has grown call this one.
             let called = wait_for_caller(&transport, self.listeners);
             return match tokio::time::timeout(Duration::from_millis(LOOKING_MS), called).await {
                 Ok(_caller) => Err(StartError::PeersNeeded),
-                Err(_elapsed) => Ok(None),
+                Err(_elapsed) => Ok(founder),
             };
         }
-        let asking = self.inquiry.ask(None, LOOKING_MS);
-        Ok(answer_during(&transport, self.listeners, asking).await.latest().ok().flatten())
+        answer_during(&transport, self.listeners, self.found_with_all(founder)).await
+    }
+
+    /// Founds the group once every peer has confirmed that this member has never run.
+    ///
+    /// A member that lost its disk starts with the same settings as a founder. A majority of answers
+    /// would not tell the two apart: this member may have acknowledged commands together with the one
+    /// that is silent now. It would then elect a leader that lacks them.
+    async fn found_with_all(&self, founder: Found) -> Result<Found, StartError> {
+        let mut reported = Vec::new();
+        loop {
+            let answers = self.inquiry.ask(None, LOOKING_MS).await;
+            let mut silent = Vec::from_iter(answers.failures.iter().filter_map(|(url, error)| {
+                // That answer comes from a member without data.
+                (!matches!(error, RosterError::Unknown)).then_some(url)
+            }));
+            if let Some(Roster { cluster, configuration }) = answers.latest().ok().flatten() {
+                let own = NodeId(founder.identity.member);
+                let is_founder = cluster.0 == founder.identity.cluster
+                    && configuration.members.contains_key(&own);
+                let has_run = answers.rosters.iter().any(|roster| {
+                    roster.find(&self.inquiry.own).is_some_and(|(_, it)| it.incarnation != 0)
+                });
+                if has_run || (!is_founder && configuration.version > 0) {
+                    return self.find_self(None).await;
+                }
+                if !is_founder {
+                    // That group has never had a leader, so it cannot add this member.
+                    return Err(StartError::OtherFounders);
+                }
+                // A member that was removed since need not answer.
+                let members = configuration.members.values();
+                let urls = Vec::from_iter(members.flat_map(|it| Description::of(it).peer_urls));
+                silent.retain(|url| urls.contains(url));
+            }
+            if silent.is_empty() {
+                return Ok(founder);
+            }
+            let mut silent = Vec::from_iter(silent.into_iter().map(address_of));
+            silent.sort_unstable();
+            if silent != reported {
+                let peers = silent.join(", ");
+                tracing::warn!(
+                    peers,
+                    "this member has no data, and waits until these peers answer"
+                );
+                reported = silent;
+            }
+            self.waits.notify_one();
+            tokio::time::sleep(ASKING_PAUSE).await;
+        }
     }
 
     /// Asks the peers until their group has this member. `owner` is that of the log, if there is one.
@@ -81,11 +118,16 @@ impl Joining<'_> {
             let failure = match (answers.latest().ok().flatten(), answers.failures.pop()) {
                 (Some(roster), _) => match roster.find(&self.inquiry.own) {
                     Some((id, known)) if owner.is_none_or(|owner| owner.member == id.0) => {
+                        // An older list may know of a run that the latest has not recorded yet.
+                        let lists = answers.rosters.iter().map(|it| &it.configuration.members);
+                        let mut records =
+                            [known].into_iter().chain(lists.filter_map(|it| it.get(&id)));
+                        let known = records.find(|it| it.incarnation != 0).unwrap_or(known);
                         let (cluster, incarnation) =
                             (roster.cluster.0, Incarnation::after(known).0);
                         let identity = Identity { cluster, member: id.0, incarnation };
                         let first = Configuration::default();
-                        return Ok(Found { identity, known: roster.configuration, first });
+                        return Ok(Found { identity, known: roster.configuration.clone(), first });
                     }
                     None if owner.is_none() => StartError::NotMember(own),
                     // A member that is added again gets a new ID, which this log cannot have.

@@ -1,7 +1,8 @@
 //! The handle of a member: starts it, proposes, reads, and stops it.
 
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use quorate_net::transport::{Inquiry, Links};
@@ -41,8 +42,8 @@ pub(crate) struct Shared<M: StateMachine> {
     pub(crate) config: Arc<Config>,
     pub(crate) timers: Arc<Timers>,
     address: String,
-    /// Known after the first start.
-    id: OnceLock<NodeId>,
+    /// The member's ID; 0 until it has a group.
+    id: Arc<AtomicU64>,
     phase: watch::Receiver<Phase<M>>,
     group: watch::Receiver<Group>,
     stop: Arc<Notify>,
@@ -90,7 +91,8 @@ impl<M: StateMachine> Member<M> {
     /// It is called at each start, and for each snapshot that is restored.
     ///
     /// Returns when the member has opened its data, without waiting for a leader. A member that
-    /// joins first waits until it is added.
+    /// joins first waits until it is added. A founder does not wait for the others, so an error may
+    /// come later, from [`stopped`](Self::stopped).
     ///
     /// # Errors
     /// See [`StartError`].
@@ -105,7 +107,7 @@ impl<M: StateMachine> Member<M> {
             config: Arc::new(config),
             timers: Arc::new(Timers::new().map_err(StartError::System)?),
             address: address_of(&own),
-            id: OnceLock::new(),
+            id: Arc::default(),
             phase: phase.subscribe(),
             group: group.subscribe(),
             stop: Arc::default(),
@@ -116,13 +118,13 @@ impl<M: StateMachine> Member<M> {
         let opener = Opener { config, listen, tls, inquiry, initial: Arc::new(initial) };
         let (started, result) = oneshot::channel();
         let (stop, timers) = (Arc::clone(&shared.stop), Arc::clone(&shared.timers));
-        let supervisor = Supervisor { opener, phase, group, stop, started: Some(started) };
+        let (id, started) = (Arc::clone(&shared.id), Some(started));
+        let supervisor = Supervisor { opener, phase, group, stop, id, started };
         let thread = std::thread::Builder::new().name("supervisor".to_owned());
         thread
             .spawn(move || timers.runtime().block_on(supervisor.run()))
             .map_err(StartError::System)?;
-        let id = result.await.map_err(|_| StartError::Panicked)??;
-        shared.id.get_or_init(|| id);
+        result.await.map_err(|_| StartError::Panicked)??;
         Ok(Self { shared })
     }
 
@@ -253,7 +255,7 @@ impl<M: StateMachine> Member<M> {
     }
 
     pub(crate) fn id(&self) -> NodeId {
-        *self.shared.id.get().expect("the member has started")
+        NodeId(self.shared.id.load(Ordering::Relaxed))
     }
 
     fn encode(&self, command: &M::Command) -> Result<Vec<u8>, Error> {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use quorate_net::description::Description;
 use quorate_net::random_u64;
+use quorate_net::transport::Roster;
 use quorate_net::url::Url;
 use quorate_raft::{
     ChangeRefusal, Configuration, ConfigurationChange, DropReason, MemberChange, NodeId,
@@ -148,9 +149,9 @@ impl Current {
 
     /// The member that the caller has named.
     fn named(&self) -> Result<NodeId, Error> {
-        let mut members = self.configuration.members.iter();
-        let found = members.find(|(_, it)| Description::of(it).peer_urls.contains(&self.url));
-        found.map(|(&id, _)| id).ok_or_else(|| Error::NotMember(self.address()))
+        let roster = Roster { configuration: self.configuration.clone(), ..Roster::default() };
+        let found = roster.find(std::slice::from_ref(&self.url));
+        found.map(|(id, _)| id).ok_or_else(|| Error::NotMember(self.address()))
     }
 
     fn add(&self, role: Role) -> Result<MemberChange, Failure> {

@@ -18,6 +18,7 @@ use quorate_raft::{Configuration, ElectionTimeout, NodeId, SnapshotMeta};
 use quorate_replica::{FlushConfig, ReplicaConfig};
 use quorate_runtime::{Options, Parts, Repairs, Running, RuntimeConfig};
 use quorate_wal::{Identity, LogStart, StartedLog, Wal, WalConfig, WalError};
+use tokio::sync::Notify;
 
 use crate::config::{Config, address_of};
 use crate::error::StartError;
@@ -62,12 +63,13 @@ pub(crate) struct Started<M: StateMachine> {
 }
 
 impl<M: StateMachine> Opener<M> {
-    pub(crate) async fn start(&self) -> Result<Started<M>, StartError> {
+    /// Notifies `waits` if the start has to wait for other founders.
+    pub(crate) async fn start(&self, waits: &Notify) -> Result<Started<M>, StartError> {
         // Bind first: a member that fails to start must not leave data behind.
         let listeners = vec![PeerListener { listener: self.bind().await?, tls: self.tls.clone() }];
         let timeout = self.config.join_timeout;
-        let joining = Joining { inquiry: &self.inquiry, listeners: &listeners, timeout };
-        let (owner, joined) = match self.owner().map_err(StartError::storage)? {
+        let joining = Joining { inquiry: &self.inquiry, listeners: &listeners, timeout, waits };
+        let (owner, joined) = match self.owner()? {
             Some(owner) => (owner, None),
             None => {
                 let found = joining.found_or_join().await?;
@@ -106,11 +108,12 @@ impl<M: StateMachine> Opener<M> {
     }
 
     /// The identity in the log. `None` if the member has no data.
-    pub(crate) fn owner(&self) -> Result<Option<Identity>, WalError> {
+    pub(crate) fn owner(&self) -> Result<Option<Identity>, StartError> {
         let directory = self.config.directory.join(LOG_DIRECTORY);
-        match Wal::owner(&RealDisk, &directory)? {
-            None if RealDisk.exists(&self.config.directory.join(SNAPSHOT_DIRECTORY))? => {
-                Err(WalError::NoLog { directory })
+        let has_snapshots = RealDisk.exists(&self.config.directory.join(SNAPSHOT_DIRECTORY));
+        match Wal::owner(&RealDisk, &directory).map_err(StartError::storage)? {
+            None if has_snapshots.map_err(StartError::storage)? => {
+                Err(StartError::storage(MachineError::NoLog { directory }))
             }
             owner => Ok(owner),
         }

@@ -3,13 +3,14 @@
 
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use quorate_disk::{DiskError, RealDisk};
+use quorate_disk::DiskError;
 use quorate_net::identity::ClusterId;
 use quorate_raft::{Fault, NodeId};
 use quorate_runtime::{Handle, LogError, OldData, StopReason};
-use quorate_wal::{Promises, WalError};
+use quorate_wal::WalError;
 use tokio::sync::{Notify, oneshot, watch};
 
 use crate::error::{StartError, Stopped};
@@ -45,8 +46,9 @@ pub(crate) struct Supervisor<M: StateMachine> {
     pub(crate) phase: watch::Sender<Phase<M>>,
     pub(crate) group: watch::Sender<Group>,
     pub(crate) stop: Arc<Notify>,
+    pub(crate) id: Arc<AtomicU64>,
     /// Receives the result of the first start.
-    pub(crate) started: Option<oneshot::Sender<Result<NodeId, StartError>>>,
+    pub(crate) started: Option<oneshot::Sender<Result<(), StartError>>>,
 }
 
 type Ended = Result<StopReason, StartError>;
@@ -58,8 +60,6 @@ enum Problem {
     DamagedLog,
     /// The log is gone, or has lost its end without a trace, and with it the member's promises.
     ShortLog,
-    /// The others know another directory of this member.
-    Forgotten,
 }
 
 impl<M: StateMachine> Supervisor<M> {
@@ -93,10 +93,17 @@ impl<M: StateMachine> Supervisor<M> {
     }
 
     async fn run_once(&mut self) -> Ended {
-        let Started { running, snapshots, signals, metrics, known } = tokio::select! {
-            started = self.opener.start() => started?,
-            () = self.stop.notified() => return Ok(StopReason::Asked),
+        let waits = Notify::new();
+        let mut starting = pin!(self.opener.start(&waits));
+        let Started { running, snapshots, signals, metrics, known } = loop {
+            tokio::select! {
+                started = &mut starting => break started?,
+                () = self.stop.notified() => return Ok(StopReason::Asked),
+                // The caller may start the next founder only after this one.
+                () = waits.notified() => drop(self.started.take().map(|it| it.send(Ok(())))),
+            }
         };
+        self.id.store(running.handle().status().id.0, Ordering::Relaxed);
         let handle = &running.handle().clone();
         let (mut roles, mut members) = (handle.role_changes(), signals.configuration.subscribe());
         let mut transfers = signals.transfer.subscribe();
@@ -109,7 +116,7 @@ impl<M: StateMachine> Supervisor<M> {
             let group = Group::new(if has_caught_up { &applied } else { &known }, role);
             self.group.send_if_modified(|held| std::mem::replace(held, group) != *held);
             // The caller may have given up, and then it has asked to stop.
-            let _ = self.started.take().map(|started| started.send(Ok(handle.status().id)));
+            let _ = self.started.take().map(|started| started.send(Ok(())));
             tokio::select! {
                 _ = &mut stopped => break,
                 () = self.stop.notified() => {
@@ -141,15 +148,12 @@ impl<M: StateMachine> Supervisor<M> {
     /// Returns whether to start again.
     async fn heal(&self, problem: Problem) -> bool {
         let Opener { config, inquiry, .. } = &self.opener;
-        let log = Promises::read(&RealDisk, &config.directory.join(LOG_DIRECTORY));
-        let old = match problem {
-            Problem::DamagedLog => return true,
-            // The member created this log while the others were down.
-            _ if log.is_ok_and(|promises| promises.last.index.0 == 0) => OldData::Remove,
-            // It may be a wrong directory, and the right one may exist.
-            Problem::Forgotten => return false,
-            Problem::ShortLog => OldData::Keep,
-        };
+        if matches!(problem, Problem::DamagedLog) {
+            return true;
+        }
+        if inquiry.peers.iter().all(|peer| inquiry.own.contains(peer)) {
+            return false;
+        }
         let owner = self.opener.owner().ok().flatten();
         let owner = owner.map(|owner| (ClusterId(owner.cluster), NodeId(owner.member)));
         let deadline = Instant::now() + config.join_timeout;
@@ -165,7 +169,7 @@ impl<M: StateMachine> Supervisor<M> {
         // The snapshots go first, because snapshots without a log are refused.
         let cleared = [SNAPSHOT_DIRECTORY, LOG_DIRECTORY]
             .into_iter()
-            .try_for_each(|name| old.clear(&config.directory, name));
+            .try_for_each(|name| OldData::Keep.clear(&config.directory, name));
         cleared
             .inspect_err(|error| tracing::error!(%error, "cannot move the old data away"))
             .is_ok()
@@ -184,17 +188,14 @@ impl Problem {
             )
             .then_some(Self::DamagedLog),
             Ok(StopReason::Fault(Fault::AcknowledgedEntryLost { .. })) => Some(Self::ShortLog),
-            Ok(StopReason::Forgotten) => Some(Self::Forgotten),
             Err(StartError::Storage(cause)) => {
-                let is_short =
-                    matches!(
-                        cause.downcast_ref(),
-                        Some(
-                            WalError::NoLog { .. }
-                                | WalError::EndUnknown { .. }
-                                | WalError::Corrupt { .. }
-                        )
-                    ) || matches!(cause.downcast_ref(), Some(MachineError::BeyondLog { .. }));
+                let is_short = matches!(
+                    cause.downcast_ref(),
+                    Some(WalError::EndUnknown { .. } | WalError::Corrupt { .. })
+                ) || matches!(
+                    cause.downcast_ref(),
+                    Some(MachineError::BeyondLog { .. } | MachineError::NoLog { .. })
+                );
                 is_short.then_some(Self::ShortLog)
             }
             _ => None,

@@ -10,12 +10,10 @@
 //! `log` is missing only between two renames, when the new log is already complete. If a crash
 //! interrupts them, the next process that opens the directory finishes them.
 
-use std::fs;
-use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use quorate_disk::{Disk, DiskError, Operation, RealDisk};
+use quorate_disk::{Disk, DiskError, RealDisk};
 use quorate_raft::{Persist, Recovered, WriteId};
 use quorate_runtime::remove_directory;
 use quorate_wal::{Identity, Wal, WalConfig, WalError};
@@ -81,6 +79,8 @@ pub(crate) fn finish(directory: &Path) -> Result<(), DiskError> {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
 
     #[test]

@@ -31,7 +31,8 @@ pub struct Inquiry {
 /// The answers of the members that were asked.
 #[derive(Default)]
 pub struct Answers {
-    rosters: Vec<Roster>,
+    /// The member lists.
+    pub rosters: Vec<Roster>,
     /// The members without an answer.
     pub failures: Vec<(Url, RosterError)>,
 }

@@ -58,6 +58,8 @@ pub(crate) enum MachineError {
     Missing { directory: PathBuf },
     #[error("{} has entries that the log has lost", file.display())]
     BeyondLog { file: PathBuf },
+    #[error("{} has no log, although this member has run before", directory.display())]
+    NoLog { directory: PathBuf },
     #[error("{} belongs to another group", file.display())]
     Foreign { file: PathBuf },
     #[error("{} has format {version}, which needs a later version of quorate", file.display())]

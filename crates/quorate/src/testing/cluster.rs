@@ -5,8 +5,6 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use quorate_raft::NodeId;
-
 use super::Partition;
 use crate::blocking::Member;
 use crate::snapshots::Initial;
@@ -52,8 +50,8 @@ pub struct Cluster<M: StateMachine> {
     founders: usize,
     initial: Initial<M>,
     partition: Arc<Partition>,
-    /// Each member with its ID, also while it is stopped.
-    members: Vec<(NodeId, Member<M>)>,
+    /// Also those that are stopped.
+    members: Vec<Member<M>>,
 }
 
 impl<M: StateMachine> Cluster<M> {
@@ -67,14 +65,18 @@ impl<M: StateMachine> Cluster<M> {
         for index in 0..count {
             cluster.members.push(cluster.start_member(index));
         }
-        cluster.leader();
+        for member in &cluster.members {
+            member
+                .wait_for(PATIENCE, |group| group.leader.is_some())
+                .expect("the group has a leader");
+        }
         cluster
     }
 
     /// The handle of a member. After a [`restart`](Self::restart), get it again. Use `.into()` for
     /// the async form.
     pub fn member(&self, index: usize) -> Member<M> {
-        self.members[index].1.clone()
+        self.members[index].clone()
     }
 
     /// The directory of a member.
@@ -87,7 +89,7 @@ impl<M: StateMachine> Cluster<M> {
         let deadline = Instant::now() + PATIENCE;
         loop {
             let leads = |index: &usize| {
-                let member = &self.members[*index].1;
+                let member = &self.members[*index];
                 let leads = || member.group().leader.as_deref() == Some(member.address());
                 // A leader that is cut off still believes that it leads, but cannot read.
                 leads() && member.read(|_| ()).is_ok() && leads()
@@ -102,7 +104,8 @@ impl<M: StateMachine> Cluster<M> {
 
     /// Cuts these members off from the others. They still reach each other.
     pub fn partition(&self, apart: &[usize]) {
-        self.partition.sides().apart = apart.iter().map(|&index| self.members[index].0).collect();
+        self.partition.sides().apart =
+            apart.iter().map(|&index| self.members[index].0.id()).collect();
     }
 
     /// Ends the partition.
@@ -112,8 +115,8 @@ impl<M: StateMachine> Cluster<M> {
 
     /// Stops a member without notice to the others.
     pub fn stop(&self, index: usize) {
-        let (id, member) = &self.members[index];
-        self.partition.sides().silenced = Some(*id);
+        let member = &self.members[index];
+        self.partition.sides().silenced = Some(member.0.id());
         member.stop();
         self.partition.sides().silenced = None;
     }
@@ -127,7 +130,7 @@ impl<M: StateMachine> Cluster<M> {
     /// Restarts a member with an empty directory, as after the loss of its disk.
     pub fn wipe(&mut self, index: usize) {
         self.stop(index);
-        std::fs::remove_dir_all(self.directory(index)).expect("the directory is ours");
+        quorate_runtime::remove_directory(&self.directory(index)).expect("the directory is ours");
         self.restart(index);
     }
 
@@ -146,7 +149,7 @@ impl<M: StateMachine> Cluster<M> {
         format!("unix://{}.socket", self.directory(index).display())
     }
 
-    fn start_member(&self, index: usize) -> (NodeId, Member<M>) {
+    fn start_member(&self, index: usize) -> Member<M> {
         // The first member must know where to ask after the loss of its disk.
         let peers = (0..self.founders.max(self.members.len())).map(|peer| self.address(peer));
         let mut config = Config::new(self.directory(index), self.address(index), peers)
@@ -155,9 +158,8 @@ impl<M: StateMachine> Cluster<M> {
             .snapshot_after_bytes(2048);
         config.partition = Some(Arc::clone(&self.partition));
         let initial = Arc::clone(&self.initial);
-        let member = Member::start(config, move || initial())
-            .unwrap_or_else(|error| panic!("member {index} does not start: {error}"));
-        (member.0.id(), member)
+        Member::start(config, move || initial())
+            .unwrap_or_else(|error| panic!("member {index} does not start: {error}"))
     }
 }
 

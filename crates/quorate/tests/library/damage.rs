@@ -5,7 +5,7 @@ use std::path::Path;
 
 use quorate::blocking::Member;
 use quorate::testing::Cluster;
-use quorate::{Config, StartError};
+use quorate::{Config, Error, StartError};
 
 use crate::{Counter, count, increment, snapshots, until};
 
@@ -53,6 +53,32 @@ fn a_member_that_lost_its_disk_while_the_others_were_down_founds_no_new_group() 
     cluster.wipe(0);
     (1..3).for_each(|index| cluster.restart(index));
     assert_votes(&cluster, 0, 150);
+}
+
+/// Its list of peers is not that of the founders.
+#[test]
+fn a_later_member_that_lost_its_disk_founds_no_new_group_either() {
+    let mut cluster = Cluster::start(1, Counter::default);
+    let (second, third) = (cluster.add_voter(), cluster.add_voter());
+    increment(&cluster.member(0), 1);
+    [0, second].into_iter().for_each(|index| cluster.stop(index));
+    cluster.wipe(third);
+    [0, second].into_iter().for_each(|index| cluster.restart(index));
+    assert_votes(&cluster, third, 1);
+}
+
+/// The two empty members would be a majority, and would write other entries under the same terms.
+#[test]
+fn empty_members_found_no_group_while_a_founder_is_down() {
+    let mut cluster = filled();
+    (0..3).for_each(|index| cluster.stop(index));
+    (0..2).for_each(|index| cluster.wipe(index));
+    assert!(matches!(cluster.member(0).propose(&1), Err(Error::Unavailable)));
+    cluster.restart(2);
+    until("they have joined", || cluster.member(0).group().members.len() == 3);
+    assert!(matches!(cluster.member(0).propose(&1), Err(Error::Unavailable)));
+    // The survivor may not know that its last entries are committed.
+    assert!(crate::eventually(|| cluster.member(2).read_local(|counter| counter.0)) > 100);
 }
 
 #[test]

@@ -58,11 +58,16 @@ fn a_directory_serves_one_member_at_a_time() {
 #[test]
 fn founders_with_different_lists_do_not_found_two_groups() {
     let (root, [first, second, third]) = (tempfile::tempdir().unwrap(), free_addresses());
-    let config = Config::new(root.path().join("1"), &first, [&first, &second, &third]);
-    let member = Member::start(config, Counter::default).unwrap();
-    let error = refusal(Config::new(root.path().join("2"), &second, [&first, &second]));
-    assert!(matches!(error, StartError::OtherFounders), "{error}");
-    let alone = refusal(Config::new(root.path().join("3"), &third, [&third]));
+    let config = |name: &str, own: &String, peers: &[&String]| {
+        Config::new(root.path().join(name), own, peers)
+    };
+    let waiting =
+        Member::start(config("2", &second, &[&first, &second, &third]), Counter::default).unwrap();
+    let member = Member::start(config("1", &first, &[&first, &second]), Counter::default).unwrap();
+    let stopped = waiting.stopped().to_string();
+    assert!(stopped.contains("give all founders the same list"), "{stopped}");
+    // The first member calls the second, whose list now claims that it is alone.
+    let alone = refusal(config("2", &second, &[&second]));
     assert!(matches!(alone, StartError::PeersNeeded), "{alone}");
     member.stop();
 }
