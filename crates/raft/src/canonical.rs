@@ -9,12 +9,12 @@ use alloc::vec::Vec;
 
 use crate::durability::Durability;
 use crate::leader::Leader;
-use crate::lease_reads::Lease;
+use crate::leader::Preference;
+use crate::lease::Lease;
 use crate::loads::Loads;
 use crate::message::{AppendResult, Envelope, Message};
 use crate::node::{Node, RoleState};
 use crate::pending::Pending;
-use crate::priority::Preference;
 use crate::progress::{Progress, State};
 use crate::proposals::SeenForwards;
 use crate::rng::Rng;

@@ -2,7 +2,7 @@
 
 use alloc::collections::BTreeMap;
 
-use crate::lease_reads::LeaseReads;
+use crate::lease::LeaseReads;
 use crate::types::{GroupId, NodeId};
 
 /// The configuration of a member.

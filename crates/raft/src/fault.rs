@@ -2,7 +2,7 @@
 
 use core::fmt;
 
-use crate::lease_reads::LeaseConflict;
+use crate::lease::LeaseConflict;
 use crate::types::{EntryId, LogIndex, Term};
 
 /// Evidence of a faulty peer, a disk that lost acknowledged data, or a bug.

@@ -4,17 +4,15 @@ use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 
 use crate::config::Replication;
-use crate::lease_reads::Lease;
+use crate::lease::Lease;
 use crate::message::Message;
 use crate::node::{Node, RoleState};
 use crate::outcome::{DropReason, ProposalOutcome};
-use crate::priority::Preference;
 use crate::progress::Progress;
 use crate::proposals::SeenForwards;
 use crate::quorum::{is_quorum, reached_by_quorum};
 use crate::reads::LeaderReads;
 use crate::ready::StepDown;
-use crate::transfer::Transfer;
 use crate::types::{Entry, EntryId, LogIndex, Millis, NodeId, Payload};
 use crate::window::Window;
 
@@ -43,6 +41,27 @@ impl Leader {
         let paced = self.progress.values().filter_map(|progress| progress.paced_until);
         let others = transfer.into_iter().chain(self.retire_by);
         paced.chain(others).chain([self.heartbeat_due]).min().unwrap_or(self.heartbeat_due)
+    }
+}
+
+#[derive(Clone, Debug, Hash)]
+pub(crate) struct Transfer {
+    pub(crate) to: NodeId,
+    pub(crate) deadline: Millis,
+    /// The target was asked to campaign.
+    pub(crate) is_requested: bool,
+}
+
+/// When a leader next looks for a preferred member.
+#[derive(Clone, Debug, Default, Hash)]
+pub(crate) struct Preference {
+    pub(crate) due: Millis,
+    pub(crate) patience_ms: u64,
+}
+
+impl Preference {
+    pub(crate) fn new(now: Millis, patience_ms: u64) -> Self {
+        Self { due: now.after(patience_ms), patience_ms }
     }
 }
 

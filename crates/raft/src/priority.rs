@@ -18,24 +18,12 @@
 
 use alloc::collections::{BTreeMap, BTreeSet};
 
+use crate::leader::Preference;
 use crate::node::{Node, RoleState};
-use crate::types::{Millis, NodeId};
+use crate::types::NodeId;
 
 /// Maximum number of additional election timeouts.
 const RANKS_MAX: u64 = 3;
-
-/// When a leader next looks for a preferred member.
-#[derive(Clone, Debug, Default, Hash)]
-pub(crate) struct Preference {
-    due: Millis,
-    patience_ms: u64,
-}
-
-impl Preference {
-    pub(crate) fn new(now: Millis, patience_ms: u64) -> Self {
-        Self { due: now.after(patience_ms), patience_ms }
-    }
-}
 
 impl Node {
     /// Replaces [`Config::priorities`](crate::Config::priorities). Running timers continue.

@@ -12,17 +12,10 @@
 //! While it waits, the leader refuses proposals. Otherwise the target might never have the whole log.
 
 use crate::election::Cause;
+use crate::leader::Transfer;
 use crate::message::Message;
 use crate::node::{Node, RoleState};
-use crate::types::{Millis, NodeId};
-
-#[derive(Clone, Debug, Hash)]
-pub(crate) struct Transfer {
-    pub(crate) to: NodeId,
-    pub(crate) deadline: Millis,
-    /// The target was asked to campaign.
-    pub(crate) is_requested: bool,
-}
+use crate::types::NodeId;
 
 impl Node {
     /// Starts to transfer leadership to `to`. Proposals are refused until it ends, at the latest

@@ -30,6 +30,7 @@ pub mod cli;
 mod dev;
 mod doctor;
 mod logging;
+mod printing;
 mod raft_node;
 
 /// The client behind the command line.

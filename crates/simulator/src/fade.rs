@@ -5,29 +5,11 @@ use quorate_replica::Event;
 
 use crate::counters::Counter;
 use crate::member::{Input, Member};
+use crate::schedule::Stage;
 use crate::schedule::{Occurrence, Place};
 use crate::simulation::Simulation;
 use crate::storage::Death;
 use crate::workload::Workload;
-
-/// A step of the isolation.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Stage {
-    /// Messages to the leader are late.
-    Late,
-    /// Messages from the leader are lost.
-    Mute,
-    /// Messages to the leader are lost as well.
-    Alone,
-    /// A member restarts and changes sides, which leaves the leader without a majority.
-    Deserted {
-        deserter: Place,
-        /// The members that stay with the leader, one bit each.
-        left: u64,
-    },
-    /// That member campaigns on the other side.
-    Stands,
-}
 
 impl<W: Workload> Simulation<W> {
     /// Begins to isolate the leader, if there is one. This replaces the current partition.

@@ -17,9 +17,11 @@ use crate::checkers::{Verdict, is_quorum};
 use crate::counters::Counter;
 use crate::member::{Input, LogWork};
 use crate::network::Sent;
+use crate::places::first_snapshot;
+use crate::places::{next_id, place_of};
 use crate::schedule::{Occurrence, Place};
-use crate::simulation::{Simulation, next_id, place_of};
-use crate::storage::{Death, broken, first_snapshot};
+use crate::simulation::Simulation;
+use crate::storage::{Death, broken};
 use crate::violation::Violation;
 use crate::workload::Workload;
 

@@ -51,6 +51,7 @@ mod membership;
 mod nemesis;
 mod network;
 mod options;
+mod places;
 mod registry_workload;
 mod repair;
 mod rng;

@@ -15,8 +15,8 @@ use quorate_replica::{
 };
 use quorate_wal::Wal;
 
-use crate::damage::Wounds;
-use crate::repair::Repairing;
+use crate::damage::wounds::Wounds;
+use crate::repair::state::Repairing;
 use crate::schedule::{LifeNumber, Occurrence, Place};
 use crate::transfer::{Receiving, Sending, snapshot_of};
 use crate::workload::{BesideEvent, BoxedReading, MachineError, OperationId, Workload};

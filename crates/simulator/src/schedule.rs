@@ -5,9 +5,8 @@ use std::collections::BTreeMap;
 
 use quorate_raft::{Envelope, Load};
 
-use crate::fade::Stage;
 use crate::network::Sent;
-use crate::repair::RepairTask;
+use crate::repair::task::RepairTask;
 use crate::transfer::{Part, Reply};
 use crate::workload::OperationId;
 
@@ -59,6 +58,25 @@ pub(crate) enum Task {
     Repair(RepairTask),
     /// Stops after a graceful handover.
     Exit,
+}
+
+/// A step of the isolation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Stage {
+    /// Messages to the leader are late.
+    Late,
+    /// Messages from the leader are lost.
+    Mute,
+    /// Messages to the leader are lost as well.
+    Alone,
+    /// A member restarts and changes sides, which leaves the leader without a majority.
+    Deserted {
+        deserter: Place,
+        /// The members that stay with the leader, one bit each.
+        left: u64,
+    },
+    /// That member campaigns on the other side.
+    Stands,
 }
 
 /// An event of the simulation.

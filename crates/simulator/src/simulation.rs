@@ -17,15 +17,14 @@ use crate::focus::Focus;
 use crate::member::{Clock, Input, Member};
 use crate::network::{Network, Sent};
 use crate::options::Options;
+use crate::places::first_snapshot;
+use crate::places::place_of;
 use crate::rng::Rng;
 use crate::schedule::{LifeNumber, Occurrence, Place, Schedule, Task};
-use crate::storage::{Death, first_snapshot};
+use crate::storage::Death;
 use crate::trace::{Shown, Trace, TraceMode};
 use crate::violation::Violation;
 use crate::workload::{History, OperationId, Workload};
-
-/// The difference between the ID of a member and that of its replacement. There are fewer places.
-const IDS_APART: u64 = 100;
 
 /// A simulated cluster with its clients, network, disks and clocks.
 ///
@@ -384,19 +383,4 @@ impl<W: Workload> Simulation<W> {
     pub(crate) fn note(&mut self, line: fmt::Arguments<'_>) {
         self.trace.line(line);
     }
-}
-
-/// The place of a member. IDs begin at 1, places at 0, and a replacement has a higher ID.
-pub(crate) fn place_of(id: NodeId) -> Place {
-    usize::try_from((id.0 - 1) % IDS_APART).expect("a member of the cluster")
-}
-
-/// The ID of the first member at this place.
-pub(crate) fn first_id_of(place: Place) -> NodeId {
-    NodeId(place as u64 + 1)
-}
-
-/// The ID of the member that replaces this one.
-pub(crate) fn next_id(id: NodeId) -> NodeId {
-    NodeId(id.0 + IDS_APART)
 }

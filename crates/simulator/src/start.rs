@@ -16,7 +16,7 @@ use crate::focus::Focus;
 use crate::member::{Input, Life, REINSTATEMENT, is_reborn};
 use crate::membership::promoted;
 use crate::options::StorageOptions;
-use crate::repair::Repairing;
+use crate::repair::state::Repairing;
 use crate::schedule::Place;
 use crate::simulation::Simulation;
 use crate::storage::{CLUSTER, LOG_DIRECTORY, STORE_DIRECTORY, broken};

@@ -5,20 +5,22 @@ use std::path::Path;
 use std::sync::Arc;
 
 use quorate_disk::{Disk, MemoryDisk};
-use quorate_raft::{Configuration, Entry, EntryId, Persist, Recovered, SnapshotMeta};
+use quorate_raft::{Entry, Persist, Recovered, SnapshotMeta};
 use quorate_replica::Event;
 use quorate_wal::{Identity, Wal};
 
 use crate::checkers::Verdict;
 use crate::counters::{Counter, Counters};
-use crate::damage::Wounds;
+use crate::damage::wounds::Wounds;
 use crate::log::do_log_work;
 use crate::member::{
     ApplyItem, Input, JobKind, Life, LogWork, PendingFaults, REBORN, WriteFailure,
 };
+use crate::places::first_id_of;
+use crate::places::first_snapshot;
 use crate::rng::Rng;
 use crate::schedule::{Occurrence, Place};
-use crate::simulation::{Simulation, first_id_of};
+use crate::simulation::Simulation;
 use crate::violation::{Checker, Violation};
 use crate::workload::{Outcome, Workload};
 
@@ -37,13 +39,6 @@ pub(crate) enum Death {
 
 pub(crate) fn broken(place: Place, what: &str, error: &dyn Display) -> Violation {
     Violation::new(Checker::Recovery, format!("{} could not {what}: {error}", first_id_of(place)))
-}
-
-/// Where a member's log begins. Members that join later start without a configuration.
-pub(crate) fn first_snapshot(place: Place, members: usize) -> SnapshotMeta {
-    let members = if place < members { members } else { 0 };
-    let configuration = Configuration::of_voters((0..members).map(first_id_of));
-    SnapshotMeta { last: EntryId::default(), configuration }
 }
 
 impl<W: Workload> Simulation<W> {

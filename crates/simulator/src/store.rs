@@ -10,8 +10,9 @@ use crate::apply::check_invariant;
 use crate::checkers::{Origin, Verdict};
 use crate::counters::{Counter, RepairCounter};
 use crate::member::{Input, JobKind, StagedOf, StoreJob};
+use crate::places::first_id_of;
 use crate::schedule::{Place, Task};
-use crate::simulation::{Simulation, first_id_of};
+use crate::simulation::Simulation;
 use crate::violation::{Checker, Violation};
 use crate::workload::{MachineError, Workload};
 

@@ -21,9 +21,9 @@ use std::sync::{Arc, Mutex, OnceLock};
 use quorate_disk::{Disk, DiskError, File, Lock, OpenOptions};
 use quorate_kv::Revision;
 
+use crate::error::OnDamage;
 use crate::error::StoreError;
 use crate::lock;
-use crate::mender::OnDamage;
 use crate::position::Position;
 use crate::spare::SpareRecords;
 

@@ -24,14 +24,13 @@ use quorate_disk::File;
 use quorate_kv::{KvState, RecordId};
 use redb::{ReadableDatabase, TableDefinition};
 
+use crate::error::OnDamage;
 use crate::error::{Damage, Part, StoreError};
 use crate::lock;
-use crate::mender::OnDamage;
 use crate::record::{Key, id_of};
 use backend::{Backend, DamagedPage, Failure};
 use gaps::Gaps;
 pub(crate) use gaps::{Patch, Removed, Rows, Span};
-pub(crate) use pages::place as page_offset;
 use patched::Patience;
 
 type NumberedTable = TableDefinition<'static, u64, &'static [u8]>;

@@ -9,7 +9,7 @@ use quorate_codec::Malformed;
 use quorate_disk::DiskError;
 use quorate_kv::{LeaseId, LoadError, RecordId};
 
-use crate::engine::page_offset;
+use crate::stripes;
 
 /// Why a store could not be opened, read or written, or a snapshot not be received.
 ///
@@ -156,6 +156,10 @@ pub enum Part {
     Items,
 }
 
+/// Called by the thread that finds damage. It must make the host call [`Mender::work`](crate::Mender::work), and may then
+/// wait, for a limited time, until its argument returns true: the read can then continue.
+pub type OnDamage = Box<dyn Fn(&dyn Fn() -> bool) + Send + Sync>;
+
 /// What is wrong with a part.
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -228,7 +232,7 @@ impl fmt::Display for Part {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::File => f.write_str("the file"),
-            Self::Page(number) => write!(f, "page {number} at byte {}", page_offset(*number)),
+            Self::Page(number) => write!(f, "page {number} at byte {}", stripes::place(*number)),
             Self::Record(id) => write!(f, "record {id}"),
             Self::Position => f.write_str("the position"),
             Self::System(number) => write!(f, "system row {number}"),

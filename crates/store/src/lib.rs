@@ -93,17 +93,18 @@ mod spare;
 mod start;
 mod store;
 mod stored_kv;
+mod stripes;
 mod tally;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 pub use config::StoreConfig;
-pub use error::{Damage, Part, StoreError};
+pub use error::{Damage, OnDamage, Part, StoreError};
 pub use export::{Export, ExportedRecords};
 pub use import::Import;
 pub use items::Item;
 pub use jobs::{StoreDone, StoreJob};
-pub use mender::{Mended, Mender, OnDamage};
+pub use mender::{Mended, Mender};
 pub use position::{FORMAT_VERSION, Identity, Position};
 pub use snapshot::{SnapshotChunk, SnapshotReader, SnapshotWriter};
 pub use spare::SpareRecords;

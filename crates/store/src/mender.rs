@@ -13,6 +13,7 @@ use std::sync::{Arc, Mutex};
 
 use crate::directory::{StagedName, StateName};
 use crate::engine::Patch;
+use crate::error::OnDamage;
 use crate::error::StoreError;
 use crate::load::load;
 use crate::loan::{Loan, Question, SPANS_MAX};
@@ -20,10 +21,6 @@ use crate::lock;
 use crate::rebuild::Rebuild;
 use crate::store::Store;
 use crate::stored_kv::{Home, StagedKv};
-
-/// Called by the thread that finds damage. It must make the host call [`Mender::work`], and may then
-/// wait, for a limited time, until its argument returns true: the read can then continue.
-pub type OnDamage = Box<dyn Fn(&dyn Fn() -> bool) + Send + Sync>;
 
 /// Mends the states of one directory. Calls may come from any thread.
 pub struct Mender {

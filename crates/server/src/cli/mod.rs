@@ -12,7 +12,7 @@ mod snapshot;
 
 use std::ffi::OsStr;
 use std::fmt::Display;
-use std::io::{Write, stderr, stdout};
+use std::io::{Write, stderr};
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::LazyLock;
@@ -21,8 +21,8 @@ use clap::{CommandFactory as _, Parser, Subcommand};
 use quorate_member::config::flag_help;
 
 use crate::dev::DevOptions;
+use crate::printing::{counted, say};
 pub(crate) use server::{read_flags, variables};
-pub(crate) use snapshot::rounded;
 
 /// If the program is started under this name, it runs `quorate server`.
 const ETCD: &str = "etcd";
@@ -185,17 +185,6 @@ fn finish(command: &str, result: Result<(), impl Display>) -> u8 {
 /// Prints an error or a warning to standard error. A closed standard error is ignored.
 fn complain(command: &str, error: impl Display) {
     let _ = writeln!(stderr(), "quorate {command}: {error}");
-}
-
-/// A number and its noun, for example "1 key" or "2 keys".
-pub(crate) fn counted(count: usize, noun: &str) -> String {
-    let ending = if count == 1 { "" } else { "s" };
-    format!("{count} {noun}{ending}")
-}
-
-/// Prints to standard output. A closed standard output is ignored.
-pub(crate) fn say(text: impl Display) {
-    let _ = write!(stdout(), "{text}");
 }
 
 #[cfg(test)]

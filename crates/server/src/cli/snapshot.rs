@@ -14,6 +14,7 @@ use serde_json::json;
 
 use super::progress::Progress;
 use super::{complain, counted, say};
+use crate::printing::rounded;
 
 #[derive(Debug, Args)]
 pub(super) struct StatusArguments {
@@ -283,18 +284,6 @@ fn table(status: &Status) -> String {
         row(["└", "┴", "┘"], &line),
     ]
     .concat()
-}
-
-/// A length with two or three digits, such as `9.5 MB` or `74 kB`.
-pub(crate) fn rounded(bytes: u64) -> String {
-    const UNITS: [&str; 7] = ["B", "kB", "MB", "GB", "TB", "PB", "EB"];
-    if bytes < 10 {
-        return format!("{bytes} B");
-    }
-    let power = bytes.ilog(1000);
-    let tenths = (bytes as f64 / 1000_f64.powi(power as i32) * 10.0 + 0.5).floor() / 10.0;
-    let decimals = usize::from(tenths < 10.0);
-    format!("{tenths:.decimals$} {}", UNITS[power as usize])
 }
 
 #[cfg(test)]

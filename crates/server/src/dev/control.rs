@@ -15,7 +15,7 @@ use super::faults::Action;
 use super::link::PlaygroundLink;
 use super::playground::Reply;
 use super::{DevError, DevOptions};
-use crate::cli::say;
+use crate::printing::say;
 
 /// Longer than any action waits.
 const PATIENCE: Duration = Duration::from_secs(30);

@@ -44,7 +44,7 @@ use quorate_member::stop_requested;
 use thiserror::Error;
 use tokio::sync::mpsc;
 
-use crate::cli::{counted, say};
+use crate::printing::{counted, say};
 use child::News;
 use cluster::Cluster;
 pub(crate) use control::control;

@@ -10,7 +10,7 @@ use quorate_wal::WalError;
 
 use super::facts::seconds;
 use super::{Finding, Settings, flags, limits};
-use crate::cli::counted;
+use crate::printing::counted;
 
 const REPAIRS_ITSELF: &str = "start this member: it repairs itself if its own files or its peers \
      have copies. Keep this directory, because it may hold the last copy of a write \

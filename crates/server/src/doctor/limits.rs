@@ -7,7 +7,7 @@ use quorate_api::metrics::DiskSpace;
 use quorate_database::Quota;
 
 use super::Finding;
-use crate::cli::{counted, rounded};
+use crate::printing::{counted, rounded};
 
 /// Free bytes on a disk, and the part of it, below both of which there is a warning.
 const FREE_BYTES_MIN: u64 = 16 << 30;

@@ -10,7 +10,7 @@ use quorate_raft::{Configuration, EntryId, LogIndex, NodeId, Status, Term};
 
 use super::recovery::Recovery;
 use super::{Verdict, position};
-use crate::simulation::place_of;
+use crate::places::place_of;
 use crate::violation::{Checker, Violation};
 
 /// A committed entry.

@@ -26,8 +26,8 @@ use quorate_raft::{
 };
 
 use crate::member::LogWork;
-use crate::simulation::first_id_of;
-use crate::storage::first_snapshot;
+use crate::places::first_id_of;
+use crate::places::first_snapshot;
 use crate::violation::{Checker, Violation};
 
 use debts::Debts;

@@ -10,7 +10,7 @@ use quorate_raft::{EntryId, LogIndex};
 
 use super::Verdict;
 use super::recovery::DiskImage;
-use crate::simulation::first_id_of;
+use crate::places::first_id_of;
 use crate::violation::Checker;
 
 const CHECKER: Checker = Checker::StorePosition;

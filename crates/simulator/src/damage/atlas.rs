@@ -14,7 +14,7 @@ use quorate_raft::{Entry, EntryId, EntryIds, LogIndex};
 use quorate_wal::WalError;
 
 use super::blows::Blow;
-use super::{Holes, Wounds};
+use super::wounds::{Holes, Wounds};
 use crate::member::Member;
 use crate::schedule::Place;
 use crate::simulation::Simulation;

@@ -5,8 +5,8 @@ mod atlas;
 mod blows;
 mod ending;
 mod trials;
+pub(crate) mod wounds;
 
-use quorate_raft::LogIndex;
 use quorate_replica::StateMachine;
 
 use self::blows::{Blow, Target};
@@ -25,41 +25,6 @@ use crate::workload::Workload;
 const BURSTS: u64 = 5;
 /// Scrubs of any member between two such moments, on average.
 const SCRUBS_PER_BURST: u64 = 2;
-
-/// The damage that a member's disk may have, whether or not the member knows of it.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Wounds {
-    /// Whether the disk was ever damaged.
-    pub(crate) had_any: bool,
-    /// Blows to the log since the last start, which leaves an intact one.
-    pub(crate) in_log: u32,
-    /// Whether the store was damaged, and not seen intact since.
-    pub(crate) in_store: bool,
-    /// What the store can still read, if only records are damaged.
-    holes: Option<Holes>,
-    /// Whether the last life ended because an entry needed a damaged record.
-    pub(crate) failed_apply: bool,
-    /// Whether a crash has interrupted a start, which may have replaced the log.
-    pub(crate) cut_start: bool,
-}
-
-/// The readable records of a damaged state.
-#[derive(Clone, Debug)]
-struct Holes {
-    position: LogIndex,
-    /// As [`Workload::readable_records`].
-    readable: Vec<bool>,
-}
-
-impl Wounds {
-    pub(crate) fn started(&mut self) {
-        (self.in_log, self.failed_apply, self.cut_start) = (0, false, false);
-    }
-
-    fn is_any(&self) -> bool {
-        self.in_log > 0 || self.in_store || self.failed_apply
-    }
-}
 
 impl<W: Workload> Simulation<W> {
     /// Whether this run damages disks. The atlas knows only one configuration.

@@ -15,8 +15,8 @@ use quorate_raft::NodeId;
 use super::machine::refused;
 use super::{KEYS, KvAnswer, KvOperation, everything, key_of, range_of};
 use crate::counters::{Counter, Counters};
+use crate::places::place_of;
 use crate::rng::Rng;
-use crate::simulation::place_of;
 
 const USERS: [&str; 4] = [ROOT_USER, "user1", "user2", "user3"];
 const ROLES: [&str; 3] = [ROOT_ROLE, "role1", "role2"];

@@ -1,68 +1,24 @@
 //! Fetches the whole state of a peer for a repair, in a few steps. The connection may break at each.
 
-use std::collections::VecDeque;
-
-use quorate_raft::{LogIndex, NodeId, SnapshotMeta, Term};
+use quorate_raft::{LogIndex, NodeId, SnapshotMeta};
+use quorate_replica::StateMachine;
 use quorate_replica::repair::RepairEvent;
-use quorate_replica::{SnapshotSink, StateMachine};
 
-use super::RepairTask;
+use super::state::{Arriving, Fetching};
+use super::task::RepairTask;
 use crate::checkers::Verdict;
 use crate::counters::{Counter, RepairCounter};
-use crate::member::{Input, StagedOf};
+use crate::member::Input;
+use crate::places::place_of;
 use crate::schedule::Place;
-use crate::simulation::{Simulation, place_of};
+use crate::simulation::Simulation;
 use crate::store::stopped;
 use crate::transfer::State;
 use crate::violation::Violation;
-use crate::workload::{MachineError, Workload};
+use crate::workload::Workload;
 
 /// The steps in which the chunks arrive.
 const STEPS: usize = 3;
-
-/// A state that a member fetches.
-pub(crate) struct Fetching<W: Workload> {
-    peer: NodeId,
-    at_least: LogIndex,
-    /// `None` until the peer has fixed its state.
-    arriving: Option<Arriving<W>>,
-}
-
-struct Arriving<W: Workload> {
-    /// The peer's term, once its state was fixed.
-    term: Term,
-    meta: SnapshotMeta,
-    /// With their numbers.
-    chunks: VecDeque<(u64, Vec<u8>)>,
-    step_chunks: usize,
-    sink: Option<Box<dyn SnapshotSink<W::Machine>>>,
-    staged: Option<StagedOf<W>>,
-}
-
-impl<W: Workload> Arriving<W> {
-    /// Writes the next chunks, or stages the state after the last one.
-    fn write(&mut self) -> Result<(), MachineError<W>> {
-        if let Some(sink) = self.sink.take_if(|_| self.chunks.is_empty()) {
-            self.staged = Some(sink.finish()?);
-        } else if let Some(sink) = &mut self.sink {
-            let mut chunks = self.chunks.drain(..self.step_chunks.min(self.chunks.len()));
-            chunks.try_for_each(|(number, bytes)| sink.write(number, &bytes))?;
-        }
-        Ok(())
-    }
-}
-
-impl<W: Workload> Fetching<W> {
-    /// Whether it uses the file for incoming states.
-    pub(crate) fn is_writing(&self) -> bool {
-        self.arriving.is_some()
-    }
-
-    /// Does the step that a crash is about to interrupt.
-    pub(super) fn write_interrupted(&mut self) {
-        self.arriving.iter_mut().for_each(|arriving| drop(arriving.write()));
-    }
-}
 
 impl<W: Workload> Simulation<W> {
     pub(super) fn begin_fetch(&mut self, place: Place, peer: NodeId, at_least: LogIndex) {

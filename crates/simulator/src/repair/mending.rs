@@ -6,7 +6,8 @@ use quorate_disk::MemoryDisk;
 use quorate_raft::Term;
 use quorate_replica::repair::{Mending, RepairAction, RepairEvent};
 
-use super::{MenderCall, RepairTask, Repairing};
+use super::state::{CallsInSecond, MenderCall, Repairing};
+use super::task::RepairTask;
 use crate::checkers::Verdict;
 use crate::counters::{Counter, Counters, RepairCounter};
 use crate::member::Input;
@@ -23,13 +24,6 @@ const SLICE_MS_MAX: u64 = 50;
 
 /// More calls of a mender would be a busy loop, because simulated stores are small.
 const CALLS_PER_SECOND_MAX: u32 = 300;
-
-/// How often a mender was called in the latest simulated second.
-#[derive(Default)]
-pub(super) struct CallsInSecond {
-    second: u64,
-    count: u32,
-}
 
 impl<W: Workload> Repairing<W> {
     /// Does the work that a crash is about to interrupt.

@@ -5,97 +5,23 @@
 mod fetching;
 mod mending;
 mod questions;
+pub(crate) mod state;
+pub(crate) mod task;
 
-use std::collections::VecDeque;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 
-use quorate_raft::{EntryId, NodeId};
-use quorate_replica::StateMachine;
-use quorate_replica::repair::{
-    Answer, Mender, Question, RepairAction, RepairEvent, RepairStatus, Report, Round,
-};
+use quorate_replica::repair::{RepairAction, RepairEvent, RepairStatus, Report};
 
-use self::fetching::Fetching;
-use self::mending::CallsInSecond;
+use self::state::{MenderCall, Repairing};
+use self::task::RepairTask;
 use crate::checkers::Verdict;
 use crate::counters::RepairCounter;
 use crate::member::{Input, Life};
-use crate::schedule::{LifeNumber, Place, Task};
+use crate::schedule::{Place, Task};
 use crate::simulation::Simulation;
 use crate::storage::Death;
 use crate::violation::{Checker, Violation};
 use crate::workload::{MachineError, Workload};
-
-/// The work of a repair in one life of a member.
-pub(crate) struct Repairing<W: Workload> {
-    pub(crate) mender: Option<Arc<dyn Mender<W::Machine>>>,
-    /// Set by whatever finds damage in the state.
-    alarm: Arc<AtomicBool>,
-    /// Actions on the log, which keep their order.
-    log_actions: VecDeque<RepairAction>,
-    /// The call of the mender that is under way.
-    call: Option<MenderCall>,
-    calls: CallsInSecond,
-    pub(crate) fetching: Option<Fetching<W>>,
-    /// The states that it has offered to the host, and not installed. Two may end at the same entry.
-    pub(crate) adopted: Vec<EntryId>,
-    /// What the member owed at its start, unless that was forgiven.
-    owed: Option<EntryId>,
-}
-
-struct MenderCall {
-    loan: Option<Arc<[u8]>>,
-}
-
-/// An event of a repair, for one life of a member.
-#[derive(Clone, Debug)]
-pub(crate) enum RepairTask {
-    /// Answers a question.
-    Asked { by: Asker, question: Question },
-    /// Receives an answer.
-    Answered { peer: NodeId, round: Round, answer: Answer },
-    /// Does the first action on the log.
-    ChangeLog,
-    /// Calls the mender.
-    Mend,
-    /// Does the next step of fetching a state.
-    Fetch,
-}
-
-/// Where an answer goes.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Asker {
-    place: Place,
-    life: LifeNumber,
-    round: Round,
-}
-
-impl<W: Workload> Repairing<W> {
-    pub(crate) fn new(machine: &W::Machine, owed: Option<EntryId>) -> Self {
-        let (mender, alarm) = (machine.mender(), Arc::new(AtomicBool::new(false)));
-        if let Some(mender) = &mender {
-            let alarm = Arc::clone(&alarm);
-            // There is only one thread, so a read cannot wait for its copy.
-            mender.watch(Box::new(move |_| alarm.store(true, Ordering::Relaxed)));
-        }
-        Self {
-            mender,
-            alarm,
-            log_actions: VecDeque::new(),
-            call: None,
-            calls: CallsInSecond::default(),
-            fetching: None,
-            adopted: Vec::new(),
-            owed,
-        }
-    }
-
-    /// Whether the state machine is an empty stand-in.
-    pub(crate) fn lacks_state(&self) -> bool {
-        self.mender.as_ref().is_some_and(|mender| mender.lacks_state())
-    }
-}
 
 impl<W: Workload> Life<W> {
     /// Whether the member knows of no damage, and has no repair to finish.

@@ -4,11 +4,12 @@ use quorate_raft::{Entry, LogIndex, NodeId};
 use quorate_replica::repair::{ANSWER_BYTES, Answer, Question, RepairEvent, Round};
 use quorate_wal::WalError;
 
-use super::{Asker, RepairTask};
+use super::task::{Asker, RepairTask};
 use crate::checkers::Verdict;
 use crate::counters::RepairCounter;
+use crate::places::place_of;
 use crate::schedule::Place;
-use crate::simulation::{Simulation, place_of};
+use crate::simulation::Simulation;
 use crate::storage::broken;
 use crate::violation::Violation;
 use crate::workload::Workload;

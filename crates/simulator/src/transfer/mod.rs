@@ -8,13 +8,15 @@
 mod receiving;
 mod sending;
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use quorate_raft::{Envelope, Message, SnapshotMeta};
-use quorate_replica::StateMachine;
+use quorate_replica::{SnapshotReader, SnapshotSink, StateMachine, TransferId};
 
-pub(crate) use receiving::Receiving;
-pub(crate) use sending::Sending;
+use crate::member::StagedOf;
+use crate::schedule::Place;
+use crate::workload::Workload;
 
 /// A part that a sender transmits.
 #[derive(Clone, Debug)]
@@ -67,5 +69,43 @@ pub(crate) fn snapshot_of(announcement: &Envelope) -> &SnapshotMeta {
     match &announcement.message {
         Message::InstallSnapshot { snapshot } => snapshot,
         other => panic!("{other:?} announces no snapshot"),
+    }
+}
+
+/// A snapshot that a member sends.
+pub(crate) struct Sending<W: Workload> {
+    transfer: u64,
+    reader: Option<Box<dyn SnapshotReader<W::Machine>>>,
+    /// The latest connection, or 0. Replies on others are late.
+    connection: u64,
+    /// Connections since the last progress.
+    connections: u32,
+    announcement: Option<Envelope>,
+}
+
+/// A snapshot that a member receives.
+pub(crate) struct Receiving<W: Workload> {
+    from: Place,
+    id: TransferId,
+    announcement: Envelope,
+    sink: Option<Box<dyn SnapshotSink<W::Machine>>>,
+    /// Parts that have arrived and were not written yet.
+    waiting: VecDeque<Part>,
+    /// The snapshot, if it was staged while the process died, and therefore not reported.
+    finished: Option<StagedOf<W>>,
+}
+
+impl<W: Workload> Receiving<W> {
+    /// Writes the part that a crash is about to interrupt.
+    pub(crate) fn write_interrupted(&mut self) {
+        match (self.waiting.pop_front(), self.sink.take()) {
+            (Some(Part::Chunk { number, bytes }), Some(mut sink)) => {
+                drop(sink.write(number, &bytes));
+                self.sink = Some(sink);
+            }
+            // Kept, because dropping it would remove it from the disk.
+            (Some(Part::End { .. }), Some(sink)) => self.finished = sink.finish().ok(),
+            (_, sink) => self.sink = sink,
+        }
     }
 }

@@ -4,14 +4,15 @@
 use std::collections::VecDeque;
 
 use quorate_raft::Envelope;
-use quorate_replica::{Event, OfferAnswer, SnapshotSink, StateMachine, TransferId};
+use quorate_replica::{Event, OfferAnswer, StateMachine, TransferId};
 
-use super::{Part, Reply, snapshot_of};
+use super::{Part, Receiving, Reply, snapshot_of};
 use crate::checkers::Verdict;
 use crate::counters::Counter;
 use crate::member::{Input, Life, StagedOf};
+use crate::places::place_of;
 use crate::schedule::{Occurrence, Place, Task};
-use crate::simulation::{Simulation, place_of};
+use crate::simulation::Simulation;
 use crate::store::stopped;
 use crate::violation::{Checker, Violation};
 use crate::workload::Workload;
@@ -26,33 +27,6 @@ const REPEATED_PERMILLE: u64 = 200;
 /// How often a receiver has noticed that a connection broke when another sender makes an offer, per
 /// thousand.
 const GIVES_WAY_PERMILLE: u64 = 500;
-
-/// A snapshot that a member receives.
-pub(crate) struct Receiving<W: Workload> {
-    from: Place,
-    id: TransferId,
-    announcement: Envelope,
-    sink: Option<Box<dyn SnapshotSink<W::Machine>>>,
-    /// Parts that have arrived and were not written yet.
-    waiting: VecDeque<Part>,
-    /// The snapshot, if it was staged while the process died, and therefore not reported.
-    finished: Option<StagedOf<W>>,
-}
-
-impl<W: Workload> Receiving<W> {
-    /// Writes the part that a crash is about to interrupt.
-    pub(crate) fn write_interrupted(&mut self) {
-        match (self.waiting.pop_front(), self.sink.take()) {
-            (Some(Part::Chunk { number, bytes }), Some(mut sink)) => {
-                drop(sink.write(number, &bytes));
-                self.sink = Some(sink);
-            }
-            // Kept, because dropping it would remove it from the disk.
-            (Some(Part::End { .. }), Some(sink)) => self.finished = sink.finish().ok(),
-            (_, sink) => self.sink = sink,
-        }
-    }
-}
 
 impl<W: Workload> Simulation<W> {
     /// Handles a part that arrives at the receiver.

@@ -2,9 +2,9 @@
 //! failures.
 
 use quorate_raft::{Envelope, GroupId, Message};
-use quorate_replica::{Event, SnapshotReader, StateMachine};
+use quorate_replica::{Event, StateMachine};
 
-use super::{Part, Reply};
+use super::{Part, Reply, Sending};
 use crate::checkers::Verdict;
 use crate::counters::{Counter, RepairCounter};
 use crate::member::Input;
@@ -20,17 +20,6 @@ const CONNECTIONS_MAX: u32 = 6;
 const ANEW_PERMILLE: u64 = 150;
 /// How often a deposed leader continues to send, per thousand.
 const SENT_ALL_THE_SAME_PERMILLE: u64 = 500;
-
-/// A snapshot that a member sends.
-pub(crate) struct Sending<W: Workload> {
-    transfer: u64,
-    reader: Option<Box<dyn SnapshotReader<W::Machine>>>,
-    /// The latest connection, or 0. Replies on others are late.
-    connection: u64,
-    /// Connections since the last progress.
-    connections: u32,
-    announcement: Option<Envelope>,
-}
 
 impl<W: Workload> Simulation<W> {
     /// Begins to send a snapshot to another member, unless one is already under way.

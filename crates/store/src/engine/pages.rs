@@ -34,13 +34,8 @@ use super::backend::Failure;
 use crate::checksum::checksum;
 use crate::error::{Damage, Part};
 use crate::lock;
+use crate::stripes::{BLOCK_BYTES, STRIPE_BLOCKS, STRIPE_DATA_BLOCKS, place};
 
-/// Bytes of a block, which is a page of the engine.
-pub(crate) const BLOCK_BYTES: usize = 4096;
-/// Blocks of a stripe, including the sums.
-const STRIPE_BLOCKS: u64 = 1024;
-/// Blocks of a stripe for the engine.
-const STRIPE_DATA_BLOCKS: u64 = STRIPE_BLOCKS - 1;
 const SUMS_MAGIC: [u8; 4] = *b"QRTP";
 /// The offset of the header's checksum.
 const HEADER_SUM_AT: usize = SECTOR_BYTES - 4;
@@ -266,11 +261,6 @@ fn whole_blocks(bytes: u64) -> Result<u64, Failure> {
 
 fn bytes_of(blocks: u64) -> usize {
     usize::try_from(blocks).expect("a buffer in memory is addressable") * BLOCK_BYTES
-}
-
-/// The offset in the file of a block of the engine.
-pub(crate) fn place(block: u64) -> u64 {
-    (block + block / STRIPE_DATA_BLOCKS + 1) * BLOCK_BYTES as u64
 }
 
 /// The stripe of a block, and the offset of its checksum in the sums.

@@ -7,8 +7,8 @@ use quorate_client::{Answers, EndpointError, Result};
 use serde_json::{Value, json};
 
 use super::{Output, table};
-use crate::cli::counted;
 use crate::doctor::Finding;
+use crate::printing::counted;
 
 impl Output {
     /// Prints a line per alarm, in etcdctl's format, which has decimal member IDs.
