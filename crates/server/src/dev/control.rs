@@ -44,6 +44,7 @@ pub(crate) fn control(options: &DevOptions, control: &Control) -> Result<(), Dev
         }
     };
     let request = request.header(header::AUTHORIZATION, format!("Bearer {}", link.token));
+    let request = request.header(header::HOST, format!("127.0.0.1:{}", link.port));
     let request = request.body(Body::from(body)).map_err(|_| not_running())?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let answer =
