@@ -121,14 +121,17 @@ fn no_increment_is_lost_or_counted_twice() {
         }
         let process = start(index);
         process.ask("count");
-        if round == 3 {
-            process.ask(&format!("add {}", addresses[3]));
-        }
         processes[index] = Some(process.under_load(&ledger));
     }
+    // Enough for every member to truncate its log.
+    (0..3).for_each(|_| progress());
+    // Without load, the new member takes no snapshot of its own in place of the received one.
+    let paused = ledger.lock().unwrap();
+    processes[0].as_ref().unwrap().ask(&format!("add {}", addresses[3]));
     let joiner = start(3);
-    until("the snapshot", || snapshots(&directory(3)).iter().any(|it| !it.ends_with("partial")));
     joiner.ask("count");
+    assert!(snapshots(&directory(3)).iter().any(|name| name.ends_with(".received")));
+    drop(paused);
     processes.push(Some(joiner.under_load(&ledger)));
     progress();
 

@@ -67,8 +67,12 @@ fn founders_with_different_lists_do_not_found_two_groups() {
     let stopped = waiting.stopped().to_string();
     assert!(stopped.contains("give all founders the same list"), "{stopped}");
     // The first member calls the second, whose list now claims that it is alone.
-    let alone = refusal(config("2", &second, &[&second]));
-    assert!(matches!(alone, StartError::PeersNeeded), "{alone}");
+    until("it is called within its second of waiting", || {
+        let directory = tempfile::tempdir().unwrap();
+        let alone =
+            Member::start(Config::new(directory.path(), &second, [&second]), Counter::default);
+        matches!(alone.map(|member| member.stop()), Err(StartError::PeersNeeded))
+    });
     member.stop();
 }
 
