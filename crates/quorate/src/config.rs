@@ -8,7 +8,7 @@ use std::time::Duration;
 use quorate_net::tls::{TlsClient, TlsError, TlsOptions, TlsServer, TlsSide};
 use quorate_net::url::Url;
 
-use crate::error::StartError;
+use crate::error::{Cause, StartError};
 use crate::testing::Partition;
 
 /// A request must fit into one record of the log and one frame between peers.
@@ -187,7 +187,8 @@ fn tls_error(error: &TlsError) -> StartError {
     ];
     let rename =
         |text: String, (flag, name): (&str, &str)| text.replace(&format!("--{flag}"), name);
-    StartError::Tls(names.into_iter().fold(error.to_string(), rename).into())
+    let text = names.into_iter().fold(error.to_string(), rename);
+    StartError::Tls(Cause::new(std::io::Error::other(text)))
 }
 
 /// The checked addresses of a [`Config`].

@@ -7,8 +7,20 @@ use std::sync::Arc;
 use quorate_runtime::StopReason;
 use thiserror::Error;
 
-/// An error of a lower layer. Its type is not part of the API.
-pub(crate) type Cause = Box<dyn std::error::Error + Send + Sync>;
+/// An error of a lower layer. Its text is for people: it may change, and so may its type.
+#[derive(Clone, Debug, Error)]
+#[error("{0}")]
+pub struct Cause(Arc<dyn std::error::Error + Send + Sync>);
+
+impl Cause {
+    pub(crate) fn new(error: impl std::error::Error + Send + Sync + 'static) -> Self {
+        Self(Arc::new(error))
+    }
+
+    pub(crate) fn downcast_ref<E: std::error::Error + 'static>(&self) -> Option<&E> {
+        self.0.downcast_ref()
+    }
+}
 
 /// Why a call failed. [`may_have_applied`](Self::may_have_applied) says whether it had an effect.
 #[derive(Debug, Error)]
@@ -157,8 +169,8 @@ pub enum StartError {
 }
 
 impl StartError {
-    pub(crate) fn storage(error: impl Into<Cause>) -> Self {
-        Self::Storage(error.into())
+    pub(crate) fn storage(error: impl std::error::Error + Send + Sync + 'static) -> Self {
+        Self::Storage(Cause::new(error))
     }
 }
 
@@ -174,7 +186,7 @@ pub enum Stopped {
     Removed,
     /// Its disk failed, its state machine failed or panicked, or its data contradicts the group's.
     #[error("the member failed: {0}")]
-    Failed(Arc<dyn std::error::Error + Send + Sync>),
+    Failed(Cause),
 }
 
 impl Stopped {
@@ -184,11 +196,11 @@ impl Stopped {
             Ok(StopReason::Removed | StopReason::Disowned) | Err(StartError::NotMember(_)) => {
                 Self::Removed
             }
-            Ok(StopReason::Forgotten) => Self::Failed(Arc::new(StartError::storage(
+            Ok(StopReason::Forgotten) => Self::Failed(Cause::new(io::Error::other(
                 "the group knows this member with another directory: use that one, or an empty one",
             ))),
-            Ok(reason) => Self::Failed(Arc::new(reason)),
-            Err(error) => Self::Failed(Arc::new(error)),
+            Ok(reason) => Self::Failed(Cause::new(reason)),
+            Err(error) => Self::Failed(Cause::new(error)),
         }
     }
 }

@@ -15,7 +15,7 @@ use quorate_wal::Identity;
 use tokio::sync::Notify;
 
 use crate::config::address_of;
-use crate::error::StartError;
+use crate::error::{Cause, StartError};
 
 /// How long a founder looks for a running group. A member calls its peers more often than this.
 const LOOKING_MS: u64 = 1000;
@@ -136,7 +136,7 @@ impl Joining<'_> {
                 (None, failure) => {
                     let other_group = || (self.inquiry.peers[0].clone(), RosterError::Unknown);
                     let (url, error) = failure.unwrap_or_else(other_group);
-                    StartError::NoAnswer { address: address_of(&url), error: error.into() }
+                    StartError::NoAnswer { address: address_of(&url), error: Cause::new(error) }
                 }
             };
             if Instant::now() >= deadline {

@@ -37,7 +37,7 @@ mod timers;
 
 pub use bytes::Bytes;
 pub use config::{Config, Tls};
-pub use error::{Error, StartError, Stopped};
+pub use error::{Cause, Error, StartError, Stopped};
 pub use group::{Group, GroupMember, Role};
 pub use machine::{Snapshot, StateMachine};
 pub use member::Member;

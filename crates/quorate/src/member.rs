@@ -13,7 +13,7 @@ use tokio::sync::{Notify, oneshot, watch};
 
 use crate::config::{Addresses, Config, address_of};
 use crate::entry::Entry;
-use crate::error::{Error, StartError, Stopped};
+use crate::error::{Cause, Error, StartError, Stopped};
 use crate::group::Group;
 use crate::machine::StateMachine;
 use crate::opening::{LEADER_WAIT_MS, Opener};
@@ -259,13 +259,15 @@ impl<M: StateMachine> Member<M> {
     }
 
     fn encode(&self, command: &M::Command) -> Result<Vec<u8>, Error> {
-        let bytes = rmp_serde::to_vec_named(command).map_err(|it| Error::Encoding(it.into()))?;
+        let bytes =
+            rmp_serde::to_vec_named(command).map_err(|it| Error::Encoding(Cause::new(it)))?;
         let bytes_max = self.shared.config.command_bytes_max;
         if bytes.len() > bytes_max {
             return Err(Error::TooLarge { bytes: bytes.len(), bytes_max });
         }
         // Once committed, a command that cannot be decoded would stop every member for good.
-        rmp_serde::from_slice::<M::Command>(&bytes).map_err(|it| Error::Encoding(it.into()))?;
+        rmp_serde::from_slice::<M::Command>(&bytes)
+            .map_err(|it| Error::Encoding(Cause::new(it)))?;
         Ok(bytes)
     }
 

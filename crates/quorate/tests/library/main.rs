@@ -46,7 +46,8 @@ fn eventually<T, E: std::fmt::Debug>(mut call: impl FnMut() -> Result<T, E>) -> 
             Ok(result) => return result,
             Err(error) => assert!(Instant::now() < deadline, "{error:?}"),
         }
-        std::thread::sleep(Duration::from_millis(10));
+        // Only the pause between two looks: no result depends on its length.
+        std::thread::park_timeout(Duration::from_millis(10));
     }
 }
 
