@@ -131,7 +131,7 @@ mod tests {
             what,
             [
                 "`wal` must not depend on `kv` (ARCHITECTURE.md)",
-                "only net, runtime, node, service, api, console, consul, raft-node, client, member, \
+                "only net, runtime, quorate, node, service, api, console, consul, raft-node, client, member, \
                  server may depend on `tokio`"
             ]
         );
