@@ -45,7 +45,7 @@ impl Config {
     /// - If one of them is in a running group, the member joins that group. It waits until it is
     ///   [added](crate::Member::add_voter), unless it is a member that has lost its disk.
     /// - Otherwise, if they include `address`, they found a group. Give all founders the same list.
-    ///   The group begins when all of them run: one that is down may have the data of an earlier
+    ///   The group begins when all of them run: a founder that is down may have the data of an earlier
     ///   start.
     pub fn new(
         directory: impl Into<PathBuf>,
@@ -86,6 +86,7 @@ impl Config {
     }
 
     /// Sets how long a call waits and retries: 10 s by default. It may take half a second longer.
+    /// Reads and changes of members have two steps, and each step has this limit.
     pub fn request_timeout(self, request_timeout: Duration) -> Self {
         Self { request_timeout, ..self }
     }
@@ -215,7 +216,7 @@ pub struct Tls {
 
 impl Tls {
     /// The certificate must be valid for the host in the member's address, for servers and for
-    /// clients. `authority` has the certificates of those that sign the members' certificates.
+    /// clients. `authority` has the certificates of the authorities that sign for members.
     pub fn new(
         certificate: impl Into<PathBuf>,
         key: impl Into<PathBuf>,

@@ -319,7 +319,7 @@ impl<M: StateMachine> Member<M> {
         let (mut left, mut may_have_applied) = (config.request_timeout, false);
         let deadline = Instant::now() + left;
         loop {
-            // The network may lose a request without a sign, so one that can be repeated is.
+            // The network may lose a request without a sign, so a repeatable request is sent again.
             let patience = match repeat {
                 Repeat::Never => left,
                 _ => left.min(config.election_timeout * 2),

@@ -30,7 +30,7 @@ struct Current {
 
 impl<M: StateMachine> Member<M> {
     /// Adds a member, which can start before or after this call. It is a learner at first, and
-    /// becomes a voter by itself when it has caught up. So one that never starts does no harm.
+    /// becomes a voter by itself when it has caught up. So a member that never starts does no harm.
     ///
     /// # Errors
     /// [`Error::AlreadyMember`], [`Error::TooManyMembers`], [`Error::InvalidAddress`], or as
@@ -83,7 +83,7 @@ impl<M: StateMachine> Member<M> {
                 return Ok(());
             }
             let late = Failure::Transient(Error::NotCaughtUp(group.address()));
-            // The leader refuses commands during a transfer, so it must not try one that is hopeless.
+            // The leader refuses commands during a transfer, so it must not begin a hopeless transfer.
             if !group.reachable.contains(&to) {
                 return Err(late);
             }

@@ -122,7 +122,7 @@ impl<M: StateMachine> quorate_replica::StateMachine for Replicated<M> {
         _: RequestId,
         bytes: &[u8],
     ) -> Result<Self::Response, MachineError> {
-        // A member that skipped what it cannot decode would differ from those that can.
+        // A member that skipped what it cannot decode would differ from members that decode it.
         let decode = |command| rmp_serde::from_slice(command).map_err(MachineError::Command);
         self.unsaved_bytes += bytes.len() as u64 + ENTRY_BYTES;
         let state = &mut self.state;

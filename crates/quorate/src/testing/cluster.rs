@@ -50,7 +50,7 @@ pub struct Cluster<M: StateMachine> {
     founders: usize,
     initial: Initial<M>,
     partition: Arc<Partition>,
-    /// Also those that are stopped.
+    /// All members, also stopped ones.
     members: Vec<Member<M>>,
 }
 
