@@ -2,7 +2,7 @@
 //! verified certificate. Also checks passwords and makes tokens.
 
 use std::sync::Arc;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use http::HeaderMap;
 use quorate_kv::auth::{AuthError, PasswordHash, Requester, User};
@@ -24,6 +24,9 @@ const GATEWAY_HEADER: &str = "grpcgateway-accept";
 const PLACEHOLDER_TOKEN: &str = "authentication-is-not-enabled";
 /// How often a password is checked again because the users changed meanwhile.
 const PASSWORD_CHECKS_MAX: usize = 5;
+/// A login waits one election timeout for a leader, a third of what a stream waits. etcd's clients
+/// give up on a login after two seconds.
+const LOGIN_PATIENCE_DIVISOR: u32 = 3;
 
 /// The common name in the verified certificate of a client's connection. The host adds it to the
 /// extensions of each request if certificates name users: `--client-cert-auth`.
@@ -121,11 +124,29 @@ impl Callers {
 
     /// Checks a password and makes a token.
     ///
+    /// A member that has lost its leader checks the password that it knows, so that operators can
+    /// diagnose the outage. Its simple token is valid only on this member. Like any token, it ends
+    /// when the member learns of a newer password, and every write checks it again.
+    ///
     /// # Errors
     /// The answer is the same for an unknown user, a user without a password, and a wrong password.
     pub async fn authenticate(&self, user: &str, password: &str) -> Result<String, ServiceError> {
+        let leaderless = Duration::from_millis(self.gate.info().limits.leaderless_ms_max);
+        tokio::select! {
+            token = self.log_in(user, password, Consistency::Linearizable) => return token,
+            () = self.gate.leader_lost(leaderless / LOGIN_PATIENCE_DIVISOR) => {}
+        }
+        self.log_in(user, password, Consistency::Stale).await
+    }
+
+    async fn log_in(
+        &self,
+        user: &str,
+        password: &str,
+        consistency: Consistency,
+    ) -> Result<String, ServiceError> {
         // The latest password counts.
-        self.gate.read(Consistency::Linearizable, |_: &KvMachine| ()).await?;
+        self.gate.read(consistency, |_: &KvMachine| ()).await?;
         let accounts = self.accounts().await?;
         let mut checks = 0;
         loop {
@@ -136,6 +157,10 @@ impl Callers {
                 }
                 return Err(AuthError::NotEnabled.into());
             }
+            // An empty `--auth-token` leaves only certificates.
+            if matches!(self.config.tokens, TokenKind::Simple { ttl: Duration::ZERO }) {
+                return Err(AuthError::AuthenticationFailed.into());
+            }
             let hash = auth.user(user).and_then(User::password).cloned();
             checks += 1;
             if !self.passwords.check(password.to_owned(), hash).await? {
@@ -143,7 +168,7 @@ impl Callers {
                 return Err(AuthError::AuthenticationFailed.into());
             }
             let requester = Requester { user: user.to_owned(), auth_revision: auth.revision() };
-            match self.make_token(accounts, requester).await {
+            match self.make_token(accounts, requester, consistency).await {
                 // The password or the user changed during the check.
                 Err(ServiceError::Kv(quorate_kv::KvError::Auth(
                     AuthError::OldRevision | AuthError::UserNotFound,
@@ -157,6 +182,7 @@ impl Callers {
         &self,
         accounts: &Accounts,
         requester: Requester,
+        consistency: Consistency,
     ) -> Result<String, ServiceError> {
         if let TokenKind::Jwt(keys) = &self.config.tokens {
             accounts.auth().check_requester(Some(&requester))?;
@@ -164,7 +190,19 @@ impl Callers {
         }
         let letters = random_letters().ok_or(ServiceError::Stopped)?;
         let digest = token_digest(&letters);
-        self.gate.propose(&Command::Token(Token { requester, digest })).await?;
+        let token = Token { requester, digest };
+        match consistency {
+            Consistency::Linearizable => drop(self.gate.propose(&Command::Token(token)).await?),
+            Consistency::Stale => {
+                // On the apply thread, so that no change of the user comes between the two steps.
+                let add = |machine: &KvMachine| {
+                    machine.auth().check_requester(Some(&token.requester))?;
+                    machine.hooks().accounts().add_token(0, token);
+                    Ok::<_, AuthError>(())
+                };
+                self.gate.read(Consistency::Stale, add).await??;
+            }
+        }
         let index = accounts.index_of(&digest).ok_or(AuthError::OldRevision)?;
         Ok(format!("{letters}.{index}"))
     }

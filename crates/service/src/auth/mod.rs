@@ -16,6 +16,7 @@
 //!   it applies again. As in etcd, it counts their time anew. After a regular stop there are none.
 //! - **Lagging members.** A token contains the index of its entry in the log. A member that has not
 //!   applied that entry yet catches up before it refuses the token.
+//! - **No quorum.** The member makes a token without the log, which no other member knows.
 //! - **Changes of a user.** A token is valid only as long as the credentials that were checked. It
 //!   ends when the password is changed, when the user is deleted, and when authentication is
 //!   disabled, also if it is enabled again.
@@ -57,7 +58,7 @@ pub struct Authentication {
 pub enum TokenKind {
     /// Random text, valid for this time after its last use: `--auth-token-ttl`.
     Simple {
-        /// The time.
+        /// The time. With zero, there are no tokens, and every login fails.
         ttl: Duration,
     },
     /// JSON web tokens.

@@ -91,7 +91,7 @@ impl Accounts {
         self.tokens().sessions.get(digest).map(|session| session.index)
     }
 
-    pub(super) fn add_token(&self, index: u64, token: Token) {
+    pub(crate) fn add_token(&self, index: u64, token: Token) {
         let Token { requester, digest } = token;
         let mut tokens = self.tokens();
         if tokens.sessions.len() >= TOKENS_MAX {

@@ -26,7 +26,8 @@ pub struct AuthOptions {
 pub enum TokenOptions {
     /// Random text.
     Simple {
-        /// Seconds for which an unused token is valid: `--auth-token-ttl`.
+        /// Seconds for which an unused token is valid: `--auth-token-ttl`. 0 if `--auth-token` is
+        /// empty, which turns logins off.
         ttl_s: u64,
     },
     /// JSON web tokens.
@@ -53,6 +54,7 @@ impl AuthOptions {
             None => (flags.value(TOKEN_FLAG), ""),
         };
         let tokens = match kind {
+            "" if options.is_empty() => TokenOptions::Simple { ttl_s: 0 },
             "simple" => TokenOptions::Simple { ttl_s: or_default(flags, "auth-token-ttl") },
             "jwt" => TokenOptions::Jwt(JwtOptions::parse(options)?),
             _ => return Err(ConfigError::TokenKind(kind.to_owned())),
