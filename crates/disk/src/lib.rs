@@ -121,6 +121,15 @@ pub trait File: Send + Sync {
     /// After an error, any part of the unsynced data may be lost.
     fn sync(&self) -> Result<(), DiskError>;
 
+    /// The bytes that the file occupies, without its holes. The default implementation returns its
+    /// length.
+    ///
+    /// # Errors
+    /// As `length`.
+    fn occupied(&self) -> Result<u64, DiskError> {
+        self.length()
+    }
+
     /// Lets the disk begin with earlier writes, so that a later `sync` has less to wait for. Makes
     /// nothing durable. The default implementation does nothing.
     ///

@@ -164,6 +164,13 @@ impl File for RealFile {
         self.file.set_len(bytes).map_err(self.failed(Operation::SetLength))
     }
 
+    fn occupied(&self) -> Result<u64, DiskError> {
+        /// The unit of `st_blocks`, whatever the file system's blocks are (inode(7)).
+        const BLOCK_BYTES: u64 = 512;
+        let metadata = self.file.metadata().map_err(self.failed(Operation::Length))?;
+        Ok(std::os::unix::fs::MetadataExt::blocks(&metadata).saturating_mul(BLOCK_BYTES))
+    }
+
     fn length(&self) -> Result<u64, DiskError> {
         let metadata = self.file.metadata().map_err(self.failed(Operation::Length))?;
         Ok(metadata.len())

@@ -83,10 +83,15 @@ impl Kv {
             Err(ReadError::Refused(error)) => (Err(error), Vec::new()),
             Err(ReadError::History(error)) => return Err(error),
         };
-        self.compact_in_passing(events.len());
-        self.sweep_after(events.len());
-        self.ring.shrink(self.config.ring_bytes_max);
+        self.tidy_after(events.len());
         Ok(Applied { result, events })
+    }
+
+    /// Does the share of compaction and eviction that this many changes have earned.
+    pub(crate) fn tidy_after(&mut self, changes: usize) {
+        self.compact_in_passing(changes);
+        self.sweep_after(changes);
+        self.ring.shrink(self.config.ring_bytes_max);
     }
 
     fn apply_put(&mut self, request: &mut PutRequest) -> Result<Done, ReadError> {

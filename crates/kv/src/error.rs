@@ -64,6 +64,12 @@ pub enum KvError {
     /// A range would hold too many values only to sort its keys by them.
     #[error("the range sorts too many values that it does not return")]
     SortsTooMuch,
+    /// The store copies another one, and serves no clients yet. Only a host that copies returns this.
+    #[error("the store follows another one")]
+    Following,
+    /// A [`Copied`](crate::Copied) piece is malformed, or does not continue the store.
+    #[error("the copy does not continue the store")]
+    InvalidCopy,
     /// The user may not do this, or a change of users and roles is refused.
     #[error(transparent)]
     Auth(#[from] AuthError),

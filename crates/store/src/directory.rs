@@ -44,6 +44,8 @@ pub(crate) struct Directory {
     staged: Mutex<BTreeSet<StateName>>,
     /// Whether the incoming file is being written.
     incoming: AtomicBool,
+    /// Whether a rebuild uses [`Directory::rebuilt_path`].
+    pub(crate) is_rebuilding: AtomicBool,
     /// For all states in this directory.
     pub(crate) spare: OnceLock<Box<dyn SpareRecords>>,
     /// `None` unless damage is mended.
@@ -123,6 +125,7 @@ impl Directory {
             current: Mutex::default(),
             staged: Mutex::default(),
             incoming: AtomicBool::new(false),
+            is_rebuilding: AtomicBool::new(false),
             spare: OnceLock::new(),
             alarm: (on_damage == OnDamageDo::Mend).then(Arc::default),
             damaged: Mutex::default(),
@@ -134,6 +137,21 @@ impl Directory {
     /// Sets the state in use.
     pub(crate) fn set_current(&self, state: StateName) {
         *lock(&self.current) = Some(state);
+    }
+
+    /// Whether this store is the current state, and no stand-in for a damaged one.
+    pub(crate) fn is_in_use(&self, file: &Path, state: StateName) -> bool {
+        *lock(&self.current) == Some(state) && file == self.records(state)
+    }
+
+    /// Gives the rebuilt file the name of this state, unless a snapshot has replaced the state.
+    pub(crate) fn publish_rebuilt(&self, state: StateName) -> Result<(), StoreError> {
+        // Held, because the name is free for another state once this one is not current.
+        let current = lock(&self.current);
+        if *current != Some(state) {
+            return Ok(());
+        }
+        self.rename(&self.rebuilt_path(), &self.records(state))
     }
 
     pub(crate) fn records(&self, state: StateName) -> PathBuf {

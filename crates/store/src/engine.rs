@@ -158,6 +158,11 @@ impl Engine {
         Ok(self.backend.file_bytes()?)
     }
 
+    /// The bytes that the file occupies on the disk.
+    pub(crate) fn occupied(&self) -> Result<u64, StoreError> {
+        Ok(self.backend.occupied()?)
+    }
+
     /// Why the engine stopped, or else the last damage that was found.
     pub(crate) fn failure(&self) -> Option<StoreError> {
         self.stopped.get().cloned().or_else(|| lock(&self.damage).clone())

@@ -60,7 +60,7 @@
 //!
 //! # Caveats
 //!
-//! - The file never shrinks, but space freed by compaction is reused.
+//! - Space freed by compaction is reused, but only a [`Defragmentation`] gives it back to the disk.
 //!   `docs/internals/data-directory.md` says how much larger than its content it can be.
 //! - While a snapshot is read, space that compaction frees is not reused.
 //! - A [`Mender`] rebuilds a damaged file beside the old one, so the disk needs room for both.
@@ -71,6 +71,7 @@
 mod checkpoint;
 mod checksum;
 mod config;
+mod defragmentation;
 mod directory;
 mod engine;
 mod error;
@@ -99,6 +100,7 @@ mod tally;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 pub use config::StoreConfig;
+pub use defragmentation::{Defragmentation, DefragmentationError};
 pub use error::{Damage, OnDamage, Part, StoreError};
 pub use export::{Export, ExportedRecords};
 pub use import::Import;

@@ -135,10 +135,11 @@ impl Mender {
             rebuild.take_if(|_| need == Mended::Lost);
             return Ok(if is_unfit && need != Mended::Lost { Mended::Unfit } else { need });
         }
-        let mut under_way = match rebuild.take() {
-            Some(under_way) => under_way,
-            None => Rebuild::begin(&store, &self.home.config)?,
-        };
+        if rebuild.is_none() {
+            *rebuild = Rebuild::begin(&store, &self.home.config)?;
+        }
+        // A defragmentation gives way at its next step.
+        let Some(mut under_way) = rebuild.take() else { return Ok(Mended::More) };
         match under_way.step(|| self.publish(name, &store)) {
             Ok(ControlFlow::Break(())) => return self.load_if_unloaded(name, &store),
             Ok(ControlFlow::Continue(())) => *rebuild = Some(under_way),

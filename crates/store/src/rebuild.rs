@@ -1,4 +1,4 @@
-//! Copies a damaged file to a new one in steps, while reads and flushes continue.
+//! Copies a damaged or sparsely used file to a new one in steps, while reads and flushes continue.
 //!
 //! Records never change, and new ones come at the end. So a step copies the next records as of the
 //! latest flush, and repeats in the copy the removals that flushes have made since the last step.
@@ -6,6 +6,7 @@
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use quorate_disk::OpenOptions;
 use quorate_kv::{KvState, RecordId};
@@ -39,11 +40,19 @@ impl Drop for Unfinished {
     fn drop(&mut self) {
         // It may have its final name. Otherwise the next start removes it.
         let _ = self.0.disk.remove(&self.0.rebuilt_path());
+        self.0.is_rebuilding.store(false, Ordering::Release);
     }
 }
 
 impl Rebuild {
-    pub(crate) fn begin(store: &Arc<Store>, config: &StoreConfig) -> Result<Self, StoreError> {
+    /// Returns `None` while another rebuild is under way.
+    pub(crate) fn begin(
+        store: &Arc<Store>,
+        config: &StoreConfig,
+    ) -> Result<Option<Self>, StoreError> {
+        if store.directory.is_rebuilding.swap(true, Ordering::AcqRel) {
+            return Ok(None);
+        }
         let _file = Unfinished(Arc::clone(&store.directory));
         let file =
             store.directory.disk.open(&store.directory.rebuilt_path(), OpenOptions::Create)?;
@@ -52,7 +61,7 @@ impl Rebuild {
         lock(&store.writing).removed = Some(Vec::new());
         let (next, records) = (RecordId::default(), Tally::default());
         let step_bytes = config.snapshot_commit_bytes;
-        Ok(Self { store: Arc::clone(store), engine, next, records, step_bytes, _file })
+        Ok(Some(Self { store: Arc::clone(store), engine, next, records, step_bytes, _file }))
     }
 
     /// Copies some records. Breaks after the last step, which calls `publish` to rename the file.

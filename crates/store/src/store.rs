@@ -181,6 +181,12 @@ impl Store {
         self.engine().length()
     }
 
+    /// The bytes that the file occupies on the disk, which a [defragmentation](crate::Defragmentation)
+    /// lowers. At least [`record_bytes`](Self::record_bytes), also if the disk compresses or fails.
+    pub fn disk_bytes(&self) -> u64 {
+        self.engine().occupied().unwrap_or(0).max(self.record_bytes())
+    }
+
     /// The file.
     pub fn file(&self) -> &Path {
         &self.file

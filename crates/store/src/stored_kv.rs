@@ -6,8 +6,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use quorate_kv::{
-    Applied, CheckpointCursor, Command, HistoryError, Kv, KvConfig, KvError, LongRead, LongRequest,
-    RangeCursor, RangeRequest, RangeResponse, Revision, WatchRead,
+    Applied, CheckpointCursor, Command, Copied, HistoryError, Kv, KvConfig, KvError, LongRead,
+    LongRequest, RangeCursor, RangeRequest, RangeResponse, Revision, WatchRead,
 };
 
 pub use self::open::{MendingStart, Trust};
@@ -181,6 +181,10 @@ impl StoredKv {
         &self.store
     }
 
+    pub(crate) fn name(&self) -> StateName {
+        self.name
+    }
+
     /// Sends and receives snapshots.
     pub fn home(&self) -> &Home {
         &self.home
@@ -211,6 +215,14 @@ impl StoredKv {
         command: &mut Command,
     ) -> Result<Applied, HistoryError> {
         self.kv.apply_taking(term, index, command)
+    }
+
+    /// As [`Kv::apply_copy`].
+    ///
+    /// # Errors
+    /// As there.
+    pub fn apply_copy(&mut self, index: u64, copied: Copied) -> Result<(), KvError> {
+        self.kv.apply_copy(index, copied)
     }
 
     /// Bytes of all records that compaction has not removed, and of all leases, on disk or still to

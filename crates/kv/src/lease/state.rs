@@ -145,6 +145,22 @@ impl Kv {
         Ok((Response::LeaseGrant(response), Vec::new()))
     }
 
+    /// Adds a lease, or changes its duration and keeps its keys.
+    pub(crate) fn set_lease(&mut self, granted_at: u64, lease: LeaseId, ttl_seconds: i64) {
+        let (leases, kept) = (&mut self.leases, KeptLease { ttl_seconds, granted_at });
+        match leases.leases.get_mut(&lease) {
+            Some(existing) if existing.kept.ttl_seconds == ttl_seconds => return,
+            Some(existing) => {
+                let others = leases.digest.wrapping_sub(digest_of(lease, existing.kept));
+                leases.digest = others.wrapping_add(digest_of(lease, kept));
+                existing.kept = kept;
+            }
+            None => drop(leases.load(lease, kept)),
+        }
+        leases.changed.insert(lease);
+        self.digest.lease_grant(lease, ttl_seconds);
+    }
+
     pub(crate) fn apply_lease_revoke(&mut self, lease: LeaseId) -> Result<Done, ReadError> {
         let events = self.end_lease(lease).ok_or(KvError::LeaseNotFound)?;
         Ok((Response::LeaseRevoke(self.revision), events))
@@ -174,7 +190,7 @@ impl Kv {
 
     /// Ends a lease and deletes its keys, all at one revision. Returns the changes, or `None` if
     /// there is no such lease.
-    fn end_lease(&mut self, lease: LeaseId) -> Option<Vec<KvEvent>> {
+    pub(crate) fn end_lease(&mut self, lease: LeaseId) -> Option<Vec<KvEvent>> {
         let Lease { keys, kept } = self.leases.leases.remove(&lease)?;
         self.leases.digest = self.leases.digest.wrapping_sub(digest_of(lease, kept));
         self.leases.changed.insert(lease);

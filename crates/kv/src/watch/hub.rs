@@ -106,6 +106,12 @@ impl<F: Default> WatchHub<F> {
         self.streams.values().map(|stream| stream.live().count()).sum()
     }
 
+    /// The number of watchers that have not caught up with the latest changes.
+    pub fn lagging_count(&self) -> usize {
+        let watchers = self.streams.values().flat_map(Stream::live);
+        watchers.filter(|(_, watcher)| watcher.state != State::Synced).count()
+    }
+
     /// The size of all responses that were handed out but not sent, in bytes.
     pub fn outbox_bytes(&self) -> usize {
         self.streams.values().map(|stream| stream.outbox_bytes).sum()

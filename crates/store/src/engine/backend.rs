@@ -69,6 +69,10 @@ impl Backend {
         self.0.pages.file_bytes()
     }
 
+    pub(crate) fn occupied(&self) -> Result<u64, DiskError> {
+        self.0.pages.occupied()
+    }
+
     /// As [`Pages::scrub`].
     pub(crate) fn scrub(&self, block: u64) -> io::Result<Option<usize>> {
         self.noted(self.0.pages.scrub(block))

@@ -88,6 +88,10 @@ impl Pages {
         Ok((blocks - blocks.div_ceil(STRIPE_BLOCKS)) * BLOCK_BYTES as u64)
     }
 
+    pub(crate) fn occupied(&self) -> Result<u64, DiskError> {
+        self.file.occupied()
+    }
+
     /// The length of the file itself.
     pub(crate) fn file_bytes(&self) -> Result<u64, DiskError> {
         self.file.length()
