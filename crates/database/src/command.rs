@@ -17,13 +17,16 @@ use super::error::CommandError;
 /// Level 1 adds commands longer than [`LEVEL_0_COMMAND_BYTES_MAX`]. A new cluster starts at the
 /// level of its founders. Later, members publish a level only if the cluster needs it, because a
 /// cluster that uses a level cannot return to an earlier one.
-pub const FORMAT_LEVEL: u8 = REGISTRY_LEVEL;
+pub const FORMAT_LEVEL: u8 = FOLLOW_LEVEL;
 
 /// The format level of users, roles and alarms.
 pub const USERS_LEVEL: u8 = 2;
 
 /// The format level of the registry.
 pub const REGISTRY_LEVEL: u8 = 3;
+
+/// The format level of a cluster that [follows](crate::follow) etcd.
+pub const FOLLOW_LEVEL: u8 = 4;
 
 /// Maximum bytes of a command at format level 0: the longest request and its encoding.
 pub const LEVEL_0_COMMAND_BYTES_MAX: usize = (10 << 20) + 4096;
@@ -142,8 +145,10 @@ const KIND_AUTH: u8 = 4;
 const KIND_ALARM: u8 = 5;
 const KIND_TOKEN: u8 = 6;
 const KIND_REGISTRY: u8 = 7;
+/// Not a [`Command`], because that released type cannot gain a variant.
+pub(super) const KIND_FOLLOW: u8 = 8;
 /// Kinds are only added, so this is also the version of the format.
-const KIND_MAX: u8 = KIND_REGISTRY;
+const KIND_MAX: u8 = KIND_FOLLOW;
 
 const ACTIVATE: u8 = 1;
 const DEACTIVATE: u8 = 2;

@@ -18,6 +18,7 @@ use quorate_store::{
 
 use super::alarms::{Alarm, Alarms};
 use super::author::Author;
+use super::command::KIND_FOLLOW;
 use super::command::{Command, MemberAttributes, Publication};
 use super::error::MachineError;
 use super::fingerprints::{Checksums, Fingerprints};
@@ -171,6 +172,11 @@ impl<H: Hooks> Database<H> {
         self.stored.store()
     }
 
+    /// Prepares to give the free space in the store's file back to the disk.
+    pub fn defragmentation(&self) -> quorate_store::Defragmentation {
+        quorate_store::Defragmentation::of(&self.stored)
+    }
+
     /// As [`StoredKv::checkpoint_revision`].
     pub fn checkpoint_revision(&self) -> Option<Revision> {
         self.stored.checkpoint_revision()
@@ -253,9 +259,10 @@ impl<H: Hooks> Database<H> {
         self.hooks.registry_loaded(&self.registry);
         self.show_auth();
         self.show_alarms();
+        self.show_following();
     }
 
-    fn show_auth(&mut self) {
+    pub(super) fn show_auth(&mut self) {
         self.recent.set_guard(self.auth(), self.check_own_data().is_err());
         self.hooks.auth_changed(self.guard.auth());
     }
@@ -276,7 +283,7 @@ impl<H: Hooks> Database<H> {
         self.run_kv(entry, allowed.and_then(|()| mirror::check(&self.registry, &command)), command)
     }
 
-    fn run_kv(
+    pub(super) fn run_kv(
         &mut self,
         entry: EntryId,
         allowed: Result<(), KvError>,
@@ -301,6 +308,9 @@ impl<H: Hooks> Database<H> {
         if let Err(refused) = self.alarms().check_change(command.adds_data()) {
             return Ok(Err(refused));
         }
+        if matches!(command, RegistryCommand::Mirror(_)) && self.following().is_active() {
+            return Ok(Err(KvError::Following));
+        }
         if let RegistryCommand::Mirror(prefix) = &command
             && self.registry.mirror() != Some(prefix)
             && mirror::is_occupied(self.kv(), prefix)
@@ -321,7 +331,7 @@ impl<H: Hooks> Database<H> {
         Ok(Ok(Applied::Registry(outcome)))
     }
 
-    fn record_checksums(&mut self, entry: EntryId) {
+    pub(super) fn record_checksums(&mut self, entry: EntryId) {
         let checksums = Checksums::of(self.kv(), &self.registry, &self.guard);
         self.fingerprints.record(entry.index, checksums);
     }
@@ -384,6 +394,9 @@ impl<H: Hooks> StateMachine for Database<H> {
         _request: RequestId,
         command: &[u8],
     ) -> Result<Self::Response, MachineError> {
+        if let [KIND_FOLLOW, content @ ..] = command {
+            return Ok(self.apply_follow(entry, content)?.into());
+        }
         let result = match Command::decode(command)? {
             Command::Kv(command) => {
                 let is_own = matches!(command, StoreCommand::LeaseExpire(_));
@@ -398,6 +411,7 @@ impl<H: Hooks> StateMachine for Database<H> {
                 self.members_changed = true;
                 Ok(Applied::MemberPublished)
             }
+            Command::Auth { .. } if self.following().is_active() => Err(KvError::Following),
             Command::Auth { author, command } => {
                 let changed = self.guard.change_auth(&author, &command);
                 if changed == Ok(true) {

@@ -11,12 +11,14 @@ use super::alarms::{Alarm, AlarmAction, Alarms, Origin};
 use super::author::Author;
 use super::error::MachineError;
 use super::shared_row::{RowContent, SharedRow};
+use crate::follow::Following;
 
-/// The users, roles and alarms of the cluster.
+/// The users, roles and alarms of the cluster, and whether it follows etcd.
 #[derive(Debug, Default)]
 pub(super) struct Guard {
     auth: SharedRow<Auth>,
     alarms: SharedRow<Alarms>,
+    following: SharedRow<Following>,
 }
 
 impl RowContent for Auth {
@@ -38,7 +40,8 @@ impl Guard {
     /// # Errors
     /// A later build wrote a row, or it is malformed.
     pub(super) fn read(rows: &[(u64, Vec<u8>)]) -> Result<Self, MachineError> {
-        Ok(Self { auth: SharedRow::read(rows)?, alarms: SharedRow::read(rows)? })
+        let (auth, alarms) = (SharedRow::read(rows)?, SharedRow::read(rows)?);
+        Ok(Self { auth, alarms, following: SharedRow::read(rows)? })
     }
 
     /// The guard of an imported database, whose rows are not stored yet. Only a client can clear
@@ -62,6 +65,18 @@ impl Guard {
         self.alarms.get()
     }
 
+    pub(super) fn following(&self) -> &Arc<Following> {
+        self.following.get()
+    }
+
+    pub(super) fn change_following<R>(&mut self, change: impl FnOnce(&mut Following) -> R) -> R {
+        self.following.change(change).0
+    }
+
+    pub(super) fn replace_auth(&mut self, auth: Auth) {
+        self.auth.change(|content| *content = auth);
+    }
+
     /// Whether there has never been a user or role, and there are no alarms.
     pub(super) fn is_empty(&self) -> bool {
         **self.auth() == Auth::default() && **self.alarms() == Alarms::default()
@@ -69,7 +84,9 @@ impl Guard {
 
     /// A checksum of everything; 0 if there is nothing, as on members of earlier builds.
     pub(super) fn digest(&self) -> u64 {
-        u64::from(self.auth.checksum()) << 32 ^ u64::from(self.alarms.checksum())
+        u64::from(self.auth.checksum()) << 32
+            ^ u64::from(self.following.checksum()) << 8
+            ^ u64::from(self.alarms.checksum())
     }
 
     /// A checksum of the users and roles.
@@ -79,11 +96,16 @@ impl Guard {
 
     /// The rows that have changed since the last call.
     pub(super) fn take_changed(&mut self) -> impl Iterator<Item = (u64, Vec<u8>)> + use<> {
-        self.auth.take_changed().into_iter().chain(self.alarms.take_changed())
+        [self.auth.take_changed(), self.alarms.take_changed(), self.following.take_changed()]
+            .into_iter()
+            .flatten()
     }
 
     /// Checks that the author may run a command of the store. As in etcd, alarms count first.
     pub(super) fn check(&self, kv: &Kv, author: &Author, command: &Command) -> Result<(), KvError> {
+        if self.following().is_active() {
+            return Err(KvError::Following);
+        }
         self.alarms().check(command)?;
         match (author, command) {
             (Author::Member, Command::Compact(_) | Command::LeaseExpire(_)) => Ok(()),

@@ -11,6 +11,7 @@ use quorate_store::{StoreError, StoredKv};
 use super::alarms::Alarms;
 use super::command::Token;
 use super::database::Applied;
+use crate::follow::Following;
 
 /// Code of a host that its [`Database`](super::Database) calls on the thread that applies commands,
 /// so it must not block. Hooks may read from the store, also in steps, but must not apply commands.
@@ -51,6 +52,17 @@ pub trait Hooks: Sized + 'static {
     /// Called with the alarms after the database was opened, and after each change.
     fn alarms_changed(&mut self, alarms: &Arc<Alarms>) {
         let _ = alarms;
+    }
+
+    /// Called after the database was opened, and when it begins or ceases to follow etcd. The host
+    /// must not end leases while the cluster follows.
+    fn following_changed(&mut self, following: &Following) {
+        let _ = following;
+    }
+
+    /// Called after records or leases of etcd were added.
+    fn copied(&mut self, kv: &Kv) {
+        let _ = kv;
     }
 
     /// Called with each new token of a user. The database does not store tokens.

@@ -25,6 +25,7 @@ mod command;
 mod database;
 mod error;
 mod fingerprints;
+pub mod follow;
 mod guard;
 mod hooks;
 mod kv_machine;
@@ -43,7 +44,7 @@ mod warming;
 pub use alarms::{Alarm, AlarmAction, AlarmKind, Alarms};
 pub use author::Author;
 pub use command::{
-    Command, FORMAT_LEVEL, LEVEL_0_COMMAND_BYTES_MAX, MemberAttributes, Publication,
+    Command, FOLLOW_LEVEL, FORMAT_LEVEL, LEVEL_0_COMMAND_BYTES_MAX, MemberAttributes, Publication,
     REGISTRY_LEVEL, TOKEN_DIGEST_BYTES, Token, USERS_LEVEL,
 };
 pub use database::{Applied, Database, DatabaseConfig};

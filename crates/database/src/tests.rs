@@ -1,5 +1,8 @@
 //! The machine on a disk in memory: commands, flushes and starts, snapshots, reads in slices.
 
+mod defragmentation;
+mod follow;
+
 mod guard;
 mod mending;
 mod recent;

@@ -18,7 +18,7 @@ use super::check::{Checked, RecordIds};
 use super::credentials::CredentialRevisions;
 use super::replay::Replay;
 use super::report::{Report, Warning};
-use crate::command::FORMAT_LEVEL;
+use crate::command::REGISTRY_LEVEL;
 use crate::database::{Database, DatabaseConfig};
 use crate::error::MachineError;
 use crate::rows::{self, MEMBERS_ROW, Members};
@@ -123,9 +123,9 @@ pub fn import<F: Read + Seek>(
     }
     let mut state = state(&source.metadata, source.status.revision);
     let replay = Replay::new(&source.metadata, later, source.version);
-    let level = Members { format_level: FORMAT_LEVEL, ..Members::default() };
+    let level = Members { format_level: REGISTRY_LEVEL, ..Members::default() };
     // Earlier programs would ignore users and alarms, so this row makes them refuse the store. The
-    // members need the latest format for requests of users.
+    // members need this level for users and the registry.
     let level = (MEMBERS_ROW, level.encode(true));
     if replay.has_requests() {
         // They name the revisions of the old cluster, so the revision rises after them. They may

@@ -27,6 +27,8 @@ mod report;
 mod tests;
 mod version;
 
+use quorate_kv::auth::Auth;
+
 pub use check::Checked;
 pub use export::{Backup, BackupError, ClusterInfo};
 pub use import::{ImportError, Imported, NewDatabase, import};
@@ -36,3 +38,8 @@ pub use version::{EtcdVersion, VersionError};
 
 /// The bucket with the rows of the registry. It follows all other buckets. etcd ignores it.
 const REGISTRY_BUCKET: &[u8] = b"quorateRegistry";
+
+/// The users and roles in a database file of etcd. Adds to `warnings` what it has to leave out.
+pub fn users_of(metadata: &quorate_etcd_file::Metadata, warnings: &mut Vec<Warning>) -> Auth {
+    accounts::Accounts::of(metadata).into_auth(&Default::default(), warnings)
+}

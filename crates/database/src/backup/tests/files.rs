@@ -4,7 +4,7 @@ use quorate_kv::{KvError, LEASE_TTL_SECONDS_MAX, ReadError};
 
 use super::*;
 use crate::alarms::{Alarm, AlarmAction, AlarmKind};
-use crate::command::FORMAT_LEVEL;
+use crate::command::REGISTRY_LEVEL;
 
 fn tombstone(key: &str, main: i64) -> etcd::KeyRecord {
     etcd::KeyRecord { is_tombstone: true, ..record(key, main, 0) }
@@ -146,7 +146,7 @@ fn the_alarms_of_a_file_stay_until_a_client_clears_them() {
         Alarm { kind: AlarmKind::Corrupt, member: 8 },
     ];
     assert!(opened.database.alarms().iter().eq(expected));
-    assert_eq!(opened.database.format_level(), FORMAT_LEVEL);
+    assert_eq!(opened.database.format_level(), REGISTRY_LEVEL);
     let warnings = opened.warnings();
     assert!(
         warnings[0].contains("NOSPACE of member 7") && warnings[1].contains("CORRUPT of member 8")

@@ -6,7 +6,7 @@ use quorate_kv::auth::{Auth, AuthError, Requester};
 
 use super::*;
 use crate::backup::credentials::CredentialRevisions;
-use crate::command::FORMAT_LEVEL;
+use crate::command::REGISTRY_LEVEL;
 
 /// `new`, in Base64.
 const NEW_HASH: &str = "bmV3";
@@ -44,7 +44,7 @@ fn only_the_tokens_that_etcd_accepts_stay_valid() {
     let mut database = imported(&guarded().file()).database;
     assert_eq!(
         (database.auth().revision(), database.format_level()),
-        (AUTH_REVISION, FORMAT_LEVEL)
+        (AUTH_REVISION, REGISTRY_LEVEL)
     );
     assert!(accepts(database.auth(), "alice", AUTH_REVISION));
     assert!(!accepts(database.auth(), "alice", AUTH_REVISION - 1));
@@ -275,5 +275,5 @@ fn the_log_can_add_the_first_user_and_turn_authentication_on() {
         (database.auth().is_enabled(), database.auth().revision(), report.failed),
         (true, 3, 1)
     );
-    assert_eq!(database.format_level(), FORMAT_LEVEL);
+    assert_eq!(database.format_level(), REGISTRY_LEVEL);
 }
