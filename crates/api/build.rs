@@ -9,10 +9,12 @@ use protox::prost::Message;
 use protox::prost_reflect::prost_types::{DescriptorProto, FileDescriptorProto, FileDescriptorSet};
 
 /// The files with services. Imports are found from here.
-const PROTO_FILES: [&str; 3] = ["etcd/rpc.proto", "etcd/lock.proto", "etcd/election.proto"];
+const PROTO_FILES: [&str; 4] =
+    ["etcd/rpc.proto", "etcd/lock.proto", "etcd/election.proto", "quorate/migration.proto"];
 const PROTO_DIR: &str = "proto";
 /// Messages with passwords, hashes or tokens.
-const SECRET_MESSAGES: [&str; 4] = [
+const SECRET_MESSAGES: [&str; 5] = [
+    ".quorate.FollowRequest",
     ".etcdserverpb.AuthenticateRequest",
     ".etcdserverpb.AuthenticateResponse",
     ".etcdserverpb.AuthUserAddRequest",
@@ -36,12 +38,12 @@ fn main() -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// The descriptors of etcd's files, with etcd's names of fields. These are the `json_name`s in the
+/// The descriptors, with etcd's names of fields. These are the `json_name`s in the
 /// sources. The compiled descriptors have a `json_name` for every field, so the sources are parsed
 /// again.
 fn with_names_of_etcd(compiled: &FileDescriptorSet) -> Result<FileDescriptorSet, Box<dyn Error>> {
     let mut files = Vec::new();
-    for file in compiled.file.iter().filter(|file| file.name().starts_with("etcd/")) {
+    for file in &compiled.file {
         let source = fs::read_to_string(Path::new(PROTO_DIR).join(file.name()))?;
         let parsed = File::from_source(file.name(), &source)?;
         let mut file = file.clone();

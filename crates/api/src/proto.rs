@@ -34,9 +34,14 @@ mod generated {
     pub mod v3electionpb {
         tonic::include_proto!("v3electionpb");
     }
+
+    /// Quorate's own services.
+    pub mod quorate {
+        tonic::include_proto!("quorate");
+    }
 }
 
-pub use generated::{authpb, etcdserverpb, mvccpb, v3electionpb, v3lockpb};
+pub use generated::{authpb, etcdserverpb, mvccpb, quorate, v3electionpb, v3lockpb};
 
 /// Prints messages with secrets without them.
 macro_rules! debug_without_secrets {
@@ -56,6 +61,12 @@ debug_without_secrets! {
     AuthenticateResponse: header,
     AuthUserAddRequest: name options,
     AuthUserChangePasswordRequest: name,
+}
+
+impl std::fmt::Debug for quorate::FollowRequest {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.debug_struct("FollowRequest").finish_non_exhaustive()
+    }
 }
 
 /// The descriptors of etcd's API, with etcd's names of fields.

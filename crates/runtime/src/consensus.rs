@@ -29,6 +29,9 @@ use super::requests::{BUSY_REQUESTS_MIN, Pace};
 use super::shared::Shared;
 use super::snapshots::Outgoing;
 
+/// A leader whose timer is later than this has missed a heartbeat at etcd's default interval.
+const HEARTBEAT_DELAY_MAX: std::time::Duration = std::time::Duration::from_millis(100);
+
 /// The thread's state.
 pub(super) struct Consensus<M: HostedMachine, T> {
     shared: Arc<Shared<M>>,
@@ -90,12 +93,17 @@ impl<M: HostedMachine, T: Transport> Consensus<M, T> {
         loop {
             // The replica has actions from the start, before any input.
             self.act()?;
-            let deadline = self.host.next_deadline().and_then(|at| self.clock.instant(at));
+            let timer_due = self.host.next_deadline().and_then(|at| self.clock.instant(at));
             let pace = self.pace();
             let requests_due = self.shared.requests.due(requests_taken, pace);
-            let deadline = deadline.into_iter().chain(requests_due).min();
+            let deadline = timer_due.into_iter().chain(requests_due).min();
             wait(&self.shared.inputs, timer.as_mut(), deadline).await;
             let now = Instant::now();
+            if timer_due.is_some_and(|due| now.saturating_duration_since(due) > HEARTBEAT_DELAY_MAX)
+                && self.host.replica().status().role.role == quorate_raft::Role::Leader
+            {
+                self.shared.metrics.late_heartbeats.inc();
+            }
             if self.shared.inputs.take(&mut inputs, Some(now)) == Taken::Closed {
                 return Ok(());
             }

@@ -16,6 +16,7 @@ pub struct RuntimeMetrics {
     pub(crate) log_appends: Histogram,
     pub(crate) store_jobs: Histogram,
     pub(crate) leader_changes: Counter,
+    pub(crate) late_heartbeats: Counter,
     pending: Gauge,
     pub(crate) failed: Counter,
     slow_reads: Counter,
@@ -31,6 +32,7 @@ impl Default for RuntimeMetrics {
             log_appends: disk(),
             store_jobs: disk(),
             leader_changes: Counter::default(),
+            late_heartbeats: Counter::default(),
             pending: Gauge::default(),
             failed: Counter::default(),
             slow_reads: Counter::default(),
@@ -61,6 +63,9 @@ impl RuntimeMetrics {
         registry.register(name, help, metrics.store_jobs.clone());
         let help = "Leader changes that this member has seen";
         registry.register("etcd_server_leader_changes_seen", help, metrics.leader_changes.clone());
+        let help = "Heartbeats that this member, as the leader, sent more than 100 ms late";
+        let name = "etcd_server_heartbeat_send_failures";
+        registry.register(name, help, metrics.late_heartbeats.clone());
         let help = "Pending proposals from this member's clients";
         registry.register("etcd_server_proposals_pending", help, metrics.pending.clone());
         let help = "Proposals from this member's clients that failed or whose outcome is unknown";

@@ -12,7 +12,7 @@ use quorate_node::transport::PeerStatus;
 use quorate_raft::{NodeId, Role};
 use quorate_registry::{Command as RegistryCommand, Outcome, Registry, Scope};
 use thiserror::Error;
-use tokio::sync::oneshot;
+
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::callers::{Callers, CertificateName};
@@ -32,13 +32,6 @@ const RETRY: Duration = Duration::from_millis(50);
 #[derive(Clone)]
 pub struct Backend {
     callers: Arc<Callers>,
-    watchers: Arc<dyn Watchers>,
-}
-
-/// The task that serves the watches of a member's clients.
-pub trait Watchers: Send + Sync {
-    /// Requests the number of watchers. Drops `respond` if the task has ended.
-    fn count(&self, respond: oneshot::Sender<usize>);
 }
 
 /// Why the member did not serve a request.
@@ -79,8 +72,8 @@ impl From<ServiceError> for BackendError {
 /// Each method that can fail returns a [`BackendError`].
 impl Backend {
     /// The member of these callers.
-    pub fn new(callers: Arc<Callers>, watchers: Arc<dyn Watchers>) -> Self {
-        Self { callers, watchers }
+    pub fn new(callers: Arc<Callers>) -> Self {
+        Self { callers }
     }
 
     fn gate(&self) -> &Gate {
@@ -99,9 +92,8 @@ impl Backend {
 
     /// The number of watchers of this member's clients; `None` once it has stopped.
     pub async fn watcher_count(&self) -> Option<usize> {
-        let (respond, answer) = oneshot::channel();
-        self.watchers.count(respond);
-        answer.await.ok()
+        let counts = self.gate().activity().await.ok()?.watch_counts().await;
+        Some(counts.unwrap_or_default().watchers)
     }
 
     /// The figures of this member's requests. They are recorded from the first call on.

@@ -12,7 +12,7 @@ use tokio::sync::OnceCell;
 use crate::auth::{Authentication, Passwords, TokenKind, random_letters, token_digest};
 use crate::error::ServiceError;
 use crate::gate::{Consistency, Gate};
-use crate::machine::{Accounts, Author, Command, KvMachine, Token};
+use crate::machine::{Accounts, Author, Command, Digest, KvMachine, Token};
 
 /// The metadata with a token, in the order in which etcd looks for it.
 const TOKEN_HEADERS: [&str; 2] = ["token", "authorization"];
@@ -32,6 +32,28 @@ const LOGIN_PATIENCE_DIVISOR: u32 = 3;
 /// extensions of each request if certificates name users: `--client-cert-auth`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CertificateName(pub Arc<str>);
+
+/// The simple token with which a stream was opened. As in etcd, each request on the stream counts as
+/// a use, so a client that only renews a lease stays logged in.
+#[derive(Clone, Debug)]
+pub struct TokenInUse {
+    accounts: Arc<Accounts>,
+    digest: Digest,
+}
+
+impl TokenInUse {
+    /// The token in these headers, if it has the form of a simple one.
+    pub fn of(accounts: &Arc<Accounts>, headers: &HeaderMap) -> Option<Self> {
+        let token = TOKEN_HEADERS.iter().find_map(|name| headers.get(*name))?.to_str().ok()?;
+        let (letters, _index) = token.strip_prefix(BEARER).unwrap_or(token).split_once('.')?;
+        Some(Self { accounts: Arc::clone(accounts), digest: token_digest(letters) })
+    }
+
+    /// Makes the token valid for its whole time again, unless it has ended.
+    pub fn renew(&self) {
+        self.accounts.use_token(&self.digest);
+    }
+}
 
 /// Finds the users of requests, and makes their tokens.
 pub struct Callers {
@@ -65,6 +87,24 @@ impl Callers {
     /// It has more than 72 bytes, or too many passwords wait.
     pub async fn hash_password(&self, password: String) -> Result<PasswordHash, ServiceError> {
         Ok(self.passwords.hash(password).await?)
+    }
+
+    /// As [`Callers::hash_password`], but returns the user's current hash if the password and the cost
+    /// are the same. The user's watchers can then tell that nothing has changed.
+    ///
+    /// # Errors
+    /// As there.
+    pub async fn hash_password_of(
+        &self,
+        user: &str,
+        password: String,
+    ) -> Result<PasswordHash, ServiceError> {
+        let new = self.hash_password(password.clone()).await?;
+        let current = self.accounts().await?.auth().user(user).and_then(User::password).cloned();
+        match current.filter(|hash| self.passwords.has_current_cost(hash)) {
+            Some(hash) if self.passwords.check(password, Some(hash.clone())).await? => Ok(hash),
+            _ => Ok(new),
+        }
     }
 
     /// As [`Gate::accounts`], with the configured lifetime of tokens.

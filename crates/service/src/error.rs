@@ -148,6 +148,9 @@ fn kv_text(error: KvError) -> &'static str {
     match error {
         KvError::NoSpace => "mvcc: database space exceeded",
         KvError::Corrupt => "corrupt cluster",
+        KvError::Following => {
+            "quorate: this cluster follows etcd, and serves no clients before `quorate import --switch`"
+        }
         KvError::Auth(error) => match error {
             AuthError::NotEnabled => "authentication is not enabled",
             AuthError::AuthenticationFailed => "authentication failed, invalid user ID or password",

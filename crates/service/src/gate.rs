@@ -8,14 +8,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_database::RecentKeys;
-use quorate_kv::Revision;
 use quorate_kv::auth::Auth;
+use quorate_kv::{KvError, Revision};
 use quorate_node::runtime::{Handle, ReadError};
 use quorate_raft::{ChangeRefusal, ConfigurationChange, NodeId, Role, RoleStatus, Status};
 use tokio::sync::{OnceCell, Semaphore, watch};
 use tokio::time::{Instant, sleep_until, timeout};
 
 use self::page_counts::PageCounts;
+use crate::activity::Activity;
 use crate::error::ServiceError;
 use crate::info::ClusterInfo;
 use crate::machine::{Accounts, Applied, Author, Command, KvMachine, RegistryFeed};
@@ -62,6 +63,8 @@ struct Published {
     accounts: Arc<Accounts>,
     registry_feed: Arc<RegistryFeed>,
     recorder: Arc<Recorder>,
+    activity: Arc<Activity>,
+    following: watch::Receiver<bool>,
 }
 
 impl Gate {
@@ -100,9 +103,19 @@ impl Gate {
         Ok(&self.published().await?.recorder)
     }
 
+    /// What the member has done since its start.
+    pub async fn activity(&self) -> Result<&Arc<Activity>, ServiceError> {
+        Ok(&self.published().await?.activity)
+    }
+
+    /// As [`Gate::activity`], without a wait. `None` until a request has been admitted.
+    pub fn known_activity(&self) -> Option<&Activity> {
+        self.published.get().map(|published| &*published.activity)
+    }
+
     fn observers(&self) -> Observers<'_> {
         let recorder = self.published.get().map(|published| &*published.recorder);
-        Observers { limits: self.info.limits.slow, recorder }
+        Observers { limits: self.info.limits.slow, recorder, activity: self.known_activity() }
     }
 
     async fn published(&self) -> Result<&Published, ServiceError> {
@@ -113,6 +126,8 @@ impl Gate {
             accounts: machine.hooks().accounts(),
             registry_feed: machine.hooks().registry_feed(),
             recorder: machine.hooks().recorder(),
+            activity: machine.hooks().activity(),
+            following: machine.hooks().following(),
         };
         // Boxed, because it would enlarge the future of every request.
         Box::pin(self.published.get_or_try_init(|| self.read(Consistency::Stale, find))).await
@@ -121,6 +136,26 @@ impl Gate {
     /// Whether authentication is certainly off.
     pub fn is_open(&self) -> bool {
         self.published.get().is_some_and(|published| !published.accounts.is_enabled())
+    }
+
+    /// Whether requests certainly need no user, and need not wait for the switch from etcd.
+    pub fn admits_all(&self) -> bool {
+        self.is_open() && !self.is_following()
+    }
+
+    /// Whether the cluster is known to follow etcd, and so to serve no clients.
+    pub fn is_following(&self) -> bool {
+        self.published.get().is_some_and(|published| *published.following.borrow())
+    }
+
+    /// Waits until the cluster does not follow etcd. Fails with `Following` after `patience`.
+    pub async fn wait_for_switch(&self, patience: Duration) -> Result<(), ServiceError> {
+        let mut following = self.published().await?.following.clone();
+        match timeout(patience, following.wait_for(|is_following| !is_following)).await {
+            Ok(Ok(_)) => Ok(()),
+            Ok(Err(_stopped)) => Err(ServiceError::Stopped),
+            Err(_elapsed) => Err(KvError::Following.into()),
+        }
     }
 
     /// The member's IDs and limits.

@@ -22,6 +22,7 @@
 //!   etcd's names, whichever front end uses them.
 //! - The feature `tonic` only keeps one released method that names tonic's status code.
 
+pub mod activity;
 pub mod admission;
 pub mod auth;
 mod backend;
@@ -44,8 +45,8 @@ pub mod store_request;
 #[cfg(any(test, feature = "test-member"))]
 pub mod test_member;
 
-pub use backend::{Backend, BackendError, Watchers};
-pub use callers::{Callers, CertificateName};
+pub use backend::{Backend, BackendError};
+pub use callers::{Callers, CertificateName, TokenInUse};
 pub use error::{Limit, ServiceError};
 pub use gate::{Consistency, Gate};
 pub use info::{ApiLimits, ClusterInfo, EMULATED_VERSION, WatchLimits};

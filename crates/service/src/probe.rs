@@ -12,6 +12,7 @@ use crate::info::ClusterInfo;
 use crate::machine::{Alarm, AlarmKind, KvMachine};
 use crate::members::Members;
 use crate::metrics::{Metrics, Sample};
+use quorate_kv::KvError;
 
 /// The data behind all pages. Cheap to clone.
 #[derive(Clone)]
@@ -30,6 +31,11 @@ impl Site {
         // Without a sample the other metrics are still useful.
         let sample = self.probe.take_sample().await.unwrap_or_default();
         self.metrics.damaged.set(self.probe.is_damaged().into());
+        if let Ok(activity) = self.probe.gate.activity().await {
+            let watches = activity.watch_counts().await.unwrap_or_default();
+            self.metrics.activity.set(activity, &watches);
+        }
+        self.metrics.following.set(self.probe.gate.is_following().into());
         self.metrics.scrape(&self.probe.status(), &sample)
     }
 }
@@ -63,7 +69,12 @@ impl Probe {
 
     /// Reads as a client would.
     pub async fn check_read(&self, consistency: Consistency) -> Result<(), ServiceError> {
-        self.gate.revision(consistency).await.map(drop)
+        let is_following = |machine: &KvMachine| machine.following().is_active();
+        // A member that follows etcd is alive, but not ready for clients.
+        match self.gate.read(consistency, is_following).await? {
+            true if consistency == Consistency::Linearizable => Err(KvError::Following.into()),
+            _ => Ok(()),
+        }
     }
 
     /// The active alarms of all members.
@@ -99,7 +110,7 @@ impl Probe {
         };
         let (sample, store) = self.gate.read(Consistency::Stale, read).await?;
         let record_bytes = store.record_bytes();
-        let file_bytes = store.file_bytes().unwrap_or(record_bytes);
+        let file_bytes = store.disk_bytes();
         Ok(Sample { file_bytes, record_bytes, ..sample })
     }
 }

@@ -10,6 +10,7 @@ use quorate_kv::{Command as StoreCommand, KeyRange};
 use quorate_node::rate_limit::RateLimit;
 use quorate_node::runtime::{CommandTimes, Query, Step};
 
+use crate::activity::Activity;
 use crate::machine::{Command, KvMachine};
 use crate::recent_requests::{PROCESS_REQUESTS, Recorder, RequestKind, SlowRequest};
 use crate::stages::{Stage, add_stages};
@@ -38,11 +39,15 @@ impl Default for SlowLimits {
 
 impl SlowLimits {
     fn are_exceeded(self, began: Instant, stages: &[Stage]) -> bool {
+        let is_slow = |&(_, ended): &Stage| ended.saturating_duration_since(began) > self.request;
+        stages.last().is_some_and(is_slow) || self.is_apply_exceeded(began, stages)
+    }
+
+    fn is_apply_exceeded(self, began: Instant, stages: &[Stage]) -> bool {
         let [before @ .., (last, ended)] = stages else { return false };
         let last_began = before.last().map_or(began, |&(_, end)| end);
-        ended.saturating_duration_since(began) > self.request
-            || ended.saturating_duration_since(last_began) > self.apply
-                && [APPLYING, READING].contains(last)
+        ended.saturating_duration_since(last_began) > self.apply
+            && [APPLYING, READING].contains(last)
     }
 }
 
@@ -68,12 +73,13 @@ pub(crate) struct Observers<'a> {
     pub(crate) limits: SlowLimits,
     /// `None` until the state machine has handed it out.
     pub(crate) recorder: Option<&'a Recorder>,
+    pub(crate) activity: Option<&'a Activity>,
 }
 
 /// Adds the stages of a request to its trace. Reports the request if it was slow, and why it failed,
 /// if it did.
 pub(crate) fn report(
-    Observers { limits, recorder }: Observers<'_>,
+    Observers { limits, recorder, activity }: Observers<'_>,
     request: impl Fn() -> String,
     began: Instant,
     stages: &[Stage],
@@ -97,8 +103,13 @@ pub(crate) fn report(
         }
         PROCESS_REQUESTS.note(kind, began..ended, describe);
     }
-    if limits.are_exceeded(began, stages)
-        && let Some(took) = Took::of(began, stages)
+    if !limits.are_exceeded(began, stages) {
+        return;
+    }
+    if let Some(activity) = activity.filter(|_| limits.is_apply_exceeded(began, stages)) {
+        activity.slow_applies.add(1);
+    }
+    if let Some(took) = Took::of(began, stages)
         && let Some(unreported) = REPORTS.report()
     {
         let (request, total, error) = (request(), took.total, error.map(tracing::field::display));

@@ -362,6 +362,7 @@ async fn members_and_alarms(bench: &mut Bench) {
         Case::grpc("MemberRemove", "", &json!({ "ID": id })),
         Case::grpc("MoveLeader", "", &json!({ "targetID": own })),
         Case::grpc("Defragment", "", &json!({})),
+        Case::grpc("Follow", "", &json!({ "lists_leases": true })),
         Case::grpc(
             "Downgrade",
             "a version of 1.5 MiB",

@@ -106,7 +106,7 @@ fn plain_probes() -> Vec<(&'static str, Value, Access)> {
         /console/console.js /console/style.css /console/icon.svg /console/api/session";
     probes.extend(open.split(' ').map(|path| (path, Value::Null, Access::Open)));
     // For `root`, most of these fail for another reason. That keeps the cluster as it is.
-    let of_root = "Compact MemberAdd MemberRemove MemberUpdate MemberPromote Defragment Hash HashKV \
+    let of_root = "Compact Follow MemberAdd MemberRemove MemberUpdate MemberPromote Defragment Hash HashKV \
         Snapshot MoveLeader Downgrade UserList UserDelete UserChangePassword UserGrantRole \
         UserRevokeRole RoleList RoleDelete RoleGrantPermission RoleRevokePermission AuthEnable";
     probes.extend(of_root.split(' ').map(|name| (name, json!({}), Access::Root)));

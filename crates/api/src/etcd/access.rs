@@ -82,6 +82,7 @@ pub const ROUTES: &[(&str, Access)] = &[
     ("/v3electionpb.Election/Resign", Access::ReadWrite),
     ("/v3electionpb.Election/Leader", Access::Read),
     ("/v3electionpb.Election/Observe", Access::Read),
+    ("/quorate.Migration/Follow", Access::Root),
     ("/grpc.health.v1.Health/Check", Access::Open),
     ("/grpc.health.v1.Health/Watch", Access::Open),
     // HTTP pages. The console checks its user itself.

@@ -262,7 +262,7 @@ impl Auth for AuthService {
         let wire::AuthUserChangePasswordRequest { name, password, hashed_password } = request;
         let password = match &*password {
             "" => self.limited_hash(&hashed_password)?,
-            _ => self.callers.hash_password(password).await.map_err(to_status)?,
+            _ => self.callers.hash_password_of(&name, password).await.map_err(to_status)?,
         };
         let header =
             self.change(author, AuthCommand::UserChangePassword { name, password }).await?;

@@ -55,7 +55,7 @@ pub async fn compact_by_itself(
         if let Ok(revision) = gate.revision(Consistency::Stale).await {
             schedule.note(now_ms, revision);
         }
-        let leads = gate.status().role.role == Role::Leader;
+        let leads = gate.status().role.role == Role::Leader && !gate.is_following();
         if let Some(revision) = schedule.due(now_ms).filter(|_| leads) {
             match gate.apply(&Author::Member, CompactionRequest { revision, physical: false }).await
             {

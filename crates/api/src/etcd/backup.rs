@@ -54,16 +54,20 @@ impl Backups {
         gate: Arc<Gate>,
         author: Author,
     ) -> Result<BoxStream<wire::SnapshotResponse>, ApiError> {
-        let permit = Arc::clone(&self.0).try_acquire_owned();
-        let permit = permit.map_err(|_| ServiceError::TooManyRequests)?;
-        let source = source(&gate).await?;
+        let receiver = self.begin(&gate).await?;
         gate.check_access(Access::Root, &author)?;
-        let (sender, receiver) = mpsc::channel(WAITING_MAX);
-        let guard = Arc::clone(&gate);
         let permitted = ReceiverStream::new(receiver).map(move |answer: Answer| {
-            guard.check_access(Access::Root, &author)?;
+            gate.check_access(Access::Root, &author)?;
             answer
         });
+        Ok(Box::pin(permitted))
+    }
+
+    async fn begin(&self, gate: &Gate) -> Result<mpsc::Receiver<Answer>, ApiError> {
+        let permit = Arc::clone(&self.0).try_acquire_owned();
+        let permit = permit.map_err(|_| ServiceError::TooManyRequests)?;
+        let source = source(gate).await?;
+        let (sender, receiver) = mpsc::channel(WAITING_MAX);
         tokio::spawn(async move {
             let _permit = permit;
             if let Err(status) = send(source, sender.clone()).await {
@@ -71,8 +75,18 @@ impl Backups {
                 let _ = sender.send(Err(status)).await;
             }
         });
-        Ok(Box::pin(permitted))
+        Ok(receiver)
     }
+}
+
+/// Starts a backup for the member itself, as `Maintenance.Snapshot` does for a client. Dropping the
+/// receiver ends it.
+///
+/// # Errors
+/// The member has stopped, or cannot confirm that its data is current.
+#[doc(hidden)]
+pub async fn own_backup(gate: &Gate) -> Result<mpsc::Receiver<Answer>, Status> {
+    Ok(Backups::default().begin(gate).await?)
 }
 
 /// What a backup reads. The store stays locked until this is dropped.

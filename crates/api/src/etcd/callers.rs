@@ -14,7 +14,12 @@ use tonic::server::NamedService;
 
 use super::access::Access;
 use super::error::to_status;
+use super::migration;
 use crate::machine::Author;
+use quorate_service::TokenInUse;
+
+/// The methods whose clients send further requests with the same token.
+const STREAMS: [&str; 2] = ["/etcdserverpb.Lease/LeaseKeepAlive", "/etcdserverpb.Watch/Watch"];
 
 /// The author of a request, or why it has none.
 #[derive(Clone, Debug)]
@@ -47,6 +52,9 @@ pub(super) async fn admit<B>(
         return Ok(());
     }
     let accounts = callers.accounts().await?;
+    if migration::is_closed(callers.gate(), request.uri().path(), request.headers()) {
+        callers.gate().wait_for_switch(migration::SWITCH_PATIENCE).await?;
+    }
     let author = if accounts.is_enabled() {
         let name = request.extensions().get::<CertificateName>().cloned();
         callers.author(accounts, request.headers(), name).await
@@ -55,6 +63,11 @@ pub(super) async fn admit<B>(
     };
     if access.is_checked_first() {
         access.check(&accounts.auth(), author.as_ref().map_err(|error| *error)?.requester())?;
+    }
+    if STREAMS.contains(&request.uri().path())
+        && let Some(token) = TokenInUse::of(accounts, request.headers())
+    {
+        request.extensions_mut().insert(token);
     }
     request.extensions_mut().insert(Caller(author));
     Ok(())
@@ -104,7 +117,7 @@ where
         if access.is_checked_first() {
             request.extensions_mut().insert(access);
         }
-        if self.callers.gate().is_open() {
+        if self.callers.gate().admits_all() {
             return self.service.call(request);
         }
         let (mut service, callers) = (self.service.clone(), Arc::clone(&self.callers));

@@ -72,7 +72,7 @@ impl DirectCalls {
         certificate: &CertificateName,
         message: DirectRequest,
     ) -> Result<Bytes, Status> {
-        if !self.kv.gate.is_open() {
+        if !self.kv.gate.admits_all() {
             head.extensions_mut().insert(certificate.clone());
             Box::pin(admit(&self.callers, &mut head)).await.map_err(to_status)?;
         }

@@ -181,6 +181,11 @@ fn kv_code_and_text(error: KvError) -> (Code, &'static str) {
             InvalidArgument,
             "quorate: a range of keys only may sort at most 32 MiB of values: set a lower limit",
         ),
+        // With this code, clients keep their watches and try again.
+        KvError::Following => (Unavailable, ServiceError::Kv(error).text()),
+        KvError::InvalidCopy => {
+            (InvalidArgument, "quorate: the step does not continue the copy of etcd")
+        }
         KvError::Corrupt => (DataLoss, "etcdserver: corrupt cluster"),
         KvError::Auth(error) => auth_code_and_text(error),
         // `KvError` may get new variants. etcd, too, sends Unknown for errors that it does not map.

@@ -85,6 +85,7 @@ const METHODS: &[(&str, &[u8], &str)] = &[
     ("/etcdserverpb.Watch/Watch", IN_KEY, NO_USER),
     ("/grpc.health.v1.Health/Check", b"", ""),
     ("/grpc.health.v1.Health/Watch", b"", ""),
+    ("/quorate.Migration/Follow", b"", NO_USER),
     ("/v3electionpb.Election/Campaign", KEY, NO_USER),
     ("/v3electionpb.Election/Leader", KEY, NO_USER),
     ("/v3electionpb.Election/Observe", KEY, NO_USER),

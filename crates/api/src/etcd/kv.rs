@@ -121,6 +121,7 @@ impl KvService {
     ) -> Result<wire::RangeResponse, ApiError> {
         let (author, request) = self.gate.admit(request).await?;
         let range = convert::range_request(&request)?;
+        self.gate.count_range();
         let consistency = Consistency::stale_if(request.serializable);
         if long_range::may_have_pieces(&range) {
             // Boxed, because it would enlarge the future of every request.
@@ -180,6 +181,7 @@ impl Kv for KvService {
         request: Request<wire::RangeRequest>,
     ) -> Reply<Self::RangeStreamStream> {
         let (author, request) = self.gate.admit(request).await?;
+        self.gate.count_range();
         Ok(Response::new(range_stream::chunks(Arc::clone(&self.gate), author, &request)?))
     }
 

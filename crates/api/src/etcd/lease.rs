@@ -21,6 +21,7 @@ use crate::lease::Lessor;
 use crate::machine::{Author, KvMachine};
 use crate::proto::etcdserverpb as wire;
 use crate::proto::etcdserverpb::lease_server::Lease;
+use quorate_service::TokenInUse;
 
 /// Responses of a keep-alive stream that may wait for the client. Beyond that its renewals wait
 /// too.
@@ -34,6 +35,12 @@ const LEADERLESS_TIMEOUTS: u64 = 3;
 pub(super) struct LeaseService {
     pub(super) gate: Arc<Gate>,
     pub(super) lessor: Arc<Lessor>,
+}
+
+/// The requests of a keep-alive stream, and the token that each of them uses.
+struct Renewals {
+    requests: Streaming<wire::LeaseKeepAliveRequest>,
+    token: Option<TokenInUse>,
 }
 
 impl LeaseService {
@@ -67,7 +74,7 @@ impl LeaseService {
         &self,
         author: Author,
         leader: Leader,
-        requests: Streaming<wire::LeaseKeepAliveRequest>,
+        requests: Renewals,
         answers: mpsc::Sender<Result<wire::LeaseKeepAliveResponse, Status>>,
     ) {
         let patience_ms = self.lessor.config().leader_allowance_ms;
@@ -84,7 +91,7 @@ impl LeaseService {
     async fn keep_alive_all(
         &self,
         author: &Author,
-        mut requests: Streaming<wire::LeaseKeepAliveRequest>,
+        Renewals { mut requests, token }: Renewals,
         answers: &mpsc::Sender<Result<wire::LeaseKeepAliveResponse, Status>>,
     ) {
         loop {
@@ -92,6 +99,7 @@ impl LeaseService {
                 request = requests.message() => request,
                 () = answers.closed() => return,
             };
+            token.iter().for_each(TokenInUse::renew);
             let answer = match request {
                 Ok(Some(request)) => self.keep_alive(author, request.id).await.map_err(to_status),
                 Ok(None) => return,
@@ -165,8 +173,9 @@ impl Lease for LeaseService {
         &self,
         request: Request<Streaming<wire::LeaseKeepAliveRequest>>,
     ) -> Reply<Self::LeaseKeepAliveStream> {
-        let leader = Leader::of(request.metadata());
+        let (leader, token) = (Leader::of(request.metadata()), request.extensions().get().cloned());
         let (author, requests) = self.gate.admit(request).await?;
+        let requests = Renewals { requests, token };
         let (answers, stream) = mpsc::channel(KEEP_ALIVE_ANSWERS_MAX);
         let service = self.clone();
         tokio::spawn(async move {

@@ -14,6 +14,7 @@ use tonic::{Request, Response, Status};
 use super::access::Access;
 use super::backup::Backups;
 use super::callers::Caller;
+use super::defragment::Defragmenter;
 use super::error::{ApiError, Reply, etcd_text, to_status};
 use super::gate::{EtcdGate, use_users_format};
 use super::hash::hash;
@@ -44,6 +45,7 @@ pub(super) struct MaintenanceService {
     pub(super) gate: Arc<Gate>,
     pub(super) backups: Backups,
     pub(super) activations: Turns,
+    pub(super) defragmenter: Defragmenter,
 }
 
 /// The name of an alarm in etcd's API.
@@ -161,8 +163,7 @@ impl Maintenance for MaintenanceService {
         self.gate.check_access(Access::User, &Caller::of(&request).author().map_err(to_status)?)?;
         let bytes = |bytes: u64| i64::try_from(bytes).unwrap_or(i64::MAX).max(DB_SIZE_BYTES_MIN);
         let db_size_in_use = bytes(store.record_bytes());
-        // If the system does not report the file's size, its records are the lower bound.
-        let db_size = store.file_bytes().map_or(db_size_in_use, bytes);
+        let db_size = bytes(store.disk_bytes());
         let status = self.gate.status();
         let info = self.gate.info();
         let no_leader = etcd_text(ServiceError::NoLeader);
@@ -231,12 +232,12 @@ impl Maintenance for MaintenanceService {
         Ok(Response::new(wire::AlarmResponse { header, alarms }))
     }
 
-    /// Does nothing: the store reuses the space that compaction frees.
     async fn defragment(
         &self,
         request: Request<wire::DefragmentRequest>,
     ) -> Reply<wire::DefragmentResponse> {
         self.gate.admit(request).await?;
+        self.defragmenter.run(Arc::clone(&self.gate)).await?;
         Ok(Response::new(wire::DefragmentResponse::default()))
     }
 
@@ -267,6 +268,10 @@ impl Maintenance for MaintenanceService {
         request: Request<wire::SnapshotRequest>,
     ) -> Reply<Self::SnapshotStream> {
         let (author, _) = self.gate.admit(request).await?;
+        if self.gate.is_following() {
+            // Not `Unavailable`, because etcd's client would repeat the request without a limit.
+            return Err(Status::failed_precondition(etcd_text(quorate_kv::KvError::Following)));
+        }
         Ok(Response::new(self.backups.start(Arc::clone(&self.gate), author).await?))
     }
 

@@ -14,6 +14,7 @@ mod convert;
 mod corruption;
 mod counted;
 mod damage;
+mod defragment;
 mod direct;
 mod downgrade;
 mod election;
@@ -31,6 +32,7 @@ mod lock;
 mod long_range;
 mod maintenance;
 mod messages;
+mod migration;
 mod publish;
 mod queue;
 mod quota;
@@ -58,7 +60,10 @@ use tonic_health::server::{HealthReporter, HealthService};
 #[doc(hidden)]
 pub use self::access::{Access as RouteAccess, ROUTES};
 pub use self::auto_compaction::{AutoCompaction, compact_by_itself};
+#[doc(hidden)]
+pub use self::backup::own_backup;
 use self::callers::Guarded;
+
 pub use self::corruption::{CorruptionChecks, check_for_corruption, until_outvoted};
 pub use self::counted::CountedServices;
 pub use self::direct::DirectCalls;
@@ -69,6 +74,8 @@ pub(crate) use self::lists::{ListLimit, delimited};
 pub use self::maintenance::NOTES_HEADER;
 pub(crate) use self::maintenance::{alarm_name, storage_version};
 use self::messages::MessageLimits;
+#[doc(hidden)]
+pub use self::migration::READS_COPY_HEADER;
 pub use self::publish::{follow_upgrade, publish, publish_member};
 pub use self::quota::{enforce_quota, enforce_space};
 use self::transport_errors::InEtcdWords;
@@ -82,6 +89,7 @@ use crate::proto::etcdserverpb::cluster_server::ClusterServer;
 use crate::proto::etcdserverpb::kv_server::KvServer;
 use crate::proto::etcdserverpb::lease_server::LeaseServer;
 use crate::proto::etcdserverpb::maintenance_server::MaintenanceServer;
+use crate::proto::quorate::migration_server::MigrationServer;
 use crate::proto::v3electionpb::election_server::ElectionServer;
 use crate::proto::v3lockpb::lock_server::LockServer;
 
@@ -150,10 +158,11 @@ pub fn routes_with(
         gate: Arc::clone(&gate),
         backups: backup::Backups::default(),
         activations: Turns::default(),
+        defragmenter: defragment::Defragmenter::default(),
     };
     let maintenance = served!(MaintenanceServer, maintenance);
     let watch = watch::WatchServer::start(Arc::clone(&gate), message_bytes_max);
-    let backend = Backend::new(Arc::clone(&callers), watch.hub().watchers());
+    let backend = Backend::new(Arc::clone(&callers));
     let lease = lease::LeaseService { gate: Arc::clone(&gate), lessor: Arc::clone(&lessor) };
     let lease = served!(LeaseServer, lease);
     let cluster = served!(ClusterServer, cluster::ClusterService { gate: Arc::clone(&gate) });
@@ -161,6 +170,8 @@ pub fn routes_with(
     let queue = queue::Queue::new(Arc::clone(&gate), watch.hub(), lessor);
     let lock = served!(LockServer, lock::LockService { queue: queue.clone() });
     let election = served!(ElectionServer, election::ElectionService { queue });
+    let migration =
+        served!(MigrationServer, migration::MigrationService { gate: Arc::clone(&gate) });
     let routes = Routes::new(health)
         .add_service(lock)
         .add_service(election)
@@ -168,6 +179,7 @@ pub fn routes_with(
         .add_service(maintenance)
         .add_service(cluster)
         .add_service(auth)
+        .add_service(migration)
         .add_service(InEtcdWords::new(Guarded::new(watch, &callers), limits, &budget))
         .add_service(lease);
     (routes, DirectCalls { kv: kv::KvService { gate }, callers, budget, backend })

@@ -35,6 +35,7 @@ use tonic::{Request, Response, Status, Streaming};
 use self::encode::WatchCodec;
 pub(super) use self::hub::Hub;
 pub(super) use self::own::OwnWatch;
+use self::stream::Client;
 use self::stream::Responses;
 use super::callers::Caller;
 use super::error::{Reply, to_status};
@@ -63,11 +64,12 @@ impl WatchServer {
     async fn watch(self, request: Request<Streaming<wire::WatchRequest>>) -> Reply<Responses> {
         let leader = Leader::of(request.metadata());
         // As in etcd, an invalid token ends only the watchers, each with its reason.
-        let caller = Caller::of(&request);
+        let (caller, token) = (Caller::of(&request), request.extensions().get().cloned());
         let requests = self.gate.check_metadata(request).await?;
-        let responses = Responses::open(&self.hub, self.gate, requests, caller, leader)
-            .await
-            .map_err(to_status)?;
+        let responses =
+            Responses::open(&self.hub, self.gate, requests, Client { caller, token, leader })
+                .await
+                .map_err(to_status)?;
         Ok(Response::new(responses))
     }
 }

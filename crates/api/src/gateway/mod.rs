@@ -8,7 +8,7 @@
 //!
 //! # Caveats
 //!
-//! - There are no WebSockets.
+//! - A WebSocket takes no token from a cookie, because any web page could use that.
 //! - Only the headers `Authorization`, `Grpc-Timeout` and `Grpc-Metadata-...` are passed on.
 //! - If a field appears twice, the last one counts. grpc-gateway refuses such a request.
 
@@ -20,6 +20,7 @@ mod stream;
 #[cfg(test)]
 mod tests;
 mod values;
+mod websocket;
 
 use axum::Router;
 use axum::body::{Body, Bytes};
@@ -32,6 +33,8 @@ use http_body_util::BodyExt as _;
 use prost_reflect::MethodDescriptor;
 use tonic::{Code, Status};
 
+use self::routes::Route;
+pub(crate) use self::websocket::is_upgrade;
 use crate::etcd::{CountedServices, to_status};
 use call::call;
 use stream::answer_lines;
@@ -59,12 +62,15 @@ async fn handle(
     Path(path): Path<String>,
     request: Request,
 ) -> Response {
-    gateway.serve(&path, request).await.unwrap_or_else(|status| refusal(&status))
+    let Some(route) = routes::find(&path) else { return refusal(&Status::not_found("Not Found")) };
+    if is_upgrade(request.headers()) {
+        return websocket::upgrade(gateway, route, request).await;
+    }
+    gateway.serve(route, request).await.unwrap_or_else(|status| refusal(&status))
 }
 
 impl Gateway {
-    async fn serve(self, path: &str, request: Request) -> Result<Response, Status> {
-        let route = routes::find(path).ok_or_else(|| Status::not_found("Not Found"))?;
+    async fn serve(self, route: &Route, request: Request) -> Result<Response, Status> {
         if request.method() != Method::POST {
             return Err(Status::unimplemented("Method Not Allowed"));
         }
@@ -146,7 +152,14 @@ fn refusal(status: &Status) -> Response {
 }
 
 fn page(status: StatusCode, body: impl Into<Body>) -> Response {
-    (status, [(header::CONTENT_TYPE, "application/json")], body.into()).into_response()
+    let mut page =
+        (status, [(header::CONTENT_TYPE, "application/json")], body.into()).into_response();
+    if status == StatusCode::OK {
+        // grpc-gateway passes on the metadata of the call.
+        let grpc = HeaderValue::from_static("application/grpc");
+        page.headers_mut().insert("grpc-metadata-content-type", grpc);
+    }
+    page
 }
 
 /// Maps status codes as grpc-gateway does.

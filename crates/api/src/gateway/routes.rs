@@ -102,8 +102,8 @@ mod tests {
                 let known = |Route(_, of, name): &Route| {
                     (*of, *name) == (service.full_name(), method.name())
                 };
-                // etcd has no route for it either.
-                let without = method.name() == "RangeStream";
+                // etcd has no route for the first either, and the second is ours.
+                let without = ["RangeStream", "Follow"].contains(&method.name());
                 assert!(without || ROUTES.iter().any(known), "{}", method.full_name());
             }
         }

@@ -10,6 +10,8 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 
 use super::plain_text;
+use crate::gateway::is_upgrade;
+use axum::response::Redirect;
 
 const ANY: &str = "*";
 const METHODS: &str = "POST, GET, OPTIONS, PUT, DELETE";
@@ -77,6 +79,11 @@ pub(super) async fn check(
     let origin = access.origin(asked).and_then(|origin| HeaderValue::from_str(origin).ok());
     let mut response = match *request.method() {
         Method::OPTIONS => StatusCode::OK.into_response(),
+        // Browsers do not apply CORS to WebSockets.
+        _ if asked.is_some() && origin.is_none() && is_upgrade(request.headers()) => {
+            plain_text(StatusCode::FORBIDDEN, "the origin of this WebSocket is not in --cors")
+        }
+        _ if request.uri().path().contains("//") => without_empty_segments(request.uri()),
         _ => next.run(request).await,
     };
     if let Some(origin) = origin {
@@ -91,6 +98,13 @@ pub(super) async fn check(
 fn misdirected(host: &str) -> Response {
     tracing::warn!(host, "rejected an HTTP request: its Host header is not in --host-whitelist");
     plain_text(StatusCode::MISDIRECTED_REQUEST, unknown_host(host))
+}
+
+/// As Go's server, redirects a client whose base URL ends with a slash.
+fn without_empty_segments(uri: &Uri) -> Response {
+    let segments = uri.path().split(['/', '\\']).filter(|segment| !segment.is_empty());
+    let query = uri.query().map(|query| format!("?{query}")).unwrap_or_default();
+    Redirect::temporary(&format!("/{}{query}", Vec::from_iter(segments).join("/"))).into_response()
 }
 
 fn without_beta(uri: &Uri) -> Option<Uri> {

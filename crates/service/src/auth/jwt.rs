@@ -248,6 +248,9 @@ fn signing_key(pem: &[u8], scheme: SignatureScheme) -> Option<Arc<dyn SigningKey
     Some(key)
 }
 
+/// The object identifier of RSA keys.
+const RSA: &str = "1.2.840.113549.1.1.1";
+
 /// A public key, as the signature algorithms expect it.
 struct PublicKey {
     /// The object identifier of its algorithm.
@@ -257,7 +260,6 @@ struct PublicKey {
 
 impl PublicKey {
     fn is_for(&self, method: Method) -> bool {
-        const RSA: &str = "1.2.840.113549.1.1.1";
         const ELLIPTIC_CURVE: &str = "1.2.840.10045.2.1";
         const ED25519: &str = "1.3.101.112";
         let algorithm = match method.name.get(..2) {
@@ -278,6 +280,12 @@ impl PublicKey {
 fn public_key(pem: &[u8]) -> Option<PublicKey> {
     if let Ok(key) = SubjectPublicKeyInfoDer::from_pem_slice(pem) {
         return parse(&key);
+    }
+    // PKCS #1, which is the form that the algorithms expect.
+    let mut sections = x509_parser::pem::Pem::iter_from_buffer(pem).map_while(Result::ok);
+    if let Some(key) = sections.find(|section| section.label == "RSA PUBLIC KEY") {
+        x509_parser::public_key::RSAPublicKey::from_der(&key.contents).ok()?;
+        return Some(PublicKey { algorithm: RSA.to_owned(), bits: key.contents });
     }
     let certificate = CertificateDer::from_pem_slice(pem).ok()?;
     let (_, certificate) = X509Certificate::from_der(&certificate).ok()?;

@@ -1,17 +1,25 @@
 //! Hashes passwords and checks them. That takes long by design, so it runs on threads of its own, a
 //! few at a time.
 
+use std::collections::VecDeque;
 use std::fmt;
 use std::num::NonZeroUsize;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::time::{Duration, Instant};
 
 use quorate_kv::auth::PasswordHash;
+use ring::hmac;
+use ring::rand::SystemRandom;
 use thiserror::Error;
 use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
 
 /// Passwords that may wait for their turn. More are refused.
-const WAITING_MAX: usize = 256;
+const WAITING_MAX: usize = 4096;
+/// Correct passwords that are remembered, and for how long. Many workers of one user then cost one
+/// check, if they all log in at once.
+const REMEMBERED_MAX: usize = 256;
+const REMEMBERED_FOR: Duration = Duration::from_secs(30);
 /// Longest password in bytes. The algorithm ignores the rest.
 const PASSWORD_BYTES_MAX: usize = 72;
 /// The costs that the algorithm allows.
@@ -35,6 +43,50 @@ pub(crate) struct Passwords {
     running: Arc<Semaphore>,
     /// The hash that stands for that of a user who does not exist.
     decoy: Arc<OnceLock<String>>,
+    remembered: Arc<Remembered>,
+}
+
+/// Recent correct passwords, each as an HMAC of it and its hash, under a key that never leaves memory.
+struct Remembered {
+    /// `None` if the system has no random numbers.
+    key: Option<hmac::Key>,
+    checked: Mutex<VecDeque<(hmac::Tag, Instant)>>,
+}
+
+impl Remembered {
+    fn new() -> Self {
+        let key = hmac::Key::generate(hmac::HMAC_SHA256, &SystemRandom::new()).ok();
+        Self { key, checked: Mutex::default() }
+    }
+
+    fn tag(&self, password: &[u8], hash: &PasswordHash) -> Option<hmac::Tag> {
+        let hash = hash.as_str().as_bytes();
+        Some(hmac::sign(self.key.as_ref()?, &[&hash.len().to_le_bytes(), hash, password].concat()))
+    }
+
+    fn contains(&self, tag: &hmac::Tag) -> bool {
+        let mut checked = self.checked.lock().unwrap_or_else(PoisonError::into_inner);
+        checked.retain(|(_, at)| at.elapsed() < REMEMBERED_FOR);
+        checked.iter().any(|(known, _)| known.as_ref() == tag.as_ref())
+    }
+
+    fn add(&self, tag: hmac::Tag) {
+        let mut checked = self.checked.lock().unwrap_or_else(PoisonError::into_inner);
+        if checked.len() == REMEMBERED_MAX {
+            checked.pop_front();
+        }
+        checked.push_back((tag, Instant::now()));
+    }
+
+    /// Compares a password with a hash, unless that was just done.
+    fn verify(&self, password: &[u8], hash: &PasswordHash, tag: Option<hmac::Tag>) -> bool {
+        if tag.is_some_and(|tag| self.contains(&tag)) {
+            return true;
+        }
+        let is_correct = bcrypt::verify(password, hash.as_str()).unwrap_or(false);
+        tag.filter(|_| is_correct).into_iter().for_each(|tag| self.add(tag));
+        is_correct
+    }
 }
 
 impl fmt::Debug for Passwords {
@@ -53,12 +105,18 @@ impl Passwords {
             waiting: Semaphore::new(WAITING_MAX),
             running: Arc::new(Semaphore::new((processors / 2).max(1))),
             decoy: Arc::default(),
+            remembered: Arc::new(Remembered::new()),
         }
     }
 
     /// The cost of new hashes.
     pub(crate) fn cost(&self) -> u32 {
         self.cost
+    }
+
+    /// Whether a hash has the cost of new ones.
+    pub(crate) fn has_current_cost(&self, hash: &PasswordHash) -> bool {
+        hash.as_str().parse::<bcrypt::HashParts>().is_ok_and(|parts| parts.get_cost() == self.cost)
     }
 
     /// Hashes a new password.
@@ -78,8 +136,15 @@ impl Passwords {
         hash: Option<PasswordHash>,
     ) -> Result<bool, PasswordError> {
         let (cost, decoy) = (self.cost, Arc::clone(&self.decoy));
+        // A waiting check keeps only the bytes that count.
+        let password = Vec::from_iter(password.into_bytes().into_iter().take(PASSWORD_BYTES_MAX));
+        let remembered = Arc::clone(&self.remembered);
+        let tag = hash.as_ref().and_then(|hash| remembered.tag(&password, hash));
+        if tag.is_some_and(|tag| remembered.contains(&tag)) {
+            return Ok(true);
+        }
         self.run(move || match hash {
-            Some(hash) => bcrypt::verify(password, hash.as_str()).unwrap_or(false),
+            Some(hash) => remembered.verify(&password, &hash, tag),
             None => {
                 let decoy = decoy.get_or_init(|| bcrypt::hash("", cost).unwrap_or_default());
                 let _ = std::hint::black_box(bcrypt::verify(password, decoy));

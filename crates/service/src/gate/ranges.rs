@@ -207,7 +207,15 @@ impl Gate {
         request: TxnRequest,
     ) -> Result<TxnResponse, ServiceError> {
         let request = LongRequest::Transaction(Arc::new(request));
-        self.read_long(author, consistency, request, || "read-only txn".to_owned()).await
+        let response =
+            self.read_long(author, consistency, request, || "read-only txn".to_owned()).await?;
+        self.known_activity().inspect(|activity| activity.transacted(&response));
+        Ok(response)
+    }
+
+    /// Counts a client's range, which may take several reads.
+    pub fn count_range(&self) {
+        self.known_activity().inspect(|activity| activity.ranges.add(1));
     }
 
     async fn query_range(

@@ -66,7 +66,12 @@ impl Lessor {
             let (leads, now_ms) = (self.leads(), self.clock.now_ms());
             let step = inquiry.go_on(&mut self.clock.deadlines(), leads, now_ms);
             match step {
-                LeaseInquiryStep::Answered(times) => return Ok(times),
+                LeaseInquiryStep::Answered(times) => {
+                    if renew {
+                        self.clock.activity.leases_renewed.add(times.iter().flatten().count());
+                    }
+                    return Ok(times);
+                }
                 LeaseInquiryStep::NotLeading => return Err(LeaseError::LeaderChanged),
                 LeaseInquiryStep::Confirm => {
                     timeout_at(deadline, self.handle.read(|_| ())).await.map_err(elapsed)??;

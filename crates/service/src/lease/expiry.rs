@@ -97,8 +97,11 @@ impl Lessor {
     async fn end(&self, request: LeaseExpireRequest) -> (u64, LeaseExpiryOutcome) {
         let (term, count) = (request.term, request.leases.len());
         let command = Command::Kv(StoreCommand::LeaseExpire(request));
-        let observers =
-            Observers { limits: self.config.slow, recorder: self.recorder.get().map(Arc::as_ref) };
+        let observers = Observers {
+            limits: self.config.slow,
+            recorder: self.recorder.get().map(Arc::as_ref),
+            activity: Some(&self.clock.activity),
+        };
         let outcome = match propose(&self.handle, observers, &command).await {
             Ok(_) => LeaseExpiryOutcome::Applied,
             Err(Ended(ProposeError::Unknown | ProposeError::TimedOut | ProposeError::Stopped)) => {

@@ -189,9 +189,9 @@ impl Lessor {
         Instant::now() + Duration::from_millis(self.config.request_timeout_ms)
     }
 
-    /// The term in which this member leads, according to its latest status.
+    /// The term in which this member leads and counts time, according to its latest status.
     fn leads(&self) -> Option<u64> {
         let role = self.handle.status().role;
-        (role.role == Role::Leader).then_some(role.term.0)
+        (role.role == Role::Leader && !self.clock.is_paused()).then_some(role.term.0)
     }
 }

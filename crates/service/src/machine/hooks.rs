@@ -12,7 +12,9 @@ use quorate_store::{StoreError, StoredKv};
 use tokio::sync::watch;
 
 use super::{Accounts, KvMachine, LeaseClock, RegistryFeed};
+use crate::activity::Activity;
 use crate::recent_requests::Recorder;
+use quorate_database::follow::Following;
 
 /// The hooks of the server. A clone notifies the same tasks, and keeps their receivers open.
 #[derive(Clone, Debug)]
@@ -21,6 +23,9 @@ pub struct ServerHooks {
     accounts: Arc<Accounts>,
     registry: Arc<RegistryFeed>,
     recorder: Arc<Recorder>,
+    activity: Arc<Activity>,
+    /// Whether the cluster follows etcd.
+    following: watch::Sender<bool>,
     /// The revision of the last finished compaction.
     compacted: watch::Sender<Revision>,
     /// The store's revision. Its receivers were last woken for `announced`.
@@ -100,6 +105,14 @@ impl ServerHooks {
         self.leases.state_replaced();
     }
 
+    pub(crate) fn activity(&self) -> Arc<Activity> {
+        Arc::clone(&self.activity)
+    }
+
+    pub(crate) fn following(&self) -> watch::Receiver<bool> {
+        self.following.subscribe()
+    }
+
     pub(crate) fn registry_feed(&self) -> Arc<RegistryFeed> {
         Arc::clone(&self.registry)
     }
@@ -123,11 +136,14 @@ impl Hooks for ServerHooks {
 
     fn new(kv: &Kv) -> Self {
         let compacted = if kv.compaction_is_done() { kv.compact_revision() } else { Revision(-1) };
+        let leases = Arc::<LeaseClock>::default();
         Self {
-            leases: Arc::default(),
+            leases: Arc::clone(&leases),
             accounts: Arc::default(),
             registry: Arc::new(RegistryFeed::new()),
             recorder: Arc::new(Recorder::new()),
+            activity: Arc::clone(&leases.activity),
+            following: watch::Sender::new(false),
             compacted: watch::Sender::new(compacted),
             revisions: watch::Sender::new(kv.revision()),
             announced: kv.revision(),
@@ -145,6 +161,7 @@ impl Hooks for ServerHooks {
     ) {
         if let Ok(response) = &applied.result {
             self.leases.applied(entry.term.0, stored.kv(), command, response);
+            self.activity.applied(response);
         }
         self.changes.count(&applied.events);
         // This must come before the command's response: a client that starts a watch after the
@@ -163,6 +180,17 @@ impl Hooks for ServerHooks {
     fn auth_changed(&mut self, auth: &Arc<Auth>) {
         self.is_auth_revised = self.accounts.auth().revision() != auth.revision();
         self.accounts.auth_changed(auth);
+    }
+
+    fn following_changed(&mut self, following: &Following) {
+        let is_active = following.is_active();
+        if self.following.send_replace(is_active) != is_active {
+            self.leases.set_paused(is_active);
+        }
+    }
+
+    fn copied(&mut self, kv: &Kv) {
+        self.note_revision(kv);
     }
 
     fn token_made(&mut self, entry: EntryId, token: Token) {

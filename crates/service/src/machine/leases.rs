@@ -2,12 +2,15 @@
 //! thread updates them with each command, so they include every lease that a reader of the state
 //! can see.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::{Notify, watch};
 
 use quorate_kv::{Command, Kv, LeaseDeadlines, Response};
 use quorate_node::runtime::Clock;
+
+use crate::activity::Activity;
 
 /// The deadlines of leases and their clock. It is monotonic, so that a change of the wall clock
 /// does not end a lease early.
@@ -19,12 +22,23 @@ pub struct LeaseClock {
     nearer: Notify,
     /// Number of expiries that have ended, for requests that wait for one.
     ended: watch::Sender<u64>,
+    /// No lease runs out while the cluster follows etcd, where clients still renew them.
+    is_paused: AtomicBool,
+    /// Counts the renewals.
+    pub(crate) activity: Arc<Activity>,
 }
 
 impl Default for LeaseClock {
     fn default() -> Self {
         let (deadlines, ended) = (Mutex::default(), watch::Sender::new(0));
-        Self { clock: Clock::start(), deadlines, nearer: Notify::new(), ended }
+        Self {
+            clock: Clock::start(),
+            deadlines,
+            nearer: Notify::new(),
+            ended,
+            is_paused: AtomicBool::new(false),
+            activity: Arc::default(),
+        }
     }
 }
 
@@ -53,6 +67,16 @@ impl LeaseClock {
     /// Reports that an expiry has ended, or that this member no longer leads.
     pub fn note_ended(&self) {
         self.ended.send_modify(|ended| *ended += 1);
+    }
+
+    pub(crate) fn is_paused(&self) -> bool {
+        self.is_paused.load(Ordering::Acquire)
+    }
+
+    /// After a pause, each lease gets its full time.
+    pub(super) fn set_paused(&self, is_paused: bool) {
+        self.is_paused.store(is_paused, Ordering::Release);
+        self.state_replaced();
     }
 
     /// Forgets the deadlines of the old state. A leader, whose state a repair has replaced, then counts

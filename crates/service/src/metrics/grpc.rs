@@ -22,6 +22,7 @@ const METHODS: &[(&str, &str)] = &[
          UserDelete UserGet UserGrantRole UserList UserRevokeRole",
     ),
     ("etcdserverpb.Cluster", "MemberAdd MemberList MemberPromote MemberRemove MemberUpdate"),
+    ("quorate.Migration", "Follow"),
     ("etcdserverpb.KV", "Compact DeleteRange Put Range RangeStream Txn"),
     ("etcdserverpb.Lease", "LeaseGrant LeaseKeepAlive LeaseLeases LeaseRevoke LeaseTimeToLive"),
     (

@@ -63,10 +63,14 @@ impl HostMetrics {
         }
     }
 
-    pub(super) fn look_up(&self, sample: &Sample) {
+    pub(super) fn look_up(&self, sample: &Sample, quota: &Gauge) {
         let is_nearly_full = |bytes_max| Quota::is_nearly_full(sample.used_bytes, bytes_max);
         self.quota_nearly_full.set(self.host.quota_bytes().is_some_and(is_nearly_full).into());
         for disk in self.host.disks() {
+            // etcd's alerts divide by the quota, so it must be a limit that the store can meet.
+            if disk.directory == "data" && self.host.quota_bytes().is_none() {
+                quota.set(number(disk.free_bytes.saturating_add(sample.file_bytes)));
+            }
             let labels = vec![("directory", disk.directory.to_owned())];
             self.free.get_or_create(&labels).set(number(disk.free_bytes));
             self.total.get_or_create(&labels).set(number(disk.total_bytes));

@@ -8,6 +8,8 @@
 //!   format appends that suffix to counters.
 //! - The round-trip time to a peer is measured only when a connection is established.
 
+mod activity;
+mod backups;
 mod grpc;
 mod health;
 mod host;
@@ -24,6 +26,8 @@ use prometheus_client::registry::Registry;
 use quorate_node::metrics::{PeerMetrics, RuntimeMetrics};
 use quorate_raft::{NodeId, Status};
 
+use activity::ActivityMetrics;
+pub use backups::BackupMetrics;
 pub use grpc::{Call, GrpcMetrics};
 pub use health::{HealthCheck, HealthChecked, HealthMetrics};
 use host::HostMetrics;
@@ -41,6 +45,11 @@ pub struct Metrics {
     process: process::ProcessMetrics,
     host: Option<HostMetrics>,
     pub(crate) damaged: Gauge,
+    pub(crate) following: Gauge,
+    pub(crate) activity: ActivityMetrics,
+    quota: Gauge,
+    /// Scheduled backups.
+    pub backups: BackupMetrics,
     /// Health probes.
     pub health: HealthMetrics,
     /// The log, the store and proposals.
@@ -71,10 +80,22 @@ impl Metrics {
     pub fn new(facts: &Facts) -> Self {
         let mut registry = Registry::default();
         register_facts(&mut registry, facts);
+        let help =
+            "Storage quota in bytes; without --quota-backend-bytes, what the disk has room for";
+        let quota = register::<Gauge>(&mut registry, "etcd_server_quota_backend_bytes", help);
+        quota.set(facts.quota_bytes);
         Self {
             sampled: Sampled::register(&mut registry),
             process: process::ProcessMetrics::register(&mut registry),
             damaged: register(&mut registry, "quorate_damaged", "Whether a repair is in progress"),
+            following: register(
+                &mut registry,
+                "quorate_following",
+                "Whether the cluster follows etcd, and serves no clients yet",
+            ),
+            activity: ActivityMetrics::register(&mut registry),
+            backups: BackupMetrics::register(&mut registry),
+            quota,
             health: HealthMetrics::register(&mut registry),
             runtime: RuntimeMetrics::register(&mut registry),
             peers: PeerMetrics::register(&mut registry, facts.member),
@@ -96,8 +117,9 @@ impl Metrics {
     pub fn scrape(&self, status: &Status, sample: &Sample) -> String {
         self.sampled.set(status, sample);
         if let Some(host) = &self.host {
-            host.look_up(sample);
+            host.look_up(sample, &self.quota);
         }
+        self.backups.look_up();
         // Without `/proc` these metrics stay 0.
         let _ = self.process.look_up();
         let mut text = String::new();
@@ -126,8 +148,6 @@ fn register_facts(registry: &mut Registry, facts: &Facts) {
             .sub_registry_with_labels([(label.into(), value.into())].into_iter())
             .register(name, help, one);
     }
-    let help = "Storage quota in bytes; enforced if --quota-backend-bytes is set";
-    register::<Gauge>(registry, "etcd_server_quota_backend_bytes", help).set(facts.quota_bytes);
 }
 
 /// Converts the metrics to the older text format. There the `HELP` and `TYPE` lines of a counter

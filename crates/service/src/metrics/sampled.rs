@@ -18,7 +18,7 @@ pub struct Sample {
     pub keys: usize,
     /// Changes since the member was started.
     pub changes: ChangeCounts,
-    /// Size of the store's file in bytes.
+    /// Bytes that the store's file occupies on the disk.
     pub file_bytes: u64,
     /// Size of its records in bytes.
     pub record_bytes: u64,
@@ -62,9 +62,11 @@ const GAUGES: [(&str, &str, Read); 19] = [
     ("quorate_log_last_term", "Term of the last entry in the log", |status, _| {
         number(status.last.term.0)
     }),
-    ("etcd_mvcc_db_total_size_in_bytes", "Size of the store in bytes", |_, sample| {
-        number(sample.file_bytes)
-    }),
+    (
+        "etcd_mvcc_db_total_size_in_bytes",
+        "Bytes that the store occupies on the disk",
+        |_, sample| number(sample.file_bytes),
+    ),
     ("etcd_mvcc_db_total_size_in_use_in_bytes", "Bytes in use in the store", |_, sample| {
         number(sample.record_bytes)
     }),

@@ -9,7 +9,7 @@ use std::time::Duration;
 use quorate_kv::{NotPulled, Pull, Pulled, Revision, StreamId, WatchHub, WatchRead, WatchRequest};
 use quorate_node::random_u64;
 use quorate_node::runtime::ReadError;
-use quorate_service::{Gate, ServiceError, Watchers};
+use quorate_service::{Gate, ServiceError};
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
@@ -19,6 +19,8 @@ use super::encode::Encoded;
 use super::permissions::{Answer, Permissions};
 use crate::etcd::callers::Caller;
 use crate::machine::{KvMachine, WatchQuery};
+use quorate_kv::{WatchContent, WatchResponse};
+use quorate_service::activity::{WatchCounts, Watchers};
 
 /// A handle to the task.
 #[derive(Clone)]
@@ -38,15 +40,15 @@ pub(super) enum Note {
     /// This many bytes have left the outbox.
     Sent(StreamId, usize),
     Close(StreamId),
-    /// From the console, which waits for the answer before it asks again.
-    Count(oneshot::Sender<usize>),
+    /// From the console or a scrape, which waits for the answer.
+    Count(oneshot::Sender<WatchCounts>),
 }
 
-/// Asks the task for the number of watchers, without keeping it alive.
+/// Asks the task for its figures, without keeping it alive.
 struct WatcherCount(mpsc::WeakUnboundedSender<Note>);
 
 impl Watchers for WatcherCount {
-    fn count(&self, respond: oneshot::Sender<usize>) {
+    fn count(&self, respond: oneshot::Sender<WatchCounts>) {
         if let Some(notes) = self.0.upgrade() {
             let _ = notes.send(Note::Count(respond));
         }
@@ -56,21 +58,27 @@ impl Watchers for WatcherCount {
 /// Sends responses to a stream, and finally the error that ends it. Bounded by the outbox.
 pub(super) type Sender = mpsc::UnboundedSender<Result<Answer, ServiceError>>;
 
-/// Counts the bytes of responses that wait for a client.
+/// Counts the bytes and events of responses that wait for a client.
 #[derive(Debug, Default)]
 pub(super) struct Outbox {
     bytes: AtomicUsize,
+    events: AtomicUsize,
     emptier: Notify,
 }
 
 impl Outbox {
-    fn put(&self, bytes: usize) {
-        self.bytes.fetch_add(bytes, Ordering::Relaxed);
+    fn put(&self, response: &WatchResponse<Encoded>) {
+        self.bytes.fetch_add(response.weight_bytes(), Ordering::Relaxed);
+        self.events.fetch_add(event_count(response), Ordering::Relaxed);
     }
 
-    pub(super) fn take(&self, bytes: usize) {
-        self.bytes.fetch_sub(bytes, Ordering::Relaxed);
+    /// Returns the number of events that leave.
+    pub(super) fn take(&self, response: &WatchResponse<Encoded>) -> usize {
+        let events = event_count(response);
+        self.bytes.fetch_sub(response.weight_bytes(), Ordering::Relaxed);
+        self.events.fetch_sub(events, Ordering::Relaxed);
         self.emptier.notify_one();
+        events
     }
 
     /// Waits until fewer than `bytes` are left.
@@ -81,19 +89,21 @@ impl Outbox {
     }
 }
 
+fn event_count(response: &WatchResponse<Encoded>) -> usize {
+    match &response.content {
+        WatchContent::Events { events, .. } => events.len(),
+        _ => 0,
+    }
+}
+
 impl Hub {
     /// Starts the task. It ends with the member, or with the last handle.
     pub(super) fn start(gate: Arc<Gate>) -> Self {
         let limits = gate.info().limits.watch;
         let (requests, waiting) = mpsc::channel(limits.requests_waiting_max.max(1));
         let (notes, noted) = mpsc::unbounded_channel();
-        tokio::spawn(run(gate, waiting, noted));
+        tokio::spawn(run(gate, waiting, noted, WatcherCount(notes.downgrade())));
         Self { requests, notes }
-    }
-
-    /// Counts the watchers for other front ends.
-    pub(in crate::etcd) fn watchers(&self) -> Arc<dyn Watchers> {
-        Arc::new(WatcherCount(self.notes.downgrade()))
     }
 
     /// Opens a stream. Fails if there are too many.
@@ -137,11 +147,14 @@ async fn run(
     gate: Arc<Gate>,
     mut requests: mpsc::Receiver<(StreamId, StreamRequest)>,
     mut notes: mpsc::UnboundedReceiver<Note>,
+    count: WatcherCount,
 ) {
     let Some(revisions) = revisions(&gate).await else { return };
     let revision = *revisions.borrow();
     let hub = WatchHub::new(gate.info().limits.watch.hub, revision);
     let Ok(accounts) = gate.accounts().await else { return };
+    let Ok(activity) = gate.activity().await else { return };
+    activity.set_watchers(Arc::new(count));
     let permissions = Permissions::new(accounts.changes());
     let (streams, pulls, began) = (BTreeMap::new(), JoinSet::new(), Instant::now());
     let mut task = Task { gate, hub, revisions, permissions, streams, pulls, began };
@@ -195,9 +208,20 @@ impl Task {
         u64::try_from(self.began.elapsed().as_millis()).unwrap_or(u64::MAX)
     }
 
+    fn counts(&self) -> WatchCounts {
+        let pending =
+            self.streams.values().map(|(_, outbox)| outbox.events.load(Ordering::Relaxed));
+        WatchCounts {
+            streams: self.hub.stream_count(),
+            watchers: self.hub.watcher_count(),
+            lagging: self.hub.lagging_count(),
+            pending_events: pending.sum(),
+        }
+    }
+
     fn take_note(&mut self, note: Note) {
         match note {
-            Note::Count(respond) => drop(respond.send(self.hub.watcher_count())),
+            Note::Count(respond) => drop(respond.send(self.counts())),
             Note::Open { responses, outbox, opened } => {
                 // Jitter spreads the notifications of streams that were opened together.
                 let interval_ms = self.gate.info().limits.watch.progress_interval_ms;
@@ -283,7 +307,7 @@ impl Task {
 
     fn send(&self, stream: StreamId, answer: Answer) {
         if let Some((responses, outbox)) = self.streams.get(&stream) {
-            outbox.put(answer.response.weight_bytes());
+            outbox.put(&answer.response);
             // A stream that is gone closes itself.
             let _ = responses.send(Ok(answer));
         }

@@ -55,7 +55,7 @@ impl OwnWatch {
             let answer = self.receiver.recv().await.ok_or(ServiceError::Stopped)??;
             let Answer { response, denied } = answer;
             let weight_bytes = response.weight_bytes();
-            self.outbox.take(weight_bytes);
+            self.outbox.take(&response);
             self.hub.note(Note::Sent(self.id, weight_bytes));
             if let Some(error) = denied {
                 return Err(error);

@@ -117,7 +117,8 @@ impl Permissions {
             return Vec::new();
         }
         let mut denied = Vec::new();
-        for (key, watcher) in self.watchers.iter().filter(|(_, watcher)| !watcher.has_ended) {
+        for (key, watcher) in self.watchers.iter_mut().filter(|(_, watcher)| !watcher.has_ended) {
+            watcher.follow_same_password(&self.checked, &auth);
             if let Err(error) = watcher.check(&auth) {
                 self.denied.insert(*key, error.into());
                 denied.push(*key);
@@ -174,6 +175,18 @@ impl Permissions {
 impl Watcher {
     fn bytes(&self) -> usize {
         self.range.key.len() + self.range.range_end.len()
+    }
+
+    /// Keeps the watcher valid if its user's password was set to the same again, as configuration
+    /// management does on each run. The hash is then the same too.
+    fn follow_same_password(&mut self, before: &Auth, now: &Auth) {
+        if let Author::User(requester) = &mut self.author
+            && let Ok(old) = before.check_requester(Some(requester))
+            && let Some(new) = now.user(&requester.user)
+            && old.password().is_some_and(|hash| new.password() == Some(hash))
+        {
+            requester.auth_revision = now.revision();
+        }
     }
 
     fn check(&self, auth: &Auth) -> Result<(), AuthError> {

@@ -23,10 +23,18 @@ use crate::etcd::error::to_status;
 use crate::etcd::gate::{EtcdGate, Leader};
 use crate::etcd::transport_errors::in_etcd_words;
 use crate::proto::etcdserverpb as wire;
+use quorate_service::TokenInUse;
 
 /// The hub is notified each time that this part of an outbox has been sent: often enough to refill
 /// the outbox before it is half empty, but not for every message.
 const NOTES_PER_OUTBOX: usize = 4;
+
+/// The client of a stream.
+pub(super) struct Client {
+    pub(super) caller: Caller,
+    pub(super) token: Option<TokenInUse>,
+    pub(super) leader: Leader,
+}
 
 /// The responses for a client. Dropped when the client leaves.
 pub(super) struct Responses {
@@ -55,8 +63,7 @@ impl Responses {
         hub: &Hub,
         gate: Arc<Gate>,
         requests: Streaming<wire::WatchRequest>,
-        caller: Caller,
-        leader: Leader,
+        Client { caller, token, leader }: Client,
     ) -> Result<Self, ServiceError> {
         let (sender, receiver) = mpsc::unbounded_channel();
         let outbox = Arc::new(Outbox::default());
@@ -64,6 +71,7 @@ impl Responses {
         let reader = Reader {
             id,
             caller,
+            token,
             hub: hub.clone(),
             bytes_max: gate.info().limits.watch.hub.outbox_bytes_max,
             outbox: Arc::clone(&outbox),
@@ -94,7 +102,8 @@ impl Responses {
     fn take(&mut self, Answer { response, denied }: &Answer) {
         let limits = &self.gate.info().limits;
         let weight_bytes = response.weight_bytes();
-        self.outbox.take(weight_bytes);
+        let events = self.outbox.take(response);
+        self.gate.known_activity().inspect(|activity| activity.events.add(events));
         self.unreported_bytes += weight_bytes;
         if self.unreported_bytes >= limits.watch.hub.outbox_bytes_max / NOTES_PER_OUTBOX {
             self.hub.note(Note::Sent(self.id, std::mem::take(&mut self.unreported_bytes)));
@@ -151,6 +160,7 @@ impl Drop for Responses {
 struct Reader {
     id: StreamId,
     caller: Caller,
+    token: Option<TokenInUse>,
     hub: Hub,
     outbox: Arc<Outbox>,
     bytes_max: usize,
@@ -176,6 +186,7 @@ impl Reader {
                     return;
                 }
             };
+            self.token.iter().for_each(TokenInUse::renew);
             if let Some(request) = StreamRequest::of(request, &self.caller)
                 && !self.hub.request(self.id, request).await
             {
