@@ -149,3 +149,40 @@ tests:
             exp_annotations:
               summary: "Quorate has the alarm CORRUPT"
               description: "A member differs from the others, or the cluster has lost writes. Run quorate doctor."
+
+  - name: the target of backups fills up after half an hour
+    interval: 1m
+    input_series:
+      - series: 'quorate_backup_interval_seconds{job="quorate", cluster="main", instance="m1"}'
+        values: "600x60"
+      - series: 'quorate_backup_age_seconds{job="quorate", cluster="main", instance="m1"}'
+        values: "0x29 0+60x30"
+      - series: 'quorate_backup_failing{job="quorate", cluster="main", instance="m1"}'
+        values: "0x39 1x20"
+      # A member with a directory of its own sees only old backups, and one without a schedule none.
+      - series: 'quorate_backup_interval_seconds{job="quorate", cluster="main", instance="m2"}'
+        values: "600x60"
+      - series: 'quorate_backup_age_seconds{job="quorate", cluster="main", instance="m2"}'
+        values: "9000+60x60"
+      - series: 'quorate_backup_interval_seconds{job="quorate", cluster="main", instance="m3"}'
+        values: "0x60"
+      - series: 'quorate_backup_age_seconds{job="quorate", cluster="main", instance="m3"}'
+        values: "0x60"
+    alert_rule_test:
+      - alertname: QuorateBackupOverdue
+        eval_time: 45m
+        exp_alerts: []
+      - alertname: QuorateBackupFails
+        eval_time: 46m
+        exp_alerts:
+          - exp_labels: { cluster: main, instance: m1, job: quorate, severity: warning }
+            exp_annotations:
+              summary: "Quorate member m1 cannot use the target of its backups"
+              description: "The target is full or unreachable, or refuses the credentials. The member's log has the cause."
+      - alertname: QuorateBackupOverdue
+        eval_time: 60m
+        exp_alerts:
+          - exp_labels: { cluster: main, severity: critical }
+            exp_annotations:
+              summary: "Quorate has made no backup for 30m 0s"
+              description: "Run quorate doctor, and look for `the scheduled backup failed` in the log of the leader."

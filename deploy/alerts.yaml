@@ -112,3 +112,19 @@ groups:
         annotations:
           summary: "Quorate has the alarm CORRUPT"
           description: "A member differs from the others, or the cluster has lost writes. Run quorate doctor."
+
+      - alert: QuorateBackupOverdue
+        expr: min by (cluster) (quorate_backup_age_seconds{job="quorate"} and quorate_backup_interval_seconds{job="quorate"} > 0) > 2 * max by (cluster) (quorate_backup_interval_seconds{job="quorate"})
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "Quorate has made no backup for {{ $value | humanizeDuration }}"
+          description: "Run quorate doctor, and look for `the scheduled backup failed` in the log of the leader."
+
+      - alert: QuorateBackupFails
+        expr: quorate_backup_failing{job="quorate"} == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Quorate member {{ $labels.instance }} cannot use the target of its backups"
+          description: "The target is full or unreachable, or refuses the credentials. The member's log has the cause."

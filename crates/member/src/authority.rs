@@ -1,10 +1,12 @@
-//! Accepts the `:authority` that gRPC's clients in C++, Python and other languages send to a Unix
-//! socket: its path with `%2F` for each slash, as in `run%2Fquorate.sock`. The HTTP/2 library
-//! refuses such a request, because the name of a host cannot contain `%`.
+//! Accepts any `:authority` from gRPC's clients. Those in C++ and Python send the path of a Unix socket,
+//! as in `run%2Fquorate.sock`. etcd's client in Go sends a whole URL in 3.4, and `#initially=[...]` in
+//! 3.5.0. The HTTP/2 library refuses such a request, because that is not the name of a host.
 //!
-//! The member does not use the authority of a Unix socket. So this module replaces each `%` in it by
-//! `-`, which changes no length, before the library reads the bytes. For that, it follows the frames
-//! (RFC 9113) and the fields of their header blocks (RFC 7541).
+//! gRPC's services do not use the authority. So this module overwrites an invalid one with dashes, which
+//! changes no length, before the library reads the bytes. For that, it follows the frames (RFC 9113) and
+//! the fields of their header blocks (RFC 7541), until the client has sent a valid authority.
+
+mod huffman;
 
 use super::pings::{HEAD_BYTES, HEADERS, PREFACE};
 
@@ -17,6 +19,8 @@ const PRIORITY_BYTES: usize = 5;
 const NAME: &[u8] = b":authority";
 /// The index of this name in the table that every HTTP/2 connection has.
 const NAME_INDEX: usize = 1;
+/// The flag in the length of a text that has the Huffman code.
+const COMPRESSED: u8 = 0x80;
 /// Integers in a header block have at most this many bits after the first byte.
 const INTEGER_BITS_MAX: u32 = 28;
 
@@ -46,7 +50,7 @@ enum Place {
     Block,
     /// A payload without a header block, or the padding after one.
     Skipped,
-    /// The protocol is not HTTP/2.
+    /// The protocol is not HTTP/2, or the client needs no repair.
     Other,
 }
 
@@ -93,7 +97,12 @@ impl AuthorityRepair {
                     self.pass(1);
                 }
                 Place::Block => {
-                    self.fields.read(byte);
+                    let block_bytes = self.payload_bytes.saturating_sub(self.padding_bytes + 1);
+                    self.fields.read(byte, &rest.as_slice()[..block_bytes.min(rest.len())]);
+                    if self.fields.has_valid_authority {
+                        self.place = Place::Other;
+                        return;
+                    }
                     self.pass(1);
                 }
             }
@@ -134,8 +143,9 @@ impl AuthorityRepair {
 struct Fields {
     next: Next,
     is_authority: bool,
-    /// Whether the current text is compressed. The clients in question do not compress this one.
+    /// Whether the current text is compressed. The clients in question do not compress a name.
     is_compressed: bool,
+    has_valid_authority: bool,
 }
 
 /// What the next byte of a header block is.
@@ -166,7 +176,8 @@ enum Number {
 }
 
 impl Fields {
-    fn read(&mut self, byte: &mut u8) {
+    /// `ahead` is what has arrived of the rest of the frame's block.
+    fn read(&mut self, byte: &mut u8, ahead: &[u8]) {
         match self.next {
             Next::Field => match *byte {
                 0x80.. => self.begin(Number::Whole, *byte, 7),
@@ -174,8 +185,17 @@ impl Fields {
                 0x20.. => self.begin(Number::Whole, *byte, 5),
                 _ => self.begin(Number::NameIndex, *byte, 4),
             },
+            Next::Length(Number::ValueLength) if self.is_authority => {
+                self.has_valid_authority = is_valid_authority(*byte, ahead);
+                if !self.has_valid_authority {
+                    // The dashes are plain text. They take no more room in the library's table of
+                    // fields than the client expects, so the table keeps what the client refers to.
+                    *byte &= !COMPRESSED;
+                }
+                self.begin(Number::ValueLength, *byte, 7);
+            }
             Next::Length(number) => {
-                self.is_compressed = *byte & 0x80 != 0;
+                self.is_compressed = *byte & COMPRESSED != 0;
                 self.begin(number, *byte, 7);
             }
             Next::More { bits: INTEGER_BITS_MAX.., .. } => self.next = Next::Malformed,
@@ -196,7 +216,7 @@ impl Fields {
                 };
             }
             Next::Value { left } => {
-                if self.is_authority && !self.is_compressed && *byte == b'%' {
+                if self.is_authority {
                     *byte = b'-';
                 }
                 self.next = if left == 1 { Next::Field } else { Next::Value { left: left - 1 } };
@@ -230,6 +250,17 @@ impl Fields {
     }
 }
 
+/// Whether the text that begins with this length is the name of a host. A text that is long, or has not
+/// arrived yet, counts as invalid: at worst, `--host-whitelist` then refuses a page.
+fn is_valid_authority(length: u8, ahead: &[u8]) -> bool {
+    let is_valid = |text: &[u8]| axum::http::uri::Authority::try_from(text).is_ok();
+    match ahead.get(..usize::from(length & !COMPRESSED)).filter(|text| text.len() < 127) {
+        Some(text) if length & COMPRESSED == 0 => is_valid(text),
+        Some(code) => huffman::decode(code).is_some_and(|text| is_valid(&text)),
+        None => false,
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -252,7 +283,7 @@ mod tests {
         let block = block(authority);
         let (first, second) = block.split_at(20);
         let padded = [&[2, 0, 0, 0, 0, 0][..], &block[..], b"%%"].concat();
-        let long_name = [&b"\x41\x7F\x01"[..], &[b'a'; 128]].concat();
+        let long_name = [&b"\x41\x7F\x01"[..], &[b'-'; 128]].concat();
         [
             PREFACE.to_vec(),
             frame(4, 0, &[]),
@@ -271,7 +302,7 @@ mod tests {
     #[test]
     fn only_the_authority_is_repaired_however_the_bytes_are_split() {
         let sent = connection("run%2Fq.sock");
-        let mut expected = connection("run-2Fq.sock");
+        let mut expected = connection("------------");
         // Restores the data frame.
         let data = frame(0, 0, &block("run%2Fq.sock"));
         let place = sent.windows(data.len()).position(|window| window == data).expect("sent");
@@ -281,6 +312,22 @@ mod tests {
             received.chunks_mut(size).for_each(|chunk| repair.received(chunk));
             assert_eq!(received, expected, "in pieces of {size} bytes");
         }
+    }
+
+    /// etcd's clients in Go compress the URL that they send as the authority.
+    #[test]
+    fn a_compressed_authority_is_repaired_only_if_it_is_invalid() {
+        let repaired = |code: &[u8]| {
+            let length = u8::try_from(code.len()).expect("a short name") | COMPRESSED;
+            let field = [&[0x41, length], code].concat();
+            let mut sent = [PREFACE.to_vec(), frame(HEADERS, 0, &field)].concat();
+            AuthorityRepair::default().received(&mut sent);
+            sent.split_off(sent.len() - code.len() - 1)
+        };
+        let host = b"\xf1\xe3\xc2\xe5\xf2\x3a\x6b\xa0\xab\x90\xf4\xff";
+        assert_eq!(repaired(host), [b"\x8c", &host[..]].concat());
+        let url = b"\x9d\x29\xad\x17\x18\x63\xc7\x8f\x0b\x97\xc8\xe9\xae\x82\xae\x43\xd3";
+        assert_eq!(repaired(url), b"\x11-----------------");
     }
 
     #[test]
@@ -301,7 +348,8 @@ mod tests {
                 repair.received(piece);
                 policy.received(piece, || now);
             }
-            assert!(input.iter().zip(&received).all(|(old, new)| old == new || *old == b'%'));
+            let is_repair = |(old, new): (&u8, &u8)| [*old, *old & !COMPRESSED, b'-'].contains(new);
+            assert!(input.iter().zip(&received).all(is_repair));
             received != input
         });
     }

@@ -195,7 +195,8 @@ impl Front {
         let mut protocols = protocols(options);
         // Scripts look for `X-Consul-Index` in this spelling.
         protocols.http1().title_case_headers(shared.0.consul.is_some());
-        let mut serving = pin!(protocols.serve_connection(TokioIo::new(connection), service));
+        let mut serving =
+            pin!(protocols.serve_connection_with_upgrades(TokioIo::new(connection), service));
         let stop = async {
             stopped(stopping).await;
             let _ = timeout_at(opened + FIRST_REQUEST_WAIT_MAX, first_request.notified()).await;

@@ -106,8 +106,7 @@ pub struct ClientConnection {
     preface: &'static [u8],
     pings: PingPolicy,
     ping_answer: PingAnswer,
-    /// Only for a Unix socket.
-    authority: Option<AuthorityRepair>,
+    authority: AuthorityRepair,
     /// Empty if the certificate names no user.
     name: CertificateName,
     _permit: OwnedSemaphorePermit,
@@ -254,10 +253,6 @@ impl ClientConnection {
     fn new(stream: Stream, permit: OwnedSemaphorePermit, ping_interval_min_ms: u64) -> Self {
         let silence = tokio::time::sleep(Duration::from_millis(SILENCE_MS_MAX));
         let pings = PingPolicy::new(ping_interval_min_ms);
-        let authority = match stream.socket() {
-            Socket::Tcp(_) => None,
-            Socket::Unix(_) => Some(AuthorityRepair::default()),
-        };
         let (name, silence) = (CertificateName("".into()), Some(Box::pin(silence)));
         Self {
             stream,
@@ -265,7 +260,7 @@ impl ClientConnection {
             preface: PREFACE,
             pings,
             ping_answer: PingAnswer::new(),
-            authority,
+            authority: AuthorityRepair::default(),
             name,
             _permit: permit,
         }
@@ -313,9 +308,7 @@ impl AsyncRead for ClientConnection {
             Some(rest) if !rest.is_empty() => this.preface = rest,
             _ => this.silence = None,
         }
-        if let Some(authority) = &mut this.authority {
-            authority.received(&mut buffer.filled_mut()[before..]);
-        }
+        this.authority.received(&mut buffer.filled_mut()[before..]);
         if this.pings.received(&buffer.filled()[before..], Instant::now) {
             return Poll::Ready(Err(this.abort(context)));
         }

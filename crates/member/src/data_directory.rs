@@ -64,6 +64,14 @@ pub enum DataDirectoryError {
         /// The directory.
         directory: PathBuf,
     },
+    /// The result of `etcdutl snapshot restore` cannot be converted. The next start tries again.
+    #[error("cannot convert the result of etcdutl in {}: {error}", directory.display())]
+    Restored {
+        /// Where it is kept.
+        directory: PathBuf,
+        /// The cause.
+        error: Box<crate::RestoreError>,
+    },
     /// It belongs to another member.
     #[error(
         "{} contains the data of member {member:x} ({description}), not of the member at \

@@ -14,6 +14,7 @@ use tokio::time::timeout;
 
 use super::joining::{JoinError, inquiry};
 use crate::config::{ServerConfig, Url};
+use crate::etcd_peers;
 
 /// Timeout for the members in the flags.
 const ASKING_MS_MAX: u64 = 1000;
@@ -66,7 +67,15 @@ async fn find_cluster(
     }
     // The other members of a new cluster ask this one as well.
     let inquiry = inquiry(config, links);
-    Ok(answer_during(&transport, listeners, inquiry.ask(None, ASKING_MS_MAX)).await.latest()?)
+    let ask = async {
+        let answers = inquiry.ask(None, ASKING_MS_MAX).await;
+        let latest = answers.latest()?;
+        if latest.is_none() {
+            etcd_peers::check(&answers.failures, links).await?;
+        }
+        Ok(latest)
+    };
+    answer_during(&transport, listeners, ask).await
 }
 
 fn expected_by(Caller { cluster, member, expects }: Caller) -> JoinError {

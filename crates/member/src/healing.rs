@@ -35,6 +35,8 @@ pub(super) struct Healer {
     pub(super) repairs: u64,
     /// What the next start should think of the store.
     pub(super) trust: Trust,
+    /// Whether this process has begun to open the data.
+    pub(super) has_started: bool,
     restarts: u64,
     damage_restarts: u64,
 }
@@ -104,6 +106,7 @@ impl Healer {
             damage: DamageHistory::default(),
             repairs: 0,
             trust: Trust::Full,
+            has_started: false,
             restarts: 0,
             damage_restarts: 0,
         }

@@ -30,6 +30,7 @@ use thiserror::Error;
 use tokio::time::Instant;
 
 use crate::config::{ServerConfig, Url};
+use crate::etcd_peers;
 
 /// Total time to find the ID. The other members may still be starting.
 const ASKING_MS_MAX: u64 = 30_000;
@@ -66,6 +67,19 @@ pub enum JoinError {
         address: Url,
         /// Its error.
         error: RosterError,
+    },
+    /// The flags name a port of etcd.
+    #[error(
+        "{url} belongs to etcd {version}, and a member of Quorate cannot join etcd. If you added \
+         this member there, remove it (etcdctl member remove), because etcd counts it towards its \
+         quorum. Then start a new cluster of Quorate, and fill it with `quorate import --follow` \
+         (docs/operating/migrate-from-etcd.md)"
+    )]
+    Etcd {
+        /// The URL in `--initial-cluster`.
+        url: Url,
+        /// The version that it reports.
+        version: String,
     },
     /// The flags list no other member.
     #[error(
@@ -186,6 +200,9 @@ async fn find_self(config: &ServerConfig, links: &Links) -> Result<Joined, JoinE
     loop {
         let answers = inquiry.ask(None, ASKING_ROUND_MS_MAX).await;
         let (latest, failures) = (answers.latest()?, answers.failures);
+        if latest.is_none() {
+            etcd_peers::check(&failures, links).await?;
+        }
         let waited_ms = began.elapsed().as_millis() as u64;
         // A member that waited may have given up meanwhile.
         waiting.extend(waiting_to_join(&failures));
@@ -241,7 +258,7 @@ pub(super) fn inquiry(config: &ServerConfig, links: &Links) -> Inquiry {
     Inquiry { own: config.peer_urls(config.member), peers, links: links.clone() }
 }
 
-const JOINED_FILE: &str = "joined";
+pub(super) const JOINED_FILE: &str = "joined";
 const JOINED_FILE_NEW: &str = "joined.new";
 const JOINED_VERSION: u8 = 1;
 

@@ -2,6 +2,7 @@
 
 mod authentication;
 mod authority;
+mod backups;
 mod clients;
 pub mod config;
 pub mod connections;
@@ -9,6 +10,8 @@ mod console;
 mod consul;
 mod data_directory;
 mod discovery;
+mod etcd_layout;
+mod etcd_peers;
 mod first_start;
 mod healing;
 mod host;
@@ -65,6 +68,7 @@ use consul::ConsulApi;
 use data_directory::is_quarantined;
 pub use data_directory::{DataDirectory, DataDirectoryError};
 pub use discovery::{DiscoveryError, DnsError, discover};
+pub use etcd_layout::will_have_data;
 use healing::Healer;
 pub use joining::{JoinError, Joined};
 use joining::{StoredList, ask_once, join, load_joined, store_joined};
@@ -84,6 +88,7 @@ pub use signals::{stop_or_hangup_requested, stop_requested, survive_file_size_li
 use traces::Traces;
 
 use crate::config::{InitialState, LeaseMode, MemberConfig, ServerConfig, Url};
+use quorate_service::Gate;
 
 /// The commit that this program was built from, or "unknown".
 pub const COMMIT: &str = env!("QUORATE_COMMIT");
@@ -230,7 +235,7 @@ fn run_once(
 /// Returns the member once it serves no longer, with the reason if its data is unusable. Leaves the
 /// certificates for peers in `links`.
 async fn start_and_serve(
-    Healer { config, links, ports, damage, repairs, trust, .. }: &mut Healer,
+    Healer { config, links, ports, damage, repairs, trust, has_started, .. }: &mut Healer,
     signal: impl Future<Output = &'static str>,
 ) -> Result<(Running<KvMachine>, Option<StopReason>), StartError> {
     let config = &*config;
@@ -241,7 +246,12 @@ async fn start_and_serve(
     let consul = ConsulApi::prepare(config, ports).await?;
     links.tls = tls;
     let traces = Traces::start(config.traces.as_ref())?;
+    // A script's deletion counts from the next start of the program, as in etcd.
+    if !std::mem::replace(has_started, true) {
+        etcd_layout::prepare(config)?;
+    }
     let (opened, known) = open_data(config, &peers, links, std::mem::take(trust)).await?;
+    etcd_layout::create_folder(&config.data_directory);
     warn_if_not_listening(config);
     let info = Arc::new(cluster_info(config, &opened.data));
     let metrics = metrics(config, &info);
@@ -255,6 +265,10 @@ async fn start_and_serve(
     let apis = Apis::start(&run, handle, leases, authentication, consul, traces).await;
     let mut helpers = JoinSet::new();
     helpers.spawn(lending::lend(handle.clone()));
+    if let Some(options) = &config.backups {
+        let gate = Gate::new(handle.clone(), Arc::clone(&run.info));
+        helpers.spawn(backups::run(options.clone(), gate, run.metrics.backups.clone()));
+    }
     let scrubber = Scrubber { handle: handle.clone(), log, news: run.news.clone() };
     let mut damage = None;
     let stop = until_stop(&run, scrubber, ports, signal, &mut damage);

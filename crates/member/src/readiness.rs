@@ -62,14 +62,17 @@ async fn choose_level(
 ) -> Publication {
     let latest = Publication { attributes, format_level: FORMAT_LEVEL, ..Publication::default() };
     let may_found = config.initial_state == InitialState::New;
+    let has_long_requests = config.allows_long_requests();
     loop {
         let (own, publication) = (handle.status().id, latest.clone());
         let is_due = move |machine: &KvMachine| {
-            (may_found && machine.member(own).is_none()) || machine.has_published(&publication)
+            (may_found && machine.member(own).is_none())
+                || (has_long_requests && machine.format_level() == 0)
+                || machine.has_published(&publication)
         };
         match handle.read(is_due).await {
-            Ok(is_due) if is_due || config.allows_long_requests() => return latest,
-            Ok(_) => return Publication { format_level: 0, ..latest },
+            Ok(true) => return latest,
+            Ok(false) => return Publication { format_level: 0, ..latest },
             Err(_no_quorum) => tokio::time::sleep(RETRY_PAUSE).await,
         }
     }

@@ -84,15 +84,20 @@ pub fn restore<F: Read + Seek>(
     let restored = create(config, backup, later, raise_revision_by, progress);
     if restored.is_err() {
         // If this fails, a later restore names the directory.
-        for name in [LOG_DIRECTORY, NEW_LOG_DIRECTORY, STORE_DIRECTORY] {
-            let _ = fs::remove_dir_all(directories.data.join(name));
-            let _ = fs::remove_dir_all(directories.log_parent.join(name));
-        }
+        remove_unfinished(directories);
         for (directory, _) in missing.iter().filter(|(_, is_missing)| *is_missing) {
             let _ = fs::remove_dir(directory);
         }
     }
     restored
+}
+
+/// Removes what [`create`] has left in directories that had no data before.
+pub(super) fn remove_unfinished(directories: crate::config::Directories<'_>) {
+    for name in [LOG_DIRECTORY, NEW_LOG_DIRECTORY, STORE_DIRECTORY] {
+        let _ = fs::remove_dir_all(directories.data.join(name));
+        let _ = fs::remove_dir_all(directories.log_parent.join(name));
+    }
 }
 
 fn check_empty(directory: &Path) -> Result<(), RestoreError> {
@@ -105,7 +110,7 @@ fn check_empty(directory: &Path) -> Result<(), RestoreError> {
     }
 }
 
-fn create<F: Read + Seek>(
+pub(super) fn create<F: Read + Seek>(
     config: &ServerConfig,
     backup: Checked<'_, F>,
     later: Vec<Entry>,

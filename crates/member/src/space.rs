@@ -36,20 +36,23 @@ pub(super) async fn enforce(
     info: Arc<ClusterInfo>,
 ) {
     let (publish, latest) = watch::channel(None);
+    let store_handle = handle.clone();
     let measure = async {
         loop {
-            publish.send_replace(space(&config).await);
+            let store =
+                store_handle.read_local_briefly(|machine| Arc::clone(machine.store())).await;
+            let store_bytes = tokio::task::spawn_blocking(|| store.map(|it| it.disk_bytes())).await;
+            let store_bytes = store_bytes.ok().and_then(Result::ok).unwrap_or(u64::MAX);
+            publish.send_replace(space(&config).await.map(|space| (space, store_bytes)));
             sleep(POLL).await;
         }
     };
     let mut used_max = 0;
     let is_disk_full = move |used: u64| {
-        // The store reuses what a compaction frees, although its file does not shrink.
-        used_max = used.max(used_max);
-        config.auto_repair
-            && latest.borrow().is_some_and(|Space { total, free }| {
-                free.saturating_add(used_max - used) < RESERVE_BYTES.min(total / 4)
-            })
+        let Some((Space { total, free }, store_bytes)) = *latest.borrow() else { return false };
+        // The store reuses what a compaction frees, until a defragmentation gives it back.
+        used_max = used_max.min(store_bytes).max(used);
+        config.auto_repair && free.saturating_add(used_max - used) < RESERVE_BYTES.min(total / 4)
     };
     tokio::select! {
         () = measure => {}

@@ -4,6 +4,7 @@ use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 
 use super::ServerConfig;
+use super::{BackupOptions, ConfigError, Flags};
 use crate::interposer::Interposer;
 
 /// The settings of a member. [`ServerConfig`] and its parts are released and cannot gain fields, so
@@ -14,11 +15,26 @@ pub struct MemberConfig {
     released: ServerConfig,
     /// Comes between the member and its peers. No flag sets it.
     pub interposer: Option<Arc<dyn Interposer>>,
+    pub(crate) backups: Option<BackupOptions>,
+}
+
+impl MemberConfig {
+    /// Adds the settings that `released` has no fields for. `variables` is the environment.
+    ///
+    /// # Errors
+    /// The first invalid flag.
+    pub fn new(
+        released: ServerConfig,
+        flags: &Flags,
+        variables: &[(String, String)],
+    ) -> Result<Self, ConfigError> {
+        Ok(Self { backups: BackupOptions::from_flags(flags, variables)?, ..released.into() })
+    }
 }
 
 impl From<ServerConfig> for MemberConfig {
     fn from(released: ServerConfig) -> Self {
-        Self { released, interposer: None }
+        Self { released, interposer: None, backups: None }
     }
 }
 

@@ -1,10 +1,12 @@
 //! The configuration of a member. It is checked completely before any file or port is opened. Every
 //! error is one line that names the flag and the remedy.
 
+mod backups;
 mod flags;
 mod member;
 mod server;
 
+pub(crate) use backups::{BackupOptions, Retention};
 pub use flags::{FlagError, Flags, USAGE_HINT, flag_help, parse_switch};
 pub use member::MemberConfig;
 pub(crate) use server::SAMPLES_MAX;

@@ -7,7 +7,7 @@ use quorate_member::config::{
     ConfigError, Flags, MemberConfig, ServerConfig, USAGE_HINT, flag_help,
 };
 use quorate_member::interposer::Interposer;
-use quorate_member::{DataDirectory, after_refusal, after_stop, discover};
+use quorate_member::{after_refusal, after_stop, discover};
 use quorate_node::runtime::StopReason;
 
 use super::{EXIT_DONE, EXIT_FAULT, EXIT_REFUSED, EXIT_USAGE, complain, say};
@@ -50,7 +50,7 @@ fn warn_of_consul_tls(config: &ServerConfig) {
 
 /// Runs the member with a configuration that `adjust` may change, and returns the exit status.
 pub(super) fn run_with(flags: &Flags, adjust: impl FnOnce(&mut MemberConfig)) -> u8 {
-    let config = match ServerConfig::from_flags_and_data(flags, DataDirectory::contains_log) {
+    let config = match ServerConfig::from_flags_and_data(flags, quorate_member::will_have_data) {
         Ok(config) => config,
         Err(error) => return refuse(&error),
     };
@@ -67,8 +67,11 @@ pub(super) fn run_with(flags: &Flags, adjust: impl FnOnce(&mut MemberConfig)) ->
     for key in &flags.unknown_keys {
         tracing::warn!(key, "the configuration file sets something that is not known");
     }
-    let mut config = match discovered(flags, config) {
-        Ok(config) => MemberConfig::from(config),
+    let mut config = match discovered(flags, config)
+        .map(|config| MemberConfig::new(config, flags, &variables()))
+    {
+        Ok(Ok(config)) => config,
+        Ok(Err(error)) => return refuse(&error),
         Err(status) => return status,
     };
     adjust(&mut config);

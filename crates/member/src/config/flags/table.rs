@@ -62,7 +62,7 @@ const fn unsupported(name: &'static str, kind: Kind) -> Flag {
 }
 
 /// Sections of the help text: the first flag of each, and its title.
-const SECTIONS: [(&str, &str); 12] = [
+const SECTIONS: [(&str, &str); 13] = [
     ("name", "Member"),
     ("initial-cluster", "Cluster"),
     ("heartbeat-interval", "Elections and replication"),
@@ -73,6 +73,7 @@ const SECTIONS: [(&str, &str); 12] = [
     ("peer-cert-file", "TLS between members"),
     ("tls-min-version", "TLS for both"),
     ("auth-token", "Users"),
+    ("backup-to", "Scheduled backups"),
     ("consul-http-addr", "Consul's API"),
     ("log-level", "Logs, metrics and others"),
 ];
@@ -209,6 +210,9 @@ const FLAGS: &[Flag] = &[
     number("auth-token-ttl", "300", "validity of unused simple tokens in seconds"),
     number("bcrypt-cost", "10", "cost of new hashes of passwords, from 4 to 31"),
     switch("accept-logins-without-auth", "false", "let logins succeed while authentication is off"),
+    text("backup-to", "", "directory or s3://BUCKET/PREFIX for backups (default: none are made)"),
+    text("backup-interval", "1h", "time between two backups"),
+    text("backup-keep", "48", "how many backups stay, or for how long (14d), or all"),
     text("consul-http-addr", "", "addresses or URLs for Consul's HTTP API, such as 127.0.0.1:8500"),
     text("consul-dns-addr", "", "addresses for Consul's DNS, such as 127.0.0.1:8600"),
     text("consul-config", "", "Consul's configuration files or directories, comma-separated"),

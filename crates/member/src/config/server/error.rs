@@ -11,6 +11,14 @@ use super::super::flags::FlagError;
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum ConfigError {
+    /// A flag of scheduled backups is invalid.
+    #[error("--{flag}: {problem}")]
+    Backups {
+        /// The flag.
+        flag: &'static str,
+        /// What is wrong, and the remedy.
+        problem: String,
+    },
     /// A flag is unknown, or its value is of the wrong kind.
     #[error(transparent)]
     Flag(#[from] FlagError),

@@ -1,0 +1,165 @@
+//! Names backups, and decides which are due and which have expired.
+//!
+//! ```text
+//!   quorate-CLUSTER-20270102T030000Z.db          the backup
+//!   quorate-CLUSTER-20270102T030000Z.db.sha256   written after the backup was verified
+//! ```
+//!
+//! A backup counts only with its checksum. Files of other clusters, and all others, are left alone.
+
+use std::time::Duration;
+
+use quorate_archive::Entry;
+use quorate_node::identity::ClusterId;
+use time::OffsetDateTime;
+use time::format_description::well_known::Iso8601;
+
+use crate::config::Retention;
+
+const BACKUP: &str = ".db";
+pub(super) const CHECKSUM: &str = ".sha256";
+/// The length of a time in a name.
+const TIME_BYTES: usize = "20270102T030000Z".len();
+
+/// A verified backup.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Backup {
+    /// When it began, in seconds since 1970.
+    pub(super) made: u64,
+    pub(super) bytes: u64,
+}
+
+/// The files of one cluster in an archive, as of `now`. All times are seconds since 1970.
+pub(super) struct Catalog {
+    /// The names of all files, each with the time in it.
+    files: Vec<(u64, String)>,
+    /// The newest first.
+    backups: Vec<Backup>,
+    now: u64,
+}
+
+/// The name of the backup that a cluster begins at this time.
+pub(super) fn name(cluster: ClusterId, made: u64) -> String {
+    let time = i64::try_from(made).ok().and_then(|it| OffsetDateTime::from_unix_timestamp(it).ok());
+    let time = time.unwrap_or(OffsetDateTime::UNIX_EPOCH);
+    let (year, month, day) = (time.year(), u8::from(time.month()), time.day());
+    let (hour, minute, second) = time.to_hms();
+    format!(
+        "{}{year:04}{month:02}{day:02}T{hour:02}{minute:02}{second:02}Z{BACKUP}",
+        prefix(cluster)
+    )
+}
+
+fn prefix(cluster: ClusterId) -> String {
+    format!("quorate-{:x}-", cluster.0)
+}
+
+/// The time in the name of a backup, its checksum, or an unfinished file of either.
+fn time_of(cluster: ClusterId, name: &str) -> Option<u64> {
+    let (time, ending) = name.strip_prefix(&prefix(cluster))?.split_at_checked(TIME_BYTES)?;
+    let ending = ending.strip_suffix(".part").unwrap_or(ending).strip_prefix(BACKUP)?;
+    let time = OffsetDateTime::parse(time, &Iso8601::DEFAULT).ok()?;
+    u64::try_from(time.unix_timestamp()).ok().filter(|_| ["", CHECKSUM].contains(&ending))
+}
+
+impl Catalog {
+    /// Leaves out files from more than `skew` in the future. A wrong clock has named them, and they
+    /// must neither hold up new backups nor displace them.
+    pub(super) fn of(cluster: ClusterId, entries: &[Entry], now: u64, skew: Duration) -> Self {
+        let names = std::collections::BTreeSet::from_iter(entries.iter().map(|entry| &*entry.name));
+        let (mut files, mut backups) = (Vec::new(), Vec::new());
+        for Entry { name, bytes } in entries {
+            let Some(made) = time_of(cluster, name).filter(|made| *made <= now + skew.as_secs())
+            else {
+                continue;
+            };
+            files.push((made, name.clone()));
+            if name.ends_with(BACKUP) && names.contains(&*[name, CHECKSUM].concat()) {
+                backups.push(Backup { made, bytes: *bytes });
+            }
+        }
+        backups.sort_by_key(|backup| std::cmp::Reverse(backup.made));
+        Self { files, backups, now }
+    }
+
+    pub(super) fn newest(&self) -> Option<Backup> {
+        self.backups.first().copied()
+    }
+
+    /// Intervals begin at multiples of their length, so all members agree on them.
+    pub(super) fn is_due(&self, interval: Duration) -> bool {
+        let begun = self.now - self.now % interval.as_secs();
+        self.newest().is_none_or(|newest| newest.made < begun)
+    }
+
+    /// Whether the interval of this time has a backup from another time.
+    pub(super) fn has_another_beside(&self, made: u64, interval: Duration) -> bool {
+        let number = |time| time / interval.as_secs();
+        self.backups.iter().any(|other| other.made != made && number(other.made) == number(made))
+    }
+
+    /// The files to delete: expired backups, and what failed attempts have left before the newest one.
+    /// A checksum comes before its backup, so that no backup counts that is gone.
+    pub(super) fn expired(&self, retention: Retention) -> Vec<&str> {
+        let Some(newest) = self.newest() else { return Vec::new() };
+        let count = match retention {
+            Retention::All => self.backups.len(),
+            Retention::Newest(count) => count,
+            Retention::YoungerThan(age) => self
+                .backups
+                .partition_point(|backup| self.now.saturating_sub(backup.made) < age.as_secs()),
+        };
+        let kept = &self.backups[..count.clamp(1, self.backups.len())];
+        let is_expired = |made: u64| {
+            made < newest.made && kept.binary_search_by(|it| made.cmp(&it.made)).is_err()
+        };
+        let expired = self.files.iter().filter(|(made, _)| is_expired(*made));
+        let mut names = Vec::from_iter(expired.map(|(_, name)| name.as_str()));
+        names.sort_unstable_by(|a, b| b.cmp(a));
+        names
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const CLUSTER: ClusterId = ClusterId(0xab);
+    const HOUR: Duration = Duration::from_secs(3600);
+
+    /// Verified backups at these hours, and other files.
+    fn catalog(hours: &[u64], others: &[String], now: u64) -> Catalog {
+        let backups = hours.iter().map(|hour| name(CLUSTER, hour * 3600));
+        let names = backups.flat_map(|name| [name.clone() + CHECKSUM, name]).chain(others.to_vec());
+        Catalog::of(CLUSTER, &Vec::from_iter(names.map(|name| Entry { name, bytes: 1 })), now, HOUR)
+    }
+
+    #[test]
+    fn one_backup_is_due_in_each_interval() {
+        assert_eq!(name(CLUSTER, 1_798_858_800), "quorate-ab-20270102T030000Z.db");
+        assert!(catalog(&[], &[], 0).is_due(HOUR));
+        assert!(!catalog(&[1, 2], &[], 3 * 3600 - 1).is_due(HOUR));
+        assert!(catalog(&[1, 2], &[], 3 * 3600).is_due(HOUR));
+        let has_another = |made| catalog(&[2], &[], 3 * 3600).has_another_beside(made, HOUR);
+        assert_eq!([7199, 7200, 7201].map(has_another), [false, false, true]);
+        // Neither an unverified backup counts, nor one from a wrong clock.
+        assert!(catalog(&[2, 900], &[name(CLUSTER, 3 * 3600)], 3 * 3600).is_due(HOUR));
+    }
+
+    #[test]
+    fn only_old_backups_and_leftovers_of_this_cluster_expire() {
+        let (leftover, under_way) =
+            (name(CLUSTER, 9000) + ".part", name(CLUSTER, 12_000) + ".part");
+        let foreign = [name(ClusterId(0xabc), 0), name(CLUSTER, 0) + ".gz", "notes".to_owned()];
+        let catalog =
+            catalog(&[1, 2, 3], &[&foreign[..], &[leftover.clone(), under_way]].concat(), 12_000);
+        let (first, second) = (name(CLUSTER, 3600), name(CLUSTER, 7200));
+        assert_eq!(catalog.expired(Retention::All), [&leftover]);
+        let oldest = [leftover.clone(), first.clone() + CHECKSUM, first];
+        assert_eq!(catalog.expired(Retention::Newest(2)), oldest);
+        assert_eq!(catalog.expired(Retention::YoungerThan(2 * HOUR)), oldest);
+        // The newest stays, however old it is.
+        let expired = catalog.expired(Retention::YoungerThan(Duration::from_secs(1)));
+        assert_eq!((expired.len(), expired[2]), (5, &*second));
+    }
+}

@@ -1,0 +1,198 @@
+//! Backs the cluster up on a schedule. The leader writes one backup in each interval, reads it back, and
+//! deletes expired ones. The target itself records what was done, so a new leader continues from there.
+//! All members list the target, for their metrics.
+
+mod catalog;
+
+use std::sync::Arc;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use quorate_api::etcd::own_backup;
+use quorate_api::metrics::BackupMetrics;
+use quorate_archive::{ArchiveError, Upload};
+use quorate_etcd_file::SnapshotCheck;
+use quorate_raft::Role;
+use quorate_service::Gate;
+use sha2::{Digest, Sha256};
+use thiserror::Error;
+use tokio::runtime::{Builder, Handle, Runtime};
+use tokio::sync::mpsc;
+use tokio::time::{Instant, sleep, timeout};
+
+use self::catalog::{CHECKSUM, Catalog};
+use crate::config::BackupOptions;
+
+/// The longest time between two looks at the target, and so before a failed backup is repeated.
+const LOOK_INTERVAL_MAX: Duration = Duration::from_secs(60);
+/// By how much the clocks of members may differ.
+const CLOCK_SKEW_MAX: Duration = Duration::from_secs(60);
+/// Followers look this much later than the leader, so that they find its backup.
+const FOLLOWER_DELAY: Duration = Duration::from_millis(500);
+
+type Checksum = sha2::digest::Output<Sha256>;
+type Pieces =
+    mpsc::Receiver<Result<quorate_api::proto::etcdserverpb::SnapshotResponse, tonic::Status>>;
+
+#[derive(Debug, Error)]
+enum BackupError {
+    #[error(transparent)]
+    Target(#[from] ArchiveError),
+    #[error("cannot read the store: {}", .0.message())]
+    Store(#[from] tonic::Status),
+    #[error("the backup was cut off")]
+    Incomplete,
+    #[error("{0} differs from what was written: check the target")]
+    Differs(String),
+}
+
+struct Schedule {
+    options: BackupOptions,
+    gate: Arc<Gate>,
+    metrics: BackupMetrics,
+    /// Reads the store, and waits for that when the member stops.
+    member: Handle,
+}
+
+/// A runtime that does not wait for a file system that hangs.
+struct Detached(Option<Runtime>);
+
+impl Drop for Detached {
+    fn drop(&mut self) {
+        self.0.take().into_iter().for_each(Runtime::shutdown_background);
+    }
+}
+
+/// Runs until it is dropped. The work has a thread of its own, so it does not delay clients.
+pub(super) async fn run(options: BackupOptions, gate: Gate, metrics: BackupMetrics) {
+    metrics.scheduled(options.interval);
+    let schedule = Schedule {
+        options,
+        gate: Arc::new(gate),
+        metrics: metrics.clone(),
+        member: Handle::current(),
+    };
+    let built =
+        Builder::new_multi_thread().worker_threads(1).thread_name("backups").enable_all().build();
+    metrics.attempted(&built);
+    match built {
+        Ok(runtime) => {
+            let task = runtime.spawn(schedule.run());
+            let _detached = Detached(Some(runtime));
+            let _ = task.await;
+        }
+        Err(error) => tracing::error!(%error, "cannot start the thread for backups"),
+    }
+}
+
+fn since_1970() -> Duration {
+    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
+}
+
+impl Schedule {
+    async fn run(self) {
+        let (mut roles, target) =
+            (self.gate.handle().role_changes(), self.options.location.to_string());
+        loop {
+            let leads = roles.borrow_and_update().role == Role::Leader;
+            let outcome =
+                if leads { self.back_up_if_due().await } else { self.look().await.map(drop) };
+            self.metrics.attempted(&outcome);
+            if let Err(error) = outcome {
+                tracing::error!(%error, target, "the scheduled backup failed; the cluster keeps serving");
+            }
+            let interval = self.options.interval;
+            let elapsed = since_1970().as_nanos() % interval.as_nanos();
+            let left = interval - Duration::from_nanos_u128(elapsed);
+            let pause =
+                left.min(LOOK_INTERVAL_MAX) + if leads { Duration::ZERO } else { FOLLOWER_DELAY };
+            let changed = roles.wait_for(|role| (role.role == Role::Leader) != leads);
+            if timeout(pause, async { changed.await.is_err() }).await == Ok(true) {
+                sleep(pause).await;
+            }
+        }
+    }
+
+    async fn look(&self) -> Result<Catalog, BackupError> {
+        let entries = self.options.archive.list().await?;
+        let cluster = self.gate.info().cluster_id;
+        let catalog = Catalog::of(cluster, &entries, since_1970().as_secs(), CLOCK_SKEW_MAX);
+        if let Some(newest) = catalog.newest() {
+            self.metrics.found(UNIX_EPOCH + Duration::from_secs(newest.made), newest.bytes);
+        }
+        Ok(catalog)
+    }
+
+    async fn back_up_if_due(&self) -> Result<(), BackupError> {
+        let mut catalog = self.look().await?;
+        // A copy of etcd may be incomplete before the switch.
+        let is_following = self.gate.wait_for_switch(Duration::ZERO).await.is_err();
+        if catalog.is_due(self.options.interval) && !is_following {
+            self.back_up().await?;
+            catalog = self.look().await?;
+        }
+        for name in catalog.expired(self.options.retention) {
+            self.options.archive.delete(name).await?;
+        }
+        Ok(())
+    }
+
+    async fn back_up(&self) -> Result<(), BackupError> {
+        let (archive, began) = (&self.options.archive, Instant::now());
+        let made = since_1970().as_secs();
+        let name = catalog::name(self.gate.info().cluster_id, made);
+        let gate = Arc::clone(&self.gate);
+        let pieces = self.member.spawn(async move { own_backup(&gate).await }).await;
+        let mut pieces = pieces.map_err(|_stopped| BackupError::Incomplete)??;
+        let first = pieces.recv().await.ok_or(BackupError::Incomplete)??;
+        let bytes = first.remaining_bytes + first.blob.len() as u64;
+        let mut upload = archive.create(&name, bytes).await?;
+        let written = match write(first.blob, pieces, &mut upload).await {
+            Ok(written) => upload.finish().await.map(|()| written)?,
+            Err(error) => {
+                upload.abort().await;
+                return Err(error);
+            }
+        };
+        let counts = self.confirm(&name, made, written).await;
+        match &counts {
+            Ok(true) => {
+                tracing::info!(name, bytes, took = ?began.elapsed(), "wrote and verified a backup")
+            }
+            // Otherwise each attempt would leave a file. The next backup removes it if this fails too.
+            Ok(false) | Err(_) => drop(archive.delete(&name).await),
+        }
+        counts.map(drop)
+    }
+
+    /// Reads a backup back, and writes its checksum. Returns false if another leader has meanwhile made
+    /// the backup of this interval.
+    async fn confirm(&self, name: &str, made: u64, written: Checksum) -> Result<bool, BackupError> {
+        let (archive, mut read) = (&self.options.archive, Sha256::new());
+        archive.read(name, |bytes| read.update(bytes)).await?;
+        if read.finalize() != written {
+            return Err(BackupError::Differs(name.to_owned()));
+        }
+        if self.look().await?.has_another_beside(made, self.options.interval) {
+            return Ok(false);
+        }
+        // The format of `sha256sum --check`.
+        archive.put(&[name, CHECKSUM].concat(), format!("{written:x}  {name}\n").into()).await?;
+        Ok(true)
+    }
+}
+
+/// Writes all pieces, and returns the checksum of the file.
+async fn write(
+    first: bytes::Bytes,
+    mut rest: Pieces,
+    upload: &mut Upload,
+) -> Result<Checksum, BackupError> {
+    let (mut file, mut check, mut next) = (Sha256::new(), SnapshotCheck::default(), Some(first));
+    while let Some(piece) = next {
+        file.update(&piece);
+        check.add(&piece);
+        upload.write(piece).await?;
+        next = rest.recv().await.transpose()?.map(|message| message.blob);
+    }
+    if check.is_valid() { Ok(file.finalize()) } else { Err(BackupError::Incomplete) }
+}
