@@ -55,7 +55,7 @@ pub struct Credentials {
 }
 
 /// A connection that sends the user's token with each request.
-pub(crate) type Connection = InterceptedService<Channel, Token>;
+pub type Connection = InterceptedService<Channel, Token>;
 
 /// The token of a user; none without credentials, and on clusters without authentication.
 #[derive(Clone, Default)]

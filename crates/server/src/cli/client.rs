@@ -8,6 +8,7 @@ mod held;
 mod lease;
 mod maintenance;
 mod member;
+pub(super) mod migration;
 mod mirror;
 mod output;
 mod requests;

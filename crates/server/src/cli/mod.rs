@@ -4,6 +4,7 @@ mod client;
 mod consul;
 mod dev;
 mod etcdctl;
+mod import;
 mod progress;
 mod raft_node;
 mod recover;
@@ -86,11 +87,20 @@ enum Command {
     Recover(recover::RecoverArguments),
     /// Take over the data of etcd: keys with their history, leases, users and roles
     ///
-    /// SOURCE is a snapshot file, or the data directory of a stopped etcd 3.5 to 3.7, with the
-    /// changes that are only in its log. It is not changed. Run this once for each member of the new
-    /// cluster, with the same source.
+    /// While etcd 3.5 to 3.7 serves, SOURCE is its comma-separated endpoints, and --endpoints names a
+    /// new, empty cluster:
+    ///
+    ///   quorate import --follow etcd1:2379,etcd2:2379 --endpoints new1:2379,new2:2379
+    ///   quorate import --switch etcd1:2379,etcd2:2379 --endpoints new1:2379,new2:2379
+    ///
+    /// Otherwise SOURCE is a snapshot file, or the data directory of a stopped etcd, with the changes
+    /// that are only in its log. It is not changed. Run this once for each member of the new cluster,
+    /// with the same source.
+    ///
+    /// Exit status: 1 if nothing was switched, 4 if that is unknown, and 5 if a client has changed etcd
+    /// after the switch.
     #[command(verbatim_doc_comment)]
-    Import(snapshot::RestoreArguments),
+    Import(import::ImportArguments),
     /// Run one node of the RaftNode API: plain Raft, for learning and testing
     ///
     /// For example, the first of three nodes, with a heartbeat every 100 ms:
@@ -144,9 +154,10 @@ pub fn run() -> ExitCode {
             return ExitCode::from(if error.use_stderr() { EXIT_USAGE } else { EXIT_DONE });
         }
     };
-    if let (Some(flag), false) =
-        (arguments.client.given(), matches!(arguments.command, Command::Client(_)))
-    {
+    if let (Some(flag), false) = (
+        arguments.client.given(),
+        matches!(arguments.command, Command::Client(_) | Command::Import(_)),
+    ) {
         let _ = writeln!(
             stderr(),
             "quorate: {flag} applies only to client commands such as get and put: remove it"
@@ -162,7 +173,7 @@ pub fn run() -> ExitCode {
             EXIT_DONE
         }
         Command::Dev(options) => dev::run(options),
-        Command::Import(arguments) => finish("import", snapshot::restore(&arguments)),
+        Command::Import(import) => import::run(import, arguments.client),
         Command::Recover(arguments) => finish("recover", recover::run(&arguments)),
         Command::RaftNode(arguments) => raft_node::run(arguments),
         Command::Server { flags } => server::run(flags, None),

@@ -36,7 +36,7 @@ enum Format {
 pub(super) struct RestoreArguments {
     /// Snapshot file, or the data directory of a stopped etcd, which is not changed.
     #[arg(value_name = "SOURCE")]
-    source: PathBuf,
+    pub(super) source: PathBuf,
     /// Directory of etcd's log, if etcd had --wal-dir.
     #[arg(long, value_name = "DIRECTORY")]
     source_wal_dir: Option<PathBuf>,
