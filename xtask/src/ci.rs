@@ -74,6 +74,7 @@ pub(crate) fn run_suites() -> Result<()> {
     suites::etcdctl(Profile::Debug)?;
     suites::etcd_file(Profile::Debug)?;
     suites::imports(Profile::Debug, &["--histories", "12", "--etcd", "3.7"])?;
+    suites::migration(Profile::Debug, "3.7")?;
     suites::clients(Profile::Debug)?;
     suites::differential(Profile::Debug, SEQUENCES, "1")?;
     suites::kill_leader(Profile::Debug, KILLS)?;

@@ -79,6 +79,11 @@ Usage: cargo xtask COMMAND
   imports [--histories N] [--seed S] [--etcd SERIES|PATH,...]
                              run N random histories on etcd 3.5, 3.6 and 3.7, kill or stop it, and
                              import its files; the result must answer as the restarted etcd does
+  migration [--etcd SERIES,...]
+                             move in from a running etcd 3.5, 3.6 and 3.7, through outages
+  kubernetes-migration [--megabytes N]
+                             the same under the kube-apiserver in PATH, with N MB of other data
+  s3-backups                 make scheduled backups in SeaweedFS, whose weed is in PATH
   consul-differential [--sequences N]
                              the same for Consul's API, with the real consul in PATH
   console-load [...]         measure the processor time of puts with and without open consoles
@@ -170,6 +175,9 @@ fn execute_suite(name: &str, options: &[&str]) -> Option<Result<()>> {
         ("etcdctl", []) => suites::etcdctl(PROFILE),
         ("etcd-file", []) => suites::etcd_file(PROFILE),
         ("imports", _) => suites::imports(Profile::Debug, options),
+        ("migration", _) => suites::migration(Profile::Debug, value("--etcd", "3.5,3.6,3.7")?),
+        ("kubernetes-migration", _) => suites::kubernetes_migration(value("--megabytes", "1000")?),
+        ("s3-backups", []) => suites::s3_backups(),
         ("consul-differential", _) => {
             suites::consul_differential(Profile::Debug, value("--sequences", SEQUENCES)?)
         }

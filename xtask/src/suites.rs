@@ -208,6 +208,27 @@ pub(crate) fn imports(profile: Profile, options: &[&str]) -> Result<()> {
     })
 }
 
+/// Moves in from a running etcd of each of these series, and starts on the result of etcdutl.
+pub(crate) fn migration(profile: Profile, series: &str) -> Result<()> {
+    let tests = ["migration::from_a_real_etcd", "made_for_etcd::members_start_on"];
+    with_go("migration from etcd", || conformance(profile, &tests, &[("QUORATE_ETCD", series)]))
+}
+
+/// Moves a real kube-apiserver, and this much other data, from etcd while it serves.
+pub(crate) fn kubernetes_migration(megabytes: &str) -> Result<()> {
+    ensure!(exists("kube-apiserver", "--version"), "put kube-apiserver into PATH");
+    let size = [("QUORATE_MEGABYTES", count(megabytes)?)];
+    with_go("migration from etcd", || {
+        conformance(Profile::Release, &["migration::kubernetes::"], &size)
+    })
+}
+
+/// Makes scheduled backups in a real server with S3's API.
+pub(crate) fn s3_backups() -> Result<()> {
+    ensure!(exists("weed", "version"), "put weed, the program of SeaweedFS, into PATH");
+    conformance(Profile::Debug, &["scheduled_backups::backups_in_a_real_bucket"], &[])
+}
+
 /// Sends the same requests to the `consul` in `PATH` and to quorate. All answers must be equal.
 pub(crate) fn consul_differential(profile: Profile, sequences: &str) -> Result<()> {
     ensure!(exists("consul", "version"), "put Consul 1.8.7 into PATH, such as that of Debian 11");

@@ -50,11 +50,13 @@ mod lease;
 /// A steady load of puts, and a check that no acknowledged put is lost.
 mod load;
 /// A hundred thousand leases.
+mod made_for_etcd;
 mod many_leases;
 /// Adding, removing and moving members.
 mod membership;
 /// The metrics of etcd's dashboards and alerts.
 mod metrics;
+mod migration;
 /// Networks with free default ports.
 mod network;
 /// The ten scenarios of the RaftNode API.
@@ -79,6 +81,7 @@ mod rights;
 /// The routes of the client port, and a client for any of them.
 mod routes;
 /// Data on disk, snapshots, and members that lost their data.
+mod scheduled_backups;
 mod store;
 /// TLS for clients and between members.
 mod tls;

@@ -20,15 +20,19 @@ const RUNNING: &[&str] = &[
     "consul",
     "raft-node",
     "client",
+    "migration",
+    "archive",
     "member",
     "server",
 ];
 /// Crates that serve clients.
 const SERVING: &[&str] = &["api", "console", "consul", "raft-node", "client", "member", "server"];
 /// Crates that speak gRPC, and `service`, whose `compat` names a status code.
-const GRPC: &[&str] = &["service", "api", "consul", "raft-node", "client", "member", "server"];
+const GRPC: &[&str] =
+    &["service", "api", "consul", "raft-node", "client", "migration", "member", "server"];
 /// Crates with protobuf messages.
-const ENCODING: &[&str] = &["net", "node", "api", "raft-node", "server", "etcd-file", "replica"];
+const ENCODING: &[&str] =
+    &["net", "node", "api", "raft-node", "server", "etcd-file", "replica", "database", "migration"];
 /// Dependencies that only some crates may have.
 const RESERVED: [(&str, &[&str]); 6] = [
     ("axum", SERVING),
@@ -131,8 +135,8 @@ mod tests {
             what,
             [
                 "`wal` must not depend on `kv` (ARCHITECTURE.md)",
-                "only net, runtime, quorate, node, service, api, console, consul, raft-node, client, member, \
-                 server may depend on `tokio`"
+                "only net, runtime, quorate, node, service, api, console, consul, raft-node, client, \
+                 migration, archive, member, server may depend on `tokio`"
             ]
         );
     }
