@@ -11,8 +11,8 @@ use std::collections::BTreeMap;
 
 use thiserror::Error;
 
-use numbers::parse_number;
-use quorate_node::duration::parse_duration;
+use super::units::parse_duration;
+use numbers::{parse_amount, parse_number};
 pub(super) use table::default_value;
 pub use table::flag_help;
 use table::{Flag, Kind, Support, find};
@@ -181,6 +181,10 @@ impl Flags {
                 Some(number) => number.to_string(),
                 None => return Err(invalid(value, "a number")),
             },
+            Kind::Amount(unit) => match parse_amount(&value, unit) {
+                Some(number) => number.to_string(),
+                None => return Err(invalid(value, unit.expected())),
+            },
             Kind::Switch if parse_switch(&value).is_none() => {
                 return Err(invalid(value, "true or false"));
             }
@@ -309,8 +313,8 @@ mod tests {
             ),
             (&["--name"], "flag needs an argument: -name"),
             (
-                &["--election-timeout=1s"],
-                "invalid value \"1s\" for flag -election-timeout: expected a number",
+                &["--max-txn-ops=1s"],
+                "invalid value \"1s\" for flag -max-txn-ops: expected a number",
             ),
             (
                 &["--pre-vote=maybe"],
@@ -322,6 +326,35 @@ mod tests {
             let error = parse(arguments, &[]).expect_err(message);
             assert_eq!(error.to_string(), message);
             assert!(error.is_usage());
+        }
+    }
+
+    #[test]
+    fn sizes_and_times_take_units_from_every_source() {
+        let settings = [
+            ("quota-backend-bytes", "8GB", 8_000_000_000),
+            ("quota-backend-bytes", "-1", -1),
+            ("max-request-bytes", "2MiB", 2 << 20),
+            ("log-retained-bytes", "0x1b", 27),
+            ("catch-up-bytes-per-second", "1 mb", 1_000_000),
+            ("heartbeat-interval", "50", 50),
+            ("election-timeout", "1.5s", 1500),
+            ("auth-token-ttl", "5m", 300),
+        ];
+        for (flag, text, number) in settings {
+            let variable = format!("ETCD_{}", flag.to_uppercase().replace('-', "_"));
+            let sources = [
+                parse(&[&format!("--{flag}={text}")], &[]),
+                parse(&[], &[(&variable, text)]),
+                Flags::from_file("f", &format!("{flag}: {text}")),
+            ];
+            for flags in sources {
+                assert_eq!(flags.expect(text).number(flag), Some(number), "{flag}");
+            }
+        }
+        for wrong in ["--auth-token-ttl=1ms", "--election-timeout=1GB", "--max-request-bytes=1s"] {
+            let error = parse(&[wrong], &[]).expect_err(wrong).to_string();
+            assert!(error.contains(" such as "), "{error}");
         }
     }
 

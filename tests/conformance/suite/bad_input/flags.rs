@@ -30,7 +30,7 @@ async fn a_member_reports_the_invalid_flag_and_creates_nothing() {
         (USAGE, &["--nmae=a"], &["-nmae", "--help"]),
         (USAGE, &["start"], &["\"start\"", "--help"]),
         (USAGE, &["--name"], &["-name", "needs an argument"]),
-        (USAGE, &["--heartbeat-interval=1s"], &["\"1s\"", "-heartbeat-interval", "a number"]),
+        (USAGE, &["--heartbeat-interval=1x"], &["\"1x\"", "-heartbeat-interval", "a number"]),
         (USAGE, &["--election-timeout="], &["-election-timeout", "a number"]),
         (USAGE, &["--pre-vote=perhaps"], &["-pre-vote", "true or false"]),
         (REFUSED, &["--election-timeout=499"], &["--election-timeout[499ms]", "100ms"]),

@@ -1,5 +1,40 @@
 //! Parses numbers as Go's `flag` package does: decimal, `0x1F`, `0o17`, `017` and `0b1`, with
-//! underscores between digits.
+//! underscores between digits. Sizes and times may have a unit instead.
+
+use std::time::Duration;
+
+use super::super::units::{parse_duration_in, parse_size};
+
+/// What the plain number of a flag counts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Unit {
+    Bytes,
+    Milliseconds,
+    Seconds,
+}
+
+impl Unit {
+    /// The values of such a flag, for an error message.
+    pub(super) fn expected(self) -> &'static str {
+        match self {
+            Self::Bytes => "a number of bytes, or a size such as 8GB or 2MiB",
+            Self::Milliseconds => "a number of milliseconds, or a duration such as 100ms or 1s",
+            Self::Seconds => "a number of seconds, or a duration in whole seconds such as 5m",
+        }
+    }
+}
+
+/// A plain number, or a size or duration converted to `unit`.
+pub(super) fn parse_amount(text: &str, unit: Unit) -> Option<i64> {
+    parse_number(text).or_else(|| {
+        let amount = match unit {
+            Unit::Bytes => parse_size(text),
+            Unit::Milliseconds => parse_duration_in(text, Duration::from_millis(1)),
+            Unit::Seconds => parse_duration_in(text, Duration::from_secs(1)),
+        };
+        i64::try_from(amount?).ok()
+    })
+}
 
 /// The number, or `None` if it is malformed or does not fit.
 pub(super) fn parse_number(text: &str) -> Option<i64> {

@@ -2,6 +2,8 @@
 
 use quorate_api::etcd::EMULATED_VERSION;
 
+use super::numbers::Unit;
+
 /// Width at which the help text wraps lists of flags.
 const HELP_COLUMNS: usize = 96;
 /// Prefix that etcd gave to experimental flags, which older tools still pass.
@@ -21,6 +23,8 @@ pub(super) struct Flag {
 pub(super) enum Kind {
     Text,
     Number,
+    /// A number of this unit, or a size or duration with its own.
+    Amount(Unit),
     Duration,
     Switch,
     /// Accepts anything, also no value.
@@ -43,6 +47,18 @@ const fn text(name: &'static str, default: &'static str, help: &'static str) -> 
 
 const fn number(name: &'static str, default: &'static str, help: &'static str) -> Flag {
     Flag { name, kind: Kind::Number, support: Support::Full, default, help }
+}
+
+const fn bytes(name: &'static str, default: &'static str, help: &'static str) -> Flag {
+    Flag { kind: Kind::Amount(Unit::Bytes), ..number(name, default, help) }
+}
+
+const fn milliseconds(name: &'static str, default: &'static str, help: &'static str) -> Flag {
+    Flag { kind: Kind::Amount(Unit::Milliseconds), ..number(name, default, help) }
+}
+
+const fn seconds(name: &'static str, default: &'static str, help: &'static str) -> Flag {
+    Flag { kind: Kind::Amount(Unit::Seconds), ..number(name, default, help) }
 }
 
 const fn duration(name: &'static str, default: &'static str, help: &'static str) -> Flag {
@@ -121,14 +137,14 @@ const FLAGS: &[Flag] = &[
     switch("discovery-insecure-skip-tls-verify", "false", "skip certificate checks (insecure)"),
     switch("strict-reconfig-check", "true", "reject member changes that would lose the quorum"),
     number("max-learners", "1", "maximum number of learners"),
-    number("heartbeat-interval", "100", "milliseconds between heartbeats"),
-    number("election-timeout", "1000", "milliseconds without a leader before an election"),
+    milliseconds("heartbeat-interval", "100", "milliseconds between heartbeats"),
+    milliseconds("election-timeout", "1000", "milliseconds without a leader before an election"),
     switch("pre-vote", "true", "run a pre-vote before each election"),
     text("lease-reads", "off", "off, promise or serve; see docs/operating/hardware.md"),
-    number("log-retained-bytes", "33554432", "log bytes kept for slow members"),
-    number("catch-up-bytes-per-second", "16777216", "maximum rate of data sent to a slow member"),
-    number("max-request-bytes", "1572864", "maximum size of a request in bytes"),
-    number("quota-backend-bytes", "0", "size of the database at which puts are refused; 0: none"),
+    bytes("log-retained-bytes", "33554432", "log bytes kept for slow members"),
+    bytes("catch-up-bytes-per-second", "16777216", "maximum rate of data sent to a slow member"),
+    bytes("max-request-bytes", "1572864", "maximum size of a request in bytes"),
+    bytes("quota-backend-bytes", "0", "size of the database at which puts are refused; 0: none"),
     number("max-txn-ops", "128", "maximum number of operations in a transaction"),
     duration(
         "watch-progress-notify-interval",
@@ -207,7 +223,7 @@ const FLAGS: &[Flag] = &[
         "simple",
         "simple, jwt,sign-method=METHOD,priv-key=FILE, or empty: no logins",
     ),
-    number("auth-token-ttl", "300", "validity of unused simple tokens in seconds"),
+    seconds("auth-token-ttl", "300", "validity of unused simple tokens in seconds"),
     number("bcrypt-cost", "10", "cost of new hashes of passwords, from 4 to 31"),
     switch("accept-logins-without-auth", "false", "let logins succeed while authentication is off"),
     text("backup-to", "", "directory or s3://BUCKET/PREFIX for backups (default: none are made)"),
@@ -316,7 +332,7 @@ pub fn flag_help() -> String {
         "Run one member of a cluster, with etcd's flags and environment variables\n\n\
          Usage: quorate server [flags]\n\n\
          Each flag can also be set with an environment variable: ETCD_DATA_DIR for --data-dir.\n\
-         Setting both is an error.\n",
+         Setting both is an error. Sizes and times take units, as in 8GB, 2MiB, 500ms or 7d.\n",
     );
     for Flag { name, default, help, .. } in with_support(Support::Full) {
         if let Some((_, title)) = SECTIONS.iter().find(|(first, _)| first == name) {

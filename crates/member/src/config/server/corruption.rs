@@ -50,7 +50,7 @@ mod tests {
 
     #[test]
     fn durations_that_the_release_ignored_are_still_only_reported() {
-        let arguments = ["--corrupt-check-time=1d", "--compact-hash-check-time="];
+        let arguments = ["--corrupt-check-time=daily", "--compact-hash-check-time="];
         assert_eq!(checks(&arguments), Ok((true, Some(60), None)));
         let flags = Flags::parse(arguments.map(str::to_owned), []).unwrap();
         assert_eq!(flags.without_effect, ["corrupt-check-time", "compact-hash-check-time"]);

@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use super::super::flags::Flags;
+use super::super::units::parse_size;
 use super::error::ConfigError;
 
 /// The smallest budget. A smaller number most likely lacks its unit.
@@ -61,17 +62,6 @@ impl MemoryBudget {
     pub fn is_exceeded_by(self, required_bytes: usize) -> bool {
         required_bytes + self.value_bytes_beside(required_bytes) > self.value_bytes()
     }
-}
-
-/// Parses sizes such as `512MiB`, `512Mi`, `1.5 GB` or `2g`. As in Kubernetes, a unit with `i` counts
-/// in powers of 1024, and one without in powers of 1000.
-fn parse_size(text: &str) -> Option<u64> {
-    let text = text.trim().to_ascii_lowercase();
-    let text = text.strip_suffix('b').unwrap_or(&text);
-    let (number, unit) = text.split_at(text.find(char::is_alphabetic).unwrap_or(text.len()));
-    let (prefix, base) = unit.strip_suffix('i').map_or((unit, 1000_f64), |prefix| (prefix, 1024.0));
-    let (_, power) = ["", "k", "m", "g", "t"].into_iter().zip(0..).find(|&(of, _)| of == prefix)?;
-    Some((number.trim_end().parse::<f64>().ok()? * base.powi(power)) as u64)
 }
 
 fn default_bytes(read: impl Fn(&Path) -> Option<String>) -> u64 {
