@@ -28,6 +28,8 @@ use write_behind::WriteBehind;
 
 /// The log until it is complete.
 const NEW_LOG_DIRECTORY: &str = "log.restoring";
+/// A new file system has this directory at its mount point.
+const LOST_AND_FOUND: &str = "lost+found";
 /// The term and index of the entry that stands for the backup.
 const START: (u64, u64) = (1, 1);
 
@@ -102,7 +104,10 @@ pub(super) fn remove_unfinished(directories: crate::config::Directories<'_>) {
 
 fn check_empty(directory: &Path) -> Result<(), RestoreError> {
     let directory = directory.to_owned();
-    match fs::read_dir(&directory).map(|mut content| content.next().is_none()) {
+    let is_harmless = |entry: io::Result<fs::DirEntry>| {
+        entry.is_ok_and(|entry| entry.file_name() == LOST_AND_FOUND)
+    };
+    match fs::read_dir(&directory).map(|mut content| content.all(is_harmless)) {
         Ok(true) => Ok(()),
         Ok(false) => Err(RestoreError::NotEmpty { directory }),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
