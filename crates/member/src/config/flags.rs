@@ -22,6 +22,9 @@ pub const USAGE_HINT: &str = "run 'quorate server --help' for a list of flags";
 
 /// The environment variable of a flag is this prefix and the flag's name in capitals.
 const ENVIRONMENT_PREFIX: &str = "ETCD_";
+/// The data directory if neither its flag nor its variable is set. An image sets it, because
+/// `ETCD_DATA_DIR` would conflict with `--data-dir` in a container's command.
+const DEFAULT_DATA_DIR_VARIABLE: &str = "QUORATE_DEFAULT_DATA_DIR";
 /// Flags that only the command line can set. Images set `ETCD_VERSION` to the version in them.
 const COMMAND_LINE_ONLY: [&str; 2] = ["help", "version"];
 /// Commit a857804 accepts any text for these durations. So that its configurations still start, an
@@ -151,7 +154,14 @@ impl Flags {
         environment: impl IntoIterator<Item = (String, String)>,
     ) -> Result<(), FlagError> {
         let mut found = BTreeMap::new();
+        let (mut default_data_dir, mut has_data_dir) = (None, self.text("data-dir").is_some());
         for (variable, value) in environment {
+            if variable == DEFAULT_DATA_DIR_VARIABLE && !value.is_empty() {
+                default_data_dir = Some(value);
+                continue;
+            }
+            // Even an empty one counts: it has always overridden the directory of the image.
+            has_data_dir |= variable == "ETCD_DATA_DIR";
             let Some(name) = variable.strip_prefix(ENVIRONMENT_PREFIX) else {
                 continue;
             };
@@ -170,6 +180,9 @@ impl Flags {
         }
         for (flag, value) in found.into_values() {
             self.set(flag, value)?;
+        }
+        if let Some(directory) = default_data_dir.filter(|_| !has_data_dir) {
+            self.values.insert("data-dir", directory);
         }
         Ok(())
     }
