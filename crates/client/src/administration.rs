@@ -1,7 +1,9 @@
 //! Requests of administrators: users and roles, alarms, compaction, and requests to each member.
 
+use std::future::poll_fn;
+use std::task::Poll;
+
 use quorate_api::proto::etcdserverpb::auth_client::AuthClient;
-use quorate_api::proto::etcdserverpb::cluster_client::ClusterClient;
 use quorate_api::proto::etcdserverpb::kv_client::KvClient;
 use quorate_api::proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use quorate_api::proto::etcdserverpb::*;
@@ -49,16 +51,41 @@ impl Client {
     ) -> Answers<T> {
         let mut answers = Vec::new();
         for endpoint in &self.endpoints {
-            let deadline = self.deadline();
-            let answer = match self.probe(endpoint, deadline).await {
-                Ok((connection, _)) => within(deadline, send(connection))
-                    .await
-                    .map_err(|status| EndpointError::of_status(endpoint.clone(), &status)),
-                Err(error) => Err(error),
-            };
-            answers.push((endpoint.clone(), answer));
+            answers.push((endpoint.clone(), self.ask(endpoint, &send).await));
         }
         answers
+    }
+
+    /// As [`each`](Self::each), but asks all members at the same time.
+    pub async fn each_at_once<T>(
+        &self,
+        send: impl AsyncFn(Connection) -> Result<Response<T>, Status>,
+    ) -> Answers<T> {
+        let asking = self.endpoints.iter().map(|endpoint| Box::pin(self.ask(endpoint, &send)));
+        let mut asking: Vec<_> = asking.map(|question| (question, None)).collect();
+        poll_fn(|context| {
+            for (question, answer) in asking.iter_mut().filter(|(_, answer)| answer.is_none()) {
+                if let Poll::Ready(ready) = question.as_mut().poll(context) {
+                    *answer = Some(ready);
+                }
+            }
+            let is_done = asking.iter().all(|(_, answer)| answer.is_some());
+            if is_done { Poll::Ready(()) } else { Poll::Pending }
+        })
+        .await;
+        let answers = asking.into_iter().filter_map(|(_, answer)| answer);
+        self.endpoints.iter().cloned().zip(answers).collect()
+    }
+
+    async fn ask<T>(
+        &self,
+        endpoint: &Endpoint,
+        send: &impl AsyncFn(Connection) -> Result<Response<T>, Status>,
+    ) -> Result<T, EndpointError> {
+        let deadline = self.deadline();
+        let (connection, _) = self.reach(endpoint, deadline).await?;
+        let answer = within(deadline, send(connection)).await;
+        answer.map_err(|status| EndpointError::of_status(endpoint.clone(), &status))
     }
 
     /// Has the leader pass its office to another member. Returns the ID of the previous leader.
@@ -78,14 +105,14 @@ impl Client {
                 continue;
             }
             let request = MoveLeaderRequest { target_id };
-            let mut client = MaintenanceClient::new(connection);
+            let mut client = MaintenanceClient::new(connection.clone());
             return match within(deadline, client.move_leader(request)).await {
                 Ok(_) => Ok(member),
                 Err(status) if is_no_answer(&status) => {
                     let attempt = EndpointError::of_status(endpoint.clone(), &status);
                     Err(ClientError::Unknown { attempt })
                 }
-                Err(status) => Err(refused(&status)),
+                Err(status) => Err(self.explain(refused(&status), connection, &[]).await),
             };
         }
         Err(ClientError::NoLeader { attempts })
@@ -100,20 +127,6 @@ impl Client {
         .await
     }
 
-    /// The members as one of them knows them. Needs no quorum.
-    pub async fn known_members(&self) -> Result<Vec<Member>> {
-        let request = MemberListRequest { linearizable: false };
-        let list =
-            self.read(async |connection| ClusterClient::new(connection).member_list(request).await);
-        Ok(list.await?.members)
-    }
-
-    /// A client of every member of the cluster, at the URLs that the members advertise.
-    pub async fn of_all_members(&self) -> Result<Self> {
-        let members = self.member_list().await?.members;
-        self.at(members.iter().flat_map(|member| &member.client_urls))
-    }
-
     /// The same client with other endpoints.
     pub fn at<'a>(&self, urls: impl IntoIterator<Item = &'a String>) -> Result<Self> {
         let mut endpoints = Vec::new();
@@ -124,6 +137,6 @@ impl Client {
             }
         }
         let client = Self::new(self.config.clone(), endpoints, &self.tls_options)?;
-        Ok(client.with_credentials(self.credentials.clone()))
+        Ok(Self { credentials: self.credentials.clone(), extras: self.extras.clone(), ..client })
     }
 }

@@ -11,13 +11,15 @@ use quorate_api::proto::etcdserverpb::{StatusRequest, StatusResponse};
 use quorate_node::socket::Socket;
 use quorate_node::tls::{ClientTlsOptions, Stream, TlsClient};
 use quorate_node::url::Url;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep, timeout_at};
 use tonic::codegen::http::Uri;
 use tonic::codegen::{BoxFuture, Service};
 use tonic::transport::{self, Channel};
 use tonic::{Code, Response, Status};
 
 use super::credentials::{Connection, Credentials, Token, authenticate};
+use super::denial::{Caller, Need};
+use super::outage::Contact;
 use super::{ClientError, Endpoint, EndpointError, Result};
 
 /// A member's answer if it could not forward a write to a leader: the write was not applied.
@@ -34,6 +36,11 @@ const URLS_HINT: &str = ": write each one as http://HOST:PORT, or https://HOST:P
 const NO_USER_TEXT: &str = "etcdserver: user name is empty";
 const NO_USER_HINT: &str = ": the cluster requires a user and a password; set --user";
 const WRONG_PASSWORD_TEXT: &str = "etcdserver: authentication failed";
+/// A member's answer to a token that has expired, or that it does not know.
+pub(super) const INVALID_TOKEN_TEXT: &str = "etcdserver: invalid auth token";
+
+/// The pause between attempts to connect, for a client that waits for its members.
+const RECONNECT: Duration = Duration::from_millis(50);
 
 /// Timeouts of the client.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -71,6 +78,17 @@ pub struct Client {
     pub(super) tls_options: ClientTlsOptions,
     pub(super) credentials: Option<Credentials>,
     pub(super) tls: Option<TlsClient>,
+    pub(super) extras: Extras,
+    pub(super) contact: Contact,
+}
+
+/// Settings that only the command line uses.
+#[derive(Clone, Default)]
+pub(super) struct Extras {
+    token: Token,
+    is_patient: bool,
+    pub(super) caller: Option<Caller>,
+    pub(super) notify: Option<fn(&str)>,
 }
 
 /// A member that has just answered.
@@ -92,7 +110,8 @@ impl Client {
         let secure = endpoints.iter().any(Endpoint::is_secure);
         let tls = if secure { Some(TlsClient::of_program(tls_options)?) } else { None };
         let tls_options = tls_options.clone();
-        Ok(Self { config, endpoints, tls_options, credentials: None, tls })
+        let (extras, contact) = (Extras::default(), Contact::default());
+        Ok(Self { config, endpoints, tls_options, credentials: None, tls, extras, contact })
     }
 
     /// Sends all requests as this user. Clusters without authentication ignore it.
@@ -101,13 +120,54 @@ impl Client {
         Self { credentials, ..self }
     }
 
+    /// The timeouts.
+    #[doc(hidden)]
+    pub fn config(&self) -> &ClientConfig {
+        &self.config
+    }
+
+    /// Sends this token with all requests, unless the client has credentials.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_token(mut self, token: Token) -> Self {
+        self.extras.token = token;
+        self
+    }
+
+    /// Keeps connecting until a request's timeout if no member answers yet, as etcd's clients do.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn patient(mut self) -> Self {
+        self.extras.is_patient = true;
+        self
+    }
+
+    /// Explains refusals for lack of a permission, with [`ClientError::Denied`].
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_caller(mut self, caller: Option<Caller>) -> Self {
+        self.extras.caller = caller;
+        self
+    }
+
+    /// Passes notes for the user to `notify`, such as that of an outage.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_notes(mut self, notify: fn(&str)) -> Self {
+        self.extras.notify = Some(notify);
+        self
+    }
+
     /// Requests the status of every member, in the order of the endpoints.
     #[doc(hidden)]
     pub async fn status(&self) -> Vec<(Endpoint, Result<StatusResponse, EndpointError>)> {
-        let deadline = self.deadline();
+        let mut deadline = self.deadline();
         let mut statuses = Vec::new();
         for endpoint in &self.endpoints {
-            let status = self.probe(endpoint, deadline).await.and_then(|(_, status)| {
+            if self.extras.is_patient {
+                deadline = self.deadline();
+            }
+            let status = self.reach(endpoint, deadline).await.and_then(|(_, status)| {
                 let text = [NO_USER_TEXT, NO_USER_HINT].concat();
                 status.ok_or_else(|| EndpointError::of_text(endpoint.clone(), &text))
             });
@@ -121,17 +181,29 @@ impl Client {
         &self,
         send: impl AsyncFn(Connection) -> Result<Response<T>, Status>,
     ) -> Result<T> {
+        self.read_needing(&[], send).await
+    }
+
+    /// As [`read`](Self::read), for a request that needs these permissions instead of the role root.
+    pub(super) async fn read_needing<T>(
+        &self,
+        needs: &[Need],
+        send: impl AsyncFn(Connection) -> Result<Response<T>, Status>,
+    ) -> Result<T> {
         let deadline = self.deadline();
         let mut attempts = Vec::new();
         let mut rest = self.endpoints.as_slice();
         let mut answered = false;
         while let Some(found) = self.find(&mut rest, deadline, &mut attempts).await {
             answered = true;
-            match within(deadline, send(found.channel)).await {
+            match within(deadline, send(found.channel.clone())).await {
+                Ok(answer) => return Ok(answer),
                 Err(status) if is_no_answer(&status) => {
                     attempts.push(EndpointError::of_status(found.endpoint, &status));
                 }
-                answer => return answer.map_err(|status| refused(&status)),
+                Err(status) => {
+                    return Err(self.explain(refused(&status), found.channel, needs).await);
+                }
             }
         }
         Err(match answered {
@@ -145,13 +217,23 @@ impl Client {
         &self,
         send: impl AsyncFnOnce(Connection) -> Result<Response<T>, Status>,
     ) -> Result<T> {
+        self.write_needing(&[], send).await
+    }
+
+    /// As [`write`](Self::write), for a request that needs these permissions instead of the role root.
+    pub(super) async fn write_needing<T>(
+        &self,
+        needs: &[Need],
+        send: impl AsyncFnOnce(Connection) -> Result<Response<T>, Status>,
+    ) -> Result<T> {
         let deadline = self.deadline();
         let mut attempts = Vec::new();
         let mut all = self.endpoints.as_slice();
         let Some(found) = self.find(&mut all, deadline, &mut attempts).await else {
             return Err(unavailable(attempts));
         };
-        match within(deadline, send(found.channel)).await {
+        match within(deadline, send(found.channel.clone())).await {
+            Ok(answer) => Ok(answer),
             Err(status) if is_no_answer(&status) => {
                 let attempt = EndpointError::of_status(found.endpoint, &status);
                 if attempt.text == NO_LEADER_TEXT {
@@ -160,13 +242,55 @@ impl Client {
                 }
                 Err(ClientError::Unknown { attempt })
             }
-            answer => answer.map_err(|status| refused(&status)),
+            Err(status) => Err(self.explain(refused(&status), found.channel, needs).await),
         }
     }
 
     /// Returns the first member that answers and knows a leader, else the first that answers.
     /// Removes the endpoints that were tried from `rest`, and adds their errors to `attempts`.
     pub(super) async fn find(
+        &self,
+        rest: &mut &[Endpoint],
+        deadline: Instant,
+        attempts: &mut Vec<EndpointError>,
+    ) -> Option<Found> {
+        let (all, earlier) = (*rest, attempts.len());
+        loop {
+            let found = self.find_now(rest, deadline, attempts).await;
+            let is_refused = attempts[earlier..].iter().any(refuses_credentials);
+            if found.is_some() || is_refused || !self.waits_to_reconnect(deadline).await {
+                return found;
+            }
+            *rest = all;
+            attempts.truncate(earlier);
+        }
+    }
+
+    /// As [`probe`](Self::probe), but a patient client waits until the member answers.
+    pub(super) async fn reach(
+        &self,
+        endpoint: &Endpoint,
+        deadline: Instant,
+    ) -> Result<(Connection, Option<StatusResponse>), EndpointError> {
+        loop {
+            match self.probe(endpoint, deadline).await {
+                Err(error)
+                    if !refuses_credentials(&error) && self.waits_to_reconnect(deadline).await => {}
+                answer => return answer,
+            }
+        }
+    }
+
+    /// Pauses and returns true if the client is patient, and has time for another attempt.
+    async fn waits_to_reconnect(&self, deadline: Instant) -> bool {
+        let waits = self.extras.is_patient && Instant::now() + 2 * RECONNECT < deadline;
+        if waits {
+            sleep(RECONNECT).await;
+        }
+        waits
+    }
+
+    async fn find_now(
         &self,
         rest: &mut &[Endpoint],
         deadline: Instant,
@@ -205,8 +329,9 @@ impl Client {
             Ok(Err(error)) => return Err(EndpointError::of_connection(endpoint.clone(), &error)),
             Err(_elapsed) => return Err(failed("connection timed out")),
         };
-        let connection = Connection::new(channel.clone(), Token::default());
+        let connection = Connection::new(channel.clone(), self.extras.token.clone());
         let status = self.status_of(endpoint, connection.clone(), deadline).await?;
+        self.contact.note_answer();
         let Some(credentials) = &self.credentials else { return Ok((connection, status)) };
         let token = match timeout_at(deadline, authenticate(&channel, credentials)).await {
             Ok(token) => {
@@ -314,13 +439,16 @@ pub(super) async fn within<T>(
 /// The error if no member could be used. All members refuse missing or wrong credentials alike, so
 /// that is the answer of the cluster.
 pub fn unavailable(attempts: Vec<EndpointError>) -> ClientError {
-    let is_refusal = |attempt: &&EndpointError| {
-        [NO_USER_TEXT, WRONG_PASSWORD_TEXT].iter().any(|text| attempt.text.starts_with(text))
-    };
-    match attempts.iter().find(is_refusal) {
+    match attempts.iter().find(|attempt| refuses_credentials(attempt)) {
         Some(attempt) => ClientError::Refused { text: attempt.text.clone() },
         None => ClientError::Unavailable { attempts },
     }
+}
+
+/// Whether the member has refused a missing or wrong password or token.
+pub(super) fn refuses_credentials(attempt: &EndpointError) -> bool {
+    let texts = [NO_USER_TEXT, WRONG_PASSWORD_TEXT, INVALID_TOKEN_TEXT];
+    texts.iter().any(|text| attempt.text.starts_with(text))
 }
 
 /// Whether the status leaves the outcome of the request open. A member that refuses a request uses

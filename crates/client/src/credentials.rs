@@ -61,6 +61,15 @@ pub type Connection = InterceptedService<Channel, Token>;
 #[derive(Clone, Default)]
 pub struct Token(Option<MetadataValue<Ascii>>);
 
+impl Token {
+    /// `None` if the text cannot be sent in a header.
+    pub fn parse(text: &str) -> Option<Self> {
+        let mut token = MetadataValue::try_from(text).ok()?;
+        token.set_sensitive(true);
+        Some(Self(Some(token)))
+    }
+}
+
 impl Interceptor for Token {
     fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
         if let Some(token) = &self.0 {
@@ -79,12 +88,8 @@ pub(super) async fn authenticate(
     let request =
         AuthenticateRequest { name: user.clone(), password: password.expose().to_owned() };
     match AuthClient::new(channel.clone()).authenticate(request).await {
-        Ok(answer) => {
-            let token = MetadataValue::try_from(answer.into_inner().token);
-            let mut token = token.map_err(|_| Status::internal("the token is not valid text"))?;
-            token.set_sensitive(true);
-            Ok(Token(Some(token)))
-        }
+        Ok(answer) => Token::parse(&answer.into_inner().token)
+            .ok_or_else(|| Status::internal("the token is not valid text")),
         Err(status) if status.message() == NOT_ENABLED_TEXT => Ok(Token::default()),
         Err(status) => Err(status),
     }

@@ -35,6 +35,20 @@ pub enum ClientError {
         /// The problem.
         problem: &'static str,
     },
+    /// An argument that the cluster's state shows to be wrong, such as an unknown name.
+    #[error("{problem}")]
+    Argument {
+        /// The problem.
+        problem: String,
+    },
+    /// A command, flag or format of etcd's tools that Quorate does not have.
+    #[error("{what} not supported{remedy}")]
+    Unsupported {
+        /// The subject of the message, such as `--discovery-srv is`.
+        what: &'static str,
+        /// The end of the message.
+        remedy: &'static str,
+    },
     /// Standard input, standard output or a process failed.
     #[error("{what}: {error}")]
     Io {
@@ -75,6 +89,14 @@ pub enum ClientError {
     Refused {
         /// The message of the member.
         text: String,
+    },
+    /// The user lacks a permission, or does not exist; nothing was done.
+    #[error("{text}: {explanation}")]
+    Denied {
+        /// The message of the member.
+        text: String,
+        /// The user, and what it lacks.
+        explanation: String,
     },
     /// The requested revision is too old. The message begins with that of the member.
     #[error(
@@ -166,6 +188,7 @@ impl ClientError {
             | Self::NoLongerHeld { .. }
             | Self::GaveUp
             | Self::Refused { .. }
+            | Self::Denied { .. }
             | Self::CheckFailed
             | Self::Compacted { .. }
             | Self::SomeFailed { .. } => 1,
@@ -173,6 +196,8 @@ impl ClientError {
             | Self::Endpoint { .. }
             | Self::Syntax(_)
             | Self::Tls(_)
+            | Self::Argument { .. }
+            | Self::Unsupported { .. }
             | Self::Usage { .. } => 2,
             Self::Unavailable { .. }
             | Self::NotServed { .. }

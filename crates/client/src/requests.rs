@@ -9,6 +9,7 @@ use quorate_api::proto::etcdserverpb::*;
 use tonic::{Response, Status};
 
 use super::credentials::Connection;
+use super::denial::Need;
 use super::{Client, Result};
 
 fn kv(connection: Connection) -> KvClient<Connection> {
@@ -22,22 +23,44 @@ fn lease(connection: Connection) -> LeaseClient<Connection> {
 #[doc(hidden)]
 impl Client {
     pub async fn range(&self, request: &RangeRequest) -> Result<RangeResponse> {
-        let answer =
-            self.read(async |connection| kv(connection).range(request.clone()).await).await;
+        let send = async |connection| kv(connection).range(request.clone()).await;
+        let answer = self.read_needing(&Need::of_range(request), send).await;
+        self.with_oldest_revision(answer).await
+    }
+
+    /// As [`range`](Self::range), but the member sends the keys in parts.
+    pub async fn range_in_parts(&self, request: &RangeRequest) -> Result<RangeResponse> {
+        let send = async |connection| {
+            let mut parts = kv(connection).range_stream(request.clone()).await?.into_inner();
+            let mut whole = RangeResponse::default();
+            while let Some(part) = parts.message().await? {
+                let mut part = part.range_response.unwrap_or_default();
+                whole.kvs.append(&mut part.kvs);
+                whole =
+                    RangeResponse { header: part.header.or(whole.header), kvs: whole.kvs, ..part };
+            }
+            Ok(Response::new(whole))
+        };
+        let answer = self.read_needing(&Need::of_range(request), send).await;
         self.with_oldest_revision(answer).await
     }
 
     pub async fn put(&self, request: PutRequest) -> Result<PutResponse> {
-        self.write(async |connection| kv(connection).put(request).await).await
+        let needs = Need::of_put(&request);
+        self.write_needing(&needs, async |connection| kv(connection).put(request).await).await
     }
 
     pub async fn delete(&self, request: DeleteRangeRequest) -> Result<DeleteRangeResponse> {
-        self.write(async |connection| kv(connection).delete_range(request).await).await
+        let needs = Need::of_delete(&request);
+        self.write_needing(&needs, async |connection| kv(connection).delete_range(request).await)
+            .await
     }
 
     /// Runs a transaction. It counts as a write, even if it only reads.
     pub async fn txn(&self, request: TxnRequest) -> Result<TxnResponse> {
-        let answer = self.write(async |connection| kv(connection).txn(request).await).await;
+        let needs = Need::of_txn(&request);
+        let send = async |connection| kv(connection).txn(request).await;
+        let answer = self.write_needing(&needs, send).await;
         self.with_oldest_revision(answer).await
     }
 
@@ -83,12 +106,13 @@ impl Client {
     /// Revokes a lease, which deletes its keys.
     pub async fn lease_revoke(&self, id: i64) -> Result<LeaseRevokeResponse> {
         let request = LeaseRevokeRequest { id };
-        self.write(async |connection| lease(connection).lease_revoke(request).await).await
+        let send = async |connection| lease(connection).lease_revoke(request).await;
+        self.write_needing(&[Need::Lease(id)], send).await
     }
 
     /// Renews a lease once. Retried like a read, because a second renewal does no harm.
     pub async fn lease_keep_alive(&self, id: i64) -> Result<LeaseKeepAliveResponse> {
-        self.read(async |connection| {
+        self.read_needing(&[Need::Lease(id)], async |connection| {
             let request = tokio_stream::iter([LeaseKeepAliveRequest { id }]);
             let mut answers = lease(connection).lease_keep_alive(request).await?.into_inner();
             let no_answer = || Status::unavailable("the member closed the stream");
@@ -102,7 +126,8 @@ impl Client {
         &self,
         request: LeaseTimeToLiveRequest,
     ) -> Result<LeaseTimeToLiveResponse> {
-        self.read(async |connection| lease(connection).lease_time_to_live(request).await).await
+        let send = async |connection| lease(connection).lease_time_to_live(request).await;
+        self.read_needing(&[Need::Lease(request.id)], send).await
     }
 
     pub async fn lease_list(&self) -> Result<LeaseLeasesResponse> {

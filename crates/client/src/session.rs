@@ -14,12 +14,13 @@ use quorate_api::proto::v3electionpb::election_client::ElectionClient;
 use quorate_api::proto::v3electionpb::{CampaignRequest, LeaderRequest, LeaderResponse};
 use quorate_api::proto::v3lockpb::LockRequest;
 use quorate_api::proto::v3lockpb::lock_client::LockClient;
-use tokio::time::{Instant, sleep, sleep_until, timeout_at};
+use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 use tonic::{Response, Status};
 
-use super::connection::{Client, Found, describe, is_no_answer, refused};
+use super::connection::{Client, Found, is_no_answer, refused, unavailable};
 use super::credentials::Connection;
-use super::{ClientError, Result};
+use super::denial::Need;
+use super::{ClientError, EndpointError, PAUSE_MAX, Result};
 
 /// Renewals per time to live, so that losing one does no harm.
 const RENEWALS: u32 = 3;
@@ -27,6 +28,9 @@ const RENEWALS: u32 = 3;
 /// maximum.
 const STOPPING: u32 = 8;
 const STOPPING_MS_MAX: u64 = 2000;
+
+/// A member's answer to a request for a lease that has ended.
+const NO_LEASE_TEXT: &str = "etcdserver: requested lease not found";
 
 /// A lease, and the client that renews it.
 pub struct Session<'a> {
@@ -37,12 +41,14 @@ pub struct Session<'a> {
 }
 
 /// The key that represents a held lock or leadership, and its creation revision.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct Held {
     /// The key, below the name of the lock or election.
     pub key: Bytes,
     /// The revision that created it. It grows from one holder to the next.
     pub revision: i64,
+    /// The read that found the key.
+    pub found: wire::RangeResponse,
 }
 
 #[doc(hidden)]
@@ -70,7 +76,10 @@ impl Client {
             ElectionClient::new(channel).observe(request).await
         };
         let mut shown_revision = 0;
-        let mut answers = self.read(&observe).await?;
+        let needs = Need::of_holder(name);
+        let needs = &needs[..1];
+        let first = async || self.read_needing(needs, &observe).await;
+        let mut answers = self.outlast(PAUSE_MAX, first).await?;
         loop {
             while let Ok(Some(response)) = answers.message().await {
                 // Another member starts by repeating the current leader.
@@ -84,7 +93,7 @@ impl Client {
                 }
             }
             self.pause().await;
-            answers = self.persist(&observe).await?;
+            answers = self.persist(needs, &observe).await?;
         }
     }
 
@@ -92,24 +101,34 @@ impl Client {
     /// however long that takes.
     async fn persist<T>(
         &self,
+        needs: &[Need],
         send: impl AsyncFn(Connection) -> Result<Response<T>, Status>,
     ) -> Result<T> {
+        let mut backoff = self.backoff(PAUSE_MAX);
         loop {
             let (deadline, mut attempts) = (self.deadline(), Vec::new());
             let mut all = self.endpoints.as_slice();
-            while let Some(Found { channel, .. }) =
-                self.find(&mut all, deadline, &mut attempts).await
-            {
-                match send(channel).await {
-                    Err(status) if is_no_answer(&status) => {
-                        tracing::debug!(status = describe(&status), "asking another member");
+            while let Some(found) = self.find(&mut all, deadline, &mut attempts).await {
+                let Found { endpoint, channel } = found;
+                match send(channel.clone()).await {
+                    Ok(answer) => {
+                        self.end_outage(&mut backoff);
+                        return Ok(answer.into_inner());
                     }
-                    answer => {
-                        return answer.map(Response::into_inner).map_err(|status| refused(&status));
+                    Err(status)
+                        if is_no_answer(&status) || self.is_transient(&refused(&status)) =>
+                    {
+                        attempts.push(EndpointError::of_status(endpoint, &status));
+                    }
+                    Err(status) => {
+                        return Err(self.explain(refused(&status), channel, needs).await);
                     }
                 }
             }
-            self.pause().await;
+            if self.is_locked_out(&attempts) {
+                return Err(unavailable(attempts));
+            }
+            self.wait_out(&ClientError::Unavailable { attempts }, &mut backoff).await;
         }
     }
 
@@ -124,19 +143,22 @@ impl Session<'_> {
     pub async fn expired(&self) -> ClientError {
         let stopping = (self.ttl / STOPPING).min(Duration::from_millis(STOPPING_MS_MAX));
         let mut ends = self.granted + self.ttl - stopping;
+        // The pauses do not grow: the holder needs every chance to renew in time.
+        let retry = Duration::from_millis(self.client.config.watch_retry_ms);
+        let pause_max = retry.min(self.ttl / RENEWALS);
+        let mut backoff = self.client.backoff(pause_max);
         loop {
             let asked = Instant::now();
             match timeout_at(ends, self.client.lease_keep_alive(self.lease)).await {
                 Ok(Ok(renewed)) if renewed.ttl > 0 => {
+                    self.client.end_outage(&mut backoff);
                     ends = asked + self.ttl - stopping;
                     sleep_until(asked + self.ttl / RENEWALS).await;
                 }
                 Ok(Ok(_gone)) => return ClientError::LeaseGone { id: self.lease },
-                Ok(Err(refusal @ ClientError::Refused { .. })) => return refusal,
-                Ok(Err(_unanswered)) if Instant::now() < ends => {
-                    let retry = Duration::from_millis(self.client.config.watch_retry_ms);
-                    let again = Instant::now() + retry.min(self.ttl / RENEWALS);
-                    sleep_until(again.min(ends)).await;
+                Ok(Err(refusal)) if !self.client.is_transient(&refusal) => return refusal,
+                Ok(Err(cause)) if Instant::now() < ends => {
+                    let _ = timeout_at(ends, self.client.wait_out(&cause, &mut backoff)).await;
                 }
                 Ok(Err(_)) | Err(_) => return ClientError::LeaseNotRenewed { id: self.lease },
             }
@@ -148,7 +170,7 @@ impl Session<'_> {
     /// # Errors
     /// A member refuses.
     pub async fn lock(&self, name: &[u8]) -> Result<Held> {
-        self.acquire(async |channel| {
+        self.acquire(name, async |channel| {
             let request = LockRequest { name: name.to_vec().into(), lease: self.lease };
             Ok(LockClient::new(channel).lock(request).await?.map(|answer| answer.key))
         })
@@ -160,7 +182,7 @@ impl Session<'_> {
     /// # Errors
     /// A member refuses.
     pub async fn campaign(&self, name: &[u8], value: &[u8]) -> Result<Held> {
-        self.acquire(async |channel| {
+        self.acquire(name, async |channel| {
             let (name, value) = (name.to_vec().into(), value.to_vec().into());
             let request = CampaignRequest { name, lease: self.lease, value };
             let answer = ElectionClient::new(channel).campaign(request).await?;
@@ -173,14 +195,16 @@ impl Session<'_> {
     /// deletes the key, possibly after another member has already answered with it.
     async fn acquire(
         &self,
+        name: &[u8],
         send: impl AsyncFn(Connection) -> Result<Response<Bytes>, Status>,
     ) -> Result<Held> {
         loop {
-            let key = match self.client.persist(&send).await {
+            let key = match self.client.persist(&Need::of_holder(name), &send).await {
                 Ok(key) => key,
                 Err(refusal) => {
                     let request = wire::LeaseTimeToLiveRequest { id: self.lease, keys: false };
-                    let lease = self.client.lease_time_to_live(request).await?;
+                    let ask = async || self.client.lease_time_to_live(request).await;
+                    let lease = self.client.outlast(PAUSE_MAX, ask).await?;
                     if lease.ttl > 0 && refusal.to_string().contains("session is expired") {
                         continue;
                     }
@@ -188,8 +212,10 @@ impl Session<'_> {
                 }
             };
             let request = wire::RangeRequest { key: key.clone(), ..Default::default() };
-            if let Some(kv) = self.client.range(&request).await?.kvs.first() {
-                return Ok(Held { key, revision: kv.create_revision });
+            let found = self.client.outlast(PAUSE_MAX, async || self.client.range(&request).await);
+            let found = found.await?;
+            if let Some(revision) = found.kvs.first().map(|kv| kv.create_revision) {
+                return Ok(Held { key, revision, found });
             }
         }
     }
@@ -242,5 +268,30 @@ impl Session<'_> {
     /// expires.
     pub async fn close(self) -> Result<()> {
         self.client.lease_revoke(self.lease).await.map(|_| ())
+    }
+
+    /// As [`close`](Self::close), but outlasts an outage for the lease's time to live, or until
+    /// `stop`. Members extend leases after an outage, so other clients would have to wait.
+    pub async fn close_patiently(self, stop: impl Future) -> Result<()> {
+        let first = match self.client.lease_revoke(self.lease).await {
+            Err(error) if self.client.is_transient(&error) => error,
+            answer => return answer.map(|_| ()),
+        };
+        tokio::select! {
+            revoked = timeout(self.ttl, self.revoke()) => revoked.unwrap_or(Err(first)),
+            _ = stop => Err(first),
+        }
+    }
+
+    /// Makes sure that the lease has ended, however long that takes.
+    ///
+    /// # Errors
+    /// A member refuses.
+    pub async fn revoke(&self) -> Result<()> {
+        let revoke = async || self.client.lease_revoke(self.lease).await;
+        match self.client.outlast(PAUSE_MAX, revoke).await {
+            Err(ClientError::Refused { text }) if text == NO_LEASE_TEXT => Ok(()),
+            answer => answer.map(|_| ()),
+        }
     }
 }

@@ -15,7 +15,8 @@ use tonic::{Request, Status, Streaming};
 
 use super::connection::{Client, Found, is_no_answer, refused, unavailable};
 use super::credentials::Connection;
-use super::{ClientError, EndpointError, Result};
+use super::denial::Need;
+use super::{ClientError, EndpointError, PAUSE_MAX, Result};
 
 /// A member's answer to a read at a compacted revision.
 const COMPACTED_TEXT: &str = "etcdserver: mvcc: required revision has been compacted";
@@ -62,26 +63,48 @@ impl Client {
         mut create: wire::WatchCreateRequest,
         mut show: impl AsyncFnMut(&wire::WatchResponse) -> Result<ControlFlow<()>>,
     ) -> Result<()> {
-        let mut has_begun = false;
+        let (mut has_begun, mut backoff) = (false, self.backoff(PAUSE_MAX));
+        let needs = [Need::reading(&create.key, &create.range_end)];
         loop {
             let (deadline, mut attempts) = (self.deadline(), Vec::new());
             let mut all = self.endpoints.as_slice();
             while let Some(found) = self.find(&mut all, deadline, &mut attempts).await {
                 let Found { endpoint, channel } = found;
-                match follow(channel, &mut create, &mut has_begun, &mut show).await? {
-                    Ok(()) => return Ok(()),
-                    Err(status) if is_no_answer(&status) => {
-                        attempts.push(EndpointError::of_status(endpoint, &status));
-                    }
-                    Err(status) => return Err(refused(&status)),
+                let on_created = || {
+                    has_begun = true;
+                    self.end_outage(&mut backoff);
+                };
+                let refusal =
+                    match follow(channel.clone(), &mut create, on_created, &mut show).await? {
+                        Ended::Done => return Ok(()),
+                        Ended::Failed(status) if is_no_answer(&status) => {
+                            attempts.push(EndpointError::of_status(endpoint, &status));
+                            continue;
+                        }
+                        Ended::Failed(status) => refused(&status),
+                        Ended::Canceled(text) => ClientError::Refused { text },
+                    };
+                if !(has_begun && self.is_transient(&refusal)) {
+                    return Err(self.explain(refusal, channel, &needs).await);
                 }
+                attempts.push(EndpointError::of_text(endpoint, &refusal.to_string()));
             }
-            if !has_begun {
+            if !has_begun || self.is_locked_out(&attempts) {
                 return Err(unavailable(attempts));
             }
-            self.pause().await;
+            self.wait_out(&ClientError::Unavailable { attempts }, &mut backoff).await;
         }
     }
+}
+
+/// How a watch on one member ended.
+enum Ended {
+    /// The caller has seen enough.
+    Done,
+    /// The stream failed.
+    Failed(Status),
+    /// The member canceled the watch, for this reason.
+    Canceled(String),
 }
 
 /// Watches on one member until `show` returns `Break` or the member fails with a status. Keeps
@@ -89,19 +112,21 @@ impl Client {
 async fn follow(
     channel: Connection,
     create: &mut wire::WatchCreateRequest,
-    has_begun: &mut bool,
+    mut on_created: impl FnMut(),
     show: &mut impl AsyncFnMut(&wire::WatchResponse) -> Result<ControlFlow<()>>,
-) -> Result<Result<(), Status>> {
+) -> Result<Ended> {
     // Dropping the sender would end the stream.
     let (_requests, mut responses) = match open(channel, create.clone()).await {
         Ok(opened) => opened,
-        Err(status) => return Ok(Err(status)),
+        Err(status) => return Ok(Ended::Failed(status)),
     };
     loop {
         let response = match responses.message().await {
             Ok(Some(response)) => response,
-            Ok(None) => return Ok(Err(Status::unavailable("the member closed the stream"))),
-            Err(status) => return Ok(Err(status)),
+            Ok(None) => {
+                return Ok(Ended::Failed(Status::unavailable("the member closed the stream")));
+            }
+            Err(status) => return Ok(Ended::Failed(status)),
         };
         if response.canceled {
             if response.compact_revision > 0 {
@@ -111,12 +136,14 @@ async fn follow(
                 "" => "the member canceled the watch",
                 reason => reason,
             };
-            return Err(ClientError::Refused { text: text.to_owned() });
+            return Ok(Ended::Canceled(text.to_owned()));
         }
-        *has_begun = true;
+        if response.created {
+            on_created();
+        }
         create.start_revision = next_revision(create.start_revision, &response);
         if !response.created && show(&response).await?.is_break() {
-            return Ok(Ok(()));
+            return Ok(Ended::Done);
         }
     }
 }
