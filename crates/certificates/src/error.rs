@@ -1,0 +1,45 @@
+//! Why a certificate cannot be made or read.
+
+use std::io;
+use std::path::PathBuf;
+
+/// Why a certificate cannot be made or read. No existing file was changed.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum CertificateError {
+    /// A file would be replaced.
+    #[error(
+        "{} exists, and is never replaced: to extend a certificate, use `quorate cert renew`; to \
+         make another one, move its files away",
+        .0.display()
+    )]
+    Exists(PathBuf),
+    /// The certificate of an authority is missing.
+    #[error(
+        "{} does not exist: run `quorate cert authority` first, or set --dir to its directory",
+        .0.display()
+    )]
+    NoAuthority(PathBuf),
+    /// A file cannot be read or written.
+    #[error("{}: {error}", path.display())]
+    File {
+        /// The file.
+        path: PathBuf,
+        /// The cause.
+        error: io::Error,
+    },
+    /// A file has the wrong content.
+    #[error("{}: {problem}", path.display())]
+    Unusable {
+        /// The file.
+        path: PathBuf,
+        /// What is wrong with it.
+        problem: &'static str,
+    },
+    /// The library for certificates failed.
+    #[error("cannot make the certificate: {0}")]
+    Signing(#[from] rcgen::Error),
+    /// The system has no random numbers.
+    #[error("the system provides no random numbers")]
+    NoRandomness,
+}

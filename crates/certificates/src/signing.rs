@@ -1,0 +1,149 @@
+//! Describes certificates, and has an authority sign them.
+
+use std::path::Path;
+use std::time::Duration;
+
+use rcgen::ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
+use rcgen::{
+    BasicConstraints, CertificateParams, DistinguishedName, DnType, DnValue, IsCa, Issuer,
+    KeyIdMethod, KeyPair, KeyUsagePurpose, SanType,
+};
+use ring::rand::{SystemRandom, generate};
+use time::OffsetDateTime;
+use x509_parser::der_parser::asn1_rs::Tag;
+use x509_parser::extensions::ParsedExtension;
+
+use crate::{CertificateError, Host, Purpose, Result, Summary, files};
+
+/// Certificates are valid from this long before they are made, because clocks differ.
+const CLOCK_MARGIN: Duration = Duration::from_secs(60 * 60);
+
+/// A certificate with its private key.
+pub(crate) struct Pair {
+    pub(crate) summary: Summary,
+    pub(crate) key: KeyPair,
+}
+
+impl Pair {
+    /// Reads `NAME.pem` and `NAME.key`.
+    pub(crate) fn read(path: &Path) -> Result<Self> {
+        let (summary, path) = (Summary::read(path)?, path.with_extension("key"));
+        let unusable = |problem| CertificateError::Unusable { path: path.clone(), problem };
+        let key = KeyPair::from_pem(&String::from_utf8_lossy(&files::read(&path)?))
+            .map_err(|_| unusable("expected a private key in PKCS#8 format, without a password"))?;
+        if *summary.certificate()?.public_key().subject_public_key.data != *key.public_key_raw() {
+            return Err(unusable("the key does not belong to the certificate of the same name"));
+        }
+        Ok(Self { summary, key })
+    }
+
+    /// Signs as an authority. The certificate ends with the authority's at the latest.
+    pub(crate) fn sign(
+        &self,
+        template: CertificateParams,
+        key: &KeyPair,
+        lifetime: Duration,
+    ) -> Result<String> {
+        if self.summary.purpose != Purpose::Authority {
+            return Err(self.summary.unusable("it is not the certificate of an authority"));
+        }
+        if self.summary.expires <= OffsetDateTime::now_utc() {
+            let problem = "it has expired: renew it first, with `quorate cert renew` and its name";
+            return Err(self.summary.unusable(problem));
+        }
+        let mut params = dated(template, lifetime)?;
+        params.not_after = params.not_after.min(self.summary.expires);
+        params.use_authority_key_identifier_extension = true;
+        let issuer = Issuer::new(template_of(&self.summary)?, &self.key);
+        let signed = params.signed_by(key, &issuer)?;
+        // An authority from another tool may have a name that rcgen writes differently.
+        let own = self.summary.certificate()?;
+        let parsed = x509_parser::parse_x509_certificate(signed.der());
+        if !parsed.is_ok_and(|(_, it)| it.issuer().as_raw() == own.subject().as_raw()) {
+            return Err(self
+                .summary
+                .unusable("its name has a form that only its own tool can use"));
+        }
+        Ok(signed.pem())
+    }
+}
+
+pub(crate) fn sign_itself(
+    template: CertificateParams,
+    key: &KeyPair,
+    lifetime: Duration,
+) -> Result<String> {
+    Ok(dated(template, lifetime)?.self_signed(key)?.pem())
+}
+
+/// A certificate without its dates and serial number.
+pub(crate) fn template(purpose: Purpose, name: &str, hosts: &[Host]) -> Result<CertificateParams> {
+    let mut params = CertificateParams::default();
+    params.distinguished_name = DistinguishedName::new();
+    params.distinguished_name.push(DnType::CommonName, name);
+    params.is_ca = IsCa::ExplicitNoCa;
+    params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+    match purpose {
+        Purpose::Authority => {
+            params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+            params.key_usages.extend([KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign]);
+        }
+        Purpose::Member => params.extended_key_usages = vec![ServerAuth, ClientAuth],
+        Purpose::Client => params.extended_key_usages = vec![ClientAuth],
+    }
+    for host in hosts {
+        params.subject_alt_names.push(match host {
+            Host::Address(address) => SanType::IpAddress(*address),
+            Host::Name(name) => SanType::DnsName(name.as_str().try_into()?),
+        });
+    }
+    Ok(params)
+}
+
+/// The template of an existing certificate: its subject, hosts, usages and key identifier.
+pub(crate) fn template_of(summary: &Summary) -> Result<CertificateParams> {
+    let certificate = summary.certificate()?;
+    let mut params = template(summary.purpose, &summary.name, &summary.hosts)?;
+    params.distinguished_name = DistinguishedName::new();
+    let foreign = || summary.unusable("its name has a form that only its own tool can use");
+    for attribute in certificate.subject().iter_attributes() {
+        let kind: Vec<u64> = attribute.attr_type().iter().ok_or_else(foreign)?.collect();
+        let text = attribute.as_str().map_err(|_| foreign())?;
+        let value = match attribute.attr_value().tag() {
+            Tag::PrintableString => DnValue::PrintableString(text.try_into()?),
+            Tag::Ia5String => DnValue::Ia5String(text.try_into()?),
+            _ => text.into(),
+        };
+        params.distinguished_name.push(DnType::from_oid(&kind), value);
+    }
+    for extension in certificate.extensions() {
+        match extension.parsed_extension() {
+            ParsedExtension::SubjectKeyIdentifier(identifier) => {
+                params.key_identifier_method = KeyIdMethod::PreSpecified(identifier.0.to_vec());
+            }
+            // A renewal must not allow more than before.
+            ParsedExtension::ExtendedKeyUsage(usage) if !usage.client_auth => {
+                params.extended_key_usages.retain(|usage| *usage != ClientAuth);
+            }
+            ParsedExtension::NameConstraints(_) => {
+                return Err(summary.unusable("it has name constraints: use its own tool"));
+            }
+            _ => {}
+        }
+    }
+    Ok(params)
+}
+
+fn dated(mut params: CertificateParams, lifetime: Duration) -> Result<CertificateParams> {
+    let now = OffsetDateTime::now_utc();
+    params.not_before = now - CLOCK_MARGIN;
+    params.not_after = now.saturating_add(lifetime.try_into().unwrap_or(time::Duration::MAX));
+    // rcgen would derive it from the key, but browsers refuse two certificates with one number.
+    params.serial_number = Some(random()?.to_vec().into());
+    Ok(params)
+}
+
+pub(crate) fn random() -> Result<[u8; 16]> {
+    let random = generate(&SystemRandom::new()).map_err(|_| CertificateError::NoRandomness)?;
+    Ok(random.expose())
+}
