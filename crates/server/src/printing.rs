@@ -3,6 +3,8 @@
 use std::fmt::Display;
 use std::io::{Write as _, stdout};
 
+pub(crate) use quorate_etcdctl::rounded;
+
 /// A number and its noun, for example "1 key" or "2 keys".
 pub(crate) fn counted(count: usize, noun: &str) -> String {
     let ending = if count == 1 { "" } else { "s" };
@@ -14,14 +16,16 @@ pub(crate) fn say(text: impl Display) {
     let _ = write!(stdout(), "{text}");
 }
 
-/// A length with two or three digits, such as `9.5 MB` or `74 kB`.
-pub(crate) fn rounded(bytes: u64) -> String {
-    const UNITS: [&str; 7] = ["B", "kB", "MB", "GB", "TB", "PB", "EB"];
-    if bytes < 10 {
-        return format!("{bytes} B");
+/// Aligns the columns of a table. All rows have the same number of cells.
+pub(crate) fn table(rows: &[impl AsRef<[String]>]) -> String {
+    let columns = rows.first().map_or(0, |row| row.as_ref().len());
+    let width = |column: usize| rows.iter().map(|row| row.as_ref()[column].chars().count()).max();
+    let widths: Vec<usize> = (0..columns).filter_map(width).collect();
+    let mut text = String::new();
+    for row in rows {
+        let cells = row.as_ref().iter().zip(&widths).map(|(cell, &width)| format!("{cell:width$}"));
+        text.push_str(cells.collect::<Vec<_>>().join("  ").trim_end());
+        text.push('\n');
     }
-    let power = bytes.ilog(1000);
-    let tenths = (bytes as f64 / 1000_f64.powi(power as i32) * 10.0 + 0.5).floor() / 10.0;
-    let decimals = usize::from(tenths < 10.0);
-    format!("{tenths:.decimals$} {}", UNITS[power as usize])
+    text
 }

@@ -5,26 +5,26 @@ mod check;
 mod credentials;
 mod doctor;
 mod held;
+mod keys;
 mod lease;
 mod maintenance;
 mod member;
 pub(super) mod migration;
 mod mirror;
+mod options;
 mod output;
 mod requests;
 mod snapshot;
 mod tls;
 
-use std::io::{self, IsTerminal as _, Read};
+use clap::{Args, Subcommand};
+use quorate_client::{Client, ClientError, Result};
 
-use clap::{Args, Subcommand, ValueEnum};
-use quorate_client::{
-    Client, ClientConfig, ClientError, Environment, Result, find_endpoints, unavailable,
-};
-use quorate_node::tls::ClientTlsOptions;
-
+pub(super) use maintenance::defragment_directory;
+pub(super) use options::{ClientOptions, Dialect, EtcdctlOptions, OutputFormat};
 use output::Output;
-use requests::{DelArguments, GetArguments, PutArguments, Shape, WatchArguments};
+pub(super) use requests::EMPTY_KEY;
+use requests::{DelArguments, GetArguments, PutArguments, WatchArguments};
 
 const EXIT_HELP: &str = "\
 Exit status:
@@ -40,7 +40,7 @@ Exit status: that of COMMAND, or 128 plus the number of the signal that ended it
   1  Lock lost, or interrupted while waiting for it
   2  Invalid command line
   3  No member answered, or COMMAND cannot be run
-  4  Outcome unknown: no answer when creating or revoking the lock's lease, which expires by itself";
+  4  Outcome unknown: no answer when revoking the lock's lease, which expires by itself";
 
 /// The client commands.
 #[derive(Debug, Subcommand)]
@@ -76,16 +76,16 @@ pub(super) enum ClientCommand {
     /// mod, value or lease; the operator is =, !=, < or >. The requests are get, put and del, with
     /// the flags of these commands. The syntax is that of `etcdctl txn`.
     #[command(after_help = EXIT_HELP, verbatim_doc_comment)]
-    Txn(ClientOptions),
+    Txn(Arguments<keys::TxnArguments>),
     /// Print changes of a key or a range of keys as they happen
     ///
     /// For each change, prints PUT or DELETE, the key and the new value, each on its own line.
     /// With --prev-kv, the previous key and value come before the new ones. Runs until
     /// interrupted.
     ///
-    /// If a member fails, the watch continues on another member. To resume after this command was
-    /// interrupted, run it with --output json and note the last mod_revision that it printed. Then
-    /// pass --rev with the next number. For example, after 92:
+    /// If a member fails, the watch continues on another member, or waits for one. To resume after
+    /// this command was interrupted, run it with --output json and note the last mod_revision that it
+    /// printed. Then pass --rev with the next number. For example, after 92:
     ///
     ///   quorate watch KEY --output json --rev 93
     #[command(after_help = EXIT_HELP, verbatim_doc_comment)]
@@ -124,7 +124,7 @@ pub(super) enum ClientCommand {
     /// Members of one cluster have the same leader and term. A member whose index stays below that
     /// of the others has not received all writes yet.
     #[command(after_help = EXIT_HELP, verbatim_doc_comment)]
-    Status(ClientOptions),
+    Status(Arguments<maintenance::StatusArguments>),
     /// Check the health, status or data of each member.
     Endpoint {
         #[command(subcommand)]
@@ -157,14 +157,14 @@ pub(super) enum ClientCommand {
     Compaction(Arguments<maintenance::CompactionArguments>),
     /// Do nothing: members reuse free space by themselves. For scripts written for etcdctl.
     #[command(after_help = EXIT_HELP)]
-    Defrag(Arguments<maintenance::Members>),
+    Defrag(Arguments<maintenance::DefragArguments>),
     /// Make another member the leader.
     #[command(after_help = EXIT_HELP)]
     MoveLeader(Arguments<member::MemberId>),
     /// Copy all keys to another cluster, and then every change, until interrupted
     ///
-    /// Leases and earlier revisions are not copied. To continue after an interruption, add the
-    /// --rev that is printed at the end.
+    /// Leases and earlier revisions are not copied. If either cluster fails, the mirror waits for it.
+    /// To continue after an interruption, add the --rev that is printed at the end.
     #[command(after_help = EXIT_HELP, verbatim_doc_comment)]
     MakeMirror(Arguments<mirror::MirrorArguments>),
     /// Back up a cluster, check a backup, or restore it.
@@ -210,86 +210,21 @@ impl<T: Args> Arguments<T> {
     }
 }
 
-/// The options of every client command, which can stand before or after its name. `None` means not
-/// given.
-#[derive(Clone, Debug, Default, Args)]
-#[command(next_help_heading = "Client options")]
-pub(super) struct ClientOptions {
-    /// Comma-separated addresses of members, as host:port or URL
-    ///
-    /// Default: QUORATE_ENDPOINTS, else ETCDCTL_ENDPOINTS, else the running `quorate dev`
-    /// cluster, else 127.0.0.1:2379. An address without http:// or https:// uses https if
-    /// any TLS option is set, and http otherwise.
-    #[arg(long, value_name = "ENDPOINTS", verbatim_doc_comment)]
-    endpoints: Option<String>,
-    /// Output format [default: text].
-    #[arg(short, long, value_enum, short_alias = 'w', alias = "write-out")]
-    output: Option<OutputFormat>,
-    /// Total timeout of a request in seconds, over all members [default: 10].
-    #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..=3600))]
-    timeout: Option<u64>,
-    #[command(flatten)]
-    credentials: credentials::CredentialsArguments,
-    #[command(flatten)]
-    tls: tls::TlsArguments,
-}
-
-impl ClientOptions {
-    /// The first client option that was given.
-    pub(super) fn given(&self) -> Option<&'static str> {
-        let flags = [
-            self.endpoints.is_some().then_some("--endpoints"),
-            self.output.is_some().then_some("--output"),
-            self.timeout.is_some().then_some("--timeout"),
-            self.credentials.given(),
-            self.tls.given(),
-        ];
-        flags.into_iter().flatten().next()
-    }
-
-    /// Creates the client. Options before the command's name fill in for those after it.
-    fn connect(self, before: Self) -> Result<(Client, Output)> {
-        let variable = |name: &str| std::env::var_os(name);
-        let tls = self.tls.or(before.tls).resolve(&variable)?;
-        let environment = Environment {
-            variable: &variable,
-            read: &|path| std::fs::read_to_string(path).ok(),
-            prefers_tls: tls != ClientTlsOptions::default(),
-        };
-        let endpoints = self.endpoints.or(before.endpoints);
-        let endpoints = find_endpoints(endpoints.as_deref(), &environment)?;
-        let mut config = ClientConfig::default();
-        if let Some(seconds) = self.timeout.or(before.timeout) {
-            config.request_timeout_ms = seconds * 1000;
-        }
-        let credentials = self.credentials.or(before.credentials).resolve(&variable)?;
-        let client = Client::new(config, endpoints, &tls)?.with_credentials(credentials);
-        let format = self.output.or(before.output).unwrap_or(OutputFormat::Text);
-        Ok((client, Output::new(format)))
-    }
-}
-
-/// Output format.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub(super) enum OutputFormat {
-    /// Human-readable text.
-    #[value(alias = "simple")]
-    Text,
-    /// One JSON object per line, for scripts.
-    Json,
-}
-
 /// Runs a command with the options that were given before its name, and returns the exit status.
 pub(super) fn run(command: ClientCommand, before: ClientOptions) -> u8 {
-    let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
-        Ok(runtime) => runtime,
-        Err(error) => return report(&ClientError::Io { what: "cannot start the client", error }),
-    };
-    runtime.block_on(execute(command, before)).unwrap_or_else(|error| report(&error))
+    try_run(command, before).unwrap_or_else(|error| report(&error))
+}
+
+/// As [`run`], but leaves it to the caller to report an error.
+pub(super) fn try_run(command: ClientCommand, before: ClientOptions) -> Result<u8> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let runtime =
+        runtime.map_err(|error| ClientError::Io { what: "cannot start the client", error });
+    runtime?.block_on(execute(command, before))
 }
 
 fn report(error: &ClientError) -> u8 {
-    eprintln!("quorate: {error}");
+    options::note(&error.to_string());
     error.exit_status()
 }
 
@@ -299,34 +234,14 @@ async fn execute(command: ClientCommand, before: ClientOptions) -> Result<u8> {
         ClientCommand::Lock(arguments) => return held::lock(arguments, before).await,
         ClientCommand::Elect(arguments) => return held::elect(arguments, before).await,
         ClientCommand::Snapshot { command } => return snapshot::execute(command, before).await,
-        ClientCommand::Get(arguments) => get(arguments, before).await?,
-        ClientCommand::Put(arguments) => {
-            let (put, client, output) = arguments.connect(before)?;
-            let value = match put.value() {
-                Some(value) => value,
-                None => standard_input()?,
-            };
-            output.put(&client.put(put.to_request(value)?).await?)?;
-        }
-        ClientCommand::Del(arguments) => {
-            let (del, client, output) = arguments.connect(before)?;
-            output.deleted(&client.delete(del.to_request()?).await?)?;
-        }
-        ClientCommand::Txn(options) => {
-            let (client, output) = options.connect(before)?;
-            let text = String::from_utf8_lossy(&standard_input()?).into_owned();
-            output.transaction(&client.txn(requests::transaction(&text)?).await?)?;
-        }
-        ClientCommand::Watch(arguments) => {
-            let (watch, client, output) = arguments.connect(before)?;
-            client.watch(watch.to_request()?, |response| output.watched(response)).await?;
-        }
+        ClientCommand::Get(arguments) => keys::get(arguments, before).await?,
+        ClientCommand::Put(arguments) => keys::put(arguments, before).await?,
+        ClientCommand::Del(arguments) => keys::del(arguments, before).await?,
+        ClientCommand::Txn(arguments) => keys::txn(arguments, before).await?,
+        ClientCommand::Watch(arguments) => keys::watch(arguments, before).await?,
         ClientCommand::Lease { command } => lease::execute(command, before).await?,
         ClientCommand::Member { command } => member::execute(command, before).await?,
-        ClientCommand::Status(options) => {
-            let (client, output) = options.connect(before)?;
-            status(&client, &output).await?;
-        }
+        ClientCommand::Status(arguments) => maintenance::status(arguments, before).await?,
         ClientCommand::Endpoint { command } => {
             maintenance::execute_endpoint(command, before).await?;
         }
@@ -342,39 +257,4 @@ async fn execute(command: ClientCommand, before: ClientOptions) -> Result<u8> {
         ClientCommand::Check { command } => check::execute(command, before).await?,
     }
     Ok(0)
-}
-
-async fn get(arguments: Arguments<GetArguments>, before: ClientOptions) -> Result<()> {
-    let (get, client, output) = arguments.connect(before)?;
-    let response = client.range(&get.to_request()?).await?;
-    let shape = get.shape();
-    output.range(&response, shape)?;
-    if get.is_single() && response.count == 0 && shape != Shape::Count {
-        return Err(ClientError::KeyNotFound { key: get.key_text() });
-    }
-    Ok(())
-}
-
-async fn status(client: &Client, output: &Output) -> Result<()> {
-    let statuses = client.status().await;
-    output.statuses(&statuses)?;
-    let asked = statuses.len();
-    let attempts: Vec<_> = statuses.into_iter().filter_map(|(_, status)| status.err()).collect();
-    match attempts.len() {
-        0 => Ok(()),
-        failed if failed < asked => Err(ClientError::SomeFailed { failed, asked }),
-        _ => Err(unavailable(attempts)),
-    }
-}
-
-/// Reads standard input to its end. The member rejects values that are too large.
-fn standard_input() -> Result<Vec<u8>> {
-    let mut bytes = Vec::new();
-    if io::stdin().is_terminal() {
-        eprintln!("quorate: reading from the terminal; end the input with Ctrl-D on an empty line");
-    }
-    match io::stdin().lock().read_to_end(&mut bytes) {
-        Ok(_) => Ok(bytes),
-        Err(error) => Err(ClientError::Io { what: "cannot read standard input", error }),
-    }
 }

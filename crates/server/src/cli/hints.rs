@@ -17,7 +17,6 @@ pub(super) fn add_hint(error: &mut Error) {
 fn hint(command: &str) -> Option<&'static str> {
     Some(match command {
         "health" => "use 'quorate endpoint health'",
-        "version" => "use 'quorate --version'",
         "ls" => "use 'quorate get PREFIX --prefix --keys-only'",
         "downgrade" => {
             "not supported; members can return to an earlier version while one of them still runs it"

@@ -1,17 +1,20 @@
 //! The command line: parses a command, runs it and returns its exit status.
 
+mod cert;
 mod client;
 mod consul;
 mod dev;
 mod etcdctl;
 mod import;
+mod hints;
 mod progress;
 mod raft_node;
 mod recover;
 mod server;
 mod snapshot;
+mod units;
 
-use std::ffi::OsStr;
+use std::ffi::{OsStr, OsString};
 use std::fmt::Display;
 use std::io::{Write, stderr};
 use std::path::PathBuf;
@@ -24,11 +27,15 @@ use quorate_member::config::flag_help;
 use crate::dev::DevOptions;
 use crate::printing::{counted, say};
 pub(crate) use server::{read_flags, variables};
+pub(crate) use units::milliseconds;
 
 /// If the program is started under this name, it runs `quorate server`.
 const ETCD: &str = "etcd";
 /// Under this name, it runs `quorate consul`.
 const CONSUL: &str = "consul";
+/// Under these names, it stands for etcd's tools.
+const ETCDCTL: &str = "etcdctl";
+const ETCDUTL: &str = "etcdutl";
 
 /// Success, or stopped on request.
 const EXIT_DONE: u8 = 0;
@@ -62,7 +69,18 @@ struct Arguments {
 #[derive(Debug, Subcommand)]
 enum Command {
     #[command(flatten)]
-    Client(client::ClientCommand),
+    Client(Box<client::ClientCommand>),
+    /// Make certificates for members, clients and browsers
+    ///
+    /// For example, for one member and its administrator:
+    ///
+    ///   quorate cert authority
+    ///   quorate cert member m1 10.0.0.1
+    ///   quorate cert client root
+    ///
+    /// Only their owner can read the private keys. Existing keys are never replaced.
+    #[command(alias = "certs", verbatim_doc_comment)]
+    Cert(cert::CertArguments),
     /// Run a local cluster for development and testing
     ///
     /// Runs until interrupted with Ctrl-C, and keeps the data for the next start. To see how the
@@ -118,6 +136,8 @@ enum Command {
         /// The shell.
         shell: clap_complete::Shell,
     },
+    /// Print the version, as --version.
+    Version,
     /// Run one member with Consul's API, flags and configuration files
     #[command(disable_help_flag = true, override_help = consul::HELP)]
     Consul {
@@ -139,16 +159,18 @@ pub fn run() -> ExitCode {
     let mut words = std::env::args_os();
     let program = words.next().map(PathBuf::from).unwrap_or_default();
     // Arguments that are not UTF-8 match no flag; the error shows them in readable form.
-    let words = words.map(|word| word.to_string_lossy().into_owned());
+    let as_text = |word: OsString| word.to_string_lossy().into_owned();
     match program.file_name().and_then(OsStr::to_str) {
-        Some(ETCD) => return ExitCode::from(server::run(words.collect(), None)),
-        Some(CONSUL) => return ExitCode::from(consul::run(&Vec::from_iter(words))),
+        Some(ETCD) => return ExitCode::from(server::run(words.map(as_text).collect(), None)),
+        Some(CONSUL) => return ExitCode::from(consul::run(&Vec::from_iter(words.map(as_text)))),
+        Some(ETCDCTL) => return ExitCode::from(etcdctl::run_etcdctl(words.collect())),
+        Some(ETCDUTL) => return ExitCode::from(etcdctl::run_etcdutl(words.collect())),
         _ => {}
     }
     let arguments = match Arguments::try_parse() {
         Ok(arguments) => arguments,
         Err(mut error) => {
-            etcdctl::add_hint(&mut error);
+            hints::add_hint(&mut error);
             // clap prints help and version to standard output, and errors to standard error.
             let _ = error.print();
             return ExitCode::from(if error.use_stderr() { EXIT_USAGE } else { EXIT_DONE });
@@ -165,13 +187,16 @@ pub fn run() -> ExitCode {
         return ExitCode::from(EXIT_USAGE);
     }
     let status = match arguments.command {
-        Command::Client(command) => client::run(command, arguments.client),
+        Command::Client(command) => client::run(*command, arguments.client),
         Command::Completion { shell } => {
-            let mut script = Vec::new();
-            clap_complete::generate(shell, &mut Arguments::command(), "quorate", &mut script);
-            say(String::from_utf8_lossy(&script));
+            print_completion(shell, Arguments::command());
             EXIT_DONE
         }
+        Command::Version => {
+            say(Arguments::command().render_version());
+            EXIT_DONE
+        }
+        Command::Cert(arguments) => finish("cert", cert::run(arguments)),
         Command::Dev(options) => dev::run(options),
         Command::Import(import) => import::run(import, arguments.client),
         Command::Recover(arguments) => finish("recover", recover::run(&arguments)),
@@ -180,6 +205,12 @@ pub fn run() -> ExitCode {
         Command::Consul { words } => consul::run(&words),
     };
     ExitCode::from(status)
+}
+
+fn print_completion(shell: clap_complete::Shell, mut program: clap::Command) {
+    let (name, mut script) = (program.get_name().to_owned(), Vec::new());
+    clap_complete::generate(shell, &mut program, name, &mut script);
+    say(String::from_utf8_lossy(&script));
 }
 
 /// The exit status of a command that succeeds or is refused. Prints the error.
@@ -264,10 +295,10 @@ mod tests {
         let shown = |command: &str| {
             let words = std::iter::once("quorate").chain(command.split(' '));
             let mut error = Arguments::try_parse_from(words).expect_err(command);
-            etcdctl::add_hint(&mut error);
+            hints::add_hint(&mut error);
             error.to_string()
         };
-        let all = ["downgrade", "health", "version"];
+        let all = ["downgrade", "health"];
         for command in all {
             let shown = shown(command);
             assert_eq!(shown.matches("tip: ").count(), 1, "{shown}");

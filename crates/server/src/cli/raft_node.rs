@@ -3,12 +3,11 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use clap::builder::RangedU64ValueParser;
 use quorate_member::config::{LogFormat, LogOptions, LogOutput};
 use quorate_node::runtime::StopReason;
 use quorate_raft_node::RaftNodeConfig;
 
-use super::{EXIT_DONE, EXIT_FAULT, EXIT_REFUSED, EXIT_USAGE, complain, counted};
+use super::{EXIT_DONE, EXIT_FAULT, EXIT_REFUSED, EXIT_USAGE, complain, counted, milliseconds};
 use crate::logging::start_logging;
 use crate::raft_node;
 
@@ -28,10 +27,10 @@ pub(super) struct RaftNodeArguments {
     /// ID of this node: its position in the list of ports, from 0.
     node_id: usize,
     /// Heartbeat interval in milliseconds.
-    #[arg(value_parser = RangedU64ValueParser::<u64>::new().range(1..=MS_MAX))]
+    #[arg(value_parser = interval_ms)]
     heartbeat_ms: u64,
     /// Election timeout in milliseconds, not randomized; use more than HEARTBEAT_MS.
-    #[arg(value_parser = RangedU64ValueParser::<u64>::new().range(1..=MS_MAX))]
+    #[arg(value_parser = interval_ms)]
     election_timeout_ms: u64,
     /// Directory for the log [default: keep the log in memory].
     #[arg(long, value_name = "DIR")]
@@ -41,6 +40,11 @@ pub(super) struct RaftNodeArguments {
 /// A list of ports in one argument. clap would spread a plain vector over several.
 #[derive(Clone, Debug)]
 struct Ports(Vec<u16>);
+
+fn interval_ms(text: &str) -> Result<u64, String> {
+    let ms = Some(milliseconds(text)?).filter(|ms| (1..=MS_MAX).contains(ms));
+    ms.ok_or_else(|| format!("{text} is not in 1..={MS_MAX}"))
+}
 
 fn parse_ports(text: &str) -> Result<Ports, String> {
     let mut ports = Vec::new();

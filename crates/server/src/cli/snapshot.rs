@@ -1,40 +1,61 @@
 //! `quorate snapshot status | restore`: works with snapshot files, without a cluster.
 
+mod source;
+
+use std::fmt::Display;
 use std::fs::File;
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use std::{panic, thread};
 
-use clap::{Args, ValueEnum};
+use clap::{Args, Subcommand};
+use quorate_client::ClientError;
 use quorate_database::backup::{Checked, EtcdVersion, ImportError, Report};
 use quorate_etcd_file::{DataDirectory, Database, Error, Status, verify_snapshot};
+use quorate_etcdctl::{Notation, Reply};
 use quorate_member::config::{ConfigError, Flags, ServerConfig};
 use quorate_member::{RestoreError, restore as restore_member, survive_file_size_limit};
-use serde_json::json;
 
+use super::client::{Dialect, OutputFormat};
 use super::progress::Progress;
-use super::{complain, counted, say};
-use crate::printing::rounded;
+use super::{EXIT_DONE, complain, counted, finish, say};
+pub(super) use source::STANDARD_STREAM;
+use source::SecondReader;
+
+/// The default of etcdutl's `--initial-cluster-token`.
+const ETCDUTL_TOKEN: &str = "etcd-cluster";
+
+/// The commands of `quorate snapshot` that need no cluster.
+#[derive(Debug, Subcommand)]
+pub(super) enum FileCommand {
+    /// Check a snapshot file and print its revision, number of keys and size
+    ///
+    /// Reads snapshots and databases of etcd, such as DATA-DIRECTORY/member/snap/db of a stopped
+    /// member. The output is that of `etcdutl snapshot status`.
+    #[command(verbatim_doc_comment)]
+    Status(StatusArguments),
+    /// Create the data directory of a member of a new cluster from a snapshot file
+    ///
+    /// Run it once for each member, with the same file and --initial-cluster. For example, for a
+    /// cluster of one:
+    ///
+    ///   quorate snapshot restore backup.db --data-dir /var/lib/quorate
+    #[command(verbatim_doc_comment)]
+    Restore(Box<RestoreArguments>),
+}
 
 #[derive(Debug, Args)]
 pub(super) struct StatusArguments {
-    /// Snapshot file.
+    /// Snapshot file, or - for standard input.
     file: PathBuf,
     /// Output format.
-    #[arg(short, long, value_enum, default_value_t, visible_alias = "output")]
-    write_out: Format,
-}
-
-#[derive(Clone, Copy, Debug, Default, ValueEnum)]
-enum Format {
-    #[default]
-    Table,
-    Json,
+    #[arg(short, long, value_enum, default_value = "table", visible_alias = "output")]
+    write_out: OutputFormat,
 }
 
 #[derive(Debug, Args)]
 pub(super) struct RestoreArguments {
-    /// Snapshot file, or the data directory of a stopped etcd, which is not changed.
+    /// Snapshot file, - for standard input, or the data directory of a stopped etcd, which is not changed.
     #[arg(value_name = "SOURCE")]
     pub(super) source: PathBuf,
     /// Directory of etcd's log, if etcd had --wal-dir.
@@ -68,11 +89,16 @@ pub(super) struct RestoreArguments {
     bump_revision: u64,
     /// Accepted for scripts written for etcdutl, which requires it with --bump-revision.
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", hide = true,
-          requires = "bump_revision")]
+          requires_if("true", "bump_revision"))]
     mark_compacted: Option<bool>,
     /// Accept a file without checksum, such as a copy of etcd's database, or with a wrong one.
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     skip_hash_check: Option<bool>,
+    /// Accepted for scripts written for etcdutl; members do not map their data into memory.
+    #[arg(long, hide = true)]
+    initial_memory_map_size: Option<u64>,
+    #[arg(skip)]
+    dialect: Dialect,
 }
 
 /// Why a snapshot file cannot be used.
@@ -86,16 +112,44 @@ pub(super) enum SnapshotError {
         file.display()
     )]
     NoChecksum { file: PathBuf },
+    #[error("standard input ended without a checksum, so the snapshot was cut off")]
+    CutOff,
     #[error(transparent)]
     Config(#[from] ConfigError),
     #[error(transparent)]
     Restore(#[from] RestoreError),
 }
 
-pub(super) fn status(arguments: &StatusArguments) -> Result<(), SnapshotError> {
-    let StatusArguments { file, write_out } = arguments;
-    let (status, has_checksum) = while_verifying(file, || {
-        let mut database = open(file)?;
+impl FileCommand {
+    /// Runs the command and returns the exit status. etcd's tools have their `format` among the
+    /// options before the command.
+    pub(super) fn run(
+        self,
+        dialect: Dialect,
+        format: Option<OutputFormat>,
+    ) -> Result<u8, ClientError> {
+        let done = match self {
+            Self::Status(StatusArguments { file, write_out }) => match status(&file) {
+                Ok(status) if dialect == Dialect::Quorate => Ok(print_status(&status, write_out)?),
+                Ok(status) => Ok(print_status(&status, format.unwrap_or(OutputFormat::Text))?),
+                Err(error) => Err(error),
+            },
+            Self::Restore(arguments) if dialect == Dialect::Quorate => restore(&arguments),
+            Self::Restore(arguments) => restore(&arguments.for_etcdutl()?),
+        };
+        match dialect {
+            Dialect::Quorate => Ok(finish("snapshot", done)),
+            Dialect::Etcdctl => done
+                .map(|()| EXIT_DONE)
+                .map_err(|error| ClientError::Refused { text: error.to_string() }),
+        }
+    }
+}
+
+fn status(path: &Path) -> Result<Status, SnapshotError> {
+    let file = open(path, None)?;
+    let (status, has_checksum) = while_verifying(path, &file, || {
+        let mut database = database_in(&file)?;
         let (mut progress, mut bytes, total) = (Progress::new("Checking"), 0, database.bytes());
         database.status_with(|record| {
             bytes += (record.kv.key.len() + record.kv.value.len()) as u64;
@@ -103,17 +157,22 @@ pub(super) fn status(arguments: &StatusArguments) -> Result<(), SnapshotError> {
             Ok(())
         })
     })?;
+    if !has_checksum && path == STANDARD_STREAM {
+        return Err(SnapshotError::CutOff);
+    }
     if !has_checksum {
-        let file = file.display();
+        let file = path.display();
         complain(
             "snapshot",
             format_args!("{file} has no checksum, so its values were not checked"),
         );
     }
-    say(match write_out {
-        Format::Table => table(&status),
-        Format::Json => json(&status),
-    });
+    Ok(status)
+}
+
+fn print_status(status: &Status, format: OutputFormat) -> Result<(), ClientError> {
+    let text = Reply::Snapshot(status).render(format.of_etcd(), Notation::Plain);
+    say(String::from_utf8_lossy(&text.ok_or_else(|| format.unsupported())?));
     Ok(())
 }
 
@@ -121,9 +180,10 @@ pub(super) fn restore(arguments: &RestoreArguments) -> Result<(), SnapshotError>
     let source = &arguments.source;
     let failed = |error: Error| in_file(source, error);
     survive_file_size_limit();
-    let (mut directory, mut file);
+    let (mut directory, mut database);
+    let mut file = None;
     let mut later = Vec::new();
-    let database = if source.is_dir() {
+    let database = if source != STANDARD_STREAM && source.is_dir() {
         let wal = arguments.source_wal_dir.as_deref();
         directory = DataDirectory::open(source, wal).map_err(failed)?;
         // The commit index on disk lags behind. As a leader, the member would commit the rest.
@@ -135,10 +195,11 @@ pub(super) fn restore(arguments: &RestoreArguments) -> Result<(), SnapshotError>
         later = directory.entries_up_to(index).and_then(Iterator::collect).map_err(failed)?;
         directory.database()
     } else {
-        file = open(source).map_err(failed)?;
-        &mut file
+        let opened = file.insert(open(source, arguments.data_dir.as_deref())?);
+        database = database_in(opened).map_err(failed)?;
+        &mut database
     };
-    let (mut checked, mut report) = (check(arguments, database)?, Report::default());
+    let (mut checked, mut report) = (check(arguments, database, file.as_ref())?, Report::default());
     checked.report_to(&mut report);
     if let Some(version) = arguments.source_version {
         checked.set_version(version);
@@ -153,7 +214,7 @@ pub(super) fn restore(arguments: &RestoreArguments) -> Result<(), SnapshotError>
     let restored = restore_member(&config, checked, later, arguments.bump_revision, show)?;
     drop(progress);
     print_report(&report);
-    say(format_args!(
+    arguments.tell(format_args!(
         "Restored {} at revision {} to {}, for member {} ({:x}) of cluster {:x}.\n\
          Do the same for every member, from the same source, then start them with these data directories.\n",
         counted(restored.keys, "key"),
@@ -184,15 +245,17 @@ fn print_report(report: &Report) {
 fn check<'a>(
     arguments: &RestoreArguments,
     database: &'a mut Database<File>,
+    file: Option<&File>,
 ) -> Result<Checked<'a, File>, SnapshotError> {
     let source = &arguments.source;
     let mut progress = Progress::new("Checking");
     let show = &mut |done, total| progress.show(done, total);
-    if source.is_dir() || arguments.skip_hash_check == Some(true) {
+    let Some(file) = file.filter(|_| arguments.skip_hash_check != Some(true)) else {
         return Checked::new(database, show).map_err(|error| in_file(source, error));
-    }
-    match while_verifying(source, || Checked::new(database, show))? {
+    };
+    match while_verifying(source, file, || Checked::new(database, show))? {
         (checked, true) => Ok(checked),
+        (_, false) if source == STANDARD_STREAM => Err(SnapshotError::CutOff),
         (_, false) => Err(SnapshotError::NoChecksum { file: source.clone() }),
     }
 }
@@ -200,10 +263,11 @@ fn check<'a>(
 /// Calls `read` while another thread verifies the checksum of `file`, which takes about as long.
 /// Returns also whether the file has a checksum.
 fn while_verifying<T>(
-    file: &Path,
+    path: &Path,
+    file: &File,
     read: impl FnOnce() -> Result<T, ImportError>,
 ) -> Result<(T, bool), SnapshotError> {
-    let verify = || verify_snapshot(&mut File::open(file).map_err(Error::Read)?);
+    let verify = || verify_snapshot(&mut SecondReader::new(file));
     let both = thread::scope(|scope| -> Result<_, ImportError> {
         let verifying = thread::Builder::new().spawn_scoped(scope, verify);
         let content = read();
@@ -214,18 +278,40 @@ fn while_verifying<T>(
         };
         Ok((content?, has_checksum))
     });
-    both.map_err(|error| in_file(file, error))
+    both.map_err(|error| in_file(path, error))
 }
 
 fn in_file(file: &Path, error: impl Into<ImportError>) -> SnapshotError {
-    SnapshotError::File { file: file.to_owned(), error: Box::new(error.into()) }
+    SnapshotError::File { file: source::name(file).to_owned(), error: Box::new(error.into()) }
 }
 
-fn open(file: &Path) -> Result<Database<File>, Error> {
-    Database::open(File::open(file).map_err(Error::Read)?)
+fn open(path: &Path, target: Option<&Path>) -> Result<File, SnapshotError> {
+    source::open(path, target).map_err(|error| in_file(path, Error::Read(error)))
+}
+
+fn database_in(file: &File) -> Result<Database<File>, Error> {
+    Database::open(file.try_clone().map_err(Error::Read)?)
 }
 
 impl RestoreArguments {
+    /// With the defaults and checks of etcdutl.
+    fn for_etcdutl(mut self) -> Result<Self, ClientError> {
+        if (self.bump_revision > 0) != (self.mark_compacted == Some(true)) {
+            let problem = "--bump-revision and --mark-compacted require each other";
+            return Err(ClientError::Usage { problem });
+        }
+        self.initial_cluster_token.get_or_insert_with(|| ETCDUTL_TOKEN.to_owned());
+        Ok(Self { dialect: Dialect::Etcdctl, ..self })
+    }
+
+    /// Prints the result. etcdutl has only a log, on standard error.
+    fn tell(&self, text: impl Display) {
+        match self.dialect {
+            Dialect::Quorate => say(text),
+            Dialect::Etcdctl => _ = write!(io::stderr(), "{text}"),
+        }
+    }
+
     /// The configuration with which the member will start, as far as its data depends on it.
     fn config(&self, token: &str) -> Result<ServerConfig, ConfigError> {
         let members = self.initial_cluster.split(',').filter_map(|member| member.split_once('='));
@@ -246,76 +332,5 @@ impl RestoreArguments {
             flags.extend(directory.iter().map(|path| format!("--{flag}={}", path.display())));
         }
         ServerConfig::from_flags(&Flags::parse(flags, [])?)
-    }
-}
-
-fn json(status: &Status) -> String {
-    let status = json!({
-        "hash": status.hash,
-        "revision": status.revision,
-        "totalKey": status.total_key,
-        "totalSize": status.total_size,
-        "version": status.version,
-    });
-    format!("{status}\n")
-}
-
-fn table(status: &Status) -> String {
-    let columns = [
-        ("HASH", format!("{:x}", status.hash)),
-        ("REVISION", status.revision.to_string()),
-        ("TOTAL KEYS", status.total_key.to_string()),
-        ("TOTAL SIZE", rounded(status.total_size)),
-        ("VERSION", status.version.clone()),
-    ];
-    let row = |[left, between, right]: [&str; 3], cell: &dyn Fn(&str, &str, usize) -> String| {
-        let cells = columns.iter().map(|(name, value)| {
-            let width = name.len().max(value.len());
-            cell(name, value, width)
-        });
-        format!("{left}{}{right}\n", cells.collect::<Vec<_>>().join(between))
-    };
-    let line = |_: &str, _: &str, width: usize| "─".repeat(width + 2);
-    [
-        row(["┌", "┬", "┐"], &line),
-        row(["│", "│", "│"], &|name, _, width| format!(" {name:^width$} ")),
-        row(["├", "┼", "┤"], &line),
-        row(["│", "│", "│"], &|_, value, width| format!(" {value:>width$} ")),
-        row(["└", "┴", "┘"], &line),
-    ]
-    .concat()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// As etcdutl 3.7.1 prints it.
-    #[test]
-    fn the_output_is_that_of_etcdutl() {
-        let status = Status {
-            hash: 0x8afe_c243,
-            revision: 56,
-            total_key: 37,
-            total_size: 73728,
-            version: "3.7.0".into(),
-        };
-        let expected = "\
-┌──────────┬──────────┬────────────┬────────────┬─────────┐
-│   HASH   │ REVISION │ TOTAL KEYS │ TOTAL SIZE │ VERSION │
-├──────────┼──────────┼────────────┼────────────┼─────────┤
-│ 8afec243 │       56 │         37 │      74 kB │   3.7.0 │
-└──────────┴──────────┴────────────┴────────────┴─────────┘
-";
-        assert_eq!(table(&status), expected);
-        let expected = "{\"hash\":2331951683,\"revision\":56,\"totalKey\":37,\"totalSize\":73728,\
-                        \"version\":\"3.7.0\"}\n";
-        assert_eq!(json(&status), expected);
-    }
-
-    #[test]
-    fn lengths_are_rounded() {
-        let rounded = [0, 999, 1_000, 20_480, 999_960, 9_440_000, 82_854_982].map(rounded);
-        assert_eq!(rounded, ["0 B", "999 B", "1.0 kB", "20 kB", "1000 kB", "9.4 MB", "83 MB"]);
     }
 }

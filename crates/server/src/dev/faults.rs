@@ -50,8 +50,9 @@ pub(crate) enum Action {
     Slow {
         /// Its name, such as m1.
         member: String,
-        /// Milliseconds in each direction, up to 10000; 0 ends the delay.
-        #[arg(long, value_name = "MS", default_value_t = DELAY_MS_DEFAULT)]
+        /// Delay in each direction, in milliseconds or as 1.5s, up to 10s; 0 ends the delay.
+        #[arg(long, value_name = "MS", default_value_t = DELAY_MS_DEFAULT,
+              visible_alias = "delay", value_parser = crate::cli::milliseconds)]
         delay_ms: u64,
     },
     /// End all faults: start and resume all members, and end partitions and delays

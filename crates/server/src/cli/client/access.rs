@@ -7,8 +7,9 @@ use quorate_api::proto::etcdserverpb as wire;
 use quorate_client::{Client, ClientError, Password, Result};
 
 use super::credentials::new_password;
-use super::requests::KeysArguments;
-use super::{Arguments, ClientOptions, EXIT_HELP};
+use super::output::Output;
+use super::requests::{KeysArguments, NO_END};
+use super::{Arguments, ClientOptions, Dialect, EXIT_HELP};
 
 /// The user and the role that authentication requires.
 const ROOT: &str = "root";
@@ -215,53 +216,47 @@ pub(super) async fn execute_user(command: UserCommand, before: ClientOptions) ->
             let (add, client, output) = arguments.connect(before)?;
             let request = add.to_request()?;
             let name = request.name.clone();
-            client.change_auth(async |mut auth| auth.user_add(request).await).await?;
-            output.done(&format!("User {name} created"))
+            let answer = client.change_auth(async |mut auth| auth.user_add(request).await);
+            output.changed(&format!("User {name} created"), answer.await?.header)
         }
         UserCommand::Delete(arguments) => {
             let (UserName { name, .. }, client, output) = arguments.connect(before)?;
             let request = wire::AuthUserDeleteRequest { name: name.clone() };
-            client.change_auth(async |mut auth| auth.user_delete(request).await).await?;
-            output.done(&format!("User {name} deleted"))
+            let answer = client.change_auth(async |mut auth| auth.user_delete(request).await);
+            output.changed(&format!("User {name} deleted"), answer.await?.header)
         }
         UserCommand::Get(arguments) => {
-            let (GetArguments { name, detail }, client, output) = arguments.connect(before)?;
-            let request = wire::AuthUserGetRequest { name: name.clone() };
-            let user = client.read_auth(async |mut auth| auth.user_get(request.clone()).await);
-            let roles = user.await?.roles;
-            output.user(&name, &roles)?;
-            for role in roles.iter().filter(|_| detail) {
-                output.role(role, &role_permissions(&client, role).await?)?;
-            }
-            Ok(())
+            let (get, client, output) = arguments.connect(before)?;
+            show_user(&client, &output, &get).await
         }
         UserCommand::List(options) => {
             let (client, output) = options.connect(before)?;
             let request = wire::AuthUserListRequest {};
             let users = client.read_auth(async |mut auth| auth.user_list(request).await).await?;
-            output.names("users", &users.users)
+            output.users(&users)
         }
         UserCommand::Passwd(arguments) => {
             let (UserName { name, .. }, client, output) = arguments.connect(before)?;
             let password = new_password(&name)?.expose().to_owned();
             let request =
                 wire::AuthUserChangePasswordRequest { name, password, ..Default::default() };
-            client.change_auth(async |mut auth| auth.user_change_password(request).await).await?;
-            output.done("Password updated")
+            let answer =
+                client.change_auth(async |mut auth| auth.user_change_password(request).await);
+            output.changed("Password updated", answer.await?.header)
         }
         UserCommand::GrantRole(arguments) => {
             let (UserRole { user, role }, client, output) = arguments.connect(before)?;
             let text = format!("Role {role} is granted to user {user}");
             let request = wire::AuthUserGrantRoleRequest { user, role };
-            client.change_auth(async |mut auth| auth.user_grant_role(request).await).await?;
-            output.done(&text)
+            let answer = client.change_auth(async |mut auth| auth.user_grant_role(request).await);
+            output.changed(&text, answer.await?.header)
         }
         UserCommand::RevokeRole(arguments) => {
             let (UserRole { user, role }, client, output) = arguments.connect(before)?;
             let text = format!("Role {role} is revoked from user {user}");
             let request = wire::AuthUserRevokeRoleRequest { name: user, role };
-            client.change_auth(async |mut auth| auth.user_revoke_role(request).await).await?;
-            output.done(&text)
+            let answer = client.change_auth(async |mut auth| auth.user_revoke_role(request).await);
+            output.changed(&text, answer.await?.header)
         }
     }
 }
@@ -271,14 +266,14 @@ pub(super) async fn execute_role(command: RoleCommand, before: ClientOptions) ->
         RoleCommand::Add(arguments) => {
             let (RoleName { name }, client, output) = arguments.connect(before)?;
             let request = wire::AuthRoleAddRequest { name: name.clone() };
-            client.change_auth(async |mut auth| auth.role_add(request).await).await?;
-            output.done(&format!("Role {name} created"))
+            let answer = client.change_auth(async |mut auth| auth.role_add(request).await);
+            output.changed(&format!("Role {name} created"), answer.await?.header)
         }
         RoleCommand::Delete(arguments) => {
             let (RoleName { name }, client, output) = arguments.connect(before)?;
             let request = wire::AuthRoleDeleteRequest { role: name.clone() };
-            client.change_auth(async |mut auth| auth.role_delete(request).await).await?;
-            output.done(&format!("Role {name} deleted"))
+            let answer = client.change_auth(async |mut auth| auth.role_delete(request).await);
+            output.changed(&format!("Role {name} deleted"), answer.await?.header)
         }
         RoleCommand::Get(arguments) => {
             let (RoleName { name }, client, output) = arguments.connect(before)?;
@@ -288,30 +283,65 @@ pub(super) async fn execute_role(command: RoleCommand, before: ClientOptions) ->
             let (client, output) = options.connect(before)?;
             let request = wire::AuthRoleListRequest {};
             let roles = client.read_auth(async |mut auth| auth.role_list(request).await).await?;
-            output.names("roles", &roles.roles)
+            output.roles(&roles)
         }
         RoleCommand::GrantPermission(arguments) => {
             let (grant, client, output) = arguments.connect(before)?;
             let text = format!("Role {} updated", grant.role);
             let request = grant.to_request()?;
-            client.change_auth(async |mut auth| auth.role_grant_permission(request).await).await?;
-            output.done(&text)
+            let answer =
+                client.change_auth(async |mut auth| auth.role_grant_permission(request).await);
+            output.changed(&text, answer.await?.header)
         }
         RoleCommand::RevokePermission(arguments) => {
             let (RevokeArguments { role, keys }, client, output) = arguments.connect(before)?;
             let (key, range_end) = keys.range()?;
-            let text = format!("Role {role} updated");
+            let text = match output.dialect {
+                Dialect::Quorate => format!("Role {role} updated"),
+                Dialect::Etcdctl => revoked_text(&role, &key, &range_end),
+            };
             let (key, range_end) = (key.into(), range_end.into());
             let request = wire::AuthRoleRevokePermissionRequest { role, key, range_end };
-            client.change_auth(async |mut auth| auth.role_revoke_permission(request).await).await?;
-            output.done(&text)
+            let answer =
+                client.change_auth(async |mut auth| auth.role_revoke_permission(request).await);
+            output.changed(&text, answer.await?.header)
         }
     }
 }
 
-async fn role_permissions(client: &Client, role: &str) -> Result<Vec<Permission>> {
+async fn show_user(client: &Client, output: &Output, get: &GetArguments) -> Result<()> {
+    let request = wire::AuthUserGetRequest { name: get.name.clone() };
+    let user = client.read_auth(async |mut auth| auth.user_get(request.clone()).await).await?;
+    // With the details, etcdctl leaves out the list of roles, and separates them by empty lines.
+    let has_gaps = get.detail && output.dialect == Dialect::Etcdctl;
+    match has_gaps {
+        true => output.done(&format!("User: {}", get.name))?,
+        false => output.user(&get.name, &user)?,
+    }
+    for role in user.roles.iter().filter(|_| get.detail) {
+        if has_gaps {
+            output.done("")?;
+        }
+        output.role(role, &role_permissions(client, role).await?)?;
+    }
+    Ok(())
+}
+
+/// The sentence of etcdctl about a revoked permission.
+fn revoked_text(role: &str, key: &[u8], end: &[u8]) -> String {
+    // The first of all keys is written as an empty one.
+    let key = String::from_utf8_lossy(if key == NO_END { &[] } else { key });
+    let keys = match end {
+        [] => format!("key {key}"),
+        NO_END => format!("range [{key}, <open ended>"),
+        end => format!("range [{key}, {})", String::from_utf8_lossy(end)),
+    };
+    format!("Permission of {keys} is revoked from role {role}")
+}
+
+async fn role_permissions(client: &Client, role: &str) -> Result<wire::AuthRoleGetResponse> {
     let request = wire::AuthRoleGetRequest { role: role.to_owned() };
-    Ok(client.read_auth(async |mut auth| auth.role_get(request.clone()).await).await?.perm)
+    client.read_auth(async |mut auth| auth.role_get(request.clone()).await).await
 }
 
 impl AddArguments {

@@ -83,7 +83,7 @@ impl CredentialsArguments {
 /// There is no terminal.
 pub(super) fn ask(prompt: &str) -> Result<Password> {
     if !io::stdin().is_terminal() {
-        let problem = "the password is missing: set QUORATE_PASSWORD";
+        let problem = "the password is missing: set QUORATE_PASSWORD or ETCDCTL_PASSWORD";
         return Err(ClientError::Usage { problem });
     }
     let password = rpassword::prompt_password(prompt);

@@ -8,19 +8,24 @@ use std::process::ExitStatus;
 use std::time::Duration;
 
 use clap::Args;
-use quorate_client::{Client, ClientError, Held, Result, Session};
+use quorate_client::{Client, ClientError, Held, PAUSE_MAX, Result, Session};
 use quorate_member::stop_or_hangup_requested;
 use tokio::process::Command;
 use tokio::time::timeout;
 
 use super::output::Output;
-use super::report;
-use super::{Arguments, ClientOptions};
+use super::{Arguments, ClientOptions, Dialect};
 use crate::child_process::{Family, stop_with_parent};
+use crate::cli::units;
 
 /// Environment variables of a command that runs under a lock, as in etcdctl.
 const KEY_VARIABLE: &str = "ETCD_LOCK_KEY";
 const REVISION_VARIABLE: &str = "ETCD_LOCK_REV";
+
+/// Times to live in seconds: the default, that of etcdctl's locks, and the limit of members.
+const TTL: i64 = 60;
+const ETCDCTL_LOCK_TTL: i64 = 10;
+const TTL_MAX: i64 = 9_000_000_000;
 
 /// How long to wait for the lease to be revoked after the lock or leadership is lost.
 const CLOSING: Duration = Duration::from_secs(1);
@@ -57,10 +62,15 @@ pub(in crate::cli) struct ElectArguments {
 
 #[derive(Debug, Args)]
 struct Lasting {
-    /// Seconds until other clients can take over if this process dies.
-    #[arg(long, value_name = "SECONDS", default_value_t = 60,
-          value_parser = clap::value_parser!(i64).range(1..=9_000_000_000))]
-    ttl: i64,
+    /// Time until other clients can take over if this process dies, in seconds or as 5m
+    /// [default: 60].
+    #[arg(long, value_name = "DURATION", value_parser = ttl)]
+    ttl: Option<i64>,
+}
+
+fn ttl(text: &str) -> Result<i64, String> {
+    let seconds = Some(units::seconds(text)?).filter(|seconds| (1..=TTL_MAX).contains(seconds));
+    seconds.ok_or_else(|| format!("expected 1 to {TTL_MAX} seconds"))
 }
 
 /// How a lock or an election ended.
@@ -93,7 +103,11 @@ pub(super) async fn elect(
     let ElectArguments { name, proposal, listen: _, lasting } = arguments;
     let name = name.as_encoded_bytes();
     let Some(proposal) = proposal else {
-        client.observe(name, |response| output.elected(response)).await?;
+        // etcdctl counts a signal as the regular end.
+        tokio::select! {
+            observed = client.observe(name, |response| output.elected(response)) => observed?,
+            _signal = async { stop_or_hangup_requested().await }, if output.dialect == Dialect::Etcdctl => {}
+        }
         return Ok(0);
     };
     hold(&client, &output, lasting, name, Task::Lead(proposal.as_encoded_bytes())).await
@@ -115,10 +129,28 @@ async fn hold(
     name: &[u8],
     task: Task<'_>,
 ) -> Result<u8> {
-    let stop = stop_or_hangup_requested();
-    let session = client.session(ttl).await?;
-    let ended = run(&session, output, name, task, stop).await;
-    close(session, task, ended).await
+    let ttl = ttl.unwrap_or(match (task, output.dialect) {
+        (Task::Lock(_), Dialect::Etcdctl) => ETCDCTL_LOCK_TTL,
+        _ => TTL,
+    });
+    let mut stop = pin!(stop_or_hangup_requested());
+    loop {
+        // A lease whose grant had no answer has no keys, and expires.
+        let session = tokio::select! {
+            session = client.outlast(PAUSE_MAX, async || client.session(ttl).await) => session?,
+            _signal = &mut stop => return Err(ClientError::GaveUp),
+        };
+        let ended = run(&session, output, name, task, &mut stop).await;
+        if !matches!(ended, Ok(Ended::NotHeld(ClientError::LeaseNotRenewed { .. }))) {
+            return close(session, output, task, ended).await;
+        }
+        // Nothing was held, so the wait can begin anew. The old key must not stand before the new one.
+        client.note("the lease was not renewed in time: waiting again with a new one");
+        tokio::select! {
+            revoked = session.revoke() => revoked?,
+            _signal = &mut stop => return Err(ClientError::GaveUp),
+        }
+    }
 }
 
 async fn run(
@@ -206,20 +238,35 @@ fn done(status: io::Result<ExitStatus>) -> Result<Ended> {
 }
 
 /// Revokes the lease and returns the exit status.
-async fn close(session: Session<'_>, task: Task<'_>, ended: Result<Ended>) -> Result<u8> {
+async fn close(
+    session: Session<'_>,
+    output: &Output,
+    task: Task<'_>,
+    ended: Result<Ended>,
+) -> Result<u8> {
     let status = match ended {
         Ok(Ended::GaveUp) => return session.close().await.and(Err(ClientError::GaveUp)),
         Ok(Ended::Stopped) => return session.close().await.map(|()| 0),
-        Ok(Ended::Done(status)) => return session.close().await.map(|()| exit_status(status)),
+        Ok(Ended::Done(status)) => {
+            session.close_patiently(stop_or_hangup_requested()).await?;
+            let status = exit_status(status);
+            if status != 0 && output.dialect == Dialect::Etcdctl {
+                output.complain(&format!("exit status {status}"));
+            }
+            return Ok(status);
+        }
         // Report the first error. The lease expires even if it cannot be revoked.
         Err(error) => {
             let _ = session.close().await;
             return Err(error);
         }
-        Ok(Ended::NotHeld(error)) => report(&error),
+        Ok(Ended::NotHeld(error)) => {
+            let _ = timeout(CLOSING, session.close()).await;
+            return Err(error);
+        }
         Ok(Ended::Lost(error)) => {
             let what = if matches!(task, Task::Lock(_)) { "lock" } else { "leadership" };
-            eprintln!("quorate: {what} lost: {error}");
+            output.complain(&format!("{what} lost: {error}"));
             error.exit_status()
         }
     };

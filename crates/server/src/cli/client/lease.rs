@@ -4,10 +4,11 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use quorate_api::proto::etcdserverpb::LeaseTimeToLiveRequest;
-use quorate_client::{Client, ClientError, Result};
+use quorate_client::{Client, ClientError, PAUSE_MAX, Result};
 
 use super::output::Output;
-use super::{Arguments, ClientOptions, EXIT_HELP};
+use super::{Arguments, ClientOptions, Dialect, EXIT_HELP, OutputFormat};
+use crate::cli::units;
 
 /// The commands of `quorate lease`.
 #[derive(Debug, Subcommand)]
@@ -33,8 +34,8 @@ pub(in crate::cli) enum LeaseCommand {
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct GrantArguments {
-    /// Time to live in seconds; each renewal restarts it.
-    #[arg(value_name = "SECONDS", allow_negative_numbers = true)]
+    /// Time to live, in seconds or as 5m; each renewal restarts it.
+    #[arg(value_name = "TTL", allow_negative_numbers = true, value_parser = units::seconds)]
     ttl: i64,
 }
 
@@ -71,8 +72,7 @@ pub(super) async fn execute(command: LeaseCommand, before: ClientOptions) -> Res
         }
         LeaseCommand::Revoke(arguments) => {
             let (LeaseId { id }, client, output) = arguments.connect(before)?;
-            client.lease_revoke(id).await?;
-            output.lease_revoked(id)
+            output.lease_revoked(id, client.lease_revoke(id).await?.header)
         }
         LeaseCommand::TimeToLive(arguments) => {
             let (TimeToLiveArguments { lease, keys }, client, output) =
@@ -93,18 +93,27 @@ pub(super) async fn execute(command: LeaseCommand, before: ClientOptions) -> Res
 
 /// Renews three times per TTL, as etcd's clients do, so that one lost renewal does no harm.
 async fn keep_alive(id: i64, once: bool, client: &Client, output: &Output) -> Result<()> {
+    let mut interval = PAUSE_MAX;
     loop {
-        let renewed = client.lease_keep_alive(id).await?;
-        if renewed.ttl > 0 || once {
+        let renew = async || client.lease_keep_alive(id).await;
+        let renewed = if once { renew().await? } else { client.outlast(interval, renew).await? };
+        if renewed.ttl > 0 || (once && output.dialect == Dialect::Quorate) {
             output.lease_renewed(&renewed)?;
         }
-        if renewed.ttl <= 0 {
-            return Err(ClientError::LeaseGone { id });
-        }
-        if once {
-            return Ok(());
+        match (renewed.ttl > 0, output.dialect) {
+            (true, _) if once => return Ok(()),
+            (true, _) => {}
+            // For etcdctl, that is the regular end.
+            (false, Dialect::Etcdctl) if !once && output.format != OutputFormat::Text => {
+                return Ok(());
+            }
+            (false, Dialect::Etcdctl) if !once => {
+                return output.done(&format!("{}.", ClientError::LeaseGone { id }));
+            }
+            (false, _) => return Err(ClientError::LeaseGone { id }),
         }
         let ttl_ms = u64::try_from(renewed.ttl).unwrap_or(0).saturating_mul(1000);
-        tokio::time::sleep(Duration::from_millis(ttl_ms / 3)).await;
+        interval = Duration::from_millis(ttl_ms / 3);
+        tokio::time::sleep(interval).await;
     }
 }

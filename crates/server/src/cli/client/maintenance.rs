@@ -1,15 +1,23 @@
 //! `quorate compaction | defrag | alarm | move-leader | endpoint ...`: maintenance of members.
 
+use std::io::{self, IsTerminal as _};
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use clap::{Args, Subcommand};
 use quorate_api::proto::etcdserverpb as wire;
 use quorate_api::proto::etcdserverpb::kv_client::KvClient;
 use quorate_api::proto::etcdserverpb::maintenance_client::MaintenanceClient;
-use quorate_client::{Answers, Client, ClientError, Result};
+use quorate_client::{Answers, Client, ClientError, Result, unavailable};
+use quorate_etcdctl::Reply;
+use quorate_member::DataDirectory;
+use quorate_member::config::Directories;
+use tonic::Status;
 
-use super::member::MemberId;
-use super::{Arguments, ClientOptions, EXIT_HELP, status};
+use super::member::{self, MemberId};
+use super::options::note;
+use super::output::Output;
+use super::{Arguments, ClientOptions, Dialect, EXIT_HELP, OutputFormat};
 
 /// The key that a health check reads. It need not exist, as in etcdctl.
 const HEALTH_KEY: &[u8] = b"health";
@@ -33,6 +41,24 @@ pub(in crate::cli) struct Members {
     cluster: bool,
 }
 
+#[derive(Debug, Args)]
+pub(in crate::cli) struct StatusArguments {
+    #[command(flatten)]
+    members: Members,
+    /// Begin each line with the member's name [default: only on a terminal].
+    #[arg(long)]
+    names: bool,
+}
+
+#[derive(Debug, Args)]
+pub(in crate::cli) struct DefragArguments {
+    #[command(flatten)]
+    members: Members,
+    /// Accepted for scripts written for etcdctl 3.5: the directory of a stopped member.
+    #[arg(long, hide = true)]
+    data_dir: Option<PathBuf>,
+}
+
 /// The commands of `quorate alarm`.
 #[derive(Debug, Subcommand)]
 pub(in crate::cli) enum AlarmCommand {
@@ -52,7 +78,7 @@ pub(in crate::cli) enum EndpointCommand {
     Health(Arguments<Members>),
     /// Show the status of each member, as `quorate status`.
     #[command(after_help = EXIT_HELP)]
-    Status(Arguments<Members>),
+    Status(Arguments<StatusArguments>),
     /// Print a checksum of each member's data; equal revisions have equal checksums.
     #[command(name = "hashkv", after_help = EXIT_HELP)]
     HashKv(Arguments<HashArguments>),
@@ -68,8 +94,12 @@ pub(in crate::cli) struct HashArguments {
 }
 
 impl Members {
-    async fn select(&self, client: Client) -> Result<Client> {
-        if self.cluster { client.of_all_members().await } else { Ok(client) }
+    async fn select(&self, client: Client, output: &mut Output) -> Result<Client> {
+        if !self.cluster {
+            return Ok(client);
+        }
+        output.spell_endpoints_as("");
+        client.of_members(&member::list(&client, output.dialect, None).await?.members)
     }
 }
 
@@ -82,44 +112,87 @@ pub(super) async fn compact(
     output.done(&format!("compacted revision {revision}"))
 }
 
-pub(super) async fn defragment(arguments: Arguments<Members>, before: ClientOptions) -> Result<()> {
-    let (members, client, output) = arguments.connect(before)?;
-    let client = members.select(client).await?;
-    let request = wire::DefragmentRequest {};
-    let answers = client
-        .each(async |connection| MaintenanceClient::new(connection).defragment(request).await)
-        .await;
+pub(super) async fn defragment(
+    arguments: Arguments<DefragArguments>,
+    before: ClientOptions,
+) -> Result<()> {
+    let (DefragArguments { members, data_dir }, client, mut output) = arguments.connect(before)?;
+    if let Some(directory) = data_dir {
+        return defragment_directory(&directory);
+    }
+    let client = members.select(client, &mut output).await?;
+    let send = async |connection| {
+        let started = Instant::now();
+        let answer =
+            MaintenanceClient::new(connection).defragment(wire::DefragmentRequest {}).await;
+        Ok(answer?.map(|_| started.elapsed()))
+    };
+    let answers = client.each(send).await;
     output.defragmented(&answers)?;
     all_answered(&answers)
+}
+
+/// There is nothing to do for a member's directory. Any other one must not seem defragmented.
+pub(in crate::cli) fn defragment_directory(directory: &Path) -> Result<()> {
+    if !DataDirectory::contains_log(Directories::new(directory, None)) {
+        let text = format!("{} has no log of a member of Quorate", directory.display());
+        return Err(ClientError::Refused { text });
+    }
+    note("nothing to do: members reuse free space by themselves");
+    Ok(())
 }
 
 pub(super) async fn move_leader(
     arguments: Arguments<MemberId>,
     before: ClientOptions,
 ) -> Result<()> {
-    let (MemberId { id }, client, output) = arguments.connect(before)?;
+    let (MemberId { member }, client, output) = arguments.connect(before)?;
+    let id = client.member_id(&member).await?;
     let previous = match client.move_leader(id).await {
         // The leader may be a member that is not among the endpoints.
         Err(ClientError::NoLeader { .. }) => client.of_all_members().await?.move_leader(id).await?,
         answer => answer?,
     };
-    output.done(&format!("Leadership transferred from {previous:x} to {id:x}"))
+    let text = format!("Leadership transferred from {previous:x} to {id:x}");
+    output.announce(&text, Reply::LeaderMoved)
+}
+
+pub(super) async fn status(
+    arguments: Arguments<StatusArguments>,
+    before: ClientOptions,
+) -> Result<()> {
+    let (StatusArguments { members, names }, client, mut output) = arguments.connect(before)?;
+    let client = members.select(client, &mut output).await?;
+    let statuses = client.status().await;
+    // Scripts count the columns, so the text that they read has no names unless they ask.
+    let has_names = output.dialect == Dialect::Quorate
+        && (names || output.format == OutputFormat::Json || io::stdout().is_terminal());
+    let known = match statuses.iter().find(|(_, status)| has_names && status.is_ok()) {
+        Some((endpoint, _)) => client.at([&endpoint.to_string()])?.known_members().await,
+        None => Ok(Vec::new()),
+    };
+    let known = known.unwrap_or_default();
+    output.statuses(&statuses, has_names.then_some(&known))?;
+    if output.dialect == Dialect::Etcdctl || statuses.iter().any(|(_, status)| status.is_ok()) {
+        return all_answered(&statuses);
+    }
+    Err(unavailable(statuses.into_iter().filter_map(|(_, status)| status.err()).collect()))
 }
 
 pub(super) async fn execute_alarm(command: AlarmCommand, before: ClientOptions) -> Result<()> {
     let (AlarmCommand::List(options) | AlarmCommand::Disarm(options)) = &command;
     let (client, output) = options.clone().connect(before)?;
-    let active = client.alarm(wire::AlarmRequest::default()).await?.alarms;
+    let active = client.alarm(wire::AlarmRequest::default()).await?;
     if matches!(command, AlarmCommand::List(_)) {
         return output.alarms(&active);
     }
     // A member clears only the one alarm that a request names, as etcd does.
     let mut cleared = Vec::new();
-    for wire::AlarmMember { member_id, alarm } in active {
+    for wire::AlarmMember { member_id, alarm } in active.alarms {
         let action = wire::alarm_request::AlarmAction::Deactivate.into();
         cleared.extend(client.alarm(wire::AlarmRequest { action, member_id, alarm }).await?.alarms);
     }
-    output.alarms(&cleared)
+    output.alarms(&wire::AlarmResponse { header: None, alarms: cleared })
 }
 
 pub(super) async fn execute_endpoint(
@@ -127,19 +200,17 @@ pub(super) async fn execute_endpoint(
     before: ClientOptions,
 ) -> Result<()> {
     match command {
-        EndpointCommand::Status(arguments) => {
-            let (members, client, output) = arguments.connect(before)?;
-            status(&members.select(client).await?, &output).await
-        }
+        EndpointCommand::Status(arguments) => status(arguments, before).await,
         EndpointCommand::Health(arguments) => {
-            let (members, client, output) = arguments.connect(before)?;
-            let answers = health(&members.select(client).await?).await;
-            output.health(&answers)?;
+            let (members, client, mut output) = arguments.connect(before)?;
+            let (client, started) = (members.select(client, &mut output).await?, Instant::now());
+            let answers = health(&client, output.dialect).await;
+            output.health(&answers, started.elapsed())?;
             all_answered(&answers)
         }
         EndpointCommand::HashKv(arguments) => {
-            let (HashArguments { members, rev }, client, output) = arguments.connect(before)?;
-            let client = members.select(client).await?;
+            let (HashArguments { members, rev }, client, mut output) = arguments.connect(before)?;
+            let client = members.select(client, &mut output).await?;
             let request = wire::HashKvRequest { revision: rev };
             let answers = client
                 .each(async |connection| MaintenanceClient::new(connection).hash_kv(request).await)
@@ -150,17 +221,31 @@ pub(super) async fn execute_endpoint(
     }
 }
 
-/// Reads from each member with a quorum, and measures the time of the read.
-async fn health(client: &Client) -> Answers<Duration> {
+/// Reads from each member with a quorum, and measures the time of the read. For etcdctl, an alarm
+/// makes a member unhealthy too.
+async fn health(client: &Client, dialect: Dialect) -> Answers<Duration> {
     let request = wire::RangeRequest { key: HEALTH_KEY.into(), ..Default::default() };
     let read = async |connection| {
+        let mut maintenance = MaintenanceClient::new(Clone::clone(&connection));
         let started = Instant::now();
-        match KvClient::new(connection).range(request.clone()).await {
-            Err(status) if status.message() != DENIED_TEXT => Err(status),
-            _ => Ok(tonic::Response::new(started.elapsed())),
+        let took = match KvClient::new(connection).range(request.clone()).await {
+            Err(status) if status.message() != DENIED_TEXT => return Err(status),
+            _ => started.elapsed(),
+        };
+        if dialect == Dialect::Etcdctl {
+            let alarms =
+                maintenance.alarm(wire::AlarmRequest::default()).await?.into_inner().alarms;
+            let kinds = alarms.iter().map(|it| format!("{} ", it.alarm().as_str_name()));
+            if !alarms.is_empty() {
+                return Err(Status::unknown(format!(
+                    "Active Alarm(s): {}",
+                    String::from_iter(kinds)
+                )));
+            }
         }
+        Ok(tonic::Response::new(took))
     };
-    client.each(read).await
+    client.each_at_once(read).await
 }
 
 /// The result of a command that has printed the answers, errors included.

@@ -1,17 +1,21 @@
 //! `quorate member ...`: lists and changes the members of the cluster.
 
 use clap::{Args, Subcommand};
-use quorate_api::proto::etcdserverpb::{MemberAddRequest, MemberUpdateRequest};
-use quorate_client::Result;
+use quorate_api::proto::etcdserverpb::{
+    MemberAddRequest, MemberListResponse, MemberPromoteResponse, MemberRemoveResponse,
+    MemberUpdateRequest, MemberUpdateResponse,
+};
+use quorate_client::{Client, Result};
 
-use super::{Arguments, ClientOptions, EXIT_HELP};
+use super::requests::Consistency;
+use super::{Arguments, ClientOptions, Dialect, EXIT_HELP};
 
 /// The commands of `quorate member`.
 #[derive(Debug, Subcommand)]
 pub(in crate::cli) enum MemberCommand {
     /// List the members.
     #[command(after_help = EXIT_HELP, visible_alias = "ls")]
-    List(ClientOptions),
+    List(Arguments<ListArguments>),
     /// Add a member, and print the environment variables to start it with
     ///
     /// The new member has no vote until it has caught up. Then it becomes a voter automatically.
@@ -63,21 +67,35 @@ pub(in crate::cli) struct PeerUrls {
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct MemberId {
-    /// Member ID in hexadecimal, as `quorate member list` prints it.
-    #[arg(value_parser = member_id)]
-    pub(super) id: u64,
+    /// Name of the member, or its ID in hexadecimal, as `quorate member list` prints them.
+    pub(super) member: String,
 }
 
-fn member_id(text: &str) -> Result<u64, &'static str> {
-    u64::from_str_radix(text, 16)
-        .map_err(|_| "expected a hexadecimal member ID, as `quorate member list` prints it")
+#[derive(Debug, Args)]
+pub(in crate::cli) struct ListArguments {
+    /// Read consistency [default: l, but s with a note if there is no quorum].
+    #[arg(long, value_enum)]
+    consistency: Option<Consistency>,
+}
+
+/// Without a choice, only etcdctl insists on a quorum.
+pub(super) async fn list(
+    client: &Client,
+    dialect: Dialect,
+    consistency: Option<Consistency>,
+) -> Result<MemberListResponse> {
+    match (consistency, dialect) {
+        (Some(Consistency::S), _) => client.known_member_list().await,
+        (Some(Consistency::L), _) | (None, Dialect::Etcdctl) => client.member_list().await,
+        (None, Dialect::Quorate) => client.best_member_list().await,
+    }
 }
 
 pub(super) async fn execute(command: MemberCommand, before: ClientOptions) -> Result<()> {
     match command {
-        MemberCommand::List(options) => {
-            let (client, output) = options.connect(before)?;
-            output.members(&client.member_list().await?)
+        MemberCommand::List(arguments) => {
+            let (ListArguments { consistency }, client, output) = arguments.connect(before)?;
+            output.members(&list(&client, output.dialect, consistency).await?)
         }
         MemberCommand::Add(arguments) => {
             let (add, client, output) = arguments.connect(before)?;
@@ -86,18 +104,23 @@ pub(super) async fn execute(command: MemberCommand, before: ClientOptions) -> Re
             output.member_added(&name, &client.member_add(request).await?)
         }
         MemberCommand::Remove(arguments) => {
-            let (MemberId { id }, client, output) = arguments.connect(before)?;
-            output.member_changed(id, "removed from", client.member_remove(id).await?.header)
+            let (MemberId { member }, client, output) = arguments.connect(before)?;
+            let id = client.member_id(&member).await?;
+            let MemberRemoveResponse { header, members } = client.member_remove(id).await?;
+            output.member_changed(id, "removed from", &MemberListResponse { header, members })
         }
         MemberCommand::Update(arguments) => {
-            let (update, client, output) = arguments.connect(before)?;
-            let UpdateArguments { member: MemberId { id }, urls: PeerUrls { peer_urls } } = update;
-            let request = MemberUpdateRequest { id, peer_urls };
-            output.member_changed(id, "updated in", client.member_update(request).await?.header)
+            let (UpdateArguments { member, urls }, client, output) = arguments.connect(before)?;
+            let id = client.member_id(&member.member).await?;
+            let request = MemberUpdateRequest { id, peer_urls: urls.peer_urls };
+            let MemberUpdateResponse { header, members } = client.member_update(request).await?;
+            output.member_changed(id, "updated in", &MemberListResponse { header, members })
         }
         MemberCommand::Promote(arguments) => {
-            let (MemberId { id }, client, output) = arguments.connect(before)?;
-            output.member_changed(id, "promoted in", client.member_promote(id).await?.header)
+            let (MemberId { member }, client, output) = arguments.connect(before)?;
+            let id = client.member_id(&member).await?;
+            let MemberPromoteResponse { header, members } = client.member_promote(id).await?;
+            output.member_changed(id, "promoted in", &MemberListResponse { header, members })
         }
     }
 }

@@ -10,11 +10,14 @@ use clap::Args;
 use quorate_api::proto::etcdserverpb as wire;
 use quorate_api::proto::mvccpb::event::EventType;
 use quorate_api::proto::mvccpb::{Event, KeyValue};
-use quorate_client::{Client, ClientConfig, Environment, Password, Result, find_endpoints};
+use quorate_client::{
+    Client, Environment, OrderedWriter, PAUSE_MAX, Password, Result, find_endpoints,
+};
 use quorate_node::tls::ClientTlsOptions;
 use wire::request_op::Request;
 
 use super::credentials::CredentialsArguments;
+use super::options::{caller, note};
 use super::requests::{NO_END, after_prefix};
 use super::{Arguments, ClientOptions};
 
@@ -66,7 +69,6 @@ pub(in crate::cli) struct MirrorArguments {
 
 /// A mirror at work.
 struct Mirror {
-    destination: Client,
     prefix: Vec<u8>,
     destination_prefix: Vec<u8>,
     changes_max: usize,
@@ -81,7 +83,8 @@ pub(super) async fn run(
     before: ClientOptions,
 ) -> Result<()> {
     let (arguments, source, output) = arguments.connect(before)?;
-    let mirror = arguments.mirror()?;
+    let source = source.with_notes(|text| note(&format!("source: {text}")));
+    let (mirror, destination) = (arguments.mirror(), arguments.destination(&source)?);
     let report = async {
         loop {
             tokio::time::sleep(REPORT).await;
@@ -90,8 +93,15 @@ pub(super) async fn run(
             }
         }
     };
+    let work = async {
+        // Only a cluster that has answered once is waited for, and the first change may come late.
+        let _ = destination.known_members().await;
+        let (key, range_end) = range(&mirror.destination_prefix);
+        let mut writer = OrderedWriter::new(destination, key.into(), range_end.into());
+        mirror.follow(&source, &mut writer, arguments.rev).await
+    };
     let result = tokio::select! {
-        result = mirror.follow(&source, arguments.rev) => result,
+        result = work => result,
         error = report => Err(error),
         _ = tokio::signal::ctrl_c() => Ok(()),
     };
@@ -106,7 +116,7 @@ pub(super) async fn run(
 }
 
 impl MirrorArguments {
-    fn mirror(&self) -> Result<Mirror> {
+    fn destination(&self, source: &Client) -> Result<Client> {
         let tls = ClientTlsOptions {
             trusted_ca_file: self.dest_cacert.clone(),
             certificate: self.dest_cert.clone().zip(self.dest_key.clone()),
@@ -116,34 +126,39 @@ impl MirrorArguments {
         let environment = Environment { variable: &|_| None, read: &|_| None, prefers_tls };
         let endpoints = find_endpoints(Some(&self.destination), &environment)?;
         let user = CredentialsArguments::new(self.dest_user.clone(), self.dest_password.clone());
-        let destination = Client::new(ClientConfig::default(), endpoints, &tls)?
-            .with_credentials(user.resolve(&|_| None)?);
+        let credentials = user.resolve(&|_| None)?;
+        Ok(Client::new(source.config().clone(), endpoints, &tls)?
+            .with_caller(caller(credentials.as_ref(), &tls))
+            .with_credentials(credentials)
+            .with_notes(|text| note(&format!("destination: {text}"))))
+    }
+
+    fn mirror(&self) -> Mirror {
         let prefix = self.prefix.as_encoded_bytes().to_vec();
         let destination_prefix = match &self.dest_prefix {
             Some(prefix) => prefix.as_encoded_bytes().to_vec(),
             None if self.no_dest_prefix => Vec::new(),
             None => prefix.clone(),
         };
-        Ok(Mirror {
-            destination,
+        Mirror {
             prefix,
             destination_prefix,
             changes_max: self.max_txn_ops.into(),
             copied: Cell::new(0),
             revision: Cell::new(0),
-        })
+        }
     }
 }
 
 impl Mirror {
     /// Copies all keys unless `from` is a revision, and then every change.
-    async fn follow(&self, source: &Client, from: i64) -> Result<()> {
+    async fn follow(&self, source: &Client, writer: &mut OrderedWriter, from: i64) -> Result<()> {
         if from <= 0 {
-            self.copy(source).await?;
+            self.copy(source, writer).await?;
         } else {
             self.revision.set(from - 1);
         }
-        let (key, range_end) = self.range();
+        let (key, range_end) = range(&self.prefix);
         let start_revision = self.revision.get() + 1;
         let create = wire::WatchCreateRequest {
             key: key.into(),
@@ -151,21 +166,30 @@ impl Mirror {
             start_revision,
             ..Default::default()
         };
+        // An error of the destination must not count as an outage of the source.
+        let mut written = Ok(());
+        let mut pass_on = async |response: &wire::WatchResponse| {
+            written = self.pass_on(writer, &response.events).await;
+            Ok(if written.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) })
+        };
         source
-            .watch_with(create, async |response: &wire::WatchResponse| {
-                for events in response.events.chunk_by(|a, b| revision(a) == revision(b)) {
-                    self.send(events.iter().filter_map(|event| self.change(event)).collect())
-                        .await?;
-                    self.revision.set(events.first().map_or(0, revision));
-                }
-                Ok(ControlFlow::Continue(()))
-            })
-            .await
+            .outlast(PAUSE_MAX, async || source.watch_with(create.clone(), &mut pass_on).await)
+            .await?;
+        written
+    }
+
+    async fn pass_on(&self, writer: &mut OrderedWriter, events: &[Event]) -> Result<()> {
+        for events in events.chunk_by(|a, b| revision(a) == revision(b)) {
+            self.send(writer, events.iter().filter_map(|event| self.change(event)).collect())
+                .await?;
+            self.revision.set(events.first().map_or(0, revision));
+        }
+        Ok(())
     }
 
     /// Copies the keys as they are at one revision.
-    async fn copy(&self, source: &Client) -> Result<()> {
-        let (key, range_end) = self.range();
+    async fn copy(&self, source: &Client, writer: &mut OrderedWriter) -> Result<()> {
+        let (key, range_end) = range(&self.prefix);
         let mut request = wire::RangeRequest {
             key: key.into(),
             range_end: range_end.into(),
@@ -173,8 +197,8 @@ impl Mirror {
             ..Default::default()
         };
         loop {
-            let page = source.range(&request).await?;
-            self.send(page.kvs.iter().filter_map(|kv| self.put(kv)).collect()).await?;
+            let page = source.outlast(PAUSE_MAX, async || source.range(&request).await).await?;
+            self.send(writer, page.kvs.iter().filter_map(|kv| self.put(kv)).collect()).await?;
             if request.revision == 0 {
                 request.revision = page.header.map_or(0, |header| header.revision);
             }
@@ -187,21 +211,12 @@ impl Mirror {
         Ok(())
     }
 
-    fn range(&self) -> (Vec<u8>, Vec<u8>) {
-        match self.prefix.as_slice() {
-            [] => (NO_END.to_vec(), NO_END.to_vec()),
-            prefix => (prefix.to_vec(), after_prefix(prefix)),
-        }
-    }
-
     /// Writes changes of one revision. They stay one transaction unless it would be too large.
-    async fn send(&self, changes: Vec<Request>) -> Result<()> {
+    async fn send(&self, writer: &mut OrderedWriter, changes: Vec<Request>) -> Result<()> {
         let mut rest = changes.as_slice();
         while !rest.is_empty() {
             let (next, others) = rest.split_at(self.fitting(rest));
-            let success = next.iter().cloned().map(|op| wire::RequestOp { request: Some(op) });
-            let request = wire::TxnRequest { success: success.collect(), ..Default::default() };
-            self.destination.txn(request).await?;
+            writer.write(next).await?;
             self.copied.set(self.copied.get() + next.len() as u64);
             rest = others;
         }
@@ -242,6 +257,14 @@ impl Mirror {
         let rest = kv.key.strip_prefix(self.prefix.as_slice())?;
         let key = [&self.destination_prefix, rest].concat();
         (!key.is_empty()).then_some(key)
+    }
+}
+
+/// The keys with a prefix, in etcd's notation.
+fn range(prefix: &[u8]) -> (Vec<u8>, Vec<u8>) {
+    match prefix {
+        [] => (NO_END.to_vec(), NO_END.to_vec()),
+        prefix => (prefix.to_vec(), after_prefix(prefix)),
     }
 }
 

@@ -1,7 +1,8 @@
-//! Prints answers as text, or as one JSON object per line.
+//! Prints answers as text, as one JSON object per line, or in a format of etcdctl.
 
 mod access;
 mod held;
+mod hex;
 mod leases;
 mod maintenance;
 mod members;
@@ -14,63 +15,153 @@ use quorate_api::proto::etcdserverpb as wire;
 use quorate_api::proto::etcdserverpb::response_op::Response;
 use quorate_api::proto::mvccpb::KeyValue;
 use quorate_client::{ClientError, Endpoint, EndpointError, Result};
+use quorate_etcdctl::{At, Notation, Reply};
 use serde_json::{Value, json};
 
-use super::OutputFormat;
+use super::options::note;
 use super::requests::Shape;
+use super::{Dialect, OutputFormat};
+use crate::printing;
 use leases::id_text;
 use watched::{watched_json, watched_text};
 
 /// Prints to standard output.
 pub(super) struct Output {
-    format: OutputFormat,
+    pub(super) format: OutputFormat,
+    notation: Notation,
+    pub(super) dialect: Dialect,
+    /// The endpoints as the user wrote them, if they are to be printed so.
+    spellings: Vec<String>,
 }
 
 type Statuses = [(Endpoint, Result<wire::StatusResponse, EndpointError>)];
 
 impl Output {
-    pub(super) fn new(format: OutputFormat) -> Self {
-        Self { format }
+    pub(super) fn new(format: OutputFormat, notation: Notation, dialect: Dialect) -> Self {
+        Self { format, notation, dialect, spellings: Vec::new() }
+    }
+
+    /// Prints endpoints as they are in this comma-separated list, and others as URLs.
+    pub(super) fn spell_endpoints_as(&mut self, list: &str) {
+        self.spellings = list.split(',').map(|text| text.trim().to_owned()).collect();
     }
 
     pub(super) fn range(&self, response: &wire::RangeResponse, shape: Shape) -> Result<()> {
-        self.print(|| range_text(response, shape), || range_json(response))
+        let reply = if shape == Shape::Value { Reply::Values } else { Reply::Range };
+        self.show(
+            reply(response),
+            || range_text(&self.spelt(response), shape),
+            || range_json(response),
+        )
     }
 
     pub(super) fn put(&self, response: &wire::PutResponse) -> Result<()> {
-        self.print(|| put_text(response), || put_json(response))
+        self.show(Reply::Put(response), || put_text(&self.spelt(response)), || put_json(response))
     }
 
     pub(super) fn deleted(&self, response: &wire::DeleteRangeResponse) -> Result<()> {
-        self.print(|| deleted_text(response), || deleted_json(response))
+        let text = || deleted_text(&self.spelt(response));
+        self.show(Reply::Delete(response), text, || deleted_json(response))
     }
 
     pub(super) fn transaction(&self, response: &wire::TxnResponse) -> Result<()> {
-        self.print(|| transaction_text(response), || transaction_json(response))
+        let text = || transaction_text(&self.spelt(response));
+        self.show(Reply::Txn(response), text, || transaction_json(response))
     }
 
-    pub(super) fn statuses(&self, statuses: &Statuses) -> Result<()> {
-        self.print(|| statuses_text(statuses), || json!({ "members": statuses_json(statuses) }))
+    /// With `members`, also prints their names.
+    pub(super) fn statuses(
+        &self,
+        statuses: &Statuses,
+        members: Option<&[wire::Member]>,
+    ) -> Result<()> {
+        let json = || json!({ "members": statuses_json(statuses, members.unwrap_or_default()) });
+        let answered = self.answered(statuses, "status");
+        self.show(Reply::Statuses(&answered), || statuses_text(statuses, members), json)
     }
 
     /// Returns `Break` if standard output is closed.
     pub(super) fn watched(&self, response: &wire::WatchResponse) -> Result<ControlFlow<()>> {
-        self.write(|| watched_text(response), || watched_json(response))
+        if self.dialect == Dialect::Etcdctl && response.events.is_empty() && !response.canceled {
+            self.print(|| watched_text(response), || Value::Null)?;
+        }
+        let text = || watched_text(&self.spelt(response));
+        self.write(Some(Reply::Watch(response)), text, || watched_json(response))
     }
 
+    /// Prints an error that does not end the command at once.
+    pub(super) fn complain(&self, text: &str) {
+        match self.dialect {
+            Dialect::Quorate => note(text),
+            Dialect::Etcdctl => _ = writeln!(io::stderr(), "Error: {text}"),
+        }
+    }
+
+    /// Whether the format is one of etcdctl, and not Quorate's own text or JSON.
+    fn is_of_etcdctl(&self) -> bool {
+        let is_own = matches!(self.format, OutputFormat::Text | OutputFormat::Json);
+        self.dialect == Dialect::Etcdctl || !is_own
+    }
+
+    fn spelling(&self, endpoint: &Endpoint) -> String {
+        let is_it = |text: &&String| {
+            Endpoint::parse(text, endpoint.is_secure()).is_ok_and(|parsed| parsed == *endpoint)
+        };
+        self.spellings.iter().find(is_it).cloned().unwrap_or_else(|| endpoint.to_string())
+    }
+
+    /// The answers for a format of etcdctl, which has errors on standard error.
+    fn answered<T: Clone>(
+        &self,
+        answers: &[(Endpoint, Result<T, EndpointError>)],
+        what: &str,
+    ) -> Vec<At<T>> {
+        let mut answered = Vec::new();
+        for (endpoint, answer) in answers.iter().filter(|_| self.is_of_etcdctl()) {
+            let endpoint = self.spelling(endpoint);
+            match answer {
+                Ok(answer) => answered.push(At { endpoint, answer: answer.clone() }),
+                Err(EndpointError { text, .. }) => {
+                    let failure =
+                        format!("Failed to get the {what} of endpoint {endpoint} ({text})");
+                    let _ = writeln!(io::stderr(), "{failure}");
+                }
+            }
+        }
+        answered
+    }
+
+    /// Prints something that etcdctl has only as text.
     fn print(&self, text: impl FnOnce() -> Vec<u8>, json: impl FnOnce() -> Value) -> Result<()> {
-        self.write(text, json).map(|_| ())
+        self.write(None, text, json).map(|_| ())
+    }
+
+    /// Prints the reply in a format of etcdctl, or in Quorate's own text or JSON.
+    fn show(
+        &self,
+        reply: Reply<'_>,
+        text: impl FnOnce() -> Vec<u8>,
+        json: impl FnOnce() -> Value,
+    ) -> Result<()> {
+        self.write(Some(reply), text, json).map(|_| ())
     }
 
     /// Returns `Break` if standard output is closed.
     fn write(
         &self,
+        reply: Option<Reply<'_>>,
         text: impl FnOnce() -> Vec<u8>,
         json: impl FnOnce() -> Value,
     ) -> Result<ControlFlow<()>> {
-        let bytes = match self.format {
-            OutputFormat::Text => text(),
-            OutputFormat::Json => format!("{}\n", json()).into_bytes(),
+        let reply = reply.filter(|_| self.is_of_etcdctl());
+        let rendered = reply.map(|reply| reply.render(self.format.of_etcd(), self.notation));
+        let bytes = match (rendered, self.dialect, self.format) {
+            (Some(Some(bytes)), ..) => bytes,
+            (_, Dialect::Quorate, OutputFormat::Json) => format!("{}\n", json()).into_bytes(),
+            (Some(None), Dialect::Etcdctl, format) if format != OutputFormat::Text => {
+                return Err(format.unsupported());
+            }
+            _ => text(),
         };
         let mut out = io::stdout().lock();
         match out.write_all(&bytes).and_then(|()| out.flush()) {
@@ -128,7 +219,7 @@ fn transaction_text(response: &wire::TxnResponse) -> Vec<u8> {
     text
 }
 
-fn statuses_text(statuses: &Statuses) -> Vec<u8> {
+fn statuses_text(statuses: &Statuses, members: Option<&[wire::Member]>) -> Vec<u8> {
     const HEADS: [&str; 8] =
         ["ENDPOINT", "MEMBER ID", "API VERSION", "LEADER", "TERM", "INDEX", "DB SIZE", "ERRORS"];
     let mut rows = vec![HEADS.map(str::to_owned)];
@@ -143,20 +234,22 @@ fn statuses_text(statuses: &Statuses) -> Vec<u8> {
             }
         });
     }
-    table(&rows)
+    let Some(members) = members else { return table(&rows) };
+    let names = statuses.iter().map(|(_, status)| name(status.as_ref().ok()?, members));
+    let named = [Some("NAME")].into_iter().chain(names).zip(rows).map(|(name, row)| {
+        [name.unwrap_or("-").to_owned()].into_iter().chain(row).collect::<Vec<_>>()
+    });
+    table(&named.collect::<Vec<_>>())
 }
 
-/// Aligns the columns of a table.
-fn table<const COLUMNS: usize>(rows: &[[String; COLUMNS]]) -> Vec<u8> {
-    let width = |column: usize| rows.iter().map(|row| row[column].chars().count()).max();
-    let widths: Vec<usize> = (0..COLUMNS).filter_map(width).collect();
-    let mut text = String::new();
-    for row in rows {
-        let cells = row.iter().zip(&widths).map(|(cell, &width)| format!("{cell:width$}"));
-        text.push_str(cells.collect::<Vec<_>>().join("  ").trim_end());
-        text.push('\n');
-    }
-    text.into_bytes()
+fn table(rows: &[impl AsRef<[String]>]) -> Vec<u8> {
+    printing::table(rows).into_bytes()
+}
+
+/// The name of the member that has sent a status.
+fn name<'a>(status: &wire::StatusResponse, members: &'a [wire::Member]) -> Option<&'a str> {
+    let id = status.header?.member_id;
+    Some(members.iter().find(|member| member.id == id)?.name.as_str())
 }
 
 fn status_row(endpoint: &Endpoint, status: &wire::StatusResponse) -> [String; 8] {
@@ -267,7 +360,7 @@ fn transaction_json(response: &wire::TxnResponse) -> Value {
 }
 
 /// IDs are in hexadecimal, as in etcd's tools. Many JSON parsers would round a number of this size.
-fn statuses_json(statuses: &Statuses) -> Vec<Value> {
+fn statuses_json(statuses: &Statuses, members: &[wire::Member]) -> Vec<Value> {
     let each = statuses.iter().map(|(endpoint, status)| match status {
         Err(error) => json!({ "endpoint": endpoint.as_str(), "error": error.text }),
         Ok(status) => {
@@ -276,6 +369,7 @@ fn statuses_json(statuses: &Statuses) -> Vec<Value> {
                 "endpoint": endpoint.as_str(),
                 "cluster": format!("{:x}", header.cluster_id),
                 "member": format!("{:x}", header.member_id),
+                "name": name(status, members),
                 "version": status.version,
                 "leader": (status.leader != 0).then(|| format!("{:x}", status.leader)),
                 "term": status.raft_term,

@@ -6,11 +6,15 @@ use clap::{Args, Parser, ValueEnum};
 use quorate_api::proto::etcdserverpb as wire;
 use quorate_client::{ClientError, Result, SyntaxError, parse_comparison, sections, words};
 
+use super::Dialect;
 use wire::range_request::{SortOrder, SortTarget};
 use wire::request_op::Request;
 
 /// As the end of a range, one zero byte means that the range has no end.
 pub(super) const NO_END: &[u8] = b"\0";
+
+/// The beginning of the message about an empty key.
+pub(in crate::cli) const EMPTY_KEY: &str = "the key is empty";
 
 /// Which parts of the found keys to print.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,6 +71,24 @@ pub(in crate::cli) struct GetArguments {
     /// Read consistency: linearizable (l) or serializable (s).
     #[arg(long, value_enum, default_value_t = Consistency::L)]
     consistency: Consistency,
+    /// Print only the values, also of a range.
+    #[arg(long)]
+    pub(super) print_value_only: bool,
+    /// Select only keys that were created at this revision or later.
+    #[arg(long, value_name = "REVISION")]
+    min_create_rev: Option<i64>,
+    /// Select only keys that were created at this revision or earlier.
+    #[arg(long, value_name = "REVISION")]
+    max_create_rev: Option<i64>,
+    /// Select only keys that were last changed at this revision or later.
+    #[arg(long, value_name = "REVISION")]
+    min_mod_rev: Option<i64>,
+    /// Select only keys that were last changed at this revision or earlier.
+    #[arg(long, value_name = "REVISION")]
+    max_mod_rev: Option<i64>,
+    /// Have the member send a long range in parts.
+    #[arg(long)]
+    pub(super) stream: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -85,7 +107,7 @@ enum Order {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-enum Consistency {
+pub(super) enum Consistency {
     /// Linearizable: includes every acknowledged write.
     L,
     /// Serializable: faster, from the data of one member, which may be stale.
@@ -125,6 +147,12 @@ pub(in crate::cli) struct WatchArguments {
     /// Print the current revision at intervals while nothing changes.
     #[arg(long)]
     progress_notify: bool,
+    /// The words of a command to run for each change, which etcdctl takes after `--`.
+    #[arg(long, hide = true)]
+    pub(super) exec: Vec<OsString>,
+    /// Known only to be refused by name.
+    #[arg(short, long, hide = true)]
+    interactive: bool,
 }
 
 #[derive(Debug, Args)]
@@ -134,6 +162,9 @@ pub(in crate::cli) struct DelArguments {
     /// Also print the deleted keys and values.
     #[arg(long)]
     prev_kv: bool,
+    /// Accepted for scripts written for etcdctl, which otherwise waits before it deletes a range.
+    #[arg(long, hide = true)]
+    range: bool,
 }
 
 /// A request in a transaction: a client command with its flags, but without the client options.
@@ -163,6 +194,12 @@ impl GetArguments {
             None | Some(Order::Ascend) => SortOrder::Ascend,
             Some(Order::Descend) => SortOrder::Descend,
         };
+        let bounds = [self.min_create_rev, self.max_create_rev, self.min_mod_rev, self.max_mod_rev];
+        let [min_create, max_create, min_mod, max_mod] = bounds.map(|it| it.unwrap_or(0).max(0));
+        if (1..min_create).contains(&max_create) || (1..min_mod).contains(&max_mod) {
+            let what = "a minimum revision above the maximum is";
+            return Err(ClientError::Unsupported { what, remedy: ": swap them" });
+        }
         Ok(wire::RangeRequest {
             key: key.into(),
             range_end: range_end.into(),
@@ -173,7 +210,10 @@ impl GetArguments {
             serializable: self.consistency == Consistency::S,
             keys_only: self.keys_only,
             count_only: self.count_only,
-            ..Default::default()
+            min_create_revision: min_create,
+            max_create_revision: max_create,
+            min_mod_revision: min_mod,
+            max_mod_revision: max_mod,
         })
     }
 
@@ -181,7 +221,7 @@ impl GetArguments {
         match self {
             Self { count_only: true, .. } => Shape::Count,
             Self { keys_only: true, .. } => Shape::Keys,
-            arguments if arguments.is_single() => Shape::Value,
+            arguments if arguments.is_single() || arguments.print_value_only => Shape::Value,
             _ => Shape::KeyValues,
         }
     }
@@ -198,18 +238,18 @@ impl GetArguments {
 
 impl PutArguments {
     /// The value; `None` if it must be read from standard input.
-    pub(super) fn value(&self) -> Option<Vec<u8>> {
+    pub(super) fn value(&self, dialect: Dialect) -> Option<Vec<u8>> {
         match &self.value {
             None if self.ignore_value => Some(Vec::new()),
             None => None,
-            Some(value) if value == "-" => None,
+            Some(value) if value == "-" && dialect == Dialect::Quorate => None,
             Some(value) => Some(value.as_encoded_bytes().to_vec()),
         }
     }
 
     pub(super) fn to_request(&self, value: Vec<u8>) -> Result<wire::PutRequest> {
         Ok(wire::PutRequest {
-            key: present(&self.key, "the key is empty")?.into(),
+            key: present(&self.key, EMPTY_KEY)?.into(),
             value: value.into(),
             prev_kv: self.prev_kv,
             ignore_value: self.ignore_value,
@@ -220,6 +260,11 @@ impl PutArguments {
 }
 
 impl DelArguments {
+    /// Whether a second key, which may be a mistake, makes it a range.
+    pub(super) fn is_unconfirmed_range(&self) -> bool {
+        self.keys.range_end.is_some() && !self.range
+    }
+
     pub(super) fn to_request(&self) -> Result<wire::DeleteRangeRequest> {
         let (key, range_end) = self.keys.range()?;
         let (key, range_end) = (key.into(), range_end.into());
@@ -229,6 +274,9 @@ impl DelArguments {
 
 impl WatchArguments {
     pub(super) fn to_request(&self) -> Result<wire::WatchCreateRequest> {
+        if self.interactive {
+            return Err(ClientError::Usage { problem: "--interactive is not supported" });
+        }
         let (key, range_end) = self.keys.range()?;
         Ok(wire::WatchCreateRequest {
             key: key.into(),
@@ -291,9 +339,11 @@ pub(super) fn after_prefix(prefix: &[u8]) -> Vec<u8> {
 }
 
 /// Parses a transaction.
-pub(super) fn transaction(text: &str) -> Result<wire::TxnRequest> {
+pub(super) fn transaction(text: &str, dialect: Dialect) -> Result<wire::TxnRequest> {
     let [comparisons, success, failure] = sections(text);
-    let operations = |lines: Vec<&str>| lines.into_iter().map(operation).collect::<Result<_>>();
+    let operations = |lines: Vec<&str>| {
+        lines.into_iter().map(|line| operation(line, dialect)).collect::<Result<_>>()
+    };
     Ok(wire::TxnRequest {
         compare: comparisons.into_iter().map(parse_comparison).collect::<Result<_, _>>()?,
         success: operations(success)?,
@@ -301,7 +351,7 @@ pub(super) fn transaction(text: &str) -> Result<wire::TxnRequest> {
     })
 }
 
-fn operation(line: &str) -> Result<wire::RequestOp> {
+fn operation(line: &str, dialect: Dialect) -> Result<wire::RequestOp> {
     let wrong = |problem: String| SyntaxError::Operation { line: line.to_owned(), problem };
     let mut arguments = Vec::new();
     for word in words(line)? {
@@ -319,7 +369,8 @@ fn operation(line: &str) -> Result<wire::RequestOp> {
     let request = match operation {
         Operation::Get(get) => Request::RequestRange(get.to_request()?),
         Operation::Put(put) => {
-            let value = put.value().ok_or_else(|| wrong("the value is missing".to_owned()))?;
+            let value =
+                put.value(dialect).ok_or_else(|| wrong("the value is missing".to_owned()))?;
             Request::RequestPut(put.to_request(value)?)
         }
         Operation::Del(del) => Request::RequestDeleteRange(del.to_request()?),
@@ -330,6 +381,14 @@ fn operation(line: &str) -> Result<wire::RequestOp> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn operation(line: &str) -> Result<wire::RequestOp> {
+        super::operation(line, Dialect::Quorate)
+    }
+
+    fn transaction(text: &str) -> Result<wire::TxnRequest> {
+        super::transaction(text, Dialect::Quorate)
+    }
 
     fn op(line: &str) -> Request {
         operation(line).unwrap().request.unwrap()

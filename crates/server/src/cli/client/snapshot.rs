@@ -3,19 +3,22 @@
 use std::error::Error as _;
 use std::ffi::OsString;
 use std::fs::{self, File, OpenOptions};
-use std::io::{self, Write as _};
+use std::io::{self, IsTerminal as _, Write as _};
+use std::os::fd::AsFd as _;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use quorate_client::{Client, ClientError, Result};
 use quorate_etcd_file::SnapshotCheck;
+use tokio::time::timeout;
 use tonic::{Code, Status};
 
-use super::{Arguments, ClientOptions, EXIT_HELP};
-use crate::cli::finish;
+use super::options::note;
+use super::{Arguments, ClientOptions, Dialect, EXIT_HELP};
 use crate::cli::progress::Progress;
-use crate::cli::snapshot::{RestoreArguments, StatusArguments, restore, status};
+use crate::cli::snapshot::{FileCommand, STANDARD_STREAM};
 
 /// Received bytes after which the disk is asked to begin with them.
 const WRITEBACK_BYTES: u64 = 8 << 20;
@@ -29,54 +32,72 @@ pub(in crate::cli) enum SnapshotCommand {
     ///
     /// The file has the format of etcd, so etcdutl can restore it too. It gets its name once it is
     /// complete and its checksum is right.
+    ///
+    /// With -, the snapshot goes to standard output. It is complete only if the exit status is 0.
     #[command(after_help = EXIT_HELP, verbatim_doc_comment)]
-    Save(Arguments<SaveArguments>),
-    /// Check a snapshot file and print its revision, number of keys and size
-    ///
-    /// Reads snapshots and databases of etcd, such as DATA-DIRECTORY/member/snap/db of a stopped
-    /// member. The output is that of `etcdutl snapshot status`.
-    #[command(verbatim_doc_comment)]
-    Status(StatusArguments),
-    /// Create the data directory of a member of a new cluster from a snapshot file
-    ///
-    /// Run it once for each member, with the same file and --initial-cluster. For example, for a
-    /// cluster of one:
-    ///
-    ///   quorate snapshot restore backup.db --data-dir /var/lib/quorate
-    #[command(verbatim_doc_comment)]
-    Restore(RestoreArguments),
+    Save(Box<Arguments<SaveArguments>>),
+    #[command(flatten)]
+    File(FileCommand),
 }
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct SaveArguments {
-    /// The new file. An existing one is replaced.
+    /// The new file, or - for standard output. An existing file is replaced.
     file: PathBuf,
+}
+
+/// A complete snapshot with the right checksum.
+struct Saved {
+    bytes: u64,
+    /// The version of etcd's storage format.
+    version: String,
+}
+
+/// Where a snapshot goes.
+enum Sink<'a> {
+    /// A file, which each attempt begins anew.
+    File(&'a Path),
+    /// Standard output. Bytes that were written cannot be taken back.
+    Stream { has_begun: bool },
 }
 
 /// Runs a command and returns the exit status.
 pub(super) async fn execute(command: SnapshotCommand, before: ClientOptions) -> Result<u8> {
-    match command {
-        SnapshotCommand::Save(arguments) => {
-            let (SaveArguments { file }, client, output) = arguments.connect(before)?;
-            let bytes = save(&client, &file).await?;
-            output.done(&format!("Snapshot saved at {} ({bytes} bytes)", file.display()))?;
-            Ok(0)
+    let arguments = match command {
+        SnapshotCommand::Save(arguments) => arguments,
+        SnapshotCommand::File(command) => return command.run(before.dialect(), before.output),
+    };
+    let limit = arguments.options.command_timeout.or(before.command_timeout);
+    let (SaveArguments { file }, client, output) = arguments.connect(before)?;
+    if file == Path::new(STANDARD_STREAM) {
+        if io::stdout().is_terminal() {
+            let problem = "standard output is a terminal: add `> FILE` or a pipe, or name a file";
+            return Err(ClientError::Usage { problem });
         }
-        SnapshotCommand::Status(arguments) => Ok(finish("snapshot", status(&arguments))),
-        SnapshotCommand::Restore(arguments) => Ok(finish("snapshot", restore(&arguments))),
+        let saved = receive_in_time(&client, &mut Sink::Stream { has_begun: false }, limit).await?;
+        note(&format!("snapshot written to standard output ({} bytes)", saved.bytes));
+        return Ok(0);
     }
+    let Saved { bytes, version } = save(&client, &file, limit).await?;
+    let saved = format!("Snapshot saved at {}", file.display());
+    output.done(&match output.dialect {
+        Dialect::Quorate => format!("{saved} ({bytes} bytes)"),
+        Dialect::Etcdctl if version.is_empty() => saved,
+        Dialect::Etcdctl => format!("{saved}\nServer version {version}"),
+    })?;
+    Ok(0)
 }
 
 /// Receives a snapshot into `FILE.part`, verifies it, and renames it.
-async fn save(client: &Client, file: &Path) -> Result<u64> {
+async fn save(client: &Client, file: &Path, limit: Option<Duration>) -> Result<Saved> {
     let part = PathBuf::from([file.as_os_str(), &OsString::from(".part")].join(&OsString::new()));
-    let received = receive_with_retries(client, &part).await;
-    let named = received.and_then(|bytes| {
+    let received = receive_in_time(client, &mut Sink::File(&part), limit).await;
+    let named = received.and_then(|saved| {
         fs::rename(&part, file).map_err(failed(file))?;
         let parent = file.parent().filter(|parent| !parent.as_os_str().is_empty());
         let parent = parent.unwrap_or(Path::new("."));
         File::open(parent).and_then(|parent| parent.sync_all()).map_err(failed(file))?;
-        Ok(bytes)
+        Ok(saved)
     });
     if named.is_err() {
         let _ = fs::remove_file(&part);
@@ -84,33 +105,58 @@ async fn save(client: &Client, file: &Path) -> Result<u64> {
     named
 }
 
-/// Begins again if the member stops. If that fails, reports the first error.
-async fn receive_with_retries(client: &Client, part: &Path) -> Result<u64> {
-    let first = match receive(client, part).await? {
-        Ok(bytes) => return Ok(bytes),
+async fn receive_in_time(
+    client: &Client,
+    sink: &mut Sink<'_>,
+    limit: Option<Duration>,
+) -> Result<Saved> {
+    let received =
+        timeout(limit.unwrap_or(Duration::MAX), receive_with_retries(client, sink)).await;
+    received.unwrap_or_else(|_| Err(interrupted("it took longer than --command-timeout")))
+}
+
+/// Begins again if the member stops, and the sink allows it. If that fails, reports the first error.
+async fn receive_with_retries(client: &Client, sink: &mut Sink<'_>) -> Result<Saved> {
+    let first = match receive(client, sink).await? {
+        Ok(saved) => return Ok(saved),
         Err(status) => status,
     };
     // A status with a source stands for a broken connection.
     let is_transient = first.code() == Code::Unavailable || first.source().is_some();
     let retries = if is_transient { RETRIES_MAX } else { 0 };
     for _ in 0..retries {
+        if matches!(sink, Sink::Stream { has_begun: true }) {
+            break;
+        }
         client.pause().await;
-        match receive(client, part).await {
-            Ok(Ok(bytes)) => return Ok(bytes),
+        match receive(client, sink).await {
+            Ok(Ok(saved)) => return Ok(saved),
             Ok(Err(_)) | Err(ClientError::Unavailable { .. } | ClientError::NotServed { .. }) => {}
             Err(error) => return Err(error),
         }
     }
-    Err(ClientError::Refused { text: format!("the snapshot was interrupted: {}", first.message()) })
+    Err(interrupted(first.message()))
 }
 
-/// Returns the length of the snapshot, or the status that interrupted it.
-async fn receive(client: &Client, part: &Path) -> Result<Result<u64, Status>> {
+fn interrupted(cause: &str) -> ClientError {
+    ClientError::Refused { text: format!("the snapshot was interrupted: {cause}") }
+}
+
+/// Returns the snapshot, or the status that interrupted it.
+async fn receive(client: &Client, sink: &mut Sink<'_>) -> Result<Result<Saved, Status>> {
     let mut messages = client.snapshot().await?;
-    let mut options = OpenOptions::new();
-    options.write(true).create(true).truncate(true).mode(0o600);
-    let mut out = options.open(part).map_err(failed(part))?;
-    let (mut bytes, mut progress) = (0, Progress::new("Saving"));
+    let (name, out) = match *sink {
+        Sink::File(path) => (
+            path,
+            OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(path),
+        ),
+        Sink::Stream { .. } => (
+            Path::new("standard output"),
+            io::stdout().as_fd().try_clone_to_owned().map(File::from),
+        ),
+    };
+    let mut out = out.map_err(failed(name))?;
+    let (mut bytes, mut version, mut progress) = (0, String::new(), Progress::new("Saving"));
     let mut next_writeback = WRITEBACK_BYTES;
     let mut check = SnapshotCheck::default();
     while let Some(message) = messages.message().await.transpose() {
@@ -118,7 +164,14 @@ async fn receive(client: &Client, part: &Path) -> Result<Result<u64, Status>> {
             Ok(message) => message,
             Err(status) => return Ok(Err(status)),
         };
-        out.write_all(&message.blob).map_err(failed(part))?;
+        match sink {
+            Sink::File(_) => out.write_all(&message.blob),
+            Sink::Stream { has_begun } => {
+                *has_begun = true;
+                write_aside(&out, message.blob.clone()).await
+            }
+        }
+        .map_err(failed(name))?;
         check.add(&message.blob);
         bytes += message.blob.len() as u64;
         if bytes >= next_writeback {
@@ -126,12 +179,22 @@ async fn receive(client: &Client, part: &Path) -> Result<Result<u64, Status>> {
             next_writeback = bytes + WRITEBACK_BYTES;
         }
         progress.show(bytes, message.remaining_bytes.saturating_add(bytes));
+        version = version.max(message.version);
     }
     if !check.is_valid() {
         return Err(ClientError::DamagedSnapshot);
     }
-    out.sync_all().map_err(failed(part))?;
-    Ok(Ok(bytes))
+    // A pipe cannot be synced.
+    if out.metadata().map_err(failed(name))?.is_file() {
+        out.sync_all().map_err(failed(name))?;
+    }
+    Ok(Ok(Saved { bytes, version }))
+}
+
+/// Writes on another thread: while the reader of a pipe is slow, the connection must answer pings.
+async fn write_aside(out: &File, bytes: impl AsRef<[u8]> + Send + 'static) -> io::Result<()> {
+    let mut out = out.try_clone()?;
+    tokio::task::spawn_blocking(move || out.write_all(bytes.as_ref())).await?
 }
 
 /// Lets the disk work while the rest arrives. This is only a hint: the final sync reports errors.

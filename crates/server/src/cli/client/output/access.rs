@@ -4,6 +4,7 @@ use quorate_api::proto::authpb::Permission;
 use quorate_api::proto::authpb::permission::Type;
 use quorate_api::proto::etcdserverpb as wire;
 use quorate_client::Result;
+use quorate_etcdctl::Reply;
 use serde_json::{Value, json};
 
 use super::{Output, bytes_json};
@@ -18,10 +19,21 @@ impl Output {
         self.print(|| format!("{text}\n").into_bytes(), || json!({ "result": text }))
     }
 
-    /// Prints one name per line, or an object with the list as `field`.
-    pub(crate) fn names(&self, field: &str, names: &[String]) -> Result<()> {
-        let text = || names.iter().flat_map(|name| format!("{name}\n").into_bytes()).collect();
-        self.print(text, || json!({ field: names }))
+    /// As [`done`](Self::done), for a change whose answer etcdctl's formats show.
+    pub(crate) fn changed(&self, text: &str, header: Option<wire::ResponseHeader>) -> Result<()> {
+        self.announce(text, Reply::Done(header))
+    }
+
+    pub(crate) fn announce(&self, text: &str, reply: Reply<'_>) -> Result<()> {
+        self.show(reply, || format!("{text}\n").into_bytes(), || json!({ "result": text }))
+    }
+
+    pub(crate) fn users(&self, list: &wire::AuthUserListResponse) -> Result<()> {
+        self.show(Reply::Users(list), || lines(&list.users), || json!({ "users": list.users }))
+    }
+
+    pub(crate) fn roles(&self, list: &wire::AuthRoleListResponse) -> Result<()> {
+        self.show(Reply::Roles(list), || lines(&list.roles), || json!({ "roles": list.roles }))
     }
 
     pub(crate) fn auth_status(&self, status: &wire::AuthStatusResponse) -> Result<()> {
@@ -30,21 +42,31 @@ impl Output {
             format!("Authentication Status: {enabled}\nAuthRevision: {auth_revision}\n")
                 .into_bytes()
         };
-        self.print(text, || json!({ "enabled": enabled, "auth_revision": auth_revision }))
+        self.show(
+            Reply::AuthStatus(status),
+            text,
+            || json!({ "enabled": enabled, "auth_revision": auth_revision }),
+        )
     }
 
-    pub(crate) fn user(&self, name: &str, roles: &[String]) -> Result<()> {
+    pub(crate) fn user(&self, name: &str, user: &wire::AuthUserGetResponse) -> Result<()> {
+        let roles = &user.roles;
         let text = || {
             let roles: String = roles.iter().map(|role| format!(" {role}")).collect();
             format!("User: {name}\nRoles:{roles}\n").into_bytes()
         };
-        self.print(text, || json!({ "user": name, "roles": roles }))
+        self.show(Reply::User(user), text, || json!({ "user": name, "roles": roles }))
     }
 
-    pub(crate) fn role(&self, name: &str, permissions: &[Permission]) -> Result<()> {
+    pub(crate) fn role(&self, name: &str, role: &wire::AuthRoleGetResponse) -> Result<()> {
+        let permissions = &role.perm;
         let json = || json!({ "role": name, "permissions": permissions_json(permissions) });
-        self.print(|| role_text(name, permissions), json)
+        self.show(Reply::Role(role), || role_text(name, permissions), json)
     }
+}
+
+fn lines(names: &[String]) -> Vec<u8> {
+    names.iter().flat_map(|name| format!("{name}\n").into_bytes()).collect()
 }
 
 fn role_text(name: &str, permissions: &[Permission]) -> Vec<u8> {

@@ -2,6 +2,7 @@
 
 use quorate_api::proto::etcdserverpb as wire;
 use quorate_client::Result;
+use quorate_etcdctl::Reply;
 use serde_json::{Value, json};
 
 use super::{Output, bytes_json};
@@ -10,18 +11,22 @@ impl Output {
     pub(crate) fn lease_granted(&self, granted: &wire::LeaseGrantResponse) -> Result<()> {
         let wire::LeaseGrantResponse { id, ttl, .. } = granted;
         let text = || format!("lease {id:016x} granted with TTL({ttl}s)\n").into_bytes();
-        self.print(text, || json!({ "lease": id_text(*id), "ttl": ttl }))
+        self.show(Reply::Granted(granted), text, || json!({ "lease": id_text(*id), "ttl": ttl }))
     }
 
-    pub(crate) fn lease_revoked(&self, id: i64) -> Result<()> {
+    pub(crate) fn lease_revoked(
+        &self,
+        id: i64,
+        header: Option<wire::ResponseHeader>,
+    ) -> Result<()> {
         let text = || format!("lease {id:016x} revoked\n").into_bytes();
-        self.print(text, || json!({ "lease": id_text(id) }))
+        self.show(Reply::Done(header), text, || json!({ "lease": id_text(id) }))
     }
 
     pub(crate) fn lease_renewed(&self, renewed: &wire::LeaseKeepAliveResponse) -> Result<()> {
         let wire::LeaseKeepAliveResponse { id, ttl, .. } = renewed;
         let text = || format!("lease {id:016x} keepalived with TTL({ttl})\n").into_bytes();
-        self.print(text, || json!({ "lease": id_text(*id), "ttl": ttl }))
+        self.show(Reply::Renewed(renewed), text, || json!({ "lease": id_text(*id), "ttl": ttl }))
     }
 
     pub(crate) fn lease_time_to_live(
@@ -29,7 +34,11 @@ impl Output {
         lease: &wire::LeaseTimeToLiveResponse,
         keys: bool,
     ) -> Result<()> {
-        self.print(|| time_to_live_text(lease, keys), || time_to_live_json(lease, keys))
+        self.show(
+            Reply::TimeToLive(lease),
+            || time_to_live_text(lease, keys),
+            || time_to_live_json(lease, keys),
+        )
     }
 
     pub(crate) fn leases(&self, response: &wire::LeaseLeasesResponse) -> Result<()> {
@@ -38,7 +47,7 @@ impl Output {
             let count = format!("found {} leases\n", response.leases.len());
             ids().into_iter().fold(count, |text, id| text + &id + "\n").into_bytes()
         };
-        self.print(text, || json!({ "leases": ids() }))
+        self.show(Reply::Leases(response), text, || json!({ "leases": ids() }))
     }
 }
 

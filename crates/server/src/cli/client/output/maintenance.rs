@@ -1,18 +1,21 @@
 //! Prints the answers of single members, and alarms.
 
+use std::io::{Write as _, stderr};
 use std::time::Duration;
 
 use quorate_api::proto::etcdserverpb as wire;
 use quorate_client::{Answers, EndpointError, Result};
+use quorate_etcdctl::{At, Health, Reply};
 use serde_json::{Value, json};
 
-use super::{Output, table};
+use super::{Dialect, Output, OutputFormat, table};
 use crate::doctor::Finding;
 use crate::printing::counted;
 
 impl Output {
     /// Prints a line per alarm, in etcdctl's format, which has decimal member IDs.
-    pub(crate) fn alarms(&self, alarms: &[wire::AlarmMember]) -> Result<()> {
+    pub(crate) fn alarms(&self, response: &wire::AlarmResponse) -> Result<()> {
+        let alarms = &response.alarms;
         let line = |alarm: &wire::AlarmMember| {
             format!("memberID:{} alarm:{} \n", alarm.member_id, alarm.alarm().as_str_name())
         };
@@ -20,7 +23,8 @@ impl Output {
             let member = format!("{:x}", alarm.member_id);
             json!({ "member": member, "alarm": alarm.alarm().as_str_name() })
         };
-        self.print(
+        self.show(
+            Reply::Alarms(response),
             || alarms.iter().map(line).collect::<String>().into_bytes(),
             || json!({ "alarms": alarms.iter().map(json).collect::<Vec<_>>() }),
         )
@@ -65,16 +69,30 @@ impl Output {
         self.print(text, || json!({ "summary": summary, "findings": findings() }))
     }
 
-    pub(crate) fn defragmented(&self, answers: &Answers<wire::DefragmentResponse>) -> Result<()> {
+    pub(crate) fn defragmented(&self, answers: &Answers<Duration>) -> Result<()> {
+        if self.dialect == Dialect::Etcdctl {
+            for (endpoint, answer) in answers {
+                let member = format!("etcd member[{}]", self.spelling(endpoint));
+                match answer {
+                    Ok(took) => {
+                        self.done(&format!("Finished defragmenting {member}. took {took:?}"))?
+                    }
+                    Err(error) => {
+                        _ = writeln!(stderr(), "Failed to defragment {member}. ({})", error.text)
+                    }
+                }
+            }
+            return Ok(());
+        }
         let line = |endpoint: &_, answer: &Result<_, EndpointError>| match answer {
             Ok(_) => format!("{endpoint}: defragmented"),
             Err(error) => format!("{endpoint}: failed: {}", error.text),
         };
-        self.answers(answers, line, |_| json!({}))
+        self.answers(None, answers, line, |_| json!({}))
     }
 
-    /// Prints the health of each member, in etcdctl's words.
-    pub(crate) fn health(&self, answers: &Answers<Duration>) -> Result<()> {
+    /// Prints the health of each member, in etcdctl's words. All checks together took `elapsed`.
+    pub(crate) fn health(&self, answers: &Answers<Duration>, elapsed: Duration) -> Result<()> {
         let line = |endpoint: &_, answer: &Result<Duration, EndpointError>| match answer {
             Ok(took) => {
                 format!("{endpoint} is healthy: successfully committed proposal: took = {took:.3?}")
@@ -83,7 +101,22 @@ impl Output {
                 format!("{endpoint} is unhealthy: failed to commit proposal: {}", error.text)
             }
         };
-        self.answers(answers, line, |took| json!({ "took_ms": took.as_secs_f64() * 1000.0 }))
+        let mut checks = Vec::new();
+        for (endpoint, answer) in answers {
+            let (endpoint, took) = (self.spelling(endpoint), *answer.as_ref().unwrap_or(&elapsed));
+            let error = answer.as_ref().err().map(|error| error.text.clone()).unwrap_or_default();
+            if !error.is_empty()
+                && (self.dialect, self.format) == (Dialect::Etcdctl, OutputFormat::Text)
+            {
+                let _ = writeln!(
+                    stderr(),
+                    "{endpoint} is unhealthy: failed to commit proposal: {error}"
+                );
+            }
+            checks.push(At { endpoint, answer: Health { took, error } });
+        }
+        let json = |took: &Duration| json!({ "took_ms": took.as_secs_f64() * 1000.0 });
+        self.answers(Some(Reply::Health(&checks)), answers, line, json)
     }
 
     pub(crate) fn hashes(&self, answers: &Answers<wire::HashKvResponse>) -> Result<()> {
@@ -110,12 +143,15 @@ impl Output {
                 "compact_revision": hash.compact_revision,
             })
         };
-        self.print(text, || answers_json(answers, json))
+        self.show(Reply::Hashes(&self.answered(answers, "hash")), text, || {
+            answers_json(answers, json)
+        })
     }
 
     /// Prints a line for each member, or an object with the list.
     fn answers<T>(
         &self,
+        reply: Option<Reply<'_>>,
         answers: &Answers<T>,
         line: impl Fn(&quorate_client::Endpoint, &Result<T, EndpointError>) -> String,
         json: impl Fn(&T) -> Value,
@@ -124,7 +160,7 @@ impl Output {
             let lines = answers.iter().map(|(endpoint, answer)| line(endpoint, answer) + "\n");
             lines.collect::<String>().into_bytes()
         };
-        self.print(text, || answers_json(answers, json))
+        self.write(reply, text, || answers_json(answers, json)).map(|_| ())
     }
 }
 

@@ -2,14 +2,19 @@
 
 use quorate_api::proto::etcdserverpb as wire;
 use quorate_client::Result;
+use quorate_etcdctl::Reply;
 use serde_json::{Value, json};
 
-use super::{Output, table};
+use super::{Dialect, Output, table};
 
 impl Output {
     pub(crate) fn members(&self, response: &wire::MemberListResponse) -> Result<()> {
         let text = || members_text(&response.members);
-        self.print(text, || json!({ "members": members_json(&response.members) }))
+        self.show(
+            Reply::Members(response),
+            text,
+            || json!({ "members": members_json(&response.members) }),
+        )
     }
 
     /// Prints the environment variables that `quorate server` needs to start the added member.
@@ -26,10 +31,11 @@ impl Output {
         };
         let all: Vec<_> = response.members.iter().flat_map(named).collect();
         let (all, urls) = (all.join(","), added.peer_urls.join(","));
+        let width = self.id_width();
         let how = if added.is_learner { "as learner to" } else { "to" };
         let text = || {
             format!(
-                "Member {:x} added {how} cluster {cluster:x}\n\n\
+                "Member {:width$x} added {how} cluster {cluster:width$x}\n\n\
                  ETCD_NAME=\"{name}\"\n\
                  ETCD_INITIAL_CLUSTER=\"{all}\"\n\
                  ETCD_INITIAL_ADVERTISE_PEER_URLS=\"{urls}\"\n\
@@ -46,7 +52,7 @@ impl Output {
                 "members": members_json(&response.members),
             })
         };
-        self.print(text, json)
+        self.show(Reply::MemberAdded(response), text, json)
     }
 
     /// Prints that a member was changed. `what` is the change, for example "removed from".
@@ -54,12 +60,18 @@ impl Output {
         &self,
         id: u64,
         what: &str,
-        header: Option<wire::ResponseHeader>,
+        after: &wire::MemberListResponse,
     ) -> Result<()> {
-        let cluster = header.unwrap_or_default().cluster_id;
-        let text = || format!("Member {id:x} {what} cluster {cluster:x}\n").into_bytes();
+        let (cluster, width) = (after.header.unwrap_or_default().cluster_id, self.id_width());
+        let text =
+            || format!("Member {id:width$x} {what} cluster {cluster:width$x}\n").into_bytes();
         let json = || json!({ "member": format!("{id:x}"), "cluster": format!("{cluster:x}") });
-        self.print(text, json)
+        self.show(Reply::MemberChanged(after), text, json)
+    }
+
+    /// etcdctl pads the IDs in its sentences with spaces.
+    fn id_width(&self) -> usize {
+        if self.dialect == Dialect::Etcdctl { 16 } else { 0 }
     }
 }
 

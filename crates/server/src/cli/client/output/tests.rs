@@ -101,8 +101,8 @@ ENDPOINT    MEMBER ID         API VERSION  LEADER       TERM  INDEX  DB SIZE  ER
 http://a:1  ffffffffffffffff  3.7.1        this member  4     17     1.5 KiB
 http://b:2  -                 -            -            -     -      -        Connection refused
 ";
-    assert_eq!(text(statuses_text(&statuses)), expected);
-    let json = statuses_json(&statuses);
+    assert_eq!(text(statuses_text(&statuses, None)), expected);
+    let json = statuses_json(&statuses, &[]);
     assert_eq!(json[0]["member"], "ffffffffffffffff");
     assert_eq!(json[0]["index"], 17);
     assert_eq!(json[1]["error"], "Connection refused");
