@@ -115,6 +115,9 @@ async fn keys(stage: &mut Stage) {
     assert_eq!(stage.keys("k/").await, ["k/a=3", "k/b=2", "k/c=1"]);
     assert_eq!(stage.ok("get k/b").await, "2\n");
     assert_eq!(stage.ok("get k/ --prefix --sort-by value --limit 1").await, "k/c\t1\n");
+    let line = "get k/ --prefix --print-value-only --hex --command-timeout 5s --dial-timeout 0.5s";
+    assert_eq!(stage.ok(line).await, "\\x33\n\\x32\n\\x31\n");
+    stage.prints("get k/b -w fields --timeout 1m", "\"Value\" : \"2\"\n").await;
     watch.prints("PUT\nk/d\n0\nDELETE\nk/d\n").await;
     for _ in 0..2 {
         let ended = stage.run("txn", "value(\"k/a\") = \"3\"\n\nput k/a 4\n\ndel k/b\n\n").await;
@@ -132,7 +135,7 @@ async fn keys(stage: &mut Stage) {
 }
 
 async fn leases_and_locks(stage: &mut Stage) {
-    let granted = stage.ok("lease grant 600").await;
+    let granted = stage.ok("lease grant 10m").await;
     let lease = granted.split(' ').nth(1).expect("an ID");
     let id = i64::from_str_radix(lease, 16).expect("an ID");
     let remaining = async |stage: &Stage| {
@@ -168,6 +171,10 @@ async fn alarms_and_health(stage: &mut Stage) {
     for line in ["status", "endpoint status"] {
         stage.prints(line, &format!("{own:x}")).await;
     }
+    assert!(stage.ok("status").await.starts_with("ENDPOINT "), "scripts count the columns");
+    stage.prints("status --names", "\nm0 ").await;
+    stage.prints("status -o json", "\"name\":\"m0\"").await;
+    stage.prints("status -w table", "│ IS LEADER │").await;
     stage.prints("endpoint health", " is healthy").await;
     stage.prints("defrag", ": defragmented").await;
     let hash = stage.ask::<wire::HashKvResponse>("HashKV", json!({ "revision": 4 })).await.hash;
@@ -195,9 +202,25 @@ async fn backups_and_mirrors(stage: &mut Stage) {
     let mut copy = Cluster::prepare(1, &[]);
     let (directory, url) = (copy.data_directory(0), copy.peer_url(0));
     let flags = format!("--name m0 --initial-cluster m0={url} --initial-advertise-peer-urls {url}");
-    stage
-        .ok(&format!("snapshot restore backup.db --data-dir {} {flags}", directory.display()))
-        .await;
+    // A new file system has this directory.
+    std::fs::create_dir_all(directory.join("lost+found")).expect("a new directory");
+    let restore = format!("snapshot restore - --data-dir {} {flags}", directory.display());
+    let piped = stage.command("snapshot save -").output().expect("the program was built");
+    assert!(piped.status.success() && !stage.cluster.directory().join("-").exists());
+    let whole = piped.stdout;
+    let mut damaged = whole.clone();
+    damaged[whole.len() / 2] ^= 1;
+    for line in ["snapshot status -", &restore] {
+        for input in [&whole[..whole.len() - 32], &whole[..whole.len() / 2], &damaged, &[], &whole]
+        {
+            let ended = run_with_input(stage.command(line), input).await;
+            assert_eq!(ended.status, Some((input != whole).into()), "{line}: {}", ended.stderr);
+        }
+    }
+    let (closed, pipe) = std::io::pipe().expect("a pipe");
+    drop(closed);
+    let unread = stage.command("snapshot save -").stdout(pipe).output().expect("it was built");
+    assert_eq!(unread.status.code(), Some(3), "{unread:?}");
     copy.start_member(0);
     copy.wait_until_it_serves(0).await;
     assert_eq!(copy.get(0, "k/a").await.expect("it serves"), Some(b"4".to_vec()));
@@ -264,16 +287,28 @@ async fn members(stage: &mut Stage) {
     );
     stage.prints("member list", &url).await;
     stage.cluster.start_member(new);
-    let promote = format!("member promote {id:x}");
+    let unknown = stage.run("member remove m9", "").await;
+    assert!(unknown.status == Some(2) && unknown.stderr.contains("(m0)"), "{}", unknown.stderr);
+    let promote = format!("member promote m{new}");
     until("the learner to catch up", async || stage.run(&promote, "").await.status == Some(0))
         .await;
     assert!(stage.members().await.iter().all(|member| !member.is_learner));
-    for (index, id) in [(new, id), (0, stage.cluster.id(0).await)] {
-        stage.ok(&format!("move-leader {id:x}")).await;
+    for (index, member) in [(new, format!("{id:x}")), (0, "m0".to_owned())] {
+        stage.ok(&format!("move-leader {member}")).await;
         assert_eq!(stage.cluster.leader().await, index);
     }
-    stage.ok(&format!("member remove {id:x}")).await;
+    stage.ok(&format!("member remove m{new}")).await;
     assert_eq!(stage.members().await.len(), 1);
+}
+
+/// `certificates.rs` runs a cluster on such files.
+async fn local_commands(stage: &mut Stage) {
+    for line in ["cert authority", "cert member m 10.0.0.1", "cert client u", "cert browser u"] {
+        stage.prints(line, "Created tls/").await;
+    }
+    stage.prints("cert renew m", "Renewed tls/m-peer.pem").await;
+    stage.prints("cert list", "729 days   10.0.0.1\n").await;
+    assert_eq!(stage.ok("version").await, stage.ok("--version").await);
 }
 
 #[tokio::test]
@@ -287,6 +322,7 @@ async fn every_client_command_does_what_it_reports() {
     backups_and_mirrors(&mut stage).await;
     users_and_roles(&mut stage).await;
     members(&mut stage).await;
+    local_commands(&mut stage).await;
 
     let mut commands = commands_below("").await;
     assert!(commands.len() > 20, "{commands:?}");

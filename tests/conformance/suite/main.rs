@@ -6,12 +6,16 @@
 mod administration;
 /// The program under the name `etcd`.
 mod as_etcd;
+/// The program under the names `etcdctl` and `etcdutl`.
+mod as_etcdctl;
 /// Users, roles, tokens and alarms.
 mod auth;
 /// Backups, and what becomes of them.
 mod backup;
 /// Bad input and broken environments: a clear error, and no data changed or lost.
 mod bad_input;
+/// `quorate cert`, and refusals that name the user.
+mod certificates;
 /// Rotating faults under load.
 mod chaos;
 /// Clients in other languages.
@@ -59,6 +63,8 @@ mod metrics;
 mod migration;
 /// Networks with free default ports.
 mod network;
+/// Long-running commands during outages.
+mod outages;
 /// The ten scenarios of the RaftNode API.
 mod raft_node;
 /// Streamed ranges.

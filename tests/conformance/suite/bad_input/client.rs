@@ -155,6 +155,20 @@ async fn a_command_that_reads_from_a_terminal_says_so() {
     assert_eq!(got.stdout, "typed\n\n");
 }
 
+#[tokio::test]
+async fn snapshots_are_kept_away_from_terminals() {
+    let closed = format!("127.0.0.1:{}", free_port());
+    let (_keyboard, terminal) = open_terminal();
+    let (mut save, mut status) = (client(&closed, &["snapshot", "save", "-"]), quorate());
+    save.stdout(terminal.try_clone().expect("a copy"));
+    status.args(["snapshot", "status", "-"]).stdin(terminal);
+    for mut command in [save, status] {
+        let ended = command.output().expect("the program was built");
+        assert!(!ended.status.success(), "{ended:?}");
+        assert_contains(&String::from_utf8_lossy(&ended.stderr), &["is a terminal"]);
+    }
+}
+
 /// A new terminal: the end of its keyboard, and that of the programs in it.
 fn open_terminal() -> (File, OwnedFd) {
     let (mut keyboard, mut terminal) = (-1, -1);

@@ -13,23 +13,27 @@ use crate::number;
 
 /// A command line and its standard input.
 #[derive(Debug)]
-struct Line {
-    arguments: Vec<String>,
-    input: String,
+pub(super) struct Line {
+    pub(super) arguments: Vec<String>,
+    pub(super) input: String,
 }
 
 const KEYS: [&str; 12] =
     ["a", "b", "ab", "c", "k/1", "k/2", "k/10", "with space", "\"quoted\"", "\u{fc}", "k", "A"];
 const VALUES: [&str; 8] = ["", "1", "2", "two words", "li\nnes", "{\"json\": 1}", "\u{1f600}", "0"];
 
-struct Lines {
+pub(super) struct Lines {
     rng: Rng,
     /// Approximate revision of the store, to choose realistic revisions.
     puts: usize,
 }
 
 impl Lines {
-    fn draw(&mut self) -> Line {
+    pub(super) fn new(seed: u64) -> Self {
+        Self { rng: Rng::new(seed), puts: 0 }
+    }
+
+    pub(super) fn draw(&mut self) -> Line {
         let mut input = String::new();
         let mut arguments = match self.rng.below(20) {
             0..=6 => self.put(),
@@ -198,7 +202,7 @@ async fn etcdctl_prints_the_same() {
         let input = line.input.clone();
         async move { run_with_input(command, input.as_bytes()).await }
     };
-    let mut lines = Lines { rng: Rng::new(seed), puts: 0 };
+    let mut lines = Lines::new(seed);
     let mut failed = 0;
     for index in 0..count {
         let line = lines.draw();

@@ -20,6 +20,7 @@ mod leases;
 mod pair;
 mod shrink;
 mod tally;
+mod tools;
 mod watch;
 mod watch_edges;
 
