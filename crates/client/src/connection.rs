@@ -28,6 +28,8 @@ const NO_LEADER_TEXT: &str = "etcdserver: no leader";
 /// A member's answer if a member change would lose the quorum: the change was not applied.
 const UNHEALTHY_TEXT: &str = "etcdserver: unhealthy cluster";
 
+/// The beginning of a member's answer before the switch from etcd: the request had no effect.
+const FOLLOWING_TEXT: &str = "quorate: this cluster follows etcd";
 /// A member's answer to peer URLs that it cannot use.
 const INVALID_URLS_TEXT: &str = "etcdserver: given member URLs are invalid";
 const URLS_HINT: &str = ": write each one as http://HOST:PORT, or https://HOST:PORT with TLS";
@@ -455,7 +457,9 @@ pub(super) fn refuses_credentials(attempt: &EndpointError) -> bool {
 /// other codes.
 pub(super) fn is_no_answer(status: &Status) -> bool {
     match status.code() {
-        Code::Unavailable => status.message() != UNHEALTHY_TEXT,
+        Code::Unavailable => {
+            status.message() != UNHEALTHY_TEXT && !status.message().starts_with(FOLLOWING_TEXT)
+        }
         Code::DeadlineExceeded | Code::Cancelled | Code::Internal => true,
         // tonic's code for a broken connection. Messages of a member start with this prefix.
         Code::Unknown => !status.message().starts_with("etcdserver: "),

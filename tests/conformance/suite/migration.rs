@@ -169,6 +169,9 @@ async fn moves_in_through_outages(program: Option<&Path>) {
         "{refused}"
     );
     assert!(get(&new.client_address(1), "/metrics").await.body.contains("quorate_following 1"));
+    let mut write = quorate();
+    write.args(["--endpoints", &new.endpoints(), "put", "early", "1"]);
+    assert_eq!(run(write).await.status, Some(1), "a refusal, not an unknown outcome");
 
     // While nothing follows, etcd deletes keys and compacts the evidence. Both sides restart.
     drop(follower);

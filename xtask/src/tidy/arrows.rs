@@ -31,8 +31,18 @@ const SERVING: &[&str] = &["api", "console", "consul", "raft-node", "client", "m
 const GRPC: &[&str] =
     &["service", "api", "consul", "raft-node", "client", "migration", "member", "server"];
 /// Crates with protobuf messages.
-const ENCODING: &[&str] =
-    &["net", "node", "api", "raft-node", "server", "etcd-file", "replica", "database", "migration", "etcdctl"];
+const ENCODING: &[&str] = &[
+    "net",
+    "node",
+    "api",
+    "raft-node",
+    "server",
+    "etcd-file",
+    "replica",
+    "database",
+    "migration",
+    "etcdctl",
+];
 /// Dependencies that only some crates may have.
 const RESERVED: [(&str, &[&str]); 6] = [
     ("axum", SERVING),

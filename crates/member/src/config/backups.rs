@@ -3,9 +3,8 @@
 use std::time::Duration;
 
 use quorate_archive::{Archive, Location};
-use quorate_node::duration::parse_duration;
 
-use super::{ConfigError, Flags};
+use super::{ConfigError, Flags, parse_duration};
 
 const TARGET: &str = "backup-to";
 const INTERVAL: &str = "backup-interval";

@@ -7,9 +7,9 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use quorate_client::{Client, ClientConfig, Environment, Password, Result, find_endpoints};
+use quorate_member::config::parse_duration;
 use quorate_member::stop_requested;
 use quorate_migration::{Bytes, LateChange, Migration, MigrationError, Progress};
-use quorate_node::duration::parse_duration;
 use quorate_node::tls::ClientTlsOptions;
 
 use super::credentials::CredentialsArguments;
