@@ -32,8 +32,9 @@ use thiserror::Error;
 
 use super::data_directory::{LOG_DIRECTORY, STORE_DIRECTORY, is_quarantined};
 use crate::config::{Directories, Url};
-pub use inspection::{Inspection, LogInspection, LogRange};
+pub use inspection::{Inspection, LogInspection};
 use preview::Preview;
+pub use quorate_service::doctor::LogRange;
 
 /// Timeout for each member's answer.
 const ASKING_MS_MAX: u64 = 2000;

@@ -3,13 +3,7 @@
 use std::fmt::Display;
 use std::io::{Write as _, stdout};
 
-pub(crate) use quorate_etcdctl::rounded;
-
-/// A number and its noun, for example "1 key" or "2 keys".
-pub(crate) fn counted(count: usize, noun: &str) -> String {
-    let ending = if count == 1 { "" } else { "s" };
-    format!("{count} {noun}{ending}")
-}
+pub(crate) use quorate_service::doctor::{counted, rounded};
 
 /// Prints to standard output. A closed standard output is ignored.
 pub(crate) fn say(text: impl Display) {

@@ -7,6 +7,7 @@ use quorate_kv::auth::AuthError;
 use quorate_raft::NodeId;
 use quorate_service::admission::Turns;
 use quorate_service::members::Members;
+use quorate_service::problems::{Notes, problems};
 use quorate_service::{Consistency, Gate, Limit, ServiceError};
 use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status};
@@ -15,10 +16,10 @@ use super::access::Access;
 use super::backup::Backups;
 use super::callers::Caller;
 use super::defragment::Defragmenter;
+use super::downgrade;
 use super::error::{ApiError, Reply, etcd_text, to_status};
 use super::gate::{EtcdGate, use_users_format};
 use super::hash::hash;
-use super::{damage, downgrade};
 use crate::machine::{
     Alarm, AlarmAction, AlarmKind, Applied, Author, Command, KvMachine, USERS_LEVEL,
 };
@@ -30,12 +31,6 @@ const DB_SIZE_BYTES_MIN: i64 = 1;
 
 /// Alarms that clients can raise. They may name any member, and each change rewrites all of them.
 const ALARMS_MAX: usize = 256;
-
-/// Status of a member that has lost its data once.
-const QUARANTINED: &str = "quorate: this member lost its data once and takes no part in elections";
-
-/// Status of an added voter that is still catching up.
-const WAITS_FOR_VOTE: &str = "quorate: this member gets its vote once it has caught up";
 
 /// With this metadata, a status also lists problems that the member solves by itself. Other tools
 /// would take them for failures.
@@ -166,27 +161,9 @@ impl Maintenance for MaintenanceService {
         let db_size = bytes(store.disk_bytes());
         let status = self.gate.status();
         let info = self.gate.info();
-        let no_leader = etcd_text(ServiceError::NoLeader);
-        let problems = [
-            (status.role.leader.is_none(), no_leader),
-            (members.waits_for_vote(own), WAITS_FOR_VOTE),
-            (info.quarantined || self.gate.handle().is_quarantined(), QUARANTINED),
-        ];
-        let problems = problems.into_iter().filter(|(exists, _)| *exists);
-        let mut errors: Vec<_> = problems.map(|(_, text)| text.to_owned()).collect();
-        let repair = self.gate.handle().repair_status();
-        errors.extend(damage::problem(&repair, &members));
-        if request.metadata().contains_key(NOTES_HEADER) {
-            errors.extend(damage::notes(&repair));
-            let repairs = self.gate.handle().metrics().repairs.get();
-            let repaired = format!("quorate: repairs since the start: {repairs}; check the disk");
-            errors.extend((repairs > 0).then_some(repaired));
-        }
-        errors.extend(alarms.iter().map(|alarm| match alarm.member {
-            // etcd prints a protobuf message, which omits zeros.
-            0 => format!("alarm:{}", alarm_name(alarm.kind)),
-            member => format!("memberID:{member} alarm:{}", alarm_name(alarm.kind)),
-        }));
+        let has_notes = request.metadata().contains_key(NOTES_HEADER);
+        let notes = if has_notes { Notes::Included } else { Notes::Omitted };
+        let errors = problems(self.gate.handle(), info, &members, &alarms, notes);
         Ok(Response::new(wire::StatusResponse {
             header: self.gate.header(revision),
             version: info.emulated_version.clone(),

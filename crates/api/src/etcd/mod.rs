@@ -13,7 +13,7 @@ mod cluster;
 mod convert;
 mod corruption;
 mod counted;
-mod damage;
+
 mod defragment;
 mod direct;
 mod downgrade;

@@ -1,12 +1,12 @@
 //! Reads the data of a stopped member as a start would, but repairs nothing.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::sync::Arc;
 
 use quorate_disk::RealDisk;
 use quorate_node::description::Description;
-use quorate_raft::{EntryId, LogIndex, NodeId};
+use quorate_raft::{LogIndex, NodeId};
+use quorate_service::doctor::LogRange;
 use quorate_wal::{Identity, LogStart, Wal, WalConfig};
 
 use super::dry_disk::DryDisk;
@@ -81,23 +81,4 @@ impl LogInspection {
 fn owner(Directories { log_parent, .. }: Directories<'_>) -> Result<Identity, RecoveryError> {
     let owner = Wal::owner(&RealDisk, &log_parent.join(LOG_DIRECTORY))?;
     owner.ok_or_else(|| RecoveryError::NoLog { directory: log_parent.display().to_string() })
-}
-
-/// The entries in a member's log. Its store has the earlier ones.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct LogRange {
-    /// The index of the first entry.
-    pub first: LogIndex,
-    /// The last entry.
-    pub last: EntryId,
-}
-
-impl fmt::Display for LogRange {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { first, last: EntryId { term, index } } = self;
-        match first <= index {
-            true => write!(f, "entries {first} to {index}, the last of term {term}"),
-            false => write!(f, "no entries after entry {index} of term {term}"),
-        }
-    }
 }

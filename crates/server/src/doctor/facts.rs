@@ -1,79 +1,15 @@
 //! Asks every member of a cluster for its state.
 
-use std::fmt;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use quorate_api::proto::etcdserverpb::{Member, StatusResponse};
 use quorate_client::{Client, Endpoint, Result};
+use quorate_service::doctor::{ClusterFacts, MemberFacts, Page, StatusFacts};
 use tokio::task::{JoinSet, LocalSet};
 
-use super::page::Page;
-
-/// The state of a cluster.
-#[derive(Clone, Debug)]
-pub(crate) struct ClusterFacts {
-    pub(crate) members: Vec<MemberFacts>,
-    /// The time on this machine, in seconds since 1970.
-    pub(crate) now: i64,
-}
-
-/// The state of a member.
-#[derive(Clone, Debug)]
-pub(crate) struct MemberFacts {
-    pub(crate) id: u64,
-    /// Empty until the member has started.
-    pub(crate) name: String,
-    pub(crate) is_learner: bool,
-    /// Its client URLs; none until it has started.
-    pub(crate) urls: Vec<String>,
-    /// Its status, or why it does not answer.
-    pub(crate) status: Result<StatusFacts, String>,
-    /// Its metrics page, if it could be read.
-    pub(crate) page: Option<Page>,
-}
-
-/// The parts of a status that are examined.
-#[derive(Clone, Debug)]
-pub(crate) struct StatusFacts {
-    pub(crate) version: String,
-    pub(crate) leader: u64,
-    pub(crate) applied: u64,
-    pub(crate) errors: Vec<String>,
-}
-
-impl ClusterFacts {
-    /// How much of the cluster could be examined.
-    pub(crate) fn summary(&self) -> String {
-        let up = self.members.iter().filter(|member| member.status.is_ok());
-        let answered = format!("{} of {} members answered", up.clone().count(), self.members.len());
-        match up.filter(|member| member.page.is_none()).count() {
-            0 => answered,
-            count => format!("{answered} ({count} without metrics: disks and clocks not checked)"),
-        }
-    }
-}
-
-impl MemberFacts {
-    /// The leader that the member knows; 0 for none.
-    pub(super) fn leader(&self) -> u64 {
-        self.status.as_ref().map_or(0, |status| status.leader)
-    }
-}
-
-impl fmt::Display for MemberFacts {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.name.as_str() {
-            "" => write!(f, "member {:x}", self.id),
-            name => f.write_str(name),
-        }
-    }
-}
-
-impl From<StatusResponse> for StatusFacts {
-    fn from(status: StatusResponse) -> Self {
-        let StatusResponse { version, leader, raft_applied_index, errors, .. } = status;
-        Self { version, leader, applied: raft_applied_index, errors }
-    }
+fn status_facts(status: StatusResponse) -> StatusFacts {
+    let StatusResponse { version, leader, raft_applied_index, errors, .. } = status;
+    StatusFacts { version, leader, applied: raft_applied_index, errors }
 }
 
 /// Asks every member at the URLs that it advertises, all at once: waiting for a dead member
@@ -113,7 +49,7 @@ async fn member_facts(client: Result<Client>, member: Member) -> MemberFacts {
         for (endpoint, answer) in client.status().await {
             match answer {
                 Ok(answer) => {
-                    status = Ok(answer.into());
+                    status = Ok(status_facts(answer));
                     page = read_page(&client, &endpoint).await;
                     break;
                 }

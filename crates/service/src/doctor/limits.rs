@@ -3,11 +3,11 @@
 
 use std::fmt::Display;
 
-use quorate_api::metrics::DiskSpace;
 use quorate_database::Quota;
 
 use super::Finding;
-use crate::printing::{counted, rounded};
+use super::words::{counted, rounded};
+use crate::metrics::DiskSpace;
 
 /// Free bytes on a disk, and the part of it, below both of which there is a warning.
 const FREE_BYTES_MIN: u64 = 16 << 30;
@@ -16,7 +16,8 @@ const DAY_SECONDS: i64 = 24 * 3600;
 /// Seconds before the end of a certificate.
 const CERTIFICATE_SECONDS_MIN: i64 = 30 * DAY_SECONDS;
 
-pub(super) fn disks(member: &dyn Display, mut disks: Vec<DiskSpace>) -> Vec<Finding> {
+/// The disks that are nearly full.
+pub fn disks(member: &dyn Display, mut disks: Vec<DiskSpace>) -> Vec<Finding> {
     // Log and store are usually on the same disk.
     disks.dedup_by_key(|disk| (disk.free_bytes, disk.total_bytes));
     disks.retain(|disk| disk.free_bytes < FREE_BYTES_MIN.min(disk.total_bytes / FREE_PART_MIN));
@@ -31,7 +32,8 @@ pub(super) fn disks(member: &dyn Display, mut disks: Vec<DiskSpace>) -> Vec<Find
     disks.into_iter().map(finding).collect()
 }
 
-pub(super) fn quota(member: &dyn Display, used_bytes: u64, quota_bytes: u64) -> Option<Finding> {
+/// A quota that is nearly or wholly used.
+pub fn quota(member: &dyn Display, used_bytes: u64, quota_bytes: u64) -> Option<Finding> {
     let (used, quota) = (rounded(used_bytes), rounded(quota_bytes));
     Quota::is_nearly_full(used_bytes, quota_bytes).then(|| Finding {
         is_failure: used_bytes >= quota_bytes,
@@ -43,7 +45,8 @@ pub(super) fn quota(member: &dyn Display, used_bytes: u64, quota_bytes: u64) -> 
     })
 }
 
-pub(super) fn certificate(member: &dyn Display, flag: &str, seconds_left: i64) -> Option<Finding> {
+/// A certificate that expires soon, or has expired.
+pub fn certificate(member: &dyn Display, flag: &str, seconds_left: i64) -> Option<Finding> {
     let remedy = format!("replace the file of --{flag} and its key; a restart is not needed");
     let which = format!("the certificate of {member} (--{flag})");
     match seconds_left {

@@ -3,40 +3,39 @@
 
 use std::collections::BTreeMap;
 
-use quorate_api::metrics::DiskSpace;
-use quorate_member::LogRange;
 use quorate_raft::{EntryId, LogIndex};
 
-use super::OrderedSeconds;
+use super::{LogRange, OrderedSeconds};
+use crate::metrics::DiskSpace;
 
 /// The metric with the time of log writes.
 const LOG_WRITES: &str = "etcd_disk_wal_fsync_duration_seconds";
 
 /// The metrics of a member, and facts about the connection.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct Page {
+pub struct Page {
     /// Seconds by which the member's clock is ahead of this machine's.
-    pub(crate) clock_offset_seconds: Option<i64>,
+    pub clock_offset_seconds: Option<i64>,
     /// When the member's certificate expires, in seconds since 1970.
-    pub(crate) certificate_expires: Option<i64>,
+    pub certificate_expires: Option<i64>,
     /// The metrics without labels, and Quorate's own with theirs.
-    pub(crate) values: BTreeMap<String, f64>,
+    pub values: BTreeMap<String, f64>,
     /// The time of log writes.
-    pub(crate) log_writes: Histogram,
+    pub log_writes: Histogram,
 }
 
 /// How many values were how large.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct Histogram {
+pub struct Histogram {
     /// The number of values.
-    pub(crate) count: f64,
+    pub count: f64,
     /// The number of values up to each bound.
-    pub(crate) up_to: BTreeMap<OrderedSeconds, f64>,
+    pub up_to: BTreeMap<OrderedSeconds, f64>,
 }
 
 impl Page {
     /// Reads metrics in Prometheus's text format. Unknown lines are ignored.
-    pub(crate) fn parse(text: &str) -> Self {
+    pub fn parse(text: &str) -> Self {
         let mut page = Self::default();
         for line in text.lines().filter(|line| !line.starts_with('#')) {
             let Some((name, value)) = line.rsplit_once(' ') else { continue };

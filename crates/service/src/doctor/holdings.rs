@@ -1,6 +1,10 @@
 //! Says which member holds which entries, so that an operator can tell where the last copy of a write
 //! is.
 
+use std::fmt;
+
+use quorate_raft::{EntryId, LogIndex};
+
 use super::Finding;
 use super::facts::{ClusterFacts, MemberFacts};
 
@@ -29,4 +33,23 @@ pub(super) fn of_damaged_cluster(cluster: &ClusterFacts) -> Option<Finding> {
              answer, run quorate doctor --data-dir DIR on its machine",
         )
     })
+}
+
+/// The entries in a member's log. Its store has the earlier ones.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LogRange {
+    /// The index of the first entry.
+    pub first: LogIndex,
+    /// The last entry.
+    pub last: EntryId,
+}
+
+impl fmt::Display for LogRange {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { first, last: EntryId { term, index } } = self;
+        match first <= index {
+            true => write!(f, "entries {first} to {index}, the last of term {term}"),
+            false => write!(f, "no entries after entry {index} of term {term}"),
+        }
+    }
 }

@@ -1,0 +1,19 @@
+//! Puts numbers into words for people.
+
+/// A number and its noun, for example "1 key" or "2 keys".
+pub fn counted(count: usize, noun: &str) -> String {
+    let ending = if count == 1 { "" } else { "s" };
+    format!("{count} {noun}{ending}")
+}
+
+/// A length with two or three digits, such as `9.5 MB` or `74 kB`.
+pub fn rounded(bytes: u64) -> String {
+    const UNITS: [&str; 7] = ["B", "kB", "MB", "GB", "TB", "PB", "EB"];
+    if bytes < 10 {
+        return format!("{bytes} B");
+    }
+    let power = bytes.ilog(1000);
+    let tenths = (bytes as f64 / 1000_f64.powi(power as i32) * 10.0 + 0.5).floor() / 10.0;
+    let decimals = usize::from(tenths < 10.0);
+    format!("{tenths:.decimals$} {}", UNITS[power as usize])
+}
