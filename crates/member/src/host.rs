@@ -1,6 +1,8 @@
 //! Looks up the disks and certificates of a member, for its metrics and for `quorate doctor`.
 
-use quorate_api::metrics::{DiskSpace, Host};
+use std::path::PathBuf;
+
+use quorate_api::metrics::{DiskSpace, FlagPath, Host};
 use quorate_disk::Space;
 use quorate_node::tls::certificate_expires;
 
@@ -23,6 +25,15 @@ impl Host for ServerConfig {
             Some(DiskSpace { directory, free_bytes: free, total_bytes: total })
         };
         [("data", data), ("log", log_parent)].into_iter().filter_map(space).collect()
+    }
+
+    fn paths(&self) -> Vec<FlagPath> {
+        let flags =
+            [("data-dir", Some(&self.data_directory)), ("wal-dir", self.wal_directory.as_ref())];
+        let absolute = |(flag, path): (_, Option<&PathBuf>)| {
+            Some(FlagPath { flag, path: std::path::absolute(path?).ok()? })
+        };
+        flags.into_iter().filter_map(absolute).collect()
     }
 
     fn certificates(&self) -> Vec<(&'static str, i64)> {

@@ -19,12 +19,27 @@ fn status_facts(status: StatusResponse) -> StatusFacts {
 /// No member lists the others.
 pub(crate) async fn collect(client: &Client) -> Result<ClusterFacts> {
     let (local, mut asked) = (LocalSet::new(), JoinSet::new());
-    for member in client.known_members().await? {
+    for member in members(client).await? {
         asked.spawn_local_on(member_facts(client.at(&member.client_urls), member), &local);
     }
     let mut members = local.run_until(asked.join_all()).await;
     members.sort_by_key(|member| (member.name.clone(), member.id));
     Ok(ClusterFacts { members, now: seconds(SystemTime::now()) })
+}
+
+/// The list of the first endpoint that has one. A member that lost its data has none.
+async fn members(client: &Client) -> Result<Vec<Member>> {
+    let members = client.known_members().await?;
+    if !members.is_empty() {
+        return Ok(members);
+    }
+    for (endpoint, _) in client.status().await.into_iter().filter(|(_, status)| status.is_ok()) {
+        let members = client.at([&endpoint.to_string()])?.known_members().await.unwrap_or_default();
+        if !members.is_empty() {
+            return Ok(members);
+        }
+    }
+    Ok(Vec::new())
 }
 
 async fn read_page(client: &Client, endpoint: &Endpoint) -> Option<Page> {

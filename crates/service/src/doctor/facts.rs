@@ -3,6 +3,7 @@
 use std::fmt;
 
 use super::page::Page;
+use crate::problems::QUARANTINED;
 
 /// The state of a cluster.
 #[derive(Clone, Debug)]
@@ -33,7 +34,7 @@ pub struct MemberFacts {
 /// The parts of a status that are examined.
 #[derive(Clone, Debug)]
 pub struct StatusFacts {
-    /// The version of etcd that it reports.
+    /// The version of etcd that it reports; empty if unknown.
     pub version: String,
     /// The leader that it knows; 0 for none.
     pub leader: u64,
@@ -44,6 +45,11 @@ pub struct StatusFacts {
 }
 
 impl ClusterFacts {
+    /// Whether any member knows a leader.
+    pub(super) fn has_leader(&self) -> bool {
+        self.members.iter().any(|member| member.leader() != 0)
+    }
+
     /// How much of the cluster could be examined.
     pub fn summary(&self) -> String {
         let up = self.members.iter().filter(|member| member.status.is_ok());
@@ -56,6 +62,11 @@ impl ClusterFacts {
 }
 
 impl MemberFacts {
+    /// Whether it reports that it lost its data, and has no vote for that reason.
+    pub(super) fn has_lost_data(&self) -> bool {
+        self.status.iter().flat_map(|status| &status.errors).any(|error| error == QUARANTINED)
+    }
+
     /// The leader that the member knows; 0 for none.
     pub(super) fn leader(&self) -> u64 {
         self.status.as_ref().map_or(0, |status| status.leader)

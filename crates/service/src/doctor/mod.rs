@@ -1,15 +1,23 @@
 //! Finds what is wrong with a cluster, or soon will be, and says what to do. `quorate doctor` and the
 //! console collect the [`ClusterFacts`], each in its own way, and both pass them to [`examine`].
+//!
+//! A finding that follows from the metrics of one member is a function in `rules`. A remedy puts
+//! commands between backticks, which the console shows as code.
 
 mod facts;
 mod holdings;
 pub mod limits;
 mod page;
+mod quorum;
+mod rules;
 mod words;
 
 use std::collections::BTreeMap;
 use std::fmt;
 
+use serde::Serialize;
+
+use crate::problems::QUARANTINED;
 pub use facts::{ClusterFacts, MemberFacts, StatusFacts};
 pub use holdings::LogRange;
 pub use page::{Histogram, Page};
@@ -17,18 +25,11 @@ pub use words::{counted, rounded};
 
 /// Entries that a member may be behind the leader. Under load, a few thousand are on their way.
 const LAG_MAX: u64 = 5000;
-/// Part of the file descriptors from which on there is a warning.
-const FULL: f64 = 0.8;
 /// Seconds by which clocks may differ. HTTP sends whole seconds, and the answers take time.
 const CLOCK_SECONDS_MAX: i64 = 3;
-/// A log write should take less, as etcd's hardware guide says.
-const SLOW_WRITE_SECONDS: f64 = 0.032;
-/// Part of the log writes that may be slow, and the least number of writes that says something.
-const SLOW_WRITES_MAX: f64 = 0.01;
-const WRITES_MIN: f64 = 100.0;
 
 /// A problem, and what to do about it.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Finding {
     /// Whether the cluster or a member does not work now. Otherwise it may fail later.
     pub is_failure: bool,
@@ -59,59 +60,17 @@ impl fmt::Display for Finding {
 
 /// Compares the members of a cluster. Failures come first.
 pub fn examine(cluster: &ClusterFacts) -> Vec<Finding> {
-    let mut findings = quorum(cluster);
+    let mut findings = quorum::examine(cluster);
     findings.extend(alarms(cluster));
     findings.extend(holdings::of_damaged_cluster(cluster));
     for member in &cluster.members {
         findings.extend(progress(member, cluster));
-        findings.extend(resources(member));
-        findings.extend(running_out(member, cluster.now));
+        findings.extend(rules::examine(member, cluster.now));
     }
     findings.extend(versions(cluster));
     findings.extend(builds(cluster));
     findings.extend(clocks(cluster));
     findings.sort_by_key(|finding| !finding.is_failure);
-    findings
-}
-
-/// Members that do not answer, and how many more failures the cluster survives.
-fn quorum(cluster: &ClusterFacts) -> Vec<Finding> {
-    let mut findings = Vec::new();
-    let voters = cluster.members.iter().filter(|member| !member.is_learner);
-    let (count, up) =
-        (voters.clone().count(), voters.filter(|member| member.status.is_ok()).count());
-    if up <= count / 2 {
-        findings.push(Finding::failure(
-            format!("no quorum: only {up} of {count} voters answer, so no write succeeds"),
-            "start the other members. If their disks are lost, see docs/operating/recovery.md",
-        ));
-    } else if !cluster.members.iter().any(|member| member.leader() != 0) {
-        findings.push(Finding::failure(
-            "the cluster has no leader",
-            "wait for the election. If it does not end, check the network between the members",
-        ));
-    }
-    for member in &cluster.members {
-        match &member.status {
-            Ok(_) => {}
-            Err(_) if member.urls.is_empty() => findings.push(Finding::warning(
-                format!("{member} was added, but has never started"),
-                "start it with --initial-cluster-state existing, or remove it: it counts as a voter \
-                 that does not answer",
-            )),
-            Err(error) => findings.push(Finding::failure(
-                format!("{member} does not answer: {error}"),
-                "start it, or see why it stopped (journalctl -u quorate). If its disk is lost, see \
-                 docs/operating/recovery.md",
-            )),
-        }
-    }
-    if count % 2 == 0 {
-        findings.push(Finding::warning(
-            format!("{count} voters survive no more failures than {}", count - 1),
-            "add or remove a member, so that their number is odd",
-        ));
-    }
     findings
 }
 
@@ -145,6 +104,14 @@ fn alarms(cluster: &ClusterFacts) -> Vec<Finding> {
             error if error.contains("is repairing") => {
                 "keep all members running until it has finished, then check its disk"
             }
+            QUARANTINED if cluster.has_leader() => {
+                "keep all members running until it has caught up and votes again. With \
+                 --auto-rejoin=false, replace it (docs/operating/members.md)"
+            }
+            QUARANTINED => {
+                "restore the quorum first, and delete no data directory. If the old disk still \
+                 works, stop the member and put that disk back"
+            }
             _ => "see docs/operating/troubleshooting.md",
         };
         let problem = match members.as_slice() {
@@ -169,45 +136,6 @@ fn progress(member: &MemberFacts, cluster: &ClusterFacts) -> Option<Finding> {
             "wait while it catches up. If the number grows, its disk or network is too slow",
         )
     })
-}
-
-fn resources(member: &MemberFacts) -> Vec<Finding> {
-    let mut findings = Vec::new();
-    let Some(page) = &member.page else { return findings };
-    let gauge = |name| page.values.get(name).copied();
-    if let (Some(open), Some(limit)) = (gauge("process_open_fds"), gauge("process_max_fds"))
-        && open >= FULL * limit
-    {
-        findings.push(Finding::warning(
-            format!("{member} has {open} of {limit} file descriptors open"),
-            "raise LimitNOFILE in its unit, or find out why clients open so many connections",
-        ));
-    }
-    let Histogram { count, up_to } = &page.log_writes;
-    let quick = up_to.range(..=OrderedSeconds::new(SLOW_WRITE_SECONDS)).next_back();
-    let slow = 1.0 - quick.map_or(0.0, |(_, writes)| writes / count);
-    if *count >= WRITES_MIN && slow > SLOW_WRITES_MAX {
-        findings.push(Finding::warning(
-            format!(
-                "{:.0}% of the log writes of {member} took longer than {:.0} ms",
-                slow * 100.0,
-                SLOW_WRITE_SECONDS * 1000.0
-            ),
-            "use a faster disk, or give the log its own (--wal-dir). Slow writes delay every client, \
-             and can cause elections",
-        ));
-    }
-    findings
-}
-
-fn running_out(member: &MemberFacts, now: i64) -> Vec<Finding> {
-    let Some(page) = &member.page else { return Vec::new() };
-    let mut findings = limits::disks(member, page.disks());
-    findings.extend(page.tight_quota().and_then(|(used, all)| limits::quota(member, used, all)));
-    for (flag, expires) in page.certificates() {
-        findings.extend(limits::certificate(member, flag, expires.saturating_sub(now)));
-    }
-    findings
 }
 
 /// Members that run another program than the others, or an older one than this.
@@ -241,6 +169,7 @@ fn builds(cluster: &ClusterFacts) -> Option<Finding> {
 fn versions(cluster: &ClusterFacts) -> Option<Finding> {
     let versions = cluster.members.iter().filter_map(|member| member.status.as_ref().ok());
     let mut versions: Vec<&str> = versions.map(|status| status.version.as_str()).collect();
+    versions.retain(|version| !version.is_empty());
     versions.sort_unstable();
     versions.dedup();
     (versions.len() > 1).then(|| {

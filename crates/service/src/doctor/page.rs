@@ -34,6 +34,15 @@ pub struct Histogram {
 }
 
 impl Page {
+    /// The lines of a metrics page that [`Page::parse`] reads.
+    pub fn relevant_lines(text: &str) -> String {
+        let is_relevant = |line: &&str| {
+            let is_read = line.starts_with("quorate_") || line.starts_with(LOG_WRITES);
+            !line.starts_with('#') && (is_read || !line.contains('{'))
+        };
+        text.split_inclusive('\n').filter(is_relevant).collect()
+    }
+
     /// Reads metrics in Prometheus's text format. Unknown lines are ignored.
     pub fn parse(text: &str) -> Self {
         let mut page = Self::default();
@@ -71,6 +80,12 @@ impl Page {
         ["data", "log"].into_iter().filter_map(disk).collect()
     }
 
+    /// The directory of a flag. Earlier releases do not report it.
+    pub(super) fn directory(&self, flag: &str) -> Option<&str> {
+        let mut labels = self.labelled("quorate_directory_info{flag=");
+        labels.find_map(|(labels, _)| labels.strip_prefix(flag)?.strip_prefix("\",path=\""))
+    }
+
     pub(super) fn is_damaged(&self) -> bool {
         self.number("quorate_damaged") == Some(1)
     }
@@ -95,12 +110,13 @@ impl Page {
         files.map(|(flag, expires)| (flag, expires as i64)).chain(served).collect()
     }
 
-    fn number(&self, name: &str) -> Option<u64> {
+    /// The value of a metric. The name includes its labels, as on the page.
+    pub(super) fn number(&self, name: &str) -> Option<u64> {
         self.values.get(name).map(|value| *value as u64)
     }
 
     /// The samples that begin with `start`, each with the text between its outer quotes.
-    fn labelled(&self, start: &'static str) -> impl Iterator<Item = (&str, f64)> {
+    pub(super) fn labelled(&self, start: &'static str) -> impl Iterator<Item = (&str, f64)> {
         self.values.iter().filter_map(move |(name, value)| {
             Some((name.strip_prefix(start)?.strip_prefix('"')?.strip_suffix("\"}")?, *value))
         })
@@ -121,5 +137,8 @@ mod tests {
         assert_eq!(page.values, BTreeMap::from([("process_open_fds".to_owned(), 20.0)]));
         let up_to = BTreeMap::from([(OrderedSeconds::new(0.016), 2.0)]);
         assert_eq!(page.log_writes, Histogram { count: 3.0, up_to });
+        let relevant = Page::relevant_lines(text);
+        assert_eq!(Page::parse(&relevant), page);
+        assert!(!relevant.contains("grpc"), "{relevant}");
     }
 }

@@ -167,3 +167,59 @@ fn a_damaged_member_makes_the_doctor_list_what_each_holds() {
                     entries 7 to 9, the last of term 2, with damage; m3 is unknown";
     assert!(found[1].ends_with(holdings), "{found:?}");
 }
+
+/// The first finding about a cluster without a leader. Each letter is a member: `i` is intact, `e`
+/// lost its data, and `s` is silent. Later members have longer logs, but m1 has the latest term.
+fn without_leader(members: &str) -> Finding {
+    let mut cluster = cluster(members.len() as u64);
+    for (member, state) in cluster.members.iter_mut().zip(members.chars()) {
+        let (id, term) = (member.id, if member.id == 1 { 3 } else { 2 });
+        let metrics = format!(
+            "quorate_log_first_index 1\nquorate_log_last_index {id}\nquorate_log_last_term {term}\n\
+             quorate_directory_info{{flag=\"data-dir\",path=\"/data/m{id}\"}} 1"
+        );
+        member.page = (state != 's').then(|| Page::parse(&metrics));
+        let status = member.status.as_mut().expect("it is set");
+        status.leader = 0;
+        status.errors.extend((state == 'e').then(|| QUARANTINED.to_owned()));
+        if state == 's' {
+            member.status = Err("timed out".to_owned());
+        }
+    }
+    examine(&cluster).remove(0)
+}
+
+#[test]
+fn every_lost_quorum_names_the_next_command() {
+    let on = |id| format!("On m{id}, run `quorate recover --data-dir /data/m{id} --force`");
+    for (members, problem, remedy) in [
+        ("eie", "2 of 3 voters lost their data (m1 and m3)", &*on(2)),
+        ("eeiie", "3 of 5 voters lost their data (m1, m2 and m5)", &on(4)),
+        ("ieeie", "3 of 5 voters lost their data", &on(1)),
+        ("ie", "1 of 2 voters lost their data", &on(1)),
+        ("ees", "2 of 3 voters lost their data", "`quorate recover --data-dir DIR` on m3:"),
+        ("eeeis", "3 of 5 voters lost their data", "--data-dir DIR` on m4 and m5:"),
+        ("eee", "3 of 3 voters lost their data", "/data/m1 --last-survivor --force`"),
+        ("sis", "only 1 of 3 voters answer", "start m1 and m3 (`systemctl start quorate`)"),
+        ("sis", "only 1 of 3 voters answer", &on(2)),
+        ("ies", "only 1 of 3 voters can vote, because m2", "start m3 (`systemctl"),
+        ("iie", "the cluster has no leader", "`journalctl -u quorate -n 20`"),
+    ] {
+        let found = without_leader(members);
+        assert!(found.problem.contains(problem) && found.remedy.contains(remedy), "{found}");
+    }
+    assert!(!without_leader("ess").remedy.contains("quorate recover"), "m1 may lack writes");
+    assert!(without_leader("").remedy.contains("`quorate doctor --endpoints URL`"));
+}
+
+#[test]
+fn the_command_to_recover_has_both_directories_in_the_words_of_a_shell() {
+    let mut cluster = cluster(3);
+    let paths = "quorate_directory_info{flag=\"data-dir\",path=\"/it's here\"} 1\n\
+                 quorate_directory_info{flag=\"wal-dir\",path=\"/log\"} 1";
+    *page(&mut cluster) = Page::parse(paths);
+    cluster.members[0].status = Err("timed out".to_owned());
+    cluster.members[2].status = Err("timed out".to_owned());
+    let remedy = &examine(&cluster)[0].remedy;
+    assert!(remedy.contains(r"--data-dir '/it'\''s here' --wal-dir /log --force"), "{remedy}");
+}

@@ -1,6 +1,7 @@
 //! Metrics that only the program around the API knows: its build, disks and certificates.
 
 use std::fmt;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use prometheus_client::metrics::family::Family;
@@ -21,6 +22,19 @@ pub trait Host: fmt::Debug + Send + Sync {
     fn disks(&self) -> Vec<DiskSpace>;
     /// The flag of each certificate, and when that expires, in seconds since 1970.
     fn certificates(&self) -> Vec<(&'static str, i64)>;
+    /// Its directories, so that `quorate doctor` can name them in a command.
+    fn paths(&self) -> Vec<FlagPath> {
+        Vec::new()
+    }
+}
+
+/// A directory of a member.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FlagPath {
+    /// The flag that sets it, without dashes.
+    pub flag: &'static str,
+    /// Its absolute path.
+    pub path: PathBuf,
 }
 
 /// The space on the disk of a directory.
@@ -51,6 +65,15 @@ impl HostMetrics {
         let (version, commit) = host.build();
         let build = vec![("version", version.to_owned()), ("commit", commit.to_owned())];
         family("quorate_build_info", "Version of the program").get_or_create(&build).set(1);
+        let paths = family("quorate_directory_info", "Path of the directory of a flag");
+        for FlagPath { flag, path } in host.paths() {
+            // The encoder escapes nothing, so a path with such characters would break the page.
+            let is_plain = |path: &&str| !path.contains(['"', '\\', '\n']);
+            if let Some(path) = path.to_str().filter(is_plain) {
+                let labels = vec![("flag", flag.to_owned()), ("path", path.to_owned())];
+                paths.get_or_create(&labels).set(1);
+            }
+        }
         Self {
             host,
             quota_nearly_full,

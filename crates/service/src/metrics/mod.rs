@@ -31,7 +31,7 @@ pub use backups::BackupMetrics;
 pub use grpc::{Call, GrpcMetrics};
 pub use health::{HealthCheck, HealthChecked, HealthMetrics};
 use host::HostMetrics;
-pub use host::{DiskSpace, Host};
+pub use host::{DiskSpace, FlagPath, Host};
 pub use memory::MemoryMetrics;
 use registering::register;
 pub use sampled::Sample;

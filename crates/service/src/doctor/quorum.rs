@@ -1,0 +1,191 @@
+//! Findings about the quorum. Each names the next command, and the member to run it on.
+
+use super::Finding;
+use super::facts::{ClusterFacts, MemberFacts};
+use super::page::Page;
+
+const MANUAL: &str = "docs/operating/recovery.md";
+
+/// A missing quorum or leader, members that do not answer, and an even number of voters.
+pub(super) fn examine(cluster: &ClusterFacts) -> Vec<Finding> {
+    if cluster.members.is_empty() {
+        return vec![Finding::failure(
+            "no quorum has given this member any data: it lost its own, or has just joined",
+            "run `quorate doctor --endpoints URL` with the client URL of a member that has kept its \
+             data, or open the console there. Delete no data directory",
+        )];
+    }
+    let voters = Voters::of(cluster);
+    let mut findings = Vec::from_iter(voters.without_quorum(cluster));
+    findings.extend(cluster.members.iter().filter_map(silence));
+    let count = voters.count();
+    if count.is_multiple_of(2) {
+        findings.push(Finding::warning(
+            format!("{count} voters survive no more failures than {}", count - 1),
+            "add or remove a member, so that their number is odd",
+        ));
+    }
+    findings
+}
+
+/// Each voter is in one of these lists.
+#[derive(Default)]
+struct Voters<'a> {
+    /// They answer, and have their data.
+    intact: Vec<&'a MemberFacts>,
+    /// They answer, but lost their data and cannot vote.
+    emptied: Vec<&'a MemberFacts>,
+    silent: Vec<&'a MemberFacts>,
+}
+
+impl<'a> Voters<'a> {
+    fn of(cluster: &'a ClusterFacts) -> Self {
+        let mut voters = Self::default();
+        for member in cluster.members.iter().filter(|member| !member.is_learner) {
+            match &member.status {
+                Err(_) => voters.silent.push(member),
+                Ok(_) if member.has_lost_data() => voters.emptied.push(member),
+                Ok(_) => voters.intact.push(member),
+            }
+        }
+        voters
+    }
+
+    fn count(&self) -> usize {
+        self.intact.len() + self.emptied.len() + self.silent.len()
+    }
+
+    fn without_quorum(&self, cluster: &ClusterFacts) -> Option<Finding> {
+        let (count, intact, silent) = (self.count(), self.intact.len(), self.silent.len());
+        let is_majority = |voters| voters > count / 2;
+        let (up, emptied) = (count - silent, names(&self.emptied));
+        if cluster.has_leader() && is_majority(up) {
+            return None;
+        }
+        Some(if !self.emptied.is_empty() && !is_majority(intact + silent) {
+            Finding::failure(
+                format!(
+                    "no quorum: {} of {count} voters lost their data ({emptied}), so no election \
+                     can succeed",
+                    self.emptied.len()
+                ),
+                self.after_lost_disks(),
+            )
+        } else if !is_majority(up) {
+            Finding::failure(
+                format!("no quorum: only {up} of {count} voters answer, so no write succeeds"),
+                self.start_the_silent(),
+            )
+        } else if !is_majority(intact) {
+            Finding::failure(
+                format!(
+                    "no quorum: only {intact} of {count} voters can vote, because {emptied} \
+                     started without data"
+                ),
+                self.start_the_silent(),
+            )
+        } else {
+            Finding::failure(
+                "the cluster has no leader",
+                "wait for the election. If it does not end, run `journalctl -u quorate -n 20` on \
+                 each member: the log names the peers that it cannot reach",
+            )
+        })
+    }
+
+    fn start_the_silent(&self) -> String {
+        let start = format!(
+            "start {} (`systemctl start quorate`), or repair the network; nothing is lost",
+            names(&self.silent)
+        );
+        match self.recovery() {
+            Some(recovery) => format!("{start}. Only if those disks are lost for good: {recovery}"),
+            None => format!("{start}. If those disks are lost for good, see {MANUAL}"),
+        }
+    }
+
+    fn after_lost_disks(&self) -> String {
+        let Some(recovery) = self.recovery().filter(|_| self.silent.is_empty()) else {
+            return format!(
+                "stop all members, and run `quorate recover --data-dir DIR` on {}: it changes \
+                 nothing, and prints the last log entry. Run it again with --force on the member \
+                 with the latest entry ({MANUAL})",
+                names(&[&self.intact[..], &self.silent].concat())
+            );
+        };
+        match self.intact.is_empty() {
+            true => format!(
+                "restore a backup with `quorate snapshot restore` (docs/operating/backup.md). \
+                 Without one, {recovery}"
+            ),
+            false => recovery,
+        }
+    }
+
+    /// How to continue from the best member that answers. A member that lost its data may lack
+    /// acknowledged writes whatever its log says, so it counts only if no other can exist.
+    fn recovery(&self) -> Option<String> {
+        let is_last = self.intact.is_empty() && self.silent.is_empty();
+        let candidates = if is_last { &self.emptied } else { &self.intact };
+        let last_entry = |member: &MemberFacts| {
+            let log = member.page.as_ref().and_then(Page::log_range)?;
+            Some((log.last.term, log.last.index))
+        };
+        let survivor = candidates.iter().rev().max_by_key(|member| last_entry(member))?;
+        let command = recover_command(survivor) + if is_last { " --last-survivor" } else { "" };
+        if candidates.len() > 1 && candidates.iter().any(|member| last_entry(member).is_none()) {
+            return Some(format!(
+                "stop all members, and run `quorate recover --data-dir DIR` on {}. Run it again \
+                 with --force on the member with the latest log entry ({MANUAL})",
+                names(candidates)
+            ));
+        }
+        Some(format!(
+            "stop all members. On {survivor}, run `{command} --force` as the owner of that \
+             directory, and follow the steps that it prints. Writes that {survivor} lacks are \
+             lost; without --force, the command only shows what it would keep ({MANUAL})"
+        ))
+    }
+}
+
+fn recover_command(member: &MemberFacts) -> String {
+    let directory = |flag| member.page.as_ref()?.directory(flag).map(quoted);
+    let data = directory("data-dir").unwrap_or_else(|| "DIR".to_owned());
+    let log = directory("wal-dir").map(|path| format!(" --wal-dir {path}")).unwrap_or_default();
+    format!("quorate recover --data-dir {data}{log}")
+}
+
+/// A path as one word of a shell.
+fn quoted(path: &str) -> String {
+    match path.chars().all(|it| it.is_alphanumeric() || "/._-+:,@".contains(it)) {
+        true => path.to_owned(),
+        false => format!("'{}'", path.replace('\'', "'\\''")),
+    }
+}
+
+fn silence(member: &MemberFacts) -> Option<Finding> {
+    let error = member.status.as_ref().err()?;
+    Some(if !member.urls.is_empty() {
+        Finding::failure(
+            format!("{member} does not answer: {error}"),
+            format!(
+                "start it, or see why it stopped (`journalctl -u quorate`). If its disk is lost, \
+                 see {MANUAL}"
+            ),
+        )
+    } else {
+        Finding::warning(
+            format!("{member} was added, but has never started"),
+            "start it with --initial-cluster-state existing, or remove it: it counts as a voter \
+             that does not answer",
+        )
+    })
+}
+
+fn names(members: &[&MemberFacts]) -> String {
+    let names = Vec::from_iter(members.iter().map(ToString::to_string));
+    match names.split_last() {
+        Some((last, others @ [_, ..])) => format!("{} and {last}", others.join(", ")),
+        _ => names.concat(),
+    }
+}
