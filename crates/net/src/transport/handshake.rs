@@ -64,13 +64,15 @@ pub(super) enum Purpose {
     Records,
     /// One question of a repair.
     Copies,
+    /// One question of an operator's console.
+    Console,
     /// A purpose of a later version.
     Unknown(u32),
 }
 
 impl Purpose {
     /// The number of purposes that this version supports.
-    pub(super) const COUNT: u32 = 10;
+    pub(super) const COUNT: u32 = 11;
 
     fn number(self) -> u32 {
         match self {
@@ -84,6 +86,7 @@ impl Purpose {
             Self::Status => 7,
             Self::Records => 8,
             Self::Copies => 9,
+            Self::Console => 10,
             Self::Unknown(number) => number,
         }
     }
@@ -262,6 +265,7 @@ impl Hello {
                 7 => Purpose::Status,
                 8 => Purpose::Records,
                 9 => Purpose::Copies,
+                10 => Purpose::Console,
                 number => Purpose::Unknown(number),
             },
             cluster: from.get_u64_le(),

@@ -225,6 +225,7 @@ impl Inbound {
                 let Ok(_permit) = self.record_questions.try_acquire() else { return };
                 self.answer(stream, RequestKind::Records, hello.sender).await;
             }
+            Purpose::Console => self.answer(stream, RequestKind::Console, hello.sender).await,
             Purpose::Copies => self.serve_copies(stream, hello.sender).await,
             Purpose::Status => peer_status::answer(stream, &*self.inbox).await,
             Purpose::Messages | Purpose::LargeMessages | Purpose::Unknown(_) => {

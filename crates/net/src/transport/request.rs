@@ -36,7 +36,12 @@ pub enum RequestKind {
     /// Frames up to [`TransportConfig::frame_bytes_max`], within the time of a handshake: a client
     /// waits for them. A member answers only a few at once.
     Records,
+    /// The figures of a member for an operator, in one frame. The peer that asks sets the timeout.
+    Console,
 }
+
+/// Maximum bytes of an answer to [`RequestKind::Console`].
+const CONSOLE_BYTES_MAX: usize = 1 << 20;
 
 /// Yields the frames of an answer, or `None` if there is none. Dropped if the peer gives up.
 pub type Answering = Pin<Box<dyn Future<Output = Option<Vec<Bytes>>> + Send>>;
@@ -45,7 +50,7 @@ impl RequestKind {
     /// Maximum bytes of a question.
     pub const fn question_bytes_max(self) -> usize {
         match self {
-            Self::Checksums => MESSAGE_BYTES_MAX,
+            Self::Checksums | Self::Console => MESSAGE_BYTES_MAX,
             Self::Records => 20 << 10,
         }
     }
@@ -54,6 +59,7 @@ impl RequestKind {
         match self {
             Self::Checksums => MESSAGE_BYTES_MAX,
             Self::Records => config.frame_bytes_max,
+            Self::Console => CONSOLE_BYTES_MAX,
         }
     }
 
@@ -61,6 +67,7 @@ impl RequestKind {
         match self {
             Self::Checksums => Purpose::Checksums,
             Self::Records => Purpose::Records,
+            Self::Console => Purpose::Console,
         }
     }
 
@@ -68,6 +75,7 @@ impl RequestKind {
         match self {
             Self::Checksums => "checksums",
             Self::Records => "records",
+            Self::Console => "figures",
         }
     }
 }
@@ -114,7 +122,7 @@ pub(super) async fn answer(
         Ok(())
     };
     match kind {
-        RequestKind::Checksums => exchange.await,
+        RequestKind::Checksums | RequestKind::Console => exchange.await,
         RequestKind::Records => timeout(patience, exchange).await.map_err(io::Error::from)?,
     }
 }
@@ -127,5 +135,6 @@ mod tests {
     #[test]
     fn earlier_versions_are_not_asked() {
         assert!(!Accepted { latest: 0, purposes: 8 }.supports(RequestKind::Records.purpose()));
+        assert!(!Accepted { latest: 0, purposes: 10 }.supports(RequestKind::Console.purpose()));
     }
 }

@@ -12,8 +12,9 @@ use tokio::sync::{mpsc, oneshot};
 use super::handle::Handle;
 use super::stop::HostedMachine;
 use crate::transport::{
-    Admission, ChecksumQuestion, ChecksumRequest, Checksums, CopiesRequest, Inbox, LeaseMessage,
-    OutgoingSnapshot, PeerStatus, RecordsRequest, SnapshotOffer, StateDigestRequest, Transport,
+    Admission, ChecksumQuestion, ChecksumRequest, Checksums, ConsoleRequest, CopiesRequest, Inbox,
+    LeaseMessage, OutgoingSnapshot, PeerStatus, RecordsRequest, SnapshotOffer, StateDigestRequest,
+    Transport,
 };
 
 /// Where a member sends its questions, and where those of its peers wait.
@@ -24,6 +25,7 @@ pub(super) struct Questions {
     checksum_requests: Queue<ChecksumRequest>,
     state_digest_requests: Queue<StateDigestRequest>,
     record_requests: Queue<RecordsRequest>,
+    console_requests: Queue<ConsoleRequest>,
 }
 
 impl Questions {
@@ -37,6 +39,7 @@ impl Questions {
             checksum_requests: Queue(OnceLock::new()),
             state_digest_requests: Queue(OnceLock::new()),
             record_requests: Queue(OnceLock::new()),
+            console_requests: Queue(OnceLock::new()),
         }
     }
 }
@@ -129,6 +132,20 @@ impl<M: HostedMachine> Handle<M> {
         self.latest().questions.record_requests.open(waiting_max)
     }
 
+    /// Asks a peer's console, as [`Handle::ask_checksums`] does for checksums.
+    pub fn ask_console(&self, peer: NodeId, question: Vec<u8>) -> oneshot::Receiver<Vec<u8>> {
+        let (respond, answer) = oneshot::channel();
+        if let Some(transport) = self.transport() {
+            transport.ask_console(peer, ConsoleRequest { question, respond });
+        }
+        answer
+    }
+
+    /// Receives the questions of the peers' consoles, as [`Handle::lease_messages`] does its messages.
+    pub fn console_requests(&self, waiting_max: usize) -> Option<mpsc::Receiver<ConsoleRequest>> {
+        self.latest().questions.console_requests.open(waiting_max)
+    }
+
     fn transport(&self) -> Option<Arc<dyn Transport>> {
         self.latest().questions.transport.get().and_then(Weak::upgrade)
     }
@@ -165,5 +182,10 @@ impl<M: HostedMachine> Inbox for Handle<M> {
     /// Dropped beyond the limit, and if [`Handle::record_requests`] was not called.
     fn records_requested(&self, request: RecordsRequest) {
         self.run.questions.record_requests.push(request);
+    }
+
+    /// Dropped beyond the limit, and if [`Handle::console_requests`] was not called.
+    fn console_requested(&self, request: ConsoleRequest) {
+        self.run.questions.console_requests.push(request);
     }
 }

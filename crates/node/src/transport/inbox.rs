@@ -12,6 +12,7 @@ use quorate_net::transport::{
 use quorate_raft::{Configuration, Envelope, NodeId};
 
 use super::checksums::{self, ChecksumRequest, StateDigestRequest};
+use super::console::{self, ConsoleRequest};
 use super::lease;
 use super::records::{self, RecordsRequest};
 
@@ -31,6 +32,9 @@ pub trait Inbox: Send + Sync + 'static {
 
     /// A peer asks for records of this member's store. Must not block.
     fn records_requested(&self, _request: RecordsRequest) {}
+
+    /// A peer's console has a question. Must not block.
+    fn console_requested(&self, _request: ConsoleRequest) {}
 
     /// A peer's repair has a question. Must not block.
     fn copies_requested(&self, _request: CopiesRequest) {}
@@ -134,6 +138,7 @@ impl<I: Inbox + ?Sized> net::Inbox for Decoding<I> {
         match kind {
             RequestKind::Checksums => checksums::answer(question, self.inbox()),
             RequestKind::Records => records::answer(question, self.inbox()),
+            RequestKind::Console => Some(console::answer(question, self.inbox())),
         }
     }
 }

@@ -1,7 +1,8 @@
 //! The connections between members, from [`quorate_net::transport`], and what the key-value store
-//! says on them: messages about leases, and questions for checksums and records.
+//! says on them: messages about leases, and questions for checksums, records and the console.
 
 mod checksums;
+mod console;
 mod inbox;
 mod lease;
 mod outbox;
@@ -10,6 +11,7 @@ mod records;
 mod tests;
 
 pub use checksums::{ChecksumQuestion, ChecksumRequest, Checksums, StateDigestRequest};
+pub use console::ConsoleRequest;
 pub use inbox::Inbox;
 pub use outbox::{PeerTransport, Transport};
 pub use quorate_kv::{LeaseAnswer, LeaseMessage, LeaseRefusal, LeaseRequest};

@@ -13,6 +13,7 @@ use tokio::runtime;
 use tokio::sync::oneshot;
 
 use super::checksums::{self, ChecksumRequest, StateDigestRequest};
+use super::console::{self, ConsoleRequest};
 use super::inbox::Inbox;
 use super::lease;
 use super::records::{self, RecordsRequest};
@@ -74,6 +75,9 @@ pub trait Transport: Send + Sync + 'static {
 
     /// Asks a peer for records. Drops the request as [`Transport::ask_checksums`] does.
     fn ask_records(&self, _peer: NodeId, _request: RecordsRequest) {}
+
+    /// Asks a peer's console. Drops the request as [`Transport::ask_checksums`] does.
+    fn ask_console(&self, _peer: NodeId, _request: ConsoleRequest) {}
 
     /// Passes a question of a repair to a peer. Drops the request if the peer is not connected.
     fn ask_copies(&self, _peer: NodeId, _request: CopiesRequest) {}
@@ -149,6 +153,10 @@ impl Transport for PeerTransport {
     fn ask_state_digest(&self, peer: NodeId, request: StateDigestRequest) {
         let StateDigestRequest { index, respond } = request;
         self.ask(peer, checksums::digest_request(index), respond, checksums::decode_digest);
+    }
+
+    fn ask_console(&self, peer: NodeId, ConsoleRequest { question, respond }: ConsoleRequest) {
+        self.ask(peer, console::request(question), respond, console::decode);
     }
 
     fn ask_records(&self, peer: NodeId, RecordsRequest { ids, respond }: RecordsRequest) {

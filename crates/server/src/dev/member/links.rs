@@ -5,8 +5,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use quorate_node::transport::{
-    AskedState, ChecksumRequest, CopiesRequest, LeaseMessage, OutgoingSnapshot, PeerStatus,
-    PeerTransport, RecordsRequest, StateDigestRequest, Transport,
+    AskedState, ChecksumRequest, ConsoleRequest, CopiesRequest, LeaseMessage, OutgoingSnapshot,
+    PeerStatus, PeerTransport, RecordsRequest, StateDigestRequest, Transport,
 };
 use quorate_raft::{AppendResult, Configuration, Envelope, Message, NodeId};
 use tokio::sync::{Notify, oneshot, watch};
@@ -195,6 +195,12 @@ impl Transport for FaultyLinks {
     fn ask_status(&self, peer: NodeId, respond: oneshot::Sender<PeerStatus>) {
         if self.reaches(peer) {
             self.peers.ask_status(peer, respond);
+        }
+    }
+
+    fn ask_console(&self, peer: NodeId, request: ConsoleRequest) {
+        if self.reaches(peer) {
+            self.peers.ask_console(peer, request);
         }
     }
 
