@@ -57,6 +57,13 @@ impl Node {
         }
     }
 
+    /// Milliseconds until the election timer runs out, counted from the latest time that this member
+    /// was given. `None` for a leader, which has no such timer.
+    pub fn election_timer_ms(&self) -> Option<u64> {
+        let is_leader = matches!(self.role, RoleState::Leader(_));
+        (!is_leader).then(|| self.election_due.since(self.now))
+    }
+
     /// The latest configuration in its log, committed or not.
     pub fn configuration(&self) -> &Configuration {
         self.log.configuration()

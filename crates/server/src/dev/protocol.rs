@@ -54,17 +54,31 @@ pub(super) struct Report {
     pub(super) role: String,
     pub(super) term: u64,
     pub(super) vote: Option<u64>,
+    pub(super) leader: Option<u64>,
     pub(super) last: u64,
     pub(super) durable: u64,
     pub(super) commit: u64,
+    pub(super) applied: u64,
     /// The terms of the entries up to `last`.
     pub(super) terms: Vec<u64>,
     pub(super) voters: Vec<u64>,
     pub(super) learners: Vec<u64>,
+    /// On a leader: the last entry that each other member is known to have, by its ID.
+    pub(super) matched: BTreeMap<u64, u64>,
     pub(super) connected: usize,
     pub(super) repairs: u64,
+    /// Only while a page is open. `None` for a leader, and while a story stops the timers.
+    pub(super) timer: Option<ElectionTimer>,
     /// The rules in force.
     pub(super) rules: Rules,
+}
+
+/// The election timer of a follower or candidate.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct ElectionTimer {
+    pub(super) left_ms: u64,
+    /// The time that was left when the timer was first seen after its latest reset.
+    pub(super) whole_ms: u64,
 }
 
 /// A message, without its keys and values.
@@ -94,6 +108,14 @@ pub(super) enum Kind {
 impl Rules {
     pub(super) fn link(&self, to: u64) -> Link {
         self.links.get(&to).copied().unwrap_or(Link::Open { delay_ms: 0 })
+    }
+}
+
+impl ElectionTimer {
+    /// The same timer, measured against its length in an earlier report unless it was reset since.
+    pub(super) fn after(self, earlier: Option<Self>) -> Self {
+        let running = earlier.filter(|earlier| earlier.left_ms >= self.left_ms);
+        Self { whole_ms: running.map_or(self.left_ms, |earlier| earlier.whole_ms), ..self }
     }
 }
 

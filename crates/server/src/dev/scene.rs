@@ -7,6 +7,7 @@ use quorate_console::now_ms;
 use serde::Serialize;
 
 use super::model::{Flight, MemberModel, Model, Note, Period};
+use super::protocol::ElectionTimer;
 
 #[derive(Serialize)]
 pub(super) struct Scene<'a> {
@@ -32,6 +33,19 @@ struct Member<'a> {
     last: u64,
     commit: u64,
     terms: &'a [u64],
+    timer: Option<ElectionTimer>,
+    /// `None` until it has reported.
+    details: Option<Details>,
+}
+
+/// What a click on a member shows. Members are given by their position.
+#[derive(Serialize)]
+struct Details {
+    leader: Option<usize>,
+    durable: u64,
+    applied: u64,
+    /// On a leader: the last entry that each member is known to have.
+    matched: Vec<Option<u64>>,
 }
 
 impl<'a> Scene<'a> {
@@ -91,6 +105,17 @@ impl<'a> Member<'a> {
             last: report.map_or(0, |it| it.last),
             commit: report.map_or(0, |it| it.commit),
             terms: report.map_or(&[], |it| &it.terms),
+            timer: member.live().and_then(|it| it.timer),
+            details: report.map(|report| {
+                let matched =
+                    |of: &MemberModel| report.matched.get(&of.report.as_ref()?.id).copied();
+                Details {
+                    leader: report.leader.and_then(|id| model.position_of(id)),
+                    durable: report.durable,
+                    applied: report.applied,
+                    matched: model.members.iter().map(matched).collect(),
+                }
+            }),
         }
     }
 }

@@ -19,7 +19,7 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 
 use super::DevError;
-use super::protocol::{Report, Rules, Timers, Update};
+use super::protocol::{ElectionTimer, Report, Rules, Timers, Update};
 use links::FaultyLinks;
 
 /// The entries at the end of the log whose terms are reported.
@@ -92,7 +92,7 @@ async fn follow(
     mut latest: watch::Receiver<Rules>,
     updates: SyncSender<Update>,
 ) {
-    let (mut roles, mut reported) = (handle.role_changes(), None);
+    let (mut roles, mut reported, mut timer) = (handle.role_changes(), None, None);
     // The timers may have changed since the core was configured.
     let mut rules = Rules { timers: None, ..latest.borrow().clone() };
     loop {
@@ -106,7 +106,9 @@ async fn follow(
         }
         if let Some(report) = handle.inspect(report_of).await {
             let (connected, repairs) = (links.connected().len(), handle.metrics().repairs.get());
-            let report = Report { connected, repairs, rules: rules.clone(), ..report };
+            // A running timer changes every report.
+            timer = report.timer.filter(|_| rules.is_watched).map(|now| now.after(timer));
+            let report = Report { connected, repairs, timer, rules: rules.clone(), ..report };
             let sent = links.take_sent();
             if reported.as_ref() != Some(&report) || !sent.is_empty() {
                 let update = Update { report: report.clone(), sent };
@@ -128,17 +130,22 @@ fn report_of(node: &Node) -> Report {
     let (status, configuration) = (node.status(), node.configuration());
     let last = status.last.index.0;
     let shown = last.saturating_sub(ENTRIES_MAX) + 1..=last;
+    let left_ms = node.election_timer_ms().filter(|&left_ms| left_ms < NEVER_MS / 2);
     Report {
         id: status.id.0,
         role: role_name(status.role.role).to_owned(),
         term: status.role.term.0,
         vote: status.vote.map(|id| id.0),
+        leader: status.role.leader.map(|id| id.0),
         last,
         durable: status.durable.0,
         commit: status.commit.0,
+        applied: status.applied.0,
         terms: shown.filter_map(|index| Some(node.term_at(LogIndex(index))?.0)).collect(),
         voters: configuration.voters.iter().map(|id| id.0).collect(),
         learners: configuration.learners.iter().map(|id| id.0).collect(),
+        matched: node.progress().map(|peer| (peer.id.0, peer.matched.0)).collect(),
+        timer: left_ms.map(|left_ms| ElectionTimer { left_ms, whole_ms: left_ms }),
         ..Report::default()
     }
 }
