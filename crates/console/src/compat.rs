@@ -23,5 +23,6 @@ pub struct Options {
 #[doc(hidden)]
 pub fn console_pages(backend: Backend, options: Options) -> Router {
     let Options { host, memory_budget_bytes, has_json_api, damage } = options;
-    Console { host, memory_budget_bytes, has_json_api, damage: Arc::new(damage) }.pages(backend)
+    Console { memory_budget_bytes, has_json_api, damage: Arc::new(damage), ..Console::new(host) }
+        .pages(backend)
 }

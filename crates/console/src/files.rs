@@ -15,6 +15,7 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; i
 pub(crate) fn console_files() -> Router {
     common_files("/console")
         .route("/console", file(HTML, include_str!("../dist/console.html")))
+        .route("/", get(async || Redirect::temporary("/console")))
         .route("/console/", get(async || Redirect::temporary("/console")))
         .route("/console/console.js", file(SCRIPT, include_str!("../dist/console.js")))
 }

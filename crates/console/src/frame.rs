@@ -2,8 +2,10 @@
 //!
 //! IDs are hexadecimal texts, because JavaScript's numbers have only 53 bits.
 
-use serde::Serialize;
+use quorate_service::doctor::Finding;
+use serde::{Deserialize, Serialize};
 
+use crate::history::Point;
 use crate::leaders::Leadership;
 use crate::services::Services;
 use crate::traffic::{Slow, Traffic};
@@ -23,6 +25,10 @@ pub(crate) struct Overview {
     pub(crate) leader: Option<String>,
     pub(crate) term: u64,
     pub(crate) members: Vec<Member>,
+    /// As `quorate doctor` prints them.
+    pub(crate) findings: Vec<Finding>,
+    /// Changes with every user, role and permission.
+    pub(crate) auth_revision: u64,
     pub(crate) leaders: Vec<Leadership>,
     /// `None` in the first second.
     pub(crate) traffic: Option<Traffic>,
@@ -50,15 +56,29 @@ pub(crate) struct Member {
     pub(crate) id: String,
     pub(crate) name: String,
     pub(crate) client_urls: Vec<String>,
+    pub(crate) peer_urls: Vec<String>,
     pub(crate) is_voter: bool,
+    /// Whether it waits to be promoted. An added voter that still catches up does not.
+    pub(crate) is_learner: bool,
     pub(crate) is_connected: bool,
     /// `None` if it does not answer, or runs a version that cannot.
     pub(crate) status: Option<Status>,
+    /// `None` also if it runs an earlier release, or has no console.
+    pub(crate) process: Option<Process>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Process {
+    pub(crate) version: String,
+    pub(crate) commit: String,
+    pub(crate) uptime_ms: u64,
+    /// The end of its history.
+    pub(crate) latest: Option<Point>,
 }
 
 #[derive(Debug, Serialize)]
 pub(crate) struct Status {
-    pub(crate) role: &'static str,
+    pub(crate) role: String,
     pub(crate) term: u64,
     pub(crate) commit: u64,
     pub(crate) applied: u64,

@@ -3,23 +3,33 @@
 //! # Design
 //!
 //! ```text
-//!   member --> sampler (once a second, while a page is open) --> stream (one for each page) --> page
-//!      ^                                                                                          |
-//!      `------------------------- etcd's JSON API: keys and logins -------------------------------'
+//!   member --> history (every five seconds) --> reporter <--> the reporters of the peers
+//!                                                  |
+//!              sampler (once a second, while a page is open) --> stream (one for each page) --> page
+//!                                                                                                |
+//!   member <----------------- etcd's JSON API: keys, users, members, backups --------------------'
 //! ```
 //!
-//! This crate only reads. The page logs in, reads keys and writes them through the JSON API, so the
-//! permissions of every other client apply. The sources of the pages are in `web`.
+//! The page logs in, reads keys and changes the cluster through the JSON API, so the permissions of
+//! every other client apply. The only action of this crate moves the leader, because the JSON API
+//! does that on the leader alone. The sources of the pages are in `web`.
 //!
 //! # Caveats
 //!
-//! - A member knows only the role and log position of its peers. All other figures are its own.
+//! - Each member keeps only its own history, in memory. A member that is down has none to show.
+//! - A peer of an earlier release, or without a console, reports only its role and log position.
 //! - Client certificates admit a browser, but do not name its user.
 
+mod access;
+mod cluster;
 mod compat;
 mod files;
 mod frame;
+mod history;
 mod leaders;
+mod registry;
+mod report;
+mod routes;
 mod sampler;
 mod services;
 mod stream;
@@ -30,8 +40,8 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use axum::Router;
 use quorate_raft::Role;
-use quorate_service::Backend;
 use quorate_service::metrics::Host;
+use quorate_service::{Backend, Site};
 
 #[expect(deprecated, reason = "released names")]
 pub use compat::{Options, console_pages};
@@ -51,19 +61,24 @@ pub struct Console {
     pub has_json_api: bool,
     /// Returns the damage that the program has found and repaired since its start.
     pub damage: Arc<dyn Fn() -> Vec<Damage> + Send + Sync>,
+    /// The member's metrics. Without them, findings about its disks and certificates are missing.
+    pub site: Option<Site>,
 }
 
 impl Console {
     /// A console that shows no damage.
     pub fn new(host: Arc<dyn Host>) -> Self {
-        Self { host, memory_budget_bytes: 0, has_json_api: true, damage: Arc::new(Vec::new) }
+        let damage = Arc::new(Vec::new);
+        Self { host, memory_budget_bytes: 0, has_json_api: true, damage, site: None }
     }
 
-    /// The pages under `/console`. Must be called within a tokio runtime; its tasks end with that.
+    /// The pages under `/console`, and a redirect from `/`. Must be called within a tokio runtime;
+    /// its tasks end with that.
     pub fn pages(self, backend: Backend) -> Router {
         let has_json_api = self.has_json_api;
-        let frames = sampler::start(backend.clone(), self);
-        files::console_files().merge(stream::routes(backend, frames, has_json_api))
+        let reporter = report::Reporter::start(backend.clone(), &self);
+        let frames = sampler::start(backend, Arc::clone(&reporter), self);
+        files::console_files().merge(routes::routes(reporter, frames, has_json_api))
     }
 }
 

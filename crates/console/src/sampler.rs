@@ -1,4 +1,4 @@
-//! Collects the figures of a member. One task serves all pages, and it waits while none is open.
+//! Collects the figures of a frame. One task serves all pages, and it waits while none is open.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -9,19 +9,20 @@ use tokio::sync::{Notify, watch};
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout_at};
 
+use crate::cluster::{Survey, Surveyor};
 use crate::frame::{self, Details, Frame, Overview, hex};
+use crate::history::resident_bytes;
 use crate::leaders::Leaders;
+use crate::report::Reporter;
 use crate::services::Services;
 use crate::traffic::{Counters, Slow, Traffic};
-use crate::{Console, now_ms, role_name};
+use crate::{Console, now_ms};
 
 const INTERVAL: Duration = Duration::from_secs(1);
 /// A change of role causes a frame at once, but at most this often.
 const INTERVAL_MIN: Duration = Duration::from_millis(100);
 /// Rates over a shorter time would jump.
 const RATE_INTERVAL_MIN: Duration = Duration::from_millis(500);
-/// How long a frame waits for the status of a peer.
-const PEER_PATIENCE: Duration = Duration::from_millis(700);
 const LEASES_MAX: usize = 20;
 /// Keys of one lease that are counted. Commands wait meanwhile.
 const LEASE_KEYS_MAX: usize = 1000;
@@ -46,10 +47,11 @@ impl Frames {
     }
 }
 
-pub(crate) fn start(backend: Backend, console: Console) -> Arc<Frames> {
+pub(crate) fn start(backend: Backend, reporter: Arc<Reporter>, console: Console) -> Arc<Frames> {
     let frames = Arc::<Frames>::default();
     let sampler = Sampler {
         probe: backend.probe(),
+        surveyor: Surveyor::new(reporter),
         leaders: Leaders::follow(backend.handle().role_changes()),
         backend,
         console,
@@ -64,6 +66,7 @@ pub(crate) fn start(backend: Backend, console: Console) -> Arc<Frames> {
 struct Sampler {
     backend: Backend,
     probe: Probe,
+    surveyor: Surveyor,
     console: Console,
     leaders: watch::Receiver<Leaders>,
     counters: Option<Counters>,
@@ -74,8 +77,6 @@ struct Sampler {
 
 impl Sampler {
     async fn run(mut self, frames: Arc<Frames>) {
-        // The first page also shows the slow requests from before it was opened.
-        let _ = self.backend.recent_requests().await;
         loop {
             while frames.latest.is_closed() {
                 frames.latest.send_replace(None);
@@ -96,7 +97,7 @@ impl Sampler {
     }
 
     async fn frame(&mut self) -> Option<Frame> {
-        let members = self.members().await?;
+        let Survey { members, findings } = self.surveyor.survey().await?;
         let services = self.services().await?;
         let watcher_count = self.backend.watcher_count().await?;
         let (sample, alarms) = (self.probe.take_sample().await.ok()?, self.alarms().await?);
@@ -122,6 +123,8 @@ impl Sampler {
             leader: status.role.leader.map(|leader| hex(leader.0)),
             term: status.role.term.0,
             members,
+            findings,
+            auth_revision: sample.auth_revision,
             leaders: self.leaders.borrow().to_vec(),
             traffic: self.traffic,
             store: frame::Store {
@@ -155,29 +158,6 @@ impl Sampler {
             None => {}
         }
         self.counters = Some(counters);
-    }
-
-    async fn members(&self) -> Option<Vec<frame::Member>> {
-        let members = self.backend.members().await.ok()?;
-        let ids = Vec::from_iter(members.iter().map(|member| member.id));
-        let statuses = self.backend.statuses(&ids, PEER_PATIENCE).await;
-        let commit = statuses.iter().flatten().map(|status| status.commit.0).max().unwrap_or(0);
-        let connected = self.backend.handle().connected_peers();
-        let shown = members.into_iter().zip(statuses).map(|(member, status)| frame::Member {
-            id: hex(member.id.0),
-            is_connected: connected.contains(&member.id),
-            name: member.name,
-            client_urls: member.client_urls,
-            is_voter: member.is_voter,
-            status: status.map(|status| frame::Status {
-                role: role_name(status.role),
-                term: status.term.0,
-                commit: status.commit.0,
-                applied: status.applied.0,
-                lag: commit.saturating_sub(status.applied.0),
-            }),
-        });
-        Some(shown.collect())
     }
 
     async fn alarms(&self) -> Option<Vec<frame::Alarm>> {
@@ -221,10 +201,4 @@ fn leases(machine: &KvMachine) -> Vec<frame::Lease> {
         }
     });
     listed.collect()
-}
-
-fn resident_bytes() -> Option<u64> {
-    let status = std::fs::read_to_string("/proc/self/status").ok()?;
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
-    Some(line.split_whitespace().next()?.parse::<u64>().ok()? * 1024)
 }

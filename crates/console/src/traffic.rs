@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use quorate_service::recent_requests::{Latencies, RecentRequests, SlowRequest};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 /// The counters at one moment.
 pub(crate) struct Counters {
@@ -13,7 +13,7 @@ pub(crate) struct Counters {
 }
 
 /// The traffic between two moments.
-#[derive(Clone, Copy, Debug, Serialize)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct Traffic {
     /// Of the whole cluster.
     commits_per_second: f64,
@@ -22,7 +22,7 @@ pub(crate) struct Traffic {
 }
 
 /// Requests of this member's clients. The percentiles are `None` without requests.
-#[derive(Clone, Copy, Debug, Serialize)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 struct Requests {
     per_second: f64,
     p50_ms: Option<f64>,

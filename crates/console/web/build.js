@@ -22,6 +22,7 @@ async function pages() {
     outdir: DIST,
     bundle: true,
     minify: true,
+    loader: { ".trace": "text" },
     format: "esm",
     target: ["chrome123", "firefox124", "safari17.5"],
     write: false,

@@ -96,7 +96,9 @@ impl ClientServices {
         direct: DirectCalls,
         tracer: Option<RequestTracer>,
     ) -> Self {
-        let console = console::pages(config, direct.backend(), news.damage.clone());
+        let probe = Probe::new(handle.clone(), Arc::clone(info));
+        let site = Site { probe, metrics: Arc::clone(metrics), commit: COMMIT };
+        let console = console::pages(config, direct.backend(), site.clone(), news.damage.clone());
         let router = routes.into_axum_router();
         let router = router.fallback(async || {
             Status::unimplemented("unknown service or method").into_http::<Body>()
@@ -110,8 +112,6 @@ impl ClientServices {
         let http = &config.http;
         let gateway = http.gateway.then(|| gateway::pages(services.clone(), message_bytes_max));
         let pages = gateway.unwrap_or_default().merge(console);
-        let probe = Probe::new(handle.clone(), Arc::clone(info));
-        let site = Site { probe, metrics: Arc::clone(metrics), commit: COMMIT };
         let access = Access { hosts: http.host_whitelist.clone(), origins: http.cors.clone() };
         Self { services, site, consul: None, access, pages }
     }

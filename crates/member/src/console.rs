@@ -4,6 +4,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use axum::Router;
 use quorate_api::etcd::Backend;
+use quorate_api::http::Site;
 use quorate_console::{Console, Damage, now_ms};
 
 use crate::config::ServerConfig;
@@ -27,13 +28,19 @@ impl DamageHistory {
 }
 
 /// The pages under `/console`; none with `--enable-console=false`.
-pub(super) fn pages(config: &ServerConfig, backend: Backend, damage: DamageHistory) -> Router {
+pub(super) fn pages(
+    config: &ServerConfig,
+    backend: Backend,
+    site: Site,
+    damage: DamageHistory,
+) -> Router {
     if !config.http.console {
         return Router::new();
     }
     let mut console = Console::new(Arc::new(config.clone()));
     console.memory_budget_bytes = config.memory_budget.bytes;
     console.has_json_api = config.http.gateway;
+    console.site = Some(site);
     console.damage =
         Arc::new(move || damage.0.lock().unwrap_or_else(PoisonError::into_inner).clone());
     console.pages(backend)

@@ -318,11 +318,18 @@ async fn accounts(bench: &mut Bench) {
 
 async fn pages(bench: &mut Bench) {
     let paths = "/health /livez /livez/{check} /readyz /readyz/{check} /metrics /version /debug/vars \
-        /console /console/ /console/console.js /console/style.css /console/icon.svg /console/api/session";
+        / /console /console/ /console/console.js /console/style.css /console/icon.svg /console/api/session";
     for path in paths.split(' ') {
         bench.run(Case::page(path)).await;
     }
     bench.run(Case::page("/console/api/stream").answers(1)).await;
+    bench.run(Case::page("/console/api/history")).await;
+    let (leader, registry) = ("/console/api/leader", "/console/api/registry");
+    bench.run(Case::post(leader, "no member", &json!({ "to": "0" })).failing("transferee")).await;
+    let folder = |prefix: String| json!({ "read": "folder", "prefix": prefix, "from": "" });
+    bench.run(Case::post(registry, "all keys", &folder(String::new()))).await;
+    let long = folder("k".repeat(64 << 10));
+    bench.run(Case::post(registry, "a prefix of 64 KiB", &long).refused("length limit")).await;
     bench.run(Case::grpc("/grpc.health.v1.Health/Check", "", &Value::Null)).await;
     bench.run(Case::grpc("/grpc.health.v1.Health/Watch", "", &Value::Null).answers(1)).await;
 }

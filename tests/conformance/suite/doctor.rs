@@ -4,9 +4,10 @@ use std::fs;
 use std::process::Command;
 
 use testkit::cluster::Cluster;
-use testkit::process::{quorate, run};
+use testkit::process::{quorate, run, until};
 
 use crate::bad_input::QUICK;
+use crate::routes::Page;
 
 /// The doctor with the flags of a member. The flags in `changed` override them.
 fn doctor(cluster: &Cluster, index: usize, changed: &str) -> Command {
@@ -111,4 +112,42 @@ async fn a_running_member_reports_its_quota_and_its_certificate_for_peers() {
     check(doctor(), &[certificate]).await;
     cluster.put(0, "key", &"v".repeat(90_000)).await;
     check(doctor(), &[certificate, "WARNING: m0 has 90 kB of data"]).await;
+}
+
+/// The doctor once told the operator to wait for an election that could not succeed.
+#[tokio::test]
+async fn after_most_disks_are_lost_its_command_recovers_the_cluster() {
+    let mut cluster = Cluster::start_with(3, QUICK).await;
+    cluster.put(1, "key", "value").await;
+    for index in [0, 2] {
+        cluster.kill(index);
+        fs::remove_dir_all(cluster.data_directory(index)).expect("it is ours");
+    }
+    cluster.start_member(0);
+    cluster.start_member(2);
+    for index in [0, 2] {
+        until("an emptied member to answer", async || cluster.status(index).await.is_ok()).await;
+    }
+    // The first endpoint has lost its list of members.
+    let mut doctor = quorate();
+    doctor.args(["doctor", "--endpoints", &cluster.endpoints()]);
+    let printed = run(doctor).await.stdout;
+    let problem = "FAILURE: no quorum: 2 of 3 voters lost their data (m0 and m2)";
+    assert!(printed.contains(problem), "{printed}");
+    let (_, advice) = printed.split_once("On m1, run `quorate ").expect(&printed);
+    let (words, _) = advice.split_once('`').expect(&printed);
+    let mut console =
+        Page::open(&cluster.client_address(1), "/console/api/stream", None, None).await;
+    let frame = console.line().await.expect("a frame");
+    assert!(frame.contains(&format!("On m1, run `quorate {words}`")), "{frame}");
+    drop(console);
+
+    (0..3).for_each(|index| cluster.kill(index));
+    let mut recover = quorate();
+    recover.args(words.split(' '));
+    let ended = run(recover).await;
+    assert_eq!(ended.status, Some(0), "{}", ended.stderr);
+    cluster.start_member(1);
+    cluster.wait_until_it_serves(1).await;
+    assert_eq!(cluster.get(1, "key").await.expect("it serves"), Some(b"value".to_vec()));
 }

@@ -100,9 +100,12 @@ fn plain_probes() -> Vec<(&'static str, Value, Access)> {
         ("UserGet", json!({ "name": "reader" }), Access::Own),
         ("RoleGet", json!({ "role": "reader" }), Access::Own),
         ("/console/api/stream", Value::Null, Access::User),
+        ("/console/api/history", Value::Null, Access::User),
+        ("/console/api/leader", json!({ "to": "0" }), Access::Root),
+        ("/console/api/registry", json!({ "read": "nodes" }), Access::Root),
     ];
     let open = "/grpc.health.v1.Health/Check /grpc.health.v1.Health/Watch /health /livez \
-        /livez/{check} /readyz /readyz/{check} /metrics /version /debug/vars /console /console/ \
+        /livez/{check} /readyz /readyz/{check} /metrics /version /debug/vars / /console /console/ \
         /console/console.js /console/style.css /console/icon.svg /console/api/session";
     probes.extend(open.split(' ').map(|path| (path, Value::Null, Access::Open)));
     // For `root`, most of these fail for another reason. That keeps the cluster as it is.

@@ -28,7 +28,7 @@ const COMPOSED: [&str; 8] = [
     "/console/icon.svg",
 ];
 /// The playground has a port of its own.
-const PLAYGROUND: [&str; 2] = ["/", "/playground.js"];
+const PLAYGROUND: [&str; 1] = ["/playground.js"];
 
 fn methods() -> Vec<MethodDescriptor> {
     descriptors().services().flat_map(|service| Vec::from_iter(service.methods())).collect()

@@ -94,6 +94,7 @@ pub const ROUTES: &[(&str, Access)] = &[
     ("/metrics", Access::Open),
     ("/version", Access::Open),
     ("/debug/vars", Access::Open),
+    ("/", Access::Open),
     ("/console", Access::Open),
     ("/console/", Access::Open),
     ("/console/console.js", Access::Open),
@@ -101,6 +102,9 @@ pub const ROUTES: &[(&str, Access)] = &[
     ("/console/icon.svg", Access::Open),
     ("/console/api/session", Access::Open),
     ("/console/api/stream", Access::User),
+    ("/console/api/history", Access::User),
+    ("/console/api/leader", Access::Root),
+    ("/console/api/registry", Access::Root),
 ];
 
 impl Access {

@@ -2,13 +2,13 @@
 
 import assert from "node:assert/strict";
 import { existsSync } from "node:fs";
-import { delimiter, join } from "node:path";
+import { basename, delimiter, join } from "node:path";
 import axe from "axe-core";
 import { type Browser, chromium, type Locator, type Page } from "playwright-core";
 import { PATIENCE_MS } from "./programs";
 
-const WIDE = { width: 1280, height: 860 };
-const PHONE = { width: 360, height: 740 };
+export const WIDE = { width: 1280, height: 860 };
+export const PHONE = { width: 360, height: 740 };
 const TAB_PRESSES_MAX = 60;
 
 /** Starts the browser in `CHROMIUM`, or the first one on the path. */
@@ -40,6 +40,11 @@ export async function visit(
 ) {
   const context = await browser.newContext({ viewport: WIDE, ignoreHTTPSErrors: true });
   context.setDefaultTimeout(PATIENCE_MS);
+  if (process.env.QUORATE_FRESH_PAGES) {
+    await context.route(/\.(js|css)$/, (route) =>
+      route.fulfill({ path: `../dist/${basename(route.request().url())}` }),
+    );
+  }
   const page = await context.newPage();
   const problems: string[] = [];
   page.on("pageerror", (error) => problems.push(error.message));
@@ -81,6 +86,12 @@ export async function checkPage(page: Page): Promise<void> {
     assert.deepEqual(found, []);
     const width = await page.evaluate(() => document.documentElement.scrollWidth);
     assert(width <= viewport.width, `the page is ${width} pixels wide`);
+    const hidden = await page
+      .locator("table:not(.logs) :is(button, .number)")
+      .evaluateAll(
+        (all) => all.filter((it) => it.getBoundingClientRect().right > innerWidth).length,
+      );
+    assert.equal(hidden, 0, "a table is cut off");
   }
 }
 
@@ -100,6 +111,44 @@ export function card(page: Page, name: string): Locator {
 
 export function button(page: Page, name: string): Locator {
   return page.getByRole("button", { name, exact: true });
+}
+
+/** Presses a button, fills the fields of its dialog, and confirms. */
+export async function submit(page: Page, name: string, fields: Record<string, string> = {}) {
+  await button(page, name).click();
+  const dialog = page.getByRole("dialog");
+  for (const [label, value] of Object.entries(fields)) {
+    const list = dialog.getByRole("combobox", { name: label });
+    if (await list.count()) await list.selectOption(value);
+    else await dialog.getByLabel(label, { exact: true }).fill(value);
+  }
+  await dialog.locator("[type=submit]").click();
+  return dialog;
+}
+
+/** As `submit`, and waits until the action has succeeded. */
+export async function act(page: Page, name: string, fields: Record<string, string> = {}) {
+  const dialog = await submit(page, name, fields);
+  const ended = () =>
+    !document.querySelector("dialog") || document.querySelector("dialog .problem");
+  await page.waitForFunction(ended);
+  assert.deepEqual(await dialog.getByRole("alert").allTextContents(), []);
+}
+
+/** As `act`, and returns the path of the downloaded file, which lasts as long as the page. */
+export async function downloaded(page: Page, name: string): Promise<string> {
+  const [download] = await Promise.all([page.waitForEvent("download"), act(page, name)]);
+  return download.path();
+}
+
+export function open(page: Page, title: string): Promise<void> {
+  return page.getByRole("navigation").getByRole("link", { name: title, exact: true }).click();
+}
+
+export async function logIn(page: Page, user: string, password: string) {
+  await page.getByLabel("User", { exact: true }).fill(user);
+  await page.getByLabel("Password").fill(password);
+  await page.keyboard.press("Enter");
 }
 
 /** Waits until the element contains the text. */

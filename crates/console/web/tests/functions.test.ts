@@ -2,15 +2,12 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import {
-  fromLink,
-  fromText,
-  linkTo,
-  prefixEnd,
-  shown,
-  toEditable,
-} from "../src/console/keys/bytes";
+import { readBackup } from "../src/console/backup";
+import { fromLink, fromText, linkTo, prefixEnd, shown } from "../src/console/keys/bytes";
 import { diff } from "../src/console/keys/diff";
+import { describeObject } from "../src/console/keys/kubernetes";
+import { spansOf, toRequest, withPrefix } from "../src/console/keys/spans";
+import { formOf, fromField, toField } from "../src/console/keys/value";
 import { parseTrace } from "../src/playground/trace-file";
 
 test("a difference is short, and contains both texts", () => {
@@ -33,11 +30,61 @@ test("a difference is short, and contains both texts", () => {
 
 test("keys and values keep their bytes", () => {
   const all = String.fromCharCode(...Array(256).keys());
-  assert.equal(fromLink(linkTo(all).replace("#/keys/", "")), all);
-  assert.deepEqual(["%", "%E2%82%AC", ""].map(fromLink), [null, null, null]);
+  for (const folder of ["", "a/", all, all.slice(0, 48)]) {
+    assert.deepEqual(fromLink(linkTo(all, folder).replace("#/keys/", "")), { key: all, folder });
+  }
+  assert.deepEqual(
+    ["%", "%E2%82%AC", ""].map((it) => fromLink(it).key),
+    [null, null, null],
+  );
   assert.deepEqual(["a", "a\xff", "\xff", ""].map(prefixEnd), ["b", "b", "\0", "\0"]);
-  assert.deepEqual(["\ufeffé\t\n", "a\r\n"].map(fromText).map(toEditable), ["\ufeffé\t\n", null]);
   assert.deepEqual(["a\xff\0", fromText("é\r")].map(shown), ["a\\xff\\x00", "é\\x0d"]);
+});
+
+test("a value comes back from its field unchanged", () => {
+  const forms = {
+    text: ["\ufeffé\t\n", "", "{", "7", '{\n"a":1}'],
+    crlf: ["a\r\n\r\nb"],
+    json: ['{"2":[],"1":{"a":"\\"}, :é"},"1":1e400}\n', "[".repeat(2000) + "]".repeat(2000)],
+    base64: ["a\rb", "\0"],
+  };
+  for (const [expected, values] of Object.entries(forms)) {
+    for (const value of values.map(fromText)) {
+      const form = formOf(value);
+      assert.deepEqual([form, fromField(toField(value, form), form, value)], [expected, value]);
+    }
+  }
+  assert.equal(toField('{"a":[],"b":[1]}', "json"), '{\n  "a": [],\n  "b": [\n    1\n  ]\n}');
+  assert.throws(() => fromField("[1 2]", "json", ""), /not valid JSON/);
+});
+
+test("a damaged or encrypted object of Kubernetes shows what can be read", () => {
+  assert.deepEqual(describeObject("k8s\0\n\x05\x12\x03Pod\x12\x7f\n"), [
+    ["Kubernetes kind", "Pod"],
+  ]);
+  assert.deepEqual(describeObject(`k8s\0\n${"\xff".repeat(400)}`), []);
+  assert.equal(describeObject("k8s:enc:aescbc:v1:key:x")[0]?.[1], "encrypted with aescbc");
+});
+
+test("permissions that overlap become spans that do not", () => {
+  const ranges = ["c e", "a ", "d f", "d d0", "x \0", "m l"].map((it) => it.split(" "));
+  const spans = spansOf(ranges.map(([key = "", range_end = ""]) => ({ key, range_end })));
+  const listed = (prefix: string) =>
+    withPrefix(spans, prefix)
+      .map(toRequest)
+      .map((it) => `${atob(it.key)} ${atob(it.range_end)}`);
+  assert.deepEqual(listed(""), ["a a\0", "c f", "x \0"]);
+  assert.deepEqual(["e", "f", "\xff"].map(listed), [["e f"], [], ["\xff \0"]]);
+});
+
+test("a backup without its checksum is not saved", async () => {
+  const lines = [{ blob: "YQ==", remaining_bytes: "1" }, { blob: "Yg==" }, { blob: "Yw==" }].map(
+    (result) => `${JSON.stringify({ result })}\n`,
+  );
+  const read = (lines: string[]) => readBackup(new Response(lines.join("")), () => {});
+  assert.equal(await new Blob(await read(lines)).text(), "abc");
+  await assert.rejects(read(lines.slice(0, 2)), /ended early/);
+  await assert.rejects(read(['{"error":{"message":"damaged"}}\n']), /damaged/);
 });
 
 test("a trace changes members, sides and places", () => {

@@ -8,6 +8,8 @@ import type { Browser, Page } from "playwright-core";
 import { button, card, checkPage, launch, leader, shows, tabTo, visit } from "./browser";
 import { Sandbox } from "./programs";
 
+/** A screen of 1366 × 768, without the bars of the browser. */
+const LAPTOP = { width: 1366, height: 660 };
 const sandbox = new Sandbox();
 const data = join(sandbox.directory, "quorate/dev");
 let browser: Browser;
@@ -49,8 +51,27 @@ test("a partition isolates the leader, and its healing makes the logs equal", ()
     assert.doesNotMatch(page.url(), /token/);
     await page.locator(".flight .heartbeat").first().waitFor({ state: "attached" });
     const old = await leader(page);
+    const node = page.getByRole("button", { name: new RegExp(`^${old}.*leader$`) });
+    await page.locator(".node .timer").nth(1).waitFor({ state: "attached" });
+    assert.equal(await node.locator(".timer").count(), 0);
+    await node.click();
+    await shows(
+      card(page, `State of ${old}`),
+      /Roleleader.*timernoneKnown on m\d\d+Known on m\d\d/,
+    );
+    await page
+      .getByRole("button", { name: /follower$/ })
+      .first()
+      .press("Enter");
+    await shows(page.locator(".state"), new RegExp(`Leader${old}Election timer[\\d.]+ m?s$`));
     await tabTo(button(page, `Partition ${old}`));
     await page.keyboard.press("Space");
+    // The followers hear no leader, so their timers run down.
+    await page.waitForFunction(() =>
+      [...document.querySelectorAll<SVGElement>(".node .timer")].some(
+        (it) => Number.parseFloat(it.style.strokeDashoffset) > 0.5,
+      ),
+    );
     await page.locator(".link.cut").nth(1).waitFor({ state: "attached" });
     await page.locator(".flight.lost").first().waitFor({ state: "attached" });
     await leader(page, old);
@@ -135,6 +156,15 @@ test("every request needs the token, and invalid ones change nothing", async () 
   await visit(browser, origin, (page) => shows(page.getByRole("alert"), "quorate dev link"));
 });
 
+/** The button, the current step, all members and their logs need no scrolling. */
+async function checkOnScreen(page: Page) {
+  const parts = page.locator(".primary, [aria-current=step], .network, .logs");
+  const bottoms = await parts.evaluateAll((all) =>
+    all.map((it) => it.getBoundingClientRect().bottom + scrollY),
+  );
+  assert(bottoms.length >= 3 && Math.max(...bottoms) <= LAPTOP.height, `they end at ${bottoms}`);
+}
+
 /** For each story: the step after which to look, and what the page must show then. */
 const STORIES: [title: string, step: number, look: (page: Page) => Promise<unknown>][] = [
   ["The first election", 1, (page) => shows(log(page, "m1"), "leader")],
@@ -167,11 +197,13 @@ for (const [title, lookAfter, look] of STORIES) {
       await page.getByRole("link", { name: title }).waitFor();
       assert.equal(await page.locator(".stories li").count(), STORIES.length);
       await page.getByRole("link", { name: title }).click();
+      await page.setViewportSize(LAPTOP);
       const guide = card(page, "What to look for");
       await guide.getByLabel("Slow motion").setChecked(title === "The first election");
       const steps = await guide.getByRole("listitem").count();
       for (let step = 1; step <= steps; step++) {
         await guide.locator(".primary").click();
+        await checkOnScreen(page);
         await guide
           .locator(".done")
           .nth(step - 1)
@@ -210,9 +242,18 @@ test("a trace of the simulator steps forwards and backwards", async () => {
   const elected = lines.findIndex((line) => line.includes(" is Leader of "));
   const name = lines[elected]?.split(" ")[1] ?? "";
   await visit(browser, `${new URL(link).origin}/#/trace`, async (page) => {
+    await shows(page.locator("h1"), "Sample trace");
+    await page.getByLabel("Stop at").selectOption("Roles and faults");
+    const leading = page.getByRole("button", { name: /leader$/ });
+    for (let step = 0; step < 40 && (await leading.count()) === 0; step++) {
+      await button(page, "Forward").click();
+    }
+    await leading.click();
+    await shows(page.locator(".state"), /^RoleleaderTerm\d+Last entry\d+Committed\d+$/);
     await page.getByLabel("Trace file").setInputFiles(join(data, "cluster.json"));
     await shows(page.getByRole("alert"), "not a trace");
     await page.getByLabel("Trace file").setInputFiles(file);
+    await shows(page.locator("h1"), "Trace of seed 70");
     await page.getByRole("slider").fill(String(elected - 1));
     const before = await card(page, "Logs").innerText();
     await tabTo(button(page, "Forward"));

@@ -10,7 +10,7 @@ import { promisify } from "node:util";
 
 const PROGRAMS = resolve(process.env.QUORATE_PROGRAMS ?? "../../../target/debug");
 /** Only a failing test waits this long. */
-export const PATIENCE_MS = 90_000;
+export const PATIENCE_MS = Number(process.env.QUORATE_PATIENCE_MS ?? 90_000);
 
 /** A directory for data, and the processes that use it. */
 export class Sandbox {

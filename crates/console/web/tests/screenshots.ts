@@ -8,7 +8,7 @@ import { base64, call, Sandbox } from "./programs";
 
 const IMAGES = "../../../docs/images";
 /** The load runs for as long as the charts are wide. */
-const LOAD_S = 24;
+const LOAD_S = 60;
 
 const [sandbox, browser] = [new Sandbox(), await launch()];
 
@@ -19,16 +19,16 @@ async function save(page: Page, name: string, colorScheme: "light" | "dark", hei
   await page.screenshot({ path: join(IMAGES, `${name}.png`), fullPage: true, clip });
 }
 
-async function load(url: string) {
-  for (let tick = 0; tick < LOAD_S * 10; tick++) {
+async function load(url: string, member: number) {
+  for (let tick = 0; tick < LOAD_S * 5; tick++) {
     const key = base64(`jobs/queue/${tick % 12}`);
-    const puts = Array.from({ length: 3 + 2 * Math.sin(tick / 25) }, () =>
+    const puts = Array.from({ length: 2 + member + Math.sin(tick / 40 + member) }, () =>
       call(url, "kv/put", { key, value: base64("waiting") }),
     );
-    const gets = Array.from({ length: 7 + 2 * Math.cos(tick / 40) }, () =>
+    const gets = Array.from({ length: 6 - 2 * member + Math.cos(tick / 60 + member) }, () =>
       call(url, "kv/range", { key }),
     );
-    await Promise.all([...puts, ...gets, setTimeout(100)]);
+    await Promise.all([...puts, ...gets, setTimeout(200)]);
   }
 }
 
@@ -73,26 +73,36 @@ async function overviewAndKeys(page: Page, url: string) {
     [3, "1.4.0"],
     [5, "1.5.2"],
   ]) {
-    const value = JSON.stringify(
-      { image: `shop:${image}`, port: 8080, replicas, region: "north" },
-      null,
-      2,
-    );
+    const value = JSON.stringify({ image: `shop:${image}`, port: 8080, replicas, region: "north" });
     await sandbox.run(["put", "config/shop", value]);
   }
-  await load(url);
-  await save(page, "console", "light", 960);
+  for (const key of ["billing/limit", "billing/rates", "mail", "search/index"]) {
+    await call(url, "kv/put", { key: base64(`config/${key}`) });
+  }
+  const { members } = await call(url, "cluster/member/list", {});
+  await Promise.all(
+    members.map((it: { clientURLs: [string] }, at: number) => load(it.clientURLs[0], at)),
+  );
+  await save(page, "console", "light", 1040);
   await page.getByRole("link", { name: "Keys" }).click();
-  await page.getByRole("link", { name: "config/shop" }).click();
+  await page.getByRole("link", { name: "config/" }).click();
+  await page.getByRole("link", { name: "shop" }).click();
   await page.locator(".diff .added").first().waitFor();
   await save(page, "keys", "dark");
+  await page.getByRole("link", { name: "Overview" }).click();
+  for (const member of ["m2", "m3"]) await sandbox.run(["dev", "stop", member]);
+  await card(page, "Members").getByText("unreachable").nth(1).waitFor();
+  await shows(page.getByRole("banner"), "No quorum");
+  await save(page, "no-quorum", "light", 700);
 }
 
 try {
   const link = await sandbox.dev();
   let url = "";
   await visit(browser, link, async (page) => {
-    url = new URL((await page.getByRole("link", { name: "m1" }).getAttribute("href")) ?? "").origin;
+    url = new URL(
+      (await page.getByRole("link", { name: "m1", exact: true }).getAttribute("href")) ?? "",
+    ).origin;
     await playground(page);
     await story(page);
     await page.getByRole("link", { name: "Live" }).click();

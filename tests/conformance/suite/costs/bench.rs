@@ -30,6 +30,8 @@ enum Body {
     Gzip(Bytes),
     Json(String),
     Page,
+    /// For a page.
+    Post(String),
 }
 
 /// A request, and what it must lead to.
@@ -71,6 +73,10 @@ impl Case {
 
     pub(super) fn page(path: &'static str) -> Self {
         Self::with(path, "", Body::Page)
+    }
+
+    pub(super) fn post(path: &'static str, what: &'static str, body: &Value) -> Self {
+        Self::with(path, what, Body::Post(body.to_string()))
     }
 
     pub(super) fn answers(self, answers_max: usize) -> Self {
@@ -217,6 +223,7 @@ impl Bench {
             Body::Json(text) => {
                 return self.fetch(case, &json_paths(case.name)[0], Some(text)).await;
             }
+            Body::Post(text) => return self.fetch(case, case.name, Some(text)).await,
             Body::Page => return self.fetch(case, case.name, None).await,
             Body::Grpc(messages) => {
                 outcome.bytes = messages.iter().map(Bytes::len).sum();

@@ -7,6 +7,8 @@ export interface Frame {
   leader: string | null;
   term: number;
   members: Member[];
+  findings: Finding[];
+  auth_revision: number;
   leaders: { since_ms: number; term: number; leader: string }[];
   traffic: Traffic | null;
   store: {
@@ -32,9 +34,26 @@ export interface Member {
   id: string;
   name: string;
   client_urls: string[];
+  peer_urls: string[];
   is_voter: boolean;
+  is_learner: boolean;
   is_connected: boolean;
   status: { role: string; term: number; commit: number; applied: number; lag: number } | null;
+  process: { version: string; commit: string; uptime_ms: number; latest: Point | null } | null;
+}
+
+export interface Finding {
+  is_failure: boolean;
+  problem: string;
+  remedy: string;
+}
+
+/** The figures of a member for one interval of its history. */
+export interface Point {
+  at_ms: number;
+  traffic: Traffic;
+  used_bytes: number;
+  resident_bytes: number | null;
 }
 
 export interface Traffic {
@@ -80,4 +99,15 @@ export interface Services {
 /** The name of a member, or its ID if it has none or was removed. */
 export function nameOf(frame: Frame, id: string): string {
   return frame.members.find((member) => member.id === id)?.name || id;
+}
+
+/** What keeps this member from taking writes, as a title; null if it has a leader. */
+export function outage({ findings, leader }: Frame): string | null {
+  if (leader !== null) return null;
+  return findings.some((it) => it.problem.startsWith("no quorum")) ? "No quorum" : "No leader";
+}
+
+/** Also true for every client while authentication is off. */
+export function isRoot(frame: Frame): boolean {
+  return frame.details !== null;
 }

@@ -1,13 +1,15 @@
-// The first page: the state of the cluster, and the figures of this member.
+// The first page: the state of the cluster, its last hour, and the resources of this member.
 
 import { clock, count, counted } from "../shared/format";
-import { Badge, Card, RoleBadge, Table, termClass } from "../shared/layout";
-import { type Frame, type Member, nameOf } from "./frame";
-import { Health, Leases, Resources } from "./resources";
+import { Badge, Card, Table, termClass } from "../shared/layout";
+import { Charts } from "./charts";
+import { type Frame, nameOf, outage } from "./frame";
+import type { History } from "./history";
+import { MemberSummary } from "./members";
+import { Health, Resources } from "./resources";
 import { Slowest } from "./slowest";
-import { type Sample, TrafficCharts } from "./traffic";
 
-export function Overview({ frame, samples }: { frame: Frame; samples: Sample[] }) {
+export function Overview({ frame, history }: { frame: Frame; history: History }) {
   const figures = [
     ["Keys", frame.store.keys],
     ["Revision", frame.store.revision],
@@ -19,15 +21,16 @@ export function Overview({ frame, samples }: { frame: Frame; samples: Sample[] }
   return (
     <>
       <div class="title">
-        <h1 aria-live="polite">
-          {frame.leader ? `${nameOf(frame, frame.leader)} leads term ${frame.term}` : "No leader"}
+        <h1 aria-live="polite" class={outage(frame) ? "failing" : undefined}>
+          {outage(frame) ?? `${nameOf(frame, frame.leader ?? "")} leads term ${frame.term}`}
         </h1>
         {frame.alarms.length > 0 && (
           <Badge tone="bad">{counted(frame.alarms.length, "alarm")}</Badge>
         )}
+        {frame.findings.length === 0 && <Badge tone="good">no problems found</Badge>}
         <p class="quiet">
           {answering} of {counted(frame.members.length, "member")} reachable from{" "}
-          {nameOf(frame, frame.own)} · version {frame.version}
+          {nameOf(frame, frame.own)}
         </p>
       </div>
       <dl class="figures">
@@ -39,53 +42,14 @@ export function Overview({ frame, samples }: { frame: Frame; samples: Sample[] }
         ))}
       </dl>
       <div class="grid">
-        <Members frame={frame} />
+        <MemberSummary frame={frame} />
         <Leaders frame={frame} />
-        <TrafficCharts samples={samples} />
+        <Charts frame={frame} history={history} />
         <Resources frame={frame} />
         <Health frame={frame} />
-        <Leases frame={frame} />
         <Slowest requests={frame.details?.slowest} />
       </div>
     </>
-  );
-}
-
-function Members({ frame }: { frame: Frame }) {
-  const rows = frame.members.map((member) => [
-    <MemberName key="name" member={member} isOwn={member.id === frame.own} />,
-    <Role key="role" member={member} />,
-    count(member.status?.term),
-    count(member.status?.commit),
-    count(member.status?.applied),
-    count(member.status?.lag),
-  ]);
-  const columns = ["Member", "Role", "#Term", "#Commit", "#Applied", "#Lag"];
-  return (
-    <Card title="Members" span={8} note="Lag: committed entries that are not applied yet">
-      <Table label="members" columns={columns} rows={rows} />
-    </Card>
-  );
-}
-
-function MemberName({ member, isOwn }: { member: Member; isOwn: boolean }) {
-  const name = member.name || "not started";
-  // Members choose their own URLs, so other schemes must not become links.
-  const url = member.client_urls.find((url) => /^https?:\/\//.test(url));
-  return (
-    <span class="member">
-      {url && !isOwn ? <a href={`${url}/console`}>{name}</a> : name}{" "}
-      <code class="quiet">{member.id}</code>
-    </span>
-  );
-}
-
-function Role({ member: { status, is_voter, is_connected } }: { member: Member }) {
-  if (status) return <RoleBadge name={is_voter ? status.role : "learner"} />;
-  return is_connected ? (
-    <Badge tone="warning">no status</Badge>
-  ) : (
-    <Badge tone="bad">unreachable</Badge>
   );
 }
 

@@ -1,19 +1,15 @@
-// Disk, memory and quota; alarms, damage and repair; leases.
+// Disk, memory and quota; alarms, damage and repair.
 
 import { bytes, clock, count } from "../shared/format";
-import { Badge, Card, Table } from "../shared/layout";
+import { Badge, Card, Fact } from "../shared/layout";
 import { type Frame, nameOf } from "./frame";
 
 /** The share from which a meter warns, as the alerts for the quota do. */
 const NEARLY_FULL = 0.8;
-const REMEDIES: Record<string, string> = {
-  NOSPACE: "Writes are refused. Free space, then run quorate alarm disarm.",
-  CORRUPT: "Its data differs from that of the other members.",
-};
 
 export function Resources({ frame: { store, memory, disks } }: { frame: Frame }) {
   return (
-    <Card title="Disk, memory and quota" span={4}>
+    <Card title="Disk, memory and quota" span={6} note="On this member">
       {disks.map(({ directory, free_bytes, total_bytes }) => (
         <Meter
           key={directory}
@@ -49,22 +45,13 @@ function Meter({ label, used, limit }: { label: string; used: number; limit: num
   );
 }
 
-function Fact({ name, value }: { name: string; value: string }) {
-  return (
-    <div>
-      <dt>{name}</dt>
-      <dd>{value}</dd>
-    </div>
-  );
-}
-
 export function Health({ frame }: { frame: Frame }) {
   const { alarms, details, store } = frame;
   return (
-    <Card title="Alarms, damage and repair" span={4}>
+    <Card title="Alarms, damage and repair" span={6}>
       {alarms.map(({ member, kind }) => (
         <p key={member + kind}>
-          <Badge tone="bad">{kind}</Badge> on {nameOf(frame, member)}. {REMEDIES[kind]}
+          <Badge tone="bad">{kind}</Badge> on {nameOf(frame, member)}.
         </p>
       ))}
       <dl class="facts">
@@ -78,23 +65,6 @@ export function Health({ frame }: { frame: Frame }) {
           <Badge tone="warning">repaired</Badge> {clock(at_ms)}: {cause}
         </p>
       ))}
-    </Card>
-  );
-}
-
-export function Leases({ frame: { details, lease_count } }: { frame: Frame }) {
-  const rows = (details?.leases ?? []).map(({ id, ttl_seconds, keys, has_more_keys }) => [
-    <code key="id">{id}</code>,
-    `${count(ttl_seconds)} s`,
-    `${count(keys)}${has_more_keys ? "+" : ""}`,
-  ]);
-  const note = details && rows.length < lease_count && `${rows.length} of ${count(lease_count)}`;
-  const empty = details ? "No leases." : "Only the role root sees leases.";
-  return (
-    <Card title="Leases" span={4} note={note}>
-      <div class="short">
-        <Table label="leases" columns={["ID", "#Granted TTL", "#Keys"]} rows={rows} empty={empty} />
-      </div>
     </Card>
   );
 }

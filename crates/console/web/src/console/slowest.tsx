@@ -21,6 +21,7 @@ export function Slowest({ requests }: { requests: Slow[] | undefined }) {
         columns={["Request", "Stages", "#Duration", "#Ended"]}
         rows={rows}
         empty={empty}
+        isWide
       />
     </Card>
   );

@@ -27,7 +27,7 @@ function place(member: number, count: number): Point {
   if (count === 1) return [WIDTH / 2, HEIGHT / 2];
   // An even number is turned, so that no link runs through a label.
   const angle = (2 * Math.PI * (member - (count % 2 ? 0 : 0.5))) / count;
-  const [radius, middle] = count === 3 ? [134, 196] : [118, count % 2 ? 178 : 170];
+  const [radius, middle] = count === 3 ? [132, 198] : [116, count % 2 ? 180 : 170];
   return [WIDTH / 2 + 1.3 * radius * Math.sin(angle), middle - radius * Math.cos(angle)];
 }
 
@@ -48,14 +48,18 @@ interface NetworkProps {
   members: Member[];
   moving?: Moving[];
   standing?: Standing;
+  span: 4 | 5;
+  /** The position of the member whose state is shown. */
+  chosen: number | null;
+  choose: (member: number | null) => void;
 }
 
-export function Network({ members, moving = [], standing }: NetworkProps) {
+export function Network({ members, moving = [], standing, span, chosen, choose }: NetworkProps) {
   const count = members.length;
-  const summary = members.map((it) => `${it.name}: ${roleOf(it)}, term ${it.term}`).join("; ");
   return (
-    <Card title="Messages" span={5}>
-      <svg class="network" viewBox={`0 0 ${WIDTH} ${HEIGHT}`} role="img" aria-label={summary}>
+    <Card title="Messages" span={span} note="Click a member for its state">
+      <svg class="network" viewBox={`0 0 ${WIDTH} ${HEIGHT}`}>
+        <title>The members and their messages</title>
         {members.flatMap((one, a) =>
           members.slice(0, a).map((other, b) => {
             const [[x1, y1], [x2, y2]] = [place(a, count), place(b, count)];
@@ -85,20 +89,41 @@ export function Network({ members, moving = [], standing }: NetworkProps) {
         })}
         {standing && <StandingMessage standing={standing} count={count} />}
         {members.map((member, position) => (
-          <Node key={member.name} member={member} members={members} at={place(position, count)} />
+          <Node
+            key={member.name}
+            member={member}
+            members={members}
+            at={place(position, count)}
+            isChosen={position === chosen}
+            onClick={() => choose(position === chosen ? null : position)}
+          />
         ))}
       </svg>
-      <ul class="legend">
-        {Object.entries(KINDS).map(([kind, name]) => (
-          <li key={kind}>
-            <svg viewBox="-9 -9 18 18" width="16" height="16" aria-hidden="true">
-              <Glyph kind={kind} term={1} />
-            </svg>
-            {name}
-          </li>
-        ))}
-      </ul>
+      <Legend members={members} />
     </Card>
+  );
+}
+
+function Legend({ members }: { members: Member[] }) {
+  return (
+    <ul class="legend">
+      {Object.entries(KINDS).map(([kind, name]) => (
+        <li key={kind}>
+          <svg viewBox="-9 -9 18 18" width="16" height="16" aria-hidden="true">
+            <Glyph kind={kind} term={1} />
+          </svg>
+          {name}
+        </li>
+      ))}
+      {members.some((it) => it.timer) && (
+        <li>
+          <svg viewBox="-9 -9 18 18" width="16" height="16" aria-hidden="true">
+            <Timer radius={6} share={0.7} />
+          </svg>
+          election timer
+        </li>
+      )}
+    </ul>
   );
 }
 
@@ -148,26 +173,52 @@ function Glyph({ kind, term }: { kind: string; term: number }) {
   );
 }
 
-function Node({ member, members, at: [x, y] }: { member: Member; members: Member[]; at: Point }) {
+/** An arc that shrinks until the election. */
+function Timer({ radius, share }: { radius: number; share: number }) {
+  return <circle class="timer" r={radius} pathLength={1} style={{ strokeDashoffset: 1 - share }} />;
+}
+
+interface NodeProps {
+  member: Member;
+  members: Member[];
+  at: Point;
+  isChosen: boolean;
+  onClick: () => void;
+}
+
+function Node({ member, members, at: [x, y], isChosen, onClick }: NodeProps) {
   const radius = radiusOf(members.length);
   const isOut = isDown(member.role) || member.seat === "none";
   const vote = member.vote === null ? undefined : members[member.vote];
   const isUndecided =
     !isOut && members.every((it) => it.role !== "leader" || it.term < member.term);
   const label = isUndecided && vote && vote !== member ? `voted for ${vote.name}` : roleOf(member);
+  const { timer } = member;
   return (
+    // biome-ignore lint/a11y/useSemanticElements: SVG has no buttons
     <g
+      role="button"
+      tabindex={0}
+      aria-expanded={isChosen}
+      onClick={onClick}
+      onKeyDown={(event) => {
+        if (event.key !== "Enter" && event.key !== " ") return;
+        event.preventDefault();
+        onClick();
+      }}
       class={`node ${isOut ? "out" : member.role} ${termClass(member.term)}`}
       transform={`translate(${x} ${y})`}
     >
-      <circle r={radius} />
+      <circle class="halo" r={radius + 10} />
+      <circle class="body" r={radius} />
+      {timer && <Timer radius={radius + 6} share={timer.left_ms / (timer.whole_ms || 1)} />}
       <text class="name" y="-1">
         {member.name}
       </text>
       <text class="term" y="13">
         term {member.term}
       </text>
-      <text class="role" y={y < HEIGHT / 2 ? -radius - 8 : radius + 17}>
+      <text class="role" y={y < HEIGHT / 2 ? -radius - 14 : radius + 23}>
         {label}
       </text>
     </g>

@@ -26,6 +26,16 @@ export interface Member {
   commit: number;
   /** The terms of the entries up to `last`. */
   terms: number[];
+  /** Null for a leader, while a story stops the timers, and in a trace. */
+  timer: { left_ms: number; whole_ms: number } | null;
+  /** Null in a trace. Members are given by their position. */
+  details: {
+    leader: number | null;
+    durable: number;
+    applied: number;
+    /** On a leader: the last entry that each member is known to have. */
+    matched: (number | null)[];
+  } | null;
 }
 
 export const KINDS = {

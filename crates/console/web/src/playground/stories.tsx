@@ -84,7 +84,7 @@ function StoryPage({ story, next }: { story: Story; next: Story | undefined }) {
         />
         {progress && line?.scene && (
           <>
-            <ClusterView scene={line.scene} moving={moving} />
+            <ClusterView scene={line.scene} moving={moving} isNarrow />
             <Events scene={line.scene} span={12} />
           </>
         )}
@@ -115,22 +115,9 @@ function Guide({ story, next, progress, restart }: GuideProps) {
   return (
     <Card
       title="What to look for"
+      span={3}
       note={step ? `Step ${done + 1} of ${story.steps.length}` : "The end"}
     >
-      <ol class="steps">
-        {story.steps.map(({ title, look_for }, at) => (
-          <li
-            key={title}
-            class={at < done ? "done" : undefined}
-            aria-current={at === done ? "step" : undefined}
-          >
-            <b>{title}</b>
-            <p>{look_for}</p>
-          </li>
-        ))}
-      </ol>
-      <div aria-live="polite">{!step && <p class="lesson">{story.lesson}</p>}</div>
-      <Problem>{progress?.failure && `The story cannot go on: ${progress.failure}`}</Problem>
       <p class="row">
         <button type="button" class="primary" aria-disabled={!isWaiting} onClick={run}>
           {step ? step.title : end}
@@ -150,6 +137,29 @@ function Guide({ story, next, progress, restart }: GuideProps) {
           {progress ? progress.is_busy && `${state}…` : "This story has no running cluster."}
         </span>
       </p>
+      <div aria-live="polite">{!step && <p class="lesson">{story.lesson}</p>}</div>
+      <Problem>{progress?.failure && `The story cannot go on: ${progress.failure}`}</Problem>
+      <Steps story={story} done={done} />
     </Card>
+  );
+}
+
+/** Only the current step and the one whose result is on the screen are unfolded. */
+function Steps({ story, done }: { story: Story; done: number }) {
+  return (
+    <ol class="steps">
+      {story.steps.map(({ title, look_for }, at) => (
+        <li
+          key={title}
+          class={at < done ? "done" : undefined}
+          aria-current={at === done ? "step" : undefined}
+        >
+          <details open={at === done || at === done - 1}>
+            <summary>{title}</summary>
+            <p>{look_for}</p>
+          </details>
+        </li>
+      ))}
+    </ol>
   );
 }

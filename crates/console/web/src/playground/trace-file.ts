@@ -79,6 +79,8 @@ function newMember(name: string): Member {
     delay_ms: 0,
     term: 0,
     vote: null,
+    timer: null,
+    details: null,
     ...log,
   };
 }

@@ -3,6 +3,8 @@
 import { useEffect, useState } from "preact/hooks";
 import { bytes, count, messageOf } from "../shared/format";
 import { Card, Problem } from "../shared/layout";
+// The output of quorate-simulate --seed 3 --seconds-min 5 --operations-min 10 --trace FILE.
+import SAMPLE from "./sample.trace";
 import { type Moment, parseTrace, sceneAt, TRACE_BYTES_MAX, type Trace } from "./trace-file";
 import { ClusterView } from "./view";
 
@@ -18,7 +20,9 @@ const STOPS: Record<string, (moment: Moment) => boolean> = {
 };
 
 export function TracePage() {
-  const [opened, setOpened] = useState<{ trace?: Trace; problem?: string; key?: number }>({});
+  const [opened, setOpened] = useState<{ trace: Trace; problem?: string; key?: number }>(() => ({
+    trace: parseTrace(SAMPLE),
+  }));
   const open = async (file: File | undefined) => {
     if (!file) return;
     try {
@@ -32,10 +36,12 @@ export function TracePage() {
   return (
     <>
       <div class="title">
-        <h1>{opened.trace ? `Trace of seed ${opened.trace.seed}` : "Trace of the simulator"}</h1>
+        <h1>
+          {opened.key ? "Trace" : "Sample trace"} of seed {opened.trace.seed}
+        </h1>
         <p class="quiet">
-          Save a run with <code>quorate-simulate --seed 70 --trace run.trace</code>, and open the
-          file here.
+          A run of the simulator, with its faults. Save your own with{" "}
+          <code>quorate-simulate --seed 70 --trace run.trace</code>, and open the file here.
         </p>
       </div>
       <label>
@@ -43,7 +49,7 @@ export function TracePage() {
         <input type="file" onChange={(event) => open(event.currentTarget.files?.[0])} />
       </label>
       <Problem>{opened.problem}</Problem>
-      {opened.trace && <Player key={opened.key} trace={opened.trace} />}
+      <Player key={opened.key} trace={opened.trace} />
     </>
   );
 }

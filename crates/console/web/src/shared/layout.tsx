@@ -93,7 +93,7 @@ interface CardProps {
   title: string;
   note?: ComponentChildren;
   /** Its width, in twelfths of a wide page. */
-  span?: 4 | 5 | 6 | 7 | 8 | 12;
+  span?: 3 | 4 | 5 | 6 | 7 | 8 | 12;
   children: ComponentChildren;
 }
 
@@ -126,15 +126,17 @@ interface TableProps {
   columns: string[];
   rows: ComponentChildren[][];
   empty?: string;
+  /** On a phone, each row becomes a block of labelled values. */
+  isWide?: boolean;
 }
 
 /** The first cell of a row is its heading. */
-export function Table({ label, columns, rows, empty }: TableProps) {
+export function Table({ label, columns, rows, empty, isWide }: TableProps) {
   if (rows.length === 0) return <p class="quiet">{empty}</p>;
   const kind = (column: number) => (columns[column]?.startsWith("#") ? "number" : undefined);
   return (
     <Scroll label={`Table of ${label}`}>
-      <table>
+      <table class={isWide ? "wide" : undefined}>
         <thead>
           <tr>
             {columns.map((title, column) => (
@@ -149,7 +151,11 @@ export function Table({ label, columns, rows, empty }: TableProps) {
             <tr key={row}>
               <th scope="row">{heading}</th>
               {cells.map((cell, column) => (
-                <td key={column} class={kind(column + 1)}>
+                <td
+                  key={column}
+                  class={kind(column + 1)}
+                  data-label={columns[column + 1]?.replace("#", "")}
+                >
                   {cell}
                 </td>
               ))}
@@ -167,6 +173,19 @@ export function Problem({ children }: { children: ComponentChildren }) {
       {children}
     </p>
   ) : null;
+}
+
+export function Notice({ children }: { children: ComponentChildren }) {
+  return children ? <p class="notice">{children}</p> : null;
+}
+
+export function Fact({ name, value }: { name: string; value: ComponentChildren }) {
+  return (
+    <div>
+      <dt>{name}</dt>
+      <dd>{value}</dd>
+    </div>
+  );
 }
 
 /** The class that gives an element the colour of a term. */

@@ -18,12 +18,6 @@ export function toText(bytes: Bytes): string | null {
   }
 }
 
-/** The text, if a text field shows it and returns it unchanged. */
-export function toEditable(bytes: Bytes): string | null {
-  const text = toText(bytes);
-  return text === null || /[^\P{Cc}\n\t]/u.test(text) ? null : text;
-}
-
 /** Text for display, with escapes for control characters and for bytes that are not UTF-8. */
 export function shown(bytes: Bytes): string {
   const escaped = (byte: string) => `\\x${byte.charCodeAt(0).toString(16).padStart(2, "0")}`;
@@ -38,15 +32,28 @@ export function prefixEnd(prefix: Bytes): Bytes {
     : "\0";
 }
 
-export function linkTo(key: Bytes): string {
-  return `#/keys/${encodeURIComponent(key)}`;
+/** Everything up to the last slash of a key. */
+export function folderOf(key: Bytes): Bytes {
+  return key.slice(0, key.lastIndexOf("/") + 1);
 }
 
-/** Returns null for an address that `linkTo` did not make. */
-export function fromLink(item: string): Bytes | null {
+/** What a page of keys shows: a folder, and beside it a key. */
+export interface Place {
+  key: Bytes | null;
+  folder: Bytes;
+}
+
+export function linkTo(key: Bytes, folder = folderOf(key), page = "keys"): string {
+  const rest = folder === folderOf(key) ? "" : `/${encodeURIComponent(folder)}`;
+  return `#/${page}/${encodeURIComponent(key)}${rest}`;
+}
+
+/** An address that `linkTo` did not make leads to the top. */
+export function fromLink(item: string): Place {
   try {
-    return atob(btoa(decodeURIComponent(item))) || null;
+    const [key = "", folder] = item.split("/").map((it) => atob(btoa(decodeURIComponent(it))));
+    return { key: key || null, folder: folder ?? folderOf(key) };
   } catch {
-    return null;
+    return { key: null, folder: "" };
   }
 }

@@ -1,115 +1,177 @@
 // Shows, edits and deletes the value of one key.
 
-import { useCallback, useState } from "preact/hooks";
+import { useCallback, useMemo, useState } from "preact/hooks";
 import { bytes, messageOf } from "../../shared/format";
-import { Card, Problem } from "../../shared/layout";
-import { type Bytes, fromText, shown, toEditable } from "./bytes";
+import { Card, Fact, Problem } from "../../shared/layout";
+import { type Action, ActionButton } from "../actions";
+import { type Frame, outage } from "../frame";
+import { noteChange, useRefreshed } from "../refresh";
+import { type Bytes, shown } from "./bytes";
+import { type Draft, useDraft } from "./draft";
 import { History } from "./history";
-import { useRefreshed } from "./refresh";
-import { read, type Version, write } from "./store";
+import { describeObject } from "./kubernetes";
+import { CONFLICT, read, type Version, write } from "./store";
+import { type Form, formOf, fromField, toField } from "./value";
 
 /** Reading one key is cheap. */
 const REST_FACTOR = 3;
+const [ROWS_MIN, ROWS_MAX] = [6, 20];
+const LABELS: Record<Form, string> = {
+  text: "Content",
+  crlf: "Content; saving ends every line with CRLF",
+  json: "Content; saving puts the JSON on one line again",
+  base64: "Content in base64, because it is not plain text",
+};
 
-/** The text in the field, and the version that it began with. */
-interface Draft {
-  text: string;
-  isBase64: boolean;
-  base: Version | null;
-}
-
-export function OpenKey({ name, revision }: { name: Bytes; revision: number }) {
-  const [writes, setWrites] = useState(0);
-  // biome-ignore lint/correctness/useExhaustiveDependencies: each write causes a read at once
-  const readLatest = useCallback(() => read(name), [name, writes]);
-  const { value: latest, problem } = useRefreshed(readLatest, revision, REST_FACTOR);
+export function OpenKey({ name, frame }: { name: Bytes; frame: Frame }) {
+  const readLatest = useCallback(() => read(name), [name]);
+  const { value: latest, problem } = useRefreshed(readLatest, frame.store.revision, REST_FACTOR);
+  const object = useMemo(() => describeObject(latest?.value ?? ""), [latest]);
+  const isReadOnly = outage(frame) !== null;
   return (
     <>
       <Card
         title="Value"
-        note={latest === null ? "This key does not exist" : latest && describe(latest)}
+        note={latest === null ? "This key does not exist" : latest && <Summary version={latest} />}
       >
         <p class="key-name text">{shown(name)}</p>
         <Problem>{problem}</Problem>
-        {latest !== undefined && (
-          <Editor name={name} latest={latest} onWritten={() => setWrites(writes + 1)} />
+        {object.length > 0 && (
+          <dl class="facts object">
+            {object.map(([name, value]) => (
+              <Fact key={name} name={name} value={value} />
+            ))}
+          </dl>
         )}
+        {latest !== undefined && <Editor {...{ name, latest, isReadOnly }} />}
       </Card>
-      {latest && <History name={name} latest={latest} />}
+      {latest && <History {...{ name, latest, isReadOnly }} />}
     </>
   );
 }
 
-function describe({ revision, version, value, lease }: Version): string {
-  const facts = [`Revision ${revision}`, `version ${version}`, bytes(value.length)];
-  return [...facts, ...(lease ? [`lease ${lease}`] : [])].join(" · ");
+function Summary({ version: { revision, version, value, lease } }: { version: Version }) {
+  return (
+    <>
+      {`Revision ${revision} · version ${version} · ${bytes(value.length)}`}
+      {lease && " · "}
+      {lease && <a href={`#/leases/${lease}`}>lease {lease}</a>}
+    </>
+  );
 }
 
-function draftOf(base: Version | null): Draft {
-  const text = toEditable(base?.value ?? "");
-  return { text: text ?? btoa(base?.value ?? ""), isBase64: text === null, base };
-}
-
-function bytesOf({ text, isBase64 }: Draft): Bytes {
-  try {
-    return isBase64 ? atob(text) : fromText(text);
-  } catch {
-    throw new Error("the value is not valid base64");
-  }
-}
-
-interface EditorProps {
+export interface KeyProps<V> {
   name: Bytes;
-  latest: Version | null;
-  onWritten: () => void;
+  latest: V;
+  isReadOnly: boolean;
 }
 
 /** Follows the latest version until the user types. */
-function Editor({ name, latest, onWritten }: EditorProps) {
-  const [edited, setEdited] = useState<Draft | null>(null);
-  const [outcome, setOutcome] = useState<{ done?: string; problem?: string }>({});
-  const draft = edited ?? draftOf(latest);
+function Editor({ name, latest, isReadOnly }: KeyProps<Version | null>) {
+  const [edited, setEdited] = useDraft(name);
+  const [outcome, setOutcome] = useState<{ done?: string; problem?: string; isBusy?: true }>({});
   const edit = (draft: Draft | null) => {
     setEdited(draft);
     setOutcome({});
   };
-  const change = async (value: () => Bytes | null, done: string) => {
+  const save = async (base: Version | null) => {
+    const { text, form } = edited ?? { text: "", form: "text" };
+    setOutcome({ isBusy: true });
     try {
-      await write(name, value(), draft.base);
+      await write(name, fromField(text, form, edited?.base?.value ?? ""), base);
       setEdited(null);
-      setOutcome({ done });
+      setOutcome({ done: "Saved" });
     } catch (error) {
       setOutcome({ problem: messageOf(error) });
     }
-    onWritten();
+    noteChange();
   };
-  const remove = () => confirm(`Delete ${shown(name)}?`) && change(() => null, "Deleted");
+  const remove = (): Action => ({
+    title: `Delete ${shown(name)}?`,
+    body: <p>The console cannot restore a deleted key.{edited && " Your edit is discarded."}</p>,
+    label: "Delete",
+    effect: "destroys",
+    run: async () => {
+      await write(name, null, latest);
+      edit(null);
+      return "Deleted the key.";
+    },
+  });
+  const canSave = !isReadOnly && !outcome.isBusy && (edited !== null || latest === null);
   return (
     <>
-      <label>
-        {draft.isBase64 ? "Content in base64, because it is not plain text" : "Content"}
-        <textarea
-          rows={8}
-          spellcheck={false}
-          value={draft.text}
-          onInput={(event) => edit({ ...draft, text: event.currentTarget.value })}
-        />
-      </label>
+      <Content latest={latest} edited={edited} isBusy={outcome.isBusy} onEdit={edit} />
       <Problem>{outcome.problem}</Problem>
       <p class="row">
-        <button type="button" class="primary" onClick={() => change(() => bytesOf(draft), "Saved")}>
+        <button
+          type="button"
+          class="primary"
+          disabled={!canSave}
+          onClick={() => save(edited?.base ?? null)}
+        >
           Save
         </button>
+        {outcome.problem === CONFLICT && (
+          <button type="button" onClick={() => save(latest)}>
+            Overwrite their change
+          </button>
+        )}
         <button type="button" disabled={!edited} onClick={() => edit(null)}>
           Discard changes
         </button>
-        <button type="button" disabled={!latest} onClick={remove}>
+        <ActionButton disabled={!latest || isReadOnly} action={remove}>
           Delete
-        </button>
+        </ActionButton>
         <span role="status" class="quiet">
           {outcome.done}
         </span>
       </p>
+    </>
+  );
+}
+
+interface ContentProps {
+  latest: Version | null;
+  edited: Draft | null;
+  isBusy?: boolean;
+  onEdit: (draft: Draft) => void;
+}
+
+function Content({ latest, edited, isBusy, onEdit }: ContentProps) {
+  const [isRaw, setIsRaw] = useState(false);
+  const base = edited ? edited.base : latest;
+  const natural = useMemo(() => formOf(base?.value ?? ""), [base]);
+  const unedited = useMemo((): Draft => {
+    const form = natural === "json" && isRaw ? "text" : natural;
+    return { text: toField(base?.value ?? "", form), form, base };
+  }, [base, natural, isRaw]);
+  const draft = edited ?? unedited;
+  const setFormatted = (isFormatted: boolean) => {
+    setIsRaw(!isFormatted);
+    if (edited) onEdit({ ...edited, form: isFormatted ? "json" : "text" });
+  };
+  return (
+    <>
+      <label>
+        {LABELS[draft.form]}
+        <textarea
+          rows={Math.max(draft.text.split("\n", ROWS_MAX).length, ROWS_MIN)}
+          spellcheck={false}
+          readOnly={isBusy}
+          value={draft.text}
+          onInput={(event) => onEdit({ ...draft, text: event.currentTarget.value })}
+        />
+      </label>
+      {natural === "json" && (
+        <label class="row">
+          <input
+            type="checkbox"
+            checked={draft.form === "json"}
+            onChange={(event) => setFormatted(event.currentTarget.checked)}
+          />
+          Format JSON
+        </label>
+      )}
     </>
   );
 }

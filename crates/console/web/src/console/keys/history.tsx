@@ -1,11 +1,15 @@
-// The earlier versions of a key since its creation, and the difference between two of them.
+// The earlier versions of a key since its creation, and the difference between two of them. Any of
+// them can be restored.
 
 import { useEffect, useMemo, useRef, useState } from "preact/hooks";
 import { bytes, counted, messageOf } from "../../shared/format";
 import { Card, Scroll } from "../../shared/layout";
+import { type Action, ActionButton } from "../actions";
 import { type Bytes, shown } from "./bytes";
 import { diff } from "./diff";
-import { read, type Version } from "./store";
+import type { KeyProps } from "./editor";
+import { read, type Version, write } from "./store";
+import { toReadable } from "./value";
 
 /** Each version costs a read, so they are loaded in batches. */
 const BATCH = 10;
@@ -43,7 +47,7 @@ async function load(
   return { versions };
 }
 
-export function History({ name, latest }: { name: Bytes; latest: Version }) {
+export function History({ name, latest, isReadOnly }: KeyProps<Version>) {
   const [count, setCount] = useState(BATCH);
   const [{ versions, end }, setLoaded] = useState<Loaded>({ versions: [latest] });
   const [chosen, choose] = useState<{ from?: Version; to?: Version }>({});
@@ -62,7 +66,7 @@ export function History({ name, latest }: { name: Bytes; latest: Version }) {
   const hasOlder = !end && versions.at(-1)?.version !== 1 && count < VERSIONS_MAX;
   return (
     <Card title="History" note={end ?? counted(latest.version, "version")}>
-      <div class="fields">
+      <div class="fields versions">
         <Choice
           label="From"
           versions={versions}
@@ -75,10 +79,30 @@ export function History({ name, latest }: { name: Bytes; latest: Version }) {
             Load older
           </button>
         )}
+        {from.revision !== latest.revision && (
+          <ActionButton disabled={isReadOnly} action={() => restore(name, from, latest)}>
+            {`Restore version ${from.version}`}
+          </ActionButton>
+        )}
       </div>
-      <Difference from={from.value} to={to.value} />
+      <Difference from={from.value} to={to.value} label="Difference" />
     </Card>
   );
+}
+
+function restore(name: Bytes, old: Version, latest: Version): Action {
+  return {
+    title: `Restore version ${old.version} of ${shown(name)}?`,
+    body: (
+      <>
+        <p>Its value becomes a new version, with these changes:</p>
+        <Difference from={latest.value} to={old.value} label="Changes" />
+      </>
+    ),
+    label: "Restore",
+    effect: "changes",
+    run: () => write(name, old.value, latest).then(() => `Restored version ${old.version}.`),
+  };
 }
 
 interface ChoiceProps {
@@ -110,11 +134,15 @@ function Choice({ label, versions, chosen, choose }: ChoiceProps) {
   );
 }
 
-function Difference({ from, to }: { from: Bytes; to: Bytes }) {
-  const changes = useMemo(() => diff(shown(from), shown(to)), [from, to]);
+function Difference({ from, to, label }: { from: Bytes; to: Bytes; label: string }) {
+  const changes = useMemo(() => {
+    const [before, after] = [toReadable(from), toReadable(to)];
+    // Values may differ only in their spaces or line ends.
+    return before === after && from !== to ? diff(shown(from), shown(to)) : diff(before, after);
+  }, [from, to]);
   const listed = changes.length > LINES_MAX ? changes.filter((it) => it.kind !== "same") : changes;
   return (
-    <Scroll label="Difference">
+    <Scroll label={label}>
       <pre class="diff">
         {listed.slice(0, LINES_MAX).map(({ kind, line }, number) => (
           <span key={number} class={kind}>

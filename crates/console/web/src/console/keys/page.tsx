@@ -1,113 +1,166 @@
-// Browses and searches keys, beside the key that is open.
+// Browses and searches keys, beside the key that is open. A phone shows one of the two.
 
 import { useCallback, useMemo, useState } from "preact/hooks";
 import { counted } from "../../shared/format";
 import { Card, Problem } from "../../shared/layout";
-import { type Bytes, fromLink, fromText, linkTo, shown } from "./bytes";
+import { ActionButton } from "../actions";
+import type { KeyRange } from "../api";
+import { StaleNotice } from "../findings";
+import { type Frame, isRoot, outage } from "../frame";
+import { useRefreshed } from "../refresh";
+import { type Bytes, fromLink, fromText, linkTo, type Place, shown, toText } from "./bytes";
 import { OpenKey } from "./editor";
-import { useRefreshed } from "./refresh";
-import { list, type Search } from "./store";
+import { Listing, Path } from "./listing";
+import { deleteKeys, exportKeys } from "./prefix";
+import { Matches } from "./search";
+import { type Span, spansOf, withPrefix } from "./spans";
+import { readFolder } from "./tree";
 
 /** A range counts all its keys, so a list may use only a fiftieth of the time. */
 const REST_FACTOR = 50;
+const BATCH = 100;
 
 interface PageProps {
   item: string;
-  revision: number;
-  hasJsonApi: boolean;
+  frame: Frame;
+  readable: KeyRange[] | null;
 }
 
-export function KeysPage({ item, revision, hasJsonApi }: PageProps) {
-  const open = useMemo(() => fromLink(item), [item]);
+export function KeysPage({ item, frame, readable: ranges }: PageProps) {
+  const place = useMemo(() => fromLink(item), [item]);
+  const readable = useMemo(() => spansOf(ranges), [ranges]);
   return (
     <>
-      <div class="title">
+      <div class="title spread">
         <h1>Keys</h1>
+        {place.key !== null && (
+          <a class="when-stacked" href={linkTo("", place.folder)}>
+            Back to the list
+          </a>
+        )}
       </div>
-      {hasJsonApi ? (
-        <div class="grid top-aligned">
-          <Browser open={open} revision={revision} />
-          <div class="span-8 stack">
-            {open === null ? <NewKey /> : <OpenKey key={open} name={open} revision={revision} />}
-          </div>
+      <StaleNotice frame={frame} />
+      <div class={`grid top-aligned ${place.key === null ? "" : "has-open-key"}`}>
+        <Browser {...{ place, frame, readable }} />
+        <div class="span-8 stack">
+          {place.key === null ? (
+            <NewKey key={place.folder} folder={place.folder} />
+          ) : (
+            <OpenKey key={place.key} name={place.key} frame={frame} />
+          )}
         </div>
-      ) : (
-        <Problem>Keys need the JSON API, which --enable-grpc-gateway turns on.</Problem>
-      )}
+      </div>
     </>
   );
 }
 
-function Browser({ open, revision }: { open: Bytes | null; revision: number }) {
-  const [search, setSearch] = useState<Search>({ prefix: "", containing: "", from: "" });
-  const { value, problem } = useRefreshed(
-    useCallback(() => list(search), [search]),
-    revision,
-    REST_FACTOR,
-  );
-  const turn = (from: Bytes) => setSearch({ ...search, from });
+interface BrowserProps {
+  place: Place;
+  frame: Frame;
+  readable: Span[];
+}
+
+function Browser({ place, frame, readable }: BrowserProps) {
+  const [search, setSearch] = useState({ folder: "", text: "", number: 0 });
+  const { folder } = place;
+  const text = search.folder === folder ? search.text : "";
+  const submit = (prefix: Bytes, text: string) => {
+    setSearch({ folder: prefix, text, number: search.number + 1 });
+    if (prefix !== folder) location.hash = linkTo("", prefix);
+  };
   return (
-    <Card title="Browse" span={4} note={<a href="#/keys">New key</a>}>
-      <SearchForm onSearch={setSearch} />
-      <Problem>
-        {problem?.includes("permission") ? `${problem}: enter a prefix that you may read` : problem}
-      </Problem>
-      <ul class="keys" aria-label="Keys">
-        {value?.keys.map((key) => (
-          <li key={key}>
-            <a href={linkTo(key)} aria-current={key === open ? "true" : undefined}>
-              {shown(key)}
-            </a>
-          </li>
-        ))}
-      </ul>
-      {value && (
-        <p class="row">
-          <span class="quiet">
-            {counted(value.keys.length, "key")}
-            {value.next !== null && " on this page"}
-          </span>
-          {search.from && (
-            <button type="button" onClick={() => turn("")}>
-              First page
-            </button>
-          )}
-          {value.next !== null && (
-            <button type="button" onClick={() => turn(value.next ?? "")}>
-              Next page
-            </button>
-          )}
+    <Card
+      title="Browse"
+      span={4}
+      note={place.key !== null && <a href={linkTo("", folder)}>New key</a>}
+    >
+      <SearchForm key={folder} folder={folder} text={text} onSearch={submit} />
+      <Path folder={folder} />
+      {text ? (
+        <Matches key={search.number} {...{ readable, place, text }} />
+      ) : (
+        <Children key={folder} {...{ readable, place, frame }} />
+      )}
+      {!isRoot(frame) && (
+        <p class="quiet">
+          {readable.length > 0
+            ? "You see the keys that your roles may read."
+            : "Your roles may read no keys."}
         </p>
       )}
     </Card>
   );
 }
 
-function SearchForm({ onSearch }: { onSearch: (search: Search) => void }) {
+function Children({ readable, place, frame }: BrowserProps) {
+  const [limit, setLimit] = useState(BATCH);
+  const { folder } = place;
+  const read = useCallback(() => readFolder(readable, folder, limit), [readable, folder, limit]);
+  const { value, problem } = useRefreshed(read, frame.store.revision, REST_FACTOR);
+  if (!value) return problem ? <Problem>{problem}</Problem> : <p class="quiet">Loading…</p>;
+  const { children, hasMore, count } = value;
+  return (
+    <>
+      <Problem>{problem}</Problem>
+      <Listing items={children} place={place} onMore={hasMore && (() => setLimit(limit + BATCH))} />
+      <p class="row buttons">
+        <span class="quiet">{counted(count, "key")}</span>
+        <ActionButton
+          disabled={count === 0}
+          action={() => exportKeys(folder, withPrefix(readable, folder), count)}
+        >
+          Export
+        </ActionButton>
+        {folder !== "" && (
+          <ActionButton
+            disabled={count === 0 || outage(frame) !== null}
+            action={() => deleteKeys(folder, count, isRoot(frame))}
+          >
+            Delete prefix
+          </ActionButton>
+        )}
+      </p>
+    </>
+  );
+}
+
+interface SearchProps {
+  folder: Bytes;
+  text: string;
+  onSearch: (prefix: Bytes, text: string) => void;
+}
+
+function SearchForm({ folder, text, onSearch }: SearchProps) {
   return (
     <form
       class="fields"
       onSubmit={(event) => {
         event.preventDefault();
         const fields = new FormData(event.currentTarget);
-        const prefix = fromText(String(fields.get("prefix")));
-        onSearch({ prefix, containing: String(fields.get("containing")), from: "" });
+        const prefix = String(fields.get("prefix"));
+        // The field may show escapes for bytes that it cannot hold.
+        onSearch(prefix === shown(folder) ? folder : fromText(prefix), String(fields.get("text")));
       }}
     >
       <label>
         Prefix
-        <input name="prefix" spellcheck={false} />
+        <input
+          name="prefix"
+          spellcheck={false}
+          autocapitalize="none"
+          defaultValue={shown(folder)}
+        />
       </label>
       <label>
         Name contains
-        <input name="containing" spellcheck={false} />
+        <input name="text" spellcheck={false} autocapitalize="none" defaultValue={text} />
       </label>
       <button type="submit">Search</button>
     </form>
   );
 }
 
-function NewKey() {
+function NewKey({ folder }: { folder: Bytes }) {
   return (
     <Card title="Open or create a key">
       <form
@@ -119,7 +172,13 @@ function NewKey() {
       >
         <label>
           Key name
-          <input name="key" spellcheck={false} required />
+          <input
+            name="key"
+            spellcheck={false}
+            autocapitalize="none"
+            defaultValue={toText(folder) ?? ""}
+            required
+          />
         </label>
         <button type="submit">Open</button>
       </form>

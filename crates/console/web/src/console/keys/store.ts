@@ -1,12 +1,10 @@
 // Reads and writes keys through etcd's JSON API. Revisions stay texts or big integers.
 
-import { call } from "../api";
-import { type Bytes, prefixEnd, shown } from "./bytes";
+import { call, toHex } from "../api";
+import type { Bytes } from "./bytes";
+import { afterKey, type Span, toRequest } from "./spans";
 
-export const PAGE_KEYS = 100;
-/** A search reads key names in pages of this size, and stops after this many pages. */
-const SEARCH_KEYS = 1000;
-const SEARCH_PAGES_MAX = 10;
+export const CONFLICT = "another client changed this key, so nothing was written";
 
 export interface Version {
   value: Bytes;
@@ -15,43 +13,39 @@ export interface Version {
   lease: string | undefined;
 }
 
-export interface Listing {
-  keys: Bytes[];
-  /** Where the next page begins. */
-  next: Bytes | null;
-}
-
-export interface Search {
-  prefix: Bytes;
-  containing: string;
-  from: Bytes;
-}
-
+/** As in the JSON API. */
 interface Range {
+  header: { revision: string };
   kvs?: { key: string; value?: string; mod_revision: string; version: string; lease?: string }[];
   more?: boolean;
+  count?: string;
 }
 
-export async function list({ prefix, containing, from }: Search): Promise<Listing> {
-  const keys: Bytes[] = [];
-  const wanted = containing.toLowerCase();
-  let next = from || prefix || "\0";
-  for (let page = 0; page < SEARCH_PAGES_MAX; page++) {
-    const { kvs = [], more } = await call<Range>("kv/range", {
-      key: btoa(next),
-      range_end: btoa(prefixEnd(prefix)),
-      limit: wanted ? SEARCH_KEYS : PAGE_KEYS + 1,
-      keys_only: true,
-      serializable: true,
-    });
-    for (const key of kvs.map((it) => atob(it.key))) {
-      if (keys.length === PAGE_KEYS) return { keys, next: key };
-      if (shown(key).toLowerCase().includes(wanted)) keys.push(key);
-      next = `${key}\0`;
-    }
-    if (!more) return { keys, next: null };
+export interface Batch {
+  kvs: NonNullable<Range["kvs"]>;
+  /** The store's revision at that time. */
+  revision: string;
+  /** What remains to be read. */
+  rest: Span[];
+}
+
+/** Reads the first keys of the first span. `options` are fields of the request. */
+export async function readBatch(spans: Span[], options: object): Promise<Batch> {
+  const [first, ...others] = spans;
+  if (!first) return { kvs: [], revision: "0", rest: [] };
+  const request = { ...toRequest(first), ...options, serializable: true };
+  const { header, kvs = [], more } = await call<Range>("kv/range", request);
+  const rest = more ? afterKey(spans, atob(kvs.at(-1)?.key ?? "")) : others;
+  return { kvs, revision: header.revision, rest };
+}
+
+export async function countKeys(spans: Span[]): Promise<number> {
+  let sum = 0;
+  for (const span of spans) {
+    const request = { ...toRequest(span), count_only: true, serializable: true };
+    sum += Number((await call<Range>("kv/range", request)).count ?? 0);
   }
-  return { keys, next };
+  return sum;
 }
 
 /** Reads this member's copy, so that keys stay readable without a quorum. */
@@ -63,7 +57,7 @@ export async function read(key: Bytes, revision = 0n): Promise<Version | null> {
     value: atob(found.value ?? ""),
     revision: BigInt(found.mod_revision),
     version: Number(found.version),
-    lease: found.lease && BigInt(found.lease).toString(16),
+    lease: found.lease && toHex(found.lease),
   };
 }
 
@@ -76,6 +70,6 @@ export async function write(key: Bytes, value: Bytes | null, base: Version | nul
   const unchanged = { key: btoa(key), target: "MOD", mod_revision: String(base?.revision ?? 0) };
   const request = { compare: [unchanged], success: [change] };
   if (!(await call<{ succeeded?: boolean }>("kv/txn", request)).succeeded) {
-    throw new Error("another client changed this key, so nothing was written");
+    throw new Error(CONFLICT);
   }
 }

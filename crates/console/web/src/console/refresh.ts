@@ -1,9 +1,16 @@
 // Keeps the result of a read current while the store changes.
 
 import { useEffect, useRef, useState } from "preact/hooks";
-import { messageOf } from "../../shared/format";
+import { messageOf } from "../shared/format";
 
 const REST_MS_MAX = 60_000;
+
+const changeListeners = new Set<() => void>();
+
+/** Repeats all reads at once, because the user has changed something. */
+export function noteChange(): void {
+  for (const listener of changeListeners) listener();
+}
 
 export interface Refreshed<T> {
   value?: T;
@@ -12,15 +19,23 @@ export interface Refreshed<T> {
 
 /**
  * Reads at once whenever `read` changes, and again whenever the revision does. After each read it
- * rests for `restFactor` times its duration, which limits the load on the member.
+ * rests for `restFactor` times its duration, which limits the load on the member. A failed read
+ * keeps the earlier value.
  */
 export function useRefreshed<T>(
   read: () => Promise<T>,
-  revision: number,
+  revision: number | string,
   restFactor: number,
 ): Refreshed<T> {
   const [result, setResult] = useState<Refreshed<T>>({});
   const notify = useRef(() => {});
+  const [changes, setChanges] = useState(0);
+  useEffect(() => {
+    const listener = () => setChanges((changes) => changes + 1);
+    changeListeners.add(listener);
+    return () => void changeListeners.delete(listener);
+  }, []);
+  // biome-ignore lint/correctness/useExhaustiveDependencies: each change causes a read at once
   useEffect(() => {
     let [isEnded, isBusy, isOutdated] = [false, false, false];
     const run = async () => {
@@ -29,10 +44,10 @@ export function useRefreshed<T>(
       isBusy = true;
       const began = performance.now();
       const result = await read().then(
-        (value) => ({ value }),
+        (value) => ({ value, problem: undefined }),
         (error) => ({ problem: messageOf(error) }),
       );
-      if (!isEnded) setResult(result);
+      if (!isEnded) setResult((earlier) => ({ ...earlier, ...result }));
       const rest = Math.min((performance.now() - began) * restFactor, REST_MS_MAX);
       setTimeout(() => {
         isBusy = false;
@@ -44,7 +59,7 @@ export function useRefreshed<T>(
     return () => {
       isEnded = true;
     };
-  }, [read, restFactor]);
+  }, [read, restFactor, changes]);
   const seen = useRef(revision);
   useEffect(() => {
     if (seen.current !== revision) notify.current();
