@@ -83,7 +83,7 @@ async function overviewAndKeys(page: Page, url: string) {
   await Promise.all(
     members.map((it: { clientURLs: [string] }, at: number) => load(it.clientURLs[0], at)),
   );
-  await save(page, "console", "light", 1040);
+  await save(page, "console", "light", 960);
   await page.getByRole("link", { name: "Keys" }).click();
   await page.getByRole("link", { name: "config/" }).click();
   await page.getByRole("link", { name: "shop" }).click();
