@@ -238,7 +238,7 @@ fn commands_that_are_not_known_are_refused_before_they_are_applied() {
         Err(MachineError::Command(error)) => error,
         other => panic!("{other:?}"),
     };
-    assert_eq!(refused(&[8, 1, 2]), CommandError::Newer { found: 8, known: 7 });
+    assert_eq!(refused(&[9, 1, 2]), CommandError::Newer { found: 9, known: 8 });
     let found = quorate_kv::COMMAND_VERSION + 1;
     let newer = CommandError::Newer { found, known: quorate_kv::COMMAND_VERSION };
     assert_eq!(refused(&[1, found]), newer);

@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use quorate_api::proto::etcdserverpb as wire;
 
-pub use text::{escaped_in_hex, quoted, rounded};
+pub use text::{escaped_in_hex, quoted};
 
 /// A value of `--write-out`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -2,7 +2,9 @@
 
 use quorate_api::proto::etcdserverpb as wire;
 
-use crate::{At, Health, Reply, rounded};
+use quorate_service::doctor::rounded;
+
+use crate::{At, Health, Reply};
 
 const MEMBER_HEADS: &[&str] = &["ID", "STATUS", "NAME", "PEER ADDRS", "CLIENT ADDRS", "IS LEARNER"];
 const STATUS_HEADS: &[&str] = &[

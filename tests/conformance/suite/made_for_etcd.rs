@@ -291,7 +291,7 @@ async fn a_burst_of_logins_succeeds_and_one_without_a_quorum_too() {
     cluster.kill(2);
     assert_eq!(log_in(&address, "wrong").await, None);
     let save = format!("snapshot save {}", cluster.directory().join("backup.db").display());
-    for line in ["get a --consistency s", &save] {
+    for line in ["get a --consistency s", "member list", &save] {
         client(&cluster, &format!("--user root:secret {line}")).await;
     }
     assert!(run(command(&cluster, "--user root:secret doctor")).await.stdout.contains("no quorum"));

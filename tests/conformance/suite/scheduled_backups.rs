@@ -10,7 +10,7 @@ use std::sync::atomic::Ordering;
 use testkit::cluster::Cluster;
 use testkit::http_client::get;
 use testkit::origin::restore;
-use testkit::process::{Process, free_port, program, run, until};
+use testkit::process::{Process, free_port, program, quorate, run, until};
 
 use crate::bad_input::QUICK;
 
@@ -148,6 +148,9 @@ async fn a_bad_target_raises_the_metric_and_harms_nothing() {
     drop(bucket);
     until("the failure", is_failing).await;
     cluster.put(0, "k/more", "2").await;
+    let mut doctor = quorate();
+    doctor.args(["--endpoints", &cluster.endpoints(), "doctor"]);
+    assert!(run(doctor).await.stdout.contains("m0 cannot use the target of its backups"));
 }
 
 #[tokio::test]

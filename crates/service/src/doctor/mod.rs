@@ -4,6 +4,7 @@
 //! A finding that follows from the metrics of one member is a function in `rules`. A remedy puts
 //! commands between backticks, which the console shows as code.
 
+mod backups;
 mod facts;
 mod holdings;
 pub mod limits;
@@ -67,6 +68,8 @@ pub fn examine(cluster: &ClusterFacts) -> Vec<Finding> {
         findings.extend(progress(member, cluster));
         findings.extend(rules::examine(member, cluster.now));
     }
+    findings.extend(following(cluster));
+    findings.extend(backups::examine(cluster));
     findings.extend(versions(cluster));
     findings.extend(builds(cluster));
     findings.extend(clocks(cluster));
@@ -124,6 +127,17 @@ fn alarms(cluster: &ClusterFacts) -> Vec<Finding> {
         }
     };
     reporters.into_iter().map(finding).collect()
+}
+
+fn following(cluster: &ClusterFacts) -> Option<Finding> {
+    let mut pages = cluster.members.iter().filter_map(|member| member.page.as_ref());
+    pages.any(|page| page.number("quorate_following") == Some(1)).then(|| {
+        Finding::warning(
+            "the cluster follows etcd, and serves no clients yet",
+            "keep `quorate import --follow` running until you switch with `quorate import --switch` \
+             (docs/operating/migrate-from-etcd.md)",
+        )
+    })
 }
 
 fn progress(member: &MemberFacts, cluster: &ClusterFacts) -> Option<Finding> {

@@ -223,3 +223,29 @@ fn the_command_to_recover_has_both_directories_in_the_words_of_a_shell() {
     let remedy = &examine(&cluster)[0].remedy;
     assert!(remedy.contains(r"--data-dir '/it'\''s here' --wal-dir /log --force"), "{remedy}");
 }
+
+#[test]
+fn the_newest_backup_that_any_member_sees_counts() {
+    let found = |members: [(u64, u64, u8); 3]| {
+        problems(|cluster| {
+            for (member, (interval, age, failing)) in cluster.members.iter_mut().zip(members) {
+                member.page = Some(Page::parse(&format!(
+                    "quorate_build_info{{version=\"{}\",commit=\"aa\"}} 1\n\
+                     quorate_backup_interval_seconds {interval}\nquorate_backup_age_seconds {age}\n\
+                     quorate_backup_failing {failing}\n",
+                    env!("CARGO_PKG_VERSION")
+                )));
+            }
+        })
+    };
+    assert_eq!(found([(0, 0, 0); 3]), [""; 0]);
+    assert_eq!(found([(3600, 90_000, 0), (3600, 7200, 0), (3600, 90_000, 0)]), [""; 0]);
+    assert_eq!(
+        found([(3600, 11_000, 1), (3600, 90_000, 0), (0, 0, 0)]),
+        [
+            "no backup was made for 3 hours, and one is due every 60 minutes",
+            "m1 cannot use the target of its backups",
+            "m3 has no --backup-to, so no backups are made while it leads",
+        ]
+    );
+}

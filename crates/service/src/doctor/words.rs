@@ -17,3 +17,14 @@ pub fn rounded(bytes: u64) -> String {
     let decimals = usize::from(tenths < 10.0);
     format!("{tenths:.decimals$} {}", UNITS[power as usize])
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lengths_are_rounded() {
+        let rounded = [0, 999, 1_000, 20_480, 999_960, 9_440_000, 82_854_982].map(rounded);
+        assert_eq!(rounded, ["0 B", "999 B", "1.0 kB", "20 kB", "1000 kB", "9.4 MB", "83 MB"]);
+    }
+}
