@@ -115,7 +115,7 @@ fn named(identifier: &[u8], rest: &[u8]) -> Vec<u8> {
 }
 
 fn sequence<const COUNT: usize>(parts: [Vec<u8>; COUNT]) -> Vec<u8> {
-    der(SEQUENCE, &parts.concat())
+    der(SEQUENCE, &Vec::from_iter(parts.into_iter().flatten()))
 }
 
 fn der(tag: u8, content: &[u8]) -> Vec<u8> {

@@ -102,7 +102,7 @@ mod tests {
     /// Other releases send these names, and a frame between peers holds 1 MiB.
     #[test]
     fn the_history_keeps_the_last_hour_and_fits_into_a_frame() {
-        let long = 1234.567_890_123_456_7;
+        let long = 1_234.567_890_123_456_7;
         let requests =
             json!({ "per_second": long, "p50_ms": long, "p90_ms": long, "p99_ms": long });
         let traffic = json!({ "commits_per_second": long, "reads": requests, "writes": requests });

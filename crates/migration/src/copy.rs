@@ -124,7 +124,7 @@ impl Link<'_> {
         if users != (state.auth_enabled, state.auth_revision) {
             self.send(snapshot.users(self)).await?;
             return Err(MigrationError::Outdated(
-                "logging in again, because the users have changed",
+                "copied etcd's users and roles, and logging in again",
             ));
         }
         let mut batch = Batch::new(state.revision, snapshot.compacted);

@@ -94,7 +94,9 @@ pub enum MigrationError {
         given: u64,
     },
     /// The switch came too early.
-    #[error("{0}: run `quorate import --follow` until it is ready for the switch")]
+    #[error(
+        "{0}: let `quorate import --follow` run until it is ready for the switch, and try again"
+    )]
     NotReady(&'static str),
     /// The clusters are not equal.
     #[error(
@@ -132,7 +134,7 @@ pub enum MigrationError {
     /// The switch failed, and etcd still has the fence.
     #[error("{0}. etcd may still refuse writes: run `etcdctl alarm disarm` there")]
     StillFenced(Box<Self>),
-    /// The last step of the switch was not answered.
+    /// etcd is fenced, and the new cluster does not say whether it is open.
     #[error(
         "the new cluster may or may not be open ({0}). etcd stays fenced: run the same command \
          again, which finishes the switch"

@@ -16,7 +16,7 @@ use quorate_database::backup::Warning;
 
 pub use self::copy::Rehearsal;
 pub use self::error::{Cluster, Difference, MigrationError};
-pub use self::switch::{Aftermath, LateChange};
+pub use self::switch::{Aftermath, LateChange, Prepared, Switched};
 
 type Result<T, E = MigrationError> = std::result::Result<T, E>;
 

@@ -213,7 +213,7 @@ impl Changes<'_> {
                 }
                 Some(it) if it.canceled => return Err(ended(&it.cancel_reason)),
                 Some(it) => {
-                    self.received.extend(it.events.into_iter().filter(|event| event.kv.is_some()))
+                    self.received.extend(it.events.into_iter().filter(|event| event.kv.is_some()));
                 }
                 None => return Err(ended("the member stops")),
             }

@@ -29,6 +29,26 @@ const FENCE_MEMBER: u64 = u64::from_be_bytes(*b"\0quorate");
 const ATTEMPTS_MAX: usize = 20;
 const PAUSE: Duration = Duration::from_millis(500);
 
+/// What a switch finds before it begins, with the revision that both clusters have.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Prepared {
+    /// It can begin.
+    Equal(i64),
+    /// It can begin, and an unfinished switch has left its fence.
+    EqualAndFenced(i64),
+    /// The new cluster is open already.
+    SwitchedBefore(i64),
+}
+
+/// When the new cluster was opened, with the revision of the switch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Switched {
+    /// By this call.
+    Now(i64),
+    /// By an earlier one.
+    Before(i64),
+}
+
 /// A change in etcd after the switch. The new cluster does not have it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LateChange {
@@ -48,32 +68,38 @@ pub struct Aftermath {
 }
 
 impl Migration<'_> {
-    /// Does what a switch does before the fence, and returns the revision that both clusters have.
-    pub async fn rehearse_switch(&self) -> Result<i64> {
-        let (link, state) = Link::open(self).await?;
-        Ok(if state.opened_at == 0 {
-            link.prepare(&state).await?.compared
+    /// Does what a switch does before the fence, and changes nothing in etcd.
+    pub async fn rehearse_switch(&self) -> Result<Prepared> {
+        let (link, prepared) = self.prepare().await?;
+        let is_fenced = link.etcd.is_fenced().await?;
+        Ok(if is_fenced && let Prepared::Equal(revision) = prepared {
+            Prepared::EqualAndFenced(revision)
         } else {
-            state.opened_at
+            prepared
         })
     }
 
-    /// Fences etcd, and opens the new cluster. Returns the revision of the switch, also if that was
-    /// made before. `interrupt` stops it, unless only the last step is left.
-    pub async fn switch(&self, interrupt: impl Future<Output = ()>) -> Result<i64> {
+    async fn prepare(&self) -> Result<(Link<'_>, Prepared)> {
+        let (link, state) = Link::open(self).await?;
+        let prepared = match state.opened_at {
+            0 => Prepared::Equal(link.prepare(&state).await?.compared),
+            revision => Prepared::SwitchedBefore(revision),
+        };
+        Ok((link, prepared))
+    }
+
+    /// Fences etcd, and opens the new cluster. `interrupt` stops it, unless only the last step is left.
+    pub async fn switch(&self, interrupt: impl Future<Output = ()>) -> Result<Switched> {
         let mut interrupt = std::pin::pin!(interrupt);
-        let prepare = async {
-            let (link, state) = Link::open(self).await?;
-            let state = if state.opened_at == 0 { link.prepare(&state).await? } else { state };
-            Ok::<_, MigrationError>((link, state.opened_at))
+        let prepared = tokio::select! {
+            prepared = self.prepare() => prepared,
+            () = &mut interrupt => Err(MigrationError::Interrupted),
         };
-        let (link, opened_at) = tokio::select! {
-            prepared = prepare => prepared?,
-            () = &mut interrupt => return Err(MigrationError::Interrupted),
+        let link = match prepared {
+            Ok((_, Prepared::SwitchedBefore(revision))) => return Ok(Switched::Before(revision)),
+            Ok((link, _)) => link,
+            Err(error) => return Err(self.lift_earlier_fence(error).await),
         };
-        if opened_at != 0 {
-            return Ok(opened_at);
-        }
         // Not interrupted, so that the alarm cannot arrive after its removal.
         let finished = match link.etcd.fence(AlarmAction::Activate).await {
             Ok(()) => {
@@ -88,7 +114,7 @@ impl Migration<'_> {
         let error = match finished {
             Ok(revision) => match self.open(&link, revision).await? {
                 0 => MigrationError::NotReady("the comparison was withdrawn"),
-                opened_at => return Ok(opened_at),
+                opened_at => return Ok(Switched::Now(opened_at)),
             },
             Err(error) => error,
         };
@@ -108,6 +134,19 @@ impl Migration<'_> {
         opened
             .map(|state| state.opened_at)
             .map_err(|error| MigrationError::Undecided(Box::new(error)))
+    }
+
+    /// A switch that was killed leaves its fence. Removes that if the new cluster is certainly closed,
+    /// and returns the error to report.
+    async fn lift_earlier_fence(&self, error: MigrationError) -> MigrationError {
+        let is_fenced = async { Side::connect(Cluster::Etcd, &self.etcd).await?.is_fenced().await };
+        if !is_fenced.await.unwrap_or(false) {
+            return error;
+        }
+        match Link::open(self).await {
+            Ok((_, State { source: 1.., opened_at: 0, .. })) => self.unfence(error).await,
+            _ => MigrationError::Undecided(Box::new(error)),
+        }
     }
 
     /// Lets etcd go on after this error, and returns the error to report.
@@ -212,6 +251,12 @@ impl Side {
         let (action, alarm) = (action.into(), AlarmType::Nospace.into());
         let request = AlarmRequest { action, member_id: FENCE_MEMBER, alarm };
         self.call(MaintenanceClient::new(self.connection.clone()).alarm(request)).await.map(drop)
+    }
+
+    async fn is_fenced(&self) -> Result<bool> {
+        let mut maintenance = MaintenanceClient::new(self.connection.clone());
+        let alarms = self.call(maintenance.alarm(AlarmRequest::default())).await?.alarms;
+        Ok(alarms.iter().any(|alarm| alarm.member_id == FENCE_MEMBER))
     }
 
     /// Whether this is the deletion of a key whose lease no longer exists.

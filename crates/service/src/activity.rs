@@ -68,9 +68,8 @@ impl Activity {
             Response::LeaseGrant(_) => self.leases_granted.add(1),
             Response::LeaseRevoke(_) => self.leases_revoked.add(1),
             Response::LeaseExpire(response) => {
-                let expired = usize::try_from(response.expired).unwrap_or_default();
-                self.leases_expired.add(expired);
-                self.leases_revoked.add(expired);
+                self.leases_expired.add(response.expired);
+                self.leases_revoked.add(response.expired);
             }
             Response::Put(_) | Response::DeleteRange(_) | Response::Compact(_) => {}
         }

@@ -240,6 +240,7 @@ async fn users_move_in(program: Option<&Path>) {
     Background::follow(&old, &new).wait_for(READY).await;
     let switched = switch(&old, &new).await;
     assert_eq!(switched.status, Some(0), "{}", switched.stderr);
+    assert!(switch(&old, &new).await.stdout.contains("The switch was made before"));
     assert!(new.get(0, "app/a").await.is_err(), "a request without a user");
     let mut read = quorate();
     read.args(["--endpoints", &new.endpoints(), "--user=app:one", "get", "app/a"]);
@@ -320,6 +321,25 @@ async fn a_difference_stops_the_switch_and_etcd_goes_on() {
         "{}",
         fenced.stderr
     );
+    // A switch that was killed has left its fence. The next switch removes it, also if it fails early.
+    let fence =
+        wire::AlarmRequest { action: 1, member_id: u64::from_be_bytes(*b"\0quorate"), alarm: 1 };
+    old.maintenance(0).alarm(fence).await.expect("an alarm");
+    let mut rehearsal = import("--switch", &old, &new);
+    rehearsal.arg("--dry-run");
+    assert!(run(rehearsal).await.stdout.contains("An unfinished switch has fenced etcd"));
+    let mut elsewhere = quorate();
+    elsewhere.args([
+        "import",
+        "--switch",
+        &old.endpoints(),
+        "--endpoints",
+        &old.peer_address(0),
+        "--timeout=1",
+    ]);
+    assert_eq!(run(elsewhere).await.status, Some(4), "the new cluster may be open");
+    client(&old, "role add new").await;
+    assert!(switch(&old, &new).await.stdout.contains("Removed the alarm"));
     old.put(0, "c", "etcd goes on").await;
     // A follower that starts compares all keys, and forbids the switch.
     let followed = run(import("--follow", &old, &new)).await;

@@ -35,9 +35,9 @@ impl Following {
         }
         match &mut self.received {
             Some(so_far) if (so_far.checksum, so_far.length) == (part.checksum, part.length) => {
-                if part.offset == so_far.bytes.len() as u64 {
-                    so_far.bytes.extend(part.bytes);
-                }
+                // A repeated first part must not begin again.
+                let is_next = part.offset == so_far.bytes.len() as u64;
+                so_far.bytes.extend(if is_next { part.bytes } else { Vec::new() });
             }
             _ if part.offset == 0 => self.received = Some(part),
             _ => {}

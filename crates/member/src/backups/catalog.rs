@@ -155,7 +155,7 @@ mod tests {
             catalog(&[1, 2, 3], &[&foreign[..], &[leftover.clone(), under_way]].concat(), 12_000);
         let (first, second) = (name(CLUSTER, 3600), name(CLUSTER, 7200));
         assert_eq!(catalog.expired(Retention::All), [&leftover]);
-        let oldest = [leftover.clone(), first.clone() + CHECKSUM, first];
+        let oldest = [leftover, first.clone() + CHECKSUM, first];
         assert_eq!(catalog.expired(Retention::Newest(2)), oldest);
         assert_eq!(catalog.expired(Retention::YoungerThan(2 * HOUR)), oldest);
         // The newest stays, however old it is.

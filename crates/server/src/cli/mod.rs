@@ -116,9 +116,9 @@ enum Command {
     /// with the same source.
     ///
     /// Exit status: 1 if nothing was switched, 4 if that is unknown, and 5 if a client has changed etcd
-    /// after the switch.
+    /// after the switch, or may have.
     #[command(verbatim_doc_comment)]
-    Import(import::ImportArguments),
+    Import(Box<import::ImportArguments>),
     /// Run one node of the RaftNode API: plain Raft, for learning and testing
     ///
     /// For example, the first of three nodes, with a heartbeat every 100 ms:
@@ -198,7 +198,7 @@ pub fn run() -> ExitCode {
         }
         Command::Cert(arguments) => finish("cert", cert::run(arguments)),
         Command::Dev(options) => dev::run(options),
-        Command::Import(import) => import::run(import, arguments.client),
+        Command::Import(import) => import::run(*import, arguments.client),
         Command::Recover(arguments) => finish("recover", recover::run(&arguments)),
         Command::RaftNode(arguments) => raft_node::run(arguments),
         Command::Server { flags } => server::run(flags, None),

@@ -7,9 +7,7 @@ use super::{ClusterFacts, Finding, MemberFacts, counted};
 const INTERVALS_MAX: u64 = 2;
 
 pub(super) fn examine(cluster: &ClusterFacts) -> Vec<Finding> {
-    let number = |member: &MemberFacts, name| {
-        member.page.as_ref()?.number(name).and_then(|number| u64::try_from(number).ok())
-    };
+    let number = |member: &MemberFacts, name| member.page.as_ref()?.number(name);
     let interval = |member: &MemberFacts| number(member, "quorate_backup_interval_seconds");
     let scheduled = Vec::from_iter(cluster.members.iter().filter(|it| interval(it) > Some(0)));
     let Some(longest) = scheduled.iter().filter_map(|it| interval(it)).max() else {

@@ -173,6 +173,13 @@ fn silence(member: &MemberFacts) -> Option<Finding> {
                  see {MANUAL}"
             ),
         )
+    } else if !member.name.is_empty() {
+        // Only a founder has a name before its first start.
+        Finding::warning(
+            format!("{member} has never started with the data of this cluster"),
+            "start it. If it runs with data from before a restore, it serves that to serializable \
+             reads: stop it, move its data directory away, and start it again",
+        )
     } else {
         Finding::warning(
             format!("{member} was added, but has never started"),

@@ -249,3 +249,11 @@ fn the_newest_backup_that_any_member_sees_counts() {
         ]
     );
 }
+
+#[test]
+fn a_founder_without_urls_may_run_with_data_from_before_a_restore() {
+    let found = problems(|cluster| {
+        (cluster.members[2].urls, cluster.members[2].status) = (Vec::new(), Err(String::new()));
+    });
+    assert_eq!(found, ["m3 has never started with the data of this cluster"]);
+}

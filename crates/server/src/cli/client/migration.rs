@@ -9,7 +9,9 @@ use clap::Args;
 use quorate_client::{Client, ClientConfig, Environment, Password, Result, find_endpoints};
 use quorate_member::config::parse_duration;
 use quorate_member::stop_requested;
-use quorate_migration::{Bytes, LateChange, Migration, MigrationError, Progress};
+use quorate_migration::{
+    Bytes, LateChange, Migration, MigrationError, Prepared, Progress, Switched,
+};
 use quorate_node::tls::ClientTlsOptions;
 
 use super::credentials::CredentialsArguments;
@@ -19,7 +21,7 @@ use crate::printing::{counted, rounded, say};
 
 /// The switch may or may not have happened.
 const EXIT_UNDECIDED: u8 = 4;
-/// The switch has happened, and a client has changed etcd since.
+/// The switch has happened, and a client has changed etcd since, or may have.
 const EXIT_STRAY: u8 = 5;
 /// The pause between two lines about the same work.
 const LINE_INTERVAL: Duration = Duration::from_secs(5);
@@ -173,18 +175,28 @@ impl LiveArguments {
 
     async fn switch(&self, migration: &Migration<'_>) -> Result<u8, MigrationError> {
         if self.dry_run {
-            let revision = migration.rehearse_switch().await?;
-            say(format_args!(
-                "Both clusters are equal at revision {revision}. etcd was not fenced.\n"
-            ));
+            say(match migration.rehearse_switch().await? {
+                Prepared::Equal(at) => {
+                    format!("Both clusters are equal at revision {at}. etcd was not fenced.\n")
+                }
+                Prepared::EqualAndFenced(at) => format!(
+                    "Both clusters are equal at revision {at}. An unfinished switch has fenced etcd: finish \
+                     it, or run `etcdctl alarm disarm` there.\n"
+                ),
+                Prepared::SwitchedBefore(at) => switched_before(at),
+            });
             return Ok(EXIT_DONE);
         }
         let (began, mut stop) = (Instant::now(), std::pin::pin!(stop_requested()));
-        let revision = migration.switch(async { _ = stop.as_mut().await }).await?;
-        say(format_args!(
-            "Switched at revision {revision} in {:.2?}. Send the clients to the new cluster now.\n",
-            began.elapsed()
-        ));
+        let switched = migration.switch(async { _ = stop.as_mut().await }).await?;
+        let (Switched::Now(revision) | Switched::Before(revision)) = switched;
+        say(match switched {
+            Switched::Now(_) => format!(
+                "Switched at revision {revision} in {:.2?}. Send the clients to the new cluster now.\n",
+                began.elapsed()
+            ),
+            Switched::Before(_) => switched_before(revision),
+        });
         if self.watch_for.is_zero() {
             return Ok(EXIT_DONE);
         }
@@ -196,9 +208,6 @@ impl LiveArguments {
             aftermath = migration.watch_etcd(revision, self.watch_for) => aftermath,
             _ = stop => return Ok(EXIT_DONE),
         };
-        if let Some(error) = &aftermath.unwatched {
-            complain("import", format_args!("later changes are unknown: {error}"));
-        }
         if aftermath.stray_changes > 0 {
             let changes = counted(aftermath.stray_changes, "change");
             complain(
@@ -207,13 +216,24 @@ impl LiveArguments {
                     "the new cluster lacks {changes}: repeat them there, and move that client"
                 ),
             );
-            return Ok(EXIT_STRAY);
-        }
-        if aftermath.unwatched.is_none() {
+        } else if aftermath.unwatched.is_none() {
             say("No client has changed etcd since. You can stop it.\n");
+            return Ok(EXIT_DONE);
         }
-        Ok(EXIT_DONE)
+        if let Some(error) = &aftermath.unwatched {
+            complain(
+                "import",
+                format_args!("switched, but later changes in etcd are unknown: {error}"),
+            );
+        }
+        Ok(EXIT_STRAY)
     }
+}
+
+fn switched_before(revision: i64) -> String {
+    format!(
+        "The switch was made before, at revision {revision}. Clients belong on the new cluster.\n"
+    )
 }
 
 /// Prints progress as lines, which suit a log as well as a terminal.

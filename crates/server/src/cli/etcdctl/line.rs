@@ -89,7 +89,7 @@ impl Line {
                 b"help" | b"options" if line.path.is_empty() => line.wants_help = true,
                 [b'-', b'-', flag @ ..] => line.read_long(flag, &mut words)?,
                 [b'-', letters @ ..] if !letters.is_empty() => {
-                    line.read_short(letters, &mut words)?
+                    line.read_short(letters, &mut words)?;
                 }
                 _ if line.command().has_subcommands() => line.descend(&word.to_string_lossy())?,
                 _ => line.operands.push(word),

@@ -75,10 +75,10 @@ impl Output {
                 let member = format!("etcd member[{}]", self.spelling(endpoint));
                 match answer {
                     Ok(took) => {
-                        self.done(&format!("Finished defragmenting {member}. took {took:?}"))?
+                        self.done(&format!("Finished defragmenting {member}. took {took:?}"))?;
                     }
                     Err(error) => {
-                        _ = writeln!(stderr(), "Failed to defragment {member}. ({})", error.text)
+                        _ = writeln!(stderr(), "Failed to defragment {member}. ({})", error.text);
                     }
                 }
             }
