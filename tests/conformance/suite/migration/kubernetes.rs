@@ -33,7 +33,7 @@ async fn forward(listener: TcpListener, address: watch::Receiver<Option<String>>
 }
 
 struct ApiServer {
-    _process: Background,
+    program: Background,
     port: u16,
 }
 
@@ -41,8 +41,8 @@ impl ApiServer {
     async fn start(directory: &Path, store: &str) -> Self {
         let (key, tokens, port) =
             (directory.join("accounts.key"), directory.join("tokens.csv"), free_port());
-        std::fs::write(&key, rcgen::KeyPair::generate().expect("a key").serialize_pem())
-            .expect("a file");
+        let pair = rcgen::KeyPair::generate().expect("a key");
+        std::fs::write(&key, pair.serialize_pem() + &pair.public_key_pem()).expect("a file");
         std::fs::write(&tokens, "secret,admin,admin,system:masters\n").expect("a file");
         let mut command = program(Path::new("kube-apiserver"));
         command.args([format!("--etcd-servers=http://{store}"), format!("--secure-port={port}")]);
@@ -58,10 +58,13 @@ impl ApiServer {
             .arg("--service-account-signing-key-file")
             .arg(&key);
         command.arg("--token-auth-file").arg(tokens).arg("--cert-dir").arg(directory);
-        let server =
-            Self { _process: Background::start(command, directory.join("apiserver.log")), port };
-        patiently(async || server.get("/api/v1/namespaces/default").await["kind"] == "Namespace")
-            .await;
+        let mut server =
+            Self { program: Background::start(command, directory.join("apiserver.log")), port };
+        patiently(async || {
+            assert!(server.program.process.is_running(), "{}", server.program.output());
+            server.get("/api/v1/namespaces/default").await["kind"] == "Namespace"
+        })
+        .await;
         server
     }
 
