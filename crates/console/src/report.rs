@@ -162,3 +162,38 @@ impl Reporter {
         })
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn assert_round_trip<T: Serialize + DeserializeOwned>(sample: &Value) {
+        let read: T = serde_json::from_value(sample.clone()).expect("the sample is readable");
+        assert_eq!(&serde_json::to_value(read).expect("it is JSON"), sample);
+    }
+
+    #[test]
+    fn the_format_between_consoles_stays_readable() {
+        assert_round_trip::<Question>(&json!({"ask": "report", "with_metrics": true}));
+        assert_round_trip::<Question>(&json!({"ask": "history"}));
+        assert_round_trip::<Question>(&json!({"ask": "move_leader", "to": u64::MAX}));
+        let requests = json!({"per_second": 2.5, "p50_ms": 0.5, "p90_ms": 1.5, "p99_ms": null});
+        let point = json!({
+            "at_ms": 900,
+            "traffic": {"commits_per_second": 2.5, "reads": requests, "writes": requests},
+            "used_bytes": 4096,
+            "resident_bytes": 8192,
+        });
+        assert_round_trip::<Report>(&json!({
+            "at_ms": 1000,
+            "position": {"role": "leader", "term": 2, "commit": 8, "applied": 7},
+            "leader": 1,
+            "etcd_version": "3.6.0",
+            "problems": ["memberID:1 alarm:NOSPACE"],
+            "process": {"version": "0.1.0", "commit": "abc", "uptime_ms": 500, "latest": point},
+            "metrics": "etcd_server_has_leader 1\n",
+        }));
+    }
+}

@@ -86,7 +86,9 @@ async fn metrics_of_dashboards_and_alerts_exist_and_change() {
         assert!(after["etcd_server_has_leader"] == 1.0);
         assert!(after["etcd_server_leader_changes_seen_total"] >= 1.0);
         assert!(after["etcd_network_peer_round_trip_time_seconds_count"] >= 2.0);
-        assert!(after["etcd_server_quota_backend_bytes"] == 2_147_483_648.0);
+        // Without a quota it is the room on the disk, not etcd's default.
+        let quota = after["etcd_server_quota_backend_bytes"];
+        assert!(quota > after["etcd_mvcc_db_total_size_in_bytes"] && quota != 2_147_483_648.0);
         assert!(after["process_resident_memory_bytes"] > 1e6);
     }
 }

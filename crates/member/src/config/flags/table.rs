@@ -218,7 +218,7 @@ const FLAGS: &[Flag] = &[
         "cipher suites for TLS 1.2, with Go's names (default: all secure ones)",
     ),
     number("self-signed-cert-validity", "1", "validity of self-signed certificates in years"),
-    text("auth-token", "simple", "simple, jwt,sign-method=NAME,priv-key=FILE, or empty"),
+    text("auth-token", "simple", "simple, jwt,sign-method=ALG,priv-key=FILE, or empty"),
     seconds("auth-token-ttl", "300", "validity of unused simple tokens in seconds"),
     number("bcrypt-cost", "10", "cost of new hashes of passwords, from 4 to 31"),
     switch("accept-logins-without-auth", "false", "let logins succeed while authentication is off"),
