@@ -45,6 +45,27 @@ async fn start(program: Option<&Path>) -> Cluster {
     cluster
 }
 
+/// Starts a cluster of this build that the released program can take over. A program of level 0
+/// ignores the level. Later ones refuse a higher one, so they must be the founders.
+async fn start_with_way_back() -> Cluster {
+    if is_released_at_level_0() {
+        return start(None).await;
+    }
+    let mut cluster = start(Some(&released())).await;
+    for member in MEMBERS {
+        cluster.wait_until_it_serves(member).await;
+    }
+    let level = format_level(&cluster, 0).await;
+    for member in MEMBERS {
+        assert_eq!(cluster.stop(member).await, Some(0), "{}", cluster.log(member));
+        cluster.install(member, None);
+        cluster.start_member(member);
+        cluster.wait_until_it_serves(member).await;
+    }
+    assert_eq!(format_level(&cluster, 0).await, level, "an upgrade alone raises no level");
+    cluster
+}
+
 /// The format level of the cluster, as a member reports it. A program of level 0 does not.
 async fn format_level(cluster: &Cluster, member: usize) -> Option<u64> {
     let answer = ask(&cluster.client_address(member), "GET", "/debug/vars", &[], "").await;
@@ -97,7 +118,7 @@ async fn members_are_upgraded_while_they_serve() {
 async fn members_go_back_while_they_serve() {
     let released = released();
     for round in 0..number("QUORATE_ROUNDS", 1) {
-        let mut cluster = start(None).await;
+        let mut cluster = start_with_way_back().await;
         let peer_urls = vec![cluster.peer_url(0), format!("http://127.0.0.1:{}", free_port())];
         let request = MemberUpdateRequest { id: cluster.id(0).await, peer_urls };
         cluster.cluster(0).member_update(request).await.expect("free URLs");

@@ -156,7 +156,7 @@ impl Schedule {
         let counts = self.confirm(&name, made, written).await;
         match &counts {
             Ok(true) => {
-                tracing::info!(name, took = ?began.elapsed(), "wrote and verified a backup")
+                tracing::info!(name, took = ?began.elapsed(), "wrote and verified a backup");
             }
             // Otherwise each attempt would leave a file. The next backup removes it if this fails too.
             Ok(false) | Err(_) => drop(archive.delete(&name).await),
