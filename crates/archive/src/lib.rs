@@ -95,7 +95,7 @@ impl Archive {
         }))
     }
 
-    /// Lists the files in no order, also those that a crash left unfinished.
+    /// Lists all files in no order, including files that a crash left unfinished.
     pub async fn list(&self) -> Result<Vec<Entry>> {
         match &self.0 {
             Target::Directory(directory) => in_time(directory.list()).await,

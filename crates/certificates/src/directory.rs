@@ -128,7 +128,7 @@ impl Directory {
         Ok(paths.iter().map(|path| Summary::read(path)).collect())
     }
 
-    /// Replaces a certificate with one that has the same key and names, and is valid from now on.
+    /// Renews a certificate: it keeps its key and names, and is valid from now on.
     ///
     /// # Errors
     /// No authority of this directory has signed it, or a file cannot be used.

@@ -8,7 +8,7 @@ use crate::credentials::{Connection, Credentials};
 
 #[doc(hidden)]
 impl Client {
-    /// Connects to a member as the client's user, preferably to one that knows a leader.
+    /// Connects to a member as the client's user. Prefers a member that knows a leader.
     pub async fn connection(&self) -> Result<Connection> {
         let (mut all, mut attempts) = (self.endpoints.as_slice(), Vec::new());
         match self.find(&mut all, self.deadline(), &mut attempts).await {

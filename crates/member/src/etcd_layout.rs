@@ -152,7 +152,7 @@ fn restored_by_etcdutl(parent: &Path, directories: Directories<'_>) -> Option<et
     (directory.last_term() <= 1 && directory.last_index() == member_count).then_some(directory)
 }
 
-/// As in etcd, the members and their IDs are those that etcdutl was given, whatever the flags say.
+/// As in etcd, etcdutl's arguments decide the members and their IDs, whatever the flags say.
 fn convert(config: &ServerConfig, parent: &Path) -> Result<(), RestoreError> {
     let unusable = || RestoreError::Directory {
         directory: parent.to_owned(),

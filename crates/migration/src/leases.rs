@@ -52,7 +52,7 @@ impl Side {
 }
 
 impl Link<'_> {
-    /// Copies the leases that are not in `copied`, and removes those that have ended.
+    /// Copies the leases that are not in `copied`, and removes the leases that have ended.
     pub(crate) async fn follow_leases(&self, copied: &mut BTreeSet<i64>) -> Result<()> {
         // In this order, a lease that etcd does not list has ended, and is not just new.
         let ours = self.lease_times().await?;

@@ -219,7 +219,7 @@ impl Line {
         Ok(())
     }
 
-    /// A flag of the tool, of the command so far, or of one that may still follow.
+    /// A flag of the tool, of the command so far, or of a subcommand that may still follow.
     fn find(&self, is_it: &dyn Fn(&Arg) -> bool) -> Option<Arg> {
         fn below<'a>(command: &'a Command, is_it: &dyn Fn(&Arg) -> bool) -> Option<&'a Arg> {
             let own = command.get_arguments().find(|it| is_it(it));
