@@ -38,10 +38,46 @@ async fn etcd_version(url: &Url, links: &Links) -> Option<String> {
         None => Stream::Plain(socket),
     };
     stream.write_all(REQUEST).await.ok()?;
-    let mut answer = Vec::new();
-    // What has arrived counts, however the connection ends.
-    let _ = stream.take(ANSWER_BYTES_MAX).read_to_end(&mut answer).await;
-    let answer = String::from_utf8_lossy(&answer);
-    let (_, version) = answer.split_once(VERSION_FIELD)?;
+    // etcd may keep the connection open for seconds after its answer, so do not wait for the end.
+    let (mut stream, mut answer) = (stream.take(ANSWER_BYTES_MAX), Vec::new());
+    while stream.read_buf(&mut answer).await.ok()? > 0 {
+        if let Some(version) = version_in(&String::from_utf8_lossy(&answer)) {
+            return Some(version);
+        }
+    }
+    None
+}
+
+/// The version, once all of it has arrived.
+fn version_in(answer: &str) -> Option<String> {
+    let (version, _) = answer.split_once(VERSION_FIELD)?.1.split_once('"')?;
     Some(version.chars().take_while(|c| c.is_ascii_digit() || *c == '.').collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn etcd_is_recognised_although_it_keeps_the_connection_open() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
+        let url = Url::new("127.0.0.1", listener.local_addr().expect("bound").port());
+        let etcd = async {
+            let (mut socket, _) = listener.accept().await.expect("a caller");
+            let answer = b"HTTP/1.0 200 OK\r\n\r\n{\"etcdserver\":\"3.7.4\"}";
+            socket.write_all(answer).await.expect("sent");
+            socket
+        };
+        let (failures, links) = ([(url, RosterError::Late)], Links::default());
+        let (_still_open, found) = tokio::join!(etcd, check(&failures, &links));
+        assert!(matches!(found, Err(JoinError::Etcd { version, .. }) if version == "3.7.4"));
+    }
+
+    #[test]
+    fn a_version_that_is_cut_off_is_not_reported() {
+        assert_eq!(version_in("{\"etcdserver\":\"3.5.2"), None);
+        assert_eq!(version_in("{\"etcdserver\":\"3.5.21\""), Some("3.5.21".to_owned()));
+    }
 }
