@@ -27,6 +27,20 @@ pub fn playground_files() -> Router {
         .route("/playground.js", file(SCRIPT, include_str!("../dist/playground.js")))
 }
 
+/// The page at `/ui/` on Consul's port. Its host must serve Consul's HTTP API under `/v1/`.
+///
+/// Every path below `/ui/` that is no asset gives the page, because Consul's own links look like
+/// `/ui/dc1/services`.
+pub fn consul_pages() -> Router {
+    let folder = "/ui";
+    let page = file(HTML, include_str!("../dist/ui.html"));
+    common_files(folder)
+        .route(folder, get(async || Redirect::temporary("/ui/")))
+        .route(&format!("{folder}/ui.js"), file(SCRIPT, include_str!("../dist/ui.js")))
+        .route(&format!("{folder}/"), page.clone())
+        .route(&format!("{folder}/{{*view}}"), page)
+}
+
 fn common_files(folder: &str) -> Router {
     let style = file("text/css; charset=utf-8", include_str!("../dist/style.css"));
     let icon = file("image/svg+xml", include_str!("../dist/icon.svg"));
@@ -45,4 +59,55 @@ fn file(kind: &'static str, text: &'static str) -> MethodRouter {
         (header::CACHE_CONTROL, "no-cache"),
     ];
     get(async move || (headers, text))
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::net::{TcpListener, TcpStream};
+
+    use super::*;
+
+    /// The whole response of Consul's pages, as text.
+    async fn respond(method: &str, path: &str) -> String {
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
+        let address = listener.local_addr().expect("its address");
+        tokio::spawn(axum::serve(listener, consul_pages()).into_future());
+        let mut stream = TcpStream::connect(address).await.expect("the server listens");
+        let request = format!("{method} {path} HTTP/1.0\r\n\r\n");
+        stream.write_all(request.as_bytes()).await.expect("the server reads");
+        let mut response = String::new();
+        stream.read_to_string(&mut response).await.expect("the server answers");
+        response
+    }
+
+    #[tokio::test]
+    async fn every_path_below_ui_gives_an_asset_or_the_page() {
+        let page = include_str!("../dist/ui.html");
+        for (path, kind, body) in [
+            ("/ui/", HTML, page),
+            ("/ui/dc1/services", HTML, page),
+            ("/ui/dc1/kv/app/ui.js", HTML, page),
+            ("/ui/ui.js/more", HTML, page),
+            ("/ui/%ff", HTML, page),
+            ("/ui/ui.js", SCRIPT, include_str!("../dist/ui.js")),
+            ("/ui/style.css", "text/css", include_str!("../dist/style.css")),
+            ("/ui/icon.svg", "image/svg+xml", include_str!("../dist/icon.svg")),
+        ] {
+            let response = respond("GET", path).await;
+            assert!(response.starts_with("HTTP/1.0 200"), "{path}");
+            assert!(response.contains(&format!("content-type: {kind}")), "{path}");
+            assert!(response.contains(&format!("content-security-policy: {POLICY}")), "{path}");
+            assert!(response.ends_with(body), "{path}");
+        }
+    }
+
+    #[tokio::test]
+    async fn ui_redirects_and_other_requests_are_refused() {
+        let response = respond("GET", "/ui").await;
+        assert!(response.starts_with("HTTP/1.0 307"));
+        assert!(response.contains("location: /ui/\r\n"));
+        assert!(respond("GET", "/uix").await.starts_with("HTTP/1.0 404"));
+        assert!(respond("POST", "/ui/").await.starts_with("HTTP/1.0 405"));
+    }
 }

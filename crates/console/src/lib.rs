@@ -45,7 +45,7 @@ use quorate_service::{Backend, Site};
 
 #[expect(deprecated, reason = "released names")]
 pub use compat::{Options, console_pages};
-pub use files::playground_files;
+pub use files::{consul_pages, playground_files};
 pub use frame::Damage;
 pub use stream::json_lines;
 

@@ -17,6 +17,7 @@ async function pages() {
     entryPoints: {
       console: "src/console/main.tsx",
       playground: "src/playground/main.tsx",
+      ui: "src/ui/main.tsx",
       style: "src/style.css",
     },
     outdir: DIST,
@@ -30,6 +31,7 @@ async function pages() {
   const libraries = {
     "console.js": ["preact", "uplot"],
     "playground.js": ["preact"],
+    "ui.js": ["preact"],
     "style.css": ["uplot"],
   };
   const files = new Map();

@@ -31,7 +31,7 @@ export function ServicesPage({ item, frame }: { item: string; frame: Frame }) {
   );
 }
 
-function decoded(item: string): string {
+export function decoded(item: string): string {
   try {
     return decodeURIComponent(item);
   } catch {
@@ -138,6 +138,6 @@ function part(list: Listed<unknown> | undefined): string | undefined {
     return `${list.listed.length} of ${count(list.count)}`;
 }
 
-function HealthBadge({ health }: { health: Health }) {
+export function HealthBadge({ health }: { health: Health }) {
   return <Badge tone={TONES[health]}>{health}</Badge>;
 }

@@ -43,7 +43,7 @@ export function OpenKey({ name, frame }: { name: Bytes; frame: Frame }) {
             ))}
           </dl>
         )}
-        {latest !== undefined && <Editor {...{ name, latest, isReadOnly }} />}
+        {latest !== undefined && <Editor {...{ name, latest, isReadOnly, write }} />}
       </Card>
       {latest && <History {...{ name, latest, isReadOnly }} />}
     </>
@@ -66,8 +66,13 @@ export interface KeyProps<V> {
   isReadOnly: boolean;
 }
 
+interface EditorProps extends KeyProps<Version | null> {
+  /** Consul's keys have their own. */
+  write: typeof write;
+}
+
 /** Follows the latest version until the user types. */
-function Editor({ name, latest, isReadOnly }: KeyProps<Version | null>) {
+export function Editor({ name, latest, isReadOnly, write }: EditorProps) {
   const [edited, setEdited] = useDraft(name);
   const [outcome, setOutcome] = useState<{ done?: string; problem?: string; isBusy?: true }>({});
   const edit = (draft: Draft | null) => {

@@ -20,7 +20,8 @@ export function Path({ folder, page }: { folder: Bytes; page?: string }) {
 }
 
 interface ListingProps {
-  items: Child[];
+  /** An item without a count is a folder of unknown size. */
+  items: (Child | { name: Bytes; count?: undefined })[];
   place: Place;
   page?: string;
   /** Set if there are more. */
@@ -43,9 +44,9 @@ export function Listing({ items, place: { key, folder }, page, onMore }: Listing
               <a
                 class="folder"
                 href={linkTo("", name, page)}
-                aria-label={`${text}, ${counted(keys, "key")}`}
+                aria-label={keys === undefined ? undefined : `${text}, ${counted(keys, "key")}`}
               >
-                <b>{text}</b> <span class="quiet">{count(keys)}</span>
+                <b>{text}</b> {keys !== undefined && <span class="quiet">{count(keys)}</span>}
               </a>
             )}
           </li>

@@ -160,7 +160,7 @@ function SearchForm({ folder, text, onSearch }: SearchProps) {
   );
 }
 
-function NewKey({ folder }: { folder: Bytes }) {
+export function NewKey({ folder }: { folder: Bytes }) {
   return (
     <Card title="Open or create a key">
       <form

@@ -1,0 +1,103 @@
+// The page on Consul's port, in a browser.
+
+import assert from "node:assert/strict";
+import { after, before, test } from "node:test";
+import type { Browser, Page } from "playwright-core";
+import { act, button, card, checkPage, launch, open, shows, tabTo, visit } from "./browser";
+import { freePorts, Sandbox } from "./programs";
+
+const MARKUP = "<img src=x onerror=alert(1)>";
+/** Consul's locks have these flags, which a number cannot hold. */
+const LOCK_FLAGS = "3304740253564472344";
+const MISSING = /status of 404/;
+const sandbox = new Sandbox();
+let browser: Browser;
+let origin: string;
+
+before(async () => {
+  const address = `127.0.0.1:${await freePorts(1)}`;
+  origin = `http://${address}`;
+  [browser] = await Promise.all([launch(), sandbox.servers(1, [`--consul-http-addr=${address}`])]);
+});
+after(() => Promise.all([browser?.close(), sandbox.close()]));
+
+async function put(path: string, body: object | string) {
+  const text = typeof body === "string" ? body : JSON.stringify(body);
+  const response = await fetch(`${origin}/v1/${path}`, { method: "PUT", body: text });
+  assert(response.ok, await response.clone().text());
+  return response.json();
+}
+
+async function read(path: string): Promise<string> {
+  return (await fetch(`${origin}/v1/${path}`)).text();
+}
+
+function register(ID: string, Status?: string) {
+  const Service = { ID, Service: "web", Port: 8080, Tags: ["blue"], Meta: { team: MARKUP } };
+  const Check = Status && { CheckID: ID, Name: "http", ServiceID: ID, Status, Output: MARKUP };
+  return put("catalog/register", { Node: "n", Address: "127.0.0.1", Service, Check });
+}
+
+test("services and nodes follow the catalog, also from a link of Consul's", async () => {
+  await register("web-1");
+  await visit(browser, `${origin}/ui/dc1/services`, async (page) => {
+    await shows(page.getByRole("row"), /^webpassingblue1100$/);
+    await register("web-2", "critical");
+    await shows(page.getByRole("row"), /^webcriticalblue2101$/);
+    await checkPage(page);
+    await tabTo(page.getByRole("link", { name: "web" }));
+    await page.keyboard.press("Enter");
+    await shows(card(page, "web-2 on n").getByRole("row"), `httpcriticalweb-2${MARKUP}`);
+    await page.reload();
+    await shows(card(page, "web-1 on n"), `team=${MARKUP}`);
+    await checkPage(page);
+    await open(page, "Nodes");
+    await shows(page.getByRole("row"), /^ncritical127.0.0.1web$/);
+    await page.getByRole("link", { name: "n", exact: true }).click();
+    await shows(card(page, "Checks"), "httpcritical");
+    await register("web-2", "warning");
+    await shows(card(page, "Checks"), "httpwarning");
+    await checkPage(page);
+  });
+});
+
+test("an edit keeps the flags and the lock, and does not overwrite another change", async () => {
+  await register("web-1");
+  const session = { Node: "n", Name: "holder", TTL: "600s", Checks: [], NodeChecks: [] };
+  const { ID } = await put("session/create", session);
+  await put(`kv/app/größe?acquire=${ID}&flags=${LOCK_FLAGS}`, "one");
+  await visit(browser, `${origin}/ui`, async (page) => {
+    await open(page, "Keys");
+    await page.getByRole("link", { name: "app/" }).click();
+    await page.getByRole("link", { name: "größe" }).click();
+    await shows(card(page, "Value"), "holder");
+    await page.getByLabel("Content").fill("mine");
+    await put(`kv/app/größe?flags=${LOCK_FLAGS}`, "theirs");
+    await shows(card(page, "Value"), "6 B");
+    await button(page, "Save").click();
+    await shows(page.getByRole("alert"), "another client changed this key");
+    assert.equal(await read("kv/app/größe?raw"), "theirs");
+    await checkPage(page);
+    await button(page, "Overwrite their change").click();
+    await shows(page.getByRole("status"), "Saved");
+    assert.match(await read("kv/app/größe"), RegExp(`${LOCK_FLAGS}.*"${btoa("mine")}".*${ID}`));
+    await page.getByRole("link", { name: ID }).click();
+    await shows(page.getByRole("row"), `${ID}nholder600srelease15.0 s`);
+    await checkPage(page);
+  });
+});
+
+test("a key is created and deleted under its exact name", async () => {
+  const name = "odd/../a b?#%";
+  const use = async (page: Page) => {
+    await page.getByLabel("Key name").fill(name);
+    await page.keyboard.press("Enter");
+    await page.getByLabel("Content").fill(MARKUP);
+    await button(page, "Save").click();
+    await shows(card(page, "Value"), "Index");
+    assert.deepEqual(JSON.parse(await read("kv/odd?keys")), [name]);
+    await act(page, "Delete");
+    await shows(card(page, "Value"), "This key does not exist");
+  };
+  await visit(browser, `${origin}/ui/#/keys`, use, MISSING);
+});
