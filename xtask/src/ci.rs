@@ -12,13 +12,14 @@ use crate::run::{self, command, run_command};
 use crate::suites::{self, Profile};
 use crate::{deny, reference, released, tutorials, web};
 
-/// The simulator's runs: 1,050 seeds with etcd's keys, and some with the registry.
-const SIMULATED: [&str; 6] = [
+/// The simulator's runs: 1,050 seeds with etcd's keys, and some with the registry or the pilot.
+const SIMULATED: [&str; 7] = [
     "--count 600",
     "--from 601 --count 300 --watch --leases",
     "--from 901 --count 50 --leases --users",
     "--from 951 --count 100 --focus repairs --seconds-min 8 --operations-min 60",
     "--count 50 --registry",
+    "--count 200 --pilot",
     "--seed 1 --twice --watch --leases",
 ];
 /// Bounds that the explorer covers completely within seconds.

@@ -20,6 +20,8 @@ Usage: quorate-simulate [OPTIONS]
   --leases             add leases
   --users              add users with permissions, alarms and quotas
   --registry           simulate sessions, locks and blocking queries instead of etcd's keys
+  --pilot              simulate how Consul's servers form a cluster, replace dead servers and judge
+                       agents; runs one seed at a time, without client operations
   --focus SITUATION    make a rare situation frequent: heartbeats, late-messages, lost-majorities,
                        repairs, every-sector, early-peers
   --twice              run each seed twice and compare the traces
@@ -43,6 +45,7 @@ pub(crate) struct Arguments {
     pub(crate) trace: bool,
     pub(crate) trace_file: Option<PathBuf>,
     pub(crate) registry: bool,
+    pub(crate) pilot: bool,
     pub(crate) twice: bool,
     pub(crate) watch: bool,
     pub(crate) leases: bool,
@@ -62,6 +65,9 @@ impl Arguments {
         let mut command = format!("quorate-simulate --seed {seed} --trace{watch}{leases}{users}");
         if self.registry {
             command.push_str(" --registry");
+        }
+        if self.pilot {
+            command.push_str(" --pilot");
         }
         if let Some((name, _)) = self.focus {
             command.push_str(&format!(" --focus {name}"));
@@ -96,6 +102,8 @@ pub(crate) enum ArgumentError {
     NoThreads,
     #[error("--registry cannot be combined with --watch, --leases, --users or --focus")]
     TwoWorkloads,
+    #[error("--pilot cannot be combined with --registry, --watch, --leases, --users or --focus")]
+    PilotWithWorkload,
 }
 
 fn names() -> String {
@@ -133,6 +141,7 @@ pub(crate) fn parse(mut parser: Parser) -> Result<Option<Arguments>, ArgumentErr
                     parser.values().ok().and_then(|mut it| it.next()).map(PathBuf::from);
             }
             Arg::Long("registry") => arguments.registry = true,
+            Arg::Long("pilot") => arguments.pilot = true,
             Arg::Long("twice") => arguments.twice = true,
             Arg::Long("watch") => arguments.watch = true,
             Arg::Long("leases") => arguments.leases = true,
@@ -161,8 +170,12 @@ pub(crate) fn parse(mut parser: Parser) -> Result<Option<Arguments>, ArgumentErr
         return Err(ArgumentError::TraceOfMany);
     }
     let Arguments { watch, leases, users, focus, .. } = arguments;
-    if arguments.registry && (watch || leases || users || focus.is_some()) {
+    let has_keys = watch || leases || users || focus.is_some();
+    if arguments.registry && has_keys {
         return Err(ArgumentError::TwoWorkloads);
+    }
+    if arguments.pilot && (arguments.registry || has_keys) {
+        return Err(ArgumentError::PilotWithWorkload);
     }
     if arguments.threads == 0 {
         return Err(ArgumentError::NoThreads);
@@ -195,6 +208,7 @@ mod tests {
     fn the_trace_command_has_the_same_options() {
         for (line, expected) in [
             ("--count 9", "--seed 4 --trace"),
+            ("--pilot", "--seed 4 --trace --pilot"),
             ("--watch --leases --count 9", "--seed 4 --trace --watch --leases"),
             ("--users --leases --count 9", "--seed 4 --trace --leases --users"),
             (
@@ -216,6 +230,7 @@ mod tests {
             "--seeds 5",
             "--expect nothing",
             "--threads 0",
+            "--pilot --registry",
             "--unknown",
             "stray",
         ] {

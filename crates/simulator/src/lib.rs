@@ -51,6 +51,7 @@ mod membership;
 mod nemesis;
 mod network;
 mod options;
+mod pilot;
 mod places;
 mod registry_workload;
 mod repair;
@@ -78,6 +79,7 @@ pub use options::{
     ClientOptions, FaultKind, FaultOptions, HostOptions, Length, NetworkOptions, Options,
     StorageOptions,
 };
+pub use pilot::{PilotReport, run_pilot_seed};
 pub use registry_workload::{
     RegistryAnswer, RegistryHooks, RegistryModel, RegistryOperation, RegistryWorkload,
 };

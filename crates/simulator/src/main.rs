@@ -2,6 +2,7 @@
 
 mod arguments;
 mod explore_command;
+mod pilot_command;
 
 use std::fmt::Display;
 use std::io::{ErrorKind, Write, stderr, stdout};
@@ -69,7 +70,9 @@ fn execute<A>(
 
 /// Runs the selected seeds. Returns whether the result is as expected.
 fn run(arguments: &Arguments) -> bool {
-    if arguments.registry {
+    if arguments.pilot {
+        pilot_command::run(arguments)
+    } else if arguments.registry {
         run_workload(arguments, RegistryWorkload::default)
     } else {
         run_workload(arguments, || workload(arguments))
@@ -97,12 +100,26 @@ fn workload(arguments: &Arguments) -> KvWorkload {
 }
 
 fn run_one(arguments: &Arguments, workload: impl Workload) -> bool {
-    let trace = match arguments.trace_file {
+    let trace = trace_mode(arguments);
+    let mut report = run_seed_of(arguments.seeds.start, arguments.length, trace, workload);
+    if !save_trace(&mut report, arguments) {
+        return false;
+    }
+    say(&report.counters);
+    show(&report, arguments);
+    report.violation.is_none()
+}
+
+fn trace_mode(arguments: &Arguments) -> TraceMode {
+    match arguments.trace_file {
         Some(_) => TraceMode::All,
         None if arguments.trace => TraceMode::Print,
         None => TraceMode::Tail(TAIL_LINES),
-    };
-    let mut report = run_seed_of(arguments.seeds.start, arguments.length, trace, workload);
+    }
+}
+
+/// Writes the trace to the requested file, if any, and keeps its end. Returns whether it succeeded.
+fn save_trace(report: &mut Report, arguments: &Arguments) -> bool {
     if let Some(path) = &arguments.trace_file {
         if let Err(error) = std::fs::write(path, report.trace.join("\n") + "\n") {
             let _ =
@@ -111,9 +128,7 @@ fn run_one(arguments: &Arguments, workload: impl Workload) -> bool {
         }
         report.trace.drain(..report.trace.len().saturating_sub(TAIL_LINES));
     }
-    say(&report.counters);
-    show(&report, arguments);
-    report.violation.is_none()
+    true
 }
 
 fn run_twice<W: Workload>(arguments: &Arguments, make: impl Fn() -> W) -> bool {
@@ -184,6 +199,10 @@ impl Totals {
         for name in names.chain(repairs.map(|(name, _)| name)) {
             say(format_args!("never reached: {name}\n"));
         }
+        self.summarize(seconds)
+    }
+
+    fn summarize(&self, seconds: f64) -> bool {
         let (seeds, violations) = (self.counters.value(Counter::Seeds), self.violations);
         let simulated_seconds = self.counters.value(Counter::SimulatedMs) as f64 / 1000.0;
         let speed = simulated_seconds / seconds.max(0.001);

@@ -27,3 +27,6 @@ mod command_line;
 
 /// Users, alarms and quotas.
 mod users;
+
+/// Clusters under `consul agent`.
+mod pilot;
