@@ -1,6 +1,6 @@
 //! Counts what a member does for its clients, for the metrics of etcd's dashboards.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use quorate_kv::{Response, ResponseOp, TxnResponse};
@@ -58,6 +58,8 @@ pub struct Activity {
     /// Requests that took longer than `--warning-apply-duration` to apply or read.
     pub(crate) slow_applies: Count,
     pub(crate) watchers: OnceLock<Arc<dyn Watchers>>,
+    /// Whether the cluster follows etcd. Every request asks, so this needs no lock.
+    pub(crate) is_following: AtomicBool,
 }
 
 impl Activity {

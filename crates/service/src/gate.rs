@@ -5,6 +5,7 @@ mod page_counts;
 mod ranges;
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use quorate_database::RecentKeys;
@@ -145,7 +146,7 @@ impl Gate {
 
     /// Whether the cluster is known to follow etcd, and so to serve no clients.
     pub fn is_following(&self) -> bool {
-        self.published.get().is_some_and(|published| *published.following.borrow())
+        self.known_activity().is_some_and(|it| it.is_following.load(Ordering::Acquire))
     }
 
     /// Waits until the cluster does not follow etcd. Fails with `Following` after `patience`.

@@ -15,6 +15,7 @@ use super::{Accounts, KvMachine, LeaseClock, RegistryFeed};
 use crate::activity::Activity;
 use crate::recent_requests::Recorder;
 use quorate_database::follow::Following;
+use std::sync::atomic::Ordering;
 
 /// The hooks of the server. A clone notifies the same tasks, and keeps their receivers open.
 #[derive(Clone, Debug)]
@@ -184,6 +185,7 @@ impl Hooks for ServerHooks {
 
     fn following_changed(&mut self, following: &Following) {
         let is_active = following.is_active();
+        self.activity.is_following.store(is_active, Ordering::Release);
         if self.following.send_replace(is_active) != is_active {
             self.leases.set_paused(is_active);
         }
