@@ -2,6 +2,7 @@
 
 pub mod description;
 pub mod identity;
+pub mod interfaces;
 pub mod metrics;
 mod proto;
 mod random;

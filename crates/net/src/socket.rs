@@ -2,6 +2,7 @@
 //! offer.
 
 mod connection;
+mod guests;
 mod unix;
 
 use std::fmt::{self, Display, Formatter};
@@ -15,6 +16,7 @@ use std::task::{Context, Poll, ready};
 use tokio::net::{TcpListener, TcpSocket};
 
 pub use connection::Socket;
+pub use guests::Guests;
 use unix::UnixPort;
 
 use crate::url::Url;
@@ -24,7 +26,7 @@ const BACKLOG: u32 = 1024;
 
 /// Accepts connections at one URL.
 #[derive(Debug)]
-pub struct Listener(Port);
+pub struct Listener(Port, Option<Guests>);
 
 #[derive(Debug)]
 enum Port {
@@ -60,10 +62,20 @@ impl Listener {
     /// The address is in use or not local, or the file cannot be created.
     pub async fn bind(url: &Url) -> io::Result<Self> {
         if let Some(path) = url.socket_path() {
-            return Ok(Self(Port::Unix(UnixPort::bind(path).await?)));
+            return Ok(Self(Port::Unix(UnixPort::bind(path).await?), None));
         }
         let address = url.bind_address().ok_or(io::ErrorKind::AddrNotAvailable)?;
-        Ok(Self(Port::Tcp(listen(address)?)))
+        Ok(Self(Port::Tcp(listen(address)?), None))
+    }
+
+    /// Shares a port for peers with another protocol.
+    #[must_use]
+    pub fn with_guests(self, guests: Guests) -> Self {
+        Self(self.0, Some(guests))
+    }
+
+    pub(crate) fn guests(&self) -> Option<Guests> {
+        self.1.clone()
     }
 
     /// Returns another listener on the same socket, for the current runtime. It works also if the
@@ -72,12 +84,13 @@ impl Listener {
     /// # Errors
     /// Most likely the process has no file descriptors left.
     pub fn try_clone(&self) -> io::Result<Self> {
-        Ok(Self(match &self.0 {
+        let port = match &self.0 {
             Port::Tcp(listener) => {
                 Port::Tcp(TcpListener::from_std(listener.as_fd().try_clone_to_owned()?.into())?)
             }
             Port::Unix(port) => Port::Unix(port.try_clone()?),
-        }))
+        };
+        Ok(Self(port, self.guests()))
     }
 
     /// The address, with the port that the system chose if the URL had port 0.
@@ -113,7 +126,7 @@ impl Listener {
 
 impl From<TcpListener> for Listener {
     fn from(listener: TcpListener) -> Self {
-        Self(Port::Tcp(listener))
+        Self(Port::Tcp(listener), None)
     }
 }
 

@@ -105,12 +105,18 @@ pub fn certificate_expires(path: &Path) -> Option<i64> {
     Some(parsed.validity().not_after.timestamp())
 }
 
-/// The trusted authorities in a file.
+/// The trusted authorities in a file, or in all files of a directory.
 pub(super) fn roots(flag: &'static str, path: &Path) -> Result<RootCertStore, TlsError> {
+    let files = match path.read_dir() {
+        Ok(entries) => entries.flatten().map(|it| it.path()).filter(|it| it.is_file()).collect(),
+        Err(_) => vec![path.to_owned()],
+    };
     let mut roots = RootCertStore::empty();
-    for certificate in certificates(flag, path)? {
-        let added = roots.add(certificate);
-        added.map_err(|error| TlsError::Root { flag, path: path.into(), error })?;
+    for path in files {
+        for certificate in certificates(flag, &path)? {
+            let added = roots.add(certificate);
+            added.map_err(|error| TlsError::Root { flag, path: path.clone(), error })?;
+        }
     }
     Ok(roots)
 }

@@ -26,6 +26,7 @@ mod verify;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use tokio_rustls::rustls::client::WebPkiServerVerifier;
 use tokio_rustls::rustls::crypto::CryptoProvider;
@@ -44,14 +45,17 @@ use files::CertificateFiles;
 pub use files::certificate_expires;
 pub use options::{ClientTlsOptions, TlsOptions, TlsSide, TlsVersion};
 use reloading::Reloading;
-pub use self_signed::with_own_certificate;
+pub use self_signed::{with_own_certificate, with_shared_key};
 pub use stream::Stream;
 use suites::provider;
 use unusual::UnusualVerifier;
-use verify::{AllowedNames, ClientVerifier, ServerVerifier};
+use verify::{AllowedNames, ClientCertificates, ClientVerifier, ServerVerifier};
+pub use verify::{PeerCertificate, ServerNames};
 
 use crate::socket::Socket;
 
+/// The first byte of a TLS handshake: the type of its record (RFC 8446, section 5.1).
+pub const HANDSHAKE_RECORD: u8 = 22;
 /// The protocols that a server offers, the preferred one first.
 const HTTP_PROTOCOLS: [&[u8]; 2] = [b"h2", b"http/1.1"];
 
@@ -60,6 +64,8 @@ const HTTP_PROTOCOLS: [&[u8]; 2] = [b"h2", b"http/1.1"];
 pub struct TlsServer {
     config: Reloading<ServerConfig>,
     verifies_identity: bool,
+    members_name: Option<Arc<str>>,
+    admits_plain: Option<Arc<AtomicBool>>,
 }
 
 /// Opens TLS connections. Cheap to clone.
@@ -72,13 +78,25 @@ impl TlsServer {
     /// # Errors
     /// A file is unusable. The error names its flag.
     pub fn open(options: &TlsOptions) -> Result<Self, TlsError> {
+        Self::open_for(options, ClientCertificates::Required)
+    }
+
+    /// As [`TlsServer::open`], but also admits a client without a certificate.
+    ///
+    /// # Errors
+    /// The same.
+    pub fn open_to_all(options: &TlsOptions) -> Result<Self, TlsError> {
+        Self::open_for(options, ClientCertificates::Optional)
+    }
+
+    fn open_for(options: &TlsOptions, clients: ClientCertificates) -> Result<Self, TlsError> {
         let options = options.clone();
         let flag = options.side.cert_flag();
         let paths =
             [&options.cert_file, &options.key_file, &options.trusted_ca_file, &options.crl_file];
         let paths = paths.into_iter().flatten().cloned().collect();
-        let config = Reloading::new(flag, paths, move || server_config(&options))?;
-        Ok(Self { config, verifies_identity: false })
+        let config = Reloading::new(flag, paths, move || server_config(&options, clients))?;
+        Ok(Self { config, verifies_identity: false, members_name: None, admits_plain: None })
     }
 
     /// Sets whether a peer port admits a member only if its certificate is valid for the host of one
@@ -88,8 +106,23 @@ impl TlsServer {
         Self { verifies_identity, ..self }
     }
 
-    pub(crate) fn verifies_identity(&self) -> bool {
+    /// Accepts a certificate for this name as the proof of any member's identity.
+    #[must_use]
+    pub fn with_members_name(self, name: &str) -> Self {
+        Self { members_name: Some(name.into()), ..self }
+    }
+
+    /// Also accepts connections without TLS while the switch is on, so that a running cluster can
+    /// change over member by member.
+    #[must_use]
+    pub fn admitting_plain_while(self, switch: Arc<AtomicBool>) -> Self {
+        Self { admits_plain: Some(switch), ..self }
+    }
+
+    /// Whether the certificate of this connection must be valid for a peer URL.
+    pub(crate) fn needs_identity_of(&self, stream: &Stream) -> bool {
         self.verifies_identity
+            && !self.members_name.as_ref().is_some_and(|name| stream.is_certified_for(name))
     }
 
     /// Performs the server's part of a handshake.
@@ -97,6 +130,11 @@ impl TlsServer {
     /// # Errors
     /// The handshake failed.
     pub async fn accept(&self, stream: Socket) -> io::Result<Stream> {
+        if self.admits_plain.as_ref().is_some_and(|switch| switch.load(Ordering::Relaxed))
+            && stream.peek().await? != Some(HANDSHAKE_RECORD)
+        {
+            return Ok(Stream::Plain(stream));
+        }
         let stream = TlsAcceptor::from(self.config.current().await).accept(stream).await?;
         Ok(Stream::Tls(Box::new(stream.into())))
     }
@@ -108,12 +146,20 @@ impl TlsClient {
     /// # Errors
     /// As [`TlsServer::open`].
     pub fn open(options: &TlsOptions) -> Result<Self, TlsError> {
+        Self::expecting(options, ServerNames::Host)
+    }
+
+    /// As [`TlsClient::open`], with another rule for the names of servers.
+    ///
+    /// # Errors
+    /// The same.
+    pub fn expecting(options: &TlsOptions, names: ServerNames) -> Result<Self, TlsError> {
         let options = options.clone();
         let flag = options.side.cert_flag();
         let CertificateFiles { cert, key } = client_files(&options);
         let paths = [cert.1, key.1, options.trusted_ca_file.as_deref()];
         let paths = paths.into_iter().flatten().map(ToOwned::to_owned).collect();
-        Ok(Self(Reloading::new(flag, paths, move || member_config(&options))?))
+        Ok(Self(Reloading::new(flag, paths, move || member_config(&options, &names))?))
     }
 
     /// Loads the certificates of a program that is not a member.
@@ -163,7 +209,10 @@ fn versions(options: &TlsOptions) -> Vec<&'static SupportedProtocolVersion> {
     }
 }
 
-fn server_config(options: &TlsOptions) -> Result<ServerConfig, TlsError> {
+fn server_config(
+    options: &TlsOptions,
+    clients: ClientCertificates,
+) -> Result<ServerConfig, TlsError> {
     let side = options.side;
     let files = CertificateFiles {
         cert: (side.cert_flag(), options.cert_file.as_deref()),
@@ -176,7 +225,7 @@ fn server_config(options: &TlsOptions) -> Result<ServerConfig, TlsError> {
         .map_err(|error| TlsError::Suites { error })?;
     // As in etcd, trusted authorities imply that clients must have a certificate.
     let builder = if options.trusted_ca_file.is_some() || options.client_cert_auth {
-        let verifier = client_verifier(options, &provider)?;
+        let verifier = client_verifier(options, &provider, clients)?;
         builder.with_client_cert_verifier(Arc::new(verifier))
     } else {
         builder.with_no_client_auth()
@@ -189,6 +238,7 @@ fn server_config(options: &TlsOptions) -> Result<ServerConfig, TlsError> {
 fn client_verifier(
     options: &TlsOptions,
     provider: &Arc<CryptoProvider>,
+    clients: ClientCertificates,
 ) -> Result<ClientVerifier, TlsError> {
     let flag = options.side.trusted_ca_flag();
     let roots = Arc::new(roots(flag, &options.trusted_ca_file)?);
@@ -198,7 +248,7 @@ fn client_verifier(
     let revoked = options.crl_file.as_deref();
     let revoked = revoked.map(|path| files::revoked(options.side.crl_flag(), path)).transpose()?;
     let (allowed, revoked) = (AllowedNames::of(options), revoked.unwrap_or_default());
-    Ok(ClientVerifier { verifier, unusual, allowed, revoked })
+    Ok(ClientVerifier { verifier, unusual, allowed, revoked, clients })
 }
 
 /// The certificate that a member presents when it connects to others.
@@ -216,7 +266,7 @@ fn client_files(options: &TlsOptions) -> CertificateFiles<'_> {
     }
 }
 
-fn member_config(options: &TlsOptions) -> Result<ClientConfig, TlsError> {
+fn member_config(options: &TlsOptions, names: &ServerNames) -> Result<ClientConfig, TlsError> {
     let provider = Arc::new(provider(&options.cipher_suites)?);
     // With `automatic`, the other members have self-signed certificates too, which prove nothing.
     let verifier = match options.automatic {
@@ -226,7 +276,8 @@ fn member_config(options: &TlsOptions) -> Result<ClientConfig, TlsError> {
             Some(server_verifier(flag, &options.trusted_ca_file, &provider)?)
         }
     };
-    let verifier = ServerVerifier::new(verifier, AllowedNames::of(options), &provider);
+    let mut verifier = ServerVerifier::new(verifier, AllowedNames::of(options), &provider);
+    verifier.names = names.clone();
     client_config(provider, verifier, &versions(options), client_files(options))
 }
 

@@ -38,6 +38,42 @@ pub fn with_own_certificate(
     Ok(options)
 }
 
+/// Options for mutual TLS between all programs that know a secret. Each derives the same key from it,
+/// and trusts only a certificate of that key. Writes both below the data directory.
+///
+/// # Errors
+/// The certificate cannot be created or saved.
+pub fn with_shared_key(secret: &[u8; 32], data_directory: &Path) -> Result<TlsOptions, TlsError> {
+    /// What precedes an Ed25519 key in PKCS #8 (RFC 8410, section 7).
+    const KEY_PREFIX: &[u8] = b"\x30\x2e\x02\x01\x00\x30\x05\x06\x03\x2b\x65\x70\x04\x22\x04\x20";
+    let flag = "encrypt";
+    let make = || {
+        let key = KeyPair::try_from([KEY_PREFIX, secret].concat())?;
+        // The defaults are valid for all time, so no clock matters.
+        let certificate = CertificateParams::new(["shared-key".to_owned()])?.self_signed(&key)?;
+        Ok((certificate.pem(), key.serialize_pem()))
+    };
+    let (cert_pem, key_pem) = make().map_err(|error| TlsError::Make { flag, error })?;
+    let directory = data_directory.join("fixtures/shared-key");
+    let (cert, key) = (directory.join(CERT_FILE), directory.join(KEY_FILE));
+    // Running connections reload a file that changes.
+    let update = |path: &Path, text: &str| match fs::read_to_string(path) {
+        Ok(present) if present == text => Ok(()),
+        _ => write(path, text),
+    };
+    let saved = create_directories(&directory)
+        .and_then(|()| update(&key, &key_pem))
+        .and_then(|()| update(&cert, &cert_pem));
+    saved.map_err(|error| TlsError::Keep { flag, path: directory, error })?;
+    Ok(TlsOptions {
+        cert_file: Some(cert.clone()),
+        key_file: Some(key),
+        trusted_ca_file: Some(cert),
+        client_cert_auth: true,
+        ..TlsOptions::new(TlsSide::Peer)
+    })
+}
+
 fn own_certificate(
     options: &TlsOptions,
     data_directory: &Path,

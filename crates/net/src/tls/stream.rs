@@ -6,12 +6,12 @@ use std::task::{Context, Poll};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio_rustls::TlsStream;
-use tokio_rustls::rustls::server::ParsedCertificate;
+
 use x509_parser::certificate::X509Certificate;
 use x509_parser::prelude::FromDer as _;
 
 use super::certificate::Certificate;
-use super::verify::is_valid_for;
+use super::verify::PeerCertificate;
 use crate::socket::Socket;
 
 /// A plaintext or TLS connection. TLS may keep written bytes until they are flushed.
@@ -40,12 +40,15 @@ impl Stream {
         Some(parsed.validity().not_after.timestamp())
     }
 
+    /// The verified certificate of the other side.
+    pub fn peer_certificate(&self) -> Option<PeerCertificate> {
+        let Self::Tls(stream) = self else { return None };
+        Some(PeerCertificate(stream.get_ref().1.peer_certificates()?.first()?.clone()))
+    }
+
     /// Whether the other side has presented a certificate that is valid for this host.
     pub(crate) fn is_certified_for(&self, host: &str) -> bool {
-        let Self::Tls(stream) = self else { return false };
-        let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
-        let parsed = certificate.and_then(|it| ParsedCertificate::try_from(it).ok());
-        parsed.is_some_and(|parsed| is_valid_for(&parsed, host))
+        self.peer_certificate().is_some_and(|certificate| certificate.is_valid_for(host))
     }
 
     /// The common name in the verified certificate of the client, on a server's connection.

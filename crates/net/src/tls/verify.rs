@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::iter;
+use std::path::Path;
 use std::sync::Arc;
 
 use tokio_rustls::rustls::client::danger::{
@@ -20,6 +21,7 @@ use x509_parser::num_bigint::BigUint;
 use super::certificate::{Certificate, Usage};
 use super::options::TlsOptions;
 use super::unusual::{UnusualVerifier, verify_tls12, verify_tls13};
+use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 
 /// The names of which a valid certificate must have one. An empty list allows all.
 #[derive(Clone, Debug, Default)]
@@ -61,6 +63,43 @@ pub(super) fn is_valid_for(certificate: &ParsedCertificate<'_>, host: &str) -> b
     ServerName::try_from(host).is_ok_and(|name| verify_server_name(certificate, &name).is_ok())
 }
 
+/// The name that a server's certificate must have.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ServerNames {
+    /// The host that was dialled.
+    Host,
+    /// That host, or this name.
+    HostOr(String),
+    /// This name.
+    Only(String),
+    /// Any name. The signature of a trusted authority is enough.
+    Any,
+}
+
+/// A certificate that outlasts its connection.
+#[derive(Clone, Debug)]
+pub struct PeerCertificate(pub(super) CertificateDer<'static>);
+
+impl PeerCertificate {
+    /// The first certificate of a file. `None` if it cannot be read.
+    pub fn read(path: &Path) -> Option<Self> {
+        CertificateDer::from_pem_slice(&std::fs::read(path).ok()?).ok().map(Self)
+    }
+
+    /// Whether one of its alternative names matches this host name or IP address.
+    pub fn is_valid_for(&self, host: &str) -> bool {
+        ParsedCertificate::try_from(&self.0).is_ok_and(|parsed| is_valid_for(&parsed, host))
+    }
+}
+
+/// Whether a client must have a certificate. A certificate that it presents must always be valid.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum ClientCertificates {
+    Required,
+    Optional,
+}
+
 /// Verifies clients, and members that connect to this one.
 #[derive(Debug)]
 pub(super) struct ClientVerifier {
@@ -69,6 +108,7 @@ pub(super) struct ClientVerifier {
     pub(super) allowed: AllowedNames,
     /// The serial numbers of revoked certificates of all authorities.
     pub(super) revoked: BTreeSet<BigUint>,
+    pub(super) clients: ClientCertificates,
 }
 
 impl ClientVerifier {
@@ -86,6 +126,10 @@ impl ClientVerifier {
 }
 
 impl ClientCertVerifier for ClientVerifier {
+    fn client_auth_mandatory(&self) -> bool {
+        self.clients == ClientCertificates::Required
+    }
+
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
         self.verifier.root_hint_subjects()
     }
@@ -136,6 +180,7 @@ pub(super) struct ServerVerifier {
     /// for `--insecure-skip-tls-verify`.
     verifier: Option<(Arc<WebPkiServerVerifier>, UnusualVerifier)>,
     allowed: AllowedNames,
+    pub(super) names: ServerNames,
     algorithms: WebPkiSupportedAlgorithms,
 }
 
@@ -145,7 +190,26 @@ impl ServerVerifier {
         allowed: AllowedNames,
         provider: &CryptoProvider,
     ) -> Self {
-        Self { verifier, allowed, algorithms: provider.signature_verification_algorithms }
+        let algorithms = provider.signature_verification_algorithms;
+        Self { verifier, allowed, names: ServerNames::Host, algorithms }
+    }
+
+    fn check_name(
+        &self,
+        certificate: &CertificateDer<'_>,
+        host: &ServerName<'_>,
+    ) -> Result<(), Error> {
+        let parsed = ParsedCertificate::try_from(certificate)?;
+        let has = |name: &str| {
+            let name = ServerName::try_from(name).map_err(|_| CertificateError::NotValidForName)?;
+            verify_server_name(&parsed, &name)
+        };
+        match &self.names {
+            ServerNames::Host => verify_server_name(&parsed, host),
+            ServerNames::HostOr(name) => verify_server_name(&parsed, host).or_else(|_| has(name)),
+            ServerNames::Only(name) => has(name),
+            ServerNames::Any => Ok(()),
+        }
     }
 }
 
@@ -158,12 +222,17 @@ impl ServerCertVerifier for ServerVerifier {
         ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        if let Some((verifier, unusual)) = &self.verifier
-            && let Err(error) =
-                verifier.verify_server_cert(end_entity, intermediates, name, ocsp, now)
-        {
-            unusual.verify(end_entity, Usage::Server, now, error)?;
-            verify_server_name(&ParsedCertificate::try_from(end_entity)?, name)?;
+        if let Some((verifier, unusual)) = &self.verifier {
+            match verifier.verify_server_cert(end_entity, intermediates, name, ocsp, now) {
+                // The library checks the name last, so the chain is valid.
+                Ok(_)
+                | Err(Error::InvalidCertificate(
+                    CertificateError::NotValidForName
+                    | CertificateError::NotValidForNameContext { .. },
+                )) => {}
+                Err(error) => unusual.verify(end_entity, Usage::Server, now, error)?,
+            }
+            self.check_name(end_entity, name)?;
         }
         self.allowed.check(end_entity)?;
         Ok(ServerCertVerified::assertion())

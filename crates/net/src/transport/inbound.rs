@@ -31,7 +31,7 @@ use super::{copies, peer_status};
 use crate::description::Description;
 use crate::identity::{ClusterId, Incarnation, hex};
 use crate::rate_limit::RateLimit;
-use crate::socket::{Address, Socket};
+use crate::socket::{Address, Guests, Socket};
 use crate::tls::{Stream, TlsServer, explain, is_closed};
 use crate::url::Url;
 
@@ -162,7 +162,12 @@ impl Inbound {
             match listener.accept().await {
                 Ok((stream, remote)) => {
                     let inbound = Arc::clone(&self);
-                    tokio::spawn(inbound.serve(stream, tls.clone(), remote));
+                    tokio::spawn(inbound.receive_caller(
+                        stream,
+                        tls.clone(),
+                        listener.guests(),
+                        remote,
+                    ));
                 }
                 Err(error) => {
                     tracing::warn!(%error, "cannot accept peer connection");
@@ -172,7 +177,13 @@ impl Inbound {
         }
     }
 
-    async fn serve(self: Arc<Self>, stream: Socket, tls: Option<TlsServer>, remote: Address) {
+    async fn receive_caller(
+        self: Arc<Self>,
+        stream: Socket,
+        tls: Option<TlsServer>,
+        guests: Option<Guests>,
+        remote: Address,
+    ) {
         let Ok(_permit) = self.connections.try_acquire() else {
             if let Some(unreported) = self.rejections.report() {
                 let limit = self.config.inbound_connections_max;
@@ -180,6 +191,14 @@ impl Inbound {
             }
             return;
         };
+        let Some(guests) = guests else { return self.serve(stream, tls, remote).await };
+        let deadline = Duration::from_millis(self.config.handshake_timeout_ms);
+        if let Ok(Ok(Some(stream))) = timeout(deadline, guests.divert(stream)).await {
+            self.serve(stream, tls, remote).await;
+        }
+    }
+
+    async fn serve(self: &Arc<Self>, stream: Socket, tls: Option<TlsServer>, remote: Address) {
         let deadline = Duration::from_millis(self.config.handshake_timeout_ms);
         let secured = timeout(deadline, secure(stream, tls.as_ref())).await;
         let mut stream = match secured.unwrap_or(Err(InboundError::Late)) {
@@ -298,7 +317,7 @@ impl Inbound {
         let deadline = Duration::from_millis(self.config.handshake_timeout_ms);
         let hello =
             timeout(deadline, read_hello(stream)).await.map_err(|_| InboundError::Late)??;
-        let verifies_identity = tls.is_some_and(TlsServer::verifies_identity);
+        let verifies_identity = tls.is_some_and(|tls| tls.needs_identity_of(stream));
         let mut verdict = self.admit(&hello, verifies_identity.then_some(stream));
         if verdict.is_ok() && !matches!(hello.purpose, Purpose::Roster | Purpose::Tell) {
             // If the peer gives up during this check, its next attempt finds it admitted.

@@ -8,9 +8,9 @@ use quorate_raft::NodeId;
 
 use super::super::flags::Flags;
 use super::error::ConfigError;
-use super::host::own_address;
 use super::urls::{seen_from_outside, urls};
 use super::{ClusterMember, InitialState};
+use quorate_net::interfaces::own_address;
 
 const ADVERTISED: &str = "initial-advertise-peer-urls";
 const LISTENING: &str = "listen-peer-urls";

@@ -2,9 +2,9 @@ use std::net::Ipv4Addr;
 
 use quorate_node::identity::member_id;
 
-use super::host::own_address;
 use super::urls::seen_from_outside;
 use super::*;
+use quorate_net::interfaces::own_address;
 
 const THREE: &str = "--initial-cluster=a=http://h1:2380,b=http://h2:2380,c=http://h3:2380";
 

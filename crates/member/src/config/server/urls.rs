@@ -6,7 +6,7 @@ use quorate_node::url::Url;
 
 use super::super::flags::{Flags, default_value};
 use super::error::ConfigError;
-use super::host::own_address;
+use quorate_net::interfaces::own_address;
 
 /// All IPv4 addresses, as the host of a listen URL.
 const ANY_HOST: &str = "0.0.0.0";
