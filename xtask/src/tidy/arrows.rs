@@ -17,6 +17,7 @@ const RUNNING: &[&str] = &[
     "service",
     "api",
     "console",
+    "link",
     "consul",
     "raft-node",
     "client",
@@ -26,7 +27,8 @@ const RUNNING: &[&str] = &[
     "server",
 ];
 /// Crates that serve clients.
-const SERVING: &[&str] = &["api", "console", "consul", "raft-node", "client", "member", "server"];
+const SERVING: &[&str] =
+    &["api", "console", "link", "consul", "raft-node", "client", "member", "server"];
 /// Crates that speak gRPC, and `service`, whose `compat` names a status code.
 const GRPC: &[&str] =
     &["service", "api", "consul", "raft-node", "client", "migration", "member", "server"];
@@ -145,7 +147,7 @@ mod tests {
             what,
             [
                 "`wal` must not depend on `kv` (ARCHITECTURE.md)",
-                "only net, runtime, quorate, node, service, api, console, consul, raft-node, client, \
+                "only net, runtime, quorate, node, service, api, console, link, consul, raft-node, client, \
                  migration, archive, member, server may depend on `tokio`"
             ]
         );
