@@ -44,6 +44,14 @@ impl Registry {
         Ok(registry)
     }
 
+    /// An empty registry whose next change gets a higher index than this one.
+    pub fn after_index(index: u64) -> Self {
+        let mut registry = Self { now: index, ..Self::default() };
+        registry.touch(LAST);
+        registry.rows.commit();
+        registry
+    }
+
     /// The names and contents of the rows that changed since the last call; removed ones are empty.
     pub fn take_flush(&mut self) -> Vec<(Vec<u8>, Vec<u8>)> {
         self.rows.take_flush()

@@ -9,7 +9,8 @@ use quorate_kv::KvError;
 use quorate_kv::auth::{Auth, User};
 use quorate_node::runtime::Handle;
 use quorate_node::transport::PeerStatus;
-use quorate_raft::{NodeId, Role};
+use quorate_node::url::Url;
+use quorate_raft::{ConfigurationChange, MemberChange, NodeId, Role};
 use quorate_registry::{Command as RegistryCommand, Outcome, Registry, Scope};
 use thiserror::Error;
 
@@ -19,9 +20,9 @@ use crate::callers::{Callers, CertificateName};
 use crate::error::ServiceError;
 use crate::format_level::use_format;
 use crate::gate::{Consistency, Gate};
-use crate::info::ClusterInfo;
+use crate::info::{ApiLimits, ClusterInfo};
 use crate::machine::{Applied, Author, Command, KvMachine, Subscription};
-use crate::members::{ClusterMember, Members};
+use crate::members::{ClusterMember, Members, NewMember};
 use crate::probe::Probe;
 use crate::recent_requests::RecentRequests;
 
@@ -234,6 +235,35 @@ impl Backend {
         let info = self.info();
         let remove = |members: &Members, reachable: &_| members.remove(id, reachable, &info.limits);
         Ok(self.gate().change_members(&Author::Member, remove).await.map(drop)?)
+    }
+
+    /// The members with all committed changes.
+    pub async fn current_members(&self) -> Result<Members, BackendError> {
+        Ok(self.gate().read(Consistency::Linearizable, Members::of).await?)
+    }
+
+    /// Adds a running member, which votes once it has caught up. Until then it counts in no quorum,
+    /// so this also works while another member is down.
+    pub async fn add_running_member(&self, url: Url, now_unix_s: u64) -> Result<(), BackendError> {
+        let limits = ApiLimits { strict_reconfiguration: false, ..self.info().limits.clone() };
+        let new = NewMember { peer_urls: vec![url], is_learner: false };
+        let add = |members: &Members, reachable: &_| {
+            Ok(members.add(&new, now_unix_s, reachable, &limits)?.1)
+        };
+        Ok(self.gate().change_members(&Author::Member, add).await.map(drop)?)
+    }
+
+    /// Changes the peer URL of a member.
+    pub async fn move_member(&self, id: NodeId, url: Url) -> Result<(), BackendError> {
+        let update = |members: &Members, _: &_| members.update(id, std::slice::from_ref(&url));
+        Ok(self.gate().change_members(&Author::Member, update).await.map(drop)?)
+    }
+
+    /// Removes a member if the configuration still has this version. The caller has judged the quorum.
+    pub async fn remove_dead_member(&self, id: NodeId, version: u64) -> Result<(), BackendError> {
+        let steps = vec![MemberChange::Remove { id }];
+        let change = ConfigurationChange { expected: Some(version), steps, always_joint: false };
+        Ok(self.handle().change_members(change).await.map(drop).map_err(ServiceError::from)?)
     }
 
     /// Transfers leadership from this member, and waits until `to` leads.
