@@ -1,52 +1,137 @@
 //! Finds the rights of a client from its token, or from its user of etcd's API.
 
-use std::sync::PoisonError;
-
-use axum::http::{HeaderMap, header};
+use axum::http::{HeaderMap, StatusCode, header};
 use quorate_service::{CertificateName, Consistency};
+use serde::{Deserialize, Serialize};
 
-use crate::acl::policies::{Grants, Link};
+use crate::acl::policies::{Granted, Grants, Link, Sources};
 use crate::acl::tokens::Token;
 use crate::acl::{ANONYMOUS_SECRET, MANAGEMENT, Rights, not_found};
-use crate::consul::Consul;
+use crate::consul::{Consul, TokenKind};
+use crate::formats::{json, sha256};
 use crate::refusal::Refusal;
+use crate::remote::{Client, Message};
 use crate::work::Steps;
 
 /// Larger policies are parsed on another thread.
 const BRIEF_POLICY_BYTES_MAX: usize = 32 << 10;
 
-/// The rights of a token, or else of a certificate, or else of the agent's default token.
+/// The rights of a token, as a server sends them to an agent.
+#[derive(Clone, Deserialize, Serialize)]
+pub(crate) enum Entitlement {
+    Unenforced,
+    Granted { granted: Granted, allows_by_default: bool },
+}
+
+/// The stored sources of a token's rights.
+struct Found {
+    sources: Sources,
+    allows_by_default: bool,
+}
+
+/// On a member: the rights of a token. An empty one is anonymous.
 pub(crate) async fn resolve(
     consul: &Consul,
     secret: &str,
-    certificate: Option<CertificateName>,
+    user: Option<CertificateName>,
     consistency: Consistency,
 ) -> Result<Rights, Refusal> {
-    // While etcd's API requires users, this one must not be a way around them.
-    let has_users = consul.store.backend.auth().await?.is_enabled();
-    if !has_users && !consul.settings.acl.enabled {
+    let Some(Found { sources, allows_by_default }) =
+        find(consul, secret, user, consistency).await?
+    else {
+        return Ok(Rights::unenforced());
+    };
+    let (bytes, settings) = (sources.bytes()?, consul.settings());
+    let parse = move || Rights::new(sources.granted(&settings.datacenter), allows_by_default);
+    if bytes <= BRIEF_POLICY_BYTES_MAX {
+        return Ok(parse());
+    }
+    consul.workers.run(Steps::Long, move |_| Ok(parse())).await
+}
+
+/// As [`resolve`], for an agent.
+pub(crate) async fn entitlement(
+    consul: &Consul,
+    secret: &str,
+    consistency: Consistency,
+) -> Result<Entitlement, Refusal> {
+    let Some(Found { sources, allows_by_default }) =
+        find(consul, secret, None, consistency).await?
+    else {
+        return Ok(Entitlement::Unenforced);
+    };
+    sources.bytes()?;
+    Ok(Entitlement::Granted {
+        granted: sources.granted(&consul.settings().datacenter),
+        allows_by_default,
+    })
+}
+
+/// The rights of the agent's recovery token, if this is that token.
+pub(crate) fn of_recovery(consul: &Consul, secret: &str) -> Option<Rights> {
+    let recovery = consul.token(TokenKind::Recovery);
+    let is_given = !recovery.is_empty() && sha256(recovery.as_bytes()) == sha256(secret.as_bytes());
+    (is_given && consul.settings().acl.enabled)
+        .then(|| Rights::new(Granted::for_recovery(consul.node_name()), false))
+}
+
+/// On an agent without a member: asks a server. While none answers, `acl.down_policy` decides.
+pub(crate) async fn ask_server(
+    consul: &Consul,
+    client: &Client,
+    secret: &str,
+) -> Result<Rights, Refusal> {
+    let (settings, key) = (consul.settings(), sha256(secret.as_bytes()));
+    if !settings.acl.enabled {
         return Ok(Rights::unenforced());
     }
-    let allows_by_default = !has_users && consul.settings.acl.default_policy != "deny";
-    let default = consul.default_token.lock().unwrap_or_else(PoisonError::into_inner).clone();
-    let certificate = certificate
-        .filter(|CertificateName(name)| has_users && secret.is_empty() && !name.is_empty());
-    let secret = [secret, &default, ANONYMOUS_SECRET]
-        .into_iter()
-        .find(|it| !it.is_empty())
-        .unwrap_or_default();
-    let datacenter = consul.settings.datacenter.clone();
+    let entitlement = match client.ask::<Entitlement>(&Message::Rights(secret.to_owned())).await {
+        Ok(entitlement) => {
+            client.entitlements.insert(key, entitlement.clone(), json::encoded_bytes(&entitlement));
+            entitlement
+        }
+        Err(error) if error.status == StatusCode::FORBIDDEN => {
+            client.entitlements.remove(&key);
+            return Err(error);
+        }
+        Err(error) => match &*settings.acl.down_policy {
+            "allow" => Entitlement::Unenforced,
+            "deny" => return Err(error),
+            _ => client.entitlements.get(&key).ok_or(error)?,
+        },
+    };
+    Ok(match entitlement {
+        Entitlement::Unenforced => Rights::unenforced(),
+        Entitlement::Granted { granted, allows_by_default } => {
+            Rights::new(granted, allows_by_default)
+        }
+    })
+}
+
+/// `None` while no rights are enforced. A user, named by a certificate, comes before the token.
+async fn find(
+    consul: &Consul,
+    secret: &str,
+    user: Option<CertificateName>,
+    consistency: Consistency,
+) -> Result<Option<Found>, Refusal> {
+    // While etcd's API requires users, this one must not be a way around them.
+    let (has_users, settings) =
+        (consul.store().backend.auth().await?.is_enabled(), consul.settings());
+    if !has_users && !settings.acl.enabled {
+        return Ok(None);
+    }
+    let allows_by_default = !has_users && settings.acl.default_policy != "deny";
+    let secret = if secret.is_empty() { ANONYMOUS_SECRET } else { secret };
     let read = |grants: Option<Grants>| {
-        let (secret, datacenter) = (secret.to_owned(), datacenter.clone());
-        consul.store.backend.read_registry(consistency, move |registry| {
+        let (secret, datacenter) = (secret.to_owned(), settings.datacenter.clone());
+        consul.store().backend.read_registry(consistency, move |registry| {
             let grants = grants.or_else(|| Some(Token::with_secret(registry, &secret)?.grants))?;
             Some(grants.resolve(registry, &datacenter))
         })
     };
-    let mut granted = match &certificate {
-        Some(name) => {
-            read(grants_of_user(consul, &HeaderMap::new(), Some(name.clone())).await).await?
-        }
+    let mut granted = match user.filter(|CertificateName(name)| has_users && !name.is_empty()) {
+        Some(name) => read(grants_of_user(consul, &HeaderMap::new(), Some(name)).await).await?,
         None => read(None).await?,
     };
     if granted.is_none()
@@ -59,12 +144,7 @@ pub(crate) async fn resolve(
     }
     // The anonymous token exists only after the first start with ACLs.
     let granted = granted.or_else(|| (secret == ANONYMOUS_SECRET).then(Default::default));
-    let sources = granted.ok_or_else(not_found)?;
-    if sources.bytes()? <= BRIEF_POLICY_BYTES_MAX {
-        return Ok(Rights::new(sources.granted(&datacenter), allows_by_default));
-    }
-    let parse = move |_: &_| Ok(Rights::new(sources.granted(&datacenter), allows_by_default));
-    consul.workers.run(Steps::Long, parse).await
+    Ok(Some(Found { sources: granted.ok_or_else(not_found)?, allows_by_default }))
 }
 
 /// A user has the policies and roles that are named like its roles in etcd's API.
@@ -73,7 +153,7 @@ async fn grants_of_user(
     headers: &HeaderMap,
     certificate: Option<CertificateName>,
 ) -> Option<Grants> {
-    let user = consul.store.backend.user(headers, certificate).await.ok()??;
+    let user = consul.store().backend.user(headers, certificate).await.ok()??;
     let named = Vec::from_iter(
         user.roles().iter().map(|name| Link { id: String::new(), name: name.clone() }),
     );

@@ -1,58 +1,110 @@
-//! The state that all requests of one member share.
+//! The state that all requests of one agent share.
 
-use std::sync::{Arc, Mutex};
-use std::time::Duration;
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
 
 use quorate_service::Site;
 use tokio::sync::{Semaphore, watch};
 use tokio::task::spawn_blocking;
-use tokio::time::sleep;
 
-use crate::acl::tokens;
-use crate::agent::{Agent, Synchronizer};
+use crate::agent::{Agent, Subject};
+use crate::endpoints::catalog::rendered::Renderings;
+use crate::limits::ITEM_BYTES_MAX;
+use crate::links::Links;
+use crate::memory::Memory;
 use crate::refusal::Refusal;
+use crate::remote::Client;
+use crate::roll::Roll;
 use crate::settings::{Settings, Source};
 use crate::store::Store;
+use crate::tallies::Tallies;
 use crate::work::Workers;
 
-/// Interval at which expired tokens are removed.
-const EXPIRY_INTERVAL: Duration = Duration::from_secs(60);
-
-/// Consul's API on one member.
+/// Consul's API on one member, or on an agent that is no member.
 pub struct Consul {
-    pub(crate) store: Store,
-    pub(crate) site: Site,
-    pub(crate) mirror: Option<String>,
+    pub(crate) role: Role,
     pub(crate) sources: Vec<Source>,
-    pub(crate) settings: Settings,
+    pub(crate) settings: watch::Sender<Arc<Settings>>,
+    pub(crate) node_name: String,
     pub(crate) agent: Arc<Agent>,
-    /// The token of requests without one, and of DNS.
-    pub(crate) default_token: Mutex<String>,
-    /// A snapshot is held in memory, so only one is saved or restored at a time.
-    pub(crate) snapshots: Semaphore,
+    pub(crate) memory: Arc<Memory>,
+    /// `None` under `quorate server`, which takes no agents.
+    pub(crate) links: Option<Links>,
+    /// The tokens from `/v1/agent/token`, by kind. They replace those of the settings.
+    pub(crate) given_tokens: Mutex<BTreeMap<String, String>>,
+    /// The open connections of each client.
+    pub(crate) visitors: Mutex<BTreeMap<IpAddr, usize>>,
     pub(crate) workers: Workers,
     pub(crate) dns_connections: Arc<Semaphore>,
+    pub(crate) recursions: Semaphore,
+    pub(crate) tallies: Tallies,
     pub(crate) stopping: watch::Sender<bool>,
 }
 
-impl Consul {
-    /// Keeps the catalog in step with the agent's registrations. Never ends.
-    pub async fn run(self: Arc<Self>) {
-        let Self { agent, store, settings, mirror, .. } = &*self;
-        let synchronizer = Synchronizer { agent, store, settings, mirror: mirror.as_deref() };
-        tokio::join!(synchronizer.run(), self.expire_tokens());
-    }
+pub(crate) enum Role {
+    Server(Box<Server>),
+    /// Also a server that has no cluster yet.
+    Client(Box<Client>),
+}
 
-    async fn expire_tokens(&self) {
-        loop {
-            sleep(EXPIRY_INTERVAL).await;
-            if let Err(error) = tokens::remove_expired(&self.store, &self.workers).await {
-                tracing::debug!(%error, "cannot remove expired tokens");
-            }
+/// What only a member has.
+pub(crate) struct Server {
+    pub(crate) store: Store,
+    pub(crate) site: Site,
+    pub(crate) mirror: Option<String>,
+    /// A snapshot is held in memory, so only one is saved or restored at a time.
+    pub(crate) snapshots: Semaphore,
+    pub(crate) leaderless_since: Mutex<Option<Instant>>,
+    pub(crate) roll: Roll,
+    pub(crate) renderings: Renderings,
+}
+
+impl Server {
+    pub(crate) fn leaderless_for(&self) -> Option<Duration> {
+        lock(&self.leaderless_since).map(|since| since.elapsed())
+    }
+}
+
+/// No holder of these locks leaves a change half done.
+pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// The uses of the agent's own tokens.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum TokenKind {
+    /// For requests without a token, and in place of any other kind except `Recovery`.
+    Default,
+    /// To register the node.
+    Agent,
+    /// Gives access to this agent without any server.
+    Recovery,
+    Dns,
+    /// To register the services of the configuration.
+    Registration,
+}
+
+impl TokenKind {
+    pub(crate) const ALL: [Self; 5] =
+        [Self::Default, Self::Agent, Self::Recovery, Self::Dns, Self::Registration];
+
+    /// Its names in `/v1/agent/token`. The first is the current one.
+    pub(crate) fn names(self) -> &'static [&'static str] {
+        match self {
+            Self::Default => &["default", "acl_token"],
+            Self::Agent => &["agent", "acl_agent_token"],
+            Self::Recovery => &["agent_recovery", "agent_master", "acl_agent_master_token"],
+            Self::Dns => &["dns"],
+            Self::Registration => &["config_file_service_registration"],
         }
     }
+}
 
-    /// Reads the services and checks in the configuration files again. Logs the result.
+impl Consul {
+    /// Reads the configuration again, and applies what can change while the agent runs. Logs the
+    /// result.
     pub async fn reload(self: &Arc<Self>) {
         match self.reload_files().await {
             Ok(()) => tracing::info!("reloaded services and checks"),
@@ -63,20 +115,111 @@ impl Consul {
     }
 
     pub(crate) async fn reload_files(&self) -> Result<(), Refusal> {
-        let sources = self.sources.clone();
-        let loaded = spawn_blocking(move || Settings::load(&sources)).await;
-        let settings = loaded.map_err(Refusal::failed)?.map_err(Refusal::failed)?;
-        self.agent.change(move |all| settings.add_to(all).map_err(Refusal::failed)).await?;
-        self.agent.wait_for_catalog(&self.store).await;
+        let (sources, running) = (self.sources.clone(), self.settings());
+        let load = move || {
+            let mut settings = Settings::load(&sources)?;
+            settings.keep_from(&running);
+            settings.expand_templates().map(|()| Arc::new(settings))
+        };
+        let settings =
+            spawn_blocking(load).await.map_err(Refusal::failed)?.map_err(Refusal::failed)?;
+        let new = Arc::clone(&settings);
+        self.agent
+            .change(Subject::Everything, move |all| new.add_to(all).map_err(Refusal::failed))
+            .await?;
+        self.settings.send_replace(settings);
+        self.agent.compare_soon();
+        self.wait_for_catalog().await;
         Ok(())
+    }
+
+    /// Follows the settings, which a reload replaces.
+    pub fn settings_changes(&self) -> watch::Receiver<Arc<Settings>> {
+        self.settings.subscribe()
     }
 
     /// Answers all blocking queries now, so that their clients can move to another member.
     pub fn stop(&self) {
-        self.stopping.send_replace(true);
+        if !self.stopping.send_replace(true) {
+            self.agent.close();
+        }
+    }
+
+    /// Waits for [`Consul::stop`], or until a client has made an agent without a member leave.
+    pub async fn stopped(&self) {
+        let _ = self.stopping.subscribe().wait_for(|&stops| stops).await;
+    }
+
+    pub(crate) fn settings(&self) -> Arc<Settings> {
+        Arc::clone(&self.settings.borrow())
     }
 
     pub(crate) fn node_name(&self) -> &str {
-        &self.settings.node_name
+        &self.node_name
+    }
+
+    /// `None` on a member.
+    pub(crate) fn client(&self) -> Option<&Client> {
+        match &self.role {
+            Role::Server(_) => None,
+            Role::Client(client) => Some(client),
+        }
+    }
+
+    pub(crate) fn is_server(&self) -> bool {
+        self.client().is_none()
+    }
+
+    pub(crate) fn server(&self) -> &Server {
+        let Role::Server(server) = &self.role else {
+            unreachable!("an agent relays what needs a member")
+        };
+        server
+    }
+
+    pub(crate) fn store(&self) -> &Store {
+        &self.server().store
+    }
+
+    pub(crate) fn links(&self) -> &Links {
+        self.links.as_ref().expect("only `consul agent` uses links")
+    }
+
+    /// The limit for a stored node, service, check or session.
+    pub(crate) fn item_bytes_max(&self) -> usize {
+        match &self.role {
+            Role::Server(server) => {
+                ITEM_BYTES_MAX.min(server.store.backend.info().limits.request_bytes_max)
+            }
+            Role::Client(_) => ITEM_BYTES_MAX,
+        }
+    }
+
+    /// Lets a client find its change in the catalog, unless no leader could write it.
+    pub(crate) async fn wait_for_catalog(&self) {
+        if self.client().map_or_else(|| self.store().knows_leader(), Client::is_led) {
+            self.agent.wait_for_catalog().await;
+        }
+    }
+
+    /// Empty if there is none.
+    pub(crate) fn token(&self, kind: TokenKind) -> String {
+        let (settings, given) = (self.settings.borrow(), lock(&self.given_tokens));
+        let tokens = &settings.acl.tokens;
+        let of = |kind: TokenKind| {
+            given.get(kind.names()[0]).unwrap_or(match kind {
+                TokenKind::Default => &tokens.default,
+                TokenKind::Agent => &tokens.agent,
+                TokenKind::Recovery => &tokens.agent_recovery,
+                TokenKind::Dns => &tokens.dns,
+                TokenKind::Registration => &tokens.config_file_service_registration,
+            })
+        };
+        if of(kind).is_empty() && kind != TokenKind::Recovery {
+            of(TokenKind::Default)
+        } else {
+            of(kind)
+        }
+        .clone()
     }
 }

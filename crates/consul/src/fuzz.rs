@@ -10,6 +10,7 @@ use crate::acl::parse_rules;
 use crate::dns::{Query, Transport};
 use crate::endpoints::cluster::snapshot::{pack, unpack};
 use crate::formats::filter::Filter;
+use crate::formats::templates;
 use crate::settings::{Settings, Source};
 use crate::work::Work;
 
@@ -58,4 +59,25 @@ fn fuzz_consul_snapshots() {
     fuzz(20, &[pack(json!({}), &Registry::default().snapshot()).unwrap()], |bytes| {
         unpack(bytes, 1000, |_| Ok(())).is_ok()
     });
+}
+
+#[test]
+fn fuzz_address_templates() {
+    let samples = [
+        r#"{{ GetAllInterfaces | include "network" "127.0.0.0/8" | sort "size,-name" | limit 1 | attr "address" }} a"#,
+        r#"{{- GetInterfaceIP "lo" -}}"#,
+    ];
+    let interfaces = quorate_net::interfaces::all();
+    fuzz(2, &samples, |bytes| {
+        templates::expand(&String::from_utf8_lossy(bytes), &interfaces).is_ok()
+    });
+}
+
+#[test]
+fn fuzz_the_state_of_a_consul_snapshot() {
+    let archive = include_bytes!("../../../tests/conformance/suite/consul/consul-1.8.7.snap");
+    let mut files = tar::Archive::new(flate2::read::GzDecoder::new(&archive[..]));
+    let mut state = Vec::new();
+    std::io::copy(&mut files.entries().unwrap().nth(1).unwrap().unwrap(), &mut state).unwrap();
+    fuzz(20, &[state], |mut bytes| crate::import::import(&mut bytes).is_ok());
 }

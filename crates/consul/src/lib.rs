@@ -5,6 +5,9 @@
 //! - Run [`maintain`] on every member, also without this API: any member can become the leader.
 //! - Load a [`Prepared`] before the member writes data, and [start](Prepared::start) it afterwards.
 //! - Run [`Consul::run`], pass HTTP requests to [`Consul::answer`], and serve each [`DnsPort`].
+//! - Under `consul agent`, give a member its [`Links`] and run [`Consul::serve_links`]. Start an
+//!   agent [without a member](Prepared::start_without_member). A server without data starts that way
+//!   too, runs [`Consul::find_cluster`] instead of [`Consul::run`], and then starts its member.
 //! - Call [`Consul::stop`] before the ports close, and stop on SIGTERM.
 //!
 //! # Design
@@ -12,12 +15,13 @@
 //! Each layer imports only those below it:
 //!
 //! ```text
-//!   start, http, dns         the ways in
+//!   start, duties            the start, and the tasks beside the requests
+//!   http, dns, entrance      the ways in: for clients, resolvers, and other agents
 //!   endpoints                one function for each path
 //!   exchange, access         a call, its rights and its reply
-//!   consul                   the state that all calls share
-//!   agent, node_health       the tasks that keep the catalog current
-//!   acl, settings, registrations, probes, definitions, limits, store, formats, work, refusal
+//!   consul, remote           the state that all calls share, and an agent's link to its server
+//!   agent, node_health, roll the own registrations, and the health of nodes
+//!   acl, queries, import, settings, registrations, probes, definitions, limits, store, formats, ...
 //! ```
 //!
 //! An endpoint is a function from a call to a reply (`http/routes.rs` lists all). It never waits for
@@ -27,40 +31,57 @@
 //! The cost of a request is bounded before it is paid. `limits.rs` bounds what a proposal may write.
 //! The apply thread only collects shared rows, and `work.rs` renders long answers on other threads.
 //!
-//! Answers and error texts are those of Consul 1.8.7, because clients match them.
+//! Answers and error texts are those of Consul, because clients match them.
 
 mod access;
 mod acl;
 mod agent;
+mod cache;
+mod commands;
 mod consul;
 mod definitions;
 mod dns;
+mod duties;
 mod endpoints;
+mod entrance;
 mod exchange;
+mod files;
 mod formats;
 #[cfg(test)]
 mod fuzz;
 mod http;
+mod import;
 mod limits;
+mod links;
+mod memory;
 mod node_health;
 mod probes;
+mod queries;
 mod refusal;
 mod registrations;
+mod remote;
+mod roll;
+mod sessions;
 mod settings;
 mod start;
 mod store;
+mod tallies;
 mod work;
 
-pub use agent::StateError;
+pub use commands::{CommandError, LocalAgent};
 pub use consul::Consul;
 pub use dns::DnsPort;
 pub use endpoints::agent::monitor::LogMonitor;
+pub use entrance::{Admission, Arrivals};
+pub use files::StateError;
+pub use http::Visitor;
+pub use links::Links;
 pub use node_health::maintain;
-pub use settings::{Addresses, Ports, Settings, SettingsError, Source};
+pub use settings::{Addresses, Network, Ports, Security, Settings, SettingsError, Source};
 pub use start::{Host, Prepared, StartError};
 
 /// The version of Consul whose API this crate speaks.
-pub const EMULATED_VERSION: &str = "1.8.7";
+pub const EMULATED_VERSION: &str = "1.22.0";
 
 #[cfg(test)]
 #[global_allocator]

@@ -52,7 +52,7 @@ fn writes(verb: Verb) -> bool {
 }
 
 /// Checks the size of the node, service, check or session that an operation writes.
-pub(crate) fn check_item(store: &Store, operation: &Operation) -> Result<(), Refusal> {
+pub(crate) fn check_item(bytes_max: usize, operation: &Operation) -> Result<(), Refusal> {
     let kind = match operation {
         Operation::Node(verb, _) if writes(*verb) => "node",
         Operation::Check(verb, _) if writes(*verb) => "check",
@@ -72,7 +72,7 @@ pub(crate) fn check_item(store: &Store, operation: &Operation) -> Result<(), Ref
         }
         _ => return Ok(()),
     };
-    let bytes_max = ITEM_BYTES_MAX.min(store.backend.info().limits.request_bytes_max);
+
     check_count(&format!("bytes in a {kind}"), encoded_bytes(operation), bytes_max)
 }
 
@@ -88,19 +88,27 @@ pub(crate) async fn admit(store: &Store, operations: &[Operation]) -> Result<(),
     if !writes_checks && !store.is_full().await? {
         return Ok(());
     }
-    let operations = operations.to_vec();
-    let effect = store.read(move |registry| Effect::of(registry, &operations)).await?;
-    check_copies(effect.copied_bytes)?;
-    check_count("checks of a node itself", effect.node_checks, NODE_CHECKS_MAX)?;
-    if effect.adds_data && store.is_full().await? {
+    if check_products(store, operations).await?.adds_data && store.is_full().await? {
         return Err(BackendError::Failed("mvcc: database space exceeded").into());
     }
     Ok(())
 }
 
+/// Checks the numbers of checks and of their copies of tags.
+pub(crate) async fn check_products(
+    store: &Store,
+    operations: &[Operation],
+) -> Result<Effect, Refusal> {
+    let operations = operations.to_vec();
+    let effect = store.read(move |registry| Effect::of(registry, &operations)).await?;
+    check_copies(effect.copied_bytes)?;
+    check_count("checks of a node itself", effect.node_checks, NODE_CHECKS_MAX)?;
+    Ok(effect)
+}
+
 /// What the checks and releases of a transaction would do.
 #[derive(Default)]
-struct Effect {
+pub(crate) struct Effect {
     copied_bytes: usize,
     /// The most checks that a node which gets another would have.
     node_checks: usize,

@@ -11,22 +11,32 @@ use quorate_registry::{
 use quorate_service::{Backend, BackendError, Consistency};
 use tokio::time::sleep;
 
-use crate::definitions::{CheckDetails, NODE_CHECK, SERVER_SERVICE};
+use crate::definitions::{AgentMark, CheckDetails, NODE_CHECK, SERVER_SERVICE};
 use crate::formats::json;
 
 const INTERVAL: Duration = Duration::from_millis(250);
 
+/// Labels of the service `consul`. The server joins again after its removal.
+pub(crate) const LINK_LABEL: &str = "quorate_returns";
+/// The server can protect its peers with the `encrypt` of this name.
+pub(crate) const KEY_LABEL: &str = "quorate_key";
+
+/// The check of the node of an agent that is no server.
+pub(crate) fn agent_check(node: String, mark: AgentMark, health: Health) -> Check {
+    life_check(node, CheckDetails { agent: Some(mark), ..CheckDetails::default() }, health)
+}
+
 pub(crate) fn node_check(node: String, member: NodeId, health: Health) -> Check {
+    life_check(node, CheckDetails { member: Some(member.0), ..CheckDetails::default() }, health)
+}
+
+fn life_check(node: String, owner: CheckDetails, health: Health) -> Check {
     let output = if health == Health::Passing {
         "Agent alive and reachable"
     } else {
         "Agent not live or unreachable"
     };
-    let details = CheckDetails {
-        name: "Serf Health Status".to_owned(),
-        member: Some(member.0),
-        ..CheckDetails::default()
-    };
+    let details = CheckDetails { name: "Serf Health Status".to_owned(), ..owner };
     Check {
         node,
         id: NODE_CHECK.to_owned(),

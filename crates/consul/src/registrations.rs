@@ -10,8 +10,15 @@ use crate::definitions::{CheckDefinition, NODE_CHECK, SERVER_SERVICE, ServiceDef
 use crate::probes::Probe;
 use crate::refusal::Refusal;
 
-/// Services and checks together. Each change rewrites all of them.
-const ITEMS_MAX: usize = 10_000;
+/// Services and checks together.
+const ITEMS_MAX: usize = 25_000;
+
+pub(crate) fn check_size(count: usize) -> Result<(), Refusal> {
+    if count <= ITEMS_MAX {
+        return Ok(());
+    }
+    Err(Refusal::bad(format!("An agent can have at most {ITEMS_MAX} services and checks")))
+}
 
 /// By ID. As in the catalog, IDs that differ only in letter case replace each other.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
@@ -19,7 +26,7 @@ pub(crate) struct Registrations {
     pub(crate) services: BTreeMap<String, Arc<ServiceDefinition>>,
     pub(crate) checks: BTreeMap<String, Arc<CheckDefinition>>,
     /// The IDs of the services, and of the checks, that come from configuration files.
-    configured: (BTreeSet<String>, BTreeSet<String>),
+    pub(crate) configured: (BTreeSet<String>, BTreeSet<String>),
 }
 
 /// Checks a definition, and fills in its ID.
@@ -31,7 +38,8 @@ fn completed(mut check: CheckDefinition, allows_scripts: bool) -> Result<CheckDe
         check.check_id.clone_from(&check.name);
     }
     check.check(allows_scripts)?;
-    Probe::of(&check).map_err(|error| Refusal::bad(format!("Invalid check: {error}")))?;
+    Probe::of(&check, &Default::default())
+        .map_err(|error| Refusal::bad(format!("Invalid check: {error}")))?;
     Ok(check)
 }
 
@@ -58,7 +66,7 @@ impl Registrations {
         }
         self.configured.0.remove(&id);
         self.services.insert(id.clone(), Arc::new(service));
-        self.check_size()?;
+        check_size(self.count())?;
         let complete = |(number, mut check): (usize, CheckDefinition)| {
             if check.check_id.is_empty() {
                 check.check_id = if count == 1 {
@@ -123,7 +131,7 @@ impl Registrations {
             self.configured.1.remove(&check.check_id);
             self.checks.insert(check.check_id.clone(), Arc::new(check));
         }
-        self.check_size()
+        check_size(self.count())
     }
 
     /// The name of a check's service; `None` for a check of the node.
@@ -157,11 +165,9 @@ impl Registrations {
         counts
     }
 
-    fn check_size(&self) -> Result<(), Refusal> {
-        if self.services.len() + self.checks.len() <= ITEMS_MAX {
-            return Ok(());
-        }
-        Err(Refusal::bad(format!("An agent can have at most {ITEMS_MAX} services and checks")))
+    /// The number of services and checks.
+    pub(crate) fn count(&self) -> usize {
+        self.services.len() + self.checks.len()
     }
 
     /// Replaces the services and checks that come from configuration files.

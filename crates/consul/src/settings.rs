@@ -1,18 +1,27 @@
 //! Reads Consul's configuration files, in HCL or JSON.
 
+mod blocks;
 mod names;
+mod network;
+mod security;
+mod sources;
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use serde::Deserialize;
-use serde_json::{Map, Value};
 use thiserror::Error;
 
+pub(crate) use self::blocks::{Acl, Autopilot, Dns, Http, Limits, UnixSockets, Watch};
+pub(crate) use self::network::JOIN_PORT;
+pub use self::network::Network;
+pub use self::security::Security;
+use self::security::{AutoEncrypt, Tls};
+pub(crate) use self::sources::texts;
 use crate::definitions::{CheckDefinition, ServiceDefinition, check_meta};
-use crate::formats::{GoDuration, hcl, is_uuid, json};
+use crate::formats::{GoDuration, is_uuid, json};
 use crate::registrations::Registrations;
 
 /// A part of the configuration. Later parts replace values, and add to lists.
@@ -65,7 +74,7 @@ pub struct Settings {
     pub bootstrap: bool,
     /// The number of initial members; 0 if unknown.
     pub bootstrap_expect: usize,
-    /// The addresses of the initial members.
+    /// Addresses of servers to join.
     pub retry_join: Vec<String>,
     /// The data directory.
     pub data_dir: String,
@@ -127,6 +136,42 @@ pub struct Settings {
     pub(crate) dns_config: Dns,
     services: Vec<ServiceDefinition>,
     checks: Vec<CheckDefinition>,
+    /// A file or directory for the log, besides standard error.
+    pub log_file: String,
+    /// The size in bytes at which a new file begins; 0 for no limit.
+    pub log_rotate_bytes: u64,
+    /// How many earlier files are kept; 0 for all, and -1 for none.
+    pub log_rotate_max_files: i64,
+    log_rotate_duration: GoDuration,
+    ca_path: String,
+    server_name: String,
+    tls: Tls,
+    auto_encrypt: AutoEncrypt,
+    encrypt: String,
+    encrypt_verify_incoming: Option<bool>,
+    encrypt_verify_outgoing: Option<bool>,
+    pub(crate) enable_agent_tls_for_checks: bool,
+    serf_lan: String,
+    /// `ports.serf_lan`, for which [`Ports`] has no room.
+    serf_lan_port: Option<i32>,
+    pub(crate) advertise_addr_wan: String,
+    pub(crate) tagged_addresses: BTreeMap<String, String>,
+    pub(crate) alt_domain: String,
+    pub(crate) recursors: Vec<String>,
+    pub(crate) http_config: Http,
+    pub(crate) limits: Limits,
+    pub(crate) unix_sockets: UnixSockets,
+    pub(crate) watches: Vec<Watch>,
+    pub(crate) autopilot: Autopilot,
+    pub(crate) reconnect_timeout: Option<GoDuration>,
+    pub(crate) default_query_time: Option<GoDuration>,
+    pub(crate) max_query_time: Option<GoDuration>,
+    pub(crate) auto_reload_config: bool,
+    leave_on_terminate: Option<bool>,
+    skip_leave_on_interrupt: Option<bool>,
+    acl_agent_token: String,
+    acl_agent_master_token: String,
+    acl_down_policy: String,
 }
 
 /// Addresses to listen on, each list separated by spaces.
@@ -155,61 +200,26 @@ pub struct Ports {
     pub server: Option<i32>,
 }
 
-#[derive(Deserialize, Default)]
-#[serde(default)]
-pub(crate) struct Acl {
-    pub(crate) enabled: bool,
-    pub(crate) default_policy: String,
-    pub(crate) enable_key_list_policy: bool,
-    pub(crate) tokens: Tokens,
-}
-
-#[derive(Deserialize, Default)]
-#[serde(default)]
-pub(crate) struct Tokens {
-    #[serde(alias = "master")]
-    pub(crate) initial_management: String,
-    pub(crate) default: String,
-}
-
-#[derive(Deserialize, Default)]
-#[serde(default)]
-pub(crate) struct Dns {
-    pub(crate) allow_stale: bool,
-    pub(crate) only_passing: bool,
-    pub(crate) enable_truncate: bool,
-    pub(crate) udp_answer_limit: Option<usize>,
-    pub(crate) node_ttl: GoDuration,
-    /// By service name, which may end with `*`.
-    pub(crate) service_ttl: BTreeMap<String, GoDuration>,
-}
-
 impl Settings {
     /// Reads, merges and checks the sources.
     ///
     /// # Errors
     /// The first problem.
     pub fn load(sources: &[Source]) -> Result<Self, SettingsError> {
-        let (mut merged, mut unknown) = (Value::Object(Map::new()), Vec::new());
-        let mut add = |place: &str, text: &str| {
-            parse(place, text, &mut unknown).map(|parsed| merge(&mut merged, parsed))
-        };
-        for source in sources {
-            match source {
-                Source::Text(text) => add("the command line", text)?,
-                Source::Path(path) => {
-                    for file in files(path)? {
-                        add(&file.display().to_string(), &read(&file)?)?;
-                    }
-                }
-            }
-        }
+        let (merged, unknown) = sources::read(sources)?;
         let (mut settings, ignored): (Self, _) =
             json::decode(merged).map_err(|error| invalid("the configuration", error))?;
         (settings.ignored, settings.unknown) = (ignored, unknown);
         settings.fill_in();
         settings.check()?;
         Ok(settings)
+    }
+
+    /// A line for each unknown name, and one for the settings that have no effect.
+    pub fn warnings(&self) -> impl Iterator<Item = String> {
+        let ignored = (!self.ignored.is_empty())
+            .then(|| format!("settings without effect: {}", self.ignored.join(", ")));
+        self.unknown.iter().cloned().chain(ignored)
     }
 
     /// Logs the settings that have no effect.
@@ -220,6 +230,7 @@ impl Settings {
         if !self.ignored.is_empty() {
             tracing::warn!(settings = self.ignored.join(","), "Consul settings without effect");
         }
+        self.services.iter().for_each(ServiceDefinition::warn_of_sidecar);
     }
 
     /// Whether any setting asks for TLS.
@@ -231,7 +242,53 @@ impl Settings {
             self.verify_outgoing,
             self.verify_server_hostname,
         ];
-        switches.contains(&true) || !self.cert_file.is_empty()
+        switches.contains(&true) || !self.cert_file.is_empty() || self.tls.is_set()
+    }
+
+    /// The largest request in bytes that `limits` allows.
+    pub fn request_bytes_max(&self) -> usize {
+        self.limits.transaction_bytes_max()
+    }
+
+    /// The age at which a new log file begins.
+    pub fn log_rotate_duration(&self) -> std::time::Duration {
+        const DEFAULT: GoDuration = GoDuration::seconds(24 * 3600);
+        if self.log_rotate_duration.is_zero() { DEFAULT.0 } else { self.log_rotate_duration.0 }
+    }
+
+    /// Whether an agent that is no server leaves the cluster on `SIGTERM` or `SIGINT`.
+    pub fn leaves_on(&self, signal: &str) -> bool {
+        match signal {
+            "SIGINT" => self.skip_leave_on_interrupt != Some(true),
+            _ => self.leave_on_terminate != Some(false),
+        }
+    }
+
+    /// Keeps the running values of the settings that a reload cannot change.
+    pub(crate) fn keep_from(&mut self, running: &Self) {
+        for (new, old) in [
+            (&mut self.datacenter, &running.datacenter),
+            (&mut self.domain, &running.domain),
+            (&mut self.node_name, &running.node_name),
+            (&mut self.node_id, &running.node_id),
+            (&mut self.advertise_addr, &running.advertise_addr),
+        ] {
+            new.clone_from(old);
+        }
+        if std::mem::replace(&mut self.acl.default_policy, running.acl.default_policy.clone())
+            != self.acl.default_policy
+        {
+            tracing::warn!("acl.default_policy changes only with a restart");
+        }
+        if (self.acl.enabled, self.enable_script_checks)
+            != (running.acl.enabled, running.enable_script_checks)
+        {
+            tracing::warn!("acl.enabled and enable_script_checks change only with a restart");
+        }
+        self.server = running.server;
+        self.acl.enabled = running.acl.enabled;
+        self.acl.enable_key_list_policy = running.acl.enable_key_list_policy;
+        self.enable_script_checks = running.enable_script_checks;
     }
 
     /// Adds the defaults, and the values of settings from before Consul 1.4.
@@ -240,12 +297,22 @@ impl Settings {
         self.acl.enable_key_list_policy |= self.acl_enable_key_list_policy;
         self.datacenter.make_ascii_lowercase();
         self.domain = self.domain.trim_matches('.').to_ascii_lowercase();
+        self.alt_domain = self.alt_domain.trim_matches('.').to_ascii_lowercase();
+        for check in self.checks.iter_mut().filter(|check| check.name.is_empty()) {
+            check.name.clone_from(&check.check_id);
+        }
+        for service in &mut self.services {
+            service.checks.retain(|check| *check != CheckDefinition::default());
+        }
         for (setting, default) in [
             (&mut self.datacenter, "dc1"),
             (&mut self.domain, "consul"),
             (&mut self.acl.default_policy, &self.acl_default_policy),
             (&mut self.acl.tokens.initial_management, &self.acl_master_token),
             (&mut self.acl.tokens.default, &self.acl_token),
+            (&mut self.acl.tokens.agent, &self.acl_agent_token),
+            (&mut self.acl.tokens.agent_recovery, &self.acl_agent_master_token),
+            (&mut self.acl.down_policy, &self.acl_down_policy),
         ] {
             if setting.is_empty() {
                 default.clone_into(setting);
@@ -262,6 +329,17 @@ impl Settings {
         for (is_valid, setting, remedy) in [
             (is_label(&self.datacenter), "datacenter", labels),
             (self.domain.split('.').all(is_label), "domain", labels),
+            (
+                self.alt_domain.is_empty() || self.alt_domain.split('.').all(is_label),
+                "alt_domain",
+                labels,
+            ),
+            (
+                ["", "allow", "deny", "extend-cache", "async-cache"]
+                    .contains(&&*self.acl.down_policy),
+                "acl.down_policy",
+                "expected allow, deny, extend-cache or async-cache",
+            ),
             (!self.node_name.contains('\0'), "node_name", "remove the character NUL"),
             (self.node_id.is_empty() || is_uuid(&self.node_id), "node_id", "expected a UUID"),
             (
@@ -275,6 +353,9 @@ impl Settings {
             }
         }
         check_meta(&self.node_meta).map_err(|error| invalid("node_meta", error))?;
+        self.watches.iter().try_for_each(Watch::check)?;
+        self.unix_sockets.mode()?;
+        self.http_config.headers()?;
         self.add_to(&mut Registrations::default())
     }
 
@@ -284,65 +365,6 @@ impl Settings {
         registrations
             .configure(&self.services, &self.checks, allows_scripts)
             .map_err(|error| invalid("services and checks", error))
-    }
-}
-
-fn files(path: &Path) -> Result<Vec<PathBuf>, SettingsError> {
-    if !path.is_dir() {
-        return Ok(vec![path.to_owned()]);
-    }
-    let listed =
-        path.read_dir().and_then(|entries| entries.map(|entry| Ok(entry?.path())).collect());
-    let mut files: Vec<PathBuf> =
-        listed.map_err(|error| SettingsError::Read { path: path.to_owned(), error })?;
-    files.retain(|file| {
-        file.is_file() && file.extension().is_some_and(|it| it == "hcl" || it == "json")
-    });
-    files.sort();
-    Ok(files)
-}
-
-fn read(path: &Path) -> Result<String, SettingsError> {
-    std::fs::read_to_string(path)
-        .map_err(|error| SettingsError::Read { path: path.to_owned(), error })
-}
-
-/// Parses one source, and adds its warnings to `unknown`. It is also decoded alone, so that an error
-/// names its file.
-fn parse(place: &str, text: &str, unknown: &mut Vec<String>) -> Result<Value, SettingsError> {
-    const SYNONYMS: [(&str, &str); 3] =
-        [("service", "services"), ("check", "checks"), ("start_join", "retry_join")];
-    let parsed = hcl::parse(text).map_err(|error| invalid(place, error))?;
-    for finding in names::check(&parsed) {
-        if finding.is_fatal() {
-            return Err(invalid(place, finding));
-        }
-        unknown.push(format!("{place}: {finding}"));
-    }
-    let mut merged = Value::Object(Map::new());
-    for (name, value) in parsed {
-        let is_meant = |(one, other): &(&str, &str)| {
-            json::is_same_name(one, &name) || json::is_same_name(other, &name)
-        };
-        let name = SYNONYMS.into_iter().find(is_meant).map_or(&*name, |(_, usual)| usual);
-        let is_single = value.is_object() && ["services", "checks"].contains(&name);
-        let value = if is_single { Value::Array(vec![value]) } else { value };
-        merge(&mut merged, serde_json::json!({ name: value }));
-    }
-    json::decode::<Settings>(merged.clone()).map_err(|error| invalid(place, error))?;
-    Ok(merged)
-}
-
-fn merge(earlier: &mut Value, later: Value) {
-    match (earlier, later) {
-        (Value::Object(earlier), Value::Object(later)) => {
-            later
-                .into_iter()
-                .for_each(|(name, value)| merge(earlier.entry(name).or_insert(Value::Null), value));
-        }
-        (Value::Array(earlier), Value::Array(later)) => earlier.extend(later),
-        (_, Value::Null) => {}
-        (earlier, later) => *earlier = later,
     }
 }
 
@@ -406,8 +428,12 @@ mod tests {
                 "the command line: enabled: invalid type: string \"yes\", expected a boolean",
             ),
             (
-                "tls { defaults { verify_incoming = true } }",
-                "the command line: tls is not supported: remove it",
+                "auto_config { enabled = true }",
+                "the command line: auto_config is not supported: remove it",
+            ),
+            (
+                "watches = [{ type = \"key\", args = [\"true\"] }]",
+                "watches: a watch of the type key needs key",
             ),
             ("service { port = 1 }", "services and checks: Missing service name"),
             (
@@ -419,5 +445,32 @@ mod tests {
                 Settings::load(&[Source::Text(text.to_owned())]).err().unwrap().to_string();
             assert!(refused.starts_with(error), "{refused}");
         }
+    }
+
+    #[test]
+    fn every_form_of_a_block_is_read() {
+        let load = |texts: &[&str]| {
+            let sources = Vec::from_iter(texts.iter().map(|it| Source::Text((*it).to_owned())));
+            Settings::load(&sources).unwrap_or_else(|error| panic!("{texts:?}: {error}"))
+        };
+        let settings = load(&[
+            r#"{"acl": [{"enabled": true, "tokens": [{"dns": "d"}]}], "ports": [{"http": 1}, {"serf_lan": 2}]}"#,
+            r#"acl { default_policy = "deny" } acl { tokens { agent = "a" } }"#,
+            r#"log_level = "info" log_level = "warn" recursors = ["a"] recursors = ["b"]"#,
+            r#"{"service": [{"name": "s", "meta": [{"k": "v", "l": null}], "check": [{"ttl": "1s"}, {"ttl": "2s"}]}]}"#,
+            r#"{"check": {"id": "c", "ttl": "1s"}, "auto_config": {"enabled": false}, "ca_path": ""}"#,
+        ]);
+        let Acl { enabled, default_policy, tokens, .. } = &settings.acl;
+        assert_eq!(
+            (*enabled, &**default_policy, &*tokens.dns, &*tokens.agent),
+            (true, "deny", "d", "a")
+        );
+        assert_eq!((settings.ports.http, settings.serf_lan_port), (Some(1), Some(2)));
+        assert_eq!(
+            (&*settings.log_level, settings.recursors.join(" ")),
+            ("warn", "a b".to_owned())
+        );
+        assert_eq!((settings.services[0].checks.len(), settings.services[0].meta.len()), (2, 1));
+        assert_eq!(settings.checks[0].name, "c");
     }
 }

@@ -1,17 +1,24 @@
-//! Starts the API on a member.
+//! Starts the API on a member, or on an agent without one.
 
-use std::path::Path;
+use std::io;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
 use quorate_service::{Backend, Site};
 use thiserror::Error;
 use tokio::sync::{Semaphore, watch};
 
-use crate::agent::{self, Agent, StateError};
-use crate::consul::Consul;
+use crate::agent::{self, Agent};
+use crate::consul::{Consul, Role, Server};
 use crate::dns;
 use crate::endpoints::cluster::members::node_id;
+use crate::files::{self, StateError};
+use crate::formats::{is_uuid, random_uuid};
+use crate::links::Links;
+use crate::memory::Memory;
 use crate::probes::Descriptors;
+use crate::refusal::Refusal;
+use crate::remote::{Client, Identity};
 use crate::settings::{Settings, SettingsError, Source};
 use crate::store::Store;
 use crate::work::Workers;
@@ -45,6 +52,9 @@ pub struct Prepared {
     sources: Vec<Source>,
     settings: Settings,
     agent: Agent,
+    memory: Arc<Memory>,
+    links: Option<Links>,
+    data_directory: PathBuf,
 }
 
 impl Prepared {
@@ -53,13 +63,36 @@ impl Prepared {
     /// # Errors
     /// See [`StartError`].
     pub fn load(sources: &[Source], data_directory: &Path) -> Result<Self, StartError> {
-        let settings = Settings::load(sources)?;
+        let mut settings = Settings::load(sources)?;
+        settings.expand_templates()?;
         settings.warn();
         let mut registrations = agent::load(data_directory)?;
         settings.add_to(&mut registrations)?;
-        let agent =
-            Agent::new(data_directory, registrations, settings.check_deregister_interval_min);
-        Ok(Self { sources: sources.to_vec(), settings, agent })
+        let (agent, memory) =
+            (Agent::new(data_directory, &registrations, &settings), Memory::load(data_directory)?);
+        Ok(Self {
+            sources: sources.to_vec(),
+            settings,
+            agent,
+            memory,
+            links: None,
+            data_directory: data_directory.to_owned(),
+        })
+    }
+
+    /// Makes the member a server of `consul agent`, which takes agents and new servers. The host
+    /// must then run [`Consul::serve_links`].
+    #[must_use]
+    pub fn with_links(self, links: Option<Links>) -> Self {
+        Self { links, ..self }
+    }
+
+    /// Gives a Unix socket for HTTP the mode and the owner of `unix_sockets`.
+    ///
+    /// # Errors
+    /// The user or group does not exist, or the system refuses.
+    pub fn restrict_socket(&self, path: &Path) -> io::Result<()> {
+        self.settings.unix_sockets.apply(path)
     }
 
     /// Lets the checks together use this many file descriptors, from 4 to 1,024. The default is 64.
@@ -71,32 +104,81 @@ impl Prepared {
     }
 
     /// Starts the checks. Must be called within a tokio runtime.
-    pub fn start(self, Host { backend, site, node: (name, address), mirror }: Host) -> Arc<Consul> {
-        let Self { sources, mut settings, agent } = self;
-        let id = node_id(&backend, backend.info().member_id);
-        for (setting, default) in [
-            (&mut settings.node_name, name),
-            (&mut settings.advertise_addr, address),
-            (&mut settings.node_id, id),
-        ] {
+    pub fn start(
+        mut self,
+        Host { backend, site, node: (name, address), mirror }: Host,
+    ) -> Arc<Consul> {
+        self.fill_in([name, address, node_id(&backend, backend.info().member_id)]);
+        self.start_as(Role::Server(Box::new(Server {
+            store: Store { backend },
+            site,
+            mirror,
+            snapshots: Semaphore::new(1),
+            leaderless_since: Mutex::default(),
+            roll: Default::default(),
+            renderings: Default::default(),
+        })))
+    }
+
+    /// Starts the checks of an agent that is no server, or of a server that has no cluster yet. Must
+    /// be called within a tokio runtime.
+    ///
+    /// # Errors
+    /// The agent cannot store its identity.
+    pub fn start_without_member(mut self, links: Links) -> Result<Arc<Consul>, StartError> {
+        if self.memory.get().secret.is_empty() && !self.settings.server {
+            // An agent that replaces Consul's keeps the ID of its node.
+            let inherited = files::read(&self.data_directory.join("node-id"))?;
+            let id = inherited
+                .map(|it| it.trim().to_owned())
+                .filter(|it| is_uuid(it))
+                .unwrap_or_else(random_uuid);
+            self.memory.change_now(|it| (it.id, it.secret) = (id, random_uuid()))?;
+        }
+        let (remembered, address) =
+            (self.memory.get().clone(), links.network.advertised.ip().to_string());
+        self.fill_in([address.clone(), address, remembered.id]);
+        let identity =
+            Identity { node: self.settings.node_name.clone(), secret: remembered.secret };
+        Ok(self.with_links(Some(links)).start_as(Role::Client(Box::new(Client::new(identity)))))
+    }
+
+    /// Takes the defaults of the node's name, address and ID.
+    fn fill_in(&mut self, defaults: [String; 3]) {
+        let Settings { node_name, advertise_addr, node_id, .. } = &mut self.settings;
+        for (setting, default) in [node_name, advertise_addr, node_id].into_iter().zip(defaults) {
             if setting.is_empty() {
                 *setting = default;
             }
         }
+    }
+
+    fn start_as(self, role: Role) -> Arc<Consul> {
+        let Self { sources, settings, agent, memory, links, .. } = self;
+        let persisted = settings.acl.enable_token_persistence.then(|| memory.get().tokens.clone());
         let consul = Arc::new(Consul {
-            default_token: Mutex::new(settings.acl.tokens.default.clone()),
-            snapshots: Semaphore::new(1),
+            role,
+            sources,
+            node_name: settings.node_name.clone(),
+            settings: watch::Sender::new(Arc::new(settings)),
+            agent: Arc::new(agent),
+            memory,
+            links,
+            given_tokens: Mutex::new(persisted.unwrap_or_default()),
+            visitors: Mutex::default(),
             workers: Workers::new(),
             dns_connections: Arc::new(Semaphore::new(dns::CONNECTIONS_MAX)),
+            recursions: Semaphore::new(dns::RECURSIONS_MAX),
+            tallies: Default::default(),
             stopping: watch::Sender::new(false),
-            store: Store { backend },
-            site,
-            mirror,
-            sources,
-            settings,
-            agent: Arc::new(agent),
         });
-        consul.agent.start_checks();
+        let weak = Arc::downgrade(&consul);
+        consul.agent.start_checks(Box::new(move |path, token| {
+            let consul = weak.upgrade();
+            Box::pin(async move {
+                consul.ok_or_else(|| Refusal::failed("the agent stops"))?.read(path, token).await
+            })
+        }));
         consul
     }
 }

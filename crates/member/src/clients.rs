@@ -17,7 +17,8 @@ use quorate_api::gateway;
 use quorate_api::http::{Access, Site, client_pages, metrics_pages};
 use quorate_api::machine::KvMachine;
 use quorate_api::traces::RequestTracer;
-use quorate_consul::Consul;
+use quorate_console::consul_pages;
+use quorate_consul::{Consul, Visitor};
 use quorate_node::runtime::Handle;
 use quorate_node::socket::Listener;
 use quorate_replica::Readiness;
@@ -32,7 +33,7 @@ use tonic::service::Routes;
 use super::connections::{
     ClientConnection, ConnectionInfo, ConnectionLimit, PingIntervals, Security, accept,
 };
-use crate::config::ConnectionOptions;
+use crate::config::{ConnectionOptions, ServerConfig};
 use crate::{COMMIT, Run, console};
 
 /// Maximum size of a request's headers, as in gRPC's library in Go. They may contain long tokens.
@@ -128,13 +129,14 @@ impl ClientServices {
             Traffic::Grpc => (services, Router::new()),
             Traffic::Http => (None, pages()),
             Traffic::Metrics => (None, metrics_pages(self.site.clone())),
-            Traffic::Consul => (None, Router::new()),
+            Traffic::Consul => (None, consul_pages()),
         };
         Front {
             services,
             pages,
             consul: self.consul.clone().filter(|_| traffic == Traffic::Consul),
             hosts: (!secure && traffic == Traffic::Consul).then(|| Arc::new(self.access.clone())),
+            visitor: None,
         }
     }
 }
@@ -148,6 +150,8 @@ struct Front {
     consul: Option<Arc<Consul>>,
     /// The hosts that Consul's API serves without TLS. The pages check their own.
     hosts: Option<Arc<Access>>,
+    /// The current connection, for the limits of Consul's API.
+    visitor: Option<Visitor>,
 }
 
 impl Front {
@@ -166,9 +170,12 @@ impl Front {
             if let Some(refusal) = self.hosts.as_ref().and_then(|it| it.refuse_host(&request)) {
                 return refusal;
             }
-            request.extensions_mut().insert(name.clone());
-            // Boxed, because it would enlarge the future of every request.
-            return Box::pin(Arc::clone(consul).answer(request)).await;
+            if !is_consul_page(request.uri().path()) {
+                request.extensions_mut().insert(name.clone());
+                self.visitor.clone().map(|visitor| request.extensions_mut().insert(visitor));
+                // Boxed, because it would enlarge the future of every request.
+                return Box::pin(Arc::clone(consul).answer(request)).await;
+            }
         }
         let Ok(page) = self.pages.clone().call(request).await;
         page
@@ -176,11 +183,12 @@ impl Front {
 
     /// Serves a connection until it ends. A member that stops accepts no new requests on it.
     async fn serve(
-        self,
+        mut self,
         connection: ClientConnection,
         options: ConnectionOptions,
         stopping: watch::Receiver<bool>,
     ) {
+        self.visitor = self.consul.as_ref().map(|consul| consul.visitor(connection.remote));
         let shared = Arc::new((self, connection.info()));
         let (first_request, opened) = (Notify::new(), Instant::now());
         let service = service_fn(|request: Request<Incoming>| {
@@ -214,6 +222,10 @@ impl Front {
     }
 }
 
+fn is_consul_page(path: &str) -> bool {
+    path == "/ui" || path.starts_with("/ui/")
+}
+
 /// The settings of HTTP/1.1 and HTTP/2.
 fn protocols(options: ConnectionOptions) -> Builder<TokioExecutor> {
     let mut protocols = Builder::new(TokioExecutor::new());
@@ -238,14 +250,14 @@ fn protocols(options: ConnectionOptions) -> Builder<TokioExecutor> {
 /// Serves a port from when the member admits clients until it stops, then finishes the current
 /// requests. Earlier connections wait, except on metrics ports, which are served at once.
 pub(super) async fn serve_clients(
-    ClientListener { listener, traffic, security }: ClientListener,
+    port: ClientListener,
     limit: ConnectionLimit,
     options: ConnectionOptions,
     services: ClientServices,
     mut readiness: watch::Receiver<Readiness>,
     mut stopping: watch::Receiver<bool>,
 ) {
-    if traffic != Traffic::Metrics {
+    if port.traffic != Traffic::Metrics {
         let admitted = tokio::select! {
             admitted = readiness.wait_for(|of| *of != Readiness::Waiting) => admitted.is_ok(),
             _ = stopping.wait_for(|&stop| stop) => false,
@@ -254,7 +266,31 @@ pub(super) async fn serve_clients(
             return;
         }
     }
-    let front = services.front(traffic, &security);
+    serve_port(services.front(port.traffic, &port.security), port, limit, options, stopping).await;
+}
+
+/// Serves a port for Consul's API of an agent that has no member.
+pub(super) async fn serve_consul(
+    consul: Arc<Consul>,
+    port: ClientListener,
+    limit: ConnectionLimit,
+    config: ServerConfig,
+    stopping: watch::Receiver<bool>,
+) {
+    let access = Access { hosts: config.http.host_whitelist, origins: config.http.cors };
+    let hosts = port.security.plain.then(|| Arc::new(access));
+    let front =
+        Front { services: None, pages: consul_pages(), consul: Some(consul), hosts, visitor: None };
+    serve_port(front, port, limit, config.connections, stopping).await;
+}
+
+async fn serve_port(
+    front: Front,
+    ClientListener { listener, traffic, security }: ClientListener,
+    limit: ConnectionLimit,
+    options: ConnectionOptions,
+    stopping: watch::Receiver<bool>,
+) {
     let pings = traffic.ping_intervals(options.ping_interval_min_ms);
     let mut accepted = accept(listener, security, limit, pings, stopped(stopping.clone()));
     let mut connections = JoinSet::new();

@@ -4,6 +4,7 @@
 
 use std::fmt::Display;
 use std::io;
+use std::net::IpAddr;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
@@ -13,7 +14,7 @@ use quorate_api::etcd::CertificateName;
 use quorate_api::traces::ServedAt;
 use quorate_node::rate_limit::RateLimit;
 use quorate_node::socket::{Address, Listener, Socket};
-use quorate_node::tls::{Stream, TlsServer, explain, is_closed};
+use quorate_node::tls::{HANDSHAKE_RECORD, Stream, TlsServer, explain, is_closed};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::time::{Instant, Sleep};
@@ -59,6 +60,11 @@ impl ConnectionLimit {
         let count = (self.connections_max / CHECK_FILES_DIVISOR).min(CHECK_FILES_MAX);
         self.connections_max -= self.permits.forget_permits(count);
         count
+    }
+
+    /// Lets the links of Consul's agents count as connections.
+    pub(super) fn permits(&self) -> Arc<Semaphore> {
+        Arc::clone(&self.permits)
     }
 
     /// The number of open connections.
@@ -110,11 +116,9 @@ pub struct ClientConnection {
     /// Empty if the certificate names no user.
     name: CertificateName,
     _permit: OwnedSemaphorePermit,
+    /// `None` on a Unix socket.
+    pub(super) remote: Option<IpAddr>,
 }
-
-/// The first byte of a TLS handshake: the type of its record (RFC 8446, section 5.1). Neither
-/// HTTP/1.1 nor HTTP/2 starts with it.
-const HANDSHAKE_RECORD: u8 = 22;
 
 /// The minimum interval between a client's pings, in milliseconds; 0 for no limit. Clients that
 /// ping more often are disconnected.
@@ -212,6 +216,9 @@ impl Port {
                     stream.client_name().filter(|_| self.security.names_users).unwrap_or_default();
                 let mut connection = ClientConnection::new(stream, permit, ping_interval_min_ms);
                 connection.name = CertificateName(name.into());
+                if let Address::Tcp(address) = remote {
+                    connection.remote = Some(address.ip());
+                }
                 // This fails only while the member stops.
                 let _ = self.accepted.send(connection).await;
             }
@@ -263,6 +270,7 @@ impl ClientConnection {
             authority: AuthorityRepair::default(),
             name,
             _permit: permit,
+            remote: None,
         }
     }
 

@@ -5,45 +5,113 @@ use std::time::Duration;
 
 use quorate_api::etcd::Backend;
 use quorate_api::http::Site;
-use quorate_consul::{Consul, DnsPort, Host, Prepared, maintain};
+use quorate_consul::{Arrivals, Consul, DnsPort, Host, Links, Prepared, maintain};
+use quorate_net::socket::{Guests, Listener, Socket};
 use tokio::signal::unix::{SignalKind, signal};
+use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
 use super::StartError;
 use super::connections::ConnectionLimit;
-use super::ports::KeptPorts;
-use crate::config::{ServerConfig, Url};
+use super::ports::{self, KeptPorts};
+use crate::config::{MemberConfig, Url};
 
 /// A node is critical after this many election timeouts without an answer to the leader. That ends
 /// its sessions, so a restart or a short pause must fit into it.
 const SILENCE_TIMEOUTS_MAX: u64 = 5;
 
-/// The settings and DNS ports of the API, if it is on.
-pub(super) struct ConsulApi(Option<(Prepared, Vec<DnsPort>)>);
+/// Links that may wait to be served, for example while the member opens its data.
+const LINKS_WAITING_MAX: usize = 1024;
+/// Pause after a failed accept, which usually means that no descriptor is free.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+
+/// The ports at which a server of `consul agent` takes agents and new servers.
+pub(super) struct Doors {
+    sender: mpsc::Sender<std::net::TcpStream>,
+    arrivals: Arrivals,
+    listeners: Vec<Listener>,
+}
+
+impl Doors {
+    /// Binds the port that addresses to join name.
+    pub(super) async fn open(links: &Links) -> Result<Self, StartError> {
+        let (sender, sockets) = mpsc::channel(LINKS_WAITING_MAX);
+        let mut doors = Self { sender, arrivals: links.arrivals(sockets)?, listeners: Vec::new() };
+        if let Some(address) = links.network.join_address.filter(|it| *it != links.network.bound) {
+            // Several servers on one host need only different ports for members.
+            if let Err(error) = doors.add(&Url::new(address.ip().to_string(), address.port())).await
+            {
+                tracing::warn!(%error, "agents must name the port for members to join this server");
+            }
+        }
+        Ok(doors)
+    }
+
+    pub(super) async fn add(&mut self, url: &Url) -> Result<(), StartError> {
+        self.listeners.push(ports::bind(url).await?);
+        Ok(())
+    }
+
+    /// Lets a port for peers pass links on.
+    pub(super) fn guests(&self) -> Guests {
+        Guests::new(quorate_link::FIRST_BYTE, self.sender.clone())
+    }
+
+    pub(super) fn start(self, tasks: &mut JoinSet<()>) -> Arrivals {
+        for listener in self.listeners {
+            let sender = self.sender.clone();
+            tasks.spawn(async move {
+                loop {
+                    match listener.accept().await {
+                        Ok((Socket::Tcp(stream), _)) => {
+                            _ = stream.into_std().map(|it| sender.try_send(it))
+                        }
+                        _ => tokio::time::sleep(ACCEPT_PAUSE).await,
+                    }
+                }
+            });
+        }
+        self.arrivals
+    }
+}
+
+/// The settings and ports of the API, if it is on.
+pub(super) struct ConsulApi {
+    pub(super) api: Option<(Prepared, Vec<DnsPort>)>,
+    pub(super) doors: Option<Doors>,
+}
 
 impl ConsulApi {
-    /// Reads the settings and binds the ports. Writes nothing.
+    /// Reads the settings and binds the ports for DNS. Writes nothing.
     pub(super) async fn prepare(
-        config: &ServerConfig,
+        config: &MemberConfig,
         kept: &mut KeptPorts,
+        doors: Option<Doors>,
     ) -> Result<Self, StartError> {
-        let Some(options) = &config.consul else { return Ok(Self(None)) };
-        let prepared = Prepared::load(&options.sources, &config.data_directory)?;
-        Ok(Self(Some((prepared, kept.bind_dns(&options.dns_addresses).await?))))
+        let Some(options) = &config.consul else { return Ok(Self { api: None, doors: None }) };
+        let prepared = Prepared::load(&options.sources, &config.data_directory)?
+            .with_links(config.consul_links.clone());
+        for url in &options.http_urls {
+            let restricted =
+                url.socket_path().map_or(Ok(()), |path| prepared.restrict_socket(path));
+            restricted.map_err(|error| StartError::Listen { url: url.clone(), error })?;
+        }
+        Ok(Self { api: Some((prepared, kept.bind_dns(&options.dns_addresses).await?)), doors })
     }
 
     /// Starts its tasks. The leader's duties run also while the API is off on this member.
     pub(super) fn start(
         self,
-        config: &ServerConfig,
+        config: &MemberConfig,
         backend: Backend,
         site: &Site,
         limit: &mut ConnectionLimit,
         tasks: &mut JoinSet<()>,
+        servers: &mut JoinSet<()>,
     ) -> Option<Arc<Consul>> {
         let silence_max = Duration::from_millis(config.election_timeout_ms * SILENCE_TIMEOUTS_MAX);
         tasks.spawn(maintain(backend.clone(), silence_max));
-        let ((prepared, ports), options) = self.0.zip(config.consul.as_ref())?;
+        let ((prepared, ports), options) = self.api.zip(config.consul.as_ref())?;
         let urls =
             config.peer_urls(config.member).into_iter().chain(config.listen_peer_urls.clone());
         let address =
@@ -56,12 +124,35 @@ impl ConsulApi {
             mirror: options.kv_prefix.clone(),
         });
         tasks.spawn(Arc::clone(&consul).run());
-        tasks.spawn(reload_on_hangup(Arc::clone(&consul)));
-        for port in ports {
-            tasks.spawn(port.serve(Arc::clone(&consul)));
+        if let Some(doors) = self.doors {
+            servers.spawn(Arc::clone(&consul).serve_links(doors.start(tasks), limit.permits()));
         }
-        tracing::info!(http = Url::list(&options.http_urls), dns = ?options.dns_addresses, "serving Consul's API");
+        serve(&consul, config, ports, tasks);
         Some(consul)
+    }
+}
+
+/// Serves DNS, and follows reloads.
+pub(super) fn serve(
+    consul: &Arc<Consul>,
+    config: &MemberConfig,
+    ports: Vec<DnsPort>,
+    tasks: &mut JoinSet<()>,
+) {
+    tasks.spawn(reload_on_hangup(Arc::clone(consul)));
+    for port in ports {
+        tasks.spawn(port.serve(Arc::clone(consul)));
+    }
+    if let Some(on_reload) = config.on_consul_reload {
+        let mut changes = consul.settings_changes();
+        tasks.spawn(async move {
+            while changes.changed().await.is_ok() {
+                on_reload(&changes.borrow());
+            }
+        });
+    }
+    if let Some(options) = &config.consul {
+        tracing::info!(http = Url::list(&options.http_urls), dns = ?options.dns_addresses, "serving Consul's API");
     }
 }
 

@@ -8,6 +8,7 @@ pub mod config;
 pub mod connections;
 mod console;
 mod consul;
+mod consul_agent;
 mod data_directory;
 mod discovery;
 mod etcd_layout;
@@ -49,6 +50,7 @@ use quorate_api::etcd::{ApiLimits, ClusterInfo, WatchLimits, until_outvoted};
 use quorate_api::machine::KvMachine;
 use quorate_api::metrics::{Facts, Metrics};
 use quorate_kv::KvLimits;
+use quorate_node::description::Description;
 use quorate_node::identity::ClusterId;
 use quorate_node::random_u64;
 use quorate_node::runtime::{Parts, Running, RuntimeConfig, StopReason, start_repairing};
@@ -64,7 +66,8 @@ use tokio::task::JoinSet;
 
 use authentication::authentication;
 use connections::raise_file_limit;
-use consul::ConsulApi;
+use consul::{ConsulApi, Doors};
+pub use consul_agent::{discard_removed_member, find_cluster, run_agent};
 use data_directory::is_quarantined;
 pub use data_directory::{DataDirectory, DataDirectoryError};
 pub use discovery::{DiscoveryError, DnsError, discover};
@@ -242,8 +245,13 @@ async fn start_and_serve(
     let authentication = authentication(&config.auth)?;
     // Bind before writing anything: a member that fails to start must not leave data behind.
     let bound = Bound::bind(config, ports).await?;
-    let Ports { peers, clients, tls } = bound.secure(config)?;
-    let consul = ConsulApi::prepare(config, ports).await?;
+    let doors = match &config.consul_links {
+        Some(links) => Some(Doors::open(links).await?),
+        None => None,
+    };
+    let Ports { peers, clients, tls } =
+        bound.secure(config, doors.as_ref().map(Doors::guests).as_ref())?;
+    let consul = ConsulApi::prepare(config, ports, doors).await?;
     links.tls = tls;
     let traces = Traces::start(config.traces.as_ref())?;
     // A script's deletion counts from the next start of the program, as in etcd.
@@ -253,6 +261,12 @@ async fn start_and_serve(
     let (opened, known) = open_data(config, &peers, links, std::mem::take(trust)).await?;
     etcd_layout::create_folder(&config.data_directory);
     warn_if_not_listening(config);
+    if let Some(links) = &config.consul_links {
+        links.note_peer_urls(
+            Vec::from_iter(known.members.values().flat_map(|it| Description::of(it).peer_urls))
+                .iter(),
+        );
+    }
     let info = Arc::new(cluster_info(config, &opened.data));
     let metrics = metrics(config, &info);
     links.metrics = metrics.peers.clone();

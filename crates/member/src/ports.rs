@@ -5,14 +5,14 @@ use std::pin::pin;
 use std::time::Duration;
 
 use quorate_consul::DnsPort;
-use quorate_node::socket::Listener;
+use quorate_net::socket::{Guests, Listener};
 use quorate_node::tls::{TlsClient, TlsServer, with_own_certificate};
 use quorate_node::transport::PeerListener;
 
 use super::StartError;
 use super::clients::{ClientListener, Traffic};
 use super::connections::Security;
-use crate::config::{ServerConfig, TlsOptions, TlsSide, Url};
+use crate::config::{MemberConfig, ServerConfig, TlsOptions, TlsSide, Url};
 
 /// Keeps the ports for clients open between two runs of the member. Connections and DNS queries wait
 /// in the system's queues meanwhile, as they do while a member starts.
@@ -132,7 +132,12 @@ impl Bound {
     }
 
     /// Reads the certificates, and creates self-signed ones if requested.
-    pub(super) fn secure(self, config: &ServerConfig) -> Result<Ports, StartError> {
+    pub(super) fn secure(
+        self,
+        config: &MemberConfig,
+        guests: Option<&Guests>,
+    ) -> Result<Ports, StartError> {
+        let rules = config.consul_links.as_ref().filter(|links| links.protects_peers());
         let own = |options: &TlsOptions, urls: &[Url]| {
             with_own_certificate(options, &config.data_directory, urls)
         };
@@ -142,7 +147,13 @@ impl Bound {
         let peer_options = own(&config.peer_tls, &peer_urls)?;
         let peer_tls = server_tls(&peer_options, &peer_urls)?;
         let peer_tls = peer_tls.map(|tls| tls.verifying_identity(config.verify_peer_identity));
-        let to_peers = TlsClient::open(&peer_options);
+        let (peer_tls, to_peers) = match rules {
+            Some(links) => (
+                peer_tls.map(|tls| links.for_peers(tls)),
+                TlsClient::expecting(&peer_options, links.security.peer_names()),
+            ),
+            None => (peer_tls, TlsClient::open(&peer_options)),
+        };
         let mut reached = config.members.keys().flat_map(|&member| config.peer_urls(member));
         let to_secure = reached.any(|url| url.is_secure());
         // Peers with https URLs may be added later, so invalid certificates matter only then.
@@ -155,6 +166,10 @@ impl Bound {
         });
         let peers = self.peers.into_iter().map(|(url, listener)| {
             let tls = peer_tls.clone().filter(|_| url.is_secure());
+            let listener = match guests {
+                Some(guests) => listener.with_guests(guests.clone()),
+                None => listener,
+            };
             PeerListener { listener, tls }
         });
         Ok(Ports { peers: peers.collect(), clients: clients.collect(), tls })
@@ -168,7 +183,7 @@ impl ClientPort {
     }
 }
 
-async fn bind(url: &Url) -> Result<Listener, StartError> {
+pub(super) async fn bind(url: &Url) -> Result<Listener, StartError> {
     let failed = |error| StartError::Listen { url: url.clone(), error };
     let listener = Listener::bind(url).await.map_err(failed)?;
     if url.port() == 0 && url.socket_path().is_none() {

@@ -73,10 +73,16 @@ impl Apis {
             routes_with(handle.clone(), lessor, Arc::clone(&info), &health, authentication);
         let backend = direct.backend();
         let mut services = ClientServices::new(run, handle, routes, direct, traces.tracer());
-        let (servers, mut consul_tasks) = (JoinSet::new(), JoinSet::new());
+        let (mut servers, mut consul_tasks) = (JoinSet::new(), JoinSet::new());
         let mut limit = ConnectionLimit::of_system();
-        services.consul =
-            consul.start(config, backend, &services.site, &mut limit, &mut consul_tasks);
+        services.consul = consul.start(
+            config,
+            backend,
+            &services.site,
+            &mut limit,
+            &mut consul_tasks,
+            &mut servers,
+        );
         Self { metrics, info, services, health, limit, traces, servers, consul_tasks }
     }
 

@@ -1,20 +1,28 @@
 //! Sets up the log: JSON in etcd's format, or human-readable lines.
 
 mod lines;
+mod rotation;
 
 use std::fs::OpenOptions;
 use std::io::{self, IsTerminal};
 use std::path::PathBuf;
+use std::sync::OnceLock;
 
 use quorate_consul::LogMonitor;
 use quorate_member::config::{LogFormat, LogOptions, LogOutput};
 use thiserror::Error;
-use tracing_subscriber::EnvFilter;
 use tracing_subscriber::fmt::writer::{BoxMakeWriter, MakeWriterExt};
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
+use tracing_subscriber::{EnvFilter, Layer as _, Registry, reload};
 
 use lines::JsonLines;
+use rotation::RotatingFile;
+pub(crate) use rotation::Rotation;
+
+/// The process has one log.
+static FILTER: OnceLock<reload::Handle<EnvFilter, Registry>> = OnceLock::new();
+static ROTATING: OnceLock<RotatingFile> = OnceLock::new();
 
 /// A log file cannot be opened.
 #[derive(Debug, Error)]
@@ -27,26 +35,45 @@ pub(crate) struct LogFileError {
 /// Starts logging with these options. If `RUST_LOG` is set, its filters refine the level. Only the
 /// first call has an effect.
 pub(crate) fn start_logging(options: &LogOptions) -> Result<(), LogFileError> {
-    let directives = std::env::var(EnvFilter::DEFAULT_ENV).unwrap_or_default();
-    let filter = EnvFilter::builder()
-        .with_default_directive(options.level.into())
-        .parse_lossy(with_moved_targets(&directives));
-    let is_for_a_terminal = options.outputs == [LogOutput::Stderr] && io::stderr().is_terminal();
+    if FILTER.get().is_some() {
+        return Ok(());
+    }
+    let is_for_a_terminal = options.outputs == [LogOutput::Stderr]
+        && io::stderr().is_terminal()
+        && ROTATING.get().is_none();
+    let mut writer = open(&options.outputs)?;
+    if let Some(file) = ROTATING.get() {
+        writer = BoxMakeWriter::new(writer.and(move || file));
+    }
     // A member must keep running when its log cannot be written.
-    let builder = tracing_subscriber::fmt()
-        .with_env_filter(filter)
-        .with_writer(open(&options.outputs)?)
-        .log_internal_errors(false);
-    // An error means that logging is already set up.
-    let _ = match options.format {
-        LogFormat::Json => builder.event_format(JsonLines).finish().with(LogMonitor).try_init(),
-        LogFormat::Console => builder
-            .with_ansi(is_for_a_terminal)
-            .with_target(false)
-            .finish()
-            .with(LogMonitor)
-            .try_init(),
+    let lines = tracing_subscriber::fmt::layer().with_writer(writer).log_internal_errors(false);
+    let lines = match options.format {
+        LogFormat::Json => lines.event_format(JsonLines).boxed(),
+        LogFormat::Console => lines.with_ansi(is_for_a_terminal).with_target(false).boxed(),
     };
+    let (filter, handle) = reload::Layer::new(filter(options.level));
+    // An error means that logging is already set up.
+    let _ = Registry::default().with(filter).with(lines).with(LogMonitor).try_init();
+    FILTER.get_or_init(|| handle);
+    Ok(())
+}
+
+fn filter(level: tracing::Level) -> EnvFilter {
+    let directives = std::env::var(EnvFilter::DEFAULT_ENV).unwrap_or_default();
+    EnvFilter::builder()
+        .with_default_directive(level.into())
+        .parse_lossy(with_moved_targets(&directives))
+}
+
+/// Changes the level of the running log.
+pub(crate) fn set_level(level: tracing::Level) {
+    FILTER.get().map(|handle| handle.reload(filter(level)));
+}
+
+/// Adds an output. Must come before [`start_logging`].
+pub(crate) fn also_write_to(rotation: Rotation) -> io::Result<()> {
+    let file = RotatingFile::open(rotation)?;
+    ROTATING.get_or_init(|| file);
     Ok(())
 }
 

@@ -6,6 +6,7 @@ pub(crate) mod directory;
 pub(crate) mod policies;
 mod rights;
 mod rules;
+pub(crate) mod templates;
 #[cfg(test)]
 mod tests;
 pub(crate) mod tokens;
@@ -25,6 +26,8 @@ use crate::refusal::Refusal;
 pub(crate) const COLLECTION: &str = "acl";
 /// The ID of the policy that allows everything.
 pub(crate) const MANAGEMENT: &str = "00000000-0000-0000-0000-000000000001";
+/// The ID of the policy that allows reading everything.
+pub(crate) const READ_ONLY: &str = "00000000-0000-0000-0000-000000000002";
 pub(crate) const ANONYMOUS_SECRET: &str = "anonymous";
 
 pub(crate) fn not_found() -> Refusal {

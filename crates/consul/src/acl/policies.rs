@@ -9,7 +9,8 @@ use serde_json::{Value, json};
 
 use super::directory::Directory;
 use super::rules::{Level, Resource, Rule, parse_rules};
-use super::{COLLECTION, MANAGEMENT, document_id, load, stamped};
+use super::templates::{Template, TemplatedPolicy};
+use super::{COLLECTION, MANAGEMENT, READ_ONLY, document_id, load, stamped};
 use crate::formats::{hcl, json};
 use crate::limits::check_count;
 use crate::refusal::Refusal;
@@ -71,13 +72,26 @@ pub(crate) struct Grants {
     pub(crate) service_identities: Vec<ServiceIdentity>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) node_identities: Vec<NodeIdentity>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) templated_policies: Vec<TemplatedPolicy>,
 }
 
 /// The rules of policies, still as text, and those of identities.
-#[derive(Default)]
+#[derive(Clone, Default, Deserialize, Serialize)]
 pub(crate) struct Granted {
     pub(crate) texts: Vec<String>,
     pub(crate) rules: Vec<Rule>,
+}
+
+impl Granted {
+    /// The rights of the recovery token of the agent on this node.
+    pub(crate) fn for_recovery(node: &str) -> Self {
+        let rules = vec![
+            Rule::exact(Resource::Agent, node, Level::Write),
+            Rule::all(Resource::Node, Level::Read),
+        ];
+        Self { texts: Vec::new(), rules }
+    }
 }
 
 /// The stored policies of a token, each once, and the rules of its identities.
@@ -129,18 +143,19 @@ impl Grants {
                     granted.policies.insert(id, policy.clone());
                 }
             }
-            let write = |resource, name: &str| Rule {
-                resource,
-                name: name.to_owned(),
-                is_prefix: false,
-                level: Level::Write,
-            };
-            let read_all = |resource| Rule {
-                resource,
-                name: String::new(),
-                is_prefix: true,
-                level: Level::Read,
-            };
+            let write = |resource, name: &str| Rule::exact(resource, name, Level::Write);
+            let read_all = |resource| Rule::all(resource, Level::Read);
+            for used in grants
+                .templated_policies
+                .iter()
+                .filter(|it| applies_in(&it.datacenters, datacenter))
+            {
+                granted.rules.extend(
+                    Template::with_name(&used.template_name)
+                        .into_iter()
+                        .flat_map(|it| it.rules(used.variable())),
+                );
+            }
             let services = grants.service_identities.iter();
             let services = services.filter(|it| applies_in(&it.datacenters, datacenter));
             let nodes = grants.node_identities.iter().filter(|it| it.datacenter == datacenter);
@@ -154,13 +169,25 @@ impl Grants {
             granted.rules.extend(services.map(|it| write(Resource::Service, &it.service_name)));
             granted.rules.extend(nodes.map(|it| write(Resource::Node, &it.node_name)));
         }
+        // Its stored text dates from before prepared queries.
+        if granted.policies.contains_key(MANAGEMENT) {
+            granted.rules.push(Rule::all(Resource::Query, Level::Write));
+        }
         granted
     }
 
     /// Gives each link its ID, and refuses links to nothing.
     pub(crate) fn bind(&mut self, registry: &Registry) -> Result<(), Refusal> {
-        let Self { policies, roles, service_identities, node_identities } = self;
-        let count = policies.len() + roles.len() + service_identities.len() + node_identities.len();
+        let Self { policies, roles, service_identities, node_identities, templated_policies } =
+            self;
+        let count = policies.len()
+            + roles.len()
+            + service_identities.len()
+            + node_identities.len()
+            + templated_policies.len();
+        for used in templated_policies {
+            Template::with_name(&used.template_name)?.check(used.variable())?;
+        }
         check_count("policies, roles and identities", count, GRANTS_MAX)?;
         check_count("roles", roles.len(), ROLES_MAX)?;
         bind::<Policy>(registry, &mut self.policies)?;
@@ -226,7 +253,7 @@ pub(crate) struct Body {
     policies: Vec<Link>,
     service_identities: Vec<ServiceIdentity>,
     node_identities: Vec<NodeIdentity>,
-    pub(crate) templated_policies: Vec<Value>,
+    templated_policies: Vec<TemplatedPolicy>,
 }
 
 #[derive(Clone, Default, Deserialize, Serialize)]
@@ -247,6 +274,19 @@ impl Policy {
             datacenters: Vec::new(),
         }
     }
+
+    /// The policies that every cluster has. Their rules cannot change.
+    pub(crate) fn builtins() -> [Self; 2] {
+        let read_only = Self {
+            link: Link { id: READ_ONLY.to_owned(), name: "builtin/global-read-only".to_owned() },
+            description: "Builtin Policy that grants unlimited read-only access to all components"
+                .to_owned(),
+            rules: MANAGEMENT_RULES.replace("write", "read")
+                + "query_prefix \"\" { policy = \"read\" }\n",
+            datacenters: Vec::new(),
+        };
+        [Self::management(), read_only]
+    }
 }
 
 impl Named for Policy {
@@ -261,12 +301,14 @@ impl Named for Policy {
     }
 
     fn check(&self) -> Result<(), Refusal> {
-        if self.link.id == MANAGEMENT
-            && (self.rules != MANAGEMENT_RULES || !self.datacenters.is_empty())
+        let builtin = Self::builtins().into_iter().find(|it| it.link.id == self.link.id);
+        if let Some(builtin) =
+            builtin.filter(|it| self.rules != it.rules || !self.datacenters.is_empty())
         {
-            return Err(Refusal::failed(
-                "Changing the Rules or Datacenters of the builtin global-management policy is not permitted",
-            ));
+            return Err(Refusal::failed(format!(
+                "Changing the Rules or Datacenters of the builtin {} policy is not permitted",
+                builtin.link.name
+            )));
         }
         let checked = hcl::check_size(&self.rules)
             .map_err(Into::into)
@@ -299,9 +341,24 @@ impl Named for Role {
     const KIND: &str = "role";
 
     fn of(
-        Body { id, name, description, policies, service_identities, node_identities, .. }: Body,
+        Body {
+            id,
+            name,
+            description,
+            policies,
+            service_identities,
+            node_identities,
+            templated_policies,
+            ..
+        }: Body,
     ) -> Self {
-        let grants = Grants { policies, roles: Vec::new(), service_identities, node_identities };
+        let grants = Grants {
+            policies,
+            roles: Vec::new(),
+            service_identities,
+            node_identities,
+            templated_policies,
+        };
         Self { link: Link { id, name }, description, grants }
     }
 

@@ -1,11 +1,12 @@
 //! Parses the rules of a policy, such as `key_prefix "app/" { policy = "write" }`.
 
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use thiserror::Error;
 
 use crate::formats::hcl::{self, SyntaxError};
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub(crate) enum Resource {
     Acl,
     Agent,
@@ -13,12 +14,13 @@ pub(crate) enum Resource {
     Key,
     Node,
     Operator,
+    Query,
     Service,
     Session,
 }
 
 /// Among rules for the same name, the greatest level wins.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub(crate) enum Level {
     Read,
     /// Also list keys.
@@ -27,12 +29,23 @@ pub(crate) enum Level {
     Deny,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize)]
 pub(crate) struct Rule {
     pub(super) resource: Resource,
     pub(super) name: String,
     pub(super) is_prefix: bool,
     pub(super) level: Level,
+}
+
+impl Rule {
+    pub(super) fn exact(resource: Resource, name: &str, level: Level) -> Self {
+        Self { resource, name: name.to_owned(), is_prefix: false, level }
+    }
+
+    /// For all names.
+    pub(super) fn all(resource: Resource, level: Level) -> Self {
+        Self { resource, name: String::new(), is_prefix: true, level }
+    }
 }
 
 /// Why the rules are refused. Consul ignores unknown resources, but a misspelt `deny` must not pass.
@@ -49,7 +62,7 @@ pub(crate) enum RuleError {
 }
 
 /// Resources of features that do not exist here. Their rules have no effect.
-const WITHOUT_EFFECT: [&str; 6] = ["keyring", "mesh", "peering", "query", "namespace", "identity"];
+const WITHOUT_EFFECT: [&str; 5] = ["keyring", "mesh", "peering", "namespace", "identity"];
 
 pub(crate) fn parse_rules(text: &str) -> Result<Vec<Rule>, RuleError> {
     let mut rules = Vec::new();
@@ -63,6 +76,7 @@ pub(crate) fn parse_rules(text: &str) -> Result<Vec<Rule>, RuleError> {
             ("event", _) => Resource::Event,
             ("key", _) => Resource::Key,
             ("node", _) => Resource::Node,
+            ("query", _) => Resource::Query,
             ("service", _) => Resource::Service,
             ("session", _) => Resource::Session,
             _ if WITHOUT_EFFECT.contains(&kind) => continue,
@@ -77,22 +91,31 @@ pub(crate) fn parse_rules(text: &str) -> Result<Vec<Rule>, RuleError> {
             });
             continue;
         }
-        let malformed = || RuleError::Form(word.clone());
-        for by_name in one_or_many(value) {
-            for (name, blocks) in by_name.as_object().ok_or_else(malformed)? {
-                // One rule for all blocks, so that a long name is not copied for each.
-                let mut greatest = None;
-                for block in one_or_many(blocks) {
-                    let policy = block.get("policy").ok_or_else(malformed)?;
-                    greatest = greatest.max(Some(level(resource, policy)?));
-                }
-                rules.extend(greatest.map(|level| Rule {
-                    resource,
-                    name: name.clone(),
-                    is_prefix,
-                    level,
-                }));
+        match named_rules(word, value, resource) {
+            // Earlier releases stored these unread. The other rules of such a policy must stay in force.
+            Err(_) if resource == Resource::Query => {}
+            named => rules.extend(named?),
+        }
+    }
+    Ok(rules)
+}
+
+fn named_rules(word: &str, value: &Value, resource: Resource) -> Result<Vec<Rule>, RuleError> {
+    let (malformed, mut rules) = (|| RuleError::Form(word.to_owned()), Vec::new());
+    for by_name in one_or_many(value) {
+        for (name, blocks) in by_name.as_object().ok_or_else(malformed)? {
+            // One rule for all blocks, so that a long name is not copied for each.
+            let mut greatest = None;
+            for block in one_or_many(blocks) {
+                let policy = block.get("policy").ok_or_else(malformed)?;
+                greatest = greatest.max(Some(level(resource, policy)?));
             }
+            rules.extend(greatest.map(|level| Rule {
+                resource,
+                name: name.clone(),
+                is_prefix: word.ends_with("_prefix"),
+                level,
+            }));
         }
     }
     Ok(rules)

@@ -10,6 +10,7 @@ use super::directory::Directory;
 use super::policies::{
     self, Grants, Link, Named as _, NodeIdentity, Policy, ServiceIdentity, check_holder,
 };
+use super::templates::TemplatedPolicy;
 use super::{ANONYMOUS_SECRET, COLLECTION, denied, document_id, load, not_found, stamped};
 use crate::formats::{GoDuration, hex, is_uuid, json, now, random_uuid, sha256, timestamp};
 use crate::refusal::Refusal;
@@ -35,7 +36,7 @@ pub(crate) struct Token {
     pub(crate) grants: Grants,
     is_local: bool,
     /// RFC 3339.
-    created: String,
+    pub(crate) created: String,
     /// RFC 3339; empty for never.
     expires: String,
 }
@@ -50,7 +51,7 @@ pub(crate) struct Body {
     roles: Vec<Link>,
     service_identities: Vec<ServiceIdentity>,
     node_identities: Vec<NodeIdentity>,
-    templated_policies: Vec<Value>,
+    templated_policies: Vec<TemplatedPolicy>,
     local: bool,
     expiration_ttl: GoDuration,
     expiration_time: String,
@@ -66,12 +67,10 @@ impl Body {
             roles,
             service_identities,
             node_identities,
+            templated_policies,
             local,
             ..
         } = self;
-        if !self.templated_policies.is_empty() {
-            return Err(Refusal::unsupported("templated policies"));
-        }
         let expires = match (&*self.expiration_time, self.expiration_ttl.is_zero()) {
             ("", true) => None,
             ("", false) => Some(now() + self.expiration_ttl.0),
@@ -82,7 +81,8 @@ impl Body {
                 return Err(Refusal::bad("ExpirationTTL and ExpirationTime cannot both be set"));
             }
         };
-        let grants = Grants { policies, roles, service_identities, node_identities };
+        let grants =
+            Grants { policies, roles, service_identities, node_identities, templated_policies };
         let (created, expires) = (timestamp(now()), expires.map(timestamp).unwrap_or_default());
         let token =
             Token { accessor, secret, description, grants, is_local: local, created, expires };
@@ -181,9 +181,13 @@ pub(crate) fn render(
 }
 
 /// The documents that every cluster with ACLs has, as far as they are missing.
-fn builtins(registry: &Registry) -> Vec<Operation> {
+pub(crate) fn builtins(registry: &Registry) -> Vec<Operation> {
+    let missing = Policy::builtins()
+        .into_iter()
+        .filter(|it| registry.link(Policy::KIND, &it.link().id).is_none());
+    let policies = Vec::from_iter(missing.flat_map(|it| policies::operations(Verb::Set, &it)));
     if Token::with_accessor(registry, ANONYMOUS_ACCESSOR).is_some() {
-        return Vec::new();
+        return policies;
     }
     let (accessor, secret) = (ANONYMOUS_ACCESSOR.to_owned(), ANONYMOUS_SECRET.to_owned());
     let anonymous = Token {
@@ -193,11 +197,10 @@ fn builtins(registry: &Registry) -> Vec<Operation> {
         created: timestamp(now()),
         ..Token::default()
     };
-    [&policies::operations(Verb::Set, &Policy::management())[..], &anonymous.operations(Verb::Set)]
-        .concat()
+    [policies, anonymous.operations(Verb::Set)].concat()
 }
 
-fn bootstrapped() -> Operation {
+pub(crate) fn bootstrapped() -> Operation {
     document(Verb::Set, COLLECTION, document_id(BOOTSTRAP, ""), &true)
 }
 

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_node::random_u64;
+use quorate_net::random_u64;
 use quorate_registry::{Check, Health};
 use tokio::sync::watch;
 use tokio::task::AbortHandle;
 use tokio::time::{sleep, timeout};
 
-use super::Agent;
+use super::{Agent, Subject, aliases};
 use crate::definitions::{CheckDefinition, CheckDetails, health_name, parse_health};
 use crate::formats::{GoDuration, json};
 use crate::limits::OUTPUT_BYTES_MAX;
@@ -49,11 +49,14 @@ impl Drop for RunningCheck {
     }
 }
 
-/// Starts and stops checks to match the registrations.
-pub(super) fn update(agent: &Arc<Agent>, registrations: &Registrations) {
-    let mut running = agent.running();
-    running.retain(|id, _| registrations.checks.contains_key(id));
-    for (id, definition) in &registrations.checks {
+/// Starts and stops the checks with these IDs to match the registrations.
+pub(super) fn update<'a>(agent: &Arc<Agent>, ids: impl Iterator<Item = &'a String>) {
+    let (mut running, registrations) = (agent.running(), agent.registrations());
+    for id in ids {
+        let Some(definition) = registrations.checks.get(id) else {
+            running.remove(id);
+            continue;
+        };
         let earlier = running.get(id).map(|check| &check.state);
         if earlier.is_some_and(|earlier| earlier.definition == *definition) {
             continue;
@@ -98,7 +101,7 @@ impl RunningCheck {
 pub(crate) struct Reported {
     pub(crate) definition: Arc<CheckDefinition>,
     pub(crate) health: Health,
-    output: Arc<str>,
+    pub(super) output: Arc<str>,
 }
 
 impl Reported {
@@ -135,14 +138,18 @@ impl CheckState {
                 status = health_name(health),
                 "check changed"
             );
-            agent.note_change();
+            agent.note_change([self.definition.service_id.clone()]);
         }
     }
 
     async fn run(self, agent: Arc<Agent>) {
         let observe = async {
-            match Probe::of(&self.definition) {
+            match Probe::of(&self.definition, &agent.tls) {
                 Ok(Some(probe)) => self.repeat(&agent, &probe).await,
+                Ok(None) if self.definition.kind() == "alias" => {
+                    let report = |health, output: &str| self.report(&agent, health, output);
+                    aliases::follow(&agent, &self.definition, report).await;
+                }
                 Ok(None) if self.definition.ttl.is_zero() => {}
                 Ok(None) => self.expire(&agent).await,
                 Err(error) => self.report(&agent, Health::Critical, &error.to_string()),
@@ -158,14 +165,18 @@ impl CheckState {
         let (mut successes, mut failures) = (0_u32, 0_u32);
         loop {
             let (health, output) = probe.run(&agent.descriptors).await;
-            let is_settled = if health == Health::Critical {
+            let settled = if health == Health::Critical {
                 (successes, failures) = (0, failures.saturating_add(1));
-                failures >= failures_before_critical
+                let warns =
+                    self.definition.failures_before_warning.is_some_and(|it| failures >= it);
+                (failures >= failures_before_critical)
+                    .then_some(health)
+                    .or(warns.then_some(Health::Warning))
             } else {
                 (successes, failures) = (successes.saturating_add(1), 0);
-                successes >= success_before_passing
+                (successes >= success_before_passing).then_some(health)
             };
-            if is_settled {
+            if let Some(health) = settled {
                 self.report(agent, health, &output);
             }
             sleep(interval.0.max(INTERVAL_MIN)).await;
@@ -213,7 +224,7 @@ impl CheckState {
                 all.remove_service(&id);
                 Ok(())
             };
-            if let Err(error) = agent.change(remove).await {
+            if let Err(error) = agent.change(Subject::owner(service_id), remove).await {
                 tracing::warn!(service = service_id, %error, "cannot deregister the service");
             }
         }

@@ -1,86 +1,98 @@
-//! The agent: the services and checks that are registered at this member. They are in a file, so they
+//! The agent: the services and checks that are registered on this host. They are in a file, so they
 //! outlive restarts and need no leader. The catalog gets copies.
 
+mod aliases;
 mod checks;
 mod file;
+mod holdings;
 mod plan;
 mod synchronization;
 
-use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
+use quorate_net::tls::ClientTlsOptions;
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 
+pub(crate) use aliases::Reader;
 pub(crate) use checks::Reported;
 use checks::{CheckState, RunningCheck};
-pub use file::StateError;
+use file::Writer;
 pub(crate) use file::load;
-pub(crate) use synchronization::{Synchronizer, own_node};
+use holdings::Difference;
+pub(crate) use holdings::{Holdings, Subject};
+pub(crate) use plan::{Contents, Space};
+pub(crate) use synchronization::{Catalog, Enrolled, own_node, removed, synchronize};
 
 use crate::formats::GoDuration;
 use crate::probes::Descriptors;
 use crate::refusal::Refusal;
-use crate::registrations::Registrations;
-use crate::store::Store;
+use crate::registrations::{self, Registrations};
+use crate::settings::Settings;
 
 /// How long a request waits for the catalog to follow the agent.
 const CATALOG_PATIENCE: Duration = Duration::from_secs(2);
 
 pub(crate) struct Agent {
-    directory: PathBuf,
-    registrations: watch::Sender<Arc<Registrations>>,
-    /// Held while a change is written.
-    changing: tokio::sync::Mutex<()>,
+    holdings: watch::Sender<Arc<Holdings>>,
+    /// Held during a change.
+    writer: Arc<tokio::sync::Mutex<Writer>>,
     running: Mutex<BTreeMap<String, RunningCheck>>,
     pub(crate) descriptors: Descriptors,
-    /// Counts the changes that the catalog needs at once.
+    /// What the catalog needs at once.
     wanted: watch::Sender<Wanted>,
-    /// The count at the last attempt to update the catalog; `None` before the first.
+    /// The count of changes at the last attempt to update the catalog; `None` before the first.
     attempted: watch::Sender<Option<u64>>,
-    leaderless_since: Mutex<Option<Instant>>,
     /// The setting `check_deregister_interval_min`.
     deregister_after_min: Option<GoDuration>,
+    tls: ClientTlsOptions,
+    reader: OnceLock<Reader>,
 }
 
-/// The services, and the checks with their results, at one moment.
-pub(crate) struct Contents {
-    pub(crate) registrations: Arc<Registrations>,
-    pub(crate) checks: Vec<Reported>,
-}
-
-#[derive(Clone, Copy, Default)]
+#[derive(Default)]
 struct Wanted {
     changes: u64,
-    /// Counts the requests to compare with the catalog anew.
-    comparisons: u64,
+    /// The services that these changes affect; the empty ID stands for the node.
+    owners: BTreeSet<String>,
+    /// Whether to compare everything with the catalog anew.
+    compares: bool,
+}
+
+/// A change that a client wants.
+pub(crate) struct Proposed<'a> {
+    pub(crate) all: &'a Holdings,
+    /// The affected part of them.
+    pub(crate) before: &'a Registrations,
+    pub(crate) after: &'a Registrations,
 }
 
 impl Agent {
-    /// An agent whose file is in `directory`. Its checks do not run yet.
+    /// An agent whose files are in `directory`. Its checks do not run yet.
     pub(crate) fn new(
         directory: &Path,
-        registrations: Registrations,
-        deregister_after_min: Option<GoDuration>,
+        registrations: &Registrations,
+        settings: &Settings,
     ) -> Self {
         Self {
-            directory: directory.to_owned(),
-            registrations: watch::Sender::new(Arc::new(registrations)),
-            changing: tokio::sync::Mutex::default(),
+            holdings: watch::Sender::new(Arc::new(Holdings::new(registrations))),
+            writer: Arc::new(Writer::new(directory).into()),
             running: Mutex::default(),
             descriptors: Descriptors::default(),
             wanted: watch::Sender::default(),
             attempted: watch::Sender::default(),
-            leaderless_since: Mutex::new(Some(Instant::now())),
-            deregister_after_min,
+            deregister_after_min: settings.check_deregister_interval_min,
+            tls: settings.tls_of_checks(),
+            reader: OnceLock::new(),
         }
     }
 
-    pub(crate) fn registrations(&self) -> Arc<Registrations> {
-        Arc::clone(&self.registrations.borrow())
+    /// While this is held, the next change must copy all registrations.
+    pub(crate) fn registrations(&self) -> Arc<Holdings> {
+        Arc::clone(&self.holdings.borrow())
     }
 
     fn running(&self) -> MutexGuard<'_, BTreeMap<String, RunningCheck>> {
@@ -88,8 +100,8 @@ impl Agent {
     }
 
     /// Follows the registrations.
-    pub(crate) fn changes(&self) -> watch::Receiver<Arc<Registrations>> {
-        self.registrations.subscribe()
+    pub(crate) fn changes(&self) -> watch::Receiver<Arc<Holdings>> {
+        self.holdings.subscribe()
     }
 
     /// The running check with this ID.
@@ -102,15 +114,24 @@ impl Agent {
         Contents { registrations: self.registrations(), checks }
     }
 
-    fn note_change(&self) {
-        self.wanted.send_modify(|wanted| wanted.changes += 1);
+    /// The contents of these services; the empty ID stands for the node.
+    fn contents_of<'a>(&self, owners: impl IntoIterator<Item = &'a str>) -> Contents {
+        let (part, running) = (self.holdings.borrow().of_owners(owners), self.running());
+        let checks = part.checks.keys().filter_map(|id| Some(running.get(id)?.latest())).collect();
+        Contents { registrations: Arc::new(Holdings::new(&part)), checks }
     }
 
-    /// Has the agent compare its registrations with the catalog, which was replaced.
-    pub(crate) fn note_restore(&self) {
+    fn note_change(&self, owners: impl IntoIterator<Item = String>) {
         self.wanted.send_modify(|wanted| {
-            *wanted = Wanted { changes: wanted.changes + 1, comparisons: wanted.comparisons + 1 }
+            wanted.changes += 1;
+            wanted.owners.extend(owners);
         });
+    }
+
+    /// Has the agent compare its node and all its registrations with the catalog.
+    pub(crate) fn compare_soon(&self) {
+        self.wanted
+            .send_modify(|wanted| (wanted.changes, wanted.compares) = (wanted.changes + 1, true));
     }
 
     /// Right after a start, waits for the node's registration, which sessions and ACLs need.
@@ -121,69 +142,75 @@ impl Agent {
         }
     }
 
-    /// How long this member has known no leader.
-    pub(crate) fn leaderless_for(&self) -> Option<Duration> {
-        self.leaderless_since
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .map(|since| since.elapsed())
-    }
-
     /// Starts the checks of a loaded agent.
-    pub(crate) fn start_checks(self: &Arc<Self>) {
-        checks::update(self, &self.registrations());
+    pub(crate) fn start_checks(self: &Arc<Self>, reader: Reader) {
+        self.reader.get_or_init(|| reader);
+        checks::update(self, self.registrations().checks.keys());
         self.running().values().for_each(RunningCheck::mark_as_restarted);
     }
 
-    /// Changes the registrations durably, or not at all.
+    /// Changes the registrations durably, or not at all. `edit` sees only what the subject affects.
     pub(crate) async fn change(
         self: &Arc<Self>,
+        subject: Subject,
         edit: impl FnOnce(&mut Registrations) -> Result<(), Refusal> + Send + 'static,
     ) -> Result<(), Refusal> {
-        self.change_checked(async { Ok(|_: &Registrations, _: &Registrations| Ok(())) }, edit).await
+        self.change_checked(subject, async { Ok(|_: Proposed<'_>| Ok(())) }, edit).await
     }
 
-    /// As [`Agent::change`], for a client. `checker` runs when the change has its turn. Its result
-    /// judges the registrations before and after the change.
+    /// As [`Agent::change`], for a client. `checker` runs when the change has its turn, and returns
+    /// what judges it.
     pub(crate) async fn change_checked<Check>(
         self: &Arc<Self>,
+        subject: Subject,
         checker: impl Future<Output = Result<Check, Refusal>> + Send + 'static,
         edit: impl FnOnce(&mut Registrations) -> Result<(), Refusal> + Send + 'static,
     ) -> Result<(), Refusal>
     where
-        Check: FnOnce(&Registrations, &Registrations) -> Result<(), Refusal> + Send + 'static,
+        Check: FnOnce(Proposed<'_>) -> Result<(), Refusal> + Send + 'static,
     {
         let agent = Arc::clone(self);
         // In a task, so that file and memory agree even if the client disconnects.
         let changed = tokio::spawn(async move {
-            let _only_writer = agent.changing.lock().await;
-            let check = checker.await?;
-            let (before, directory) = (agent.registrations(), agent.directory.clone());
+            let mut writer = Arc::clone(&agent.writer).lock_owned().await;
+            let (check, all) = (checker.await?, agent.registrations());
             let store = move || {
-                let mut after = Registrations::clone(&before);
+                let before = all.excerpt(&subject);
+                let mut after = before.clone();
                 edit(&mut after)?;
-                if after == *before {
+                let Some(difference) = Difference::between(&before, &after) else {
                     return Ok(None);
-                }
-                check(&before, &after)?;
-                file::store(&directory, &after).map_err(Refusal::failed).map(|()| Some(after))
+                };
+                registrations::check_size(all.count() - before.count() + after.count())?;
+                check(Proposed { all: &all, before: &before, after: &after })?;
+                writer.store(&all, &difference).map_err(Refusal::failed)?;
+                Ok::<_, Refusal>(Some((difference, writer)))
             };
-            if let Some(after) = spawn_blocking(store).await.map_err(Refusal::failed)?? {
-                checks::update(&agent, &after);
-                agent.registrations.send_replace(Arc::new(after));
-                agent.note_change();
+            if let Some((difference, _only_writer)) =
+                spawn_blocking(store).await.map_err(Refusal::failed)??
+            {
+                let mut owners = BTreeSet::new();
+                agent.holdings.send_modify(|all| owners = Arc::make_mut(all).apply(&difference));
+                checks::update(&agent, difference.check_ids());
+                agent.note_change(owners);
             }
             Ok(())
         });
         changed.await.map_err(Refusal::failed)?
     }
 
-    /// Lets a client find its change in the catalog. Without a leader, the catalog gets it later.
-    pub(crate) async fn wait_for_catalog(&self, store: &Store) {
+    /// Lets a client find its change in the catalog.
+    pub(crate) async fn wait_for_catalog(&self) {
         let (wanted, mut attempted) = (self.wanted.borrow().changes, self.attempted.subscribe());
-        if store.knows_leader() {
-            let _ =
-                timeout(CATALOG_PATIENCE, attempted.wait_for(|&count| count >= Some(wanted))).await;
+        let _ = timeout(CATALOG_PATIENCE, attempted.wait_for(|&count| count >= Some(wanted))).await;
+    }
+
+    /// Tidies the files before the program ends. Blocks.
+    pub(crate) fn close(&self) {
+        if let Ok(mut writer) = self.writer.try_lock()
+            && let Err(error) = writer.close(&self.registrations())
+        {
+            tracing::warn!(%error, "cannot tidy the agent's files; no registration is lost");
         }
     }
 }

@@ -1,10 +1,12 @@
 //! Finds the operations that bring the catalog in step with the agent.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use quorate_registry::{Check, Health, Operation, Row, Service, Stored, Verb};
 
-use super::Contents;
+use super::checks::Reported;
+use super::holdings::Holdings;
 use crate::definitions::{NODE_CHECK, SERVER_SERVICE};
 use crate::limits::{BODY_BYTES_MAX, COPIED_BYTES_MAX, encoded_bytes};
 
@@ -15,11 +17,19 @@ fn key(id: &str) -> String {
     id.to_ascii_lowercase()
 }
 
+/// Services, and checks with their results, at one moment.
+pub(crate) struct Contents {
+    pub(crate) registrations: Arc<Holdings>,
+    pub(crate) checks: Vec<Reported>,
+}
+
 /// The services and checks of this node in the catalog, by their IDs in lower case.
 #[derive(Default)]
 pub(super) struct Known {
     pub(super) services: BTreeMap<String, Stored<Service>>,
     checks: BTreeMap<String, Stored<Check>>,
+    /// The keys of the checks of each service.
+    checks_of: BTreeMap<String, BTreeSet<String>>,
 }
 
 impl Known {
@@ -32,16 +42,40 @@ impl Known {
             .for_each(|row| known.add(row));
         // These belong to the node.
         known.services.remove(SERVER_SERVICE);
-        known.checks.remove(&key(NODE_CHECK));
+        known.remove_check(NODE_CHECK);
         known
     }
 
     fn add(&mut self, row: Row) {
         match row {
             Row::Service(service) => _ = self.services.insert(key(&service.id), service),
-            Row::Check(check) => _ = self.checks.insert(key(&check.id), check),
+            Row::Check(check) => {
+                self.remove_check(&check.id);
+                self.checks_of.entry(key(&check.service_id)).or_default().insert(key(&check.id));
+                self.checks.insert(key(&check.id), check);
+            }
             _ => {}
         }
+    }
+
+    fn remove_check(&mut self, id: &str) {
+        let Some(owner) = self.checks.remove(&key(id)).map(|it| key(&it.service_id)) else {
+            return;
+        };
+        if self.checks_of.get_mut(&owner).is_some_and(|ids| ids.remove(&key(id)) && ids.is_empty())
+        {
+            self.checks_of.remove(&owner);
+        }
+    }
+
+    /// These services with their checks. The empty ID stands for the checks of the node.
+    pub(super) fn of_owners(&self, owners: &BTreeSet<String>) -> Self {
+        let keys = || owners.iter().map(|owner| key(owner));
+        let checks = keys().filter_map(|owner| self.checks_of.get(&owner)).flatten();
+        Self::new(
+            keys().filter_map(|owner| self.services.get(&owner).cloned()).collect(),
+            checks.map(|id| self.checks[id].clone()).collect(),
+        )
     }
 
     /// Follows a transaction that has succeeded.
@@ -50,7 +84,7 @@ impl Known {
         for operation in operations {
             match operation {
                 Operation::Service(Verb::Delete, it) => _ = self.services.remove(&key(&it.id)),
-                Operation::Check(Verb::Delete, it) => _ = self.checks.remove(&key(&it.id)),
+                Operation::Check(Verb::Delete, it) => self.remove_check(&it.id),
                 _ => {}
             }
         }
@@ -64,7 +98,7 @@ impl Known {
 
 /// Whether the database accepts more data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Space {
+pub(crate) enum Space {
     Free,
     Full,
 }

@@ -1,100 +1,83 @@
 //! Copies the agent's node, services and checks to the catalog. Changes follow at once. Every minute
 //! the agent also compares with the catalog, and undoes what clients have changed there.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 use std::net::IpAddr;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::http::StatusCode;
-use quorate_node::rate_limit::RateLimit;
-use quorate_registry::{Command, Health, Node, Operation, Registry, Scope, Service, Verb};
-use quorate_service::members::ClusterMember;
+use quorate_net::random_u64;
+use quorate_net::rate_limit::RateLimit;
+use quorate_registry::{Check, Node, Operation, Row, Service, Stored, Verb};
+use serde::{Deserialize, Serialize};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use super::Agent;
 use super::plan::{Known, Plan, Space};
-use crate::EMULATED_VERSION;
-use crate::acl::tokens;
-use crate::definitions::{CatalogNode, SERVER_SERVICE, ServiceDefinition};
-use crate::node_health::{member_of, node_check};
+use super::{Agent, Subject, Wanted};
+use crate::definitions::CatalogNode;
 use crate::refusal::Refusal;
+use crate::registrations::Registrations;
 use crate::settings::Settings;
-use crate::store::Store;
 
 const COMPARISON_INTERVAL: Duration = Duration::from_secs(60);
+/// The interval is up to this many milliseconds shorter, so that agents do not compare all at once.
+const COMPARISON_JITTER_MS: u64 = 15_000;
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
-/// The pause before the agent tries again what the catalog has no room for.
+/// The pause before the agent tries again what the catalog has refused.
 const POSTPONEMENT: Duration = Duration::from_secs(1);
 
-/// An agent, and what it needs to reach the catalog.
-pub(crate) struct Synchronizer<'a> {
-    pub(crate) agent: &'a Agent,
-    pub(crate) store: &'a Store,
-    pub(crate) settings: &'a Settings,
-    /// The prefix for copies of all keys among etcd's; empty for no copies, `None` for no change.
-    pub(crate) mirror: Option<&'a str>,
+/// What the catalog has of a node.
+#[derive(Deserialize, Serialize)]
+pub(crate) struct Enrolled {
+    pub(crate) services: Vec<Stored<Service>>,
+    pub(crate) checks: Vec<Stored<Check>>,
+    /// Whether the node itself is up to date, which needs space.
+    pub(crate) is_registered: bool,
 }
 
-impl Synchronizer<'_> {
-    /// Never ends.
-    pub(crate) async fn run(&self) {
-        tokio::join!(follow_agent(self), follow_leader(self), follow_restores(self));
-    }
+/// The catalog, as one agent reaches it.
+pub(crate) trait Catalog {
+    fn node_name(&self) -> &str;
+    async fn space(&self) -> Result<Space, Refusal>;
+    /// Does the writes that follow each start.
+    async fn set_up(&self) -> Result<(), Refusal>;
+    /// Registers the node if necessary.
+    async fn enroll(&self, space: Space) -> Result<Enrolled, Refusal>;
+    /// Runs a transaction. `None` if an operation failed.
+    async fn write(&self, operations: Vec<Operation>) -> Result<Option<Vec<Vec<Row>>>, Refusal>;
 }
 
-/// A snapshot may be restored through any member, and replaces the registrations of all.
-async fn follow_restores(sync: &Synchronizer<'_>) {
-    let Ok(mut restores) = sync.store.backend.subscribe(Scope::Restore).await else { return };
-    loop {
-        restores.changed().await;
-        sync.agent.note_restore();
-    }
-}
-
-async fn follow_leader(sync: &Synchronizer<'_>) {
-    let mut roles = sync.store.backend.handle().role_changes();
-    loop {
-        let has_leader = roles.borrow_and_update().leader.is_some();
-        {
-            let mut since =
-                sync.agent.leaderless_since.lock().unwrap_or_else(PoisonError::into_inner);
-            *since = (!has_leader).then(|| since.unwrap_or_else(Instant::now));
-        }
-        if roles.changed().await.is_err() {
-            return;
-        }
-    }
-}
-
-async fn follow_agent(sync: &Synchronizer<'_>) {
-    let (mut wanted, warnings) = (sync.agent.wanted.subscribe(), RateLimit::default());
+/// Never ends.
+pub(crate) async fn synchronize(agent: &Arc<Agent>, catalog: &impl Catalog) {
+    let (mut changes, warnings) = (agent.wanted.subscribe(), RateLimit::default());
     let mut progress = Progress {
         known: None,
         comparison_at: Instant::now(),
-        comparisons: 0,
+        changes: 0,
         is_set_up: false,
+        is_in_step: false,
         postponed: None,
         shortened: None,
     };
     loop {
-        let counts = *wanted.borrow_and_update();
-        if counts.comparisons != progress.comparisons || Instant::now() >= progress.comparison_at {
-            (progress.known, progress.comparisons) = (None, counts.comparisons);
-        }
-        let updated = progress.update(sync).await;
-        sync.agent.attempted.send_replace(Some(counts.changes));
+        progress.changes = changes.borrow_and_update().changes;
+        let updated = progress.update(agent, catalog).await;
+        agent.attempted.send_replace(Some(progress.changes));
         let postponed = progress.postponed.take();
+        progress.is_in_step = updated.is_ok() && postponed.is_none();
         if let Some(error) = updated.as_ref().err().or(postponed.as_ref())
             && warnings.report().is_some()
         {
             tracing::warn!(%error, "cannot register this node's services in the catalog; retrying");
         }
-        match (updated, postponed) {
-            (Ok(()), None) => _ = timeout_at(progress.comparison_at, wanted.changed()).await,
-            (Ok(()), Some(_)) => _ = timeout(POSTPONEMENT, wanted.changed()).await,
-            (Err(_), _) => sleep(RETRY_PAUSE).await,
+        match updated {
+            _ if progress.is_in_step => {
+                _ = timeout_at(progress.comparison_at, changes.changed()).await
+            }
+            Err(error) if error.status.is_server_error() => sleep(RETRY_PAUSE).await,
+            _ => _ = timeout(POSTPONEMENT, changes.changed()).await,
         }
     }
 }
@@ -103,9 +86,12 @@ struct Progress {
     /// What the catalog has; `None` if that must be read.
     known: Option<Known>,
     comparison_at: Instant,
-    comparisons: u64,
+    /// The count of the agent's changes when the current round began.
+    changes: u64,
     /// Whether the writes that follow each start are done.
     is_set_up: bool,
+    /// Whether the last round left nothing out. The next then needs only what has changed.
+    is_in_step: bool,
     /// Why the current round has left something out.
     postponed: Option<Refusal>,
     /// The last service that was reported to have too many tags.
@@ -116,11 +102,24 @@ fn no_space() -> Refusal {
     Refusal::failed("the database is full, so only results of checks and removals reach it")
 }
 
+/// Takes a part of what is wanted, without waking the tasks that follow it.
+fn take<T: Default>(agent: &Agent, part: fn(&mut Wanted) -> &mut T) -> T {
+    let mut taken = T::default();
+    agent.wanted.send_if_modified(|wanted| {
+        taken = std::mem::take(part(wanted));
+        false
+    });
+    taken
+}
+
 impl Progress {
-    async fn update(&mut self, sync: &Synchronizer<'_>) -> Result<(), Refusal> {
-        let space = if sync.store.is_full().await? { Space::Full } else { Space::Free };
+    async fn update(&mut self, agent: &Arc<Agent>, catalog: &impl Catalog) -> Result<(), Refusal> {
+        if take(agent, |it| &mut it.compares) || Instant::now() >= self.comparison_at {
+            self.known = None;
+        }
+        let space = catalog.space().await?;
         if !self.is_set_up {
-            match tokens::set_up(sync.store, sync.settings).await.and(set_mirror(sync).await) {
+            match catalog.set_up().await {
                 Ok(()) => self.is_set_up = true,
                 Err(error) if space == Space::Full => self.postponed = Some(error),
                 Err(error) => return Err(error),
@@ -129,13 +128,24 @@ impl Progress {
         let (known, is_registered) = match self.known.take() {
             Some(known) => (known, true),
             None => {
-                self.comparison_at = Instant::now() + COMPARISON_INTERVAL;
-                compare(sync, space).await?
+                let jitter = Duration::from_millis(random_u64() % COMPARISON_JITTER_MS);
+                (self.comparison_at, self.is_in_step) =
+                    (Instant::now() + COMPARISON_INTERVAL - jitter, false);
+                compare(agent, catalog, space).await?
             }
         };
-        let (wanted, node) = (sync.agent.contents(), sync.settings.node_name.clone());
-        let planned = spawn_blocking(move || (Plan::new(&known, &wanted, &node, space), known));
-        let (plan, mut known) = planned.await.map_err(Refusal::failed)?;
+        let (owners, node): (BTreeSet<_>, _) =
+            (take(agent, |it| &mut it.owners), catalog.node_name().to_owned());
+        let (part, wanted) = match self.is_in_step {
+            true => (
+                Some(known.of_owners(&owners)),
+                agent.contents_of(owners.iter().map(String::as_str)),
+            ),
+            false => (None, agent.contents()),
+        };
+        let plan =
+            move || (Plan::new(part.as_ref().unwrap_or(&known), &wanted, &node, space), known);
+        let (plan, mut known) = spawn_blocking(plan).await.map_err(Refusal::failed)?;
         if plan.is_partial || !is_registered {
             self.postponed = Some(no_space());
         }
@@ -146,17 +156,18 @@ impl Progress {
                 "the catalog gets only the first tags of this service, because each of its checks \
                  stores them: register it with fewer tags or checks"
             );
+            self.shortened.clone_from(&plan.shortened);
         }
-        self.shortened.clone_from(&plan.shortened);
-        self.send(sync, &mut known, plan).await?;
+        self.send(catalog, &mut known, plan).await?;
         self.known = is_registered.then_some(known);
         Ok(())
     }
 
-    /// Runs a plan. An operation that is too large costs only itself, and the checks that need it.
+    /// Runs a plan. An operation that is too large or forbidden costs only itself, and the checks
+    /// that need it.
     async fn send(
         &mut self,
-        sync: &Synchronizer<'_>,
+        catalog: &impl Catalog,
         known: &mut Known,
         plan: Plan,
     ) -> Result<(), Refusal> {
@@ -176,10 +187,15 @@ impl Progress {
             if operations.is_empty() {
                 continue;
             }
-            match sync.store.write(operations.clone()).await {
-                Ok(Ok(results)) => known.note(&operations, results),
-                Ok(Err(_)) => return Err(removed()),
-                Err(error) if error.status != StatusCode::PAYLOAD_TOO_LARGE => return Err(error),
+            match catalog.write(operations.clone()).await {
+                Ok(Some(results)) => known.note(&operations, results),
+                Ok(None) => return Err(removed()),
+                Err(error)
+                    if ![StatusCode::PAYLOAD_TOO_LARGE, StatusCode::FORBIDDEN]
+                        .contains(&error.status) =>
+                {
+                    return Err(error);
+                }
                 Err(error) if operations.len() == 1 => self.postponed = Some(error),
                 Err(_) => {
                     transactions.push_front(operations.split_off(operations.len() / 2));
@@ -191,122 +207,64 @@ impl Progress {
     }
 }
 
-fn removed() -> Refusal {
+pub(crate) fn removed() -> Refusal {
     Refusal::failed(
         "the catalog lacks the node or a service: a client removed it, or the database is full",
     )
 }
 
-async fn write(sync: &Synchronizer<'_>, operations: Vec<Operation>) -> Result<(), Refusal> {
-    sync.store.write(operations).await?.map(drop).map_err(|_| removed())
-}
-
-async fn set_mirror(sync: &Synchronizer<'_>) -> Result<(), Refusal> {
-    let Some(prefix) = sync.mirror.map(str::to_owned) else { return Ok(()) };
-    // A full database would refuse the command.
-    if sync.store.read(|it| it.mirror().unwrap_or_default().to_owned()).await? == prefix {
-        return Ok(());
-    }
-    if sync.store.backend.write(Command::Mirror(prefix.clone())).await?.is_err() {
-        tracing::error!(
-            prefix,
-            "--consul-kv-prefix has no effect, because etcd keys with this prefix exist: \
-             delete them and restart, or choose another prefix"
-        );
-    }
-    Ok(())
-}
-
 /// Registers the node if necessary, and returns its items in the catalog. Also returns whether the
-/// node itself is up to date, which needs space.
-async fn compare(sync: &Synchronizer<'_>, space: Space) -> Result<(Known, bool), Refusal> {
-    let members = sync.store.backend.members().await?;
-    let (node, server) = (own_node(sync.settings), own_service(sync, &members));
-    let name = node.name.clone();
-    let read = move |it: &Registry| {
-        (it.node(&name).cloned(), it.services(Some(&name)), it.checks(Some(&name)))
-    };
-    let (stored, services, checks) = sync.store.read(read).await?;
-    let member = sync.store.backend.info().member_id;
-    let owner = checks.iter().find_map(|check| member_of(check));
-    if let Some(other) = members.iter().find(|it| Some(it.id) == owner && it.id != member) {
-        return Err(Refusal::failed(format!(
-            "member {} has the node name {:?} too: give each its own node_name",
-            other.name, node.name
-        )));
-    }
-    let mut missing = Vec::new();
-    if stored.is_none_or(|stored| stored.item != node) {
-        missing.push(Operation::Node(Verb::Set, node.clone()));
-    }
-    if !services.iter().any(|stored| stored.item == server) {
-        missing.push(Operation::Service(Verb::Set, server));
-    }
-    let is_registered = space == Space::Free || missing.is_empty();
-    if !is_registered {
-        missing.clear();
-    }
-    // From here on, the leader keeps this check.
-    if owner != Some(member) {
-        missing.push(Operation::Check(Verb::Set, node_check(node.name, member, Health::Passing)));
-    }
-    if !missing.is_empty() {
-        write(sync, missing).await?;
-    }
+/// node itself is up to date.
+async fn compare(
+    agent: &Arc<Agent>,
+    catalog: &impl Catalog,
+    space: Space,
+) -> Result<(Known, bool), Refusal> {
+    let Enrolled { services, checks, is_registered } = catalog.enroll(space).await?;
     for check in &checks {
-        sync.agent.running().get(&check.id).inspect(|running| running.resume(check));
+        agent.running().get(&check.id).inspect(|running| running.resume(check));
     }
     let known = Known::new(services, checks);
-    adopt_tags(sync.agent, &known).await;
+    adopt_tags(agent, &known).await;
     Ok((known, is_registered))
 }
 
 /// With `EnableTagOverride`, the tags in the catalog win.
-async fn adopt_tags(agent: &Agent, known: &Known) {
-    let _only_writer = agent.changing.lock().await;
-    agent.registrations.send_if_modified(|registrations| {
-        let adopted = Vec::from_iter(known.services.values().filter(|stored| {
-            registrations
-                .services
-                .get(&stored.id)
-                .is_some_and(|own| own.enable_tag_override && own.tags != stored.tags)
-        }));
-        for stored in &adopted {
-            let own = Arc::make_mut(registrations)
-                .services
-                .get_mut(&stored.id)
-                .expect("it was just found");
-            Arc::make_mut(own).tags.clone_from(&stored.tags);
+async fn adopt_tags(agent: &Arc<Agent>, known: &Known) {
+    let differs = |all: &Registrations, stored: &Service| {
+        all.services
+            .get(&stored.id)
+            .is_some_and(|own| own.enable_tag_override && own.tags != stored.tags)
+    };
+    for stored in known.services.values().filter(|it| differs(&agent.registrations(), it)) {
+        let (subject, stored) = (Subject::owner(&stored.id), stored.clone());
+        let adopt = move |all: &mut Registrations| {
+            if differs(all, &stored) {
+                all.services
+                    .entry(stored.id.clone())
+                    .and_modify(|own| Arc::make_mut(own).tags.clone_from(&stored.tags));
+            }
+            Ok(())
+        };
+        if let Err(error) = agent.change(subject, adopt).await {
+            tracing::warn!(%error, "cannot adopt the tags of a service from the catalog");
         }
-        !adopted.is_empty()
-    });
+    }
 }
 
 pub(crate) fn own_node(settings: &Settings) -> Node {
-    let address = settings.advertise_addr.clone();
-    let family = address
-        .parse::<IpAddr>()
-        .ok()
-        .map(|ip| if ip.is_ipv4() { ["lan_ipv4", "wan_ipv4"] } else { ["lan_ipv6", "wan_ipv6"] });
-    let tags = ["lan", "wan"].into_iter().chain(family.into_iter().flatten());
+    let (lan, mut tagged_addresses) = (&settings.advertise_addr, settings.tagged_addresses.clone());
+    let wan = Some(&settings.advertise_addr_wan).filter(|wan| !wan.is_empty()).unwrap_or(lan);
+    for (tag, address) in [("lan", lan), ("wan", wan)] {
+        tagged_addresses.insert(tag.to_owned(), address.clone());
+        if let Ok(ip) = address.parse::<IpAddr>() {
+            tagged_addresses
+                .insert(format!("{tag}_ipv{}", if ip.is_ipv4() { 4 } else { 6 }), address.clone());
+        }
+    }
     let mut meta = settings.node_meta.clone();
     meta.insert("consul-network-segment".to_owned(), String::new());
-    CatalogNode {
-        id: settings.node_id.clone(),
-        node: settings.node_name.clone(),
-        tagged_addresses: tags.map(|tag| (tag.to_owned(), address.clone())).collect(),
-        address,
-        meta,
-        modify_index: 0,
-    }
-    .into_node()
-}
-
-fn own_service(sync: &Synchronizer<'_>, members: &[ClusterMember]) -> Service {
-    let own = members.iter().find(|member| member.id == sync.store.backend.info().member_id);
-    let mut service = ServiceDefinition::default();
-    (service.id, service.name) = (SERVER_SERVICE.to_owned(), SERVER_SERVICE.to_owned());
-    service.port = own.and_then(|own| own.peer_urls.first()).map_or(0, |url| url.port());
-    service.meta = BTreeMap::from([("version".to_owned(), EMULATED_VERSION.to_owned())]);
-    service.to_service(&sync.settings.node_name)
+    let (id, node) = (settings.node_id.clone(), settings.node_name.clone());
+    CatalogNode { id, node, tagged_addresses, address: lan.clone(), meta, modify_index: 0 }
+        .into_node()
 }

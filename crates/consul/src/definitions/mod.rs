@@ -106,6 +106,30 @@ pub(crate) struct TaggedAddress {
     port: u16,
 }
 
+/// A namespace or partition. Clients name the only one that exists, or none.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct Scope;
+
+impl<'de> Deserialize<'de> for Scope {
+    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        match &*String::deserialize(deserializer)? {
+            "" | "default" => Ok(Self),
+            _ => {
+                Err(serde::de::Error::custom("Quorate does not support namespaces and partitions"))
+            }
+        }
+    }
+}
+
+/// One of several ports of a service.
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Eq, Serialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub(crate) struct NamedPort {
+    name: String,
+    port: u16,
+    default: bool,
+}
+
 /// The weights of an instance in DNS.
 #[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq, Serialize)]
 #[serde(default, rename_all = "PascalCase")]
@@ -141,15 +165,23 @@ pub(crate) struct ServiceDefinition {
     proxy: Map<String, Value>,
     connect: Map<String, Value>,
     locality: Map<String, Value>,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    socket_path: String,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    ports: Vec<NamedPort>,
     #[serde(skip_serializing)]
     pub(crate) check: CheckDefinition,
     #[serde(skip_serializing)]
     pub(crate) checks: Vec<CheckDefinition>,
     #[serde(skip_serializing)]
     pub(crate) modify_index: u64,
-    /// Without effect: the agent writes to the catalog with the rights of its member.
+    /// The token with which an agent that is no server writes the service to the catalog.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub(crate) token: String,
     #[serde(skip_serializing)]
-    token: String,
+    namespace: Scope,
+    #[serde(skip_serializing)]
+    partition: Scope,
 }
 
 /// The fields of the service mesh are kept for other programs, and have no effect.
@@ -164,6 +196,10 @@ pub(crate) struct ServiceDetails {
     pub(crate) proxy: Map<String, Value>,
     pub(crate) connect: Map<String, Value>,
     pub(crate) locality: Map<String, Value>,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub(crate) socket_path: String,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) ports: Vec<NamedPort>,
 }
 
 fn field<'a>(fields: &'a Map<String, Value>, name: &str) -> &'a Value {
@@ -212,7 +248,17 @@ impl ServiceDefinition {
         self.check_fields().map_err(Refusal::failed)
     }
 
-    /// Checks the service, and fills in its ID and tagged addresses.
+    /// Logs that the sidecar is skipped, if the service has one.
+    pub(crate) fn warn_of_sidecar(&self) {
+        if !field(&self.connect, "SidecarService").is_null() {
+            tracing::warn!(
+                service = self.name,
+                "skipped the sidecar_service: Quorate has no service mesh"
+            );
+        }
+    }
+
+    /// Checks the service, and fills in its ID and tagged addresses. Drops its sidecar.
     pub(crate) fn check_for_agent(&mut self) -> Result<(), Refusal> {
         if self.name.is_empty() {
             return Err(Refusal::bad("Missing service name"));
@@ -220,9 +266,7 @@ impl ServiceDefinition {
         if self.weights.passing == 0 {
             return Err(Refusal::bad("Invalid Weights: Passing must be greater than 0"));
         }
-        if !field(&self.connect, "SidecarService").is_null() {
-            return Err(Refusal::unsupported("the service mesh: remove SidecarService"));
-        }
+        self.connect.retain(|name, _| !json::is_same_name(name, "SidecarService"));
         self.check_fields()?;
         if let Ok(ip) = self.address.parse::<IpAddr>() {
             for tag in
@@ -247,8 +291,26 @@ impl ServiceDefinition {
         {
             return Err(Refusal::bad("Invalid service address"));
         }
+        if !self.ports.is_empty() {
+            self.port = self.default_port()?;
+        }
         check_meta(&self.meta)
             .map_err(|error| Refusal::bad(format!("Invalid Service Meta: {error}")))
+    }
+
+    /// The port that DNS and older clients get.
+    fn default_port(&self) -> Result<u16, Refusal> {
+        let names =
+            std::collections::BTreeSet::from_iter(self.ports.iter().map(|it| it.name.trim()));
+        let is_valid = names.len() == self.ports.len()
+            && !names.contains("")
+            && self.ports.iter().all(|it| it.port > 0);
+        match Vec::from_iter(self.ports.iter().filter(|it| it.default))[..] {
+            [default] if is_valid && [0, default.port].contains(&self.port) => Ok(default.port),
+            _ => Err(Refusal::bad(
+                "Invalid Ports: each needs a Name of its own and a Port, and one must be the Default",
+            )),
+        }
     }
 
     pub(crate) fn to_service(&self, node: &str) -> Service {
@@ -266,6 +328,8 @@ impl ServiceDefinition {
             proxy,
             connect,
             locality,
+            socket_path,
+            ports,
             ..
         } = self.clone();
         let details = ServiceDetails {
@@ -277,6 +341,8 @@ impl ServiceDefinition {
             proxy,
             connect,
             locality,
+            socket_path,
+            ports,
         };
         Service {
             node: node.to_owned(),
@@ -306,6 +372,16 @@ pub(crate) struct ExternalCheck {
     body: String,
     #[serde(rename = "TCP", skip_serializing_if = "String::is_empty")]
     tcp: String,
+    #[serde(rename = "TCPUseTLS", skip_serializing_if = "std::ops::Not::not")]
+    tcp_use_tls: bool,
+    #[serde(rename = "TLSServerName", skip_serializing_if = "String::is_empty")]
+    tls_server_name: String,
+    #[serde(rename = "UDP", skip_serializing_if = "String::is_empty")]
+    udp: String,
+    #[serde(rename = "GRPC", skip_serializing_if = "String::is_empty")]
+    grpc: String,
+    #[serde(rename = "GRPCUseTLS", skip_serializing_if = "std::ops::Not::not")]
+    grpc_use_tls: bool,
     #[serde(skip_serializing_if = "GoDuration::is_zero")]
     interval: GoDuration,
     #[serde(skip_serializing_if = "GoDuration::is_zero")]
@@ -338,6 +414,21 @@ pub(crate) struct CheckDetails {
     pub(crate) definition: ExternalCheck,
     /// The ID of the member whose life the check shows.
     pub(crate) member: Option<u64>,
+    /// Or else the agent.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) agent: Option<AgentMark>,
+}
+
+/// What the check of a node says about the agent on it, which is no server.
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
+#[serde(default)]
+pub(crate) struct AgentMark {
+    /// The digest of the secret in the agent's data directory.
+    pub(crate) digest: String,
+    /// When it failed, in seconds since 1970; 0 while it is alive.
+    pub(crate) failed_at: i64,
+    /// A node from a snapshot of Consul has no agent of ours yet. It fails only after this time.
+    pub(crate) awaited_until: i64,
 }
 
 impl CatalogCheck {
@@ -373,7 +464,13 @@ impl CatalogCheck {
         }
         output.truncate(output.floor_char_boundary(OUTPUT_BYTES_MAX));
         output.shrink_to_fit();
-        let details = json::encode(&CheckDetails { name, notes, kind, definition, member: None });
+        let details = json::encode(&CheckDetails {
+            name,
+            notes,
+            kind,
+            definition,
+            ..CheckDetails::default()
+        });
         Ok(Check { node, id, health, output, service_id, details, ..Check::default() })
     }
 }

@@ -9,9 +9,9 @@ use domain::base::name::NameBuilder;
 use domain::base::{Message, Name, Serial, ToName, Ttl};
 use domain::rdata::{A, Aaaa, Cname, Ns, Ptr, Soa, Srv, Txt, ZoneRecordData};
 
-use super::records::{Data, Found, Item};
+use super::records::{Data, Found, Record};
 use crate::formats::now;
-use crate::settings::Settings;
+use crate::settings::{Dns, Settings};
 
 /// The size of an answer over UDP without EDNS (RFC 1035, section 2.3.4).
 const PLAIN_BYTES_MAX: usize = 512;
@@ -19,8 +19,6 @@ const PLAIN_BYTES_MAX: usize = 512;
 const UDP_BYTES_MAX: usize = 65_507;
 /// As in Consul, small answers list few instances, so that resolvers that sort them still spread load.
 const PLAIN_ANSWERS_DEFAULT: usize = 3;
-/// Refresh, retry and expiry of the zone, in seconds.
-const ZONE_TIMES: [u32; 3] = [3600, 600, 86_400];
 
 type OwnedName = Name<Vec<u8>>;
 
@@ -86,12 +84,13 @@ impl<'a> Query<'a> {
             .or_else(|| fitting(counts.partition_point(|&count| fitting(count).is_some())))
     }
 
-    fn encode(&self, found: &Found, count: usize, settings: &Settings) -> Option<Vec<u8>> {
+    fn encode<'f>(&self, found: &'f Found, count: usize, settings: &Settings) -> Option<Vec<u8>> {
         let mut builder = MessageBuilder::from_target(HashCompressor::new(Vec::new())).ok()?;
         let (asked, header) = (self.message.header(), builder.header_mut());
         header.set_id(asked.id());
         header.set_opcode(asked.opcode());
         header.set_rd(asked.rd());
+        header.set_ra(!settings.recursors.is_empty());
         header.set_qr(true);
         header.set_rcode(found.code.rcode());
         header.set_aa([OptRcode::NOERROR, OptRcode::NXDOMAIN].contains(&found.code));
@@ -102,23 +101,29 @@ impl<'a> Query<'a> {
         question.iter().try_for_each(|question| builder.push(question)).ok()?;
         let (items, ttl) = (&found.items[..count], found.ttl_seconds);
         let mut builder = builder.answer();
+        let domain = found.domain.as_ref().unwrap_or(&settings.domain);
+        let encoded = |data| record_data(data, domain, &settings.dns_config);
+        let named = |(owner, data): &'f Record| name(owner).zip(encoded(data));
         // A name that DNS cannot express costs only its own record.
-        for data in items.iter().filter_map(|item| record_data(&item.data, settings)) {
+        for item in items {
+            let Some(data) = encoded(&item.data) else { continue };
             builder.push((question.as_ref()?.qname().to_vec(), ttl, data)).ok()?;
+            for (owner, data) in item.chain.iter().filter_map(named) {
+                builder.push((owner, ttl, data)).ok()?;
+            }
         }
         let mut builder = builder.authority();
-        if found.is_own && found.items.is_empty() {
+        if found.domain.is_some() && found.items.is_empty() {
             builder
-                .push((name(&settings.domain)?, 0, record_data(&Data::Authority, settings)?))
+                .push((name(domain)?, settings.dns_config.soa.min_ttl, encoded(&Data::Authority)?))
                 .ok()?;
         }
         let mut builder = builder.additional();
-        for (owner, data) in
-            BTreeSet::from_iter(items.iter().flat_map(|item: &Item| &item.additional))
-        {
-            if let Some((owner, data)) = name(owner).zip(record_data(data, settings)) {
-                builder.push((owner, ttl, data)).ok()?;
-            }
+        let mut seen = BTreeSet::new();
+        let additional =
+            items.iter().flat_map(|item| &item.additional).filter(|record| seen.insert(*record));
+        for (owner, data) in additional.filter_map(named) {
+            builder.push((owner, ttl, data)).ok()?;
         }
         if let Some(asked) = self.message.opt() {
             let echo = |opt: &mut domain::base::message_builder::OptBuilder<'_, _>| {
@@ -132,7 +137,7 @@ impl<'a> Query<'a> {
     }
 }
 
-fn name(text: &str) -> Option<OwnedName> {
+pub(super) fn name(text: &str) -> Option<OwnedName> {
     let mut builder = NameBuilder::new_vec();
     for label in text.strip_suffix('.').unwrap_or(text).split('.') {
         builder.append_label(label.as_bytes()).ok().filter(|()| !label.is_empty())?;
@@ -140,7 +145,7 @@ fn name(text: &str) -> Option<OwnedName> {
     builder.into_name().ok()
 }
 
-fn record_data(data: &Data, settings: &Settings) -> Option<ZoneRecordData<Vec<u8>, OwnedName>> {
+fn record_data(data: &Data, domain: &str, dns: &Dns) -> Option<ZoneRecordData<Vec<u8>, OwnedName>> {
     Some(match data {
         Data::Address(IpAddr::V4(ip)) => A::new(*ip).into(),
         Data::Address(IpAddr::V6(ip)) => Aaaa::new(*ip).into(),
@@ -151,10 +156,12 @@ fn record_data(data: &Data, settings: &Settings) -> Option<ZoneRecordData<Vec<u8
         Data::NameServer(target) => Ns::new(name(target)?).into(),
         Data::Authority => {
             let [server, mailbox] =
-                ["ns", "hostmaster"].map(|label| name(&format!("{label}.{}", settings.domain)));
-            let ([refresh, retry, expire], serial) =
-                (ZONE_TIMES.map(Ttl::from_secs), Serial(now().unix_timestamp() as u32));
-            Soa::new(server?, mailbox?, serial, refresh, retry, expire, Ttl::ZERO).into()
+                ["ns", "hostmaster"].map(|label| name(&format!("{label}.{domain}")));
+            let [refresh, retry, expire, minimum] =
+                [dns.soa.refresh, dns.soa.retry, dns.soa.expire, dns.soa.min_ttl]
+                    .map(Ttl::from_secs);
+            let serial = Serial(now().unix_timestamp() as u32);
+            Soa::new(server?, mailbox?, serial, refresh, retry, expire, minimum).into()
         }
     })
 }

@@ -1,23 +1,33 @@
 //! Serves DNS over UDP and TCP.
 
+mod datagrams;
 mod message;
 mod names;
+mod places;
 mod records;
+mod recursion;
 
 use std::io;
 use std::net::SocketAddr;
 use std::os::fd::AsFd as _;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
+use domain::base::iana::OptRcode;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 pub(crate) use message::{Query, Transport};
+pub(crate) use places::find;
+pub(crate) use recursion::RECURSIONS_MAX;
+
+use self::names::Subject;
+use self::records::Found;
 
 use crate::consul::Consul;
+use crate::remote::Question;
 use crate::work::{Steps, Work};
 
 /// Queries over UDP that are answered at once. Further ones wait in the socket's buffer.
@@ -48,7 +58,9 @@ impl DnsPort {
     /// A port is in use, or the address is not local.
     pub async fn bind(address: SocketAddr) -> io::Result<Self> {
         let tcp = TcpListener::bind(address).await?;
-        Ok(Self { udp: Arc::new(UdpSocket::bind(tcp.local_addr()?).await?), tcp })
+        let udp = UdpSocket::bind(tcp.local_addr()?).await?;
+        datagrams::note_destinations(&udp)?;
+        Ok(Self { udp: Arc::new(udp), tcp })
     }
 
     /// Returns the same ports for the current runtime, also if the runtime of these has ended. The
@@ -69,19 +81,30 @@ impl DnsPort {
 }
 
 async fn answer(consul: &Arc<Consul>, bytes: &[u8], transport: Transport) -> Option<Vec<u8>> {
-    let query = Query::parse(bytes, transport)?;
+    let (query, settings, began) =
+        (Query::parse(bytes, transport)?, consul.settings(), Instant::now());
     let found = match query.question() {
         Ok((labels, kind)) => {
-            records::look_up(consul, &names::parse(&labels, &consul.settings), kind).await
+            let (subject, zone) = names::parse(&labels, &settings);
+            let found = records::look_up(consul, &subject, &zone, kind).await;
+            let is_outside =
+                matches!(subject, Subject::Foreign | Subject::Listed(Question::Reverse(_)));
+            if is_outside && found.code != OptRcode::NOERROR && !settings.recursors.is_empty() {
+                let forwarded = Box::pin(recursion::forward(consul, bytes, transport)).await;
+                return forwarded
+                    .or_else(|| query.answer(&Found::error(OptRcode::SERVFAIL), &settings));
+            }
+            consul.tallies.dns.note(began);
+            found
         }
-        Err(code) => records::Found::error(code),
+        Err(code) => Found::error(code),
     };
     if found.items.len() <= BRIEF_RECORDS_MAX {
-        return query.answer(&found, &consul.settings);
+        return query.answer(&found, &settings);
     }
-    let (bytes, own) = (bytes.to_vec(), Arc::clone(consul));
+    let bytes = bytes.to_vec();
     let encode = move |_: &Work| {
-        Ok(Query::parse(&bytes, transport).and_then(|query| query.answer(&found, &own.settings)))
+        Ok(Query::parse(&bytes, transport).and_then(|query| query.answer(&found, &settings)))
     };
     consul.workers.run(Steps::Long, encode).await.ok()?
 }
@@ -99,13 +122,13 @@ async fn serve_udp(socket: Arc<UdpSocket>, consul: &Arc<Consul>) {
     loop {
         make_room(&mut tasks, QUERIES_MAX).await;
         // An error is about an earlier answer that did not arrive.
-        let Ok((length, client)) = socket.recv_from(&mut buffer).await else { continue };
+        let Ok((length, ends)) = datagrams::receive(&socket, &mut buffer).await else { continue };
         let (query, socket, consul) =
             (buffer[..length].to_vec(), Arc::clone(&socket), Arc::clone(consul));
         tasks.spawn(async move {
             if let Some(bytes) = answer(&consul, &query, Transport::Udp).await {
                 // The client repeats a query without an answer.
-                let _ = socket.send_to(&bytes, client).await;
+                let _ = datagrams::answer(&socket, &bytes, ends).await;
             }
         });
     }

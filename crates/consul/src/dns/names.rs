@@ -2,51 +2,82 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
+use crate::remote::Question;
 use crate::settings::Settings;
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Subject {
-    /// `[tag.]name.service`, or `_name._tag.service` as in RFC 2782.
-    Service { name: String, tag: Option<String> },
-    /// `name.node`.
-    Node(String),
+    /// `[tag.]name.service`, `_name._tag.service` as in RFC 2782, `name.node`, `name.query`, or a
+    /// name below `in-addr.arpa` or `ip6.arpa`.
+    Listed(Question),
     /// `0a000001.addr`: the target of an SRV record whose service has an address of its own.
     Address(IpAddr),
     /// The domain itself.
     Zone,
     /// A name such as `service.consul`, which only has names below it.
     Branch,
-    /// A name below `in-addr.arpa` or `ip6.arpa`.
-    Reverse(IpAddr),
+
     /// Another name in the domain.
     Unknown,
     /// A name outside the domain.
     Foreign,
 }
 
+/// The end of the names in an answer.
+#[derive(Clone)]
+pub(super) struct Zone {
+    datacenter: String,
+    /// The one that was asked for: `domain` or `alt_domain`.
+    pub(super) domain: String,
+}
+
+impl Zone {
+    pub(super) fn name(&self, name: &str, kind: &str) -> String {
+        format!("{name}.{kind}.{}.{}", self.datacenter, self.domain)
+    }
+}
+
 /// `labels` are in lower case.
-pub(super) fn parse(labels: &[String], settings: &Settings) -> Subject {
+pub(super) fn parse(labels: &[String], settings: &Settings) -> (Subject, Zone) {
     let labels = Vec::from_iter(labels.iter().map(String::as_str));
-    let Some(own) = labels.strip_suffix(&*Vec::from_iter(settings.domain.split('.'))) else {
-        return reverse(&labels).map_or(Subject::Foreign, Subject::Reverse);
+    let domains = [&settings.domain, &settings.alt_domain].into_iter().filter(|it| !it.is_empty());
+    let within = domains.filter_map(|domain| {
+        Some((labels.strip_suffix(&*Vec::from_iter(domain.split('.')))?, domain))
+    });
+    // One domain may lie within the other.
+    let (subject, domain) = match within.min_by_key(|(own, _)| own.len()) {
+        Some((own, domain)) => (in_domain(own, &settings.datacenter), domain),
+        None => (
+            reverse(&labels).map_or(Subject::Foreign, |ip| Subject::Listed(Question::Reverse(ip))),
+            &settings.domain,
+        ),
     };
-    if own.is_empty() {
+    (subject, Zone { datacenter: settings.datacenter.clone(), domain: domain.clone() })
+}
+
+fn in_domain(labels: &[&str], datacenter: &str) -> Subject {
+    if labels.is_empty() {
         return Subject::Zone;
     }
-    match own.strip_suffix(&[&*settings.datacenter]).unwrap_or(own) {
-        [] | ["service" | "node" | "addr"] => Subject::Branch,
+    let local = labels.strip_suffix(&[datacenter, "dc"]).or(labels.strip_suffix(&[datacenter]));
+    Subject::Listed(match local.unwrap_or(labels) {
+        [] | ["service" | "node" | "addr" | "query"] => return Subject::Branch,
+        [name, "_tcp" | "_udp", "query"] if name.starts_with('_') => {
+            Question::Query(name[1..].to_owned())
+        }
         [name, tag, "service"] | [name, tag] if name.starts_with('_') && tag.starts_with('_') => {
             let tag = Some(tag[1..].to_owned()).filter(|tag| tag != "tcp");
-            Subject::Service { name: name[1..].to_owned(), tag }
+            Question::Service { name: name[1..].to_owned(), tag }
         }
-        [tag @ .., name, "service"] => Subject::Service {
+        [tag @ .., name, "service"] => Question::Service {
             name: (*name).to_owned(),
             tag: (!tag.is_empty()).then(|| tag.join(".")),
         },
-        [name @ .., "node"] => Subject::Node(name.join(".")),
-        [digits, "addr"] => address(digits).map_or(Subject::Unknown, Subject::Address),
-        _ => Subject::Unknown,
-    }
+        [name @ .., "node"] => Question::Node(name.join(".")),
+        [name @ .., "query"] => Question::Query(name.join(".")),
+        [digits, "addr"] => return address(digits).map_or(Subject::Unknown, Subject::Address),
+        _ => return Subject::Unknown,
+    })
 }
 
 fn address(digits: &str) -> Option<IpAddr> {

@@ -1,30 +1,30 @@
-//! Finds the records for a name in the catalog.
+//! Makes the records for a name, and follows their aliases to addresses.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
 
 use domain::base::iana::{OptRcode, Rtype};
-use quorate_node::random_u64;
-use quorate_registry::{Health, Node, Placement, Registry};
-use quorate_service::Consistency;
+use quorate_net::random_u64;
 
-use super::names::Subject;
-use crate::access;
-use crate::acl::{Resource, Rights};
+use super::names::{self, Subject, Zone};
+use super::{places, recursion};
 use crate::consul::Consul;
-use crate::definitions::{SERVER_SERVICE, ServiceDetails};
-use crate::formats::{hex, json};
+use crate::definitions::SERVER_SERVICE;
+use crate::formats::{GoDuration, hex};
 use crate::refusal::Refusal;
-use crate::settings::Settings;
+use crate::remote::{Place, Places, Question};
+use crate::settings::Dns;
 use crate::work::{Steps, Work};
 
 /// The members in an answer about the zone.
 const NAME_SERVERS_MAX: usize = 3;
 /// No message has room for more records.
 const RECORDS_MAX: usize = u16::MAX as usize / 12;
-/// DNS cannot express a longer host name.
-const HOST_BYTES_MAX: usize = 254;
+/// Aliases within the domain that lead to one address.
+const CHAIN_MAX: usize = 3;
+/// Names among the targets of SRV records that get their addresses.
+const FOLLOWED_TARGETS_MAX: usize = 8;
 
 /// Names are text with dots.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -38,163 +38,171 @@ pub(super) enum Data {
     Authority,
 }
 
-/// An answer, with the additional records that belong to it.
+/// A record with the name of its owner.
+pub(super) type Record = (String, Data);
+
+/// An answer, with the records that belong to it.
 pub(super) struct Item {
     pub(super) data: Data,
-    pub(super) additional: Vec<(String, Data)>,
+    /// Further answers: where an alias leads.
+    pub(super) chain: Vec<Record>,
+    pub(super) additional: Vec<Record>,
 }
 
 pub(super) struct Found {
     pub(super) code: OptRcode,
     pub(super) items: Vec<Item>,
     pub(super) ttl_seconds: u32,
-    /// Whether the name is in the domain.
-    pub(super) is_own: bool,
+    /// The domain, if the name is in it.
+    pub(super) domain: Option<String>,
 }
 
 impl Found {
     pub(super) fn error(code: OptRcode) -> Self {
-        Self { code, items: Vec::new(), ttl_seconds: 0, is_own: false }
+        Self { code, items: Vec::new(), ttl_seconds: 0, domain: None }
     }
 }
 
 impl From<Data> for Item {
     fn from(data: Data) -> Self {
-        Self { data, additional: Vec::new() }
+        Self { data, chain: Vec::new(), additional: Vec::new() }
     }
 }
 
-pub(super) async fn look_up(consul: &Arc<Consul>, subject: &Subject, kind: Rtype) -> Found {
+pub(super) async fn look_up(
+    consul: &Arc<Consul>,
+    subject: &Subject,
+    zone: &Zone,
+    kind: Rtype,
+) -> Found {
     if *subject == Subject::Foreign {
         return Found::error(OptRcode::REFUSED);
     }
-    let dns = &consul.settings.dns_config;
-    let ttl = match subject {
-        Subject::Service { name, .. } => {
-            let is_match = |pattern: &str| {
-                pattern.strip_suffix('*').map_or(pattern == name, |it| name.starts_with(it))
-            };
-            let matching = dns.service_ttl.iter().filter(|(pattern, _)| is_match(pattern));
-            matching
-                .max_by_key(|(pattern, _)| (!pattern.ends_with('*'), pattern.len()))
-                .map(|(_, ttl)| *ttl)
-                .unwrap_or_default()
-        }
-        _ => dns.node_ttl,
+    let mut found = without_following(consul, subject, zone, kind).await.unwrap_or_else(|error| {
+        tracing::debug!(%error, "cannot answer a DNS query");
+        Found::error(OptRcode::SERVFAIL)
+    });
+    // Stub resolvers and dnsmasq take an alias without its address as no answer.
+    let names_a_host = |item: &&mut Item| match item.data {
+        Data::Alias(_) => kind != Rtype::CNAME,
+        Data::Service { .. } => item.additional.is_empty(),
+        _ => false,
     };
-    let (code, items) = match items(consul, subject, kind).await {
-        Ok(Some(items)) => (OptRcode::NOERROR, items),
-        Ok(None) => (OptRcode::NXDOMAIN, Vec::new()),
-        Err(error) => {
-            tracing::debug!(%error, "cannot answer a DNS query");
-            return Found::error(OptRcode::SERVFAIL);
+    for item in found.items.iter_mut().filter(names_a_host).take(FOLLOWED_TARGETS_MAX) {
+        match &item.data {
+            Data::Service { target, .. } => {
+                item.additional = Box::pin(follow(consul, target.clone(), Rtype::A)).await
+            }
+            Data::Alias(target) => {
+                let kind = if kind == Rtype::AAAA { kind } else { Rtype::A };
+                item.chain = Box::pin(follow(consul, target.clone(), kind)).await;
+            }
+            _ => {}
         }
-    };
-    let ttl_seconds = ttl.0.as_secs().min(i32::MAX as u64) as u32;
-    Found { code, items, ttl_seconds, is_own: !matches!(subject, Subject::Reverse(_)) }
+    }
+    found
 }
 
-/// `None` if the name does not exist.
-async fn items(
+/// The records that lead from a name to its addresses, as far as they can be found.
+async fn follow(consul: &Arc<Consul>, mut name: String, kind: Rtype) -> Vec<Record> {
+    let (settings, mut records) = (consul.settings(), Vec::new());
+    for _ in 0..CHAIN_MAX {
+        let labels =
+            Vec::from_iter(name.trim_end_matches('.').split('.').map(str::to_ascii_lowercase));
+        let (subject, zone) = names::parse(&labels, &settings);
+        if subject == Subject::Foreign {
+            records.extend(recursion::resolve(consul, &name, kind).await);
+            break;
+        }
+        let Ok(Found { items, .. }) = without_following(consul, &subject, &zone, kind).await else {
+            break;
+        };
+        records.extend(
+            items.into_iter().take(recursion::ADDRESSES_MAX).map(|item| (name.clone(), item.data)),
+        );
+        match records.last() {
+            Some((_, Data::Alias(next))) if records.iter().all(|(owner, _)| owner != next) => {
+                name.clone_from(next)
+            }
+            _ => break,
+        }
+    }
+    records
+}
+
+async fn without_following(
     consul: &Arc<Consul>,
     subject: &Subject,
+    zone: &Zone,
     kind: Rtype,
-) -> Result<Option<Vec<Item>>, Refusal> {
-    let consistency = Consistency::stale_if(consul.settings.dns_config.allow_stale);
-    let (rights, own) = (access::resolve(consul, "", None, consistency).await?, Arc::clone(consul));
-    let instances_of = |name: &str| {
-        let name = name.to_owned();
-        consul.store.backend.read_registry(consistency, move |it| it.placements(Some(&name)))
-    };
-    Ok(match subject {
-        Subject::Service { name, tag } => {
-            let (all, tag) = (instances_of(name).await?, tag.clone());
-            let job = move |work: &Work| {
-                let usable = usable(work.over(&all), tag.as_deref(), &own.settings, &rights);
-                Ok((!usable.is_empty()).then(|| of_service(work.over(usable), kind, &own.settings)))
-            };
-            consul.workers.run(Steps::Short, job).await?
-        }
-        Subject::Node(name) => {
-            let name = name.clone();
-            let node = consul
-                .store
-                .backend
-                .read_registry(consistency, move |it| it.node(&name).cloned())
-                .await?;
-            node.filter(|node| rights.reads(Resource::Node, &node.name))
-                .map(|node| of_node(&node, kind))
+) -> Result<Found, Refusal> {
+    let settings = consul.settings();
+    let mut ttl = settings.dns_config.node_ttl;
+    let items = match subject {
+        Subject::Listed(question) => {
+            let places = places::look_up(consul, question.clone()).await?;
+            let first = places.all.first();
+            match question {
+                Question::Node(_) => first.map(|node| of_node(node, kind)),
+                Question::Reverse(_) => first.map(|place| pointer(place, &places, zone, kind)),
+                Question::Service { .. } | Question::Query(_) => {
+                    ttl = places
+                        .ttl
+                        .unwrap_or_else(|| service_ttl(&settings.dns_config, &places.service));
+                    let (zone, addresses_max) = (zone.clone(), settings.dns_config.a_record_limit);
+                    let job = move |work: &Work| {
+                        Ok((!places.all.is_empty()).then(|| {
+                            of_service(work.over(shuffled(&places)), &zone, kind, addresses_max)
+                        }))
+                    };
+                    consul.workers.run(Steps::Short, job).await?
+                }
+            }
         }
         Subject::Address(ip) => Some(Vec::from_iter(host(&ip.to_string(), kind).map(Item::from))),
         Subject::Zone if kind == Rtype::SOA => Some(vec![Data::Authority.into()]),
         Subject::Zone if kind == Rtype::NS => {
-            let all = instances_of(SERVER_SERVICE).await?;
-            let job = move |work: &Work| {
-                let servers = usable(work.over(&all), None, &own.settings, &rights);
-                let listed = servers.iter().take(NAME_SERVERS_MAX);
-                Ok(Some(listed.map(|it| name_server(&it.node, &own.settings)).collect()))
-            };
-            consul.workers.run(Steps::Short, job).await?
+            let servers = places::look_up(
+                consul,
+                Question::Service { name: SERVER_SERVICE.to_owned(), tag: None },
+            )
+            .await?;
+            Some(
+                shuffled(&servers)
+                    .into_iter()
+                    .filter_map(|it| name_server(it, zone))
+                    .take(NAME_SERVERS_MAX)
+                    .collect(),
+            )
         }
         Subject::Zone | Subject::Branch => Some(Vec::new()),
-        Subject::Reverse(ip) => name_with(consul, *ip, rights).await?.map(|name| {
-            let is_wanted = [Rtype::PTR, Rtype::ANY].contains(&kind);
-            Vec::from_iter(is_wanted.then(|| Data::Pointer(name).into()))
-        }),
         Subject::Unknown | Subject::Foreign => None,
+    };
+    Ok(Found {
+        code: if items.is_some() { OptRcode::NOERROR } else { OptRcode::NXDOMAIN },
+        items: items.unwrap_or_default(),
+        ttl_seconds: ttl.0.as_secs().min(i32::MAX as u64) as u32,
+        domain: (!matches!(subject, Subject::Listed(Question::Reverse(_))))
+            .then(|| zone.domain.clone()),
     })
 }
 
-/// The name of a node with this address, or else of a service.
-async fn name_with(
-    consul: &Arc<Consul>,
-    ip: IpAddr,
-    rights: Rights,
-) -> Result<Option<String>, Refusal> {
-    let all = |it: &Registry| (it.nodes(), it.services(None));
-    let (nodes, services) = consul
-        .store
-        .backend
-        .read_registry(Consistency::stale_if(consul.settings.dns_config.allow_stale), all)
-        .await?;
-    let own = Arc::clone(consul);
-    let job = move |work: &Work| {
-        let has_ip = |address: &str| address.parse() == Ok(ip);
-        let reads_node = |name: &str| rights.reads(Resource::Node, name);
-        if let Some(node) = work.over(&nodes).find(|it| has_ip(&it.address) && reads_node(&it.name))
-        {
-            return Ok(Some(name_of(&node.name, "node", &own.settings)));
-        }
-        let service = work
-            .over(&services)
-            .find(|it| has_ip(&it.address) && rights.reads_service(it) && reads_node(&it.node));
-        Ok(service.map(|it| name_of(&it.name, "service", &own.settings)))
+/// An exact name wins, and then the longest pattern.
+fn service_ttl(dns: &Dns, name: &str) -> GoDuration {
+    let is_match = |pattern: &str| {
+        pattern.strip_suffix('*').map_or(pattern == name, |it| name.starts_with(it))
     };
-    consul.workers.run(Steps::Short, job).await
+    let matching = dns.service_ttl.iter().filter(|(pattern, _)| is_match(pattern));
+    matching
+        .max_by_key(|(pattern, _)| (!pattern.ends_with('*'), pattern.len()))
+        .map(|(_, ttl)| *ttl)
+        .unwrap_or_default()
 }
 
-/// The instances that clients should use, in random order.
-fn usable<'a>(
-    instances: impl Iterator<Item = &'a Placement>,
-    tag: Option<&str>,
-    settings: &Settings,
-    rights: &Rights,
-) -> Vec<&'a Placement> {
-    let worst = if settings.dns_config.only_passing { Health::Passing } else { Health::Warning };
-    let mut usable = Vec::from_iter(instances.filter(|it| {
-        it.health() <= worst
-            && tag.is_none_or(|tag| {
-                it.service.tags.iter().any(|given| given.eq_ignore_ascii_case(tag))
-            })
-            && rights.reads(Resource::Node, &it.node.name)
-            && rights.reads_service(&it.service)
-    }));
-    usable.sort_by_cached_key(|_| random_u64());
-    usable
-}
-
-fn name_of(name: &str, kind: &str, settings: &Settings) -> String {
-    format!("{name}.{kind}.{}.{}", settings.datacenter, settings.domain)
+fn shuffled(places: &Places) -> Vec<&Place> {
+    let mut all = Vec::from_iter(places.all.iter().filter(|place| !place.address.is_empty()));
+    all.sort_by_cached_key(|_| random_u64());
+    all
 }
 
 /// The record for an IP address or a host name, if it answers this kind of query.
@@ -210,36 +218,43 @@ fn host(address: &str, kind: Rtype) -> Option<Data> {
     }
 }
 
-fn texts(node: &Node) -> impl Iterator<Item = Data> {
-    node.meta.iter().map(|(key, value)| {
+fn of_node(node: &Place, kind: Rtype) -> Vec<Item> {
+    let labels = node.labels.iter().filter(|_| [Rtype::TXT, Rtype::ANY].contains(&kind));
+    let texts = labels.map(|(key, value)| {
         Data::Text(if key.starts_with("rfc1035-") {
             value.clone()
         } else {
             format!("{key}={value}")
         })
-    })
-}
-
-fn of_node(node: &Node, kind: Rtype) -> Vec<Item> {
-    let texts = texts(node).filter(|_| [Rtype::TXT, Rtype::ANY].contains(&kind));
+    });
     host(&node.address, kind).into_iter().chain(texts).map(Item::from).collect()
 }
 
-fn name_server(node: &Node, settings: &Settings) -> Item {
-    let name = name_of(&node.name, "node", settings);
-    let address = node.address.parse().ok().map(|ip| (name.clone(), Data::Address(ip)));
-    Item { data: Data::NameServer(name), additional: address.into_iter().collect() }
+fn pointer(place: &Place, places: &Places, zone: &Zone, kind: Rtype) -> Vec<Item> {
+    let name = place
+        .node
+        .as_ref()
+        .map_or_else(|| zone.name(&places.service, "service"), |node| zone.name(node, "node"));
+    Vec::from_iter([Rtype::PTR, Rtype::ANY].contains(&kind).then(|| Data::Pointer(name).into()))
 }
 
+fn name_server(server: &Place, zone: &Zone) -> Option<Item> {
+    let name = zone.name(server.node.as_ref()?, "node");
+    let additional =
+        Vec::from_iter(server.address.parse().ok().map(|ip| (name.clone(), Data::Address(ip))));
+    Some(Item { additional, ..Data::NameServer(name).into() })
+}
+
+/// `addresses_max` is 0 for no limit.
 fn of_service<'a>(
-    instances: impl Iterator<Item = &'a Placement>,
+    instances: impl Iterator<Item = &'a Place>,
+    zone: &Zone,
     kind: Rtype,
-    settings: &Settings,
+    addresses_max: usize,
 ) -> Vec<Item> {
-    let expressible = instances.filter(|it| it.address().len() <= HOST_BYTES_MAX);
-    let items = expressible.filter_map(|instance| match kind {
-        Rtype::SRV => Some(location(instance, settings)),
-        _ => host(instance.address(), kind).map(Item::from),
+    let items = instances.filter_map(|instance| match kind {
+        Rtype::SRV => Some(location(instance, zone)),
+        _ => host(&instance.address, kind).map(Item::from),
     });
     let mut seen = BTreeSet::new();
     // One more than fits, so that the answer is marked as truncated.
@@ -252,24 +267,22 @@ fn of_service<'a>(
     } else {
         items.retain(|item| !is_alias(item));
     }
+    if addresses_max > 0 && kind != Rtype::SRV {
+        items.truncate(addresses_max);
+    }
     items
 }
 
 /// The SRV record of an instance, and the address of its target.
-fn location(instance: &Placement, settings: &Settings) -> Item {
-    let Placement { node, service, .. } = instance;
-    let ip = instance.address().parse::<IpAddr>().ok();
-    let target = match ip {
-        None => instance.address().to_owned(),
-        Some(_) if instance.address() == node.address && node.name.len() <= HOST_BYTES_MAX => {
-            name_of(&node.name, "node", settings)
-        }
-        Some(IpAddr::V4(ip)) => name_of(&hex(&ip.octets()), "addr", settings),
-        Some(IpAddr::V6(ip)) => name_of(&hex(&ip.octets()), "addr", settings),
+fn location(instance: &Place, zone: &Zone) -> Item {
+    let Place { node, address, port, weight, .. } = instance;
+    let ip = address.parse::<IpAddr>().ok();
+    let target = match (ip, node) {
+        (None, _) => address.clone(),
+        (Some(_), Some(node)) => zone.name(node, "node"),
+        (Some(IpAddr::V4(ip)), None) => zone.name(&hex(&ip.octets()), "addr"),
+        (Some(IpAddr::V6(ip)), None) => zone.name(&hex(&ip.octets()), "addr"),
     };
-    let weights = json::stored::<ServiceDetails>(&service.details).weights;
-    let weight =
-        if instance.health() == Health::Passing { weights.passing } else { weights.warning };
     let additional = Vec::from_iter(ip.map(|ip| (target.clone(), Data::Address(ip))));
-    Item { data: Data::Service { weight, port: service.port, target }, additional }
+    Item { additional, ..Data::Service { weight: *weight, port: *port, target }.into() }
 }

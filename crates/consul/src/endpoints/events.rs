@@ -1,6 +1,6 @@
 //! `/v1/event`: short messages to all agents. Consul spreads them by gossip; here they are in the log.
 
-use quorate_node::random_u64;
+use quorate_net::random_u64;
 use quorate_registry::{Registry, Row, Scope, Verb};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -10,7 +10,7 @@ use crate::exchange::{Answer, Call};
 use crate::formats::pattern::Patterns;
 use crate::formats::{Base64, json, uuid};
 use crate::refusal::Refusal;
-use crate::registrations::Registrations;
+
 use crate::store::document;
 use crate::work::{Steps, Work};
 
@@ -31,6 +31,12 @@ struct Event {
     random: u64,
 }
 
+/// A service on the node that lists events.
+struct Offered {
+    name: String,
+    tags: Vec<String>,
+}
+
 impl Event {
     fn render(&self) -> Value {
         let [node, service, tag] = &self.filters;
@@ -47,7 +53,7 @@ impl Event {
         })
     }
 
-    fn is_for(&self, work: &Work, node_name: &str, registrations: &Registrations) -> bool {
+    fn is_for(&self, work: &Work, node_name: &str, services: &[Offered]) -> bool {
         let mut patterns = Patterns::default();
         let [Ok(node), Ok(service), Ok(tag)] =
             self.filters.each_ref().map(|it| patterns.compile(it))
@@ -55,7 +61,7 @@ impl Event {
             return false;
         };
         let has_service = || {
-            work.over(registrations.services.values()).any(|it| {
+            work.over(services).any(|it| {
                 service.is_match(&it.name)
                     && (self.filters[2].is_empty() || it.tags.iter().any(|it| tag.is_match(it)))
             })
@@ -94,23 +100,32 @@ pub(crate) async fn fire(call: &Call) -> Answer {
             .chain([document(Verb::Set, COLLECTION, format!("{:020}", event.number), &event)])
             .collect())
     };
-    let Some(Row::Document(stored)) = call.consul.store.update(COLLECTION, plan).await? else {
+    let Some(Row::Document(stored)) = call.store().update(COLLECTION, plan).await? else {
         unreachable!("the plan ends with a write")
     };
     Ok(call.json(&json::stored::<Event>(&stored.body).render()))
 }
 
 pub(crate) async fn list(call: &Call) -> Answer {
-    let (stored, mut origin) = call
-        .read(Scope::Collection(COLLECTION.to_owned()), |it| it.documents(COLLECTION, ""))
-        .await?;
+    let node = call.relayed.as_ref().map(|_| call.node_name().to_owned());
+    let read = move |it: &Registry| {
+        (it.documents(COLLECTION, ""), node.map(|node| it.services(Some(&node))))
+    };
+    let ((stored, listed), mut origin) =
+        call.read(Scope::Collection(COLLECTION.to_owned()), read).await?;
     let (own, registrations) = (call.clone(), call.consul.agent.registrations());
     let job = move |work: &Work| {
+        let offered =
+            |name: &String, tags: &Vec<String>| Offered { name: name.clone(), tags: tags.clone() };
+        let services: Vec<_> = match &listed {
+            Some(listed) => listed.iter().map(|it| offered(&it.name, &it.tags)).collect(),
+            None => registrations.services.values().map(|it| offered(&it.name, &it.tags)).collect(),
+        };
         let events = work.over(&stored).map(|it| json::stored::<Event>(&it.body));
         let events = Vec::from_iter(events.filter(|event| {
             ["", &event.name].contains(&own.value("name"))
                 && own.rights.reads(Resource::Event, &event.name)
-                && event.is_for(work, own.consul.node_name(), &registrations)
+                && event.is_for(work, own.node_name(), &services)
         }));
         let reply = own.json(&Vec::from_iter(events.iter().map(Event::render)));
         Ok((reply, events.last().map_or(1, |event| event.number)))

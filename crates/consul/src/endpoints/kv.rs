@@ -7,7 +7,7 @@ use serde::Serialize;
 use crate::acl::{Level, Resource};
 use crate::exchange::{Answer, Call, List, Reply};
 use crate::formats::Base64;
-use crate::limits::{self, BODY_BYTES_MAX};
+use crate::limits;
 use crate::refusal::Refusal;
 use crate::work::Work;
 
@@ -58,7 +58,7 @@ pub(crate) async fn get(call: &Call) -> Answer {
 }
 
 async fn list(call: &Call) -> Answer {
-    if call.consul.settings.acl.enable_key_list_policy {
+    if call.settings.acl.enable_key_list_policy {
         call.rights.require(Resource::Key, &call.name, Level::List)?;
     }
     let prefix = call.name.clone();
@@ -97,7 +97,7 @@ pub(crate) async fn put(call: &Call) -> Answer {
     if session == Some("") {
         return Err(Refusal::failed("missing session"));
     }
-    let value = call.body(BODY_BYTES_MAX).await?.into();
+    let value = call.body(call.settings.limits.value_bytes_max()).await?.into();
     let entry =
         Entry { key, value, flags, session: session.unwrap_or_default().to_owned(), lock_index: 0 };
     let operation = match session {
@@ -105,8 +105,8 @@ pub(crate) async fn put(call: &Call) -> Answer {
         Some(_) => Operation::Unlock(entry),
         None => Operation::Key(cas.map_or(Verb::Set, Verb::SetAt), entry),
     };
-    limits::admit(&call.consul.store, std::slice::from_ref(&operation)).await?;
-    match call.consul.store.write(vec![operation]).await? {
+    limits::admit(call.store(), std::slice::from_ref(&operation)).await?;
+    match call.store().write(vec![operation]).await? {
         Err(failures) if failures[0].1 == Failure::MissingSession => {
             Err(Refusal::failed(format!("invalid session {:?}", session.unwrap_or_default())))
         }
@@ -125,5 +125,5 @@ pub(crate) async fn delete(call: &Call) -> Answer {
         call.rights.require(Resource::Key, &key, Level::Write)?;
         Operation::Key(verb, Entry { key, ..Entry::default() })
     };
-    Ok(call.json(&call.consul.store.write(vec![operation]).await?.is_ok()))
+    Ok(call.json(&call.store().write(vec![operation]).await?.is_ok()))
 }

@@ -6,5 +6,6 @@ pub(crate) mod catalog;
 pub(crate) mod cluster;
 pub(crate) mod events;
 pub(crate) mod kv;
+pub(crate) mod queries;
 pub(crate) mod sessions;
 pub(crate) mod txn;

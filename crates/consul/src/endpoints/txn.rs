@@ -14,7 +14,7 @@ use crate::formats::{Base64, json};
 use crate::limits;
 use crate::refusal::Refusal;
 
-const OPERATIONS_MAX: usize = 64;
+const OPERATIONS_MAX: usize = 128;
 /// How many `get-tree` may cover the same key. Each reads it, whatever the rights of the client.
 const TREE_READS_MAX: usize = 4;
 
@@ -137,7 +137,7 @@ impl Step {
 }
 
 pub(crate) async fn run(call: &Call) -> Answer {
-    let body = call.json_body().await?;
+    let body = call.json_body(call.settings.limits.transaction_bytes_max()).await?;
     let decoded = serde_json::from_slice(&body).and_then(json::decode::<Vec<Step>>);
     let (steps, _) =
         decoded.map_err(|error| Refusal::bad(format!("Failed to parse body: {error}")))?;
@@ -152,7 +152,7 @@ pub(crate) async fn run(call: &Call) -> Answer {
     for (place, step) in steps.into_iter().enumerate() {
         let checked = async {
             let operation = step.into_operation(&call.rights)?;
-            limits::check_item(&call.consul.store, &operation)?;
+            limits::check_item(call.consul.item_bytes_max(), &operation)?;
             catalog::authorize_step(call, &operation).await.map(|()| operation)
         };
         match checked.await {
@@ -167,19 +167,15 @@ pub(crate) async fn run(call: &Call) -> Answer {
         return Ok(call.json(&response).status(StatusCode::CONFLICT));
     }
     check_tree_reads(&operations)?;
-    limits::admit(&call.consul.store, &operations).await?;
+    limits::admit(call.store(), &operations).await?;
     let (is_read, sent) = (operations.iter().all(Operation::is_read), operations.clone());
     if !is_read {
-        let outcome = call.consul.store.write(sent).await?;
+        let outcome = call.store().write(sent).await?;
         return answer(call, operations, outcome, None).await;
     }
-    let outcome = call
-        .consul
-        .store
-        .backend
-        .read_registry(call.consistency(), move |it| it.read(&sent))
-        .await?;
-    let consistency = json!({ "Index": 0, "LastContact": 0, "KnownLeader": call.consul.store.knows_leader(), "ConsistencyLevel": "" });
+    let outcome =
+        call.store().backend.read_registry(call.consistency(), move |it| it.read(&sent)).await?;
+    let consistency = json!({ "Index": 0, "LastContact": 0, "KnownLeader": call.store().knows_leader(), "ConsistencyLevel": "" });
     Ok(with_leader_headers(call, answer(call, operations, outcome, Some(consistency)).await?))
 }
 
@@ -239,7 +235,7 @@ fn result(call: &Call, operation: &Operation, row: &Row) -> Option<Value> {
             Some(json!({ "KV": pair }))
         }
         Row::Node(node) if rights.reads(Resource::Node, &node.name) => {
-            Some(json!({ "Node": render::node(node, &call.consul.settings.datacenter) }))
+            Some(json!({ "Node": render::node(node, &call.settings.datacenter) }))
         }
         Row::Service(service) if rights.reads_service(service) => {
             Some(json!({ "Service": with_null(render::service(service), "Tags") }))

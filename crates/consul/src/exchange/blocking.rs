@@ -2,14 +2,15 @@
 
 use std::time::Duration;
 
+use quorate_net::random_u64;
 use quorate_node::duration::parse_duration;
-use quorate_node::random_u64;
 use quorate_registry::Registry;
 use quorate_service::Consistency;
 use tokio::time::{Instant, sleep_until};
 
 use super::call::Call;
 use super::reply::Origin;
+use crate::formats::GoDuration;
 use crate::refusal::Refusal;
 
 const WAIT_DEFAULT: Duration = Duration::from_secs(300);
@@ -29,7 +30,12 @@ impl Blocking {
             "" => Duration::ZERO,
             text => parse_duration(text).ok_or_else(|| Refusal::bad("Invalid wait time"))?,
         };
-        let wait = if wait.is_zero() { WAIT_DEFAULT } else { wait.min(WAIT_MAX) };
+        let or = |setting: Option<GoDuration>, default| {
+            setting.filter(|it| !it.is_zero()).map_or(default, |it| it.0)
+        };
+        let wait =
+            if wait.is_zero() { or(call.settings.default_query_time, WAIT_DEFAULT) } else { wait };
+        let wait = wait.min(or(call.settings.max_query_time, WAIT_MAX));
         let index = match call.value("index") {
             "" => 0,
             text => text.parse().map_err(|_| Refusal::bad("Invalid index"))?,
@@ -56,7 +62,7 @@ impl Blocking {
 
     /// Waits until the origin has changed, or the wait has ended.
     pub(crate) async fn wait(&self, call: &Call, origin: Origin) -> Result<(), Refusal> {
-        let backend = &call.consul.store.backend;
+        let backend = &call.store().backend;
         let mut changes = backend.subscribe(origin.scope.clone()).await?;
         let mut roles = backend.handle().role_changes();
         loop {

@@ -1,7 +1,7 @@
 //! A request, as endpoints see it.
 
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use axum::body::{Body, Bytes};
@@ -17,11 +17,13 @@ use serde_json::ser::{PrettyFormatter, Serializer};
 use super::reply::{Answer, Origin, Reply};
 use crate::access;
 use crate::acl::Rights;
-use crate::consul::Consul;
+use crate::consul::{Consul, TokenKind, lock};
 use crate::formats::filter::Filter;
 use crate::formats::json;
 use crate::limits::{BODY_BYTES_MAX, check_count};
 use crate::refusal::Refusal;
+use crate::settings::Settings;
+use crate::store::Store;
 
 /// How long a client may pause within a body.
 const BODY_PAUSE_MAX: Duration = Duration::from_secs(30);
@@ -36,10 +38,16 @@ enum Content {
     Read(Bytes),
 }
 
+/// Marks a request that the agent of this node has passed on.
+#[derive(Clone)]
+pub(crate) struct Relayed(pub(crate) Arc<str>);
+
 /// Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Call {
     pub(crate) consul: Arc<Consul>,
+    pub(crate) settings: Arc<Settings>,
+    pub(crate) relayed: Option<Relayed>,
     /// The decoded path after that of the route: a key, a name or an ID.
     pub(crate) name: String,
     pub(crate) headers: Arc<HeaderMap>,
@@ -66,6 +74,8 @@ impl Call {
             )));
         }
         Ok(Self {
+            settings: consul.settings(),
+            relayed: head.extensions.remove(),
             consul,
             name,
             query: query.into_owned().collect(),
@@ -152,17 +162,47 @@ impl Call {
         given.find(|token| !token.is_empty()).unwrap_or_default().trim()
     }
 
+    /// The token that a request presents, or else the default token of the agent that got it.
+    pub(crate) fn token(&self) -> String {
+        match self.secret() {
+            "" if self.relayed.is_none() => self.consul.token(TokenKind::Default),
+            secret => secret.to_owned(),
+        }
+    }
+
+    /// The node of the agent that got the request.
+    pub(crate) fn node_name(&self) -> &str {
+        self.relayed.as_ref().map_or(self.consul.node_name(), |Relayed(node)| node)
+    }
+
+    pub(crate) fn store(&self) -> &Store {
+        self.consul.store()
+    }
+
     /// Resolves the rights of the request anew.
     pub(crate) async fn current_rights(&self) -> Result<Rights, Refusal> {
+        let (consul, token) = (&self.consul, self.token());
+        if self.is_local
+            && self.relayed.is_none()
+            && let Some(rights) = access::of_recovery(consul, &token)
+        {
+            return Ok(rights);
+        }
+        if let Some(client) = consul.client() {
+            return Box::pin(access::ask_server(consul, client, &token)).await;
+        }
         // The agent's own paths work without a leader, with the tokens that the member knows.
-        let is_stale = self.is_stale() || (self.is_local && !self.consul.store.knows_leader());
-        access::resolve(
-            &self.consul,
-            self.secret(),
-            self.certificate.clone(),
-            Consistency::stale_if(is_stale),
-        )
-        .await
+        let is_stale = self.is_stale() || (self.is_local && !self.store().knows_leader());
+        let user = self.certificate.clone().filter(|_| self.secret().is_empty());
+        access::resolve(consul, &token, user, Consistency::stale_if(is_stale)).await
+    }
+
+    /// Takes the body, to pass it on.
+    pub(crate) fn unread_body(&self) -> Body {
+        match std::mem::replace(&mut *lock(&self.body), Content::Read(Bytes::new())) {
+            Content::Unread(body) => body,
+            Content::Read(bytes) => bytes.into(),
+        }
     }
 
     /// The expression of `?filter`, for values with the fields of `sample`.
@@ -176,12 +216,7 @@ impl Call {
     /// Takes the body. A client can send it slowly while its token is revoked, so after a wait the
     /// endpoint starts over. It must have had no effect yet.
     pub(crate) async fn body(&self, bytes_max: usize) -> Result<Bytes, Refusal> {
-        let replace = |content| {
-            std::mem::replace(
-                &mut *self.body.lock().unwrap_or_else(PoisonError::into_inner),
-                content,
-            )
-        };
+        let replace = |content| std::mem::replace(&mut *lock(&self.body), content);
         let body = match replace(Content::Read(Bytes::new())) {
             Content::Read(bytes) => return Ok(bytes),
             Content::Unread(body) => body,
@@ -196,8 +231,8 @@ impl Call {
     }
 
     /// Takes a body in JSON, without decoding it.
-    pub(crate) async fn json_body(&self) -> Result<Bytes, Refusal> {
-        let body = self.body(BODY_BYTES_MAX).await?;
+    pub(crate) async fn json_body(&self, bytes_max: usize) -> Result<Bytes, Refusal> {
+        let body = self.body(bytes_max).await?;
         check_count("values in the body", json::count_values(&body), json::VALUES_MAX)?;
         Ok(body)
     }
@@ -243,7 +278,7 @@ impl Call {
     }
 
     async fn decode_with_unknown<T: DeserializeOwned>(&self) -> Result<(T, Vec<String>), Refusal> {
-        let body = self.json_body().await?;
+        let body = self.json_body(BODY_BYTES_MAX).await?;
         let body = match body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&body).trim_ascii() {
             b"" | b"null" => b"{}",
             body => body,
@@ -263,7 +298,7 @@ impl Call {
             let index = registry.index_of(&scope);
             (read(registry), Origin { scope, seen: index, index })
         };
-        Ok(self.consul.store.backend.read_registry(self.consistency(), read).await?)
+        Ok(self.store().backend.read_registry(self.consistency(), read).await?)
     }
 
     /// A reply in JSON, indented for `?pretty`.
@@ -296,7 +331,7 @@ impl Call {
 
 /// Adds how current the member's data is.
 pub(crate) fn with_leader_headers(call: &Call, reply: Reply) -> Reply {
-    let leaderless = if call.is_stale() { call.consul.agent.leaderless_for() } else { None };
+    let leaderless = if call.is_stale() { call.consul.server().leaderless_for() } else { None };
     let reply = reply.header("x-consul-knownleader", leaderless.is_none());
     reply.header("x-consul-lastcontact", leaderless.unwrap_or_default().as_millis())
 }

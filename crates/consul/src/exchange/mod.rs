@@ -6,6 +6,6 @@ mod rendering;
 mod reply;
 
 pub(crate) use blocking::Blocking;
-pub(crate) use call::{Call, RIGHTS_AGE_MAX, with_leader_headers};
+pub(crate) use call::{Call, RIGHTS_AGE_MAX, Relayed, with_leader_headers};
 pub(crate) use rendering::{List, Object};
 pub(crate) use reply::{Answer, Origin, Reply};

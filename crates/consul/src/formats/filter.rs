@@ -11,8 +11,16 @@ use crate::work::Work;
 const BYTES_MAX: usize = 4096;
 const DEPTH_MAX: usize = 32;
 /// Fields that answers omit while they are empty.
-const OPTIONAL: [&str; 6] =
-    ["Kind", "TaggedAddresses", "ServiceTaggedAddresses", "Proxy", "ServiceProxy", "Connect"];
+const OPTIONAL: [&str; 8] = [
+    "SocketPath",
+    "ServiceSocketPath",
+    "Kind",
+    "TaggedAddresses",
+    "ServiceTaggedAddresses",
+    "Proxy",
+    "ServiceProxy",
+    "Connect",
+];
 
 /// Why an expression is refused.
 #[derive(Debug, Error)]

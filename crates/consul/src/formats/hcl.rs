@@ -25,15 +25,31 @@ pub(crate) enum SyntaxError {
 
 /// Parses HCL or JSON. A label of a block becomes a nested object, and a repeated name a list.
 pub(crate) fn parse(text: &str) -> Result<Map<String, Value>, SyntaxError> {
-    parse_within(text, usize::MAX)
+    parse_within(text, usize::MAX, Repetition::Listed)
+}
+
+/// As [`parse`], but a later text, number or switch replaces an earlier one of the same name.
+pub(crate) fn parse_settings(text: &str) -> Result<Map<String, Value>, SyntaxError> {
+    parse_within(text, usize::MAX, Repetition::Replaced)
+}
+
+/// What happens to a simple value whose name is repeated.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Repetition {
+    Listed,
+    Replaced,
 }
 
 /// Refuses a text that takes too much memory to parse. Files and stored texts have no such limit.
 pub(crate) fn check_size(text: &str) -> Result<(), SyntaxError> {
-    parse_within(text, PARTS_MAX).map(drop)
+    parse_within(text, PARTS_MAX, Repetition::Listed).map(drop)
 }
 
-fn parse_within(text: &str, parts_max: usize) -> Result<Map<String, Value>, SyntaxError> {
+fn parse_within(
+    text: &str,
+    parts_max: usize,
+    repetition: Repetition,
+) -> Result<Map<String, Value>, SyntaxError> {
     let text = text.trim_start_matches('\u{feff}');
     if text.trim_start().starts_with('{') {
         if json::count_values(text.as_bytes()) > parts_max {
@@ -41,7 +57,7 @@ fn parse_within(text: &str, parts_max: usize) -> Result<Map<String, Value>, Synt
         }
         return Ok(serde_json::from_str(text)?);
     }
-    let mut parser = Parser { rest: text, parts: 0, parts_max };
+    let mut parser = Parser { rest: text, parts: 0, parts_max, repetition };
     parser.items(0).map_err(|expected| {
         if parser.parts > parts_max {
             return SyntaxError::TooLarge(parts_max);
@@ -58,6 +74,7 @@ struct Parser<'a> {
     rest: &'a str,
     parts: usize,
     parts_max: usize,
+    repetition: Repetition,
 }
 
 impl<'a> Parser<'a> {
@@ -99,7 +116,9 @@ impl<'a> Parser<'a> {
             let name = self.name().ok_or(if depth == 0 { "a name" } else { "a name or `}`" })?;
             let value =
                 if self.take("=") { self.value(depth + 1)? } else { self.block(depth + 1)? };
-            match items.get_mut(&name) {
+            let replaces =
+                self.repetition == Repetition::Replaced && !value.is_object() && !value.is_array();
+            match items.get_mut(&name).filter(|_| !replaces) {
                 Some(Value::Array(list)) if value.is_object() || repeated.contains(&name) => {
                     list.push(value);
                 }
@@ -134,8 +153,9 @@ impl<'a> Parser<'a> {
             let mut list = Vec::new();
             while !self.take("]") {
                 self.count_part().ok_or("fewer items")?;
+                let is_here_document = self.rest.starts_with("<<");
                 list.push(self.value(depth + 1)?);
-                if !self.take(",") && !self.rest.starts_with(']') {
+                if !self.take(",") && !self.rest.starts_with(']') && !is_here_document {
                     return Err("`,` or `]`");
                 }
             }
@@ -147,16 +167,21 @@ impl<'a> Parser<'a> {
         if self.rest.starts_with('"') {
             return self.name().map(Value::String).ok_or("a closed string with valid escapes");
         }
-        serde_json::from_str(self.word()).map_err(|_| "a value: put text in double quotes")
+        simple_value(self.word()).ok_or("a value: put text in double quotes")
     }
 
     fn here_document(&mut self) -> Option<String> {
         let (marker, body) = self.rest.split_once('\n')?;
-        let marker = marker.trim_start_matches('-').trim();
+        let (is_indented, marker) =
+            (marker.starts_with('-'), marker.trim_start_matches('-').trim());
         let lines = body.split_inclusive('\n').take_while(|line| line.trim() != marker);
         let (text, rest) = body.split_at(lines.map(str::len).sum());
+        let indentation = &rest[..rest.len() - rest.trim_start().len()];
         self.rest = rest.trim_start().strip_prefix(marker)?;
-        Some(text.to_owned())
+        // With `<<-`, the lines lose the indentation of the end, if all have it.
+        let lines = text.split_inclusive('\n').map(|line| line.strip_prefix(indentation));
+        let shifted = lines.collect::<Option<String>>().filter(|_| is_indented);
+        Some(shifted.unwrap_or_else(|| text.to_owned()))
     }
 
     /// A word or a quoted string.
@@ -165,17 +190,71 @@ impl<'a> Parser<'a> {
         if !self.rest.starts_with('"') {
             return Some(self.word().to_owned()).filter(|word| !word.is_empty());
         }
-        let (text, rest) = quoted(self.rest)?;
+        let (text, rest) = quoted(self.rest).or_else(|| quoted_as_in_go(self.rest))?;
         self.rest = rest;
         Some(text)
     }
 
     fn word(&mut self) -> &'a str {
-        let end = self.rest.find(|c: char| !c.is_alphanumeric() && !"_-.".contains(c));
+        let end = self.rest.find(|c: char| !c.is_alphanumeric() && !"_-.+".contains(c));
         let (word, rest) = self.rest.split_at(end.unwrap_or(self.rest.len()));
         self.rest = rest;
         word
     }
+}
+
+/// A switch, or a number in decimal, in hexadecimal after `0x`, or in octal after `0`.
+fn simple_value(word: &str) -> Option<Value> {
+    let in_radix = |digits, radix| i64::from_str_radix(digits, radix).ok().map(Value::from);
+    serde_json::from_str(word).ok().or_else(|| match word.split_at_checked(2)? {
+        ("0x" | "0X", digits) => in_radix(digits, 16),
+        _ => in_radix(word.strip_prefix('0')?, 8),
+    })
+}
+
+/// As [`quoted`], for what HCL allows beyond JSON: tabs, Go's escapes, and anything in `${…}`.
+fn quoted_as_in_go(text: &str) -> Option<(String, &str)> {
+    let (mut rest, mut bytes, mut braces) = (text.strip_prefix('"')?, Vec::new(), 0_usize);
+    loop {
+        let next = rest.chars().next()?;
+        rest = &rest[next.len_utf8()..];
+        let letter = match next {
+            '"' if braces == 0 => return Some((String::from_utf8(bytes).ok()?, rest)),
+            '\n' if braces == 0 => return None,
+            '\\' if braces == 0 => {
+                rest = unescape(rest, &mut bytes)?;
+                continue;
+            }
+            letter => letter,
+        };
+        match letter {
+            '{' if braces > 0 || bytes.ends_with(b"$") => braces += 1,
+            '}' => braces = braces.saturating_sub(1),
+            _ => {}
+        }
+        bytes.extend(letter.encode_utf8(&mut [0; 4]).bytes());
+    }
+}
+
+/// Appends what follows a backslash, and returns the rest.
+fn unescape<'a>(text: &'a str, bytes: &mut Vec<u8>) -> Option<&'a str> {
+    let (kind, after) = text.split_at_checked(1)?;
+    let (digits, radix) = match kind {
+        "x" => (after.split_at_checked(2)?, 16),
+        "u" => (after.split_at_checked(4)?, 16),
+        "U" => (after.split_at_checked(8)?, 16),
+        "0" | "1" | "2" | "3" => (text.split_at_checked(3)?, 8),
+        _ => {
+            bytes.push(b"\x07\x08\x0c\n\r\t\x0b\\\""["abfnrtv\\\"".find(kind)?]);
+            return Some(after);
+        }
+    };
+    let number = u32::from_str_radix(digits.0, radix).ok()?;
+    match kind {
+        "u" | "U" => bytes.extend(char::from_u32(number)?.encode_utf8(&mut [0; 4]).bytes()),
+        _ => bytes.push(u8::try_from(number).ok()?),
+    }
+    Some(digits.1)
 }
 
 /// Splits a string in double quotes off the start of a text.
@@ -219,5 +298,15 @@ mod tests {
         ] {
             assert_eq!(parse(text).unwrap_err().to_string(), error);
         }
+    }
+
+    #[test]
+    fn the_rarer_forms_of_values_are_read() {
+        let text = "a = 0x1F b = 0755 c = 1e+3 d = \"\\x41\\101\\v\t\" e = \"${f(\"g\")}\"\n\
+            h = [<<-EOF\n    i\n      j\n    EOF\n \"k\"] l = 1 l = 2";
+        let expected = json!({
+            "a": 31, "b": 493, "c": 1000.0, "d": "AA\u{b}\t", "e": "${f(\"g\")}", "h": ["i\n  j\n", "k"], "l": 2
+        });
+        assert_eq!(Value::Object(parse_settings(text).unwrap()), expected);
     }
 }

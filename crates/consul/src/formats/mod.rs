@@ -1,9 +1,11 @@
 //! The notations of Consul's API and configuration.
 
+pub(crate) mod cidr;
 pub(crate) mod filter;
 pub(crate) mod hcl;
 pub(crate) mod json;
 pub(crate) mod pattern;
+pub(crate) mod templates;
 mod values;
 
 pub(crate) use values::{

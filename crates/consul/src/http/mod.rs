@@ -1,23 +1,63 @@
 //! The rules that hold for every endpoint: paths, methods, tokens, consistency and headers.
 
 mod routes;
+mod visitors;
 
 use std::sync::Arc;
+use std::time::Instant;
 
-use axum::body::Body;
+use axum::body::{Body, to_bytes};
 use axum::http::{Method, Request, Response, StatusCode};
 use percent_encoding::percent_decode_str;
+use serde_json::Value;
 
 use self::routes::Route;
+pub use self::visitors::Visitor;
 use crate::consul::Consul;
 use crate::exchange::{Answer, Blocking, Call, Reply, with_leader_headers};
 use crate::refusal::Refusal;
+use crate::remote::{HELD_HEADER, relay};
 
 impl Consul {
     /// Answers an HTTP request. A verified client certificate is an extension of the type
-    /// [`quorate_service::CertificateName`].
+    /// [`quorate_service::CertificateName`], and the client's address one of the type [`Visitor`].
     pub async fn answer(self: Arc<Self>, request: Request<Body>) -> Response<Body> {
+        let (settings, began) = (self.settings(), Instant::now());
+        let mut response = match visitors::refuse(&settings, &request) {
+            Some(reply) => reply.response,
+            None => Arc::clone(&self).answer_without_filters(request).await,
+        };
+        response.headers_mut().extend(settings.http_config.headers().expect("they were checked"));
+        self.tallies.http.note(began);
+        response
+    }
+
+    /// For requests that did not arrive at this agent's ports, whose rules do not apply to them.
+    pub(crate) async fn answer_without_filters(
+        self: Arc<Self>,
+        request: Request<Body>,
+    ) -> Response<Body> {
         route(self, request).await.unwrap_or_else(Reply::from).response
+    }
+
+    /// Reads a path below `/v1/` for the agent itself. Returns the result and its index.
+    pub(crate) async fn read(
+        self: &Arc<Self>,
+        path: String,
+        token: String,
+    ) -> Result<(Value, u64), Refusal> {
+        let request =
+            Request::get(format!("/v1/{path}")).header("x-consul-token", token).body(Body::empty());
+        let (head, body) = Arc::clone(self)
+            .answer_without_filters(request.map_err(Refusal::bad)?)
+            .await
+            .into_parts();
+        let bytes = to_bytes(body, usize::MAX).await.map_err(Refusal::failed)?;
+        match head.headers.get("x-consul-index").and_then(|it| it.to_str().ok()?.parse().ok()) {
+            // A missing key has an index, but no body.
+            Some(index) => Ok((serde_json::from_slice(&bytes).unwrap_or_default(), index)),
+            None => Err(Refusal::new(head.status, String::from_utf8_lossy(&bytes))),
+        }
     }
 }
 
@@ -46,8 +86,26 @@ async fn route(consul: Arc<Consul>, request: Request<Body>) -> Answer {
         return Ok(reply.header("allow", format!("OPTIONS{allowed}")));
     };
     let name = path[route.path.len()..].to_owned();
-    consul.agent.started().await;
-    serve(Call::new(consul, request, name, route.is_local())?, route).await
+    if consul.is_server() || !consul.settings().server {
+        consul.agent.started().await;
+    }
+    let uri = (!consul.is_server() && route.needs_member()).then(|| request.uri().clone());
+    let call = Call::new(consul, request, name, route.is_local())?;
+    match uri {
+        // Scripts poll these while the cluster forms.
+        Some(_) if call.settings.server && route.path == "/v1/status/leader" => Ok(call.json(&"")),
+        Some(_) if call.settings.server && route.path == "/v1/status/peers" => {
+            Ok(call.json(&[(); 0]))
+        }
+        Some(uri) => Ok(Reply {
+            response: Box::pin(relay(&call, route.method.clone(), &uri)).await?,
+            origin: None,
+        }),
+        None if call.relayed.is_some() && !route.needs_member() => {
+            Err(Refusal::forbidden("Permission denied: an agent cannot pass this request on"))
+        }
+        None => serve(call, route).await,
+    }
 }
 
 /// The path without empty parts, `.` and `..`, if it has any. Go's server redirects to that.
@@ -68,12 +126,13 @@ async fn serve(mut call: Call, route: &Route) -> Answer {
     if call.is_stale() && call.has("consistent") {
         return Err(Refusal::bad("Cannot specify ?stale with ?consistent, conflicting semantics."));
     }
-    let is_elsewhere = !["", &call.consul.settings.datacenter].contains(&call.value("dc"));
+    let is_elsewhere = !["", &call.settings.datacenter].contains(&call.value("dc"));
     if is_elsewhere && !call.is_local {
         return Err(Refusal::failed("No path to datacenter"));
     }
-    let blocking = Blocking::of(&call)?;
+    let (blocking, arrived) = (Blocking::of(&call)?, Instant::now());
     loop {
+        let held = arrived.elapsed();
         // A token can be revoked while its query waits.
         call.rights = call.current_rights().await?;
         let mut reply = match (route.endpoint)(&call).await {
@@ -86,13 +145,18 @@ async fn serve(mut call: Call, route: &Route) -> Answer {
                 blocking.wait(&call, origin).await?;
             }
             Some(origin) => {
-                return Ok(with_read_headers(
-                    &call,
-                    route,
-                    reply.header("x-consul-index", origin.index),
-                ));
+                let reply =
+                    with_read_headers(&call, route, reply.header("x-consul-index", origin.index));
+                return Ok(if call.relayed.is_some() {
+                    reply.header(HELD_HEADER, held.as_micros())
+                } else {
+                    reply
+                });
             }
-            None => return Ok(reply),
+            None => {
+                call.consul.tallies.of_write(route.path).inspect(|tally| tally.note(arrived));
+                return Ok(reply);
+            }
         }
     }
 }

@@ -5,11 +5,11 @@ use std::pin::Pin;
 use axum::http::Method;
 
 use crate::acl::policies::{Policy, Role};
-use crate::endpoints::acl::{policies, tokens};
-use crate::endpoints::agent::{self, information, monitor};
+use crate::endpoints::acl::{policies, templates, tokens};
+use crate::endpoints::agent::{self, information, metrics, monitor};
 use crate::endpoints::catalog::{health, reads, writes};
 use crate::endpoints::cluster::{members, operator, snapshot};
-use crate::endpoints::{events, kv, sessions, txn};
+use crate::endpoints::{events, kv, queries, sessions, txn};
 use crate::exchange::{Answer, Call};
 use crate::refusal::Refusal;
 
@@ -74,7 +74,8 @@ static ROUTES: &[Route] = routes! {
     PUT "agent/reload" agent::reload;
     GET "agent/self" information::own;
     GET "agent/host" information::host;
-    GET "agent/metrics" information::metrics;
+    GET "agent/version" information::version;
+    GET "agent/metrics" metrics::show;
     GET "agent/monitor" monitor::follow;
     PUT "agent/token/" tokens::set_for_agent;
     GET "agent/members" members::list;
@@ -98,6 +99,12 @@ static ROUTES: &[Route] = routes! {
     PUT "event/fire/" events::fire;
     GET "event/list" events::list;
 
+    POST "query" queries::create;
+    GET "query" queries::list;
+    GET "query/" queries::read;
+    PUT "query/" queries::update;
+    DELETE "query/" queries::delete;
+
     PUT "acl/bootstrap" tokens::bootstrap;
     POST "acl/login" tokens::login;
     GET "acl/replication" tokens::replication;
@@ -117,10 +124,13 @@ static ROUTES: &[Route] = routes! {
     GET "acl/role/" policies::read::<Role>;
     PUT "acl/role/" policies::write::<Role>;
     DELETE "acl/role/" policies::delete::<Role>;
+    GET "acl/templated-policies" templates::list;
+    GET "acl/templated-policy/name/" templates::read;
+    POST "acl/templated-policy/preview/" templates::preview;
 };
 
 /// Prefixes of Consul's other paths, and their feature. The first match counts.
-const UNSUPPORTED: [(&[&str], &str); 8] = [
+const UNSUPPORTED: [(&[&str], &str); 7] = [
     (
         &[
             "/v1/connect/",
@@ -135,19 +145,23 @@ const UNSUPPORTED: [(&[&str], &str); 8] = [
     (&["/v1/operator/keyring", "/v1/operator/segment", "/v1/coordinate/"], "gossip"),
     (&["/v1/operator/area", "/v1/peering", "/v1/internal/federation"], "federation"),
     (&["/v1/namespace", "/v1/partition", "/v1/operator/license"], "enterprise features"),
-    (&["/v1/query"], "prepared queries"),
     (
         &["/v1/acl/auth-method", "/v1/acl/binding-rule", "/v1/acl/logout"],
         "auth methods other than etcd",
     ),
-    (&["/v1/acl/"], "legacy or templated ACLs"),
-    (&["/ui", "/v1/internal/", "/debug/pprof/"], "Consul's web interface and profiles"),
+    (&["/v1/acl/"], "legacy ACLs"),
+    (&["/v1/internal/", "/debug/pprof/"], "Consul's internal API and profiles"),
 ];
 
 impl Route {
     /// Whether the endpoint works without a leader.
     pub(super) fn is_local(&self) -> bool {
         self.path.starts_with("/v1/agent/")
+    }
+
+    /// Whether an agent without a member passes the request to a server.
+    pub(super) fn needs_member(&self) -> bool {
+        !self.is_local() || ["/v1/agent/members", "/v1/agent/force-leave/"].contains(&self.path)
     }
 
     fn matches(&self, path: &str) -> bool {

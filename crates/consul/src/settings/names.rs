@@ -13,7 +13,7 @@ struct Block {
     names: &'static str,
     /// The settings that are blocks with fixed names, or lists of them. `*` stands for any label.
     inner: &'static [(&'static str, &'static Block)],
-    /// Settings that restrict access and are not supported. Ignoring them would be dangerous.
+    /// Blocks that protect the agent and are not supported. Ignoring them would be dangerous.
     refused: &'static str,
 }
 
@@ -25,7 +25,7 @@ const fn block(names: &'static str) -> Block {
 /// that resembles one of them, and an unknown name inside one, is refused.
 const GUARDED: &str = "acl acl_agent_master_token acl_agent_token acl_datacenter acl_default_policy \
     acl_down_policy acl_enable_key_list_policy acl_master_token acl_token auto_encrypt ca_file \
-    ca_path cert_file check checks key_file service services tls tls_cipher_suites tls_min_version \
+    ca_path cert_file check checks encrypt key_file service services tls tls_cipher_suites tls_min_version \
     verify_incoming verify_incoming_https verify_incoming_rpc verify_outgoing verify_server_hostname";
 /// The same for the beginnings of names.
 const GUARDED_PREFIXES: [&str; 3] = ["acl", "tls", "verify"];
@@ -67,6 +67,7 @@ static TOP: Block = Block {
     inner: &[
         ("acl", &ACL),
         ("addresses", &block("dns grpc grpc_tls http https")),
+        ("auto_encrypt", &block("allow_tls dns_san ip_san tls")),
         ("check", &CHECK),
         ("checks", &CHECK),
         ("dns_config", &DNS),
@@ -74,9 +75,26 @@ static TOP: Block = Block {
         ("ports", &PORTS),
         ("service", &SERVICE),
         ("services", &SERVICE),
+        ("tls", &TLS),
     ],
-    refused: "auto_encrypt ca_path tls",
+    refused: "auto_config",
 };
+
+static TLS: Block = Block {
+    names: "defaults grpc https internal_rpc",
+    inner: &[
+        ("defaults", &STANZA),
+        ("grpc", &STANZA),
+        ("https", &STANZA),
+        ("internal_rpc", &STANZA),
+    ],
+    refused: "",
+};
+
+static STANZA: Block = block(
+    "ca_file ca_path cert_file key_file tls_cipher_suites tls_min_version use_auto_cert \
+     verify_incoming verify_outgoing verify_server_hostname",
+);
 
 static ACL: Block = Block {
     names: "default_policy disabled_ttl down_policy enable_key_list_policy enable_token_persistence \
@@ -91,7 +109,7 @@ static TOKENS: Block = block(
 );
 
 static SERVICE: Block = Block {
-    names: "address check checks connect enable_tag_override id kind locality meta name namespace \
+    names: "address ai check checks connect enable_tag_override id kind locality meta name namespace \
         partition port ports proxy socket_path tagged_addresses tags token weights",
     inner: &[
         ("check", &CHECK),
@@ -120,7 +138,7 @@ static HTTP: Block = Block {
     names: "allow_write_http_from block_endpoints idle_timeout max_header_bytes read_header_timeout \
         read_timeout response_headers use_cache write_timeout",
     inner: &[],
-    refused: "allow_write_http_from block_endpoints",
+    refused: "",
 };
 
 static PORTS: Block = block(
@@ -188,7 +206,7 @@ impl Block {
                 continue;
             }
             let problem = match contains(self.names, name) {
-                true if contains(self.refused, name) && !value.is_null() => Problem::Unsupported,
+                true if contains(self.refused, name) && is_turned_on(value) => Problem::Unsupported,
                 true => continue,
                 false => self.unknown(path, name, value),
             };
@@ -205,7 +223,7 @@ impl Block {
         let is_misspelt = slips <= known.len().div_ceil(4);
         let is_guarded = match path.split_once('.') {
             Some((outermost, _)) => {
-                contains(GUARDED, outermost) || (is_misspelt && contains(self.refused, known))
+                contains(GUARDED, outermost) || (is_misspelt && contains(RESTRICTIONS, known))
             }
             None => {
                 GUARDED_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
@@ -227,6 +245,14 @@ impl Block {
             };
             Some(format!("{block}.{}", inner.names.split_whitespace().find(is_meant)?))
         })
+    }
+}
+
+/// Whether a block has `enabled = true`. Templates of configurations also write blocks that are off.
+fn is_turned_on(value: &Value) -> bool {
+    match value {
+        Value::Array(blocks) => blocks.iter().any(is_turned_on),
+        block => block["enabled"] == true,
     }
 }
 
@@ -308,9 +334,10 @@ mod tests {
     }
 
     #[test]
-    fn unsupported_restrictions_are_refused_in_any_letter_case() {
-        assert_eq!(finding("TLS { }"), ("TLS is not supported: remove it".to_owned(), true));
-        assert!(finding(r#"{"http_config": [{"BlockEndpoints": ["/v1/kv"]}]}"#).1);
+    fn unsupported_and_misspelt_protection_is_refused() {
+        let refused = ("Auto_Config is not supported: remove it".to_owned(), true);
+        assert_eq!(finding("Auto_Config { enabled = true }"), refused);
+        assert!(finding("tls { defaults { verify_incomming = true } }").1);
     }
 
     #[test]

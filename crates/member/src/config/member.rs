@@ -15,6 +15,10 @@ pub struct MemberConfig {
     released: ServerConfig,
     /// Comes between the member and its peers. No flag sets it.
     pub interposer: Option<Arc<dyn Interposer>>,
+    /// Makes the member a server of `consul agent`.
+    pub consul_links: Option<quorate_consul::Links>,
+    /// Gets Consul's settings after each reload.
+    pub on_consul_reload: Option<fn(&quorate_consul::Settings)>,
     pub(crate) backups: Option<BackupOptions>,
 }
 
@@ -34,7 +38,13 @@ impl MemberConfig {
 
 impl From<ServerConfig> for MemberConfig {
     fn from(released: ServerConfig) -> Self {
-        Self { released, interposer: None, backups: None }
+        Self {
+            released,
+            interposer: None,
+            consul_links: None,
+            on_consul_reload: None,
+            backups: None,
+        }
     }
 }
 

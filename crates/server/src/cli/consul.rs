@@ -1,157 +1,120 @@
-//! `quorate consul`, and the program under the name `consul`: a member with Consul's flags and files.
+//! `quorate consul`, and the program under the name `consul`: an agent with Consul's flags and files.
 
+mod agent;
 mod arguments;
+mod commands;
 mod translation;
 
-use std::os::unix::fs::DirBuilderExt;
-use std::path::PathBuf;
+use quorate_consul::EMULATED_VERSION;
 
-use quorate_consul::{EMULATED_VERSION, Settings, Source};
-use quorate_member::config::Flags;
-use quorate_node::random_u64;
-
-use super::{EXIT_DONE, EXIT_REFUSED, EXIT_USAGE, complain, say, server};
-use arguments::Arguments;
+use super::{EXIT_DONE, EXIT_REFUSED, EXIT_USAGE, complain, say};
+use arguments::{Arguments, UsageError};
 
 pub(super) const HELP: &str = "\
-Run one member with Consul's API, flags and configuration files
+Run an agent with Consul's API, flags and configuration files
 
 Usage: quorate consul agent [flags] [-- flags of `quorate server`]
-       quorate consul version
+       quorate consul validate FILE|DIRECTORY...
+       quorate consul keygen | version
+       quorate consul members | reload | leave | join ADDRESS... | force-leave NODE
+       quorate consul snapshot restore FILE
 
-  -dev                    one member on 127.0.0.1, whose data is deleted when it stops
-  -server                 required without -dev: there are no agents in client mode
+Flags of agent:
+  -dev                    one server on 127.0.0.1, whose data is deleted when it stops
+  -server                 be a member of the cluster; otherwise pass requests to the servers
   -data-dir DIRECTORY     data directory
-  -bootstrap              create a cluster of one member
-  -bootstrap-expect N     create a cluster of N members: this one, and those of -retry-join
-  -retry-join ADDRESS     an initial member; repeat it for each
+  -bootstrap              found a cluster of one server
+  -bootstrap-expect N     found a cluster once N servers have met
+  -retry-join ADDRESS     a server, or a name for several; can be repeated
   -join ADDRESS           the same as -retry-join
-  -bind ADDRESS           listen here for members (default: 0.0.0.0)
+  -bind ADDRESS           listen here for members and agents (default: 0.0.0.0)
   -advertise ADDRESS      address at which others reach this node
   -client ADDRESS         listen here for HTTP and DNS (default: 127.0.0.1)
-  -http-port, -dns-port, -server-port, -https-port PORT
-                          ports (default: 8500, 8600, 8300, off); -1 turns one off
+  -http-port, -dns-port, -server-port, -serf-lan-port, -https-port PORT
+                          ports (default: 8500, 8600, 8300, 8301, off); -1 turns one off
+  -encrypt KEY            protect the traffic between agents with this key
   -node NAME              name in the catalog (default: the host name)
   -node-id UUID           ID in the catalog
   -node-meta KEY:VALUE    label of the node
   -datacenter NAME        name of the only datacenter (default: dc1)
-  -domain NAME            domain for DNS (default: consul)
+  -domain, -alt-domain NAME
+                          domains for DNS (default: consul)
+  -recursor ADDRESS       resolver for other names; can be repeated
   -enable-script-checks, -enable-local-script-checks
                           run programs as checks: of any client, or only of configuration files
   -config-file FILE, -config-dir DIRECTORY, -hcl TEXT
                           settings, services and checks, in HCL or JSON
+  -auto-reload-config     reload when these files change
   -log-level LEVEL        lowest level of log messages (default: info)
   -log-json               log in JSON
+  -log-file FILE          also log here; see -log-rotate-bytes, -duration and -max-files
   -pid-file FILE          write the process ID here
-  -encrypt, -grpc-port, -serf-lan-port, -serf-wan-port, -retry-interval, -retry-max
-                          accepted with a value, but without effect
-  -disable-host-node-id, -rejoin, -ui
-                          accepted, but without effect
+The other flags of Consul are accepted. The log names those without effect.
+
+Flags of the commands that call an agent, each also as a variable such as CONSUL_HTTP_ADDR:
+  -http-addr ADDRESS (default: 127.0.0.1:8500), -token TOKEN, -token-file FILE,
+  -ca-file FILE, -ca-path DIRECTORY, -client-cert FILE, -client-key FILE, -tls-server-name NAME
 
 etcd's API is off unless `-- --listen-client-urls URL --advertise-client-urls URL` turns it on.
-For `kv`, `members` and the other client commands, use Consul's own program.
+For `kv`, `acl` and the other client commands, use Consul's own program.
 ";
+
+#[derive(Debug, thiserror::Error)]
+enum ConsulError {
+    #[error("{0}; run 'quorate consul --help' for a list of flags")]
+    Usage(#[from] UsageError),
+    #[error(transparent)]
+    Settings(#[from] quorate_consul::SettingsError),
+    #[error(transparent)]
+    Command(#[from] quorate_consul::CommandError),
+    #[error(transparent)]
+    Tls(#[from] quorate_node::tls::TlsError),
+    #[error(transparent)]
+    Flag(#[from] quorate_member::config::FlagError),
+    #[error("cannot create {}: {}", .0.display(), .1)]
+    Create(std::path::PathBuf, std::io::Error),
+    #[error(transparent)]
+    System(#[from] std::io::Error),
+    #[error("-data-dir is missing: set it, or use -dev")]
+    NoDirectory,
+    #[error(
+        "{0} contains the data of Consul: choose another -data-dir, and move the data with `consul snapshot save` and `consul snapshot restore`"
+    )]
+    ForeignDirectory(String),
+    #[error("-bootstrap and -bootstrap-expect need -server")]
+    BootstrapsClient,
+    #[error("-bootstrap founds a cluster of one server: remove it, or -bootstrap-expect")]
+    BootstrapsTwice,
+    #[error(
+        "a server with peer URLs of its own cannot find the others: add --initial-cluster after `--`"
+    )]
+    NoMembers,
+    #[error("ports: turn on HTTP, HTTPS or DNS")]
+    NoPorts,
+    #[error("log_level: {0:?} is not a level: use trace, debug, info, warn or error")]
+    Level(String),
+}
 
 /// Runs the command and returns the exit status.
 pub(super) fn run(words: &[String]) -> u8 {
     let asks_for_help = words.iter().any(|word| ["-h", "-help", "--help"].contains(&word.as_str()));
-    match words.first().map(String::as_str) {
-        _ if asks_for_help || words.is_empty() => say(HELP),
-        Some("version" | "-v" | "-version" | "--version") => {
+    let Some((command, words)) = words.split_first().filter(|_| !asks_for_help) else {
+        say(HELP);
+        return EXIT_DONE;
+    };
+    let ended = match command.as_str() {
+        "version" | "-v" | "-version" | "--version" => {
             say(format_args!(
                 "Consul v{EMULATED_VERSION}\nQuorate {}\n",
                 env!("CARGO_PKG_VERSION")
             ));
+            Ok(EXIT_DONE)
         }
-        Some("agent") => return agent(&words[1..]),
-        _ => {
-            complain(
-                "consul",
-                format_args!(
-                    "{:?} is not supported: this program is only the agent; use Consul's own program as the client",
-                    words[0]
-                ),
-            );
-            return EXIT_USAGE;
-        }
-    }
-    EXIT_DONE
-}
-
-/// A file or directory that is removed when the member stops.
-struct Temporary(PathBuf);
-
-impl Drop for Temporary {
-    fn drop(&mut self) {
-        let _ = std::fs::remove_file(&self.0).or_else(|_| std::fs::remove_dir_all(&self.0));
-    }
-}
-
-fn agent(words: &[String]) -> u8 {
-    let arguments = match Arguments::parse(words) {
-        Ok(arguments) => arguments,
-        Err(error) => {
-            complain(
-                "consul",
-                format_args!("{error}; run 'quorate consul --help' for a list of flags"),
-            );
-            return EXIT_USAGE;
-        }
+        "agent" => Arguments::parse(words).map_err(Into::into).and_then(agent::run),
+        command => commands::run(command, words).map(|()| EXIT_DONE),
     };
-    start(arguments).unwrap_or_else(|error| {
-        complain("consul", error);
-        EXIT_REFUSED
+    ended.unwrap_or_else(|error| {
+        complain("consul", &error);
+        if matches!(error, ConsulError::Usage(_)) { EXIT_USAGE } else { EXIT_REFUSED }
     })
-}
-
-#[derive(Debug, thiserror::Error)]
-enum AgentError {
-    #[error(transparent)]
-    Settings(#[from] quorate_consul::SettingsError),
-    #[error(transparent)]
-    Translation(#[from] translation::TranslationError),
-    #[error(transparent)]
-    Flag(#[from] quorate_member::config::FlagError),
-    #[error("cannot create {}: {}", .0.display(), .1)]
-    Create(PathBuf, std::io::Error),
-}
-
-fn start(Arguments { mut sources, is_dev, server_flags }: Arguments) -> Result<u8, AgentError> {
-    let mut defaults = serde_json::json!({ "node_name": host_name() });
-    if is_dev {
-        (defaults["server"], defaults["bootstrap"], defaults["bind_addr"]) =
-            (true.into(), true.into(), "127.0.0.1".into());
-    }
-    sources.insert(0, Source::Text(defaults.to_string()));
-    let (mut settings, mut temporary) = (Settings::load(&sources)?, Vec::new());
-    if is_dev {
-        let directory = std::env::temp_dir().join(format!("quorate-consul-{:016x}", random_u64()));
-        let created = std::fs::DirBuilder::new().mode(0o700).create(&directory);
-        created.map_err(|error| AgentError::Create(directory.clone(), error))?;
-        settings.data_dir = directory.display().to_string();
-        temporary.push(Temporary(directory));
-    }
-    let flags = translation::server_flags(&settings, !server_flags.is_empty())?;
-    let flags = Flags::parse(flags.into_iter().chain(server_flags), [])?;
-    if !settings.pid_file.is_empty() {
-        let path = PathBuf::from(&settings.pid_file);
-        std::fs::write(&path, std::process::id().to_string())
-            .map_err(|error| AgentError::Create(path.clone(), error))?;
-        temporary.push(Temporary(path));
-    }
-    Ok(server::run_with(&flags, |config| {
-        if flags.text("listen-client-urls").is_none() {
-            (config.listen_client_urls, config.advertise_client_urls) = (Vec::new(), Vec::new());
-        }
-        if let Some(consul) = &mut config.consul {
-            consul.sources.splice(..0, sources);
-        }
-    }))
-}
-
-fn host_name() -> String {
-    let mut name = [0_u8; 256];
-    // SAFETY: the call writes at most the given number of bytes.
-    unsafe { libc::gethostname(name.as_mut_ptr().cast(), name.len() - 1) };
-    String::from_utf8_lossy(&name).trim_end_matches('\0').to_owned()
 }

@@ -138,10 +138,10 @@ enum Command {
     },
     /// Print the version, as --version.
     Version,
-    /// Run one member with Consul's API, flags and configuration files
+    /// Run an agent with Consul's API, flags and configuration files
     #[command(disable_help_flag = true, override_help = consul::HELP)]
     Consul {
-        /// `agent` and its flags.
+        /// `agent` or another command, and its flags.
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         words: Vec<String>,
     },

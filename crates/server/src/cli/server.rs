@@ -7,7 +7,7 @@ use quorate_member::config::{
     ConfigError, Flags, MemberConfig, ServerConfig, USAGE_HINT, flag_help,
 };
 use quorate_member::interposer::Interposer;
-use quorate_member::{after_refusal, after_stop, discover};
+use quorate_member::{StartError, after_refusal, after_stop, discover};
 use quorate_node::runtime::StopReason;
 
 use super::{EXIT_DONE, EXIT_FAULT, EXIT_REFUSED, EXIT_USAGE, complain, say};
@@ -49,14 +49,23 @@ fn warn_of_consul_tls(config: &ServerConfig) {
 }
 
 /// Runs the member with a configuration that `adjust` may change, and returns the exit status.
-pub(super) fn run_with(flags: &Flags, adjust: impl FnOnce(&mut MemberConfig)) -> u8 {
-    let config = match ServerConfig::from_flags_and_data(flags, quorate_member::will_have_data) {
-        Ok(config) => config,
-        Err(error) => return refuse(&error),
-    };
+fn run_with(flags: &Flags, adjust: impl FnOnce(&mut MemberConfig)) -> u8 {
+    match configure(flags) {
+        Ok(mut config) => {
+            adjust(&mut config);
+            status_after(quorate_member::run(config))
+        }
+        Err(status) => status,
+    }
+}
+
+/// Checks the flags, and starts logging. Returns the exit status if that fails.
+pub(super) fn configure(flags: &Flags) -> Result<MemberConfig, u8> {
+    let config = ServerConfig::from_flags_and_data(flags, quorate_member::will_have_data)
+        .map_err(|error| refuse(&error))?;
     if let Err(error) = start_logging(&config.log) {
         complain("server", &error);
-        return EXIT_REFUSED;
+        return Err(EXIT_REFUSED);
     }
     if !flags.without_effect.is_empty() {
         tracing::warn!(flags = flags.without_effect.join(","), "flags without effect");
@@ -67,15 +76,13 @@ pub(super) fn run_with(flags: &Flags, adjust: impl FnOnce(&mut MemberConfig)) ->
     for key in &flags.unknown_keys {
         tracing::warn!(key, "the configuration file sets something that is not known");
     }
-    let mut config = match discovered(flags, config)
-        .map(|config| MemberConfig::new(config, flags, &variables()))
-    {
-        Ok(Ok(config)) => config,
-        Ok(Err(error)) => return refuse(&error),
-        Err(status) => return status,
-    };
-    adjust(&mut config);
-    match quorate_member::run(config) {
+    MemberConfig::new(discovered(flags, config)?, flags, &variables())
+        .map_err(|error| refuse(&error))
+}
+
+/// Prints why a member has stopped or did not start, and returns the exit status.
+pub(super) fn status_after(ended: Result<StopReason, StartError>) -> u8 {
+    match ended {
         Ok(StopReason::Asked) => EXIT_DONE,
         // Whether a removed member learns of it from its own log or from its peers is a matter of
         // timing. No restart helps it, and a service manager restarts only after a failure.

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::io::ErrorKind;
-use std::net::{Ipv4Addr, TcpListener};
+use std::net::{Ipv4Addr, TcpListener, UdpSocket};
 use std::path::Path;
 
 use quorate_node::random_u64;
@@ -20,6 +20,7 @@ const MEMBERS_DEFAULT: usize = 3;
 /// The first member uses etcd's ports, 2379 for clients and 2380 for peers; the others use the next
 /// ones.
 const FIRST_PORT: u16 = 2379;
+const FIRST_CONSUL_PORTS: ConsulPorts = ConsulPorts { http: 8500, dns: 8600 };
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Layout {
@@ -34,6 +35,15 @@ pub(super) struct DevMember {
     pub(super) name: String,
     client_port: u16,
     peer_port: u16,
+    /// Chosen anew at each start.
+    #[serde(skip)]
+    consul: Option<ConsulPorts>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct ConsulPorts {
+    http: u16,
+    dns: u16,
 }
 
 impl DevMember {
@@ -97,10 +107,31 @@ impl Layout {
         let mut chosen = Vec::new();
         for number in 1..=members.min(MEMBERS_MAX) {
             let (client_port, peer_port) = (choose()?, choose()?);
-            chosen.push(DevMember { name: format!("m{number}"), client_port, peer_port });
+            chosen.push(DevMember {
+                name: format!("m{number}"),
+                client_port,
+                peer_port,
+                consul: None,
+            });
         }
         let token = format!("quorate-dev-{:016x}", random_u64());
         Ok(Self { format: FORMAT, token, members: chosen })
+    }
+
+    /// Gives each member ports for Consul's API: the usual ones where they are free.
+    pub(super) fn add_consul(&mut self) -> std::io::Result<()> {
+        let mut held = Vec::new();
+        let mut choose = |port| {
+            let is_free = UdpSocket::bind((Ipv4Addr::LOCALHOST, port)).is_ok();
+            held.push(listen(if is_free { port } else { 0 }).or_else(|_| listen(0))?);
+            held[held.len() - 1].local_addr().map(|address| address.port())
+        };
+        for (number, member) in (0..).zip(&mut self.members) {
+            let ConsulPorts { http, dns } = FIRST_CONSUL_PORTS;
+            member.consul =
+                Some(ConsulPorts { http: choose(http + number)?, dns: choose(dns + number)? });
+        }
+        Ok(())
     }
 
     fn check_ports(&self) -> Result<(), DevError> {
@@ -124,7 +155,13 @@ impl Layout {
         let member = &self.members[member];
         let cluster: Vec<String> =
             self.members.iter().map(|m| format!("{}={}", m.name, m.peer_url())).collect();
-        vec![
+        let consul = member.consul.iter().flat_map(|ConsulPorts { http, dns }| {
+            [
+                format!("--consul-http-addr=127.0.0.1:{http}"),
+                format!("--consul-dns-addr=127.0.0.1:{dns}"),
+            ]
+        });
+        let flags = [
             format!("--name={}", member.name),
             format!("--data-dir={}", directory.join(&member.name).display()),
             format!("--listen-peer-urls={}", member.peer_url()),
@@ -134,7 +171,8 @@ impl Layout {
             format!("--initial-cluster={}", cluster.join(",")),
             format!("--initial-cluster-token={}", self.token),
             "--log-format=console".to_owned(),
-        ]
+        ];
+        flags.into_iter().chain(consul).collect()
     }
 
     /// The comma-separated client addresses of the members.
@@ -187,6 +225,12 @@ impl Layout {
              playground  {playground}\n  \
              console     {console}/console\n"
         ));
+        if let Some(ConsulPorts { http, dns }) = self.members.first().and_then(|it| it.consul) {
+            text.push_str(&format!(
+                "  services    http://127.0.0.1:{http}/ui\n\n\
+                 Consul's API is at CONSUL_HTTP_ADDR=127.0.0.1:{http}, and its DNS on port {dns}.\n"
+            ));
+        }
         text.push_str(&format!(
             "\nTry these commands in another terminal:\n\n  \
              {program} put greeting hello\n  \

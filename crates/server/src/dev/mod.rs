@@ -76,6 +76,9 @@ pub(crate) struct DevOptions {
     /// Port of the playground on 127.0.0.1 [default: a free one].
     #[arg(long, value_name = "PORT")]
     playground_port: Option<u16>,
+    /// Also serve Consul's API, DNS and web page, on the ports from 8500 and from 8600.
+    #[arg(long)]
+    consul: bool,
     #[command(subcommand)]
     pub(crate) command: Option<DevCommand>,
 }
@@ -100,6 +103,7 @@ impl DevOptions {
         let flags = [
             ("--members", self.members.is_some()),
             ("--fresh", self.fresh),
+            ("--consul", self.consul),
             ("--playground-port", self.playground_port.is_some()),
         ];
         flags.into_iter().find_map(|(flag, is_given)| is_given.then_some(flag))
@@ -184,7 +188,10 @@ pub(crate) fn run(options: &DevOptions) -> Result<(), DevError> {
     if options.fresh {
         layout::clear(&directory)?;
     }
-    let layout = Layout::load_or_create(&directory, options.members)?;
+    let mut layout = Layout::load_or_create(&directory, options.members)?;
+    if options.consul {
+        layout.add_consul()?;
+    }
     let program = std::env::current_exe()?;
     // The system stops the members when the thread that started them ends, so this must be the main
     // thread.

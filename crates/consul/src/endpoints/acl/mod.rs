@@ -1,6 +1,7 @@
 //! The endpoints that manage tokens, policies and roles.
 
 pub(crate) mod policies;
+pub(crate) mod templates;
 pub(crate) mod tokens;
 
 use axum::http::StatusCode;

@@ -6,9 +6,9 @@ use quorate_service::Consistency;
 use super::{require, written};
 use crate::acl::directory::Excerpt;
 use crate::acl::policies::{
-    Body, Link, Named, Role, id_of, is_linked, name_kind, operations, render,
+    Body, Link, Named, Policy, Role, id_of, is_linked, name_kind, operations, render,
 };
-use crate::acl::{COLLECTION, Level, MANAGEMENT, document_id, load, not_found};
+use crate::acl::{COLLECTION, Level, document_id, load, not_found};
 use crate::exchange::{Answer, Call, List};
 use crate::formats::random_uuid;
 use crate::refusal::Refusal;
@@ -58,9 +58,7 @@ pub(crate) async fn read<T: Named>(call: &Call) -> Answer {
 pub(crate) async fn write<T: Named>(call: &Call) -> Answer {
     require(call, Level::Write)?;
     let (mut body, is_new): (Body, _) = (call.decode().await?, call.name.is_empty());
-    if !body.templated_policies.is_empty() {
-        return Err(Refusal::unsupported("templated policies"));
-    }
+
     if !body.id.is_empty() && !body.id.eq_ignore_ascii_case(&call.name) {
         return Err(Refusal::bad(format!(
             "The {} ID in the URL and payload do not match",
@@ -102,11 +100,10 @@ pub(crate) async fn write<T: Named>(call: &Call) -> Answer {
         });
         Ok(old_name.into_iter().chain(operations(Verb::Set, &object)).collect())
     };
-    let document = written(call.consul.store.update(COLLECTION, plan).await?);
+    let document = written(call.store().update(COLLECTION, plan).await?);
     Ok(call.json(
         &call
-            .consul
-            .store
+            .store()
             .backend
             .read_registry(Consistency::Stale, move |it| render::<T>(it, &document))
             .await?,
@@ -116,10 +113,11 @@ pub(crate) async fn write<T: Named>(call: &Call) -> Answer {
 pub(crate) async fn delete<T: Named>(call: &Call) -> Answer {
     require(call, Level::Write)?;
     let id = call.required("ID")?;
-    if id == MANAGEMENT {
-        return Err(Refusal::failed(
-            "Delete operation not permitted on the builtin global-management policy",
-        ));
+    if let Some(builtin) = Policy::builtins().iter().map(Named::link).find(|it| it.id == id) {
+        return Err(Refusal::failed(format!(
+            "Delete operation not permitted on the builtin {} policy",
+            builtin.name
+        )));
     }
     let plan = move |it: &Registry| {
         Ok(load::<T>(it, T::KIND, &id)
@@ -127,6 +125,6 @@ pub(crate) async fn delete<T: Named>(call: &Call) -> Answer {
             .flat_map(|old| operations(Verb::Delete, old))
             .collect())
     };
-    call.consul.store.update(COLLECTION, plan).await?;
+    call.store().update(COLLECTION, plan).await?;
     Ok(call.json(&true))
 }

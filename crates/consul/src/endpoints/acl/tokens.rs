@@ -1,7 +1,5 @@
 //! Lists, reads and changes tokens, and logs in etcd's users.
 
-use std::sync::PoisonError;
-
 use quorate_registry::{Operation, Registry, Scope, Verb};
 use quorate_service::{BackendError, Consistency};
 use serde::Deserialize;
@@ -12,6 +10,7 @@ use crate::acl::directory::Excerpt;
 use crate::acl::policies::is_linked;
 use crate::acl::tokens::{self, ANONYMOUS_ACCESSOR, Body, Secret, TOKEN, Token, render};
 use crate::acl::{COLLECTION, Level, Resource, denied, document_id, load, not_found};
+use crate::consul::{TokenKind, lock};
 use crate::exchange::{Answer, Call, List, Reply};
 use crate::refusal::Refusal;
 
@@ -20,9 +19,8 @@ async fn write<P>(call: &Call, plan: P) -> Result<Value, Refusal>
 where
     P: FnOnce(&Registry) -> Result<Vec<Operation>, Refusal> + Clone + Send + 'static,
 {
-    let document = written(call.consul.store.update(COLLECTION, plan).await?);
-    call.consul
-        .store
+    let document = written(call.store().update(COLLECTION, plan).await?);
+    call.store()
         .backend
         .read_registry(Consistency::Stale, move |it| render(it, &document, Secret::Shown))
         .await?
@@ -32,7 +30,7 @@ where
 pub(crate) async fn bootstrap(call: &Call) -> Answer {
     require_enabled(call)?;
     // With users, the cluster has an administrator already.
-    if call.consul.store.backend.auth().await?.is_enabled() {
+    if call.store().backend.auth().await?.is_enabled() {
         require(call, Level::Write)?;
     }
     let mut token = write(call, tokens::plan_bootstrap).await?;
@@ -60,14 +58,10 @@ pub(crate) async fn login(call: &Call) -> Answer {
     let (user, password) =
         credentials.ok_or_else(|| Refusal::bad("BearerToken must have the form user:password"))?;
     let secret =
-        call.consul.store.backend.authenticate(user, password).await.map_err(
-            |error| match error {
-                BackendError::Credentials(why) => {
-                    Refusal::forbidden(format!("{}: {why}", denied()))
-                }
-                error => error.into(),
-            },
-        )?;
+        call.store().backend.authenticate(user, password).await.map_err(|error| match error {
+            BackendError::Credentials(why) => Refusal::forbidden(format!("{}: {why}", denied())),
+            error => error.into(),
+        })?;
     Ok(call.json(&json!({ "SecretID": secret, "AuthMethod": auth_method, "Description": format!("etcd user {user}"), "Local": true })))
 }
 
@@ -147,22 +141,12 @@ pub(crate) async fn delete(call: &Call) -> Answer {
             .map(|old| old.operations(Verb::Delete))
             .unwrap_or_default())
     };
-    call.consul.store.update(COLLECTION, plan).await?;
+    call.store().update(COLLECTION, plan).await?;
     Ok(call.json(&true))
 }
 
-/// Sets a token of the agent until it stops. Only the default token has an effect.
+/// Sets a token of the agent: until it stops, or for good with `acl.enable_token_persistence`.
 pub(crate) async fn set_for_agent(call: &Call) -> Answer {
-    const WITHOUT_EFFECT: [&str; 8] = [
-        "agent",
-        "acl_agent_token",
-        "agent_master",
-        "acl_agent_master_token",
-        "agent_recovery",
-        "replication",
-        "acl_replication_token",
-        "config_file_service_registration",
-    ];
     #[derive(Default, Deserialize)]
     #[serde(default, rename_all = "PascalCase")]
     struct Setting {
@@ -171,12 +155,23 @@ pub(crate) async fn set_for_agent(call: &Call) -> Answer {
     require_enabled(call)?;
     call.rights.require(Resource::Agent, call.consul.node_name(), Level::Write)?;
     let Setting { token } = call.decode().await?;
-    match &*call.name {
-        "default" | "acl_token" => {
-            *call.consul.default_token.lock().unwrap_or_else(PoisonError::into_inner) = token;
+    let name = match TokenKind::ALL.into_iter().find(|kind| kind.names().contains(&&*call.name)) {
+        Some(kind) => kind.names()[0],
+        // There is no other datacenter.
+        None if ["replication", "acl_replication_token"].contains(&&*call.name) => {
+            return Ok(Reply::empty());
         }
-        name if WITHOUT_EFFECT.contains(&name) => {}
-        name => return Err(Refusal::missing(format!("Token {name:?} is unknown"))),
+        None => return Err(Refusal::missing(format!("Token {:?} is unknown", call.name))),
+    };
+    if call.settings.acl.enable_token_persistence {
+        let token = token.clone();
+        call.consul
+            .memory
+            .change(move |it| _ = it.tokens.insert(name.to_owned(), token))
+            .await
+            .map_err(Refusal::failed)?;
     }
+    lock(&call.consul.given_tokens).insert(name.to_owned(), token);
+    call.consul.agent.compare_soon();
     Ok(Reply::empty())
 }

@@ -8,21 +8,20 @@ use std::collections::BTreeSet;
 use quorate_registry::{Operation, Service, Verb};
 
 use crate::acl::{Level, Resource};
+use crate::agent::Proposed;
 use crate::exchange::Call;
 use crate::formats::json;
-use crate::limits::{self, ITEM_BYTES_MAX, NODE_CHECKS_MAX, check_count};
+use crate::limits::{self, NODE_CHECKS_MAX, check_count};
 use crate::refusal::Refusal;
 use crate::registrations::Registrations;
 
-/// All registrations in JSON. Each change rewrites them.
+/// All registrations in JSON.
 const FILE_BYTES_MAX: usize = 16 << 20;
 
 /// Checks the right to write every item that a change adds, changes or removes, and then its limits.
-pub(super) fn check_change(
-    call: &Call,
-    before: &Registrations,
-    after: &Registrations,
-) -> Result<(), Refusal> {
+pub(super) fn check_change(call: &Call, change: &Proposed<'_>) -> Result<(), Refusal> {
+    let Proposed { all, before, after } = *change;
+    let bytes_max = call.consul.item_bytes_max();
     let mut owners = BTreeSet::new();
     for (one, other) in [(after, before), (before, after)] {
         owners.extend(one.services_beyond(other).map(|service| Some(service.name.as_str())));
@@ -35,17 +34,14 @@ pub(super) fn check_change(
         for name in service.destinations() {
             call.rights.require(Resource::Service, name, Level::Write)?;
         }
-        limits::check_item(
-            &call.consul.store,
-            &Operation::Service(Verb::Set, service.to_service(node)),
-        )?;
+        limits::check_item(bytes_max, &Operation::Service(Verb::Set, service.to_service(node)))?;
     }
-    let bytes_max = ITEM_BYTES_MAX.min(call.consul.store.backend.info().limits.request_bytes_max);
+
     for check in after.checks_beyond(before) {
         check_count("bytes in a check", json::encode(check).len(), bytes_max)?;
     }
     check_products(before, after)?;
-    check_file(before, after)
+    check_file(all.bytes(), before, after)
 }
 
 fn check_products(before: &Registrations, after: &Registrations) -> Result<(), Refusal> {
@@ -67,9 +63,14 @@ fn check_products(before: &Registrations, after: &Registrations) -> Result<(), R
 }
 
 /// Checks the size of the file after a change.
-fn check_file(before: &Registrations, after: &Registrations) -> Result<(), Refusal> {
-    let bytes = json::encoded_bytes(after);
-    if bytes <= FILE_BYTES_MAX || bytes <= json::encoded_bytes(before) {
+fn check_file(
+    all_bytes: usize,
+    before: &Registrations,
+    after: &Registrations,
+) -> Result<(), Refusal> {
+    let bytes =
+        (all_bytes + json::encoded_bytes(after)).saturating_sub(json::encoded_bytes(before));
+    if bytes <= all_bytes {
         return Ok(());
     }
     check_count("bytes in the services and checks of this agent", bytes, FILE_BYTES_MAX)

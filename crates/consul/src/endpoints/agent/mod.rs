@@ -2,6 +2,7 @@
 
 mod admission;
 pub(crate) mod information;
+pub(crate) mod metrics;
 pub(crate) mod monitor;
 
 use std::collections::BTreeMap;
@@ -13,7 +14,7 @@ use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use crate::acl::{Level, Resource};
-use crate::agent::{Contents, Reported};
+use crate::agent::{Contents, Proposed, Reported, Subject};
 use crate::definitions::{CheckDefinition, ServiceDefinition, health_name, parse_health};
 use crate::endpoints::catalog::reads::filtered;
 use crate::endpoints::catalog::render;
@@ -93,6 +94,7 @@ pub(crate) async fn service(call: &Call) -> Answer {
 /// Changes the registrations if the client may write every item that this adds, changes or removes.
 async fn edit(
     call: &Call,
+    subject: Subject,
     edit: impl FnOnce(&mut Registrations) -> Result<(), Refusal> + Send + 'static,
 ) -> Answer {
     let (mut client, began) = (call.clone(), Instant::now());
@@ -101,12 +103,10 @@ async fn edit(
         if client.rights.is_enforced() && began.elapsed() > RIGHTS_AGE_MAX {
             client.rights = client.current_rights().await?;
         }
-        Ok(move |before: &Registrations, after: &Registrations| {
-            admission::check_change(&client, before, after)
-        })
+        Ok(move |change: Proposed<'_>| admission::check_change(&client, &change))
     };
-    call.consul.agent.change_checked(checker, edit).await?;
-    call.consul.agent.wait_for_catalog(&call.consul.store).await;
+    call.consul.agent.change_checked(subject, checker, edit).await?;
+    call.consul.wait_for_catalog().await;
     Ok(Reply::empty())
 }
 
@@ -118,8 +118,15 @@ fn require_owner(call: &Call, service_id: &str) -> Result<(), Refusal> {
     call.rights.require_owner(call.consul.node_name(), service)
 }
 
+/// An alias reads its target with the token of the client that registered it.
+fn lend_token(call: &Call, check: &mut CheckDefinition) {
+    if check.token.is_empty() && !check.alias_node.is_empty() {
+        check.token = call.token();
+    }
+}
+
 pub(crate) async fn register_service(call: &Call) -> Answer {
-    let service: ServiceDefinition = call.decode_exactly().await?;
+    let mut service: ServiceDefinition = call.decode_exactly().await?;
     if service.name.is_empty() {
         return Err(Refusal::bad("Missing service name"));
     }
@@ -128,9 +135,14 @@ pub(crate) async fn register_service(call: &Call) -> Answer {
     check_count("checks", count, CHECKS_MAX)?;
     let replaces = call.has("replace-existing-checks")
         && call.boolean("replace-existing-checks") != Some(false);
-    let allows_scripts = call.consul.settings.enable_script_checks;
+    let allows_scripts = call.settings.enable_script_checks;
     let id = if service.id.is_empty() { &service.name } else { &service.id }.clone();
-    edit(call, move |all| {
+    service.warn_of_sidecar();
+    if service.token.is_empty() && !call.consul.is_server() {
+        service.token = call.token();
+    }
+    service.checks.iter_mut().chain([&mut service.check]).for_each(|check| lend_token(call, check));
+    edit(call, Subject::service(&service), move |all| {
         let added = all.add_service(service, allows_scripts)?;
         all.checks.retain(|check_id, check| {
             !replaces || check.service_id != id || added.contains(check_id)
@@ -146,7 +158,7 @@ pub(crate) async fn deregister_service(call: &Call) -> Answer {
         return Ok(Reply::empty());
     }
     require_owner(call, &id)?;
-    edit(call, move |all| {
+    edit(call, Subject::owner(&id), move |all| {
         all.remove_service(&id);
         Ok(())
     })
@@ -154,10 +166,12 @@ pub(crate) async fn deregister_service(call: &Call) -> Answer {
 }
 
 pub(crate) async fn register_check(call: &Call) -> Answer {
-    let check: CheckDefinition = call.decode_exactly().await?;
+    let mut check: CheckDefinition = call.decode_exactly().await?;
+    lend_token(call, &mut check);
     require_owner(call, &check.service_id)?;
-    let allows_scripts = call.consul.settings.enable_script_checks;
-    edit(call, move |all| all.add_check(check, allows_scripts).map(drop)).await
+    let allows_scripts = call.settings.enable_script_checks;
+    edit(call, Subject::check(&check), move |all| all.add_check(check, allows_scripts).map(drop))
+        .await
 }
 
 pub(crate) async fn deregister_check(call: &Call) -> Answer {
@@ -166,7 +180,7 @@ pub(crate) async fn deregister_check(call: &Call) -> Answer {
         return Ok(Reply::empty());
     };
     require_owner(call, &check.service_id)?;
-    edit(call, move |all| {
+    edit(call, Subject::check(&check), move |all| {
         all.checks.remove(&id);
         Ok(())
     })
@@ -210,7 +224,7 @@ async fn maintenance(call: &Call, check: CheckDefinition) -> Answer {
         false => Refusal::bad("Missing value for enable"),
     })?;
     require_owner(call, &check.service_id)?;
-    edit(call, move |all| {
+    edit(call, Subject::check(&check), move |all| {
         if !check.service_id.is_empty() && !all.services.contains_key(&check.service_id) {
             return Err(Refusal::missing(format!(
                 "No service registered with ID {:?}",
@@ -264,7 +278,7 @@ async fn report(call: &Call, health: Health, output: &str) -> Answer {
         consul.agent.registrations().owner_of(&check.definition),
     )?;
     check.report(&consul.agent, health, output);
-    consul.agent.wait_for_catalog(&consul.store).await;
+    consul.wait_for_catalog().await;
     Ok(Reply::empty())
 }
 

@@ -1,16 +1,18 @@
 //! `/v1/health`: checks, and instances with their checks.
 
+use std::sync::Arc;
+
 use quorate_registry::{Check, Health, Indexed, Placement, Registry, Scope, Stored};
-use serde::Serialize;
+
 use serde_json::{Value, json};
 
-use super::reads::{Selection, filtered, has_meta};
+use super::reads::{Selection, filtered, has_meta, is_shown};
 use super::render;
 use crate::definitions::health_name;
-use crate::exchange::{Answer, Call, List, Origin};
+use crate::exchange::{Answer, Call, List, Origin, Reply};
 use crate::formats::filter::Test;
 use crate::refusal::Refusal;
-use crate::work::Work;
+use crate::work::{Steps, Work};
 
 pub(crate) async fn node(call: &Call) -> Answer {
     let node = call.required("node name")?;
@@ -53,6 +55,12 @@ async fn list_checks(
 }
 
 pub(crate) async fn service(call: &Call) -> Answer {
+    if call.value("filter").is_empty()
+        && !call.has("pretty")
+        && let Some(reply) = from_rendering(call).await?
+    {
+        return Ok(reply);
+    }
     list_instances(call, Selection::instances(call).await?).await
 }
 
@@ -60,38 +68,50 @@ pub(crate) async fn proxies(call: &Call) -> Answer {
     list_instances(call, Selection::proxies(call).await?).await
 }
 
-/// An instance in an answer. It can have too many checks to render them all at once.
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-struct Rendered<C> {
-    checks: C,
-    node: Value,
-    service: Value,
+/// `None` if the service is too large to keep rendered.
+async fn from_rendering(call: &Call) -> Result<Option<Reply>, Refusal> {
+    let (name, consul) = (call.required("service name")?, Arc::clone(&call.consul));
+    let worst = worst_shown(call)?;
+    let (rendering, origin) = call
+        .read(Scope::Service(name.clone()), move |it| consul.server().renderings.current(it, &name))
+        .await?;
+    let (own, instances) = (call.clone(), Arc::clone(&rendering.instances));
+    let choose = move |work: &Work| {
+        let shown = work
+            .over(instances.iter().enumerate())
+            .filter(|(_, it)| it.health() <= worst && is_shown(&own, it));
+        Ok(Vec::from_iter(shown.map(|(place, _)| place)))
+    };
+    let places = call.consul.workers.run(Steps::Short, choose).await?;
+    Ok(rendering
+        .list(call, &places)
+        .await?
+        .map(|list| Reply::new("application/json", list).read_at(origin)))
 }
 
-async fn list_instances(call: &Call, (selection, origin): (Selection, Origin)) -> Answer {
+fn worst_shown(call: &Call) -> Result<Health, Refusal> {
     let only_passing = match call.value("passing") {
         "" => call.has("passing"),
         _ => call.boolean("passing").ok_or_else(|| Refusal::bad("Invalid value for ?passing"))?,
     };
+    Ok(if only_passing { Health::Passing } else { Health::Critical })
+}
+
+async fn list_instances(call: &Call, (selection, origin): (Selection, Origin)) -> Answer {
+    let worst = worst_shown(call)?;
     let reply = call.render(move |call, work| {
-        let datacenter = &call.consul.settings.datacenter;
+        let datacenter = &call.settings.datacenter;
         let checks = json!([render::check(&Indexed::default())]);
         let filter = call.filter(&render::instance(&Placement::default(), datacenter, checks))?;
         let mut instances = selection.shown(call, work);
-        instances.retain(|instance| !only_passing || instance.health() == Health::Passing);
-        let rendered = work.over(instances).filter_map(|instance| {
+        instances.retain(|instance| instance.health() <= worst);
+        let accepted = work.over(instances).filter(|instance| {
             // Enough for `Checks is empty`.
             let checks = Value::from_iter(instance.checks().take(1).map(|_| json!({})));
-            let mut value = render::instance(instance, datacenter, checks);
-            let is_accepted =
-                filter.accepts_by(&|path, test| holds(work, instance, &value, path, test));
-            is_accepted.then(|| Rendered {
-                checks: List::of(work.over(instance.checks()).map(|check| render::check(check))),
-                node: value["Node"].take(),
-                service: value["Service"].take(),
-            })
+            let value = render::instance(instance, datacenter, checks);
+            filter.accepts_by(&|path, test| holds(work, instance, &value, path, test))
         });
+        let rendered = accepted.map(|instance| render::with_checks(work, instance, datacenter));
         call.long_json(work, &List::of(rendered))
     });
     Ok(reply.await?.read_at(origin))

@@ -3,6 +3,7 @@
 pub(crate) mod health;
 pub(crate) mod reads;
 pub(crate) mod render;
+pub(crate) mod rendered;
 pub(crate) mod writes;
 
 pub(crate) use writes::authorize_step;

@@ -13,6 +13,7 @@ use crate::exchange::{Answer, Call, List, Object, Origin};
 use crate::formats::json::stored;
 use crate::refusal::Refusal;
 use crate::work::Work;
+use std::sync::Arc;
 
 /// Whether a node has the labels of `?node-meta=key:value`.
 pub(super) fn has_meta(call: &Call, node: &Node) -> bool {
@@ -35,21 +36,23 @@ pub(crate) fn filtered(
 
 /// The instances among which a request selects.
 pub(super) struct Selection {
-    instances: Vec<Placement>,
+    instances: Arc<[Placement]>,
     /// The service whose proxies are wanted.
     destination: Option<String>,
 }
 
 impl Selection {
     async fn all(call: &Call) -> Result<(Self, Origin), Refusal> {
-        let (instances, origin) = call.read(Scope::Catalog, |it| it.placements(None)).await?;
+        let (instances, origin) =
+            call.read(Scope::Catalog, |it| it.placements(None).into()).await?;
         Ok((Self { instances, destination: None }, origin))
     }
 
     pub(super) async fn instances(call: &Call) -> Result<(Self, Origin), Refusal> {
         let name = call.required("service name")?;
-        let (instances, origin) =
-            call.read(Scope::Service(name.clone()), move |it| it.placements(Some(&name))).await?;
+        let (instances, origin) = call
+            .read(Scope::Service(name.clone()), move |it| it.placements(Some(&name)).into())
+            .await?;
         Ok((Self { instances, destination: None }, origin))
     }
 
@@ -63,24 +66,28 @@ impl Selection {
     /// The instances that the client may read, and selects by tags and labels. Both `/v1/catalog` and
     /// `/v1/health` list them in this order: Traefik pairs the two lists by position.
     pub(super) fn shown(&self, call: &Call, work: &Work) -> Vec<&Placement> {
-        let mut shown = Vec::from_iter(work.over(&self.instances).filter(|instance| {
-            let Placement { node, service, .. } = instance;
-            let has_tag = |tag| service.tags.iter().any(|given| given.eq_ignore_ascii_case(tag));
-            call.values("tag").all(has_tag)
-                && has_meta(call, node)
-                && call.rights.reads(Resource::Node, &node.name)
-                && call.rights.reads_service(service)
-                // No instance is imported from a peer.
-                && call.value("peer").is_empty()
-                && self.destination.as_ref().is_none_or(|name| {
-                    call.rights.reads(Resource::Service, name) && is_proxy_for(service, name)
-                })
+        let mut shown = Vec::from_iter(work.over(&*self.instances).filter(|instance| {
+            let is_proxy = |name: &String| {
+                call.rights.reads(Resource::Service, name) && is_proxy_for(&instance.service, name)
+            };
+            is_shown(call, instance) && self.destination.as_ref().is_none_or(is_proxy)
         }));
         if self.destination.is_some() {
             shown.sort_by_key(|it| (&it.node.name, &it.service.id));
         }
         shown
     }
+}
+
+/// Whether the client may read an instance, and selects it by tags and labels.
+pub(super) fn is_shown(call: &Call, Placement { node, service, .. }: &Placement) -> bool {
+    let has_tag = |tag| service.tags.iter().any(|given| given.eq_ignore_ascii_case(tag));
+    call.values("tag").all(has_tag)
+        && has_meta(call, node)
+        && call.rights.reads(Resource::Node, &node.name)
+        && call.rights.reads_service(service)
+        // No instance is imported from a peer.
+        && call.value("peer").is_empty()
 }
 
 fn is_proxy_for(service: &Service, name: &str) -> bool {
@@ -91,13 +98,13 @@ fn is_proxy_for(service: &Service, name: &str) -> bool {
 }
 
 pub(crate) async fn datacenters(call: &Call) -> Answer {
-    Ok(call.json(&[&call.consul.settings.datacenter]))
+    Ok(call.json(&[&call.settings.datacenter]))
 }
 
 pub(crate) async fn nodes(call: &Call) -> Answer {
     let (nodes, origin) = call.read(Scope::Nodes, Registry::nodes).await?;
     let reply = call.render(move |call, work| {
-        let render = |node: &Indexed<Node>| render::node(node, &call.consul.settings.datacenter);
+        let render = |node: &Indexed<Node>| render::node(node, &call.settings.datacenter);
         let shown = work
             .over(&nodes)
             .filter(|it| has_meta(call, it) && call.rights.reads(Resource::Node, &it.name));
@@ -144,7 +151,7 @@ async fn node_with(call: &Call, arrangement: Arrangement) -> Answer {
         let shown = work.over(&services).filter(|service| call.rights.reads_service(service));
         let sample = render::service(&Indexed::default());
         let services = filtered(call, work, &sample, shown.map(|it| render::service(it)))?;
-        let node = render::node(&node, &call.consul.settings.datacenter);
+        let node = render::node(&node, &call.settings.datacenter);
         match arrangement {
             Arrangement::List => {
                 call.long_json(work, &Rendered { node, services: List::of(services) })
@@ -170,7 +177,7 @@ pub(crate) async fn services(call: &Call) -> Answer {
     }
     let (selection, origin) = Selection::all(call).await?;
     let reply = call.render(move |call, work| {
-        let render = |it: &Placement| render::service_on_node(it, &call.consul.settings.datacenter);
+        let render = |it: &Placement| render::service_on_node(it, &call.settings.datacenter);
         let filter = call.filter(&render(&Placement::default()))?;
         let shown =
             work.over(selection.shown(call, work)).filter(|it| filter.accepts(work, &render(it)));
@@ -204,7 +211,7 @@ pub(crate) async fn proxies(call: &Call) -> Answer {
 
 async fn list(call: &Call, (selection, origin): (Selection, Origin)) -> Answer {
     let reply = call.render(move |call, work| {
-        let render = |it: &Placement| render::service_on_node(it, &call.consul.settings.datacenter);
+        let render = |it: &Placement| render::service_on_node(it, &call.settings.datacenter);
         let rendered = work.over(selection.shown(call, work)).map(render);
         let sample = render(&Placement::default());
         call.long_json(work, &List::of(filtered(call, work, &sample, rendered)?))

@@ -6,10 +6,12 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use crate::definitions::{CheckDetails, NodeDetails, ServiceDetails, health_name};
+use crate::exchange::List;
 use crate::formats::json::stored;
+use crate::work::Work;
 
 fn is_empty(value: &Value) -> bool {
-    *value == "" || value.as_object().is_some_and(|fields| fields.is_empty())
+    *value == "" || *value == json!({}) || *value == json!([])
 }
 
 fn or_null(value: impl Serialize) -> Value {
@@ -60,8 +62,13 @@ pub(crate) fn local_service(service: &Service) -> Value {
         "Proxy": if details.kind.is_empty() { json!({}) } else { proxy(&details) },
         "Connect": details.connect,
         "Locality": details.locality,
+        "SocketPath": details.socket_path,
+        "Ports": details.ports,
     });
-    without_empty(value, &["Kind", "TaggedAddresses", "Proxy", "Connect", "Locality"])
+    without_empty(
+        value,
+        &["Kind", "TaggedAddresses", "Proxy", "Connect", "Locality", "SocketPath", "Ports"],
+    )
 }
 
 pub(crate) fn service(service: &Indexed<Service>) -> Value {
@@ -100,10 +107,16 @@ pub(crate) fn service_on_node(instance: &Placement, datacenter: &str) -> Value {
         "ServiceEnableTagOverride": details.enable_tag_override,
         "ServiceProxy": proxy(&details),
         "ServiceConnect": details.connect,
+        "ServiceLocality": details.locality,
+        "ServiceSocketPath": details.socket_path,
+        "ServicePorts": details.ports,
         "CreateIndex": service.create_index,
         "ModifyIndex": service.modify_index,
     });
-    without_empty(value, &["ServiceTaggedAddresses"])
+    without_empty(
+        value,
+        &["ServiceTaggedAddresses", "ServiceLocality", "ServiceSocketPath", "ServicePorts"],
+    )
 }
 
 pub(crate) fn check(check: &Indexed<Check>) -> Value {
@@ -129,4 +142,22 @@ pub(crate) fn check(check: &Indexed<Check>) -> Value {
 pub(super) fn instance(instance: &Placement, datacenter: &str, checks: Value) -> Value {
     let (node, service) = (node(&instance.node, datacenter), service(&instance.service));
     Value::from_iter([("Node", node), ("Service", service), ("Checks", checks)])
+}
+
+/// An instance in an answer. It can have too many checks to render them all at once.
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct WithChecks<C> {
+    checks: C,
+    node: Value,
+    service: Value,
+}
+
+pub(crate) fn with_checks(work: &Work, instance: &Placement, datacenter: &str) -> impl Serialize {
+    let checks = List::of(work.over(instance.checks()).map(|it| check(it)));
+    WithChecks {
+        checks,
+        node: node(&instance.node, datacenter),
+        service: service(&instance.service),
+    }
 }

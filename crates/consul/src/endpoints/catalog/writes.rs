@@ -37,7 +37,7 @@ struct Removal {
 }
 
 fn check_datacenter(call: &Call, datacenter: &str) -> Result<(), Refusal> {
-    let is_own = ["", &call.consul.settings.datacenter].contains(&datacenter);
+    let is_own = ["", &call.settings.datacenter].contains(&datacenter);
     if is_own { Ok(()) } else { Err(Refusal::failed("No path to datacenter")) }
 }
 
@@ -83,20 +83,20 @@ pub(crate) async fn register(call: &Call) -> Answer {
     }
     operations
         .iter()
-        .try_for_each(|operation| limits::check_item(&call.consul.store, operation))?;
+        .try_for_each(|operation| limits::check_item(call.consul.item_bytes_max(), operation))?;
     if authorize(call, &operations).await? == Verdict::NoChange {
         return Ok(call.json(&true));
     }
-    limits::admit(&call.consul.store, &operations).await?;
-    if call.consul.store.is_full().await? {
+    limits::admit(call.store(), &operations).await?;
+    if call.store().is_full().await? {
         // A full database refuses these, and with them the results of checks.
         let without_unchanged = move |registry: &Registry| {
             operations.retain(|operation| !is_unchanged(registry, operation));
             operations
         };
-        operations = call.consul.store.read(without_unchanged).await?;
+        operations = call.store().read(without_unchanged).await?;
     }
-    call.consul.store.write(operations).await?.map_err(|_| {
+    call.store().write(operations).await?.map_err(|_| {
         Refusal::failed(format!(
             "failed inserting check: Missing service registration on node {name:?}"
         ))
@@ -120,7 +120,7 @@ pub(crate) async fn deregister(call: &Call) -> Answer {
     if authorize(call, &operations).await? == Verdict::NoChange {
         return Ok(call.json(&true));
     }
-    Ok(call.json(&call.consul.store.write(operations).await?.is_ok()))
+    Ok(call.json(&call.store().write(operations).await?.is_ok()))
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -153,7 +153,7 @@ async fn authorize(call: &Call, operations: &[Operation]) -> Result<Verdict, Ref
         all.extend(operations.iter().flat_map(|it| owners(registry, it, new_service.as_ref())));
         all
     };
-    let owners = call.consul.store.read(all).await?;
+    let owners = call.store().read(all).await?;
     owners
         .iter()
         .try_for_each(|(resource, name)| call.rights.require(*resource, name, Level::Write))?;

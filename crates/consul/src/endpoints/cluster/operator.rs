@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use axum::http::StatusCode;
-use quorate_registry::{Scope, Verb};
+use quorate_registry::{Document, Registry, Scope, Stored, Verb};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -13,6 +13,7 @@ use crate::acl::{Level, Resource};
 use crate::exchange::{Answer, Call};
 use crate::formats::{GoDuration, json};
 use crate::refusal::Refusal;
+use crate::settings::Settings;
 use crate::store::document;
 
 const COLLECTION: &str = "operator";
@@ -20,14 +21,14 @@ const AUTOPILOT: &str = "autopilot";
 /// How long members have to report their status.
 const STATUS_PATIENCE: Duration = Duration::from_secs(1);
 
-/// Only `MaxTrailingLogs` has an effect, on the report of health. No member is removed by itself.
+/// `CleanupDeadServers` and `MinQuorum` steer autopilot, and `MaxTrailingLogs` the report of health.
 #[derive(Deserialize, Serialize)]
 #[serde(default, rename_all = "PascalCase")]
-struct Autopilot {
-    cleanup_dead_servers: bool,
+pub(crate) struct Autopilot {
+    pub(crate) cleanup_dead_servers: bool,
     last_contact_threshold: GoDuration,
     max_trailing_logs: u64,
-    min_quorum: u64,
+    pub(crate) min_quorum: u64,
     server_stabilization_time: GoDuration,
     redundancy_zone_tag: String,
     disable_upgrade_migration: bool,
@@ -47,6 +48,24 @@ impl Default for Autopilot {
             disable_upgrade_migration: false,
             upgrade_version_tag: String::new(),
         }
+    }
+}
+
+impl Autopilot {
+    pub(crate) fn stored(registry: &Registry) -> Option<Stored<Document>> {
+        registry.document(COLLECTION, AUTOPILOT).cloned()
+    }
+
+    /// What an operator has stored, or else the settings of this server.
+    pub(crate) fn of(stored: Option<&Stored<Document>>, settings: &Settings) -> Self {
+        let (own, usual) = (&settings.autopilot, Self::default());
+        let configured = Self {
+            cleanup_dead_servers: own.cleanup_dead_servers.unwrap_or(usual.cleanup_dead_servers),
+            max_trailing_logs: own.max_trailing_logs.unwrap_or(usual.max_trailing_logs),
+            min_quorum: own.min_quorum,
+            ..usual
+        };
+        stored.map_or(configured, |it| json::stored(&it.body))
     }
 }
 
@@ -79,7 +98,7 @@ pub(crate) async fn remove_peer(call: &Call) -> Answer {
 pub(crate) async fn transfer_leader(call: &Call) -> Answer {
     call.rights.require(Resource::Operator, "", Level::Write)?;
     let servers = Servers::of(call).await?;
-    let own = call.consul.store.backend.info().member_id;
+    let own = call.store().backend.info().member_id;
     if !servers.0.iter().any(|it| it.is_leader && it.member.id == own) {
         return Err(Refusal::failed(format!(
             "Send this request to the leader, whose Raft address is {}",
@@ -94,21 +113,18 @@ pub(crate) async fn transfer_leader(call: &Call) -> Answer {
             .ok_or_else(|| Refusal::failed("cannot find peer"))?,
         id => servers.0.iter().find(|it| it.node_id == id).ok_or_else(|| not_found("id", id))?,
     };
-    call.consul.store.backend.move_leader(next.member.id).await?;
+    call.store().backend.move_leader(next.member.id).await?;
     Ok(call.json(&json!({ "Success": true })))
 }
 
 /// The settings, with the indexes of their creation and last change; 0 for the defaults.
 async fn read_autopilot(call: &Call) -> Result<(Autopilot, u64, u64), Refusal> {
     call.rights.require(Resource::Operator, "", Level::Read)?;
-    let (stored, _) = call
-        .read(Scope::Collection(COLLECTION.to_owned()), |it| {
-            it.document(COLLECTION, AUTOPILOT).cloned()
-        })
-        .await?;
-    Ok(stored
-        .map(|it| (json::stored(&it.body), it.create_index, it.modify_index))
-        .unwrap_or_default())
+    let (stored, _) =
+        call.read(Scope::Collection(COLLECTION.to_owned()), Autopilot::stored).await?;
+    let (created, modified) =
+        stored.as_ref().map_or((0, 0), |it| (it.create_index, it.modify_index));
+    Ok((Autopilot::of(stored.as_ref(), &call.settings), created, modified))
 }
 
 pub(crate) async fn autopilot(call: &Call) -> Answer {
@@ -123,8 +139,7 @@ pub(crate) async fn set_autopilot(call: &Call) -> Answer {
     let (settings, verb): (Autopilot, _) =
         (call.decode().await?, call.number("cas")?.map_or(Verb::Set, Verb::SetAt));
     let outcome = call
-        .consul
-        .store
+        .store()
         .write(vec![document(verb, COLLECTION, AUTOPILOT.to_owned(), &settings)])
         .await?;
     Ok(call.json(&outcome.is_ok()))
@@ -134,7 +149,7 @@ pub(crate) async fn set_autopilot(call: &Call) -> Answer {
 pub(crate) async fn health(call: &Call) -> Answer {
     let ((settings, ..), Servers(servers)) =
         (read_autopilot(call).await?, Servers::local(&call.consul).await?);
-    let (backend, own) = (&call.consul.store.backend, call.consul.store.backend.handle().status());
+    let (backend, own) = (&call.store().backend, call.store().backend.handle().status());
     let statuses = backend
         .statuses(&Vec::from_iter(servers.iter().map(|it| it.member.id)), STATUS_PATIENCE)
         .await;

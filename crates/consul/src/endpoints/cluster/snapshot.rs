@@ -1,5 +1,6 @@
 //! `/v1/snapshot`: saves and restores the registry. The archive is Consul's, because its command line
-//! verifies it: a compressed tar file with `meta.json`, `state.bin` and `SHA256SUMS`. The state is ours.
+//! verifies it: a compressed tar file with `meta.json`, `state.bin` and `SHA256SUMS`. The state is ours;
+//! a restore also takes that of Consul.
 
 use std::collections::BTreeMap;
 use std::io::{self, Read};
@@ -17,6 +18,7 @@ use tokio::task::spawn_blocking;
 use crate::acl::{Level, Resource, tokens};
 use crate::exchange::{Answer, Call, Reply, with_leader_headers};
 use crate::formats::{hex, now, random_uuid, sha256};
+use crate::import::{Imported, import};
 use crate::refusal::Refusal;
 
 /// Bytes of an archive, compressed or not.
@@ -44,12 +46,12 @@ fn admit(call: &Call) -> Result<SemaphorePermit<'_>, Refusal> {
             "Another snapshot is being saved or restored on this member",
         )
     };
-    call.consul.snapshots.try_acquire().map_err(busy)
+    call.consul.server().snapshots.try_acquire().map_err(busy)
 }
 
 pub(crate) async fn save(call: &Call) -> Answer {
     let _permit = admit(call)?;
-    let backend = &call.consul.store.backend;
+    let backend = &call.store().backend;
     let (index, snapshot) = backend
         .read_registry(call.consistency(), |it: &Registry| (it.index(), it.snapshot()))
         .await?;
@@ -69,7 +71,7 @@ pub(crate) async fn save(call: &Call) -> Answer {
 pub(crate) async fn restore(call: &Call) -> Answer {
     let _permit = admit(call)?;
     let archive = call.body(BYTES_MAX).await?;
-    let request_bytes_max = call.consul.store.backend.info().limits.request_bytes_max;
+    let request_bytes_max = call.store().backend.info().limits.request_bytes_max;
     let row_bytes_max = request_bytes_max.saturating_mul(2).max(ROW_BYTES_MIN);
     let (sender, mut commands) = mpsc::channel(1);
     let reading = spawn_blocking(move || {
@@ -82,18 +84,25 @@ pub(crate) async fn restore(call: &Call) -> Answer {
             // The parts can take minutes.
             call.current_rights().await?.require(Resource::Acl, "", Level::Write)?;
         }
-        let outcome = call.consul.store.backend.write(command).await?;
+        let outcome = call.store().backend.write(command).await?;
         outcome.map_err(|_| {
             Refusal::failed("The restore was interrupted, and has changed nothing: try again")
         })?;
     }
     let read = reading.await.map_err(Refusal::failed)?;
-    read.map_err(|error| Refusal::failed(format!("failed to read snapshot file: {error}")))?;
+    let skipped =
+        read.map_err(|error| Refusal::failed(format!("failed to read snapshot file: {error}")))?;
     tracing::warn!("restored the keys, sessions, catalog and ACLs of Consul's API from a snapshot");
-    tokens::set_up(&call.consul.store, &call.consul.settings).await?;
-    call.consul.agent.note_restore();
-    call.consul.agent.wait_for_catalog(&call.consul.store).await;
-    Ok(Reply::empty())
+    tokens::set_up(call.store(), &call.settings).await?;
+    call.consul.agent.compare_soon();
+    call.consul.wait_for_catalog().await;
+    if skipped.is_empty() {
+        return Ok(Reply::empty());
+    }
+    let list =
+        Vec::from_iter(skipped.iter().map(|(kind, count)| format!("{kind} ({count})"))).join(", ");
+    tracing::warn!(skipped = list, "the snapshot of Consul has parts that were not restored");
+    Ok(Reply::text(format!("Skipped: {list}\n")))
 }
 
 fn sum(name: &str, digest: &[u8]) -> String {
@@ -155,6 +164,7 @@ fn read_files(
 }
 
 /// Passes the commands that restore an archive to `emit`, but none unless all of it is valid.
+/// Returns what it has skipped of a snapshot of Consul.
 ///
 /// The state can be a thousand times as large as the archive. So it is read three times instead of
 /// being kept: for its checksum, for its form, and for the commands.
@@ -162,26 +172,30 @@ pub(crate) fn unpack(
     archive: &[u8],
     row_bytes_max: usize,
     mut emit: impl FnMut(Command) -> io::Result<()>,
-) -> io::Result<()> {
+) -> io::Result<BTreeMap<&'static str, usize>> {
     verify_sums(archive).map_err(|error| match error.kind() {
         io::ErrorKind::UnexpectedEof => io::Error::other("it is truncated"),
         _ => error,
     })?;
-    let id = random_uuid();
-    let read = |emit: &mut dyn FnMut(Command) -> io::Result<()>| {
+    let (id, mut imported) = (random_uuid(), None);
+    let mut read = |emit: &mut dyn FnMut(Command) -> io::Result<()>| {
         read_files(archive, |state| {
             let mut beginning = Vec::new();
             state.take(MAGIC.len() as u64).read_to_end(&mut beginning)?;
-            if beginning != MAGIC {
-                return Err(io::Error::other(
-                    "Consul wrote it: move its keys with `consul kv export` and `consul kv import`",
-                ));
+            if beginning == MAGIC {
+                return Snapshot::read_commands(state, &id, row_bytes_max, &mut *emit);
             }
-            Snapshot::read_commands(state, &id, row_bytes_max, &mut *emit)
+            if imported.is_none() {
+                let Imported { registry, skipped } = import(&mut beginning.chain(state))?;
+                imported = Some((registry.snapshot().encode(), skipped));
+            }
+            let (rows, _) = imported.as_ref().expect("it was just set");
+            Snapshot::read_commands(&rows[..], &id, row_bytes_max, &mut *emit)
         })
     };
     read(&mut |_| Ok(()))?;
-    read(&mut emit).map(drop)
+    read(&mut emit)?;
+    Ok(imported.map(|(_, skipped)| skipped).unwrap_or_default())
 }
 
 fn verify_sums(archive: &[u8]) -> io::Result<()> {

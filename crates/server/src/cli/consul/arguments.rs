@@ -18,40 +18,71 @@ enum Kind {
 /// Each flag, its setting and its kind. Settings that the API does not know are reported at the start.
 const FLAGS: &[(&str, &str, Kind)] = &[
     ("advertise", "advertise_addr", Kind::Text),
+    ("advertise-wan", "advertise_addr_wan", Kind::Text),
+    ("alt-domain", "alt_domain", Kind::Text),
+    ("auto-reload-config", "auto_reload_config", Kind::Switch),
     ("bind", "bind_addr", Kind::Text),
     ("bootstrap", "bootstrap", Kind::Switch),
     ("bootstrap-expect", "bootstrap_expect", Kind::Number),
+    ("check_output_max_size", "check_output_max_size", Kind::Number),
     ("client", "client_addr", Kind::Text),
     ("data-dir", "data_dir", Kind::Text),
     ("datacenter", "datacenter", Kind::Text),
+    ("default-query-time", "default_query_time", Kind::Text),
     ("disable-host-node-id", "disable_host_node_id", Kind::Switch),
+    ("disable-keyring-file", "disable_keyring_file", Kind::Switch),
     ("dns-port", "ports.dns", Kind::Number),
     ("domain", "domain", Kind::Text),
     ("enable-local-script-checks", "enable_local_script_checks", Kind::Switch),
     ("enable-script-checks", "enable_script_checks", Kind::Switch),
     ("encrypt", "encrypt", Kind::Text),
     ("grpc-port", "ports.grpc", Kind::Number),
+    ("grpc-tls-port", "ports.grpc_tls", Kind::Number),
     ("http-port", "ports.http", Kind::Number),
     ("https-port", "ports.https", Kind::Number),
     ("join", "retry_join", Kind::List),
+    ("join-wan", "start_join_wan", Kind::List),
+    ("log-file", "log_file", Kind::Text),
     ("log-json", "log_json", Kind::Switch),
     ("log-level", "log_level", Kind::Text),
+    ("log-rotate-bytes", "log_rotate_bytes", Kind::Number),
+    ("log-rotate-duration", "log_rotate_duration", Kind::Text),
+    ("log-rotate-max-files", "log_rotate_max_files", Kind::Number),
+    ("max-query-time", "max_query_time", Kind::Text),
     ("node", "node_name", Kind::Text),
     ("node-id", "node_id", Kind::Text),
     ("node-meta", "node_meta", Kind::Label),
+    ("non-voting-server", "non_voting_server", Kind::Switch),
     ("pid-file", "pid_file", Kind::Text),
+    ("primary-gateway", "primary_gateways", Kind::List),
+    ("protocol", "protocol", Kind::Number),
+    ("raft-protocol", "raft_protocol", Kind::Number),
+    ("read-replica", "read_replica", Kind::Switch),
+    ("recursor", "recursors", Kind::List),
     ("rejoin", "rejoin_after_leave", Kind::Switch),
     ("retry-interval", "retry_interval", Kind::Text),
+    ("retry-interval-wan", "retry_interval_wan", Kind::Text),
     ("retry-join", "retry_join", Kind::List),
+    ("retry-join-wan", "retry_join_wan", Kind::List),
     ("retry-max", "retry_max", Kind::Number),
+    ("retry-max-wan", "retry_max_wan", Kind::Number),
+    ("segment", "segment", Kind::Text),
+    ("serf-lan-allowed-cidrs", "serf_lan_allowed_cidrs", Kind::List),
+    ("serf-lan-bind", "serf_lan", Kind::Text),
     ("serf-lan-port", "ports.serf_lan", Kind::Number),
+    ("serf-wan-allowed-cidrs", "serf_wan_allowed_cidrs", Kind::List),
+    ("serf-wan-bind", "serf_wan", Kind::Text),
     ("serf-wan-port", "ports.serf_wan", Kind::Number),
     ("server", "server", Kind::Switch),
     ("server-port", "ports.server", Kind::Number),
+    ("syslog", "enable_syslog", Kind::Switch),
     ("ui", "ui", Kind::Switch),
+    ("ui-content-path", "ui_content_path", Kind::Text),
+    ("ui-dir", "ui_dir", Kind::Text),
     ("dev", "", Kind::Switch),
     ("config-dir", "", Kind::Text),
     ("config-file", "", Kind::Text),
+    ("config-format", "", Kind::Text),
     ("hcl", "", Kind::Text),
 ];
 
@@ -63,6 +94,10 @@ pub(super) enum UsageError {
     NoValue(&'static str),
     #[error("invalid value {0:?} for flag -{1}")]
     Value(String, &'static str),
+    #[error("{0:?} is not supported: use Consul's own program for it")]
+    Command(String),
+    #[error("the command needs {0}")]
+    Operands(&'static str),
 }
 
 #[derive(Debug, Default)]
@@ -77,6 +112,7 @@ pub(super) struct Arguments {
 impl Arguments {
     pub(super) fn parse(words: &[String]) -> Result<Self, UsageError> {
         let (mut arguments, mut settings, mut words) = (Self::default(), Vec::new(), words.iter());
+        let mut reads_all_files = false;
         while let Some(word) = words.next().filter(|word| *word != "--") {
             let (name, given) = word
                 .split_once('=')
@@ -95,6 +131,8 @@ impl Arguments {
             match flag {
                 "dev" => arguments.is_dev = value == true,
                 "config-dir" | "config-file" => arguments.sources.push(Source::Path(text.into())),
+                "config-format" if ["hcl", "json"].contains(&text) => reads_all_files = true,
+                "config-format" => return Err(UsageError::Value(text.to_owned(), flag)),
                 "hcl" => settings.push(text.to_owned()),
                 _ => settings.push(
                     setting
@@ -104,9 +142,28 @@ impl Arguments {
                 ),
             }
         }
+        if reads_all_files {
+            arguments.sources = arguments.sources.into_iter().flat_map(with_all_files).collect();
+        }
         arguments.sources.extend(settings.into_iter().map(Source::Text));
         arguments.server_flags = words.cloned().collect();
         Ok(arguments)
+    }
+}
+
+/// With `-config-format`, the names of the files in a directory do not matter. The content tells the
+/// formats apart.
+pub(super) fn with_all_files(source: Source) -> Vec<Source> {
+    let Source::Path(path) = &source else { return vec![source] };
+    let files = path.read_dir().into_iter().flatten().flatten().map(|entry| entry.path());
+    let is_read_anyway =
+        |file: &std::path::PathBuf| file.extension().is_some_and(|it| it == "hcl" || it == "json");
+    let mut files = Vec::from_iter(files.filter(|file| file.is_file()));
+    files.sort();
+    if files.iter().all(is_read_anyway) {
+        vec![source]
+    } else {
+        files.into_iter().map(Source::Path).collect()
     }
 }
 

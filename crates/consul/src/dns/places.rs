@@ -1,0 +1,190 @@
+//! Finds in the catalog what a name stands for. Runs on a server, also for the DNS of its agents.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::http::StatusCode;
+use quorate_registry::{Health, Node, Placement, Registry};
+use quorate_service::Consistency;
+use tokio::time::timeout;
+
+use crate::access;
+use crate::acl::{Resource, Rights};
+use crate::consul::{Consul, TokenKind};
+use crate::definitions::{NODE_CHECK, ServiceDetails};
+use crate::formats::json;
+use crate::queries::{self, Selector};
+use crate::refusal::Refusal;
+use crate::remote::{Client, Freshness, Inquiry, Message, Place, Places, Question};
+use crate::work::{Steps, Work};
+
+/// How long a server waits for a leader before it answers from its own data.
+const LEADER_PATIENCE: Duration = Duration::from_millis(400);
+/// How long an agent waits for its server before it repeats an earlier answer.
+const SERVER_PATIENCE: Duration = Duration::from_millis(700);
+/// No resolver waits longer.
+const ANSWER_WAIT_MAX: Duration = Duration::from_secs(10);
+/// DNS cannot express a longer host name.
+const HOST_BYTES_MAX: usize = 254;
+
+/// Answers a question with this agent's token and settings.
+pub(super) async fn look_up(
+    consul: &Arc<Consul>,
+    question: Question,
+) -> Result<Arc<Places>, Refusal> {
+    let settings = consul.settings();
+    let freshness = match settings.dns_config.allow_stale {
+        Some(true) => Freshness::Local,
+        None if consul.links.is_some() => Freshness::CurrentIfLed,
+        Some(false) | None => Freshness::Current,
+    };
+    let inquiry = Inquiry {
+        question,
+        token: consul.token(TokenKind::Dns),
+        freshness,
+        only_passing: settings.dns_config.only_passing,
+    };
+    match consul.client() {
+        Some(client) => Box::pin(ask_server(client, inquiry)).await,
+        None => find(consul, &inquiry).await.map(Arc::new),
+    }
+}
+
+async fn ask_server(client: &Client, inquiry: Inquiry) -> Result<Arc<Places>, Refusal> {
+    let earlier = client.places.get(&inquiry).filter(|_| inquiry.freshness != Freshness::Current);
+    let patience = if earlier.is_some() { SERVER_PATIENCE } else { ANSWER_WAIT_MAX };
+    let answer = timeout(patience, client.ask::<Places>(&Message::LookUp(inquiry.clone()))).await;
+    match answer
+        .unwrap_or_else(|_| Err(Refusal::failed("no server answered in time")))
+        .map(Arc::new)
+    {
+        Err(error) if error.status != StatusCode::FORBIDDEN => earlier.ok_or(error),
+        Ok(places) if !places.all.is_empty() => {
+            let bytes = json::encoded_bytes(&*places) + places.all.len() * size_of::<Place>();
+            client.places.insert(inquiry, Arc::clone(&places), bytes);
+            Ok(places)
+        }
+        nothing => {
+            client.places.remove(&inquiry);
+            nothing
+        }
+    }
+}
+
+/// The consistency with which to read after this call.
+async fn settle(consul: &Consul, freshness: Freshness) -> Result<Consistency, Refusal> {
+    if freshness != Freshness::CurrentIfLed {
+        return Ok(Consistency::stale_if(freshness == Freshness::Local));
+    }
+    let store = consul.store();
+    if store.knows_leader()
+        && matches!(timeout(LEADER_PATIENCE, store.read(|_| ())).await, Ok(Ok(())))
+    {
+        return Ok(Consistency::Stale);
+    }
+    // A server that is still catching up would deny names that exist.
+    let name = consul.node_name().to_owned();
+    let has_data = store
+        .backend
+        .read_registry(Consistency::Stale, move |it| it.check(&name, NODE_CHECK).is_some());
+    if has_data.await? { Ok(Consistency::Stale) } else { Err(Refusal::failed("No cluster leader")) }
+}
+
+pub(crate) async fn find(consul: &Arc<Consul>, inquiry: &Inquiry) -> Result<Places, Refusal> {
+    let consistency = settle(consul, inquiry.freshness).await?;
+    let (backend, rights) = (
+        &consul.store().backend,
+        access::resolve(consul, &inquiry.token, None, consistency).await?,
+    );
+    let (mut selector, ttl, rights) = match inquiry.question.clone() {
+        Question::Service { name, tag } => (Selector::of_service(name, tag), None, rights),
+        Question::Query(name) => {
+            let found =
+                backend.read_registry(consistency, move |it| queries::find(it, &name)).await?;
+            let Some(found) = found else { return Ok(Places::default()) };
+            let query = found.expand(&consul.workers).await?;
+            let rights = query.rights(consul, rights, consistency).await?;
+            (query.service, query.dns.ttl(), rights)
+        }
+        Question::Node(name) => {
+            let node =
+                backend.read_registry(consistency, move |it| it.node(&name).cloned()).await?;
+            let node = node.filter(|node| rights.reads(Resource::Node, &node.name));
+            return Ok(Places {
+                all: node.iter().map(|it| of_node(it)).collect(),
+                ..Places::default()
+            });
+        }
+        Question::Reverse(ip) => return with_address(consul, ip, rights, consistency).await,
+    };
+    selector.only_passing |= inquiry.only_passing;
+    let name = selector.service.clone();
+    let instances =
+        backend.read_registry(consistency, move |it| it.placements(Some(&name))).await?;
+    let job = move |work: &Work| {
+        let usable = work.over(&instances).filter(|it| selector.accepts(it, &rights));
+        Ok(Places {
+            all: usable.map(of_instance).collect(),
+            service: selector.service.clone(),
+            ttl,
+        })
+    };
+    consul.workers.run(Steps::Short, job).await
+}
+
+/// Empty if DNS cannot express it.
+fn host(name: &str) -> String {
+    if name.len() <= HOST_BYTES_MAX { name.to_owned() } else { String::new() }
+}
+
+fn of_node(node: &Node) -> Place {
+    Place {
+        node: Some(node.name.clone()),
+        address: host(&node.address),
+        labels: node.meta.clone(),
+        ..Place::default()
+    }
+}
+
+fn of_instance(instance: &Placement) -> Place {
+    let Placement { node, service, .. } = instance;
+    let weights = json::stored::<ServiceDetails>(&service.details).weights;
+    Place {
+        node: Some(host(&node.name))
+            .filter(|name| !name.is_empty() && instance.address() == node.address),
+        address: host(instance.address()),
+        port: service.port,
+        weight: if instance.health() == Health::Passing {
+            weights.passing
+        } else {
+            weights.warning
+        },
+        ..Place::default()
+    }
+}
+
+async fn with_address(
+    consul: &Consul,
+    ip: IpAddr,
+    rights: Rights,
+    consistency: Consistency,
+) -> Result<Places, Refusal> {
+    let all = |it: &Registry| (it.nodes(), it.services(None));
+    let (nodes, services) = consul.store().backend.read_registry(consistency, all).await?;
+    let job = move |work: &Work| {
+        let has_ip = |address: &str| address.parse() == Ok(ip);
+        let reads_node = |name: &str| rights.reads(Resource::Node, name);
+        if let Some(node) = work.over(&nodes).find(|it| has_ip(&it.address) && reads_node(&it.name))
+        {
+            return Ok(Places { all: vec![of_node(node)], ..Places::default() });
+        }
+        let service = work
+            .over(&services)
+            .find(|it| has_ip(&it.address) && rights.reads_service(it) && reads_node(&it.node));
+        Ok(service
+            .map(|it| Places { all: vec![Place::default()], service: it.name.clone(), ttl: None })
+            .unwrap_or_default())
+    };
+    consul.workers.run(Steps::Short, job).await
+}

@@ -1,0 +1,127 @@
+//! Keeps the health of a service as JSON, so that all callers share one rendering for each change.
+//! Each caller gets the parts that its token and parameters select.
+
+use std::io::{self, Write};
+use std::ops::Range;
+use std::sync::Arc;
+
+use axum::body::Bytes;
+use quorate_registry::{Placement, Registry, Scope};
+use tokio::sync::OnceCell;
+
+use super::render;
+use crate::cache::Cache;
+use crate::exchange::Call;
+use crate::refusal::Refusal;
+use crate::work::{Steps, Work};
+
+const CACHED_BYTES_MAX: usize = 32 << 20;
+/// A longer answer is rendered for each caller.
+const TEXT_BYTES_MAX: usize = 8 << 20;
+
+/// By the name of a service in lower case.
+pub(crate) struct Renderings(Cache<String, Arc<Rendering>>);
+
+impl Default for Renderings {
+    fn default() -> Self {
+        Self(Cache::new(CACHED_BYTES_MAX))
+    }
+}
+
+/// The instances of a service at one index.
+pub(super) struct Rendering {
+    name: String,
+    index: u64,
+    pub(super) instances: Arc<[Placement]>,
+    /// `None` if it is too long.
+    text: OnceCell<Option<Text>>,
+}
+
+/// A list in JSON, and the place of each item.
+struct Text {
+    list: Bytes,
+    items: Vec<Range<usize>>,
+}
+
+impl Renderings {
+    /// Runs on the apply thread.
+    pub(super) fn current(&self, registry: &Registry, name: &str) -> Arc<Rendering> {
+        let (index, name) =
+            (registry.index_of(&Scope::Service(name.to_owned())), name.to_ascii_lowercase());
+        if let Some(known) = self.0.get(&name).filter(|known| known.index == index) {
+            return known;
+        }
+        let instances = registry.placements(Some(&name)).into();
+        let new = Arc::new(Rendering { name, index, instances, text: OnceCell::new() });
+        match new.instances.len() {
+            0 => self.0.remove(&new.name),
+            count => {
+                self.0.insert(new.name.clone(), Arc::clone(&new), count * size_of::<Placement>())
+            }
+        }
+        new
+    }
+}
+
+struct Bounded(Vec<u8>);
+
+impl Write for Bounded {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        if self.0.len() + bytes.len() > TEXT_BYTES_MAX {
+            Err(io::ErrorKind::FileTooLarge.into())
+        } else {
+            self.0.write(bytes)
+        }
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+impl Text {
+    fn of(work: &Work, instances: &[Placement], datacenter: &str) -> Option<Self> {
+        let (mut list, mut items) = (Bounded(b"[".to_vec()), Vec::new());
+        for instance in work.over(instances) {
+            list.0.extend((!items.is_empty()).then_some(b','));
+            let start = list.0.len();
+            serde_json::to_writer(&mut list, &render::with_checks(work, instance, datacenter))
+                .ok()?;
+            items.push(start..list.0.len());
+        }
+        list.0.push(b']');
+        Some(Self { list: list.0.into_boxed_slice().into(), items })
+    }
+}
+
+impl Rendering {
+    /// The list of some of its instances, in their order. `None` if all together are too long.
+    pub(super) async fn list(
+        self: &Arc<Self>,
+        call: &Call,
+        places: &[usize],
+    ) -> Result<Option<Bytes>, Refusal> {
+        let render = || async {
+            let (instances, settings) = (Arc::clone(&self.instances), Arc::clone(&call.settings));
+            let job = move |work: &Work| Ok(Text::of(work, &instances, &settings.datacenter));
+            let text = call.consul.workers.run(Steps::Short, job).await?;
+            // The rows may be as large as their text, and may have no other owner by now.
+            let (Renderings(cache), bytes) = (
+                &call.consul.server().renderings,
+                text.as_ref().map_or(TEXT_BYTES_MAX, |it| it.list.len()),
+            );
+            if cache.get(&self.name).is_some_and(|known| Arc::ptr_eq(&known, self)) {
+                cache.insert(self.name.clone(), Arc::clone(self), 2 * bytes);
+            }
+            Ok::<_, Refusal>(text)
+        };
+        let Some(Text { list, items }) = self.text.get_or_try_init(render).await? else {
+            return Ok(None);
+        };
+        if places.len() == items.len() {
+            return Ok(Some(list.clone()));
+        }
+        let chosen = Vec::from_iter(places.iter().map(|&place| &list[items[place].clone()]));
+        Ok(Some([&b"["[..], &chosen.join(&b','), b"]"].concat().into()))
+    }
+}

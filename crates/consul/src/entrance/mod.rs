@@ -1,0 +1,260 @@
+//! What a server does with the links of agents and of other servers.
+
+mod formation;
+mod hosts;
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use axum::body::{Body, to_bytes};
+use axum::http::{Request, Response};
+use percent_encoding::percent_decode_str;
+use quorate_link::{Entrance, Guest, Mode};
+use quorate_net::tls::TlsError;
+use quorate_net::url::Url;
+use quorate_pilot::formation::Formation;
+use quorate_raft::NodeId;
+use quorate_service::Consistency;
+use serde::Serialize;
+use tokio::sync::{Semaphore, mpsc};
+use tokio::time::timeout;
+
+pub use formation::Admission;
+pub(crate) use formation::{announce, peer_urls};
+
+use crate::access;
+use crate::acl::{Level, Resource};
+use crate::consul::{Consul, lock};
+use crate::dns;
+use crate::exchange::{Answer, Relayed, Reply};
+use crate::formats::{json, now, sha256};
+use crate::links::Links;
+use crate::refusal::Refusal;
+use crate::remote::{Hello, Message, NODE_HEADER, PATH, Welcome};
+use crate::settings::Security;
+
+/// A message before the guest is admitted, and after that.
+const HELLO_BYTES_MAX: usize = 16 << 10;
+const MESSAGE_BYTES_MAX: usize = 4 << 20;
+const MESSAGE_WAIT_MAX: Duration = Duration::from_secs(30);
+
+/// The state of a server that has no cluster yet.
+type Forming = Option<Arc<Mutex<Formation>>>;
+
+/// The connections that agents and servers have opened to this server.
+pub struct Arrivals {
+    entrance: Entrance,
+    sockets: mpsc::Receiver<std::net::TcpStream>,
+}
+
+impl Links {
+    /// Reads the certificates with which a server accepts these connections.
+    ///
+    /// # Errors
+    /// A certificate cannot be used.
+    pub fn arrivals(
+        &self,
+        sockets: mpsc::Receiver<std::net::TcpStream>,
+    ) -> Result<Arrivals, TlsError> {
+        Ok(Arrivals { entrance: self.security.entrance()?, sockets })
+    }
+}
+
+impl Consul {
+    /// Serves agents and new servers on a member, each with one of the permits. After
+    /// [`Consul::stop`], finishes their requests and ends.
+    pub async fn serve_links(self: Arc<Self>, arrivals: Arrivals, permits: Arc<Semaphore>) {
+        serve(self, arrivals, permits, None).await;
+    }
+}
+
+async fn serve(
+    consul: Arc<Consul>,
+    Arrivals { entrance, sockets }: Arrivals,
+    permits: Arc<Semaphore>,
+    forming: Forming,
+) {
+    let stopping = consul.stopping.subscribe();
+    let handler = move |guest, request| {
+        let visit = Visit { consul: Arc::clone(&consul), guest, forming: forming.clone() };
+        async move { visit.answer(request).await }
+    };
+    entrance.serve(sockets, permits, stopping, handler).await;
+}
+
+/// One request on a link.
+struct Visit {
+    consul: Arc<Consul>,
+    guest: Arc<Guest>,
+    forming: Forming,
+}
+
+fn reply(value: &impl Serialize) -> Answer {
+    Ok(Reply::new("application/json", json::encode_large(value)))
+}
+
+fn no_cluster() -> Refusal {
+    Refusal::failed("this server has no cluster yet")
+}
+
+impl Visit {
+    async fn answer(self, mut request: Request<Body>) -> Response<Body> {
+        if request.uri().path() == PATH || !self.guest.is_admitted() || self.forming.is_some() {
+            return self.receive(request.into_body()).await.unwrap_or_else(Reply::from).response;
+        }
+        let node =
+            request.headers().get(NODE_HEADER).and_then(|it| it.to_str().ok()).unwrap_or_default();
+        let relayed = Relayed(percent_decode_str(node).decode_utf8_lossy().into());
+        request.extensions_mut().insert(relayed);
+        // Boxed, because it would enlarge the future of every heartbeat.
+        Box::pin(self.consul.answer_without_filters(request)).await
+    }
+
+    async fn receive(&self, body: Body) -> Answer {
+        let bytes_max = if self.guest.is_admitted() { MESSAGE_BYTES_MAX } else { HELLO_BYTES_MAX };
+        let bytes =
+            timeout(MESSAGE_WAIT_MAX, to_bytes(body, bytes_max)).await.map_err(Refusal::bad)?;
+        let message =
+            serde_json::from_slice(&bytes.map_err(Refusal::too_large)?).map_err(|_| {
+                Refusal::bad("the server does not know this message: upgrade the servers first")
+            })?;
+        match (message, &self.forming) {
+            (Message::Hello(hello), _) => reply(&Box::pin(self.admit(hello)).await?),
+            _ if !self.guest.is_admitted() => Err(Refusal::forbidden("the link is not admitted")),
+            (Message::Greet(greeting), Some(formation)) => {
+                self.require_server(&greeting.address)?;
+                let mut formation = lock(formation);
+                formation.hear(&greeting);
+                reply(&Welcome::Forming(formation.greeting().clone()))
+            }
+            (_, Some(_)) => Err(no_cluster()),
+            (Message::Heartbeat(identity), None) => {
+                let server = self.consul.server();
+                reply(&server.roll.hear(identity, server.store.backend.handle().role().leader))
+            }
+            (message, None) => Box::pin(self.serve(message)).await,
+        }
+    }
+
+    async fn serve(&self, message: Message) -> Answer {
+        let (consul, backend) = (&self.consul, &self.consul.store().backend);
+        match message {
+            Message::Hello(_) | Message::Heartbeat(_) => unreachable!("they are answered at once"),
+            Message::Greet(greeting) => {
+                self.require_server(&greeting.address)?;
+                let members = backend.members().await?;
+                let ids = members.iter().map(|member| member.id.0).collect();
+                reply(&Welcome::Member {
+                    cluster: backend.info().cluster_id.0,
+                    ids,
+                    servers: formation::peer_urls(&members),
+                })
+            }
+            Message::Enlist(url) => {
+                let url = self.require_server(&url)?;
+                let members = || async {
+                    Ok::<_, Refusal>(Vec::from_iter(backend.current_members().await?.iter()))
+                };
+                if !members().await?.iter().any(|member| member.peer_urls.contains(&url)) {
+                    tracing::info!(%url, "adding a server that asks to join");
+                    backend.add_running_member(url, now().unix_timestamp() as u64).await?;
+                }
+                reply(&formation::peer_urls(&members().await?))
+            }
+            Message::Move { member, url } => {
+                let url = self.require_server(&url)?;
+                let statuses = backend.statuses(&[NodeId(member)], Duration::from_secs(1)).await;
+                if statuses.iter().any(Option::is_some) {
+                    return Err(Refusal::failed("that member answers at its known address"));
+                }
+                tracing::info!(%url, "a server has a new address");
+                reply(&backend.move_member(NodeId(member), url).await?)
+            }
+            Message::Heard { url, mut hosts } => {
+                self.require_server(&url)?;
+                if backend.handle().role().leader != Some(backend.info().member_id) {
+                    return Err(Refusal::failed("this server does not lead"));
+                }
+                let (roll, known) = (&consul.server().roll, consul.server().roll.hosts());
+                hosts.retain(|name| known.contains_key(name));
+                lock(&roll.heard).extend(hosts);
+                reply(&())
+            }
+            Message::Enroll { identity, node, token } => {
+                reply(&hosts::enroll(consul, &identity, node, &token).await?)
+            }
+            Message::Write { identity, operations, token, tokens } => {
+                hosts::check_operations(consul, &identity, &operations)?;
+                hosts::authorize_services(consul, &operations, &token, &tokens).await?;
+                reply(&hosts::write(consul, &identity, operations).await?)
+            }
+            Message::Leave(identity) => reply(&hosts::leave(consul, &identity).await?),
+            Message::Rights(secret) => {
+                let consistency = Consistency::stale_if(!consul.store().knows_leader());
+                reply(&access::entitlement(consul, &secret, consistency).await?)
+            }
+            Message::LookUp(inquiry) => reply(&dns::find(consul, &inquiry).await?),
+        }
+    }
+
+    async fn admit(&self, hello: Hello) -> Result<(), Refusal> {
+        let (security, datacenter) =
+            (&self.consul.links().security, &self.consul.settings().datacenter);
+        if hello.datacenter != *datacenter {
+            return Err(Refusal::forbidden(format!(
+                "the server is in the datacenter {datacenter:?}, not in {:?}",
+                hello.datacenter
+            )));
+        }
+        // Comparing digests reveals nothing about the proof.
+        let proof = security.key_proof();
+        if !proof.is_empty() && sha256(proof.as_bytes()) != sha256(hello.key_proof.as_bytes()) {
+            return Err(Refusal::forbidden(
+                "the server requires its key: set encrypt as on the servers",
+            ));
+        }
+        if security.requires_certificates && self.guest.certificate.is_none() {
+            if !security.admits_tokens {
+                return Err(Refusal::forbidden(
+                    "the server requires a certificate: set cert_file and key_file here, or auto_encrypt.allow_tls there",
+                ));
+            }
+            if self.forming.is_some() {
+                return Err(no_cluster());
+            }
+            let consistency = Consistency::stale_if(!self.consul.store().knows_leader());
+            let rights = access::resolve(&self.consul, &hello.token, None, consistency).await?;
+            rights
+                .require(Resource::Node, &hello.node, Level::Write)
+                .map_err(|_| hosts::lacks_node_right(&hello.node))?;
+        }
+        self.guest.admit();
+        Ok(())
+    }
+
+    /// Checks that the guest is the server at this URL.
+    fn require_server(&self, url: &str) -> Result<Url, Refusal> {
+        let (url, links) = (Url::parse(url).map_err(Refusal::bad)?, self.consul.links());
+        if !is_server(&links.security, &self.guest, url.host()) {
+            let name = &links.security.server_name;
+            return Err(Refusal::forbidden(format!(
+                "a server needs the protection that the other servers have, and with TLS a certificate for {name}"
+            )));
+        }
+        Ok(url)
+    }
+}
+
+/// Whether a guest could also use the peer protocol.
+fn is_server(security: &Security, guest: &Guest, host: &str) -> bool {
+    if !security.uses_certificates {
+        return !security.relies_on_key() || guest.mode == Mode::SharedKey;
+    }
+    let certificate = guest.certificate.as_ref().filter(|_| guest.mode == Mode::Certificates);
+    certificate.is_some_and(|certificate| {
+        !security.verifies_members
+            || certificate.is_valid_for(&security.server_name)
+            // Where servers have their own name, an agent's certificate for its host must not do.
+            || (!security.is_named_server && certificate.is_valid_for(host))
+    })
+}

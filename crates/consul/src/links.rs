@@ -1,0 +1,139 @@
+//! The network of `consul agent`: where it finds servers, and how it protects its links to them.
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use quorate_link::Protection;
+use quorate_net::tls::{TlsError, TlsServer};
+use quorate_net::url::Url;
+use tokio::net::lookup_host;
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+
+use crate::settings::{Network, Security, Settings};
+use quorate_node::runtime::StopReason;
+
+/// A name that takes longer to resolve is left for the next attempt.
+const RESOLUTION_MAX: Duration = Duration::from_secs(5);
+/// Addresses of one name that are tried.
+const ADDRESSES_MAX: usize = 64;
+
+/// What a server remembers from one run of its member to the next.
+#[derive(Default)]
+pub(crate) struct Presence {
+    /// A leader has confirmed its membership since it last looked for a cluster.
+    pub(crate) has_served: AtomicBool,
+    /// A client has asked it to leave.
+    pub(crate) has_left: AtomicBool,
+    /// Its cluster has removed it, so it must not found another.
+    pub(crate) was_removed: AtomicBool,
+    /// Some member has not changed over to `encrypt` yet.
+    pub(crate) admits_plain_peers: Arc<AtomicBool>,
+}
+
+/// The addresses and the protection of `consul agent`. Cheap to clone.
+#[derive(Clone)]
+#[non_exhaustive]
+pub struct Links {
+    /// Its addresses.
+    pub network: Network,
+    /// Its certificates and keys.
+    pub security: Security,
+    /// Whether this server joins again after its removal. Autopilot removes no other.
+    pub returns: bool,
+    /// Its `--initial-cluster-token`.
+    pub cluster_token: String,
+    pub(crate) protection: Protection,
+    pub(crate) presence: Arc<Presence>,
+}
+
+impl Links {
+    /// Reads the certificates. For `encrypt`, writes one to the data directory.
+    ///
+    /// # Errors
+    /// A certificate cannot be used.
+    pub fn new(
+        settings: &Settings,
+        network: Network,
+        security: Security,
+    ) -> Result<Self, TlsError> {
+        let protection = security.protection(settings)?;
+        let cluster_token = settings.datacenter.clone();
+        Ok(Self {
+            network,
+            security,
+            returns: true,
+            cluster_token,
+            protection,
+            presence: Arc::default(),
+        })
+    }
+
+    /// Where the other members reach this server.
+    pub fn own_url(&self) -> Url {
+        self.peer_url(self.network.advertised)
+    }
+
+    /// The URL of a port for members.
+    pub fn peer_url(&self, address: SocketAddr) -> Url {
+        let scheme = if self.protects_peers() { "https" } else { "http" };
+        Url::parse(&format!("{scheme}://{address}")).expect("an address makes a URL")
+    }
+
+    /// Whether Consul's settings ask for TLS between members.
+    pub fn protects_peers(&self) -> bool {
+        !matches!(self.protection, Protection::Plain)
+    }
+
+    /// Applies Consul's rules to the port for members.
+    pub fn for_peers(&self, tls: TlsServer) -> TlsServer {
+        tls.with_members_name(&self.security.server_name)
+            .admitting_plain_while(Arc::clone(&self.presence.admits_plain_peers))
+    }
+
+    /// Notes the URLs of all members. A cluster that changes over to `encrypt` keeps accepting plain
+    /// connections until all are secure.
+    pub fn note_peer_urls<'a>(&self, mut urls: impl Iterator<Item = &'a Url>) {
+        let admits = self.security.relies_on_key() && urls.any(|url| !url.is_secure());
+        self.presence.admits_plain_peers.store(admits, Ordering::Relaxed);
+    }
+
+    /// Whether a server whose member has stopped for this reason should look for its cluster again.
+    /// It stays out if it was asked to leave, or saw an operator remove it.
+    pub fn should_return(&self, reason: &StopReason) -> bool {
+        let Presence { has_served, has_left, was_removed, .. } = &*self.presence;
+        let was_away = match reason {
+            StopReason::Disowned => true,
+            StopReason::Removed => !has_served.load(Ordering::Relaxed),
+            _ => false,
+        };
+        was_removed.store(was_away, Ordering::Relaxed);
+        self.returns && was_away && !has_left.load(Ordering::Relaxed)
+    }
+}
+
+/// The URLs among these texts.
+pub(crate) fn urls<'a>(texts: impl IntoIterator<Item = &'a String>) -> Vec<Url> {
+    texts.into_iter().filter_map(|text| Url::parse(text).ok()).collect()
+}
+
+/// All addresses of these hosts, and the hosts that have none.
+pub(crate) async fn resolve(seeds: Vec<Url>) -> (BTreeSet<Url>, Vec<Url>) {
+    let mut lookups = JoinSet::new();
+    for seed in seeds {
+        lookups.spawn(async move {
+            let found =
+                timeout(RESOLUTION_MAX, lookup_host((seed.host().to_owned(), seed.port()))).await;
+            (Vec::from_iter(found.into_iter().flatten().flatten().take(ADDRESSES_MAX)), seed)
+        });
+    }
+    let (mut addresses, mut unknown) = (BTreeSet::new(), Vec::new());
+    for (found, seed) in lookups.join_all().await {
+        unknown.extend(found.is_empty().then_some(seed));
+        addresses.extend(found.iter().map(|it| Url::new(it.ip().to_string(), it.port())));
+    }
+    (addresses, unknown)
+}

@@ -1,0 +1,117 @@
+//! What an agent remembers besides its registrations, in the file `consul-node`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use serde::{Deserialize, Serialize};
+use tokio::task::spawn_blocking;
+
+use crate::files::{self, StateError};
+
+const NAME: &str = "consul-node";
+
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
+#[serde(default)]
+pub(crate) struct Remembered {
+    /// The ID of the node of an agent that is no server.
+    pub(crate) id: String,
+    /// Proves to the servers that this agent has registered its node.
+    pub(crate) secret: String,
+    /// The URLs of the servers when it last reached its cluster.
+    pub(crate) servers: BTreeSet<String>,
+    /// See `quorate_pilot::formation`.
+    pub(crate) founders: BTreeSet<String>,
+    pub(crate) earlier_founders: Vec<BTreeSet<String>>,
+    /// The tokens from `/v1/agent/token`, by kind.
+    pub(crate) tokens: BTreeMap<String, String>,
+}
+
+pub(crate) struct Memory {
+    pub(crate) path: PathBuf,
+    current: Mutex<Remembered>,
+    /// Held while the file is written.
+    writing: Mutex<()>,
+}
+
+impl Memory {
+    pub(crate) fn load(directory: &Path) -> Result<Arc<Self>, StateError> {
+        let path = directory.join(NAME);
+        let current = files::load(&path)?.map(|(content, _)| content).unwrap_or_default();
+        Ok(Arc::new(Self { path, current: Mutex::new(current), writing: Mutex::default() }))
+    }
+
+    pub(crate) fn get(&self) -> MutexGuard<'_, Remembered> {
+        self.current.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Changes the file durably, if the edit changes anything. Blocks.
+    pub(crate) fn change_now(&self, edit: impl FnOnce(&mut Remembered)) -> Result<(), StateError> {
+        let _only_writer = self.writing.lock();
+        let mut content = self.get().clone();
+        edit(&mut content);
+        if content != *self.get() {
+            files::store(&self.path, &content)?;
+            *self.get() = content;
+        }
+        Ok(())
+    }
+
+    pub(crate) async fn change(
+        self: &Arc<Self>,
+        edit: impl FnOnce(&mut Remembered) + Send + 'static,
+    ) -> Result<(), StateError> {
+        let memory = Arc::clone(self);
+        let changed = spawn_blocking(move || memory.change_now(edit)).await;
+        changed.map_err(|error| files::disk_error(&self.path)(error.into()))?
+    }
+
+    /// Remembers the servers, so that the next start finds them without its addresses to join.
+    pub(crate) async fn note_servers(self: &Arc<Self>, servers: &BTreeSet<String>) {
+        if servers.is_empty() || self.get().servers == *servers {
+            return;
+        }
+        let servers = servers.clone();
+        if let Err(error) = self
+            .change(|it| {
+                (it.servers, it.founders, it.earlier_founders) =
+                    (servers, BTreeSet::new(), Vec::new())
+            })
+            .await
+        {
+            tracing::debug!(%error, "cannot remember the servers");
+        }
+    }
+}
+
+#[test]
+fn a_file_of_version_1_loads() {
+    let body = r#"{"id":"i","secret":"s","servers":["http://a:1"],"founders":["http://b:1"],"earlier_founders":[["http://c:1"]],"tokens":{"dns":"t"}}"#;
+    let directory = tempfile::tempdir().unwrap();
+    let digest = crate::formats::hex(&crate::formats::sha256(body.as_bytes()));
+    std::fs::write(directory.path().join("consul-node"), format!("1 {digest}\n{body}")).unwrap();
+    assert_eq!(crate::formats::json::encode(&*Memory::load(directory.path()).unwrap().get()), body);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The first format, which later builds must read.
+    const SAMPLE: &str =
+        r#"{"id":"i","secret":"s","servers":["http://a:1"],"founders":[],"tokens":{"agent":"t"}}"#;
+
+    #[test]
+    fn the_first_format_is_read_and_written() {
+        let directory = tempfile::tempdir().unwrap();
+        let (path, file) =
+            (directory.path().join(NAME), format!("{}\n{SAMPLE}", files::seal(SAMPLE.as_bytes())));
+        std::fs::write(&path, &file).unwrap();
+        let memory = Memory::load(directory.path()).unwrap();
+        assert_eq!(memory.get().tokens["agent"], "t");
+        for id in ["j", "i"] {
+            memory.change_now(|it| it.id = id.to_owned()).unwrap();
+        }
+        assert_eq!(std::fs::read_to_string(path).unwrap(), file);
+    }
+}

@@ -1,0 +1,235 @@
+//! The addresses and ports of `consul agent`, with their templates and defaults.
+
+use std::net::{IpAddr, SocketAddr};
+
+use quorate_net::interfaces;
+use quorate_net::url::Url;
+
+use super::{Settings, SettingsError, invalid};
+use crate::formats::templates;
+
+const SERVER_PORT: i32 = 8300;
+/// Consul's gossip port, which addresses to join name or imply.
+pub(crate) const JOIN_PORT: u16 = 8301;
+const HTTP_PORT: i32 = 8500;
+const DNS_PORT: i32 = 8600;
+const RECURSOR_PORT: u16 = 53;
+
+/// Where an agent listens, and where others reach it.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Network {
+    /// Where a server listens for members and agents.
+    pub bound: SocketAddr,
+    /// Where they reach it. Of an agent that is no server, only the address counts.
+    pub advertised: SocketAddr,
+    /// Where a server also listens for agents.
+    pub join_address: Option<SocketAddr>,
+    /// The URLs of HTTP and HTTPS.
+    pub http: Vec<Url>,
+    /// The addresses of DNS.
+    pub dns: Vec<SocketAddr>,
+    /// The hosts and ports to join. Their schemes mean nothing.
+    pub(crate) seeds: Vec<Url>,
+}
+
+/// The words of a setting, after its templates.
+fn words(setting: &str, text: &str) -> Result<Vec<String>, SettingsError> {
+    let interfaces = if text.contains("{{") { interfaces::all() } else { Vec::new() };
+    let expanded = templates::expand(text, &interfaces).map_err(|error| invalid(setting, error))?;
+    if expanded.trim().is_empty() && !text.trim().is_empty() {
+        return Err(invalid(setting, format!("no address of this machine fits {text}")));
+    }
+    Ok(expanded.split_whitespace().map(str::to_owned).collect())
+}
+
+fn ip(setting: &str, word: &str) -> Result<IpAddr, SettingsError> {
+    let parsed = word.trim_matches(['[', ']']).parse();
+    parsed.map_err(|_| invalid(setting, format!("{word:?} is not an IP address")))
+}
+
+/// `None` if the setting is empty.
+pub(crate) fn single_address(setting: &str, text: &str) -> Result<Option<IpAddr>, SettingsError> {
+    match &words(setting, text)?[..] {
+        [] => Ok(None),
+        [word] => ip(setting, word).map(Some),
+        several => Err(invalid(setting, format!("choose one of {}", several.join(" ")))),
+    }
+}
+
+/// `None` for a port that is off.
+fn port(port: i32) -> Result<Option<u16>, SettingsError> {
+    let checked = |port| {
+        u16::try_from(port)
+            .map_err(|_| invalid("ports", format!("{port} is not a port: use 1 to 65535")))
+    };
+    (port > 0).then(|| checked(port)).transpose()
+}
+
+/// A host with an optional port.
+fn host_and_port(word: &str) -> Option<(String, Option<u16>)> {
+    if let Ok(ip) = word.trim_matches(['[', ']']).parse::<IpAddr>() {
+        return Some((ip.to_string(), None));
+    }
+    let with_port = if word.contains(':') { word.to_owned() } else { format!("{word}:1") };
+    let url = Url::parse(&format!("http://{with_port}")).ok()?;
+    Some((url.host().to_owned(), word.contains(':').then(|| url.port())))
+}
+
+impl Network {
+    /// Where a server may listen for agents, if an address to join names it.
+    pub(crate) fn entrances(&self, address: &str) -> Option<Vec<Url>> {
+        let (host, given) = host_and_port(address)?;
+        let usual = given.or(self.join_address.map(|it| it.port())).unwrap_or(JOIN_PORT);
+        // A server whose gossip port is taken still has the port for members.
+        let shared = given.is_none_or(|port| port == JOIN_PORT).then(|| self.bound.port());
+        Some([usual].into_iter().chain(shared).map(|port| Url::new(&*host, port)).collect())
+    }
+}
+
+impl Settings {
+    /// Evaluates the addresses and ports on this machine.
+    ///
+    /// # Errors
+    /// The first invalid setting.
+    pub fn network(&self) -> Result<Network, SettingsError> {
+        let bound = single_address("bind_addr", &self.bind_addr)?.unwrap_or([0; 4].into());
+        let advertised = match single_address("advertise_addr", &self.advertise_addr)? {
+            Some(address) => address,
+            None if bound.is_unspecified() => own_address()?,
+            None => bound,
+        };
+        let server_port = port(self.ports.server.unwrap_or(SERVER_PORT))?;
+        let server_port = server_port.or((!self.server).then_some(SERVER_PORT as u16));
+        let server_port =
+            server_port.ok_or_else(|| invalid("ports.server", "a server needs this port"))?;
+        let join_ip = single_address("serf_lan", &self.serf_lan)?.unwrap_or(bound);
+        let join_port = port(self.serf_lan_port.unwrap_or(JOIN_PORT.into()))?;
+        let mut http =
+            self.urls("http", &self.addresses.http, self.ports.http.unwrap_or(HTTP_PORT))?;
+        // Consul's test servers name this port without having a certificate.
+        if self.has_https_certificate() {
+            http.extend(self.urls(
+                "https",
+                &self.addresses.https,
+                self.ports.https.unwrap_or(-1),
+            )?);
+        }
+        let dns = self.urls("http", &self.addresses.dns, self.ports.dns.unwrap_or(DNS_PORT))?;
+        let dns = dns.iter().map(|url| url.bind_address().map(SocketAddr::from));
+        let mut network = Network {
+            bound: (bound, server_port).into(),
+            advertised: (advertised, server_port).into(),
+            join_address: join_port.map(|port| (join_ip, port).into()),
+            http,
+            dns: dns
+                .collect::<Option<_>>()
+                .ok_or_else(|| invalid("addresses.dns", "DNS needs an IP address"))?,
+            seeds: Vec::new(),
+        };
+        for text in &self.retry_join {
+            if let Some(provider) = text.split_whitespace().find(|it| it.starts_with("provider=")) {
+                let problem = "joining through a cloud provider's API is not supported: list the servers, or a name that resolves to them";
+                return Err(invalid("retry_join", format!("{provider}: {problem}")));
+            }
+            for word in words("retry_join", text)? {
+                let refuse = || {
+                    invalid("retry_join", format!("{word:?} is not a host with an optional port"))
+                };
+                network.seeds.extend(network.entrances(&word).ok_or_else(refuse)?);
+            }
+        }
+        Ok(network)
+    }
+
+    fn urls(&self, scheme: &str, given: &str, number: i32) -> Result<Vec<Url>, SettingsError> {
+        let Some(port) = port(number)? else { return Ok(Vec::new()) };
+        let (setting, text) = match (given, &*self.client_addr) {
+            ("", "") => ("client_addr", "127.0.0.1"),
+            ("", text) => ("client_addr", text),
+            (text, _) => ("addresses", text),
+        };
+        let mut urls = Vec::new();
+        for word in words(setting, text)? {
+            let text = match word.starts_with("unix://") {
+                true => word,
+                false => format!("{scheme}://{}", SocketAddr::new(ip(setting, &word)?, port)),
+            };
+            let url = Url::parse(&text).map_err(|error| invalid(setting, error))?;
+            // Templates can repeat an address.
+            if !urls.contains(&url) {
+                urls.push(url);
+            }
+        }
+        Ok(urls)
+    }
+
+    /// The resolvers for names outside the domain.
+    pub(crate) fn recursor_addresses(&self) -> Result<Vec<Url>, SettingsError> {
+        let mut addresses = Vec::new();
+        for text in &self.recursors {
+            for word in words("recursors", text)? {
+                let refuse = || {
+                    invalid("recursors", format!("{word:?} is not a host with an optional port"))
+                };
+                let (host, port) = host_and_port(&word).ok_or_else(refuse)?;
+                addresses.push(Url::new(host, port.unwrap_or(RECURSOR_PORT)));
+            }
+        }
+        Ok(addresses)
+    }
+
+    /// Replaces the templates in the addresses that the catalog gets.
+    pub(crate) fn expand_templates(&mut self) -> Result<(), SettingsError> {
+        for (setting, text) in [
+            ("advertise_addr", &mut self.advertise_addr),
+            ("advertise_addr_wan", &mut self.advertise_addr_wan),
+        ] {
+            if text.contains("{{") {
+                *text = single_address(setting, text)?.map(|ip| ip.to_string()).unwrap_or_default();
+            }
+        }
+        let recursors = self.recursor_addresses()?;
+        self.recursors = recursors.iter().map(|url| url.address().to_string()).collect();
+        Ok(())
+    }
+}
+
+/// The address of the default route, or else a private one.
+fn own_address() -> Result<IpAddr, SettingsError> {
+    let private = || single_address("bind_addr", "{{ GetPrivateIP }}").ok().flatten();
+    let found = interfaces::own_address().map(IpAddr::from).or_else(private);
+    found.ok_or_else(|| {
+        invalid("bind_addr", "cannot find this machine's address: set -bind or -advertise")
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::settings::Source;
+
+    fn seeds(text: &str) -> Result<String, String> {
+        let sources = [r#"bind_addr = "127.0.0.1""#, text].map(|it| Source::Text(it.to_owned()));
+        let network = Settings::load(&sources).unwrap().network().map_err(|it| it.to_string())?;
+        Ok(Vec::from_iter(network.seeds.iter().map(|it| it.address().to_string())).join(" "))
+    }
+
+    #[test]
+    fn an_address_to_join_names_the_gossip_port_or_the_port_for_members() {
+        assert_eq!(
+            seeds(r#"retry_join = ["a", "b:9", "::1"]"#).unwrap(),
+            "a:8301 a:8300 b:9 [::1]:8301 [::1]:8300"
+        );
+        assert_eq!(
+            seeds(r#"retry_join = ["a"] ports { serf_lan = 1, server = 2 }"#).unwrap(),
+            "a:1 a:2"
+        );
+        let refused =
+            seeds(r#"retry_join = ["tag_key=a provider=aws secret_access_key=b"]"#).unwrap_err();
+        assert!(
+            refused.starts_with("retry_join: provider=aws: ") && !refused.contains("=b"),
+            "{refused}"
+        );
+    }
+}

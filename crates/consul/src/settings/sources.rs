@@ -1,0 +1,160 @@
+//! Reads the sources of a configuration, and merges them into one value.
+
+use std::path::{Path, PathBuf};
+
+use serde_json::{Map, Value, json};
+
+use super::{Settings, SettingsError, Source, invalid, names};
+use crate::formats::hcl;
+use crate::formats::json::{decode, is_same_name};
+
+/// Other names of lists. `start_join` differs from `retry_join` only in giving up.
+const SYNONYMS: [(&str, &str); 3] =
+    [("service", "services"), ("check", "checks"), ("start_join", "retry_join")];
+/// Lists of blocks. Any other list of blocks is one block in parts.
+const LISTS: [&str; 3] = ["services", "checks", "watches"];
+
+/// The merged sources, and a warning for each unknown name.
+pub(super) fn read(sources: &[Source]) -> Result<(Value, Vec<String>), SettingsError> {
+    let (mut merged, mut unknown) = (Value::Object(Map::new()), Vec::new());
+    for (place, text) in texts(sources)? {
+        merge(&mut merged, parse(&place, &text, &mut unknown)?);
+    }
+    Ok((merged, unknown))
+}
+
+/// The place and the text of each source.
+pub(crate) fn texts(sources: &[Source]) -> Result<Vec<(String, String)>, SettingsError> {
+    let mut texts = Vec::new();
+    for source in sources {
+        match source {
+            Source::Text(text) => texts.push(("the command line".to_owned(), text.clone())),
+            Source::Path(path) => {
+                for path in files(path)? {
+                    let place = path.display().to_string();
+                    let text = std::fs::read_to_string(&path);
+                    texts.push((place, text.map_err(|error| SettingsError::Read { path, error })?));
+                }
+            }
+        }
+    }
+    Ok(texts)
+}
+
+fn files(path: &Path) -> Result<Vec<PathBuf>, SettingsError> {
+    if !path.is_dir() {
+        return Ok(vec![path.to_owned()]);
+    }
+    let listed =
+        path.read_dir().and_then(|entries| entries.map(|entry| Ok(entry?.path())).collect());
+    let mut files: Vec<PathBuf> =
+        listed.map_err(|error| SettingsError::Read { path: path.to_owned(), error })?;
+    files.retain(|file| {
+        file.is_file() && file.extension().is_some_and(|it| it == "hcl" || it == "json")
+    });
+    files.sort();
+    Ok(files)
+}
+
+/// Parses one source, and adds its warnings to `unknown`. It is also decoded alone, so that an error
+/// names its file.
+fn parse(place: &str, text: &str, unknown: &mut Vec<String>) -> Result<Value, SettingsError> {
+    let parsed = hcl::parse_settings(text).map_err(|error| invalid(place, error))?;
+    for finding in names::check(&parsed) {
+        if finding.is_fatal() {
+            return Err(invalid(place, finding));
+        }
+        unknown.push(format!("{place}: {finding}"));
+    }
+    let mut settings = block(parsed, Place::Top);
+    if let Some(port) =
+        settings.get_mut("ports").and_then(|it| it.as_object_mut()?.remove("serf_lan"))
+    {
+        settings["serf_lan_port"] = port;
+    }
+    decode::<Settings>(settings.clone()).map_err(|error| invalid(place, error))?;
+    Ok(settings)
+}
+
+/// The kind of block in which a name stands.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Place {
+    Top,
+    /// An item of one of the [`LISTS`].
+    Item,
+    /// Its names may be labels.
+    Other,
+}
+
+/// Gives a block one form, whichever of HCL's and JSON's it had, so that sources can be merged.
+fn block(fields: Map<String, Value>, place: Place) -> Value {
+    let mut merged = Value::Object(Map::new());
+    for (name, value) in fields.into_iter().filter(|(_, value)| !value.is_null()) {
+        // In a watch, `service` is a name.
+        let is_meant = |(one, usual): &(&str, &str)| {
+            place != Place::Other
+                && !value.is_string()
+                && [one, usual].iter().any(|it| is_same_name(it, &name))
+        };
+        let name = SYNONYMS.into_iter().find(is_meant).map_or(&*name, |(_, usual)| usual);
+        let is_list = match place {
+            Place::Top => LISTS.contains(&name),
+            Place::Item => name == "checks" || is_same_name(name, "ports"),
+            Place::Other => false,
+        };
+        let value = match (place, name) {
+            // The mesh has lists of its own, and no effect.
+            (Place::Item, "proxy" | "connect") => joined(value, |fields| fields.into()),
+            _ if is_list => parts(value).map(item).collect(),
+            _ => joined(value, |fields| block(fields, Place::Other)),
+        };
+        merge(&mut merged, json!({ name: value }));
+    }
+    merged
+}
+
+fn item(value: Value) -> Value {
+    match value {
+        Value::Object(fields) => block(fields, Place::Item),
+        other => other,
+    }
+}
+
+/// The items of a list, also of one that was repeated. Anything else is a list of one.
+fn parts(value: Value) -> impl Iterator<Item = Value> {
+    let listed = |value| match value {
+        Value::Array(items) => items,
+        single => vec![single],
+    };
+    listed(value).into_iter().flat_map(listed)
+}
+
+/// One block from a block or a list of blocks. Other values stay.
+fn joined(value: Value, of_fields: impl Fn(Map<String, Value>) -> Value) -> Value {
+    match value {
+        Value::Object(fields) => of_fields(fields),
+        Value::Array(items) if items.first().is_some_and(Value::is_object) => {
+            let mut merged = Value::Null;
+            for item in items {
+                let Value::Object(fields) = item else { return item };
+                merge(&mut merged, of_fields(fields));
+            }
+            merged
+        }
+        Value::Array(items) => parts(items.into()).collect(),
+        simple => simple,
+    }
+}
+
+fn merge(earlier: &mut Value, later: Value) {
+    match (earlier, later) {
+        (Value::Object(earlier), Value::Object(later)) => {
+            later
+                .into_iter()
+                .for_each(|(name, value)| merge(earlier.entry(name).or_insert(Value::Null), value));
+        }
+        (Value::Array(earlier), Value::Array(later)) => earlier.extend(later),
+        (_, Value::Null) => {}
+        (earlier, later) => *earlier = later,
+    }
+}

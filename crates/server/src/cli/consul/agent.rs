@@ -1,0 +1,190 @@
+//! `consul agent`: runs an agent, or takes a server from its first start to its cluster, and back
+//! there after a removal.
+
+use std::os::unix::fs::DirBuilderExt;
+use std::path::{Path, PathBuf};
+
+use quorate_consul::{Admission, Links, Network, Security, Settings, Source};
+use quorate_member::config::{Flags, MemberConfig};
+use quorate_member::{StartError, discard_removed_member, find_cluster, run_agent, will_have_data};
+use quorate_node::random_u64;
+use quorate_node::runtime::StopReason;
+
+use super::ConsulError;
+use super::arguments::Arguments;
+use super::translation::{level, member_flags};
+use crate::cli::server::{configure, status_after};
+use crate::logging::{self, Rotation};
+
+/// A file or directory that is removed when the agent stops.
+struct Temporary(PathBuf);
+
+impl Drop for Temporary {
+    fn drop(&mut self) {
+        let _ = std::fs::remove_file(&self.0).or_else(|_| std::fs::remove_dir_all(&self.0));
+    }
+}
+
+/// Checks what a start would refuse, without using the data directory or any port.
+pub(super) fn check(settings: &Settings) -> Result<(Network, Security), ConsulError> {
+    level(settings)?;
+    let (network, security) = (settings.network()?, settings.security()?);
+    Err(match settings {
+        Settings { server: false, bootstrap: true, .. }
+        | Settings { server: false, bootstrap_expect: 1.., .. } => ConsulError::BootstrapsClient,
+        Settings { bootstrap: true, bootstrap_expect: 2.., .. } => ConsulError::BootstrapsTwice,
+        _ if settings.data_dir.is_empty() => ConsulError::NoDirectory,
+        _ if network.http.is_empty() && network.dns.is_empty() => ConsulError::NoPorts,
+        _ => return Ok((network, security)),
+    })
+}
+
+pub(super) fn run(
+    Arguments { mut sources, is_dev, server_flags }: Arguments,
+) -> Result<u8, ConsulError> {
+    let mut defaults = serde_json::json!({ "node_name": host_name() });
+    if is_dev {
+        (defaults["server"], defaults["bind_addr"]) = (true.into(), "127.0.0.1".into());
+    }
+    sources.insert(0, Source::Text(defaults.to_string()));
+    let (mut settings, mut temporary) = (Settings::load(&sources)?, Vec::new());
+    if is_dev {
+        let directory = std::env::temp_dir().join(format!("quorate-consul-{:016x}", random_u64()));
+        let created = std::fs::DirBuilder::new().mode(0o700).create(&directory);
+        created.map_err(|error| ConsulError::Create(directory.clone(), error))?;
+        settings.data_dir = directory.display().to_string();
+        temporary.push(Temporary(directory));
+        if settings.server && settings.bootstrap_expect == 0 {
+            settings.bootstrap = true;
+            sources.push(Source::Text("bootstrap = true".to_owned()));
+        }
+    }
+    let (network, security) = check(&settings)?;
+    if settings.server && Path::new(&settings.data_dir).join("raft/raft.db").exists() {
+        return Err(ConsulError::ForeignDirectory(settings.data_dir));
+    }
+    if !settings.log_file.is_empty() {
+        let rotation = Rotation::of(&settings);
+        logging::also_write_to(rotation)
+            .map_err(|error| ConsulError::Create(settings.log_file.clone().into(), error))?;
+    }
+    if !settings.pid_file.is_empty() {
+        let path = PathBuf::from(&settings.pid_file);
+        std::fs::write(&path, std::process::id().to_string())
+            .map_err(|error| ConsulError::Create(path.clone(), error))?;
+        temporary.push(Temporary(path));
+    }
+    let given = Flags::parse(server_flags.iter().cloned(), [])?;
+    let mut links = Links::new(&settings, network, security)?;
+    // Links share the port for members, so they must not be a way around its protection.
+    let has_own_protection = !links.protects_peers()
+        && given.text("listen-peer-urls").is_some_and(|it| !it.starts_with("http://"));
+    let takes_links = !has_own_protection && given.text("initial-advertise-peer-urls").is_none();
+    let lists_members = given.text("initial-cluster").is_some();
+    if settings.server && !takes_links && !lists_members && !is_alone(&settings) {
+        return Err(ConsulError::NoMembers);
+    }
+    links.returns = takes_links && !lists_members;
+    given
+        .text("initial-cluster-token")
+        .inspect(|token| (*token).clone_into(&mut links.cluster_token));
+    let agent = Agent { settings, sources, links, server_flags, takes_links };
+    Ok(agent.run().unwrap_or_else(|status| status))
+}
+
+/// Whether a server founds a cluster without asking any other.
+fn is_alone(settings: &Settings) -> bool {
+    settings.retry_join.is_empty() && (settings.bootstrap || settings.bootstrap_expect == 1)
+}
+
+struct Agent {
+    settings: Settings,
+    sources: Vec<Source>,
+    links: Links,
+    /// The flags of `quorate server` after `--`.
+    server_flags: Vec<String>,
+    takes_links: bool,
+}
+
+impl Agent {
+    /// Both results are exit statuses.
+    fn run(&self) -> Result<u8, u8> {
+        let failed = |error: StartError| status_after(Err(error));
+        let mut config = self.configure(None)?;
+        if !self.settings.server {
+            return Ok(status_after(run_agent(&config, &self.links).map(|()| StopReason::Asked)));
+        }
+
+        let mut needs_cluster = self.links.returns
+            && !is_alone(&self.settings)
+            && !will_have_data(config.directories());
+        loop {
+            if needs_cluster {
+                let Some(admission) = find_cluster(&config, &self.links).map_err(failed)? else {
+                    return Ok(status_after(Ok(StopReason::Asked)));
+                };
+                discard_removed_member(&config).map_err(failed)?;
+                config = self.configure(Some(&admission))?;
+            }
+            match quorate_member::run(config.clone()) {
+                Ok(reason) if self.links.should_return(&reason) => {
+                    tracing::warn!(
+                        "the cluster removed this server while it was away; joining again"
+                    );
+                    needs_cluster = true;
+                }
+                ended => return Ok(status_after(ended)),
+            }
+        }
+    }
+
+    fn configure(&self, admission: Option<&Admission>) -> Result<MemberConfig, u8> {
+        let flags = member_flags(&self.settings, &self.links, admission).and_then(|flags| {
+            Ok(Flags::parse(flags.into_iter().chain(self.server_flags.iter().cloned()), [])?)
+        });
+        let flags = flags.map_err(|error| crate::cli::finish("consul", Err(error)))?;
+        let mut config = configure(&flags)?;
+        if flags.text("listen-client-urls").is_none() {
+            (config.listen_client_urls, config.advertise_client_urls) = (Vec::new(), Vec::new());
+        }
+        if let Some(consul) = &mut config.consul {
+            consul.sources.splice(..0, self.sources.iter().cloned());
+        }
+        // The flags have one choice of versions for both ports.
+        if ["tls-min-version", "tls-max-version", "cipher-suites"]
+            .iter()
+            .all(|flag| flags.text(flag).is_none())
+        {
+            let (member, security) = (&mut *config, &self.links.security);
+            let peers = security.peer_options().ok().flatten();
+            for (options, wanted) in [
+                (&mut member.client_tls, Some(&security.https)),
+                (&mut member.peer_tls, peers.as_ref()),
+            ] {
+                wanted.inspect(|it| {
+                    (options.versions, options.cipher_suites) =
+                        (it.versions, it.cipher_suites.clone())
+                });
+            }
+        }
+        config.consul_links = Some(self.links.clone()).filter(|_| self.takes_links);
+        if !self
+            .server_flags
+            .iter()
+            .any(|flag| flag.trim_start_matches('-').starts_with("log-level"))
+        {
+            config.on_consul_reload = Some(|settings| match level(settings) {
+                Ok(level) => logging::set_level(level),
+                Err(error) => tracing::warn!(%error, "the level of the log stays"),
+            });
+        }
+        Ok(config)
+    }
+}
+
+fn host_name() -> String {
+    let mut name = [0_u8; 256];
+    // SAFETY: the call writes at most the given number of bytes.
+    unsafe { libc::gethostname(name.as_mut_ptr().cast(), name.len() - 1) };
+    String::from_utf8_lossy(&name).trim_end_matches('\0').to_owned()
+}
