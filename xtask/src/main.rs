@@ -87,6 +87,7 @@ Usage: cargo xtask COMMAND
   consul-differential [--sequences N]
                              the same for Consul's API, with the real consul in PATH
   console-load [...]         measure the processor time of puts with and without open consoles
+  consul-load [...]          measure the cost of Consul's agents, and health queries beside Consul
   big-store [--keys N ...]   measure memory, disk and start time with many keys
   steady-store [...]         measure memory and disk under overwrites and compactions
   catch-up [...]             measure puts while a member catches up
@@ -134,7 +135,7 @@ fn execute(name: &str, options: &[&str]) -> Option<Result<()>> {
         ("dist", _) => dist::run(Program::from_options(options)?),
         ("reference", _) => reference::run(reference::Options::parse(options)?),
         ("tutorials", _) => tutorials::run(Program::from_options(options)?),
-        ("console-load", _) => measure::run(name, options),
+        ("console-load" | "consul-load", _) => measure::run(name, options),
         ("mutants", ["--check"]) => mutants::check(Finder::Simulator),
         ("mutants", names) => mutants::run(Finder::Simulator, names),
         ("explorer-mutants", ["--check"]) => mutants::check(Finder::Explorer),

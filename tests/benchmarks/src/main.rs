@@ -16,6 +16,8 @@ mod catch_up;
 mod compare;
 /// The cost of open consoles.
 mod console_load;
+/// The cost of Consul's agents, and health queries beside Consul.
+mod consul_load;
 /// Keys and values that are derived from a number.
 mod content;
 /// Percentiles of latencies.
@@ -85,6 +87,8 @@ scale          the cost of one item at these sizes, and at a tenth of them
   --clients N (10000) connections; needs that `ulimit -n`   --value-bytes N (1048576)
 console-load   processor time of a put, with the console open on all three members and on none
   --rate N (5000)     --pairs N (20)      --block-s N (5)   --program PATH (this build)
+consul-load    the cost of idle agents, and the throughput of health queries beside Consul
+  --agents N (1000)   --pairs N (5)       --program PATH (this build)   --against PATH (consul)
 every command
   --connections N (8) --in-flight N (32)  of the load at full speed; in flight on each connection
   --server-flags TEXT ()                  more flags for every member
@@ -118,6 +122,7 @@ fn run(words: Vec<String>) -> Result<ExitCode> {
         "watch-load" => runtime.block_on(watch_load::run(&mut arguments))?,
         "watch-stalled" => runtime.block_on(watch_load::run_stalled(&mut arguments))?,
         "console-load" => runtime.block_on(console_load::run(&mut arguments))?,
+        "consul-load" => runtime.block_on(consul_load::run(&mut arguments))?,
         "scale" => runtime.block_on(scale::run(&mut arguments))?,
         "check-perf" => runtime.block_on(versus::run_check_perf(&mut arguments))?,
         "versus-etcd" => runtime.block_on(versus::run(&mut arguments))?,

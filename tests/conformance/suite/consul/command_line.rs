@@ -52,18 +52,16 @@ async fn wrong_flags_are_named_and_leave_no_data() {
         ("consul kv get a".to_owned(), 2, "use Consul's own program"),
         ("consul agent -dve".to_owned(), 2, "not defined: -dve"),
         ("consul agent -http-port eighty".to_owned(), 2, "invalid value \"eighty\""),
-        ("consul agent -data-dir d".to_owned(), 1, "client mode"),
-        ("consul agent -server -data-dir d".to_owned(), 1, "set -bootstrap"),
+        ("consul agent -bind 127.0.0.1 -bootstrap -data-dir d".to_owned(), 1, "need -server"),
         (
-            "consul agent -server -bootstrap -data-dir old".to_owned(),
+            "consul agent -server -bootstrap -bind 127.0.0.1 -data-dir old".to_owned(),
             1,
             "contains the data of Consul",
         ),
         (
-            "consul agent -server -bootstrap-expect 3 -bind 127.0.0.1 -join 127.0.0.2 -data-dir d"
-                .to_owned(),
+            "consul agent -bind 127.0.0.1 -retry-join provider=gce -data-dir d".to_owned(),
             1,
-            "name 127.0.0.1:8300, 127.0.0.2:8300",
+            "provider=gce",
         ),
         ("consul agent -dev -config-file bad.hcl".to_owned(), 1, "bad.hcl: line 2"),
         (format!("{server} --consul-kv-prefix a"), 1, "set --consul-http-addr"),

@@ -392,11 +392,33 @@ async fn tokens(meter: &mut Meter) {
     meter.send(&format!("DELETE acl/role/{id}"), "").await;
 }
 
+/// A template with the most variables, for the longest name.
+async fn queries(meter: &mut Meter) {
+    let query = json!({
+        "Template": {"Type": "name_prefix_match", "Regexp": "(.*){60}"},
+        "Service": {"Service": "wide", "Tags": vec!["!${name.full}"; 900]},
+    });
+    let id = meter.create("POST query", &query, "ID").await;
+    meter.send(&format!("PUT query/{id}"), &query).await;
+    meter.send("GET query", "").await;
+    for action in ["execute", "explain"] {
+        meter.send(&format!("GET query/{}/{action}", "n".repeat(255)), "").await;
+    }
+    meter.send(&format!("DELETE query/{id}"), "").await;
+    meter
+        .send(
+            "POST acl/templated-policy/preview/builtin/node",
+            json!({"Name": "n".repeat(500_000)}),
+        )
+        .await;
+}
+
 /// The routes whose work depends on neither the request nor the data.
 async fn constant(meter: &mut Meter) {
     let reads = "catalog/datacenters agent/self agent/host agent/metrics agent/members status/leader \
         status/peers coordinate/datacenters coordinate/nodes operator/raft/configuration \
-        operator/autopilot/configuration operator/autopilot/health acl/replication";
+        operator/autopilot/configuration operator/autopilot/health acl/replication agent/version \
+        acl/templated-policies acl/templated-policy/name/builtin/node";
     for path in reads.split(' ') {
         meter.send(&format!("GET {path}?pretty"), "").await;
     }
@@ -452,6 +474,7 @@ async fn no_permitted_request_exceeds_its_memory() {
     events(&mut meter).await;
     full_agent(&mut meter).await;
     tokens(&mut meter).await;
+    queries(&mut meter).await;
     constant(&mut meter).await;
     let archive = meter.expect("GET snapshot", "", 200).await;
     meter.send_as(&meter.root.clone(), "PUT snapshot", &archive, 200).await;

@@ -127,14 +127,14 @@ async fn bad_input_is_named_and_changes_nothing() {
     let client = &agents.clients[0];
     let before = (client.get("catalog/node/m0").await, client.get("agent/checks").await);
     let (long_key, long_value) = (format!("kv/{}", "k".repeat(4097)), "v".repeat(524_289));
-    let many = json!(vec![json!({"KV": {"Verb": "set", "Key": "a"}}); 65]).to_string();
+    let many = json!(vec![json!({"KV": {"Verb": "set", "Key": "a"}}); 129]).to_string();
     let service = "agent/service/register";
     for (path, body, status, text) in [
         (&*long_key, "", 400, "at most 4096 bytes"),
         ("kv/a", &long_value, 413, "too large"),
         ("kv/a%00", "", 400, "printable UTF-8"),
         ("kv/a%E7", "", 400, "printable UTF-8"),
-        ("txn", &many, 413, "too many operations (65 > 64)"),
+        ("txn", &many, 413, "too many operations (129 > 128)"),
         ("txn", r#"[{"KV": {"Verb": "set", "Key": "a\u0000"}}]"#, 400, "no NUL"),
         ("txn", r#"[{"KV": {"Verb": "set", "Key": "a", "Value": "?"}}]"#, 400, "base64"),
         ("catalog/register", r#"{"Node": "m0\u0000", "Address": "a"}"#, 400, "no NUL"),
@@ -159,7 +159,7 @@ async fn bad_input_is_named_and_changes_nothing() {
             500,
             "Scripts are disabled",
         ),
-        (service, r#"{"Name": "a", "Connect": {"sidecar_service": {}}}"#, 501, "service mesh"),
+        (service, r#"{"Name": "a", "Namespace": "other"}"#, 400, "namespaces"),
         ("agent/check/register", r#"{"Name": "serfhealth", "TTL": "1s"}"#, 400, "reserved"),
         ("config", "{}", 501, "Quorate does not support the service mesh"),
     ] {

@@ -7,8 +7,10 @@ mod command_line;
 mod costs;
 mod differential;
 mod dns;
+mod fleet;
 mod health;
 mod keys;
+mod later_versions;
 mod operations;
 mod rights;
 

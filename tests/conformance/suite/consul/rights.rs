@@ -11,8 +11,8 @@ use super::acl::token_with;
 use super::dns::look_up;
 use super::{Agents, Client, DENY, route_of, routes};
 
-const RESOURCES: [&str; 8] =
-    ["acl", "agent", "event", "key", "node", "operator", "service", "session"];
+const RESOURCES: [&str; 9] =
+    ["acl", "agent", "event", "key", "node", "operator", "query", "service", "session"];
 
 /// Levels by resource.
 type Levels = BTreeMap<&'static str, &'static str>;
@@ -107,6 +107,15 @@ GET snapshot | | 200
 PUT snapshot | x | 500 failed to read
 PUT event/fire/deploy | | 200 deploy
 GET event/list | | 200 deploy
+POST query | {"Name": "new", "Service": {"Service": "web"}} | 200 ID
+GET query | | 200 $QUERY
+GET query/$QUERY | | 200 $QUERY
+PUT query/$QUERY | {"Name": "other", "Service": {"Service": "web"}} | 200
+DELETE query/$QUERY | | 200
+GET agent/version | | 200 HumanVersion
+GET acl/templated-policies | | 200 builtin/dns
+GET acl/templated-policy/name/builtin/dns | | 200 query_prefix
+POST acl/templated-policy/preview/builtin/node | {"Name": "n"} | 200 Rules
 PUT acl/bootstrap | | 403 no longer allowed
 POST acl/login | {"AuthMethod": "etcd"} | 400 user:password
 GET acl/replication | | 200 Enabled
@@ -184,7 +193,10 @@ async fn every_route_needs_the_rights_of_its_row() {
     let id = async |path| {
         root.put(path, json!({"Name": "old"})).await["ID"].as_str().unwrap().to_owned()
     };
+    let query =
+        root.call("POST", "query", r#"{"Name": "old", "Service": {"Service": "web"}}"#).await;
     let samples = SAMPLES
+        .replace("$QUERY", query["ID"].as_str().unwrap())
         .replace("$SESSION", &root.session("").await)
         .replace("$TOKEN", "11111111-1111-1111-1111-111111111111")
         .replace("$POLICY", &id("acl/policy").await)

@@ -1,0 +1,153 @@
+//! Certificates, keys and tokens between agents and servers.
+
+use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
+use serde_json::{Value, json};
+use tempfile::TempDir;
+use testkit::process::until;
+
+use super::super::DENY;
+use super::{EXPECT_THREE, Host, three_servers};
+
+const KEY: &str = "encrypt = \"MDEyMzQ1Njc4OWFiY2RlZg==\"\n";
+
+struct Authority {
+    directory: TempDir,
+    issuer: CertifiedIssuer<'static, KeyPair>,
+}
+
+impl Authority {
+    fn new() -> Self {
+        let mut own = CertificateParams::default();
+        own.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        own.distinguished_name.push(rcgen::DnType::CommonName, "authority");
+        let issuer = CertifiedIssuer::self_signed(own, KeyPair::generate().unwrap()).unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        std::fs::write(directory.path().join("ca"), issuer.pem()).unwrap();
+        Self { directory, issuer }
+    }
+
+    /// The settings with a certificate as `consul tls cert create` makes it; none for an empty kind.
+    fn settings(&self, kind: &str) -> String {
+        let path = |name: &str| self.directory.path().join(name);
+        let mut files = format!("ca_file = {:?}", path("ca"));
+        if !kind.is_empty() {
+            let (key, names) = (
+                KeyPair::generate().unwrap(),
+                [format!("{kind}.dc1.consul"), "localhost".into(), "127.0.0.1".into()],
+            );
+            let certificate =
+                CertificateParams::new(names).unwrap().signed_by(&key, &self.issuer).unwrap();
+            std::fs::write(path(kind), certificate.pem() + &key.serialize_pem()).unwrap();
+            files += &format!(", cert_file = {0:?}, key_file = {0:?}", path(kind));
+        }
+        format!(
+            "tls {{ defaults {{ {files}, verify_incoming = true, verify_outgoing = true }} \
+             internal_rpc {{ verify_server_hostname = true }} }}\n"
+        )
+    }
+}
+
+async fn token(server: &Host, grants: Value) -> String {
+    server.client.put("acl/token", grants).await["SecretID"].as_str().unwrap().to_owned()
+}
+
+fn with_token(token: &str) -> String {
+    format!(
+        "acl {{ enabled = true, enable_token_persistence = true, tokens {{ agent = {token:?}, agent_recovery = \"rescue\" }} }}\n"
+    )
+}
+
+#[tokio::test]
+async fn an_agent_poses_neither_as_a_server_nor_as_another_node() {
+    let authority = Authority::new();
+    let servers = three_servers(&format!(
+        "{}{DENY}\nauto_encrypt {{ allow_tls = true }}",
+        authority.settings("server")
+    ))
+    .await;
+    let (join, certified) = (servers[0].join(), authority.settings("client"));
+    let own =
+        token(&servers[0], json!({"NodeIdentities": [{"NodeName": "a", "Datacenter": "dc1"}]}))
+            .await;
+    let automatic = format!("{join}{}auto_encrypt {{ tls = true }}\n", authority.settings(""));
+    let _agent = Host::start("a", &format!("{automatic}{}", with_token(&own)));
+    servers[0].until_healthy("a").await;
+    let before = servers[0].client.get("catalog/nodes").await;
+
+    let root = with_token("root");
+    for (name, settings, refusal) in [
+        ("b", join.clone(), "the server requires TLS"),
+        ("b", format!("{automatic}{}", with_token(&own)), "the agent's token needs"),
+        ("b", format!("{join}{certified}{}", with_token(&own)), "the agent's token needs"),
+        ("a", format!("{join}{certified}{root}"), "has the node name"),
+        ("S1", format!("{join}{certified}{root}"), "has the node name"),
+        ("b", format!("{join}{certified}{root}node_id = {}", before[0]["ID"]), "has the ID"),
+        (
+            "b",
+            format!("{join}{certified}{root}{EXPECT_THREE}"),
+            "a certificate for server.dc1.consul",
+        ),
+    ] {
+        Host::start(name, &settings).until_logged(refusal).await;
+    }
+    assert_eq!(servers[0].client.get("catalog/nodes").await, before);
+    servers[0].until_voters(&servers.each_ref()).await;
+}
+
+#[tokio::test]
+async fn an_agent_passes_on_the_callers_token_and_works_through_an_outage() {
+    let mut server =
+        Host::alone(&format!("{DENY}\nacl {{ tokens {{ default = \"root\" }} }}")).await;
+    let mut agent = Host::start("a", &format!("{}{}", server.join(), with_token("")));
+    agent.until_logged("the agent's token needs").await;
+    let own = token(&server, json!({"TemplatedPolicies": [{"TemplateName": "builtin/node", "TemplateVariables": {"Name": "a"}}]})).await;
+    agent.client.with("rescue").put("agent/token/agent", json!({"Token": own})).await;
+    server.until_healthy("a").await;
+
+    // Neither the server's default token nor the agent's own helps a caller.
+    let web = agent
+        .client
+        .with(&token(&server, json!({"ServiceIdentities": [{"ServiceName": "web"}]})).await);
+    assert_eq!(agent.client.with("").status("PUT", "kv/k", "v").await, 403);
+    assert_eq!(web.status("PUT", "agent/service/register", r#"{"Name": "db"}"#).await, 403);
+    web.put(
+        "agent/service/register",
+        json!({"Name": "web", "Check": {"TTL": "1h", "Status": "passing"}}),
+    )
+    .await;
+    assert_eq!(server.instances("web").await, 1);
+    assert_eq!(agent.instances("web").await, 0);
+    agent.client.put("agent/token/dns", json!({"Token": "root"})).await;
+
+    agent.restart();
+    web.until("agent/services", "/web/ID", "web").await;
+    assert_eq!(agent.instances("web").await, 1);
+    server.kill();
+    web.put("agent/check/fail/service:web", "").await;
+    assert_eq!(agent.client.with("unknown").status("GET", "agent/services", "").await, 500);
+    server.restart();
+    server.client.until("health/checks/web", "/0/Status", "critical").await;
+}
+
+#[tokio::test]
+async fn a_running_cluster_changes_over_to_a_key_that_keeps_strangers_out() {
+    let mut servers = three_servers("").await;
+    for place in 0..3 {
+        servers[place].stop().await;
+        servers[place].start_with(&format!("{EXPECT_THREE}{KEY}"));
+        servers[place].until_voters(&servers.each_ref()).await;
+    }
+    for server in &servers {
+        server.until_logged("traffic through TLS").await;
+    }
+    let join = servers[0].join();
+    Host::start("b", &join).until_logged("set encrypt as on the servers").await;
+    Host::start("b", &format!("{join}{}", KEY.replace("MDEy", "MTEy")))
+        .until_logged("no server answers")
+        .await;
+    let agent = Host::start("a", &format!("{join}{KEY}"));
+    servers.iter_mut().for_each(Host::restart);
+    agent.until_healthy("a").await;
+    until("a write", async || agent.client.status("PUT", "kv/k", "v").await == 200).await;
+    assert_eq!(agent.client.get("catalog/node/b").await, Value::Null);
+}

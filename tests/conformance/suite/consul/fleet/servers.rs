@@ -1,0 +1,67 @@
+//! How servers form their cluster, and keep it.
+
+use super::{EXPECT_THREE, Host, three_servers};
+
+#[tokio::test]
+async fn a_server_returns_after_leaving_moving_or_losing_its_disk() {
+    let mut servers = three_servers("").await;
+    servers[0].client.put("kv/k", "v").await;
+
+    assert_eq!(servers[1].command("leave").await.status, Some(0));
+    assert_eq!(servers[1].process().ended().await, Some(0));
+    servers[0].until_voters(&[&servers[0], &servers[2]]).await;
+    servers[1].restart();
+    servers[1].until_voters(&servers.each_ref()).await;
+
+    servers[2].stop().await;
+    servers[2].peer_port = testkit::process::free_port();
+    servers[2].restart();
+    servers[2].until_voters(&servers.each_ref()).await;
+
+    // This one has no address to join, so the leader must call it.
+    servers[0].kill();
+    std::fs::remove_dir_all(servers[0].path("data")).unwrap();
+    servers[0].restart();
+    for server in &servers {
+        server.client.until("kv/k", "/0/Value", "dg==").await;
+    }
+}
+
+#[tokio::test]
+async fn autopilot_removes_a_dead_server_only_for_its_replacement() {
+    let [first, second, mut lost] = three_servers("").await;
+    lost.kill();
+    tokio::time::sleep(std::time::Duration::from_secs(12)).await;
+    first.until_voters(&[&first, &second, &lost]).await;
+
+    let new = Host::start(
+        "s3",
+        &format!("{EXPECT_THREE}retry_join = [\"no-such-host.invalid\", {:?}]", second.address()),
+    );
+    new.until_voters(&[&first, &second, &new]).await;
+    lost.restart();
+    lost.until_voters(&[&first, &second, &new, &lost]).await;
+    assert!(lost.path("data/log.removed").exists());
+}
+
+#[tokio::test]
+async fn servers_found_nothing_until_they_agree_or_are_joined() {
+    let first = Host::start("s0", "server = true, bootstrap_expect = 2");
+    let mut other = Host::start("s1", &format!("{EXPECT_THREE}{}", first.join()));
+    other.until_logged("has another bootstrap_expect than 3").await;
+    other.start_with(&format!(
+        "server = true, bootstrap_expect = 2, datacenter = \"west\"\n{}",
+        first.join()
+    ));
+    other.until_logged("is in the datacenter").await;
+    assert_eq!(first.client.get("status/leader").await, "");
+
+    other.start_with("server = true, bootstrap_expect = 2");
+    other.client.until("status/leader", "", "").await;
+    assert_eq!(other.command(&format!("join {}", first.address())).await.status, Some(0));
+    first.until_voters(&[&first, &other]).await;
+
+    let stranger = Host::alone("").await;
+    let refusal = first.command(&format!("join {}", stranger.address())).await.stderr;
+    assert!(refusal.contains("belongs to another cluster"), "{refusal}");
+}
