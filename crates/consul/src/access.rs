@@ -9,6 +9,7 @@ use crate::acl::tokens::Token;
 use crate::acl::{ANONYMOUS_SECRET, MANAGEMENT, Rights, not_found};
 use crate::consul::{Consul, TokenKind};
 use crate::formats::{json, sha256};
+use crate::queries::Query;
 use crate::refusal::Refusal;
 use crate::remote::{Client, Message};
 use crate::work::Steps;
@@ -47,6 +48,20 @@ pub(crate) async fn resolve(
         return Ok(parse());
     }
     consul.workers.run(Steps::Long, move |_| Ok(parse())).await
+}
+
+/// The rights with which a prepared query runs for a caller.
+pub(crate) async fn of_query(
+    consul: &Consul,
+    query: &Query,
+    callers: Rights,
+    consistency: Consistency,
+) -> Result<Rights, Refusal> {
+    if query.token.is_empty() {
+        Ok(callers)
+    } else {
+        resolve(consul, &query.token, None, consistency).await
+    }
 }
 
 /// As [`resolve`], for an agent.

@@ -16,11 +16,11 @@ use time::OffsetDateTime;
 
 use crate::acl::policies::{self, Named, Policy, Role};
 use crate::acl::tokens;
+use crate::definitions::agent_check;
 use crate::definitions::{
     AgentMark, CatalogCheck, CatalogNode, NODE_CHECK, SERVER_SERVICE, ServiceDefinition,
 };
 use crate::formats::{json, now, timestamp};
-use crate::node_health::agent_check;
 use crate::queries::Query;
 use crate::refusal::Refusal;
 use crate::sessions::Definition;

@@ -28,8 +28,8 @@ pub(crate) struct Presence {
     pub(crate) has_served: AtomicBool,
     /// A client has asked it to leave.
     pub(crate) has_left: AtomicBool,
-    /// Its cluster has removed it, so it must not found another.
-    pub(crate) was_removed: AtomicBool,
+    /// It must not found another.
+    pub(crate) has_cluster: AtomicBool,
     /// Some member has not changed over to `encrypt` yet.
     pub(crate) admits_plain_peers: Arc<AtomicBool>,
 }
@@ -101,16 +101,20 @@ impl Links {
         self.presence.admits_plain_peers.store(admits, Ordering::Relaxed);
     }
 
+    /// Keeps this server from founding a cluster, because it has one.
+    pub fn never_found(&self) {
+        self.presence.has_cluster.store(true, Ordering::Relaxed);
+    }
+
     /// Whether a server whose member has stopped for this reason should look for its cluster again.
     /// It stays out if it was asked to leave, or saw an operator remove it.
     pub fn should_return(&self, reason: &StopReason) -> bool {
-        let Presence { has_served, has_left, was_removed, .. } = &*self.presence;
+        let Presence { has_served, has_left, .. } = &*self.presence;
         let was_away = match reason {
             StopReason::Disowned => true,
             StopReason::Removed => !has_served.load(Ordering::Relaxed),
             _ => false,
         };
-        was_removed.store(was_away, Ordering::Relaxed);
         self.returns && was_away && !has_left.load(Ordering::Relaxed)
     }
 }

@@ -11,8 +11,7 @@ use quorate_registry::{
 use quorate_service::{Backend, BackendError, Consistency};
 use tokio::time::sleep;
 
-use crate::definitions::{AgentMark, CheckDetails, NODE_CHECK, SERVER_SERVICE};
-use crate::formats::json;
+use crate::definitions::{NODE_CHECK, SERVER_SERVICE, member_of, node_check};
 
 const INTERVAL: Duration = Duration::from_millis(250);
 
@@ -20,38 +19,6 @@ const INTERVAL: Duration = Duration::from_millis(250);
 pub(crate) const LINK_LABEL: &str = "quorate_returns";
 /// The server can protect its peers with the `encrypt` of this name.
 pub(crate) const KEY_LABEL: &str = "quorate_key";
-
-/// The check of the node of an agent that is no server.
-pub(crate) fn agent_check(node: String, mark: AgentMark, health: Health) -> Check {
-    life_check(node, CheckDetails { agent: Some(mark), ..CheckDetails::default() }, health)
-}
-
-pub(crate) fn node_check(node: String, member: NodeId, health: Health) -> Check {
-    life_check(node, CheckDetails { member: Some(member.0), ..CheckDetails::default() }, health)
-}
-
-fn life_check(node: String, owner: CheckDetails, health: Health) -> Check {
-    let output = if health == Health::Passing {
-        "Agent alive and reachable"
-    } else {
-        "Agent not live or unreachable"
-    };
-    let details = CheckDetails { name: "Serf Health Status".to_owned(), ..owner };
-    Check {
-        node,
-        id: NODE_CHECK.to_owned(),
-        health,
-        output: output.to_owned(),
-        details: json::encode(&details),
-        ..Check::default()
-    }
-}
-
-/// The member whose life a check shows.
-pub(crate) fn member_of(check: &Check) -> Option<NodeId> {
-    (check.id == NODE_CHECK)
-        .then(|| json::stored::<CheckDetails>(&check.details).member.map(NodeId))?
-}
 
 /// The members that serve Consul's API, each with its node and check.
 pub(crate) fn agents(registry: &Registry) -> Vec<(NodeId, Stored<Node>, Stored<Check>)> {

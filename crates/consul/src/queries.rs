@@ -4,13 +4,12 @@ use std::collections::BTreeMap;
 
 use quorate_node::duration::parse_duration;
 use quorate_registry::{Document, Health, Operation, Placement, Registry, Stored, Verb};
-use quorate_service::Consistency;
+
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use crate::access;
 use crate::acl::{Resource, Rights};
-use crate::consul::Consul;
+
 use crate::definitions::ServiceDetails;
 use crate::formats::pattern::Patterns;
 use crate::formats::{GoDuration, is_uuid, json};
@@ -191,20 +190,6 @@ impl Query {
     /// Whether rules for queries apply. Any other query is protected by its secret ID.
     pub(crate) fn is_named(&self) -> bool {
         !self.name.is_empty() || self.is_template()
-    }
-
-    /// The rights with which it runs for a caller.
-    pub(crate) async fn rights(
-        &self,
-        consul: &Consul,
-        callers: Rights,
-        consistency: Consistency,
-    ) -> Result<Rights, Refusal> {
-        if self.token.is_empty() {
-            Ok(callers)
-        } else {
-            access::resolve(consul, &self.token, None, consistency).await
-        }
     }
 
     /// Checks the query alone. Can be slow.

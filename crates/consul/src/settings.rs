@@ -245,6 +245,11 @@ impl Settings {
         switches.contains(&true) || !self.cert_file.is_empty() || self.tls.is_set()
     }
 
+    /// The number of servers with which this one founds a cluster; 0 if it only joins.
+    pub fn founders(&self) -> usize {
+        self.bootstrap_expect.max(self.bootstrap.into())
+    }
+
     /// The largest request in bytes that `limits` allows.
     pub fn request_bytes_max(&self) -> usize {
         self.limits.transaction_bytes_max()

@@ -1,5 +1,6 @@
 //! Starts the API on a member, or on an agent without one.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
@@ -8,12 +9,12 @@ use quorate_service::{Backend, Site};
 use thiserror::Error;
 use tokio::sync::{Semaphore, watch};
 
-use crate::agent::{self, Agent};
-use crate::consul::{Consul, Role, Server};
+use crate::agent::{self, Agent, Options};
+use crate::consul::{Consul, Role, Server, TokenKind};
 use crate::dns;
 use crate::endpoints::cluster::members::node_id;
 use crate::files::{self, StateError};
-use crate::formats::{is_uuid, random_uuid};
+use crate::formats::{is_uuid, json, random_uuid};
 use crate::links::Links;
 use crate::memory::Memory;
 use crate::probes::Descriptors;
@@ -68,8 +69,12 @@ impl Prepared {
         settings.warn();
         let mut registrations = agent::load(data_directory)?;
         settings.add_to(&mut registrations)?;
+        let options = Options {
+            deregister_after_min: settings.check_deregister_interval_min,
+            tls: settings.tls_of_checks(),
+        };
         let (agent, memory) =
-            (Agent::new(data_directory, &registrations, &settings), Memory::load(data_directory)?);
+            (Agent::new(data_directory, &registrations, options), Memory::load(data_directory)?);
         Ok(Self {
             sources: sources.to_vec(),
             settings,
@@ -127,13 +132,7 @@ impl Prepared {
     /// The agent cannot store its identity.
     pub fn start_without_member(mut self, links: Links) -> Result<Arc<Consul>, StartError> {
         if self.memory.get().secret.is_empty() && !self.settings.server {
-            // An agent that replaces Consul's keeps the ID of its node.
-            let inherited = files::read(&self.data_directory.join("node-id"))?;
-            let id = inherited
-                .map(|it| it.trim().to_owned())
-                .filter(|it| is_uuid(it))
-                .unwrap_or_else(random_uuid);
-            self.memory.change_now(|it| (it.id, it.secret) = (id, random_uuid()))?;
+            self.take_identity()?;
         }
         let (remembered, address) =
             (self.memory.get().clone(), links.network.advertised.ip().to_string());
@@ -141,6 +140,25 @@ impl Prepared {
         let identity =
             Identity { node: self.settings.node_name.clone(), secret: remembered.secret };
         Ok(self.with_links(Some(links)).start_as(Role::Client(Box::new(Client::new(identity)))))
+    }
+
+    /// At the first start of an agent. In Consul's directory, it keeps the node's ID and the tokens.
+    fn take_identity(&self) -> Result<(), StateError> {
+        let inherited =
+            |name| files::read(&self.data_directory.join(name)).map(Option::unwrap_or_default);
+        let id = Some(inherited("node-id")?.trim().to_owned())
+            .filter(|it| is_uuid(it))
+            .unwrap_or_else(random_uuid);
+        let persisted: BTreeMap<String, String> = json::stored(&inherited("acl-tokens.json")?);
+        let tokens = TokenKind::ALL.into_iter().filter_map(|kind| {
+            let token = kind
+                .names()
+                .iter()
+                .find_map(|&name| persisted.get(name).filter(|it| !it.is_empty()))?;
+            Some((kind.names()[0].to_owned(), token.clone()))
+        });
+        self.memory
+            .change_now(|it| (it.id, it.secret, it.tokens) = (id, random_uuid(), tokens.collect()))
     }
 
     /// Takes the defaults of the node's name, address and ID.

@@ -23,7 +23,7 @@ use super::serving::DRAIN_MS_MAX;
 use super::{
     DataDirectoryError, StartError, new_runtime, notify, stop_requested, survive_file_size_limit,
 };
-use crate::config::MemberConfig;
+use crate::config::{MemberConfig, TlsOptions, TlsSide};
 
 /// Consul's ports, without a member behind them.
 struct Lobby {
@@ -40,6 +40,7 @@ impl Lobby {
         let (mut config, mut kept) = (config.clone(), KeptPorts::default());
         (config.listen_peer_urls, config.listen_client_urls) = (Vec::new(), Vec::new());
         (config.http.listen_urls, config.http.metrics_urls) = (Vec::new(), Vec::new());
+        config.peer_tls = TlsOptions::new(TlsSide::Peer);
         let bound = Bound::bind(&config, &mut kept).await?;
         let (prepared, dns) =
             ConsulApi::prepare(&config, &mut kept, None).await?.api.expect("the API is on");

@@ -14,7 +14,7 @@ use super::templates::TemplatedPolicy;
 use super::{ANONYMOUS_SECRET, COLLECTION, denied, document_id, load, not_found, stamped};
 use crate::formats::{GoDuration, hex, is_uuid, json, now, random_uuid, sha256, timestamp};
 use crate::refusal::Refusal;
-use crate::settings::Settings;
+
 use crate::store::{Store, document};
 use crate::work::{Steps, Work, Workers};
 
@@ -206,10 +206,7 @@ pub(crate) fn bootstrapped() -> Operation {
 
 /// Creates the builtin documents, and the management token of the configuration. The builtin ones
 /// exist also while ACLs are off, because etcd's API can turn them on.
-pub(crate) async fn set_up(store: &Store, settings: &Settings) -> Result<(), Refusal> {
-    let acl = &settings.acl;
-    let secret = Some(acl.tokens.initial_management.clone())
-        .filter(|secret| acl.enabled && !secret.is_empty());
+pub(crate) async fn set_up(store: &Store, secret: Option<String>) -> Result<(), Refusal> {
     let plan = move |registry: &Registry| {
         let mut operations = builtins(registry);
         if let Some(secret) = secret.filter(|secret| Token::with_secret(registry, secret).is_none())

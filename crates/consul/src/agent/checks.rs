@@ -144,7 +144,7 @@ impl CheckState {
 
     async fn run(self, agent: Arc<Agent>) {
         let observe = async {
-            match Probe::of(&self.definition, &agent.tls) {
+            match Probe::of(&self.definition, &agent.options.tls) {
                 Ok(Some(probe)) => self.repeat(&agent, &probe).await,
                 Ok(None) if self.definition.kind() == "alias" => {
                     let report = |health, output: &str| self.report(&agent, health, output);
@@ -206,7 +206,8 @@ impl CheckState {
         if service_id.is_empty() || after.is_zero() {
             return;
         }
-        let after = after.0.max(agent.deregister_after_min.unwrap_or(DEREGISTER_AFTER_MIN).0);
+        let after =
+            after.0.max(agent.options.deregister_after_min.unwrap_or(DEREGISTER_AFTER_MIN).0);
         let mut results = self.result.subscribe();
         loop {
             let _ = results.wait_for(|it| it.health == Health::Critical).await;

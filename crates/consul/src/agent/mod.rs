@@ -26,13 +26,12 @@ pub(crate) use file::load;
 use holdings::Difference;
 pub(crate) use holdings::{Holdings, Subject};
 pub(crate) use plan::{Contents, Space};
-pub(crate) use synchronization::{Catalog, Enrolled, own_node, removed, synchronize};
+pub(crate) use synchronization::{Catalog, Enrolled, removed, synchronize};
 
 use crate::formats::GoDuration;
 use crate::probes::Descriptors;
 use crate::refusal::Refusal;
 use crate::registrations::{self, Registrations};
-use crate::settings::Settings;
 
 /// How long a request waits for the catalog to follow the agent.
 const CATALOG_PATIENCE: Duration = Duration::from_secs(2);
@@ -47,10 +46,17 @@ pub(crate) struct Agent {
     wanted: watch::Sender<Wanted>,
     /// The count of changes at the last attempt to update the catalog; `None` before the first.
     attempted: watch::Sender<Option<u64>>,
-    /// The setting `check_deregister_interval_min`.
-    deregister_after_min: Option<GoDuration>,
-    tls: ClientTlsOptions,
+    options: Options,
     reader: OnceLock<Reader>,
+}
+
+/// The settings for all checks.
+#[derive(Default)]
+pub(crate) struct Options {
+    /// The setting `check_deregister_interval_min`.
+    pub(crate) deregister_after_min: Option<GoDuration>,
+    /// The certificates with which checks connect.
+    pub(crate) tls: ClientTlsOptions,
 }
 
 #[derive(Default)]
@@ -72,11 +78,7 @@ pub(crate) struct Proposed<'a> {
 
 impl Agent {
     /// An agent whose files are in `directory`. Its checks do not run yet.
-    pub(crate) fn new(
-        directory: &Path,
-        registrations: &Registrations,
-        settings: &Settings,
-    ) -> Self {
+    pub(crate) fn new(directory: &Path, registrations: &Registrations, options: Options) -> Self {
         Self {
             holdings: watch::Sender::new(Arc::new(Holdings::new(registrations))),
             writer: Arc::new(Writer::new(directory).into()),
@@ -84,8 +86,7 @@ impl Agent {
             descriptors: Descriptors::default(),
             wanted: watch::Sender::default(),
             attempted: watch::Sender::default(),
-            deregister_after_min: settings.check_deregister_interval_min,
-            tls: settings.tls_of_checks(),
+            options,
             reader: OnceLock::new(),
         }
     }

@@ -2,24 +2,23 @@
 //! the agent also compares with the catalog, and undoes what clients have changed there.
 
 use std::collections::{BTreeSet, VecDeque};
-use std::net::IpAddr;
+
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::http::StatusCode;
 use quorate_net::random_u64;
 use quorate_net::rate_limit::RateLimit;
-use quorate_registry::{Check, Node, Operation, Row, Service, Stored, Verb};
+use quorate_registry::{Check, Operation, Row, Service, Stored, Verb};
 use serde::{Deserialize, Serialize};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::plan::{Known, Plan, Space};
 use super::{Agent, Subject, Wanted};
-use crate::definitions::CatalogNode;
+
 use crate::refusal::Refusal;
 use crate::registrations::Registrations;
-use crate::settings::Settings;
 
 const COMPARISON_INTERVAL: Duration = Duration::from_secs(60);
 /// The interval is up to this many milliseconds shorter, so that agents do not compare all at once.
@@ -40,13 +39,16 @@ pub(crate) struct Enrolled {
 /// The catalog, as one agent reaches it.
 pub(crate) trait Catalog {
     fn node_name(&self) -> &str;
-    async fn space(&self) -> Result<Space, Refusal>;
+    fn space(&self) -> impl Future<Output = Result<Space, Refusal>>;
     /// Does the writes that follow each start.
-    async fn set_up(&self) -> Result<(), Refusal>;
+    fn set_up(&self) -> impl Future<Output = Result<(), Refusal>>;
     /// Registers the node if necessary.
-    async fn enroll(&self, space: Space) -> Result<Enrolled, Refusal>;
+    fn enroll(&self, space: Space) -> impl Future<Output = Result<Enrolled, Refusal>>;
     /// Runs a transaction. `None` if an operation failed.
-    async fn write(&self, operations: Vec<Operation>) -> Result<Option<Vec<Vec<Row>>>, Refusal>;
+    fn write(
+        &self,
+        operations: Vec<Operation>,
+    ) -> impl Future<Output = Result<Option<Vec<Vec<Row>>>, Refusal>>;
 }
 
 /// Never ends.
@@ -250,21 +252,4 @@ async fn adopt_tags(agent: &Arc<Agent>, known: &Known) {
             tracing::warn!(%error, "cannot adopt the tags of a service from the catalog");
         }
     }
-}
-
-pub(crate) fn own_node(settings: &Settings) -> Node {
-    let (lan, mut tagged_addresses) = (&settings.advertise_addr, settings.tagged_addresses.clone());
-    let wan = Some(&settings.advertise_addr_wan).filter(|wan| !wan.is_empty()).unwrap_or(lan);
-    for (tag, address) in [("lan", lan), ("wan", wan)] {
-        tagged_addresses.insert(tag.to_owned(), address.clone());
-        if let Ok(ip) = address.parse::<IpAddr>() {
-            tagged_addresses
-                .insert(format!("{tag}_ipv{}", if ip.is_ipv4() { 4 } else { 6 }), address.clone());
-        }
-    }
-    let mut meta = settings.node_meta.clone();
-    meta.insert("consul-network-segment".to_owned(), String::new());
-    let (id, node) = (settings.node_id.clone(), settings.node_name.clone());
-    CatalogNode { id, node, tagged_addresses, address: lan.clone(), meta, modify_index: 0 }
-        .into_node()
 }

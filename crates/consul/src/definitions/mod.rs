@@ -1,6 +1,7 @@
 //! Nodes, services and checks as clients send them, and the details that the registry keeps as text.
 
 mod check;
+mod life;
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -10,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 pub(crate) use self::check::CheckDefinition;
+pub(crate) use self::life::{agent_check, member_of, node_check};
 use crate::formats::{GoDuration, is_uuid, json};
 use crate::limits::OUTPUT_BYTES_MAX;
 use crate::refusal::Refusal;

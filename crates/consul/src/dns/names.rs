@@ -106,9 +106,11 @@ mod tests {
     #[test]
     fn every_form_of_name_is_known() {
         let settings = Settings::load(&[]).unwrap();
-        let service = |tag: Option<&str>| Subject::Service {
-            name: "web".to_owned(),
-            tag: tag.map(str::to_owned),
+        let service = |tag: Option<&str>| {
+            Subject::Listed(Question::Service {
+                name: "web".to_owned(),
+                tag: tag.map(str::to_owned),
+            })
         };
         let loopback = format!("1{}.ip6.arpa", ".0".repeat(31));
         for (name, subject) in [
@@ -116,10 +118,10 @@ mod tests {
             ("v1.2.web.service.dc1.consul", service(Some("v1.2"))),
             ("_web._tcp.service.consul", service(None)),
             ("_web._v1.consul", service(Some("v1"))),
-            ("a.b.node.consul", Subject::Node("a.b".to_owned())),
+            ("a.b.node.consul", Subject::Listed(Question::Node("a.b".to_owned()))),
             ("0a000001.addr.dc1.consul", Subject::Address([10, 0, 0, 1].into())),
-            ("1.0.0.10.in-addr.arpa", Subject::Reverse([10, 0, 0, 1].into())),
-            (&loopback, Subject::Reverse(Ipv6Addr::LOCALHOST.into())),
+            ("1.0.0.10.in-addr.arpa", Subject::Listed(Question::Reverse([10, 0, 0, 1].into()))),
+            (&loopback, Subject::Listed(Question::Reverse(Ipv6Addr::LOCALHOST.into()))),
             ("consul", Subject::Zone),
             ("service.dc1.consul", Subject::Branch),
             ("web.service.dc2.consul", Subject::Unknown),
@@ -127,7 +129,7 @@ mod tests {
             ("web.service.example", Subject::Foreign),
         ] {
             assert_eq!(
-                parse(&Vec::from_iter(name.split('.').map(str::to_owned)), &settings),
+                parse(&Vec::from_iter(name.split('.').map(str::to_owned)), &settings).0,
                 subject,
                 "{name}"
             );

@@ -104,7 +104,7 @@ pub(crate) async fn find(consul: &Arc<Consul>, inquiry: &Inquiry) -> Result<Plac
                 backend.read_registry(consistency, move |it| queries::find(it, &name)).await?;
             let Some(found) = found else { return Ok(Places::default()) };
             let query = found.expand(&consul.workers).await?;
-            let rights = query.rights(consul, rights, consistency).await?;
+            let rights = access::of_query(consul, &query, rights, consistency).await?;
             (query.service, query.dns.ttl(), rights)
         }
         Question::Node(name) => {

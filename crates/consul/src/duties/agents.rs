@@ -14,9 +14,9 @@ use tokio::time::{sleep, timeout};
 
 use crate::consul::{Consul, lock};
 use crate::definitions::AgentMark;
+use crate::definitions::agent_check;
 use crate::entrance::peer_urls;
 use crate::formats::{GoDuration, now};
-use crate::node_health::agent_check;
 use crate::refusal::Refusal;
 use crate::remote::{Message, Pulse, ask, dial};
 use crate::roll::{Checked, Host};

@@ -8,10 +8,11 @@ use quorate_service::members::ClusterMember;
 
 use crate::EMULATED_VERSION;
 use crate::acl::tokens;
-use crate::agent::{Catalog, Enrolled, Space, own_node, removed};
+use crate::agent::{Catalog, Enrolled, Space, removed};
 use crate::consul::Consul;
 use crate::definitions::{SERVER_SERVICE, ServiceDefinition};
-use crate::node_health::{KEY_LABEL, LINK_LABEL, member_of, node_check};
+use crate::definitions::{member_of, node_check};
+use crate::node_health::{KEY_LABEL, LINK_LABEL};
 use crate::refusal::Refusal;
 
 pub(crate) struct OwnCatalog<'a>(pub(crate) &'a Consul);
@@ -76,11 +77,13 @@ impl Catalog for OwnCatalog<'_> {
     }
 
     async fn set_up(&self) -> Result<(), Refusal> {
-        tokens::set_up(self.0.store(), &self.0.settings()).await.and(self.set_mirror().await)
+        tokens::set_up(self.0.store(), self.0.settings().acl.management_secret())
+            .await
+            .and(self.set_mirror().await)
     }
 
     async fn enroll(&self, space: Space) -> Result<Enrolled, Refusal> {
-        let (store, node) = (self.0.store(), own_node(&self.0.settings()));
+        let (store, node) = (self.0.store(), self.0.settings().own_node());
         let (name, member) = (node.name.clone(), store.backend.info().member_id);
         let read = move |it: &Registry| {
             (it.node(&name).cloned(), it.services(Some(&name)), it.checks(Some(&name)))

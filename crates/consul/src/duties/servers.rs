@@ -15,12 +15,13 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use crate::consul::Consul;
+use crate::definitions::member_of;
 use crate::definitions::{NODE_CHECK, SERVER_SERVICE, ServiceDetails};
 use crate::endpoints::cluster::operator::Autopilot;
 use crate::entrance::{announce, peer_urls};
 use crate::formats::json;
 use crate::links::resolve;
-use crate::node_health::{KEY_LABEL, LINK_LABEL, member_of};
+use crate::node_health::{KEY_LABEL, LINK_LABEL};
 use crate::refusal::Refusal;
 use crate::remote::{Message, ask, dial};
 

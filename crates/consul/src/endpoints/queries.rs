@@ -5,6 +5,7 @@ use quorate_registry::{Document, Indexed, Registry, Scope, Verb};
 use serde::Serialize;
 use serde_json::{Value, json};
 
+use crate::access;
 use crate::acl::{Level, Resource, Rights, denied};
 use crate::endpoints::catalog::render;
 use crate::exchange::{Answer, Call, List, Reply, with_leader_headers};
@@ -173,7 +174,8 @@ async fn execute(call: &Call, query: Query) -> Answer {
         datacenter: &'a str,
         failovers: u8,
     }
-    let rights = query.rights(&call.consul, call.rights.clone(), call.consistency()).await?;
+    let rights =
+        access::of_query(&call.consul, &query, call.rights.clone(), call.consistency()).await?;
     let count_max = call.number("limit")?.filter(|&it| it > 0).map_or(usize::MAX, |it| it as usize);
     let name = query.service.service.clone();
     let (all, _) =

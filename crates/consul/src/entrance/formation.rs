@@ -99,11 +99,11 @@ impl Consul {
         self.links().presence.has_served.store(false, Ordering::Relaxed);
         let formation = Arc::new(Mutex::new(Formation::new(Greeting {
             address: self.links().own_url().to_string(),
-            expected: settings.bootstrap_expect.max(settings.bootstrap.into()),
+            expected: settings.founders(),
             founders: remembered.founders,
             earlier_founders: remembered.earlier_founders,
             knows_cluster: !remembered.servers.is_empty()
-                || self.links().presence.was_removed.load(Ordering::Relaxed),
+                || self.links().presence.has_cluster.load(Ordering::Relaxed),
             known: remembered.servers,
         })));
         let permits = Arc::new(Semaphore::new(GUESTS_MAX));

@@ -3,7 +3,7 @@
 use quorate_registry::{Operation, Row};
 
 use super::{Client, Message};
-use crate::agent::{Catalog, Enrolled, Space, own_node};
+use crate::agent::{Catalog, Enrolled, Space};
 use crate::consul::{Consul, TokenKind, lock};
 use crate::refusal::Refusal;
 
@@ -26,7 +26,7 @@ impl Catalog for RemoteCatalog<'_> {
     }
 
     async fn enroll(&self, _: Space) -> Result<Enrolled, Refusal> {
-        let (identity, node) = (self.client.identity.clone(), own_node(&self.consul.settings()));
+        let (identity, node) = (self.client.identity.clone(), self.consul.settings().own_node());
         self.client
             .ask(&Message::Enroll { identity, node, token: self.consul.token(TokenKind::Agent) })
             .await

@@ -26,6 +26,14 @@ pub(crate) struct Acl {
     pub(crate) tokens: Tokens,
 }
 
+impl Acl {
+    /// The secret of the management token that must exist.
+    pub(crate) fn management_secret(&self) -> Option<String> {
+        Some(self.tokens.initial_management.clone())
+            .filter(|secret| self.enabled && !secret.is_empty())
+    }
+}
+
 #[derive(Deserialize, Default)]
 #[serde(default)]
 pub(crate) struct Tokens {

@@ -6,7 +6,9 @@ use quorate_net::interfaces;
 use quorate_net::url::Url;
 
 use super::{Settings, SettingsError, invalid};
+use crate::definitions::CatalogNode;
 use crate::formats::templates;
+use quorate_registry::Node;
 
 const SERVER_PORT: i32 = 8300;
 /// Consul's gossip port, which addresses to join name or imply.
@@ -162,6 +164,26 @@ impl Settings {
             }
         }
         Ok(urls)
+    }
+
+    /// This agent's node, as the catalog should have it.
+    pub(crate) fn own_node(&self) -> Node {
+        let (lan, mut tagged_addresses) = (&self.advertise_addr, self.tagged_addresses.clone());
+        let wan = Some(&self.advertise_addr_wan).filter(|wan| !wan.is_empty()).unwrap_or(lan);
+        for (tag, address) in [("lan", lan), ("wan", wan)] {
+            tagged_addresses.insert(tag.to_owned(), address.clone());
+            if let Ok(ip) = address.parse::<IpAddr>() {
+                tagged_addresses.insert(
+                    format!("{tag}_ipv{}", if ip.is_ipv4() { 4 } else { 6 }),
+                    address.clone(),
+                );
+            }
+        }
+        let mut meta = self.node_meta.clone();
+        meta.insert("consul-network-segment".to_owned(), String::new());
+        let (id, node) = (self.node_id.clone(), self.node_name.clone());
+        CatalogNode { id, node, tagged_addresses, address: lan.clone(), meta, modify_index: 0 }
+            .into_node()
     }
 
     /// The resolvers for names outside the domain.

@@ -83,8 +83,7 @@ enum ConsulError {
     ForeignDirectory(String),
     #[error("-bootstrap and -bootstrap-expect need -server")]
     BootstrapsClient,
-    #[error("-bootstrap founds a cluster of one server: remove it, or -bootstrap-expect")]
-    BootstrapsTwice,
+
     #[error(
         "a server with peer URLs of its own cannot find the others: add --initial-cluster after `--`"
     )]

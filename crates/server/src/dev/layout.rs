@@ -317,6 +317,7 @@ mod tests {
     #[test]
     fn a_default_port_that_was_taken_is_reported() {
         let member = |name: &str, client_port| DevMember {
+            consul: None,
             name: name.to_owned(),
             client_port,
             peer_port: client_port + 1,

@@ -70,6 +70,48 @@ async fn an_answer_comes_from_the_address_that_was_asked() {
 }
 
 #[tokio::test]
+async fn later_kinds_of_checks_tell_a_working_target_from_a_broken_one() {
+    let directory = tempfile::tempdir().unwrap();
+    let (made, file) = (
+        rcgen::generate_simple_self_signed(["own.test".to_owned()]).unwrap(),
+        directory.path().join("pem"),
+    );
+    std::fs::write(&file, made.cert.pem() + &made.signing_key.serialize_pem()).unwrap();
+    let [https, closed] = [(); 2].map(|()| testkit::process::free_port());
+    let host = Host::alone(&format!(
+        "ports {{ https = {https} }}, enable_agent_tls_for_checks = true\n\
+         tls {{ https {{ ca_file = {file:?}, cert_file = {file:?}, key_file = {file:?} }} }}"
+    ))
+    .await;
+    let [secure, closed, dns] = [https, closed, host.dns].map(|port| format!("127.0.0.1:{port}"));
+    let plain = &host.client.address;
+    let cases = [
+        (json!({"TCP": secure, "TCPUseTLS": true, "TLSServerName": "own.test"}), "passing"),
+        (json!({"TCP": secure, "TCPUseTLS": true}), "critical"),
+        (json!({"TCP": plain, "TCPUseTLS": true, "TLSSkipVerify": true}), "critical"),
+        (json!({"H2PING": secure, "H2PingUseTLS": true, "TLSServerName": "own.test"}), "passing"),
+        (json!({"H2PING": plain, "H2PingUseTLS": false}), "passing"),
+        (json!({"H2PING": closed}), "critical"),
+        (json!({"UDP": dns, "Timeout": "200ms"}), "passing"),
+        (json!({"UDP": closed}), "critical"),
+        (
+            json!({"TCP": closed, "FailuresBeforeWarning": 1, "FailuresBeforeCritical": 1000}),
+            "warning",
+        ),
+    ];
+    for (number, (check, expected)) in cases.iter().enumerate() {
+        let (mut check, first) =
+            (check.clone(), if *expected == "passing" { "critical" } else { "passing" });
+        (check["Name"], check["Interval"], check["Status"]) =
+            (format!("c{number}").into(), "1s".into(), first.into());
+        host.client.put("agent/check/register", check).await;
+    }
+    for (number, (_, expected)) in cases.into_iter().enumerate() {
+        host.client.until("agent/checks", &format!("/c{number}/Status"), expected).await;
+    }
+}
+
+#[tokio::test]
 async fn prepared_queries_select_instances_with_their_own_token() {
     let host = Host::alone(DENY).await;
     let root = &host.client;

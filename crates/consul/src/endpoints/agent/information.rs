@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use crate::EMULATED_VERSION;
 use crate::acl::{Level, Resource};
-use crate::agent::own_node;
+
 use crate::endpoints::cluster::members::{self, Servers};
 use crate::exchange::{Answer, Call};
 use crate::formats::now;
@@ -66,7 +66,7 @@ pub(crate) async fn own(call: &Call) -> Answer {
         "Coord": members::coordinate(),
         "Member": member,
         "Stats": stats,
-        "Meta": own_node(settings).meta,
+        "Meta": settings.own_node().meta,
     })))
 }
 

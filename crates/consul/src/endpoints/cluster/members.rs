@@ -7,7 +7,7 @@ use quorate_net::url::Url;
 use quorate_raft::NodeId;
 use quorate_registry::{Health, Scope};
 use quorate_service::members::ClusterMember;
-use quorate_service::{Backend, BackendError, Consistency};
+use quorate_service::{Backend, Consistency};
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
@@ -245,12 +245,9 @@ pub(crate) async fn leave(call: &Call) -> Answer {
                 .inspect(|it| it.presence.has_left.store(has_left, Ordering::Relaxed))
         };
         note(true);
-        return remove(call, call.store().backend.info().member_id).await.inspect_err(|error| {
-            // After any other error, the removal may still take effect.
-            if *error == BackendError::NoLeader.into() {
-                note(false);
-            }
-        });
+        return remove(call, call.store().backend.info().member_id)
+            .await
+            .inspect_err(|_| _ = note(false));
     }
     // SAFETY: neither call has memory effects.
     unsafe { libc::kill(libc::getpid(), libc::SIGTERM) };

@@ -145,7 +145,8 @@ pub(crate) async fn set_autopilot(call: &Call) -> Answer {
     Ok(call.json(&outcome.is_ok()))
 }
 
-/// A member is healthy if it answers, and its log was not far behind when the request began.
+/// A member is healthy if it answers, its log was not far behind when the request began, and it does
+/// not wait for its vote. Scripts restart the next server on this answer.
 pub(crate) async fn health(call: &Call) -> Answer {
     let ((settings, ..), Servers(servers)) =
         (read_autopilot(call).await?, Servers::local(&call.consul).await?);
@@ -153,10 +154,12 @@ pub(crate) async fn health(call: &Call) -> Answer {
     let statuses = backend
         .statuses(&Vec::from_iter(servers.iter().map(|it| it.member.id)), STATUS_PATIENCE)
         .await;
+    let members = if call.is_stale() { None } else { Some(backend.current_members().await?) };
     let (mut rendered, mut voters, mut healthy_voters) = (Vec::new(), 0_usize, 0_usize);
     for (server, status) in servers.iter().zip(statuses) {
         let (term, last) = status.map_or((0, 0), |it| (it.term.0, it.last.0));
         let is_healthy = term == own.role.term.0
+            && !members.as_ref().is_some_and(|it| it.waits_for_vote(server.member.id))
             && own.commit.0.saturating_sub(last) <= settings.max_trailing_logs;
         voters += usize::from(server.member.is_voter);
         healthy_voters += usize::from(server.member.is_voter && is_healthy);

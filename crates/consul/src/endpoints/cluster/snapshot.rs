@@ -93,7 +93,7 @@ pub(crate) async fn restore(call: &Call) -> Answer {
     let skipped =
         read.map_err(|error| Refusal::failed(format!("failed to read snapshot file: {error}")))?;
     tracing::warn!("restored the keys, sessions, catalog and ACLs of Consul's API from a snapshot");
-    tokens::set_up(call.store(), &call.settings).await?;
+    tokens::set_up(call.store(), call.settings.acl.management_secret()).await?;
     call.consul.agent.compare_soon();
     call.consul.wait_for_catalog().await;
     if skipped.is_empty() {

@@ -6,7 +6,9 @@ use std::path::{Path, PathBuf};
 
 use quorate_consul::{Admission, Links, Network, Security, Settings, Source};
 use quorate_member::config::{Flags, MemberConfig};
-use quorate_member::{StartError, discard_removed_member, find_cluster, run_agent, will_have_data};
+use quorate_member::{
+    JoinError, StartError, discard_removed_member, find_cluster, run_agent, will_have_data,
+};
 use quorate_node::random_u64;
 use quorate_node::runtime::StopReason;
 
@@ -32,7 +34,7 @@ pub(super) fn check(settings: &Settings) -> Result<(Network, Security), ConsulEr
     Err(match settings {
         Settings { server: false, bootstrap: true, .. }
         | Settings { server: false, bootstrap_expect: 1.., .. } => ConsulError::BootstrapsClient,
-        Settings { bootstrap: true, bootstrap_expect: 2.., .. } => ConsulError::BootstrapsTwice,
+
         _ if settings.data_dir.is_empty() => ConsulError::NoDirectory,
         _ if network.http.is_empty() && network.dns.is_empty() => ConsulError::NoPorts,
         _ => return Ok((network, security)),
@@ -94,7 +96,7 @@ pub(super) fn run(
 
 /// Whether a server founds a cluster without asking any other.
 fn is_alone(settings: &Settings) -> bool {
-    settings.retry_join.is_empty() && (settings.bootstrap || settings.bootstrap_expect == 1)
+    settings.retry_join.is_empty() && settings.founders() == 1
 }
 
 struct Agent {
@@ -131,10 +133,16 @@ impl Agent {
                     tracing::warn!(
                         "the cluster removed this server while it was away; joining again"
                     );
-                    needs_cluster = true;
+                }
+                Err(StartError::Join(JoinError::Expected { .. })) if self.links.returns => {
+                    tracing::warn!(
+                        "this server has lost its data, and its cluster still runs; joining again"
+                    );
                 }
                 ended => return Ok(status_after(ended)),
             }
+            self.links.never_found();
+            needs_cluster = true;
         }
     }
 

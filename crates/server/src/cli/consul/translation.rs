@@ -18,7 +18,7 @@ pub(super) fn level(settings: &Settings) -> Result<Level, ConsulError> {
         "" | "info" => Ok(Level::INFO),
         "trace" | "debug" => Ok(Level::DEBUG),
         "warn" => Ok(Level::WARN),
-        "err" | "error" => Ok(Level::ERROR),
+        "err" | "error" | "panic" | "fatal" => Ok(Level::ERROR),
         _ => Err(ConsulError::Level(settings.log_level.clone())),
     }
 }
@@ -31,8 +31,7 @@ pub(super) fn member_flags(
 ) -> Result<Vec<String>, ConsulError> {
     let (network, own) = (&links.network, links.own_url());
     // Servers know only each other's addresses, so these are their names.
-    let is_alone = admission
-        .map_or(settings.bootstrap || settings.bootstrap_expect == 1, |it| it.members.len() == 1);
+    let is_alone = admission.map_or(settings.founders() == 1, |it| it.members.len() == 1);
     let name_of =
         |url: &Url| if is_alone { "consul".to_owned() } else { url.address().to_string() };
     let members = admission.map_or(std::slice::from_ref(&own), |it| &it.members);

@@ -151,3 +151,15 @@ async fn a_running_cluster_changes_over_to_a_key_that_keeps_strangers_out() {
     until("a write", async || agent.client.status("PUT", "kv/k", "v").await == 200).await;
     assert_eq!(agent.client.get("catalog/node/b").await, Value::Null);
 }
+
+#[tokio::test]
+async fn an_agent_in_consuls_directory_keeps_its_id_and_its_token() {
+    let (server, mut agent) = (Host::alone(&format!("{DENY}\n{KEY}")).await, Host::prepare("a"));
+    let id = "11111111-1111-1111-1111-111111111111";
+    std::fs::create_dir(agent.path("data")).unwrap();
+    std::fs::write(agent.path("data/node-id"), id).unwrap();
+    std::fs::write(agent.path("data/acl-tokens.json"), r#"{"agent":"root"}"#).unwrap();
+    agent.start_with(&format!("{}{KEY}{}", server.join(), with_token("")));
+    server.client.until("catalog/node/a", "/Node/ID", id).await;
+    assert!(!agent.log().contains("WARN"), "{}", agent.log());
+}

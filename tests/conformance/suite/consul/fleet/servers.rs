@@ -11,7 +11,8 @@ async fn a_server_returns_after_leaving_moving_or_losing_its_disk() {
     assert_eq!(servers[1].process().ended().await, Some(0));
     servers[0].until_voters(&[&servers[0], &servers[2]]).await;
     servers[1].restart();
-    servers[1].until_voters(&servers.each_ref()).await;
+    servers[1].client.until("operator/autopilot/health", "/Healthy", true).await;
+    assert_eq!(servers[1].client.get("status/peers").await.as_array().unwrap().len(), 3);
 
     servers[2].stop().await;
     servers[2].peer_port = testkit::process::free_port();
@@ -64,4 +65,17 @@ async fn servers_found_nothing_until_they_agree_or_are_joined() {
     let stranger = Host::alone("").await;
     let refusal = first.command(&format!("join {}", stranger.address())).await.stderr;
     assert!(refusal.contains("belongs to another cluster"), "{refusal}");
+}
+
+#[tokio::test]
+async fn a_bootstrapping_server_that_lost_its_disk_founds_no_second_cluster() {
+    let mut first = Host::alone("").await;
+    let others =
+        ["s1", "s2"].map(|name| Host::start(name, &format!("server = true\n{}", first.join())));
+    first.until_voters(&[&first, &others[0], &others[1]]).await;
+    first.client.put("kv/k", "v").await;
+    first.kill();
+    std::fs::remove_dir_all(first.path("data")).unwrap();
+    first.restart();
+    first.client.until("kv/k", "/0/Value", "dg==").await;
 }
