@@ -41,6 +41,7 @@ const RUNS: [Run; 3] = [
             "node",
             "service",
             "api",
+            "catalog",
             "consul",
             "client",
             "certificates",

@@ -1,18 +1,18 @@
 //! Finds the rights of a client from its token, or from its user of etcd's API.
 
 use axum::http::{HeaderMap, StatusCode, header};
+use quorate_catalog::acl::policies::{Granted, Grants, Link, Sources};
+use quorate_catalog::acl::tokens::Token;
+use quorate_catalog::acl::{ANONYMOUS_SECRET, MANAGEMENT, Rights, not_found};
+use quorate_catalog::formats::{json, sha256};
+use quorate_catalog::queries::Query;
+use quorate_catalog::refusal::Refusal;
+use quorate_catalog::work::Steps;
 use quorate_service::{CertificateName, Consistency};
 use serde::{Deserialize, Serialize};
 
-use crate::acl::policies::{Granted, Grants, Link, Sources};
-use crate::acl::tokens::Token;
-use crate::acl::{ANONYMOUS_SECRET, MANAGEMENT, Rights, not_found};
 use crate::consul::{Consul, TokenKind};
-use crate::formats::{json, sha256};
-use crate::queries::Query;
-use crate::refusal::Refusal;
 use crate::remote::{Client, Message};
-use crate::work::Steps;
 
 /// Larger policies are parsed on another thread.
 const BRIEF_POLICY_BYTES_MAX: usize = 32 << 10;
@@ -175,5 +175,5 @@ async fn grants_of_user(
     let management =
         user.is_root().then(|| Link { id: MANAGEMENT.to_owned(), name: String::new() });
     let policies = management.into_iter().chain(named.clone()).collect();
-    Some(Grants { policies, roles: named, ..Grants::default() })
+    Some(Grants::linking(policies, named))
 }

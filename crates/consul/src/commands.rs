@@ -6,11 +6,10 @@ use std::path::PathBuf;
 use axum::body::Bytes;
 use axum::http::{Method, Request};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use quorate_agent::probes::web::{Caller, address};
 use quorate_net::tls::ClientTlsOptions;
 use quorate_net::url::Url;
 use thiserror::Error;
-
-use crate::probes::web::{Caller, address};
 
 /// The longest answer lists the members.
 const ANSWER_BYTES_MAX: usize = 256 << 20;

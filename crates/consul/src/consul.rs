@@ -5,22 +5,22 @@ use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use quorate_agent::{Agent, Subject};
+use quorate_catalog::limits::ITEM_BYTES_MAX;
+use quorate_catalog::refusal::Refusal;
+use quorate_catalog::store::Store;
+use quorate_catalog::work::Workers;
 use quorate_service::Site;
 use tokio::sync::{Semaphore, watch};
 use tokio::task::spawn_blocking;
 
-use crate::agent::{Agent, Subject};
 use crate::endpoints::catalog::rendered::Renderings;
-use crate::limits::ITEM_BYTES_MAX;
 use crate::links::Links;
 use crate::memory::Memory;
-use crate::refusal::Refusal;
 use crate::remote::Client;
 use crate::roll::Roll;
 use crate::settings::{Settings, Source};
-use crate::store::Store;
 use crate::tallies::Tallies;
-use crate::work::Workers;
 
 /// Consul's API on one member, or on an agent that is no member.
 pub struct Consul {

@@ -20,63 +20,53 @@
 //!   endpoints                one function for each path
 //!   exchange, access         a call, its rights and its reply
 //!   consul, remote           the state that all calls share, and an agent's link to its server
-//!   agent, node_health, roll the own registrations, and the health of nodes
-//!   acl, queries, import, settings, registrations, probes, definitions, limits, store, formats, ...
+//!   node_health, roll        the health of nodes
+//!   settings, links, memory  what the operator has set, and what the agent remembers
 //! ```
+//!
+//! Below this crate, `quorate-agent` keeps a host's services and runs their checks, and
+//! `quorate-catalog` defines what the registry holds.
 //!
 //! An endpoint is a function from a call to a reply (`http/routes.rs` lists all). It never waits for
 //! changes: a reply names the part of the registry that it depends on, and `exchange/blocking.rs` calls
 //! the endpoint again when that part changes.
 //!
-//! The cost of a request is bounded before it is paid. `limits.rs` bounds what a proposal may write.
-//! The apply thread only collects shared rows, and `work.rs` renders long answers on other threads.
+//! The cost of a request is bounded before it is paid. `quorate_catalog::limits` bounds what a
+//! proposal may write.
+//! The apply thread only collects shared rows, and `quorate_catalog::work` renders long answers on other threads.
 //!
 //! Answers and error texts are those of Consul, because clients match them.
 
 mod access;
-mod acl;
-mod agent;
 mod cache;
 mod commands;
 mod consul;
-mod definitions;
 mod dns;
 mod duties;
 mod endpoints;
 mod entrance;
 mod exchange;
-mod files;
-mod formats;
 #[cfg(test)]
 mod fuzz;
 mod http;
-mod import;
-mod limits;
 mod links;
 mod memory;
 mod node_health;
-mod probes;
-mod queries;
-mod refusal;
-mod registrations;
 mod remote;
 mod roll;
-mod sessions;
 mod settings;
 mod start;
-mod store;
 mod tallies;
-mod work;
 
 pub use commands::{CommandError, LocalAgent};
 pub use consul::Consul;
 pub use dns::DnsPort;
 pub use endpoints::agent::monitor::LogMonitor;
 pub use entrance::{Admission, Arrivals};
-pub use files::StateError;
 pub use http::Visitor;
 pub use links::Links;
 pub use node_health::maintain;
+pub use quorate_agent::files::StateError;
 pub use settings::{Addresses, Network, Ports, Security, Settings, SettingsError, Source};
 pub use start::{Host, Prepared, StartError};
 

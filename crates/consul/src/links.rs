@@ -9,12 +9,12 @@ use std::time::Duration;
 use quorate_link::Protection;
 use quorate_net::tls::{TlsError, TlsServer};
 use quorate_net::url::Url;
+use quorate_node::runtime::StopReason;
 use tokio::net::lookup_host;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use crate::settings::{Network, Security, Settings};
-use quorate_node::runtime::StopReason;
 
 /// A name that takes longer to resolve is left for the next attempt.
 const RESOLUTION_MAX: Duration = Duration::from_secs(5);

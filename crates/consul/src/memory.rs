@@ -4,10 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use quorate_agent::files::{self, StateError};
 use serde::{Deserialize, Serialize};
 use tokio::task::spawn_blocking;
-
-use crate::files::{self, StateError};
 
 const NAME: &str = "consul-node";
 
@@ -75,7 +74,7 @@ impl Memory {
         if let Err(error) = self
             .change(|it| {
                 (it.servers, it.founders, it.earlier_founders) =
-                    (servers, BTreeSet::new(), Vec::new())
+                    (servers, BTreeSet::new(), Vec::new());
             })
             .await
         {
@@ -88,9 +87,12 @@ impl Memory {
 fn a_file_of_version_1_loads() {
     let body = r#"{"id":"i","secret":"s","servers":["http://a:1"],"founders":["http://b:1"],"earlier_founders":[["http://c:1"]],"tokens":{"dns":"t"}}"#;
     let directory = tempfile::tempdir().unwrap();
-    let digest = crate::formats::hex(&crate::formats::sha256(body.as_bytes()));
+    let digest = quorate_catalog::formats::hex(&quorate_catalog::formats::sha256(body.as_bytes()));
     std::fs::write(directory.path().join("consul-node"), format!("1 {digest}\n{body}")).unwrap();
-    assert_eq!(crate::formats::json::encode(&*Memory::load(directory.path()).unwrap().get()), body);
+    assert_eq!(
+        quorate_catalog::formats::json::encode(&*Memory::load(directory.path()).unwrap().get()),
+        body
+    );
 }
 
 #[cfg(test)]

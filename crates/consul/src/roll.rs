@@ -5,13 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use quorate_catalog::definitions::{AgentMark, CheckDetails, NODE_CHECK};
+use quorate_catalog::formats::json;
 use quorate_pilot::attachment::ANSWER_MS_MAX;
 use quorate_raft::NodeId;
 use quorate_registry::{Check, Node, Operation, Registry, Stored, Verb};
 
 use crate::consul::lock;
-use crate::definitions::{AgentMark, CheckDetails, NODE_CHECK};
-use crate::formats::json;
 use crate::remote::{Identity, Pulse};
 
 /// The node of an agent that is no server.

@@ -11,6 +11,9 @@ use std::fmt::Display;
 use std::io;
 use std::path::PathBuf;
 
+use quorate_agent::registrations::Registrations;
+use quorate_catalog::definitions::{CheckDefinition, ServiceDefinition, check_meta};
+use quorate_catalog::formats::{GoDuration, is_uuid, json};
 use serde::Deserialize;
 use thiserror::Error;
 
@@ -20,9 +23,6 @@ pub use self::network::Network;
 pub use self::security::Security;
 use self::security::{AutoEncrypt, Tls};
 pub(crate) use self::sources::texts;
-use crate::definitions::{CheckDefinition, ServiceDefinition, check_meta};
-use crate::formats::{GoDuration, is_uuid, json};
-use crate::registrations::Registrations;
 
 /// A part of the configuration. Later parts replace values, and add to lists.
 #[derive(Clone, Debug, PartialEq, Eq)]

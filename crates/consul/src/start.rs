@@ -5,24 +5,24 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
+use quorate_agent::files::{self, StateError};
+use quorate_agent::probes::Descriptors;
+use quorate_agent::{self as agent, Agent, Options};
+use quorate_catalog::formats::{is_uuid, json, random_uuid};
+use quorate_catalog::refusal::Refusal;
+use quorate_catalog::store::Store;
+use quorate_catalog::work::Workers;
 use quorate_service::{Backend, Site};
 use thiserror::Error;
 use tokio::sync::{Semaphore, watch};
 
-use crate::agent::{self, Agent, Options};
 use crate::consul::{Consul, Role, Server, TokenKind};
 use crate::dns;
 use crate::endpoints::cluster::members::node_id;
-use crate::files::{self, StateError};
-use crate::formats::{is_uuid, json, random_uuid};
 use crate::links::Links;
 use crate::memory::Memory;
-use crate::probes::Descriptors;
-use crate::refusal::Refusal;
 use crate::remote::{Client, Identity};
 use crate::settings::{Settings, SettingsError, Source};
-use crate::store::Store;
-use crate::work::Workers;
 
 /// Why the API cannot start.
 #[derive(Debug, Error)]
@@ -184,7 +184,7 @@ impl Prepared {
             links,
             given_tokens: Mutex::new(persisted.unwrap_or_default()),
             visitors: Mutex::default(),
-            workers: Workers::new(),
+            workers: Workers::default(),
             dns_connections: Arc::new(Semaphore::new(dns::CONNECTIONS_MAX)),
             recursions: Semaphore::new(dns::RECURSIONS_MAX),
             tallies: Default::default(),

@@ -64,7 +64,7 @@ impl Doors {
                 loop {
                     match listener.accept().await {
                         Ok((Socket::Tcp(stream), _)) => {
-                            _ = stream.into_std().map(|it| sender.try_send(it))
+                            _ = stream.into_std().map(|it| sender.try_send(it));
                         }
                         _ => tokio::time::sleep(ACCEPT_PAUSE).await,
                     }

@@ -65,7 +65,7 @@ impl Lobby {
         // A Unix socket's file lasts as long as these.
         tasks.spawn(async move {
             let _kept = kept;
-            std::future::pending().await
+            std::future::pending::<()>().await;
         });
         // Hosts must finish booting while the servers are down.
         notify::ready();

@@ -113,6 +113,8 @@ const MOVES: &[Move] = &[
     Move { from: "quorate_node::runtime", to: "quorate_runtime" },
     Move { from: "quorate_api", to: "quorate_service" },
     Move { from: "quorate_api::etcd", to: "quorate_service" },
+    Move { from: "quorate_consul", to: "quorate_agent" },
+    Move { from: "quorate_consul", to: "quorate_catalog" },
 ];
 
 /// Repeats each filter for the places to which its code has moved.

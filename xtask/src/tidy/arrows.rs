@@ -18,6 +18,8 @@ const RUNNING: &[&str] = &[
     "api",
     "console",
     "link",
+    "catalog",
+    "agent",
     "consul",
     "raft-node",
     "client",
@@ -27,11 +29,21 @@ const RUNNING: &[&str] = &[
     "server",
 ];
 /// Crates that serve clients.
-const SERVING: &[&str] =
-    &["api", "console", "link", "consul", "raft-node", "client", "member", "server"];
+const SERVING: &[&str] = &[
+    "api",
+    "console",
+    "link",
+    "catalog",
+    "agent",
+    "consul",
+    "raft-node",
+    "client",
+    "member",
+    "server",
+];
 /// Crates that speak gRPC, and `service`, whose `compat` names a status code.
 const GRPC: &[&str] =
-    &["service", "api", "consul", "raft-node", "client", "migration", "member", "server"];
+    &["service", "api", "agent", "consul", "raft-node", "client", "migration", "member", "server"];
 /// Crates with protobuf messages.
 const ENCODING: &[&str] = &[
     "net",
@@ -147,8 +159,8 @@ mod tests {
             what,
             [
                 "`wal` must not depend on `kv` (ARCHITECTURE.md)",
-                "only net, runtime, quorate, node, service, api, console, link, consul, raft-node, client, \
-                 migration, archive, member, server may depend on `tokio`"
+                "only net, runtime, quorate, node, service, api, console, link, catalog, agent, \
+                 consul, raft-node, client, migration, archive, member, server may depend on `tokio`"
             ]
         );
     }

@@ -90,10 +90,10 @@ unsafe fn forget_interface(header: &libc::msghdr) {
         let message = libc::CMSG_FIRSTHDR(header);
         match message.as_ref().map(|it| (it.cmsg_level, it.cmsg_type)) {
             Some((libc::IPPROTO_IP, libc::IP_PKTINFO)) => {
-                (*libc::CMSG_DATA(message).cast::<libc::in_pktinfo>()).ipi_ifindex = 0
+                (*libc::CMSG_DATA(message).cast::<libc::in_pktinfo>()).ipi_ifindex = 0;
             }
             Some((libc::IPPROTO_IPV6, libc::IPV6_PKTINFO)) => {
-                (*libc::CMSG_DATA(message).cast::<libc::in6_pktinfo>()).ipi6_ifindex = 0
+                (*libc::CMSG_DATA(message).cast::<libc::in6_pktinfo>()).ipi6_ifindex = 0;
             }
             _ => {}
         }

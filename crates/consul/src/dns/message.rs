@@ -8,9 +8,9 @@ use domain::base::message_builder::{HashCompressor, MessageBuilder};
 use domain::base::name::NameBuilder;
 use domain::base::{Message, Name, Serial, ToName, Ttl};
 use domain::rdata::{A, Aaaa, Cname, Ns, Ptr, Soa, Srv, Txt, ZoneRecordData};
+use quorate_catalog::formats::now;
 
 use super::records::{Data, Found, Record};
-use crate::formats::now;
 use crate::settings::{Dns, Settings};
 
 /// The size of an answer over UDP without EDNS (RFC 1035, section 2.3.4).

@@ -14,21 +14,19 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use domain::base::iana::OptRcode;
+use quorate_catalog::work::{Steps, Work};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
+use self::names::Subject;
+use self::records::Found;
+use crate::consul::Consul;
+use crate::remote::Question;
 pub(crate) use message::{Query, Transport};
 pub(crate) use places::find;
 pub(crate) use recursion::RECURSIONS_MAX;
-
-use self::names::Subject;
-use self::records::Found;
-
-use crate::consul::Consul;
-use crate::remote::Question;
-use crate::work::{Steps, Work};
 
 /// Queries over UDP that are answered at once. Further ones wait in the socket's buffer.
 const QUERIES_MAX: usize = 1024;

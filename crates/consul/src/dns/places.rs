@@ -5,19 +5,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::http::StatusCode;
+use quorate_catalog::acl::{Resource, Rights};
+use quorate_catalog::definitions::{NODE_CHECK, ServiceDetails};
+use quorate_catalog::formats::json;
+use quorate_catalog::queries::{self, Selector};
+use quorate_catalog::refusal::Refusal;
+use quorate_catalog::work::{Steps, Work};
 use quorate_registry::{Health, Node, Placement, Registry};
 use quorate_service::Consistency;
 use tokio::time::timeout;
 
 use crate::access;
-use crate::acl::{Resource, Rights};
 use crate::consul::{Consul, TokenKind};
-use crate::definitions::{NODE_CHECK, ServiceDetails};
-use crate::formats::json;
-use crate::queries::{self, Selector};
-use crate::refusal::Refusal;
 use crate::remote::{Client, Freshness, Inquiry, Message, Place, Places, Question};
-use crate::work::{Steps, Work};
 
 /// How long a server waits for a leader before it answers from its own data.
 const LEADER_PATIENCE: Duration = Duration::from_millis(400);

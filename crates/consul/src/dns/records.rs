@@ -5,17 +5,17 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use domain::base::iana::{OptRcode, Rtype};
+use quorate_catalog::definitions::SERVER_SERVICE;
+use quorate_catalog::formats::{GoDuration, hex};
+use quorate_catalog::refusal::Refusal;
+use quorate_catalog::work::{Steps, Work};
 use quorate_net::random_u64;
 
 use super::names::{self, Subject, Zone};
 use super::{places, recursion};
 use crate::consul::Consul;
-use crate::definitions::SERVER_SERVICE;
-use crate::formats::{GoDuration, hex};
-use crate::refusal::Refusal;
 use crate::remote::{Place, Places, Question};
 use crate::settings::Dns;
-use crate::work::{Steps, Work};
 
 /// The members in an answer about the zone.
 const NAME_SERVERS_MAX: usize = 3;
@@ -91,7 +91,7 @@ pub(super) async fn look_up(
     for item in found.items.iter_mut().filter(names_a_host).take(FOLLOWED_TARGETS_MAX) {
         match &item.data {
             Data::Service { target, .. } => {
-                item.additional = Box::pin(follow(consul, target.clone(), Rtype::A)).await
+                item.additional = Box::pin(follow(consul, target.clone(), Rtype::A)).await;
             }
             Data::Alias(target) => {
                 let kind = if kind == Rtype::AAAA { kind } else { Rtype::A };
@@ -122,7 +122,7 @@ async fn follow(consul: &Arc<Consul>, mut name: String, kind: Rtype) -> Vec<Reco
         );
         match records.last() {
             Some((_, Data::Alias(next))) if records.iter().all(|(owner, _)| owner != next) => {
-                name.clone_from(next)
+                name.clone_from(next);
             }
             _ => break,
         }

@@ -4,6 +4,9 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use quorate_catalog::definitions::{AgentMark, agent_check};
+use quorate_catalog::formats::{GoDuration, now};
+use quorate_catalog::refusal::Refusal;
 use quorate_link::Connection;
 use quorate_pilot::attachment::ANSWER_MS_MAX;
 use quorate_pilot::liveness::{Liveness, Shown, TICK_MS, Verdict};
@@ -13,11 +16,7 @@ use quorate_service::Consistency;
 use tokio::time::{sleep, timeout};
 
 use crate::consul::{Consul, lock};
-use crate::definitions::AgentMark;
-use crate::definitions::agent_check;
 use crate::entrance::peer_urls;
-use crate::formats::{GoDuration, now};
-use crate::refusal::Refusal;
 use crate::remote::{Message, Pulse, ask, dial};
 use crate::roll::{Checked, Host};
 
@@ -45,7 +44,7 @@ pub(super) async fn run(consul: &Arc<Consul>) {
             let duty = async {
                 match leader {
                     Some(leader) if leader == backend.info().member_id => {
-                        judge(consul, leader).await
+                        judge(consul, leader).await;
                     }
                     Some(leader) => report(consul, leader).await,
                     None => std::future::pending().await,
@@ -183,7 +182,7 @@ fn log(host: &Host, verdict: Verdict) {
         Verdict::Fail => tracing::warn!(node, "an agent sends no heartbeats; its node is critical"),
         Verdict::Revive => tracing::info!(node, "an agent is back"),
         Verdict::Remove => {
-            tracing::info!(node, "removed a node that has failed for reconnect_timeout")
+            tracing::info!(node, "removed a node that has failed for reconnect_timeout");
         }
     }
 }

@@ -8,12 +8,12 @@ mod watches;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use quorate_agent::synchronize;
+use quorate_catalog::acl::tokens;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
 use self::own_node::OwnCatalog;
-use crate::acl::tokens;
-use crate::agent::synchronize;
 use crate::consul::{Consul, Role, Server, lock};
 use crate::remote::RemoteCatalog;
 use crate::settings::texts;
@@ -50,7 +50,7 @@ impl Consul {
         match client.leave().await {
             Ok(()) => tracing::info!("left the cluster"),
             Err(error) => {
-                tracing::warn!(%error, "cannot leave the cluster; this node will be marked as failed")
+                tracing::warn!(%error, "cannot leave the cluster; this node will be marked as failed");
             }
         }
     }

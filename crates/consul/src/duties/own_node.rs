@@ -3,17 +3,16 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
+use quorate_agent::{Catalog, Enrolled, Space, removed};
+use quorate_catalog::acl::tokens;
+use quorate_catalog::definitions::{SERVER_SERVICE, ServiceDefinition, member_of, node_check};
+use quorate_catalog::refusal::Refusal;
 use quorate_registry::{Command, Health, Operation, Registry, Row, Scope, Service, Verb};
 use quorate_service::members::ClusterMember;
 
 use crate::EMULATED_VERSION;
-use crate::acl::tokens;
-use crate::agent::{Catalog, Enrolled, Space, removed};
 use crate::consul::Consul;
-use crate::definitions::{SERVER_SERVICE, ServiceDefinition};
-use crate::definitions::{member_of, node_check};
 use crate::node_health::{KEY_LABEL, LINK_LABEL};
-use crate::refusal::Refusal;
 
 pub(crate) struct OwnCatalog<'a>(pub(crate) &'a Consul);
 

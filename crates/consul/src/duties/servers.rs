@@ -5,6 +5,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_catalog::definitions::{NODE_CHECK, SERVER_SERVICE, ServiceDetails, member_of};
+use quorate_catalog::formats::json;
+use quorate_catalog::refusal::Refusal;
 use quorate_net::url::Url;
 use quorate_pilot::autopilot::{self, DEAD_MS};
 use quorate_raft::{NodeId, Role};
@@ -15,14 +18,10 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use crate::consul::Consul;
-use crate::definitions::member_of;
-use crate::definitions::{NODE_CHECK, SERVER_SERVICE, ServiceDetails};
 use crate::endpoints::cluster::operator::Autopilot;
 use crate::entrance::{announce, peer_urls};
-use crate::formats::json;
 use crate::links::resolve;
 use crate::node_health::{KEY_LABEL, LINK_LABEL};
-use crate::refusal::Refusal;
 use crate::remote::{Message, ask, dial};
 
 const INTERVAL: Duration = Duration::from_millis(500);

@@ -6,6 +6,9 @@ use std::time::Duration;
 use axum::body::Bytes;
 use axum::http::Request;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use quorate_agent::probes::{script, web};
+use quorate_catalog::limits::OUTPUT_BYTES_MAX;
+use quorate_catalog::refusal::Refusal;
 use quorate_net::tls::ClientTlsOptions;
 use quorate_registry::Health;
 use serde_json::Value;
@@ -13,9 +16,6 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use crate::consul::Consul;
-use crate::limits::OUTPUT_BYTES_MAX;
-use crate::probes::{script, web};
-use crate::refusal::Refusal;
 use crate::settings::Watch;
 
 /// The pause after a failed query doubles from the first to the second.

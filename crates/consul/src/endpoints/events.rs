@@ -1,18 +1,17 @@
 //! `/v1/event`: short messages to all agents. Consul spreads them by gossip; here they are in the log.
 
+use quorate_catalog::acl::{Level, Resource};
+use quorate_catalog::formats::pattern::Patterns;
+use quorate_catalog::formats::{Base64, json, uuid};
+use quorate_catalog::refusal::Refusal;
+use quorate_catalog::store::document;
+use quorate_catalog::work::{Steps, Work};
 use quorate_net::random_u64;
 use quorate_registry::{Registry, Row, Scope, Verb};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::acl::{Level, Resource};
 use crate::exchange::{Answer, Call};
-use crate::formats::pattern::Patterns;
-use crate::formats::{Base64, json, uuid};
-use crate::refusal::Refusal;
-
-use crate::store::document;
-use crate::work::{Steps, Work};
 
 const COLLECTION: &str = "events";
 /// The latest events are kept.

@@ -1,15 +1,15 @@
 //! `/v1/kv`: keys and their locks.
 
 use axum::http::StatusCode;
+use quorate_catalog::acl::{Level, Resource};
+use quorate_catalog::formats::Base64;
+use quorate_catalog::limits;
+use quorate_catalog::refusal::Refusal;
+use quorate_catalog::work::Work;
 use quorate_registry::{Entry, Failure, Indexed, Operation, Scope, Stored, Verb};
 use serde::Serialize;
 
-use crate::acl::{Level, Resource};
 use crate::exchange::{Answer, Call, List, Reply};
-use crate::formats::Base64;
-use crate::limits;
-use crate::refusal::Refusal;
-use crate::work::Work;
 
 /// A key in an answer. The fields have Consul's order, because scripts cut values out of the text.
 #[derive(Serialize)]

@@ -1,19 +1,19 @@
 //! `/v1/query`: manages and runs prepared queries.
 
+use quorate_catalog::acl::{Level, Resource, Rights, denied};
+use quorate_catalog::formats::{json, random_uuid};
+use quorate_catalog::limits::check_count;
+use quorate_catalog::queries::{self, BY_ID, COLLECTION, Query};
+use quorate_catalog::refusal::Refusal;
+use quorate_catalog::work::Steps;
 use quorate_net::random_u64;
 use quorate_registry::{Document, Indexed, Registry, Scope, Verb};
 use serde::Serialize;
 use serde_json::{Value, json};
 
 use crate::access;
-use crate::acl::{Level, Resource, Rights, denied};
 use crate::endpoints::catalog::render;
 use crate::exchange::{Answer, Call, List, Reply, with_leader_headers};
-use crate::formats::{json, random_uuid};
-use crate::limits::check_count;
-use crate::queries::{self, BY_ID, COLLECTION, Query};
-use crate::refusal::Refusal;
-use crate::work::Steps;
 
 /// Each change reads all queries.
 const QUERIES_MAX: usize = 4096;

@@ -1,16 +1,14 @@
 //! `/v1/session`: sessions, which hold locks.
 
+use quorate_catalog::acl::{Level, Resource};
+use quorate_catalog::formats::{json, random_uuid};
+use quorate_catalog::limits;
+use quorate_catalog::refusal::Refusal;
+use quorate_catalog::sessions::{Definition, TTL_MIN};
 use quorate_registry::{Failure, Indexed, Operation, Registry, Row, Scope, Session, Stored};
-
 use serde_json::{Value, json};
 
-use crate::acl::{Level, Resource};
-
 use crate::exchange::{Answer, Call, List};
-use crate::formats::{json, random_uuid};
-use crate::limits;
-use crate::refusal::Refusal;
-use crate::sessions::{Definition, TTL_MIN};
 
 pub(crate) async fn create(call: &Call) -> Answer {
     let mut definition: Definition = call.decode().await?;

@@ -1,18 +1,18 @@
 //! `/v1/txn`: several operations on keys and the catalog, all or none.
 
 use axum::http::StatusCode;
+use quorate_catalog::acl::{Level, Resource, Rights};
+use quorate_catalog::definitions::{CatalogCheck, CatalogNode, ServiceDefinition};
+use quorate_catalog::formats::{Base64, json};
+use quorate_catalog::limits;
+use quorate_catalog::refusal::Refusal;
 use quorate_registry::{Entry, Failure, Operation, Outcome, Row, Verb};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::kv::Pair;
-use crate::acl::{Level, Resource, Rights};
-use crate::definitions::{CatalogCheck, CatalogNode, ServiceDefinition};
 use crate::endpoints::catalog::{self, render};
 use crate::exchange::{Answer, Call, List, with_leader_headers};
-use crate::formats::{Base64, json};
-use crate::limits;
-use crate::refusal::Refusal;
 
 const OPERATIONS_MAX: usize = 128;
 /// How many `get-tree` may cover the same key. Each reads it, whatever the rights of the client.

@@ -6,6 +6,8 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use quorate_agent::files::StateError;
+use quorate_catalog::refusal::Refusal;
 use quorate_link::Connection;
 use quorate_net::identity::{cluster_id, member_id};
 use quorate_net::url::Url;
@@ -17,9 +19,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::{Arrivals, serve};
 use crate::consul::{Consul, lock};
-use crate::files::StateError;
 use crate::links::{resolve, urls};
-use crate::refusal::Refusal;
 use crate::remote::{Message, UNREACHABLE, Welcome, ask, dial, unreachable};
 
 /// Links that a server without a cluster serves at once.
@@ -181,7 +181,7 @@ impl Consul {
                 Ok((_, Welcome::Forming(greeting))) if greeting.address == own.address => {}
                 Ok((_, Welcome::Forming(greeting))) => round.greetings.push(greeting),
                 Ok((connection, Welcome::Member { cluster, ids, servers })) => {
-                    round.members.push(Answered { connection, cluster, ids, servers })
+                    round.members.push(Answered { connection, cluster, ids, servers });
                 }
                 Err(error) if error.status != UNREACHABLE => round.problem = Some(error),
                 Err(error) => {
@@ -189,7 +189,7 @@ impl Consul {
                         .problem
                         .into_iter()
                         .chain([error])
-                        .min_by_key(|it| (it.status, it.text.clone()))
+                        .min_by_key(|it| (it.status, it.text.clone()));
                 }
             }
         }

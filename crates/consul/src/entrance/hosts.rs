@@ -6,18 +6,19 @@
 use std::collections::BTreeMap;
 
 use axum::http::StatusCode;
+use quorate_agent::{Enrolled, removed};
+use quorate_catalog::acl::{Level, Resource};
+use quorate_catalog::definitions::{
+    AgentMark, CheckDetails, NODE_CHECK, SERVER_SERVICE, ServiceDetails, agent_check,
+};
+use quorate_catalog::formats::json;
+use quorate_catalog::limits;
+use quorate_catalog::refusal::Refusal;
 use quorate_registry::{Check, Health, Node, Operation, Registry, Row, Stored, Verb};
 use quorate_service::Consistency;
 
 use crate::access;
-use crate::acl::{Level, Resource};
-use crate::agent::{Enrolled, removed};
 use crate::consul::Consul;
-use crate::definitions::agent_check;
-use crate::definitions::{AgentMark, CheckDetails, NODE_CHECK, SERVER_SERVICE, ServiceDetails};
-use crate::formats::json;
-use crate::limits;
-use crate::refusal::Refusal;
 use crate::remote::Identity;
 use crate::roll::{Checked, Host};
 

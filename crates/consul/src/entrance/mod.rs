@@ -9,6 +9,9 @@ use std::time::Duration;
 use axum::body::{Body, to_bytes};
 use axum::http::{Request, Response};
 use percent_encoding::percent_decode_str;
+use quorate_catalog::acl::{Level, Resource};
+use quorate_catalog::formats::{json, now, sha256};
+use quorate_catalog::refusal::Refusal;
 use quorate_link::{Entrance, Guest, Mode};
 use quorate_net::tls::TlsError;
 use quorate_net::url::Url;
@@ -19,19 +22,15 @@ use serde::Serialize;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::timeout;
 
-pub use formation::Admission;
-pub(crate) use formation::{announce, peer_urls};
-
 use crate::access;
-use crate::acl::{Level, Resource};
 use crate::consul::{Consul, lock};
 use crate::dns;
 use crate::exchange::{Answer, Relayed, Reply};
-use crate::formats::{json, now, sha256};
 use crate::links::Links;
-use crate::refusal::Refusal;
 use crate::remote::{Hello, Message, NODE_HEADER, PATH, Welcome};
 use crate::settings::Security;
+pub use formation::Admission;
+pub(crate) use formation::{announce, peer_urls};
 
 /// A message before the guest is admitted, and after that.
 const HELLO_BYTES_MAX: usize = 16 << 10;
@@ -210,7 +209,7 @@ impl Visit {
         let proof = security.key_proof();
         if !proof.is_empty() && sha256(proof.as_bytes()) != sha256(hello.key_proof.as_bytes()) {
             return Err(Refusal::forbidden(
-                "the server requires its key: set encrypt as on the servers",
+                "the key is missing or differs: set encrypt as on the servers",
             ));
         }
         if security.requires_certificates && self.guest.certificate.is_none() {

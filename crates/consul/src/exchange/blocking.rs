@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use quorate_catalog::formats::GoDuration;
+use quorate_catalog::refusal::Refusal;
 use quorate_net::random_u64;
 use quorate_node::duration::parse_duration;
 use quorate_registry::Registry;
@@ -10,8 +12,6 @@ use tokio::time::{Instant, sleep_until};
 
 use super::call::Call;
 use super::reply::Origin;
-use crate::formats::GoDuration;
-use crate::refusal::Refusal;
 
 const WAIT_DEFAULT: Duration = Duration::from_secs(300);
 const WAIT_MAX: Duration = Duration::from_secs(600);

@@ -7,6 +7,12 @@ use std::time::{Duration, Instant};
 use axum::body::{Body, Bytes};
 use axum::http::{HeaderMap, Request, header};
 use http_body_util::{BodyExt, LengthLimitError, Limited};
+use quorate_catalog::acl::Rights;
+use quorate_catalog::formats::filter::Filter;
+use quorate_catalog::formats::json;
+use quorate_catalog::limits::{BODY_BYTES_MAX, check_count};
+use quorate_catalog::refusal::Refusal;
+use quorate_catalog::store::Store;
 use quorate_registry::{Registry, Scope};
 use quorate_service::{CertificateName, Consistency};
 use serde::Serialize;
@@ -16,14 +22,8 @@ use serde_json::ser::{PrettyFormatter, Serializer};
 
 use super::reply::{Answer, Origin, Reply};
 use crate::access;
-use crate::acl::Rights;
 use crate::consul::{Consul, TokenKind, lock};
-use crate::formats::filter::Filter;
-use crate::formats::json;
-use crate::limits::{BODY_BYTES_MAX, check_count};
-use crate::refusal::Refusal;
 use crate::settings::Settings;
-use crate::store::Store;
 
 /// How long a client may pause within a body.
 const BODY_PAUSE_MAX: Duration = Duration::from_secs(30);

@@ -6,12 +6,12 @@ use std::io;
 
 use axum::body::{Body, Bytes};
 use axum::http::StatusCode;
+use quorate_catalog::refusal::Refusal;
+use quorate_catalog::work::{Steps, Work};
 use serde::{Serialize, Serializer};
 
 use super::call::Call;
 use super::reply::{Answer, Reply};
-use crate::refusal::Refusal;
-use crate::work::{Steps, Work};
 
 /// Answers repeat stored data, such as the checks of a node for each of its services.
 const ANSWER_BYTES_MAX: usize = 256 << 20;

@@ -4,9 +4,8 @@ use std::fmt::Display;
 
 use axum::body::Body;
 use axum::http::{HeaderValue, Response, StatusCode};
+use quorate_catalog::refusal::Refusal;
 use quorate_registry::Scope;
-
-use crate::refusal::Refusal;
 
 pub(crate) type Answer = Result<Reply, Refusal>;
 

@@ -9,13 +9,13 @@ use std::time::Instant;
 use axum::body::{Body, to_bytes};
 use axum::http::{Method, Request, Response, StatusCode};
 use percent_encoding::percent_decode_str;
+use quorate_catalog::refusal::Refusal;
 use serde_json::Value;
 
 use self::routes::Route;
 pub use self::visitors::Visitor;
 use crate::consul::Consul;
 use crate::exchange::{Answer, Blocking, Call, Reply, with_leader_headers};
-use crate::refusal::Refusal;
 use crate::remote::{HELD_HEADER, relay};
 
 impl Consul {

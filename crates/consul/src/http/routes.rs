@@ -3,15 +3,15 @@
 use std::pin::Pin;
 
 use axum::http::Method;
+use quorate_catalog::acl::policies::{Policy, Role};
+use quorate_catalog::refusal::Refusal;
 
-use crate::acl::policies::{Policy, Role};
 use crate::endpoints::acl::{policies, templates, tokens};
 use crate::endpoints::agent::{self, information, metrics, monitor};
 use crate::endpoints::catalog::{health, reads, writes};
 use crate::endpoints::cluster::{members, operator, snapshot};
 use crate::endpoints::{events, kv, queries, sessions, txn};
 use crate::exchange::{Answer, Call};
-use crate::refusal::Refusal;
 
 type Endpoint = for<'a> fn(&'a Call) -> Pin<Box<dyn Future<Output = Answer> + Send + 'a>>;
 

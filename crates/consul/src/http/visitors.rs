@@ -6,10 +6,10 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::http::{Request, StatusCode};
 use percent_encoding::percent_decode_str;
+use quorate_catalog::refusal::Refusal;
 
 use crate::consul::{Consul, lock};
 use crate::exchange::Reply;
-use crate::refusal::Refusal;
 use crate::settings::Settings;
 
 /// The connection of a client. It counts towards the client's limit until its last copy is dropped.

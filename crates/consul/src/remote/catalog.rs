@@ -1,11 +1,11 @@
 //! How an agent without a member reaches the catalog: through its server, and with its tokens.
 
+use quorate_agent::{Catalog, Enrolled, Space};
+use quorate_catalog::refusal::Refusal;
 use quorate_registry::{Operation, Row};
 
 use super::{Client, Message};
-use crate::agent::{Catalog, Enrolled, Space};
 use crate::consul::{Consul, TokenKind, lock};
-use crate::refusal::Refusal;
 
 pub(crate) struct RemoteCatalog<'a> {
     pub(crate) consul: &'a Consul,

@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use quorate_catalog::refusal::Refusal;
 use quorate_link::Connection;
 use quorate_net::random_u64;
 use quorate_net::rate_limit::RateLimit;
@@ -20,7 +21,6 @@ use crate::access::Entitlement;
 use crate::cache::Cache;
 use crate::consul::{Consul, lock};
 use crate::links::{resolve, urls};
-use crate::refusal::Refusal;
 
 /// How long a request waits for the agent to find another server.
 const SEARCH_PATIENCE: Duration = Duration::from_secs(5);

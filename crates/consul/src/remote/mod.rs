@@ -12,6 +12,8 @@ use std::net::IpAddr;
 
 use axum::body::{Body, to_bytes};
 use axum::http::{Request, StatusCode};
+use quorate_catalog::formats::{GoDuration, hex, json, sha256};
+use quorate_catalog::refusal::Refusal;
 use quorate_link::{Connection, LinkError};
 use quorate_net::url::Url;
 use quorate_pilot::formation::Greeting;
@@ -19,13 +21,10 @@ use quorate_registry::{Node, Operation};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use crate::consul::{Consul, TokenKind};
 pub(crate) use catalog::RemoteCatalog;
 pub(crate) use client::Client;
 pub(crate) use relay::{HELD_HEADER, NODE_HEADER, relay};
-
-use crate::consul::{Consul, TokenKind};
-use crate::formats::{GoDuration, hex, json, sha256};
-use crate::refusal::Refusal;
 
 pub(crate) const PATH: &str = "/link";
 /// The answer to a message. The largest lists the services and checks of a node.

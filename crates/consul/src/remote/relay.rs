@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use axum::body::{Body, Bytes, HttpBody as _, to_bytes};
 use axum::http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, Uri, header};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use quorate_catalog::refusal::Refusal;
 use quorate_link::LinkError;
 use tokio::sync::watch;
 
@@ -15,7 +16,6 @@ use super::Client;
 use super::client::ATTEMPTS_MAX;
 use crate::consul::{Consul, lock};
 use crate::exchange::Call;
-use crate::refusal::Refusal;
 
 /// The name of the agent's node, with percent escapes. It gives no rights.
 pub(crate) const NODE_HEADER: &str = "x-quorate-node";

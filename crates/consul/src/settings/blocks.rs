@@ -1,18 +1,18 @@
 //! The blocks of the configuration that only this crate reads.
 
 use std::collections::BTreeMap;
-
-use axum::http::{HeaderMap, HeaderName, HeaderValue};
-use serde::Deserialize;
-
-use super::{SettingsError, invalid};
-use crate::formats::GoDuration;
-use crate::formats::cidr::Cidr;
-use crate::limits::BODY_BYTES_MAX;
 use std::fs::{self, Permissions};
 use std::io;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
+
+use axum::http::{HeaderMap, HeaderName, HeaderValue};
+use quorate_catalog::formats::GoDuration;
+use quorate_catalog::formats::cidr::Cidr;
+use quorate_catalog::limits::BODY_BYTES_MAX;
+use serde::Deserialize;
+
+use super::{SettingsError, invalid};
 
 #[derive(Deserialize, Default)]
 #[serde(default)]

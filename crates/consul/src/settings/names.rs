@@ -3,9 +3,8 @@
 
 use std::fmt;
 
+use quorate_catalog::formats::json::is_same_name;
 use serde_json::{Map, Value};
-
-use crate::formats::json::is_same_name;
 
 /// A block of settings.
 struct Block {
@@ -269,7 +268,7 @@ fn restricts(name: &str, value: &Value) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::formats::hcl;
+    use quorate_catalog::formats::hcl;
 
     /// The only finding, and whether it is fatal.
     fn finding(text: &str) -> (String, bool) {

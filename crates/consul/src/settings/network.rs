@@ -2,13 +2,13 @@
 
 use std::net::{IpAddr, SocketAddr};
 
+use quorate_catalog::definitions::CatalogNode;
+use quorate_catalog::formats::templates;
 use quorate_net::interfaces;
 use quorate_net::url::Url;
+use quorate_registry::Node;
 
 use super::{Settings, SettingsError, invalid};
-use crate::definitions::CatalogNode;
-use crate::formats::templates;
-use quorate_registry::Node;
 
 const SERVER_PORT: i32 = 8300;
 /// Consul's gossip port, which addresses to join name or imply.

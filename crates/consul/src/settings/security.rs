@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use quorate_catalog::formats::hex;
 use quorate_link::{Entrance, Protection};
 use quorate_net::tls::{
     ClientTlsOptions, PeerCertificate, ServerNames, TlsClient, TlsError, TlsOptions, TlsServer,
@@ -13,7 +14,6 @@ use ring::hmac;
 use serde::Deserialize;
 
 use super::{Settings, SettingsError, invalid};
-use crate::formats::hex;
 
 /// The block `tls`.
 #[derive(Default, Deserialize, PartialEq)]

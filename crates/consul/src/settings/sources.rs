@@ -2,11 +2,11 @@
 
 use std::path::{Path, PathBuf};
 
+use quorate_catalog::formats::hcl;
+use quorate_catalog::formats::json::{decode, is_same_name};
 use serde_json::{Map, Value, json};
 
 use super::{Settings, SettingsError, Source, invalid, names};
-use crate::formats::hcl;
-use crate::formats::json::{decode, is_same_name};
 
 /// Other names of lists. `start_join` differs from `retry_join` only in giving up.
 const SYNONYMS: [(&str, &str); 3] =

@@ -183,7 +183,7 @@ async fn a_reload_applies_settings_and_a_bad_one_changes_nothing() {
             host.path("settings.hcl"),
             format!("server = true, bootstrap = true, auto_reload_config = true\n{more}"),
         )
-        .unwrap()
+        .unwrap();
     };
     write(
         r#"node_meta { rack = "r1" } limits { kv_max_value_size = 4 }

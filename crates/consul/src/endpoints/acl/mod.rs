@@ -5,11 +5,11 @@ pub(crate) mod templates;
 pub(crate) mod tokens;
 
 use axum::http::StatusCode;
+use quorate_catalog::acl::{Level, Resource};
+use quorate_catalog::refusal::Refusal;
 use quorate_registry::{Document, Row, Stored};
 
-use crate::acl::{Level, Resource};
 use crate::exchange::Call;
-use crate::refusal::Refusal;
 
 fn require_enabled(call: &Call) -> Result<(), Refusal> {
     if call.rights.is_enforced() {

@@ -1,19 +1,19 @@
 //! Lists, reads and changes policies and roles.
 
+use quorate_catalog::acl::directory::Excerpt;
+use quorate_catalog::acl::policies::{
+    Body, Link, Named, Policy, Role, id_of, is_linked, name_kind, operations, render,
+};
+use quorate_catalog::acl::{COLLECTION, Level, document_id, load, not_found};
+use quorate_catalog::formats::random_uuid;
+use quorate_catalog::refusal::Refusal;
+use quorate_catalog::store::document;
+use quorate_catalog::work::Steps;
 use quorate_registry::{Registry, Scope, Verb};
 use quorate_service::Consistency;
 
 use super::{require, written};
-use crate::acl::directory::Excerpt;
-use crate::acl::policies::{
-    Body, Link, Named, Policy, Role, id_of, is_linked, name_kind, operations, render,
-};
-use crate::acl::{COLLECTION, Level, document_id, load, not_found};
 use crate::exchange::{Answer, Call, List};
-use crate::formats::random_uuid;
-use crate::refusal::Refusal;
-use crate::store::document;
-use crate::work::Steps;
 
 const NAME_BYTES_MAX: usize = 128;
 

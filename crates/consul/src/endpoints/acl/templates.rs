@@ -1,10 +1,10 @@
 //! Shows the templated policies.
 
+use quorate_catalog::acl::Level;
+use quorate_catalog::acl::templates::{TEMPLATES, Template, Variables};
 use serde_json::{Value, json};
 
 use super::require;
-use crate::acl::Level;
-use crate::acl::templates::{TEMPLATES, Template, Variables};
 use crate::exchange::{Answer, Call};
 
 fn render(template: &Template) -> Value {

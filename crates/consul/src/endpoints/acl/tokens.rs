@@ -1,18 +1,18 @@
 //! Lists, reads and changes tokens, and logs in etcd's users.
 
+use quorate_catalog::acl::directory::Excerpt;
+use quorate_catalog::acl::policies::is_linked;
+use quorate_catalog::acl::tokens::{self, ANONYMOUS_ACCESSOR, Body, Secret, TOKEN, Token, render};
+use quorate_catalog::acl::{COLLECTION, Level, Resource, denied, document_id, load, not_found};
+use quorate_catalog::refusal::Refusal;
 use quorate_registry::{Operation, Registry, Scope, Verb};
 use quorate_service::{BackendError, Consistency};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::{require, require_enabled, written};
-use crate::acl::directory::Excerpt;
-use crate::acl::policies::is_linked;
-use crate::acl::tokens::{self, ANONYMOUS_ACCESSOR, Body, Secret, TOKEN, Token, render};
-use crate::acl::{COLLECTION, Level, Resource, denied, document_id, load, not_found};
 use crate::consul::{TokenKind, lock};
 use crate::exchange::{Answer, Call, List, Reply};
-use crate::refusal::Refusal;
 
 /// Runs a plan that ends with the write of a token, and returns the token.
 async fn write<P>(call: &Call, plan: P) -> Result<Value, Refusal>
@@ -119,7 +119,7 @@ pub(crate) async fn read(call: &Call) -> Answer {
 pub(crate) async fn create(call: &Call) -> Answer {
     require(call, Level::Write)?;
     let token = call.decode::<Body>().await?.into_token()?;
-    Ok(call.json(&write(call, move |it| token.add(it)).await?))
+    Ok(call.json(&write(call, move |it| token.plan_addition(it)).await?))
 }
 
 /// Changes a token, or with `/clone` after the ID copies it.

@@ -5,15 +5,15 @@
 
 use std::collections::BTreeSet;
 
+use quorate_agent::Proposed;
+use quorate_agent::registrations::Registrations;
+use quorate_catalog::acl::{Level, Resource};
+use quorate_catalog::formats::json;
+use quorate_catalog::limits::{self, NODE_CHECKS_MAX, check_count};
+use quorate_catalog::refusal::Refusal;
 use quorate_registry::{Operation, Service, Verb};
 
-use crate::acl::{Level, Resource};
-use crate::agent::Proposed;
 use crate::exchange::Call;
-use crate::formats::json;
-use crate::limits::{self, NODE_CHECKS_MAX, check_count};
-use crate::refusal::Refusal;
-use crate::registrations::Registrations;
 
 /// All registrations in JSON.
 const FILE_BYTES_MAX: usize = 16 << 20;

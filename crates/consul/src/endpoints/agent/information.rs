@@ -1,15 +1,14 @@
 //! What an agent says about itself and its machine.
 
+use quorate_catalog::acl::{Level, Resource};
+use quorate_catalog::formats::now;
+use quorate_catalog::refusal::Refusal;
 use quorate_raft::Role;
 use serde_json::{Value, json};
 
 use crate::EMULATED_VERSION;
-use crate::acl::{Level, Resource};
-
 use crate::endpoints::cluster::members::{self, Servers};
 use crate::exchange::{Answer, Call};
-use crate::formats::now;
-use crate::refusal::Refusal;
 
 pub(crate) async fn own(call: &Call) -> Answer {
     let (consul, settings) = (&call.consul, &call.settings);

@@ -3,6 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
+use quorate_catalog::acl::{Level, Resource};
+use quorate_catalog::formats::{now, timestamp};
+use quorate_catalog::refusal::Refusal;
+use quorate_catalog::work::{Steps, Work};
 use quorate_raft::Role;
 use quorate_registry::Registry;
 use quorate_service::Consistency;
@@ -10,13 +14,9 @@ use quorate_service::metrics::to_plain_text;
 use serde_json::{Value, json};
 
 use crate::EMULATED_VERSION;
-use crate::acl::{Level, Resource};
 use crate::endpoints::cluster::members::Servers;
 use crate::exchange::{Answer, Call, Reply};
-use crate::formats::{now, timestamp};
-use crate::refusal::Refusal;
 use crate::tallies::Tally;
-use crate::work::{Steps, Work};
 
 /// By their names after `consul.`.
 #[derive(Default)]
@@ -147,7 +147,7 @@ impl Figures<'_> {
             match (parse_sample(line), kind) {
                 (Some((name, labels, value)), "gauge") => gauges.push(gauge(name, value, labels)),
                 (Some((name, labels, value)), "counter") => {
-                    counters.push(sum(name, value as u64, value, labels))
+                    counters.push(sum(name, value as u64, value, labels));
                 }
                 _ => {}
             }

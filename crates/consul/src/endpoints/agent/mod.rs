@@ -8,22 +8,22 @@ pub(crate) mod monitor;
 use std::collections::BTreeMap;
 
 use axum::http::StatusCode;
+use quorate_agent::registrations::Registrations;
+use quorate_agent::{Contents, Proposed, Reported, Subject};
+use quorate_catalog::acl::{Level, Resource};
+use quorate_catalog::definitions::{CheckDefinition, ServiceDefinition, health_name, parse_health};
+use quorate_catalog::formats::{hex, sha256};
+use quorate_catalog::limits::{CHECKS_MAX, check_count};
+use quorate_catalog::refusal::Refusal;
+use quorate_catalog::work::Work;
 use quorate_registry::{Health, Indexed, Service};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-use crate::acl::{Level, Resource};
-use crate::agent::{Contents, Proposed, Reported, Subject};
-use crate::definitions::{CheckDefinition, ServiceDefinition, health_name, parse_health};
 use crate::endpoints::catalog::reads::filtered;
 use crate::endpoints::catalog::render;
 use crate::exchange::{Answer, Blocking, Call, List, Object, RIGHTS_AGE_MAX, Reply};
-use crate::formats::{hex, sha256};
-use crate::limits::{CHECKS_MAX, check_count};
-use crate::refusal::Refusal;
-use crate::registrations::Registrations;
-use crate::work::Work;
 
 const NODE_MAINTENANCE: &str = "_node_maintenance";
 const SERVICE_MAINTENANCE: &str = "_service_maintenance:";

@@ -7,6 +7,9 @@ use std::time::Duration;
 
 use axum::body::Body;
 use axum::http::StatusCode;
+use quorate_catalog::acl::{Level, Resource};
+use quorate_catalog::formats::{now, timestamp};
+use quorate_catalog::refusal::Refusal;
 use serde_json::json;
 use tokio::sync::mpsc::{self, error::TrySendError};
 use tokio::time::sleep;
@@ -15,10 +18,7 @@ use tracing::field::Field;
 use tracing::{Event, Subscriber};
 use tracing_subscriber::layer::{Context, Layer};
 
-use crate::acl::{Level, Resource};
 use crate::exchange::{Answer, Call, Reply};
-use crate::formats::{now, timestamp};
-use crate::refusal::Refusal;
 
 const READERS_MAX: usize = 16;
 /// Lines that wait for a reader. Further ones are dropped.

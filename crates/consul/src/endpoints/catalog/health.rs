@@ -2,17 +2,16 @@
 
 use std::sync::Arc;
 
+use quorate_catalog::definitions::health_name;
+use quorate_catalog::formats::filter::Test;
+use quorate_catalog::refusal::Refusal;
+use quorate_catalog::work::{Steps, Work};
 use quorate_registry::{Check, Health, Indexed, Placement, Registry, Scope, Stored};
-
 use serde_json::{Value, json};
 
 use super::reads::{Selection, filtered, has_meta, is_shown};
 use super::render;
-use crate::definitions::health_name;
 use crate::exchange::{Answer, Call, List, Origin, Reply};
-use crate::formats::filter::Test;
-use crate::refusal::Refusal;
-use crate::work::{Steps, Work};
 
 pub(crate) async fn node(call: &Call) -> Answer {
     let node = call.required("node name")?;

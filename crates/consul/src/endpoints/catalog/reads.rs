@@ -1,19 +1,19 @@
 //! The reads of `/v1/catalog`.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
+use quorate_catalog::acl::Resource;
+use quorate_catalog::definitions::ServiceDetails;
+use quorate_catalog::formats::json::stored;
+use quorate_catalog::refusal::Refusal;
+use quorate_catalog::work::Work;
 use quorate_registry::{Indexed, Node, Placement, Registry, Scope, Service};
 use serde::Serialize;
 use serde_json::Value;
 
 use super::render;
-use crate::acl::Resource;
-use crate::definitions::ServiceDetails;
 use crate::exchange::{Answer, Call, List, Object, Origin};
-use crate::formats::json::stored;
-use crate::refusal::Refusal;
-use crate::work::Work;
-use std::sync::Arc;
 
 /// Whether a node has the labels of `?node-meta=key:value`.
 pub(super) fn has_meta(call: &Call, node: &Node) -> bool {

@@ -1,14 +1,14 @@
 //! Nodes, services and checks in answers. Clients see the difference between `null` and an empty
 //! list or map, so each field follows Consul.
 
+use quorate_catalog::definitions::{CheckDetails, NodeDetails, ServiceDetails, health_name};
+use quorate_catalog::formats::json::stored;
+use quorate_catalog::work::Work;
 use quorate_registry::{Check, Indexed, Node, Placement, Service};
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use crate::definitions::{CheckDetails, NodeDetails, ServiceDetails, health_name};
 use crate::exchange::List;
-use crate::formats::json::stored;
-use crate::work::Work;
 
 fn is_empty(value: &Value) -> bool {
     *value == "" || *value == json!({}) || *value == json!([])

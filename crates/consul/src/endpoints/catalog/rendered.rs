@@ -6,14 +6,14 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use axum::body::Bytes;
+use quorate_catalog::refusal::Refusal;
+use quorate_catalog::work::{Steps, Work};
 use quorate_registry::{Placement, Registry, Scope};
 use tokio::sync::OnceCell;
 
 use super::render;
 use crate::cache::Cache;
 use crate::exchange::Call;
-use crate::refusal::Refusal;
-use crate::work::{Steps, Work};
 
 const CACHED_BYTES_MAX: usize = 32 << 20;
 /// A longer answer is rendered for each caller.
@@ -56,7 +56,7 @@ impl Renderings {
         match new.instances.len() {
             0 => self.0.remove(&new.name),
             count => {
-                self.0.insert(new.name.clone(), Arc::clone(&new), count * size_of::<Placement>())
+                self.0.insert(new.name.clone(), Arc::clone(&new), count * size_of::<Placement>());
             }
         }
         new

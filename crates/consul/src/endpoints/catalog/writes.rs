@@ -2,15 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use quorate_catalog::acl::{Level, Resource};
+use quorate_catalog::definitions::{CatalogCheck, CatalogNode, ServiceDefinition, ServiceDetails};
+use quorate_catalog::formats::json;
+use quorate_catalog::limits::{self, CHECKS_MAX};
+use quorate_catalog::refusal::Refusal;
 use quorate_registry::{Check, Node, Operation, Registry, Service, Verb};
 use serde::Deserialize;
 
-use crate::acl::{Level, Resource};
-use crate::definitions::{CatalogCheck, CatalogNode, ServiceDefinition, ServiceDetails};
 use crate::exchange::{Answer, Call};
-use crate::formats::json;
-use crate::limits::{self, CHECKS_MAX};
-use crate::refusal::Refusal;
 
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]

@@ -3,6 +3,9 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use quorate_catalog::acl::{Level, Resource};
+use quorate_catalog::formats::uuid;
+use quorate_catalog::refusal::Refusal;
 use quorate_net::url::Url;
 use quorate_raft::NodeId;
 use quorate_registry::{Health, Scope};
@@ -12,14 +15,11 @@ use serde_json::{Value, json};
 use tokio::time::timeout;
 
 use crate::EMULATED_VERSION;
-use crate::acl::{Level, Resource};
 use crate::consul::Consul;
 use crate::endpoints::catalog::reads::filtered;
 use crate::entrance::announce;
 use crate::exchange::{Answer, Call, List, Reply};
-use crate::formats::uuid;
 use crate::node_health::agents;
-use crate::refusal::Refusal;
 use crate::remote::{UNREACHABLE, Welcome, dial, unreachable};
 use crate::roll::{Checked, Host};
 use crate::settings::{JOIN_PORT, Settings};
@@ -201,7 +201,7 @@ pub(crate) async fn join(call: &Call) -> Answer {
                 failure = Refusal::failed(format!(
                     "Failed to join {}: {error}; only servers can be joined",
                     call.name
-                ))
+                ));
             }
         }
     }

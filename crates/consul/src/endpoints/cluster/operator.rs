@@ -3,18 +3,18 @@
 use std::time::Duration;
 
 use axum::http::StatusCode;
+use quorate_catalog::acl::{Level, Resource};
+use quorate_catalog::formats::{GoDuration, json};
+use quorate_catalog::refusal::Refusal;
+use quorate_catalog::store::document;
 use quorate_registry::{Document, Registry, Scope, Stored, Verb};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::members::{Server, Servers, remove};
 use crate::EMULATED_VERSION;
-use crate::acl::{Level, Resource};
 use crate::exchange::{Answer, Call};
-use crate::formats::{GoDuration, json};
-use crate::refusal::Refusal;
 use crate::settings::Settings;
-use crate::store::document;
 
 const COLLECTION: &str = "operator";
 const AUTOPILOT: &str = "autopilot";

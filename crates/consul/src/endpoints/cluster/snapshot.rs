@@ -9,17 +9,17 @@ use axum::http::StatusCode;
 use flate2::Compression;
 use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
+use quorate_catalog::acl::{Level, Resource, tokens};
+use quorate_catalog::formats::{hex, now, random_uuid, sha256};
+use quorate_catalog::import::{Imported, import};
+use quorate_catalog::refusal::Refusal;
 use quorate_registry::{Command, Registry, Snapshot};
 use ring::digest::{Context, SHA256};
 use serde_json::{Value, json};
 use tokio::sync::{SemaphorePermit, mpsc};
 use tokio::task::spawn_blocking;
 
-use crate::acl::{Level, Resource, tokens};
 use crate::exchange::{Answer, Call, Reply, with_leader_headers};
-use crate::formats::{hex, now, random_uuid, sha256};
-use crate::import::{Imported, import};
-use crate::refusal::Refusal;
 
 /// Bytes of an archive, compressed or not.
 const BYTES_MAX: usize = 1 << 30;

@@ -171,7 +171,7 @@ impl Agent {
             ] {
                 wanted.inspect(|it| {
                     (options.versions, options.cipher_suites) =
-                        (it.versions, it.cipher_suites.clone())
+                        (it.versions, it.cipher_suites.clone());
                 });
             }
         }

@@ -1,0 +1,11 @@
+#![doc = include_str!("../README.md")]
+
+mod agent;
+pub mod files;
+pub mod probes;
+pub mod registrations;
+
+pub use agent::{
+    Agent, Catalog, CheckState, Contents, Enrolled, Holdings, Options, Proposed, Reader, Reported,
+    Space, Subject, load, removed, synchronize,
+};

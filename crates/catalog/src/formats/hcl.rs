@@ -1,0 +1,320 @@
+//! Parses version 1 of HCL, the language of Consul's configuration files and ACL rules. The libraries
+//! for Rust parse only version 2, which refuses several blocks in a line, and commas in blocks.
+
+use std::collections::BTreeSet;
+
+use serde_json::{Map, Value};
+use thiserror::Error;
+
+use super::json;
+
+const DEPTH_MAX: usize = 32;
+/// Names, strings and items of lists in the text of a client. A rule has four.
+pub(crate) const PARTS_MAX: usize = 65_536;
+
+/// Why a text is neither HCL nor JSON.
+#[derive(Debug, Error)]
+pub enum SyntaxError {
+    /// The HCL is malformed.
+    #[error("line {line}: expected {expected}")]
+    Hcl {
+        /// Counted from 1.
+        line: usize,
+        /// What should stand there.
+        expected: &'static str,
+    },
+    /// The JSON is malformed.
+    #[error(transparent)]
+    Json(#[from] serde_json::Error),
+    /// It has more names, strings and items than this.
+    #[error("it has more than {0} parts: split it")]
+    TooLarge(usize),
+}
+
+/// Parses HCL or JSON. A label of a block becomes a nested object, and a repeated name a list.
+pub fn parse(text: &str) -> Result<Map<String, Value>, SyntaxError> {
+    parse_within(text, usize::MAX, Repetition::Listed)
+}
+
+/// As [`parse`], but a later text, number or switch replaces an earlier one of the same name.
+pub fn parse_settings(text: &str) -> Result<Map<String, Value>, SyntaxError> {
+    parse_within(text, usize::MAX, Repetition::Replaced)
+}
+
+/// What happens to a simple value whose name is repeated.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Repetition {
+    Listed,
+    Replaced,
+}
+
+/// Refuses a text that takes too much memory to parse. Files and stored texts have no such limit.
+pub fn check_size(text: &str) -> Result<(), SyntaxError> {
+    parse_within(text, PARTS_MAX, Repetition::Listed).map(drop)
+}
+
+fn parse_within(
+    text: &str,
+    parts_max: usize,
+    repetition: Repetition,
+) -> Result<Map<String, Value>, SyntaxError> {
+    let text = text.trim_start_matches('\u{feff}');
+    if text.trim_start().starts_with('{') {
+        if json::count_values(text.as_bytes()) > parts_max {
+            return Err(SyntaxError::TooLarge(parts_max));
+        }
+        return Ok(serde_json::from_str(text)?);
+    }
+    let mut parser = Parser { rest: text, parts: 0, parts_max, repetition };
+    parser.items(0).map_err(|expected| {
+        if parser.parts > parts_max {
+            return SyntaxError::TooLarge(parts_max);
+        }
+        let line = text[..text.len() - parser.rest.len()].matches('\n').count() + 1;
+        SyntaxError::Hcl { line, expected }
+    })
+}
+
+/// The error is what the parser expected.
+type Parsed<T> = Result<T, &'static str>;
+
+struct Parser<'a> {
+    rest: &'a str,
+    parts: usize,
+    parts_max: usize,
+    repetition: Repetition,
+}
+
+impl<'a> Parser<'a> {
+    /// `None` beyond the limit.
+    fn count_part(&mut self) -> Option<()> {
+        self.parts += 1;
+        (self.parts <= self.parts_max).then_some(())
+    }
+
+    fn skip_comments(&mut self) {
+        loop {
+            self.rest = self.rest.trim_start();
+            if self.rest.starts_with('#') || self.rest.starts_with("//") {
+                self.rest = self.rest.split_once('\n').map_or("", |(_, rest)| rest);
+            } else if let Some((_, rest)) =
+                self.rest.strip_prefix("/*").and_then(|it| it.split_once("*/"))
+            {
+                self.rest = rest;
+            } else {
+                return;
+            }
+        }
+    }
+
+    fn take(&mut self, token: &str) -> bool {
+        self.skip_comments();
+        self.rest.strip_prefix(token).map(|rest| self.rest = rest).is_some()
+    }
+
+    /// The items of the file, or of a block whose brace was taken.
+    fn items(&mut self, depth: usize) -> Parsed<Map<String, Value>> {
+        let (mut items, mut repeated) = (Map::new(), BTreeSet::new());
+        loop {
+            self.skip_comments();
+            let has_ended = if depth == 0 { self.rest.is_empty() } else { self.take("}") };
+            if has_ended {
+                return Ok(items);
+            }
+            let name = self.name().ok_or(if depth == 0 { "a name" } else { "a name or `}`" })?;
+            let value =
+                if self.take("=") { self.value(depth + 1)? } else { self.block(depth + 1)? };
+            let replaces =
+                self.repetition == Repetition::Replaced && !value.is_object() && !value.is_array();
+            match items.get_mut(&name).filter(|_| !replaces) {
+                Some(Value::Array(list)) if value.is_object() || repeated.contains(&name) => {
+                    list.push(value);
+                }
+                // Only once: lists that nest with each repetition would overflow the stack.
+                Some(earlier) => {
+                    *earlier = Value::Array(vec![earlier.take(), value]);
+                    repeated.insert(name);
+                }
+                None => _ = items.insert(name, value),
+            }
+            self.take(",");
+        }
+    }
+
+    fn block(&mut self, depth: usize) -> Parsed<Value> {
+        if depth > DEPTH_MAX {
+            return Err("fewer nested blocks");
+        }
+        if self.take("{") {
+            return self.items(depth).map(Value::Object);
+        }
+        let label = self.name().ok_or("`=` or `{`")?;
+        Ok(Value::Object(Map::from_iter([(label, self.block(depth + 1)?)])))
+    }
+
+    fn value(&mut self, depth: usize) -> Parsed<Value> {
+        self.skip_comments();
+        if self.rest.starts_with('{') || depth > DEPTH_MAX {
+            return self.block(depth);
+        }
+        if self.take("[") {
+            let mut list = Vec::new();
+            while !self.take("]") {
+                self.count_part().ok_or("fewer items")?;
+                let is_here_document = self.rest.starts_with("<<");
+                list.push(self.value(depth + 1)?);
+                if !self.take(",") && !self.rest.starts_with(']') && !is_here_document {
+                    return Err("`,` or `]`");
+                }
+            }
+            return Ok(Value::Array(list));
+        }
+        if self.take("<<") {
+            return self.here_document().map(Value::String).ok_or("the end of the here document");
+        }
+        if self.rest.starts_with('"') {
+            return self.name().map(Value::String).ok_or("a closed string with valid escapes");
+        }
+        simple_value(self.word()).ok_or("a value: put text in double quotes")
+    }
+
+    fn here_document(&mut self) -> Option<String> {
+        let (marker, body) = self.rest.split_once('\n')?;
+        let (is_indented, marker) =
+            (marker.starts_with('-'), marker.trim_start_matches('-').trim());
+        let lines = body.split_inclusive('\n').take_while(|line| line.trim() != marker);
+        let (text, rest) = body.split_at(lines.map(str::len).sum());
+        let indentation = &rest[..rest.len() - rest.trim_start().len()];
+        self.rest = rest.trim_start().strip_prefix(marker)?;
+        // With `<<-`, the lines lose the indentation of the end, if all have it.
+        let lines = text.split_inclusive('\n').map(|line| line.strip_prefix(indentation));
+        let shifted = lines.collect::<Option<String>>().filter(|_| is_indented);
+        Some(shifted.unwrap_or_else(|| text.to_owned()))
+    }
+
+    /// A word or a quoted string.
+    fn name(&mut self) -> Option<String> {
+        self.count_part()?;
+        if !self.rest.starts_with('"') {
+            return Some(self.word().to_owned()).filter(|word| !word.is_empty());
+        }
+        let (text, rest) = quoted(self.rest).or_else(|| quoted_as_in_go(self.rest))?;
+        self.rest = rest;
+        Some(text)
+    }
+
+    fn word(&mut self) -> &'a str {
+        let end = self.rest.find(|c: char| !c.is_alphanumeric() && !"_-.+".contains(c));
+        let (word, rest) = self.rest.split_at(end.unwrap_or(self.rest.len()));
+        self.rest = rest;
+        word
+    }
+}
+
+/// A switch, or a number in decimal, in hexadecimal after `0x`, or in octal after `0`.
+fn simple_value(word: &str) -> Option<Value> {
+    let in_radix = |digits, radix| i64::from_str_radix(digits, radix).ok().map(Value::from);
+    serde_json::from_str(word).ok().or_else(|| match word.split_at_checked(2)? {
+        ("0x" | "0X", digits) => in_radix(digits, 16),
+        _ => in_radix(word.strip_prefix('0')?, 8),
+    })
+}
+
+/// As [`quoted`], for what HCL allows beyond JSON: tabs, Go's escapes, and anything in `${…}`.
+fn quoted_as_in_go(text: &str) -> Option<(String, &str)> {
+    let (mut rest, mut bytes, mut braces) = (text.strip_prefix('"')?, Vec::new(), 0_usize);
+    loop {
+        let next = rest.chars().next()?;
+        rest = &rest[next.len_utf8()..];
+        let letter = match next {
+            '"' if braces == 0 => return Some((String::from_utf8(bytes).ok()?, rest)),
+            '\n' if braces == 0 => return None,
+            '\\' if braces == 0 => {
+                rest = unescape(rest, &mut bytes)?;
+                continue;
+            }
+            letter => letter,
+        };
+        match letter {
+            '{' if braces > 0 || bytes.ends_with(b"$") => braces += 1,
+            '}' => braces = braces.saturating_sub(1),
+            _ => {}
+        }
+        bytes.extend(letter.encode_utf8(&mut [0; 4]).bytes());
+    }
+}
+
+/// Appends what follows a backslash, and returns the rest.
+fn unescape<'a>(text: &'a str, bytes: &mut Vec<u8>) -> Option<&'a str> {
+    let (kind, after) = text.split_at_checked(1)?;
+    let (digits, radix) = match kind {
+        "x" => (after.split_at_checked(2)?, 16),
+        "u" => (after.split_at_checked(4)?, 16),
+        "U" => (after.split_at_checked(8)?, 16),
+        "0" | "1" | "2" | "3" => (text.split_at_checked(3)?, 8),
+        _ => {
+            bytes.push(b"\x07\x08\x0c\n\r\t\x0b\\\""["abfnrtv\\\"".find(kind)?]);
+            return Some(after);
+        }
+    };
+    let number = u32::from_str_radix(digits.0, radix).ok()?;
+    match kind {
+        "u" | "U" => bytes.extend(char::from_u32(number)?.encode_utf8(&mut [0; 4]).bytes()),
+        _ => bytes.push(u8::try_from(number).ok()?),
+    }
+    Some(digits.1)
+}
+
+/// Splits a string in double quotes off the start of a text.
+pub(super) fn quoted(text: &str) -> Option<(String, &str)> {
+    let mut strings = serde_json::Deserializer::from_str(text).into_iter();
+    Some((strings.next()?.ok()?, &text[strings.byte_offset()..]))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn blocks_labels_and_comments_are_read() {
+        let text = "\u{feff}# a\r\nkey \"a\\\"\" { policy = \"read\" } key b { \"x\" = -1, y = true } // b\n\
+            /* c */ ports = { http = 1 }\ntags = [\"a\", \"\u{e7}\",]\nbody = <<EOF\nline\n  EOF\n";
+        let key = json!([{"a\"": {"policy": "read"}}, {"b": {"x": -1, "y": true}}]);
+        let expected =
+            json!({"key": key, "ports": {"http": 1}, "tags": ["a", "\u{e7}"], "body": "line\n"});
+        assert_eq!(Value::Object(parse(text).unwrap()), expected);
+        assert_eq!(Value::Object(parse(&expected.to_string()).unwrap()), expected);
+    }
+
+    #[test]
+    fn a_repeated_name_does_not_nest() {
+        let parsed = parse(&"a=1 ".repeat(100_000)).unwrap();
+        assert_eq!(parsed["a"].as_array().unwrap().len(), 100_000);
+    }
+
+    #[test]
+    fn errors_name_the_line() {
+        let deep = format!("a = {}", "[".repeat(100_000));
+        for (text, error) in [
+            ("a = 1\nb = read", "line 2: expected a value: put text in double quotes"),
+            ("a {\n b = 1\n", "line 3: expected a name or `}`"),
+            ("a = \"b", "line 1: expected a closed string with valid escapes"),
+            ("a: 1", "line 1: expected `=` or `{`"),
+            (&deep, "line 1: expected fewer nested blocks"),
+        ] {
+            assert_eq!(parse(text).unwrap_err().to_string(), error);
+        }
+    }
+
+    #[test]
+    fn the_rarer_forms_of_values_are_read() {
+        let text = "a = 0x1F b = 0755 c = 1e+3 d = \"\\x41\\101\\v\t\" e = \"${f(\"g\")}\"\n\
+            h = [<<-EOF\n    i\n      j\n    EOF\n \"k\"] l = 1 l = 2";
+        let expected = json!({
+            "a": 31, "b": 493, "c": 1000.0, "d": "AA\u{b}\t", "e": "${f(\"g\")}", "h": ["i\n  j\n", "k"], "l": 2
+        });
+        assert_eq!(Value::Object(parse_settings(text).unwrap()), expected);
+    }
+}

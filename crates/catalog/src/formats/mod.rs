@@ -1,0 +1,11 @@
+//! The notations of Consul's API and configuration.
+
+pub mod cidr;
+pub mod filter;
+pub mod hcl;
+pub mod json;
+pub mod pattern;
+pub mod templates;
+mod values;
+
+pub use values::{Base64, GoDuration, hex, is_uuid, now, random_uuid, sha256, timestamp, uuid};

@@ -1,0 +1,18 @@
+#![doc = include_str!("../README.md")]
+
+pub mod acl;
+pub mod definitions;
+pub mod formats;
+#[cfg(test)]
+mod fuzz;
+pub mod import;
+pub mod limits;
+pub mod queries;
+pub mod refusal;
+pub mod sessions;
+pub mod store;
+pub mod work;
+
+#[cfg(test)]
+#[global_allocator]
+static ALLOCATOR: quorate_fuzz::Counting = quorate_fuzz::Counting;
