@@ -6,7 +6,7 @@ mod network;
 mod security;
 mod sources;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::io;
 use std::path::PathBuf;
@@ -209,7 +209,8 @@ impl Settings {
         let (merged, unknown) = sources::read(sources)?;
         let (mut settings, ignored): (Self, _) =
             json::decode(merged).map_err(|error| invalid("the configuration", error))?;
-        (settings.ignored, settings.unknown) = (ignored, unknown);
+        settings.ignored = Vec::from_iter(BTreeSet::from_iter(ignored));
+        settings.unknown = unknown;
         settings.fill_in();
         settings.check()?;
         Ok(settings)

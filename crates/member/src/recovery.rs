@@ -237,6 +237,11 @@ impl Recovery {
         Ok(Self { log_parent: log_parent.to_owned(), log, recovered, preview })
     }
 
+    /// The bytes of keys, services and ACLs of Consul's API that the member would serve.
+    pub fn consul_bytes(&self) -> u64 {
+        self.preview.registry_bytes
+    }
+
     /// The number of keys and the revision that the member would serve, with its whole log applied.
     pub fn would_serve(&self) -> (usize, i64) {
         (self.preview.keys, self.preview.revision)

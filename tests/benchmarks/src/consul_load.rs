@@ -16,9 +16,9 @@ use tokio::time::{Instant, sleep};
 
 use crate::arguments::Arguments;
 use crate::bars::Bars;
-use crate::machine::{memory, print_surroundings, processor_microseconds};
+use crate::machine::{Memory, memory, print_surroundings, processor_microseconds};
 use crate::statistics::{Interval, geometric_mean};
-use crate::table::Table;
+use crate::table::{Table, mebibytes};
 
 const SERVICES: usize = 10;
 const INSTANCES: usize = 100;
@@ -240,10 +240,9 @@ async fn idle(
         servers[0].count(&last).await as f64,
         agents as f64,
     );
-    bars.at_most(
-        "resident MiB of an idle agent",
-        memory(alone.process.id())?.resident_bytes as f64 / f64::from(1 << 20),
-        15.0,
-    );
+    let Memory { resident_bytes, anonymous_bytes, .. } = memory(alone.process.id())?;
+    // The system can drop the pages of the program, and maps more of them than are used.
+    println!("an idle agent with the mapped pages of its program: {}", mebibytes(resident_bytes));
+    bars.at_most("own MiB of an idle agent", anonymous_bytes as f64 / f64::from(1 << 20), 15.0);
     Ok(())
 }

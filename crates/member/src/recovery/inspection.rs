@@ -20,7 +20,7 @@ pub struct Inspection {
     pub member: NodeId,
     /// All members, with the names that they published last.
     pub members: BTreeMap<NodeId, Description>,
-    /// The client URLs that this member published last.
+
     /// The URLs for clients that it published last.
     pub client_urls: Vec<String>,
     /// The number of keys.
@@ -42,7 +42,7 @@ impl Inspection {
         let owner = owner(directories)?;
         let (disk, config) = (Arc::new(DryDisk::with_locks()), WalConfig::default());
         let (log, recovered) = Wal::open(disk, &directory, owner.cluster, owner.member, config)?;
-        let Preview { keys, revision, mut names, client_urls, used_bytes } =
+        let Preview { keys, revision, mut names, client_urls, used_bytes, .. } =
             Preview::of(&data.join(STORE_DIRECTORY), &log, &recovered)?;
         let members = recovered.configuration().members.iter().map(|(id, member)| {
             let described = Description::of(member);

@@ -21,6 +21,8 @@ const READ_BYTES: usize = 8 << 20;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Preview {
     pub(super) keys: usize,
+    /// The size of the data of Consul's API.
+    pub(super) registry_bytes: u64,
     pub(super) revision: i64,
     /// The published names of the members.
     pub(super) names: BTreeMap<NodeId, String>,
@@ -62,6 +64,7 @@ impl Preview {
         let (keys, revision) = (machine.kv().key_count(), machine.kv().revision().0);
         let client_urls = machine.member(NodeId(member)).map(|own| own.client_urls.clone());
         let (client_urls, used_bytes) = (client_urls.unwrap_or_default(), machine.used_bytes());
-        Ok(Self { keys, revision, names: names.collect(), client_urls, used_bytes })
+        let registry_bytes = machine.registry().stored_bytes();
+        Ok(Self { keys, registry_bytes, revision, names: names.collect(), client_urls, used_bytes })
     }
 }

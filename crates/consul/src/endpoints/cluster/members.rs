@@ -237,7 +237,14 @@ pub(crate) async fn leave(call: &Call) -> Answer {
         consul.stop();
         return Ok(Reply::empty());
     }
-    if Servers::of(call).await?.0.len() > 1 {
+    let remaining = Servers::of(call).await?.0.len().saturating_sub(1);
+    if remaining > 0 {
+        if remaining < call.settings.bootstrap_expect {
+            tracing::warn!(
+                remaining,
+                "leaving shrinks the cluster below bootstrap_expect; to restart a server, stop it with SIGTERM"
+            );
+        }
         let note = |has_left| {
             consul
                 .links

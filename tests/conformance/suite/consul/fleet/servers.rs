@@ -79,3 +79,13 @@ async fn a_bootstrapping_server_that_lost_its_disk_founds_no_second_cluster() {
     first.restart();
     first.client.until("kv/k", "/0/Value", "dg==").await;
 }
+
+#[tokio::test]
+async fn recover_counts_the_data_of_consuls_api() {
+    let mut host = Host::alone("").await;
+    host.stop().await;
+    let mut command = testkit::process::quorate();
+    command.arg("recover").arg("--data-dir").arg(host.path("data"));
+    let report = testkit::process::run(command).await.stdout;
+    assert!(report.contains("bytes of Consul's keys"), "{report}");
+}
