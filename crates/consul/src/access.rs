@@ -9,20 +9,13 @@ use quorate_catalog::queries::Query;
 use quorate_catalog::refusal::Refusal;
 use quorate_catalog::work::Steps;
 use quorate_service::{CertificateName, Consistency};
-use serde::{Deserialize, Serialize};
 
 use crate::consul::{Consul, TokenKind};
-use crate::remote::{Client, Message};
+use crate::messages::{Entitlement, Message};
+use crate::remote::client::Client;
 
 /// Larger policies are parsed on another thread.
 const BRIEF_POLICY_BYTES_MAX: usize = 32 << 10;
-
-/// The rights of a token, as a server sends them to an agent.
-#[derive(Clone, Deserialize, Serialize)]
-pub(crate) enum Entitlement {
-    Unenforced,
-    Granted { granted: Granted, allows_by_default: bool },
-}
 
 /// The stored sources of a token's rights.
 struct Found {

@@ -17,7 +17,7 @@ use tokio::task::spawn_blocking;
 use crate::endpoints::catalog::rendered::Renderings;
 use crate::links::Links;
 use crate::memory::Memory;
-use crate::remote::Client;
+use crate::remote::client::Client;
 use crate::roll::Roll;
 use crate::settings::{Settings, Source};
 use crate::tallies::Tallies;

@@ -21,6 +21,7 @@
 //!   exchange, access         a call, its rights and its reply
 //!   consul, remote           the state that all calls share, and an agent's link to its server
 //!   node_health, roll        the health of nodes
+//!   messages                 what agents and servers say to each other
 //!   settings, links, memory  what the operator has set, and what the agent remembers
 //! ```
 //!
@@ -51,6 +52,7 @@ mod fuzz;
 mod http;
 mod links;
 mod memory;
+mod messages;
 mod node_health;
 mod remote;
 mod roll;

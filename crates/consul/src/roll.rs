@@ -12,7 +12,7 @@ use quorate_raft::NodeId;
 use quorate_registry::{Check, Node, Operation, Registry, Stored, Verb};
 
 use crate::consul::lock;
-use crate::remote::{Identity, Pulse};
+use crate::messages::{Identity, Pulse};
 
 /// The node of an agent that is no server.
 pub(crate) struct Host {

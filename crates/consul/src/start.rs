@@ -21,7 +21,8 @@ use crate::dns;
 use crate::endpoints::cluster::members::node_id;
 use crate::links::Links;
 use crate::memory::Memory;
-use crate::remote::{Client, Identity};
+use crate::messages::Identity;
+use crate::remote::client::Client;
 use crate::settings::{Settings, SettingsError, Source};
 
 /// Why the API cannot start.

@@ -4,6 +4,7 @@ pub mod cidr;
 pub mod filter;
 pub mod hcl;
 pub mod json;
+pub mod lazy;
 pub mod pattern;
 pub mod templates;
 mod values;

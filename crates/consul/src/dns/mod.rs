@@ -23,7 +23,7 @@ use tokio::time::{sleep, timeout};
 use self::names::Subject;
 use self::records::Found;
 use crate::consul::Consul;
-use crate::remote::Question;
+use crate::messages::Question;
 pub(crate) use message::{Query, Transport};
 pub(crate) use places::find;
 pub(crate) use recursion::RECURSIONS_MAX;

@@ -2,7 +2,7 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-use crate::remote::Question;
+use crate::messages::Question;
 use crate::settings::Settings;
 
 #[derive(Debug, PartialEq, Eq)]

@@ -17,7 +17,8 @@ use tokio::time::timeout;
 
 use crate::access;
 use crate::consul::{Consul, TokenKind};
-use crate::remote::{Client, Freshness, Inquiry, Message, Place, Places, Question};
+use crate::messages::{Freshness, Inquiry, Message, Place, Places, Question};
+use crate::remote::client::Client;
 
 /// How long a server waits for a leader before it answers from its own data.
 const LEADER_PATIENCE: Duration = Duration::from_millis(400);

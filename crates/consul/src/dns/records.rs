@@ -14,7 +14,7 @@ use quorate_net::random_u64;
 use super::names::{self, Subject, Zone};
 use super::{places, recursion};
 use crate::consul::Consul;
-use crate::remote::{Place, Places, Question};
+use crate::messages::{Place, Places, Question};
 use crate::settings::Dns;
 
 /// The members in an answer about the zone.

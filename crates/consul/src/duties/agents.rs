@@ -17,7 +17,8 @@ use tokio::time::{sleep, timeout};
 
 use crate::consul::{Consul, lock};
 use crate::entrance::peer_urls;
-use crate::remote::{Message, Pulse, ask, dial};
+use crate::messages::{Message, Pulse};
+use crate::remote::calls::{ask, dial};
 use crate::roll::{Checked, Host};
 
 const TICK: Duration = Duration::from_millis(TICK_MS);

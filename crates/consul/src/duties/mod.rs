@@ -15,7 +15,7 @@ use tokio::time::sleep;
 
 use self::own_node::OwnCatalog;
 use crate::consul::{Consul, Role, Server, lock};
-use crate::remote::RemoteCatalog;
+use crate::remote::catalog::RemoteCatalog;
 use crate::settings::texts;
 
 /// Interval at which expired tokens are removed.

@@ -21,8 +21,9 @@ use crate::consul::Consul;
 use crate::endpoints::cluster::operator::Autopilot;
 use crate::entrance::{announce, peer_urls};
 use crate::links::resolve;
+use crate::messages::Message;
 use crate::node_health::{KEY_LABEL, LINK_LABEL};
-use crate::remote::{Message, ask, dial};
+use crate::remote::calls::{ask, dial};
 
 const INTERVAL: Duration = Duration::from_millis(500);
 const INVITATION_INTERVAL: Duration = Duration::from_secs(5);

@@ -3,13 +3,14 @@
 use axum::http::StatusCode;
 use quorate_catalog::acl::{Level, Resource};
 use quorate_catalog::formats::Base64;
+use quorate_catalog::formats::lazy::List;
 use quorate_catalog::limits;
 use quorate_catalog::refusal::Refusal;
 use quorate_catalog::work::Work;
 use quorate_registry::{Entry, Failure, Indexed, Operation, Scope, Stored, Verb};
 use serde::Serialize;
 
-use crate::exchange::{Answer, Call, List, Reply};
+use crate::exchange::{Answer, Call, Reply};
 
 /// A key in an answer. The fields have Consul's order, because scripts cut values out of the text.
 #[derive(Serialize)]

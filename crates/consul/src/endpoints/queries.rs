@@ -1,6 +1,7 @@
 //! `/v1/query`: manages and runs prepared queries.
 
 use quorate_catalog::acl::{Level, Resource, Rights, denied};
+use quorate_catalog::formats::lazy::List;
 use quorate_catalog::formats::{json, random_uuid};
 use quorate_catalog::limits::check_count;
 use quorate_catalog::queries::{self, BY_ID, COLLECTION, Query};
@@ -13,7 +14,7 @@ use serde_json::{Value, json};
 
 use crate::access;
 use crate::endpoints::catalog::render;
-use crate::exchange::{Answer, Call, List, Reply, with_leader_headers};
+use crate::exchange::{Answer, Call, Reply, with_leader_headers};
 
 /// Each change reads all queries.
 const QUERIES_MAX: usize = 4096;

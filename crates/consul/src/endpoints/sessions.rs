@@ -1,6 +1,7 @@
 //! `/v1/session`: sessions, which hold locks.
 
 use quorate_catalog::acl::{Level, Resource};
+use quorate_catalog::formats::lazy::List;
 use quorate_catalog::formats::{json, random_uuid};
 use quorate_catalog::limits;
 use quorate_catalog::refusal::Refusal;
@@ -8,7 +9,7 @@ use quorate_catalog::sessions::{Definition, TTL_MIN};
 use quorate_registry::{Failure, Indexed, Operation, Registry, Row, Scope, Session, Stored};
 use serde_json::{Value, json};
 
-use crate::exchange::{Answer, Call, List};
+use crate::exchange::{Answer, Call};
 
 pub(crate) async fn create(call: &Call) -> Answer {
     let mut definition: Definition = call.decode().await?;

@@ -3,6 +3,7 @@
 use axum::http::StatusCode;
 use quorate_catalog::acl::{Level, Resource, Rights};
 use quorate_catalog::definitions::{CatalogCheck, CatalogNode, ServiceDefinition};
+use quorate_catalog::formats::lazy::List;
 use quorate_catalog::formats::{Base64, json};
 use quorate_catalog::limits;
 use quorate_catalog::refusal::Refusal;
@@ -12,7 +13,7 @@ use serde_json::{Value, json};
 
 use super::kv::Pair;
 use crate::endpoints::catalog::{self, render};
-use crate::exchange::{Answer, Call, List, with_leader_headers};
+use crate::exchange::{Answer, Call, with_leader_headers};
 
 const OPERATIONS_MAX: usize = 128;
 /// How many `get-tree` may cover the same key. Each reads it, whatever the rights of the client.

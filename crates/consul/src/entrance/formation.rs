@@ -20,7 +20,8 @@ use tokio::time::{Instant, sleep, timeout};
 use super::{Arrivals, serve};
 use crate::consul::{Consul, lock};
 use crate::links::{resolve, urls};
-use crate::remote::{Message, UNREACHABLE, Welcome, ask, dial, unreachable};
+use crate::messages::{Message, Welcome};
+use crate::remote::calls::{UNREACHABLE, ask, dial, unreachable};
 
 /// Links that a server without a cluster serves at once.
 const GUESTS_MAX: usize = 256;

@@ -19,7 +19,7 @@ use quorate_service::Consistency;
 
 use crate::access;
 use crate::consul::Consul;
-use crate::remote::Identity;
+use crate::messages::Identity;
 use crate::roll::{Checked, Host};
 
 pub(super) fn lacks_node_right(name: &str) -> Refusal {

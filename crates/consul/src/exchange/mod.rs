@@ -7,5 +7,4 @@ mod reply;
 
 pub(crate) use blocking::Blocking;
 pub(crate) use call::{Call, RIGHTS_AGE_MAX, Relayed, with_leader_headers};
-pub(crate) use rendering::{List, Object};
 pub(crate) use reply::{Answer, Origin, Reply};

@@ -1,6 +1,5 @@
 //! Writes long answers item by item, so that they need no more memory than their text.
 
-use std::cell::Cell;
 use std::convert::Infallible;
 use std::io;
 
@@ -8,7 +7,7 @@ use axum::body::{Body, Bytes};
 use axum::http::StatusCode;
 use quorate_catalog::refusal::Refusal;
 use quorate_catalog::work::{Steps, Work};
-use serde::{Serialize, Serializer};
+use serde::Serialize;
 
 use super::call::Call;
 use super::reply::{Answer, Reply};
@@ -16,36 +15,6 @@ use super::reply::{Answer, Reply};
 /// Answers repeat stored data, such as the checks of a node for each of its services.
 const ANSWER_BYTES_MAX: usize = 256 << 20;
 const CHUNK_BYTES: usize = 64 << 10;
-
-/// A JSON list whose items are made while it is written. It can be written once.
-pub(crate) struct List<I>(Cell<Option<I>>);
-
-/// As [`List`], for an object.
-pub(crate) struct Object<I>(Cell<Option<I>>);
-
-impl<I> List<I> {
-    pub(crate) fn of(items: I) -> Self {
-        Self(Cell::new(Some(items)))
-    }
-}
-
-impl<I> Object<I> {
-    pub(crate) fn of(fields: I) -> Self {
-        Self(Cell::new(Some(fields)))
-    }
-}
-
-impl<I: Iterator<Item: Serialize>> Serialize for List<I> {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_seq(self.0.take().expect("it is written once"))
-    }
-}
-
-impl<K: Serialize, V: Serialize, I: Iterator<Item = (K, V)>> Serialize for Object<I> {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_map(self.0.take().expect("it is written once"))
-    }
-}
 
 /// An answer in parts. One buffer would need twice its size while it grows.
 struct Chunks<'a> {
@@ -124,6 +93,7 @@ mod tests {
     use std::time::Duration;
 
     use http_body_util::BodyExt;
+    use quorate_catalog::formats::lazy::List;
 
     use super::*;
 

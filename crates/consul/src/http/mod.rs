@@ -16,7 +16,7 @@ use self::routes::Route;
 pub use self::visitors::Visitor;
 use crate::consul::Consul;
 use crate::exchange::{Answer, Blocking, Call, Reply, with_leader_headers};
-use crate::remote::{HELD_HEADER, relay};
+use crate::remote::relay::{HELD_HEADER, relay};
 
 impl Consul {
     /// Answers an HTTP request. A verified client certificate is an extension of the type

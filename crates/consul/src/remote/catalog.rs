@@ -4,8 +4,9 @@ use quorate_agent::{Catalog, Enrolled, Space};
 use quorate_catalog::refusal::Refusal;
 use quorate_registry::{Operation, Row};
 
-use super::{Client, Message};
 use crate::consul::{Consul, TokenKind, lock};
+use crate::messages::Message;
+use crate::remote::client::Client;
 
 pub(crate) struct RemoteCatalog<'a> {
     pub(crate) consul: &'a Consul,

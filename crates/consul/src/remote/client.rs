@@ -1,9 +1,11 @@
 //! Keeps an agent attached to a server that reaches the leader, and sends its heartbeats there.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use axum::body::Bytes;
+use axum::http::Response;
 use quorate_catalog::refusal::Refusal;
 use quorate_link::Connection;
 use quorate_net::random_u64;
@@ -15,12 +17,11 @@ use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::relay::SharedQueries;
-use super::{Identity, Inquiry, Message, Places, Pulse, UNREACHABLE, ask, dial, unreachable};
-use crate::access::Entitlement;
 use crate::cache::Cache;
 use crate::consul::{Consul, lock};
 use crate::links::{resolve, urls};
+use crate::messages::{Entitlement, Identity, Inquiry, Message, Places, Pulse};
+use crate::remote::calls::{UNREACHABLE, ask, dial, unreachable};
 
 /// How long a request waits for the agent to find another server.
 const SEARCH_PATIENCE: Duration = Duration::from_secs(5);
@@ -48,6 +49,17 @@ pub(super) enum State {
     /// Why no server answered the last search.
     Lost(String),
 }
+
+/// The answer to a blocking query.
+#[derive(Clone)]
+pub(super) struct Shared {
+    pub(super) response: Result<Response<Bytes>, Refusal>,
+    /// The server read its data after this.
+    pub(super) read_after: std::time::Instant,
+}
+
+/// The blocking queries under way, by URI and token.
+type SharedQueries = Mutex<BTreeMap<(String, String), watch::Sender<Option<Shared>>>>;
 
 /// What only an agent without a member has.
 pub(crate) struct Client {

@@ -1,8 +1,7 @@
 //! Passes a client's request to the agent's server. Equal blocking queries share one request.
 
-use std::collections::BTreeMap;
 use std::error::Error as _;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use axum::body::{Body, Bytes, HttpBody as _, to_bytes};
@@ -12,10 +11,10 @@ use quorate_catalog::refusal::Refusal;
 use quorate_link::LinkError;
 use tokio::sync::watch;
 
-use super::Client;
-use super::client::ATTEMPTS_MAX;
+use super::client::{ATTEMPTS_MAX, Shared};
 use crate::consul::{Consul, lock};
 use crate::exchange::Call;
+use crate::remote::client::Client;
 
 /// The name of the agent's node, with percent escapes. It gives no rights.
 pub(crate) const NODE_HEADER: &str = "x-quorate-node";
@@ -31,17 +30,6 @@ struct Head {
     uri: Uri,
     headers: HeaderMap,
 }
-
-/// The answer to a blocking query.
-#[derive(Clone)]
-pub(super) struct Shared {
-    response: Result<Response<Bytes>, Refusal>,
-    /// The server read its data after this.
-    read_after: Instant,
-}
-
-/// The blocking queries under way, by URI and token.
-pub(super) type SharedQueries = Mutex<BTreeMap<(String, String), watch::Sender<Option<Shared>>>>;
 
 pub(crate) async fn relay(
     call: &Call,

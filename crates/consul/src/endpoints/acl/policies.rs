@@ -5,6 +5,7 @@ use quorate_catalog::acl::policies::{
     Body, Link, Named, Policy, Role, id_of, is_linked, name_kind, operations, render,
 };
 use quorate_catalog::acl::{COLLECTION, Level, document_id, load, not_found};
+use quorate_catalog::formats::lazy::List;
 use quorate_catalog::formats::random_uuid;
 use quorate_catalog::refusal::Refusal;
 use quorate_catalog::store::document;
@@ -13,7 +14,7 @@ use quorate_registry::{Registry, Scope, Verb};
 use quorate_service::Consistency;
 
 use super::{require, written};
-use crate::exchange::{Answer, Call, List};
+use crate::exchange::{Answer, Call};
 
 const NAME_BYTES_MAX: usize = 128;
 

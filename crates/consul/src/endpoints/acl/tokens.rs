@@ -4,6 +4,7 @@ use quorate_catalog::acl::directory::Excerpt;
 use quorate_catalog::acl::policies::is_linked;
 use quorate_catalog::acl::tokens::{self, ANONYMOUS_ACCESSOR, Body, Secret, TOKEN, Token, render};
 use quorate_catalog::acl::{COLLECTION, Level, Resource, denied, document_id, load, not_found};
+use quorate_catalog::formats::lazy::List;
 use quorate_catalog::refusal::Refusal;
 use quorate_registry::{Operation, Registry, Scope, Verb};
 use quorate_service::{BackendError, Consistency};
@@ -12,7 +13,7 @@ use serde_json::{Value, json};
 
 use super::{require, require_enabled, written};
 use crate::consul::{TokenKind, lock};
-use crate::exchange::{Answer, Call, List, Reply};
+use crate::exchange::{Answer, Call, Reply};
 
 /// Runs a plan that ends with the write of a token, and returns the token.
 async fn write<P>(call: &Call, plan: P) -> Result<Value, Refusal>

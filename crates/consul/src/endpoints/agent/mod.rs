@@ -12,6 +12,7 @@ use quorate_agent::registrations::Registrations;
 use quorate_agent::{Contents, Proposed, Reported, Subject};
 use quorate_catalog::acl::{Level, Resource};
 use quorate_catalog::definitions::{CheckDefinition, ServiceDefinition, health_name, parse_health};
+use quorate_catalog::formats::lazy::{List, Object};
 use quorate_catalog::formats::{hex, sha256};
 use quorate_catalog::limits::{CHECKS_MAX, check_count};
 use quorate_catalog::refusal::Refusal;
@@ -23,7 +24,7 @@ use tokio::time::Instant;
 
 use crate::endpoints::catalog::reads::filtered;
 use crate::endpoints::catalog::render;
-use crate::exchange::{Answer, Blocking, Call, List, Object, RIGHTS_AGE_MAX, Reply};
+use crate::exchange::{Answer, Blocking, Call, RIGHTS_AGE_MAX, Reply};
 
 const NODE_MAINTENANCE: &str = "_node_maintenance";
 const SERVICE_MAINTENANCE: &str = "_service_maintenance:";

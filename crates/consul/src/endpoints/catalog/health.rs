@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use quorate_catalog::definitions::health_name;
 use quorate_catalog::formats::filter::Test;
+use quorate_catalog::formats::lazy::List;
 use quorate_catalog::refusal::Refusal;
 use quorate_catalog::work::{Steps, Work};
 use quorate_registry::{Check, Health, Indexed, Placement, Registry, Scope, Stored};
@@ -11,7 +12,7 @@ use serde_json::{Value, json};
 
 use super::reads::{Selection, filtered, has_meta, is_shown};
 use super::render;
-use crate::exchange::{Answer, Call, List, Origin, Reply};
+use crate::exchange::{Answer, Call, Origin, Reply};
 
 pub(crate) async fn node(call: &Call) -> Answer {
     let node = call.required("node name")?;
@@ -82,10 +83,13 @@ async fn from_rendering(call: &Call) -> Result<Option<Reply>, Refusal> {
         Ok(Vec::from_iter(shown.map(|(place, _)| place)))
     };
     let places = call.consul.workers.run(Steps::Short, choose).await?;
-    Ok(rendering
-        .list(call, &places)
-        .await?
-        .map(|list| Reply::new("application/json", list).read_at(origin)))
+    let list = call
+        .consul
+        .server()
+        .renderings
+        .list(&rendering, &places, &call.consul.workers, &call.settings)
+        .await?;
+    Ok(list.map(|list| Reply::new("application/json", list).read_at(origin)))
 }
 
 fn worst_shown(call: &Call) -> Result<Health, Refusal> {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use quorate_catalog::acl::Resource;
 use quorate_catalog::definitions::ServiceDetails;
 use quorate_catalog::formats::json::stored;
+use quorate_catalog::formats::lazy::{List, Object};
 use quorate_catalog::refusal::Refusal;
 use quorate_catalog::work::Work;
 use quorate_registry::{Indexed, Node, Placement, Registry, Scope, Service};
@@ -13,7 +14,7 @@ use serde::Serialize;
 use serde_json::Value;
 
 use super::render;
-use crate::exchange::{Answer, Call, List, Object, Origin};
+use crate::exchange::{Answer, Call, Origin};
 
 /// Whether a node has the labels of `?node-meta=key:value`.
 pub(super) fn has_meta(call: &Call, node: &Node) -> bool {

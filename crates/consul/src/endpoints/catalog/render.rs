@@ -3,12 +3,11 @@
 
 use quorate_catalog::definitions::{CheckDetails, NodeDetails, ServiceDetails, health_name};
 use quorate_catalog::formats::json::stored;
+use quorate_catalog::formats::lazy::List;
 use quorate_catalog::work::Work;
 use quorate_registry::{Check, Indexed, Node, Placement, Service};
 use serde::Serialize;
 use serde_json::{Value, json};
-
-use crate::exchange::List;
 
 fn is_empty(value: &Value) -> bool {
     *value == "" || *value == json!({}) || *value == json!([])

@@ -7,13 +7,13 @@ use std::sync::Arc;
 
 use axum::body::Bytes;
 use quorate_catalog::refusal::Refusal;
-use quorate_catalog::work::{Steps, Work};
+use quorate_catalog::work::{Steps, Work, Workers};
 use quorate_registry::{Placement, Registry, Scope};
 use tokio::sync::OnceCell;
 
 use super::render;
 use crate::cache::Cache;
-use crate::exchange::Call;
+use crate::settings::Settings;
 
 const CACHED_BYTES_MAX: usize = 32 << 20;
 /// A longer answer is rendered for each caller.
@@ -94,28 +94,27 @@ impl Text {
     }
 }
 
-impl Rendering {
-    /// The list of some of its instances, in their order. `None` if all together are too long.
+impl Renderings {
+    /// The list of some instances, in their order. `None` if all together are too long.
     pub(super) async fn list(
-        self: &Arc<Self>,
-        call: &Call,
+        &self,
+        rendering: &Arc<Rendering>,
         places: &[usize],
+        workers: &Workers,
+        settings: &Arc<Settings>,
     ) -> Result<Option<Bytes>, Refusal> {
         let render = || async {
-            let (instances, settings) = (Arc::clone(&self.instances), Arc::clone(&call.settings));
+            let (instances, settings) = (Arc::clone(&rendering.instances), Arc::clone(settings));
             let job = move |work: &Work| Ok(Text::of(work, &instances, &settings.datacenter));
-            let text = call.consul.workers.run(Steps::Short, job).await?;
+            let text = workers.run(Steps::Short, job).await?;
             // The rows may be as large as their text, and may have no other owner by now.
-            let (Renderings(cache), bytes) = (
-                &call.consul.server().renderings,
-                text.as_ref().map_or(TEXT_BYTES_MAX, |it| it.list.len()),
-            );
-            if cache.get(&self.name).is_some_and(|known| Arc::ptr_eq(&known, self)) {
-                cache.insert(self.name.clone(), Arc::clone(self), 2 * bytes);
+            let bytes = 2 * text.as_ref().map_or(TEXT_BYTES_MAX, |it| it.list.len());
+            if self.0.get(&rendering.name).is_some_and(|known| Arc::ptr_eq(&known, rendering)) {
+                self.0.insert(rendering.name.clone(), Arc::clone(rendering), bytes);
             }
             Ok::<_, Refusal>(text)
         };
-        let Some(Text { list, items }) = self.text.get_or_try_init(render).await? else {
+        let Some(Text { list, items }) = rendering.text.get_or_try_init(render).await? else {
             return Ok(None);
         };
         if places.len() == items.len() {

@@ -4,6 +4,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use quorate_catalog::acl::{Level, Resource};
+use quorate_catalog::formats::lazy::List;
 use quorate_catalog::formats::uuid;
 use quorate_catalog::refusal::Refusal;
 use quorate_net::url::Url;
@@ -18,9 +19,10 @@ use crate::EMULATED_VERSION;
 use crate::consul::Consul;
 use crate::endpoints::catalog::reads::filtered;
 use crate::entrance::announce;
-use crate::exchange::{Answer, Call, List, Reply};
+use crate::exchange::{Answer, Call, Reply};
+use crate::messages::Welcome;
 use crate::node_health::agents;
-use crate::remote::{UNREACHABLE, Welcome, dial, unreachable};
+use crate::remote::calls::{UNREACHABLE, dial, unreachable};
 use crate::roll::{Checked, Host};
 use crate::settings::{JOIN_PORT, Settings};
 

@@ -1,0 +1,179 @@
+//! What agents and servers say to a server.
+//!
+//! A link carries Consul's HTTP API as it is, and [`Message`]s in JSON on the path [`PATH`]. The
+//! first message is [`Message::Hello`].
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+
+use quorate_catalog::acl::policies::Granted;
+use quorate_catalog::formats::{GoDuration, hex, sha256};
+use quorate_pilot::formation::Greeting;
+use quorate_registry::{Node, Operation};
+use serde::{Deserialize, Serialize};
+
+pub(crate) const PATH: &str = "/link";
+
+#[derive(Deserialize, Serialize)]
+pub(crate) enum Message {
+    Hello(Hello),
+    /// From a server; answered by a [`Welcome`].
+    Greet(Greeting),
+    /// From a server that wants to be a member at this URL; answered by the URLs of all members.
+    Enlist(String),
+    /// From a member that the others seek at an earlier address.
+    Move {
+        member: u64,
+        url: String,
+    },
+    /// From a follower at this URL to the leader: the hosts whose heartbeats it got.
+    Heard {
+        url: String,
+        hosts: BTreeSet<String>,
+    },
+    /// Answered by a [`Pulse`].
+    Heartbeat(Identity),
+    /// Registers the node; answered by what the catalog has of it.
+    Enroll {
+        identity: Identity,
+        node: Node,
+        token: String,
+    },
+    /// Changes services and checks of the node. `tokens` has those of single services.
+    Write {
+        identity: Identity,
+        operations: Vec<Operation>,
+        token: String,
+        tokens: BTreeMap<String, String>,
+    },
+    /// Removes the node.
+    Leave(Identity),
+    /// Answered by the [`Entitlement`] of this token.
+    Rights(String),
+    /// Answered by [`Places`].
+    LookUp(Inquiry),
+}
+
+#[derive(Deserialize, Serialize)]
+pub(crate) struct Hello {
+    pub(crate) datacenter: String,
+    pub(crate) key_proof: String,
+    pub(crate) node: String,
+    /// Stands for a certificate, with `auto_encrypt`.
+    pub(crate) token: String,
+}
+
+#[derive(Deserialize, Serialize)]
+pub(crate) enum Welcome {
+    /// The server has no cluster yet.
+    Forming(Greeting),
+    /// It is a member of the cluster with this ID.
+    Member { cluster: u64, ids: Vec<u64>, servers: BTreeSet<String> },
+}
+
+/// Proves that an agent is the one that registered a node.
+#[derive(Clone, Deserialize, Serialize)]
+pub(crate) struct Identity {
+    pub(crate) node: String,
+    pub(crate) secret: String,
+}
+
+impl Identity {
+    pub(crate) fn digest(&self) -> String {
+        hex(&sha256(self.secret.as_bytes()))
+    }
+}
+
+#[derive(Clone, Default, Deserialize, PartialEq, Serialize)]
+#[serde(default)]
+pub(crate) struct Pulse {
+    /// The URLs of all members.
+    pub(crate) servers: BTreeSet<String>,
+    /// Whether heartbeats reach the leader.
+    pub(crate) is_led: bool,
+    /// Whether the catalog has the agent's node.
+    pub(crate) is_enrolled: bool,
+    /// The index of the last restore.
+    pub(crate) restored: u64,
+    pub(crate) is_full: bool,
+}
+
+/// What DNS needs from the catalog.
+#[derive(Clone, Deserialize, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+pub(crate) struct Inquiry {
+    pub(crate) question: Question,
+    pub(crate) token: String,
+    pub(crate) freshness: Freshness,
+    pub(crate) only_passing: bool,
+}
+
+#[derive(Clone, Debug, Deserialize, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+pub(crate) enum Question {
+    /// The usable instances.
+    Service {
+        name: String,
+        tag: Option<String>,
+    },
+    /// The result of a prepared query.
+    Query(String),
+    Node(String),
+    /// A node with this address, or else a service.
+    Reverse(IpAddr),
+}
+
+#[derive(Clone, Copy, Deserialize, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+pub(crate) enum Freshness {
+    /// Fail without a leader.
+    Current,
+    /// Use the server's data if no leader confirms it in time.
+    CurrentIfLed,
+    /// Use the server's data.
+    Local,
+}
+
+/// Without any place, the name does not exist.
+#[derive(Default, Deserialize, Serialize)]
+#[serde(default)]
+pub(crate) struct Places {
+    pub(crate) all: Vec<Place>,
+    /// The name of their service; empty for a node.
+    pub(crate) service: String,
+    /// Of a prepared query that sets it.
+    pub(crate) ttl: Option<GoDuration>,
+}
+
+/// A node or an instance.
+#[derive(Default, Deserialize, Serialize)]
+#[serde(default)]
+pub(crate) struct Place {
+    /// The name of the node, if the address is that of the node.
+    pub(crate) node: Option<String>,
+    pub(crate) address: String,
+    pub(crate) port: u16,
+    pub(crate) weight: u16,
+    /// Only of a node.
+    pub(crate) labels: BTreeMap<String, String>,
+}
+
+/// The rights of a token, as a server sends them to an agent.
+#[derive(Clone, Deserialize, Serialize)]
+pub(crate) enum Entitlement {
+    Unenforced,
+    Granted { granted: Granted, allows_by_default: bool },
+}
+
+#[test]
+fn messages_of_version_1_keep_their_form() {
+    for text in [
+        r#"{"Hello":{"datacenter":"dc1","key_proof":"","node":"a","token":""}}"#,
+        r#"{"Heartbeat":{"node":"a","secret":"s"}}"#,
+        r#"{"Heard":{"url":"http://a:1","hosts":["b"]}}"#,
+        r#"{"Write":{"identity":{"node":"a","secret":"s"},"operations":[{"Service":["Set",{"node":"a","id":"i","name":"n","tags":[],"address":"","port":1,"details":""}]}],"token":"","tokens":{}}}"#,
+        r#"{"LookUp":{"question":{"Service":{"name":"n","tag":null}},"token":"","freshness":"CurrentIfLed","only_passing":false}}"#,
+    ] {
+        assert_eq!(
+            serde_json::to_string(&serde_json::from_str::<Message>(text).unwrap()).unwrap(),
+            text
+        );
+    }
+}
