@@ -106,7 +106,7 @@ pub struct Holdings {
     check_ids: BTreeMap<String, String>,
     /// From the ID of a service; the empty ID stands for the node.
     checks_of: BTreeMap<String, BTreeSet<String>>,
-    /// Of all definitions in JSON.
+    /// Of all IDs, and of all definitions in JSON.
     bytes: usize,
 }
 
@@ -127,7 +127,7 @@ impl Holdings {
         holdings
     }
 
-    /// The size of all definitions in JSON.
+    /// About the size of the agent's file.
     pub fn bytes(&self) -> usize {
         self.bytes
     }
@@ -190,14 +190,14 @@ fn replace<T: Serialize>(
 ) {
     for id in changes.keys() {
         if let Some(old) = items.remove(id) {
-            *bytes -= json::encoded_bytes(&old);
+            *bytes -= id.len() + json::encoded_bytes(&old);
             ids.remove(&id.to_ascii_lowercase());
             configured.remove(id);
         }
     }
     for (id, held) in changes {
         let Some(Held { definition, is_configured }) = held else { continue };
-        *bytes += json::encoded_bytes(definition);
+        *bytes += id.len() + json::encoded_bytes(definition);
         ids.insert(id.to_ascii_lowercase(), id.clone());
         configured.extend(is_configured.then(|| id.clone()));
         items.insert(id.clone(), Arc::clone(definition));

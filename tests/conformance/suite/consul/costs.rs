@@ -71,7 +71,7 @@ async fn keys(meter: &mut Meter) {
     };
     meter.send("PUT txn", reads(4, if IS_QUICK { 4 } else { 60 })).await;
     meter.refused("PUT txn", reads(5, 0), 413, "get-tree").await;
-    meter.refused("PUT txn", reads(0, 65), 413, "too many operations").await;
+    meter.refused("PUT txn", reads(0, 129), 413, "too many operations").await;
     meter
         .refused(
             "PUT txn",
