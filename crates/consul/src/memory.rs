@@ -83,25 +83,12 @@ impl Memory {
     }
 }
 
-#[test]
-fn a_file_of_version_1_loads() {
-    let body = r#"{"id":"i","secret":"s","servers":["http://a:1"],"founders":["http://b:1"],"earlier_founders":[["http://c:1"]],"tokens":{"dns":"t"}}"#;
-    let directory = tempfile::tempdir().unwrap();
-    let digest = quorate_catalog::formats::hex(&quorate_catalog::formats::sha256(body.as_bytes()));
-    std::fs::write(directory.path().join("consul-node"), format!("1 {digest}\n{body}")).unwrap();
-    assert_eq!(
-        quorate_catalog::formats::json::encode(&*Memory::load(directory.path()).unwrap().get()),
-        body
-    );
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     /// The first format, which later builds must read.
-    const SAMPLE: &str =
-        r#"{"id":"i","secret":"s","servers":["http://a:1"],"founders":[],"tokens":{"agent":"t"}}"#;
+    const SAMPLE: &str = r#"{"id":"i","secret":"s","servers":["http://a:1"],"founders":[],"earlier_founders":[["http://b:1"]],"tokens":{"agent":"t"}}"#;
 
     #[test]
     fn the_first_format_is_read_and_written() {

@@ -198,7 +198,11 @@ impl<'a> Parser<'a> {
         if !self.rest.starts_with('"') {
             return Some(self.word().to_owned()).filter(|word| !word.is_empty());
         }
-        let (text, rest) = quoted(self.rest).or_else(|| quoted_as_in_go(self.rest))?;
+        let (text, rest) = match self.repetition {
+            Repetition::Replaced => quoted_as_in_go(self.rest).or_else(|| quoted(self.rest)),
+            // Stored rules must keep their meaning, also with a `${` that is never closed.
+            _ => quoted(self.rest).or_else(|| quoted_as_in_go(self.rest)),
+        }?;
         self.rest = rest;
         Some(text)
     }

@@ -29,6 +29,8 @@ Flags of agent:
   -join ADDRESS           the same as -retry-join
   -bind ADDRESS           listen here for members and agents (default: 0.0.0.0)
   -advertise ADDRESS      address at which others reach this node
+  -advertise-wan ADDRESS  the node's tagged address `wan`
+  -serf-lan-bind ADDRESS  listen here for agents on -serf-lan-port (default: as -bind)
   -client ADDRESS         listen here for HTTP and DNS (default: 127.0.0.1)
   -http-port, -dns-port, -server-port, -serf-lan-port, -https-port PORT
                           ports (default: 8500, 8600, 8300, 8301, off); -1 turns one off
@@ -44,12 +46,23 @@ Flags of agent:
                           run programs as checks: of any client, or only of configuration files
   -config-file FILE, -config-dir DIRECTORY, -hcl TEXT
                           settings, services and checks, in HCL or JSON
+  -config-format hcl|json read all files of a directory, whatever their names
+  -default-query-time, -max-query-time TIME
+                          wait of a blocking query (default: 5m, at most 10m)
   -auto-reload-config     reload when these files change
   -log-level LEVEL        lowest level of log messages (default: info)
   -log-json               log in JSON
-  -log-file FILE          also log here; see -log-rotate-bytes, -duration and -max-files
+  -log-file FILE          also log here
+  -log-rotate-bytes N, -log-rotate-duration TIME, -log-rotate-max-files N
+                          when that file begins anew, and how many earlier ones stay
   -pid-file FILE          write the process ID here
-The other flags of Consul are accepted. The log names those without effect.
+  -check_output_max_size, -grpc-port, -grpc-tls-port, -join-wan, -primary-gateway, -protocol,
+  -raft-protocol, -retry-interval, -retry-interval-wan, -retry-join-wan, -retry-max, -retry-max-wan,
+  -segment, -serf-lan-allowed-cidrs, -serf-wan-allowed-cidrs, -serf-wan-bind, -serf-wan-port,
+  -ui-content-path, -ui-dir
+                          accepted with a value, but without effect
+  -disable-host-node-id, -disable-keyring-file, -non-voting-server, -read-replica, -rejoin, -syslog, -ui
+                          accepted, but without effect
 
 Flags of the commands that call an agent, each also as a variable such as CONSUL_HTTP_ADDR:
   -http-addr ADDRESS (default: 127.0.0.1:8500), -token TOKEN, -token-file FILE,

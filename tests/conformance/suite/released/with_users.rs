@@ -106,8 +106,12 @@ async fn check_consul(member: u16) {
         let answer = object(&ask(&address, "GET", &format!("/v1/{path}"), &[MANAGEMENT], "").await);
         let row = |item: &Value| Value::from_iter(fields.iter().map(|field| item[field].clone()));
         // A member adds this policy to the data of earlier releases.
- let stored = answer.as_array().expect("a list").iter().filter(|it| it["Name"] != "builtin/global-read-only");
- let rows = Value::from_iter(stored.map(row));
+        let stored = answer
+            .as_array()
+            .expect("a list")
+            .iter()
+            .filter(|it| it["Name"] != "builtin/global-read-only");
+        let rows = Value::from_iter(stored.map(row));
         assert_eq!(rows, expected[name], "{name}");
     }
 }
