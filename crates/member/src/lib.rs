@@ -4,6 +4,7 @@ mod authentication;
 mod authority;
 mod backups;
 mod clients;
+mod commit;
 pub mod config;
 pub mod connections;
 mod console;
@@ -35,17 +36,17 @@ mod repair_news;
 mod restore;
 mod scrub;
 mod serving;
+mod shared;
 mod signals;
 mod space;
+mod start_error;
 mod traces;
 
 use std::cell::Cell;
 use std::io;
-use std::path::PathBuf;
 use std::pin::pin;
 use std::sync::Arc;
 
-use quorate_api::auth::JwtError;
 use quorate_api::etcd::{ApiLimits, ClusterInfo, WatchLimits, until_outvoted};
 use quorate_api::machine::KvMachine;
 use quorate_api::metrics::{Facts, Metrics};
@@ -54,17 +55,18 @@ use quorate_node::description::Description;
 use quorate_node::identity::ClusterId;
 use quorate_node::random_u64;
 use quorate_node::runtime::{Parts, Running, RuntimeConfig, StopReason, start_repairing};
-use quorate_node::tls::TlsError;
 use quorate_node::transport::{
     Inbox, Links, PeerIdentity, PeerListener, PeerTransport, TransportConfig,
 };
 use quorate_raft::{Config, Configuration, ElectionTimeout, LeaseReads, NodeId};
 use quorate_replica::{FlushConfig, ReplicaConfig};
+use quorate_service::Gate;
 use quorate_store::Trust;
-use thiserror::Error;
 use tokio::task::JoinSet;
 
+use crate::config::{InitialState, LeaseMode, MemberConfig, ServerConfig};
 use authentication::authentication;
+pub use commit::COMMIT;
 use connections::raise_file_limit;
 use consul::{ConsulApi, Doors};
 pub use consul_agent::{discard_removed_member, find_cluster, run_agent};
@@ -87,95 +89,10 @@ use repair_news::RepairLog;
 pub use restore::{RestoreError, restore};
 use scrub::Scrubber;
 use serving::{Apis, DRAIN_MS_MAX, Stop};
+use shared::Run;
 pub use signals::{stop_or_hangup_requested, stop_requested, survive_file_size_limit};
+pub use start_error::StartError;
 use traces::Traces;
-
-use crate::config::{InitialState, LeaseMode, MemberConfig, ServerConfig, Url};
-use quorate_service::Gate;
-
-/// The commit that this program was built from, or "unknown".
-pub const COMMIT: &str = env!("QUORATE_COMMIT");
-
-/// Why a member did not start. Each message is one line that names the remedy.
-#[derive(Debug, Error)]
-#[non_exhaustive]
-pub enum StartError {
-    /// A port is in use, or the address is not local.
-    #[error("cannot listen on {url}: {error}; {}", remedy::of_refused_port(url, error))]
-    Listen {
-        /// The URL.
-        url: Url,
-        /// The cause.
-        error: io::Error,
-    },
-    /// The same for DNS.
-    #[error("cannot listen for DNS on {address}: {error}; choose another address or port")]
-    ListenDns {
-        /// The address.
-        address: std::net::SocketAddr,
-        /// The cause.
-        error: io::Error,
-    },
-    /// The settings or registrations of Consul's API cannot be used.
-    #[error("Consul's API: {0}")]
-    Consul(#[from] quorate_consul::StartError),
-    /// A certificate cannot be used.
-    #[error(transparent)]
-    Tls(#[from] TlsError),
-    /// A key of tokens cannot be read.
-    #[error("--auth-token: cannot read {}: {error}", path.display())]
-    TokenKey {
-        /// The file.
-        path: PathBuf,
-        /// The cause.
-        error: io::Error,
-    },
-    /// The keys of tokens cannot be used.
-    #[error("--auth-token: {0}")]
-    Tokens(#[from] JwtError),
-    /// The data directory cannot be used.
-    #[error(transparent)]
-    Data(#[from] DataDirectoryError),
-    /// The member cannot join the cluster.
-    #[error(transparent)]
-    Join(#[from] JoinError),
-    /// The other members cannot be removed.
-    #[error("--force-new-cluster: {0}")]
-    Recovery(#[from] RecoveryError),
-    /// The exporter of traces refuses its options.
-    #[error("cannot send traces: {0}")]
-    Traces(#[from] opentelemetry_otlp::ExporterBuildError),
-    /// The runtime cannot be started.
-    #[error("cannot start: {0}")]
-    System(#[from] io::Error),
-}
-
-impl StartError {
-    /// Whether the machine failed, as opposed to a configuration that is refused.
-    pub fn is_fault(&self) -> bool {
-        match self {
-            Self::Data(error) => error.is_fault(),
-            Self::System(_) => true,
-            Self::Listen { .. }
-            | Self::ListenDns { .. }
-            | Self::Consul(_)
-            | Self::Tls(_)
-            | Self::TokenKey { .. }
-            | Self::Tokens(_)
-            | Self::Join(_)
-            | Self::Recovery(_)
-            | Self::Traces(_) => false,
-        }
-    }
-}
-
-/// What the parts of a member share from one start to the next stop.
-struct Run<'a> {
-    config: &'a MemberConfig,
-    info: Arc<ClusterInfo>,
-    metrics: Arc<Metrics>,
-    news: RepairLog,
-}
 
 /// Runs a member until it is asked to stop, or fails. If its data is damaged or its disk is full, it
 /// continues once that is mended.

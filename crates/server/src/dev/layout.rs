@@ -10,12 +10,14 @@ use std::path::Path;
 use quorate_node::random_u64;
 use serde::{Deserialize, Serialize};
 
+use super::DevError;
 use super::state::{io_error, replace};
-use super::{DevError, MEMBERS_MAX};
 
 pub(super) const LOCK_FILE: &str = "quorate-dev.lock";
 const LAYOUT_FILE: &str = "cluster.json";
 const FORMAT: u32 = 1;
+/// More members would only make a cluster slower.
+pub(super) const MEMBERS_MAX: usize = 9;
 const MEMBERS_DEFAULT: usize = 3;
 /// The first member uses etcd's ports, 2379 for clients and 2380 for peers; the others use the next
 /// ones.

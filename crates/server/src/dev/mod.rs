@@ -20,6 +20,7 @@
 mod child;
 mod cluster;
 mod control;
+mod error;
 mod faults;
 mod layout;
 mod link;
@@ -32,7 +33,6 @@ mod state;
 mod stories;
 
 use std::collections::BTreeMap;
-use std::io;
 use std::net::{Ipv4Addr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -41,21 +41,19 @@ use clap::{Args, Subcommand};
 use quorate_client::state_directory;
 use quorate_disk::{Disk, DiskError, RealDisk};
 use quorate_member::stop_requested;
-use thiserror::Error;
 use tokio::sync::mpsc;
 
 use crate::printing::{counted, say};
 use child::News;
 use cluster::Cluster;
 pub(crate) use control::control;
-use layout::Layout;
+pub(crate) use error::DevError;
+use layout::{Layout, MEMBERS_MAX};
 use link::PlaygroundLink;
 pub(crate) use member::attach_to_supervisor;
 use state::EndpointsRecord;
 use stories::Stage;
 
-/// More members would only make a cluster slower.
-const MEMBERS_MAX: usize = 9;
 /// Maximum number of events from members that wait to be printed.
 const NEWS_WAITING_MAX: usize = 64;
 
@@ -120,50 +118,6 @@ fn members(text: &str) -> Result<usize, String> {
         Ok(members) if (1..=MEMBERS_MAX).contains(&members) => Ok(members),
         _ => Err(format!("expected a number from 1 to {MEMBERS_MAX}")),
     }
-}
-
-/// Why the cluster cannot run. Each message is one line with a remedy.
-#[derive(Debug, Error)]
-#[non_exhaustive]
-pub(crate) enum DevError {
-    #[error(
-        "no default data directory, because neither XDG_STATE_HOME nor HOME is set: set --data-dir"
-    )]
-    NoStateDirectory,
-    #[error("{} is in use by another 'quorate dev': stop it, or set another --data-dir", .0.display())]
-    InUse(PathBuf),
-    #[error("{} is not empty and was not created by 'quorate dev': set another --data-dir", .0.display())]
-    Foreign(PathBuf),
-    #[error("cannot create {}: set another --data-dir", .0.display())]
-    NotMade(PathBuf),
-    #[error("{} is damaged ({error}): restore it, or delete the cluster's data with --fresh", path.display())]
-    Damaged { path: PathBuf, error: serde_json::Error },
-    #[error("{} was written by a newer version of quorate (format {found}, supported up to {known}): use that version, or set another --data-dir", path.display())]
-    Newer { path: PathBuf, found: u32, known: u32 },
-    #[error("the cluster in {} has {}: remove --members, or delete the cluster's data with --fresh", directory.display(), counted(*found, "member"))]
-    OtherMembers { directory: PathBuf, found: usize },
-    #[error(
-        "port {port} of member {name} is in use: stop the process that listens on it, or delete the \
-         cluster's data and choose new ports with --fresh"
-    )]
-    PortTaken { port: u16, name: String },
-    #[error("the playground cannot listen on port {port} ({error}): set another --playground-port")]
-    PlaygroundPort { port: u16, error: io::Error },
-    #[error("no cluster runs in {}: start 'quorate dev', or set its --data-dir", .0.display())]
-    NotRunning(PathBuf),
-    #[error("the playground did not answer: {0}")]
-    NoAnswer(io::Error),
-    /// The reply of the playground.
-    #[error("{0}")]
-    NotDone(String),
-    #[error("only 'quorate dev' itself runs this command: use 'quorate server'")]
-    NoSupervisor,
-    #[error("{}: {error}", path.display())]
-    Io { path: PathBuf, error: io::Error },
-    #[error(transparent)]
-    Disk(#[from] DiskError),
-    #[error("cannot start: {0}")]
-    System(#[from] io::Error),
 }
 
 /// Runs the cluster until it is interrupted.

@@ -2,6 +2,7 @@
 //! members do: messages sent, entries written, disk acknowledgements and applied entries. They
 //! receive each event at once, so a violation is reported at the step that broke the promise.
 
+mod common;
 mod debts;
 mod digests;
 mod durable_commit;
@@ -19,8 +20,6 @@ mod state_machine_safety;
 mod store_position;
 mod vote_once;
 
-use std::hash::{DefaultHasher, Hash, Hasher};
-
 use quorate_raft::{
     Entry, EntryId, Envelope, LogIndex, Node, NodeId, Persist, Recovered, SnapshotMeta, Term,
 };
@@ -30,6 +29,8 @@ use crate::places::first_id_of;
 use crate::places::first_snapshot;
 use crate::violation::{Checker, Violation};
 
+use common::position;
+pub(crate) use common::{Verdict, fingerprint};
 use debts::Debts;
 use digests::Digests;
 use durable_commit::DurableCommit;
@@ -48,9 +49,6 @@ use stalled_leader::StalledLeader;
 use state_machine_safety::StateMachineSafety;
 use store_position::StorePosition;
 use vote_once::VoteOnce;
-
-/// The result of a check.
-pub(crate) type Verdict = Result<(), Violation>;
 
 /// The checkers that observe a run as it proceeds.
 #[derive(Debug, Default)]
@@ -321,18 +319,6 @@ impl Checkers {
     pub(crate) fn committed(&self) -> usize {
         self.durable_commit.committed().len()
     }
-}
-
-/// The position of an entry in a list of all entries from index 1; `None` for index 0.
-fn position(index: LogIndex) -> Option<usize> {
-    usize::try_from(index.0.checked_sub(1)?).ok()
-}
-
-/// Returns a hash that is the same in every run of this program.
-pub(crate) fn fingerprint(value: &impl Hash) -> u64 {
-    let mut hasher = DefaultHasher::new();
-    value.hash(&mut hasher);
-    hasher.finish()
 }
 
 /// Builders for the checkers' tests.

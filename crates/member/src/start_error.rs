@@ -1,0 +1,87 @@
+//! Why a member does not start.
+
+use std::io;
+use std::path::PathBuf;
+
+use quorate_api::auth::JwtError;
+use quorate_node::tls::TlsError;
+use thiserror::Error;
+
+use crate::config::Url;
+use crate::data_directory::DataDirectoryError;
+use crate::joining::JoinError;
+use crate::recovery::RecoveryError;
+use crate::remedy;
+
+/// Why a member did not start. Each message is one line that names the remedy.
+#[derive(Debug, Error)]
+#[non_exhaustive]
+pub enum StartError {
+    /// A port is in use, or the address is not local.
+    #[error("cannot listen on {url}: {error}; {}", remedy::of_refused_port(url, error))]
+    Listen {
+        /// The URL.
+        url: Url,
+        /// The cause.
+        error: io::Error,
+    },
+    /// The same for DNS.
+    #[error("cannot listen for DNS on {address}: {error}; choose another address or port")]
+    ListenDns {
+        /// The address.
+        address: std::net::SocketAddr,
+        /// The cause.
+        error: io::Error,
+    },
+    /// The settings or registrations of Consul's API cannot be used.
+    #[error("Consul's API: {0}")]
+    Consul(#[from] quorate_consul::StartError),
+    /// A certificate cannot be used.
+    #[error(transparent)]
+    Tls(#[from] TlsError),
+    /// A key of tokens cannot be read.
+    #[error("--auth-token: cannot read {}: {error}", path.display())]
+    TokenKey {
+        /// The file.
+        path: PathBuf,
+        /// The cause.
+        error: io::Error,
+    },
+    /// The keys of tokens cannot be used.
+    #[error("--auth-token: {0}")]
+    Tokens(#[from] JwtError),
+    /// The data directory cannot be used.
+    #[error(transparent)]
+    Data(#[from] DataDirectoryError),
+    /// The member cannot join the cluster.
+    #[error(transparent)]
+    Join(#[from] JoinError),
+    /// The other members cannot be removed.
+    #[error("--force-new-cluster: {0}")]
+    Recovery(#[from] RecoveryError),
+    /// The exporter of traces refuses its options.
+    #[error("cannot send traces: {0}")]
+    Traces(#[from] opentelemetry_otlp::ExporterBuildError),
+    /// The runtime cannot be started.
+    #[error("cannot start: {0}")]
+    System(#[from] io::Error),
+}
+
+impl StartError {
+    /// Whether the machine failed, as opposed to a configuration that is refused.
+    pub fn is_fault(&self) -> bool {
+        match self {
+            Self::Data(error) => error.is_fault(),
+            Self::System(_) => true,
+            Self::Listen { .. }
+            | Self::ListenDns { .. }
+            | Self::Consul(_)
+            | Self::Tls(_)
+            | Self::TokenKey { .. }
+            | Self::Tokens(_)
+            | Self::Join(_)
+            | Self::Recovery(_)
+            | Self::Traces(_) => false,
+        }
+    }
+}
