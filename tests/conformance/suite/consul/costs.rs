@@ -71,7 +71,8 @@ async fn keys(meter: &mut Meter) {
     };
     meter.send("PUT txn", reads(4, if IS_QUICK { 4 } else { 60 })).await;
     meter.refused("PUT txn", reads(5, 0), 413, "get-tree").await;
-    meter.refused("PUT txn", reads(0, 129), 413, "too many operations").await;
+    // Short keys, because the limit of the body's size would refuse long ones first.
+    meter.refused("PUT txn", json!(vec![step("get", "a"); 129]), 413, "too many operations").await;
     meter
         .refused(
             "PUT txn",
