@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use quorate_catalog::definitions::{
-    CheckDefinition, NODE_CHECK, SERVER_SERVICE, ServiceDefinition,
+    CheckDefinition, NODE_CHECK, SERVER_SERVICE, Scripts, ServiceDefinition,
 };
 use quorate_catalog::refusal::Refusal;
 use quorate_registry::{Check, Operation, Verb};
@@ -34,14 +34,14 @@ pub struct Registrations {
 }
 
 /// Checks a definition, and fills in its ID.
-fn completed(mut check: CheckDefinition, allows_scripts: bool) -> Result<CheckDefinition, Refusal> {
+fn completed(mut check: CheckDefinition, scripts: Scripts) -> Result<CheckDefinition, Refusal> {
     if check.name.is_empty() {
         return Err(Refusal::bad("Missing check name"));
     }
     if check.check_id.is_empty() {
         check.check_id.clone_from(&check.name);
     }
-    check.check(allows_scripts)?;
+    check.check(scripts)?;
     Probe::of(&check, &Default::default())
         .map_err(|error| Refusal::bad(format!("Invalid check: {error}")))?;
     Ok(check)
@@ -52,7 +52,7 @@ impl Registrations {
     pub fn add_service(
         &mut self,
         mut service: ServiceDefinition,
-        allows_scripts: bool,
+        scripts: Scripts,
     ) -> Result<BTreeSet<String>, Refusal> {
         service.check_for_agent()?;
         if service.id.eq_ignore_ascii_case(SERVER_SERVICE) {
@@ -83,7 +83,7 @@ impl Registrations {
                 check.name = format!("Service '{name}' check");
             }
             check.service_id.clone_from(&id);
-            completed(check, allows_scripts)
+            completed(check, scripts)
         };
         let checks = (1..).zip(checks).map(complete).collect::<Result<Vec<_>, _>>()?;
         let ids = checks.iter().map(|check| check.check_id.clone()).collect();
@@ -100,9 +100,9 @@ impl Registrations {
     pub fn add_check(
         &mut self,
         check: CheckDefinition,
-        allows_scripts: bool,
+        scripts: Scripts,
     ) -> Result<String, Refusal> {
-        let check = completed(check, allows_scripts)?;
+        let check = completed(check, scripts)?;
         let id = check.check_id.clone();
         self.insert_checks(vec![check]).map(|()| id)
     }
@@ -180,23 +180,23 @@ impl Registrations {
         &mut self,
         services: &[ServiceDefinition],
         checks: &[CheckDefinition],
-        allows_scripts: bool,
+        scripts: Scripts,
     ) -> Result<(), Refusal> {
         let (old_services, old_checks) = std::mem::take(&mut self.configured);
         // Clients may have added checks, such as maintenance, to a service that stays.
         self.services.retain(|id, _| !old_services.contains(id));
         self.checks.retain(|id, check| {
-            !old_checks.contains(id) && (allows_scripts || check.args.is_empty())
+            !old_checks.contains(id) && (scripts == Scripts::Allowed || check.args.is_empty())
         });
         for service in services {
-            let added = self.add_service(service.clone(), allows_scripts)?;
+            let added = self.add_service(service.clone(), scripts)?;
             self.configured
                 .0
                 .insert(if service.id.is_empty() { &service.name } else { &service.id }.clone());
             self.configured.1.extend(added);
         }
         for check in checks {
-            let id = self.add_check(check.clone(), allows_scripts)?;
+            let id = self.add_check(check.clone(), scripts)?;
             self.configured.1.insert(id);
         }
         self.checks

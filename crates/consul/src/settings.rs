@@ -12,7 +12,7 @@ use std::io;
 use std::path::PathBuf;
 
 use quorate_agent::registrations::Registrations;
-use quorate_catalog::definitions::{CheckDefinition, ServiceDefinition, check_meta};
+use quorate_catalog::definitions::{CheckDefinition, Scripts, ServiceDefinition, check_meta};
 use quorate_catalog::formats::{GoDuration, is_uuid, json};
 use serde::Deserialize;
 use thiserror::Error;
@@ -365,11 +365,20 @@ impl Settings {
         self.add_to(&mut Registrations::default())
     }
 
+    /// Whether the checks that clients register may run programs.
+    pub(crate) fn scripts_of_clients(&self) -> Scripts {
+        if self.enable_script_checks { Scripts::Allowed } else { Scripts::Refused }
+    }
+
     /// Replaces the services and checks of an earlier configuration by those of this one.
     pub(crate) fn add_to(&self, registrations: &mut Registrations) -> Result<(), SettingsError> {
-        let allows_scripts = self.enable_script_checks || self.enable_local_script_checks;
+        let scripts = if self.enable_local_script_checks {
+            Scripts::Allowed
+        } else {
+            self.scripts_of_clients()
+        };
         registrations
-            .configure(&self.services, &self.checks, allows_scripts)
+            .configure(&self.services, &self.checks, scripts)
             .map_err(|error| invalid("services and checks", error))
     }
 }

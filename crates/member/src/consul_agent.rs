@@ -102,15 +102,14 @@ pub fn run_agent(config: &MemberConfig, links: &Links) -> Result<(), StartError>
         let mut lobby = Lobby::open(config, links).await?;
         lobby.tasks.spawn(Arc::clone(&lobby.consul).run());
         tokio::select! {
-                    signal = signal => {
-                        tracing::info!(signal, "stopping");
-                        let leaves = lobby.consul.settings_changes().borrow().leaves_on(signal);
-        if leaves {
-                            lobby.consul.leave().await;
-                        }
-                    }
-                    () = lobby.consul.stopped() => {}
+            signal = signal => {
+                tracing::info!(signal, "stopping");
+                if lobby.consul.settings_changes().borrow().leaves_on(signal) {
+                    lobby.consul.leave().await;
                 }
+            }
+            () = lobby.consul.stopped() => {}
+        }
         lobby.close().await;
         Ok(())
     })

@@ -206,6 +206,7 @@ fn replace<T: Serialize>(
 
 #[cfg(test)]
 mod tests {
+    use quorate_catalog::definitions::Scripts;
     use serde_json::json;
 
     use super::*;
@@ -236,8 +237,8 @@ mod tests {
                 _ => Subject::owner(owner),
             };
             let edit = |all: &mut Registrations| match kind {
-                "service" => all.add_service(service.clone(), false).is_ok(),
-                "check" => all.add_check(single.clone(), false).is_ok(),
+                "service" => all.add_service(service.clone(), Scripts::Refused).is_ok(),
+                "check" => all.add_check(single.clone(), Scripts::Refused).is_ok(),
                 _ => {
                     all.remove_service(owner);
                     true

@@ -8,6 +8,15 @@ use super::{Scope, parse_health};
 use crate::formats::GoDuration;
 use crate::refusal::Refusal;
 
+/// Whether a check may run a program.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Scripts {
+    /// It may.
+    Allowed,
+    /// A check with `Args` is invalid.
+    Refused,
+}
+
 /// A check of an agent. The field that names a target gives its kind.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Eq, Serialize)]
 #[serde(default, rename_all = "PascalCase")]
@@ -126,7 +135,7 @@ impl CheckDefinition {
     }
 
     /// Refuses a check without exactly one kind, or with fields that do not fit its kind.
-    pub fn check(&self, allows_scripts: bool) -> Result<(), Refusal> {
+    pub fn check(&self, scripts: Scripts) -> Result<(), Refusal> {
         if !self.docker_container_id.is_empty() || !self.os_service.is_empty() {
             return Err(Refusal::unsupported("checks in Docker and of Windows services"));
         }
@@ -156,7 +165,7 @@ impl CheckDefinition {
         if self.failures_before_warning > Some(self.failures_before_critical) {
             return invalid("FailuresBeforeWarning can't be higher than FailuresBeforeCritical");
         }
-        if !self.args.is_empty() && !allows_scripts {
+        if !self.args.is_empty() && scripts == Scripts::Refused {
             return Err(Refusal::failed(
                 "Scripts are disabled on this agent from remote calls; to enable, configure 'enable_script_checks' to true",
             ));

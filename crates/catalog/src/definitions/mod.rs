@@ -10,7 +10,7 @@ use quorate_registry::{Check, Health, Node, Service};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-pub use self::check::CheckDefinition;
+pub use self::check::{CheckDefinition, Scripts};
 pub use self::life::{agent_check, member_of, node_check};
 use crate::formats::{GoDuration, is_uuid, json};
 use crate::limits::OUTPUT_BYTES_MAX;

@@ -136,7 +136,7 @@ pub(crate) async fn register_service(call: &Call) -> Answer {
     check_count("checks", count, CHECKS_MAX)?;
     let replaces = call.has("replace-existing-checks")
         && call.boolean("replace-existing-checks") != Some(false);
-    let allows_scripts = call.settings.enable_script_checks;
+    let scripts = call.settings.scripts_of_clients();
     let id = if service.id.is_empty() { &service.name } else { &service.id }.clone();
     service.warn_of_sidecar();
     if service.token.is_empty() && !call.consul.is_server() {
@@ -144,7 +144,7 @@ pub(crate) async fn register_service(call: &Call) -> Answer {
     }
     service.checks.iter_mut().chain([&mut service.check]).for_each(|check| lend_token(call, check));
     edit(call, Subject::service(&service), move |all| {
-        let added = all.add_service(service, allows_scripts)?;
+        let added = all.add_service(service, scripts)?;
         all.checks.retain(|check_id, check| {
             !replaces || check.service_id != id || added.contains(check_id)
         });
@@ -170,9 +170,8 @@ pub(crate) async fn register_check(call: &Call) -> Answer {
     let mut check: CheckDefinition = call.decode_exactly().await?;
     lend_token(call, &mut check);
     require_owner(call, &check.service_id)?;
-    let allows_scripts = call.settings.enable_script_checks;
-    edit(call, Subject::check(&check), move |all| all.add_check(check, allows_scripts).map(drop))
-        .await
+    let scripts = call.settings.scripts_of_clients();
+    edit(call, Subject::check(&check), move |all| all.add_check(check, scripts).map(drop)).await
 }
 
 pub(crate) async fn deregister_check(call: &Call) -> Answer {
