@@ -29,8 +29,24 @@ pub struct Registrations {
     pub services: BTreeMap<String, Arc<ServiceDefinition>>,
     /// The checks of the node and of all services.
     pub checks: BTreeMap<String, Arc<CheckDefinition>>,
-    /// The IDs of the services, and of the checks, that come from configuration files.
-    pub configured: (BTreeSet<String>, BTreeSet<String>),
+    /// Which of them come from configuration files.
+    pub configured: Configured,
+}
+
+/// The registrations from configuration files.
+#[derive(Clone, Debug, Default, Deserialize, PartialEq)]
+pub struct Configured {
+    /// The IDs of the services.
+    pub services: BTreeSet<String>,
+    /// The IDs of the checks.
+    pub checks: BTreeSet<String>,
+}
+
+/// The agent's file has a list of two lists, which the derived reader takes too.
+impl Serialize for Configured {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        (&self.services, &self.checks).serialize(serializer)
+    }
 }
 
 /// Checks a definition, and fills in its ID.
@@ -68,7 +84,7 @@ impl Registrations {
         {
             self.remove_service(&twin);
         }
-        self.configured.0.remove(&id);
+        self.configured.services.remove(&id);
         self.services.insert(id.clone(), Arc::new(service));
         check_size(self.count())?;
         let complete = |(number, mut check): (usize, CheckDefinition)| {
@@ -133,7 +149,7 @@ impl Registrations {
             !(lengths.contains(&id.len()) && new.contains_key(&id.to_ascii_lowercase()))
         });
         for check in new.into_values() {
-            self.configured.1.remove(&check.check_id);
+            self.configured.checks.remove(&check.check_id);
             self.checks.insert(check.check_id.clone(), Arc::new(check));
         }
         check_size(self.count())
@@ -182,22 +198,22 @@ impl Registrations {
         checks: &[CheckDefinition],
         scripts: Scripts,
     ) -> Result<(), Refusal> {
-        let (old_services, old_checks) = std::mem::take(&mut self.configured);
+        let old = std::mem::take(&mut self.configured);
         // Clients may have added checks, such as maintenance, to a service that stays.
-        self.services.retain(|id, _| !old_services.contains(id));
+        self.services.retain(|id, _| !old.services.contains(id));
         self.checks.retain(|id, check| {
-            !old_checks.contains(id) && (scripts == Scripts::Allowed || check.args.is_empty())
+            !old.checks.contains(id) && (scripts == Scripts::Allowed || check.args.is_empty())
         });
         for service in services {
             let added = self.add_service(service.clone(), scripts)?;
             self.configured
-                .0
+                .services
                 .insert(if service.id.is_empty() { &service.name } else { &service.id }.clone());
-            self.configured.1.extend(added);
+            self.configured.checks.extend(added);
         }
         for check in checks {
             let id = self.add_check(check.clone(), scripts)?;
-            self.configured.1.insert(id);
+            self.configured.checks.insert(id);
         }
         self.checks
             .retain(|_, it| it.service_id.is_empty() || self.services.contains_key(&it.service_id));

@@ -135,6 +135,7 @@ mod tests {
 
         Writer::new(directory).close(&loaded).unwrap();
         assert_eq!(files::load::<Registrations>(&path).unwrap().unwrap().0, loaded);
+        assert!(fs::read_to_string(&path).unwrap().contains(r#""configured":[[],[]]"#));
 
         fs::write(&path, fs::read_to_string(&path).unwrap().replace(":80", ":81")).unwrap();
         assert!(matches!(load(directory), Err(StateError::Unreadable(_))));

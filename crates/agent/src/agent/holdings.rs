@@ -84,11 +84,13 @@ impl Difference {
     /// `None` if both are equal.
     pub(super) fn between(before: &Registrations, after: &Registrations) -> Option<Self> {
         let services = changes(
-            (&before.services, &before.configured.0),
-            (&after.services, &after.configured.0),
+            (&before.services, &before.configured.services),
+            (&after.services, &after.configured.services),
         );
-        let checks =
-            changes((&before.checks, &before.configured.1), (&after.checks, &after.configured.1));
+        let checks = changes(
+            (&before.checks, &before.configured.checks),
+            (&after.checks, &after.configured.checks),
+        );
         (!services.is_empty() || !checks.is_empty()).then_some(Self { services, checks })
     }
 
@@ -148,11 +150,11 @@ impl Holdings {
                 self.service_ids.get(&owner.to_ascii_lowercase()).map_or(owner, String::as_str);
             if let Some(service) = self.services.get(id) {
                 part.services.insert(id.to_owned(), Arc::clone(service));
-                part.configured.0.extend(self.configured.0.get(id).cloned());
+                part.configured.services.extend(self.configured.services.get(id).cloned());
             }
             for id in self.checks_of.get(id).into_iter().flatten() {
                 part.checks.insert(id.clone(), Arc::clone(&self.checks[id]));
-                part.configured.1.extend(self.configured.1.get(id).cloned());
+                part.configured.checks.extend(self.configured.checks.get(id).cloned());
             }
         }
         part
@@ -162,7 +164,13 @@ impl Holdings {
     pub(super) fn apply(&mut self, difference: &Difference) -> BTreeSet<String> {
         let Self { registrations: all, service_ids, check_ids, checks_of, bytes } = self;
         let mut owners = BTreeSet::from_iter(difference.services.keys().cloned());
-        replace(&mut all.services, &mut all.configured.0, service_ids, bytes, &difference.services);
+        replace(
+            &mut all.services,
+            &mut all.configured.services,
+            service_ids,
+            bytes,
+            &difference.services,
+        );
         for id in difference.checks.keys() {
             let Some(owner) = all.checks.get(id).map(|old| &old.service_id) else { continue };
             if checks_of.get_mut(owner).is_some_and(|ids| ids.remove(id) && ids.is_empty()) {
@@ -170,7 +178,7 @@ impl Holdings {
             }
             owners.insert(owner.clone());
         }
-        replace(&mut all.checks, &mut all.configured.1, check_ids, bytes, &difference.checks);
+        replace(&mut all.checks, &mut all.configured.checks, check_ids, bytes, &difference.checks);
         for (id, held) in &difference.checks {
             let Some(owner) = held.as_ref().map(|new| &new.definition.service_id) else { continue };
             checks_of.entry(owner.clone()).or_default().insert(id.clone());

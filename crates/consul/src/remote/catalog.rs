@@ -37,7 +37,7 @@ impl Catalog for RemoteCatalog<'_> {
         let all = self.consul.agent.registrations();
         let token_of = |operation: &Operation| {
             let Operation::Service(_, service) = operation else { return None };
-            let kind = if all.configured.0.contains(&service.id) {
+            let kind = if all.configured.services.contains(&service.id) {
                 TokenKind::Registration
             } else {
                 TokenKind::Default
