@@ -191,6 +191,7 @@ async fn start_and_serve(
     let news = RepairLog { metrics: metrics.runtime.clone(), damage: damage.clone() };
     let run = Run { config, info, metrics, news };
     let (log, leases) = (opened.data.log.reader(), opened.machine.hooks().lease_clock());
+    let disk = opened.data.incarnation;
     let running = start_member(&run, opened, &known, peers, links)?;
     let handle = running.handle();
     let apis = Apis::start(&run, handle, leases, authentication, consul, traces).await;
@@ -198,7 +199,7 @@ async fn start_and_serve(
     helpers.spawn(lending::lend(handle.clone()));
     if let Some(options) = &config.backups {
         let gate = Gate::new(handle.clone(), Arc::clone(&run.info));
-        helpers.spawn(backups::run(options.clone(), gate, run.metrics.backups.clone()));
+        helpers.spawn(backups::run(options.clone(), gate, disk, run.metrics.backups.clone()));
     }
     let scrubber = Scrubber { handle: handle.clone(), log, news: run.news.clone() };
     let mut damage = None;

@@ -81,7 +81,7 @@ async fn outlasts_the_leader(
         "one in each interval: {seen:?}"
     );
     until("old backups to go", async || {
-        names().await.iter().filter(|it| it.starts_with("quorate-")).count() == 4
+        names().await.iter().filter(|it| it.contains("Z.db")).count() == 4
     })
     .await;
     until("the metrics", async || {
@@ -120,6 +120,30 @@ async fn backups_in_a_directory_outlast_the_leader() {
     let fetch = async |name: &str| std::fs::read(path.join(name)).ok();
     outlasts_the_leader(path.to_str().expect("UTF-8"), async || list(path), fetch).await;
     assert!(list(path).contains("notes.db"));
+}
+
+/// Such a cluster has the same ID as before, and no data.
+#[tokio::test]
+async fn a_cluster_that_lost_all_disks_deletes_no_earlier_backup() {
+    let cluster = Cluster::prepare(1, QUICK);
+    let target = cluster.directory().join("backups");
+    let back_up_twice = async || {
+        let mut member = cluster.command(0);
+        member.args(["--backup-interval=1s", "--backup-keep=1", "--backup-to"]).arg(&target);
+        let mut seen = BTreeSet::from_iter(verified(&list(&target)));
+        let expected = seen.len() + 2;
+        let _member = Process::start(member.stderr(Stdio::null()));
+        until("two backups", async || {
+            seen.extend(verified(&list(&target)));
+            seen.len() >= expected
+        })
+        .await;
+    };
+    back_up_twice().await;
+    let earlier = list(&target);
+    std::fs::remove_dir_all(cluster.data_directory(0)).expect("the member has data");
+    back_up_twice().await;
+    assert!(list(&target).is_superset(&earlier), "{earlier:?} in {:?}", list(&target));
 }
 
 #[tokio::test]

@@ -1,16 +1,15 @@
 //! Names backups, and decides which are due and which have expired.
 //!
 //! ```text
-//!   quorate-CLUSTER-20270102T030000Z.db          the backup
-//!   quorate-CLUSTER-20270102T030000Z.db.sha256   written after the backup was verified
+//!   quorate-CLUSTER-SERIES-20270102T030000Z.db          the backup
+//!   quorate-CLUSTER-SERIES-20270102T030000Z.db.sha256   written after the backup was verified
 //! ```
 //!
-//! A backup counts only with its checksum. Files of other clusters, and all others, are left alone.
+//! A backup counts only with its checksum. Files of other series, and all others, are left alone.
 
 use std::time::Duration;
 
 use quorate_archive::Entry;
-use quorate_node::identity::ClusterId;
 use time::OffsetDateTime;
 use time::format_description::well_known::Iso8601;
 
@@ -29,7 +28,7 @@ pub(super) struct Backup {
     pub(super) bytes: u64,
 }
 
-/// The files of one cluster in an archive, as of `now`. All times are seconds since 1970.
+/// The files of one series in an archive, as of `now`. All times are seconds since 1970.
 pub(super) struct Catalog {
     /// The names of all files, each with the time in it.
     files: Vec<(u64, String)>,
@@ -38,25 +37,19 @@ pub(super) struct Catalog {
     now: u64,
 }
 
-/// The name of the backup that a cluster begins at this time.
-pub(super) fn name(cluster: ClusterId, made: u64) -> String {
+/// The name of the backup that begins at this time.
+pub(super) fn name(series: &str, made: u64) -> String {
     let time = i64::try_from(made).ok().and_then(|it| OffsetDateTime::from_unix_timestamp(it).ok());
     let time = time.unwrap_or(OffsetDateTime::UNIX_EPOCH);
     let (year, month, day) = (time.year(), u8::from(time.month()), time.day());
     let (hour, minute, second) = time.to_hms();
-    format!(
-        "{}{year:04}{month:02}{day:02}T{hour:02}{minute:02}{second:02}Z{BACKUP}",
-        prefix(cluster)
-    )
-}
-
-fn prefix(cluster: ClusterId) -> String {
-    format!("quorate-{:x}-", cluster.0)
+    format!("{series}-{year:04}{month:02}{day:02}T{hour:02}{minute:02}{second:02}Z{BACKUP}")
 }
 
 /// The time in the name of a backup, its checksum, or an unfinished file of either.
-fn time_of(cluster: ClusterId, name: &str) -> Option<u64> {
-    let (time, ending) = name.strip_prefix(&prefix(cluster))?.split_at_checked(TIME_BYTES)?;
+fn time_of(series: &str, name: &str) -> Option<u64> {
+    let (time, ending) =
+        name.strip_prefix(series)?.strip_prefix('-')?.split_at_checked(TIME_BYTES)?;
     let ending = ending.strip_suffix(".part").unwrap_or(ending).strip_prefix(BACKUP)?;
     let time = OffsetDateTime::parse(time, &Iso8601::DEFAULT).ok()?;
     u64::try_from(time.unix_timestamp()).ok().filter(|_| ["", CHECKSUM].contains(&ending))
@@ -65,11 +58,11 @@ fn time_of(cluster: ClusterId, name: &str) -> Option<u64> {
 impl Catalog {
     /// Leaves out files from more than `skew` in the future. A wrong clock has named them, and they
     /// must neither hold up new backups nor displace them.
-    pub(super) fn of(cluster: ClusterId, entries: &[Entry], now: u64, skew: Duration) -> Self {
+    pub(super) fn of(series: &str, entries: &[Entry], now: u64, skew: Duration) -> Self {
         let names = std::collections::BTreeSet::from_iter(entries.iter().map(|entry| &*entry.name));
         let (mut files, mut backups) = (Vec::new(), Vec::new());
         for Entry { name, bytes } in entries {
-            let Some(made) = time_of(cluster, name).filter(|made| *made <= now + skew.as_secs())
+            let Some(made) = time_of(series, name).filter(|made| *made <= now + skew.as_secs())
             else {
                 continue;
             };
@@ -124,36 +117,35 @@ impl Catalog {
 mod tests {
     use super::*;
 
-    const CLUSTER: ClusterId = ClusterId(0xab);
+    const SERIES: &str = "quorate-ab-1";
     const HOUR: Duration = Duration::from_secs(3600);
 
     /// Verified backups at these hours, and other files.
     fn catalog(hours: &[u64], others: &[String], now: u64) -> Catalog {
-        let backups = hours.iter().map(|hour| name(CLUSTER, hour * 3600));
+        let backups = hours.iter().map(|hour| name(SERIES, hour * 3600));
         let names = backups.flat_map(|name| [name.clone() + CHECKSUM, name]).chain(others.to_vec());
-        Catalog::of(CLUSTER, &Vec::from_iter(names.map(|name| Entry { name, bytes: 1 })), now, HOUR)
+        Catalog::of(SERIES, &Vec::from_iter(names.map(|name| Entry { name, bytes: 1 })), now, HOUR)
     }
 
     #[test]
     fn one_backup_is_due_in_each_interval() {
-        assert_eq!(name(CLUSTER, 1_798_858_800), "quorate-ab-20270102T030000Z.db");
+        assert_eq!(name(SERIES, 1_798_858_800), "quorate-ab-1-20270102T030000Z.db");
         assert!(catalog(&[], &[], 0).is_due(HOUR));
         assert!(!catalog(&[1, 2], &[], 3 * 3600 - 1).is_due(HOUR));
         assert!(catalog(&[1, 2], &[], 3 * 3600).is_due(HOUR));
         let has_another = |made| catalog(&[2], &[], 3 * 3600).has_another_beside(made, HOUR);
         assert_eq!([7199, 7200, 7201].map(has_another), [false, false, true]);
         // Neither an unverified backup counts, nor one from a wrong clock.
-        assert!(catalog(&[2, 900], &[name(CLUSTER, 3 * 3600)], 3 * 3600).is_due(HOUR));
+        assert!(catalog(&[2, 900], &[name(SERIES, 3 * 3600)], 3 * 3600).is_due(HOUR));
     }
 
     #[test]
-    fn only_old_backups_and_leftovers_of_this_cluster_expire() {
-        let (leftover, under_way) =
-            (name(CLUSTER, 9000) + ".part", name(CLUSTER, 12_000) + ".part");
-        let foreign = [name(ClusterId(0xabc), 0), name(CLUSTER, 0) + ".gz", "notes".to_owned()];
+    fn only_old_backups_and_leftovers_of_this_series_expire() {
+        let (leftover, under_way) = (name(SERIES, 9000) + ".part", name(SERIES, 12_000) + ".part");
+        let foreign = [name("quorate-ab-10", 0), name(SERIES, 0) + ".gz", "notes".to_owned()];
         let catalog =
             catalog(&[1, 2, 3], &[&foreign[..], &[leftover.clone(), under_way]].concat(), 12_000);
-        let (first, second) = (name(CLUSTER, 3600), name(CLUSTER, 7200));
+        let (first, second) = (name(SERIES, 3600), name(SERIES, 7200));
         assert_eq!(catalog.expired(Retention::All), [&leftover]);
         let oldest = [leftover, first.clone() + CHECKSUM, first];
         assert_eq!(catalog.expired(Retention::Newest(2)), oldest);

@@ -3,7 +3,9 @@
 //! All members list the target, for their metrics.
 
 mod catalog;
+mod series;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -11,7 +13,8 @@ use quorate_api::etcd::own_backup;
 use quorate_api::metrics::BackupMetrics;
 use quorate_archive::{ArchiveError, Upload};
 use quorate_etcd_file::SnapshotCheck;
-use quorate_raft::Role;
+use quorate_node::identity::Incarnation;
+use quorate_raft::{Node, Role};
 use quorate_service::Gate;
 use sha2::{Digest, Sha256};
 use thiserror::Error;
@@ -20,6 +23,7 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout};
 
 use self::catalog::{CHECKSUM, Catalog};
+use self::series::Series;
 use crate::config::BackupOptions;
 
 /// The longest time between two looks at the target, and so before a failed backup is repeated.
@@ -48,9 +52,16 @@ enum BackupError {
 struct Schedule {
     options: BackupOptions,
     gate: Arc<Gate>,
+    own_disk: Incarnation,
     metrics: BackupMetrics,
     /// Reads the store, and waits for that when the member stops.
     member: Handle,
+}
+
+/// What the target has of this cluster.
+struct Listing {
+    series: Series,
+    catalog: Catalog,
 }
 
 /// A runtime that does not wait for a file system that hangs.
@@ -63,11 +74,17 @@ impl Drop for Detached {
 }
 
 /// Runs until it is dropped. The work has a thread of its own, so it does not delay clients.
-pub(super) async fn run(options: BackupOptions, gate: Gate, metrics: BackupMetrics) {
+pub(super) async fn run(
+    options: BackupOptions,
+    gate: Gate,
+    own_disk: Incarnation,
+    metrics: BackupMetrics,
+) {
     metrics.scheduled(options.interval);
     let schedule = Schedule {
         options,
         gate: Arc::new(gate),
+        own_disk,
         metrics: metrics.clone(),
         member: Handle::current(),
     };
@@ -112,23 +129,33 @@ impl Schedule {
         }
     }
 
-    async fn look(&self) -> Result<Catalog, BackupError> {
+    /// The incarnations of all members. The configuration has 0 until the leader records one.
+    async fn disks(&self) -> Result<BTreeSet<u64>, BackupError> {
+        let read = |core: &Node| {
+            Vec::from_iter(core.configuration().members.values().map(|it| it.incarnation))
+        };
+        let recorded = self.gate.handle().inspect(read).await.ok_or(BackupError::Incomplete)?;
+        Ok(recorded.into_iter().filter(|&disk| disk != 0).chain([self.own_disk.0]).collect())
+    }
+
+    async fn look(&self) -> Result<Listing, BackupError> {
         let entries = self.options.archive.list().await?;
-        let cluster = self.gate.info().cluster_id;
-        let catalog = Catalog::of(cluster, &entries, since_1970().as_secs(), CLOCK_SKEW_MAX);
+        let series = Series::of(self.gate.info().cluster_id, &self.disks().await?, &entries);
+        let catalog = Catalog::of(&series.name, &entries, since_1970().as_secs(), CLOCK_SKEW_MAX);
         if let Some(newest) = catalog.newest() {
             self.metrics.found(UNIX_EPOCH + Duration::from_secs(newest.made), newest.bytes);
         }
-        Ok(catalog)
+        Ok(Listing { series, catalog })
     }
 
     async fn back_up_if_due(&self) -> Result<(), BackupError> {
-        let mut catalog = self.look().await?;
+        let Listing { series, mut catalog } = self.look().await?;
+        self.update_marks(&series).await?;
         // A copy of etcd may be incomplete before the switch.
         let is_following = self.gate.wait_for_switch(Duration::ZERO).await.is_err();
         if catalog.is_due(self.options.interval) && !is_following {
-            self.back_up().await?;
-            catalog = self.look().await?;
+            self.back_up(&series).await?;
+            catalog = self.look().await?.catalog;
         }
         for name in catalog.expired(self.options.retention) {
             self.options.archive.delete(name).await?;
@@ -136,10 +163,27 @@ impl Schedule {
         Ok(())
     }
 
-    async fn back_up(&self) -> Result<(), BackupError> {
+    async fn update_marks(&self, series: &Series) -> Result<(), BackupError> {
+        for mark in &series.missing_marks {
+            self.options.archive.put(mark, bytes::Bytes::new()).await?;
+        }
+        if series.succeeds_another {
+            tracing::warn!(
+                series = series.name,
+                "began a new series of backups: the others are from a cluster with the same ID and other \
+                 disks. If this cluster has lost its data, restore one of them"
+            );
+        }
+        for mark in &series.outdated_marks {
+            self.options.archive.delete(mark).await?;
+        }
+        Ok(())
+    }
+
+    async fn back_up(&self, series: &Series) -> Result<(), BackupError> {
         let (archive, began) = (&self.options.archive, Instant::now());
         let made = since_1970().as_secs();
-        let name = catalog::name(self.gate.info().cluster_id, made);
+        let name = catalog::name(&series.name, made);
         let gate = Arc::clone(&self.gate);
         let pieces = self.member.spawn(async move { own_backup(&gate).await }).await;
         let mut pieces = pieces.map_err(|_stopped| BackupError::Incomplete)??;
@@ -172,7 +216,7 @@ impl Schedule {
         if read.finalize() != written {
             return Err(BackupError::Differs(name.to_owned()));
         }
-        if self.look().await?.has_another_beside(made, self.options.interval) {
+        if self.look().await?.catalog.has_another_beside(made, self.options.interval) {
             return Ok(false);
         }
         // The format of `sha256sum --check`.
