@@ -72,6 +72,12 @@ pub enum DataDirectoryError {
         /// The cause.
         error: Box<crate::RestoreError>,
     },
+    /// `etcdutl snapshot restore` was interrupted.
+    #[error("the restore into {} did not finish: delete the folder member, and restore again", directory.display())]
+    UnfinishedRestore {
+        /// What it has left.
+        directory: PathBuf,
+    },
     /// It belongs to another member.
     #[error(
         "{} contains the data of member {member:x} ({description}), not of the member at \

@@ -3,8 +3,9 @@
 //!
 //! ```text
 //!   <data-dir>/member/quorate     a note for people
+//!   <data-dir>/member/restored/   the result of our own etcdutl, until the next start
 //!   <data-dir>/has-member-folder  records that the note was written
-//!   <data-dir>/converting/        the result of etcdutl, until it is converted
+//!   <data-dir>/converting/        the result of etcd's etcdutl, until it is converted
 //!   <data-dir>/set-aside-SECONDS/ data that a script meant to delete, or that was converted
 //! ```
 //!
@@ -36,6 +37,7 @@ const NOTE_TEXT: &str = "Quorate keeps its data in ../log and ../store. If this 
 const RECORD: &str = "has-member-folder";
 /// The version of the record.
 const RECORD_TEXT: &str = "1\n";
+const RESTORED: &str = "member/restored";
 const CONVERTING: &str = "converting";
 /// The lock file of a log and of a store.
 const LOCK: &str = "lock";
@@ -43,13 +45,46 @@ const LOCK: &str = "lock";
 /// Whether a member that starts on these directories will have data.
 pub fn will_have_data(directories: Directories<'_>) -> bool {
     directories.data.join(CONVERTING).exists()
+        || directories.data.join(RESTORED).join(LOG_DIRECTORY).exists()
         || restored_by_etcdutl(directories.data, directories).is_some()
         || (!is_wiped(directories.data) && DataDirectory::contains_log(directories))
+}
+
+/// Where the program restores a data directory under the name `etcdutl`. Scripts move only `member/`,
+/// so that must contain all data.
+///
+/// # Errors
+/// The directory has data that no script has deleted.
+pub fn directory_for_etcdutl(data: &Path) -> Result<PathBuf, RestoreError> {
+    restore::check_empty(&if is_wiped(data) { data.join(FOLDER) } else { data.to_owned() })?;
+    Ok(data.join(RESTORED))
+}
+
+/// Puts the content of [`directory_for_etcdutl`] in the place of the member's data.
+fn take_restored(directories: Directories<'_>) -> Result<(), DataDirectoryError> {
+    let restored = directories.data.join(RESTORED);
+    let [store, log] = [STORE_DIRECTORY, LOG_DIRECTORY].map(|name| restored.join(name));
+    // A restore writes the log last, and this function moves it last.
+    if store.exists() {
+        if !log.exists() {
+            return Err(DataDirectoryError::UnfinishedRestore { directory: restored });
+        }
+        set_aside(directories)?;
+        move_durably(&store, &directories.data.join(STORE_DIRECTORY))?;
+    }
+    if log.exists() {
+        RealDisk.create_directory(directories.log_parent)?;
+        move_durably(&log, &directories.log_parent.join(LOG_DIRECTORY))?;
+    }
+    // Usually there is none, and an empty one does no harm.
+    let _ = fs::remove_dir(restored);
+    Ok(())
 }
 
 /// Carries out what a script has meant, before the member opens its data.
 pub(super) fn prepare(config: &ServerConfig) -> Result<(), DataDirectoryError> {
     let directories = config.directories();
+    take_restored(directories)?;
     let (data, converting) = (directories.data, directories.data.join(CONVERTING));
     let is_restored = || restored_by_etcdutl(data, directories).is_some();
     // A data directory of etcd in the place of the folder is refused, and nothing is changed.
@@ -116,16 +151,21 @@ fn set_aside(Directories { data, log_parent }: Directories<'_>) -> Result<(), Di
     let _locks =
         directories.map(|it| RealDisk.lock(&it.join(LOCK))).collect::<Result<Vec<_>, _>>()?;
     let (beside_store, beside_log) = (free_name(data), free_name(log_parent));
-    for (parent, name) in parts {
+    for &(parent, name) in &parts {
         let kept = if parent == data { &beside_store } else { &beside_log };
         RealDisk.create_directory(kept)?;
         move_durably(&parent.join(name), &kept.join(name))?;
     }
-    RealDisk.remove(&data.join(RECORD))?;
-    RealDisk.sync_directory(data)?;
+    if data.join(RECORD).exists() {
+        RealDisk.remove(&data.join(RECORD))?;
+        RealDisk.sync_directory(data)?;
+    }
+    if parts.is_empty() {
+        return Ok(());
+    }
     tracing::warn!(
         kept = %beside_store.display(),
-        "the folder member was deleted, which empties a member of etcd: set the data aside, and \
+        "the folder member was deleted or replaced, as scripts for etcd do: set the data aside, and \
          started without it. To undo this, stop the member and move the data back"
     );
     Ok(())

@@ -73,7 +73,7 @@ pub use consul_agent::{discard_removed_member, find_cluster, run_agent};
 use data_directory::is_quarantined;
 pub use data_directory::{DataDirectory, DataDirectoryError};
 pub use discovery::{DiscoveryError, DnsError, discover};
-pub use etcd_layout::will_have_data;
+pub use etcd_layout::{directory_for_etcdutl, will_have_data};
 use healing::Healer;
 pub use joining::{JoinError, Joined};
 use joining::{StoredList, ask_once, join, load_joined, store_joined};

@@ -82,12 +82,13 @@ pub fn restore<F: Read + Seek>(
     let directories = config.directories();
     let both = [directories.data, directories.log_parent];
     both.iter().try_for_each(|directory| check_empty(directory))?;
-    let missing = both.map(|directory| (directory, !directory.exists()));
+    let missing = both.into_iter().flat_map(|it| it.ancestors().take_while(|it| !it.exists()));
+    let missing = Vec::from_iter(missing);
     let restored = create(config, backup, later, raise_revision_by, progress);
     if restored.is_err() {
         // If this fails, a later restore names the directory.
         remove_unfinished(directories);
-        for (directory, _) in missing.iter().filter(|(_, is_missing)| *is_missing) {
+        for directory in missing {
             let _ = fs::remove_dir(directory);
         }
     }
@@ -102,7 +103,7 @@ pub(super) fn remove_unfinished(directories: crate::config::Directories<'_>) {
     }
 }
 
-fn check_empty(directory: &Path) -> Result<(), RestoreError> {
+pub(super) fn check_empty(directory: &Path) -> Result<(), RestoreError> {
     let directory = directory.to_owned();
     let is_harmless = |entry: io::Result<fs::DirEntry>| {
         entry.is_ok_and(|entry| entry.file_name() == LOST_AND_FOUND)

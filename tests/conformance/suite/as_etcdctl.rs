@@ -1,11 +1,13 @@
 //! The program under the names `etcdctl` and `etcdutl`, and what an image needs beside them.
 //! `differential/tools.rs` compares many more command lines with the real tools.
 
+use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
 
 use tempfile::TempDir;
 use testkit::cluster::Cluster;
+use testkit::origin::save;
 use testkit::process::{Ended, Process, program, quorate, run, run_with_input};
 
 use crate::bad_input::QUICK;
@@ -137,5 +139,40 @@ async fn the_directory_of_the_image_is_only_a_default() {
         let _member = Process::start(command.stderr(std::process::Stdio::null()));
         cluster.wait_until_it_serves(0).await;
         assert_eq!(cluster.get(0, "k").await.expect("it serves"), Some(b"kept".to_vec()));
+    }
+}
+
+#[tokio::test]
+async fn scripts_restore_through_the_folder_member() {
+    let (tools, mut cluster) = (Tools::new(), Cluster::start_with(1, QUICK).await);
+    cluster.put(0, "a", "saved").await;
+    save(&cluster).await;
+    let (data, elsewhere) = (cluster.data_directory(0), cluster.directory().join("elsewhere"));
+    let line = format!(
+        "etcdutl snapshot restore backup.db --name m0 --initial-cluster m0={}",
+        cluster.peer_url(0)
+    );
+    let restore = async |cluster: &Cluster, directory: &PathBuf| {
+        let mut command = tools.command(cluster, &line);
+        command.arg("--data-dir").arg(directory);
+        run(command).await
+    };
+    for directory in [&elsewhere, &data] {
+        cluster.put(0, "a", "later").await;
+        cluster.stop(0).await;
+        check(&restore(&cluster, &data).await, 1, "", "is not empty");
+        fs::remove_dir_all(data.join("member")).expect("the member has created it");
+        check(&restore(&cluster, directory).await, 0, "", "Restored 1 key");
+        fs::rename(directory.join("member"), data.join("member")).expect("etcdutl has created it");
+
+        let [log, unfinished] =
+            ["log", "log.restoring"].map(|it| data.join("member/restored").join(it));
+        fs::rename(&log, &unfinished).expect("a move");
+        check(&run(cluster.command(0)).await, 1, "", "did not finish");
+        fs::rename(&unfinished, &log).expect("a move");
+
+        cluster.start_member(0);
+        cluster.wait_until_it_serves(0).await;
+        assert_eq!(cluster.get(0, "a").await.expect("it serves"), Some(b"saved".to_vec()));
     }
 }

@@ -14,7 +14,9 @@ use quorate_database::backup::{Checked, EtcdVersion, ImportError, Report};
 use quorate_etcd_file::{DataDirectory, Database, Error, Status, verify_snapshot};
 use quorate_etcdctl::{Notation, Reply};
 use quorate_member::config::{ConfigError, Flags, ServerConfig};
-use quorate_member::{RestoreError, restore as restore_member, survive_file_size_limit};
+use quorate_member::{
+    RestoreError, directory_for_etcdutl, restore as restore_member, survive_file_size_limit,
+};
 
 use super::client::{Dialect, OutputFormat};
 use super::progress::Progress;
@@ -208,7 +210,12 @@ pub(super) fn restore(arguments: &RestoreArguments) -> Result<(), SnapshotError>
         Some(token) => token.clone(),
         None => format!("restored-{:08x}", checked.hash()),
     };
-    let config = arguments.config(&token)?;
+    let mut config = arguments.config(&token)?;
+    let data_directory = config.data_directory.clone();
+    // A log on another disk cannot wait in the data directory.
+    if arguments.dialect == Dialect::Etcdctl && config.wal_directory.is_none() {
+        config.data_directory = directory_for_etcdutl(&data_directory)?;
+    }
     let mut progress = Progress::new("Restoring");
     let show = &mut |done, total| progress.show(done, total);
     let restored = restore_member(&config, checked, later, arguments.bump_revision, show)?;
@@ -219,7 +226,7 @@ pub(super) fn restore(arguments: &RestoreArguments) -> Result<(), SnapshotError>
          Do the same for every member, from the same source, then start them with these data directories.\n",
         counted(restored.keys, "key"),
         restored.revision,
-        config.data_directory.display(),
+        data_directory.display(),
         config.name,
         config.member.0,
         config.cluster.0

@@ -10,8 +10,8 @@ use quorate_api::proto::etcdserverpb::kv_client::KvClient;
 use quorate_api::proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use quorate_client::{Answers, Client, ClientError, Result, unavailable};
 use quorate_etcdctl::Reply;
-use quorate_member::DataDirectory;
 use quorate_member::config::Directories;
+use quorate_member::will_have_data;
 use tonic::Status;
 
 use super::member::{self, MemberId};
@@ -134,7 +134,7 @@ pub(super) async fn defragment(
 
 /// There is nothing to do for a member's directory. Any other one must not seem defragmented.
 pub(in crate::cli) fn defragment_directory(directory: &Path) -> Result<()> {
-    if !DataDirectory::contains_log(Directories::new(directory, None)) {
+    if !will_have_data(Directories::new(directory, None)) {
         let text = format!("{} has no log of a member of Quorate", directory.display());
         return Err(ClientError::Refused { text });
     }
