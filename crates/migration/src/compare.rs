@@ -15,6 +15,8 @@ use crate::{Difference, MigrationError, Result};
 
 /// The role that exists without being added.
 const ROOT: &str = "root";
+/// Revisions that are compared again on a new connection.
+const RECHECKED_REVISIONS: i64 = 16;
 
 impl Link<'_> {
     /// Compares the history between two revisions with a snapshot. A watch of that much would make etcd
@@ -69,6 +71,21 @@ impl Link<'_> {
             self.compare_keys(through).await?;
             after = oldest;
         }
+        self.compare_changes(after, through).await?;
+        self.send(Action::Compared(through)).await
+    }
+
+    /// Checks that etcd still has the history that was compared. A restored etcd may keep its ID, and
+    /// uses the same revisions for other changes.
+    pub(crate) async fn recheck(&self, state: &State) -> Result<()> {
+        let wanted = (state.compared - RECHECKED_REVISIONS).max(state.compacted).max(1);
+        match self.etcd.oldest_revision(wanted).await? {
+            after if after < state.compared => self.compare_changes(after, state.compared).await,
+            _ => self.compare_keys(self.state().await?.revision).await,
+        }
+    }
+
+    async fn compare_changes(&self, after: i64, through: i64) -> Result<()> {
         if after < through {
             let (mut theirs, mut ours) = tokio::try_join!(
                 self.etcd.changes_after(after),
@@ -80,7 +97,7 @@ impl Link<'_> {
                 same(&theirs, &ours, revision)?;
             }
         }
-        self.send(Action::Compared(through)).await
+        Ok(())
     }
 
     pub(crate) async fn compare_key_count(&self, revision: i64) -> Result<()> {

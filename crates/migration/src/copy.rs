@@ -46,7 +46,8 @@ pub struct Rehearsal {
 impl Migration<'_> {
     /// Checks both clusters, and reads a snapshot of etcd. Changes nothing.
     pub async fn rehearse(&self) -> Result<Rehearsal> {
-        let (link, _) = Link::open(self).await?;
+        let (link, state) = Link::open(self).await?;
+        link.check_not_reverted(&state).await?;
         let mut snapshot = link.download(&self.work_directory).await?;
         snapshot.users(&link);
         let (mut bytes, mut revision, mut revision_bytes) = (0, 0, 0);

@@ -51,7 +51,7 @@ pub enum Difference {
 #[non_exhaustive]
 pub enum MigrationError {
     /// No member accepts a connection.
-    #[error("{cluster}: {error}")]
+    #[error("{cluster}: {error}{}", options_of(*cluster))]
     Connect {
         /// The cluster.
         cluster: Cluster,
@@ -93,6 +93,12 @@ pub enum MigrationError {
         /// The ID of the source.
         given: u64,
     },
+    /// Both clusters accept writes.
+    #[error(
+        "the new cluster was opened at revision {0}, but etcd is no longer fenced. If the clients have \
+         gone back to etcd, begin again with an empty cluster"
+    )]
+    Reverted(i64),
     /// The switch came too early.
     #[error(
         "{0}: let `quorate import --follow` run until it is ready for the switch, and try again"
@@ -167,6 +173,16 @@ impl MigrationError {
 fn describe(status: &Status) -> String {
     let causes = std::iter::successors(std::error::Error::source(status), |error| error.source());
     causes.last().map_or_else(|| status.message().to_owned(), ToString::to_string)
+}
+
+/// The errors of a client name the options for the new cluster.
+fn options_of(cluster: Cluster) -> &'static str {
+    match cluster {
+        Cluster::Etcd => {
+            ". For etcd, the options are SOURCE and --source-user, -cacert, -cert and -key"
+        }
+        Cluster::Quorate => "",
+    }
 }
 
 fn hint(cluster: Cluster, status: &Status) -> &'static str {

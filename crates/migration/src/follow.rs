@@ -64,6 +64,7 @@ impl Follower {
     /// Follows on one pair of connections.
     async fn run(&mut self, migration: &Migration<'_>) -> Result<i64> {
         let (link, mut state) = Link::open(migration).await?;
+        link.check_not_reverted(&state).await?;
         self.has_connected = true;
         if state.source == 0 {
             state = link.send(Action::Begin(())).await?;
@@ -123,7 +124,9 @@ impl Follower {
             self.has_compared &= state.compared >= snapshot.compacted.max(1);
             link.compare_history(snapshot, state.compared.max(state.compacted), *through).await?;
         }
-        if !self.has_compared {
+        if self.has_compared {
+            link.recheck(&state).await?;
+        } else {
             (link.report)(Progress::Comparing);
             link.compare_users(&state).await?;
             link.compare_keys(link.state().await?.revision).await?;

@@ -32,6 +32,19 @@ impl Side {
 
     /// The whole time of those leases that still exist.
     pub(crate) async fn lease_times(&self, ids: impl IntoIterator<Item = i64>) -> Result<Times> {
+        self.look_up_leases(ids, |lease| lease.granted_ttl).await
+    }
+
+    /// The time that each lease has left, rounded down.
+    pub(crate) async fn remaining_times(&self) -> Result<Times> {
+        self.look_up_leases(self.lease_ids().await?, |lease| lease.ttl).await
+    }
+
+    async fn look_up_leases(
+        &self,
+        ids: impl IntoIterator<Item = i64>,
+        seconds: fn(&wire::LeaseTimeToLiveResponse) -> i64,
+    ) -> Result<Times> {
         let (mut ids, mut lookups, mut times) = (ids.into_iter(), JoinSet::new(), Times::new());
         loop {
             for id in ids.by_ref().take(LOOKUPS_MAX - lookups.len()) {
@@ -45,7 +58,7 @@ impl Side {
             let Some(lease) = lookups.join_next().await else { return Ok(times) };
             let lease = lease.expect("a lookup does not panic")?;
             if lease.granted_ttl > 0 {
-                times.insert(lease.id, lease.granted_ttl);
+                times.insert(lease.id, seconds(&lease));
             }
         }
     }

@@ -59,6 +59,8 @@ pub enum Progress<'a> {
     Fenced,
     /// etcd accepts them again.
     Unfenced,
+    /// It watches etcd after the switch.
+    Watching,
     /// A key has changed in etcd after the switch.
     Late(&'a LateChange),
 }

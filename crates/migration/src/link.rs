@@ -50,6 +50,8 @@ impl<'a> Link<'a> {
                 Err(MigrationError::OtherSource { followed, given: link.source })
             }
             _ if state.opened_at == 0 && state.revision > header.revision => {
+                // This forbids the switch, also after etcd has passed that revision again.
+                link.send(Action::Compared(0)).await?;
                 Err(Difference::Revision(header.revision).into())
             }
             _ => Ok((link, state)),

@@ -52,7 +52,7 @@ pub enum Switched {
 /// A change in etcd after the switch. The new cluster does not have it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LateChange {
-    /// A lease ended and took the key along. That is normal, because its client has moved.
+    /// A lease expired and took the key along. That is normal, because its client has moved.
     LeaseEnded(KeyValue),
     /// A client still uses etcd. A deletion has version 0.
     Stray(KeyValue),
@@ -72,11 +72,13 @@ impl Migration<'_> {
     pub async fn rehearse_switch(&self) -> Result<Prepared> {
         let (link, prepared) = self.prepare().await?;
         let is_fenced = link.etcd.is_fenced().await?;
-        Ok(if is_fenced && let Prepared::Equal(revision) = prepared {
-            Prepared::EqualAndFenced(revision)
-        } else {
-            prepared
-        })
+        match prepared {
+            Prepared::Equal(revision) if is_fenced => Ok(Prepared::EqualAndFenced(revision)),
+            Prepared::SwitchedBefore(revision) if !is_fenced => {
+                Err(MigrationError::Reverted(revision))
+            }
+            prepared => Ok(prepared),
+        }
     }
 
     async fn prepare(&self) -> Result<(Link<'_>, Prepared)> {
@@ -181,10 +183,20 @@ impl Migration<'_> {
     async fn report_changes(&self, revision: &mut i64, aftermath: &mut Aftermath) -> Result<()> {
         let etcd = Side::connect(Cluster::Etcd, &self.etcd).await?;
         let mut changes = etcd.changes_after(*revision).await?;
+        let asked_at = Instant::now();
+        let remaining = etcd.remaining_times().await?;
+        // Only a client can end a lease before its time. One second allows for clocks that drift.
+        let may_have_expired = |lease| {
+            remaining
+                .get(&lease)
+                .is_none_or(|&left| asked_at.elapsed().as_secs() as i64 + 1 >= left)
+        };
+        (self.report)(Progress::Watching);
         aftermath.unwatched = None;
         loop {
             let records = changes.next().await?;
-            let has_lease_ended = etcd.is_end_of_lease(&records[0]).await?;
+            let has_lease_ended =
+                etcd.ended_lease(&records[0]).await?.is_some_and(may_have_expired);
             *revision = records[0].mod_revision;
             aftermath.stray_changes += if has_lease_ended { 0 } else { records.len() };
             let late = if has_lease_ended { LateChange::LeaseEnded } else { LateChange::Stray };
@@ -194,6 +206,14 @@ impl Migration<'_> {
 }
 
 impl Link<'_> {
+    /// Fails if an operator has removed the fence after a switch.
+    pub(crate) async fn check_not_reverted(&self, state: &State) -> Result<()> {
+        match state.opened_at != 0 && !self.etcd.is_fenced().await? {
+            true => Err(MigrationError::Reverted(state.opened_at)),
+            false => Ok(()),
+        }
+    }
+
     /// Does all that needs no fence, so that etcd is not touched if the switch cannot succeed.
     async fn prepare(&self, state: &State) -> Result<State> {
         if state.compared == 0 {
@@ -206,6 +226,7 @@ impl Link<'_> {
             return Err(MigrationError::NotReady("the new cluster is far behind etcd"));
         }
         self.check_users(state).await?;
+        self.recheck(state).await?;
         self.compare_latest(&self.catch_up(revision).await?).await
     }
 
@@ -259,15 +280,15 @@ impl Side {
         Ok(alarms.iter().any(|alarm| alarm.member_id == FENCE_MEMBER))
     }
 
-    /// Whether this is the deletion of a key whose lease no longer exists.
-    async fn is_end_of_lease(&self, change: &KeyValue) -> Result<bool> {
+    /// The lease of the key that this change deletes, if that lease no longer exists.
+    async fn ended_lease(&self, change: &KeyValue) -> Result<Option<i64>> {
         if change.version != 0 {
-            return Ok(false);
+            return Ok(None);
         }
         match self.get(&change.key, change.mod_revision - 1).await?.map_or(0, |before| before.lease)
         {
-            0 => Ok(false),
-            lease => Ok(self.lease_times([lease]).await?.is_empty()),
+            0 => Ok(None),
+            lease => Ok(self.lease_times([lease]).await?.is_empty().then_some(lease)),
         }
     }
 }

@@ -310,7 +310,12 @@ async fn a_difference_stops_the_switch_and_etcd_goes_on() {
         "{}",
         differs.stderr
     );
-    let step = Step { source, action: Some(Action::Compared(3)) }.encode_to_vec().into();
+    // Pretend that it was compared, so long ago that the switch does not look at it again.
+    for _ in 0..20 {
+        old.put(0, "a", "later").await;
+    }
+    assert_eq!(switch(&old, &new).await.status, Some(1), "it catches up, and then compares");
+    let step = Step { source, action: Some(Action::Compared(23)) }.encode_to_vec().into();
     MigrationClient::new(new.channel(0))
         .follow(FollowRequest { step, lists_leases: false })
         .await
@@ -349,4 +354,64 @@ async fn a_difference_stops_the_switch_and_etcd_goes_on() {
         followed.stderr
     );
     assert!(switch(&old, &new).await.stderr.contains("not compared in full"));
+}
+
+/// An etcd that is restored with the same flags keeps its ID, and uses revisions again.
+#[tokio::test]
+async fn another_history_under_the_same_revisions_stops_the_switch() {
+    let (mut old, new) = tokio::join!(source(1, None, QUICK), Cluster::start_with(1, QUICK));
+    let begin_anew = async |old: &mut Cluster| {
+        old.kill(0);
+        std::fs::remove_dir_all(old.data_directory(0)).expect("the member has data");
+        old.start_member(0);
+        old.wait_until_it_serves(0).await;
+    };
+    let is_refused = async |old: &Cluster, cause| {
+        let ended = switch(old, &new).await;
+        assert!(
+            ended.status == Some(1) && ended.stderr.contains(cause),
+            "{cause}: {}",
+            ended.stderr
+        );
+    };
+    old.put(0, "a", "first").await;
+    Background::follow(&old, &new).wait_for(READY).await;
+    begin_anew(&mut old).await;
+    old.put(0, "a", "other").await;
+    is_refused(&old, "the key \"a\" at revision 2").await;
+    compact(&old).await;
+    is_refused(&old, "the key \"a\" at revision 2").await;
+
+    // Once etcd was seen behind, only a full comparison allows the switch.
+    begin_anew(&mut old).await;
+    is_refused(&old, "probably restored").await;
+    old.put(0, "a", "first").await;
+    is_refused(&old, "not compared in full").await;
+}
+
+#[tokio::test]
+async fn a_revoked_lease_and_a_return_to_etcd_are_reported() {
+    let (old, new) = tokio::join!(source(1, None, QUICK), Cluster::start_with(1, QUICK));
+    leased(&old, "lock", 7, 600).await;
+    Background::follow(&old, &new).wait_for(READY).await;
+    let mut switch =
+        Background::start(import("--switch", &old, &new), new.directory().join("switch.log"));
+    switch.wait_for("Watching etcd").await;
+    client(&old, "lease revoke 7").await;
+    switch.wait_for("\"lock\"").await;
+    assert!(switch.output().contains("A CLIENT DELETED"), "{}", switch.output());
+
+    client(&old, "alarm disarm").await;
+    for (mode, options) in
+        [("--follow", None), ("--follow", Some("--dry-run")), ("--switch", Some("--dry-run"))]
+    {
+        let mut again = import(mode, &old, &new);
+        again.args(options);
+        let ended = run(again).await;
+        assert!(
+            ended.status == Some(1) && ended.stderr.contains("no longer fenced"),
+            "{}",
+            ended.stderr
+        );
+    }
 }

@@ -1,7 +1,6 @@
 //! `quorate import --follow | --switch`: moves in from an etcd that keeps serving.
 
 use std::cell::Cell;
-
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
@@ -201,7 +200,7 @@ impl LiveArguments {
             return Ok(EXIT_DONE);
         }
         say(format_args!(
-            "Watching etcd for {:?}, because it still accepts deletes.\n",
+            "etcd still accepts deletes, so this command runs for another {:?}.\n",
             self.watch_for
         ));
         let aftermath = tokio::select! {
@@ -213,7 +212,7 @@ impl LiveArguments {
             complain(
                 "import",
                 format_args!(
-                    "the new cluster lacks {changes}: repeat them there, and move that client"
+                    "the new cluster lacks {changes}: repeat each there, and move that client"
                 ),
             );
         } else if aftermath.unwatched.is_none() {
@@ -268,6 +267,7 @@ impl Lines {
             Progress::Warning(warning) => complain("import", format_args!("warning: {warning}")),
             Progress::Fenced => say("Raised the alarm NOSPACE in etcd: it refuses puts and new leases.\n"),
             Progress::Unfenced => say("Removed the alarm: etcd accepts writes again. Let the clients use it.\n"),
+            Progress::Watching => say("Watching etcd.\n"),
             Progress::Late(change) => {
                 let (what, record) = match change {
                     LateChange::LeaseEnded(record) => ("the end of its lease deleted", record),
