@@ -2,6 +2,7 @@
 
 mod agent;
 pub mod files;
+mod inheritance;
 pub mod probes;
 pub mod registrations;
 
@@ -9,3 +10,4 @@ pub use agent::{
     Agent, Catalog, CheckState, Contents, Enrolled, Holdings, Options, Proposed, Reader, Reported,
     Space, Subject, load, removed, synchronize,
 };
+pub use inheritance::inherit;

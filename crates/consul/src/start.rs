@@ -70,6 +70,9 @@ impl Prepared {
         settings.warn();
         let mut registrations = agent::load(data_directory)?;
         settings.add_to(&mut registrations)?;
+        if !settings.server {
+            agent::inherit(data_directory, &mut registrations, settings.scripts_of_clients())?;
+        }
         let options = Options {
             deregister_after_min: settings.check_deregister_interval_min,
             tls: settings.tls_of_checks(),

@@ -23,6 +23,11 @@ const JOURNAL_NAME: &str = "consul-agent.changes";
 /// The journal may grow by this beyond the size of the registrations.
 const JOURNAL_EXTRA_BYTES: usize = 64 << 10;
 
+/// Whether an agent has ever stored a change in this data directory.
+pub(crate) fn has_file(directory: &Path) -> bool {
+    directory.join(NAME).exists()
+}
+
 /// Reads the registrations in a data directory; none if it has no such file. Blocks.
 pub fn load(directory: &Path) -> Result<Registrations, StateError> {
     let Some((stored, first_line)) = files::load(&directory.join(NAME))? else {

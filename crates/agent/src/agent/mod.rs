@@ -26,6 +26,7 @@ pub use aliases::Reader;
 use checks::RunningCheck;
 pub use checks::{CheckState, Reported};
 use file::Writer;
+pub(crate) use file::has_file;
 pub use file::load;
 use holdings::Difference;
 pub use holdings::{Holdings, Subject};

@@ -153,13 +153,17 @@ async fn a_running_cluster_changes_over_to_a_key_that_keeps_strangers_out() {
 }
 
 #[tokio::test]
-async fn an_agent_in_consuls_directory_keeps_its_id_and_its_token() {
+async fn an_agent_in_consuls_directory_keeps_its_id_its_token_and_its_maintenance() {
     let (server, mut agent) = (Host::alone(&format!("{DENY}\n{KEY}")).await, Host::prepare("a"));
     let id = "11111111-1111-1111-1111-111111111111";
     std::fs::create_dir(agent.path("data")).unwrap();
     std::fs::write(agent.path("data/node-id"), id).unwrap();
     std::fs::write(agent.path("data/acl-tokens.json"), r#"{"agent":"root"}"#).unwrap();
+    let check = r#"{"Check":{"CheckID":"_node_maintenance","Name":"n","Type":"maintenance"}}"#;
+    std::fs::create_dir(agent.path("data/checks")).unwrap();
+    std::fs::write(agent.path("data/checks/e5b8"), check).unwrap();
     agent.start_with(&format!("{}{KEY}{}", server.join(), with_token("")));
     server.client.until("catalog/node/a", "/Node/ID", id).await;
+    server.client.until("health/state/critical", "/0/CheckID", "_node_maintenance").await;
     assert!(!agent.log().contains("WARN"), "{}", agent.log());
 }
