@@ -63,6 +63,19 @@ fn completed(mut check: CheckDefinition, scripts: Scripts) -> Result<CheckDefini
     Ok(check)
 }
 
+/// The refusal for clients would recommend the setting that lets them all run programs.
+fn check_local_script(check: &CheckDefinition, scripts: Scripts) -> Result<(), Refusal> {
+    if check.args.is_empty() || scripts == Scripts::Allowed {
+        return Ok(());
+    }
+    Err(Refusal::bad("Scripts are disabled on this agent: set enable_local_script_checks"))
+}
+
+/// Says which definition of the configuration is refused.
+fn naming(kind: &str, name: &str, error: &Refusal) -> Refusal {
+    Refusal::new(error.status, format!("{error} (in the {kind} {name:?})"))
+}
+
 impl Registrations {
     /// Adds a service with its checks, and returns the IDs of these.
     pub fn add_service(
@@ -205,14 +218,19 @@ impl Registrations {
             !old.checks.contains(id) && (scripts == Scripts::Allowed || check.args.is_empty())
         });
         for service in services {
-            let added = self.add_service(service.clone(), scripts)?;
+            let named = |error| naming("service", &service.name, &error);
+            let mut own = service.checks.iter().chain([&service.check]);
+            own.try_for_each(|check| check_local_script(check, scripts)).map_err(named)?;
+            let added = self.add_service(service.clone(), scripts).map_err(named)?;
             self.configured
                 .services
                 .insert(if service.id.is_empty() { &service.name } else { &service.id }.clone());
             self.configured.checks.extend(added);
         }
         for check in checks {
-            let id = self.add_check(check.clone(), scripts)?;
+            let named = |error| naming("check", &check.name, &error);
+            check_local_script(check, scripts).map_err(named)?;
+            let id = self.add_check(check.clone(), scripts).map_err(named)?;
             self.configured.checks.insert(id);
         }
         self.checks

@@ -453,7 +453,8 @@ mod tests {
             ("service { port = 1 }", "services and checks: Missing service name"),
             (
                 "check { name = \"a\", args = [\"true\"], interval = \"1s\" }",
-                "services and checks: Scripts are disabled",
+                "services and checks: Scripts are disabled on this agent: set enable_local_script_checks \
+                 (in the check \"a\")",
             ),
         ] {
             let refused =

@@ -179,7 +179,7 @@ fn describe(status: &Status) -> String {
 fn options_of(cluster: Cluster) -> &'static str {
     match cluster {
         Cluster::Etcd => {
-            ". For etcd, the options are SOURCE and --source-user, -cacert, -cert and -key"
+            ". For etcd, the options are SOURCE and those that begin with --source-"
         }
         Cluster::Quorate => "",
     }

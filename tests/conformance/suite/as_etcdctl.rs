@@ -162,7 +162,7 @@ async fn scripts_restore_through_the_folder_member() {
         cluster.stop(0).await;
         check(&restore(&cluster, &data).await, 1, "", "is not empty");
         fs::remove_dir_all(data.join("member")).expect("the member has created it");
-        check(&restore(&cluster, directory).await, 0, "", "Restored 1 key");
+        check(&restore(&cluster, directory).await, 0, "", "same source");
         fs::rename(directory.join("member"), data.join("member")).expect("etcdutl has created it");
 
         let [log, unfinished] =

@@ -37,6 +37,12 @@ impl Zone {
     }
 }
 
+/// As [`parse`], for a name with dots.
+pub(super) fn parse_host(host: &str, settings: &Settings) -> (Subject, Zone) {
+    let labels = host.trim_end_matches('.').split('.').map(str::to_ascii_lowercase);
+    parse(&Vec::from_iter(labels), settings)
+}
+
 /// `labels` are in lower case.
 pub(super) fn parse(labels: &[String], settings: &Settings) -> (Subject, Zone) {
     let labels = Vec::from_iter(labels.iter().map(String::as_str));

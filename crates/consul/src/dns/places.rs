@@ -15,10 +15,12 @@ use quorate_registry::{Health, Node, Placement, Registry};
 use quorate_service::Consistency;
 use tokio::time::timeout;
 
+use super::names::{self, Subject};
 use crate::access;
 use crate::consul::{Consul, TokenKind};
 use crate::messages::{Freshness, Inquiry, Message, Place, Places, Question};
 use crate::remote::client::Client;
+use crate::settings::Settings;
 
 /// How long a server waits for a leader before it answers from its own data.
 const LEADER_PATIENCE: Duration = Duration::from_millis(400);
@@ -123,10 +125,11 @@ pub(crate) async fn find(consul: &Arc<Consul>, inquiry: &Inquiry) -> Result<Plac
     let name = selector.service.clone();
     let instances =
         backend.read_registry(consistency, move |it| it.placements(Some(&name))).await?;
+    let settings = consul.settings();
     let job = move |work: &Work| {
         let usable = work.over(&instances).filter(|it| selector.accepts(it, &rights));
         Ok(Places {
-            all: usable.map(of_instance).collect(),
+            all: usable.map(|it| of_instance(it, &settings)).collect(),
             service: selector.service.clone(),
             ttl,
         })
@@ -148,13 +151,25 @@ fn of_node(node: &Node) -> Place {
     }
 }
 
-fn of_instance(instance: &Placement) -> Place {
+/// Whether the address of an instance is the name of its own service, and so leads nowhere.
+fn names_itself(instance: &Placement, settings: &Settings) -> bool {
+    let address = instance.address();
+    address.len() <= HOST_BYTES_MAX
+        && address.parse::<IpAddr>().is_err()
+        && matches!(
+            names::parse_host(address, settings).0,
+            Subject::Listed(Question::Service { name, .. })
+                if name.eq_ignore_ascii_case(&instance.service.name)
+        )
+}
+
+fn of_instance(instance: &Placement, settings: &Settings) -> Place {
     let Placement { node, service, .. } = instance;
+    let address = if names_itself(instance, settings) { &node.address } else { instance.address() };
     let weights = json::stored::<ServiceDetails>(&service.details).weights;
     Place {
-        node: Some(host(&node.name))
-            .filter(|name| !name.is_empty() && instance.address() == node.address),
-        address: host(instance.address()),
+        node: Some(host(&node.name)).filter(|name| !name.is_empty() && address == node.address),
+        address: host(address),
         port: service.port,
         weight: if instance.health() == Health::Passing {
             weights.passing

@@ -107,9 +107,7 @@ pub(super) async fn look_up(
 async fn follow(consul: &Arc<Consul>, mut name: String, kind: Rtype) -> Vec<Record> {
     let (settings, mut records) = (consul.settings(), Vec::new());
     for _ in 0..CHAIN_MAX {
-        let labels =
-            Vec::from_iter(name.trim_end_matches('.').split('.').map(str::to_ascii_lowercase));
-        let (subject, zone) = names::parse(&labels, &settings);
+        let (subject, zone) = names::parse_host(&name, &settings);
         if subject == Subject::Foreign {
             records.extend(recursion::resolve(consul, &name, kind).await);
             break;

@@ -153,7 +153,21 @@ impl Settings {
     }
 
     fn https_stanza(&self) -> Stanza {
-        self.tls.https.or(&self.general_stanza(self.verify_incoming_https))
+        self.without_stray_key(self.tls.https.or(&self.general_stanza(self.verify_incoming_https)))
+    }
+
+    fn rpc_stanza(&self) -> Stanza {
+        self.without_stray_key(
+            self.tls.internal_rpc.or(&self.general_stanza(self.verify_incoming_rpc)),
+        )
+    }
+
+    /// An agent with `auto_encrypt` needs no certificate, and Consul ignores a key without one.
+    fn without_stray_key(&self, mut stanza: Stanza) -> Stanza {
+        if self.auto_encrypt.tls && !self.server && stanza.cert_file.is_empty() {
+            stanza.key_file.clear();
+        }
+        stanza
     }
 
     pub(super) fn has_https_certificate(&self) -> bool {
@@ -194,10 +208,7 @@ impl Settings {
     /// # Errors
     /// The first invalid setting.
     pub fn security(&self) -> Result<Security, SettingsError> {
-        let (web, stanza) = (
-            self.https_stanza(),
-            self.tls.internal_rpc.or(&self.general_stanza(self.verify_incoming_rpc)),
-        );
+        let (web, stanza) = (self.https_stanza(), self.rpc_stanza());
         let (mut https, rpc) = (web.options(TlsSide::Client)?, stanza.options(TlsSide::Peer)?);
         // A trusted authority makes a port require certificates, so this port gets it only for that.
         https.client_cert_auth = web.verify_incoming == Some(true);
@@ -327,6 +338,14 @@ mod tests {
             (Some("all".into()), None)
         );
         assert_eq!(found.https.versions.0, TlsVersion::V13);
+    }
+
+    #[test]
+    fn only_auto_encrypt_makes_up_for_a_missing_certificate() {
+        let files = r#"ca_file = "a" key_file = "k""#;
+        assert!(security(files).err().unwrap().contains("set both"));
+        let found = security(&format!("{files} auto_encrypt {{ tls = true }}")).ok().unwrap();
+        assert!(found.uses_certificates && found.rpc.key_file.is_none());
     }
 
     #[test]

@@ -27,11 +27,14 @@ async fn aliases_lead_to_addresses_inside_and_outside_the_domain() {
     register(&host, "a", "db.node.example", json!({"Service": "db", "Port": 1})).await;
     register(&host, "b", "db.service.consul", json!({"Service": "shop", "Port": 2})).await;
     register(&host, "c", "loop.service.consul", json!({"Service": "loop"})).await;
+    register(&host, "d", "10.0.0.8", json!({"Service": "own", "Address": "Own.service.consul"}))
+        .await;
     let address = "db.node.example 0 A 10.0.0.7";
     for (question, expected) in [
         ("db.node.example A", &["NOERROR", address][..]),
         ("db.node.example A tcp", &["NOERROR", address]),
         ("none.node.example A", &["NXDOMAIN", "SOA"]),
+        ("own.service.consul A", &["NOERROR", "own.service.consul 0 A 10.0.0.8"]),
         ("other.test A", &["SERVFAIL"]),
         (
             "shop.service.consul A",
