@@ -1,7 +1,7 @@
 //! Runs computations whose cost depends on stored data, without holding up other clients.
 //!
 //! One thread serves all clients of a member. A job starts there, because most are short. If it has
-//! not ended after [`BRIEF`], it starts again on a thread of its own. Very long jobs have separate
+//! not ended after `BRIEF`, it starts again on a thread of its own. Very long jobs have separate
 //! threads, so that they do not keep the others waiting.
 
 use std::cell::Cell;
