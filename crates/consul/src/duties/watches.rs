@@ -97,6 +97,8 @@ async fn follow(consul: Arc<Consul>, watch: Watch) {
 fn input(watch: &Watch, last: Option<&Value>, result: &Value) -> Value {
     match (&*watch.r#type, result, last) {
         ("key", _, _) => result[0].clone(),
+        // The servers keep old events. Their handlers must not run again after each restart.
+        ("event", _, None) => Value::Array(Vec::new()),
         ("event", Value::Array(events), Some(Value::Array(handled))) => {
             events.iter().filter(|event| !handled.contains(event)).cloned().collect()
         }

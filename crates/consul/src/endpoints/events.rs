@@ -34,6 +34,8 @@ struct Event {
 struct Offered {
     name: String,
     tags: Vec<String>,
+    /// The index of its registration; 0 if unknown. Earlier events were not for it.
+    since: u64,
 }
 
 impl Event {
@@ -52,7 +54,7 @@ impl Event {
         })
     }
 
-    fn is_for(&self, work: &Work, node_name: &str, services: &[Offered]) -> bool {
+    fn is_for(&self, work: &Work, fired_at: u64, node_name: &str, services: &[Offered]) -> bool {
         let mut patterns = Patterns::default();
         let [Ok(node), Ok(service), Ok(tag)] =
             self.filters.each_ref().map(|it| patterns.compile(it))
@@ -61,7 +63,8 @@ impl Event {
         };
         let has_service = || {
             work.over(services).any(|it| {
-                service.is_match(&it.name)
+                it.since <= fired_at
+                    && service.is_match(&it.name)
                     && (self.filters[2].is_empty() || it.tags.iter().any(|it| tag.is_match(it)))
             })
         };
@@ -114,17 +117,25 @@ pub(crate) async fn list(call: &Call) -> Answer {
         call.read(Scope::Collection(COLLECTION.to_owned()), read).await?;
     let (own, registrations) = (call.clone(), call.consul.agent.registrations());
     let job = move |work: &Work| {
-        let offered =
-            |name: &String, tags: &Vec<String>| Offered { name: name.clone(), tags: tags.clone() };
-        let services: Vec<_> = match &listed {
-            Some(listed) => listed.iter().map(|it| offered(&it.name, &it.tags)).collect(),
-            None => registrations.services.values().map(|it| offered(&it.name, &it.tags)).collect(),
+        let offered = |name: &String, tags: &Vec<String>, since| Offered {
+            name: name.clone(),
+            tags: tags.clone(),
+            since,
         };
-        let events = work.over(&stored).map(|it| json::stored::<Event>(&it.body));
-        let events = Vec::from_iter(events.filter(|event| {
-            ["", &event.name].contains(&own.value("name"))
+        let services: Vec<_> = match &listed {
+            Some(listed) => {
+                listed.iter().map(|it| offered(&it.name, &it.tags, it.create_index)).collect()
+            }
+            None => {
+                registrations.services.values().map(|it| offered(&it.name, &it.tags, 0)).collect()
+            }
+        };
+        let events = Vec::from_iter(work.over(&stored).filter_map(|stored| {
+            let event: Event = json::stored(&stored.body);
+            let is_listed = ["", &event.name].contains(&own.value("name"))
                 && own.rights.reads(Resource::Event, &event.name)
-                && event.is_for(work, own.node_name(), &services)
+                && event.is_for(work, stored.create_index, own.node_name(), &services);
+            is_listed.then_some(event)
         }));
         let reply = own.json(&Vec::from_iter(events.iter().map(Event::render)));
         Ok((reply, events.last().map_or(1, |event| event.number)))

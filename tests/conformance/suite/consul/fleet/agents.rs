@@ -135,7 +135,7 @@ async fn equal_blocking_queries_share_one_request() {
 async fn events_watches_aliases_and_maintenance_work_on_an_agent() {
     let server =
         Host::alone("service { name = \"db\", check { id = \"up\", ttl = \"1h\" } }").await;
-    let agent = Host::start(
+    let mut agent = Host::start(
         "a",
         &format!(
             r#"{}watches = [{{ type = "event", name = "deploy", args = ["sh", "-c", "cat >> events"] }}]
@@ -152,13 +152,23 @@ async fn events_watches_aliases_and_maintenance_work_on_an_agent() {
     agent.client.put("agent/maintenance?enable=true", "").await;
     assert_eq!(server.instances("web").await, 0);
 
+    let file = agent.path("events");
+    let events = || std::fs::read_to_string(&file).unwrap_or_default();
+    until("the watch", async || !events().is_empty()).await;
     for (filter, payload) in [("service=db", "not"), ("node=^s$", "not"), ("service=web", "yes")] {
         server
             .client
             .put(&format!("event/fire/deploy?{}", filter.replace('^', "%5E")), payload)
             .await;
     }
-    let events = || std::fs::read_to_string(agent.path("events")).unwrap_or_default();
     until("the event", async || events().contains("eWVz")).await;
-    assert!(!events().contains("bm90"), "{}", events());
+
+    // Neither a restart nor a later service brings old events to the handler.
+    agent.restart();
+    until("the new watch", async || events().lines().count() == 3).await;
+    agent.client.put("agent/service/register", json!({"Name": "db"})).await;
+    server.client.until("catalog/node/a", "/Services/db/ID", "db").await;
+    server.client.put("event/fire/deploy", "new").await;
+    until("the new event", async || events().contains("bmV3")).await;
+    assert_eq!(["eWVz", "bm90"].map(|it| events().matches(it).count()), [1, 0], "{}", events());
 }
