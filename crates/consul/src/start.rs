@@ -140,9 +140,10 @@ impl Prepared {
         }
         let (remembered, address) =
             (self.memory.get().clone(), links.network.advertised.ip().to_string());
+        // A copy of the data directory on another host must not count as the same agent.
+        let secret = format!("{}@{address}", remembered.secret);
         self.fill_in([address.clone(), address, remembered.id]);
-        let identity =
-            Identity { node: self.settings.node_name.clone(), secret: remembered.secret };
+        let identity = Identity { node: self.settings.node_name.clone(), secret };
         Ok(self.with_links(Some(links)).start_as(Role::Client(Box::new(Client::new(identity)))))
     }
 

@@ -100,7 +100,8 @@ pub(super) async fn enroll(
     let conflict = |text| Err(Refusal::new(StatusCode::CONFLICT, text));
     if old.as_ref().is_some_and(|check| is_taken(check, Some(&digest))) {
         return conflict(format!(
-            "a server or a running agent has the node name {name:?}: give each its own node_name"
+            "a server or a running agent has the node name {name:?}: give each its own node_name. \
+             An agent that has only changed its address takes over once its node has failed"
         ));
     }
     if let Some((other, _)) =

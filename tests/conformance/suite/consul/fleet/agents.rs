@@ -172,3 +172,22 @@ async fn events_watches_aliases_and_maintenance_work_on_an_agent() {
     until("the new event", async || events().contains("bmV3")).await;
     assert_eq!(["eWVz", "bm90"].map(|it| events().matches(it).count()), [1, 0], "{}", events());
 }
+
+#[tokio::test]
+async fn a_copy_of_an_agent_gets_its_node_only_after_that_has_failed() {
+    let server = Host::alone("").await;
+    let (mut agent, mut copy) = (Host::start("a", &server.join()), Host::prepare("a"));
+    server.until_healthy("a").await;
+    agent.client.session("{}").await;
+    std::fs::create_dir(copy.path("data")).unwrap();
+    std::fs::copy(agent.path("data/consul-node"), copy.path("data/consul-node")).unwrap();
+    copy.start_with(&format!("{}advertise_addr = \"127.0.0.2\"", server.join()));
+    copy.until_logged("has the node name").await;
+    copy.stop().await;
+    assert_eq!(server.client.get("catalog/node/a").await["Node"]["Address"], "127.0.0.1");
+
+    copy.restart();
+    agent.kill();
+    server.client.until("catalog/node/a", "/Node/Address", "127.0.0.2").await;
+    assert_eq!(server.client.get("session/list").await, json!([]));
+}
