@@ -33,6 +33,9 @@ pub(crate) enum Message {
     },
     /// Answered by a [`Pulse`].
     Heartbeat(Identity),
+    /// A heartbeat before the agent has registered its node. It revives no failed node, whose checks
+    /// may be outdated.
+    Starting(Identity),
     /// Registers the node; answered by what the catalog has of it.
     Enroll {
         identity: Identity,
@@ -167,6 +170,7 @@ fn messages_of_version_1_keep_their_form() {
     for text in [
         r#"{"Hello":{"datacenter":"dc1","key_proof":"","node":"a","token":""}}"#,
         r#"{"Heartbeat":{"node":"a","secret":"s"}}"#,
+        r#"{"Starting":{"node":"a","secret":"s"}}"#,
         r#"{"Heard":{"url":"http://a:1","hosts":["b"]}}"#,
         r#"{"Write":{"identity":{"node":"a","secret":"s"},"operations":[{"Service":["Set",{"node":"a","id":"i","name":"n","tags":[],"address":"","port":1,"details":""}]}],"token":"","tokens":{}}}"#,
         r#"{"LookUp":{"question":{"Service":{"name":"n","tag":null}},"token":"","freshness":"CurrentIfLed","only_passing":false}}"#,

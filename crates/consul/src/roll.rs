@@ -9,7 +9,7 @@ use quorate_catalog::definitions::{AgentMark, CheckDetails, NODE_CHECK};
 use quorate_catalog::formats::json;
 use quorate_pilot::attachment::ANSWER_MS_MAX;
 use quorate_raft::NodeId;
-use quorate_registry::{Check, Node, Operation, Registry, Stored, Verb};
+use quorate_registry::{Check, Health, Node, Operation, Registry, Stored, Verb};
 
 use crate::consul::lock;
 use crate::messages::{Identity, Pulse};
@@ -72,6 +72,14 @@ impl Roll {
         Arc::clone(&lock(&self.hosts))
     }
 
+    /// As [`hear`](Self::hear), but only a registration brings a failed node back.
+    pub(crate) fn hear_starting(&self, identity: Identity, leader: Option<NodeId>) -> Pulse {
+        match self.hosts().get(&identity.node) {
+            Some(host) if host.check.health != Health::Passing => self.pulse_under(leader),
+            _ => self.hear(identity, leader),
+        }
+    }
+
     /// Notes a heartbeat. `leader` is the one that this server follows or is.
     pub(crate) fn hear(&self, identity: Identity, leader: Option<NodeId>) -> Pulse {
         let is_enrolled =
@@ -79,9 +87,13 @@ impl Roll {
         if is_enrolled {
             lock(&self.heard).insert(identity.node);
         }
+        Pulse { is_enrolled, ..self.pulse_under(leader) }
+    }
+
+    fn pulse_under(&self, leader: Option<NodeId>) -> Pulse {
         let is_led = lock(&self.reported).is_some_and(|(to, at)| {
             Some(to) == leader && at.elapsed() <= Duration::from_millis(ANSWER_MS_MAX)
         });
-        Pulse { is_enrolled, is_led, ..lock(&self.pulse).clone() }
+        Pulse { is_led, ..lock(&self.pulse).clone() }
     }
 }

@@ -21,6 +21,7 @@ const INTERVAL_MIN: Duration = Duration::from_secs(1);
 /// The first run is at a random time within this, so that checks do not all run at once.
 const FIRST_DELAY_MAX_MS: u64 = 250;
 const DEREGISTER_AFTER_MIN: GoDuration = GoDuration::seconds(60);
+const TTL_EXPIRED: &str = "TTL expired";
 
 #[derive(Clone, Debug, Default)]
 struct CheckResult {
@@ -80,11 +81,15 @@ impl RunningCheck {
         self.state.result.send_modify(|result| result.is_unknown = true);
     }
 
-    /// Continues with the result from before the restart, so that a restart ends no session.
-    pub(super) fn resume(&self, earlier: &Check) {
+    /// Continues with the result from before the restart, so that a restart ends no session. A TTL
+    /// that fits into the agent's `silence` has expired.
+    pub(super) fn resume(&self, earlier: &Check, silence: Duration) {
+        let ttl = self.state.definition.ttl;
         self.state.result.send_if_modified(|result| {
             let is_unknown = std::mem::take(&mut result.is_unknown);
-            if is_unknown && self.state.definition.kind() != "maintenance" {
+            if is_unknown && !ttl.is_zero() && ttl.0 <= silence {
+                (result.health, result.output) = (Health::Critical, TTL_EXPIRED.into());
+            } else if is_unknown && self.state.definition.kind() != "maintenance" {
                 (result.health, result.output) = (earlier.health, earlier.output.as_str().into());
             }
             is_unknown
@@ -193,9 +198,9 @@ impl CheckState {
                 continue;
             }
             let output = match &*reports.borrow().output {
-                "" => "TTL expired".to_owned(),
-                last if last.starts_with("TTL expired") => last.to_owned(),
-                last => format!("TTL expired (last output before timeout follows): {last}"),
+                "" => TTL_EXPIRED.to_owned(),
+                last if last.starts_with(TTL_EXPIRED) => last.to_owned(),
+                last => format!("{TTL_EXPIRED} (last output before timeout follows): {last}"),
             };
             self.report(agent, Health::Critical, &output);
             reports.mark_unchanged();

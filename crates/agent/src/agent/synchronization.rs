@@ -34,6 +34,8 @@ pub struct Enrolled {
     pub checks: Vec<Stored<Check>>,
     /// Whether the node itself is up to date, which needs space.
     pub is_registered: bool,
+    /// For how long the agent has sent no heartbeat; zero unless its node had failed.
+    pub silence: Duration,
 }
 
 /// The catalog, as one agent reaches it.
@@ -225,9 +227,9 @@ async fn compare(
     catalog: &impl Catalog,
     space: Space,
 ) -> Result<(Known, bool), Refusal> {
-    let Enrolled { services, checks, is_registered } = catalog.enroll(space).await?;
+    let Enrolled { services, checks, is_registered, silence } = catalog.enroll(space).await?;
     for check in &checks {
-        agent.running().get(&check.id).inspect(|running| running.resume(check));
+        agent.running().get(&check.id).inspect(|running| running.resume(check, silence));
     }
     let known = Known::new(services, checks);
     adopt_tags(agent, &known).await;

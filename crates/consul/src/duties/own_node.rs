@@ -123,7 +123,7 @@ impl Catalog for OwnCatalog<'_> {
         if !missing.is_empty() {
             self.write(missing).await?.ok_or_else(removed)?;
         }
-        Ok(Enrolled { services, checks, is_registered })
+        Ok(Enrolled { services, checks, is_registered, silence: std::time::Duration::ZERO })
     }
 
     async fn write(&self, operations: Vec<Operation>) -> Result<Option<Vec<Vec<Row>>>, Refusal> {

@@ -4,6 +4,7 @@
 //! secret in the node's check. From then on that secret proves who the agent is.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use axum::http::StatusCode;
 use quorate_agent::{Enrolled, removed};
@@ -11,9 +12,10 @@ use quorate_catalog::acl::{Level, Resource};
 use quorate_catalog::definitions::{
     AgentMark, CheckDetails, NODE_CHECK, SERVER_SERVICE, ServiceDetails, agent_check,
 };
-use quorate_catalog::formats::json;
+use quorate_catalog::formats::{json, now};
 use quorate_catalog::limits;
 use quorate_catalog::refusal::Refusal;
+use quorate_pilot::liveness::SILENCE_MS_MAX;
 use quorate_registry::{Check, Health, Node, Operation, Registry, Row, Stored, Verb};
 use quorate_service::Consistency;
 
@@ -54,6 +56,7 @@ impl Present {
                 services: registry.services(name),
                 checks: registry.checks(name),
                 is_registered: true,
+                silence: Duration::ZERO,
             },
             namesake: namesake
                 .map(|it| (it.name.clone(), registry.check(&it.name, NODE_CHECK).cloned())),
@@ -119,12 +122,20 @@ pub(super) async fn enroll(
     }
     if old.as_ref().is_none_or(|old| old.health != new.health || old.details != new.details) {
         // Of two agents that want the name at once, one fails here.
-        missing.push(Operation::Check(Verb::SetAt(old.map_or(0, |it| it.modify_index)), new));
+        missing
+            .push(Operation::Check(Verb::SetAt(old.as_ref().map_or(0, |it| it.modify_index)), new));
     }
     if !missing.is_empty() {
         store.write(missing).await?.map_err(|_| removed())?;
     }
-    Ok(enrolled)
+    Ok(Enrolled { silence: old.and_then(|it| silence(&it)).unwrap_or_default(), ..enrolled })
+}
+
+/// The time since the last heartbeat, if the node with this check has failed.
+fn silence(check: &Check) -> Option<Duration> {
+    let mark = json::stored::<CheckDetails>(&check.details).agent.filter(|it| it.failed_at > 0)?;
+    let seconds = u64::try_from(now().unix_timestamp() - mark.failed_at).unwrap_or(0);
+    Some(Duration::from_secs(seconds) + Duration::from_millis(SILENCE_MS_MAX))
 }
 
 /// The node of this agent. `None` if it is gone, or another agent has taken it over.

@@ -118,6 +118,7 @@ impl Visit {
             serde_json::from_slice(&bytes.map_err(Refusal::too_large)?).map_err(|_| {
                 Refusal::bad("the server does not know this message: upgrade the servers first")
             })?;
+        let leader = || self.consul.store().backend.handle().role().leader;
         match (message, &self.forming) {
             (Message::Hello(hello), _) => reply(&Box::pin(self.admit(hello)).await?),
             _ if !self.guest.is_admitted() => Err(Refusal::forbidden("the link is not admitted")),
@@ -129,8 +130,10 @@ impl Visit {
             }
             (_, Some(_)) => Err(no_cluster()),
             (Message::Heartbeat(identity), None) => {
-                let server = self.consul.server();
-                reply(&server.roll.hear(identity, server.store.backend.handle().role().leader))
+                reply(&self.consul.server().roll.hear(identity, leader()))
+            }
+            (Message::Starting(identity), None) => {
+                reply(&self.consul.server().roll.hear_starting(identity, leader()))
             }
             (message, None) => Box::pin(self.serve(message)).await,
         }
@@ -139,7 +142,9 @@ impl Visit {
     async fn serve(&self, message: Message) -> Answer {
         let (consul, backend) = (&self.consul, &self.consul.store().backend);
         match message {
-            Message::Hello(_) | Message::Heartbeat(_) => unreachable!("they are answered at once"),
+            Message::Hello(_) | Message::Heartbeat(_) | Message::Starting(_) => {
+                unreachable!("they are answered at once")
+            }
             Message::Greet(greeting) => {
                 self.require_server(&greeting.address)?;
                 let members = backend.members().await?;

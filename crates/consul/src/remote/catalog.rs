@@ -1,5 +1,7 @@
 //! How an agent without a member reaches the catalog: through its server, and with its tokens.
 
+use std::sync::atomic::Ordering;
+
 use quorate_agent::{Catalog, Enrolled, Space};
 use quorate_catalog::refusal::Refusal;
 use quorate_registry::{Operation, Row};
@@ -31,6 +33,7 @@ impl Catalog for RemoteCatalog<'_> {
         self.client
             .ask(&Message::Enroll { identity, node, token: self.consul.token(TokenKind::Agent) })
             .await
+            .inspect(|_| self.client.has_enrolled.store(true, Ordering::Relaxed))
     }
 
     async fn write(&self, operations: Vec<Operation>) -> Result<Option<Vec<Vec<Row>>>, Refusal> {

@@ -1,6 +1,7 @@
 //! Keeps an agent attached to a server that reaches the leader, and sends its heartbeats there.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -64,6 +65,8 @@ type SharedQueries = Mutex<BTreeMap<(String, String), watch::Sender<Option<Share
 /// What only an agent without a member has.
 pub(crate) struct Client {
     pub(super) identity: Identity,
+    /// Whether this process has ever registered its node.
+    pub(super) has_enrolled: AtomicBool,
     pub(super) state: watch::Sender<State>,
     pub(super) pulse: Mutex<Pulse>,
     pub(super) queries: SharedQueries,
@@ -80,6 +83,7 @@ impl Client {
     pub(crate) fn new(identity: Identity) -> Self {
         Self {
             identity,
+            has_enrolled: AtomicBool::new(false),
             state: watch::Sender::new(State::Searching),
             pulse: Mutex::default(),
             queries: SharedQueries::default(),
@@ -165,7 +169,7 @@ impl Client {
                 State::Searching | State::Lost(_) => None,
             };
             let mut pulse = match &current {
-                Some(current) => heartbeat(&current.connection, self.identity.clone()).await.ok(),
+                Some(current) => heartbeat(&current.connection, &self.sign_of_life()).await.ok(),
                 None => None,
             };
             if attachment.should_search(began.elapsed().as_millis() as u64, reach(pulse.as_ref())) {
@@ -202,6 +206,13 @@ impl Client {
                 None => {}
             }
             let _ = timeout(pause, self.hurry.notified()).await;
+        }
+    }
+
+    fn sign_of_life(&self) -> Message {
+        match self.has_enrolled.load(Ordering::Relaxed) {
+            true => Message::Heartbeat(self.identity.clone()),
+            false => Message::Starting(self.identity.clone()),
         }
     }
 
@@ -264,7 +275,7 @@ impl Client {
         let (mut attempts, mut best, mut is_refused) = (JoinSet::new(), Err(String::new()), false);
         while !servers.is_empty() || !attempts.is_empty() {
             if let Some(url) = servers.pop() {
-                attempts.spawn(attempt(Arc::clone(consul), url, self.identity.clone()));
+                attempts.spawn(attempt(Arc::clone(consul), url, self.sign_of_life()));
             }
             let ended = tokio::select! {
                 Some(Ok(ended)) = attempts.join_next() => ended,
@@ -295,23 +306,19 @@ fn reach(pulse: Option<&Pulse>) -> Reach {
     pulse.map_or(Reach::Nothing, |pulse| if pulse.is_led { Reach::Leader } else { Reach::Server })
 }
 
-async fn heartbeat(connection: &Connection, identity: Identity) -> Result<Pulse, Refusal> {
-    let answer = timeout(
-        Duration::from_millis(ANSWER_MS_MAX),
-        ask(connection, &Message::Heartbeat(identity)),
-    )
-    .await;
+async fn heartbeat(connection: &Connection, sign_of_life: &Message) -> Result<Pulse, Refusal> {
+    let answer = timeout(Duration::from_millis(ANSWER_MS_MAX), ask(connection, sign_of_life)).await;
     answer.unwrap_or_else(|_| Err(unreachable("timed out")))
 }
 
 async fn attempt(
     consul: Arc<Consul>,
     url: Url,
-    identity: Identity,
+    sign_of_life: Message,
 ) -> Result<(Attached, Pulse), Refusal> {
     let attach = async {
         let connection = dial(&consul, &url).await?;
-        let pulse = heartbeat(&connection, identity).await?;
+        let pulse = heartbeat(&connection, &sign_of_life).await?;
         Ok((Attached { url: url.clone(), connection }, pulse))
     };
     let ended = timeout(Duration::from_millis(ATTEMPT_MS_MAX), attach).await;

@@ -191,3 +191,23 @@ async fn a_copy_of_an_agent_gets_its_node_only_after_that_has_failed() {
     server.client.until("catalog/node/a", "/Node/Address", "127.0.0.2").await;
     assert_eq!(server.client.get("session/list").await, json!([]));
 }
+
+#[tokio::test]
+async fn a_ttl_expires_while_its_agent_is_down() {
+    let server = Host::alone("").await;
+    let with_ttl = |ttl: &str| {
+        let check =
+            |id, ttl| format!("check {{ name = {id:?}, ttl = {ttl:?}, status = \"passing\" }}\n");
+        server.join() + &check("brief", ttl) + &check("long", "1h")
+    };
+    let mut agent = Host::start("a", &with_ttl("1h"));
+    server.client.until("health/node/a", "/2/Status", "passing").await;
+    agent.kill();
+    server.client.until("health/state/critical", "/0/CheckID", "serfHealth").await;
+
+    // The first result after the start goes to the catalog together with this new service.
+    agent.start_with(&(with_ttl("7s") + "service { name = \"new\" }"));
+    server.client.until("catalog/service/new", "/0/Node", "a").await;
+    let critical = server.client.get("health/state/critical").await;
+    assert_eq!((&critical[0]["CheckID"], &critical[1]), (&json!("brief"), &Value::Null));
+}
