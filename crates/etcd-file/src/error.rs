@@ -14,7 +14,8 @@ pub enum Error {
     Read(#[source] io::Error),
     /// Neither of the two meta pages begins like one.
     #[error(
-        "this is not a database of etcd (bbolt): choose the file `member/snap/db` or a snapshot"
+        "this is not a database of etcd (bbolt): choose the file `member/snap/db` or a snapshot, and \
+         unpack it if it is compressed"
     )]
     NotADatabase,
     /// Both meta pages are damaged.
