@@ -284,6 +284,11 @@ async fn a_difference_stops_the_switch_and_etcd_goes_on() {
     assert!(run(reversed).await.stderr.contains("has keys or leases"));
     Background::follow(&old, &new).wait_for(READY).await;
     let source = old.status(0).await.expect("a status").header.expect("a header").cluster_id;
+    let send = async |action| {
+        let step = Step { source, action: Some(action) }.encode_to_vec().into();
+        let request = FollowRequest { step, lists_leases: false };
+        MigrationClient::new(new.channel(0)).follow(request).await.expect("a step");
+    };
     let plant = async |after: i64, lease| {
         let (key, value) = (b"b".to_vec(), b"planted".to_vec());
         let record = quorate_etcd_file::KeyValue {
@@ -295,11 +300,7 @@ async fn a_difference_stops_the_switch_and_etcd_goes_on() {
             lease,
         };
         let records = Records { after, revision: after + 1, compacted: 0, records: vec![record] };
-        let step = Step { source, action: Some(Action::Records(records)) }.encode_to_vec().into();
-        MigrationClient::new(new.channel(0))
-            .follow(FollowRequest { step, lists_leases: false })
-            .await
-            .expect("a step");
+        send(Action::Records(records)).await;
     };
     // The lease is found only behind the fence.
     old.put(0, "b", "genuine").await;
@@ -315,11 +316,7 @@ async fn a_difference_stops_the_switch_and_etcd_goes_on() {
         old.put(0, "a", "later").await;
     }
     assert_eq!(switch(&old, &new).await.status, Some(1), "it catches up, and then compares");
-    let step = Step { source, action: Some(Action::Compared(23)) }.encode_to_vec().into();
-    MigrationClient::new(new.channel(0))
-        .follow(FollowRequest { step, lists_leases: false })
-        .await
-        .expect("a step");
+    send(Action::Compared(23)).await;
     let fenced = switch(&old, &new).await;
     assert!(
         fenced.status == Some(1) && fenced.stdout.contains("Removed the alarm"),
