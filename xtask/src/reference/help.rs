@@ -53,6 +53,8 @@ fn sections(text: &str) -> Vec<Section> {
         } else if is_text {
             let next = Section { text: content.to_owned(), entries: Vec::new() };
             sections.push(std::mem::replace(&mut section, next));
+        } else if let Some(list) = section.entries.last_mut().filter(|it| it.term.ends_with(',')) {
+            list.term = format!("{} {content}", list.term);
         } else if is_flag || (indentation == ENTRY_INDENTATION && !content.is_empty()) {
             section.entries.push(Entry::parse(content));
         } else if let Some(entry) = section.entries.last_mut() {

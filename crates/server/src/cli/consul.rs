@@ -46,7 +46,7 @@ Flags of agent:
                           run programs as checks: of any client, or only of configuration files
   -config-file FILE, -config-dir DIRECTORY, -hcl TEXT
                           settings, services and checks, in HCL or JSON
-  -config-format hcl|json read all files of a directory, whatever their names
+  -config-format FORMAT   hcl or json: read all files of a directory, whatever their names
   -default-query-time, -max-query-time TIME
                           wait of a blocking query (default: 5m, at most 10m)
   -auto-reload-config     reload when these files change
