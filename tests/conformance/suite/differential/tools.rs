@@ -191,11 +191,21 @@ impl Sides {
     }
 }
 
+/// etcd lists members in the order of their IDs, which depend on ports and on the time.
+fn with_sorted_members(text: &str) -> String {
+    let list =
+        text.split_once("ETCD_INITIAL_CLUSTER=\"").and_then(|(_, rest)| rest.split_once('"'));
+    let Some((list, _)) = list else { return text.to_owned() };
+    let mut members = Vec::from_iter(list.split(','));
+    members.sort_unstable();
+    text.replace(list, &members.join(","))
+}
+
 /// Without IDs, ports and times, and so without the padding that depends on them.
 fn masked(text: &str) -> String {
     let is_in_word = |c: char| c.is_alphanumeric() || c == '.';
     let mut masked = String::new();
-    for piece in text.split_inclusive(|c| !is_in_word(c)) {
+    for piece in with_sorted_members(text).split_inclusive(|c| !is_in_word(c)) {
         let word = piece.trim_end_matches(|c| !is_in_word(c));
         let is_number = word.chars().all(|c| c.is_ascii_hexdigit());
         let is_time =
