@@ -41,6 +41,16 @@ fn render(call: &Call, mut query: Query, document: &Indexed<Document>) -> Value 
         HIDDEN.clone_into(&mut query.token);
     }
     let mut value = json!(query);
+    // Go's client tells an empty list from the missing one that it has sent.
+    for name in ["IgnoreCheckIDs", "Tags", "NodeMeta", "ServiceMeta"] {
+        let field = &mut value["Service"][name];
+        if [json!([]), json!({})].contains(field) {
+            field.take();
+        }
+    }
+    // Consul sends the indexes at the top. Its documentation shows them in `RaftIndex`.
+    value["CreateIndex"] = document.create_index.into();
+    value["ModifyIndex"] = document.modify_index.into();
     value["RaftIndex"] =
         json!({ "CreateIndex": document.create_index, "ModifyIndex": document.modify_index });
     value

@@ -144,10 +144,9 @@ async fn prepared_queries_select_instances_with_their_own_token() {
     );
     let reader =
         root.put("acl/token", json!({"Policies": [{"Name": "builtin/global-read-only"}]})).await;
-    assert_eq!(
-        root.with(reader["SecretID"].as_str().unwrap()).get("query").await[0]["Token"],
-        "<hidden>"
-    );
+    let shown = root.with(reader["SecretID"].as_str().unwrap()).get("query").await[0].take();
+    assert_eq!(shown["Token"], "<hidden>");
+    assert!(shown["Service"]["NodeMeta"].is_null() && shown["ModifyIndex"].is_u64(), "{shown}");
 
     for (body, text) in [
         (template, "aliases an existing query"),
