@@ -178,7 +178,7 @@ fn describe(status: &Status) -> String {
 /// The errors of a client name the options for the new cluster.
 fn options_of(cluster: Cluster) -> &'static str {
     match cluster {
-        Cluster::Etcd => ". For etcd, the options are SOURCE and those that begin with --source-",
+        Cluster::Etcd => ". For etcd, use SOURCE and the options that begin with --source- instead",
         Cluster::Quorate => "",
     }
 }

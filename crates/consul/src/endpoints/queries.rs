@@ -41,7 +41,7 @@ fn render(call: &Call, mut query: Query, document: &Indexed<Document>) -> Value 
         HIDDEN.clone_into(&mut query.token);
     }
     let mut value = json!(query);
-    // Go's client tells an empty list from the missing one that it has sent.
+    // Go's client sends an unset list as null, and expects null back.
     for name in ["IgnoreCheckIDs", "Tags", "NodeMeta", "ServiceMeta"] {
         let field = &mut value["Service"][name];
         if [json!([]), json!({})].contains(field) {
