@@ -1,0 +1,111 @@
+//! What a range is, and how a request finds it.
+
+use std::fmt;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use crate::{NodeNumber, RangeId, ReplicaId, Span};
+
+/// The keys and replicas of a range. The copy in the range itself is the authority.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Descriptor {
+    /// The range.
+    pub id: RangeId,
+    /// Its keys; empty for the system range.
+    pub span: Span,
+    /// Rises with each split, on both sides. So of two descriptors that share a key, the one with
+    /// the higher generation is later.
+    pub generation: u64,
+    /// Rises with each change of `replicas`.
+    pub configuration: u64,
+    /// Its replicas, at most one on each node.
+    pub replicas: Vec<ReplicaId>,
+}
+
+impl Descriptor {
+    /// Whether it is later than `other`, which must have the same ID or share a key with it.
+    pub fn supersedes(&self, other: &Self) -> bool {
+        (self.generation, self.configuration) > (other.generation, other.configuration)
+    }
+
+    /// The nodes that hold the range.
+    pub fn nodes(&self) -> impl Iterator<Item = NodeNumber> + Clone {
+        self.replicas.iter().map(|replica| replica.node)
+    }
+
+    /// The replica on this node.
+    pub fn replica_on(&self, node: NodeNumber) -> Option<ReplicaId> {
+        self.replicas.iter().copied().find(|replica| replica.node == node)
+    }
+
+    /// Gives the keys from `key` on to the new range `right`, and returns its descriptor. Returns
+    /// `None`, and changes nothing, if one side would have no keys.
+    pub fn split_off(&mut self, key: Bytes, right: RangeId) -> Option<Self> {
+        if key == self.span.start || !self.span.contains(&key) {
+            return None;
+        }
+        self.generation += 1;
+        let end = std::mem::replace(&mut self.span.end, key.clone());
+        Some(Self { id: right, span: Span::new(key, end), ..self.clone() })
+    }
+}
+
+/// Where to send a request, as far as a node knows.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Route {
+    /// The range.
+    pub descriptor: Arc<Descriptor>,
+    /// The node that probably leads it.
+    pub leader: NodeNumber,
+}
+
+/// The answer of a node that does not lead a range in the expected generation.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Redirect {
+    /// The node's descriptors of the range and of its right neighbour, if it has them.
+    pub descriptors: Vec<Arc<Descriptor>>,
+    /// The leader that the node knows.
+    pub leader: Option<NodeNumber>,
+}
+
+/// The term of a caller's own replica, read after the caller needed a barrier. It proves that this
+/// replica had not voted in a later term by then, just as an answer to a heartbeat would.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Witness {
+    /// The range.
+    pub range: RangeId,
+    /// The caller's replica.
+    pub replica: ReplicaId,
+    /// Its term.
+    pub term: u64,
+}
+
+/// A range did not answer in time.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+pub struct Unavailable {
+    /// The range.
+    pub range: RangeId,
+    /// The nodes that hold it.
+    pub nodes: Vec<NodeNumber>,
+    /// The nodes among them that do not answer.
+    pub missing: Vec<NodeNumber>,
+}
+
+impl fmt::Display for Unavailable {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let list = |nodes: &[NodeNumber]| {
+            let numbers = Vec::from_iter(nodes.iter().map(NodeNumber::to_string)).join(", ");
+            format!("{} {numbers}", if nodes.len() == 1 { "node" } else { "nodes" })
+        };
+        let kind = if self.range == RangeId::SYSTEM { " (the system range)" } else { "" };
+        write!(f, "range {}{kind} on {} ", self.range, list(&self.nodes))?;
+        if self.missing.is_empty() {
+            return write!(f, "does not answer, although its nodes do: check their disks and logs");
+        }
+        let has_quorum = self.missing.len() * 2 < self.nodes.len();
+        let problem = if has_quorum { "does not answer" } else { "has no quorum" };
+        write!(f, "{problem}: cannot reach {}", list(&self.missing))
+    }
+}

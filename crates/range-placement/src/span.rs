@@ -1,0 +1,68 @@
+//! Intervals of keys.
+
+use std::fmt;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+/// The end of the key space. Every key is below it, so no key begins with the byte 255.
+pub const KEY_END: &[u8] = &[0xff];
+
+/// The keys from `start` up to, but not including, `end`.
+#[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct Span {
+    /// The first key.
+    pub start: Bytes,
+    /// The first key after the span.
+    pub end: Bytes,
+}
+
+impl Span {
+    /// The span between two keys.
+    pub fn new(start: impl Into<Bytes>, end: impl Into<Bytes>) -> Self {
+        Self { start: start.into(), end: end.into() }
+    }
+
+    /// All keys.
+    pub fn all() -> Self {
+        Self::new(Bytes::new(), KEY_END)
+    }
+
+    /// Only this key.
+    pub fn of_key(key: &[u8]) -> Self {
+        let end = Bytes::from([key, &[0]].concat());
+        Self { start: end.slice(..key.len()), end }
+    }
+
+    /// Whether it has no key.
+    pub fn is_empty(&self) -> bool {
+        self.start >= self.end
+    }
+
+    /// Whether the key is in the span.
+    pub fn contains(&self, key: &[u8]) -> bool {
+        *self.start <= *key && *key < *self.end
+    }
+
+    /// Whether `other` begins and ends within the span.
+    pub fn covers(&self, other: &Self) -> bool {
+        self.start <= other.start && other.end <= self.end
+    }
+
+    /// Whether a key is in both spans.
+    pub fn overlaps(&self, other: &Self) -> bool {
+        (&self.start).max(&other.start) < (&self.end).min(&other.end)
+    }
+
+    /// The keys that are in both spans, if there are any.
+    pub fn intersection(&self, other: &Self) -> Option<Self> {
+        let (start, end) = ((&self.start).max(&other.start), (&self.end).min(&other.end));
+        (start < end).then(|| Self::new(start.clone(), end.clone()))
+    }
+}
+
+impl fmt::Debug for Span {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "[{}, {})", self.start.escape_ascii(), self.end.escape_ascii())
+    }
+}
