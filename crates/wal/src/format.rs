@@ -130,10 +130,15 @@ impl Uncommitted {
 impl SegmentHeader {
     /// Encodes both copies.
     pub(crate) fn encode(&self) -> Vec<u8> {
+        self.encode_as(FORMAT_VERSION)
+    }
+
+    /// Encodes both copies for a segment of this format.
+    pub(crate) fn encode_as(&self, version: u32) -> Vec<u8> {
         let mut block = vec![0; BLOCK_BYTES];
         let identity = self.place.identity;
         block[..8].copy_from_slice(&SEGMENT_MAGIC);
-        block[8..12].copy_from_slice(&FORMAT_VERSION.to_le_bytes());
+        block[8..12].copy_from_slice(&version.to_le_bytes());
         let numbers = [
             identity.cluster,
             identity.member,
@@ -156,7 +161,12 @@ impl SegmentHeader {
 
     /// Decodes one copy.
     pub(crate) fn parse(block: &[u8]) -> ParsedHeader {
-        Self::try_parse(block).unwrap_or(ParsedHeader::Damaged)
+        Self::parse_up_to(block, FORMAT_VERSION)
+    }
+
+    /// Decodes one copy of this format or an earlier one.
+    pub(crate) fn parse_up_to(block: &[u8], version_max: u32) -> ParsedHeader {
+        Self::try_parse(block, version_max).unwrap_or(ParsedHeader::Damaged)
     }
 
     /// The length of a segment according to its first intact header.
@@ -167,13 +177,13 @@ impl SegmentHeader {
         })
     }
 
-    fn try_parse(block: &[u8]) -> Result<ParsedHeader, DecodeError> {
+    fn try_parse(block: &[u8], version_max: u32) -> Result<ParsedHeader, DecodeError> {
         let mut decoder = Decoder::new(block.get(..SEGMENT_HEADER_USED_BYTES).unwrap_or_default());
         if decoder.take(MAGIC_BYTES)? != SEGMENT_MAGIC {
             return Ok(ParsedHeader::Damaged);
         }
         let version = decoder.u32()?;
-        if version > FORMAT_VERSION {
+        if version > version_max {
             return Ok(ParsedHeader::Newer(version));
         }
         if decoder.u32()? != header_checksum(block) {
@@ -486,7 +496,7 @@ pub(crate) fn sector_checksums(body: &[u8]) -> Vec<u32> {
     body.chunks(SECTOR_BYTES).map(crc32c::crc32c).collect()
 }
 
-fn as_u32(bytes: usize) -> u32 {
+pub(crate) fn as_u32(bytes: usize) -> u32 {
     u32::try_from(bytes).expect("batches are limited to what 32 bits can count")
 }
 

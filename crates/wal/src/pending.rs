@@ -57,6 +57,15 @@ impl Extent {
 }
 
 impl Change {
+    pub(crate) fn of(entry: &Entry) -> Self {
+        Self::Entry(match &entry.payload {
+            Payload::Configuration { configuration, .. } => {
+                Some(Configuration::clone(configuration))
+            }
+            _ => None,
+        })
+    }
+
     pub(crate) fn apply(self, index: &mut Index, id: EntryId, location: Location) {
         match self {
             Self::Entry(configuration) => index.append(id, location, configuration),
@@ -108,12 +117,7 @@ impl PendingBatch {
         let bytes =
             self.builder.push(RecordKind::Entry, GROUP, entry.id, |out| encode_entry(entry, out));
         self.last = Some(entry.id);
-        self.changes.push(Change::Entry(match &entry.payload {
-            Payload::Configuration { configuration, .. } => {
-                Some(Configuration::clone(configuration))
-            }
-            _ => None,
-        }));
+        self.changes.push(Change::of(entry));
         check_record(bytes, bytes_max)?;
         check_record(self.builder.body_bytes(), BATCH_BYTES_MAX)
     }
@@ -130,6 +134,6 @@ impl PendingBatch {
     }
 }
 
-fn check_record(bytes: usize, bytes_max: usize) -> Result<(), WalError> {
+pub(crate) fn check_record(bytes: usize, bytes_max: usize) -> Result<(), WalError> {
     if bytes <= bytes_max { Ok(()) } else { Err(WalError::RecordTooLarge { bytes, bytes_max }) }
 }

@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use quorate_disk::DiskError;
-use quorate_raft::{Entry, EntryId, LogIndex};
+use quorate_raft::{Entry, EntryId, GroupId, LogIndex};
 
 use crate::GROUP;
 use crate::config::Identity;
@@ -39,9 +39,10 @@ pub struct WalReader {
 }
 
 /// An entry to be read.
-struct Wanted {
-    id: EntryId,
-    location: Location,
+#[derive(Clone, Copy)]
+pub(crate) struct Wanted {
+    pub(crate) id: EntryId,
+    pub(crate) location: Location,
 }
 
 impl WalReader {
@@ -130,7 +131,6 @@ impl WalReader {
         self.shared.write().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Groups the entries into runs that are contiguous on disk, so that each run takes one read.
     fn plan(
         &self,
         from: LogIndex,
@@ -141,80 +141,100 @@ impl WalReader {
         if shared.poisoned {
             return Err(WalError::Poisoned);
         }
-        let mut runs: Vec<Vec<Wanted>> = Vec::new();
-        let mut bytes_planned = 0;
-        let mut index = from;
-        while index <= to.max(from) && (runs.is_empty() || bytes_planned < bytes_max) {
-            let wanted = shared.wanted(index).ok_or_else(|| shared.out_of_range(index))?;
-            bytes_planned += ENTRY_OVERHEAD_BYTES + wanted.location.bytes as usize;
-            match runs.last_mut() {
-                Some(run) if run.last().is_some_and(|last| last.is_followed_by(&wanted)) => {
-                    run.push(wanted);
-                }
-                _ => runs.push(vec![wanted]),
-            }
-            index = index.next();
-        }
-        Ok(runs)
+        plan(&shared.index, from, to, bytes_max)
     }
 
     fn read_run(&self, run: &[Wanted], entries: &mut Vec<Entry>) -> Result<(), WalError> {
-        let Some(first) = run.first() else { return Ok(()) };
-        let file = self.files.open(first.location.segment).map_err(|error| match error {
-            // Peers can replace the entries of a missing segment.
-            DiskError::NotFound { .. } => self.damaged(first, Damage::Record { entry: first.id }),
-            error => self.gone(first).unwrap_or(WalError::Disk(error)),
-        })?;
-        let mut bytes = vec![0; run.iter().map(|wanted| wanted.location.bytes as usize).sum()];
-        let count = file.read_at(u64::from(first.location.offset), &mut bytes)?;
-        let mut rest = &bytes[..count];
-        for wanted in run {
-            let length = (wanted.location.bytes as usize).min(rest.len());
-            let (record, after) = rest.split_at(length);
-            rest = after;
-            let sum = record_checksum(RecordKind::Entry, GROUP, wanted.id, record);
-            if sum != wanted.location.checksum {
-                return Err(self.damaged(wanted, Damage::Record { entry: wanted.id }));
-            }
-            let entry = decode_entry(wanted.id, record).map_err(|source| {
-                self.damaged(wanted, Damage::Undecodable { entry: wanted.id, source })
-            })?;
-            entries.push(entry);
-        }
-        Ok(())
-    }
-
-    /// The error for a damaged entry, unless it was compacted, and its segment recycled, during the
-    /// read.
-    fn damaged(&self, wanted: &Wanted, why: Damage) -> WalError {
-        self.gone(wanted).unwrap_or_else(|| WalError::Corrupt {
-            file: self.files.path(wanted.location.segment),
-            offset: u64::from(wanted.location.offset),
-            why,
-        })
+        read_run(&self.files, GROUP, run, entries, |wanted| self.gone(wanted))
     }
 
     /// The error for an entry that is no longer where the index had it.
     fn gone(&self, wanted: &Wanted) -> Option<WalError> {
         let shared = self.shared();
-        let now = shared.wanted(wanted.id.index).map(|now| now.location);
-        (now != Some(wanted.location)).then(|| shared.out_of_range(wanted.id.index))
+        let now = shared.index.wanted(wanted.id.index).map(|now| now.location);
+        (now != Some(wanted.location)).then(|| shared.index.out_of_range(wanted.id.index))
     }
+}
+
+/// Groups the entries into runs that are contiguous on disk, so that each run takes one read.
+pub(crate) fn plan(
+    log: &Index,
+    from: LogIndex,
+    to: LogIndex,
+    bytes_max: usize,
+) -> Result<Vec<Vec<Wanted>>, WalError> {
+    let mut runs: Vec<Vec<Wanted>> = Vec::new();
+    let mut bytes_planned = 0;
+    let mut index = from;
+    while index <= to.max(from) && (runs.is_empty() || bytes_planned < bytes_max) {
+        let wanted = log.wanted(index).ok_or_else(|| log.out_of_range(index))?;
+        bytes_planned += ENTRY_OVERHEAD_BYTES + wanted.location.bytes as usize;
+        match runs.last_mut() {
+            Some(run) if run.last().is_some_and(|last| last.is_followed_by(&wanted)) => {
+                run.push(wanted);
+            }
+            _ => runs.push(vec![wanted]),
+        }
+        index = index.next();
+    }
+    Ok(runs)
+}
+
+/// Appends the entries of a run, up to the first damaged one. `gone` returns the error for an entry
+/// that was compacted, and its segment recycled, during the read.
+pub(crate) fn read_run(
+    files: &SegmentFiles,
+    group: GroupId,
+    run: &[Wanted],
+    entries: &mut Vec<Entry>,
+    gone: impl Fn(&Wanted) -> Option<WalError>,
+) -> Result<(), WalError> {
+    let damaged = |wanted: &Wanted, why| {
+        gone(wanted).unwrap_or_else(|| WalError::Corrupt {
+            file: files.path(wanted.location.segment),
+            offset: u64::from(wanted.location.offset),
+            why,
+        })
+    };
+    let Some(first) = run.first() else { return Ok(()) };
+    let file = files.open(first.location.segment).map_err(|error| match error {
+        // Peers can replace the entries of a missing segment.
+        DiskError::NotFound { .. } => damaged(first, Damage::Record { entry: first.id }),
+        error => gone(first).unwrap_or(WalError::Disk(error)),
+    })?;
+    let mut bytes = vec![0; run.iter().map(|wanted| wanted.location.bytes as usize).sum()];
+    let count = file.read_at(u64::from(first.location.offset), &mut bytes)?;
+    let mut rest = &bytes[..count];
+    for wanted in run {
+        let length = (wanted.location.bytes as usize).min(rest.len());
+        let (record, after) = rest.split_at(length);
+        rest = after;
+        let sum = record_checksum(RecordKind::Entry, group, wanted.id, record);
+        if sum != wanted.location.checksum {
+            return Err(damaged(wanted, Damage::Record { entry: wanted.id }));
+        }
+        let entry = decode_entry(wanted.id, record)
+            .map_err(|source| damaged(wanted, Damage::Undecodable { entry: wanted.id, source }))?;
+        entries.push(entry);
+    }
+    Ok(())
 }
 
 impl Shared {
     pub(crate) fn extent(&self) -> Extent {
         Extent { after: self.index.snapshot().last.index, last: self.index.last().index }
     }
+}
 
-    fn wanted(&self, index: LogIndex) -> Option<Wanted> {
-        let location = self.index.location(index)?;
-        let term = self.index.term(index)?;
+impl Index {
+    pub(crate) fn wanted(&self, index: LogIndex) -> Option<Wanted> {
+        let location = self.location(index)?;
+        let term = self.term(index)?;
         Some(Wanted { id: EntryId { term, index }, location })
     }
 
     fn out_of_range(&self, index: LogIndex) -> WalError {
-        let Extent { after, last } = self.extent();
+        let (after, last) = (self.snapshot().last.index, self.last().index);
         WalError::OutOfRange { index, after, last }
     }
 }

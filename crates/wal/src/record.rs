@@ -153,7 +153,7 @@ pub(crate) fn decode_base(id: EntryId, bytes: &[u8]) -> Result<Base, DecodeError
     Ok(Base { snapshot: SnapshotMeta { last: id, configuration }, last })
 }
 
-fn encode_configuration(configuration: &Configuration, out: &mut Vec<u8>) {
+pub(crate) fn encode_configuration(configuration: &Configuration, out: &mut Vec<u8>) {
     for nodes in [&configuration.voters, &configuration.outgoing, &configuration.learners] {
         encode_count(nodes.len(), out);
         out.extend(nodes.iter().flat_map(|node| node.0.to_le_bytes()));
@@ -177,7 +177,7 @@ fn encode_count(count: usize, out: &mut Vec<u8>) {
 }
 
 /// Decodes a configuration, which must end with the bytes.
-fn decode_configuration(mut decoder: Decoder<'_>) -> Result<Configuration, DecodeError> {
+pub(crate) fn decode_configuration(mut decoder: Decoder<'_>) -> Result<Configuration, DecodeError> {
     let mut configuration = Configuration {
         voters: decode_nodes(&mut decoder)?,
         outgoing: decode_nodes(&mut decoder)?,

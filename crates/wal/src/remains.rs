@@ -27,7 +27,7 @@ use crate::record::{RecordKind, decode_entry, record_checksum};
 
 const NAME: &str = "remains";
 const NEW_NAME: &str = "remains.new";
-const KEPT_PREFIX: &str = "remains-";
+pub(crate) const KEPT_PREFIX: &str = "remains-";
 const MAGIC: [u8; 12] = *b"QRTREMNS\x01\0\0\0";
 const SUMMARIES_BYTES: usize = 2 * BLOCK_BYTES;
 /// Terms that a summary names. Earlier entries count as unknown.
@@ -49,7 +49,7 @@ impl Summary {
         if self.owed >= other.owed { self } else { other }
     }
 
-    fn encode(&self, identity: Identity) -> Vec<u8> {
+    pub(crate) fn encode(&self, identity: Identity) -> Vec<u8> {
         let runs = self.ids.runs();
         let runs = &runs[runs.len().saturating_sub(RUNS_MAX)..];
         let ends = [self.owed.term.0, self.owed.index.0, self.commit.0, self.ids.last().index.0];
@@ -164,9 +164,7 @@ impl<'a> RemainsWriter<'a> {
     }
 
     pub(crate) fn push(&mut self, id: EntryId, sum: u32, bytes: &[u8]) -> Result<(), DiskError> {
-        let ids = [id.term.0, id.index.0].map(u64::to_le_bytes).concat();
-        let numbers = [sum, bytes.len() as u32].map(u32::to_le_bytes).concat();
-        let record = [&ids, &numbers, bytes].concat();
+        let record = encode_record(id, sum, bytes);
         if self.saved.insert((id, crc32c::crc32c(&record))) {
             self.file.write_at(self.end, &record)?;
             self.end += record.len() as u64;
@@ -182,6 +180,12 @@ impl<'a> RemainsWriter<'a> {
         self.disk.rename(&self.directory.join(NEW_NAME), &self.directory.join(NAME))?;
         self.disk.sync_directory(self.directory)
     }
+}
+
+pub(crate) fn encode_record(id: EntryId, sum: u32, bytes: &[u8]) -> Vec<u8> {
+    let ids = [id.term.0, id.index.0].map(u64::to_le_bytes).concat();
+    let numbers = [sum, bytes.len() as u32].map(u32::to_le_bytes).concat();
+    [&ids, &numbers, bytes].concat()
 }
 
 /// Whether this is the name of the file, or of a copy of it.
