@@ -4,7 +4,7 @@
 use std::path::PathBuf;
 
 use quorate_disk::DiskError;
-use quorate_raft::{EntryId, LogIndex};
+use quorate_raft::{EntryId, GroupId, LogIndex};
 
 use crate::decode::DecodeError;
 
@@ -97,6 +97,15 @@ pub enum WalError {
     /// The disk failed.
     #[error(transparent)]
     Disk(#[from] DiskError),
+    /// The log of a single group was opened as a log of many groups.
+    #[error(
+        "{} is the log of a single Raft group (format 1); use the data directory of this node",
+        file.display()
+    )]
+    SingleGroupFormat { file: PathBuf },
+    /// A write names a group that was never created, or was dropped.
+    #[error("the log has no group {}", group.0)]
+    UnknownGroup { group: GroupId },
 }
 
 impl WalError {
@@ -185,4 +194,10 @@ pub enum Damage {
     /// The segments of entries that were not compacted are missing.
     #[error("the segments with entries {from} to {to} are missing")]
     SegmentMissing { from: LogIndex, to: LogIndex },
+    /// A segment that the log still needs has no file.
+    #[error("the file is missing")]
+    FileMissing,
+    /// A directory is malformed or contradicts the others, although its checksum is right.
+    #[error("cannot decode the directory of a batch")]
+    MalformedDirectory,
 }

@@ -2,8 +2,9 @@
 //! configurations.
 
 use std::collections::VecDeque;
+use std::ops::Range;
 
-use quorate_raft::{Configuration, EntryId, LogIndex, SnapshotMeta, Term};
+use quorate_raft::{Configuration, EntryId, HardState, LogIndex, Recovered, SnapshotMeta, Term};
 
 use crate::error::WalError;
 use crate::reader::ENTRY_OVERHEAD_BYTES;
@@ -16,6 +17,13 @@ pub(crate) struct Location {
     pub(crate) offset: u32,
     pub(crate) bytes: u32,
     pub(crate) checksum: u32,
+}
+
+impl Location {
+    /// The entry's bytes in its segment.
+    pub(crate) fn range(self) -> Range<usize> {
+        self.offset as usize..self.offset as usize + self.bytes as usize
+    }
 }
 
 /// Invariants:
@@ -81,6 +89,19 @@ impl Index {
         sizes
     }
 
+    /// What the core starts from.
+    pub(crate) fn recovered(&self, hard_state: HardState) -> Recovered {
+        Recovered {
+            hard_state,
+            snapshot: self.snapshot().clone(),
+            terms: self.terms().to_vec(),
+            last: self.last().index,
+            configurations: self.configurations().to_vec(),
+            applied: self.snapshot().last.index,
+            sizes: self.sizes(),
+        }
+    }
+
     /// The checkpoint that describes the log now.
     pub(crate) fn base(&self) -> Base {
         Base { snapshot: self.snapshot.clone(), last: self.last }
@@ -123,6 +144,12 @@ impl Index {
     pub(crate) fn location(&self, index: LogIndex) -> Option<Location> {
         let at = index.0.checked_sub(self.located_from.0)?;
         self.locations.get(usize::try_from(at).ok()?).copied()
+    }
+
+    /// Points an entry of the log to another copy, and returns its old location. Segments then no
+    /// longer rise with the entries, which `entries_in` and `oldest_segment` require.
+    pub(crate) fn relocate(&mut self, index: LogIndex, location: Location) -> Location {
+        std::mem::replace(&mut self.locations[(index.0 - self.located_from.0) as usize], location)
     }
 
     /// The entries whose records are in this segment.

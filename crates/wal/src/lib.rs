@@ -105,6 +105,8 @@ mod remains;
 mod salvage;
 mod segment;
 mod segment_files;
+#[doc(hidden)]
+pub mod shared;
 mod spare;
 mod start;
 mod wal;
@@ -121,7 +123,7 @@ pub use reader::WalReader;
 pub use start::{LogStart, StartedLog};
 pub use wal::{Prepared, Wal};
 
-/// The only group so far. Every record names its group.
+/// The only group of format 1. Every record names its group.
 const GROUP: GroupId = GroupId(0);
 
 #[cfg(test)]

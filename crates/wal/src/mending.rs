@@ -15,7 +15,7 @@ use crate::recovery::{lost_directory, readable_batches};
 use crate::remains;
 
 /// Damaged entries that one inspection reports singly. Further ones count as `unusable_through`.
-const DAMAGED_MAX: usize = 64;
+pub(crate) const DAMAGED_MAX: usize = 64;
 
 /// The result of [`WalReader::inspect`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -57,15 +57,6 @@ impl Extent {
 }
 
 impl Change {
-    pub(crate) fn of(entry: &Entry) -> Self {
-        Self::Entry(match &entry.payload {
-            Payload::Configuration { configuration, .. } => {
-                Some(Configuration::clone(configuration))
-            }
-            _ => None,
-        })
-    }
-
     pub(crate) fn apply(self, index: &mut Index, id: EntryId, location: Location) {
         match self {
             Self::Entry(configuration) => index.append(id, location, configuration),
@@ -117,7 +108,7 @@ impl PendingBatch {
         let bytes =
             self.builder.push(RecordKind::Entry, GROUP, entry.id, |out| encode_entry(entry, out));
         self.last = Some(entry.id);
-        self.changes.push(Change::of(entry));
+        self.changes.push(Change::Entry(configuration_in(entry)));
         check_record(bytes, bytes_max)?;
         check_record(self.builder.body_bytes(), BATCH_BYTES_MAX)
     }
@@ -131,6 +122,13 @@ impl PendingBatch {
         self.extent = Some(extent);
         self.hard_state = hard_state.or(self.hard_state);
         check_record(self.builder.batch_bytes(), BATCH_BYTES_MAX)
+    }
+}
+
+pub(crate) fn configuration_in(entry: &Entry) -> Option<Configuration> {
+    match &entry.payload {
+        Payload::Configuration { configuration, .. } => Some(Configuration::clone(configuration)),
+        _ => None,
     }
 }
 

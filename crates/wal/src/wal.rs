@@ -195,16 +195,7 @@ impl Wal {
     }
 
     pub(crate) fn recovered(&self) -> Recovered {
-        let index = &self.reader.shared().index;
-        Recovered {
-            hard_state: self.hard_state.state,
-            snapshot: index.snapshot().clone(),
-            terms: index.terms().to_vec(),
-            last: index.last().index,
-            configurations: index.configurations().to_vec(),
-            applied: index.snapshot().last.index,
-            sizes: index.sizes(),
-        }
+        self.reader.shared().index.recovered(self.hard_state.state)
     }
 
     fn assemble(
