@@ -1,0 +1,230 @@
+//! The write buffer: a B+ tree in memory whose clones share their nodes.
+//!
+//! A write copies the nodes on its path that a clone still uses, and changes the others in place.
+//! So a clone is an immutable snapshot that costs one reference count, and readers need no lock. A
+//! key has one slot however often it is written, unlike in a skip list of versions. A deletion
+//! writes a tombstone, so nodes only ever split.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use crate::cursor::{Cursor, Direction, Entry};
+use crate::error::EngineError;
+
+/// Slots of a leaf, and children of a branch. Wider nodes make the copy of a path dearer.
+const NODE_WIDTH_MAX: usize = 16;
+
+/// Memory of a slot beside its key and value: its place in a half-full leaf, its reference count,
+/// the allocator's rounding, and its share of the branches.
+const SLOT_OVERHEAD_BYTES: usize = 2 * size_of::<Slot>() + 64;
+
+#[derive(Clone, Default)]
+pub(crate) struct Buffer {
+    root: Option<Arc<Node>>,
+    bytes: usize,
+}
+
+/// An entry in one allocation of its own. The caller's bytes are copied, because a slice of a large
+/// message would keep all of that message in memory.
+#[derive(Clone)]
+struct Slot {
+    /// The key, then the value.
+    bytes: Bytes,
+    key_bytes: u32,
+    is_tombstone: bool,
+}
+
+#[derive(Clone)]
+enum Node {
+    Leaf(Vec<Slot>),
+    Branch(Vec<Child>),
+}
+
+#[derive(Clone)]
+struct Child {
+    /// The lowest key below `node`. Searches ignore that of a branch's first child.
+    start: Arc<[u8]>,
+    node: Arc<Node>,
+}
+
+impl Slot {
+    fn new(key: &[u8], value: Option<&[u8]>) -> Self {
+        Self {
+            bytes: [key, value.unwrap_or_default()].concat().into(),
+            key_bytes: u32::try_from(key.len()).expect("the writer bounds keys"),
+            is_tombstone: value.is_none(),
+        }
+    }
+
+    fn entry(&self) -> Entry {
+        let mut value = self.bytes.clone();
+        let key = value.split_to(self.key_bytes as usize);
+        Entry { key, value: (!self.is_tombstone).then_some(value) }
+    }
+
+    fn key(&self) -> &[u8] {
+        &self.bytes[..self.key_bytes as usize]
+    }
+
+    fn memory_bytes(&self) -> usize {
+        // A branch holds a copy of one key for each leaf.
+        self.bytes.len() + self.key().len() / (NODE_WIDTH_MAX / 2) + SLOT_OVERHEAD_BYTES
+    }
+}
+
+impl Buffer {
+    pub(crate) fn memory_bytes(&self) -> usize {
+        self.bytes
+    }
+
+    pub(crate) fn insert(&mut self, key: &[u8], value: Option<&[u8]>) {
+        let slot = Slot::new(key, value);
+        self.bytes += slot.memory_bytes();
+        let root = self.root.get_or_insert_with(|| Arc::new(Node::Leaf(Vec::new())));
+        let node = Arc::make_mut(root);
+        if let Some(replaced) = node.insert(slot) {
+            self.bytes -= replaced.memory_bytes();
+        }
+        if let Some(right) = node.split_if_full() {
+            let left = Child { start: Arc::default(), node: Arc::clone(root) };
+            *root = Arc::new(Node::Branch(vec![left, right]));
+        }
+    }
+
+    pub(crate) fn get(&self, key: &[u8]) -> Option<Entry> {
+        let position = self.root.as_ref()?.first_after(&|other| other < key)?;
+        (position.slot().key() == key).then(|| position.slot().entry())
+    }
+
+    /// `None` if the buffer is empty.
+    pub(crate) fn cursor(&self, direction: Direction) -> Option<Box<dyn Cursor>> {
+        Some(Box::new(BufferCursor { root: self.root.clone()?, direction, position: None }))
+    }
+}
+
+impl Node {
+    /// Returns the slot that the key had before.
+    fn insert(&mut self, slot: Slot) -> Option<Slot> {
+        match self {
+            Self::Leaf(slots) => match slots.binary_search_by(|s| s.key().cmp(slot.key())) {
+                Ok(at) => Some(std::mem::replace(&mut slots[at], slot)),
+                Err(at) => {
+                    slots.reserve_exact(NODE_WIDTH_MAX - slots.len());
+                    slots.insert(at, slot);
+                    None
+                }
+            },
+            Self::Branch(children) => {
+                let at = children[1..].partition_point(|child| *child.start <= *slot.key());
+                let child = Arc::make_mut(&mut children[at].node);
+                let replaced = child.insert(slot);
+                if let Some(right) = child.split_if_full() {
+                    children.insert(at + 1, right);
+                }
+                replaced
+            }
+        }
+    }
+
+    /// Returns the upper half.
+    fn split_if_full(&mut self) -> Option<Child> {
+        match self {
+            Self::Leaf(slots) if slots.len() == NODE_WIDTH_MAX => {
+                let upper = slots.split_off(NODE_WIDTH_MAX / 2);
+                Some(Child { start: upper[0].key().into(), node: Arc::new(Self::Leaf(upper)) })
+            }
+            Self::Branch(children) if children.len() == NODE_WIDTH_MAX => {
+                let upper = children.split_off(NODE_WIDTH_MAX / 2);
+                let start = Arc::clone(&upper[0].start);
+                Some(Child { start, node: Arc::new(Self::Branch(upper)) })
+            }
+            _ => None,
+        }
+    }
+
+    /// A branch has none.
+    fn slots(&self) -> &[Slot] {
+        match self {
+            Self::Leaf(slots) => slots,
+            Self::Branch(_) => &[],
+        }
+    }
+
+    /// The first slot whose key is not `passed`.
+    fn first_after(self: &Arc<Self>, passed: &impl Fn(&[u8]) -> bool) -> Option<Position> {
+        match &**self {
+            Self::Leaf(slots) => {
+                let at = slots.partition_point(|slot| passed(slot.key()));
+                (at < slots.len()).then(|| Position { leaf: Arc::clone(self), at })
+            }
+            Self::Branch(children) => {
+                let at = children[1..].partition_point(|child| passed(&child.start));
+                children[at..].iter().find_map(|child| child.node.first_after(passed))
+            }
+        }
+    }
+
+    fn last_below(self: &Arc<Self>, end: &[u8]) -> Option<Position> {
+        match &**self {
+            Self::Leaf(slots) => {
+                let at = slots.partition_point(|slot| slot.key() < end).checked_sub(1)?;
+                Some(Position { leaf: Arc::clone(self), at })
+            }
+            Self::Branch(children) => {
+                let at = children[1..].partition_point(|child| *child.start < *end);
+                children[at].node.last_below(end)
+            }
+        }
+    }
+}
+
+struct Position {
+    leaf: Arc<Node>,
+    at: usize,
+}
+
+impl Position {
+    fn slot(&self) -> &Slot {
+        &self.leaf.slots()[self.at]
+    }
+}
+
+/// Walks a buffer. It descends from the root again for each leaf, and so needs no stack.
+struct BufferCursor {
+    root: Arc<Node>,
+    direction: Direction,
+    position: Option<Position>,
+}
+
+impl Cursor for BufferCursor {
+    fn seek(&mut self, bound: &[u8]) -> Result<(), EngineError> {
+        self.position = match self.direction {
+            Direction::Ascending => self.root.first_after(&|key| key < bound),
+            Direction::Descending => self.root.last_below(bound),
+        };
+        Ok(())
+    }
+
+    fn advance(&mut self) -> Result<(), EngineError> {
+        let position = self.position.as_mut().expect("the cursor is at a key");
+        if let Some(next) = self.direction.step(position.at, position.leaf.slots().len()) {
+            position.at = next;
+            return Ok(());
+        }
+        let last = position.slot().key();
+        self.position = match self.direction {
+            Direction::Ascending => self.root.first_after(&|key| key <= last),
+            Direction::Descending => self.root.last_below(last),
+        };
+        Ok(())
+    }
+
+    fn key(&self) -> Option<&[u8]> {
+        self.position.as_ref().map(|position| position.slot().key())
+    }
+
+    fn entry(&self) -> Result<Entry, EngineError> {
+        Ok(self.position.as_ref().expect("the cursor is at a key").slot().entry())
+    }
+}

@@ -1,0 +1,162 @@
+//! Chooses the next compaction.
+//!
+//! The bottom level holds most of the data, and its size sets the targets of the levels above, as
+//! with RocksDB's dynamic level sizes. So hidden values take a bounded share of the disk at every
+//! size. The part of the tree that exceeds its target by the largest factor is compacted next.
+
+use std::sync::Arc;
+
+use crate::cache::Caching;
+use crate::config::Config;
+use crate::cursor::Direction;
+use crate::error::EngineError;
+use crate::manifest::LEVELS;
+use crate::run::Run;
+use crate::table::Table;
+use crate::tree::Tree;
+
+/// The number of fresh runs at which they are merged. Every scan seeks in each of them.
+pub(crate) const FRESH_RUNS_TARGET: usize = 4;
+const BOTTOM: usize = LEVELS - 1;
+/// A table below this fraction of the full size joins any merge next to it, to keep files few.
+const SMALL_TABLE_DIVISOR: u64 = 4;
+
+pub(crate) enum Plan {
+    /// Gives a table to a level in which it overlaps nothing. Only the manifest changes.
+    Move { table: Arc<Table>, level: usize },
+    /// Merges `inputs`, the newest first. `fences` are tables between them that stay in place.
+    Merge { inputs: Vec<Run>, fences: Run, destination: Destination },
+}
+
+#[derive(Clone, Copy)]
+pub(crate) enum Destination {
+    OldestFreshRun,
+    Level(usize),
+}
+
+struct Planner<'a> {
+    tree: &'a Tree,
+    config: &'a Config,
+    bottom_bytes: u64,
+    /// The space that a tombstone is expected to free: the average size of a stored value.
+    tombstone_bytes: u64,
+}
+
+/// `None` if all parts of the tree are within their targets.
+pub(crate) fn plan(tree: &Tree, config: &Config) -> Result<Option<Plan>, EngineError> {
+    let tables = || tree.runs().flat_map(|run| run.iter());
+    let values: u64 = tables().map(|table| table.summary.values).sum();
+    let tombstone_bytes = tables().map(|table| table.bytes()).sum::<u64>() / values.max(1);
+    Planner { tree, config, bottom_bytes: bytes(&tree.levels[BOTTOM]), tombstone_bytes }.plan()
+}
+
+impl Planner<'_> {
+    fn plan(&self) -> Result<Option<Plan>, EngineError> {
+        let fresh_weight = self.tree.fresh.iter().map(|run| self.weight(run)).sum();
+        let fresh_runs = percent(self.tree.fresh.len() as u64, FRESH_RUNS_TARGET as u64);
+        let fresh = fresh_runs
+            .max(percent(fresh_weight, FRESH_RUNS_TARGET as u64 * self.config.table_bytes));
+        let fullness =
+            |level: usize| percent(self.weight(&self.tree.levels[level]), self.target(level));
+        let fullest = (0..BOTTOM).max_by_key(|level| fullness(*level)).expect("there are levels");
+        if fresh.max(fullness(fullest)) < 100 {
+            Ok(None)
+        } else if fresh >= fullness(fullest) {
+            self.compact_fresh(fresh_weight).map(Some)
+        } else {
+            self.compact_level(fullest).map(Some)
+        }
+    }
+
+    /// In bytes. It is 0 for a level that would hold less than a table, and so stays empty.
+    fn target(&self, level: usize) -> u64 {
+        let share = self.bottom_bytes / self.config.level_ratio.pow((BOTTOM - level) as u32);
+        if share < self.config.table_bytes { 0 } else { share }
+    }
+
+    /// Tombstones count with the space that they free. Otherwise a large deletion, which writes few
+    /// bytes, would never sink to its values.
+    fn weight(&self, tables: &[Arc<Table>]) -> u64 {
+        let tombstones: u64 = tables.iter().map(|table| table.summary.tombstones).sum();
+        bytes(tables) + tombstones * self.tombstone_bytes
+    }
+
+    fn compact_fresh(&self, weight: u64) -> Result<Plan, EngineError> {
+        let inputs = self.tree.fresh.clone();
+        let is_used =
+            |level: &usize| self.target(*level) > 0 || !self.tree.levels[*level].is_empty();
+        let top = (0..BOTTOM).find(is_used).unwrap_or(BOTTOM);
+        // A trickle of small flushes must not rewrite the top level each time.
+        let is_trickle = weight * self.config.level_ratio < bytes(&self.tree.levels[top]);
+        if is_trickle && inputs.len() >= FRESH_RUNS_TARGET {
+            return Ok(Plan::Merge {
+                inputs,
+                fences: Run::default(),
+                destination: Destination::OldestFreshRun,
+            });
+        }
+        self.merge_into(top, inputs)
+    }
+
+    /// Sinks the table that rewrites the fewest bytes below it, in relation to its own weight.
+    fn compact_level(&self, source: usize) -> Result<Plan, EngineError> {
+        let level = source + 1;
+        let below = &self.tree.levels[level];
+        let overlap = |table: &Table| {
+            bytes(&below[below.overlapping(&table.summary.first, &table.summary.last)])
+        };
+        let cost =
+            |table: &&Arc<Table>| percent(overlap(table), self.weight(std::slice::from_ref(table)));
+        let table = self.tree.levels[source].iter().min_by_key(cost).expect("the level is full");
+        if overlap(table) == 0 && table.summary.tombstones == 0 && !self.is_small(table) {
+            return Ok(Plan::Move { table: Arc::clone(table), level });
+        }
+        self.merge_into(level, vec![Run::new(vec![Arc::clone(table)])])
+    }
+
+    /// Adds the tables of `level` that must take part. Overlapping spans are not enough: during a
+    /// sorted load each flush also has a few distant keys, and spans tables that it does not touch.
+    fn merge_into(&self, level: usize, mut inputs: Vec<Run>) -> Result<Plan, EngineError> {
+        let summaries = || inputs.iter().flat_map(|run| run.iter()).map(|table| &table.summary);
+        let first = summaries().map(|table| &table.first).min().expect("a merge has input");
+        let last = summaries().map(|table| &table.last).max().expect("a merge has input");
+        let run = &self.tree.levels[level];
+        let overlapping = run.overlapping(first, last);
+        let with_neighbours =
+            overlapping.start.saturating_sub(1)..run.len().min(overlapping.end + 1);
+        let (mut joining, mut fences) = (Vec::new(), Vec::new());
+        for table in &run[with_neighbours] {
+            if self.is_small(table) || has_key_within(&inputs, table)? {
+                joining.push(Arc::clone(table));
+            } else {
+                fences.push(Arc::clone(table));
+            }
+        }
+        inputs.push(Run::new(joining));
+        Ok(Plan::Merge { inputs, fences: Run::new(fences), destination: Destination::Level(level) })
+    }
+
+    fn is_small(&self, table: &Table) -> bool {
+        table.bytes() < self.config.table_bytes / SMALL_TABLE_DIVISOR
+    }
+}
+
+/// Whether one of the runs has a key in the table's span.
+fn has_key_within(runs: &[Run], table: &Table) -> Result<bool, EngineError> {
+    for run in runs {
+        let mut cursor = run.cursor(Direction::Ascending, Caching::Keep);
+        cursor.seek(&table.summary.first)?;
+        if cursor.key().is_some_and(|key| *key <= *table.summary.last) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+fn bytes(tables: &[Arc<Table>]) -> u64 {
+    tables.iter().map(|table| table.bytes()).sum()
+}
+
+fn percent(part: u64, whole: u64) -> u64 {
+    part.saturating_mul(100) / whole.max(1)
+}

@@ -1,0 +1,200 @@
+//! The one handle that writes to the disk: flushes, compactions, and the balance between them.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use crate::cache::Caching;
+use crate::compaction::{self, Destination, FRESH_RUNS_TARGET, Plan};
+use crate::config::Config;
+use crate::cursor::Direction;
+use crate::directory::Directory;
+use crate::error::EngineError;
+use crate::rewrite::Rewrite;
+use crate::run::Run;
+use crate::tree::Tree;
+use crate::view::Reader;
+use crate::writer::Sealed;
+
+/// A flush compacts for as long as it takes to stay within this many fresh runs.
+const FRESH_RUNS_MAX: usize = 24;
+
+/// Makes sealed buffers durable, and compacts the files.
+///
+/// After any error it writes nothing more, and every call returns that error. Reads continue, also
+/// of sealed buffers. To write again, open the engine again.
+pub struct Flusher {
+    reader: Reader,
+    directory: Arc<Directory>,
+    config: Config,
+    tree: Tree,
+    flushes: u64,
+    /// Flushes may come between its steps. They only add newer runs, so its plan stays valid.
+    compaction: Option<Compaction>,
+    failure: Option<EngineError>,
+}
+
+/// Whether background work remains.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Maintained {
+    /// Call [`Flusher::maintain`] again when no flush is waiting.
+    More,
+    /// There is no work until the next flush.
+    Done,
+}
+
+struct Compaction {
+    rewrite: Rewrite,
+    /// The numbers of the tables that it replaces.
+    inputs: BTreeSet<u64>,
+    destination: Destination,
+}
+
+impl Flusher {
+    pub(crate) fn new(
+        reader: Reader,
+        directory: Arc<Directory>,
+        tree: Tree,
+        config: Config,
+    ) -> Self {
+        Self { reader, directory, config, tree, flushes: 0, compaction: None, failure: None }
+    }
+
+    /// Makes a sealed buffer durable, atomically. If [`maintain`](Self::maintain) has fallen behind,
+    /// the flush does a share of that work first, which slows the caller to the disk's pace.
+    ///
+    /// # Errors
+    /// [`EngineError::Disk`] and [`EngineError::Damaged`]. The buffer may be durable nevertheless.
+    ///
+    /// # Panics
+    /// If an earlier buffer was not flushed.
+    pub fn flush(&mut self, sealed: Sealed) -> Result<(), EngineError> {
+        self.unless_failed(move |flusher| {
+            assert_eq!(sealed.sequence, flusher.flushes, "buffers must be flushed in order");
+            flusher.catch_up(sealed.buffer.memory_bytes() as u64)?;
+            flusher.write(&sealed)
+        })
+    }
+
+    /// Does one step of compaction: about 2 MiB with the settings for production.
+    ///
+    /// # Errors
+    /// [`EngineError::Disk`] and [`EngineError::Damaged`].
+    pub fn maintain(&mut self) -> Result<Maintained, EngineError> {
+        self.unless_failed(Self::step)
+    }
+
+    fn unless_failed<T>(
+        &mut self,
+        work: impl FnOnce(&mut Self) -> Result<T, EngineError>,
+    ) -> Result<T, EngineError> {
+        if let Some(failure) = &self.failure {
+            return Err(failure.clone());
+        }
+        work(self).inspect_err(|error| {
+            self.failure = Some(error.clone());
+            self.compaction = None;
+        })
+    }
+
+    /// Back pressure. For each fresh run above the target, a flush compacts as many bytes as it
+    /// brings. So flushes slow down gradually, long before one has to wait for a whole compaction.
+    fn catch_up(&mut self, buffer_bytes: u64) -> Result<(), EngineError> {
+        let mut compacted = 0;
+        loop {
+            let runs = self.tree.fresh.len();
+            let owed = runs.saturating_sub(FRESH_RUNS_TARGET) as u64 * buffer_bytes;
+            if (compacted >= owed && runs < FRESH_RUNS_MAX) || self.step()? == Maintained::Done {
+                return Ok(());
+            }
+            compacted += self.config.step_bytes;
+        }
+    }
+
+    fn write(&mut self, sealed: &Sealed) -> Result<(), EngineError> {
+        let layers = sealed.buffer.cursor(Direction::Ascending).into_iter().collect();
+        let older = self.tree.runs().cloned().collect();
+        let mut rewrite = Rewrite::new(&self.directory, self.config, layers, older, Run::default());
+        let run = loop {
+            if let Some(run) = rewrite.step()? {
+                break run;
+            }
+        };
+        if !run.is_empty() {
+            self.tree.fresh.insert(0, run);
+            self.commit()?;
+        }
+        // Until now views had both the buffer and its run, which hold the same writes.
+        self.reader.publish(|view| drop(Arc::make_mut(&mut view.base).sealed.pop_back()));
+        self.flushes += 1;
+        Ok(())
+    }
+
+    fn step(&mut self) -> Result<Maintained, EngineError> {
+        let mut compaction = match self.compaction.take() {
+            Some(compaction) => compaction,
+            None => match compaction::plan(&self.tree, &self.config)? {
+                None => return Ok(Maintained::Done),
+                Some(Plan::Merge { inputs, fences, destination }) => {
+                    self.begin(&inputs, fences, destination)
+                }
+                Some(Plan::Move { table, level }) => {
+                    let moved = BTreeSet::from([table.summary.number]);
+                    self.replace(&moved, Run::new(vec![table]), Destination::Level(level))?;
+                    return Ok(Maintained::More);
+                }
+            },
+        };
+        match compaction.rewrite.step()? {
+            None => self.compaction = Some(compaction),
+            Some(output) => {
+                self.replace(&compaction.inputs, output, compaction.destination)?;
+                for number in compaction.inputs {
+                    self.directory.remove_table(number)?;
+                }
+            }
+        }
+        Ok(Maintained::More)
+    }
+
+    fn begin(&self, inputs: &[Run], fences: Run, destination: Destination) -> Compaction {
+        let layers = inputs.iter().map(|run| run.cursor(Direction::Ascending, Caching::Bypass));
+        let older = match destination {
+            Destination::OldestFreshRun => self.tree.levels.clone(),
+            Destination::Level(level) => self.tree.levels[level + 1..].to_vec(),
+        };
+        Compaction {
+            rewrite: Rewrite::new(&self.directory, self.config, layers.collect(), older, fences),
+            inputs: inputs
+                .iter()
+                .flat_map(|run| run.iter())
+                .map(|table| table.summary.number)
+                .collect(),
+            destination,
+        }
+    }
+
+    fn replace(
+        &mut self,
+        inputs: &BTreeSet<u64>,
+        output: Run,
+        destination: Destination,
+    ) -> Result<(), EngineError> {
+        self.tree.remove(inputs);
+        match destination {
+            Destination::OldestFreshRun if output.is_empty() => {}
+            Destination::OldestFreshRun => self.tree.fresh.push(output),
+            Destination::Level(level) => {
+                let run = &mut self.tree.levels[level];
+                *run = Run::new([&run[..], &output[..]].concat());
+            }
+        }
+        self.commit()
+    }
+
+    /// Makes the tree durable, and then shows it to readers.
+    fn commit(&self) -> Result<(), EngineError> {
+        self.directory.commit(&self.tree.manifest(self.directory.next_table_number()))?;
+        self.reader.publish(|view| Arc::make_mut(&mut view.base).tree = self.tree.clone());
+        Ok(())
+    }
+}

@@ -1,0 +1,188 @@
+//! A table: an immutable file of sorted entries, as a tree of blocks with three tiers.
+//!
+//! ```text
+//! table       partition | partition | ... | root
+//! partition   data blocks and large values | index | filter
+//!
+//! block       key                        payload
+//! root        last key of a partition    extent of its index | extent of its filter
+//! index       last key of a data block   its extent
+//! filter      empty                      Bloom filter of the partition's keys
+//! data        key                        0 (tombstone), or 1 | value, or 2 | extent of the value
+//! ```
+//!
+//! Every block and large value ends with a CRC-32C, which also covers the table's number and the
+//! offset. So a write to the wrong place counts as damage too. The manifest has the root's extent.
+//!
+//! Partitions keep indexes and filters as small as data blocks, so they share the bounded cache. A
+//! large value lies apart from its key, so reads of its neighbours do not pay for it.
+
+mod block;
+mod builder;
+mod cursor;
+mod filter;
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use quorate_codec::{Decoder, Malformed, put_varint};
+use quorate_disk::File;
+
+use crate::cache::{BlockId, Caching};
+use crate::cursor::Entry;
+use crate::directory::Directory;
+use crate::error::{Damage, EngineError};
+pub(crate) use block::Block;
+pub(crate) use builder::TableBuilder;
+pub(crate) use cursor::RunCursor;
+
+const TOMBSTONE: u8 = 0;
+const INLINE_VALUE: u8 = 1;
+const LARGE_VALUE: u8 = 2;
+
+/// The place of a block or a large value in its file, including the checksum.
+#[derive(Clone, Copy)]
+pub(crate) struct Extent {
+    offset: u64,
+    bytes: u64,
+}
+
+/// What the manifest records about a table.
+#[derive(Clone)]
+pub(crate) struct Summary {
+    pub(crate) number: u64,
+    pub(crate) root: Extent,
+    pub(crate) values: u64,
+    pub(crate) tombstones: u64,
+    pub(crate) first: Box<[u8]>,
+    pub(crate) last: Box<[u8]>,
+}
+
+/// An open table. It stays readable after its file is removed.
+pub(crate) struct Table {
+    pub(crate) summary: Summary,
+    file: Box<dyn File>,
+    directory: Arc<Directory>,
+}
+
+impl Extent {
+    pub(crate) fn encode(self, out: &mut Vec<u8>) {
+        put_varint(out, self.offset);
+        put_varint(out, self.bytes);
+    }
+
+    pub(crate) fn decode(input: &mut Decoder<'_>) -> Result<Self, Malformed> {
+        Ok(Self { offset: input.varint()?, bytes: input.varint()? })
+    }
+
+    fn end(self) -> u64 {
+        self.offset.saturating_add(self.bytes)
+    }
+}
+
+impl Table {
+    pub(crate) fn open(directory: &Arc<Directory>, summary: Summary) -> Result<Self, EngineError> {
+        let path = directory.table_path(summary.number);
+        let file = directory.open_required(&path)?;
+        if file.length()? != summary.root.end() {
+            return Err(Damage::Length.in_file(&path));
+        }
+        Ok(Self::new(Arc::clone(directory), file, summary))
+    }
+
+    fn new(directory: Arc<Directory>, file: Box<dyn File>, summary: Summary) -> Self {
+        directory.table_opened(summary.root.end());
+        Self { summary, file, directory }
+    }
+
+    /// The length of the file.
+    pub(crate) fn bytes(&self) -> u64 {
+        self.summary.root.end()
+    }
+
+    pub(crate) fn get(&self, key: &[u8]) -> Result<Option<Entry>, EngineError> {
+        let Some(index) = self.index_for(key)? else { return Ok(None) };
+        let index = self.block(index, Caching::Keep)?;
+        let data = self.child(&index, index.search(key), Caching::Keep)?;
+        let at = data.search(key);
+        (data.key(at) == key).then(|| self.entry(&data, at)).transpose()
+    }
+
+    /// False only if the table has no entry for the key. Reads no data block.
+    pub(crate) fn may_contain(&self, key: &[u8]) -> Result<bool, EngineError> {
+        Ok(self.index_for(key)?.is_some())
+    }
+
+    /// The index of the key's partition, unless its filter excludes the key.
+    fn index_for(&self, key: &[u8]) -> Result<Option<Extent>, EngineError> {
+        let root = self.block(self.summary.root, Caching::Keep)?;
+        let mut partition = Decoder::new(root.payload(root.search(key)));
+        let index = self.extent(&mut partition)?;
+        let filter = self.block(self.extent(&mut partition)?, Caching::Keep)?;
+        Ok(filter::may_contain(filter.payload(0), key).then_some(index))
+    }
+
+    fn entry(&self, data: &Block, at: usize) -> Result<Entry, EngineError> {
+        let value = match data.payload(at) {
+            [TOMBSTONE] => None,
+            [INLINE_VALUE, value @ ..] => Some(data.bytes().slice_ref(value)),
+            [LARGE_VALUE, extent @ ..] => Some(self.read(self.extent(&mut Decoder::new(extent))?)?),
+            _ => return Err(self.damaged(Damage::Malformed)),
+        };
+        Ok(Entry { key: data.bytes().slice_ref(data.key(at)), value })
+    }
+
+    /// The block of the next tier that a pair of the root or of an index points to.
+    fn child(&self, parent: &Block, at: usize, caching: Caching) -> Result<Block, EngineError> {
+        self.block(self.extent(&mut Decoder::new(parent.payload(at)))?, caching)
+    }
+
+    fn extent(&self, input: &mut Decoder<'_>) -> Result<Extent, EngineError> {
+        let extent = Extent::decode(input).ok().filter(|extent| extent.end() <= self.bytes());
+        extent.ok_or_else(|| self.damaged(Damage::Malformed))
+    }
+
+    fn block(&self, extent: Extent, caching: Caching) -> Result<Block, EngineError> {
+        let load = || Block::parse(self.read(extent)?).map_err(|damage| self.damaged(damage));
+        if caching == Caching::Bypass {
+            return load();
+        }
+        let id = BlockId { table: self.summary.number, offset: extent.offset };
+        match self.directory.cache.get(id) {
+            Some(block) => Ok(block),
+            None => load().inspect(|block| self.directory.cache.insert(id, block)),
+        }
+    }
+
+    /// Reads and verifies an extent. No other function reads the file.
+    fn read(&self, extent: Extent) -> Result<Bytes, EngineError> {
+        let mut bytes = vec![0; extent.bytes as usize];
+        if self.file.read_at(extent.offset, &mut bytes)? < bytes.len() {
+            return Err(self.damaged(Damage::Length));
+        }
+        match bytes.split_last_chunk() {
+            Some((content, sum))
+                if *sum == checksum(self.summary.number, extent.offset, content) =>
+            {
+                bytes.truncate(content.len());
+                Ok(bytes.into())
+            }
+            _ => Err(self.damaged(Damage::Checksum(extent.offset))),
+        }
+    }
+
+    fn damaged(&self, damage: Damage) -> EngineError {
+        damage.in_file(&self.directory.table_path(self.summary.number))
+    }
+}
+
+impl Drop for Table {
+    fn drop(&mut self) {
+        self.directory.table_closed(self.bytes());
+    }
+}
+
+fn checksum(table: u64, offset: u64, content: &[u8]) -> [u8; 4] {
+    let place = crc32c::crc32c([table.to_le_bytes(), offset.to_le_bytes()].as_flattened());
+    crc32c::crc32c_append(place, content).to_le_bytes()
+}

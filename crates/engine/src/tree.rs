@@ -1,0 +1,52 @@
+//! The open tables of one manifest.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use crate::directory::Directory;
+use crate::error::EngineError;
+use crate::manifest::{LEVELS, Manifest};
+use crate::run::Run;
+use crate::table::{Summary, Table};
+
+#[derive(Clone)]
+pub(crate) struct Tree {
+    /// The runs of recent flushes, the newest first. None is empty.
+    pub(crate) fresh: Vec<Run>,
+    /// `LEVELS` runs, the top one first. A small tree uses only the last ones.
+    pub(crate) levels: Vec<Run>,
+}
+
+impl Tree {
+    pub(crate) fn open(
+        directory: &Arc<Directory>,
+        manifest: &Manifest,
+    ) -> Result<Self, EngineError> {
+        let open = |summary: &Summary| Table::open(directory, summary.clone()).map(Arc::new);
+        let mut fresh = Vec::new();
+        for run in &manifest.runs {
+            fresh.push(Run::new(run.iter().map(open).collect::<Result<_, _>>()?));
+        }
+        let levels = fresh.split_off(fresh.len() - LEVELS);
+        Ok(Self { fresh, levels })
+    }
+
+    pub(crate) fn manifest(&self, next_table: u64) -> Manifest {
+        let summaries = |run: &Run| run.iter().map(|table| table.summary.clone()).collect();
+        Manifest { next_table, runs: self.runs().map(summaries).collect() }
+    }
+
+    /// The newest first.
+    pub(crate) fn runs(&self) -> impl Iterator<Item = &Run> {
+        self.fresh.iter().chain(&self.levels)
+    }
+
+    /// Takes out the tables with these numbers.
+    pub(crate) fn remove(&mut self, numbers: &BTreeSet<u64>) {
+        for run in self.fresh.iter_mut().chain(&mut self.levels) {
+            let kept = run.iter().filter(|table| !numbers.contains(&table.summary.number));
+            *run = Run::new(kept.cloned().collect());
+        }
+        self.fresh.retain(|run| !run.is_empty());
+    }
+}

@@ -1,0 +1,130 @@
+//! What readers see: an immutable stack of buffers and runs.
+
+use std::collections::VecDeque;
+use std::iter::once;
+use std::sync::{Arc, Mutex};
+
+use bytes::Bytes;
+
+use crate::buffer::Buffer;
+use crate::cache::Caching;
+use crate::cursor::Direction;
+use crate::directory::Directory;
+use crate::error::EngineError;
+use crate::lock;
+use crate::scan::Scan;
+use crate::tree::Tree;
+
+/// Reads of the key space. Returned bytes may share a block of a few kilobytes, so copy the ones
+/// that you keep for long.
+///
+/// # Errors
+/// [`EngineError::Damaged`] and [`EngineError::Disk`]. They do not affect other reads.
+pub trait Read {
+    /// The value of a key.
+    fn get(&self, key: &[u8]) -> Result<Option<Bytes>, EngineError>;
+
+    /// The keys in `[start, end)`, ascending. There are none if `end <= start`.
+    fn scan(&self, start: &[u8], end: &[u8]) -> Scan<'_>;
+
+    /// The keys in `[start, end)`, descending.
+    fn scan_back(&self, start: &[u8], end: &[u8]) -> Scan<'_>;
+}
+
+/// Hands out views.
+#[derive(Clone)]
+pub struct Reader {
+    published: Arc<Mutex<View>>,
+    directory: Arc<Directory>,
+}
+
+/// The key space at one publication. A view blocks nothing, but keeps the buffers of its moment in
+/// memory, and its tables on the disk.
+#[derive(Clone)]
+pub struct View {
+    pub(crate) buffer: Buffer,
+    pub(crate) base: Arc<Base>,
+}
+
+/// The layers below the unsealed buffer.
+#[derive(Clone)]
+pub(crate) struct Base {
+    /// The newest first.
+    pub(crate) sealed: VecDeque<Buffer>,
+    pub(crate) tree: Tree,
+}
+
+impl Reader {
+    pub(crate) fn new(tree: Tree, directory: Arc<Directory>) -> Self {
+        let base = Arc::new(Base { sealed: VecDeque::new(), tree });
+        Self {
+            published: Arc::new(Mutex::new(View { buffer: Buffer::default(), base })),
+            directory,
+        }
+    }
+
+    /// All writes published so far. Costs a short lock and two reference counts.
+    pub fn view(&self) -> View {
+        lock(&self.published).clone()
+    }
+
+    /// The bytes of all finished tables, including replaced ones that a view still uses.
+    pub fn disk_bytes(&self) -> u64 {
+        self.directory.table_bytes()
+    }
+
+    pub(crate) fn base(&self) -> Arc<Base> {
+        Arc::clone(&lock(&self.published).base)
+    }
+
+    /// Changes what later views see, atomically.
+    pub(crate) fn publish(&self, change: impl FnOnce(&mut View)) {
+        let mut published = lock(&self.published);
+        let before = published.clone();
+        change(&mut published);
+        // Freeing a buffer or closing a removed file is slow, so readers must not wait for it.
+        drop(published);
+        drop(before);
+    }
+}
+
+impl Base {
+    pub(crate) fn get(&self, top: &Buffer, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
+        if let Some(entry) = once(top).chain(&self.sealed).find_map(|buffer| buffer.get(key)) {
+            return Ok(entry.value);
+        }
+        for table in self.tree.runs().filter_map(|run| run.table_for(key)) {
+            if let Some(entry) = table.get(key)? {
+                return Ok(entry.value);
+            }
+        }
+        Ok(None)
+    }
+
+    pub(crate) fn scan<'a>(
+        &self,
+        top: &'a Buffer,
+        direction: Direction,
+        start: &[u8],
+        end: &[u8],
+    ) -> Scan<'a> {
+        let buffers = once(top).chain(&self.sealed).filter_map(|buffer| buffer.cursor(direction));
+        let runs = self.tree.runs().filter(|run| !run.overlapping(start, end).is_empty());
+        let cursors = buffers.chain(runs.map(|run| run.cursor(direction, Caching::Keep)));
+        Scan::new(cursors.collect(), direction, start, end)
+    }
+}
+
+impl Read for View {
+    fn get(&self, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
+        self.base.get(&self.buffer, key)
+    }
+
+    fn scan(&self, start: &[u8], end: &[u8]) -> Scan<'_> {
+        self.base.scan(&self.buffer, Direction::Ascending, start, end)
+    }
+
+    fn scan_back(&self, start: &[u8], end: &[u8]) -> Scan<'_> {
+        self.base.scan(&self.buffer, Direction::Descending, start, end)
+    }
+}

@@ -1,0 +1,98 @@
+//! The one handle that changes the key space. Its writes never wait for the disk.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use crate::buffer::Buffer;
+use crate::cursor::Direction;
+use crate::error::EngineError;
+use crate::scan::Scan;
+use crate::view::{Read, Reader};
+
+/// The longest key. Indexes and the manifest repeat keys, so keys should be far shorter.
+pub const KEY_BYTES_MAX: usize = 16 << 20;
+
+/// Writes into the buffer. Its own reads see all its writes, published or not.
+pub struct Writer {
+    buffer: Buffer,
+    reader: Reader,
+    seals: u64,
+}
+
+/// A buffer that waits for [`Flusher::flush`](crate::Flusher::flush).
+#[must_use = "later buffers cannot be flushed before this one"]
+pub struct Sealed {
+    pub(crate) buffer: Buffer,
+    /// The number of earlier seals since the engine was opened.
+    pub(crate) sequence: u64,
+}
+
+#[expect(clippy::needless_pass_by_value, reason = "whether it copies is the buffer's own choice")]
+impl Writer {
+    pub(crate) fn new(reader: Reader) -> Self {
+        Self { buffer: Buffer::default(), reader, seals: 0 }
+    }
+
+    /// Sets the value of a key.
+    ///
+    /// # Panics
+    /// If the key is longer than [`KEY_BYTES_MAX`].
+    pub fn put(&mut self, key: Bytes, value: Bytes) {
+        self.write(&key, Some(&value));
+    }
+
+    /// Removes a key, which may be absent.
+    ///
+    /// # Panics
+    /// As `put`.
+    pub fn delete(&mut self, key: Bytes) {
+        self.write(&key, None);
+    }
+
+    fn write(&mut self, key: &[u8], value: Option<&[u8]>) {
+        assert!(key.len() <= KEY_BYTES_MAX, "a key of {} bytes is too long", key.len());
+        self.buffer.insert(key, value);
+    }
+
+    /// Shows all writes so far to later views, atomically.
+    pub fn publish(&mut self) {
+        self.reader.publish(|view| view.buffer = self.buffer.clone());
+    }
+
+    /// The memory of the unsealed buffer, with its overhead. It is 0 until the first write.
+    pub fn buffered_bytes(&self) -> usize {
+        self.buffer.memory_bytes()
+    }
+
+    /// Publishes, and begins a new buffer. The sealed one stays readable.
+    pub fn seal(&mut self) -> Sealed {
+        let sealed = Sealed { buffer: std::mem::take(&mut self.buffer), sequence: self.seals };
+        self.seals += 1;
+        self.reader.publish(|view| {
+            view.buffer = Buffer::default();
+            Arc::make_mut(&mut view.base).sealed.push_front(sealed.buffer.clone());
+        });
+        sealed
+    }
+}
+
+impl Read for Writer {
+    fn get(&self, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
+        self.reader.base().get(&self.buffer, key)
+    }
+
+    fn scan(&self, start: &[u8], end: &[u8]) -> Scan<'_> {
+        self.reader.base().scan(&self.buffer, Direction::Ascending, start, end)
+    }
+
+    fn scan_back(&self, start: &[u8], end: &[u8]) -> Scan<'_> {
+        self.reader.base().scan(&self.buffer, Direction::Descending, start, end)
+    }
+}
+
+impl std::fmt::Debug for Sealed {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Sealed").field("sequence", &self.sequence).finish_non_exhaustive()
+    }
+}

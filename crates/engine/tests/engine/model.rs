@@ -1,0 +1,88 @@
+//! Random operations, compared with a `BTreeMap`.
+
+use std::collections::VecDeque;
+
+use super::*;
+
+/// Compares some gets, and a scan with seeks in each direction.
+fn compare(read: &impl Read, model: &Model, random: &mut Random, keys: usize) {
+    for _ in 0..8 {
+        let key = key(random.below(keys));
+        assert_eq!(read.get(&key).unwrap().as_ref(), model.get(&key), "{key:?}");
+    }
+    let first = random.below(keys);
+    let nearby = |random: &mut Random| key((first + random.below(90)).saturating_sub(10));
+    let (start, end) = (key(first), nearby(random));
+    let span = model.range(start.clone()..end.clone().max(start.clone()));
+    let mut rising: VecDeque<_> = span.map(|(key, value)| (key.clone(), value.clone())).collect();
+    let mut falling = rising.clone();
+    let (mut up, mut down) = (read.scan(&start, &end), read.scan_back(&start, &end));
+    for _ in 0..rising.len() + 2 {
+        while random.below(8) == 0 {
+            let target = nearby(random);
+            up.seek(&target);
+            rising.retain(|(key, _)| *key >= target);
+            down.seek(&target);
+            falling.retain(|(key, _)| *key <= target);
+        }
+        assert_eq!(up.next().transpose().unwrap(), rising.pop_front());
+        assert_eq!(down.next().transpose().unwrap(), falling.pop_back());
+    }
+}
+
+fn run(seed: u64) {
+    let (disk, random) = (MemoryDisk::new(seed), &mut Random::new(seed));
+    let keys = [20, 300, 1500][seed as usize % 3];
+    let mut engine = create(&disk).unwrap();
+    let [mut written, mut published, mut durable] = [const { Model::new() }; 3];
+    let mut sealed = VecDeque::new();
+    let mut old = (engine.reader.view(), Model::new());
+    for _ in 0..800 {
+        match random.below(100) {
+            0..30 => {
+                let (first, stride) = (random.below(keys), *random.choose(&[1, 1, 37]));
+                for step in 0..*random.choose(&[1, 1, 1, 2, 5, 5, 20, 150]) {
+                    write(&mut engine, &mut written, random, key((first + step * stride) % keys));
+                }
+            }
+            30..35 => {
+                engine.writer.publish();
+                published = written.clone();
+            }
+            35..50 => {
+                sealed.push_back((engine.writer.seal(), written.clone()));
+                published = written.clone();
+            }
+            50..68 => {
+                if let Some((buffer, model)) = sealed.pop_front() {
+                    engine.flusher.flush(buffer).unwrap();
+                    durable = model;
+                }
+            }
+            68..80 => drop(engine.flusher.maintain().unwrap()),
+            80..82 => settle(&mut engine).unwrap(),
+            82..90 => compare(&engine.writer, &written, random, keys),
+            90..97 => compare(&engine.reader.view(), &published, random, keys),
+            97..99 => {
+                assert_eq!(content(&old.0).unwrap(), old.1);
+                old = (engine.reader.view(), published.clone());
+            }
+            _ => {
+                disk.crash();
+                engine = open(&disk).unwrap();
+                sealed.clear();
+                (written, published) = (durable.clone(), durable.clone());
+                old = (engine.reader.view(), durable.clone());
+            }
+        }
+    }
+    assert_eq!(content(&engine.writer).unwrap(), written);
+}
+
+#[test]
+fn writer_and_views_agree_with_a_map() {
+    for seed in 0..quorate_fuzz::number("QUORATE_SEEDS", 12) {
+        println!("seed {seed}");
+        run(seed);
+    }
+}
