@@ -28,6 +28,8 @@ mod recovery;
 mod salvage;
 mod scan;
 mod segments;
+#[cfg(test)]
+mod tests;
 mod writer;
 
 use std::collections::BTreeMap;

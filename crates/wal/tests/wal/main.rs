@@ -18,6 +18,8 @@ mod model;
 mod restarts;
 /// Starts from damaged logs, for a member that repairs them.
 mod salvage;
+/// The log of many groups.
+mod shared;
 /// Recycled segment files.
 mod spares;
 /// Shared helpers: small logs, entries and a model of a log.
