@@ -1,0 +1,220 @@
+//! The entries of a range's log, and their outcomes. Each command may be repeated, or come late.
+
+use bytes::Bytes;
+use quorate_range_placement::{Span, Timestamp};
+use serde::{Deserialize, Serialize};
+
+use crate::{Decision, Record, Sequence, Step, StoredKey, TransactionId, TransactionMeta, Void};
+
+/// The limit of an encoded command. Ordinary commands stay under about 1 MiB.
+pub const COMMAND_BYTES_MAX: usize = 8 << 20;
+/// The limit of a key.
+pub const KEY_BYTES_MAX: usize = 4 << 10;
+/// The limit of a value.
+pub const VALUE_BYTES_MAX: usize = 2 << 20;
+
+/// A request that every replica checks and applies in log order.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Command {
+    /// Commits a transaction that lies in one range. Returns its record, or a refusal.
+    CommitOne {
+        /// The transaction.
+        commit: CommitOne,
+        /// Fetched after the leader marked the keys.
+        at: Timestamp,
+    },
+    /// Writes intents: all of them, or none.
+    Prepare(Prepare),
+    /// Commits a prepared transaction if its record permits that. Returns the record.
+    Commit {
+        /// The transaction.
+        meta: TransactionMeta,
+        /// Fetched after all intents were written.
+        at: Timestamp,
+        /// The steps that do not count.
+        void: Void,
+        /// Keys in this range to resolve at once.
+        keys: Vec<Bytes>,
+    },
+    /// Aborts a transaction unless it has committed. Returns the record.
+    Abort(TransactionMeta),
+    /// Lets a pending transaction commit only after a reader's timestamp. Returns the record.
+    Push {
+        /// The transaction.
+        meta: TransactionMeta,
+        /// The reader's timestamp.
+        after: Timestamp,
+    },
+    /// Turns intents into versions, or removes them.
+    Resolve {
+        /// Their transaction.
+        id: TransactionId,
+        /// What happens to them.
+        verdict: Verdict,
+        /// Where they are.
+        target: Target,
+    },
+    /// The first phase of collection: refuses reads and transactions from before this horizon.
+    Fence(Timestamp),
+    /// The second phase of collection: deletes the listed rows if they are still garbage.
+    Collect {
+        /// All ranges have applied this fence, and resolved the intents from before it.
+        horizon: Timestamp,
+        /// Found by the leader.
+        garbage: Vec<StoredKey>,
+    },
+}
+
+impl Command {
+    /// Whether it adds values, so that a full disk must refuse it.
+    pub fn grows(&self) -> bool {
+        self.claims()
+            .iter()
+            .flat_map(|claim| &claim.steps)
+            .any(|step| step.change.value().is_some())
+    }
+
+    /// Whether the span has all of its keys.
+    pub fn is_within(&self, span: &Span) -> bool {
+        let has_all = |keys: &[Bytes]| keys.iter().all(|key| span.contains(key));
+        match self {
+            Self::CommitOne { commit, .. } => commit.is_within(span),
+            Self::Prepare(prepare) => prepare.claims.iter().all(|claim| span.contains(&claim.key)),
+            Self::Commit { meta, keys, .. } => span.contains(&meta.home) && has_all(keys),
+            Self::Abort(meta) | Self::Push { meta, .. } => span.contains(&meta.home),
+            Self::Resolve { target: Target::Keys(keys), .. } => has_all(keys),
+            Self::Resolve { target: Target::Span { span: target, .. }, .. } => span.covers(target),
+            Self::Fence(_) => true,
+            Self::Collect { garbage, .. } => garbage.iter().all(|key| key.is_within(span)),
+        }
+    }
+
+    fn claims(&self) -> &[Claim] {
+        match self {
+            Self::CommitOne { commit, .. } => &commit.claims,
+            Self::Prepare(prepare) => &prepare.claims,
+            _ => &[],
+        }
+    }
+}
+
+/// The steps of a transaction on one key.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Claim {
+    /// The key.
+    pub key: Bytes,
+    /// Ascending by sequence. None is void.
+    pub steps: Vec<Step>,
+}
+
+impl Claim {
+    /// An upper bound of its encoded size.
+    pub fn bytes(&self) -> usize {
+        8 + self.key.len() + self.steps.iter().map(Step::bytes).sum::<usize>()
+    }
+
+    /// Whether it makes a version.
+    pub fn is_write(&self) -> bool {
+        self.steps.iter().any(|step| step.change.is_write())
+    }
+}
+
+/// A whole transaction.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CommitOne {
+    /// The transaction.
+    pub meta: TransactionMeta,
+    /// Ascending by key.
+    pub claims: Vec<Claim>,
+    /// No written key, and no key in `reads`, may have a later version. `None` checks nothing.
+    pub snapshot: Option<Timestamp>,
+    /// What a serializable transaction has read.
+    pub reads: Vec<Span>,
+}
+
+impl CommitOne {
+    /// Whether the span has its home, its claims and its reads.
+    pub fn is_within(&self, span: &Span) -> bool {
+        span.contains(&self.meta.home)
+            && self.claims.iter().all(|claim| span.contains(&claim.key))
+            && self.reads.iter().all(|read| span.covers(read))
+    }
+}
+
+/// A part of a transaction.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Prepare {
+    /// The transaction.
+    pub meta: TransactionMeta,
+    /// Ascending by key.
+    pub claims: Vec<Claim>,
+    /// No written key may have a later version. `None` checks nothing.
+    pub snapshot: Option<Timestamp>,
+    /// Steps of earlier parts that no longer count.
+    pub void: Void,
+    /// Says which replaced steps must stay: see [`prune`](crate::prune).
+    pub boundaries: Vec<Sequence>,
+    /// Stores the intents of neighbouring keys together. That suits sorted bulk writes.
+    pub batched: bool,
+}
+
+/// What happens to intents.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Verdict {
+    /// The transaction has ended.
+    Decided(Decision),
+    /// The transaction continues without these steps.
+    Undone(Void),
+}
+
+/// The intents to resolve.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Target {
+    /// On these keys.
+    Keys(Vec<Bytes>),
+    /// In the first slice of a span.
+    Span {
+        /// The span.
+        span: Span,
+        /// The slice ends after this many keys with intents, or earlier if they are large.
+        keys_max: usize,
+    },
+}
+
+/// The result of a command.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Outcome {
+    /// It was applied.
+    Done,
+    /// It resolved a slice. The rest of the span begins at this key.
+    Resume(Bytes),
+    /// The transaction's record after the command.
+    Record(Record),
+    /// It had no effect.
+    Refused(Refusal),
+}
+
+/// Why a command had no effect.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Refusal {
+    /// A key lies in another range.
+    OutsideRange,
+    /// The transaction began before the horizon.
+    TooOld,
+    /// The timestamp is not above an earlier commit or push. A new timestamp can succeed.
+    OutOfOrder,
+    /// Another transaction has a conflicting intent on this key.
+    Blocked(Bytes),
+    /// Another transaction took the lock on this key, and committed.
+    LockLost(Bytes),
+    /// This written key has a version after the snapshot.
+    WriteConflict(Bytes),
+    /// This key was read, and has a version after the snapshot.
+    ReadConflict(Bytes),
+    /// This key must be absent, but has a row.
+    Duplicate(Bytes),
+    /// The reads have too many keys, or meet a write intent. A commit in two rounds can check them.
+    ReadsUnchecked,
+    /// Savepoints and cursors keep too many values of this key.
+    IntentTooLarge(Bytes),
+}

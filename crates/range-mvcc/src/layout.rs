@@ -1,0 +1,160 @@
+//! The keys and values in the engine.
+//!
+//! ```text
+//! 0x10 key                                    the newest version, and the stamps of locks
+//! 0x11 escaped(key) replaced_at               an older version
+//! 0x12 key                                    the intents on the key
+//! 0x13 last key                               a batch: one transaction's intents on many keys
+//! 0x14 escaped(home) node boot number         a transaction's record
+//! 0x15 key                                    tells collection that the key may have no row
+//! ```
+//!
+//! Numbers are big-endian. Escaping turns 0x00 into 0x00 0xff and appends 0x00 0x00, which keeps
+//! the order of keys. A value is the byte of the format, followed by postcard.
+
+use bytes::Bytes;
+use quorate_engine::EngineError;
+use quorate_range_placement::{Span, Timestamp};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use crate::TransactionMeta;
+
+const FORMAT: u8 = 1;
+
+/// Stored data cannot be read. The node must stop.
+#[derive(Debug, thiserror::Error)]
+pub enum StorageError {
+    /// The engine failed.
+    #[error(transparent)]
+    Engine(#[from] EngineError),
+    /// A row passed its checksum, but cannot be decoded.
+    #[error("the stored row {} is malformed", .key.escape_ascii())]
+    Malformed {
+        /// Its key in the engine.
+        key: Bytes,
+    },
+    /// A later release wrote the row.
+    #[error("a stored row has format {format}, but this release reads only format {FORMAT}")]
+    NewerFormat {
+        /// The row's format.
+        format: u8,
+    },
+}
+
+impl StorageError {
+    /// Whether the stored data is wrong, so that only another replica can restore it.
+    pub fn is_damage(&self) -> bool {
+        match self {
+            Self::Engine(error) => error.is_damage(),
+            Self::Malformed { .. } => true,
+            Self::NewerFormat { .. } => false,
+        }
+    }
+
+    fn malformed(key: &[u8]) -> Self {
+        Self::Malformed { key: Bytes::copy_from_slice(key) }
+    }
+}
+
+/// The ascending spans of engine keys that hold all data of these user keys.
+pub fn stored_spans(span: &Span) -> Vec<Span> {
+    Table::ALL.map(|table| table.span(span)).into()
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Table {
+    Heads = 0x10,
+    History = 0x11,
+    Intents = 0x12,
+    Batches = 0x13,
+    Records = 0x14,
+    Vacant = 0x15,
+}
+
+impl Table {
+    pub(crate) const ALL: [Self; 6] =
+        [Self::Heads, Self::History, Self::Intents, Self::Batches, Self::Records, Self::Vacant];
+
+    pub(crate) fn of(stored: &[u8]) -> Option<Self> {
+        Self::ALL.into_iter().find(|table| stored.first() == Some(&(*table as u8)))
+    }
+
+    /// The stored key of a user key, without the suffix.
+    pub(crate) fn key(self, key: &[u8]) -> Vec<u8> {
+        let Some(suffix_bytes) = self.suffix_bytes() else {
+            return [&[self as u8], key].concat();
+        };
+        let zeros = key.iter().filter(|byte| **byte == 0).count();
+        let mut stored = Vec::with_capacity(3 + key.len() + zeros + suffix_bytes);
+        stored.push(self as u8);
+        for &byte in key {
+            stored.push(byte);
+            if byte == 0 {
+                stored.push(0xff);
+            }
+        }
+        stored.extend([0, 0]);
+        stored
+    }
+
+    pub(crate) fn span(self, span: &Span) -> Span {
+        Span::new(self.key(&span.start), self.key(&span.end))
+    }
+
+    /// The user key within a stored key that begins with this table's byte.
+    pub(crate) fn user_key(self, stored: &[u8]) -> Bytes {
+        let Some(suffix_bytes) = self.suffix_bytes() else {
+            // A slice would keep the engine's whole block in memory.
+            return Bytes::copy_from_slice(&stored[1..]);
+        };
+        let pairs = stored[..stored.len().saturating_sub(2 + suffix_bytes)].windows(2);
+        pairs.filter(|pair| pair[0] != 0).map(|pair| pair[1]).collect()
+    }
+
+    fn suffix_bytes(self) -> Option<usize> {
+        match self {
+            Self::History => Some(8),
+            Self::Records => Some(20),
+            Self::Heads | Self::Intents | Self::Batches | Self::Vacant => None,
+        }
+    }
+}
+
+pub(crate) fn history_key(key: &[u8], replaced_at: Timestamp) -> Vec<u8> {
+    let mut stored = Table::History.key(key);
+    stored.extend(replaced_at.0.to_be_bytes());
+    stored
+}
+
+pub(crate) fn replaced_at(history_key: &[u8]) -> Result<Timestamp, StorageError> {
+    let suffix = history_key.last_chunk().ok_or_else(|| StorageError::malformed(history_key))?;
+    Ok(Timestamp(u64::from_be_bytes(*suffix)))
+}
+
+pub(crate) fn record_key(meta: &TransactionMeta) -> Vec<u8> {
+    let mut stored = Table::Records.key(&meta.home);
+    stored.extend(meta.id.coordinator.node.0.to_be_bytes());
+    stored.extend(meta.id.coordinator.boot.to_be_bytes());
+    stored.extend(meta.id.number.to_be_bytes());
+    stored
+}
+
+pub(crate) fn encode(value: &impl Serialize) -> Bytes {
+    // The exact size saves reallocations, and memory in the engine's buffer.
+    let size = postcard::serialize_with_flavor(value, postcard::ser_flavors::Size::default());
+    let mut bytes = vec![FORMAT; 1 + size.expect("postcard encodes every row")];
+    postcard::to_slice(value, &mut bytes[1..]).expect("the buffer has the measured size");
+    bytes.into()
+}
+
+pub(crate) fn decode<T: DeserializeOwned>(key: &[u8], value: &[u8]) -> Result<T, StorageError> {
+    match value.split_first() {
+        Some((&FORMAT, body)) => match postcard::take_from_bytes(body) {
+            Ok((row, [])) => Ok(row),
+            _ => Err(StorageError::malformed(key)),
+        },
+        Some((&format, _)) if format > FORMAT => Err(StorageError::NewerFormat { format }),
+        _ => Err(StorageError::malformed(key)),
+    }
+}

@@ -1,0 +1,32 @@
+#![doc = include_str!("../README.md")]
+#![forbid(unsafe_code)]
+
+mod apply;
+mod command;
+mod garbage;
+mod intent;
+mod key_state;
+mod layout;
+mod read;
+mod resolve;
+mod scan;
+mod split;
+mod state;
+mod store;
+mod transaction;
+
+pub use apply::apply;
+pub use command::{
+    COMMAND_BYTES_MAX, Claim, Command, CommitOne, KEY_BYTES_MAX, Outcome, Prepare, Refusal, Target,
+    VALUE_BYTES_MAX, Verdict,
+};
+pub use garbage::{GarbagePage, StoredKey};
+pub use intent::{Change, Expect, Intent, LockMode, Seen, Step, prune};
+pub use key_state::{KeyState, Version};
+pub use layout::{StorageError, stored_spans};
+pub use read::{Fate, Filter, OwnWrites, Page, Query, Row, Selection};
+pub use scan::{Direction, is_single_key};
+pub use split::{SplitPoint, split, split_point, stored_bytes};
+pub use state::RangeState;
+pub use store::Store;
+pub use transaction::{Decision, Record, Sequence, TransactionId, TransactionMeta, Void};

@@ -1,0 +1,223 @@
+//! Reads one page of rows at a timestamp.
+
+use std::collections::BTreeMap;
+use std::ops::Deref;
+
+use bytes::Bytes;
+use quorate_engine::Read;
+use quorate_range_placement::{Span, Timestamp};
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    Change, Decision, Direction, KeyState, Sequence, StorageError, Store, TransactionId,
+    TransactionMeta, Version, Void,
+};
+
+/// A read within one range.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Query {
+    /// Disjoint, and in the order of `direction`.
+    pub spans: Vec<Span>,
+    /// The order of the rows.
+    pub direction: Direction,
+    /// The snapshot. `None` reads the newest versions.
+    pub at: Option<Timestamp>,
+    /// The reader's own intents, if it may have any.
+    pub own: Option<OwnWrites>,
+    /// The rows to return.
+    pub selection: Selection,
+    /// The page ends after this many returned rows.
+    pub rows_max: usize,
+    /// The page ends after this many examined keys.
+    pub keys_max: usize,
+    /// The page ends once the examined keys and values have this size.
+    pub bytes_max: usize,
+}
+
+/// The writes of its own that a transaction sees.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OwnWrites {
+    /// The transaction.
+    pub id: TransactionId,
+    /// It sees only lower sequences.
+    pub before: Sequence,
+    /// It does not see these.
+    pub void: Void,
+}
+
+impl OwnWrites {
+    /// The last visible write among the intents of a key.
+    pub fn last<'a>(&'a self, state: &'a KeyState) -> Option<&'a Change> {
+        let mut writes = state.intent_of(self.id)?.writes(&self.void);
+        writes.find(|step| step.sequence < self.before).map(|step| &step.change)
+    }
+}
+
+/// The rows that a query returns.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Selection {
+    /// The rows that match.
+    Rows(Filter),
+    /// The keys that were written or deleted after this timestamp, with empty values.
+    ChangedAfter(Timestamp),
+}
+
+/// A condition that runs at the range, so that other rows do not cross the network.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Filter {
+    /// Every row.
+    #[default]
+    All,
+    /// Rows whose value begins with these bytes.
+    ValuePrefix(Bytes),
+}
+
+impl Filter {
+    /// Whether the row passes.
+    pub fn matches(&self, row: &Row) -> bool {
+        match self {
+            Self::All => true,
+            Self::ValuePrefix(prefix) => row.value.starts_with(prefix),
+        }
+    }
+}
+
+/// A row that was read.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Row {
+    /// Its key.
+    pub key: Bytes,
+    /// Its value.
+    pub value: Bytes,
+    /// The timestamp of its commit. `None` for a write of the reading transaction.
+    pub version: Option<Timestamp>,
+}
+
+impl Row {
+    /// The row that a transaction's own write leaves.
+    pub fn written(key: &Bytes, change: &Change) -> Option<Self> {
+        change.value().map(|value| Self { key: key.clone(), value: value.clone(), version: None })
+    }
+
+    /// The row of a version, unless that is a deletion.
+    pub fn committed(key: &Bytes, version: Version) -> Option<Self> {
+        version.value.map(|value| Self { key: key.clone(), value, version: Some(version.at) })
+    }
+}
+
+/// The result of a query.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Page {
+    /// The rows, in the query's direction.
+    pub rows: Vec<Row>,
+    /// The last examined key, if a limit ended the page.
+    pub stopped_at: Option<Bytes>,
+}
+
+/// What a reader has learned about the owner of a write intent.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Fate {
+    /// It can commit only after the reader's timestamp.
+    Later,
+    /// It has ended.
+    Decided(Decision),
+}
+
+impl<D: Deref<Target: Read>> Store<'_, D> {
+    /// Reads a page. The inner error lists transactions that `fates` must explain first. The caller
+    /// checks the horizon.
+    pub fn read(
+        &mut self,
+        query: &Query,
+        fates: &BTreeMap<TransactionId, Fate>,
+    ) -> Result<Result<Page, Vec<TransactionMeta>>, StorageError> {
+        let mut reader =
+            PageReader { query, fates, rows: Vec::new(), unknown: Vec::new(), keys: 0, bytes: 0 };
+        let mut stopped_at = None;
+        for span in &query.spans {
+            stopped_at = self.visit(span, query.direction, |store, key, state| {
+                reader.examine(store, &key, state)?;
+                Ok(reader.is_full().then_some(key))
+            })?;
+            if stopped_at.is_some() {
+                break;
+            }
+        }
+        let PageReader { rows, unknown, .. } = reader;
+        Ok(if unknown.is_empty() { Ok(Page { rows, stopped_at }) } else { Err(unknown) })
+    }
+}
+
+struct PageReader<'a> {
+    query: &'a Query,
+    fates: &'a BTreeMap<TransactionId, Fate>,
+    rows: Vec<Row>,
+    unknown: Vec<TransactionMeta>,
+    keys: usize,
+    bytes: usize,
+}
+
+impl PageReader<'_> {
+    fn is_full(&self) -> bool {
+        self.rows.len() >= self.query.rows_max
+            || self.keys >= self.query.keys_max
+            || self.bytes >= self.query.bytes_max
+    }
+
+    fn examine<D: Deref<Target: Read>>(
+        &mut self,
+        store: &Store<'_, D>,
+        key: &Bytes,
+        state: KeyState,
+    ) -> Result<(), StorageError> {
+        self.keys += 1;
+        self.bytes += key.len();
+        let row = match &self.query.selection {
+            Selection::Rows(filter) => {
+                let row = match self.query.own.as_ref().and_then(|own| own.last(&state)) {
+                    Some(change) => Row::written(key, change),
+                    None => Row::committed(key, self.version(store, key, state)?),
+                };
+                self.bytes += row.as_ref().map_or(0, |row| row.value.len());
+                row.filter(|row| filter.matches(row))
+            }
+            Selection::ChangedAfter(snapshot) => {
+                let Version { at, value } = self.version(store, key, state)?;
+                self.bytes += value.map_or(0, |value| value.len());
+                Row::committed(key, Version { at, value: (at > *snapshot).then(Bytes::new) })
+            }
+        };
+        self.rows.extend(row);
+        Ok(())
+    }
+
+    /// The version at the query's timestamp, which may still be an intent.
+    fn version<D: Deref<Target: Read>>(
+        &mut self,
+        store: &Store<'_, D>,
+        key: &[u8],
+        state: KeyState,
+    ) -> Result<Version, StorageError> {
+        let snapshot = self.query.at.unwrap_or(Timestamp::MAX);
+        let own = self.query.own.as_ref().map(|own| own.id);
+        if let Some(intent) = state.intents.iter().find(|intent| intent.is_write())
+            && Some(intent.owner.id) != own
+            && intent.owner.start < snapshot
+        {
+            match self.fates.get(&intent.owner.id) {
+                Some(Fate::Decided(Decision::Committed { at, void }))
+                    if *at <= snapshot && !state.head.has_reached(*at) =>
+                {
+                    if let Some(write) = intent.writes(void).next() {
+                        return Ok(Version { at: *at, value: write.change.value().cloned() });
+                    }
+                }
+                None if !self.unknown.contains(&intent.owner) => {
+                    self.unknown.push(intent.owner.clone());
+                }
+                _ => {}
+            }
+        }
+        store.version_at(key, state.head.newest, snapshot)
+    }
+}

@@ -1,0 +1,161 @@
+//! Walks through the keys of a span, joining heads, intents and batches.
+
+use std::cmp::Ordering;
+use std::ops::Deref;
+
+use bytes::Bytes;
+use quorate_engine::Read;
+use quorate_range_placement::Span;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use crate::key_state::Head;
+use crate::layout::{Table, decode};
+use crate::store::{Batch, add_batched};
+use crate::{Intent, KeyState, StorageError, Store};
+
+/// The order of a scan.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Direction {
+    /// Ascending keys.
+    #[default]
+    Forward,
+    /// Descending keys.
+    Backward,
+}
+
+impl Direction {
+    /// `Less` if a scan meets `left` before `right`.
+    pub fn compare(self, left: &[u8], right: &[u8]) -> Ordering {
+        match self {
+            Self::Forward => left.cmp(right),
+            Self::Backward => right.cmp(left),
+        }
+    }
+
+    /// The border between the keys that a scan has passed, ending with `key`, and the rest.
+    pub fn border_after(self, key: &Bytes) -> Bytes {
+        match self {
+            Self::Forward => Span::of_key(key).end,
+            Self::Backward => key.clone(),
+        }
+    }
+}
+
+/// Whether the span has exactly one key, its start.
+pub fn is_single_key(span: &Span) -> bool {
+    span.end.strip_suffix(&[0]) == Some(&span.start)
+}
+
+type Keyed<T> = Result<(Bytes, T), StorageError>;
+type Keys<'a, T> = Box<dyn Iterator<Item = Keyed<T>> + 'a>;
+
+impl<D: Deref<Target: Read>> Store<'_, D> {
+    /// The keys of a span that have intents.
+    pub fn scan_intents<'a>(
+        &'a self,
+        span: &'a Span,
+        direction: Direction,
+    ) -> Result<Keys<'a, Vec<Intent>>, StorageError> {
+        let separate = self.scan_table(Table::Intents, span, direction);
+        if !self.state.has_batches {
+            return Ok(separate);
+        }
+        Ok(join(separate, self.scan_batched(span, direction)?, direction, |intents, batched| {
+            let mut intents = intents.unwrap_or_default();
+            if let Some(batched) = batched {
+                add_batched(&mut intents, batched);
+            }
+            intents
+        }))
+    }
+
+    /// Shows the keys of a span to the visitor, until it returns a result. A span of one key needs
+    /// no scan.
+    pub(crate) fn visit<B>(
+        &mut self,
+        span: &Span,
+        direction: Direction,
+        mut visitor: impl FnMut(&Self, Bytes, KeyState) -> Result<Option<B>, StorageError>,
+    ) -> Result<Option<B>, StorageError> {
+        if is_single_key(span) {
+            let state = self.key_state(&span.start)?;
+            return visitor(self, span.start.clone(), state);
+        }
+        let heads = self.scan_table::<Head>(Table::Heads, span, direction);
+        let keys = join(heads, self.scan_intents(span, direction)?, direction, |head, intents| {
+            KeyState { head: head.unwrap_or_default(), intents: intents.unwrap_or_default() }
+        });
+        for entry in keys {
+            let (key, state) = entry?;
+            if let Some(result) = visitor(self, key, state)? {
+                return Ok(Some(result));
+            }
+        }
+        Ok(None)
+    }
+
+    fn scan_batched<'a>(
+        &'a self,
+        span: &'a Span,
+        direction: Direction,
+    ) -> Result<Keys<'a, Intent>, StorageError> {
+        // A batch is stored under its last key, so one more may reach into the span.
+        let last = self.search_batch(&span.end)?.map(|batch| Ok((Bytes::new(), batch)));
+        let within = self.scan_table(Table::Batches, span, direction);
+        let batches: Keys<'a, Batch> = match direction {
+            Direction::Forward => Box::new(within.chain(last)),
+            Direction::Backward => Box::new(last.into_iter().chain(within)),
+        };
+        Ok(Box::new(batches.flat_map(move |entry| {
+            let Batch { owner, mut claims } = match entry {
+                Ok((_, batch)) => batch,
+                Err(error) => return vec![Err(error)],
+            };
+            if direction == Direction::Backward {
+                claims.reverse();
+            }
+            claims.retain(|claim| span.contains(&claim.key));
+            let intent = |steps| Intent { owner: owner.clone(), steps };
+            claims.into_iter().map(|claim| Ok((claim.key, intent(claim.steps)))).collect()
+        })))
+    }
+
+    fn scan_table<T: DeserializeOwned>(
+        &self,
+        table: Table,
+        span: &Span,
+        direction: Direction,
+    ) -> Keys<'_, T> {
+        let Span { start, end } = table.span(span);
+        let rows = match direction {
+            Direction::Forward => self.data.scan(&start, &end),
+            Direction::Backward => self.data.scan_back(&start, &end),
+        };
+        Box::new(rows.map(move |row| {
+            let (key, value) = row?;
+            Ok((table.user_key(&key), decode(&key, &value)?))
+        }))
+    }
+}
+
+/// The full outer join of two scans.
+fn join<'a, L: 'a, R: 'a, T: 'a>(
+    left: Keys<'a, L>,
+    right: Keys<'a, R>,
+    direction: Direction,
+    combine: fn(Option<L>, Option<R>) -> T,
+) -> Keys<'a, T> {
+    let (mut left, mut right) = (left.peekable(), right.peekable());
+    let mut next = move || {
+        let order = match (left.peek(), right.peek()) {
+            (Some(Ok((left, _))), Some(Ok((right, _)))) => direction.compare(left, right),
+            // One side has ended or failed, so take from both.
+            _ => Ordering::Equal,
+        };
+        let (left_key, left) = left.next_if(|_| order.is_le()).transpose()?.unzip();
+        let (right_key, right) = right.next_if(|_| order.is_ge()).transpose()?.unzip();
+        Ok(left_key.or(right_key).map(|key| (key, combine(left, right))))
+    };
+    Box::new(std::iter::from_fn(move || next().transpose()))
+}

@@ -1,0 +1,28 @@
+//! The part of a range's state that belongs to no key.
+
+use quorate_range_placement::Timestamp;
+use serde::{Deserialize, Serialize};
+
+/// Small and replicated. The host stores it with the descriptor.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RangeState {
+    pub(crate) horizon: Timestamp,
+    /// Records of transactions that began before this may be gone. At most `horizon`.
+    pub(crate) collected: Timestamp,
+    pub(crate) last_commit_one: Timestamp,
+    pub(crate) bytes: u64,
+    /// While this is false, the lookup of a key needs no search for a batch.
+    pub(crate) has_batches: bool,
+}
+
+impl RangeState {
+    /// The size of the stored keys and values. After a split, it is an estimate.
+    pub fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    /// The range refuses reads and transactions from before this timestamp.
+    pub fn horizon(&self) -> Timestamp {
+        self.horizon
+    }
+}
