@@ -1,0 +1,287 @@
+//! Sends operations to the leaders of ranges, through redirects, failures and lock waits.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use quorate_range_mvcc::{Claim, Record, TransactionId};
+use quorate_range_placement::{Descriptor, Redirect, Route, Span};
+
+use crate::message::{Failure, Header, Operation, Question, Reply, WaitSite};
+use crate::node::Node;
+use crate::{Conflict, Error, Request, Response, Unreachable};
+
+/// A series of attempts. A range can split between any two, so the caller asks for a route each time,
+/// and builds the operation for that descriptor.
+pub(crate) struct Call<'a> {
+    node: &'a Node,
+    timeout_ms: u64,
+    deadline_ms: u64,
+    backoff_ms: u64,
+    /// The range of the last attempt, if that failed.
+    failing: Option<Arc<Descriptor>>,
+    waiter: Option<Waiter>,
+    /// Whether an attempt without a reply may have had an effect, or may still have one.
+    pub(crate) is_in_doubt: bool,
+}
+
+struct Waiter {
+    id: TransactionId,
+    gives_up_ms: u64,
+    probe_ms: u64,
+    /// Where the registry says that this call waits.
+    site: Option<WaitSite>,
+    has_found_cycle: bool,
+}
+
+impl<'a> Call<'a> {
+    pub(crate) fn new(node: &'a Node) -> Self {
+        Self::with_timeout(node, node.config.request_timeout_ms)
+    }
+
+    pub(crate) fn with_timeout(node: &'a Node, timeout_ms: u64) -> Self {
+        Self {
+            node,
+            timeout_ms,
+            deadline_ms: node.now_ms() + timeout_ms,
+            backoff_ms: 1,
+            failing: None,
+            waiter: None,
+            is_in_doubt: false,
+        }
+    }
+
+    /// A call whose operations may wait for locks, in all for at most `wait_ms`.
+    pub(crate) fn locking(node: &'a Node, id: TransactionId, wait_ms: Option<u64>) -> Self {
+        let gives_up_ms = wait_ms.map_or(u64::MAX, |ms| node.now_ms().saturating_add(ms));
+        let probe_ms = node.config.probe_ms_min;
+        let mut call = Self::new(node);
+        call.waiter =
+            Some(Waiter { id, gives_up_ms, probe_ms, site: None, has_found_cycle: false });
+        call
+    }
+
+    pub(crate) async fn route(&self, key: &[u8]) -> Result<Route, Error> {
+        let located = self.node.environment.locate(key);
+        let Some(failing) = &self.failing else { return Ok(located.await?) };
+        let route = self.node.until(self.deadline_ms, located).await;
+        Ok(route.ok_or_else(|| self.node.environment.unavailable(failing))??)
+    }
+
+    /// The route to the keys just before `end`, which must not be empty.
+    pub(crate) async fn route_before(&self, end: &[u8]) -> Result<Route, Error> {
+        // Most keys have no direct predecessor. Begin with a close key, and walk right.
+        let mut near = end.to_vec();
+        if let Some(last @ 1..) = near.pop() {
+            near.push(last - 1);
+            near.extend([0xff; 8]);
+        }
+        let mut route = self.route(&near).await?;
+        while *route.descriptor.span.end < *end {
+            route = self.route(&route.descriptor.span.end).await?;
+        }
+        Ok(route)
+    }
+
+    /// Repeats an operation on one key until it has a reply.
+    pub(crate) async fn send(&mut self, key: &[u8], operation: &Operation) -> Result<Reply, Error> {
+        loop {
+            let route = self.route(key).await?;
+            if let Some(reply) = self.attempt(&route, operation.clone()).await? {
+                return Ok(reply);
+            }
+        }
+    }
+
+    /// Sends an operation that returns the record at this home key.
+    pub(crate) async fn record(
+        mut self,
+        home: &[u8],
+        operation: Operation,
+    ) -> Result<Record, Error> {
+        self.send(home, &operation).await?.into_record()
+    }
+
+    /// Returns `None` when it is time for another attempt.
+    pub(crate) async fn attempt(
+        &mut self,
+        route: &Route,
+        operation: Operation,
+    ) -> Result<Option<Reply>, Error> {
+        let environment = &*self.node.environment;
+        let range = route.descriptor.id;
+        // The witness is read now, so after the operation's snapshot was received.
+        let witness = operation.may_need_barrier().then(|| environment.witness(range)).flatten();
+        let header = Header { range, witness, wait_ms: self.wait_ms() };
+        let answer = environment.call(route.leader, Request(Question::Range { header, operation }));
+        let failure = match self.node.until(self.deadline_ms, answer).await {
+            Some(Ok(Response(Ok(reply)))) => {
+                self.note_progress();
+                self.move_wait(None);
+                return Ok(Some(reply));
+            }
+            Some(Ok(Response(Err(failure)))) => failure,
+            Some(Err(Unreachable)) | None => Failure::Interrupted(Redirect::default()),
+        };
+        self.is_in_doubt |= matches!(failure, Failure::Interrupted(_));
+        match failure {
+            Failure::Redirect(redirect) | Failure::Interrupted(redirect) => {
+                environment.reroute(route, &redirect);
+                self.back_off(route).await?;
+            }
+            Failure::Retry => self.back_off(route).await?,
+            Failure::Queued(key) => {
+                // Boxed, since this rare path would enlarge every caller's future.
+                Box::pin(self.queued(WaitSite { node: route.leader, key }, header.wait_ms)).await?;
+                self.note_progress();
+            }
+            Failure::Delayed => self.note_progress(),
+            Failure::Ended => return Err(Conflict::Aborted.into()),
+            Failure::TooOld => return Err(Error::TooOld),
+            Failure::Protocol => return Err(Error::Protocol),
+            Failure::Unavailable(unavailable) => return Err(unavailable.into()),
+            Failure::DiskFull(node) => return Err(Error::DiskFull(node)),
+        }
+        Ok(None)
+    }
+
+    fn note_progress(&mut self) {
+        self.deadline_ms = self.node.now_ms() + self.timeout_ms;
+        self.backoff_ms = 1;
+        self.failing = None;
+    }
+
+    async fn back_off(&mut self, route: &Route) -> Result<(), Error> {
+        // An attempt just before the deadline could only leave the outcome in doubt.
+        if self.node.now_ms() + 2 * self.backoff_ms >= self.deadline_ms {
+            return Err(self.node.environment.unavailable(&route.descriptor).into());
+        }
+        self.failing = Some(route.descriptor.clone());
+        self.node.environment.sleep(self.backoff_ms).await;
+        self.backoff_ms = (self.backoff_ms * 2).min(self.node.config.backoff_ms_max);
+        Ok(())
+    }
+
+    fn wait_ms(&self) -> u64 {
+        match &self.waiter {
+            Some(waiter) if !waiter.has_found_cycle => {
+                waiter.probe_ms.min(waiter.gives_up_ms.saturating_sub(self.node.now_ms()))
+            }
+            _ => 0,
+        }
+    }
+
+    /// Decides whether a wait continues. It ends only after a last attempt without patience, which
+    /// shows that the lock is still taken, and leaves the queue.
+    async fn queued(&mut self, site: WaitSite, waited_ms: u64) -> Result<(), Error> {
+        self.move_wait(Some(&site));
+        let waiter = self.waiter.as_mut().ok_or(Error::Protocol)?;
+        if waiter.has_found_cycle {
+            self.node.stats().deadlocks += 1;
+            return Err(Error::Deadlock(site.key));
+        }
+        if self.node.now_ms() >= waiter.gives_up_ms {
+            return if waited_ms == 0 { Err(Error::LockNotAvailable(site.key)) } else { Ok(()) };
+        }
+        waiter.has_found_cycle = self.node.is_deadlock_victim(waiter.id, site).await;
+        waiter.probe_ms = (waiter.probe_ms * 2).min(self.node.config.probe_ms_max);
+        Ok(())
+    }
+
+    fn move_wait(&mut self, site: Option<&WaitSite>) {
+        if let Some(waiter) = &mut self.waiter
+            && waiter.site.as_ref() != site
+        {
+            self.node.registry().move_wait(waiter.id, waiter.site.as_ref(), site);
+            waiter.site = site.cloned();
+            waiter.has_found_cycle = false;
+        }
+    }
+
+    /// Sends ascending items to their ranges, one range after the other.
+    pub(crate) async fn send_each<T: Keyed>(
+        mut self,
+        mut items: &[T],
+        operation: impl Fn(&[T]) -> Operation,
+    ) -> Result<(), Error> {
+        while let Some(first) = items.first() {
+            let route = self.route(first.key()).await?;
+            let (slice, rest) = items.split_at(self.node.slice_len(items, &route));
+            if let Some(reply) = self.attempt(&route, operation(slice)).await? {
+                reply.into_done()?;
+                items = rest;
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Drop for Call<'_> {
+    fn drop(&mut self) {
+        self.move_wait(None);
+    }
+}
+
+/// A part of a request that belongs to the range of its key.
+pub(crate) trait Keyed {
+    fn key(&self) -> &Bytes;
+
+    /// About its encoded size.
+    fn bytes(&self) -> usize {
+        self.key().len()
+    }
+}
+
+impl Keyed for Bytes {
+    fn key(&self) -> &Bytes {
+        self
+    }
+}
+
+impl Keyed for Claim {
+    fn key(&self) -> &Bytes {
+        &self.key
+    }
+
+    fn bytes(&self) -> usize {
+        Self::bytes(self)
+    }
+}
+
+impl Keyed for Span {
+    fn key(&self) -> &Bytes {
+        &self.start
+    }
+
+    fn bytes(&self) -> usize {
+        self.start.len() + self.end.len()
+    }
+}
+
+impl Node {
+    /// How many of the first items fit into one request to this range.
+    pub(crate) fn slice_len<T: Keyed>(&self, items: &[T], route: &Route) -> usize {
+        let mut bytes = 0;
+        let fits = |(index, item): &(usize, &T)| {
+            bytes += item.bytes();
+            let has_room = *index == 0 || bytes <= self.config.slice_bytes_max;
+            has_room && route.descriptor.span.contains(item.key())
+        };
+        items.iter().take(self.config.slice_keys_max).enumerate().take_while(fits).count()
+    }
+
+    /// Divides ascending items into requests, as far as this node knows the ranges.
+    pub(crate) async fn slices<'a, T: Keyed>(
+        &self,
+        mut items: &'a [T],
+    ) -> Result<Vec<&'a [T]>, Error> {
+        let mut slices = Vec::new();
+        while let Some(first) = items.first() {
+            let route = self.environment.locate(first.key()).await?;
+            let (slice, rest) = items.split_at(self.slice_len(items, &route));
+            assert!(!slice.is_empty(), "a route contains its key");
+            slices.push(slice);
+            items = rest;
+        }
+        Ok(slices)
+    }
+}

@@ -1,0 +1,94 @@
+//! Limits and timers. No timer affects safety.
+
+/// The settings of a node's transactions. Every value must be above zero.
+#[derive(Clone, Debug)]
+pub struct Config {
+    /// A transaction turns its buffer into intents once it needs this much memory. At most 4 MiB,
+    /// since all steps on one key travel in one command.
+    pub buffer_bytes_max: usize,
+    /// The keys in one command.
+    pub slice_keys_max: usize,
+    /// The size of a command with several keys.
+    pub slice_bytes_max: usize,
+    /// The keys that one read request examines.
+    pub page_keys_max: usize,
+    /// A read request ends once it has examined this much.
+    pub page_bytes_max: usize,
+    /// The memory for the spans that a transaction has read, and again for those with its intents.
+    /// Beyond it, neighbouring spans are joined, which can cause needless serialization failures.
+    pub spans_bytes_max: usize,
+    /// The open savepoints and cursors of a transaction.
+    pub boundaries_max: usize,
+    /// The separate rollbacks of steps that had already become intents.
+    pub void_intervals_max: usize,
+    /// The requests that one operation has in flight.
+    pub parallel_requests_max: usize,
+    /// The outcomes that a node remembers, so that their intents block nothing.
+    pub decisions_max: usize,
+    /// The transactions that one search for a deadlock visits.
+    pub probed_transactions_max: usize,
+    /// The timestamps that one commit tries.
+    pub commit_attempts_max: usize,
+    /// A coordinator reports a range as unavailable after this time without progress.
+    pub request_timeout_ms: u64,
+    /// The same for a leader that asks a home range. It is shorter, so the error names that range.
+    pub home_timeout_ms: u64,
+    /// The pause between attempts doubles from 1 ms up to this.
+    pub backoff_ms_max: u64,
+    /// A waiter checks the holders, and searches for a deadlock, first after this time.
+    pub probe_ms_min: u64,
+    /// That interval doubles up to this.
+    pub probe_ms_max: u64,
+    /// Readers push a commit that has taken this long.
+    pub push_after_ms: u64,
+    /// A new leader waits this long for its predecessor's locks.
+    pub handover_timeout_ms: u64,
+    /// How often a leader frees the locks of dead nodes.
+    pub eviction_interval_ms: u64,
+    /// How often a leader looks for abandoned locks and intents.
+    pub sweep_interval_ms: u64,
+}
+
+impl Default for Config {
+    fn default() -> Self {
+        Self {
+            buffer_bytes_max: 4 << 20,
+            slice_keys_max: 2048,
+            slice_bytes_max: 1 << 20,
+            page_keys_max: 2048,
+            page_bytes_max: 1 << 20,
+            spans_bytes_max: 4 << 20,
+            boundaries_max: 1 << 15,
+            void_intervals_max: 1 << 14,
+            parallel_requests_max: 64,
+            decisions_max: 4096,
+            probed_transactions_max: 4096,
+            commit_attempts_max: 16,
+            request_timeout_ms: 4000,
+            home_timeout_ms: 3000,
+            backoff_ms_max: 25,
+            probe_ms_min: 100,
+            probe_ms_max: 400,
+            push_after_ms: 50,
+            handover_timeout_ms: 500,
+            eviction_interval_ms: 200,
+            sweep_interval_ms: 5000,
+        }
+    }
+}
+
+impl Config {
+    /// Buffers, slices and pages of a few keys, so that small tests reach every path.
+    pub fn tiny() -> Self {
+        Self {
+            buffer_bytes_max: 1000,
+            slice_keys_max: 3,
+            page_keys_max: 3,
+            spans_bytes_max: 600,
+            parallel_requests_max: 3,
+            decisions_max: 8,
+            sweep_interval_ms: 1000,
+            ..Self::default()
+        }
+    }
+}

@@ -1,0 +1,117 @@
+//! The locks and writes that a transaction has not turned into intents.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use quorate_range_mvcc::{Change, Claim, Expect, LockMode, Sequence, Step, prune};
+use quorate_range_placement::Span;
+
+/// About the memory of an entry, without its key and steps.
+const KEY_OVERHEAD_BYTES: usize = 96;
+
+#[derive(Default)]
+pub(super) struct Buffer {
+    /// The steps of a key ascend by sequence, and are never empty.
+    steps: BTreeMap<Bytes, Vec<Step>>,
+    bytes: usize,
+    /// Whether it has sorted bulk writes.
+    pub(super) is_bulk: bool,
+}
+
+impl Buffer {
+    pub(super) fn is_empty(&self) -> bool {
+        self.steps.is_empty()
+    }
+
+    /// About its memory.
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    pub(super) fn keys(&self) -> impl Iterator<Item = &Bytes> {
+        self.steps.keys()
+    }
+
+    pub(super) fn claims(&self) -> Vec<Claim> {
+        let claim =
+            |(key, steps): (&Bytes, &Vec<Step>)| Claim { key: key.clone(), steps: steps.clone() };
+        self.steps.iter().map(claim).collect()
+    }
+
+    pub(super) fn push(
+        &mut self,
+        key: Bytes,
+        step: Step,
+        boundaries: impl FnOnce() -> Vec<Sequence>,
+    ) {
+        let key_bytes = key.len();
+        let steps = self.steps.entry(key).or_insert_with(|| Vec::with_capacity(1));
+        self.bytes -= memory(key_bytes, steps);
+        let may_replace = steps.last().is_some_and(|last| last.expect == Expect::Nothing);
+        steps.push(step);
+        if may_replace {
+            prune(steps, &boundaries());
+        }
+        self.bytes += memory(key_bytes, steps);
+    }
+
+    /// A granted lock on the key that is at least as strong as `mode`.
+    pub(super) fn lock(&self, key: &[u8], mode: LockMode) -> Option<&Step> {
+        self.steps.get(key)?.iter().find(|step| is_granted(step) && step.mode >= mode)
+    }
+
+    pub(super) fn has_locks(&self) -> bool {
+        self.steps.values().flatten().any(is_granted)
+    }
+
+    /// The last write of a key before a sequence.
+    pub(super) fn write(&self, key: &[u8], before: Sequence) -> Option<&Change> {
+        last_write(self.steps.get(key)?, before)
+    }
+
+    /// The same for each key of a span.
+    pub(super) fn writes(
+        &self,
+        span: &Span,
+        before: Sequence,
+    ) -> impl Iterator<Item = (&Bytes, &Change)> {
+        let keys = self.steps.range::<Bytes, _>(&span.start..&span.end);
+        keys.filter_map(move |(key, steps)| Some((key, last_write(steps, before)?)))
+    }
+
+    /// Removes the steps from a sequence on. Returns the keys that lose a granted lock.
+    pub(super) fn truncate(&mut self, from: Sequence) -> Vec<Bytes> {
+        let mut unlocked = Vec::new();
+        self.steps.retain(|key, steps| {
+            let kept = steps.partition_point(|step| step.sequence < from);
+            if kept < steps.len() {
+                self.bytes -= memory(key.len(), steps);
+                if steps.drain(kept..).any(|step| is_granted(&step)) {
+                    unlocked.push(key.clone());
+                }
+                self.bytes += memory(key.len(), steps);
+            }
+            kept > 0
+        });
+        unlocked
+    }
+}
+
+fn is_granted(step: &Step) -> bool {
+    matches!(step.expect, Expect::Seen(_))
+}
+
+fn last_write(steps: &[Step], before: Sequence) -> Option<&Change> {
+    let write = steps.iter().rfind(|step| step.sequence < before && step.change.is_write());
+    write.map(|step| &step.change)
+}
+
+fn memory(key_bytes: usize, steps: &[Step]) -> usize {
+    if steps.is_empty() {
+        return 0;
+    }
+    KEY_OVERHEAD_BYTES
+        + key_bytes
+        + size_of_val(steps)
+        + steps.iter().map(Step::bytes).sum::<usize>()
+}

@@ -1,0 +1,141 @@
+//! Frees locks and resolves intents in the background. If that fails, waiters and sweeps finish it.
+
+use std::convert::Infallible;
+use std::ops::Range;
+
+use bytes::Bytes;
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+use quorate_range_mvcc::{
+    Command, Decision, Record, Sequence, Target, TransactionId, TransactionMeta, Verdict, Void,
+};
+use quorate_range_placement::Span;
+
+use super::Transaction;
+use super::registry::Phase;
+use super::transaction::{Footprint, Progress};
+use crate::Error;
+use crate::call::Call;
+use crate::message::Operation;
+use crate::node::Node;
+
+/// What leaders may hold. Each list ascends.
+#[derive(Default)]
+pub(super) struct Leftovers {
+    pub(super) locks: Vec<Bytes>,
+    pub(super) intents: Vec<Bytes>,
+    pub(super) spans: Vec<Span>,
+}
+
+impl Leftovers {
+    fn is_empty(&self) -> bool {
+        self.locks.is_empty() && self.intents.is_empty() && self.spans.is_empty()
+    }
+}
+
+impl Transaction {
+    /// Frees the locks and intents of sequences that were rolled back.
+    pub(super) fn undo(&self, sequences: Range<Sequence>, leftovers: Leftovers) {
+        self.node.registry().note_rollback(self.id, sequences.clone(), &self.void);
+        if !leftovers.is_empty() {
+            let (node, id) = (self.node.clone(), self.id);
+            let verdict = Verdict::Undone(Void::default().with([sequences]));
+            let task = async move { node.clean(id, &verdict, &leftovers).await };
+            self.node.environment.spawn(Box::pin(task));
+        }
+    }
+}
+
+impl Drop for Transaction {
+    fn drop(&mut self) {
+        if self.start.is_none() {
+            return;
+        }
+        let Progress { footprint, is_in_doubt, decision } = std::mem::take(&mut self.progress);
+        let mut leftovers = Leftovers { spans: self.spilled.spans(), ..Leftovers::default() };
+        match footprint {
+            Footprint::Nothing => {}
+            Footprint::Locks => leftovers.locks.extend(self.buffer.keys().cloned()),
+            Footprint::Intents(keys) => leftovers.intents = keys,
+        }
+        if leftovers.is_empty() {
+            return self.node.registry().remove(self.id);
+        }
+
+        // Only the coordinator can commit. If it has not tried, the abort needs no record.
+        let mut decision = decision.or((!is_in_doubt).then_some(Decision::Aborted));
+        let (node, id, meta) = (self.node.clone(), self.id, self.meta());
+        match &decision {
+            Some(decision) => node.registry().set_phase(id, Phase::Decided(decision.clone())),
+            // Other nodes must now ask the home, as after a crash.
+            None => node.registry().remove(id),
+        }
+        self.node.environment.spawn(Box::pin(async move {
+            if let (None, Some(meta)) = (&decision, meta) {
+                decision = node.abort(&meta).await.ok();
+            }
+            if let Some(decision) = decision {
+                node.tables().decide(id, &decision);
+                node.clean(id, &Verdict::Decided(decision), &leftovers).await;
+            }
+            node.registry().remove(id);
+        }));
+    }
+}
+
+impl Node {
+    /// Ends the doubt about a commit: it has either happened, or now never will.
+    pub(super) async fn abort(&self, meta: &TransactionMeta) -> Result<Decision, Error> {
+        let operation = Operation::Propose(Command::Abort(meta.clone()));
+        match Call::new(self).record(&meta.home, operation).await? {
+            Record::Decided(decision) => Ok(decision),
+            Record::Forgotten => Err(Error::TooOld),
+            Record::Pending { .. } => Err(Error::Protocol),
+        }
+    }
+
+    async fn clean(&self, id: TransactionId, verdict: &Verdict, leftovers: &Leftovers) {
+        let release = |_: &[Bytes]| Operation::Release { id, verdict: verdict.clone() };
+        let resolve = |keys: &[Bytes]| resolution(id, verdict, Target::Keys(keys.to_vec()));
+        let mut jobs: Vec<BoxFuture<'_, Result<(), Error>>> = Vec::new();
+        for keys in self.slices(&leftovers.locks).await.unwrap_or_default() {
+            jobs.push(Box::pin(async move { Call::new(self).send_each(keys, release).await }));
+        }
+        for keys in self.slices(&leftovers.intents).await.unwrap_or_default() {
+            jobs.push(Box::pin(async move { Call::new(self).send_each(keys, resolve).await }));
+        }
+        if !leftovers.spans.is_empty() {
+            jobs.push(Box::pin(self.resolve_spans(id, verdict, &leftovers.spans)));
+        }
+        // A range that fails must not stop the others.
+        let jobs = Vec::from_iter(jobs.into_iter().map(|job| job.map(Ok::<_, Infallible>).boxed()));
+        let Ok(_) = self.in_parallel(jobs).await;
+    }
+
+    /// One slice at a time, so that other transactions' entries get between them.
+    async fn resolve_spans(
+        &self,
+        id: TransactionId,
+        verdict: &Verdict,
+        spans: &[Span],
+    ) -> Result<(), Error> {
+        let mut call = Call::new(self);
+        for span in spans {
+            let mut start = span.start.clone();
+            while start < span.end {
+                let route = call.route(&start).await?;
+                let end = (&span.end).min(&route.descriptor.span.end).clone();
+                let span = Span::new(start.clone(), end.clone());
+                let target = Target::Span { span, keys_max: self.config.slice_keys_max };
+                if let Some(reply) = call.attempt(&route, resolution(id, verdict, target)).await? {
+                    start = reply.into_resume(end)?;
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+fn resolution(id: TransactionId, verdict: &Verdict, target: Target) -> Operation {
+    Operation::Propose(Command::Resolve { id, verdict: verdict.clone(), target })
+}

@@ -1,0 +1,268 @@
+//! Commits in one round within a range, and in two rounds across ranges.
+
+use bytes::Bytes;
+use quorate_range_mvcc::{
+    Claim, Command, CommitOne, Decision, LockMode, Outcome, Prepare, Query, Record, Refusal,
+    Selection, TransactionMeta, is_single_key,
+};
+use quorate_range_placement::{Span, Timestamp};
+
+use super::Transaction;
+use super::buffer::Buffer;
+use super::registry::Phase;
+use super::transaction::Footprint;
+use crate::call::Call;
+use crate::message::{Operation, Reply, Stage, Want};
+use crate::{Conflict, Error, Limit};
+
+impl Transaction {
+    /// Commits, and returns the timestamp of the transaction's versions. A transaction without locks
+    /// and writes sends no message, and has no timestamp.
+    ///
+    /// After [`Error::UnknownOutcome`], or if the future is dropped, the transaction may have
+    /// committed. After any other error it has not, and never will.
+    pub async fn commit(mut self) -> Result<Option<Timestamp>, Error> {
+        if self.buffer.is_empty() && self.spilled.is_empty() {
+            return Ok(None);
+        }
+        let result = match self.decide().await {
+            Err(cause) if self.progress.is_in_doubt => Box::pin(self.end_doubt(cause)).await,
+            result => result,
+        };
+        let took_one_round =
+            matches!(self.progress.footprint, Footprint::Nothing | Footprint::Locks);
+        let mut stats = self.node.stats();
+        match &result {
+            Ok(_) if took_one_round => stats.commits_one_round += 1,
+            Ok(_) => stats.commits_two_rounds += 1,
+            Err(Error::UnknownOutcome(_)) => stats.commits_unknown += 1,
+            Err(_) => stats.commits_failed += 1,
+        }
+        result.map(Some)
+    }
+
+    async fn decide(&mut self) -> Result<Timestamp, Error> {
+        let mut meta = self.fix_meta().await?;
+        let reads = self.reads_to_validate();
+        let mut decision = self.commit_in_one_round(&meta, &reads).await;
+        if decision == Err(Error::TooOld) {
+            meta.start = self.renew_start().await?;
+            decision = self.commit_in_one_round(&meta, &reads).await;
+        }
+        let decision = match decision? {
+            Some(decision) => decision,
+            None => Box::pin(self.commit_in_two_rounds(&meta, &reads)).await?,
+        };
+        self.accept(decision).ok_or(Conflict::Aborted.into())
+    }
+
+    /// Notes the final record. Returns the timestamp of a commit.
+    fn accept(&mut self, decision: Decision) -> Option<Timestamp> {
+        self.progress.is_in_doubt = false;
+        match self.progress.decision.insert(decision) {
+            Decision::Committed { at, .. } => Some(*at),
+            Decision::Aborted => None,
+        }
+    }
+
+    /// An attempt has failed, but an earlier one has no answer. Only the record knows the outcome.
+    async fn end_doubt(&mut self, cause: Error) -> Result<Timestamp, Error> {
+        let unknown = |cause| Error::UnknownOutcome(Box::new(cause));
+        // The client has waited long enough. The cleanup keeps trying.
+        if matches!(cause, Error::Unavailable(_)) {
+            return Err(unknown(cause));
+        }
+        let meta = self.fix_meta().await?;
+        let decision = self.node.abort(&meta).await.map_err(unknown)?;
+        self.accept(decision).ok_or(cause)
+    }
+
+    /// Leaves out single keys whose lock or write is checked against the snapshot anyway.
+    fn reads_to_validate(&self) -> Vec<Span> {
+        let mut reads = self.reads.spans();
+        reads.retain(|span| {
+            let is_checked = self.buffer.lock(&span.start, LockMode::Share).is_some()
+                || self.buffer.write(&span.start, self.next_sequence).is_some();
+            !is_checked || !is_single_key(span)
+        });
+        reads
+    }
+
+    /// Returns `None` if the transaction needs two rounds.
+    async fn commit_in_one_round(
+        &mut self,
+        meta: &TransactionMeta,
+        reads: &[Span],
+    ) -> Result<Option<Decision>, Error> {
+        if !self.spilled.is_empty() {
+            return Ok(None);
+        }
+        let mut call = Call::locking(&self.node, self.id, self.lock_timeout_ms);
+        loop {
+            let route = call.route(&meta.home).await?;
+            let commit = CommitOne {
+                meta: meta.clone(),
+                claims: self.buffer.claims(),
+                snapshot: self.conflict_snapshot(),
+                reads: reads.to_vec(),
+            };
+            if !commit.is_within(&route.descriptor.span)
+                || self.node.slice_len(&commit.claims, &route) < commit.claims.len()
+                || self.node.slice_len(&commit.reads, &route) < commit.reads.len()
+            {
+                return Ok(None);
+            }
+            // Set first, since the client may drop this future.
+            self.progress.footprint = Footprint::Locks;
+            self.progress.is_in_doubt = true;
+            let reply = call.attempt(&route, Operation::CommitOne(commit)).await;
+            self.progress.is_in_doubt = call.is_in_doubt;
+            let Some(reply) = reply? else { continue };
+            if matches!(reply, Reply::Outcome(Outcome::Refused(Refusal::ReadsUnchecked))) {
+                return Ok(None);
+            }
+            self.progress.footprint = Footprint::Nothing;
+            return match reply.into_record()? {
+                Record::Decided(decision) => Ok(Some(decision)),
+                Record::Forgotten => Err(Error::TooOld),
+                Record::Pending { .. } => Err(Error::Protocol),
+            };
+        }
+    }
+
+    async fn commit_in_two_rounds(
+        &mut self,
+        meta: &TransactionMeta,
+        reads: &[Span],
+    ) -> Result<Decision, Error> {
+        if self.buffer.is_bulk || !self.spilled.is_empty() {
+            self.spill().await?;
+        }
+        let claims = self.buffer.claims();
+        let slices = self.node.slices(&claims).await?;
+        self.progress.footprint = Footprint::Locks;
+        self.reserve(&slices).await?;
+        let keys = Vec::from_iter(self.buffer.keys().cloned());
+        self.progress.footprint = Footprint::Intents(keys.clone());
+        self.prepare(meta, &slices, Stage::Final).await?;
+
+        // Every write is now announced, so no reader at a later timestamp can miss it.
+        let mut push_ms = Some(self.node.now_ms() + self.node.config.push_after_ms);
+        for _ in 0..self.node.config.commit_attempts_max {
+            self.node.registry().set_phase(self.id, Phase::Committing { at: None, push_ms });
+            let at = self.node.environment.timestamp().await?;
+            self.node.registry().set_phase(self.id, Phase::Committing { at: Some(at), push_ms });
+            self.validate(reads, at).await?;
+            match self.write_record(meta, at, &keys).await? {
+                Record::Decided(decision) => return Ok(decision),
+                Record::Pending { .. } => push_ms = None,
+                Record::Forgotten => return Err(Error::TooOld),
+            }
+        }
+        Err(Conflict::Pushed.into())
+    }
+
+    /// Takes the locks of blind writes in key order, since parallel `Prepare`s could deadlock. The
+    /// last slice that needs locks takes them in its `Prepare`.
+    async fn reserve(&self, slices: &[&[Claim]]) -> Result<(), Error> {
+        let is_blind = |claim: &Claim| {
+            claim.steps.iter().any(|step| self.buffer.lock(&claim.key, step.mode).is_none())
+        };
+        let mut blind = slices.to_vec();
+        blind.retain(|claims| claims.iter().any(is_blind));
+        blind.pop();
+        for claims in blind {
+            let call = Call::locking(&self.node, self.id, self.lock_timeout_ms);
+            call.send_each(claims, |claims| Operation::Reserve(Want::of_claims(self.id, claims)))
+                .await?;
+        }
+        Ok(())
+    }
+
+    /// Turns the buffer into intents, and keeps only their spans. After a failure the buffer stays,
+    /// and the next spill repeats its steps.
+    pub(super) async fn spill(&mut self) -> Result<(), Error> {
+        if self.void.intervals().len() > self.node.config.void_intervals_max {
+            return Err(Limit::Rollbacks.into());
+        }
+        let meta = self.fix_meta().await?;
+        let claims = self.buffer.claims();
+        let slices = self.node.slices(&claims).await?;
+        for claims in &slices {
+            let end = Span::of_key(&claims[claims.len() - 1].key).end;
+            // A copy, since the client's key may be a slice of a large buffer.
+            self.spilled.insert(Span::new(Bytes::copy_from_slice(&claims[0].key), end));
+        }
+        self.spilled_before = self.next_sequence;
+        self.prepare(&meta, &slices, Stage::Spill).await?;
+        self.buffer = Buffer::default();
+        Ok(())
+    }
+
+    async fn prepare(
+        &self,
+        meta: &TransactionMeta,
+        slices: &[&[Claim]],
+        stage: Stage,
+    ) -> Result<(), Error> {
+        let operation = |claims: &[Claim]| {
+            let prepare = Prepare {
+                meta: meta.clone(),
+                claims: claims.to_vec(),
+                snapshot: self.conflict_snapshot(),
+                void: self.void.clone(),
+                boundaries: self.boundaries.sequences(),
+                batched: self.buffer.is_bulk,
+            };
+            Operation::Prepare { prepare, stage }
+        };
+        let jobs = Vec::from_iter(slices.iter().map(|claims| async move {
+            let call = Call::locking(&self.node, self.id, self.lock_timeout_ms);
+            call.send_each(claims, operation).await
+        }));
+        self.node.in_parallel(jobs).await.map(drop)
+    }
+
+    /// Checks that the reads would return the same at the commit timestamp.
+    async fn validate(&self, reads: &[Span], at: Timestamp) -> Result<(), Error> {
+        let Some(snapshot) = self.snapshot else { return Ok(()) };
+        let query = Query {
+            own: Some(self.own_writes(self.next_sequence)),
+            selection: Selection::ChangedAfter(snapshot),
+            rows_max: 1,
+            ..self.node.query(Some(at))
+        };
+        match self.node.read_spans(reads, &query).await?.pop() {
+            Some(changed) => Err(Conflict::Read(changed.key).into()),
+            None => Ok(()),
+        }
+    }
+
+    /// Sends `Commit`, which also resolves a slice of the keys in the home's range.
+    async fn write_record(
+        &mut self,
+        meta: &TransactionMeta,
+        at: Timestamp,
+        keys: &[Bytes],
+    ) -> Result<Record, Error> {
+        let mut call = Call::new(&self.node);
+        call.is_in_doubt = self.progress.is_in_doubt;
+        loop {
+            let route = call.route(&meta.home).await?;
+            let first = keys.partition_point(|key| *key < route.descriptor.span.start);
+            let (before, rest) = keys.split_at(first);
+            let (near, after) = rest.split_at(self.node.slice_len(rest, &route));
+            let (meta, void) = (meta.clone(), self.void.clone());
+            let command = Command::Commit { meta, at, void, keys: near.to_vec() };
+            self.progress.is_in_doubt = true;
+            let reply = call.attempt(&route, Operation::Propose(command)).await;
+            self.progress.is_in_doubt = call.is_in_doubt;
+            let Some(reply) = reply? else { continue };
+            let record = reply.into_record()?;
+            if matches!(record, Record::Decided(_)) {
+                self.progress.footprint = Footprint::Intents([before, after].concat());
+            }
+            return Ok(record);
+        }
+    }
+}

@@ -1,0 +1,180 @@
+//! Reads rows by key.
+
+use bytes::Bytes;
+use quorate_range_mvcc::{Direction, Filter, OwnWrites, Query, Record, Row, Selection, Sequence};
+use quorate_range_placement::{Span, Timestamp};
+
+use super::transaction::check_key;
+use super::{Isolation, Transaction};
+use crate::call::Call;
+use crate::message::{Operation, Reply};
+use crate::node::Node;
+use crate::{Conflict, Error};
+
+/// The moment that a read shows.
+#[derive(Clone, Copy)]
+enum Moment {
+    /// The statement's snapshot, with the own writes from before the statement.
+    Statement,
+    /// The latest that the isolation level permits, with all own writes.
+    Latest,
+}
+
+impl Transaction {
+    /// Reads a row at the snapshot. Never waits for a lock.
+    pub async fn get(&mut self, key: impl Into<Bytes>) -> Result<Option<Row>, Error> {
+        Ok(self.read_keys(&[key.into()], Moment::Statement).await?.pop().flatten())
+    }
+
+    /// Reads rows at one snapshot, from all ranges in parallel. The result has the order of `keys`.
+    pub async fn get_many(&mut self, keys: &[Bytes]) -> Result<Vec<Option<Row>>, Error> {
+        self.read_keys(keys, Moment::Statement).await
+    }
+
+    /// Like `get`, but sees the statement's own writes too. Under READ COMMITTED it returns the current
+    /// row, and usually needs no timestamp. It suits constraints, and statements that read one row.
+    pub async fn get_latest(&mut self, key: impl Into<Bytes>) -> Result<Option<Row>, Error> {
+        Ok(self.read_keys(&[key.into()], Moment::Latest).await?.pop().flatten())
+    }
+
+    async fn read_keys(
+        &mut self,
+        keys: &[Bytes],
+        moment: Moment,
+    ) -> Result<Vec<Option<Row>>, Error> {
+        keys.iter().try_for_each(|key| check_key(key))?;
+        let (before, needs_snapshot) = match (moment, &self.statement) {
+            (Moment::Statement, Some(statement)) => (statement.sequence(self.id), true),
+            _ => (self.next_sequence, self.isolation != Isolation::ReadCommitted),
+        };
+        let unwritten = keys.iter().filter(|key| self.buffer.write(key, before).is_none());
+        let mut spans = Vec::from_iter(unwritten.map(|key| Span::of_key(key)));
+        spans.sort();
+        spans.dedup();
+
+        let mut rows = Vec::new();
+        if !spans.is_empty() {
+            let at = if needs_snapshot { Some(self.snapshot().await?) } else { None };
+            let query = Query { own: self.own_intents(&spans, before), ..self.node.query(at) };
+            rows = self.fetch(&spans, query).await?;
+            rows.sort_by(|left, right| left.key.cmp(&right.key));
+            spans.into_iter().for_each(|span| self.note_read(span));
+        }
+        let row = |key: &Bytes| match self.buffer.write(key, before) {
+            Some(change) => Row::written(key, change),
+            None => Some(rows[rows.binary_search_by(|row| row.key.cmp(key)).ok()?].clone()),
+        };
+        Ok(keys.iter().map(row).collect())
+    }
+
+    async fn fetch(&mut self, spans: &[Span], mut query: Query) -> Result<Vec<Row>, Error> {
+        if query.at.is_none() {
+            if let Some(rows) = self.node.read_at_once(spans, &query).await? {
+                return self.confirm_intents(query.own.as_ref()).await.map(|()| rows);
+            }
+            query.at = Some(self.new_snapshot().await?);
+        }
+        let rows = self.node.read_spans(spans, &query).await?;
+        self.confirm_intents(query.own.as_ref()).await.map(|()| rows)
+    }
+
+    pub(super) fn note_read(&mut self, span: Span) {
+        if self.isolation == Isolation::Serializable {
+            self.reads.insert(span);
+        }
+    }
+
+    pub(super) fn own_writes(&self, before: Sequence) -> OwnWrites {
+        OwnWrites { id: self.id, before, void: self.void.clone() }
+    }
+
+    /// `None` if the transaction has no intents in these spans.
+    pub(super) fn own_intents(&self, spans: &[Span], before: Sequence) -> Option<OwnWrites> {
+        spans.iter().any(|span| self.spilled.overlaps(span)).then(|| self.own_writes(before))
+    }
+
+    /// Follows a read that relied on own intents. Another node may have aborted the transaction and
+    /// removed them. The client must then get an error, not the old rows.
+    pub(super) async fn confirm_intents(&self, own: Option<&OwnWrites>) -> Result<(), Error> {
+        let Some(meta) = own.and_then(|_| self.meta()) else { return Ok(()) };
+        let record = Call::new(&self.node).record(&meta.home, Operation::Record(meta.clone()));
+        match Box::pin(record).await? {
+            Record::Pending { .. } => Ok(()),
+            Record::Decided(_) => Err(Conflict::Aborted.into()),
+            Record::Forgotten => Err(Error::TooOld),
+        }
+    }
+}
+
+impl Node {
+    /// A query for all rows, still without spans.
+    pub(super) fn query(&self, at: Option<Timestamp>) -> Query {
+        Query {
+            spans: Vec::new(),
+            direction: Direction::Forward,
+            at,
+            own: None,
+            selection: Selection::Rows(Filter::All),
+            rows_max: usize::MAX,
+            keys_max: self.config.page_keys_max,
+            bytes_max: self.config.page_bytes_max,
+        }
+    }
+
+    /// Reads without a timestamp. Returns `None` unless one request gives the whole answer.
+    pub(super) async fn read_at_once(
+        &self,
+        spans: &[Span],
+        query: &Query,
+    ) -> Result<Option<Vec<Row>>, Error> {
+        let mut call = Call::new(self);
+        loop {
+            let route = call.route(&spans[0].start).await?;
+            let operation = Operation::Read(Query { spans: spans.to_vec(), ..query.clone() });
+            if self.slice_len(spans, &route) < spans.len()
+                || !operation.is_within(&route.descriptor.span)
+            {
+                return Ok(None);
+            }
+            match call.attempt(&route, operation).await? {
+                Some(Reply::Page(page)) => {
+                    let is_whole = page.stopped_at.is_none() || page.rows.len() >= query.rows_max;
+                    return Ok(is_whole.then_some(page.rows));
+                }
+                Some(Reply::NeedsTimestamp) => return Ok(None),
+                Some(other) => return Err(other.into_error()),
+                None => {}
+            }
+        }
+    }
+
+    /// Reads ascending spans from all their ranges in parallel. The rows have no order. Each range
+    /// stops at the query's `rows_max`.
+    pub(super) async fn read_spans(
+        &self,
+        spans: &[Span],
+        query: &Query,
+    ) -> Result<Vec<Row>, Error> {
+        let slices = self.slices(spans).await?;
+        let jobs = Vec::from_iter(slices.into_iter().map(|spans| self.read_in_turn(spans, query)));
+        Ok(self.in_parallel(jobs).await?.into_iter().flatten().collect())
+    }
+
+    async fn read_in_turn(&self, mut spans: &[Span], query: &Query) -> Result<Vec<Row>, Error> {
+        let mut call = Call::new(self);
+        let (mut rows, mut from) = (Vec::new(), Bytes::new());
+        while let Some(first) = spans.first().filter(|_| rows.len() < query.rows_max) {
+            from = from.max(first.start.clone());
+            let route = call.route(&from).await?;
+            let window = Span::new(from.clone(), route.descriptor.span.end.clone());
+            let parts = spans.iter().map_while(|span| span.intersection(&window)).collect();
+            let operation = Operation::Read(Query { spans: parts, ..query.clone() });
+            let Some(reply) = call.attempt(&route, operation).await? else { continue };
+            let Reply::Page(page) = reply else { return Err(reply.into_error()) };
+            rows.extend(page.rows);
+            from = page.stopped_at.map_or(window.end, |key| Direction::Forward.border_after(&key));
+            spans = &spans[spans.partition_point(|span| span.end <= from)..];
+        }
+        Ok(rows)
+    }
+}

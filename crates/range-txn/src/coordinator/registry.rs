@@ -1,0 +1,154 @@
+//! The transactions that this node coordinates, as other nodes see them.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use futures_channel::oneshot::{self, Sender};
+use quorate_range_mvcc::{Decision, Fate, Sequence, TransactionId, Void};
+use quorate_range_placement::Timestamp;
+
+use crate::message::{Advice, Status, WaitSite};
+use crate::node::Node;
+
+/// The latest rollbacks that waiters can learn about, in case a message that frees locks was lost.
+/// The locks of an earlier rollback then stay until the transaction ends.
+const RECENT_ROLLBACKS_MAX: usize = 64;
+
+/// A transaction is here from before its first lock or snapshot read until its cleanup has ended.
+#[derive(Default)]
+pub(crate) struct Registry {
+    last_number: u64,
+    entries: BTreeMap<TransactionId, Entry>,
+}
+
+#[derive(Default)]
+struct Entry {
+    start: Timestamp,
+    phase: Phase,
+    void: Void,
+    recent_rollbacks: Vec<Range<Sequence>>,
+    waits: Vec<WaitSite>,
+    /// Closed when the phase changes.
+    readers: Vec<Sender<()>>,
+}
+
+#[derive(Default)]
+pub(super) enum Phase {
+    /// It has not requested a timestamp for its intents.
+    #[default]
+    Running,
+    Committing {
+        /// `None` until the requested timestamp arrives.
+        at: Option<Timestamp>,
+        /// From when readers may push it. `None` once a push has succeeded.
+        push_ms: Option<u64>,
+    },
+    Decided(Decision),
+}
+
+impl Registry {
+    pub(super) fn next_number(&mut self) -> u64 {
+        self.last_number += 1;
+        self.last_number
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.entries.len()
+    }
+
+    pub(crate) fn oldest_start(&self) -> Option<Timestamp> {
+        self.entries.values().map(|entry| entry.start).min()
+    }
+
+    pub(super) fn register(&mut self, id: TransactionId, start: Timestamp) {
+        self.entries.entry(id).or_default().start = start;
+    }
+
+    pub(super) fn remove(&mut self, id: TransactionId) {
+        self.entries.remove(&id);
+    }
+
+    pub(super) fn set_phase(&mut self, id: TransactionId, phase: Phase) {
+        if let Some(entry) = self.entries.get_mut(&id) {
+            entry.phase = phase;
+            entry.readers.clear();
+        }
+    }
+
+    /// `void` has all undone sequences that may have become intents.
+    pub(super) fn note_rollback(
+        &mut self,
+        id: TransactionId,
+        undone: Range<Sequence>,
+        void: &Void,
+    ) {
+        if let Some(entry) = self.entries.get_mut(&id) {
+            if entry.recent_rollbacks.len() == RECENT_ROLLBACKS_MAX {
+                entry.recent_rollbacks.remove(0);
+            }
+            entry.recent_rollbacks.push(undone);
+            entry.void = void.clone();
+        }
+    }
+
+    pub(crate) fn move_wait(
+        &mut self,
+        id: TransactionId,
+        old: Option<&WaitSite>,
+        new: Option<&WaitSite>,
+    ) {
+        if let Some(entry) = self.entries.get_mut(&id) {
+            entry.waits.retain(|site| Some(site) != old);
+            entry.waits.extend(new.cloned());
+        }
+    }
+}
+
+impl Node {
+    pub(crate) fn own_status(&self, id: TransactionId) -> Status {
+        let status = self.registry().entries.get(&id).map(|entry| match &entry.phase {
+            Phase::Decided(decision) => Status::Decided(decision.clone()),
+            Phase::Running | Phase::Committing { .. } => Status::Active {
+                start: entry.start,
+                undone: entry.void.with(entry.recent_rollbacks.iter().cloned()),
+                waits: entry.waits.clone(),
+            },
+        });
+        let remembered = || self.tables().decision(id).cloned().map(Status::Decided);
+        status.or_else(remembered).unwrap_or(Status::Gone)
+    }
+
+    /// Answers a reader that has met a write intent. Waits briefly for a commit in progress.
+    ///
+    /// A reader waits only for commits below its own timestamp. So transactions that validate their
+    /// reads never wait for each other in a cycle.
+    pub(crate) async fn advise(&self, id: TransactionId, snapshot: Timestamp) -> Advice {
+        let latest_ms = self.now_ms() + self.config.push_after_ms;
+        loop {
+            let (sender, changed) = oneshot::channel();
+            let push_ms = {
+                let mut registry = self.registry();
+                let Some(entry) = registry.entries.get_mut(&id) else { break };
+                let push_ms = match &entry.phase {
+                    // The reader has its timestamp, so any that is requested from now on is higher.
+                    Phase::Running => return Advice::Known(Fate::Later),
+                    Phase::Committing { at: Some(at), .. } if *at > snapshot => {
+                        return Advice::Known(Fate::Later);
+                    }
+                    Phase::Committing { push_ms, .. } => *push_ms,
+                    Phase::Decided(decision) => {
+                        return Advice::Known(Fate::Decided(decision.clone()));
+                    }
+                };
+                entry.readers.retain(|reader| !reader.is_canceled());
+                entry.readers.push(sender);
+                push_ms
+            };
+            if self.until(push_ms.unwrap_or(latest_ms), changed).await.is_none() {
+                return if push_ms.is_some() { Advice::Push } else { Advice::Wait };
+            }
+        }
+        let remembered = self.tables().decision(id).cloned();
+        remembered.map_or(Advice::Abort, |decision| Advice::Known(Fate::Decided(decision)))
+    }
+}

@@ -1,0 +1,216 @@
+//! The state of a transaction, its start and its snapshots.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use quorate_range_mvcc::{Decision, KEY_BYTES_MAX, Sequence, TransactionId, TransactionMeta, Void};
+use quorate_range_placement::{KEY_END, Timestamp};
+
+use super::Savepoint;
+use super::buffer::Buffer;
+use super::savepoint::Boundaries;
+use super::span_set::SpanSet;
+use crate::node::Node;
+use crate::{Error, Limit};
+
+/// PostgreSQL's isolation levels.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Isolation {
+    /// Each statement has its own snapshot. A lock returns the newest version.
+    #[default]
+    ReadCommitted,
+    /// One snapshot. Locking or writing a key that has changed since then fails.
+    RepeatableRead,
+    /// Strictly serializable: a commit also fails if a key that was read has changed.
+    Serializable,
+}
+
+/// A running transaction. Dropping it rolls it back.
+///
+/// Any of its futures may be dropped. A call that fails or is dropped adds no lock and no write, and
+/// the transaction can continue. Only `write_sorted` can leave a part of its rows.
+///
+/// Outside [`begin_statement`](Self::begin_statement), each call is a statement of its own.
+pub struct Transaction {
+    pub(super) node: Arc<Node>,
+    pub(super) id: TransactionId,
+    pub(super) isolation: Isolation,
+    pub(super) is_read_only: bool,
+    pub(super) lock_timeout_ms: Option<u64>,
+    /// Set together with the entry in the registry. Fixed once a lock or intent depends on it.
+    pub(super) start: Option<Timestamp>,
+    pub(super) snapshot: Option<Timestamp>,
+    /// The first key whose lock had a queue, or else the first key of the first command. The home's
+    /// range frees its locks earliest. Never changes.
+    pub(super) home: Option<Bytes>,
+    pub(super) next_sequence: Sequence,
+    pub(super) statement: Option<Savepoint>,
+    pub(super) boundaries: Boundaries,
+    pub(super) buffer: Buffer,
+    /// What a serializable transaction has read. Rollbacks keep it, since the client saw the rows.
+    pub(super) reads: SpanSet,
+    /// Covers all intents that spills may have written.
+    pub(super) spilled: SpanSet,
+    /// Spills have sent only lower sequences.
+    pub(super) spilled_before: Sequence,
+    /// The undone sequences among those.
+    pub(super) void: Void,
+    pub(super) progress: Progress,
+}
+
+/// How far the commit has come. The cleanup depends on it.
+#[derive(Default)]
+pub(super) struct Progress {
+    pub(super) footprint: Footprint,
+    /// Whether a command that commits may have been applied, or may still be.
+    pub(super) is_in_doubt: bool,
+    pub(super) decision: Option<Decision>,
+}
+
+/// What leaders may hold for the keys in the buffer.
+#[derive(Default)]
+pub(super) enum Footprint {
+    #[default]
+    Nothing,
+    Locks,
+    /// Intents on these ascending keys.
+    Intents(Vec<Bytes>),
+}
+
+impl Transaction {
+    pub(crate) fn new(node: Arc<Node>, isolation: Isolation) -> Self {
+        let number = node.registry().next_number();
+        Self {
+            id: TransactionId { number, coordinator: node.environment.process() },
+            isolation,
+            is_read_only: false,
+            lock_timeout_ms: None,
+            start: None,
+            snapshot: None,
+            home: None,
+            next_sequence: Sequence::default(),
+            statement: None,
+            boundaries: Boundaries::default(),
+            buffer: Buffer::default(),
+            reads: SpanSet::new(node.config.spans_bytes_max),
+            spilled: SpanSet::new(node.config.spans_bytes_max),
+            spilled_before: Sequence::default(),
+            void: Void::default(),
+            progress: Progress::default(),
+            node,
+        }
+    }
+
+    pub(crate) fn at(node: Arc<Node>, snapshot: Timestamp) -> Self {
+        let mut transaction = Self::new(node, Isolation::RepeatableRead);
+        transaction.is_read_only = true;
+        transaction.snapshot = Some(snapshot);
+        transaction.set_start(snapshot);
+        transaction
+    }
+
+    /// Its name in the cluster.
+    pub fn id(&self) -> TransactionId {
+        self.id
+    }
+
+    /// Limits every later wait for locks that has no limit of its own, also in the commit.
+    pub fn set_lock_timeout_ms(&mut self, timeout_ms: Option<u64>) {
+        self.lock_timeout_ms = timeout_ms;
+    }
+
+    /// The snapshot of the transaction, or under READ COMMITTED that of the open statement. `None`
+    /// if no call has needed one.
+    pub fn current_snapshot(&self) -> Option<Timestamp> {
+        self.snapshot
+    }
+
+    /// The same, but takes the snapshot now if there is none. Under READ COMMITTED outside a
+    /// statement, each call returns a new timestamp.
+    pub async fn snapshot(&mut self) -> Result<Timestamp, Error> {
+        if let Some(snapshot) = self.snapshot {
+            return Ok(snapshot);
+        }
+        let snapshot = self.new_snapshot().await?;
+        if self.keeps_snapshot() {
+            self.snapshot = Some(snapshot);
+        }
+        Ok(snapshot)
+    }
+
+    /// Ends the transaction without an effect. Its locks count as free at once; the messages that
+    /// remove them follow in the background.
+    pub fn rollback(self) {}
+
+    /// Whether later reads must agree with the next one.
+    pub(super) fn keeps_snapshot(&self) -> bool {
+        self.isolation != Isolation::ReadCommitted || self.statement.is_some()
+    }
+
+    /// The snapshot after which locked and written keys must not have changed.
+    pub(super) fn conflict_snapshot(&self) -> Option<Timestamp> {
+        self.snapshot.filter(|_| self.isolation != Isolation::ReadCommitted)
+    }
+
+    pub(super) async fn new_snapshot(&mut self) -> Result<Timestamp, Error> {
+        let snapshot = self.node.environment.timestamp().await?;
+        if self.start.is_none() {
+            self.set_start(snapshot);
+        }
+        Ok(snapshot)
+    }
+
+    pub(super) async fn start(&mut self) -> Result<Timestamp, Error> {
+        if let Some(start) = self.start {
+            return Ok(start);
+        }
+        let Some(recent) = self.node.environment.recent_timestamp() else {
+            return self.new_snapshot().await;
+        };
+        self.set_start(recent);
+        Ok(recent)
+    }
+
+    /// Replaces a start that the horizon has passed. Fails if anything depends on it.
+    pub(super) async fn renew_start(&mut self) -> Result<Timestamp, Error> {
+        let has_begun =
+            self.snapshot.is_some() || self.buffer.has_locks() || !self.spilled.is_empty();
+        if has_begun || self.progress.is_in_doubt {
+            return Err(Error::TooOld);
+        }
+        let start = self.node.environment.timestamp().await?;
+        self.set_start(start);
+        Ok(start)
+    }
+
+    fn set_start(&mut self, start: Timestamp) {
+        self.start = Some(start);
+        self.node.registry().register(self.id, start);
+    }
+
+    /// Fixes start and home. The transaction must have a lock or a write.
+    pub(super) async fn fix_meta(&mut self) -> Result<TransactionMeta, Error> {
+        self.start().await?;
+        if self.home.is_none() {
+            self.home = self.buffer.keys().next().cloned();
+        }
+        Ok(self.meta().expect("the buffer has a key, or a spill has fixed the home"))
+    }
+
+    pub(super) fn meta(&self) -> Option<TransactionMeta> {
+        Some(TransactionMeta { id: self.id, start: self.start?, home: self.home.clone()? })
+    }
+
+    pub(super) fn take_sequence(&mut self) -> Sequence {
+        let sequence = self.next_sequence;
+        self.next_sequence = sequence.next();
+        sequence
+    }
+}
+
+pub(super) fn check_key(key: &[u8]) -> Result<(), Error> {
+    if key.len() > KEY_BYTES_MAX {
+        return Err(Limit::Key(key.len()).into());
+    }
+    if key >= KEY_END { Err(Error::ReservedKey) } else { Ok(()) }
+}

@@ -1,0 +1,358 @@
+//! Locks and writes.
+
+use bytes::Bytes;
+use quorate_range_mvcc::{Change, Expect, LockMode, Row, Sequence, Step, VALUE_BYTES_MAX};
+use quorate_range_placement::Span;
+
+use super::cleanup::Leftovers;
+use super::transaction::{Footprint, check_key};
+use super::{Isolation, Transaction};
+use crate::call::Call;
+use crate::message::{Confirm, Grant, LockRequest, Operation, Reply, Want};
+use crate::{Conflict, Error, Limit, Ticket};
+
+/// What to do if another transaction holds a conflicting lock.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Wait {
+    /// Wait in the queue, up to the transaction's lock timeout.
+    #[default]
+    Block,
+    /// Wait for at most this many milliseconds, then fail.
+    TimeoutMs(u64),
+    /// Fail at once: NOWAIT.
+    NoWait,
+    /// Return [`Locked::Skipped`]: SKIP LOCKED.
+    SkipLocked,
+}
+
+/// The result of a lock request.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Locked {
+    /// The key is locked, and has this row.
+    Row(Row),
+    /// The key is locked, and has no row.
+    Absent,
+    /// Another transaction holds the key. Only with [`Wait::SkipLocked`].
+    Skipped,
+}
+
+impl Locked {
+    /// The locked row.
+    pub fn into_row(self) -> Option<Row> {
+        match self {
+            Self::Row(row) => Some(row),
+            Self::Absent | Self::Skipped => None,
+        }
+    }
+}
+
+/// What a bulk write does with a key that has a row.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Existing {
+    /// Replaces the row.
+    Replace,
+    /// Fails with [`Error::Duplicate`].
+    Refuse,
+}
+
+/// Why a transaction takes a lock.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Purpose {
+    /// The client gets the row.
+    Read,
+    /// The client changes the row, if there is one.
+    Modify,
+    /// The key must have no row.
+    Insert,
+    /// The row does not matter.
+    Overwrite,
+}
+
+impl Transaction {
+    /// Locks a present or absent key until the transaction ends, and returns its newest row, counting
+    /// all own writes. Above READ COMMITTED, it fails if the row has changed since the snapshot.
+    /// `KeyShare` tolerates changes under `NoKeyUpdate`, and then returns the row of the snapshot.
+    pub async fn lock(
+        &mut self,
+        key: impl Into<Bytes>,
+        mode: LockMode,
+        wait: Wait,
+    ) -> Result<Locked, Error> {
+        match self.take_lock(&key.into(), mode, wait, Purpose::Read).await {
+            Ok(row) => Ok(row.map_or(Locked::Absent, Locked::Row)),
+            Err(Error::LockNotAvailable(_)) if wait == Wait::SkipLocked => Ok(Locked::Skipped),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Like `lock`, for a row that the caller will change. It saves the leader's barrier. So a deposed
+    /// leader can return an outdated row, and then the commit fails.
+    pub async fn lock_for_write(
+        &mut self,
+        key: impl Into<Bytes>,
+        mode: LockMode,
+    ) -> Result<Option<Row>, Error> {
+        self.take_lock(&key.into(), mode, Wait::Block, Purpose::Modify).await
+    }
+
+    /// Locks a key with `NoKeyUpdate`, and creates or replaces its row. To exclude holders of
+    /// `KeyShare` too, lock it with `Update` first.
+    pub async fn put(
+        &mut self,
+        key: impl Into<Bytes>,
+        value: impl Into<Bytes>,
+    ) -> Result<(), Error> {
+        let (key, change) = (key.into(), put(value.into())?);
+        self.write_locked(key, LockMode::NoKeyUpdate, change, Purpose::Overwrite).await
+    }
+
+    /// Locks a key with `Update`, and creates its row. Fails with [`Error::Duplicate`] if the newest
+    /// version is a row, even if the snapshot does not show it.
+    pub async fn insert(
+        &mut self,
+        key: impl Into<Bytes>,
+        value: impl Into<Bytes>,
+    ) -> Result<(), Error> {
+        let (key, change) = (key.into(), put(value.into())?);
+        self.write_locked(key, LockMode::Update, change, Purpose::Insert).await
+    }
+
+    /// Locks a key with `Update`, and removes its row, if it has one.
+    pub async fn delete(&mut self, key: impl Into<Bytes>) -> Result<(), Error> {
+        self.write_locked(key.into(), LockMode::Update, Change::Delete, Purpose::Overwrite).await
+    }
+
+    /// Like `put`, but leaves the lock and all checks to the commit, so it usually sends no message.
+    /// If the buffer becomes full earlier, the write that finds it full reports their errors.
+    pub async fn put_blind(
+        &mut self,
+        key: impl Into<Bytes>,
+        value: impl Into<Bytes>,
+    ) -> Result<(), Error> {
+        let (key, change) = (key.into(), put(value.into())?);
+        self.write_blind(key, LockMode::NoKeyUpdate, change, Expect::Nothing).await
+    }
+
+    /// Like `insert`, but deferred as in `put_blind`.
+    pub async fn insert_blind(
+        &mut self,
+        key: impl Into<Bytes>,
+        value: impl Into<Bytes>,
+    ) -> Result<(), Error> {
+        let (key, change) = (key.into(), put(value.into())?);
+        self.write_blind(key, LockMode::Update, change, Expect::Absent).await
+    }
+
+    /// Like `delete`, but deferred as in `put_blind`.
+    pub async fn delete_blind(&mut self, key: impl Into<Bytes>) -> Result<(), Error> {
+        self.write_blind(key.into(), LockMode::Update, Change::Delete, Expect::Nothing).await
+    }
+
+    /// Writes pairs of key and value blindly. Ranges store their intents in batches, so each row costs
+    /// one write in the engine. Keys should ascend, also from call to call; other orders are slower.
+    /// After an error, some rows may be written: roll back the statement.
+    pub async fn write_sorted(
+        &mut self,
+        rows: impl IntoIterator<Item = (Bytes, Bytes)>,
+        existing: Existing,
+    ) -> Result<(), Error> {
+        for (key, value) in rows {
+            match existing {
+                Existing::Replace => self.put_blind(key, value).await?,
+                Existing::Refuse => self.insert_blind(key, value).await?,
+            }
+            self.buffer.is_bulk = true;
+        }
+        Ok(())
+    }
+
+    /// Turns all buffered steps into intents now, and reports the errors of deferred checks. The
+    /// locks then survive a failover. The commit needs one more round.
+    pub async fn flush(&mut self) -> Result<(), Error> {
+        if self.buffer.is_empty() { Ok(()) } else { Box::pin(self.spill()).await }
+    }
+
+    /// Comes before each step, so that a call that fails here has added nothing.
+    async fn make_room(&mut self, key: &[u8]) -> Result<(), Error> {
+        if self.is_read_only {
+            return Err(Error::ReadOnly);
+        }
+        check_key(key)?;
+        if self.buffer.bytes() >= self.node.config.buffer_bytes_max {
+            self.flush().await?;
+            self.node.stats().spills += 1;
+        }
+        Ok(())
+    }
+
+    async fn write_blind(
+        &mut self,
+        key: Bytes,
+        mode: LockMode,
+        change: Change,
+        expect: Expect,
+    ) -> Result<(), Error> {
+        self.make_room(&key).await?;
+        let sequence = self.take_sequence();
+        self.push(key, Step { sequence, mode, change, expect });
+        Ok(())
+    }
+
+    async fn write_locked(
+        &mut self,
+        key: Bytes,
+        mode: LockMode,
+        change: Change,
+        purpose: Purpose,
+    ) -> Result<(), Error> {
+        if purpose == Purpose::Insert || self.buffer.lock(&key, mode).is_none() {
+            self.take_lock(&key, mode, Wait::Block, purpose).await?;
+        } else {
+            self.make_room(&key).await?;
+        }
+        let sequence = self.take_sequence();
+        self.push(key, Step { sequence, mode, change, expect: Expect::Nothing });
+        Ok(())
+    }
+
+    fn push(&mut self, key: Bytes, step: Step) {
+        self.buffer.push(key, step, || self.boundaries.sequences());
+    }
+
+    async fn take_lock(
+        &mut self,
+        key: &Bytes,
+        mode: LockMode,
+        wait: Wait,
+        purpose: Purpose,
+    ) -> Result<Option<Row>, Error> {
+        self.make_room(key).await?;
+        if self.isolation != Isolation::ReadCommitted {
+            self.snapshot().await?;
+        }
+        if let Some(held) = self.buffer.lock(key, mode) {
+            if let Some(change) = self.buffer.write(key, self.next_sequence) {
+                let row = Row::written(key, change);
+                let is_duplicate = purpose == Purpose::Insert && row.is_some();
+                return if is_duplicate { Err(Error::Duplicate(key.clone())) } else { Ok(row) };
+            }
+            // This only fetches the row again. The step keeps what its first grant saw, since the
+            // lock may have been lost and regained in between.
+            let ticket = Ticket { id: self.id, sequence: held.sequence, mode: held.mode };
+            return Ok(self.obtain(key, ticket, wait, purpose).await?.row);
+        }
+
+        let sequence = self.take_sequence();
+        let ticket = Ticket { id: self.id, sequence, mode };
+        let mut pending = PendingLock { transaction: self, sequence, key: Some(key.clone()) };
+        let result = pending.transaction.obtain(key, ticket, wait, purpose).await;
+        if matches!(result, Ok(_) | Err(Error::LockNotAvailable(_))) {
+            pending.key = None;
+        }
+        drop(pending);
+        // The leader has already withdrawn this ticket, but a late request could bring it back.
+        if matches!(result, Err(Error::LockNotAvailable(_))) {
+            self.undo(sequence..sequence.next(), Leftovers::default());
+        }
+        let grant = result?;
+        if grant.was_contended {
+            self.home.get_or_insert_with(|| key.clone());
+        }
+        self.progress.footprint = Footprint::Locks;
+        let expect = Expect::Seen(grant.seen);
+        self.push(key.clone(), Step { sequence, mode, change: Change::Lock, expect });
+        Ok(grant.row)
+    }
+
+    /// Gets a grant, completes its row, and checks it against the purpose and the snapshot.
+    async fn obtain(
+        &mut self,
+        key: &Bytes,
+        ticket: Ticket,
+        wait: Wait,
+        purpose: Purpose,
+    ) -> Result<Grant, Error> {
+        let want = Want { key: key.clone(), ticket };
+        let mut grant = self.request_lock(want, wait, purpose).await?;
+        if let Some(change) = self.buffer.write(key, self.next_sequence) {
+            grant.row = Row::written(key, change);
+        }
+        let has_changed = self.conflict_snapshot().is_some_and(|snapshot| grant.changed > snapshot);
+        let is_duplicate = purpose == Purpose::Insert && grant.row.is_some();
+        // A duplicate must not contradict what a serializable transaction has read.
+        if has_changed && (!is_duplicate || self.reads.contains(key)) {
+            return Err(Conflict::Write(key.clone()).into());
+        }
+        if purpose != Purpose::Overwrite {
+            self.note_read(Span::of_key(key));
+        }
+        if is_duplicate {
+            return Err(Error::Duplicate(key.clone()));
+        }
+        // This mode admits writers, so the granted version can be outdated, or after the snapshot.
+        if ticket.mode == LockMode::KeyShare {
+            grant.row = Box::pin(self.get_latest(key.clone())).await?;
+        }
+        Ok(grant)
+    }
+
+    async fn request_lock(
+        &mut self,
+        want: Want,
+        wait: Wait,
+        purpose: Purpose,
+    ) -> Result<Grant, Error> {
+        let own = self.spilled.contains(&want.key).then(|| self.own_writes(self.next_sequence));
+        let confirm = match purpose {
+            Purpose::Overwrite => Confirm::Never,
+            // A deposed leader can lack own intents. A savepoint can undo the step, with its check.
+            _ if own.is_some() || self.boundaries.has_savepoint() => Confirm::Always,
+            Purpose::Read => Confirm::Always,
+            Purpose::Modify => Confirm::IfAbsent,
+            Purpose::Insert => Confirm::IfPresent,
+        };
+        let own = own.filter(|_| purpose != Purpose::Overwrite);
+        let wait_ms = match wait {
+            Wait::Block => self.lock_timeout_ms,
+            Wait::TimeoutMs(ms) => Some(ms),
+            Wait::NoWait | Wait::SkipLocked => Some(0),
+        };
+        let mut request = LockRequest { want, start: self.start().await?, own, confirm };
+        let node = self.node.clone();
+        let mut call = Call::locking(&node, self.id, wait_ms);
+        let mut reply = call.send(&request.want.key, &Operation::Lock(request.clone())).await;
+        if matches!(reply, Err(Error::TooOld)) {
+            request.start = self.renew_start().await?;
+            reply = call.send(&request.want.key, &Operation::Lock(request.clone())).await;
+        }
+        match reply? {
+            Reply::Grant(grant) => self.confirm_intents(request.own.as_ref()).await.map(|()| grant),
+            other => Err(other.into_error()),
+        }
+    }
+}
+
+/// Withdraws a ticket whose request has failed, or whose future was dropped.
+struct PendingLock<'a> {
+    transaction: &'a mut Transaction,
+    sequence: Sequence,
+    /// `None` once there is nothing to withdraw.
+    key: Option<Bytes>,
+}
+
+impl Drop for PendingLock<'_> {
+    fn drop(&mut self) {
+        if let Some(key) = self.key.take() {
+            let leftovers = Leftovers { locks: vec![key], ..Leftovers::default() };
+            self.transaction.undo(self.sequence..self.sequence.next(), leftovers);
+        }
+    }
+}
+
+fn put(value: Bytes) -> Result<Change, Limit> {
+    if value.len() > VALUE_BYTES_MAX {
+        Err(Limit::Value(value.len()))
+    } else {
+        Ok(Change::Put(value))
+    }
+}

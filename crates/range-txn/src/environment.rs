@@ -1,0 +1,152 @@
+//! What transactions need from the node that hosts them.
+
+use std::sync::Arc;
+
+use quorate_engine::View;
+use quorate_range_mvcc::{Command, Outcome, RangeState, StorageError, Store};
+use quorate_range_placement::{
+    Descriptor, NodeNumber, Process, RangeId, Redirect, Route, Timestamp, Unavailable, Witness,
+};
+
+use crate::{Request, Response};
+
+/// A future that can move between threads.
+pub type Task<T> = futures_util::future::BoxFuture<'static, T>;
+
+/// Time, tasks, the network, and the node's Raft groups.
+///
+/// Methods act when they are called, not when their future is polled. They never block and never
+/// call back, so the caller may hold a mutex.
+pub trait Environment: Send + Sync + 'static {
+    /// This run of this node.
+    fn process(&self) -> Process;
+
+    /// A monotonic clock.
+    fn now_ms(&self) -> u64;
+
+    /// Ready after this time.
+    fn sleep(&self, ms: u64) -> Task<()>;
+
+    /// Runs a task to its end.
+    fn spawn(&self, task: Task<()>);
+
+    /// A unique timestamp above all that were handed out anywhere before this call. Calls on one
+    /// node get rising timestamps in call order. Retries for 3 s.
+    fn timestamp(&self) -> Task<Result<Timestamp, Unavailable>>;
+
+    /// Some timestamp that was handed out at most a few seconds ago.
+    fn recent_timestamp(&self) -> Option<Timestamp>;
+
+    /// A route whose descriptor contains the key. Usually ready at once.
+    fn locate(&self, key: &[u8]) -> Task<Result<Route, Unavailable>>;
+
+    /// Corrects a route. The redirect is empty if the node was unreachable.
+    fn reroute(&self, failed: &Route, redirect: &Redirect);
+
+    /// Describes a range that did not answer.
+    fn unavailable(&self, descriptor: &Descriptor) -> Unavailable;
+
+    /// Runs [`Transactions::serve`](crate::Transactions::serve) on a node, at most once.
+    ///
+    /// Has no timeout. Fails if a frame is lost, or the peer restarts or is silent for 500 ms. A
+    /// failed call may have run, or may still run. Dropping the future cancels nothing. Request and
+    /// response have at most 8 MiB each.
+    fn call(&self, node: NodeNumber, request: Request) -> Task<Result<Response, Unreachable>>;
+
+    /// False after a closed connection, another boot, or 500 ms of silence.
+    fn is_alive(&self, process: Process) -> bool;
+
+    /// The current term of this node's replica.
+    fn witness(&self, range: RangeId) -> Option<Witness>;
+
+    /// This node's leadership. A term ends here before `view` shows an entry of a later term.
+    fn leadership(&self, range: RangeId) -> Option<Leadership>;
+
+    /// All leaderships of this node.
+    fn led_ranges(&self) -> Vec<Leadership>;
+
+    /// What this node knows about a range and its leader.
+    fn redirect(&self, range: RangeId) -> Redirect;
+
+    /// A Raft read in this term, ready once its index is applied here. Needs no message if the
+    /// witness completes a quorum. Fails within about 2 s without a quorum.
+    fn barrier(
+        &self,
+        leadership: &Leadership,
+        witness: Option<Witness>,
+    ) -> Task<Result<(), Deposed>>;
+
+    /// Appends an entry, in call order within a range. Ready once `view` shows its effect.
+    fn propose(
+        &self,
+        leadership: &Leadership,
+        command: Command,
+        urgency: Urgency,
+    ) -> Task<Result<Outcome, ProposeError>>;
+
+    /// `None` if the replica is absent, or a snapshot is replacing it.
+    fn view(&self, range: RangeId) -> Option<RangeView>;
+
+    /// Stops the node, because a read failed.
+    fn storage_failed(&self, error: StorageError);
+}
+
+/// This node leads the range, and has applied an entry of this term. May be outdated at any moment.
+#[derive(Clone, Debug)]
+pub struct Leadership {
+    /// The range.
+    pub descriptor: Arc<Descriptor>,
+    /// The Raft term.
+    pub term: u64,
+}
+
+/// A replica at one moment of the apply order.
+pub struct RangeView {
+    /// Its rows.
+    pub data: View,
+    /// Its descriptor.
+    pub descriptor: Descriptor,
+    /// The rest of its state.
+    pub state: RangeState,
+}
+
+impl RangeView {
+    /// Typed access to its rows.
+    pub fn store(&self) -> Store<'_, &View> {
+        Store::new(&self.data, &self.descriptor.span, &self.state)
+    }
+}
+
+/// When an entry is written. The order within a range does not depend on it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Urgency {
+    /// At once.
+    Now,
+    /// With the node's next write, or after 10 ms.
+    Lazy,
+}
+
+/// Why a proposal has no outcome.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ProposeError {
+    /// No effect: the term or the generation has changed.
+    Moved,
+    /// No effect: the node is overloaded.
+    Busy,
+    /// No effect: a disk is full.
+    DiskFull {
+        /// The disk's node.
+        node: NodeNumber,
+    },
+    /// The term ended, and the entry may still be applied. `leadership` no longer returns that term,
+    /// and its later barriers fail.
+    Unknown,
+}
+
+/// The node cannot confirm that it leads in this term.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Deposed;
+
+/// A call has no answer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Unreachable;

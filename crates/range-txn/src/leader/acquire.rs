@@ -1,0 +1,174 @@
+//! Takes locks. A lock is free when neither the table nor a stored intent conflicts with it.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use futures_channel::oneshot::{Canceled, Receiver};
+use quorate_range_mvcc::{Claim, Decision, Row, TransactionId};
+use quorate_range_placement::Span;
+
+use super::{Leader, Ticket};
+use crate::RangeView;
+use crate::message::{Confirm, Failure, Grant, LockRequest, Want};
+
+pub(super) struct Acquired {
+    /// Taken after the last grant.
+    view: RangeView,
+    /// Conflicting intents that block nothing, because their transactions have ended.
+    pub(super) decided: BTreeMap<TransactionId, DecidedIntents>,
+    was_contended: bool,
+}
+
+pub(super) struct DecidedIntents {
+    pub(super) decision: Decision,
+    pub(super) keys: Vec<Bytes>,
+}
+
+struct Queued {
+    index: usize,
+    granted: Receiver<()>,
+}
+
+impl Want {
+    /// The locks of claims. Each is the first step with the strongest mode: if the transaction took
+    /// a lock before it wrote, the table already has that ticket.
+    pub(crate) fn of_claims(id: TransactionId, claims: &[Claim]) -> Vec<Self> {
+        let want = |claim: &Claim| {
+            let step = claim.steps.iter().rev().max_by_key(|step| step.mode)?;
+            let ticket = Ticket { id, sequence: step.sequence, mode: step.mode };
+            Some(Self { key: claim.key.clone(), ticket })
+        };
+        claims.iter().filter_map(want).collect()
+    }
+}
+
+impl Leader<'_> {
+    pub(super) async fn lock(&self, request: &LockRequest) -> Result<Grant, Failure> {
+        if request.confirm != Confirm::Always {
+            let grant = self.grant(request).await?;
+            let unchecked =
+                if grant.row.is_some() { Confirm::IfPresent } else { Confirm::IfAbsent };
+            if request.confirm != unchecked {
+                return Ok(grant);
+            }
+        }
+        self.barrier(&[Span::of_key(&request.want.key)]).await?;
+        self.grant(request).await
+    }
+
+    async fn grant(&self, request: &LockRequest) -> Result<Grant, Failure> {
+        let Want { key, ticket } = &request.want;
+        let Acquired { view, decided, was_contended } =
+            self.acquire(std::slice::from_ref(&request.want)).await?;
+        if request.start < view.state.horizon() {
+            return Err(Failure::TooOld);
+        }
+        let mut state = self.stored(view.store().key_state(key))?;
+        for (id, intents) in &decided {
+            state.assume(*id, &intents.decision);
+        }
+        let row = match request.own.as_ref().and_then(|own| own.last(&state)) {
+            Some(change) => Row::written(key, change),
+            None => Row::committed(key, state.newest().clone()),
+        };
+        let (seen, changed) = (state.seen(ticket.mode), state.changed(ticket.mode));
+        Ok(Grant { row, seen, changed, was_contended })
+    }
+
+    /// Takes the locks in order. The locks that it got stay, even if it fails.
+    pub(super) async fn acquire(&self, mut wants: &[Want]) -> Result<Acquired, Failure> {
+        let deadline_ms = self.node.now_ms().saturating_add(self.header.wait_ms);
+        let (mut decided, mut was_contended) = (BTreeMap::new(), false);
+        loop {
+            // The table comes before the view. A holder leaves the table only after its intent is
+            // visible, so this order cannot miss both.
+            let queued = self.take_tickets(wants)?;
+            let view = self.view()?;
+            let granted = queued.as_ref().map_or(wants.len(), |queued| queued.index);
+            let yielded = self.yield_to_intents(&view, &wants[..granted], &mut decided)?;
+            if yielded.is_none() && queued.is_none() {
+                if was_contended {
+                    self.node.stats().lock_waits += 1;
+                }
+                return Ok(Acquired { view, decided, was_contended });
+            }
+            drop(view);
+            was_contended = true;
+            wants = &wants[yielded.unwrap_or(granted)..];
+            match queued.filter(|_| yielded.is_none()) {
+                Some(queued) => self.wait(&wants[0], queued.granted, deadline_ms).await?,
+                // An intent without a lock in the table is often left over, so ask at once.
+                None => self.examine_blockers(&wants[0]).await?,
+            }
+        }
+    }
+
+    fn take_tickets(&self, wants: &[Want]) -> Result<Option<Queued>, Failure> {
+        let mut tables = self.node.tables();
+        // Under the mutex, so that no ticket arrives after the locks have left this node.
+        self.check_leadership()?;
+        if tables.is_gated(&self.leadership.descriptor.span, self.node.now_ms()) {
+            return Err(Failure::Retry);
+        }
+        if wants.first().is_some_and(|want| tables.decision(want.ticket.id).is_some()) {
+            return Err(Failure::Ended);
+        }
+        Ok(wants.iter().enumerate().find_map(|(index, want)| {
+            Some(Queued { index, granted: tables.locks.acquire(&want.key, want.ticket)? })
+        }))
+    }
+
+    /// Gives back each grant that conflicts with an undecided intent. Returns the index of the first.
+    fn yield_to_intents(
+        &self,
+        view: &RangeView,
+        granted: &[Want],
+        decided: &mut BTreeMap<TransactionId, DecidedIntents>,
+    ) -> Result<Option<usize>, Failure> {
+        let mut store = view.store();
+        let mut first = None;
+        for (index, Want { key, ticket }) in granted.iter().enumerate() {
+            for intent in self.stored(store.intents(key))? {
+                let id = intent.owner.id;
+                if id == ticket.id || !intent.blocks(ticket.mode) {
+                    continue;
+                }
+                let mut tables = self.node.tables();
+                if let Some(decision) = tables.decision(id).cloned() {
+                    decided.entry(id).or_insert(DecidedIntents { decision, keys: Vec::new() });
+                }
+                match decided.get_mut(&id) {
+                    // Keys after a yielded one come here again.
+                    Some(intents) => intents.keys.extend(first.is_none().then(|| key.clone())),
+                    None => {
+                        tables.locks.yield_to(key, *ticket, &intent);
+                        first.get_or_insert(index);
+                    }
+                }
+            }
+        }
+        Ok(first)
+    }
+
+    async fn wait(
+        &self,
+        want: &Want,
+        mut granted: Receiver<()>,
+        deadline_ms: u64,
+    ) -> Result<(), Failure> {
+        if self.node.now_ms() < deadline_ms
+            && let Some(result) = self.node.until(deadline_ms, &mut granted).await
+        {
+            return result.map_err(|Canceled| Failure::Retry);
+        }
+        // The message that frees the lock may be lost, or still on its way.
+        self.examine_blockers(want).await?;
+        if granted.try_recv().map_err(|Canceled| Failure::Retry)?.is_some() {
+            return Ok(());
+        }
+        if self.header.wait_ms == 0 {
+            self.node.tables().locks.withdraw(&want.key, want.ticket);
+        }
+        Err(Failure::Queued(want.key.clone()))
+    }
+}

@@ -1,0 +1,278 @@
+//! Row locks with first-come queues.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use futures_channel::oneshot::{self, Receiver, Sender};
+use quorate_range_mvcc::{Intent, LockMode, Sequence, TransactionId, TransactionMeta, Void};
+use quorate_range_placement::Span;
+use serde::{Deserialize, Serialize};
+
+/// The locks of all ranges that a node leads. It is ordered by key, so a split moves nothing.
+///
+/// - Locks decide only who waits. The log checks every commit, so a lost lock causes no anomaly.
+/// - A place in a queue belongs to a ticket, not to a request. It outlasts retries and redirects.
+/// - Every waiter conflicts with a holder or with an earlier waiter.
+#[derive(Debug, Default)]
+pub struct LockTable {
+    locks: BTreeMap<Bytes, Lock>,
+    owners: BTreeMap<TransactionId, Owner>,
+}
+
+/// One lock or upgrade of a transaction.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Ticket {
+    /// The transaction.
+    pub id: TransactionId,
+    /// A rollback of this sequence ends the ticket.
+    pub sequence: Sequence,
+    /// Its strength.
+    pub mode: LockMode,
+}
+
+impl Ticket {
+    fn conflicts_with(&self, other: &Self) -> bool {
+        self.id != other.id && self.mode.conflicts_with(other.mode)
+    }
+}
+
+/// A lock on its way to another leader.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MovedLock {
+    /// Its key.
+    pub key: Bytes,
+    /// The granted tickets.
+    pub holders: Vec<Ticket>,
+    /// The waiting tickets, in order.
+    pub queue: Vec<Ticket>,
+}
+
+#[derive(Debug, Default)]
+struct Owner {
+    /// Where it holds or waits.
+    keys: BTreeSet<Bytes>,
+    /// Known once a waiter has found one of its intents.
+    meta: Option<TransactionMeta>,
+}
+
+#[derive(Debug, Default)]
+struct Lock {
+    holders: Vec<Ticket>,
+    queue: Vec<Waiter>,
+}
+
+#[derive(Debug)]
+struct Waiter {
+    ticket: Ticket,
+    granted: Option<Sender<()>>,
+}
+
+impl LockTable {
+    /// Grants the ticket and returns `None`, or queues it. The receiver reports the grant. It is
+    /// cancelled if the ticket leaves the queue, or another request takes the ticket over.
+    pub fn acquire(&mut self, key: &Bytes, ticket: Ticket) -> Option<Receiver<()>> {
+        let lock = self.enter(key, ticket.id);
+        if lock.holders.contains(&ticket) {
+            return None;
+        }
+        let queued = lock.queue.iter().position(|waiter| waiter.ticket == ticket);
+        if queued.is_none() && lock.obstacles(ticket, lock.queue.len()).next().is_none() {
+            lock.hold(ticket);
+            // The transaction's other tickets have just become upgrades.
+            lock.promote();
+            return None;
+        }
+        let place = queued.unwrap_or_else(|| lock.enqueue(ticket));
+        let (sender, receiver) = oneshot::channel();
+        lock.queue[place].granted = Some(sender);
+        Some(receiver)
+    }
+
+    /// Makes the owner of a stored intent a holder. Takes back the conflicting grant of `ticket`, and
+    /// puts it first in the queue.
+    pub fn yield_to(&mut self, key: &Bytes, ticket: Ticket, intent: &Intent) {
+        let id = intent.owner.id;
+        self.owners.entry(id).or_default().meta = Some(intent.owner.clone());
+        let lock = self.enter(key, id);
+        for step in &intent.steps {
+            lock.hold(Ticket { id, sequence: step.sequence, mode: step.mode });
+        }
+        if lock.holders.contains(&ticket) {
+            lock.holders.retain(|holder| *holder != ticket);
+            lock.queue.insert(0, Waiter { ticket, granted: None });
+        }
+        lock.promote();
+    }
+
+    /// Ends one ticket.
+    pub fn withdraw(&mut self, key: &Bytes, ticket: Ticket) {
+        self.remove(key, ticket.id, |other| *other == ticket);
+    }
+
+    /// Ends all tickets of a transaction.
+    pub fn release(&mut self, id: TransactionId) {
+        for key in self.owners.remove(&id).unwrap_or_default().keys {
+            self.remove(&key, id, |_| true);
+        }
+    }
+
+    /// Ends the void tickets of a transaction, which restores its earlier modes.
+    pub fn undo(&mut self, id: TransactionId, void: &Void) {
+        for key in self.owners.get(&id).map(|owner| owner.keys.clone()).unwrap_or_default() {
+            self.remove(&key, id, |ticket| void.contains(ticket.sequence));
+        }
+    }
+
+    /// Frees the memory of tickets that an intent has replaced, unless the key has a queue.
+    pub fn forget(&mut self, key: &Bytes, id: TransactionId, through: Sequence) {
+        if self.locks.get(key).is_some_and(|lock| lock.queue.is_empty()) {
+            self.remove(key, id, |ticket| ticket.sequence <= through);
+        }
+    }
+
+    /// The transactions that this one waits for at a key.
+    ///
+    /// Leaves out an earlier waiter whose mode is not stronger. Everything that blocks it blocks this
+    /// transaction too, so ending its wait would break no deadlock.
+    pub fn blockers(&self, key: &[u8], id: TransactionId) -> Vec<TransactionId> {
+        let Some(lock) = self.locks.get(key) else { return Vec::new() };
+        let mut blockers = BTreeSet::new();
+        for (place, Waiter { ticket, .. }) in lock.queue.iter().enumerate() {
+            if ticket.id == id {
+                let counts =
+                    |other: &&Ticket| other.mode > ticket.mode || lock.holders.contains(other);
+                blockers
+                    .extend(lock.obstacles(*ticket, place).filter(counts).map(|other| other.id));
+            }
+        }
+        Vec::from_iter(blockers)
+    }
+
+    /// The granted tickets of a key, then the waiting ones.
+    pub fn tickets(&self, key: &[u8]) -> impl Iterator<Item = &Ticket> {
+        self.locks.get(key).into_iter().flat_map(Lock::tickets)
+    }
+
+    /// The transactions that hold or wait.
+    pub fn owners(&self) -> impl Iterator<Item = TransactionId> {
+        self.owners.keys().copied()
+    }
+
+    /// Where the transaction's record is, if a waiter has found one of its intents.
+    pub fn meta(&self, id: TransactionId) -> Option<&TransactionMeta> {
+        self.owners.get(&id)?.meta.as_ref()
+    }
+
+    /// The number of locked keys.
+    pub fn key_count(&self) -> usize {
+        self.locks.len()
+    }
+
+    /// Whether a key of the span is locked.
+    pub fn has_any(&self, span: &Span) -> bool {
+        self.locks.range::<Bytes, _>(&span.start..&span.end).next().is_some()
+    }
+
+    /// Removes the locks of a span, and cancels their waits.
+    pub fn export(&mut self, span: &Span) -> Vec<MovedLock> {
+        let keys = span.start.clone()..span.end.clone();
+        let mut moved = Vec::new();
+        for (key, lock) in Vec::from_iter(self.locks.extract_if(keys, |_, _| true)) {
+            lock.tickets().for_each(|ticket| self.leave(&key, ticket.id));
+            let queue = lock.queue.iter().map(|waiter| waiter.ticket).collect();
+            moved.push(MovedLock { key, holders: lock.holders, queue });
+        }
+        moved
+    }
+
+    /// Adds a former leader's lock. If this table has granted the key meanwhile, both holders
+    /// continue, and the second commit fails.
+    pub fn import(&mut self, moved: &MovedLock) {
+        for ticket in &moved.holders {
+            let lock = self.enter(&moved.key, ticket.id);
+            lock.hold(*ticket);
+            lock.promote();
+        }
+        for ticket in &moved.queue {
+            self.acquire(&moved.key, *ticket);
+        }
+    }
+
+    fn enter(&mut self, key: &Bytes, id: TransactionId) -> &mut Lock {
+        self.owners.entry(id).or_default().keys.insert(key.clone());
+        self.locks.entry(key.clone()).or_default()
+    }
+
+    fn leave(&mut self, key: &Bytes, id: TransactionId) {
+        if let Some(owner) = self.owners.get_mut(&id) {
+            owner.keys.remove(key);
+            if owner.keys.is_empty() {
+                self.owners.remove(&id);
+            }
+        }
+    }
+
+    fn remove(&mut self, key: &Bytes, id: TransactionId, ends: impl Fn(&Ticket) -> bool) {
+        let Some(lock) = self.locks.get_mut(key) else { return };
+        let stays = |ticket: &Ticket| ticket.id != id || !ends(ticket);
+        lock.holders.retain(stays);
+        lock.queue.retain(|waiter| stays(&waiter.ticket));
+        lock.promote();
+        let has_left = lock.tickets().all(|ticket| ticket.id != id);
+        if lock.holders.is_empty() {
+            assert!(lock.queue.is_empty(), "a free lock has no waiter");
+            self.locks.remove(key);
+        }
+        if has_left {
+            self.leave(key, id);
+        }
+    }
+}
+
+impl Lock {
+    fn tickets(&self) -> impl Iterator<Item = &Ticket> {
+        self.holders.iter().chain(self.queue.iter().map(|waiter| &waiter.ticket))
+    }
+
+    fn is_upgrade(&self, ticket: Ticket) -> bool {
+        self.holders.iter().any(|holder| holder.id == ticket.id)
+    }
+
+    /// The tickets that keep this one waiting at a place in the queue. An upgrade ignores the queue,
+    /// whose waiters may be waiting for the upgrading transaction.
+    fn obstacles(&self, ticket: Ticket, place: usize) -> impl Iterator<Item = &Ticket> {
+        let ahead = if self.is_upgrade(ticket) { 0 } else { place };
+        let earlier = self.tickets().take(self.holders.len() + ahead);
+        earlier.filter(move |other| other.conflicts_with(&ticket))
+    }
+
+    fn hold(&mut self, ticket: Ticket) {
+        if !self.holders.contains(&ticket) {
+            self.holders.push(ticket);
+        }
+    }
+
+    fn enqueue(&mut self, ticket: Ticket) -> usize {
+        let place = if self.is_upgrade(ticket) {
+            self.queue.iter().take_while(|waiter| self.is_upgrade(waiter.ticket)).count()
+        } else {
+            self.queue.len()
+        };
+        self.queue.insert(place, Waiter { ticket, granted: None });
+        place
+    }
+
+    fn promote(&mut self) {
+        let is_free = |lock: &Self, place: usize| {
+            lock.obstacles(lock.queue[place].ticket, place).next().is_none()
+        };
+        while let Some(place) = (0..self.queue.len()).find(|place| is_free(self, *place)) {
+            let waiter = self.queue.remove(place);
+            self.hold(waiter.ticket);
+            if let Some(granted) = waiter.granted {
+                // If the request has ended, the next attempt finds the grant.
+                let _ = granted.send(());
+            }
+        }
+    }
+}

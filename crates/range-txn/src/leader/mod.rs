@@ -1,0 +1,114 @@
+//! The side of a range's leader: it grants locks, serves reads, and proposes commands.
+
+mod acquire;
+mod handover;
+mod lock_table;
+mod marks;
+mod read;
+mod recovery;
+mod sweep;
+mod tables;
+mod write;
+
+pub use lock_table::{LockTable, MovedLock, Ticket};
+use quorate_range_mvcc::{Command, Outcome, Refusal, StorageError};
+use quorate_range_placement::Redirect;
+pub(crate) use sweep::start_sweepers;
+pub(crate) use tables::Tables;
+
+use crate::message::{Failure, Header, Operation, Reply};
+use crate::node::Node;
+use crate::{Leadership, ProposeError, RangeView, Urgency};
+
+/// Serves one request, within one term and one generation of its range.
+pub(crate) struct Leader<'a> {
+    node: &'a Node,
+    leadership: Leadership,
+    header: Header,
+}
+
+impl<'a> Leader<'a> {
+    pub(crate) async fn serve(
+        node: &'a Node,
+        header: Header,
+        operation: Operation,
+    ) -> Result<Reply, Failure> {
+        let leadership = node.environment.leadership(header.range);
+        let Some(leadership) = leadership.filter(|led| operation.is_within(&led.descriptor.span))
+        else {
+            return Err(Failure::Redirect(node.environment.redirect(header.range)));
+        };
+        let leader = Self { node, leadership, header };
+        match operation {
+            Operation::Read(query) => leader.read(&query).await,
+            Operation::Record(meta) => leader.read_record(&meta).await,
+            Operation::Lock(request) => leader.lock(&request).await.map(Reply::Grant),
+            Operation::Reserve(wants) => leader.acquire(&wants).await.map(|_| Reply::DONE),
+            Operation::Release { id, verdict } => {
+                node.tables().learn(id, &verdict);
+                Ok(Reply::DONE)
+            }
+            Operation::CommitOne(commit) => leader.commit_one(commit).await.map(Reply::Outcome),
+            Operation::Prepare { prepare, stage } => {
+                leader.prepare(prepare, stage).await.map(Reply::Outcome)
+            }
+            Operation::Propose(command) => leader.conclude(command).await.map(Reply::Outcome),
+            Operation::Collection { span, horizon, phase } => {
+                Box::pin(leader.collect(&span, horizon, phase)).await
+            }
+        }
+    }
+
+    fn redirect(&self) -> Redirect {
+        self.node.environment.redirect(self.header.range)
+    }
+
+    fn moved(&self) -> Failure {
+        Failure::Redirect(self.redirect())
+    }
+
+    fn check_leadership(&self) -> Result<(), Failure> {
+        let epoch = |led: &Leadership| (led.term, led.descriptor.generation);
+        match self.node.environment.leadership(self.header.range) {
+            Some(now) if epoch(&now) == epoch(&self.leadership) => Ok(()),
+            _ => Err(self.moved()),
+        }
+    }
+
+    /// A view from the request's term and generation.
+    fn view(&self) -> Result<RangeView, Failure> {
+        let view = self.node.environment.view(self.header.range);
+        self.check_leadership()?;
+        let generation = self.leadership.descriptor.generation;
+        view.filter(|view| view.descriptor.generation == generation).ok_or_else(|| self.moved())
+    }
+
+    /// After a failed read, the node stops, and another replica must answer.
+    fn stored<T>(&self, result: Result<T, StorageError>) -> Result<T, Failure> {
+        result.map_err(|error| {
+            self.node.environment.storage_failed(error);
+            Failure::Redirect(Redirect::default())
+        })
+    }
+
+    /// Appends the entry at once, even if the future is dropped.
+    fn propose(
+        &self,
+        command: Command,
+        urgency: Urgency,
+    ) -> impl Future<Output = Result<Outcome, Failure>> {
+        let proposal = self.node.environment.propose(&self.leadership, command, urgency);
+        async move {
+            match proposal.await {
+                Ok(Outcome::Refused(Refusal::OutsideRange)) | Err(ProposeError::Moved) => {
+                    Err(self.moved())
+                }
+                Ok(Outcome::Refused(Refusal::Blocked(_) | Refusal::OutOfOrder))
+                | Err(ProposeError::Busy) => Err(Failure::Retry),
+                Ok(outcome) => Ok(outcome),
+                Err(ProposeError::DiskFull { node }) => Err(Failure::DiskFull(node)),
+                Err(ProposeError::Unknown) => Err(Failure::Interrupted(self.redirect())),
+            }
+        }
+    }
+}

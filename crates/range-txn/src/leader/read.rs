@@ -1,0 +1,88 @@
+//! Serves reads.
+
+use std::collections::BTreeMap;
+
+use quorate_range_mvcc::{Fate, Outcome, Query, TransactionMeta, is_single_key};
+use quorate_range_placement::{Span, Timestamp};
+
+use super::Leader;
+use crate::Deposed;
+use crate::message::{Failure, Reply};
+
+impl Leader<'_> {
+    /// Afterwards, a view has each write in these spans whose timestamp was handed out before the
+    /// request was sent, as a version or as an intent.
+    pub(super) async fn barrier(&self, spans: &[Span]) -> Result<(), Failure> {
+        let marks = self.node.tables().marks.watch(spans);
+        for mark in marks {
+            let _ = mark.await;
+        }
+        // A mark also ends with its term, when its entry can still commit. Then this fails.
+        let confirmed = self.node.environment.barrier(&self.leadership, self.header.witness);
+        confirmed.await.map_err(|Deposed| self.moved())
+    }
+
+    pub(super) async fn read(&self, query: &Query) -> Result<Reply, Failure> {
+        self.barrier(&query.spans).await?;
+        match (query.at, &query.spans[..]) {
+            (Some(snapshot), _) => self.read_at(query, snapshot).await,
+            (None, [span]) if is_single_key(span) => self.read_key(query),
+            (None, _) => self.read_quiet_spans(query),
+        }
+    }
+
+    pub(super) async fn read_record(&self, meta: &TransactionMeta) -> Result<Reply, Failure> {
+        self.barrier(&[]).await?;
+        Ok(Reply::Outcome(Outcome::Record(self.stored(self.view()?.store().record(meta))?)))
+    }
+
+    async fn read_at(&self, query: &Query, snapshot: Timestamp) -> Result<Reply, Failure> {
+        // All passes use one view, so new intents cannot starve the reader.
+        let view = self.view()?;
+        if snapshot < view.state.horizon() {
+            return Err(Failure::TooOld);
+        }
+        let mut fates = BTreeMap::new();
+        loop {
+            let unknown = match self.stored(view.store().read(query, &fates))? {
+                Ok(page) => return Ok(Reply::Page(page)),
+                Err(unknown) => unknown,
+            };
+            let jobs = Vec::from_iter(unknown.into_iter().map(|meta| async move {
+                self.node.fate(&meta, snapshot).await.map(|fate| (meta.id, fate))
+            }));
+            fates.extend(self.node.in_parallel(jobs).await?);
+        }
+    }
+
+    /// The newest version of one key was current at some moment of the request.
+    fn read_key(&self, query: &Query) -> Result<Reply, Failure> {
+        let view = self.view()?;
+        let mut fates = BTreeMap::new();
+        loop {
+            let unknown = match self.stored(view.store().read(query, &fates))? {
+                Ok(page) => return Ok(Reply::Page(page)),
+                Err(unknown) => unknown,
+            };
+            for meta in unknown {
+                let Some(decision) = self.node.tables().decision(meta.id).cloned() else {
+                    return Ok(Reply::NeedsTimestamp);
+                };
+                fates.insert(meta.id, Fate::Decided(decision));
+            }
+        }
+    }
+
+    /// The newest versions of several keys are a snapshot only if no commit on them is in progress.
+    /// Otherwise the read could see a commit, and miss one with a lower timestamp.
+    fn read_quiet_spans(&self, query: &Query) -> Result<Reply, Failure> {
+        let tables = self.node.tables();
+        if tables.marks.has_any(&query.spans) {
+            return Ok(Reply::NeedsTimestamp);
+        }
+        let view = self.view()?;
+        drop(tables);
+        let page = self.stored(view.store().read(query, &BTreeMap::new()))?;
+        Ok(page.map_or(Reply::NeedsTimestamp, Reply::Page))
+    }
+}

@@ -1,0 +1,134 @@
+//! Finds out what became of the transactions that block a request.
+
+use bytes::Bytes;
+use quorate_range_mvcc::{
+    Command, Decision, Fate, Record, Target, TransactionId, TransactionMeta, Verdict, Void,
+};
+use quorate_range_placement::Timestamp;
+
+use super::{Leader, Ticket};
+use crate::Error;
+use crate::call::Call;
+use crate::message::{Advice, Failure, Operation, Question, Reply, Status, Want};
+use crate::node::Node;
+
+impl Node {
+    /// Asks a transaction's coordinator. Returns `None` if that seems alive, but did not answer.
+    pub(crate) async fn status(&self, id: TransactionId) -> Option<Status> {
+        match self.ask_coordinator(id, Question::Status(id)).await {
+            Some(Reply::Status(status)) => Some(status),
+            _ => (!self.environment.is_alive(id.coordinator)).then_some(Status::Gone),
+        }
+    }
+
+    async fn ask_coordinator(&self, id: TransactionId, question: Question) -> Option<Reply> {
+        if !self.environment.is_alive(id.coordinator) {
+            return None;
+        }
+        self.ask(id.coordinator.node, question).await
+    }
+
+    /// Whether a reader at `snapshot` sees the intents of a transaction.
+    pub(super) async fn fate(
+        &self,
+        meta: &TransactionMeta,
+        snapshot: Timestamp,
+    ) -> Result<Fate, Failure> {
+        let id = meta.id;
+        if let Some(decision) = self.tables().decision(id) {
+            return Ok(Fate::Decided(decision.clone()));
+        }
+        let advice = match self.ask_coordinator(id, Question::Advice { id, snapshot }).await {
+            Some(Reply::Advice(advice)) => advice,
+            _ if self.environment.is_alive(id.coordinator) => Advice::Push,
+            _ => Advice::Abort,
+        };
+        let fate = match advice {
+            Advice::Known(fate) => fate,
+            Advice::Wait => return Err(Failure::Delayed),
+            Advice::Abort => Fate::Decided(self.settle(meta).await?),
+            Advice::Push => {
+                self.stats().pushes += 1;
+                self.ask_home(meta, Command::Push { meta: meta.clone(), after: snapshot }).await?
+            }
+        };
+        if let Fate::Decided(decision) = &fate {
+            self.tables().decide(id, decision);
+        }
+        Ok(fate)
+    }
+
+    /// Aborts a transaction unless it has committed, and frees its locks.
+    pub(super) async fn settle(&self, meta: &TransactionMeta) -> Result<Decision, Failure> {
+        if let Some(decision) = self.tables().decision(meta.id) {
+            return Ok(decision.clone());
+        }
+        let Fate::Decided(decision) = self.ask_home(meta, Command::Abort(meta.clone())).await?
+        else {
+            return Err(Failure::Retry);
+        };
+        self.tables().decide(meta.id, &decision);
+        self.stats().recoveries += 1;
+        Ok(decision)
+    }
+
+    async fn ask_home(&self, meta: &TransactionMeta, command: Command) -> Result<Fate, Failure> {
+        let call = Call::with_timeout(self, self.config.home_timeout_ms);
+        match call.record(&meta.home, Operation::Propose(command)).await {
+            Ok(Record::Pending { .. }) => Ok(Fate::Later),
+            Ok(Record::Decided(decision)) => Ok(Fate::Decided(decision)),
+            // Collection has resolved the intent since the caller saw it. A new view shows how.
+            Ok(Record::Forgotten) => {
+                self.tables().locks.release(meta.id);
+                Err(Failure::Retry)
+            }
+            Err(Error::Unavailable(unavailable)) => Err(Failure::Unavailable(unavailable)),
+            Err(Error::DiskFull(node)) => Err(Failure::DiskFull(node)),
+            Err(_) => Err(Failure::Retry),
+        }
+    }
+
+    /// Frees the locks of a transaction if it has ended. Otherwise returns what it has rolled back.
+    pub(super) async fn examine(&self, id: TransactionId) -> Result<Void, Failure> {
+        match self.status(id).await {
+            Some(Status::Active { undone, .. }) => return Ok(undone),
+            Some(Status::Decided(decision)) => self.tables().decide(id, &decision),
+            Some(Status::Gone) => {
+                let meta = self.tables().locks.meta(id).cloned();
+                if let Some(meta) = meta {
+                    self.settle(&meta).await?;
+                }
+                self.tables().locks.release(id);
+            }
+            None => {}
+        }
+        Ok(Void::default())
+    }
+}
+
+impl Leader<'_> {
+    /// Removes the tickets and intents that block a waiter without a reason.
+    pub(super) async fn examine_blockers(&self, want: &Want) -> Result<(), Failure> {
+        let blockers = self.node.tables().locks.blockers(&want.key, want.ticket.id);
+        let jobs =
+            Vec::from_iter(blockers.into_iter().map(|id| self.examine_blocker(&want.key, id)));
+        self.node.in_parallel(jobs).await.map(drop)
+    }
+
+    async fn examine_blocker(&self, key: &Bytes, id: TransactionId) -> Result<(), Failure> {
+        let undone = self.node.examine(id).await?;
+        {
+            let locks = &mut self.node.tables().locks;
+            let is_void = |ticket: &Ticket| ticket.id == id && undone.contains(ticket.sequence);
+            if !locks.tickets(key).any(is_void) {
+                return Ok(());
+            }
+            if locks.meta(id).is_none() {
+                locks.undo(id, &undone);
+                return Ok(());
+            }
+        }
+        let (verdict, target) = (Verdict::Undone(undone), Target::Keys(vec![key.clone()]));
+        self.conclude(Command::Resolve { id, verdict, target }).await.map(drop)
+    }
+}

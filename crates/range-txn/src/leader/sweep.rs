@@ -1,0 +1,185 @@
+//! Removes what no request comes across: abandoned locks and intents, and garbage.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Weak};
+
+use bytes::Bytes;
+use quorate_range_mvcc::{
+    Command, Direction, Outcome, Step, StoredKey, Target, TransactionId, TransactionMeta, Verdict,
+};
+use quorate_range_placement::{RangeId, Span, Timestamp};
+
+use super::Leader;
+use crate::Urgency;
+use crate::message::{CollectionPhase, Failure, Header, Reply, Status};
+use crate::node::Node;
+
+/// Two tasks, since a sweep can wait long for a range without a quorum.
+pub(crate) fn start_sweepers(node: &Arc<Node>) {
+    let (weak, interval_ms) = (Arc::downgrade(node), node.config.eviction_interval_ms);
+    node.environment.spawn(Box::pin(async move {
+        while let Some(node) = after(&weak, interval_ms).await {
+            node.evict_dead();
+        }
+    }));
+    let (weak, interval_ms) = (Arc::downgrade(node), node.config.sweep_interval_ms);
+    node.environment.spawn(Box::pin(async move {
+        let (mut owners, mut cursors) = (Vec::new(), BTreeMap::new());
+        while let Some(node) = after(&weak, interval_ms).await {
+            owners = node.sweep_locks(&owners).await;
+            cursors = node.sweep_intents(cursors).await;
+        }
+    }));
+}
+
+async fn after(node: &Weak<Node>, ms: u64) -> Option<Arc<Node>> {
+    let sleep = node.upgrade()?.environment.sleep(ms);
+    sleep.await;
+    node.upgrade()
+}
+
+impl Node {
+    /// Frees all tickets of dead nodes at once. Otherwise each dead waiter would get its turn.
+    fn evict_dead(&self) {
+        let locks = &mut self.tables().locks;
+        // A known intent blocks until its home has answered.
+        let is_dead = |id: &TransactionId| {
+            locks.meta(*id).is_none() && !self.environment.is_alive(id.coordinator)
+        };
+        for id in Vec::from_iter(locks.owners().filter(is_dead)) {
+            locks.release(id);
+        }
+    }
+
+    /// Examines the owners that the last sweep saw too. Returns the present ones.
+    async fn sweep_locks(&self, earlier: &[TransactionId]) -> Vec<TransactionId> {
+        let owners = Vec::from_iter(self.tables().locks.owners());
+        for id in &owners {
+            if earlier.binary_search(id).is_ok() {
+                // After a failure, the next sweep tries again.
+                let _ = self.examine(*id).await;
+            }
+        }
+        owners
+    }
+
+    /// Continues in each range where the last sweep stopped. Returns where this one stopped.
+    async fn sweep_intents(
+        &self,
+        mut cursors: BTreeMap<RangeId, Bytes>,
+    ) -> BTreeMap<RangeId, Bytes> {
+        let mut stops = BTreeMap::new();
+        for leadership in self.environment.led_ranges() {
+            let (range, mut span) = (leadership.descriptor.id, leadership.descriptor.span.clone());
+            span.start = cursors.remove(&range).unwrap_or(span.start);
+            let header = Header { range, witness: None, wait_ms: 0 };
+            let leader = Leader { node: self, leadership, header };
+            if !span.is_empty()
+                && let Ok(Some(stop)) = leader.sweep(span).await
+            {
+                stops.insert(range, stop);
+            }
+        }
+        stops
+    }
+}
+
+#[derive(Default)]
+struct IntentPage {
+    by_owner: BTreeMap<TransactionId, OwnedIntents>,
+    resume: Option<Bytes>,
+}
+
+struct OwnedIntents {
+    owner: TransactionMeta,
+    keys: Vec<Bytes>,
+}
+
+impl Leader<'_> {
+    /// Stops after the first page without abandoned intents, so a large open transaction costs little.
+    async fn sweep(&self, mut span: Span) -> Result<Option<Bytes>, Failure> {
+        loop {
+            let page = self.intent_page(&span)?;
+            let mut has_resolved = false;
+            for (id, intents) in page.by_owner {
+                match self.node.status(id).await {
+                    Some(Status::Decided(decision)) => self.node.tables().decide(id, &decision),
+                    Some(Status::Gone) => {}
+                    Some(Status::Active { .. }) | None => continue,
+                }
+                has_resolved |= self.settle_intents(intents).await.is_ok();
+            }
+            match page.resume {
+                Some(resume) if has_resolved => span.start = resume,
+                stop => return Ok(stop),
+            }
+        }
+    }
+
+    fn intent_page(&self, span: &Span) -> Result<IntentPage, Failure> {
+        let (view, config) = (self.view()?, &self.node.config);
+        let store = view.store();
+        let (mut page, mut bytes) = (IntentPage::default(), 0);
+        for (index, entry) in self.stored(store.scan_intents(span, Direction::Forward))?.enumerate()
+        {
+            let (key, intents) = self.stored(entry)?;
+            if index >= config.slice_keys_max || bytes >= config.slice_bytes_max {
+                page.resume = Some(key);
+                break;
+            }
+            for intent in intents {
+                bytes += key.len() + intent.steps.iter().map(Step::bytes).sum::<usize>();
+                let none = OwnedIntents { owner: intent.owner, keys: Vec::new() };
+                page.by_owner.entry(none.owner.id).or_insert(none).keys.push(key.clone());
+            }
+        }
+        Ok(page)
+    }
+
+    async fn settle_intents(&self, intents: OwnedIntents) -> Result<Outcome, Failure> {
+        let verdict = Verdict::Decided(self.node.settle(&intents.owner).await?);
+        let (id, target) = (intents.owner.id, Target::Keys(intents.keys));
+        self.propose(Command::Resolve { id, verdict, target }, Urgency::Lazy).await
+    }
+
+    pub(super) async fn collect(
+        &self,
+        span: &Span,
+        horizon: Timestamp,
+        phase: CollectionPhase,
+    ) -> Result<Reply, Failure> {
+        let find = |from: &StoredKey| {
+            let rows_max = self.node.config.slice_keys_max;
+            self.stored(self.view()?.store().find_garbage(span, horizon, from, rows_max))
+        };
+        let resume = match phase {
+            CollectionPhase::Survey => {
+                let page = find(&StoredKey::default())?;
+                page.garbage.into_iter().next().or(page.resume)
+            }
+            CollectionPhase::Fence => return self.fence(span, horizon).await.map(Reply::Outcome),
+            CollectionPhase::Delete { from } => {
+                let page = find(&from)?;
+                if !page.garbage.is_empty() {
+                    self.node.stats().collected_rows += page.garbage.len() as u64;
+                    let command = Command::Collect { horizon, garbage: page.garbage };
+                    self.propose(command, Urgency::Now).await?;
+                }
+                page.resume
+            }
+        };
+        Ok(resume.map_or(Reply::DONE, Reply::Garbage))
+    }
+
+    /// Needs no barrier: any view after the fence has every older intent that still exists.
+    async fn fence(&self, span: &Span, horizon: Timestamp) -> Result<Outcome, Failure> {
+        if self.view()?.state.horizon() < horizon {
+            self.propose(Command::Fence(horizon), Urgency::Now).await?;
+        }
+        let page = self.intent_page(span)?;
+        let old = page.by_owner.into_values().filter(|intents| intents.owner.start < horizon);
+        let jobs = Vec::from_iter(old.map(|intents| self.settle_intents(intents)));
+        self.node.in_parallel(jobs).await?;
+        Ok(page.resume.map_or(Outcome::Done, Outcome::Resume))
+    }
+}

@@ -1,0 +1,73 @@
+//! Everything that a node's leaders keep in memory.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use quorate_range_mvcc::{Decision, TransactionId, Verdict};
+use quorate_range_placement::{RangeId, Span};
+
+use super::marks::Marks;
+use super::{LockTable, MovedLock};
+
+#[derive(Default)]
+pub(crate) struct Tables {
+    pub(crate) locks: LockTable,
+    pub(super) marks: Marks,
+    pub(super) gates: BTreeMap<RangeId, Gate>,
+    decisions: BTreeMap<TransactionId, Decision>,
+    /// The keys of `decisions`, oldest first.
+    decided: VecDeque<TransactionId>,
+    decisions_max: usize,
+}
+
+/// Keys whose locks are still on another node.
+pub(super) struct Gate {
+    pub(super) span: Span,
+    pub(super) opens_ms: u64,
+}
+
+impl Tables {
+    pub(crate) fn new(decisions_max: usize) -> Self {
+        Self { decisions_max, ..Self::default() }
+    }
+
+    pub(crate) fn decision(&self, id: TransactionId) -> Option<&Decision> {
+        self.decisions.get(&id)
+    }
+
+    /// Frees a transaction's locks. From now on, its intents count as resolved.
+    pub(crate) fn decide(&mut self, id: TransactionId, decision: &Decision) {
+        if self.decisions.insert(id, decision.clone()).is_none() {
+            self.decided.push_back(id);
+        }
+        if self.decided.len() > self.decisions_max
+            && let Some(oldest) = self.decided.pop_front()
+        {
+            self.decisions.remove(&oldest);
+        }
+        self.locks.release(id);
+    }
+
+    pub(super) fn learn(&mut self, id: TransactionId, verdict: &Verdict) {
+        match verdict {
+            Verdict::Decided(decision) => self.decide(id, decision),
+            Verdict::Undone(void) => self.locks.undo(id, void),
+        }
+    }
+
+    pub(super) fn is_gated(&mut self, span: &Span, now_ms: u64) -> bool {
+        self.gates.retain(|_, gate| now_ms < gate.opens_ms);
+        self.gates.values().any(|gate| gate.span.overlaps(span))
+    }
+
+    pub(crate) fn accept_handover(&mut self, locks: Vec<MovedLock>, completes: Option<RangeId>) {
+        for mut lock in locks {
+            for tickets in [&mut lock.holders, &mut lock.queue] {
+                tickets.retain(|ticket| self.decision(ticket.id).is_none());
+            }
+            self.locks.import(&lock);
+        }
+        if let Some(range) = completes {
+            self.gates.remove(&range);
+        }
+    }
+}

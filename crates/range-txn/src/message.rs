@@ -1,0 +1,242 @@
+//! The requests between coordinators and leaders. Each may be lost, come late, or be sent again.
+
+use bytes::Bytes;
+use quorate_range_mvcc::{
+    Command, CommitOne, Decision, Fate, Outcome, OwnWrites, Page, Prepare, Query, Record, Row,
+    Seen, StoredKey, TransactionId, TransactionMeta, Verdict, Void,
+};
+use quorate_range_placement::{
+    NodeNumber, RangeId, Redirect, Span, Timestamp, Unavailable, Witness,
+};
+use serde::{Deserialize, Serialize};
+
+use crate::{Error, MovedLock, Ticket};
+
+/// A request to a node. The host only carries it.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Request(pub(crate) Question);
+
+/// The answer to a [`Request`].
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Response(pub(crate) Result<Reply, Failure>);
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum Question {
+    /// To the leader of a range.
+    Range { header: Header, operation: Operation },
+    /// From a waiter to a holder's coordinator.
+    Status(TransactionId),
+    /// From a reader to the coordinator of a write intent.
+    Advice { id: TransactionId, snapshot: Timestamp },
+    /// From a deadlock probe to the node where this transaction waits.
+    Blockers { id: TransactionId, key: Bytes },
+    /// From a former leader to its successor. The last part names the range that can now grant locks.
+    Handover { locks: Vec<MovedLock>, completes: Option<RangeId> },
+}
+
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct Header {
+    pub(crate) range: RangeId,
+    pub(crate) witness: Option<Witness>,
+    /// How long to wait for a lock before answering. Only zero gives up the place in the queue.
+    pub(crate) wait_ms: u64,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum Operation {
+    Read(Query),
+    /// Reads a record without changing it.
+    Record(TransactionMeta),
+    Lock(LockRequest),
+    /// Takes the locks of blind writes ahead of their `Prepare`.
+    Reserve(Vec<Want>),
+    /// Frees locks that have no intents.
+    Release {
+        id: TransactionId,
+        verdict: Verdict,
+    },
+    CommitOne(CommitOne),
+    Prepare {
+        prepare: Prepare,
+        stage: Stage,
+    },
+    /// Proposes a command that needs no lock.
+    Propose(Command),
+    /// Takes one step of collection.
+    Collection {
+        span: Span,
+        horizon: Timestamp,
+        phase: CollectionPhase,
+    },
+}
+
+impl Operation {
+    pub(crate) fn is_within(&self, range: &Span) -> bool {
+        match self {
+            Self::Read(query) => query.spans.iter().all(|span| range.covers(span)),
+            Self::Record(meta) => range.contains(&meta.home),
+            Self::Lock(request) => range.contains(&request.want.key),
+            Self::Reserve(wants) => wants.iter().all(|want| range.contains(&want.key)),
+            Self::Release { .. } => true,
+            Self::CommitOne(commit) => commit.is_within(range),
+            Self::Prepare { prepare, .. } => {
+                prepare.claims.iter().all(|claim| range.contains(&claim.key))
+            }
+            Self::Propose(command) => command.is_within(range),
+            Self::Collection { span, .. } => range.covers(span),
+        }
+    }
+
+    pub(crate) fn may_need_barrier(&self) -> bool {
+        matches!(self, Self::Read(_) | Self::Record(_) | Self::Lock(_))
+    }
+}
+
+/// A lock that a request needs.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Want {
+    pub(crate) key: Bytes,
+    pub(crate) ticket: Ticket,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct LockRequest {
+    pub(crate) want: Want,
+    pub(crate) start: Timestamp,
+    /// Present if the transaction may have an intent on the key.
+    pub(crate) own: Option<OwnWrites>,
+    pub(crate) confirm: Confirm,
+}
+
+/// When a grant needs a barrier: whenever no commit will check its result.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Confirm {
+    Always,
+    IfAbsent,
+    IfPresent,
+    Never,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Stage {
+    /// The transaction is large. Its intents replace its locks in the leader's memory.
+    Spill,
+    /// The commit follows at once. The locks stay, so waiters need not ask the coordinator.
+    Final,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum CollectionPhase {
+    Survey,
+    Fence,
+    Delete { from: StoredKey },
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum Reply {
+    Outcome(Outcome),
+    Page(Page),
+    /// A read without a timestamp met a commit in progress.
+    NeedsTimestamp,
+    Grant(Grant),
+    Status(Status),
+    Advice(Advice),
+    Blockers(Vec<TransactionId>),
+    /// The span may have garbage from this key on.
+    Garbage(StoredKey),
+}
+
+impl Reply {
+    pub(crate) const DONE: Self = Self::Outcome(Outcome::Done);
+
+    pub(crate) fn into_done(self) -> Result<(), Error> {
+        match self {
+            Self::Outcome(Outcome::Done) => Ok(()),
+            other => Err(other.into_error()),
+        }
+    }
+
+    pub(crate) fn into_record(self) -> Result<Record, Error> {
+        match self {
+            Self::Outcome(Outcome::Record(record)) => Ok(record),
+            other => Err(other.into_error()),
+        }
+    }
+
+    /// Where the work continues, after a request for a span with this end.
+    pub(crate) fn into_resume(self, end: Bytes) -> Result<Bytes, Error> {
+        match self {
+            Self::Outcome(Outcome::Resume(key)) => Ok(key),
+            other => other.into_done().map(|()| end),
+        }
+    }
+
+    pub(crate) fn into_error(self) -> Error {
+        match self {
+            Self::Outcome(Outcome::Refused(refusal)) => refusal.into(),
+            _ => Error::Protocol,
+        }
+    }
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Grant {
+    pub(crate) row: Option<Row>,
+    pub(crate) seen: Seen,
+    /// The last version that conflicts with the lock.
+    pub(crate) changed: Timestamp,
+    pub(crate) was_contended: bool,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum Status {
+    Active {
+        start: Timestamp,
+        undone: Void,
+        waits: Vec<WaitSite>,
+    },
+    Decided(Decision),
+    /// The coordinator is dead, or no longer runs the transaction. Only the record knows more.
+    Gone,
+}
+
+/// Where a transaction waits for a lock.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct WaitSite {
+    pub(crate) node: NodeNumber,
+    pub(crate) key: Bytes,
+}
+
+/// What a reader should do about a write intent.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum Advice {
+    Known(Fate),
+    /// The commit is slow.
+    Push,
+    /// The commit was pushed before, and further pushes could starve it.
+    Wait,
+    /// The coordinator no longer runs the transaction.
+    Abort,
+}
+
+/// Why a request has no reply. Only `Interrupted` may have changed the transaction's stored state.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum Failure {
+    Redirect(Redirect),
+    /// The term ended with the entry in flight.
+    Interrupted(Redirect),
+    /// The same leader can succeed a little later.
+    Retry,
+    /// The lock on this key is not granted yet.
+    Queued(Bytes),
+    /// The read still waits for a commit.
+    Delayed,
+    /// The transaction is already decided.
+    Ended,
+    TooOld,
+    /// The leader needs another range.
+    Unavailable(Unavailable),
+    DiskFull(NodeNumber),
+    /// No correct node sends this request.
+    Protocol,
+}

@@ -1,0 +1,81 @@
+//! The state that a node's coordinators and leaders share.
+
+use std::pin::pin;
+use std::sync::{Arc, Mutex, MutexGuard};
+
+use futures_util::future::{Either, select};
+use futures_util::stream::{FuturesUnordered, StreamExt};
+use quorate_range_placement::NodeNumber;
+
+use crate::coordinator::Registry;
+use crate::leader::Tables;
+use crate::message::{Question, Reply};
+use crate::{Config, Environment, Request, Stats};
+
+/// No task holds two of the mutexes together, or one of them while it awaits or reads the engine.
+pub(crate) struct Node {
+    pub(crate) environment: Arc<dyn Environment>,
+    pub(crate) config: Config,
+    tables: Mutex<Tables>,
+    registry: Mutex<Registry>,
+    stats: Mutex<Stats>,
+}
+
+impl Node {
+    pub(crate) fn new(environment: Arc<dyn Environment>, config: Config) -> Self {
+        let tables = Mutex::new(Tables::new(config.decisions_max));
+        Self { environment, config, tables, registry: Mutex::default(), stats: Mutex::default() }
+    }
+
+    pub(crate) fn tables(&self) -> MutexGuard<'_, Tables> {
+        self.tables.lock().expect("no task panics while it changes the tables")
+    }
+
+    pub(crate) fn registry(&self) -> MutexGuard<'_, Registry> {
+        self.registry.lock().expect("no task panics while it changes the registry")
+    }
+
+    pub(crate) fn stats(&self) -> MutexGuard<'_, Stats> {
+        self.stats.lock().expect("no task panics while it counts")
+    }
+
+    pub(crate) fn now_ms(&self) -> u64 {
+        self.environment.now_ms()
+    }
+
+    /// Sends a question that concerns no range, once.
+    pub(crate) async fn ask(&self, node: NodeNumber, question: Question) -> Option<Reply> {
+        self.environment.call(node, Request(question)).await.ok()?.0.ok()
+    }
+
+    /// Returns `None` if the future is not ready by the deadline. A ready future starts no timer.
+    pub(crate) async fn until<F: Future + Unpin>(
+        &self,
+        deadline_ms: u64,
+        future: F,
+    ) -> Option<F::Output> {
+        let timer =
+            async { self.environment.sleep(deadline_ms.saturating_sub(self.now_ms())).await };
+        match select(future, pin!(timer)).await {
+            Either::Left((output, _)) => Some(output),
+            Either::Right(_) => None,
+        }
+    }
+
+    /// Runs a bounded number of jobs at a time. Returns their results in order of completion. The
+    /// first error drops the other jobs.
+    pub(crate) async fn in_parallel<T, E, F: Future<Output = Result<T, E>>>(
+        &self,
+        jobs: Vec<F>,
+    ) -> Result<Vec<T>, E> {
+        let mut results = Vec::with_capacity(jobs.len());
+        let mut jobs = jobs.into_iter();
+        let mut running = FuturesUnordered::new();
+        running.extend(jobs.by_ref().take(self.config.parallel_requests_max));
+        while let Some(result) = running.next().await {
+            results.push(result?);
+            running.extend(jobs.next());
+        }
+        Ok(results)
+    }
+}

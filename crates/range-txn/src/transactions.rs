@@ -1,0 +1,155 @@
+//! The entry point, for clients and for the host.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use quorate_range_placement::{Descriptor, NodeNumber, RangeId, Span, Timestamp};
+
+use crate::leader::{Leader, start_sweepers};
+use crate::message::{Question, Reply};
+use crate::node::Node;
+use crate::{
+    Config, Environment, Error, Isolation, Request, Response, Row, ScanOptions, Task, Transaction,
+};
+
+/// One for each node: its coordinators, and the locks and marks of the ranges that it leads.
+#[derive(Clone)]
+pub struct Transactions {
+    node: Arc<Node>,
+}
+
+impl Transactions {
+    /// Also spawns the tasks that clean up after dead coordinators. They end with the last handle.
+    pub fn start(environment: Arc<dyn Environment>, config: Config) -> Self {
+        let node = Arc::new(Node::new(environment, config));
+        start_sweepers(&node);
+        Self { node }
+    }
+
+    /// Begins a transaction. That sends no message.
+    pub fn begin(&self, isolation: Isolation) -> Transaction {
+        Transaction::new(self.node.clone(), isolation)
+    }
+
+    /// Begins a transaction that only reads, at the given timestamp. Fails if that is in the future.
+    /// Its reads fail if it is before the horizon.
+    pub async fn begin_at(&self, at: Timestamp) -> Result<Transaction, Error> {
+        let environment = &self.node.environment;
+        if environment.recent_timestamp() < Some(at) && environment.timestamp().await? < at {
+            return Err(Error::FutureTimestamp(at));
+        }
+        Ok(Transaction::at(self.node.clone(), at))
+    }
+
+    /// Reads the current row, usually with one request and no timestamp.
+    pub async fn get(&self, key: impl Into<Bytes>) -> Result<Option<Row>, Error> {
+        self.begin(Isolation::ReadCommitted).get(key).await
+    }
+
+    /// Reads the current rows at one moment. Keys in one range usually need one request.
+    pub async fn get_many(&self, keys: &[Bytes]) -> Result<Vec<Option<Row>>, Error> {
+        self.begin(Isolation::ReadCommitted).get_many(keys).await
+    }
+
+    /// Reads the current rows of a span at one moment, into memory. One page of one range usually
+    /// needs one request.
+    pub async fn scan(&self, span: Span, options: ScanOptions) -> Result<Vec<Row>, Error> {
+        self.begin(Isolation::ReadCommitted).scan(span, options).await
+    }
+
+    /// Commits a single blind write, with one request and one round.
+    pub async fn put(
+        &self,
+        key: impl Into<Bytes>,
+        value: impl Into<Bytes>,
+    ) -> Result<Timestamp, Error> {
+        let mut transaction = self.begin(Isolation::ReadCommitted);
+        transaction.put_blind(key, value).await?;
+        Ok(transaction.commit().await?.expect("a transaction with a write has a timestamp"))
+    }
+
+    /// Answers a request from any node. The host must poll the task to its end.
+    pub fn serve(&self, request: Request) -> Task<Response> {
+        let node = self.node.clone();
+        Box::pin(async move {
+            Response(match request.0 {
+                Question::Range { header, operation } => {
+                    Leader::serve(&node, header, operation).await
+                }
+                Question::Status(id) => Ok(Reply::Status(node.own_status(id))),
+                Question::Advice { id, snapshot } => {
+                    Ok(Reply::Advice(node.advise(id, snapshot).await))
+                }
+                Question::Blockers { id, key } => {
+                    Ok(Reply::Blockers(node.tables().locks.blockers(&key, id)))
+                }
+                Question::Handover { locks, completes } => {
+                    node.tables().accept_handover(locks, completes);
+                    Ok(Reply::DONE)
+                }
+            })
+        })
+    }
+
+    /// This node's term as leader has ended. After a transfer, its locks go to the successor.
+    pub fn deposed(&self, range: RangeId, term: u64, successor: Option<NodeNumber>) {
+        self.node.deposed(range, term, successor);
+    }
+
+    /// This node has applied a split. The host calls this before the node can lead the right side.
+    pub fn split(&self, left: &Descriptor, right: &Descriptor) {
+        self.node.split(left.id, right);
+    }
+
+    /// This node is about to lead by a transfer, so it waits for the former leader's locks.
+    pub fn taking_over(&self, range: RangeId) {
+        self.node.taking_over(range);
+    }
+
+    /// The lowest start of this node's transactions. The horizon should not pass it.
+    pub fn oldest_start(&self) -> Option<Timestamp> {
+        self.node.registry().oldest_start()
+    }
+
+    /// Deletes what no read at or after the horizon needs, in all ranges. Aborts transactions from
+    /// before it. Writes nothing if no range has garbage. After an error, it can run again.
+    pub async fn collect(&self, horizon: Timestamp) -> Result<(), Error> {
+        self.node.collect(horizon).await
+    }
+
+    /// The numbers for metrics.
+    pub fn stats(&self) -> Stats {
+        let running = self.node.registry().len() as u64;
+        let locked_keys = self.node.tables().locks.key_count() as u64;
+        Stats { running, locked_keys, ..*self.node.stats() }
+    }
+}
+
+/// Two gauges, and counters since the node's start.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Stats {
+    /// Gauge: transactions that this node coordinates, or still cleans up.
+    pub running: u64,
+    /// Gauge: keys in this node's lock table.
+    pub locked_keys: u64,
+    /// Commits within one range.
+    pub commits_one_round: u64,
+    /// Commits with intents.
+    pub commits_two_rounds: u64,
+    /// Commits that failed without an effect.
+    pub commits_failed: u64,
+    /// Commits with an unknown outcome.
+    pub commits_unknown: u64,
+    /// Buffers that became intents because of their size.
+    pub spills: u64,
+    /// Requests that this node granted after a wait.
+    pub lock_waits: u64,
+    /// Waits that ended to break a deadlock.
+    pub deadlocks: u64,
+    /// Pushes that this node's readers sent.
+    pub pushes: u64,
+    /// Times that this node settled an abandoned transaction at its home.
+    pub recoveries: u64,
+    /// Stored rows that this node proposed to collect.
+    pub collected_rows: u64,
+}
