@@ -1,15 +1,19 @@
 //! Tests of the engine through its public API, on a disk in memory.
 
+mod faults;
+mod format;
 mod model;
+mod resources;
 
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_disk::MemoryDisk;
-use quorate_engine::{Config, Engine, EngineError, Maintained, Read};
+use quorate_disk::{Disk, MemoryDisk, OpenOptions};
 use quorate_fuzz::Random;
+
+use crate::{Config, Engine, EngineError, Maintained, Read};
 
 type Model = BTreeMap<Bytes, Bytes>;
 
@@ -58,3 +62,33 @@ fn write(engine: &mut Engine, model: &mut Model, random: &mut Random, key: Bytes
         engine.writer.put(key, value);
     }
 }
+
+fn flush(engine: &mut Engine) -> Result<(), EngineError> {
+    engine.flusher.flush(engine.writer.seal())
+}
+
+fn files(disk: &MemoryDisk) -> BTreeMap<PathBuf, Vec<u8>> {
+    let read = |name| {
+        let path = Path::new(DIRECTORY).join(name);
+        let file = disk.open(&path, OpenOptions::ReadOnly).unwrap();
+        let mut bytes = vec![0; file.length().unwrap() as usize];
+        file.read_at(0, &mut bytes).unwrap();
+        (path, bytes)
+    };
+    disk.list(Path::new(DIRECTORY)).unwrap().into_iter().map(read).collect()
+}
+
+fn table_bytes(disk: &MemoryDisk) -> u64 {
+    let tables =
+        files(disk).into_iter().filter(|(path, _)| path.extension() == Some("table".as_ref()));
+    tables.map(|(_, bytes)| bytes.len() as u64).sum()
+}
+
+fn replace_file(disk: &MemoryDisk, path: &Path, bytes: &[u8]) {
+    let file = disk.open(path, OpenOptions::Create).unwrap();
+    file.set_length(0).unwrap();
+    file.write_durable_at(0, bytes).unwrap();
+}
+
+#[global_allocator]
+static ALLOCATOR: quorate_fuzz::Counting = quorate_fuzz::Counting;

@@ -86,3 +86,29 @@ fn writer_and_views_agree_with_a_map() {
         run(seed);
     }
 }
+
+#[test]
+fn views_are_atomic_while_other_threads_write_and_flush() {
+    let Engine { mut writer, mut flusher, reader } = create(&MemoryDisk::new(1)).unwrap();
+    let (sender, buffers) = std::sync::mpsc::sync_channel(2);
+    let writing = std::thread::spawn(move || {
+        for round in 1..=100 {
+            (0..20).for_each(|number| writer.put(key(number), key(round)));
+            match round % 2 {
+                0 => sender.send(writer.seal()).unwrap(),
+                _ => writer.publish(),
+            }
+        }
+    });
+    let flushing =
+        std::thread::spawn(move || buffers.iter().try_for_each(|sealed| flusher.flush(sealed)));
+    let mut before = Vec::new();
+    while !flushing.is_finished() {
+        let values = Vec::from_iter(content(&reader.view()).unwrap().into_values());
+        assert!(values.first().is_none_or(|first| values == [first; 20]));
+        assert!(values >= before);
+        before = values;
+    }
+    writing.join().unwrap();
+    flushing.join().unwrap().unwrap();
+}

@@ -1,0 +1,113 @@
+//! Bounds on space, memory and work.
+
+use super::*;
+
+const VALUE: Bytes = Bytes::from_static(&[7; 100]);
+
+fn load(engine: &mut Engine, numbers: impl Iterator<Item = usize>) {
+    for batch in Vec::from_iter(numbers).chunks(15) {
+        batch.iter().for_each(|number| engine.writer.put(key(*number), VALUE));
+        engine.writer.put(key(0), VALUE);
+        flush(engine).unwrap();
+        settle(engine).unwrap();
+    }
+}
+
+fn loaded(keys: usize) -> (MemoryDisk, Engine) {
+    let disk = MemoryDisk::new(1);
+    let mut engine = create(&disk).unwrap();
+    load(&mut engine, 0..keys);
+    (disk, engine)
+}
+
+#[test]
+fn overwrites_and_deletions_free_space_once_no_view_needs_it() {
+    let (disk, mut engine) = loaded(200);
+    let (view, loaded_bytes) = (engine.reader.view(), table_bytes(&disk));
+    load(&mut engine, (0..800).map(|step| step * 37 % 200));
+    assert!(table_bytes(&disk) < loaded_bytes * 5 / 2);
+
+    (0..200).for_each(|number| engine.writer.delete(key(number)));
+    flush(&mut engine).unwrap();
+    settle(&mut engine).unwrap();
+    assert_eq!(table_bytes(&disk), 0);
+    assert_eq!(content(&view).unwrap().len(), 200);
+    assert_eq!(engine.reader.disk_bytes(), loaded_bytes);
+    drop(view);
+    assert_eq!(engine.reader.disk_bytes(), 0);
+}
+
+#[test]
+fn a_key_that_comes_and_goes_takes_one_slot_and_never_reaches_the_disk() {
+    let (disk, mut engine) = loaded(30);
+    let intent = Bytes::from_static(b"00005 intent");
+    engine.writer.delete(intent.clone());
+    let (one_slot, operations) = (engine.writer.buffered_bytes(), disk.operations());
+    for _ in 0..2000 {
+        engine.writer.put(intent.clone(), VALUE);
+        engine.writer.publish();
+        engine.writer.delete(intent.clone());
+    }
+    assert_eq!(engine.writer.buffered_bytes(), one_slot);
+    flush(&mut engine).unwrap();
+    assert_eq!(disk.operations(), operations);
+}
+
+#[test]
+fn flushes_bound_the_runs_without_maintenance() {
+    let (disk, mut engine) = loaded(0);
+    for number in 0..100 {
+        engine.writer.put(key(number), Bytes::new());
+        flush(&mut engine).unwrap();
+        assert!(files(&disk).len() < 12);
+    }
+}
+
+#[test]
+fn a_merge_leaves_the_tables_between_its_keys_in_place() {
+    let (disk, mut engine) = loaded(60);
+    let before = files(&disk);
+    load(&mut engine, 60..120);
+    assert!(files(&disk).iter().any(|(path, bytes)| before.get(path) == Some(bytes)));
+}
+
+#[test]
+fn the_cache_keeps_hot_blocks_and_drops_cold_ones() {
+    let (disk, engine) = loaded(240);
+    for row in engine.writer.scan(b"", END) {
+        row.unwrap();
+        engine.writer.get(&key(1)).unwrap();
+    }
+    disk.fail_read(0);
+    engine.writer.get(&key(1)).unwrap();
+    content(&engine.writer).unwrap_err();
+}
+
+#[test]
+fn gets_of_absent_keys_read_no_data() {
+    let (disk, engine) = loaded(60);
+    // Roots and filters take fewer reads than this, and the 30 data blocks more.
+    disk.fail_read(15);
+    for number in 0..30 {
+        assert_eq!(engine.writer.get(format!("{number:05}?").as_bytes()).unwrap(), None);
+    }
+}
+
+#[test]
+fn values_of_megabytes_survive_compaction_on_a_real_disk() {
+    let (directory, disk) = (tempfile::tempdir().unwrap(), Arc::new(quorate_disk::RealDisk));
+    let mut engine = Engine::create(disk.clone(), directory.path(), Config::new(1 << 20)).unwrap();
+    let model: Model =
+        (0..4).map(|number| (key(number), vec![number as u8; number << 20].into())).collect();
+    for (key, value) in model.clone() {
+        engine.writer.put(key, value);
+        flush(&mut engine).unwrap();
+    }
+    let view = engine.reader.view();
+    assert_eq!(engine.flusher.maintain().unwrap(), Maintained::More);
+    settle(&mut engine).unwrap();
+    assert!(content(&view).unwrap() == model);
+    drop(engine);
+    let engine = Engine::open(disk, directory.path(), Config::tiny()).unwrap();
+    assert!(content(&engine.writer).unwrap() == model);
+}
