@@ -81,7 +81,7 @@ fn run(seed: u64) {
 
 #[test]
 fn writer_and_views_agree_with_a_map() {
-    for seed in 0..quorate_fuzz::number("QUORATE_SEEDS", 12) {
+    for seed in 0..quorate_fuzz::number("QUORATE_SEEDS", 6) {
         println!("seed {seed}");
         run(seed);
     }

@@ -63,12 +63,41 @@ fn flushes_bound_the_runs_without_maintenance() {
     }
 }
 
+/// 60 keys in several tables of the only level, with compactions of many steps.
+fn one_level() -> (MemoryDisk, Engine) {
+    let disk = MemoryDisk::new(1);
+    let config = Config { level_ratio: 8, step_bytes: 1, ..Config::tiny() };
+    let mut engine = Engine::create(Arc::new(disk.clone()), Path::new(DIRECTORY), config).unwrap();
+    load(&mut engine, 0..60);
+    (disk, engine)
+}
+
+fn unchanged_files(disk: &MemoryDisk, before: &BTreeMap<PathBuf, Vec<u8>>) -> usize {
+    files(disk).iter().filter(|(path, bytes)| before.get(*path) == Some(bytes)).count()
+}
+
 #[test]
 fn a_merge_leaves_the_tables_between_its_keys_in_place() {
-    let (disk, mut engine) = loaded(60);
+    let (disk, mut engine) = one_level();
     let before = files(&disk);
     load(&mut engine, 60..120);
-    assert!(files(&disk).iter().any(|(path, bytes)| before.get(path) == Some(bytes)));
+    assert!(unchanged_files(&disk, &before) >= 2);
+}
+
+#[test]
+fn small_flushes_merge_above_the_levels_and_below_a_flush_that_interrupts() {
+    let (disk, mut engine) = one_level();
+    let before = files(&disk);
+    engine.writer.delete(key(1));
+    for round in 1..=5 {
+        engine.writer.put(key(2), key(round));
+        flush(&mut engine).unwrap();
+        assert_eq!(engine.flusher.maintain().unwrap() == Maintained::More, round >= 4);
+    }
+    settle(&mut engine).unwrap();
+    assert_eq!(unchanged_files(&disk, &before), before.len() - 1, "only the manifest changes");
+    assert_eq!(engine.writer.get(&key(1)).unwrap(), None);
+    assert_eq!(engine.writer.get(&key(2)).unwrap(), Some(key(5)));
 }
 
 #[test]
