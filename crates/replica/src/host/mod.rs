@@ -14,9 +14,9 @@ use std::mem;
 use std::sync::Arc;
 
 use quorate_raft::{
-    Configuration, ConfigurationChange, Entry, Envelope, LogIndex, Member, Message, Millis, NodeId,
-    Payload, Proposal, ProposalEnd, ProposalOutcome, ReadId, RequestId, Role, RoleStatus,
-    SnapshotMeta,
+    Configuration, ConfigurationChange, Entry, EntryId, Envelope, LogIndex, Member, Message,
+    Millis, NodeId, Payload, Proposal, ProposalEnd, ProposalOutcome, ReadId, RequestId, Role,
+    RoleStatus, SnapshotMeta,
 };
 
 pub use self::action::{Action, StopCause};
@@ -239,6 +239,14 @@ impl<P, R, S> Host<P, R, S> {
         };
         self.staged.insert(snapshot.clone(), state);
         self.replica.handle(self.now, Event::Peer(announcement));
+    }
+
+    /// Reports that this entry is committed, for a host that learns it outside of Raft's messages.
+    /// Does nothing unless the log has the entry.
+    pub fn learn_commit(&mut self, entry: EntryId) {
+        if self.replica.node().term_at(entry.index) == Some(entry.term) {
+            self.replica.node_mut().resume_commit(entry.index);
+        }
     }
 
     /// Reports that a peer has connected with this incarnation.
