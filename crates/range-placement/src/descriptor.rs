@@ -93,6 +93,13 @@ pub struct Unavailable {
     pub missing: Vec<NodeNumber>,
 }
 
+impl Unavailable {
+    /// Whether most of its nodes answer.
+    pub fn has_quorum(&self) -> bool {
+        self.missing.len() * 2 < self.nodes.len()
+    }
+}
+
 impl fmt::Display for Unavailable {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let list = |nodes: &[NodeNumber]| {
@@ -104,8 +111,7 @@ impl fmt::Display for Unavailable {
         if self.missing.is_empty() {
             return write!(f, "does not answer, although its nodes do: check their disks and logs");
         }
-        let has_quorum = self.missing.len() * 2 < self.nodes.len();
-        let problem = if has_quorum { "does not answer" } else { "has no quorum" };
+        let problem = if self.has_quorum() { "does not answer" } else { "has no quorum" };
         write!(f, "{problem}: cannot reach {}", list(&self.missing))
     }
 }

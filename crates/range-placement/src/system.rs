@@ -1,0 +1,231 @@
+//! The state machine of the system range. Its rows lie in the node's engine, in [`stored_span`]:
+//!
+//! | key | value |
+//! |---|---|
+//! | `1 c` | the counters |
+//! | `1 d` start key | the descriptor of a range |
+//! | `1 h` ID | a hold |
+//! | `1 n` number | the record of a node |
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use quorate_engine::{EngineError, Read, Writer};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use crate::{Descriptor, Founding, NodeRecord, RangeId, Span, Timestamp};
+
+/// Timestamps that a reservation has at least, however far the clock is behind.
+pub const RESERVED_MIN: u64 = 1 << 26;
+/// Holds that may exist at a time.
+pub const HOLDS_MAX: usize = 4096;
+
+const PREFIX: u8 = 1;
+
+#[derive(Clone, Copy)]
+#[repr(u8)]
+enum Table {
+    Counters = b'c',
+    Directory = b'd',
+    Holds = b'h',
+    Nodes = b'n',
+}
+
+/// A change of the system range. Each may be applied more than once.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Command {
+    /// Reserves the timestamps from the present limit up to at least this one.
+    Reserve(Timestamp),
+    /// Draws the ID of a new range.
+    NameRange,
+    /// Enters descriptors into the directory, unless it has later ones.
+    Publish(Vec<Arc<Descriptor>>),
+    /// Raises the horizon as far as the holds allow.
+    RaiseHorizon {
+        /// The horizon without any hold.
+        wanted: Timestamp,
+        /// Holds that expire by then end.
+        now: Timestamp,
+    },
+    /// Adds a hold, or replaces the hold with its ID.
+    Hold(Hold),
+}
+
+/// Keeps the versions that a read at a timestamp needs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Hold {
+    /// Chosen by its owner.
+    pub id: u64,
+    /// The horizon stays at or below this.
+    pub at: Timestamp,
+    /// When the hold ends, unless it is renewed.
+    pub expires: Timestamp,
+}
+
+/// The result of a [`Command`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Outcome {
+    /// The command took effect.
+    Done,
+    /// Only the proposer may hand out these timestamps, and only in its present term.
+    Reserved(Range<Timestamp>),
+    /// An ID that no other range has.
+    Named(RangeId),
+    /// The horizon after the command.
+    Horizon(Timestamp),
+    /// The hold is refused, because it is below this horizon.
+    TooOld(Timestamp),
+    /// The hold is refused, because there are [`HOLDS_MAX`] others.
+    TooManyHolds,
+}
+
+/// A row of the system range cannot be read.
+#[derive(Debug, thiserror::Error)]
+pub enum SystemError {
+    /// The engine failed.
+    #[error(transparent)]
+    Engine(#[from] EngineError),
+    /// The row is missing, or has an unknown form.
+    #[error("a row of the system range is missing or malformed")]
+    Malformed,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Counters {
+    /// No timestamp at or above it was handed out.
+    limit: Timestamp,
+    horizon: Timestamp,
+    last_range: RangeId,
+}
+
+/// The engine's keys that hold the system range.
+pub fn stored_span() -> Span {
+    Span::new(vec![PREFIX], vec![PREFIX + 1])
+}
+
+/// Writes the state of a new cluster.
+pub fn found(writer: &mut Writer, founding: &Founding) {
+    let first = founding.first_range();
+    let counters = Counters { limit: Timestamp(1), horizon: Timestamp::ZERO, last_range: first.id };
+    Table::Counters.put(writer, &[], &counters);
+    Table::Directory.put(writer, &first.span.start, &first);
+    for node in &founding.nodes {
+        Table::Nodes.put(writer, &node.number.0.to_be_bytes(), node);
+    }
+}
+
+/// Applies a committed command.
+///
+/// # Errors
+/// If a row cannot be read. The node must stop.
+pub fn apply(writer: &mut Writer, command: &Command) -> Result<Outcome, SystemError> {
+    let mut counters: Counters = Table::Counters.get(writer, &[])?.ok_or(SystemError::Malformed)?;
+    let outcome = match command {
+        Command::Reserve(until) => {
+            let from = counters.limit;
+            counters.limit = Timestamp(from.0 + RESERVED_MIN).max(*until);
+            Outcome::Reserved(from..counters.limit)
+        }
+        Command::NameRange => {
+            counters.last_range.0 += 1;
+            Outcome::Named(counters.last_range)
+        }
+        Command::Publish(descriptors) => {
+            descriptors.iter().try_for_each(|descriptor| publish(writer, descriptor))?;
+            Outcome::Done
+        }
+        Command::RaiseHorizon { wanted, now } => {
+            counters.horizon = oldest_hold(writer, *now)?.min(*wanted).max(counters.horizon);
+            Outcome::Horizon(counters.horizon)
+        }
+        Command::Hold(hold) if hold.at < counters.horizon => Outcome::TooOld(counters.horizon),
+        Command::Hold(hold) => {
+            let holds = Table::Holds.all::<Hold>(writer)?;
+            if holds.iter().filter(|other| other.id != hold.id).count() >= HOLDS_MAX {
+                return Ok(Outcome::TooManyHolds);
+            }
+            Table::Holds.put(writer, &hold.id.to_be_bytes(), hold);
+            Outcome::Done
+        }
+    };
+    Table::Counters.put(writer, &[], &counters);
+    Ok(outcome)
+}
+
+/// A range keeps its first key for life, so its earlier descriptor is in the same row.
+fn publish(writer: &mut Writer, descriptor: &Descriptor) -> Result<(), SystemError> {
+    let known = Table::Directory.get(writer, &descriptor.span.start)?;
+    if known.is_none_or(|known| descriptor.supersedes(&known)) {
+        Table::Directory.put(writer, &descriptor.span.start, descriptor);
+    }
+    Ok(())
+}
+
+/// Also removes the holds that have expired.
+fn oldest_hold(writer: &mut Writer, now: Timestamp) -> Result<Timestamp, SystemError> {
+    let mut oldest = Timestamp::MAX;
+    for hold in Table::Holds.all::<Hold>(writer)? {
+        if hold.expires <= now {
+            writer.delete(Table::Holds.key(&hold.id.to_be_bytes()).into());
+        } else {
+            oldest = oldest.min(hold.at);
+        }
+    }
+    Ok(oldest)
+}
+
+/// Up to `count` descriptors in the order of their keys, from the last that starts at or before
+/// `key`. Shortly after a split, they may overlap or leave a gap.
+///
+/// # Errors
+/// If a row cannot be read.
+pub fn look_up(
+    rows: &impl Read,
+    key: &[u8],
+    count: usize,
+) -> Result<Vec<Arc<Descriptor>>, SystemError> {
+    let table = Table::Directory;
+    let after = table.key(&Span::of_key(key).end);
+    let first = rows.scan_back(&table.key(&[]), &after).take(1);
+    first.chain(rows.scan(&after, &table.end())).take(count).map(|row| decode(&row?.1)).collect()
+}
+
+/// The table of nodes, ordered by their numbers.
+///
+/// # Errors
+/// If a row cannot be read.
+pub fn nodes(rows: &impl Read) -> Result<Vec<NodeRecord>, SystemError> {
+    Table::Nodes.all(rows)
+}
+
+impl Table {
+    fn key(self, key: &[u8]) -> Vec<u8> {
+        [&[PREFIX, self as u8], key].concat()
+    }
+
+    fn end(self) -> [u8; 2] {
+        [PREFIX, self as u8 + 1]
+    }
+
+    fn put(self, writer: &mut Writer, key: &[u8], row: &impl Serialize) {
+        let value = postcard::to_allocvec(row).expect("rows can be encoded");
+        writer.put(self.key(key).into(), value.into());
+    }
+
+    fn get<T: DeserializeOwned>(
+        self,
+        rows: &impl Read,
+        key: &[u8],
+    ) -> Result<Option<T>, SystemError> {
+        rows.get(&self.key(key))?.map(|value| decode(&value)).transpose()
+    }
+
+    fn all<T: DeserializeOwned>(self, rows: &impl Read) -> Result<Vec<T>, SystemError> {
+        rows.scan(&self.key(&[]), &self.end()).map(|row| decode(&row?.1)).collect()
+    }
+}
+
+fn decode<T: DeserializeOwned>(value: &[u8]) -> Result<T, SystemError> {
+    postcard::from_bytes(value).map_err(|_| SystemError::Malformed)
+}

@@ -1,0 +1,102 @@
+//! The system range's state machine, by golden scripts, and the placement of the first ranges.
+
+use std::error::Error;
+use std::path::Path;
+use std::sync::Arc;
+
+use goldenscript::Argument;
+use quorate_disk::MemoryDisk;
+use quorate_engine::{Config, Engine, Read, Writer};
+use quorate_range_placement::system::{self, Command, Hold};
+use quorate_range_placement::{
+    Descriptor, Founding, NodeNumber, NodeRecord, RangeId, Span, Timestamp, Unavailable,
+};
+
+fn founding(zones: &[&str]) -> Founding {
+    let record = |(zone, number): (&&str, u32)| NodeRecord {
+        number: NodeNumber(number),
+        incarnation: 7,
+        address: format!("n{number}:1"),
+        zone: (*zone).to_owned(),
+    };
+    Founding { cluster: 1, nodes: zones.iter().zip(1..).map(record).collect() }
+}
+
+struct Script(Writer);
+
+impl goldenscript::Runner for Script {
+    type Command = goldenscript::Command;
+
+    fn run(
+        &mut self,
+        line: &goldenscript::Command,
+        _: &goldenscript::Context,
+    ) -> Result<String, Box<dyn Error>> {
+        let text = |at: usize| match &line.args[at] {
+            Argument::Positional(value) | Argument::KeyValue(_, value) => value.clone(),
+            other => panic!("unexpected {other}"),
+        };
+        let number = |at| text(at).parse::<u64>().expect("a number");
+        let time = |at| Timestamp(number(at));
+        let command = match line.name.as_str() {
+            "reserve" => Command::Reserve(time(0)),
+            "name_range" => Command::NameRange,
+            "raise" => Command::RaiseHorizon { wanted: time(0), now: time(1) },
+            "hold" => Command::Hold(Hold { id: number(0), at: time(1), expires: time(2) }),
+            "publish" => Command::Publish(vec![Arc::new(Descriptor {
+                id: RangeId(number(0)),
+                span: Span::new(text(1), text(2)),
+                generation: number(3),
+                ..founding(&[""]).first_range()
+            })]),
+            "look_up" => {
+                let found = system::look_up(&self.0, text(0).as_bytes(), 2)?;
+                return Ok(found.iter().map(|it| format!("{} {:?}\n", it.id, it.span)).collect());
+            }
+            "nodes" => return Ok(format!("{:?}", system::nodes(&self.0)?)),
+            "bytes" => {
+                let Span { start, end } = system::stored_span();
+                let rows = self.0.scan(&start, &end).map(Result::unwrap);
+                return Ok(rows.map(|(key, value)| format!("{key:x} {value:x}\n")).collect());
+            }
+            other => return Err(format!("unknown command {other}").into()),
+        };
+        Ok(format!("{:?}", system::apply(&mut self.0, &command)?))
+    }
+}
+
+#[test]
+fn the_system_range_follows_its_script() {
+    let mut engine =
+        Engine::create(Arc::new(MemoryDisk::new(0)), Path::new("data"), Config::tiny()).unwrap();
+    system::found(&mut engine.writer, &founding(&["east"]));
+    goldenscript::run(&mut Script(engine.writer), "tests/placement/scripts/system").unwrap();
+}
+
+#[test]
+fn the_first_ranges_spread_over_zones() {
+    let nodes = |range: Descriptor| Vec::from_iter(range.nodes().map(|node| node.0));
+    let six = founding(&["a", "a", "a", "b", "b", "c"]);
+    assert_eq!(nodes(six.first_range()), [1, 4, 6]);
+    assert_eq!(nodes(six.system_range()), [1, 2, 4, 5, 6]);
+    assert_eq!(nodes(founding(&[""; 4]).system_range()), [1, 2, 3]);
+    assert_eq!(nodes(founding(&[""]).first_range()), [1]);
+}
+
+#[test]
+fn a_split_leaves_keys_on_both_sides() {
+    let mut left = founding(&[""]).first_range();
+    let right = left.split_off("m".into(), RangeId(3)).unwrap();
+    assert_eq!(format!("{:?} {:?}", left.span, right.span), r"[, m) [m, \xff)");
+    for key in ["", "m", "x"] {
+        assert_eq!(left.split_off(key.into(), RangeId(4)), None);
+    }
+    assert_eq!((left.generation, right.generation), (1, 1));
+}
+
+#[test]
+fn a_lost_quorum_names_the_range_and_its_missing_nodes() {
+    let nodes = [1, 2, 3].map(NodeNumber);
+    let lost = Unavailable { range: RangeId(7), nodes: nodes.into(), missing: nodes[1..].into() };
+    assert_eq!(lost.to_string(), "range 7 on nodes 1, 2, 3 has no quorum: cannot reach nodes 2, 3");
+}
