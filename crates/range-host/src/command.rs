@@ -1,0 +1,79 @@
+//! The entries of a range's log.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use quorate_raft::Term;
+use quorate_range_mvcc as mvcc;
+use quorate_range_placement::{Descriptor, RangeId, system};
+use serde::{Deserialize, Serialize};
+
+use crate::error::HostError;
+use crate::record::{decode_versioned, encode_versioned};
+
+/// A change of a range.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum Command {
+    /// Changes its keys.
+    Data(mvcc::Command),
+    /// Changes the system range.
+    System(system::Command),
+    /// Gives the keys from `key` on to a new range with the same replicas.
+    Split {
+        /// The first key of the new range.
+        key: Bytes,
+        /// The new range.
+        right: RangeId,
+        /// About how many bytes stay. The leader measures them, so that applying scans nothing.
+        left_bytes: u64,
+    },
+}
+
+/// The result of the [`Command`] of the same name.
+#[derive(Debug)]
+#[expect(missing_docs, reason = "the commands describe them")]
+pub enum Outcome {
+    Data(mvcc::Outcome),
+    System(system::Outcome),
+    Split,
+}
+
+/// A command with what its proposer assumed. It has no effect in another term or generation,
+/// because the leader's locks and marks covered only those.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Guarded {
+    pub(crate) term: Term,
+    pub(crate) generation: u64,
+    pub(crate) command: Command,
+}
+
+impl Guarded {
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, HostError> {
+        decode_versioned(bytes, "a log entry")
+    }
+}
+
+/// An encoded command. The proposer encodes it, which spares the host's thread.
+#[derive(Debug)]
+pub struct Proposal {
+    pub(crate) range: RangeId,
+    pub(crate) term: Term,
+    pub(crate) splits: bool,
+    pub(crate) is_lazy: bool,
+    pub(crate) data: Arc<[u8]>,
+}
+
+impl Proposal {
+    /// A command of the leader of this term, for the range in this generation.
+    pub fn new(descriptor: &Descriptor, term: u64, command: Command) -> Self {
+        let (term, splits) = (Term(term), matches!(command, Command::Split { .. }));
+        let data = encode_versioned(&Guarded { term, generation: descriptor.generation, command });
+        Self { range: descriptor.id, term, splits, is_lazy: false, data: data.into() }
+    }
+
+    /// Lets it wait a moment for another write, to share that write's sync.
+    #[must_use]
+    pub fn lazy(self) -> Self {
+        Self { is_lazy: true, ..self }
+    }
+}

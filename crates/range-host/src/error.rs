@@ -1,0 +1,57 @@
+//! Why a node must stop.
+
+use std::path::PathBuf;
+
+use quorate_disk::DiskError;
+use quorate_engine::EngineError;
+use quorate_raft::{EntryId, Fault};
+use quorate_range_mvcc::StorageError;
+use quorate_range_placement::RangeId;
+use quorate_range_placement::system::SystemError;
+use quorate_wal::WalError;
+
+/// The node cannot start, or cannot continue.
+#[derive(Debug, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages describe the variants")]
+pub enum HostError {
+    #[error(transparent)]
+    Disk(#[from] DiskError),
+    #[error(transparent)]
+    Log(#[from] WalError),
+    #[error(transparent)]
+    Engine(#[from] EngineError),
+    #[error(transparent)]
+    Data(#[from] StorageError),
+    #[error(transparent)]
+    System(#[from] SystemError),
+    #[error("{what} has format {found}, but this program knows only {known}: upgrade it")]
+    NewerFormat { what: &'static str, found: u8, known: u8 },
+    #[error("{what} is malformed")]
+    Malformed { what: &'static str },
+    #[error("the snapshot {} is damaged at byte {offset}", path.display())]
+    SnapshotDamaged { path: PathBuf, offset: u64 },
+    #[error("log and data of range {0} do not match: one of them is damaged, or an older copy")]
+    Mismatch(RangeId),
+    #[error("entry {entry} of range {range} is damaged; the next start repairs the log")]
+    EntryLost { range: RangeId, entry: EntryId },
+    #[error("range {range}: {fault}")]
+    Fault { range: RangeId, fault: Fault },
+}
+
+impl HostError {
+    /// Whether the disk is full. The node can start again once it has room.
+    pub fn is_no_space(&self) -> bool {
+        match self {
+            Self::Disk(error) | Self::Log(WalError::Disk(error)) => {
+                matches!(error, DiskError::NoSpace { .. })
+            }
+            Self::Engine(error) => error.is_no_space(),
+            _ => false,
+        }
+    }
+
+    /// Whether a new start repairs it.
+    pub fn needs_restart(&self) -> bool {
+        matches!(self, Self::EntryLost { .. })
+    }
+}

@@ -1,0 +1,125 @@
+//! Turns the actions of each replica into the node's messages and jobs.
+
+use std::mem;
+
+use quorate_raft::{
+    DropReason, Entry, Envelope, GroupId, LogIndex, ProgressState, ProposalOutcome,
+};
+use quorate_range_placement::RangeId;
+use quorate_replica::{Event, StopCause};
+use quorate_wal::shared::GroupWrite;
+
+use super::group::{Action, Group};
+use super::{Host, node_of};
+use crate::error::HostError;
+use crate::message::Message;
+use crate::request::Refusal;
+use crate::workers::{ApplyJob, LogJob};
+
+impl Host {
+    pub(super) fn step_touched(&mut self) -> Result<(), HostError> {
+        while let Some(group) = self.groups.next_touched() {
+            let range = group.descriptor.id;
+            group.drop_damaged_entries(self.now);
+            let mut actions = group.raft.take_actions();
+            let repairs = group.raft.take_repair_actions();
+            // First, so that a deposed leader passes no barrier.
+            group.report_status(&mut self.outputs.notices);
+            let status = group.node().status();
+            group.barriers.applied(status.applied);
+            group.is_splitting &= status.applied < status.last.index;
+            // Followers learn a new commit index with the next entry or heartbeat. With many ranges,
+            // a message for it would double the messages of a write. Only a split is urgent: its
+            // new range cannot elect a leader before the followers have applied it.
+            if mem::replace(&mut group.commit_seen, status.commit) < status.commit
+                && !group.is_splitting
+            {
+                actions.retain(|action| !group.only_announces_commit(action));
+            }
+            self.groups.set_timer(range);
+            actions.into_iter().try_for_each(|action| self.carry_out(range, action))?;
+            repairs.into_iter().try_for_each(|action| self.carry_out_repair(range, action))?;
+        }
+        Ok(())
+    }
+
+    fn carry_out(&mut self, range: RangeId, action: Action) -> Result<(), HostError> {
+        let group = GroupId(range.0);
+        match action {
+            Action::Send(envelope) => {
+                let to = node_of(envelope.to);
+                if envelope.message == quorate_raft::Message::TimeoutNow {
+                    self.groups.running(range).successor = Some(to);
+                }
+                self.send(to, Message::Raft(envelope));
+            }
+            Action::Persist { persist, commit } => {
+                self.stats.backlog_bytes +=
+                    persist.entries.iter().map(Entry::size_bytes).sum::<usize>();
+                self.log_job(LogJob::Write(GroupWrite::Persist { group, persist }));
+                self.write_commit(range, commit);
+            }
+            Action::NoteCommit(commit) => self.write_commit(range, commit),
+            Action::CompactLog(base) => self.write_later(GroupWrite::Compact { group, base }),
+            Action::Load(load) => self.loads.push_back((range, load)),
+            Action::Apply(entries) => {
+                let bytes = entries.iter().map(|(entry, _)| entry.size_bytes()).sum();
+                self.queue_apply(ApplyJob::Entries { range, entries, bytes });
+            }
+            Action::Install { state, .. } => self.queue_apply(ApplyJob::CopySlice(state)),
+            Action::Discard { .. } => self.end_intake(),
+            Action::SendSnapshot(to) => {
+                // The follower fetches it when it has time. Until then the offer repeats.
+                let at_least = self.groups.running(range).node().status().compacted.index;
+                self.send(node_of(to), Message::OfferSnapshot { range, at_least });
+                self.groups.event(range, Event::SnapshotSent { to, delivered: false });
+            }
+            Action::EndProposal { end, waiting } => {
+                self.outputs.refusals.extend(waiting.map(|reply| (reply, refusal(end.outcome))));
+            }
+            Action::ServeReads { waiting, .. } => {
+                self.groups.running(range).barriers.end_reads(&waiting, Ok(()));
+            }
+            Action::FailReads { waiting, .. } => {
+                self.groups.running(range).barriers.end_reads(&waiting, Err(Refusal::Busy));
+            }
+            Action::ChangeRole { .. } | Action::Configure(_) => {}
+            Action::Stop(StopCause::Fault(fault)) => return Err(HostError::Fault { range, fault }),
+            Action::Flush(_) | Action::Leave | Action::Stop(_) => {
+                unreachable!("the node plans the flushes, and removes no replica")
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn write_commit(&mut self, range: RangeId, index: LogIndex) {
+        let written = &mut self.groups.running(range).commit_written;
+        if index > *written {
+            *written = index;
+            self.write_later(GroupWrite::Commit { group: GroupId(range.0), index });
+        }
+    }
+}
+
+impl Group {
+    fn only_announces_commit(&self, action: &Action) -> bool {
+        let Action::Send(Envelope { to, message, .. }) = action else { return false };
+        matches!(message, quorate_raft::Message::AppendRequest { entries, .. } if entries.is_empty())
+            && self.node().progress().any(|peer| {
+                // For a follower that lags, the message also reveals lost entries.
+                let is_close = peer.matched.0 + LAG_ENTRIES_MAX >= self.commit_seen.0;
+                peer.id == *to && peer.state == ProgressState::Replicate && is_close
+            })
+    }
+}
+
+/// Entries that may be on their way to a follower that keeps up.
+const LAG_ENTRIES_MAX: u64 = 16;
+
+fn refusal(outcome: ProposalOutcome) -> Refusal {
+    match outcome {
+        ProposalOutcome::Dropped(DropReason::Overload | DropReason::Transfer) => Refusal::Busy,
+        ProposalOutcome::Dropped(_) | ProposalOutcome::Superseded => Refusal::Moved,
+        ProposalOutcome::Unknown | ProposalOutcome::Committed(_) => Refusal::Unknown,
+    }
+}

@@ -1,0 +1,63 @@
+//! Sends snapshots. The receiver drives the transfer, so the sender only keeps a view for it.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use quorate_raft::Millis;
+use quorate_range_placement::{NodeNumber, RangeId};
+
+use super::Host;
+use crate::message::{Message, Transfer};
+use crate::workers::{ApplyJob, Export, FileJob};
+
+/// Milliseconds without a request after which a view is dropped. It keeps old buffers and files.
+const LENT_MS_MAX: u64 = 10_000;
+
+/// The view from which a peer fetches. A peer receives one snapshot at a time.
+pub(super) struct Lent {
+    transfer: u64,
+    export: Arc<Export>,
+    used_at: Millis,
+}
+
+impl Host {
+    pub(super) fn open_export(&mut self, to: NodeNumber, transfer: u64, range: RangeId) {
+        self.begin_apply(ApplyJob::Export { range, to, transfer });
+    }
+
+    pub(super) fn exported(&mut self, to: NodeNumber, transfer: u64, export: Option<Arc<Export>>) {
+        // A repeated request must not replace the view.
+        let export = self.lent_to(to, transfer).or(export);
+        let group = export.as_ref().and_then(|export| self.groups.get(export.record.id()));
+        let (Some(export), Some(group)) = (export, group) else {
+            return self.send(to, Message::Transfer(transfer, Transfer::Refused));
+        };
+        let opened =
+            Transfer::Opened { record: Box::new(export.record.clone()), term: group.node().term() };
+        self.lent.insert(to, Lent { transfer, export, used_at: self.now });
+        self.send(to, Message::Transfer(transfer, opened));
+    }
+
+    pub(super) fn read_export(&mut self, to: NodeNumber, transfer: u64, from: Bytes) {
+        match self.lent_to(to, transfer) {
+            Some(export) => self.file_job(FileJob::ReadRows { to, transfer, export, from }),
+            None => self.send(to, Message::Transfer(transfer, Transfer::Refused)),
+        }
+    }
+
+    pub(super) fn close_export(&mut self, to: NodeNumber, transfer: u64) {
+        if self.lent_to(to, transfer).is_some() {
+            self.lent.remove(&to);
+        }
+    }
+
+    pub(super) fn expire_exports(&mut self) {
+        self.lent.retain(|_, lent| self.now.since(lent.used_at) < LENT_MS_MAX);
+    }
+
+    fn lent_to(&mut self, to: NodeNumber, transfer: u64) -> Option<Arc<Export>> {
+        let lent = self.lent.get_mut(&to).filter(|lent| lent.transfer == transfer)?;
+        lent.used_at = self.now;
+        Some(Arc::clone(&lent.export))
+    }
+}

@@ -1,0 +1,117 @@
+//! Feeds the applier, and flushes its buffer.
+//!
+//! A flush has three steps: the applier seals its buffer, the log completes all earlier writes, and
+//! the engine stores the buffer. So the engine's files are one moment of the apply order, and never
+//! ahead of the log.
+
+use std::collections::VecDeque;
+
+use quorate_raft::{LogIndex, Millis};
+use quorate_range_placement::RangeId;
+use quorate_replica::Event;
+
+use super::Host;
+use crate::workers::{ApplyDone, ApplyJob, Copying, Job, LogJob, Work};
+
+/// Jobs that the applier has at a time. A small entry can write a whole slice, for example when it
+/// resolves intents, so their bytes alone would not limit the buffer.
+const APPLYING_JOBS_MAX: usize = 256;
+
+#[derive(Default)]
+pub(super) struct Pipeline {
+    /// Limited by `backlog_bytes_max`.
+    queue: VecDeque<ApplyJob>,
+    applying_jobs: usize,
+    applying_bytes: usize,
+    buffered_bytes: usize,
+    /// When to seal the buffer; `None` while it has nothing new.
+    flush_due: Option<Millis>,
+    is_flushing: bool,
+}
+
+impl Host {
+    pub(super) fn queue_apply(&mut self, job: ApplyJob) {
+        self.stats.backlog_bytes += entry_bytes(&job);
+        match job {
+            // All transactions wait for its timestamps, and it adds little to the buffer.
+            ApplyJob::Entries { range: RangeId::SYSTEM, .. } => self.begin_apply(job),
+            _ => self.pipeline.queue.push_back(job),
+        }
+    }
+
+    /// Flushes what was applied so far, without waiting for more.
+    pub(super) fn flush_soon(&mut self) {
+        self.pipeline.flush_due = self.pipeline.flush_due.map(|_| self.now);
+    }
+
+    pub(super) fn feed_applier(&mut self) {
+        let Pipeline { buffered_bytes, flush_due, is_flushing, .. } = self.pipeline;
+        let is_full = buffered_bytes >= self.config.flush_bytes;
+        if !is_flushing && (is_full || flush_due.is_some_and(|due| due <= self.now)) {
+            self.pipeline.is_flushing = true;
+            self.begin_apply(ApplyJob::Seal);
+        }
+        while !is_full
+            && self.pipeline.applying_jobs < APPLYING_JOBS_MAX
+            && self.pipeline.applying_bytes < 2 * self.config.slice_bytes
+            && let Some(job) = self.pipeline.queue.pop_front()
+        {
+            self.begin_apply(job);
+        }
+    }
+
+    pub(super) fn begin_apply(&mut self, job: ApplyJob) {
+        self.pipeline.applying_jobs += 1;
+        self.pipeline.applying_bytes += entry_bytes(&job);
+        self.outputs.jobs.push(Job(Work::Apply(job)));
+    }
+
+    pub(super) fn applied(&mut self, done: Vec<ApplyDone>, buffered_bytes: usize) {
+        self.pipeline.buffered_bytes = buffered_bytes;
+        for done in done {
+            match done {
+                ApplyDone::Split { left, index, right } => {
+                    self.start_right_half(left, index, &right);
+                    continue;
+                }
+                ApplyDone::Applied { descriptor, index, bytes } => {
+                    self.stats.backlog_bytes -= bytes;
+                    self.pipeline.applying_bytes -= bytes;
+                    self.pipeline
+                        .flush_due
+                        .get_or_insert(self.now.after(self.config.flush_interval_ms));
+                    let group = self.groups.touch(descriptor.id).expect("the replica runs");
+                    group.descriptor = descriptor;
+                    group.raft.event(Event::Applied(index));
+                }
+                ApplyDone::Copied(name, Copying::More) => {
+                    self.queue_apply(ApplyJob::CopySlice(name));
+                }
+                ApplyDone::Copied(_, Copying::Complete) => self.pipeline.flush_due = Some(self.now),
+                ApplyDone::Exported { to, transfer, export } => self.exported(to, transfer, export),
+                ApplyDone::Sealed(flush) => {
+                    self.pipeline.flush_due = None;
+                    self.log_job(LogJob::Fence(flush));
+                }
+            }
+            self.pipeline.applying_jobs -= 1;
+        }
+    }
+
+    pub(super) fn flushed(&mut self, applied: Vec<(RangeId, LogIndex)>) {
+        self.pipeline.is_flushing = false;
+        self.stats.flushes += 1;
+        for (range, index) in applied {
+            self.finish_installation(range, index);
+            self.groups.running(range).flushed = index;
+        }
+        self.begin_truncation();
+    }
+}
+
+fn entry_bytes(job: &ApplyJob) -> usize {
+    match job {
+        ApplyJob::Entries { bytes, .. } => *bytes,
+        _ => 0,
+    }
+}

@@ -1,0 +1,119 @@
+//! One replica.
+
+use std::sync::Arc;
+
+use quorate_raft::{LogIndex, Millis, Node, NodeId, Role, Term};
+use quorate_range_placement::{Descriptor, NodeNumber, Process};
+use quorate_replica::{HostConfig, Replica};
+use quorate_wal::shared::GroupLog;
+
+use super::barriers::{BarrierNumber, Barriers};
+use super::node_of;
+use super::repairs::Damage;
+use crate::command::Outcome;
+use crate::config::Config;
+use crate::record::Record;
+use crate::request::{Notice, RangeStatus, Reply};
+use crate::snapshot_file::SnapshotName;
+
+pub(super) type Action = quorate_replica::Action<Reply<Outcome>, BarrierNumber, SnapshotName>;
+
+pub(super) struct Group {
+    pub(super) raft: quorate_replica::Host<Reply<Outcome>, BarrierNumber, SnapshotName>,
+    /// As of the last entry that is known to be applied.
+    pub(super) descriptor: Arc<Descriptor>,
+    /// The last entry whose effects are durable in the engine; 0 until the range itself is.
+    pub(super) flushed: LogIndex,
+    /// The commit index that was last given to the log.
+    pub(super) commit_written: LogIndex,
+    /// The commit index when the replica's actions were last taken.
+    pub(super) commit_seen: LogIndex,
+    /// Whether this leader has proposed a split, and has not applied all its entries since.
+    pub(super) is_splitting: bool,
+    /// The node that this leader has asked to take over.
+    pub(super) successor: Option<NodeNumber>,
+    pub(super) barriers: Barriers,
+    pub(super) damage: Option<Damage>,
+    /// The status that the node's tasks know.
+    reported: Option<RangeStatus>,
+}
+
+impl Group {
+    pub(super) fn new(
+        config: &Config,
+        process: Process,
+        record: &Record,
+        log: GroupLog,
+        now: Millis,
+    ) -> Self {
+        let GroupLog { mut recovered, commit, remains } = log;
+        recovered.applied = record.applied.last.index;
+        let id = record.descriptor.replica_on(process.node).expect("a replica names its node");
+        let config = config.replica(record.id(), NodeId(id.into()), process.boot);
+        let mut replica = Replica::new(config, recovered, now);
+        replica.resume_commit(commit);
+        // A node that loses its disk gets a new number, so Raft needs no incarnations.
+        let config = HostConfig {
+            boot: process.boot,
+            incarnation: 0,
+            committed: record.applied.configuration.clone(),
+            promoted: |_| None,
+            is_reborn: |_| false,
+        };
+        let mut raft = quorate_replica::Host::new(replica, config);
+        remains.into_iter().for_each(|remains| raft.owe(remains));
+        Self {
+            raft,
+            descriptor: Arc::clone(&record.descriptor),
+            flushed: LogIndex(0),
+            commit_written: commit,
+            commit_seen: commit,
+            is_splitting: false,
+            successor: None,
+            barriers: Barriers::default(),
+            damage: None,
+            reported: None,
+        }
+    }
+
+    pub(super) fn node(&self) -> &Node {
+        self.raft.replica().node()
+    }
+
+    pub(super) fn replica_on(&self, node: NodeNumber) -> Option<NodeId> {
+        self.descriptor.replica_on(node).map(|replica| NodeId(replica.into()))
+    }
+
+    pub(super) fn leads(&self) -> bool {
+        self.node().role().role == Role::Leader
+    }
+
+    /// Whether it leads this term, and so has applied everything from earlier terms.
+    pub(super) fn serves(&self, term: Term) -> bool {
+        let node = self.node();
+        self.leads() && node.term() == term && node.term_at(node.status().applied) == Some(term)
+    }
+
+    /// Reports what has changed since the last call.
+    pub(super) fn report_status(&mut self, notices: &mut Vec<Notice>) {
+        let term = self.node().term();
+        let status = RangeStatus {
+            descriptor: Arc::clone(&self.descriptor),
+            term: term.0,
+            leader: self.node().leader().map(node_of),
+            serves: self.serves(term),
+        };
+        if self.reported.as_ref() == Some(&status) {
+            return;
+        }
+        notices.push(Notice::Changed(status.clone()));
+        if let Some(before) = self.reported.replace(status)
+            && before.serves
+            && !self.serves(Term(before.term))
+        {
+            self.barriers.fail_all();
+            let (range, successor) = (self.descriptor.id, self.successor.take());
+            notices.push(Notice::Deposed { range, term: before.term, successor });
+        }
+    }
+}

@@ -1,0 +1,294 @@
+//! Receives snapshots, one at a time.
+//!
+//! 1. Ask a peer for its record of the range, and [check](Host::accepts) it.
+//! 2. Fetch the rows in slices, into a file. A lost slice is requested again.
+//! 3. Check the record again, and let the range's log begin after it. From here on, a start
+//!    completes the installation from the file.
+//! 4. Copy the rows into the engine, and flush it. Then the replica continues, and the file goes.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use quorate_raft::{
+    EntryId, EntryIds, GroupId, HardState, LogIndex, Millis, Persist, Term, WriteId,
+};
+use quorate_range_placement::{NodeNumber, RangeId, Span};
+use quorate_replica::Event;
+use quorate_replica::repair::RepairEvent;
+use quorate_wal::shared::{GroupLog, GroupWrite};
+
+use super::Host;
+use crate::message::{Message, Transfer};
+use crate::record::Record;
+use crate::request::News;
+use crate::snapshot_file::SnapshotName;
+use crate::workers::{ApplyJob, FileJob, LogJob};
+
+/// Offers that may wait. Peers repeat the others.
+const WANTED_MAX: usize = 16_384;
+/// Milliseconds after which an unanswered request is repeated.
+const REPEAT_MS: u64 = 500;
+/// Repetitions of one request after which the transfer is given up.
+const REPEATS_MAX: u32 = 10;
+
+pub(super) struct Intake {
+    wanted: BTreeMap<RangeId, Wanted>,
+    /// Ranges take turns, so that a refused snapshot cannot starve the others.
+    range_last: RangeId,
+    transfer_last: u64,
+    current: Option<Receiving>,
+}
+
+#[derive(Clone, Copy)]
+struct Wanted {
+    from: NodeNumber,
+    at_least: LogIndex,
+    /// A repair needs the state although the log may have its last entry.
+    is_repair: bool,
+}
+
+struct Receiving {
+    range: RangeId,
+    wanted: Wanted,
+    /// The sender's record and term, once they have arrived.
+    opened: Option<(Record, Term)>,
+    step: Step,
+    asked_at: Millis,
+    repeats: u32,
+}
+
+#[derive(PartialEq, Eq)]
+enum Step {
+    Opening,
+    Fetching(Bytes),
+    /// With the key of the next slice; `None` after the last.
+    Staging(Option<Bytes>),
+    Installing,
+}
+
+impl Intake {
+    /// Numbers begin at `boot`, so that a peer cannot confuse the transfers of two runs.
+    pub(super) fn new(boot: u64) -> Self {
+        Self { wanted: BTreeMap::new(), range_last: RangeId(0), transfer_last: boot, current: None }
+    }
+
+    pub(super) fn want(&mut self, range: RangeId, from: NodeNumber, at_least: LogIndex) {
+        let awaits_repair = self.wanted.get(&range).is_some_and(|wanted| wanted.is_repair);
+        if self.wanted.len() < WANTED_MAX && !awaits_repair {
+            self.wanted.insert(range, Wanted { from, at_least, is_repair: false });
+        }
+    }
+
+    pub(super) fn want_for_repair(&mut self, range: RangeId, from: NodeNumber, at_least: LogIndex) {
+        self.wanted.insert(range, Wanted { from, at_least, is_repair: true });
+    }
+
+    fn take_next(&mut self) -> Option<(RangeId, Wanted)> {
+        let later = self.wanted.range(self.range_last..).find(|(id, _)| **id != self.range_last);
+        self.range_last = *later.or(self.wanted.first_key_value())?.0;
+        self.wanted.remove_entry(&self.range_last)
+    }
+}
+
+impl Host {
+    pub(super) fn begin_intake(&mut self) {
+        while self.intake.current.is_none()
+            && !self.pressure.disk
+            && let Some((range, wanted)) = self.intake.take_next()
+        {
+            let commit = self.groups.get(range).map(|group| group.node().status().commit);
+            let is_useful = commit < Some(wanted.at_least) && self.reachable.contains(&wanted.from);
+            if is_useful || wanted.is_repair {
+                self.intake.transfer_last = self.intake.transfer_last.wrapping_add(1);
+                let (step, asked_at) = (Step::Opening, self.now);
+                self.intake.current =
+                    Some(Receiving { range, wanted, opened: None, step, asked_at, repeats: 0 });
+                self.ask_sender();
+            }
+        }
+    }
+
+    fn receiving(&mut self) -> &mut Receiving {
+        self.intake.current.as_mut().expect("a transfer runs")
+    }
+
+    fn ask_sender(&mut self) {
+        self.receiving().asked_at = self.now;
+        let receiving = self.receiving();
+        let request = match &receiving.step {
+            Step::Fetching(from) => Transfer::Fetch { from: from.clone() },
+            _ => Transfer::Open(receiving.range),
+        };
+        self.tell_sender(request);
+    }
+
+    fn tell_sender(&mut self, step: Transfer) {
+        let to = self.receiving().wanted.from;
+        self.send(to, Message::Transfer(self.intake.transfer_last, step));
+    }
+
+    fn fetch_from(&mut self, key: Bytes) {
+        let receiving = self.receiving();
+        (receiving.step, receiving.repeats) = (Step::Fetching(key), 0);
+        self.ask_sender();
+    }
+
+    pub(super) fn watch_intake(&mut self) {
+        let Some(receiving) = &mut self.intake.current else { return };
+        let waits_for_sender = matches!(receiving.step, Step::Opening | Step::Fetching(_));
+        if waits_for_sender && self.now.since(receiving.asked_at) >= REPEAT_MS {
+            receiving.repeats += 1;
+            if receiving.repeats > REPEATS_MAX || !self.reachable.contains(&receiving.wanted.from) {
+                return self.give_up_intake();
+            }
+            self.ask_sender();
+        }
+    }
+
+    pub(super) fn receive_snapshot(&mut self, transfer: u64, answer: Transfer) {
+        let is_current = transfer == self.intake.transfer_last;
+        let Some(receiving) = self.intake.current.as_mut().filter(|_| is_current) else { return };
+        match (answer, &receiving.step) {
+            (Transfer::Opened { record, term }, Step::Opening) => {
+                if !self.accepts(&record) {
+                    return self.give_up_intake();
+                }
+                self.receiving().opened = Some(((*record).clone(), term));
+                self.file_job(FileJob::BeginSnapshot(record));
+                self.fetch_from(Bytes::new());
+            }
+            (Transfer::Rows { last, from, rows }, Step::Fetching(asked)) if from == asked => {
+                if receiving.opened.as_ref().is_none_or(|(record, _)| record.applied.last != last) {
+                    return self.give_up_intake();
+                }
+                receiving.step = Step::Staging(rows.last().map(|(key, _)| Span::of_key(key).end));
+                self.file_job(FileJob::StageRows(rows));
+            }
+            (Transfer::Refused, Step::Opening | Step::Fetching(_)) => self.give_up_intake(),
+            _ => {}
+        }
+    }
+
+    pub(super) fn rows_staged(&mut self) {
+        if let Step::Staging(Some(next)) = &self.receiving().step {
+            let next = next.clone();
+            return self.fetch_from(next);
+        }
+        let (record, term) = self.receiving().opened.clone().expect("rows follow their record");
+        if !self.accepts(&record) {
+            return self.give_up_intake();
+        }
+        self.receiving().step = Step::Installing;
+        let range = record.id();
+        if let Some(group) = self.groups.touch(range) {
+            return group.raft.adopt(term, record.applied.clone(), SnapshotName::of(&record));
+        }
+        // A dormant log keeps its vote, and the entries after the snapshot.
+        let write = self.dormant.get(&range).map_or_else(
+            || record.create_log(),
+            |log| {
+                let is_later = term > log.recovered.hard_state.term;
+                let persist = Persist {
+                    write: WriteId(0),
+                    hard_state: is_later.then_some(HardState { term, vote: None }),
+                    snapshot: Some(record.applied.clone()),
+                    entries: Vec::new(),
+                };
+                GroupWrite::Persist { group: GroupId(range.0), persist }
+            },
+        );
+        self.log_job(LogJob::Reset(range, write));
+    }
+
+    /// Whether this state may replace the local replica, or create it.
+    fn accepts(&mut self, record: &Record) -> bool {
+        let Receiving { range, wanted, .. } = *self.receiving();
+        let (descriptor, last) = (&record.descriptor, record.applied.last);
+        let names_us = descriptor.id == range && descriptor.replica_on(self.process.node).is_some();
+        // A local range that still has these keys will create the replica by its split.
+        let overlaps = self
+            .groups
+            .iter()
+            .map(|group| &group.descriptor)
+            .any(|local| local.id != range && local.span.overlaps(&descriptor.span));
+        if !names_us || overlaps || last.index < wanted.at_least {
+            return false;
+        }
+        let Some(group) = self.groups.touch(range) else {
+            let base = self.dormant.get(&range).map(|log| log.recovered.snapshot.last.index);
+            return base <= Some(last.index);
+        };
+        let handed_out = group.node().handed_out();
+        if last.index <= handed_out || !(wanted.is_repair || group.node().needs_snapshot(last)) {
+            return false;
+        }
+        // The snapshot deletes the rows of the ranges that were split off meanwhile. If this replica
+        // has acknowledged such a split, those rows may be one of only two copies. So it first
+        // applies and flushes every split that its log has, unless damage prevents that.
+        let mut needed = LogIndex(1);
+        if let Some(entry) = last_entry_before(&record.splits, &group.node().entry_ids()) {
+            group.raft.learn_commit(entry);
+            let is_blocked = wanted.is_repair && group.damage.is_some();
+            needed = if is_blocked { entry.index.min(handed_out) } else { entry.index };
+        }
+        let is_flushed = group.flushed >= needed;
+        if !is_flushed {
+            self.flush_soon();
+        }
+        is_flushed
+    }
+
+    /// Continues the installation of a range without a replica, whose log now begins after it.
+    pub(super) fn install_absent(&mut self, range: RangeId, log: GroupLog) {
+        let name = SnapshotName { range, index: log.recovered.snapshot.last.index };
+        self.dormant.insert(range, log);
+        self.queue_apply(ApplyJob::CopySlice(name));
+    }
+
+    /// Ends the installation, if it has waited for this flush.
+    pub(super) fn finish_installation(&mut self, range: RangeId, index: LogIndex) {
+        let Some(receiving) = self.intake.current.as_mut() else { return };
+        let is_flushed = |(record, _): &mut (Record, Term)| {
+            receiving.step == Step::Installing
+                && SnapshotName::of(record) == SnapshotName { range, index }
+        };
+        let Some((record, _)) = receiving.opened.take_if(is_flushed) else { return };
+        let from = receiving.wanted.from;
+        match self.groups.touch(range) {
+            Some(group) => {
+                group.descriptor = Arc::clone(&record.descriptor);
+                group.raft.event(Event::Applied(index));
+            }
+            None => self.start_flushed(&record),
+        }
+        self.stats.snapshots += 1;
+        self.report(News::Installed { range, from });
+        self.end_intake();
+    }
+
+    fn give_up_intake(&mut self) {
+        let Receiving { range, wanted, .. } = *self.receiving();
+        if wanted.is_repair {
+            self.repair_event(range, RepairEvent::FetchFailed);
+        }
+        self.end_intake();
+    }
+
+    pub(super) fn end_intake(&mut self) {
+        self.tell_sender(Transfer::Close);
+        if self.intake.current.take().is_some_and(|receiving| receiving.step != Step::Opening) {
+            self.file_job(FileJob::RemoveSnapshot);
+        }
+    }
+}
+
+/// The last entry of `log` that is, or in the same term precedes, one of these committed entries.
+/// It is committed too, because one leader wrote both (paper, section 5.3).
+fn last_entry_before(committed: &[EntryId], log: &EntryIds) -> Option<EntryId> {
+    committed.iter().rev().find_map(|entry| {
+        let run = log.runs().iter().position(|first| first.term == entry.term)?;
+        let end = log.runs().get(run + 1).map_or(log.last().index, |next| next.index.previous());
+        Some(EntryId { term: entry.term, index: entry.index.min(end) })
+    })
+}

@@ -1,0 +1,368 @@
+//! All replicas of a node, as one deterministic state machine.
+
+mod actions;
+mod barriers;
+mod births;
+mod exports;
+mod flushing;
+mod group;
+mod groups;
+mod intake;
+mod repairs;
+mod truncation;
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::mem;
+
+use quorate_raft::{Envelope, Load, Millis, NodeId};
+use quorate_range_placement::{NodeNumber, Process, RangeId, ReplicaId};
+use quorate_replica::Event;
+use quorate_wal::shared::{GroupLog, GroupWrite};
+
+use self::births::EarlyMessages;
+use self::exports::Lent;
+use self::flushing::Pipeline;
+use self::groups::Groups;
+use self::intake::Intake;
+use self::truncation::Truncation;
+use crate::command::{Outcome, Proposal};
+use crate::config::Config;
+use crate::error::HostError;
+use crate::message::{Message, PeerMessage, Transfer};
+use crate::request::{News, Notice, Refusal, Reply, Request};
+use crate::workers::{Done, FileDone, FileJob, Job, LogDone, LogJob, Results, Work};
+
+/// Milliseconds between two rounds of housekeeping.
+const TICK_MS: u64 = 100;
+/// Loads of old entries that run at a time. Each takes a slice of memory.
+const LOADS_MAX: usize = 8;
+
+/// Everything that the driver must do now, in the order of the fields.
+#[derive(Default)]
+pub struct Outputs {
+    /// Tasks must be able to see these before any of the following takes effect. A witness must
+    /// never name a term that its replica has left by a vote.
+    pub notices: Vec<Notice>,
+    /// Answer these proposals.
+    pub refusals: Vec<(Reply<Outcome>, Refusal)>,
+    /// Send these, in order for each node.
+    pub messages: Vec<(NodeNumber, PeerMessage)>,
+    /// Pass these to their lanes.
+    pub jobs: Vec<Job>,
+}
+
+/// Shortages outside the host, for which it holds work back.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Pressure {
+    /// A peer has much to receive. The host loads no old entries.
+    pub network: bool,
+    /// The disk is nearly full. The host keeps little log, and fetches no snapshot.
+    pub disk: bool,
+}
+
+/// Figures for metrics. Counts are since the start.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Stats {
+    /// The size of the log.
+    pub log_bytes: u64,
+    /// Bytes of entries that wait for the log or to be applied.
+    pub backlog_bytes: usize,
+    /// Commands that this node has proposed, except lazy ones.
+    pub proposals: u64,
+    /// Batches of the log's lane. Each usually takes one sync.
+    pub log_batches: u64,
+    /// Flushes of the write buffer.
+    pub flushes: u64,
+    /// Splits that this node has applied.
+    pub splits: u64,
+    /// Snapshots that it has installed.
+    pub snapshots: u64,
+}
+
+/// The replicas of a node. The [crate's documentation](crate) says how to drive it.
+pub struct Host {
+    config: Config,
+    process: Process,
+    now: Millis,
+    pressure: Pressure,
+    groups: Groups,
+    /// The logs of ranges whose state is yet to come, from a split or a snapshot.
+    dormant: BTreeMap<RangeId, GroupLog>,
+    early: EarlyMessages,
+    /// Jobs for the log. Writes that nothing waits for stay here until another job follows.
+    log_jobs: Vec<LogJob>,
+    is_log_due: bool,
+    /// At most one for each replica and peer.
+    loads: VecDeque<(RangeId, Load)>,
+    loads_running: usize,
+    pipeline: Pipeline,
+    truncation: Truncation,
+    intake: Intake,
+    lent: BTreeMap<NodeNumber, Lent>,
+    /// The peers that answer.
+    reachable: BTreeSet<NodeNumber>,
+    tick_due: Millis,
+    scrub_due: Millis,
+    stats: Stats,
+    outputs: Outputs,
+}
+
+impl Host {
+    pub(crate) fn new(
+        config: Config,
+        process: Process,
+        logs: BTreeMap<RangeId, GroupLog>,
+        log_bytes: u64,
+        now_ms: u64,
+    ) -> Self {
+        let now = Millis(now_ms);
+        Self {
+            process,
+            now,
+            pressure: Pressure::default(),
+            groups: Groups::new(now),
+            dormant: logs,
+            early: EarlyMessages::default(),
+            log_jobs: Vec::new(),
+            is_log_due: false,
+            loads: VecDeque::new(),
+            loads_running: 0,
+            pipeline: Pipeline::default(),
+            truncation: Truncation::Idle,
+            intake: Intake::new(process.boot),
+            lent: BTreeMap::new(),
+            reachable: BTreeSet::from([process.node]),
+            tick_due: now,
+            scrub_due: now.after(config.scrub_interval_ms),
+            stats: Stats { log_bytes, ..Stats::default() },
+            outputs: Outputs::default(),
+            config,
+        }
+    }
+
+    /// Begins a batch of inputs, at a time of a monotonic clock.
+    pub fn begin(&mut self, now_ms: u64, pressure: Pressure) {
+        self.now = self.now.max(Millis(now_ms));
+        self.pressure = pressure;
+        self.groups.now = self.now;
+        self.groups.is_behind = self.stats.backlog_bytes >= self.config.backlog_bytes_max;
+    }
+
+    /// When the next batch must begin, even without an input.
+    pub fn next_deadline(&self) -> u64 {
+        self.groups.next_deadline().map_or(self.tick_due, |due| due.min(self.tick_due)).0
+    }
+
+    /// Figures for metrics.
+    pub fn stats(&self) -> Stats {
+        self.stats
+    }
+
+    /// Handles a request of one of the node's tasks.
+    pub fn request(&mut self, request: Request) {
+        match request {
+            Request::Propose { proposal, reply } => self.propose(proposal, reply),
+            Request::Barrier { range, term, witness, reply } => match self.groups.touch(range) {
+                Some(group) => group.begin_barrier(term, witness, reply),
+                None => drop(reply.send(Err(Refusal::Moved))),
+            },
+            Request::Measure { range, at, reply } => {
+                self.file_job(FileJob::Measure { range, at, reply });
+            }
+            Request::Transfer { range, to } => self.transfer(range, to),
+        }
+    }
+
+    fn transfer(&mut self, range: RangeId, to: Option<NodeNumber>) {
+        let Some(group) = self.groups.touch(range) else { return };
+        let is_fit = |node| self.reachable.contains(&node) && to.is_none_or(|to| to == node);
+        let followers = group.node().progress().filter(|peer| is_fit(node_of(peer.id)));
+        // Among equals, each range prefers another node.
+        if let Some(best) = followers.max_by_key(|peer| (peer.matched, peer.id.0 ^ range.0)) {
+            group.raft.event(Event::TransferLeadership(best.id));
+        }
+    }
+
+    fn propose(&mut self, proposal: Proposal, reply: Reply<Outcome>) {
+        let Proposal { range, term, splits, is_lazy, data } = proposal;
+        let group = if is_lazy { self.groups.touch_soon(range) } else { self.groups.touch(range) };
+        let Some(group) = group.filter(|group| group.serves(term)) else {
+            return self.outputs.refusals.push((reply, Refusal::Moved));
+        };
+        group.is_splitting |= splits;
+        self.stats.proposals += u64::from(!is_lazy);
+        if let Err(reply) = group.raft.propose(data, reply) {
+            self.outputs.refusals.push((reply, Refusal::Busy));
+        }
+    }
+
+    /// Handles a message of another node.
+    pub fn receive(&mut self, from: NodeNumber, message: PeerMessage) {
+        match message.0 {
+            Message::Raft(envelope) if node_of(envelope.from) == from => self.deliver(envelope),
+            Message::Raft(_) => {}
+            Message::OfferSnapshot { range, at_least } => self.intake.want(range, from, at_least),
+            Message::Transfer(transfer, step) => match step {
+                Transfer::Open(range) => self.open_export(from, transfer, range),
+                Transfer::Fetch { from: key } => self.read_export(from, transfer, key),
+                Transfer::Close => self.close_export(from, transfer),
+                answer => self.receive_snapshot(transfer, answer),
+            },
+            Message::AskLog { range, round, from: first, to } => {
+                self.lend_entries(from, range, round, first..=to);
+            }
+            Message::AnswerLog { range, round, log } => self.take_copies(from, range, round, *log),
+        }
+    }
+
+    fn deliver(&mut self, envelope: Envelope) {
+        let range = RangeId(envelope.group.0);
+        let Some(group) = self.groups.touch(range) else { return self.keep_early(envelope) };
+        match envelope.message {
+            // No host sends it, and it would name a snapshot that is not staged.
+            quorate_raft::Message::InstallSnapshot { .. } => return,
+            quorate_raft::Message::TimeoutNow => {
+                self.outputs.notices.push(Notice::TakingOver(range));
+            }
+            _ => {}
+        }
+        group.raft.event(Event::Peer(envelope));
+    }
+
+    /// Reports that a peer answers.
+    pub fn peer_reachable(&mut self, node: NodeNumber) {
+        self.reachable.insert(node);
+    }
+
+    /// Reports that a peer has stopped answering, or has restarted. Its ranges elect new leaders
+    /// without waiting for their election timeouts.
+    pub fn peer_unreachable(&mut self, node: NodeNumber) {
+        self.reachable.remove(&node);
+        for range in self.groups.ids() {
+            let group = self.groups.touch(range).expect("just listed");
+            let Some(peer) = group.replica_on(node) else { continue };
+            // The peer may have been the candidate for which this replica waits.
+            let has_leader = group.node().leader().is_some();
+            group.raft.event(if has_leader {
+                Event::PeerUnreachable(peer)
+            } else {
+                Event::Campaign
+            });
+        }
+    }
+
+    /// Handles the results of a worker.
+    pub fn done(&mut self, done: Done) {
+        match done.0 {
+            Results::Log { done, log_bytes } => {
+                self.stats.log_bytes = log_bytes;
+                self.stats.log_batches += 1;
+                done.into_iter().for_each(|done| self.log_done(done));
+            }
+            Results::Apply { done, buffered_bytes } => self.applied(done, buffered_bytes),
+            Results::Flushed(applied) => self.flushed(applied),
+            Results::Files(done) => done.into_iter().for_each(|done| self.file_done(done)),
+        }
+    }
+
+    fn log_done(&mut self, done: LogDone) {
+        match done {
+            LogDone::Persisted { range, write, bytes } => {
+                self.stats.backlog_bytes -= bytes;
+                self.groups.event(range, Event::Persisted(write));
+            }
+            LogDone::Fenced(flush) => self.outputs.jobs.push(Job(Work::Flush(flush))),
+            LogDone::Reset(range, log) => self.install_absent(range, *log),
+            LogDone::Pins { segment, pins } => self.unpin(segment, &pins),
+            LogDone::Freed => self.segment_freed(),
+            LogDone::News(news) => self.report(news),
+        }
+    }
+
+    fn file_done(&mut self, done: FileDone) {
+        match done {
+            FileDone::Loaded { range, load, entries } => {
+                self.loads_running -= 1;
+                self.groups.event(range, Event::EntriesLoaded { load, entries });
+            }
+            FileDone::Repair(range, event) => self.repair_event(range, event),
+            FileDone::Send(to, message) => self.send(to, message),
+            FileDone::Staged => self.rows_staged(),
+            FileDone::News(news) => self.report(news),
+        }
+    }
+
+    /// Ends a batch.
+    ///
+    /// # Errors
+    /// If a replica cannot continue. The node must stop.
+    pub fn take_outputs(&mut self) -> Result<Outputs, HostError> {
+        if self.now >= self.tick_due {
+            self.tick();
+        }
+        self.groups.run_timers();
+        self.step_touched()?;
+        if self.is_log_due {
+            self.groups.touch_waiting();
+            self.step_touched()?;
+        }
+        self.free_unpinned();
+        self.begin_intake();
+        self.feed_applier();
+        self.begin_loads();
+        if mem::take(&mut self.is_log_due) {
+            self.outputs.jobs.extend(self.log_jobs.drain(..).map(Work::Log).map(Job));
+        }
+        Ok(mem::take(&mut self.outputs))
+    }
+
+    fn tick(&mut self) {
+        self.tick_due = self.now.after(TICK_MS);
+        self.is_log_due |= !self.log_jobs.is_empty();
+        self.find_absent();
+        self.watch_intake();
+        self.expire_exports();
+        self.begin_truncation();
+        if self.now >= self.scrub_due {
+            self.scrub_due = self.now.after(self.config.scrub_interval_ms);
+            self.file_job(FileJob::Scrub);
+        }
+    }
+
+    fn begin_loads(&mut self) {
+        while self.loads_running < LOADS_MAX
+            && !self.pressure.network
+            && self.stats.backlog_bytes < self.config.backlog_bytes_max
+            && let Some((range, load)) = self.loads.pop_front()
+        {
+            self.loads_running += 1;
+            self.file_job(FileJob::Load(range, load));
+        }
+    }
+
+    pub(crate) fn report(&mut self, news: News) {
+        self.outputs.notices.push(Notice::News(news));
+    }
+
+    fn send(&mut self, to: NodeNumber, message: Message) {
+        self.outputs.messages.push((to, PeerMessage(message)));
+    }
+
+    fn file_job(&mut self, job: FileJob) {
+        self.outputs.jobs.push(Job(Work::Files(job)));
+    }
+
+    fn log_job(&mut self, job: LogJob) {
+        self.log_jobs.push(job);
+        self.is_log_due = true;
+    }
+
+    /// Queues a write that is not worth a sync of its own. It keeps its place in the order.
+    fn write_later(&mut self, write: GroupWrite) {
+        self.log_jobs.push(LogJob::Write(write));
+    }
+}
+
+fn node_of(replica: NodeId) -> NodeNumber {
+    ReplicaId::from(replica.0).node
+}

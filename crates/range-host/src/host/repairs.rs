@@ -1,0 +1,129 @@
+//! Carries out the repairs of damaged or lost entries, which `quorate_replica::repair` plans.
+
+use std::ops::RangeInclusive;
+
+use quorate_raft::{GroupId, LogIndex, Millis};
+use quorate_range_placement::{NodeNumber, RangeId};
+use quorate_replica::Event;
+use quorate_replica::repair::{Answer, Question, RepairAction, RepairEvent, Round};
+use quorate_wal::shared::GroupWrite;
+
+use super::group::Group;
+use super::{Host, node_of};
+use crate::error::HostError;
+use crate::message::{LogDescription, Message};
+use crate::request::News;
+use crate::workers::{FileJob, LogJob};
+
+/// Milliseconds that damaged entries wait for copies, before the log drops the flushed ones.
+const COPY_WAIT_MS: u64 = 2000;
+
+/// Unreadable entries of a replica.
+#[derive(Clone, Copy)]
+pub(super) struct Damage {
+    through: LogIndex,
+    since: Millis,
+}
+
+impl Group {
+    pub(super) fn drop_damaged_entries(&mut self, now: Millis) {
+        let Some(Damage { through, since }) = self.damage else { return };
+        if now.since(since) >= COPY_WAIT_MS {
+            self.raft.event(Event::Compact(through.min(self.flushed)));
+        }
+        if self.node().status().compacted.index >= through {
+            self.damage = None;
+        }
+    }
+}
+
+impl Host {
+    pub(super) fn carry_out_repair(
+        &mut self,
+        range: RangeId,
+        action: RepairAction,
+    ) -> Result<(), HostError> {
+        match action {
+            RepairAction::Ask { peer, round, question: Question::Log { from, to } } => {
+                if self.reachable.contains(&node_of(peer)) {
+                    self.send(node_of(peer), Message::AskLog { range, round: round.0, from, to });
+                } else {
+                    self.repair_event(
+                        range,
+                        RepairEvent::Answered { peer, round, answer: Answer::None },
+                    );
+                }
+            }
+            RepairAction::MendEntry(entry) => self.file_job(FileJob::Mend(range, entry)),
+            RepairAction::Load(load) => self.loads.push_back((range, load)),
+            RepairAction::KeepRemains { kept, owed } => {
+                self.log_job(LogJob::KeepRemains { range, kept, owed });
+            }
+            RepairAction::RemoveRemains => {
+                self.write_later(GroupWrite::Settle { group: GroupId(range.0) });
+            }
+            RepairAction::FetchState { peer, at_least } => {
+                self.intake.want_for_repair(range, node_of(peer), at_least);
+            }
+            RepairAction::Restart(entry) => return Err(HostError::EntryLost { range, entry }),
+            RepairAction::Report(report) => self.report(News::Repair { range, report }),
+            other => unreachable!("a range repairs only its log: {other:?}"),
+        }
+        Ok(())
+    }
+
+    pub(super) fn repair_event(&mut self, range: RangeId, event: RepairEvent) {
+        let Some(group) = self.groups.touch(range) else { return };
+        let through = match event {
+            RepairEvent::EntryDamaged { entry, load } => {
+                self.loads_running -= usize::from(load.is_some());
+                Some(entry.index)
+            }
+            RepairEvent::EntriesUnusable { through } => Some(through),
+            _ => None,
+        };
+        if let Some(through) = through {
+            let damage = group.damage.get_or_insert(Damage { through, since: self.now });
+            damage.through = damage.through.max(through);
+        }
+        group.raft.repair_event(event);
+    }
+
+    /// Answers a peer's repair with a description of the log, and the copies that it has.
+    pub(super) fn lend_entries(
+        &mut self,
+        to: NodeNumber,
+        range: RangeId,
+        round: u64,
+        asked: RangeInclusive<LogIndex>,
+    ) {
+        let Some(group) = self.groups.get(range) else {
+            // The repair may need every voter's answer, and its replica may not campaign.
+            return self.intake.want(range, to, LogIndex(0));
+        };
+        let (from, through) = asked.into_inner();
+        let log = Box::new(LogDescription::new(group.raft.describe_log(from, through)));
+        let status = group.node().status();
+        let (from, through) =
+            (from.max(status.compacted.index.next()), through.min(status.durable));
+        if from <= through {
+            self.file_job(FileJob::Lend { to, range, round, log, from, through });
+        } else {
+            self.send(to, Message::AnswerLog { range, round, log });
+        }
+    }
+
+    pub(super) fn take_copies(
+        &mut self,
+        from: NodeNumber,
+        range: RangeId,
+        round: u64,
+        log: LogDescription,
+    ) {
+        let peer = self.groups.get(range).and_then(|group| group.replica_on(from));
+        if let Some((peer, answer)) = peer.zip(log.into_answer()) {
+            let (round, answer) = (Round(round), Answer::Log(Box::new(answer)));
+            self.repair_event(range, RepairEvent::Answered { peer, round, answer });
+        }
+    }
+}

@@ -1,0 +1,48 @@
+#![doc = include_str!("../README.md")]
+//!
+//! # The driver's contract
+//!
+//! [`start`] returns a [`Host`] and one [`Worker`] for each [`Lane`]. The host decides, and never
+//! waits. The workers use the disk.
+//!
+//! ```text
+//!   requests, messages --> +------+ -- jobs --> log      one write and one sync for all ranges
+//!                          | Host |             apply    entries and snapshots, into the buffer
+//!   notices, messages  <-- +------+ <- done --  flush    sealed buffers, into the engine's files
+//!                                               files    old entries, snapshots, points to split at
+//! ```
+//!
+//! - Call [`Host::begin`], pass in everything that waits, and carry out [`Host::take_outputs`].
+//!   Do so at [`Host::next_deadline`] at the latest.
+//! - Give each worker the jobs of its lane in order, and pass its results to [`Host::done`] in
+//!   order. Lanes run at any speed relative to each other.
+//! - After any [`HostError`], stop the node.
+#![forbid(unsafe_code)]
+
+mod command;
+mod config;
+mod error;
+mod host;
+mod message;
+mod record;
+mod request;
+mod snapshot_file;
+mod start;
+mod states;
+#[cfg(test)]
+mod tests;
+mod workers;
+
+pub use command::{Command, Outcome, Proposal};
+pub use config::Config;
+pub use error::HostError;
+pub use host::{Host, Outputs, Pressure, Stats};
+pub use message::PeerMessage;
+pub use request::{News, Notice, RangeStatus, Refusal, Reply, Request, SplitAt};
+pub use start::{Setup, Started, found, start};
+pub use states::{Applied, States};
+pub use workers::{Done, Idle, Job, Lane, Worker};
+
+#[cfg(test)]
+#[global_allocator]
+static ALLOCATOR: quorate_fuzz::Counting = quorate_fuzz::Counting;

@@ -1,0 +1,88 @@
+//! What the hosts of two nodes say to each other.
+
+use bytes::Bytes;
+use quorate_raft::{Configuration, Entry, EntryId, EntryIds, Envelope, LogIndex, Term};
+use quorate_range_placement::RangeId;
+use quorate_replica::repair::LogAnswer;
+use serde::{Deserialize, Serialize};
+
+use crate::record::Record;
+
+/// A message for another node's host. It may be lost, late or repeated, but it must not reach a
+/// later run of that node.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct PeerMessage(pub(crate) Message);
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum Message {
+    Raft(Envelope),
+    /// A leader has discarded entries that the receiver lacks, up to `at_least`.
+    OfferSnapshot {
+        range: RangeId,
+        at_least: LogIndex,
+    },
+    /// A step in the transfer of a snapshot, under a number that its receiver chose.
+    Transfer(u64, Transfer),
+    /// Requests copies of entries for a repair.
+    AskLog {
+        range: RangeId,
+        round: u64,
+        from: LogIndex,
+        to: LogIndex,
+    },
+    AnswerLog {
+        range: RangeId,
+        round: u64,
+        log: Box<LogDescription>,
+    },
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum Transfer {
+    /// Asks the sender to fix a view of the range.
+    Open(RangeId),
+    /// The state in that view, and the sender's term.
+    Opened { record: Box<Record>, term: Term },
+    /// Requests the rows from this key of the engine on.
+    Fetch { from: Bytes },
+    /// Answers `Fetch`; without rows at the end. It names the view's last entry, because a late
+    /// `Open` can give the sender another view.
+    Rows { last: EntryId, from: Bytes, rows: Vec<(Bytes, Bytes)> },
+    /// The sender has no such view.
+    Refused,
+    /// The receiver no longer needs the view.
+    Close,
+}
+
+/// A [`LogAnswer`] on the wire.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct LogDescription {
+    term: Term,
+    leads: bool,
+    commit: LogIndex,
+    runs: Vec<EntryId>,
+    last: LogIndex,
+    configuration: Configuration,
+    is_searching: bool,
+    pub(crate) entries: Vec<Entry>,
+}
+
+impl LogDescription {
+    pub(crate) fn new(answer: LogAnswer) -> Self {
+        let LogAnswer { term, leads, commit, ids, configuration, is_searching, entries, .. } =
+            answer;
+        let (runs, last) = (ids.runs().to_vec(), ids.last().index);
+        Self { term, leads, commit, runs, last, configuration, is_searching, entries }
+    }
+
+    /// `None` if its IDs do not rise.
+    pub(crate) fn into_answer(self) -> Option<LogAnswer> {
+        let mut answer = LogAnswer::new(self.term, EntryIds::from_runs(self.runs, self.last)?);
+        answer.leads = self.leads;
+        answer.commit = self.commit;
+        answer.configuration = self.configuration;
+        answer.is_searching = self.is_searching;
+        answer.entries = self.entries;
+        Some(answer)
+    }
+}

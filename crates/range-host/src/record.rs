@@ -1,0 +1,152 @@
+//! What the engine stores about a replica beside its data.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use quorate_engine::{Read, Writer};
+use quorate_raft::{Configuration, EntryId, HardState, NodeId, SnapshotMeta};
+use quorate_range_mvcc::RangeState;
+use quorate_range_placement::{Descriptor, RangeId, ReplicaId, Span, system};
+use quorate_wal::shared::GroupWrite;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use crate::error::HostError;
+
+/// The format of entries, records and snapshots, and of the rows that they describe.
+const FORMAT_VERSION: u8 = 1;
+/// The first byte of the keys of records.
+const PREFIX: u8 = 0;
+/// Terms for which a record remembers a split.
+const SPLIT_TERMS_MAX: usize = 256;
+
+/// The replicated state of a range, without its rows.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Record {
+    pub(crate) descriptor: Arc<Descriptor>,
+    /// The last entry that the state contains.
+    pub(crate) applied: SnapshotMeta,
+    pub(crate) state: RangeState,
+    /// The last split of each term, in rising order. The receiver of a snapshot learns from them
+    /// whether it would skip a split that it has acknowledged.
+    pub(crate) splits: Vec<EntryId>,
+    /// Set while a snapshot's rows replace the rows in this span. Only this field is local.
+    pub(crate) replacing: Option<Span>,
+}
+
+impl Record {
+    /// The record of a range whose log is still empty. Its state counts as entry 1, so that a
+    /// replica without that state can never follow from the log alone.
+    pub(crate) fn new(descriptor: Descriptor, state: RangeState) -> Self {
+        let voters = descriptor.replicas.iter().map(|&replica| NodeId(replica.into()));
+        let configuration =
+            Configuration { version: descriptor.configuration, ..Configuration::of_voters(voters) };
+        let applied = SnapshotMeta { last: EntryId::new(1, 1), configuration };
+        Self { descriptor: descriptor.into(), applied, state, splits: Vec::new(), replacing: None }
+    }
+
+    pub(crate) fn id(&self) -> RangeId {
+        self.descriptor.id
+    }
+
+    /// Creates a log that begins after this state, unless the range has one.
+    pub(crate) fn create_log(&self) -> GroupWrite {
+        GroupWrite::Create {
+            group: quorate_raft::GroupId(self.id().0),
+            hard_state: HardState { term: self.applied.last.term, vote: None },
+            base: self.applied.clone(),
+        }
+    }
+
+    /// Applies a split, and returns the new range; `None` if the split is refused.
+    pub(crate) fn split_off(
+        &mut self,
+        writer: &mut Writer,
+        key: Bytes,
+        right: RangeId,
+        left_bytes: u64,
+    ) -> Result<Option<Self>, HostError> {
+        let mut left = Descriptor::clone(&self.descriptor);
+        let right = left.split_off(key, right).filter(|_| !self.applied.configuration.is_joint());
+        let Some(right) = right else { return Ok(None) };
+        let (whole, key) = (&self.descriptor.span, &right.span.start);
+        let state = quorate_range_mvcc::split(writer, whole, &mut self.state, key, left_bytes)?;
+        self.descriptor = left.into();
+        let entry = self.applied.last;
+        self.splits.pop_if(|last| last.term == entry.term);
+        self.splits.push(entry);
+        if self.splits.len() > SPLIT_TERMS_MAX {
+            self.splits.remove(0);
+        }
+        let mut right = Self::new(right, state);
+        right.applied.configuration = self.applied.configuration.clone();
+        Ok(Some(right))
+    }
+
+    pub(crate) fn configure(&mut self, configuration: &Configuration) {
+        let descriptor = Arc::make_mut(&mut self.descriptor);
+        descriptor.configuration = configuration.version;
+        descriptor.replicas = configuration.replicas().iter().map(|id| id.0.into()).collect();
+        descriptor.replicas.sort_by_key(|replica: &ReplicaId| replica.node);
+        self.applied.configuration = configuration.clone();
+    }
+
+    pub(crate) fn store(&self, writer: &mut Writer) {
+        let key = [&[PREFIX][..], &self.id().0.to_be_bytes()].concat();
+        writer.put(key.into(), encode_versioned(self).into());
+    }
+
+    pub(crate) fn load_all(rows: &impl Read) -> Result<Vec<Self>, HostError> {
+        let rows = rows.scan(&[PREFIX], &[PREFIX + 1]);
+        rows.map(|row| decode_versioned(&row?.1, "the record of a range")).collect()
+    }
+}
+
+/// The engine's rows for these keys of a range, from the engine's key `from` on, until they reach
+/// `bytes_max`. Empty at the end.
+pub(crate) fn read_rows(
+    rows: &impl Read,
+    range: RangeId,
+    keys: &Span,
+    from: &[u8],
+    bytes_max: usize,
+) -> Result<Vec<(Bytes, Bytes)>, HostError> {
+    let spans = match range {
+        RangeId::SYSTEM => vec![system::stored_span()],
+        _ => quorate_range_mvcc::stored_spans(keys),
+    };
+    let (mut found, mut bytes) = (Vec::new(), 0);
+    for span in spans.iter().filter(|span| *from < *span.end) {
+        for row in rows.scan(from.max(&span.start), &span.end) {
+            let (key, value) = row?;
+            bytes += key.len() + value.len();
+            found.push((key, value));
+            if bytes >= bytes_max {
+                return Ok(found);
+            }
+        }
+    }
+    Ok(found)
+}
+
+pub(crate) fn encode_versioned(value: &impl Serialize) -> Vec<u8> {
+    // Most entries fit, and then need no second allocation.
+    let mut bytes = Vec::with_capacity(512);
+    bytes.push(FORMAT_VERSION);
+    postcard::to_extend(value, bytes).expect("our types can be encoded")
+}
+
+pub(crate) fn decode_versioned<T: DeserializeOwned>(
+    bytes: &[u8],
+    what: &'static str,
+) -> Result<T, HostError> {
+    match *bytes {
+        [FORMAT_VERSION, ref rest @ ..] => {
+            postcard::from_bytes(rest).map_err(|_| HostError::Malformed { what })
+        }
+        [found, ..] if found > FORMAT_VERSION => {
+            Err(HostError::NewerFormat { what, found, known: FORMAT_VERSION })
+        }
+        _ => Err(HostError::Malformed { what }),
+    }
+}

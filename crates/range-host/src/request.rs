@@ -1,0 +1,141 @@
+//! What the tasks of a node ask of its host, and what the host reports to them.
+
+use std::fmt;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures_channel::oneshot;
+use quorate_raft::EntryId;
+use quorate_range_mvcc::SplitPoint;
+use quorate_range_placement::{Descriptor, NodeNumber, RangeId, ReplicaId, Witness};
+use quorate_replica::repair::Report;
+
+use crate::command::{Outcome, Proposal};
+
+/// Takes the result of a request. It is dropped without one if the node stops.
+pub type Reply<T> = oneshot::Sender<Result<T, Refusal>>;
+
+/// Work for a range that this node leads.
+#[derive(Debug)]
+#[expect(missing_docs, reason = "the variants describe their fields")]
+pub enum Request {
+    /// Replicates a command. Answers once it is applied, and visible in [`States`](crate::States).
+    Propose { proposal: Proposal, reply: Reply<Outcome> },
+    /// Answers once this node has proved that it still leads the term, and has applied all that was
+    /// committed before.
+    Barrier { range: RangeId, term: u64, witness: Option<Witness>, reply: Reply<()> },
+    /// Measures a range for a split. Answers `None` if it has only one key.
+    Measure { range: RangeId, at: SplitAt, reply: Reply<Option<SplitPoint>> },
+    /// Starts to transfer the leadership to this node, or else to the most advanced one that answers.
+    Transfer { range: RangeId, to: Option<NodeNumber> },
+}
+
+/// Where to split a range.
+#[derive(Clone, Debug)]
+pub enum SplitAt {
+    /// Before this key.
+    Key(Bytes),
+    /// After about this many bytes.
+    Size(u64),
+}
+
+/// Why a request has no result.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Refusal {
+    /// The term or the generation has changed. The request had no effect.
+    Moved,
+    /// The node has too much to do, or is handing the range over. The request had no effect.
+    Busy,
+    /// The term ended. The command may still take effect.
+    Unknown,
+}
+
+/// A replica on this node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RangeStatus {
+    /// Its range.
+    pub descriptor: Arc<Descriptor>,
+    /// Its term.
+    pub term: u64,
+    /// The leader of that term, if it is known.
+    pub leader: Option<NodeNumber>,
+    /// Whether it leads, and has applied an entry of its term.
+    pub serves: bool,
+}
+
+/// Something that happened to a replica.
+#[derive(Debug)]
+#[expect(missing_docs, reason = "the variants describe their fields")]
+pub enum Notice {
+    /// It started, or its status changed.
+    Changed(RangeStatus),
+    /// It stopped serving this term. It has a successor if it handed the range over.
+    Deposed { range: RangeId, term: u64, successor: Option<NodeNumber> },
+    /// Its leader asked it to take over.
+    TakingOver(RangeId),
+    /// It applied a split. Comes before the first status of the right half.
+    Split { left: Arc<Descriptor>, right: Arc<Descriptor> },
+    /// Something for the operator.
+    News(News),
+}
+
+/// An event that belongs in the operator's log.
+#[derive(Debug)]
+#[expect(missing_docs, reason = "`Display` describes the variants")]
+pub enum News {
+    Installed { range: RangeId, from: NodeNumber },
+    LogDamaged(quorate_wal::WalError),
+    CopyRestored(quorate_wal::Repair),
+    Repair { range: RangeId, report: Report },
+    Dropped { range: RangeId, kept: EntryId, owed: EntryId, remains: PathBuf },
+}
+
+impl News {
+    /// Whether it points at a failing disk, or needs the operator.
+    pub fn is_warning(&self) -> bool {
+        !matches!(self, Self::Installed { .. } | Self::Repair { report: Report::LogRestored, .. })
+    }
+}
+
+impl fmt::Display for News {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Installed { range, from } => {
+                write!(f, "range {range}: installed a snapshot from node {from}")
+            }
+            Self::LogDamaged(error) => write!(f, "repairing the log from other nodes: {error}"),
+            Self::CopyRestored(repair) => repair.fmt(f),
+            Self::Repair { range, report } => write!(f, "range {range}: {}", describe(report)),
+            Self::Dropped { range, kept, owed, remains } => write!(
+                f,
+                "range {range}: dropped the entries after {kept} up to {owed}, because no node has \
+                 an intact copy. After a power failure, they were never acknowledged; after damage \
+                 to the disk, they may have been. Their remains are in {}",
+                remains.display()
+            ),
+        }
+    }
+}
+
+fn describe(report: &Report) -> String {
+    match report {
+        Report::LogRestored => "the log needs no more copies".to_owned(),
+        Report::EntryMended(entry) => format!("a peer's copy replaced the damaged entry {entry}"),
+        Report::EntriesCovered(index) => {
+            format!("the log dropped damaged entries up to {index}, which the data contains")
+        }
+        Report::WaitsFor { index, members } => {
+            let nodes = members.iter().map(|id| ReplicaId::from(id.0).node.to_string());
+            format!(
+                "this node may have acknowledged entry {index}, which no running node has. Keep \
+                 all data directories as they are, and start these nodes: {}",
+                Vec::from_iter(nodes).join(", ")
+            )
+        }
+        Report::CommittedEntryLost(index) => {
+            format!("no node has an intact copy of the committed entry {index}; the range stops")
+        }
+        other => format!("{other:?}"),
+    }
+}

@@ -1,0 +1,156 @@
+//! A received snapshot, which waits in a file until the engine has flushed all its rows.
+//!
+//! The file `snapshots/RANGE-INDEX` is a sequence of parts: the range's record, slices of rows, and
+//! an empty slice. Each part follows its length and a CRC-32C, both as four little-endian bytes.
+//! The checksum also covers the file's name and the part's offset.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use quorate_disk::{Disk, DiskError, File, OpenOptions};
+use quorate_raft::LogIndex;
+use quorate_range_placement::RangeId;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use crate::error::HostError;
+use crate::record::{Record, decode_versioned, encode_versioned};
+
+const HEAD_BYTES: u64 = 8;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct SnapshotName {
+    pub(crate) range: RangeId,
+    pub(crate) index: LogIndex,
+}
+
+impl SnapshotName {
+    pub(crate) fn of(record: &Record) -> Self {
+        Self { range: record.id(), index: record.applied.last.index }
+    }
+}
+
+/// The directory of received snapshots.
+#[derive(Clone)]
+pub(crate) struct SnapshotFiles {
+    disk: Arc<dyn Disk>,
+    directory: PathBuf,
+}
+
+impl SnapshotFiles {
+    pub(crate) fn open(disk: Arc<dyn Disk>, data_directory: &Path) -> Result<Self, DiskError> {
+        let directory = data_directory.join("snapshots");
+        disk.create_directory(&directory)?;
+        Ok(Self { disk, directory })
+    }
+
+    pub(crate) fn exists(&self, name: SnapshotName) -> Result<bool, DiskError> {
+        self.disk.exists(&self.path(name))
+    }
+
+    /// Begins a file, which gets its name only when it is complete.
+    pub(crate) fn create(&self, record: &Record) -> Result<SnapshotFile, DiskError> {
+        let mut file =
+            self.file(SnapshotName::of(record), self.unfinished(), OpenOptions::Create)?;
+        file.file.set_length(0)?;
+        file.write(record)?;
+        Ok(file)
+    }
+
+    /// Makes the file durable under its name.
+    pub(crate) fn finish(&self, file: &SnapshotFile) -> Result<(), DiskError> {
+        file.file.sync()?;
+        self.disk.rename(&file.path, &self.path(file.name))?;
+        self.disk.sync_directory(&self.directory)
+    }
+
+    /// Returns the record, and the file before its first rows.
+    pub(crate) fn read(&self, name: SnapshotName) -> Result<(Record, SnapshotFile), HostError> {
+        let mut file = self.file(name, self.path(name), OpenOptions::ReadOnly)?;
+        Ok((file.read()?, file))
+    }
+
+    /// Removes all files, durably.
+    pub(crate) fn clear(&self) -> Result<(), DiskError> {
+        clear_directory(&*self.disk, &self.directory)
+    }
+
+    fn file(
+        &self,
+        name: SnapshotName,
+        path: PathBuf,
+        options: OpenOptions,
+    ) -> Result<SnapshotFile, DiskError> {
+        Ok(SnapshotFile { file: self.disk.open(&path, options)?, name, path, offset: 0 })
+    }
+
+    fn path(&self, name: SnapshotName) -> PathBuf {
+        self.directory.join(format!("{}-{}", name.range, name.index))
+    }
+
+    fn unfinished(&self) -> PathBuf {
+        self.directory.join("unfinished")
+    }
+}
+
+pub(crate) fn clear_directory(disk: &dyn Disk, directory: &Path) -> Result<(), DiskError> {
+    let names = disk.list(directory)?;
+    names.iter().try_for_each(|name| disk.remove(&directory.join(name)))?;
+    if names.is_empty() { Ok(()) } else { disk.sync_directory(directory) }
+}
+
+/// A file that is being written, or being read.
+pub(crate) struct SnapshotFile {
+    file: Box<dyn File>,
+    name: SnapshotName,
+    path: PathBuf,
+    offset: u64,
+}
+
+impl SnapshotFile {
+    pub(crate) fn write_rows(&mut self, rows: &[(Bytes, Bytes)]) -> Result<(), DiskError> {
+        self.write(&rows)?;
+        // One large sync at the end would stall the log's syncs.
+        self.file.begin_writeback()
+    }
+
+    /// Empty at the end.
+    pub(crate) fn read_rows(&mut self) -> Result<Vec<(Bytes, Bytes)>, HostError> {
+        self.read()
+    }
+
+    fn write(&mut self, part: &impl Serialize) -> Result<(), DiskError> {
+        let body = encode_versioned(part);
+        let length = u32::try_from(body.len()).expect("a part fits into a frame");
+        let bytes =
+            [&length.to_le_bytes(), &self.checksum(&body).to_le_bytes(), &body[..]].concat();
+        self.file.write_at(self.offset, &bytes)?;
+        self.offset += bytes.len() as u64;
+        Ok(())
+    }
+
+    fn read<T: DeserializeOwned>(&mut self) -> Result<T, HostError> {
+        let damaged =
+            || HostError::SnapshotDamaged { path: self.path.clone(), offset: self.offset };
+        let mut head = [[0; 4]; 2];
+        self.file.read_at(self.offset, head.as_flattened_mut())?;
+        let [length, checksum] = head.map(u32::from_le_bytes);
+        let end = self.offset + HEAD_BYTES + u64::from(length);
+        if end > self.file.length()? {
+            return Err(damaged());
+        }
+        let mut body = vec![0; length as usize];
+        self.file.read_at(self.offset + HEAD_BYTES, &mut body)?;
+        if self.checksum(&body) != checksum {
+            return Err(damaged());
+        }
+        self.offset = end;
+        decode_versioned(&body, "a snapshot")
+    }
+
+    fn checksum(&self, body: &[u8]) -> u32 {
+        let place = [self.name.range.0, self.name.index.0, self.offset].map(u64::to_le_bytes);
+        crc32c::crc32c_append(crc32c::crc32c(place.as_flattened()), body)
+    }
+}

@@ -1,0 +1,149 @@
+//! Creates and opens the data of a node: `log/`, `data/` and `snapshots/`.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use quorate_disk::Disk;
+use quorate_engine::{Engine, Flusher};
+use quorate_raft::GroupId;
+use quorate_range_mvcc::RangeState;
+use quorate_range_placement::{Founding, Process, RangeId, system};
+use quorate_wal::Identity;
+use quorate_wal::shared::{GroupLog, SharedWal};
+
+use crate::config::Config;
+use crate::error::HostError;
+use crate::host::Host;
+use crate::record::Record;
+use crate::request::News;
+use crate::snapshot_file::{SnapshotFiles, SnapshotName, clear_directory};
+use crate::states::States;
+use crate::workers::{Applier, Copying, FileWorker, Worker};
+
+/// A node and its data.
+#[derive(Clone)]
+pub struct Setup {
+    /// The disk.
+    pub disk: Arc<dyn Disk>,
+    /// The directory on it.
+    pub directory: PathBuf,
+    /// The cluster. It must name the node.
+    pub founding: Founding,
+    /// This run of the node.
+    pub process: Process,
+    /// Its limits.
+    pub config: Config,
+}
+
+/// The parts of a node that has opened its data.
+pub struct Started {
+    /// Decides.
+    pub host: Host,
+    /// One for each lane, in the order of [`Lane::ALL`](crate::Lane::ALL).
+    pub workers: [Worker; 4],
+    /// For readers.
+    pub states: States,
+}
+
+impl Setup {
+    fn identity(&self) -> Identity {
+        let node = self.founding.node(self.process.node).expect("the cluster names this node");
+        let (cluster, member) = (self.founding.cluster, node.number.0.into());
+        Identity { cluster, member, incarnation: node.incarnation }
+    }
+}
+
+/// Writes a founder's first replicas. This **replaces any earlier data**, so that it can be repeated
+/// after a crash. The caller must record durably that it has returned, before the first [`start`].
+///
+/// # Errors
+/// If the disk fails.
+pub fn found(setup: &Setup) -> Result<(), HostError> {
+    let Setup { disk, directory, founding, process, config } = setup;
+    let (log, data) = (directory.join("log"), directory.join("data"));
+    for directory in [&log, &data] {
+        disk.create_directory(directory)?;
+        clear_directory(&**disk, directory)?;
+    }
+    let mut log = SharedWal::create(Arc::clone(disk), &log, setup.identity(), config.log)?;
+    let mut engine = Engine::create(Arc::clone(disk), &data, config.engine)?;
+    for descriptor in [founding.system_range(), founding.first_range()] {
+        if descriptor.replica_on(process.node).is_none() {
+            continue;
+        }
+        if descriptor.id == RangeId::SYSTEM {
+            system::found(&mut engine.writer, founding);
+        }
+        let record = Record::new(descriptor, RangeState::default());
+        record.store(&mut engine.writer);
+        log.append(&[record.create_log()])?;
+    }
+    Ok(engine.flusher.flush(engine.writer.seal())?)
+}
+
+/// Opens the data of a node. `now_ms` reads the clock that the host will get.
+///
+/// # Errors
+/// If the disk fails, or the data is missing, damaged beyond the log's repair, or too new.
+pub fn start(setup: &Setup, now_ms: impl FnOnce() -> u64) -> Result<Started, HostError> {
+    let Setup { disk, directory, process, config, .. } = setup;
+    let Engine { writer, mut flusher, reader } =
+        Engine::open(Arc::clone(disk), &directory.join("data"), config.engine)?;
+    let states = States::new(reader);
+    let snapshots = SnapshotFiles::open(Arc::clone(disk), directory)?;
+    let mut applier = Applier::open(writer, states.clone(), snapshots.clone(), config.slice_bytes)?;
+
+    let flushed = applier.records().map(|record| (GroupId(record.id().0), record.applied.clone()));
+    let (log, flushed) = (directory.join("log"), flushed.collect());
+    let opened = SharedWal::open(Arc::clone(disk), &log, setup.identity(), config.log, &flushed)?;
+    let logs = BTreeMap::from_iter(opened.groups.into_iter().map(|(id, log)| (RangeId(id.0), log)));
+    // A flush waits for the log, so the log knows every flushed range.
+    if let Some(record) = applier.records().find(|record| !logs.contains_key(&record.id())) {
+        return Err(HostError::Mismatch(record.id()));
+    }
+    for (&range, log) in &logs {
+        if let Some(name) = interrupted_snapshot(range, applier.record(range), log, &snapshots)? {
+            install(name, &mut applier, &mut flusher, config)?;
+        }
+    }
+    snapshots.clear()?;
+
+    let mut host = Host::new(config.clone(), *process, logs, opened.log.bytes(), now_ms());
+    applier.records().for_each(|record| host.start_flushed(record));
+    opened.problem.into_iter().for_each(|problem| host.report(News::LogDamaged(problem)));
+    let files = FileWorker::new(opened.log.reader(), states.clone(), snapshots, config.slice_bytes);
+    Ok(Started { host, workers: Worker::all(opened.log, applier, flusher, files), states })
+}
+
+/// The snapshot that the log or the engine already relies on, but whose rows are not all flushed.
+fn interrupted_snapshot(
+    range: RangeId,
+    record: Option<&Record>,
+    log: &GroupLog,
+    snapshots: &SnapshotFiles,
+) -> Result<Option<SnapshotName>, HostError> {
+    let base = SnapshotName { range, index: log.recovered.snapshot.last.index };
+    let name = match record {
+        // Without the file, a split created this log, and will be applied again.
+        None => return Ok(snapshots.exists(base)?.then_some(base)),
+        Some(record) if record.applied.last.index < base.index => base,
+        Some(record) if record.replacing.is_some() => SnapshotName::of(record),
+        Some(_) => return Ok(None),
+    };
+    if snapshots.exists(name)? { Ok(Some(name)) } else { Err(HostError::Mismatch(range)) }
+}
+
+fn install(
+    name: SnapshotName,
+    applier: &mut Applier,
+    flusher: &mut Flusher,
+    config: &Config,
+) -> Result<(), HostError> {
+    while applier.copy_slice(name)? == Copying::More {
+        if applier.buffered_bytes() >= config.flush_bytes {
+            flusher.flush(applier.seal().buffer)?;
+        }
+    }
+    Ok(flusher.flush(applier.seal().buffer)?)
+}

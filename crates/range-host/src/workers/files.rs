@@ -1,0 +1,199 @@
+//! Disk work that must delay neither the log nor applying.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use quorate_raft::{Entry, GroupId, Load, LoadId, LogIndex};
+use quorate_range_mvcc::{SplitPoint, split_point, stored_bytes};
+use quorate_range_placement::{NodeNumber, RangeId, Span};
+use quorate_replica::repair::{ANSWER_BYTES, RepairEvent};
+use quorate_wal::WalError;
+use quorate_wal::shared::SharedReader;
+
+use super::Export;
+use crate::error::HostError;
+use crate::message::{LogDescription, Message, Transfer};
+use crate::record::{Record, read_rows};
+use crate::request::{News, Refusal, Reply, SplitAt};
+use crate::snapshot_file::{SnapshotFile, SnapshotFiles};
+use crate::states::States;
+
+pub(crate) enum FileJob {
+    Load(RangeId, Load),
+    /// Adds the readable entries from `from` to `through` to an answer for a peer's repair.
+    Lend {
+        to: NodeNumber,
+        range: RangeId,
+        round: u64,
+        log: Box<LogDescription>,
+        from: LogIndex,
+        through: LogIndex,
+    },
+    Mend(RangeId, Entry),
+    /// Searches the next segment of the log for damage.
+    Scrub,
+    ReadRows {
+        to: NodeNumber,
+        transfer: u64,
+        export: Arc<Export>,
+        from: Bytes,
+    },
+    BeginSnapshot(Box<Record>),
+    /// Adds rows to the snapshot. Without rows, completes it.
+    StageRows(Vec<(Bytes, Bytes)>),
+    RemoveSnapshot,
+    Measure {
+        range: RangeId,
+        at: SplitAt,
+        reply: Reply<Option<SplitPoint>>,
+    },
+}
+
+pub(crate) enum FileDone {
+    Loaded { range: RangeId, load: LoadId, entries: Vec<Entry> },
+    Repair(RangeId, RepairEvent),
+    Send(NodeNumber, Message),
+    Staged,
+    News(News),
+}
+
+pub(crate) struct FileWorker {
+    log: SharedReader,
+    states: States,
+    snapshots: SnapshotFiles,
+    staging: Option<SnapshotFile>,
+    slice_bytes: usize,
+    scrubbed_last: u32,
+    done: Vec<FileDone>,
+}
+
+impl FileWorker {
+    pub(crate) fn new(
+        log: SharedReader,
+        states: States,
+        snapshots: SnapshotFiles,
+        slice_bytes: usize,
+    ) -> Self {
+        Self {
+            log,
+            states,
+            snapshots,
+            staging: None,
+            slice_bytes,
+            scrubbed_last: 0,
+            done: Vec::new(),
+        }
+    }
+
+    pub(super) fn work(
+        &mut self,
+        mut jobs: impl Iterator<Item = FileJob>,
+    ) -> Result<Vec<FileDone>, HostError> {
+        jobs.try_for_each(|job| self.run(job))?;
+        Ok(std::mem::take(&mut self.done))
+    }
+
+    fn run(&mut self, job: FileJob) -> Result<(), HostError> {
+        match job {
+            FileJob::Load(range, load) => {
+                let Load { id, from, to, bytes_max } = load;
+                if let Some(entries) = self.read(range, from, to, bytes_max, Some(load))? {
+                    self.done.push(FileDone::Loaded { range, load: id, entries });
+                }
+            }
+            FileJob::Lend { to, range, round, mut log, from, through } => {
+                log.entries.extend(
+                    self.read(range, from, through, ANSWER_BYTES, None)?.unwrap_or_default(),
+                );
+                self.done.push(FileDone::Send(to, Message::AnswerLog { range, round, log }));
+            }
+            FileJob::Mend(range, entry) => {
+                let event = match self.log.mend(GroupId(range.0), &entry)? {
+                    true => RepairEvent::EntryMended(entry.id),
+                    false => RepairEvent::EntriesUnusable { through: entry.id.index },
+                };
+                self.done.push(FileDone::Repair(range, event));
+            }
+            FileJob::Scrub => self.scrub()?,
+            FileJob::ReadRows { to, transfer, export, from } => {
+                let range = &export.record.descriptor;
+                let rows = read_rows(&export.rows, range.id, &range.span, &from, self.slice_bytes)?;
+                let last = export.record.applied.last;
+                let message = Message::Transfer(transfer, Transfer::Rows { last, from, rows });
+                self.done.push(FileDone::Send(to, message));
+            }
+            FileJob::BeginSnapshot(record) => self.staging = Some(self.snapshots.create(&record)?),
+            FileJob::StageRows(rows) => {
+                let file = self.staging.as_mut().expect("rows follow their record");
+                file.write_rows(&rows)?;
+                if rows.is_empty() {
+                    self.snapshots.finish(file)?;
+                }
+                self.done.push(FileDone::Staged);
+            }
+            FileJob::RemoveSnapshot => {
+                self.staging = None;
+                self.snapshots.clear()?;
+            }
+            FileJob::Measure { range, at, reply } => {
+                let _ = reply.send(self.measure(range, at)?);
+            }
+        }
+        Ok(())
+    }
+
+    /// Reads entries; none if the log has discarded them. Reports a damaged one, and returns `None`.
+    fn read(
+        &mut self,
+        range: RangeId,
+        from: LogIndex,
+        to: LogIndex,
+        bytes_max: usize,
+        load: Option<Load>,
+    ) -> Result<Option<Vec<Entry>>, HostError> {
+        match self.log.read_intact(GroupId(range.0), from, to, bytes_max) {
+            Ok(entries) => Ok(Some(entries)),
+            Err(WalError::OutOfRange { .. }) => Ok(Some(Vec::new())),
+            Err(error) => {
+                let entry = error.damaged_entry().ok_or(error)?;
+                self.done.push(FileDone::Repair(range, RepairEvent::EntryDamaged { entry, load }));
+                Ok(None)
+            }
+        }
+    }
+
+    fn scrub(&mut self) -> Result<(), HostError> {
+        let (segments, next) = (self.log.segments(), self.scrubbed_last + 1);
+        self.scrubbed_last = if segments.contains(&next) { next } else { *segments.start() };
+        let found = self.log.inspect_all(self.scrubbed_last)?;
+        self.done.extend(found.restored.into_iter().map(News::CopyRestored).map(FileDone::News));
+        for (group, found) in found.groups {
+            let holes = found
+                .damaged
+                .into_iter()
+                .map(|entry| RepairEvent::EntryDamaged { entry, load: None });
+            let lost =
+                found.unusable_through.map(|through| RepairEvent::EntriesUnusable { through });
+            self.done
+                .extend(holes.chain(lost).map(|event| FileDone::Repair(RangeId(group.0), event)));
+        }
+        Ok(())
+    }
+
+    fn measure(
+        &self,
+        range: RangeId,
+        at: SplitAt,
+    ) -> Result<Result<Option<SplitPoint>, Refusal>, HostError> {
+        let Some((applied, rows)) = self.states.view(range) else { return Ok(Err(Refusal::Moved)) };
+        let span = &applied.descriptor.span;
+        Ok(match at {
+            SplitAt::Size(bytes) => Ok(split_point(&rows, span, bytes)?),
+            SplitAt::Key(key) if span.contains(&key) => {
+                let left_bytes = stored_bytes(&rows, &Span::new(span.start.clone(), key.clone()))?;
+                Ok(Some(SplitPoint { key, left_bytes }))
+            }
+            SplitAt::Key(_) => Err(Refusal::Moved),
+        })
+    }
+}

@@ -1,0 +1,89 @@
+//! Writes the log that all ranges share.
+
+use quorate_raft::{Entry, EntryId, GroupId, LogIndex, WriteId};
+use quorate_range_placement::RangeId;
+use quorate_wal::shared::{GroupLog, GroupWrite, SharedWal};
+
+use super::Flush;
+use crate::error::HostError;
+use crate::request::News;
+
+pub(crate) enum LogJob {
+    Write(GroupWrite),
+    /// Returns the flush once all earlier writes are durable.
+    Fence(Flush),
+    /// Writes for a range that has no running replica, and returns its log.
+    Reset(RangeId, GroupWrite),
+    /// Finds the entries in the oldest segment.
+    FindPins,
+    /// Frees this segment, if it is still the oldest.
+    Free(u32),
+    KeepRemains {
+        range: RangeId,
+        kept: EntryId,
+        owed: EntryId,
+    },
+}
+
+pub(crate) enum LogDone {
+    Persisted { range: RangeId, write: WriteId, bytes: usize },
+    Fenced(Flush),
+    Reset(RangeId, Box<GroupLog>),
+    Pins { segment: u32, pins: Vec<(GroupId, LogIndex)> },
+    Freed,
+    News(News),
+}
+
+pub(super) fn work(
+    log: &mut SharedWal,
+    jobs: impl Iterator<Item = LogJob>,
+) -> Result<Vec<LogDone>, HostError> {
+    let (mut writes, mut done) = (Vec::new(), Vec::new());
+    let oldest = |log: &SharedWal| *log.reader().segments().start();
+    for job in jobs {
+        match job {
+            LogJob::Write(write) => {
+                if let GroupWrite::Persist { group, persist } = &write {
+                    let bytes = persist.entries.iter().map(Entry::size_bytes).sum();
+                    done.push(LogDone::Persisted {
+                        range: RangeId(group.0),
+                        write: persist.write,
+                        bytes,
+                    });
+                }
+                writes.push(write);
+            }
+            LogJob::Fence(flush) => done.push(LogDone::Fenced(flush)),
+            LogJob::Reset(range, write) => {
+                writes.push(write);
+                append(log, &mut writes)?;
+                let reset = log.group(GroupId(range.0)).expect("the write created the group");
+                done.push(LogDone::Reset(range, Box::new(reset)));
+            }
+            LogJob::FindPins => {
+                done.push(LogDone::Pins { segment: oldest(log), pins: log.pinning() });
+            }
+            LogJob::Free(segment) => {
+                append(log, &mut writes)?;
+                if oldest(log) == segment {
+                    log.free_oldest()?;
+                }
+                done.push(LogDone::Freed);
+            }
+            LogJob::KeepRemains { range, kept, owed } => {
+                let remains = log.keep_remains(GroupId(range.0), owed)?;
+                done.push(LogDone::News(News::Dropped { range, kept, owed, remains }));
+            }
+        }
+    }
+    append(log, &mut writes)?;
+    Ok(done)
+}
+
+fn append(log: &mut SharedWal, writes: &mut Vec<GroupWrite>) -> Result<(), HostError> {
+    if !writes.is_empty() {
+        log.append(writes)?;
+        writes.clear();
+    }
+    Ok(())
+}

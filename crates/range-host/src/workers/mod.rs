@@ -1,0 +1,161 @@
+//! The work that waits for the disk. Each lane is one thread of the program, and one queue of the
+//! simulator.
+
+mod apply;
+mod files;
+mod log;
+
+use quorate_engine::{Flusher, Maintained};
+use quorate_raft::LogIndex;
+use quorate_range_placement::RangeId;
+use quorate_wal::Prepared;
+use quorate_wal::shared::SharedWal;
+
+pub(crate) use self::apply::{Applier, ApplyDone, ApplyJob, Copying, Export, Flush};
+pub(crate) use self::files::{FileDone, FileJob, FileWorker};
+pub(crate) use self::log::{LogDone, LogJob};
+use crate::error::HostError;
+
+/// A queue of jobs that run in order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Lane {
+    /// Writes the log.
+    Log,
+    /// Applies entries and snapshots to the write buffer.
+    Apply,
+    /// Writes the engine's files.
+    Flush,
+    /// Reads old entries, and reads and stages snapshots.
+    Files,
+}
+
+impl Lane {
+    /// All lanes. `lane as usize` is a position in it.
+    pub const ALL: [Self; 4] = [Self::Log, Self::Apply, Self::Flush, Self::Files];
+}
+
+/// Work for a [`Worker`].
+pub struct Job(pub(crate) Work);
+
+pub(crate) enum Work {
+    Log(LogJob),
+    Apply(ApplyJob),
+    Flush(Flush),
+    Files(FileJob),
+}
+
+impl Job {
+    /// The lane that must run it.
+    pub fn lane(&self) -> Lane {
+        match self.0 {
+            Work::Log(_) => Lane::Log,
+            Work::Apply(_) => Lane::Apply,
+            Work::Flush(_) => Lane::Flush,
+            Work::Files(_) => Lane::Files,
+        }
+    }
+}
+
+/// The results of some jobs, for the host.
+pub struct Done(pub(crate) Results);
+
+pub(crate) enum Results {
+    Log { done: Vec<LogDone>, log_bytes: u64 },
+    Apply { done: Vec<ApplyDone>, buffered_bytes: usize },
+    Flushed(Vec<(RangeId, LogIndex)>),
+    Files(Vec<FileDone>),
+}
+
+/// What a worker without jobs could do next.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Idle {
+    /// Nothing, until it has run another job.
+    Done,
+    /// Another step, at once.
+    More,
+    /// Another step, after a pause of some 100 ms that spares the disk.
+    Later,
+}
+
+/// Runs the jobs of one lane.
+pub struct Worker(Box<Kind>);
+
+#[expect(clippy::large_enum_variant, reason = "a node has one of each")]
+enum Kind {
+    Log(SharedWal),
+    Apply(Applier),
+    Flush(Flusher),
+    Files(FileWorker),
+}
+
+/// Unwraps the jobs of one lane.
+macro_rules! of_lane {
+    ($jobs:expr, $lane:path) => {
+        $jobs.into_iter().map(|job| match job.0 {
+            $lane(job) => job,
+            _ => panic!("a job in the wrong lane"),
+        })
+    };
+}
+
+impl Worker {
+    pub(crate) fn all(
+        log: SharedWal,
+        apply: Applier,
+        flush: Flusher,
+        files: FileWorker,
+    ) -> [Self; 4] {
+        [Kind::Log(log), Kind::Apply(apply), Kind::Flush(flush), Kind::Files(files)]
+            .map(|kind| Self(Box::new(kind)))
+    }
+
+    /// Runs one or more jobs. Pass all that wait, so that they share a sync.
+    ///
+    /// # Errors
+    /// If the disk fails or holds damaged data. The node must stop.
+    ///
+    /// # Panics
+    /// If a job belongs to another lane.
+    pub fn work(&mut self, jobs: Vec<Job>) -> Result<Done, HostError> {
+        assert!(!jobs.is_empty(), "the host takes every result for finished work");
+        Ok(Done(match &mut *self.0 {
+            Kind::Log(log) => {
+                let done = log::work(log, of_lane!(jobs, Work::Log))?;
+                Results::Log { done, log_bytes: log.bytes() }
+            }
+            Kind::Apply(applier) => {
+                let done = applier.work(of_lane!(jobs, Work::Apply))?;
+                Results::Apply { done, buffered_bytes: applier.buffered_bytes() }
+            }
+            Kind::Flush(flusher) => {
+                let mut flushed = Vec::new();
+                for flush in of_lane!(jobs, Work::Flush) {
+                    flusher.flush(flush.buffer)?;
+                    flushed.extend(flush.applied);
+                }
+                Results::Flushed(flushed)
+            }
+            Kind::Files(files) => Results::Files(files.work(of_lane!(jobs, Work::Files))?),
+        }))
+    }
+
+    /// Does one short step of background work. Call it when the lane has had no job for a few
+    /// milliseconds.
+    ///
+    /// # Errors
+    /// As [`work`](Self::work).
+    pub fn idle(&mut self) -> Result<Idle, HostError> {
+        Ok(match &mut *self.0 {
+            Kind::Log(log) => match log.prepare()? {
+                Prepared::Ready => Idle::Done,
+                Prepared::More => Idle::More,
+                Prepared::Freed => Idle::Later,
+            },
+            Kind::Flush(flusher) => match flusher.maintain()? {
+                Maintained::More => Idle::More,
+                Maintained::Done => Idle::Done,
+            },
+            Kind::Apply(_) | Kind::Files(_) => Idle::Done,
+        })
+    }
+}
