@@ -1,0 +1,120 @@
+//! Calls to the leaders of ranges, on this node or another.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures_channel::oneshot;
+use futures_util::future::{Either, select};
+use quorate_range_placement::{NodeNumber, RangeId, Redirect, Route, Witness};
+use quorate_range_txn as txn;
+use serde::{Deserialize, Serialize};
+
+use crate::shared::{Order, Shared};
+use crate::system::{SystemAnswer, SystemCall};
+
+/// Milliseconds between two attempts, at most.
+const PAUSE_MS_MAX: u64 = 25;
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum Call {
+    Transaction(txn::Request),
+    System(SystemCall, Option<Witness>),
+    Split { range: RangeId, key: Bytes },
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum Answer {
+    Transaction(txn::Response),
+    System(SystemAnswer),
+    /// A range begins at the key.
+    Split,
+    /// Try again, perhaps on another node.
+    Redirect(Redirect),
+}
+
+/// The attempts to reach a leader.
+pub(crate) struct Attempts {
+    deadline: u64,
+    pause_ms: u64,
+}
+
+impl Attempts {
+    pub(crate) fn within(shared: &Shared, ms: u64) -> Self {
+        Self { deadline: shared.runtime.now_ms() + ms, pause_ms: 0 }
+    }
+
+    /// Waits before the next attempt, a little longer each time. Returns false if the time is over.
+    pub(crate) async fn pause(&mut self, shared: &Shared) -> bool {
+        // The first redirect usually names the leader.
+        if self.pause_ms > 0 {
+            shared.runtime.sleep(self.pause_ms).await;
+        }
+        self.pause_ms = (2 * self.pause_ms).clamp(1, PAUSE_MS_MAX);
+        shared.runtime.now_ms() < self.deadline
+    }
+
+    /// Makes one attempt. If that fails, it corrects the route for the next one.
+    pub(crate) async fn call(
+        &self,
+        shared: &Arc<Shared>,
+        route: &Route,
+        call: Call,
+    ) -> Option<Answer> {
+        let timeout = shared.runtime.sleep(self.deadline.saturating_sub(shared.runtime.now_ms()));
+        let redirect = match select(shared.call(route.leader, call), timeout).await {
+            Either::Left((Ok(Answer::Redirect(redirect)), _)) => redirect,
+            Either::Left((Ok(answer), _)) => return Some(answer),
+            _ => Redirect::default(),
+        };
+        shared.reroute(route, &redirect);
+        None
+    }
+}
+
+impl Shared {
+    /// Starts a call. It runs to its end, even if the caller loses interest.
+    pub(crate) fn call(
+        self: &Arc<Self>,
+        node: NodeNumber,
+        call: Call,
+    ) -> oneshot::Receiver<Answer> {
+        let (reply, answer) = oneshot::channel();
+        if node == self.process.node {
+            self.serve(call, |_, answer| drop(reply.send(answer)));
+        } else {
+            self.order(Order::Call { node, call, reply });
+        }
+        answer
+    }
+
+    /// Runs a call as a task of its own.
+    pub(crate) fn serve(
+        self: &Arc<Self>,
+        call: Call,
+        deliver: impl FnOnce(&Self, Answer) + Send + 'static,
+    ) {
+        self.spawn(async move |shared| {
+            let moved = |range| Answer::Redirect(shared.redirect(range));
+            // The rare calls are boxed, to keep this task small.
+            let answer = match call {
+                Call::Transaction(request) => {
+                    let Some(transactions) = shared.transactions() else { return };
+                    Answer::Transaction(transactions.serve(request).await)
+                }
+                Call::System(call, witness) => {
+                    match Box::pin(shared.serve_system(call, witness)).await {
+                        Some(answer) => Answer::System(answer),
+                        None => moved(RangeId::SYSTEM),
+                    }
+                }
+                Call::Split { range, key } => {
+                    match Box::pin(shared.serve_split(range, key)).await {
+                        Some(()) => Answer::Split,
+                        None => moved(range),
+                    }
+                }
+            };
+            deliver(&shared, answer);
+        });
+    }
+}

@@ -1,0 +1,42 @@
+//! What a node needs from its driver.
+
+use quorate_range_txn::Task;
+
+/// Runs the tasks of a node, and tells the time. No method may block, or poll a task.
+pub trait Runtime: Send + Sync + 'static {
+    /// Milliseconds on a monotonic clock.
+    fn now_ms(&self) -> u64;
+    /// Milliseconds since 1970. This clock may be wrong, and may jump.
+    fn unix_ms(&self) -> u64;
+    /// Completes after this many milliseconds.
+    fn sleep(&self, ms: u64) -> Task<()>;
+    /// Polls a task until it ends, or the node stops.
+    fn spawn(&self, task: Task<()>);
+    /// Requests a [`Core::step`](crate::Core::step) that begins after this call.
+    fn wake(&self);
+}
+
+/// The settings of a node, beside those of its host.
+#[derive(Clone, Debug)]
+pub struct Config {
+    /// The limits of transactions.
+    pub transactions: quorate_range_txn::Config,
+    /// Bytes above which the ranges that this node leads are split.
+    pub range_bytes_max: u64,
+    /// Milliseconds for which old versions stay readable. The value of the node that leads the
+    /// system range counts.
+    pub history_ms: u64,
+    /// Milliseconds between two collections of older versions.
+    pub collection_interval_ms: u64,
+}
+
+impl Default for Config {
+    fn default() -> Self {
+        Self {
+            transactions: quorate_range_txn::Config::default(),
+            range_bytes_max: 64 << 20,
+            history_ms: 600_000,
+            collection_interval_ms: 60_000,
+        }
+    }
+}

@@ -1,0 +1,321 @@
+//! The part of a node that runs on one thread: its replicas, and its frames to and from peers.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::{fmt, mem};
+
+use bytes::Bytes;
+use quorate_range_host::{Done, Host, HostError, Job, News, Notice, Pressure, Setup, Worker};
+use quorate_range_placement::{NodeNumber, Process};
+use quorate_range_txn::Transactions;
+
+use crate::config::{Config, Runtime};
+use crate::environment::NodeEnvironment;
+use crate::frame::{Condition, Frame, FrameError, Item};
+use crate::node::Node;
+use crate::peer::{HEARTBEAT_MS, Peer, PeerStatus, SILENCE_MS};
+use crate::shared::{Order, Shared, Traffic, lock};
+
+/// Something that happened to a node.
+pub enum Input {
+    /// A frame of this node arrived.
+    Frame(NodeNumber, Bytes),
+    /// The connection to this node closed. That spares the wait for its silence.
+    Disconnected(NodeNumber),
+    /// A worker has results.
+    Done(Done),
+    /// The room on the disk was measured.
+    Space(Space),
+}
+
+/// The room on a node's disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Space {
+    /// There is enough.
+    Enough,
+    /// Only a reserve is left. The node's ranges refuse new data. They still serve reads, delete,
+    /// end transactions, and collect old versions.
+    Low,
+}
+
+/// What the driver must do after a step.
+pub struct Outputs {
+    /// Send these, in order for each node.
+    pub frames: Vec<(NodeNumber, Vec<u8>)>,
+    /// Pass these to their lanes, in order.
+    pub jobs: Vec<Job>,
+    /// Log these.
+    pub reports: Vec<Report>,
+    /// When the next step is due at the latest, on the runtime's monotonic clock.
+    pub deadline_ms: u64,
+}
+
+/// An event for the operator's log.
+#[derive(Debug)]
+pub enum Report {
+    /// Something happened to a replica.
+    Host(News),
+    /// This node answers.
+    Reachable(NodeNumber),
+    /// This node has stopped answering.
+    Unreachable(NodeNumber),
+    /// This node sent a frame that cannot be read. Close its connection.
+    BadFrame(NodeNumber, FrameError),
+}
+
+/// The parts of a node that has opened its data.
+pub struct Started {
+    /// For the driver's loop.
+    pub core: Core,
+    /// One for each lane, in the order of [`Lane::ALL`](crate::Lane::ALL).
+    pub workers: [Worker; 4],
+    /// For the node's users.
+    pub node: Node,
+}
+
+/// A node's state machine. The [crate's documentation](crate) says how to drive it.
+pub struct Core {
+    host: Host,
+    peers: BTreeMap<NodeNumber, Peer>,
+    shared: Arc<Shared>,
+    transactions: Transactions,
+    condition: Condition,
+    condition_due: u64,
+    now: u64,
+    /// The end of this node's last stall.
+    listening_since: u64,
+    traffic: Traffic,
+    reports: Vec<Report>,
+}
+
+/// Opens the data of a node that was [founded](crate::found), and spawns its background tasks.
+///
+/// # Errors
+/// If the disk fails, or the data is missing, damaged beyond the log's repair, or too new.
+pub fn start(
+    setup: &Setup,
+    config: Config,
+    runtime: Arc<dyn Runtime>,
+) -> Result<Started, HostError> {
+    let quorate_range_host::Started { host, workers, states } =
+        quorate_range_host::start(setup, || runtime.now_ms())?;
+    let Setup { process, founding, .. } = setup;
+    let shared = Arc::new(Shared::new(*process, founding, config, runtime, states));
+    let environment = Arc::new(NodeEnvironment(Arc::clone(&shared)));
+    let transactions = Transactions::start(environment, shared.config.transactions.clone());
+    shared.learn().transactions = Some(transactions.clone());
+    shared.spawn(Shared::renew_reservation);
+    shared.spawn(Shared::publish_descriptors);
+    shared.spawn(Shared::split_large_ranges);
+    shared.spawn(Shared::collect_old_versions);
+    let others = founding.nodes.iter().filter(|node| node.number != process.node);
+    let mut core = Core {
+        host,
+        peers: others.map(|node| (node.number, Peer::new(process.boot))).collect(),
+        shared: Arc::clone(&shared),
+        transactions: transactions.clone(),
+        condition: Condition::default(),
+        condition_due: 0,
+        now: 0,
+        listening_since: 0,
+        traffic: Traffic::default(),
+        reports: Vec::new(),
+    };
+    core.update_condition();
+    Ok(Started { core, workers, node: Node { shared, transactions } })
+}
+
+impl Core {
+    /// Handles these inputs, the orders of the node's tasks, and the timers that are due.
+    ///
+    /// # Errors
+    /// If a replica cannot continue, or a read met damaged data. The node must stop.
+    pub fn step(&mut self, inputs: impl IntoIterator<Item = Input>) -> Result<Outputs, HostError> {
+        let now = self.shared.runtime.now_ms();
+        if now >= mem::replace(&mut self.now, now) + SILENCE_MS / 2 {
+            self.listening_since = now;
+        }
+        let network = self.peers.values().any(Peer::is_congested);
+        self.host.begin(now, Pressure { network, disk: self.condition.is_disk_full });
+        inputs.into_iter().for_each(|input| self.handle(input));
+        if now >= self.condition_due {
+            self.update_condition();
+        }
+        let orders = lock(&self.shared.orders).as_mut().map(mem::take).unwrap_or_default();
+        orders.into_iter().try_for_each(|order| self.obey(order))?;
+
+        let outputs = self.host.take_outputs()?;
+        outputs.notices.into_iter().for_each(|notice| self.notice(notice));
+        for (reply, refusal) in outputs.refusals {
+            let _ = reply.send(Err(refusal));
+        }
+        for (node, message) in outputs.messages {
+            self.with_peer(node, |peer| peer.send(&Item::Host(message)));
+        }
+        let frames = self.take_frames();
+        *lock(&self.shared.figures) = (self.host.stats(), self.traffic);
+        let deadlines = self.peers.values().map(Peer::next_deadline);
+        let deadline_ms =
+            deadlines.fold(self.host.next_deadline().min(self.condition_due), u64::min);
+        Ok(Outputs {
+            frames,
+            jobs: outputs.jobs,
+            reports: mem::take(&mut self.reports),
+            deadline_ms,
+        })
+    }
+
+    fn handle(&mut self, input: Input) {
+        match input {
+            Input::Frame(from, bytes) => match Frame::decode(&bytes) {
+                Ok(frame) => self.receive(from, frame),
+                Err(error) => self.reports.push(Report::BadFrame(from, error)),
+            },
+            Input::Disconnected(node) => drop(self.with_peer(node, Peer::lose)),
+            Input::Done(done) => self.host.done(done),
+            Input::Space(space) => {
+                self.condition.is_disk_full = space == Space::Low;
+                self.condition_due = self.now;
+            }
+        }
+    }
+
+    fn receive(&mut self, node: NodeNumber, frame: Frame) {
+        let (from, now) = (Process { node, boot: frame.header.boot }, self.now);
+        self.shared.timestamps.observe(frame.header.condition.timestamp, now);
+        for item in self.with_peer(node, |peer| peer.receive(now, frame)).unwrap_or_default() {
+            match item {
+                Item::Host(message) => self.host.receive(node, message),
+                Item::Call(id, call) => self.shared.serve(call, move |shared, answer| {
+                    shared.order(Order::Answer { to: from, id, answer });
+                }),
+                Item::Answer(..) => unreachable!("the peer has handled it"),
+            }
+        }
+    }
+
+    fn obey(&mut self, order: Order) -> Result<(), HostError> {
+        match order {
+            Order::Host(request) => self.host.request(request),
+            Order::Call { node, call, reply } => {
+                self.traffic.calls += 1;
+                self.with_peer(node, |peer| peer.call(call, reply));
+            }
+            Order::Answer { to, id, answer } => {
+                self.with_peer(to.node, |peer| peer.answer(to.boot, id, answer));
+            }
+            Order::Fail(error) => return Err(error),
+        }
+        Ok(())
+    }
+
+    /// Uses a peer, and passes a change of its status on. Ignores a node outside the cluster.
+    fn with_peer<T>(&mut self, node: NodeNumber, action: impl FnOnce(&mut Peer) -> T) -> Option<T> {
+        let peer = self.peers.get_mut(&node)?;
+        let before = peer.status();
+        let result = action(peer);
+        let status = peer.status();
+        if status != before {
+            self.shared.learn().nodes.insert(node, status);
+        }
+        if status.boot != before.boot && before.boot.is_some() {
+            self.host.peer_unreachable(node);
+            self.reports.push(Report::Unreachable(node));
+        }
+        if status.boot != before.boot && status.boot.is_some() {
+            self.host.peer_reachable(node);
+            self.reports.push(Report::Reachable(node));
+        }
+        Some(result)
+    }
+
+    /// Renews what this node says about itself, and looks for silent peers.
+    fn update_condition(&mut self) {
+        let (now, listening_since) = (self.now, self.listening_since);
+        self.condition_due = now + HEARTBEAT_MS;
+        self.condition.oldest_start = self.transactions.oldest_start();
+        self.condition.timestamp = self.shared.timestamps.recent(now).unwrap_or_default();
+        let Condition { is_disk_full, oldest_start, .. } = self.condition;
+        let Process { node, boot } = self.shared.process;
+        self.shared
+            .learn()
+            .nodes
+            .insert(node, PeerStatus { boot: Some(boot), is_disk_full, oldest_start });
+        for node in Vec::from_iter(self.peers.keys().copied()) {
+            self.with_peer(node, |peer| peer.watch(now, listening_since));
+        }
+    }
+
+    fn notice(&mut self, notice: Notice) {
+        let own = self.shared.process.node;
+        match notice {
+            Notice::Changed(status) => {
+                let mut known = self.shared.learn();
+                let route = known.directory.enter(&status.descriptor, own);
+                route.leader = status.leader.unwrap_or(route.leader);
+                if status.serves {
+                    known.directory.publish_soon(&status.descriptor);
+                }
+                known.replicas.insert(status.descriptor.id, status);
+            }
+            Notice::Split { left, right } => {
+                self.transactions.split(&left, &right);
+                let directory = &mut self.shared.learn().directory;
+                let leader = directory.enter(&left, own).leader;
+                directory.enter(&right, leader);
+                if leader == own {
+                    directory.publish_soon(&right);
+                }
+            }
+            Notice::Deposed { range, term, successor } => {
+                self.transactions.deposed(range, term, successor);
+            }
+            Notice::TakingOver(range) => self.transactions.taking_over(range),
+            Notice::News(news) => self.reports.push(Report::Host(news)),
+        }
+    }
+
+    fn take_frames(&mut self) -> Vec<(NodeNumber, Vec<u8>)> {
+        let mut frames = Vec::new();
+        for (&node, peer) in &mut self.peers {
+            frames.extend(peer.take_frames(self.now, self.condition).map(|frame| (node, frame)));
+        }
+        self.traffic.frames += frames.len() as u64;
+        self.traffic.bytes += frames.iter().map(|(_, frame)| frame.len() as u64).sum::<u64>();
+        frames
+    }
+}
+
+/// Lets all later requests of the node's users fail.
+impl Drop for Core {
+    fn drop(&mut self) {
+        let mut known = self.shared.learn();
+        known.replicas.clear();
+        known.transactions = None;
+        drop(known);
+        let orders = lock(&self.shared.orders).take();
+        drop(orders);
+    }
+}
+
+impl Report {
+    /// Whether it points at a failure.
+    pub fn is_warning(&self) -> bool {
+        match self {
+            Self::Host(news) => news.is_warning(),
+            Self::Reachable(_) => false,
+            Self::Unreachable(_) | Self::BadFrame(..) => true,
+        }
+    }
+}
+
+impl fmt::Display for Report {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Host(news) => news.fmt(f),
+            Self::Reachable(node) => write!(f, "node {node} answers"),
+            Self::Unreachable(node) => write!(f, "node {node} does not answer"),
+            Self::BadFrame(node, error) => write!(f, "cannot talk to node {node}: {error}"),
+        }
+    }
+}

@@ -1,0 +1,148 @@
+//! The node, as transactions see it.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures_util::future::ready;
+use futures_util::{FutureExt, TryFutureExt};
+use quorate_range_host::{Command, Outcome, Proposal, Refusal, Request};
+use quorate_range_mvcc as mvcc;
+use quorate_range_placement::{
+    Descriptor, NodeNumber, Process, RangeId, Redirect, Route, Timestamp, Unavailable, Witness,
+};
+use quorate_range_txn::{
+    self as txn, Deposed, Environment, Leadership, ProposeError, RangeView, Task, Unreachable,
+    Urgency,
+};
+
+use crate::calls::{Answer, Call};
+use crate::shared::{Order, Shared};
+
+pub(crate) struct NodeEnvironment(pub(crate) Arc<Shared>);
+
+impl NodeEnvironment {
+    fn full_disk(&self, range: &Descriptor) -> Option<NodeNumber> {
+        let known = self.0.known();
+        range.nodes().find(|node| known.nodes.get(node).is_some_and(|status| status.is_disk_full))
+    }
+}
+
+impl Environment for NodeEnvironment {
+    fn process(&self) -> Process {
+        self.0.process
+    }
+
+    fn now_ms(&self) -> u64 {
+        self.0.runtime.now_ms()
+    }
+
+    fn sleep(&self, ms: u64) -> Task<()> {
+        self.0.runtime.sleep(ms)
+    }
+
+    fn spawn(&self, task: Task<()>) {
+        self.0.runtime.spawn(task);
+    }
+
+    fn timestamp(&self) -> Task<Result<Timestamp, Unavailable>> {
+        self.0.timestamp().boxed()
+    }
+
+    fn recent_timestamp(&self) -> Option<Timestamp> {
+        self.0.timestamps.recent(self.now_ms())
+    }
+
+    fn locate(&self, key: &[u8]) -> Task<Result<Route, Unavailable>> {
+        if let Some(route) = self.0.known().directory.find(key) {
+            return ready(Ok(route.clone())).boxed();
+        }
+        let (shared, key) = (Arc::clone(&self.0), Bytes::copy_from_slice(key));
+        async move { shared.locate(key).await }.boxed()
+    }
+
+    fn reroute(&self, failed: &Route, redirect: &Redirect) {
+        self.0.reroute(failed, redirect);
+    }
+
+    fn unavailable(&self, descriptor: &Descriptor) -> Unavailable {
+        self.0.known().unavailable(descriptor)
+    }
+
+    fn call(
+        &self,
+        node: NodeNumber,
+        request: txn::Request,
+    ) -> Task<Result<txn::Response, Unreachable>> {
+        let response = |answer| match answer {
+            Ok(Answer::Transaction(response)) => Ok(response),
+            _ => Err(Unreachable),
+        };
+        self.0.call(node, Call::Transaction(request)).map(response).boxed()
+    }
+
+    fn is_alive(&self, process: Process) -> bool {
+        self.0
+            .known()
+            .nodes
+            .get(&process.node)
+            .is_some_and(|status| status.boot == Some(process.boot))
+    }
+
+    fn witness(&self, range: RangeId) -> Option<Witness> {
+        self.0.witness(range)
+    }
+
+    fn leadership(&self, range: RangeId) -> Option<Leadership> {
+        self.0.leadership(range)
+    }
+
+    fn led_ranges(&self) -> Vec<Leadership> {
+        self.0.led_ranges()
+    }
+
+    fn redirect(&self, range: RangeId) -> Redirect {
+        self.0.redirect(range)
+    }
+
+    fn barrier(
+        &self,
+        leadership: &Leadership,
+        witness: Option<Witness>,
+    ) -> Task<Result<(), Deposed>> {
+        self.0.barrier(leadership, witness).map_err(|_| Deposed).boxed()
+    }
+
+    fn propose(
+        &self,
+        leadership: &Leadership,
+        command: mvcc::Command,
+        urgency: Urgency,
+    ) -> Task<Result<mvcc::Outcome, ProposeError>> {
+        if let Some(node) = self.full_disk(&leadership.descriptor).filter(|_| command.grows()) {
+            return ready(Err(ProposeError::DiskFull { node })).boxed();
+        }
+        let proposal =
+            Proposal::new(&leadership.descriptor, leadership.term, Command::Data(command));
+        let proposal = match urgency {
+            Urgency::Now => proposal,
+            Urgency::Lazy => proposal.lazy(),
+        };
+        let outcome = |result| match result {
+            Ok(Outcome::Data(outcome)) => Ok(outcome),
+            Ok(other) => unreachable!("a command for keys ended with {other:?}"),
+            Err(Refusal::Moved) => Err(ProposeError::Moved),
+            Err(Refusal::Busy) => Err(ProposeError::Busy),
+            Err(Refusal::Unknown) => Err(ProposeError::Unknown),
+        };
+        self.0.request(|reply| Request::Propose { proposal, reply }).map(outcome).boxed()
+    }
+
+    fn view(&self, range: RangeId) -> Option<RangeView> {
+        let (applied, data) = self.0.states.view(range)?;
+        Some(RangeView { data, descriptor: (*applied.descriptor).clone(), state: applied.state })
+    }
+
+    fn storage_failed(&self, error: mvcc::StorageError) {
+        self.0.order(Order::Fail(error.into()));
+    }
+}

@@ -1,0 +1,106 @@
+//! The frames between nodes: a version byte, a [`Header`], and any number of [`Item`]s, in postcard.
+
+use quorate_range_host::PeerMessage;
+use quorate_range_placement::Timestamp;
+use serde::{Deserialize, Serialize};
+
+use crate::calls::{Answer, Call};
+
+/// The version of frames.
+pub const PROTOCOL_VERSION: u8 = 1;
+/// No frame is larger. The largest carry two of the largest commands, for a repair.
+pub const FRAME_BYTES_MAX: usize = 32 << 20;
+
+/// What a node says about itself. A frame without items is its heartbeat.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Condition {
+    pub(crate) is_disk_full: bool,
+    /// The start of its oldest transaction.
+    pub(crate) oldest_start: Option<Timestamp>,
+    /// The latest timestamp that it has seen.
+    pub(crate) timestamp: Timestamp,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Header {
+    /// The sender's boot.
+    pub(crate) boot: u64,
+    /// The receiver's boot, as the sender knows it. Another run ignores the items.
+    pub(crate) to_boot: Option<u64>,
+    /// Whether the receiver's frames arrive.
+    pub(crate) hears: bool,
+    /// Where the frame begins in all that the sender's run has sent to this node. A frame counts
+    /// the bytes of its items, plus one.
+    pub(crate) position: u64,
+    /// Where the receiver's latest frame ended.
+    pub(crate) acknowledged: u64,
+    /// How often the sender has missed frames of the receiver.
+    pub(crate) losses: u64,
+    pub(crate) condition: Condition,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum Item {
+    Host(PeerMessage),
+    Call(u64, Call),
+    Answer(u64, Answer),
+}
+
+/// A frame cannot be read.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum FrameError {
+    /// It has another version.
+    #[error("it speaks protocol {0}, and this node speaks {PROTOCOL_VERSION}")]
+    Version(u8),
+    /// Its bytes are not a frame.
+    #[error("its frame is malformed")]
+    Malformed,
+}
+
+#[derive(Debug)]
+pub(crate) struct Frame {
+    pub(crate) header: Header,
+    pub(crate) items: Vec<Item>,
+    /// The position of the next frame.
+    pub(crate) end: u64,
+}
+
+impl Frame {
+    /// `items` are encoded with [`append`].
+    pub(crate) fn encode(header: &Header, items: &[u8]) -> Vec<u8> {
+        let mut bytes = Vec::with_capacity(2 * size_of::<Header>() + items.len());
+        bytes.push(PROTOCOL_VERSION);
+        append(&mut bytes, header);
+        bytes.extend_from_slice(items);
+        bytes
+    }
+
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, FrameError> {
+        let (header, mut rest): (Header, _) = match *bytes {
+            [PROTOCOL_VERSION, ref rest @ ..] => take(rest)?,
+            [other, ..] => return Err(FrameError::Version(other)),
+            [] => return Err(FrameError::Malformed),
+        };
+        let end = header.position.checked_add(length(rest)).ok_or(FrameError::Malformed)?;
+        let mut items = Vec::new();
+        while !rest.is_empty() {
+            let item;
+            (item, rest) = take(rest)?;
+            items.push(item);
+        }
+        Ok(Self { header, items, end })
+    }
+}
+
+/// How far a frame with these items advances the position.
+pub(crate) fn length(items: &[u8]) -> u64 {
+    items.len() as u64 + 1
+}
+
+pub(crate) fn append(bytes: &mut Vec<u8>, value: &impl Serialize) {
+    *bytes = postcard::to_extend(value, std::mem::take(bytes)).expect("our types can be encoded");
+}
+
+fn take<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<(T, &'a [u8]), FrameError> {
+    postcard::take_from_bytes(bytes).map_err(|_| FrameError::Malformed)
+}

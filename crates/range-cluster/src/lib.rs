@@ -1,0 +1,46 @@
+#![doc = include_str!("../README.md")]
+//!
+//! # The driver's contract
+//!
+//! ```text
+//!   SQL, workloads --> Node --> tasks: coordinators, locks, timestamps, splits
+//!                                 |  orders                      ^  answers
+//!   frames <-------------------> Core: peers, calls, and the host of all replicas
+//!                                 |  jobs                        ^  results
+//!                               workers: log, apply, flush, files
+//! ```
+//!
+//! - Call [`Core::step`] with all inputs that wait: after an input, after [`Runtime::wake`], and at
+//!   the deadline that the last step returned.
+//! - Send each frame to its node. Frames may be lost, late or repeated, but not altered, and the
+//!   receiver must know their true sender. Every loss fails the calls that are under way.
+//! - Run the workers as `quorate_range_host` describes.
+//! - To stop the node, drop its core, its workers and its tasks.
+#![forbid(unsafe_code)]
+
+mod calls;
+mod collection;
+mod config;
+mod core;
+mod directory;
+mod environment;
+mod frame;
+mod node;
+mod peer;
+mod shared;
+mod splits;
+mod system;
+mod timestamps;
+
+pub use quorate_range_host::{Done, HostError, Idle, Job, Lane, News, Setup, Worker, found};
+
+pub use self::config::{Config, Runtime};
+pub use self::core::{Core, Input, Outputs, Report, Space, Started, start};
+pub use self::frame::{FRAME_BYTES_MAX, FrameError, PROTOCOL_VERSION};
+pub use self::node::{AdminError, Node, Status};
+pub use self::peer::PeerStatus;
+pub use self::shared::Traffic;
+
+#[cfg(test)]
+#[global_allocator]
+static ALLOCATOR: quorate_fuzz::Counting = quorate_fuzz::Counting;

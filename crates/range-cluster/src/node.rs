@@ -1,0 +1,175 @@
+//! The handle through which the rest of the program uses a node.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use quorate_range_host::{RangeStatus, Request, States, Stats};
+use quorate_range_mvcc::KEY_BYTES_MAX;
+use quorate_range_placement::system::{self, HOLDS_MAX, Hold};
+use quorate_range_placement::{
+    NodeNumber, NodeRecord, Process, RangeId, Route, Span, Timestamp, Unavailable,
+};
+use quorate_range_txn::Transactions;
+
+use crate::calls::Attempts;
+use crate::peer::PeerStatus;
+use crate::shared::{Order, Shared, Traffic, lock};
+use crate::system::{SystemAnswer, SystemCall};
+
+/// Milliseconds that a node tries to hand over its ranges.
+const HAND_OVER_MS: u64 = 2500;
+
+/// A running node. Cheap to clone, and usable on any thread.
+#[derive(Clone)]
+pub struct Node {
+    pub(crate) shared: Arc<Shared>,
+    pub(crate) transactions: Transactions,
+}
+
+/// What a node knows without asking another.
+#[derive(Clone, Debug)]
+pub struct Status {
+    /// All nodes, with this one.
+    pub nodes: BTreeMap<NodeNumber, PeerStatus>,
+    /// Its replicas, ordered by the IDs of their ranges.
+    pub replicas: Vec<RangeStatus>,
+    /// Of those ranges and the system range, each that lacks a reachable quorum.
+    pub without_quorum: Vec<Unavailable>,
+    /// The figures of its replicas.
+    pub host: Stats,
+    /// What it has sent.
+    pub traffic: Traffic,
+}
+
+/// A request about ranges failed.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum AdminError {
+    /// A range does not answer. The request may still take effect.
+    #[error(transparent)]
+    Unavailable(#[from] Unavailable),
+    /// No range can hold this key.
+    #[error("a key has at most {KEY_BYTES_MAX} bytes, and does not begin with the byte 255")]
+    InvalidKey,
+    /// The versions to hold may be gone.
+    #[error("versions before the timestamp {0} are no longer kept")]
+    TooOld(Timestamp),
+    /// There are too many holds.
+    #[error("the cluster already has {HOLDS_MAX} holds on old versions")]
+    TooManyHolds,
+}
+
+impl Node {
+    /// This run of the node.
+    pub fn process(&self) -> Process {
+        self.shared.process
+    }
+
+    /// Begins transactions that this node coordinates.
+    pub fn transactions(&self) -> &Transactions {
+        &self.transactions
+    }
+
+    /// The applied state of its replicas, which may be stale.
+    pub fn states(&self) -> &States {
+        &self.shared.states
+    }
+
+    /// Its view of the cluster.
+    pub fn status(&self) -> Status {
+        let (host, traffic) = *lock(&self.shared.figures);
+        let known = self.shared.known();
+        let ranges = known.replicas.range(RangeId::FIRST..).map(|(_, status)| &status.descriptor);
+        let ranges = [&known.directory.system.descriptor].into_iter().chain(ranges);
+        let without_quorum = ranges
+            .map(|range| known.unavailable(range))
+            .filter(|range| !range.has_quorum())
+            .collect();
+        let replicas = known.replicas.values().cloned().collect();
+        Status { nodes: known.nodes.clone(), replicas, without_quorum, host, traffic }
+    }
+
+    /// A new timestamp, above all that any node received before this call.
+    ///
+    /// # Errors
+    /// If the system range does not answer within 3 s.
+    pub async fn timestamp(&self) -> Result<Timestamp, Unavailable> {
+        self.shared.timestamp().await
+    }
+
+    /// The table of nodes.
+    ///
+    /// # Errors
+    /// If the system range does not answer within 3 s.
+    pub async fn nodes(&self) -> Result<Vec<NodeRecord>, Unavailable> {
+        let expected = |answer| match answer {
+            SystemAnswer::Nodes(nodes) => Some(nodes),
+            _ => None,
+        };
+        self.shared.call_system(SystemCall::Nodes, expected).await
+    }
+
+    /// The range of a key, as far as this node knows.
+    ///
+    /// # Errors
+    /// If the key is invalid, or if it must ask the system range and gets no answer.
+    pub async fn locate(&self, key: Bytes) -> Result<Route, AdminError> {
+        Ok(self.shared.locate(checked(key)?).await?)
+    }
+
+    /// Makes this key the first of a range. Does nothing if it is already.
+    ///
+    /// # Errors
+    /// If the key is invalid, or if its range or the system range does not answer within 4 s.
+    pub async fn split(&self, key: Bytes) -> Result<(), AdminError> {
+        Ok(self.shared.split_at(checked(key)?).await?)
+    }
+
+    /// Keeps old versions beyond the usual history. Repeat it to renew or to end the hold.
+    ///
+    /// # Errors
+    /// If the horizon has passed the hold, there are too many, or the system range does not answer.
+    pub async fn hold(&self, hold: Hold) -> Result<(), AdminError> {
+        match self.shared.change_system(system::Command::Hold(hold)).await? {
+            system::Outcome::TooOld(horizon) => Err(AdminError::TooOld(horizon)),
+            system::Outcome::TooManyHolds => Err(AdminError::TooManyHolds),
+            _ => Ok(()),
+        }
+    }
+
+    /// Starts to pass the leadership of a range, with its locks, to another of its nodes. Does
+    /// nothing unless this node leads it.
+    pub fn transfer(&self, range: RangeId, to: NodeNumber) {
+        self.shared.order(Order::Host(Request::Transfer { range, to: Some(to) }));
+    }
+
+    /// Passes all leadership to other nodes, before a planned stop. Gives up after 2.5 s.
+    pub async fn hand_over(&self) {
+        let mut attempts = Attempts::within(&self.shared, HAND_OVER_MS);
+        loop {
+            let ranges = self.ranges_to_hand_over();
+            for &range in &ranges {
+                self.shared.order(Order::Host(Request::Transfer { range, to: None }));
+            }
+            if ranges.is_empty() || !attempts.pause(&self.shared).await {
+                return;
+            }
+        }
+    }
+
+    /// Includes ranges in an election, which may need this node's vote and its locks.
+    fn ranges_to_hand_over(&self) -> Vec<RangeId> {
+        let (known, own) = (self.shared.known(), self.process().node);
+        let remaining = known.replicas.values().filter(|status| {
+            let has_successor =
+                status.descriptor.nodes().any(|node| node != own && known.reaches(node));
+            has_successor && status.leader.is_none_or(|leader| leader == own)
+        });
+        remaining.map(|status| status.descriptor.id).collect()
+    }
+}
+
+fn checked(key: Bytes) -> Result<Bytes, AdminError> {
+    let is_valid = key.len() <= KEY_BYTES_MAX && Span::all().contains(&key);
+    is_valid.then_some(key).ok_or(AdminError::InvalidKey)
+}

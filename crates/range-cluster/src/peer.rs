@@ -1,0 +1,204 @@
+//! The exchange of frames with one other node.
+//!
+//! A call has no timeout, because it may wait for a lock. So both sides notice every lost frame:
+//! the receiver by a gap in the positions, and the sender by the count of losses that comes back.
+//! Either ends all calls under way. Heartbeats reveal the loss of a last frame.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use futures_channel::oneshot;
+use quorate_range_placement::Timestamp;
+
+use crate::calls::{Answer, Call};
+use crate::frame::{self, Condition, Frame, Header, Item};
+
+/// Milliseconds between two frames, at most.
+pub(crate) const HEARTBEAT_MS: u64 = 100;
+/// Milliseconds of silence after which a peer counts as failed. A wrong guess costs an election, or
+/// an aborted transaction.
+pub(crate) const SILENCE_MS: u64 = 500;
+/// Bytes of items after which another frame begins. Large frames would delay heartbeats.
+const FRAME_BYTES: usize = 256 << 10;
+/// Unacknowledged bytes above which no old entries are loaded.
+const WINDOW_BYTES: u64 = 4 << 20;
+/// Calls that may be under way to one peer.
+const CALLS_MAX: usize = 65_536;
+/// Runs of the peer whose positions are kept, to recognise their repeated frames.
+const RUNS_MAX: usize = 8;
+
+/// What a node knows about another.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct PeerStatus {
+    /// Its boot, while frames pass in both directions.
+    pub boot: Option<u64>,
+    /// Whether it answers, and its disk is nearly full.
+    pub is_disk_full: bool,
+    /// The start of its oldest transaction, while it answers.
+    pub oldest_start: Option<Timestamp>,
+}
+
+/// How far the frames of one run of the peer have arrived.
+struct Run {
+    boot: u64,
+    received: u64,
+}
+
+#[derive(Default)]
+pub(crate) struct Peer {
+    own_boot: u64,
+    /// The run that was heard last is at the end.
+    runs: VecDeque<Run>,
+    /// The latest header, and when it arrived; `None` while the peer is silent.
+    heard: Option<(Header, u64)>,
+    losses: u64,
+    sent: u64,
+    /// What the last frame acknowledged.
+    acknowledged: u64,
+    /// When to send a frame, even without items.
+    frame_due: u64,
+    /// The items of the next frames.
+    unsent: Vec<Vec<u8>>,
+    call_last: u64,
+    calls: BTreeMap<u64, oneshot::Sender<Answer>>,
+}
+
+impl Peer {
+    pub(crate) fn new(own_boot: u64) -> Self {
+        Self { own_boot, ..Self::default() }
+    }
+
+    /// The latest header, while the peer also hears this run.
+    fn mutual(&self) -> Option<&Header> {
+        let (header, _) = self.heard.as_ref()?;
+        (header.hears && header.to_boot == Some(self.own_boot)).then_some(header)
+    }
+
+    pub(crate) fn status(&self) -> PeerStatus {
+        self.mutual().map_or_else(PeerStatus::default, |header| PeerStatus {
+            boot: Some(header.boot),
+            is_disk_full: header.condition.is_disk_full,
+            oldest_start: header.condition.oldest_start,
+        })
+    }
+
+    pub(crate) fn is_congested(&self) -> bool {
+        self.mutual()
+            .is_some_and(|header| self.sent.saturating_sub(header.acknowledged) > WINDOW_BYTES)
+    }
+
+    /// Returns the items to handle. It handles answers itself.
+    pub(crate) fn receive(&mut self, now: u64, frame: Frame) -> Vec<Item> {
+        let Frame { header, mut items, end } = frame;
+        let known = self.runs.iter().find(|run| run.boot == header.boot);
+        let expected = known.map_or(0, |run| run.received);
+        if header.position < expected {
+            // Raft copes with late and repeated messages, but a call must run at most once.
+            items.retain(|item| matches!(item, Item::Host(_)));
+        } else {
+            self.advance(now, header, expected, end);
+        }
+        if header.to_boot != Some(self.own_boot) {
+            items.clear();
+        }
+        for answer in items.extract_if(.., |item| matches!(item, Item::Answer(..))) {
+            if let Item::Answer(id, answer) = answer
+                && let Some(reply) = self.calls.remove(&id)
+            {
+                let _ = reply.send(answer);
+            }
+        }
+        items
+    }
+
+    fn advance(&mut self, now: u64, header: Header, expected: u64, end: u64) {
+        let is_other_run = self.runs.back().is_none_or(|run| run.boot != header.boot);
+        if is_other_run {
+            self.unsent.clear();
+        }
+        self.runs.retain(|run| run.boot != header.boot);
+        self.runs.push_back(Run { boot: header.boot, received: end });
+        if self.runs.len() > RUNS_MAX {
+            self.runs.pop_front();
+        }
+        let before = self.heard.replace((header, now));
+        let has_missed = is_other_run || header.position > expected;
+        let peer_has_missed = before.is_some_and(|(before, _)| before.losses != header.losses);
+        self.losses += u64::from(has_missed);
+        if has_missed || peer_has_missed || self.mutual().is_none() {
+            self.calls.clear();
+        }
+        if has_missed
+            || before.is_none()
+            || end.saturating_sub(self.acknowledged) > WINDOW_BYTES / 4
+        {
+            self.frame_due = now;
+        }
+    }
+
+    /// The peer counts as failed until its next frame.
+    pub(crate) fn lose(&mut self) {
+        self.heard = None;
+        self.calls.clear();
+    }
+
+    /// `listening_since` is the end of this node's last stall, which is not the peer's silence.
+    pub(crate) fn watch(&mut self, now: u64, listening_since: u64) {
+        if self.heard.is_some_and(|(_, at)| now >= at.max(listening_since) + SILENCE_MS) {
+            self.lose();
+        }
+    }
+
+    /// Drops `reply` if the call fails.
+    pub(crate) fn call(&mut self, call: Call, reply: oneshot::Sender<Answer>) {
+        if self.mutual().is_some() && self.calls.len() < CALLS_MAX {
+            self.call_last += 1;
+            self.calls.insert(self.call_last, reply);
+            self.send(&Item::Call(self.call_last, call));
+        }
+    }
+
+    pub(crate) fn answer(&mut self, boot: u64, id: u64, answer: Answer) {
+        if self.runs.back().is_some_and(|run| run.boot == boot) {
+            self.send(&Item::Answer(id, answer));
+        }
+    }
+
+    pub(crate) fn send(&mut self, item: &Item) {
+        if self.unsent.last().is_none_or(|items| items.len() >= FRAME_BYTES) {
+            self.unsent.push(Vec::with_capacity(1024));
+        }
+        frame::append(self.unsent.last_mut().expect("just ensured"), item);
+    }
+
+    pub(crate) fn take_frames(
+        &mut self,
+        now: u64,
+        condition: Condition,
+    ) -> impl Iterator<Item = Vec<u8>> {
+        if self.unsent.is_empty() && now >= self.frame_due {
+            self.unsent.push(Vec::new());
+        }
+        std::mem::take(&mut self.unsent).into_iter().map(move |items| {
+            self.frame_due = now + HEARTBEAT_MS;
+            self.acknowledged = self.runs.back().map_or(0, |run| run.received);
+            let header = Header {
+                boot: self.own_boot,
+                to_boot: self.runs.back().map(|run| run.boot),
+                hears: self.heard.is_some(),
+                position: self.sent,
+                acknowledged: self.acknowledged,
+                losses: self.losses,
+                condition,
+            };
+            self.sent += frame::length(&items);
+            Frame::encode(&header, &items)
+        })
+    }
+
+    pub(crate) fn next_deadline(&self) -> u64 {
+        self.frame_due
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,129 @@
+//! Calls to the system range, and its leader's answers.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use quorate_range_host::{Command, Outcome};
+use quorate_range_placement::{
+    Descriptor, NodeRecord, RangeId, Timestamp, Unavailable, Witness, system,
+};
+use quorate_range_txn::Leadership;
+use serde::{Deserialize, Serialize};
+
+use crate::calls::{Answer, Attempts, Call};
+use crate::shared::{Order, Shared};
+
+/// Milliseconds for which a call is repeated. They outlast an election.
+pub(crate) const PATIENCE_MS: u64 = 3000;
+/// Descriptors that a lookup returns. A scan soon needs the following ranges.
+const LOOKED_UP_MAX: usize = 32;
+
+/// Each may run more than once.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum SystemCall {
+    /// Requests this many consecutive timestamps.
+    Timestamps(u16),
+    LookUp(Bytes),
+    Nodes,
+    Change(system::Command),
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum SystemAnswer {
+    /// The first of them.
+    Timestamps(Timestamp),
+    Ranges(Vec<Arc<Descriptor>>),
+    Nodes(Vec<NodeRecord>),
+    Changed(system::Outcome),
+}
+
+impl Shared {
+    pub(crate) async fn try_system(
+        self: &Arc<Self>,
+        attempts: &Attempts,
+        call: SystemCall,
+    ) -> Option<SystemAnswer> {
+        let route = self.known().directory.system.clone();
+        match attempts.call(self, &route, Call::System(call, self.witness(RangeId::SYSTEM))).await?
+        {
+            Answer::System(answer) => Some(answer),
+            _ => None,
+        }
+    }
+
+    /// Repeats a call until `expected` accepts its answer.
+    pub(crate) async fn call_system<T>(
+        self: &Arc<Self>,
+        call: SystemCall,
+        expected: fn(SystemAnswer) -> Option<T>,
+    ) -> Result<T, Unavailable> {
+        let mut attempts = Attempts::within(self, PATIENCE_MS);
+        loop {
+            if let Some(answer) = self.try_system(&attempts, call.clone()).await.and_then(expected)
+            {
+                return Ok(answer);
+            }
+            if !attempts.pause(self).await {
+                return Err(self.system_unavailable());
+            }
+        }
+    }
+
+    pub(crate) async fn change_system(
+        self: &Arc<Self>,
+        command: system::Command,
+    ) -> Result<system::Outcome, Unavailable> {
+        let expected = |answer| match answer {
+            SystemAnswer::Changed(outcome) => Some(outcome),
+            _ => None,
+        };
+        self.call_system(SystemCall::Change(command), expected).await
+    }
+
+    pub(crate) fn system_unavailable(&self) -> Unavailable {
+        let known = self.known();
+        known.unavailable(&known.directory.system.descriptor)
+    }
+
+    /// Returns `None` unless this node leads the system range throughout.
+    pub(crate) async fn serve_system(
+        &self,
+        call: SystemCall,
+        witness: Option<Witness>,
+    ) -> Option<SystemAnswer> {
+        let leadership = self.leadership(RangeId::SYSTEM)?;
+        let read = match call {
+            SystemCall::Timestamps(count) => {
+                return self
+                    .hand_out(&leadership, witness, count)
+                    .await
+                    .map(SystemAnswer::Timestamps);
+            }
+            SystemCall::Change(command) => {
+                return self.propose_system(&leadership, command).await.map(SystemAnswer::Changed);
+            }
+            // A route is only a hint, so it needs no barrier.
+            SystemCall::LookUp(key) => {
+                let (_, rows) = self.states.view(RangeId::SYSTEM)?;
+                system::look_up(&rows, &key, LOOKED_UP_MAX).map(SystemAnswer::Ranges)
+            }
+            SystemCall::Nodes => {
+                self.barrier(&leadership, witness).await.ok()?;
+                let (_, rows) = self.states.view(RangeId::SYSTEM)?;
+                system::nodes(&rows).map(SystemAnswer::Nodes)
+            }
+        };
+        read.map_err(|error| self.order(Order::Fail(error.into()))).ok()
+    }
+
+    pub(crate) async fn propose_system(
+        &self,
+        leadership: &Leadership,
+        command: system::Command,
+    ) -> Option<system::Outcome> {
+        match self.propose(leadership, Command::System(command)).await? {
+            Outcome::System(outcome) => Some(outcome),
+            other => unreachable!("a command of the system range ended with {other:?}"),
+        }
+    }
+}

@@ -1,0 +1,202 @@
+//! Timestamps whose order is the order of real time, without trust in any clock.
+//!
+//! The leader of the system range reserves timestamps through its log, so a later term has later
+//! ones. It hands them out only after a barrier, so a deposed leader hands out none. Each node has
+//! one request under way, for all callers that came before it was sent, and keeps none for later.
+
+use std::collections::VecDeque;
+use std::ops::Range;
+use std::sync::{Arc, Mutex};
+
+use futures_channel::oneshot;
+use quorate_range_placement::{RangeId, Timestamp, Unavailable, Witness, system};
+use quorate_range_txn::Leadership;
+
+use crate::shared::{Shared, lock};
+use crate::system::{SystemAnswer, SystemCall};
+
+/// Milliseconds by which a reservation reaches beyond the clock. A new leader's timestamps are at
+/// most this far ahead of it.
+const RESERVED_MS: u64 = 3000;
+/// Milliseconds between two reservations.
+const RENEWAL_MS: u64 = 1000;
+/// Milliseconds for which a timestamp counts as recent.
+const RECENT_MS: u64 = 3 * RENEWAL_MS;
+
+#[derive(Default)]
+pub(crate) struct Timestamps {
+    callers: Mutex<Callers>,
+    reservation: Mutex<Reservation>,
+    /// The latest timestamp that this node has seen, and when it did.
+    latest: Mutex<Option<(Timestamp, u64)>>,
+}
+
+#[derive(Default)]
+struct Callers {
+    waiting: VecDeque<oneshot::Sender<Result<Timestamp, Unavailable>>>,
+    is_fetching: bool,
+}
+
+/// The timestamps that this node may hand out while it leads `term`.
+#[derive(Default)]
+struct Reservation {
+    term: u64,
+    free: Range<Timestamp>,
+}
+
+impl Reservation {
+    fn add(&mut self, term: u64, reserved: Range<Timestamp>) {
+        if term > self.term {
+            *self = Self { term, free: reserved };
+        } else if term == self.term {
+            // Everything between two reservations of one term belongs to that term.
+            self.free.end = self.free.end.max(reserved.end);
+        }
+    }
+
+    fn take(&mut self, term: u64, count: u16, clock: Timestamp) -> Option<Timestamp> {
+        // Follow the clock, but leave enough to count on while a renewal is late.
+        let ceiling = Timestamp(self.free.end.0.saturating_sub(system::RESERVED_MIN));
+        let first = self.free.start.max(clock.min(ceiling));
+        let next = Timestamp(first.0 + u64::from(count));
+        (term == self.term && next <= self.free.end).then(|| {
+            self.free.start = next;
+            first
+        })
+    }
+}
+
+impl Timestamps {
+    pub(crate) fn observe(&self, timestamp: Timestamp, now: u64) {
+        let mut latest = lock(&self.latest);
+        if timestamp > latest.map_or(Timestamp::ZERO, |(latest, _)| latest) {
+            *latest = Some((timestamp, now));
+        }
+    }
+
+    pub(crate) fn recent(&self, now: u64) -> Option<Timestamp> {
+        lock(&self.latest).filter(|&(_, at)| now < at + RECENT_MS).map(|(timestamp, _)| timestamp)
+    }
+}
+
+impl Shared {
+    /// Joins the next request now, and returns the timestamp later.
+    pub(crate) fn timestamp(
+        self: &Arc<Self>,
+    ) -> impl Future<Output = Result<Timestamp, Unavailable>> + use<> {
+        let (reply, timestamp) = oneshot::channel();
+        let was_fetching = {
+            let mut callers = lock(&self.timestamps.callers);
+            callers.waiting.push_back(reply);
+            std::mem::replace(&mut callers.is_fetching, true)
+        };
+        if !was_fetching {
+            self.spawn(Self::fetch_timestamps);
+        }
+        let shared = Arc::clone(self);
+        async move { timestamp.await.unwrap_or_else(|_| Err(shared.system_unavailable())) }
+    }
+
+    async fn fetch_timestamps(self: Arc<Self>) {
+        loop {
+            let count = {
+                let mut callers = lock(&self.timestamps.callers);
+                callers.is_fetching = !callers.waiting.is_empty();
+                u16::try_from(callers.waiting.len()).unwrap_or(u16::MAX)
+            };
+            if count == 0 {
+                return;
+            }
+            let expected = |answer| match answer {
+                SystemAnswer::Timestamps(first) => Some(first),
+                _ => None,
+            };
+            let fetched = self.call_system(SystemCall::Timestamps(count), expected).await;
+            let waiting = &mut lock(&self.timestamps.callers).waiting;
+            match fetched {
+                Ok(first) => {
+                    self.timestamps
+                        .observe(Timestamp(first.0 + u64::from(count - 1)), self.runtime.now_ms());
+                    for (reply, timestamp) in waiting.drain(..usize::from(count)).zip(first.0..) {
+                        let _ = reply.send(Ok(Timestamp(timestamp)));
+                    }
+                }
+                // Later callers fail too, or they would wait twice as long.
+                Err(error) => {
+                    waiting.drain(..).for_each(|reply| drop(reply.send(Err(error.clone()))));
+                }
+            }
+        }
+    }
+
+    /// The leader's side. Returns the first of `count` timestamps.
+    pub(crate) async fn hand_out(
+        &self,
+        leadership: &Leadership,
+        witness: Option<Witness>,
+        count: u16,
+    ) -> Option<Timestamp> {
+        self.barrier(leadership, witness).await.ok()?;
+        let take = || {
+            let clock = Timestamp::of_unix_ms(self.runtime.unix_ms());
+            lock(&self.timestamps.reservation).take(leadership.term, count, clock)
+        };
+        if let Some(first) = take() {
+            return Some(first);
+        }
+        self.reserve(leadership).await;
+        take()
+    }
+
+    async fn reserve(&self, leadership: &Leadership) {
+        let until = Timestamp::of_unix_ms(self.runtime.unix_ms().saturating_add(RESERVED_MS));
+        let outcome = self.propose_system(leadership, system::Command::Reserve(until)).await;
+        if let Some(system::Outcome::Reserved(reserved)) = outcome {
+            lock(&self.timestamps.reservation).add(leadership.term, reserved);
+        }
+    }
+
+    /// Reserves ahead, so that no caller waits for the log. The timestamp that it draws reaches all
+    /// nodes with the heartbeats, and serves them as a recent one.
+    pub(crate) async fn renew_reservation(self: Arc<Self>) {
+        loop {
+            self.runtime.sleep(RENEWAL_MS).await;
+            if let Some(leadership) = self.leadership(RangeId::SYSTEM) {
+                self.reserve(&leadership).await;
+                let _ = self.timestamp().await;
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at(ms: u64) -> Timestamp {
+        Timestamp::of_unix_ms(ms)
+    }
+
+    #[test]
+    fn timestamps_rise_within_their_reservation_whatever_the_clock_says() {
+        let mut reservation = Reservation::default();
+        reservation.add(2, at(1000)..at(4000));
+        assert_eq!(reservation.take(2, 5, at(2000)), Some(at(2000)));
+        assert_eq!(reservation.take(2, 1, at(7)), Some(Timestamp(at(2000).0 + 5)));
+        let rest =
+            Vec::from_iter(std::iter::from_fn(|| reservation.take(2, 1 << 15, at(u64::MAX))));
+        assert_eq!(rest.last(), Some(&Timestamp(at(4000).0 - (1 << 15))));
+    }
+
+    /// Another leader has handed out later timestamps between the two terms.
+    #[test]
+    fn a_leader_that_is_elected_again_drops_its_old_reservation() {
+        let mut reservation = Reservation::default();
+        reservation.add(2, at(1000)..at(4000));
+        assert_eq!(reservation.take(4, 1, at(0)), None);
+        reservation.add(4, at(8000)..at(9000));
+        reservation.add(2, at(4000)..at(5000));
+        assert_eq!(reservation.take(2, 1, at(0)), None);
+        assert_eq!(reservation.take(4, 1, at(0)), Some(at(8000)));
+    }
+}
