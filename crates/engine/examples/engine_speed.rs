@@ -60,7 +60,10 @@ fn main() -> Result<(), Box<dyn Error>> {
     drop(view);
 
     let overwrites = count_for(time).map(|_| key(random.below(rows), 0));
-    Ok(write("overwrites under back pressure", engine, overwrites, Compaction::OnlyByBackPressure)?)
+    write("overwrites under back pressure", engine, overwrites, Compaction::OnlyByBackPressure)?;
+    while engine.flusher.maintain()? == Maintained::More {}
+    println!("  files after compaction: {} MiB", engine.reader.disk_bytes() >> 20);
+    Ok(())
 }
 
 fn count_for(time: Duration) -> impl Iterator<Item = u64> {
