@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use quorate_range_mvcc::{
-    Command, CommitOne, Decision, Fate, Outcome, OwnWrites, Page, Prepare, Query, Record, Row,
-    Seen, StoredKey, TransactionId, TransactionMeta, Verdict, Void,
+    Command, CommitOne, Decision, Fate, Filter, Outcome, OwnWrites, Page, Prepare, Query, Record,
+    Row, Seen, StoredKey, TransactionId, TransactionMeta, Verdict, Void,
 };
 use quorate_range_placement::{
     NodeNumber, RangeId, Redirect, Span, Timestamp, Unavailable, Witness,
@@ -106,6 +106,8 @@ pub(crate) struct LockRequest {
     /// Present if the transaction may have an intent on the key.
     pub(crate) own: Option<OwnWrites>,
     pub(crate) confirm: Confirm,
+    /// If present, a key without a matching row stays unlocked, and the reply is that of a read.
+    pub(crate) filter: Option<Filter>,
 }
 
 /// When a grant needs a barrier: whenever no commit will check its result.
@@ -194,6 +196,8 @@ pub(crate) enum Status {
         start: Timestamp,
         undone: Void,
         waits: Vec<WaitSite>,
+        /// Present if its commit is slow. Its home may have no quorum.
+        stalled: Option<TransactionMeta>,
     },
     Decided(Decision),
     /// The coordinator is dead, or no longer runs the transaction. Only the record knows more.

@@ -9,7 +9,7 @@ use quorate_range_placement::Span;
 /// About the memory of an entry, without its key and steps.
 const KEY_OVERHEAD_BYTES: usize = 96;
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct Buffer {
     /// The steps of a key ascend by sequence, and are never empty.
     steps: BTreeMap<Bytes, Vec<Step>>,
@@ -26,6 +26,10 @@ impl Buffer {
     /// About its memory.
     pub(super) fn bytes(&self) -> usize {
         self.bytes
+    }
+
+    pub(super) fn contains(&self, key: &[u8]) -> bool {
+        self.steps.contains_key(key)
     }
 
     pub(super) fn keys(&self) -> impl Iterator<Item = &Bytes> {

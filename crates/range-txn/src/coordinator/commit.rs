@@ -25,7 +25,11 @@ impl Transaction {
         if self.buffer.is_empty() && self.spilled.is_empty() {
             return Ok(None);
         }
-        let result = match self.decide().await {
+        let mut result = self.decide().await;
+        if result == Err(Error::TooOld) && !self.depends_on_start() {
+            result = Box::pin(self.decide_afresh()).await;
+        }
+        let result = match result {
             Err(cause) if self.progress.is_in_doubt => Box::pin(self.end_doubt(cause)).await,
             result => result,
         };
@@ -42,18 +46,25 @@ impl Transaction {
     }
 
     async fn decide(&mut self) -> Result<Timestamp, Error> {
-        let mut meta = self.fix_meta().await?;
+        let meta = self.fix_meta().await?;
         let reads = self.reads_to_validate();
-        let mut decision = self.commit_in_one_round(&meta, &reads).await;
-        if decision == Err(Error::TooOld) {
-            meta.start = self.renew_start().await?;
-            decision = self.commit_in_one_round(&meta, &reads).await;
-        }
-        let decision = match decision? {
+        let decision = match self.commit_in_one_round(&meta, &reads).await? {
             Some(decision) => decision,
             None => Box::pin(self.commit_in_two_rounds(&meta, &reads)).await?,
         };
         self.accept(decision).ok_or(Conflict::Aborted.into())
+    }
+
+    /// Repeats blind writes whose start was outdated. They need a new ID, since some ranges may have
+    /// accepted intents with the old start.
+    async fn decide_afresh(&mut self) -> Result<Timestamp, Error> {
+        let mut fresh = Self::new(self.node.clone(), self.isolation);
+        fresh.buffer = self.buffer.clone();
+        fresh.next_sequence = self.next_sequence;
+        fresh.lock_timeout_ms = self.lock_timeout_ms;
+        *self = fresh;
+        self.renew_start().await?;
+        self.decide().await
     }
 
     /// Notes the final record. Returns the timestamp of a commit.
@@ -149,9 +160,10 @@ impl Transaction {
         // Every write is now announced, so no reader at a later timestamp can miss it.
         let mut push_ms = Some(self.node.now_ms() + self.node.config.push_after_ms);
         for _ in 0..self.node.config.commit_attempts_max {
-            self.node.registry().set_phase(self.id, Phase::Committing { at: None, push_ms });
+            let phase = |at| Phase::Committing { meta: meta.clone(), at, push_ms };
+            self.node.registry().set_phase(self.id, phase(None));
             let at = self.node.environment.timestamp().await?;
-            self.node.registry().set_phase(self.id, Phase::Committing { at: Some(at), push_ms });
+            self.node.registry().set_phase(self.id, phase(Some(at)));
             self.validate(reads, at).await?;
             match self.write_record(meta, at, &keys).await? {
                 Record::Decided(decision) => return Ok(decision),

@@ -108,7 +108,7 @@ impl Transaction {
 
 impl Node {
     /// A query for all rows, still without spans.
-    pub(super) fn query(&self, at: Option<Timestamp>) -> Query {
+    pub(crate) fn query(&self, at: Option<Timestamp>) -> Query {
         Query {
             spans: Vec::new(),
             direction: Direction::Forward,

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use futures_channel::oneshot::{self, Sender};
-use quorate_range_mvcc::{Decision, Fate, Sequence, TransactionId, Void};
+use quorate_range_mvcc::{Decision, Fate, Sequence, TransactionId, TransactionMeta, Void};
 use quorate_range_placement::Timestamp;
 
 use crate::message::{Advice, Status, WaitSite};
@@ -38,6 +38,7 @@ pub(super) enum Phase {
     #[default]
     Running,
     Committing {
+        meta: TransactionMeta,
         /// `None` until the requested timestamp arrives.
         at: Option<Timestamp>,
         /// From when readers may push it. `None` once a push has succeeded.
@@ -112,6 +113,14 @@ impl Node {
                 start: entry.start,
                 undone: entry.void.with(entry.recent_rollbacks.iter().cloned()),
                 waits: entry.waits.clone(),
+                stalled: match &entry.phase {
+                    Phase::Committing { meta, push_ms, .. }
+                        if push_ms.is_none_or(|ms| ms <= self.now_ms()) =>
+                    {
+                        Some(meta.clone())
+                    }
+                    _ => None,
+                },
             },
         });
         let remembered = || self.tables().decision(id).cloned().map(Status::Decided);

@@ -171,13 +171,15 @@ impl Transaction {
         Ok(recent)
     }
 
-    /// Replaces a start that the horizon has passed. Fails if anything depends on it.
+    /// If not, the transaction can replace a start that the horizon has passed.
+    pub(super) fn depends_on_start(&self) -> bool {
+        self.snapshot.is_some()
+            || self.buffer.has_locks()
+            || !self.spilled.is_empty()
+            || self.progress.is_in_doubt
+    }
+
     pub(super) async fn renew_start(&mut self) -> Result<Timestamp, Error> {
-        let has_begun =
-            self.snapshot.is_some() || self.buffer.has_locks() || !self.spilled.is_empty();
-        if has_begun || self.progress.is_in_doubt {
-            return Err(Error::TooOld);
-        }
         let start = self.node.environment.timestamp().await?;
         self.set_start(start);
         Ok(start)

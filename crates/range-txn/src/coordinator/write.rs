@@ -1,7 +1,7 @@
 //! Locks and writes.
 
 use bytes::Bytes;
-use quorate_range_mvcc::{Change, Expect, LockMode, Row, Sequence, Step, VALUE_BYTES_MAX};
+use quorate_range_mvcc::{Change, Expect, Filter, LockMode, Row, Sequence, Step, VALUE_BYTES_MAX};
 use quorate_range_placement::Span;
 
 use super::cleanup::Leftovers;
@@ -93,6 +93,47 @@ impl Transaction {
         mode: LockMode,
     ) -> Result<Option<Row>, Error> {
         self.take_lock(&key.into(), mode, Wait::Block, Purpose::Modify).await
+    }
+
+    /// Like `lock_for_write`, but neither locks nor waits if the key has no matching row. Under READ
+    /// COMMITTED, one request usually finds, filters and locks the row. A row that stops matching during
+    /// the wait may stay locked, as in PostgreSQL.
+    pub async fn lock_matching(
+        &mut self,
+        key: impl Into<Bytes>,
+        mode: LockMode,
+        filter: &Filter,
+    ) -> Result<Option<Row>, Error> {
+        let key = key.into();
+        let matching = |row: Option<Row>| row.filter(|row| filter.matches(row));
+        self.make_room(&key).await?;
+        let is_untouched = !self.buffer.contains(&key) && !self.spilled.contains(&key);
+        if self.isolation == Isolation::ReadCommitted && mode > LockMode::KeyShare && is_untouched {
+            let sequence = self.take_sequence();
+            let ticket = Ticket { id: self.id, sequence, mode };
+            let want = Want { key: key.clone(), ticket };
+            let mut pending = PendingLock { transaction: self, sequence, key: Some(key.clone()) };
+            let request = pending.transaction.request_lock(
+                want,
+                Wait::Block,
+                Purpose::Modify,
+                Some(filter.clone()),
+            );
+            match request.await? {
+                Reply::Grant(grant) => {
+                    pending.key = None;
+                    return Ok(matching(pending.transaction.hold(&key, ticket, grant)));
+                }
+                // An earlier attempt may have queued the ticket, so `pending` withdraws it.
+                Reply::Page(page) if page.rows.is_empty() => return Ok(None),
+                Reply::Page(_) | Reply::NeedsTimestamp => {}
+                other => return Err(other.into_error()),
+            }
+        }
+        if matching(self.get_latest(key.clone()).await?).is_none() {
+            return Ok(None);
+        }
+        self.lock_for_write(key, mode).await.map(matching)
     }
 
     /// Locks a key with `NoKeyUpdate`, and creates or replaces its row. To exclude holders of
@@ -254,14 +295,19 @@ impl Transaction {
         if matches!(result, Err(Error::LockNotAvailable(_))) {
             self.undo(sequence..sequence.next(), Leftovers::default());
         }
-        let grant = result?;
+        Ok(self.hold(key, ticket, result?))
+    }
+
+    /// Adds a granted lock to the buffer, and returns its row.
+    fn hold(&mut self, key: &Bytes, ticket: Ticket, grant: Grant) -> Option<Row> {
+        let Ticket { sequence, mode, .. } = ticket;
         if grant.was_contended {
             self.home.get_or_insert_with(|| key.clone());
         }
         self.progress.footprint = Footprint::Locks;
         let expect = Expect::Seen(grant.seen);
         self.push(key.clone(), Step { sequence, mode, change: Change::Lock, expect });
-        Ok(grant.row)
+        grant.row
     }
 
     /// Gets a grant, completes its row, and checks it against the purpose and the snapshot.
@@ -273,7 +319,8 @@ impl Transaction {
         purpose: Purpose,
     ) -> Result<Grant, Error> {
         let want = Want { key: key.clone(), ticket };
-        let mut grant = self.request_lock(want, wait, purpose).await?;
+        let reply = self.request_lock(want, wait, purpose, None).await?;
+        let Reply::Grant(mut grant) = reply else { return Err(reply.into_error()) };
         if let Some(change) = self.buffer.write(key, self.next_sequence) {
             grant.row = Row::written(key, change);
         }
@@ -301,7 +348,8 @@ impl Transaction {
         want: Want,
         wait: Wait,
         purpose: Purpose,
-    ) -> Result<Grant, Error> {
+        filter: Option<Filter>,
+    ) -> Result<Reply, Error> {
         let own = self.spilled.contains(&want.key).then(|| self.own_writes(self.next_sequence));
         let confirm = match purpose {
             Purpose::Overwrite => Confirm::Never,
@@ -317,18 +365,17 @@ impl Transaction {
             Wait::TimeoutMs(ms) => Some(ms),
             Wait::NoWait | Wait::SkipLocked => Some(0),
         };
-        let mut request = LockRequest { want, start: self.start().await?, own, confirm };
+        let mut request = LockRequest { want, start: self.start().await?, own, confirm, filter };
         let node = self.node.clone();
         let mut call = Call::locking(&node, self.id, wait_ms);
         let mut reply = call.send(&request.want.key, &Operation::Lock(request.clone())).await;
-        if matches!(reply, Err(Error::TooOld)) {
+        if matches!(reply, Err(Error::TooOld)) && !self.depends_on_start() {
             request.start = self.renew_start().await?;
             reply = call.send(&request.want.key, &Operation::Lock(request.clone())).await;
         }
-        match reply? {
-            Reply::Grant(grant) => self.confirm_intents(request.own.as_ref()).await.map(|()| grant),
-            other => Err(other.into_error()),
-        }
+        let reply = reply?;
+        self.confirm_intents(request.own.as_ref()).await?;
+        Ok(reply)
     }
 }
 

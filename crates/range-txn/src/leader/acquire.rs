@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use futures_channel::oneshot::{Canceled, Receiver};
-use quorate_range_mvcc::{Claim, Decision, Row, TransactionId};
+use quorate_range_mvcc::{Claim, Decision, Query, Row, Selection, TransactionId};
 use quorate_range_placement::Span;
 
 use super::{Leader, Ticket};
 use crate::RangeView;
-use crate::message::{Confirm, Failure, Grant, LockRequest, Want};
+use crate::message::{Confirm, Failure, Grant, LockRequest, Reply, Want};
 
 pub(super) struct Acquired {
     /// Taken after the last grant.
@@ -43,17 +43,26 @@ impl Want {
 }
 
 impl Leader<'_> {
-    pub(super) async fn lock(&self, request: &LockRequest) -> Result<Grant, Failure> {
+    pub(super) async fn lock(&self, request: &LockRequest) -> Result<Reply, Failure> {
+        let key = &request.want.key;
+        if let Some(filter) = &request.filter {
+            let stored = self.stored(self.view()?.store().key_state(key))?.newest().clone();
+            if !Row::committed(key, stored).is_some_and(|row| filter.matches(&row)) {
+                // No commit checks this result, and an intent may already be committed.
+                let (spans, selection) = (vec![Span::of_key(key)], Selection::Rows(filter.clone()));
+                return self.read(&Query { spans, selection, ..self.node.query(None) }).await;
+            }
+        }
         if request.confirm != Confirm::Always {
             let grant = self.grant(request).await?;
             let unchecked =
                 if grant.row.is_some() { Confirm::IfPresent } else { Confirm::IfAbsent };
             if request.confirm != unchecked {
-                return Ok(grant);
+                return Ok(Reply::Grant(grant));
             }
         }
-        self.barrier(&[Span::of_key(&request.want.key)]).await?;
-        self.grant(request).await
+        self.barrier(&[Span::of_key(key)]).await?;
+        self.grant(request).await.map(Reply::Grant)
     }
 
     async fn grant(&self, request: &LockRequest) -> Result<Grant, Failure> {

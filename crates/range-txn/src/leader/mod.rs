@@ -42,7 +42,7 @@ impl<'a> Leader<'a> {
         match operation {
             Operation::Read(query) => leader.read(&query).await,
             Operation::Record(meta) => leader.read_record(&meta).await,
-            Operation::Lock(request) => leader.lock(&request).await.map(Reply::Grant),
+            Operation::Lock(request) => leader.lock(&request).await,
             Operation::Reserve(wants) => leader.acquire(&wants).await.map(|_| Reply::DONE),
             Operation::Release { id, verdict } => {
                 node.tables().learn(id, &verdict);

@@ -45,11 +45,14 @@ impl Node {
         };
         let fate = match advice {
             Advice::Known(fate) => fate,
-            Advice::Wait => return Err(Failure::Delayed),
+            Advice::Wait => Fate::Decided(self.recorded(meta).await?.ok_or(Failure::Delayed)?),
             Advice::Abort => Fate::Decided(self.settle(meta).await?),
             Advice::Push => {
                 self.stats().pushes += 1;
-                self.ask_home(meta, Command::Push { meta: meta.clone(), after: snapshot }).await?
+                let push = Command::Push { meta: meta.clone(), after: snapshot };
+                self.ask_home(meta, Operation::Propose(push))
+                    .await?
+                    .map_or(Fate::Later, Fate::Decided)
             }
         };
         if let Fate::Decided(decision) = &fate {
@@ -63,20 +66,29 @@ impl Node {
         if let Some(decision) = self.tables().decision(meta.id) {
             return Ok(decision.clone());
         }
-        let Fate::Decided(decision) = self.ask_home(meta, Command::Abort(meta.clone())).await?
-        else {
-            return Err(Failure::Retry);
-        };
+        let abort = Operation::Propose(Command::Abort(meta.clone()));
+        let decision = self.ask_home(meta, abort).await?.ok_or(Failure::Protocol)?;
         self.tables().decide(meta.id, &decision);
         self.stats().recoveries += 1;
         Ok(decision)
     }
 
-    async fn ask_home(&self, meta: &TransactionMeta, command: Command) -> Result<Fate, Failure> {
+    /// Reads the record of a slow commit. If the home has no quorum, a waiter learns that now, and not
+    /// only after the coordinator has given up.
+    async fn recorded(&self, meta: &TransactionMeta) -> Result<Option<Decision>, Failure> {
+        self.ask_home(meta, Operation::Record(meta.clone())).await
+    }
+
+    /// Returns `None` for a pending record.
+    async fn ask_home(
+        &self,
+        meta: &TransactionMeta,
+        operation: Operation,
+    ) -> Result<Option<Decision>, Failure> {
         let call = Call::with_timeout(self, self.config.home_timeout_ms);
-        match call.record(&meta.home, Operation::Propose(command)).await {
-            Ok(Record::Pending { .. }) => Ok(Fate::Later),
-            Ok(Record::Decided(decision)) => Ok(Fate::Decided(decision)),
+        match call.record(&meta.home, operation).await {
+            Ok(Record::Pending { .. }) => Ok(None),
+            Ok(Record::Decided(decision)) => Ok(Some(decision)),
             // Collection has resolved the intent since the caller saw it. A new view shows how.
             Ok(Record::Forgotten) => {
                 self.tables().locks.release(meta.id);
@@ -91,7 +103,14 @@ impl Node {
     /// Frees the locks of a transaction if it has ended. Otherwise returns what it has rolled back.
     pub(super) async fn examine(&self, id: TransactionId) -> Result<Void, Failure> {
         match self.status(id).await {
-            Some(Status::Active { undone, .. }) => return Ok(undone),
+            Some(Status::Active { undone, stalled, .. }) => {
+                if let Some(meta) = stalled
+                    && let Some(decision) = self.recorded(&meta).await?
+                {
+                    self.tables().decide(id, &decision);
+                }
+                return Ok(undone);
+            }
             Some(Status::Decided(decision)) => self.tables().decide(id, &decision),
             Some(Status::Gone) => {
                 let meta = self.tables().locks.meta(id).cloned();
