@@ -1,0 +1,12 @@
+//! Transactions on a small deterministic cluster, in which a test can hold back any message or entry.
+
+mod cluster;
+mod collection;
+mod cost;
+mod failures;
+mod isolation;
+mod large;
+mod lock_table;
+mod locks;
+mod random;
+mod reads;
