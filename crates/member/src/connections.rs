@@ -15,6 +15,7 @@ use quorate_api::traces::ServedAt;
 use quorate_node::rate_limit::RateLimit;
 use quorate_node::socket::{Address, Listener, Socket};
 use quorate_node::tls::{HANDSHAKE_RECORD, Stream, TlsServer, explain, is_closed};
+use quorate_process::limits::raise_file_limit;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::time::{Instant, Sleep};
@@ -80,23 +81,6 @@ impl ConnectionLimit {
             .clamp(CLIENT_CONNECTIONS_MIN, Semaphore::MAX_PERMITS);
         Self { permits: Arc::new(Semaphore::new(connections_max)), connections_max }
     }
-}
-
-/// Raises the limit of open files to the maximum for this process, as Go's runtime does, and
-/// returns it.
-pub(super) fn raise_file_limit() -> u64 {
-    let mut limit = libc::rlimit { rlim_cur: 0, rlim_max: 0 };
-    // SAFETY: both calls only read or write `limit`.
-    unsafe {
-        if libc::getrlimit(libc::RLIMIT_NOFILE, &mut limit) != 0 {
-            return 0;
-        }
-        let raised = libc::rlimit { rlim_cur: limit.rlim_max, ..limit };
-        if libc::setrlimit(libc::RLIMIT_NOFILE, &raised) == 0 {
-            limit = raised;
-        }
-    }
-    limit.rlim_cur
 }
 
 /// What requests know about their connection: the address that the client used, and the name in its

@@ -37,7 +37,6 @@ mod restore;
 mod scrub;
 mod serving;
 mod shared;
-mod signals;
 mod space;
 mod start_error;
 mod traces;
@@ -67,7 +66,6 @@ use tokio::task::JoinSet;
 use crate::config::{InitialState, LeaseMode, MemberConfig, ServerConfig};
 use authentication::authentication;
 pub use commit::COMMIT;
-use connections::raise_file_limit;
 use consul::{ConsulApi, Doors};
 pub use consul_agent::{discard_removed_member, find_cluster, run_agent};
 use data_directory::is_quarantined;
@@ -79,6 +77,9 @@ pub use joining::{JoinError, Joined};
 use joining::{StoredList, ask_once, join, load_joined, store_joined};
 use opening::Opened;
 use ports::{Bound, KeptPorts, Ports};
+pub use quorate_process::signals::{
+    stop_or_hangup_requested, stop_requested, survive_file_size_limit,
+};
 pub use reachability::{any_leads_to_same, is_served};
 use reachability::{warn_if_moved, warn_if_not_listening};
 use recovery::force_new_cluster;
@@ -90,7 +91,6 @@ pub use restore::{RestoreError, restore};
 use scrub::Scrubber;
 use serving::{Apis, DRAIN_MS_MAX, Stop};
 use shared::Run;
-pub use signals::{stop_or_hangup_requested, stop_requested, survive_file_size_limit};
 pub use start_error::StartError;
 use traces::Traces;
 
@@ -102,7 +102,7 @@ use traces::Traces;
 pub fn run(config: MemberConfig) -> Result<StopReason, StartError> {
     survive_file_size_limit();
     // Must come before the log, which keeps its segments open.
-    raise_file_limit();
+    quorate_process::limits::raise_file_limit();
     // One listener for all runs and repairs, so that no signal is lost between them.
     let (runtime, is_asked) = (new_runtime()?, Cell::new(false));
     let signal = {

@@ -11,8 +11,8 @@ use std::collections::BTreeMap;
 
 use thiserror::Error;
 
-use super::units::parse_duration;
 use numbers::{parse_amount, parse_number};
+use quorate_process::units::parse_duration;
 pub(super) use table::default_value;
 pub use table::flag_help;
 use table::{Flag, Kind, Support, find};

@@ -5,11 +5,11 @@ mod backups;
 mod flags;
 mod member;
 mod server;
-mod units;
 
 pub(crate) use backups::{BackupOptions, Retention};
 pub use flags::{FlagError, Flags, USAGE_HINT, flag_help, parse_switch};
 pub use member::MemberConfig;
+pub use quorate_process::units::{parse_duration, parse_duration_in, parse_size};
 pub(crate) use server::SAMPLES_MAX;
 pub use server::{
     AuthOptions, AutoCompaction, ClusterMember, ConfigError, ConnectionOptions, ConsulOptions,
@@ -17,6 +17,5 @@ pub use server::{
     LeaseMode, LogFormat, LogOptions, LogOutput, MemoryBudget, RegistryDiscovery, ServerConfig,
     SlowLimits, TlsOptions, TlsSide, TlsVersion, TokenOptions, TraceOptions, own_address,
 };
-pub use units::{parse_duration, parse_duration_in, parse_size};
 
 pub use quorate_node::url::{Url, UrlError};

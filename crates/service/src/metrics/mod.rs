@@ -14,7 +14,6 @@ mod grpc;
 mod health;
 mod host;
 mod memory;
-mod process;
 mod registering;
 mod sampled;
 
@@ -24,6 +23,7 @@ use prometheus_client::encoding::text::encode;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 use quorate_node::metrics::{PeerMetrics, RuntimeMetrics};
+use quorate_process::metrics::ProcessMetrics;
 use quorate_raft::{NodeId, Status};
 
 use activity::ActivityMetrics;
@@ -42,7 +42,7 @@ use sampled::Sampled;
 pub struct Metrics {
     registry: Registry,
     sampled: Sampled,
-    process: process::ProcessMetrics,
+    process: ProcessMetrics,
     host: Option<HostMetrics>,
     pub(crate) damaged: Gauge,
     pub(crate) following: Gauge,
@@ -86,7 +86,7 @@ impl Metrics {
         quota.set(facts.quota_bytes);
         Self {
             sampled: Sampled::register(&mut registry),
-            process: process::ProcessMetrics::register(&mut registry),
+            process: ProcessMetrics::register(&mut registry),
             damaged: register(&mut registry, "quorate_damaged", "Whether a repair is in progress"),
             following: register(
                 &mut registry,

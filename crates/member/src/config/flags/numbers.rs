@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use super::super::units::{parse_duration_in, parse_size};
+use quorate_process::units::{parse_duration_in, parse_size};
 
 /// What the plain number of a flag counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 
 use super::super::flags::{Flags, default_value};
-use super::super::units::parse_duration_ms;
 use super::error::ConfigError;
+use quorate_process::units::parse_duration_ms;
 
 const TOKEN_FLAG: &str = "auth-token";
 /// etcd's default of the option `ttl`, in seconds.

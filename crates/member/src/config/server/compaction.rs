@@ -3,9 +3,9 @@
 use quorate_api::etcd::AutoCompaction;
 
 use super::super::flags::Flags;
-use super::super::units::parse_duration_ms;
 use super::error::ConfigError;
 use super::values::choose;
+use quorate_process::units::parse_duration_ms;
 
 const MODE: &str = "auto-compaction-mode";
 const RETENTION: &str = "auto-compaction-retention";

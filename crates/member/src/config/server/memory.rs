@@ -3,8 +3,8 @@
 use std::path::Path;
 
 use super::super::flags::Flags;
-use super::super::units::parse_size;
 use super::error::ConfigError;
+use quorate_process::units::parse_size;
 
 /// The smallest budget. A smaller number most likely lacks its unit.
 const BYTES_MIN: u64 = 8 << 20;

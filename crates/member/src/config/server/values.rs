@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use super::super::flags::{Flags, default_value};
-use super::super::units::{parse_duration, parse_duration_ms};
 use super::error::ConfigError;
+use quorate_process::units::{parse_duration, parse_duration_ms};
 
 impl Flags {
     pub(super) fn positive(&self, flag: &'static str) -> Result<u64, ConfigError> {

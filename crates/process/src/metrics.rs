@@ -8,10 +8,9 @@ use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 
-use super::registering::register;
-
+/// Memory, processor time and open files, under Prometheus's usual names.
 #[derive(Debug)]
-pub(super) struct ProcessMetrics {
+pub struct ProcessMetrics {
     resident_bytes: Gauge,
     virtual_bytes: Gauge,
     cpu_seconds: Counter<f64, AtomicU64>,
@@ -20,13 +19,19 @@ pub(super) struct ProcessMetrics {
 }
 
 impl ProcessMetrics {
-    pub(super) fn register(registry: &mut Registry) -> Self {
+    /// Takes the present time for the start of the process.
+    pub fn register(registry: &mut Registry) -> Self {
         let started = Gauge::<f64, AtomicU64>::default();
         started.set(SystemTime::now().duration_since(UNIX_EPOCH).map_or(0.0, |t| t.as_secs_f64()));
         let help = "Start time in seconds since the Unix epoch";
         registry.register("process_start_time_seconds", help, started);
-        let cpu_seconds = register(registry, "process_cpu_seconds", "CPU time used, in seconds");
-        let mut gauge = |name: &str, help: &str| register::<Gauge>(registry, name, help);
+        let cpu_seconds = Counter::<f64, AtomicU64>::default();
+        registry.register("process_cpu_seconds", "CPU time used, in seconds", cpu_seconds.clone());
+        let mut gauge = |name: &str, help: &str| {
+            let gauge: Gauge = Gauge::default();
+            registry.register(name, help, gauge.clone());
+            gauge
+        };
         let resident_bytes = gauge("process_resident_memory_bytes", "Resident memory in bytes");
         let virtual_bytes = gauge("process_virtual_memory_bytes", "Virtual memory in bytes");
         let help = "Open file descriptors";
@@ -41,7 +46,7 @@ impl ProcessMetrics {
 
     /// Reads the metrics from `/proc/self`; see `proc(5)`. The fields of `stat` are numbered from
     /// after the program's name, which is in parentheses and may contain any character.
-    pub(super) fn look_up(&self) -> Option<()> {
+    pub fn look_up(&self) -> Option<()> {
         const UTIME: usize = 11;
         const VSIZE: usize = 20;
         let stat = fs::read_to_string("/proc/self/stat").ok()?;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_node::duration::parse_duration as parse_go_duration;
+use crate::duration::parse_duration as parse_go_duration;
 
 /// Sizes from here on do not fit the signed numbers of flags.
 const BYTES_LIMIT: f64 = i64::MAX as f64;
@@ -69,7 +69,7 @@ pub fn parse_duration_in(text: &str, unit: Duration) -> Option<u64> {
 }
 
 /// A duration in milliseconds, rounded down.
-pub(super) fn parse_duration_ms(text: &str) -> Option<u64> {
+pub fn parse_duration_ms(text: &str) -> Option<u64> {
     u64::try_from(parse_duration(text)?.as_millis()).ok()
 }
 

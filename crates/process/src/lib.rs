@@ -1,0 +1,11 @@
+#![doc = include_str!("../README.md")]
+
+pub mod duration;
+pub mod limits;
+pub mod metrics;
+pub mod signals;
+pub mod units;
+
+#[cfg(test)]
+#[global_allocator]
+static ALLOCATOR: quorate_fuzz::Counting = quorate_fuzz::Counting;
