@@ -1,0 +1,62 @@
+//! The address of a port.
+
+use std::fmt;
+use std::str::FromStr;
+
+use quorate_net::url::Url;
+use serde::{Deserialize, Serialize};
+
+/// The longest name in DNS.
+const HOST_BYTES_MAX: usize = 253;
+
+/// `host:port`. Two names of one host are different addresses.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
+pub(crate) struct Address(Url);
+
+#[derive(Debug, thiserror::Error)]
+#[error("expected a host and a port above 0, such as 10.0.0.1:5480, db1:5480 or [::1]:5480")]
+pub(crate) struct AddressError;
+
+impl Address {
+    pub(crate) fn url(&self) -> &Url {
+        &self.0
+    }
+
+    pub(crate) fn is_loopback(&self) -> bool {
+        self.0.bind_address().is_some_and(|(ip, _)| ip.is_loopback())
+    }
+
+    pub(crate) fn is_wildcard(&self) -> bool {
+        self.0.bind_address().is_some_and(|(ip, _)| ip.is_unspecified())
+    }
+}
+
+impl FromStr for Address {
+    type Err = AddressError;
+
+    fn from_str(text: &str) -> Result<Self, AddressError> {
+        let url = Url::parse(&format!("http://{}", text.trim().to_ascii_lowercase())).ok();
+        url.filter(|url| url.host().len() <= HOST_BYTES_MAX).map(Self).ok_or(AddressError)
+    }
+}
+
+impl TryFrom<String> for Address {
+    type Error = AddressError;
+
+    fn try_from(text: String) -> Result<Self, AddressError> {
+        text.parse()
+    }
+}
+
+impl From<Address> for String {
+    fn from(address: Address) -> Self {
+        address.to_string()
+    }
+}
+
+impl fmt::Display for Address {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}", self.0.address())
+    }
+}

@@ -1,0 +1,72 @@
+//! Why a command fails. Each message names the cause and the remedy.
+
+use std::fmt::Display;
+use std::io;
+
+use quorate_net::tls::TlsError;
+use quorate_range_cluster::HostError;
+
+use crate::address::Address;
+use crate::directory::DirectoryError;
+use crate::flags::FOUNDERS_MAX;
+use crate::founding::{Exclusion, Obstacle};
+use crate::hello::HelloError;
+
+/// Invalid settings, or a directory, port or cluster that cannot be used.
+const EXIT_REFUSED: u8 = 1;
+/// A fault of the disk, the data or the program.
+pub(crate) const EXIT_FAULT: u8 = 3;
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum NodeError {
+    #[error(
+        "{address} is not a loopback address: pass {flags} (see `quorate cert`), or --insecure"
+    )]
+    Unprotected { address: Address, flags: &'static str },
+    #[error("other nodes cannot dial {0}: name a host in --advertise-address and --join")]
+    Wildcard(Address),
+    #[error("--join names {0} twice: remove one")]
+    RepeatedFounder(Address),
+    #[error("--join: a cluster has at most {FOUNDERS_MAX} founding nodes")]
+    TooManyFounders,
+    #[error(transparent)]
+    Tls(#[from] TlsError),
+    #[error("cannot listen on {address}: {error}; choose another {flag}")]
+    Listen { flag: &'static str, address: Address, error: io::Error },
+    #[error("cannot start threads: {0}; check the limits of the process")]
+    Threads(io::Error),
+    #[error(transparent)]
+    Directory(#[from] DirectoryError),
+    #[error(transparent)]
+    Excluded(#[from] Exclusion),
+    #[error(
+        "this node was started with --join before, so a cluster may count on it: pass --join \
+         again, or use a new --data-dir for a cluster of one"
+    )]
+    JoinMissing,
+    #[error("this node already runs at {0}, on a copy of this directory: never start a copy")]
+    Copy(Address),
+    #[error(
+        "{0}. The node has stopped to protect its data. Keep its directory, check the disk, and \
+         see docs/sql/failures.md"
+    )]
+    Host(#[from] HostError),
+    #[error("cannot talk to {address}: {error}. Check that a node runs with this --peer-address")]
+    Unreachable { address: Address, error: HelloError },
+    #[error("the cluster is not founded yet: {}. Then repeat this command", join(.0, "; "))]
+    NotFounded(Vec<Obstacle>),
+}
+
+impl NodeError {
+    pub(crate) fn exit_status(&self) -> u8 {
+        match self {
+            Self::Host(_) | Self::Directory(DirectoryError::Damaged(_)) => EXIT_FAULT,
+            _ => EXIT_REFUSED,
+        }
+    }
+}
+
+/// A list for a message.
+pub(crate) fn join(items: &[impl Display], separator: &str) -> String {
+    Vec::from_iter(items.iter().map(ToString::to_string)).join(separator)
+}

@@ -1,0 +1,208 @@
+//! The command line, and the settings that follow from it.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::{Args, Subcommand};
+use quorate_net::tls::{TlsOptions, TlsSide};
+use quorate_process::units::{parse_duration, parse_size};
+
+use crate::address::Address;
+use crate::error::NodeError;
+
+const PEER_ADDRESS: &str = "127.0.0.1:5480";
+/// These two limits bound the size of a handshake.
+pub(crate) const FOUNDERS_MAX: usize = 64;
+const ZONE_BYTES_MAX: usize = 64;
+
+/// The commands below `quorate sql`.
+#[derive(Debug, Subcommand)]
+pub enum SqlCommand {
+    /// Run one node of the database
+    ///
+    /// Without --join, an empty node founds a cluster of one. With --join, it waits for
+    /// `quorate sql init`. Addresses other than loopback need certificates or --insecure.
+    #[command(verbatim_doc_comment)]
+    Start(Box<StartFlags>),
+    /// Found a cluster from the nodes that wait with --join
+    ///
+    /// All nodes of the list must run. It is safe to repeat this command, on any of them.
+    #[command(verbatim_doc_comment)]
+    Init(Box<InitFlags>),
+}
+
+/// The flags of `quorate sql start`.
+#[derive(Debug, Args)]
+pub struct StartFlags {
+    /// Directory of the node's data.
+    #[arg(long, value_name = "DIRECTORY")]
+    pub(crate) data_dir: PathBuf,
+    /// Address on which to listen for other nodes.
+    #[arg(long, value_name = "IP:PORT", default_value = PEER_ADDRESS, value_parser = local)]
+    pub(crate) peer_address: Address,
+    /// Address at which other nodes reach this one [default: --peer-address].
+    #[arg(long, value_name = "HOST:PORT")]
+    advertise_address: Option<Address>,
+    /// Address on which to serve health, status and metrics.
+    #[arg(long, value_name = "IP:PORT", default_value = "127.0.0.1:5481", value_parser = local)]
+    pub(crate) http_address: Address,
+    /// Advertised addresses of all founding nodes, separated by commas.
+    #[arg(long, value_name = "HOST:PORT", value_delimiter = ',')]
+    pub(crate) join: Vec<Address>,
+    /// Name for nodes that may fail together, such as a rack. Replicas spread over zones.
+    #[arg(long, value_name = "NAME", value_parser = zone)]
+    pub(crate) zone: Option<String>,
+    /// Memory budget of the node, at least 128MiB.
+    #[arg(long, value_name = "SIZE", default_value = "1GiB", value_parser = memory)]
+    pub(crate) memory: usize,
+    /// Size above which a range splits.
+    #[arg(long, value_name = "SIZE", default_value = "64MiB", value_parser = range_size)]
+    range_max_bytes: u64,
+    /// Time for which old versions stay readable.
+    #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = duration)]
+    history: Duration,
+    /// Free space below which new data is refused [default: 1/8 of the disk, from 64MiB to 1GiB].
+    #[arg(long, value_name = "SIZE", value_parser = size)]
+    pub(crate) disk_reserve: Option<u64>,
+    #[command(flatten)]
+    pub(crate) security: Security,
+    /// Certificate of the HTTP port: NAME.pem of `quorate cert member`.
+    #[arg(long, value_name = "FILE", requires = "key_file")]
+    cert_file: Option<PathBuf>,
+    /// Key of --cert-file.
+    #[arg(long, value_name = "FILE", requires = "cert_file")]
+    key_file: Option<PathBuf>,
+    /// Lowest level to log: error, warn, info or debug.
+    #[arg(long, value_name = "LEVEL", default_value = "info")]
+    pub(crate) log_level: tracing::Level,
+}
+
+/// The flags of `quorate sql init`.
+#[derive(Debug, Args)]
+pub struct InitFlags {
+    /// Peer address of any of the nodes.
+    #[arg(long, value_name = "HOST:PORT", default_value = PEER_ADDRESS)]
+    pub(crate) peer_address: Address,
+    /// Time to wait for nodes that do not answer yet.
+    #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = duration)]
+    pub(crate) wait: Duration,
+    #[command(flatten)]
+    pub(crate) security: Security,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Security {
+    /// Certificate for connections between nodes: NAME-peer.pem of `quorate cert member`.
+    #[arg(long, value_name = "FILE", requires_all = ["peer_key_file", "peer_trusted_ca_file"])]
+    pub(crate) peer_cert_file: Option<PathBuf>,
+    /// Key of --peer-cert-file.
+    #[arg(long, value_name = "FILE", requires = "peer_cert_file")]
+    peer_key_file: Option<PathBuf>,
+    /// CA certificates that verify other nodes: peer-ca.pem.
+    #[arg(long, value_name = "FILE", requires = "peer_cert_file")]
+    peer_trusted_ca_file: Option<PathBuf>,
+    /// Allow any address without certificates (an open peer port exposes all data).
+    #[arg(long)]
+    pub(crate) insecure: bool,
+}
+
+impl Security {
+    /// The TLS settings for a process that listens on these peer addresses, or dials them.
+    pub(crate) fn peer_tls<'a>(
+        &self,
+        addresses: impl IntoIterator<Item = &'a Address>,
+    ) -> Result<Option<TlsOptions>, NodeError> {
+        if self.peer_cert_file.is_none() {
+            let flags = "--peer-cert-file, --peer-key-file and --peer-trusted-ca-file";
+            addresses.into_iter().try_for_each(|address| self.permit_plain(address, flags))?;
+            return Ok(None);
+        }
+        Ok(Some(TlsOptions {
+            cert_file: self.peer_cert_file.clone(),
+            key_file: self.peer_key_file.clone(),
+            trusted_ca_file: self.peer_trusted_ca_file.clone(),
+            ..TlsOptions::new(TlsSide::Peer)
+        }))
+    }
+
+    fn permit_plain(&self, address: &Address, flags: &'static str) -> Result<(), NodeError> {
+        if self.insecure || address.is_loopback() {
+            return Ok(());
+        }
+        Err(NodeError::Unprotected { address: address.clone(), flags })
+    }
+}
+
+impl StartFlags {
+    pub(crate) fn advertised(&self) -> &Address {
+        self.advertise_address.as_ref().unwrap_or(&self.peer_address)
+    }
+
+    /// The list of `--join`. This node comes first if the list omits it.
+    pub(crate) fn founders(&self) -> Result<Vec<Address>, NodeError> {
+        let mut founders = self.join.clone();
+        if !founders.contains(self.advertised()) {
+            founders.insert(0, self.advertised().clone());
+        }
+        if founders.len() > FOUNDERS_MAX {
+            return Err(NodeError::TooManyFounders);
+        }
+        for (position, address) in founders.iter().enumerate() {
+            if address.is_wildcard() {
+                return Err(NodeError::Wildcard(address.clone()));
+            }
+            if founders[..position].contains(address) {
+                return Err(NodeError::RepeatedFounder(address.clone()));
+            }
+        }
+        Ok(founders)
+    }
+
+    pub(crate) fn http_tls(&self) -> Result<Option<TlsOptions>, NodeError> {
+        if self.cert_file.is_none() {
+            self.security.permit_plain(&self.http_address, "--cert-file and --key-file")?;
+            return Ok(None);
+        }
+        let (cert_file, key_file) = (self.cert_file.clone(), self.key_file.clone());
+        Ok(Some(TlsOptions { cert_file, key_file, ..TlsOptions::new(TlsSide::Client) }))
+    }
+
+    pub(crate) fn cluster_config(&self) -> quorate_range_cluster::Config {
+        let defaults = quorate_range_cluster::Config::default();
+        let history_ms = self.history.as_millis() as u64;
+        quorate_range_cluster::Config {
+            range_bytes_max: self.range_max_bytes,
+            history_ms,
+            collection_interval_ms: (history_ms / 4).clamp(1000, defaults.collection_interval_ms),
+            ..defaults
+        }
+    }
+}
+
+fn local(text: &str) -> Result<Address, &'static str> {
+    let address = text.parse().ok().filter(|it: &Address| it.url().bind_address().is_some());
+    address.ok_or("expected an IP address and a port above 0, such as 0.0.0.0:5480")
+}
+
+fn zone(text: &str) -> Result<String, &'static str> {
+    (text.len() <= ZONE_BYTES_MAX).then(|| text.to_owned()).ok_or("expected at most 64 bytes")
+}
+
+fn size(text: &str) -> Result<u64, &'static str> {
+    parse_size(text).ok_or("expected a size such as 512MiB or 2GB")
+}
+
+fn memory(text: &str) -> Result<usize, &'static str> {
+    let bytes = usize::try_from(size(text)?).ok();
+    bytes.filter(|&bytes| bytes >= 128 << 20).ok_or("a node needs at least 128MiB")
+}
+
+fn range_size(text: &str) -> Result<u64, &'static str> {
+    Some(size(text)?).filter(|&bytes| bytes >= 1 << 10).ok_or("expected at least 1KiB")
+}
+
+fn duration(text: &str) -> Result<Duration, &'static str> {
+    let permitted = Duration::from_secs(1)..=Duration::from_hours(10 * 365 * 24);
+    let duration = parse_duration(text).filter(|duration| permitted.contains(duration));
+    duration.ok_or("expected a duration from 1s to 10y, such as 90s or 2h")
+}

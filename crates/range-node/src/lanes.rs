@@ -1,0 +1,81 @@
+//! One thread for each of the host's workers.
+
+use std::io;
+use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
+use std::thread::{self, JoinHandle};
+use std::time::{Duration, Instant};
+
+use quorate_range_cluster::{HostError, Idle, Input, Job, Lane, Worker};
+
+use crate::driver::{Event, Events};
+
+/// The pause that [`Idle::Later`] asks for.
+const IDLE_PAUSE: Duration = Duration::from_millis(250);
+
+/// The host bounds the jobs that are under way, so the queues need no limit of their own.
+#[derive(Default)]
+pub(crate) struct Lanes {
+    queues: Vec<Sender<Vec<Job>>>,
+    threads: Vec<JoinHandle<()>>,
+}
+
+impl Lanes {
+    pub(crate) fn start(workers: [Worker; 4], events: &Events) -> io::Result<Self> {
+        let mut lanes = Self::default();
+        for (lane, worker) in Lane::ALL.into_iter().zip(workers) {
+            let ((queue, jobs), events) = (mpsc::channel(), events.clone());
+            let thread = thread::Builder::new().name(format!("{lane:?}").to_lowercase());
+            lanes.queues.push(queue);
+            lanes.threads.push(thread.spawn(move || {
+                if let Err(error) = work(worker, &jobs, &events) {
+                    events.send(Event::Failed(error));
+                }
+            })?);
+        }
+        Ok(lanes)
+    }
+
+    /// Wakes each lane at most once.
+    pub(crate) fn submit(&self, jobs: Vec<Job>) {
+        let mut batches = Lane::ALL.map(|_| Vec::new());
+        jobs.into_iter().for_each(|job| batches[job.lane() as usize].push(job));
+        for (queue, batch) in self.queues.iter().zip(batches).filter(|(_, jobs)| !jobs.is_empty()) {
+            // A lane that has ended has reported why.
+            let _ = queue.send(batch);
+        }
+    }
+
+    /// Blocks until all workers have closed their files.
+    pub(crate) fn stop(self) {
+        drop(self.queues);
+        self.threads
+            .into_iter()
+            .for_each(|thread| thread.join().expect("a panic ends the process"));
+    }
+}
+
+/// Jobs go before background work. A worker that falls behind with that catches up in its jobs.
+fn work(mut worker: Worker, queue: &Receiver<Vec<Job>>, events: &Events) -> Result<(), HostError> {
+    let mut idle_due = Some(Instant::now());
+    loop {
+        let received = match idle_due {
+            Some(due) => queue.recv_timeout(due.saturating_duration_since(Instant::now())),
+            None => queue.recv().map_err(RecvTimeoutError::from),
+        };
+        match received {
+            Ok(mut jobs) => {
+                jobs.extend(queue.try_iter().flatten());
+                events.send(Event::Input(Input::Done(worker.work(jobs)?)));
+                idle_due.get_or_insert_with(Instant::now);
+            }
+            Err(RecvTimeoutError::Timeout) => {
+                idle_due = match worker.idle()? {
+                    Idle::Done => None,
+                    Idle::More => Some(Instant::now()),
+                    Idle::Later => Some(Instant::now() + IDLE_PAUSE),
+                };
+            }
+            Err(RecvTimeoutError::Disconnected) => return Ok(()),
+        }
+    }
+}

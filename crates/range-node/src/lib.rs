@@ -1,0 +1,101 @@
+#![doc = include_str!("../README.md")]
+//!
+//! # Threads
+//!
+//! ```text
+//!   main    the core, all sockets and signals; never waits for the disk
+//!   lanes   log, apply, flush, files
+//!   tasks   coordinators, reads and the guest; one thread fewer than the machine has cores
+//! ```
+//!
+//! A small pool opens files, looks up host names and renders HTTP pages. Lanes and tasks end when
+//! the node closes its data. The ports stay open, so a node with a full disk can report that.
+#![forbid(unsafe_code)]
+
+mod address;
+mod directory;
+mod driver;
+mod error;
+mod flags;
+mod founding;
+mod frame;
+mod health;
+mod hello;
+mod http;
+mod init;
+mod lanes;
+mod link;
+mod metrics;
+mod peers;
+mod port;
+mod service;
+mod shared;
+mod space;
+mod start;
+mod tasks;
+
+use std::io::{self, IsTerminal as _, Write as _};
+use std::panic;
+use std::process::ExitCode;
+
+use quorate_range_cluster::Node;
+use quorate_range_txn::Task;
+
+use crate::error::{EXIT_FAULT, NodeError};
+pub use crate::flags::{InitFlags, SqlCommand, StartFlags};
+
+/// Threads that do blocking work for the main thread.
+const POOL_THREADS_MAX: usize = 8;
+
+/// Creates a task that uses the node. The node spawns it on its tokio runtime each time it has
+/// opened its data, and drops it, with all tasks that it has spawned, when it closes the data.
+pub type Guest = Box<dyn Fn(Node) -> Task<()> + Send + Sync>;
+
+/// Runs a command to its end, and prints its error. `start` takes over the log and the signals of
+/// the process, and ends the process after a panic in any thread.
+pub fn run(command: SqlCommand, guest: Option<Guest>) -> ExitCode {
+    let (name, result) = match command {
+        SqlCommand::Start(flags) => {
+            prepare_process(flags.log_level);
+            ("start", block_on(start::run(*flags, guest)))
+        }
+        SqlCommand::Init(flags) => ("init", block_on(init::run(&flags))),
+    };
+    let Err(error) = result else { return ExitCode::SUCCESS };
+    let _ = writeln!(io::stderr(), "quorate sql {name}: {error}");
+    ExitCode::from(error.exit_status())
+}
+
+fn prepare_process(level: tracing::Level) {
+    // A node must keep running when its log cannot be written.
+    let log = tracing_subscriber::fmt().log_internal_errors(false).with_writer(io::stderr);
+    let log = log.with_max_level(level).with_target(false).with_ansi(io::stderr().is_terminal());
+    // An error means that the caller has set up a log.
+    let _ = log.try_init();
+    // The engine keeps every table open.
+    quorate_process::limits::raise_file_limit();
+    quorate_process::signals::survive_file_size_limit();
+    // Otherwise the node would keep the locks of a dead task, or lead ranges without a log.
+    let print = panic::take_hook();
+    panic::set_hook(Box::new(move |panic| {
+        print(panic);
+        std::process::exit(EXIT_FAULT.into());
+    }));
+}
+
+fn block_on(command: impl Future<Output = Result<(), NodeError>>) -> Result<(), NodeError> {
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .max_blocking_threads(POOL_THREADS_MAX)
+        .thread_name("pool")
+        .enable_all()
+        .build()
+        .map_err(NodeError::Threads)?;
+    let result = runtime.block_on(command);
+    // A hung disk or name server must not delay the exit.
+    runtime.shutdown_background();
+    result
+}
+
+#[cfg(test)]
+#[global_allocator]
+static ALLOCATOR: quorate_fuzz::Counting = quorate_fuzz::Counting;

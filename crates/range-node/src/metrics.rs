@@ -1,0 +1,120 @@
+//! Renders the node's figures for Prometheus. The layers below count in plain numbers, so each
+//! scrape builds its own registry.
+
+use prometheus_client::encoding::text::{encode, encode_registry};
+use prometheus_client::metrics::counter::ConstCounter;
+use prometheus_client::metrics::gauge::ConstGauge;
+use prometheus_client::registry::Registry;
+use quorate_net::tls::certificate_expires;
+use quorate_process::metrics::ProcessMetrics;
+use quorate_range_cluster::{Node, Status};
+
+use crate::flags::StartFlags;
+use crate::shared::State;
+use crate::{health, space};
+
+struct Page(Registry);
+
+/// The metrics that last as long as the process.
+pub(crate) struct Metrics {
+    registry: Registry,
+    process: ProcessMetrics,
+}
+
+impl Metrics {
+    pub(crate) fn new() -> Self {
+        let mut registry = Registry::default();
+        Self { process: ProcessMetrics::register(&mut registry), registry }
+    }
+
+    pub(crate) fn render(&self, flags: &StartFlags, state: &State) -> String {
+        let mut page = Page(Registry::default());
+        page.process(flags, state);
+        if let Some(node) = state.node() {
+            let status = node.status();
+            page.cluster(&status);
+            page.storage(node, &status);
+            page.transactions(node);
+        }
+        let mut text = String::new();
+        let _ = self.process.look_up();
+        encode_registry(&mut text, &self.registry)
+            .and_then(|()| encode(&mut text, &page.0))
+            .expect("a string takes any text");
+        text
+    }
+}
+
+impl Page {
+    fn gauge(&mut self, name: &str, help: &str, value: impl TryInto<i64>) {
+        let value = value.try_into().unwrap_or(i64::MAX);
+        self.0.register(format!("quorate_sql_{name}"), help, ConstGauge::new(value));
+    }
+
+    fn counter(&mut self, name: &str, help: &str, value: u64) {
+        self.0.register(format!("quorate_sql_{name}"), help, ConstCounter::new(value));
+    }
+
+    fn process(&mut self, flags: &StartFlags, state: &State) {
+        self.gauge("ready", "1 if /readyz succeeds, else 0", health::reasons(state).is_empty());
+        self.gauge("memory_budget_bytes", "The value of --memory", flags.memory);
+        let help = "Attempts to open the data again after a full disk or a damaged log entry";
+        self.counter("reopenings", help, state.reopenings);
+        let help = "When --peer-cert-file expires, in seconds since 1970; 0 without a certificate";
+        let expires = flags.security.peer_cert_file.as_deref().and_then(certificate_expires);
+        self.gauge("peer_certificate_expiry_timestamp_seconds", help, expires.unwrap_or(0));
+        if let Ok(disk) = quorate_disk::Space::of(&flags.data_dir) {
+            self.gauge("disk_free_bytes", "Free space on the disk of --data-dir", disk.free);
+            let reserve = space::reserve(flags.disk_reserve, disk);
+            self.gauge("disk_reserve_bytes", "Free space below which new data is refused", reserve);
+        }
+    }
+
+    fn cluster(&mut self, status: &Status) {
+        let Status { nodes, replicas, without_quorum, traffic, .. } = status;
+        self.gauge("nodes", "Nodes in the cluster", nodes.len());
+        let silent = nodes.values().filter(|node| node.boot.is_none()).count();
+        self.gauge("nodes_unreachable", "Nodes that do not answer this node", silent);
+        let full = nodes.values().filter(|node| node.is_disk_full).count();
+        self.gauge("nodes_disk_full", "Reachable nodes whose disk is nearly full", full);
+        self.gauge("replicas", "Ranges with a replica on this node", replicas.len());
+        let led = replicas.iter().filter(|replica| replica.serves).count();
+        self.gauge("leaders", "Ranges that this node leads", led);
+        let leaderless = replicas.iter().filter(|replica| replica.leader.is_none()).count();
+        self.gauge("ranges_without_leader", "Replicas that know no leader", leaderless);
+        let help = "Ranges of this node whose quorum it cannot reach";
+        self.gauge("ranges_without_quorum", help, without_quorum.len());
+        self.counter("peer_calls", "Requests to other nodes", traffic.calls);
+        self.counter("peer_sent_frames", "Frames for other nodes", traffic.frames);
+        self.counter("peer_sent_bytes", "Bytes of frames for other nodes", traffic.bytes);
+    }
+
+    fn storage(&mut self, node: &Node, status: &Status) {
+        let host = &status.host;
+        self.gauge("data_bytes", "Size of the engine's files", node.states().disk_bytes());
+        self.gauge("log_bytes", "Size of the log", host.log_bytes);
+        let help = "Bytes of entries that wait to be written or applied";
+        self.gauge("backlog_bytes", help, host.backlog_bytes);
+        self.counter("proposals", "Commands that this node proposed", host.proposals);
+        self.counter("log_batches", "Writes to the log, usually with one sync", host.log_batches);
+        self.counter("flushes", "Flushes of the write buffer", host.flushes);
+        self.counter("splits", "Splits that this node applied", host.splits);
+        self.counter("snapshots_installed", "Snapshots that this node installed", host.snapshots);
+    }
+
+    fn transactions(&mut self, node: &Node) {
+        let stats = node.transactions().stats();
+        self.gauge("transactions", "Transactions that this node coordinates", stats.running);
+        self.gauge("locked_keys", "Keys in this node's lock table", stats.locked_keys);
+        self.counter("commits_one_round", "Commits within one range", stats.commits_one_round);
+        self.counter("commits_two_rounds", "Commits with intents", stats.commits_two_rounds);
+        self.counter("commits_failed", "Commits that failed without effect", stats.commits_failed);
+        self.counter("commits_unknown", "Commits with an unknown outcome", stats.commits_unknown);
+        self.counter("spills", "Full transaction buffers that became intents", stats.spills);
+        self.counter("lock_waits", "Locks granted after a wait", stats.lock_waits);
+        self.counter("deadlocks", "Waits ended to break a deadlock", stats.deadlocks);
+        self.counter("pushes", "Requests of readers to postpone a commit", stats.pushes);
+        self.counter("recoveries", "Abandoned transactions that were settled", stats.recoveries);
+        self.counter("collected_rows", "Old rows proposed for collection", stats.collected_rows);
+    }
+}

@@ -1,0 +1,68 @@
+//! Watches the free space on the node's disk.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_range_cluster::{Input, Space};
+use tokio::time::sleep;
+
+use crate::driver::{Event, Events};
+use crate::shared::Shared;
+use crate::tasks::in_pool;
+
+const INTERVAL: Duration = Duration::from_millis(200);
+/// Room for the log's spare segments and a flush.
+const RESERVE_BYTES_MIN: u64 = 64 << 20;
+/// Twice what the largest compaction needs.
+const RESERVE_BYTES_MAX: u64 = 1 << 30;
+
+/// The flag's value, or the default for this disk.
+pub(crate) fn reserve(flag: Option<u64>, disk: quorate_disk::Space) -> u64 {
+    flag.unwrap_or((disk.total / 8).clamp(RESERVE_BYTES_MIN, RESERVE_BYTES_MAX))
+}
+
+/// The free bytes that count as enough. The margin keeps the state from changing with each file.
+fn needed(reserve: u64, before: Space) -> u64 {
+    match before {
+        Space::Enough => reserve,
+        Space::Low => reserve.saturating_add(reserve / 4),
+    }
+}
+
+async fn measure(shared: &Shared) -> Option<quorate_disk::Space> {
+    let path = shared.flags.data_dir.clone();
+    // Some file systems report no size.
+    in_pool(move || quorate_disk::Space::of(&path).ok().filter(|disk| disk.total > 0)).await
+}
+
+/// Reports each change to the core. Never returns.
+pub(crate) async fn watch(shared: Arc<Shared>, events: Events) {
+    let mut reported = Space::Enough;
+    loop {
+        if let Some(disk) = measure(&shared).await {
+            let reserve = reserve(shared.flags.disk_reserve, disk);
+            let space =
+                if disk.free < needed(reserve, reported) { Space::Low } else { Space::Enough };
+            if space != std::mem::replace(&mut reported, space) {
+                events.send(Event::Input(Input::Space(space)));
+                match space {
+                    Space::Enough => tracing::info!("the disk has room again"),
+                    Space::Low => tracing::warn!(
+                        "the disk is nearly full: {} MiB are free, and new data is refused until {} \
+                         MiB are (--disk-reserve)",
+                        disk.free >> 20,
+                        needed(reserve, space) >> 20
+                    ),
+                }
+            }
+        }
+        sleep(INTERVAL).await;
+    }
+}
+
+/// Completes when the disk has enough room to open the data.
+pub(crate) async fn room_to_open(shared: &Shared) {
+    while measure(shared).await.is_some_and(|disk| disk.free < RESERVE_BYTES_MIN) {
+        sleep(INTERVAL).await;
+    }
+}

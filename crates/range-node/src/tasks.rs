@@ -1,0 +1,55 @@
+//! Runs the node's tasks on tokio. They read the engine and can block, so they have their own
+//! threads, where they delay no heartbeat.
+
+use std::io;
+use std::time::{Duration, SystemTime};
+
+use quorate_range_txn::Task;
+use tokio::runtime::{Builder, Handle, Runtime};
+use tokio::time::{Instant, sleep_until};
+
+use crate::driver::{Event, Events};
+
+const THREADS_MAX: usize = 16;
+
+pub(crate) struct Tasks {
+    pub(crate) handle: Handle,
+    pub(crate) epoch: Instant,
+    pub(crate) events: Events,
+}
+
+/// Leaves one processor to the main thread and the lanes.
+pub(crate) fn start_threads() -> io::Result<Runtime> {
+    let processors = std::thread::available_parallelism().map_or(1, usize::from);
+    let threads = (processors - 1).clamp(1, THREADS_MAX);
+    Builder::new_multi_thread().worker_threads(threads).thread_name("tasks").enable_all().build()
+}
+
+/// Runs blocking work of the main thread in its pool.
+pub(crate) async fn in_pool<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+    tokio::task::spawn_blocking(work).await.expect("a panic ends the process")
+}
+
+impl quorate_range_cluster::Runtime for Tasks {
+    fn now_ms(&self) -> u64 {
+        self.epoch.elapsed().as_millis() as u64
+    }
+
+    fn unix_ms(&self) -> u64 {
+        SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64
+    }
+
+    fn sleep(&self, ms: u64) -> Task<()> {
+        let deadline = Instant::now() + Duration::from_millis(ms);
+        // The timer must belong to the runtime that polls it, which may not be the caller's.
+        Box::pin(async move { sleep_until(deadline).await })
+    }
+
+    fn spawn(&self, task: Task<()>) {
+        self.handle.spawn(task);
+    }
+
+    fn wake(&self) {
+        self.events.send(Event::Wake);
+    }
+}
