@@ -92,6 +92,14 @@ impl Frame {
     }
 }
 
+/// One line for each message, call and answer in a frame, for traces.
+///
+/// # Errors
+/// If the bytes are not a frame.
+pub fn describe_frame(bytes: &[u8]) -> Result<Vec<String>, FrameError> {
+    Ok(Frame::decode(bytes)?.items.iter().map(|item| format!("{item:?}")).collect())
+}
+
 /// How far a frame with these items advances the position.
 pub(crate) fn length(items: &[u8]) -> u64 {
     items.len() as u64 + 1

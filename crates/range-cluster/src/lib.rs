@@ -36,7 +36,7 @@ pub use quorate_range_host::{Done, HostError, Idle, Job, Lane, News, Setup, Work
 
 pub use self::config::{Config, Runtime};
 pub use self::core::{Core, Input, Outputs, Report, Space, Started, start};
-pub use self::frame::{FRAME_BYTES_MAX, FrameError, PROTOCOL_VERSION};
+pub use self::frame::{FRAME_BYTES_MAX, FrameError, PROTOCOL_VERSION, describe_frame};
 pub use self::node::{AdminError, Node, Status};
 pub use self::peer::PeerStatus;
 pub use self::shared::Traffic;

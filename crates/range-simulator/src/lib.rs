@@ -1,0 +1,14 @@
+#![doc = include_str!("../README.md")]
+#![forbid(unsafe_code)]
+
+mod checks;
+mod clients;
+mod journal;
+mod nemesis;
+mod rng;
+mod seed;
+mod world;
+
+pub use checks::{Checker, Violation};
+pub use journal::{Counters, Detail};
+pub use seed::{Report, run_seed};

@@ -1,0 +1,173 @@
+//! Chooses the faults of a seed. Each seed has its own subset, because one fault often hides another.
+
+use quorate_range_cluster::{Lane, Space};
+use quorate_range_placement::{NodeNumber, RangeId};
+
+use crate::clients::Workload;
+use crate::rng::Rng;
+use crate::world::{Crash, MS, Micros, Weather, World};
+
+#[derive(Clone, Copy, Debug)]
+enum Fault {
+    Weather,
+    Partition,
+    OneWayCut,
+    CutLink,
+    SlowLink,
+    Pause,
+    Stall,
+    Kill,
+    PowerFailure,
+    PowerFailureInWrite,
+    Blackout,
+    LowSpace,
+    NoSpace,
+    DiskError,
+    LogRot,
+    EngineRot,
+    ClockJump,
+    Transfer,
+    HandOver,
+    Split,
+}
+
+impl Fault {
+    const ALL: [Self; 20] = [
+        Self::Weather,
+        Self::Partition,
+        Self::OneWayCut,
+        Self::CutLink,
+        Self::SlowLink,
+        Self::Pause,
+        Self::Stall,
+        Self::Kill,
+        Self::PowerFailure,
+        Self::PowerFailureInWrite,
+        Self::Blackout,
+        Self::LowSpace,
+        Self::NoSpace,
+        Self::DiskError,
+        Self::LogRot,
+        Self::EngineRot,
+        Self::ClockJump,
+        Self::Transfer,
+        Self::HandOver,
+        Self::Split,
+    ];
+}
+
+pub(crate) struct Nemesis {
+    rng: Rng,
+    faults: Vec<Fault>,
+    gap_ms_max: u64,
+    /// The only node whose disk rots.
+    rotting: NodeNumber,
+    /// The node of the last fault. Many bugs need two faults on one node.
+    victim: NodeNumber,
+    /// Disks that are full or have a damaged table, and until when.
+    ailing: Vec<(NodeNumber, Micros)>,
+}
+
+impl Nemesis {
+    pub(crate) fn new(mut rng: Rng, world: &World) -> Self {
+        let share = rng.pick(&[100, 250, 500]);
+        let mut faults = rng.subset(&Fault::ALL, share);
+        faults.extend(rng.subset(&[Fault::Partition, Fault::Stall, Fault::Transfer], 300));
+        faults.push(Fault::Split);
+        let nodes = world.nodes();
+        // A single node has no copy to repair its log from.
+        faults.retain(|fault| nodes.len() > 1 || !matches!(fault, Fault::LogRot));
+        world.journal.note(format_args!("{} nodes, with the faults {faults:?}", nodes.len()));
+        let rotting = rng.pick(&nodes[..nodes.len().min(3)]);
+        let gap_ms_max = rng.pick(&[400, 1000, 2000]);
+        Self { rng, faults, gap_ms_max, rotting, victim: rotting, ailing: Vec::new() }
+    }
+
+    /// Causes one fault. Returns the time until the next.
+    pub(crate) fn strike(&mut self, world: &mut World, workload: &mut Workload) -> Micros {
+        let now = world.now();
+        for (node, _) in self.ailing.extract_if(.., |(_, until)| *until <= now) {
+            world.journal.note(format_args!("n{node} has a sound disk with room"));
+            world.report_space(node, Space::Enough);
+            world.storage(node).make_room();
+            world.storage(node).restore_engine();
+        }
+        let fault = self.rng.pick(&self.faults);
+        self.victim = match (fault, self.rng.below(3)) {
+            (Fault::LogRot | Fault::EngineRot, _) => self.rotting,
+            (_, 0) => self.victim,
+            (_, 1) => world.leader(self.range(world)).unwrap_or(self.victim),
+            _ => self.rng.pick(&world.nodes()),
+        };
+        let time_max = self.rng.pick(&[20, 300, 1500, 1500, 5000]) * MS;
+        let time = self.rng.below(time_max);
+        world.journal.note(format_args!("fault {fault:?} at n{}, {} ms", self.victim, time / MS));
+        world.journal.count(format_args!("faults: {fault:?}"), 1);
+        self.cause(fault, time, world, workload);
+        let gap_ms_max = if self.rng.chance(300) { 20 } else { self.gap_ms_max };
+        self.rng.below(gap_ms_max * MS)
+    }
+
+    fn cause(&mut self, fault: Fault, time: Micros, world: &mut World, workload: &mut Workload) {
+        let (node, nodes, until) = (self.victim, world.nodes(), world.now() + time);
+        let (range, other) = (self.range(world), self.rng.pick(&nodes));
+        let rng = &mut self.rng;
+        match fault {
+            Fault::Weather => {
+                let [lost, repeated, reordered] = [(); 3].map(|()| rng.pick(&[0, 20, 200]));
+                world.network.weather = Weather { lost, repeated, reordered, until };
+            }
+            Fault::Partition => world.partition(&[node, rng.pick(&[node, other])], time),
+            Fault::OneWayCut => {
+                let is_deaf = rng.chance(500);
+                for peer in rng.subset(&nodes, 700) {
+                    let (from, to) = if is_deaf { (peer, node) } else { (node, peer) };
+                    world.cut(from, to, time);
+                }
+            }
+            Fault::CutLink => {
+                world.cut(node, other, time);
+                world.cut(other, node, time);
+            }
+            Fault::SlowLink => world.network.link(other, node).busy_until = until,
+            Fault::Pause => world.pause(node, time),
+            Fault::Stall => world.stall(node, rng.pick(&Lane::ALL), time),
+            Fault::Kill => world.crash(node, Crash::Kill, time),
+            Fault::PowerFailure => world.crash(node, Crash::PowerFailure, time),
+            Fault::PowerFailureInWrite => {
+                world.storage(node).disk.cut_power_after(rng.spread(64) - 1)
+            }
+            Fault::Blackout if rng.chance(500) => {
+                nodes.iter().for_each(|&it| world.storage(it).disk.cut_power_after(rng.below(2)));
+            }
+            Fault::Blackout => {
+                nodes.iter().for_each(|&it| world.crash(it, Crash::PowerFailure, rng.below(time)));
+            }
+            Fault::LowSpace => world.report_space(node, Space::Low),
+            Fault::NoSpace => world.storage(node).fill(),
+            Fault::DiskError => world.storage(node).fail_soon(rng),
+            // Until the next start, a torn batch may have only one copy of its votes.
+            Fault::LogRot if world.node(node).is_none() => {}
+            Fault::LogRot => world.storage(node).rot_log(rng),
+            Fault::EngineRot => world.storage(node).rot_engine(rng),
+            Fault::ClockJump => {
+                world.set_wall_clock(node, rng.pick(&[-1, 1]) * 100 * rng.spread(1 << 20) as i64);
+            }
+            Fault::Transfer => world.transfer(range, other),
+            Fault::HandOver => {
+                drop(world.spawn(node, async |client| client.node.hand_over().await))
+            }
+            Fault::Split => {
+                let key = workload.key();
+                world.spawn(other, async |client| client.node.split(key).await);
+            }
+        }
+        if matches!(fault, Fault::LowSpace | Fault::NoSpace | Fault::EngineRot) {
+            self.ailing.push((node, until));
+        }
+    }
+
+    fn range(&mut self, world: &World) -> RangeId {
+        self.rng.pick(&Vec::from_iter(world.replicas.ranges().map(|range| range.id)))
+    }
+}

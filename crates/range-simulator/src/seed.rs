@@ -1,0 +1,94 @@
+//! One seeded run: clients and faults, then the recovery, then the checks of the history.
+
+use std::any::Any;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::rc::Rc;
+
+use crate::checks::{Checked, Checker, Violation};
+use crate::clients::Workload;
+use crate::journal::{Counters, Detail};
+use crate::nemesis::Nemesis;
+use crate::rng::Rng;
+use crate::world::{MS, Micros, Pace, Settings, World};
+
+/// The time with clients and faults.
+const LENGTH: Micros = 12_000 * MS;
+
+/// The result of a seed.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Report {
+    /// The first broken promise.
+    pub violation: Option<Violation>,
+    /// What the run reached.
+    pub counters: Counters,
+    /// Its events, each with its time in milliseconds.
+    pub trace: Vec<String>,
+}
+
+/// Runs a seed. The same seed always gives the same run.
+pub fn run_seed(seed: u64, detail: Detail) -> Report {
+    let mut rng = Rng::new(seed);
+    let mut world = World::new(settings(&mut rng), rng.split(), detail);
+    let journal = Rc::clone(&world.journal);
+    journal.count(format_args!("seeds: with {} nodes", world.nodes().len()), 1);
+    let result = catch_unwind(AssertUnwindSafe(|| run(&mut world, rng))).unwrap_or_else(|panic| {
+        // The node's destructors would meet poisoned locks.
+        std::mem::forget(world);
+        Err(Checker::Stop.violation(format_args!("panic: {}", message(&*panic))))
+    });
+    Report {
+        violation: result.err(),
+        counters: journal.counters.take(),
+        trace: journal.lines.take(),
+    }
+}
+
+fn run(world: &mut World, mut rng: Rng) -> Checked {
+    let (mut workload, mut nemesis) =
+        (Workload::new(rng.split()), Nemesis::new(rng.split(), world));
+    let (mut client_due, mut fault_due) = (0, rng.below(1000 * MS));
+    while world.now() < LENGTH {
+        world.run_for(client_due.min(fault_due) - world.now())?;
+        if client_due <= fault_due {
+            client_due += workload.start_client(world);
+        } else {
+            fault_due += nemesis.strike(world, &mut workload);
+            // A fault in an idle cluster tests little, so most come during a burst of clients.
+            if rng.chance(700) {
+                client_due = client_due.min(world.now() + rng.below(5 * MS));
+            }
+        }
+    }
+    world.heal()?;
+    workload.join(world)?;
+    world.finish()
+}
+
+fn settings(rng: &mut Rng) -> Settings {
+    let mut settings = Settings::new(rng.pick(&[1, 3, 3, 3, 3, 3, 4, 4, 5, 5]));
+    let late_permille = rng.pick(&[0, 3, 20]);
+    let mut vary = |pace: &mut Pace| {
+        pace.usual *= rng.pick(&[1, 1, 2, 8]);
+        pace.late_permille = rng.pick(&[0, late_permille]);
+    };
+    vary(&mut settings.latency);
+    for paces in &mut settings.paces {
+        [&mut paces.core, &mut paces.tasks].into_iter().chain(&mut paces.lanes).for_each(&mut vary);
+    }
+    let Settings { host, cluster, .. } = &mut settings;
+    // A small log causes snapshots. A large one lets much stay unflushed, and lets damage last.
+    host.log_bytes_min *= rng.pick(&[1, 4, 16]);
+    host.log_bytes_max = host.log_bytes_min * rng.pick(&[2, 4]);
+    host.flush_interval_ms = rng.pick(&[100, 500, 2000]);
+    host.backlog_bytes_max = rng.pick(&[1 << 10, 64 << 10, 64 << 10]);
+    cluster.range_bytes_max = rng.pick(&[1 << 10, 4 << 10, 1 << 20]);
+    cluster.history_ms = rng.pick(&[50, 1000, 600_000]);
+    cluster.collection_interval_ms = rng.pick(&[400, 2000]);
+    cluster.transactions.push_after_ms = rng.pick(&[1, 50]);
+    settings
+}
+
+fn message(panic: &dyn Any) -> &str {
+    let formatted = panic.downcast_ref::<String>().map(String::as_str);
+    formatted.or_else(|| panic.downcast_ref().copied()).unwrap_or("no message")
+}

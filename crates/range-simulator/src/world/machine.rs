@@ -1,0 +1,202 @@
+//! Starts, disturbs and stops nodes.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
+
+use quorate_range_cluster::{HostError, Input, Lane, Node, Setup, Space};
+use quorate_range_placement::{self as placement, NodeNumber, RangeId};
+
+use super::executor::{Executor, MS, Micros};
+use super::network::Packet;
+use super::process::Process;
+use super::storage::{DIRECTORY, Storage};
+use super::{World, position};
+use crate::checks::{Checked, Checker};
+
+/// Milliseconds after which a node that stopped by itself starts again, at most.
+const RESTART_MS_MAX: u64 = 400;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Crash {
+    /// The system keeps unsynced data, and closes the connections.
+    Kill,
+    /// Any unsynced data may be lost, and the peers notice only silence.
+    PowerFailure,
+}
+
+/// What outlives a process.
+pub(super) struct Machine {
+    pub(super) number: NodeNumber,
+    pub(super) process: Option<Process>,
+    storage: Storage,
+    space: Space,
+    wall_clock_error_ms: Arc<AtomicI64>,
+    starts_at: Micros,
+}
+
+impl Machine {
+    pub(super) fn new(number: NodeNumber, seed: u64) -> Self {
+        Self {
+            number,
+            process: None,
+            storage: Storage::new(seed),
+            space: Space::Enough,
+            wall_clock_error_ms: Arc::default(),
+            starts_at: 0,
+        }
+    }
+
+    pub(super) fn due(&self) -> Micros {
+        match &self.process {
+            Some(process) => process.due,
+            None => self.starts_at,
+        }
+    }
+}
+
+impl World {
+    pub(crate) fn storage(&mut self, node: NodeNumber) -> &mut Storage {
+        &mut self.machines[position(node)].storage
+    }
+
+    pub(super) fn setup(&mut self, node: NodeNumber) -> Setup {
+        Setup {
+            disk: Arc::new(self.storage(node).disk.clone()),
+            directory: DIRECTORY.into(),
+            founding: self.founding.clone(),
+            process: placement::Process { node, boot: self.rng.number() },
+            config: self.settings.host.clone(),
+        }
+    }
+
+    /// Starts a node, unless it runs.
+    pub(crate) fn start(&mut self, node: NodeNumber) -> Checked {
+        if self.node(node).is_some() {
+            return Ok(());
+        }
+        self.journal.note(format_args!("n{node} starts"));
+        let (setup, paces) = (self.setup(node), self.settings.paces[position(node)]);
+        let machine = &mut self.machines[position(node)];
+        let executor = Executor::new(self.clock.clone(), Arc::clone(&machine.wall_clock_error_ms));
+        match Process::start(&setup, self.settings.cluster.clone(), executor, paces) {
+            Ok(process) => {
+                let process = machine.process.insert(process);
+                process.input(Input::Space(machine.space), self.clock.now());
+                self.replicas.check_applied(&process.node, &mut self.history.borrow_mut())
+            }
+            Err(error) => self.fail(node, &error),
+        }
+    }
+
+    /// Handles a node that stops by itself. Only a fault of its disk permits that.
+    pub(super) fn fail(&mut self, node: NodeNumber, error: &HostError) -> Checked {
+        let event = format!("n{node} stops: {error}");
+        self.journal.note(format_args!("{event}"));
+        let excuse = self.storage(node).excuse(error).ok_or(Checker::Stop.violation(event))?;
+        self.journal.count(format_args!("stops: {excuse}"), 1);
+        let down = (1 + self.rng.below(RESTART_MS_MAX)) * MS;
+        self.crash(node, Crash::Kill, down);
+        Ok(())
+    }
+
+    /// Stops a node, which starts again after `down`.
+    pub(crate) fn crash(&mut self, node: NodeNumber, crash: Crash, down: Micros) {
+        self.journal.note(format_args!("n{node} is down for {} ms: {crash:?}", down / MS));
+        if crash == Crash::PowerFailure || !self.storage(node).has_power() {
+            self.storage(node).disk.crash();
+        } else {
+            for to in self.nodes().into_iter().filter(|&to| to != node) {
+                self.network.send(Packet { from: node, to, frame: None }, self.clock.now());
+            }
+        }
+        // The disk goes first, so that no destructor can tidy it.
+        let machine = &mut self.machines[position(node)];
+        machine.storage.end_process();
+        machine.starts_at = self.clock.now() + down;
+        if let Some(process) = machine.process.take() {
+            self.count_work(&process.node);
+        }
+    }
+
+    pub(super) fn count_work(&self, node: &Node) {
+        let (status, transactions) = (node.status(), node.transactions().stats());
+        let counts = [
+            ("nodes: runs", 1),
+            ("nodes: frames", status.traffic.frames),
+            ("nodes: flushes", status.host.flushes),
+            ("ranges: snapshots installed", status.host.snapshots),
+            ("ranges: rows collected", transactions.collected_rows),
+            ("commits: in one round", transactions.commits_one_round),
+            ("commits: in two rounds", transactions.commits_two_rounds),
+            ("transactions: spills", transactions.spills),
+            ("transactions: lock waits", transactions.lock_waits),
+            ("transactions: deadlocks", transactions.deadlocks),
+            ("transactions: pushes", transactions.pushes),
+            ("transactions: recoveries", transactions.recoveries),
+        ];
+        counts.into_iter().for_each(|(name, count)| self.journal.count(name, count));
+    }
+
+    pub(crate) fn pause(&mut self, node: NodeNumber, time: Micros) {
+        self.with_process(node, |process, now| process.paused_until = now + time);
+    }
+
+    /// Holds up one worker. A later call replaces the time.
+    pub(crate) fn stall(&mut self, node: NodeNumber, lane: Lane, time: Micros) {
+        self.journal.note(format_args!("n{node} stalls its lane {lane:?} for {} ms", time / MS));
+        self.with_process(node, |process, now| process.stall(lane, now + time));
+    }
+
+    /// Loses all frames in one direction. A later call replaces the time.
+    pub(crate) fn cut(&mut self, from: NodeNumber, to: NodeNumber, time: Micros) {
+        self.journal.note(format_args!("n{from} cannot send to n{to} for {} ms", time / MS));
+        self.network.link(from, to).cut_until = self.now() + time;
+    }
+
+    /// Separates these nodes from the others.
+    pub(crate) fn partition(&mut self, side: &[NodeNumber], time: Micros) {
+        for other in self.nodes().into_iter().filter(|node| !side.contains(node)) {
+            for &node in side {
+                self.cut(node, other, time);
+                self.cut(other, node, time);
+            }
+        }
+    }
+
+    pub(crate) fn report_space(&mut self, node: NodeNumber, space: Space) {
+        self.machines[position(node)].space = space;
+        self.with_process(node, |process, now| process.input(Input::Space(space), now));
+    }
+
+    pub(crate) fn set_wall_clock(&mut self, node: NodeNumber, error_ms: i64) {
+        self.journal.note(format_args!("n{node} has a wall clock that is off by {error_ms} ms"));
+        self.machines[position(node)].wall_clock_error_ms.store(error_ms, Ordering::Relaxed);
+    }
+
+    /// Asks the leader of a range to hand it over.
+    pub(crate) fn transfer(&mut self, range: RangeId, to: NodeNumber) {
+        if let Some(leader) = self.leader(range).filter(|&leader| leader != to) {
+            self.journal.note(format_args!("n{leader} transfers r{range} to n{to}"));
+            self.with_process(leader, |process, _| process.node.transfer(range, to));
+        }
+    }
+
+    /// Ends all faults, except wrong wall clocks and damaged logs.
+    pub(crate) fn heal(&mut self) -> Checked {
+        self.journal.note(format_args!("all faults end"));
+        self.network.heal();
+        for node in self.nodes() {
+            if !self.storage(node).has_power() {
+                self.crash(node, Crash::PowerFailure, 0);
+            }
+            self.storage(node).heal();
+            self.report_space(node, Space::Enough);
+            self.with_process(node, |process, _| {
+                process.paused_until = 0;
+                Lane::ALL.into_iter().for_each(|lane| process.stall(lane, 0));
+            });
+            self.start(node)?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,253 @@
+//! A cluster on one thread. Seeds and directed tests use the same world and the same checks.
+
+mod ending;
+mod executor;
+mod machine;
+mod network;
+mod process;
+mod storage;
+
+use std::cell::RefCell;
+use std::rc::Rc;
+
+use quorate_range_cluster::{Input, News, Node, Outputs, Report, describe_frame};
+use quorate_range_placement::{Founding, NodeNumber, NodeRecord, RangeId};
+
+pub(crate) use self::executor::{Clock, Handle, MS, Micros};
+pub(crate) use self::machine::Crash;
+use self::machine::Machine;
+pub(crate) use self::network::Weather;
+use self::network::{Network, Packet};
+use self::process::{Effect, Process};
+pub(crate) use self::process::{Pace, Paces};
+use crate::checks::{Checked, Checker, History, Replicas, ensure};
+use crate::clients::Client;
+use crate::journal::{Detail, Journal};
+use crate::rng::Rng;
+
+/// Milliseconds within which anything awaited must happen.
+const PATIENCE_MS: u64 = 60_000;
+/// Steps within one simulated second. More mean that a node spins.
+const STEPS_MAX: u64 = 2_000_000;
+
+pub(crate) struct Settings {
+    /// One for each node.
+    pub(crate) paces: Vec<Paces>,
+    pub(crate) latency: Pace,
+    pub(crate) host: quorate_range_host::Config,
+    pub(crate) cluster: quorate_range_cluster::Config,
+}
+
+impl Settings {
+    pub(crate) fn new(nodes: usize) -> Self {
+        let transactions = quorate_range_txn::Config::tiny();
+        Self {
+            paces: vec![Paces::default(); nodes],
+            latency: Pace::steady(500),
+            host: quorate_range_host::Config::tiny(),
+            cluster: quorate_range_cluster::Config { transactions, ..Default::default() },
+        }
+    }
+}
+
+/// The result of a client's task.
+pub(crate) struct Pending<T>(Rc<RefCell<Option<T>>>);
+
+impl<T> Pending<T> {
+    /// False once the task has ended, or its node has stopped.
+    pub(crate) fn is_running(&self) -> bool {
+        Rc::strong_count(&self.0) > 1
+    }
+}
+
+pub(crate) struct World {
+    pub(crate) settings: Settings,
+    pub(crate) network: Network,
+    pub(crate) journal: Rc<Journal>,
+    pub(crate) history: Rc<RefCell<History>>,
+    pub(crate) replicas: Replicas,
+    clock: Clock,
+    founding: Founding,
+    machines: Vec<Machine>,
+    rng: Rng,
+    steps_this_second: u64,
+}
+
+impl World {
+    /// Founds a cluster. Its nodes start with the first steps.
+    pub(crate) fn new(settings: Settings, mut rng: Rng, detail: Detail) -> Self {
+        let record = |number| NodeRecord {
+            number: NodeNumber(number),
+            incarnation: number.into(),
+            address: format!("node-{number}:1"),
+            zone: String::new(),
+        };
+        let nodes = Vec::from_iter((1..=settings.paces.len() as u32).map(record));
+        let clock = Clock::default();
+        let journal = Rc::new(Journal::new(clock.clone(), detail));
+        let mut world = Self {
+            network: Network::new(settings.latency, rng.split()),
+            replicas: Replicas::new(Rc::clone(&journal)),
+            history: Rc::default(),
+            machines: nodes.iter().map(|node| Machine::new(node.number, rng.number())).collect(),
+            founding: Founding { cluster: 1, nodes },
+            steps_this_second: 0,
+            settings,
+            journal,
+            clock,
+            rng,
+        };
+        for node in world.nodes() {
+            quorate_range_cluster::found(&world.setup(node)).expect("a new disk works");
+        }
+        world
+    }
+
+    pub(crate) fn now(&self) -> Micros {
+        self.clock.now()
+    }
+
+    pub(crate) fn nodes(&self) -> Vec<NodeNumber> {
+        self.machines.iter().map(|machine| machine.number).collect()
+    }
+
+    /// `None` while the node is down.
+    pub(crate) fn node(&self, node: NodeNumber) -> Option<&Node> {
+        self.machines[position(node)].process.as_ref().map(|process| &process.node)
+    }
+
+    fn running(&self) -> impl Iterator<Item = &Node> {
+        self.machines.iter().filter_map(|machine| self.node(machine.number))
+    }
+
+    /// The node that serves the latest term of a range.
+    pub(crate) fn leader(&self, range: RangeId) -> Option<NodeNumber> {
+        let replicas = self.running().flat_map(|node| node.status().replicas);
+        let serving = replicas.filter(|replica| replica.descriptor.id == range && replica.serves);
+        serving.max_by_key(|replica| replica.term)?.leader
+    }
+
+    /// Does nothing while the node is down.
+    fn with_process(&mut self, node: NodeNumber, change: impl FnOnce(&mut Process, Micros)) {
+        if let Some(process) = &mut self.machines[position(node)].process {
+            change(process, self.clock.now());
+            process.plan(self.clock.now());
+        }
+    }
+
+    /// Runs a client as a task of a node, so that it pauses and dies with the node.
+    pub(crate) fn spawn<T: 'static>(
+        &mut self,
+        node: NodeNumber,
+        task: impl AsyncFnOnce(Client) -> T + 'static,
+    ) -> Pending<T> {
+        let pending = Pending(Rc::default());
+        let (history, journal) = (Rc::clone(&self.history), Rc::clone(&self.journal));
+        self.with_process(node, |process, _| {
+            let (node, runtime) = (process.node.clone(), process.executor.handle.clone());
+            let (client, result) =
+                (Client { node, runtime, history, journal }, Rc::clone(&pending.0));
+            process.executor.spawn(Box::pin(async move {
+                result.replace(Some(task(client).await));
+            }));
+        });
+        pending
+    }
+
+    /// Runs until the task ends. Returns `None` if its node stopped first.
+    pub(crate) fn join<T>(&mut self, pending: &Pending<T>) -> Checked<Option<T>> {
+        self.run_until("a client has its answer", 1, |_| !pending.is_running())?;
+        Ok(pending.0.take())
+    }
+
+    /// Tests the condition every `interval_ms`.
+    pub(crate) fn run_until(
+        &mut self,
+        goal: &str,
+        interval_ms: u64,
+        mut condition: impl FnMut(&Self) -> bool,
+    ) -> Checked {
+        let deadline = self.now() + PATIENCE_MS * MS;
+        while !condition(self) {
+            ensure!(self.now() < deadline, Liveness, "not within {PATIENCE_MS} ms: {goal}");
+            self.run_for(interval_ms * MS)?;
+        }
+        Ok(())
+    }
+
+    pub(crate) fn run_for(&mut self, time: Micros) -> Checked {
+        let end = self.now() + time;
+        loop {
+            let (mut due, mut actor) = (self.network.due, None);
+            for machine in &self.machines {
+                if machine.due() < due {
+                    (due, actor) = (machine.due(), Some(machine.number));
+                }
+            }
+            self.advance_to(due.min(end))?;
+            match actor {
+                _ if due > end => return Ok(()),
+                Some(node) => self.step(node)?,
+                None => self.deliver(),
+            }
+        }
+    }
+
+    fn advance_to(&mut self, time: Micros) -> Checked {
+        if time / (1000 * MS) > self.now() / (1000 * MS) {
+            self.steps_this_second = 0;
+        }
+        self.steps_this_second += 1;
+        ensure!(self.steps_this_second < STEPS_MAX, Liveness, "a node spins");
+        self.clock.advance_to(time);
+        Ok(())
+    }
+
+    fn deliver(&mut self) {
+        let Packet { from, to, frame } = self.network.take_next();
+        if self.journal.detail == Detail::Messages {
+            for item in frame.iter().flat_map(|frame| describe_frame(frame)).flatten() {
+                self.journal.note(format_args!("n{from} -> n{to} {item}"));
+            }
+        }
+        let input = frame.map_or(Input::Disconnected(from), |frame| Input::Frame(from, frame));
+        self.with_process(to, |process, now| process.input(input, now));
+    }
+
+    fn step(&mut self, node: NodeNumber) -> Checked {
+        let Some(process) = &mut self.machines[position(node)].process else {
+            return self.start(node);
+        };
+        match process.step(self.clock.now()) {
+            Ok(Effect::None) => Ok(()),
+            Ok(Effect::Applied) => {
+                self.replicas.check_applied(&process.node, &mut self.history.borrow_mut())
+            }
+            Ok(Effect::Stepped(outputs)) => self.carry_out(node, outputs),
+            Err(error) => self.fail(node, &error),
+        }
+    }
+
+    fn carry_out(&mut self, from: NodeNumber, outputs: Outputs) -> Checked {
+        for (to, frame) in outputs.frames {
+            self.network.send(Packet { from, to, frame: Some(frame.into()) }, self.clock.now());
+        }
+        for report in outputs.reports {
+            self.journal.note(format_args!("n{from} logs: {report}"));
+            let name = match report {
+                Report::BadFrame(..) => return Err(Checker::Stop.violation(report)),
+                Report::Host(News::LogDamaged(_)) => "log: starts with lost entries",
+                Report::Host(News::CopyRestored(_)) => "log: headers restored",
+                Report::Host(News::Repair { .. }) => "log: reports of repairs",
+                Report::Host(News::Dropped { .. }) => "log: torn ends dropped",
+                _ => continue,
+            };
+            self.journal.count(name, 1);
+        }
+        Ok(())
+    }
+}
+
+fn position(node: NodeNumber) -> usize {
+    node.0 as usize - 1
+}

@@ -1,0 +1,201 @@
+//! Drives one run of a node. Its core, its lanes and its tasks advance independently, as threads do.
+
+use std::mem;
+use std::sync::Arc;
+
+use quorate_range_cluster::{
+    Config, Core, Done, HostError, Idle, Input, Job, Lane, Node, Outputs, Setup, Started, Worker,
+};
+
+use super::executor::{Executor, MS, Micros, NEVER};
+use crate::rng::Rng;
+
+/// How long some work takes.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Pace {
+    /// The usual time, at most.
+    pub(crate) usual: Micros,
+    /// How often it takes up to `LATE_MAX` instead.
+    pub(crate) late_permille: u64,
+}
+
+impl Pace {
+    const LATE_MAX: Micros = 200 * MS;
+
+    pub(crate) const fn steady(usual: Micros) -> Self {
+        Self { usual, late_permille: 0 }
+    }
+
+    pub(super) fn draw(self, rng: &mut Rng) -> Micros {
+        match rng.chance(self.late_permille) {
+            true => rng.spread(Self::LATE_MAX / MS) * MS,
+            false => 1 + rng.below(self.usual),
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Paces {
+    pub(crate) core: Pace,
+    pub(crate) tasks: Pace,
+    pub(crate) lanes: [Pace; 4],
+}
+
+impl Default for Paces {
+    fn default() -> Self {
+        let lanes = [1000, 100, 3000, 300].map(Pace::steady);
+        Self { core: Pace::steady(100), tasks: Pace::steady(50), lanes }
+    }
+}
+
+struct Thread {
+    worker: Worker,
+    jobs: Vec<Job>,
+    /// The work has taken effect, but the core does not know that yet.
+    done: Option<Done>,
+    due: Micros,
+    stalled_until: Micros,
+}
+
+#[derive(Clone, Copy)]
+enum Actor {
+    Core,
+    Tasks,
+    Worker(Lane),
+}
+
+/// What a step means for the rest of the world.
+pub(super) enum Effect {
+    None,
+    Stepped(Outputs),
+    Applied,
+}
+
+pub(super) struct Process {
+    pub(super) node: Node,
+    core: Core,
+    inputs: Vec<Input>,
+    core_due: Micros,
+    threads: [Thread; 4],
+    paces: Paces,
+    rng: Rng,
+    pub(super) paused_until: Micros,
+    /// When the next step is due, and who takes it.
+    pub(super) due: Micros,
+    actor: Actor,
+    /// Last, because dropping the other fields can spawn tasks.
+    pub(super) executor: Executor,
+}
+
+impl Process {
+    pub(super) fn start(
+        setup: &Setup,
+        config: Config,
+        executor: Executor,
+        paces: Paces,
+    ) -> Result<Self, HostError> {
+        let Started { core, workers, node } =
+            quorate_range_cluster::start(setup, config, Arc::new(executor.handle.clone()))?;
+        let due = executor.handle.origin;
+        let thread =
+            |worker| Thread { worker, jobs: Vec::new(), done: None, due, stalled_until: 0 };
+        Ok(Self {
+            node,
+            core,
+            inputs: Vec::new(),
+            core_due: due,
+            threads: workers.map(thread),
+            paces,
+            rng: Rng::new(setup.process.boot),
+            paused_until: 0,
+            due,
+            actor: Actor::Core,
+            executor,
+        })
+    }
+
+    pub(super) fn input(&mut self, input: Input, now: Micros) {
+        if self.inputs.is_empty() {
+            self.wake_core(now);
+        }
+        self.inputs.push(input);
+    }
+
+    pub(super) fn stall(&mut self, lane: Lane, until: Micros) {
+        self.threads[lane as usize].stalled_until = until;
+    }
+
+    fn wake_core(&mut self, now: Micros) {
+        self.core_due = self.core_due.min(now + self.paces.core.draw(&mut self.rng));
+    }
+
+    /// Finds the next step. Call it after every change.
+    pub(super) fn plan(&mut self, now: Micros) {
+        if self.executor.take_core_wake() {
+            self.wake_core(now);
+        }
+        self.due = self.executor.schedule(|| now + self.paces.tasks.draw(&mut self.rng));
+        self.actor = Actor::Tasks;
+        if self.core_due < self.due {
+            (self.due, self.actor) = (self.core_due, Actor::Core);
+        }
+        for &lane in &Lane::ALL {
+            let Thread { due, stalled_until, .. } = self.threads[lane as usize];
+            if due < self.due && stalled_until < self.due {
+                (self.due, self.actor) = (due.max(stalled_until), Actor::Worker(lane));
+            }
+        }
+        self.due = self.due.max(self.paused_until);
+    }
+
+    pub(super) fn step(&mut self, now: Micros) -> Result<Effect, HostError> {
+        let effect = match self.actor {
+            Actor::Core => self.step_core(now)?,
+            Actor::Worker(lane) => self.step_worker(lane, now)?,
+            Actor::Tasks => {
+                self.executor.run_one(now);
+                Effect::None
+            }
+        };
+        self.plan(now);
+        Ok(effect)
+    }
+
+    fn step_core(&mut self, now: Micros) -> Result<Effect, HostError> {
+        let mut outputs = self.core.step(self.inputs.drain(..))?;
+        self.core_due = self.executor.handle.origin + outputs.deadline_ms * MS;
+        for job in outputs.jobs.drain(..) {
+            let lane = job.lane() as usize;
+            let thread = &mut self.threads[lane];
+            if thread.jobs.is_empty() && thread.done.is_none() {
+                thread.due = now + self.paces.lanes[lane].draw(&mut self.rng);
+            }
+            thread.jobs.push(job);
+        }
+        Ok(Effect::Stepped(outputs))
+    }
+
+    fn step_worker(&mut self, lane: Lane, now: Micros) -> Result<Effect, HostError> {
+        let thread = &mut self.threads[lane as usize];
+        thread.due = now + self.paces.lanes[lane as usize].draw(&mut self.rng);
+        if let Some(done) = thread.done.take() {
+            self.input(Input::Done(done), now);
+        } else if thread.jobs.is_empty() {
+            match thread.worker.idle()? {
+                Idle::Done => thread.due = NEVER,
+                Idle::More => {}
+                Idle::Later => thread.due += 100 * MS,
+            }
+        } else {
+            // A thread can wake before the core has queued all jobs of its step.
+            let all = thread.jobs.len() as u64;
+            let taken = if self.rng.chance(100) { 1 + self.rng.below(all) } else { all };
+            let rest = thread.jobs.split_off(taken as usize);
+            thread.done = Some(thread.worker.work(mem::replace(&mut thread.jobs, rest))?);
+            if lane == Lane::Apply {
+                return Ok(Effect::Applied);
+            }
+        }
+        Ok(Effect::None)
+    }
+}

@@ -1,0 +1,159 @@
+//! The disk of a node, its faults, and the errors that those faults explain.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+
+use quorate_disk::{Disk, MemoryDisk, OpenOptions};
+use quorate_range_cluster::HostError;
+use quorate_range_placement::system::SystemError;
+
+use crate::clients::VALUE_MARK;
+use crate::rng::Rng;
+
+pub(super) const DIRECTORY: &str = "node";
+
+struct Flip {
+    path: PathBuf,
+    offset: usize,
+    /// The file with the flipped bit.
+    content: Vec<u8>,
+}
+
+pub(crate) struct Storage {
+    pub(crate) disk: MemoryDisk,
+    is_full: bool,
+    /// Whether the running process may get an error from the disk.
+    may_fail: bool,
+    rotten_segments: BTreeSet<PathBuf>,
+    rotten_table: Option<Flip>,
+    has_had_rotten_table: bool,
+}
+
+impl Storage {
+    pub(super) fn new(seed: u64) -> Self {
+        Self {
+            disk: MemoryDisk::new(seed),
+            is_full: false,
+            may_fail: false,
+            rotten_segments: BTreeSet::new(),
+            rotten_table: None,
+            has_had_rotten_table: false,
+        }
+    }
+
+    pub(super) fn has_power(&self) -> bool {
+        self.disk.exists(Path::new(DIRECTORY)).is_ok()
+    }
+
+    /// Lets no file grow.
+    pub(crate) fn fill(&mut self) {
+        self.is_full = true;
+        self.disk.set_quota(Some(0));
+    }
+
+    pub(crate) fn make_room(&mut self) {
+        self.is_full = false;
+        self.disk.set_quota(None);
+    }
+
+    pub(crate) fn fail_soon(&mut self, rng: &mut Rng) {
+        self.may_fail = true;
+        let fail =
+            [MemoryDisk::fail_write, MemoryDisk::fail_write_for_space, MemoryDisk::fail_sync];
+        rng.pick(&fail)(&self.disk, rng.below(20));
+    }
+
+    /// Damages some entries, and one arbitrary bit in each segment. Two such bits could hit both
+    /// copies of a vote, and then the node rightly refuses to start.
+    pub(crate) fn rot_log(&mut self, rng: &mut Rng) {
+        for (path, content) in self.files("log", ".segment") {
+            if !self.rotten_segments.insert(path.clone()) {
+                continue;
+            }
+            let used = Vec::from_iter((0..content.len()).filter(|&at| content[at] != 0));
+            let mut places = rng.subset(&used, 300);
+            places.retain(|&at| content[at..].starts_with(VALUE_MARK.as_bytes()));
+            places.push(rng.pick(&used));
+            places.into_iter().for_each(|offset| self.flip(&path, offset));
+        }
+    }
+
+    /// Damages one table of the engine, until [`Self::restore_engine`].
+    pub(crate) fn rot_engine(&mut self, rng: &mut Rng) {
+        let tables = self.files("data", ".table");
+        if self.rotten_table.is_none() && !tables.is_empty() {
+            let (path, mut content) = rng.pick(&tables);
+            let offset = rng.below(content.len() as u64) as usize;
+            self.flip(&path, offset);
+            content[offset] ^= 1;
+            self.rotten_table = Some(Flip { path, offset, content });
+            self.has_had_rotten_table = true;
+        }
+    }
+
+    /// Undoes the damage, because no node can replace another yet.
+    pub(crate) fn restore_engine(&mut self) {
+        // After a crash, another table can have the name of an unfinished one.
+        if self.has_power()
+            && let Some(Flip { path, offset, content }) = self.rotten_table.take()
+            && self.read(&path).is_some_and(|found| found.starts_with(&content))
+        {
+            self.flip(&path, offset);
+        }
+    }
+
+    /// Cancels the faults that have not struck yet, and ends the others.
+    pub(super) fn heal(&mut self) {
+        self.disk.cut_power_after(u64::MAX);
+        self.disk.fail_write(u64::MAX);
+        self.disk.fail_sync(u64::MAX);
+        self.make_room();
+        self.restore_engine();
+    }
+
+    pub(super) fn end_process(&mut self) {
+        self.may_fail = false;
+        self.disk.kill();
+    }
+
+    /// The fault that permits a node to stop with this error.
+    pub(super) fn excuse(&self, error: &HostError) -> Option<&'static str> {
+        let is_damaged_table = match error {
+            HostError::Engine(error) | HostError::System(SystemError::Engine(error)) => {
+                error.is_damage()
+            }
+            HostError::Data(error) => error.is_damage(),
+            _ => false,
+        };
+        if !self.has_power() {
+            Some("power failed in a disk operation")
+        } else if (self.is_full || self.may_fail) && error.is_no_space() {
+            Some("no space")
+        } else if self.may_fail && error.to_string().contains("injected") {
+            Some("failed write or sync")
+        } else if !self.rotten_segments.is_empty() && error.needs_restart() {
+            Some("damaged log")
+        } else {
+            (self.has_had_rotten_table && is_damaged_table).then_some("damaged table")
+        }
+    }
+
+    /// The files with content whose names end with `suffix`.
+    pub(crate) fn files(&self, folder: &str, suffix: &str) -> Vec<(PathBuf, Vec<u8>)> {
+        let folder = Path::new(DIRECTORY).join(folder);
+        let names = self.disk.list(&folder).unwrap_or_default();
+        let paths =
+            names.iter().filter(|name| name.ends_with(suffix)).map(|name| folder.join(name));
+        paths.filter_map(|path| self.read(&path).map(|content| (path, content))).collect()
+    }
+
+    fn read(&self, path: &Path) -> Option<Vec<u8>> {
+        let file = self.disk.open(path, OpenOptions::ReadOnly).ok()?;
+        let mut content = vec![0; file.length().ok()? as usize];
+        (file.read_at(0, &mut content).ok()? > 0).then_some(content)
+    }
+
+    fn flip(&self, path: &Path, offset: usize) {
+        self.disk.flip_bit(path, offset as u64, 0).expect("the byte was just read");
+    }
+}
