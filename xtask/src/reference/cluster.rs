@@ -147,6 +147,21 @@ impl Cluster {
     }
 }
 
+/// Runs a node of the database until it is ready, and returns its metrics.
+pub(super) fn scrape_sql_node(program: &Path) -> Result<String> {
+    let folder = tempfile::tempdir()?;
+    let listeners = [TcpListener::bind("127.0.0.1:0")?, TcpListener::bind("127.0.0.1:0")?];
+    let (peer, http) = (listeners[0].local_addr()?, listeners[1].local_addr()?);
+    drop(listeners);
+    let mut command = program::command(program);
+    command.args(["sql", "start", "--log-level=warn", "--disk-reserve=0", "--data-dir"]);
+    command.arg(folder.path());
+    command.args([format!("--peer-address={peer}"), format!("--http-address={http}")]);
+    let _node = Member(command.spawn()?);
+    retry(|| get(http, "/readyz"))?;
+    get(http, "/metrics")
+}
+
 /// Repeats an attempt until it succeeds. After the time limit, returns the last error.
 pub(super) fn retry<T>(mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
     let began = Instant::now();

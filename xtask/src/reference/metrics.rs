@@ -7,7 +7,7 @@ use std::path::Path;
 use anyhow::{Context, Result, ensure};
 
 use super::cluster::{self, Cluster};
-use super::exposition::{self, Families};
+use super::exposition::{self, Families, Family};
 use super::markdown::{code_list, prose, table};
 use crate::run::{output, root};
 
@@ -20,6 +20,12 @@ in the source and run that command.
 A member serves these metrics at `/metrics`, on its client URLs and on `--listen-metrics-urls`. A metric with labels has no samples
 until its subject exists: a peer, a certificate, a health check or a failure. `grpc_server_handling_seconds` needs
 `--metrics=extensive`. Each histogram has the series `_bucket`, `_sum` and `_count`.";
+
+const SQL_INTRODUCTION: &str = "\
+## Nodes of the database
+
+`quorate sql start` serves these metrics, and those of the [process](#process), on its `--http-address`. See
+[health and metrics](../sql/monitoring.md).";
 
 /// A part of the page, and the beginnings of its metrics' names.
 struct Group {
@@ -50,14 +56,28 @@ pub(super) fn page(program: &Path) -> Result<String> {
     let mut blocks = vec![INTRODUCTION.to_owned()];
     for group in &GROUPS {
         let members = families.iter().filter(|(name, _)| group.contains(name));
-        let rows = members.map(|(name, family)| {
-            let help = prose(family.help.trim_end_matches('.'));
-            [format!("`{name}`"), family.kind.clone(), code_list(&family.labels), help]
-        });
-        blocks.push(format!("## {}", group.heading));
-        blocks.push(table(["metric", "type", "labels", "meaning"], &rows.collect::<Vec<_>>()));
+        blocks.extend([format!("## {}", group.heading), list(members)]);
     }
+    blocks.extend([SQL_INTRODUCTION.to_owned(), list(of_sql_node(program)?.iter())]);
     Ok(blocks.join("\n\n") + "\n")
+}
+
+fn list<'a>(families: impl Iterator<Item = (&'a String, &'a Family)>) -> String {
+    let rows = families.map(|(name, family)| {
+        let help = prose(family.help.trim_end_matches('.'));
+        [format!("`{name}`"), family.kind.clone(), code_list(&family.labels), help]
+    });
+    table(["metric", "type", "labels", "meaning"], &rows.collect::<Vec<_>>())
+}
+
+fn of_sql_node(program: &Path) -> Result<Families> {
+    let families = exposition::parse(&cluster::scrape_sql_node(program)?);
+    let own = families.into_iter().filter(|(name, _)| name.starts_with("quorate_sql_"));
+    // OpenMetrics declares a counter without the suffix of its samples.
+    let named = own.map(|(name, family)| {
+        (if family.kind == "counter" { name + "_total" } else { name }, family)
+    });
+    Ok(named.collect())
 }
 
 fn is_grouped(name: &str) -> bool {
