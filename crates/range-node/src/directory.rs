@@ -156,3 +156,100 @@ impl Directory {
         Ok(())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use quorate_disk::MemoryDisk;
+    use quorate_range_placement::{NodeNumber, Process};
+
+    use super::*;
+    use crate::founding::tests::cluster;
+
+    fn file(stage: Stage) -> NodeFile {
+        NodeFile { incarnation: 1, stage }
+    }
+
+    fn lock(disk: &MemoryDisk) -> Directory {
+        Directory::lock(Arc::new(disk.clone()), Path::new("d")).unwrap()
+    }
+
+    fn setup(disk: &MemoryDisk) -> Setup {
+        Setup {
+            disk: Arc::new(disk.clone()),
+            directory: Path::new("d").join(RANGES),
+            founding: cluster(),
+            process: Process { node: NodeNumber(1), boot: 1 },
+            config: quorate_range_host::Config::tiny(),
+        }
+    }
+
+    fn with_checksum(content: &[u8]) -> Result<NodeFile, DirectoryError> {
+        let bytes = [content, &crc32c::crc32c(content).to_le_bytes()].concat();
+        NodeFile::decode(&bytes, Path::new(NODE))
+    }
+
+    const SAMPLE: &[u8] = b"QSQLNODE\x01\x01\x02\x07\x01\x01\x01\x03n:1\x01z";
+
+    #[test]
+    fn the_file_keeps_its_bytes_and_reveals_damage() {
+        let content = file(Stage::Serving(cluster()));
+        assert_eq!(with_checksum(SAMPLE).unwrap(), content);
+        assert!(matches!(
+            with_checksum(b"QSQLNODE\x02"),
+            Err(DirectoryError::Newer { found: 2, .. })
+        ));
+        for position in 0..content.encode().len() {
+            let mut bytes = content.encode();
+            bytes[position] ^= 3;
+            assert!(matches!(
+                NodeFile::decode(&bytes, Path::new(NODE)),
+                Err(DirectoryError::Damaged(_))
+            ));
+        }
+    }
+
+    #[test]
+    fn fuzz_node_files() {
+        quorate_fuzz::fuzz(1, &[SAMPLE], |content| with_checksum(content).is_ok());
+    }
+
+    #[test]
+    fn a_founding_survives_a_power_cut_at_every_step() {
+        let finish = |directory: &Directory, disk: &MemoryDisk| {
+            if directory.read().ok()??.stage == Stage::Waiting {
+                directory.write(&file(Stage::Entered(cluster()))).ok()?;
+            }
+            directory.furnish(directory.read().ok()??, &setup(disk)).ok()
+        };
+        let mut completed = 0;
+        // Each seed keeps other unsynced writes.
+        for seed in 0.. {
+            let disk = MemoryDisk::new(seed);
+            let directory = lock(&disk);
+            directory.write(&file(Stage::Waiting)).unwrap();
+            disk.cut_power_after(seed / 4);
+            let may_have_served = finish(&directory, &disk).is_some();
+            drop(directory);
+            disk.crash();
+            let directory = lock(&disk);
+            if may_have_served {
+                assert_eq!(directory.read().unwrap(), Some(file(Stage::Serving(cluster()))));
+                completed += 1;
+            }
+            finish(&directory, &disk).expect("the next start completes it");
+            quorate_range_host::start(&setup(&disk), || 0).expect("the data opens");
+            if completed == 8 {
+                return assert!(seed > 80, "the power cuts had no effect");
+            }
+        }
+    }
+
+    #[test]
+    fn data_beside_an_outdated_file_is_refused() {
+        let disk = MemoryDisk::new(0);
+        let directory = lock(&disk);
+        directory.furnish(file(Stage::Entered(cluster())), &setup(&disk)).unwrap();
+        directory.write(&file(Stage::Waiting)).unwrap();
+        assert!(matches!(directory.read(), Err(DirectoryError::Lost(_))));
+    }
+}

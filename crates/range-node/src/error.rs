@@ -51,7 +51,9 @@ pub(crate) enum NodeError {
          see docs/sql/failures.md"
     )]
     Host(#[from] HostError),
-    #[error("cannot talk to {address}: {error}. Check that a node runs with this --peer-address")]
+    #[error(
+        "cannot talk to {address}: {error}. Check the node, --peer-address and the certificates"
+    )]
     Unreachable { address: Address, error: HelloError },
     #[error("the cluster is not founded yet: {}. Then repeat this command", join(.0, "; "))]
     NotFounded(Vec<Obstacle>),

@@ -158,6 +158,10 @@ impl StartFlags {
         Ok(founders)
     }
 
+    pub(crate) fn peer_tls(&self) -> Result<Option<TlsOptions>, NodeError> {
+        self.security.peer_tls(self.founders()?.iter().chain([&self.peer_address]))
+    }
+
     pub(crate) fn http_tls(&self) -> Result<Option<TlsOptions>, NodeError> {
         if self.cert_file.is_none() {
             self.security.permit_plain(&self.http_address, "--cert-file and --key-file")?;
@@ -205,4 +209,63 @@ fn duration(text: &str) -> Result<Duration, &'static str> {
     let permitted = Duration::from_secs(1)..=Duration::from_hours(10 * 365 * 24);
     let duration = parse_duration(text).filter(|duration| permitted.contains(duration));
     duration.ok_or("expected a duration from 1s to 10y, such as 90s or 2h")
+}
+
+#[cfg(test)]
+mod tests {
+    use std::error::Error;
+
+    use clap::Parser;
+
+    use super::*;
+
+    #[derive(Parser)]
+    struct Line {
+        #[command(flatten)]
+        flags: StartFlags,
+    }
+
+    fn check(line: &str) -> Result<(), Box<dyn Error>> {
+        let words = ["start", "--data-dir=d"].into_iter().chain(line.split_whitespace());
+        let Line { flags } = Line::try_parse_from(words)?;
+        flags.peer_tls()?;
+        flags.http_tls()?;
+        Ok(())
+    }
+
+    #[test]
+    fn only_loopback_needs_no_protection() {
+        check("--join localhost:1,[::1]:2").unwrap();
+        let peer = "--peer-cert-file c --peer-key-file k --peer-trusted-ca-file a";
+        let http = "--cert-file c --key-file k";
+        for (line, right, wrong) in [
+            ("--peer-address 0.0.0.0:1 --advertise-address 127.0.0.1:1", peer, http),
+            ("--advertise-address db1:1", peer, http),
+            ("--join db2:1", peer, http),
+            ("--http-address [::]:1", http, peer),
+        ] {
+            let error = check(&format!("{line} {wrong}")).expect_err(line);
+            assert!(error.to_string().contains("not a loopback address"), "{error}");
+            check(&format!("{line} {right}")).expect(line);
+            check(&format!("{line} --insecure")).expect(line);
+        }
+    }
+
+    #[test]
+    fn mistakes_name_their_remedy() {
+        for (line, expected) in [
+            ("--memory 127MiB", "at least 128MiB"),
+            ("--history 10", "such as 90s"),
+            ("--range-max-bytes 64", "at least 1KiB"),
+            ("--join db1", "a host and a port"),
+            ("--join http://db1:1", "a host and a port"),
+            ("--join db1:1,DB1:1", "twice"),
+            ("--peer-address db1:1", "an IP address"),
+            ("--peer-address 0.0.0.0:1 --insecure", "--advertise-address"),
+            ("--peer-cert-file c --peer-key-file k", "--peer-trusted-ca-file"),
+        ] {
+            let error = check(line).expect_err(line);
+            assert!(error.to_string().contains(expected), "{error}");
+        }
+    }
 }

@@ -151,3 +151,6 @@ pub(crate) fn judge(
 pub(crate) fn decider(founders: &[Address]) -> Option<&Address> {
     founders.iter().min()
 }
+
+#[cfg(test)]
+pub(crate) mod tests;

@@ -41,3 +41,32 @@ pub(crate) fn take(buffer: &mut BytesMut, bytes_max: usize) -> Result<Option<Byt
     buffer.advance(HEADER_BYTES);
     Ok(Some(buffer.split_to(length).freeze()))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn framed(body: &[u8]) -> BytesMut {
+        header(body).iter().chain(body).collect()
+    }
+
+    #[test]
+    fn a_cut_damaged_or_long_frame_is_never_delivered() {
+        let whole = framed(b"body");
+        assert_eq!(take(&mut whole.clone(), 4), Ok(Some("body".into())));
+        assert_eq!(take(&mut whole[..HEADER_BYTES].into(), 3), Err(BadFrame::TooLong(4)));
+        for bit in 0..8 * whole.len() {
+            assert_eq!(take(&mut whole[..bit / 8].into(), 4), Ok(None));
+            let mut damaged = whole.clone();
+            damaged[bit / 8] ^= 1 << (bit % 8);
+            assert!(take(&mut damaged, 4).is_err(), "bit {bit}");
+        }
+    }
+
+    #[test]
+    fn fuzz_frames() {
+        quorate_fuzz::fuzz(1, &[framed(b""), framed(b"body")], |bytes| {
+            matches!(take(&mut bytes.into(), usize::MAX), Ok(Some(_)))
+        });
+    }
+}

@@ -124,3 +124,47 @@ pub(crate) async fn call(
     };
     timeout(TIMEOUT, exchange).await?
 }
+
+#[cfg(test)]
+mod tests {
+    use tokio::net::UnixStream;
+
+    use super::*;
+    use crate::founding::tests::{founded, waiting};
+
+    #[test]
+    fn the_bytes_of_a_handshake_stay() {
+        let bytes = |profile| encode(&Request::Link(profile))[6..].to_vec();
+        let sample = b"\x11\0\0\0\xf1[\x0c\x85\x02\x03n:1\x01z\x01\x09\0\x01\x03n:1\0\0";
+        assert_eq!(bytes(waiting(1, &[1])), sample);
+        let sample =
+            b"\x14\0\0\0\xdfW\\\xfb\x02\x03n:1\x01z\x01\x09\x01\x07\x01\x01\x01\x03n:1\x01z";
+        assert_eq!(bytes(founded()), sample);
+    }
+
+    #[tokio::test]
+    async fn other_versions_and_protocols_are_named() {
+        let cases: [(&[u8], _); 4] = [
+            (b"QSQL\x09\x01", "version 9.1"),
+            (b"QSQL\x01\x09", "version 1.9"),
+            (b"HTTP/1.1 400", "does not speak the protocol"),
+            (b"\x15\x03\x03\x00\x02\x02\x32", "only one side uses TLS"),
+        ];
+        for (bytes, expected) in cases {
+            let (near, mut far) = UnixStream::pair().unwrap();
+            far.write_all(bytes).await.unwrap();
+            drop(far);
+            let error =
+                Connection::new(Stream::Plain(near.into())).receive::<Profile>().await.unwrap_err();
+            assert!(error.to_string().contains(expected) && !error.is_absence(), "{error}");
+        }
+    }
+
+    #[test]
+    fn fuzz_requests() {
+        let sample = |profile| postcard::to_allocvec(&Request::Link(profile)).unwrap();
+        quorate_fuzz::fuzz(1, &[waiting(1, &[1, 2]), founded()].map(sample), |bytes| {
+            postcard::from_bytes::<Request>(bytes).is_ok()
+        });
+    }
+}

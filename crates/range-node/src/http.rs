@@ -54,7 +54,11 @@ fn respond(shared: &Shared, request: &Request<()>) -> Response<String> {
         }
         "/status" => (StatusCode::OK, status(&state)),
         "/metrics" => {
-            return page(StatusCode::OK, OPEN_METRICS, shared.metrics.render(&shared.flags, &state));
+            return page(
+                StatusCode::OK,
+                OPEN_METRICS,
+                shared.metrics.render(&shared.flags, &state),
+            );
         }
         _ => {
             let error = "use /livez, /readyz, /health, /status or /metrics";

@@ -108,3 +108,32 @@ impl Link {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::future::poll_fn;
+
+    use quorate_net::tls::Stream;
+    use tokio::net::UnixStream;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_slow_peer_loses_whole_frames_and_gets_the_others_in_order() {
+        let [mut sender, mut receiver] = <[_; 2]>::from(UnixStream::pair().unwrap())
+            .map(|socket| Link::new(Connection::new(Stream::Plain(socket.into())), 0).0);
+        let body = |length: usize| Vec::from_iter((0..length).map(|at| (at % 251) as u8));
+        let kept = Vec::from_iter((0..40).chain([3 << 20, 7, 1 << 20]).map(body));
+        for body in kept.iter().cloned().chain([body(5)]) {
+            sender.queue(body, 4 << 20);
+        }
+        let (mut sender, mut received) = (Some(sender), Vec::new());
+        let end = poll_fn(|context| {
+            sender.take_if(|sender| sender.poll_send(context).is_ready());
+            let result = receiver.receive(context, |body| received.push(body));
+            result.err().map_or(Poll::Pending, Poll::Ready)
+        });
+        assert_eq!(end.await.kind(), io::ErrorKind::UnexpectedEof);
+        assert!(received == kept, "{} frames", received.len());
+    }
+}

@@ -29,6 +29,10 @@ fn needed(reserve: u64, before: Space) -> u64 {
     }
 }
 
+fn judge(free: u64, reserve: u64, before: Space) -> Space {
+    if free < needed(reserve, before) { Space::Low } else { Space::Enough }
+}
+
 async fn measure(shared: &Shared) -> Option<quorate_disk::Space> {
     let path = shared.flags.data_dir.clone();
     // Some file systems report no size.
@@ -41,8 +45,7 @@ pub(crate) async fn watch(shared: Arc<Shared>, events: Events) {
     loop {
         if let Some(disk) = measure(&shared).await {
             let reserve = reserve(shared.flags.disk_reserve, disk);
-            let space =
-                if disk.free < needed(reserve, reported) { Space::Low } else { Space::Enough };
+            let space = judge(disk.free, reserve, reported);
             if space != std::mem::replace(&mut reported, space) {
                 events.send(Event::Input(Input::Space(space)));
                 match space {
@@ -64,5 +67,29 @@ pub(crate) async fn watch(shared: Arc<Shared>, events: Events) {
 pub(crate) async fn room_to_open(shared: &Shared) {
     while measure(shared).await.is_some_and(|disk| disk.free < RESERVE_BYTES_MIN) {
         sleep(INTERVAL).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_full_disk_needs_a_margin_to_recover() {
+        assert_eq!(
+            [99, 100].map(|free| judge(free, 100, Space::Enough)),
+            [Space::Low, Space::Enough]
+        );
+        assert_eq!(
+            [124, 125].map(|free| judge(free, 100, Space::Low)),
+            [Space::Low, Space::Enough]
+        );
+    }
+
+    #[test]
+    fn the_default_reserve_scales_with_the_disk() {
+        let mib =
+            |total: u64| reserve(None, quorate_disk::Space { total: total << 20, free: 0 }) >> 20;
+        assert_eq!([256, 2048, 1 << 20].map(mib), [64, 256, 1024]);
     }
 }

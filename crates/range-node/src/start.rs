@@ -33,7 +33,7 @@ const COPY_TIMEOUT: Duration = Duration::from_millis(300);
 pub(crate) async fn run(flags: StartFlags, guest: Option<Guest>) -> Result<(), NodeError> {
     let signal = stop_requested();
     let founders = flags.founders()?;
-    let peer_tls = flags.security.peer_tls(founders.iter().chain([&flags.peer_address]))?;
+    let peer_tls = flags.peer_tls()?;
     let http_tls = flags.http_tls()?;
     let tls = peer_tls.as_ref().map(TlsClient::open).transpose()?;
     let directory = Directory::lock(Arc::new(RealDisk), &flags.data_dir)?;

@@ -9,10 +9,10 @@ mod table;
 
 use std::collections::BTreeMap;
 
+use quorate_process::units::parse_duration;
 use thiserror::Error;
 
 use numbers::{parse_amount, parse_number};
-use quorate_process::units::parse_duration;
 pub(super) use table::default_value;
 pub use table::flag_help;
 use table::{Flag, Kind, Support, find};

@@ -2,9 +2,10 @@
 
 use std::path::PathBuf;
 
+use quorate_process::units::parse_duration_ms;
+
 use super::super::flags::{Flags, default_value};
 use super::error::ConfigError;
-use quorate_process::units::parse_duration_ms;
 
 const TOKEN_FLAG: &str = "auth-token";
 /// etcd's default of the option `ttl`, in seconds.

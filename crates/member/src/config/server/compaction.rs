@@ -1,11 +1,11 @@
 //! Automatic compaction: how much history the leader keeps.
 
 use quorate_api::etcd::AutoCompaction;
+use quorate_process::units::parse_duration_ms;
 
 use super::super::flags::Flags;
 use super::error::ConfigError;
 use super::values::choose;
-use quorate_process::units::parse_duration_ms;
 
 const MODE: &str = "auto-compaction-mode";
 const RETENTION: &str = "auto-compaction-retention";

@@ -2,9 +2,10 @@
 
 use std::path::Path;
 
+use quorate_process::units::parse_size;
+
 use super::super::flags::Flags;
 use super::error::ConfigError;
-use quorate_process::units::parse_size;
 
 /// The smallest budget. A smaller number most likely lacks its unit.
 const BYTES_MIN: u64 = 8 << 20;

@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
+use quorate_process::units::{parse_duration, parse_duration_ms};
+
 use super::super::flags::{Flags, default_value};
 use super::error::ConfigError;
-use quorate_process::units::{parse_duration, parse_duration_ms};
 
 impl Flags {
     pub(super) fn positive(&self, flag: &'static str) -> Result<u64, ConfigError> {
