@@ -186,14 +186,18 @@ fn the_rows_of_a_dead_coordinator_are_free_and_atomic() {
         run(async |cluster| {
             let held = cluster.hold(event);
             cluster.start(cluster.writing(1, "a=1 x=1").await.commit()).await;
+            let mut holder = cluster.begin(1);
+            holder.delete("queue").await.unwrap();
             for _ in 0..8 {
-                cluster.start(cluster.writing(1, "a=1 x=1").await.commit()).await;
+                let mut waiter = cluster.begin(1);
+                cluster.start(async move { waiter.delete("queue").await }).await;
             }
             cluster.kill(1);
             let killed_ms = cluster.now_ms();
             let mut transaction = cluster.begin(4);
             assert_eq!(text(transaction.lock_for_write("x", Update).await), expected);
             transaction.lock_for_write("a", Update).await.unwrap();
+            transaction.delete("queue").await.unwrap();
             assert!(cluster.now_ms() - killed_ms < 500);
             drop(held);
             cluster.sleep(20).await;
