@@ -6,6 +6,8 @@ mod clients;
 mod journal;
 mod nemesis;
 mod rng;
+#[cfg(test)]
+mod scenarios;
 mod seed;
 mod world;
 

@@ -79,7 +79,7 @@ impl Nemesis {
         faults.retain(|fault| nodes.len() > 1 || !matches!(fault, Fault::LogRot));
         world.journal.note(format_args!("{} nodes, with the faults {faults:?}", nodes.len()));
         let rotting = rng.pick(&nodes[..nodes.len().min(3)]);
-        let gap_ms_max = rng.pick(&[400, 1000, 2000]);
+        let gap_ms_max = rng.pick(&[400, 800, 1500]);
         Self { rng, faults, gap_ms_max, rotting, victim: rotting, ailing: Vec::new() }
     }
 

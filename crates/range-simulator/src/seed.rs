@@ -12,7 +12,7 @@ use crate::rng::Rng;
 use crate::world::{MS, Micros, Pace, Settings, World};
 
 /// The time with clients and faults.
-const LENGTH: Micros = 12_000 * MS;
+const LENGTH: Micros = 7000 * MS;
 
 /// The result of a seed.
 #[derive(Debug, PartialEq, Eq)]
@@ -53,7 +53,7 @@ fn run(world: &mut World, mut rng: Rng) -> Checked {
             client_due += workload.start_client(world);
         } else {
             fault_due += nemesis.strike(world, &mut workload);
-            // A fault in an idle cluster tests little, so most come during a burst of clients.
+            // A fault in an idle cluster tests little, so most come with a burst of clients.
             if rng.chance(700) {
                 client_due = client_due.min(world.now() + rng.below(5 * MS));
             }
@@ -77,11 +77,12 @@ fn settings(rng: &mut Rng) -> Settings {
     }
     let Settings { host, cluster, .. } = &mut settings;
     // A small log causes snapshots. A large one lets much stay unflushed, and lets damage last.
-    host.log_bytes_min *= rng.pick(&[1, 4, 16]);
+    host.log.segment_bytes *= rng.pick(&[1, 2, 4, 16]);
+    host.log_bytes_min = 2 * host.log.segment_bytes;
     host.log_bytes_max = host.log_bytes_min * rng.pick(&[2, 4]);
     host.flush_interval_ms = rng.pick(&[100, 500, 2000]);
     host.backlog_bytes_max = rng.pick(&[1 << 10, 64 << 10, 64 << 10]);
-    cluster.range_bytes_max = rng.pick(&[1 << 10, 4 << 10, 1 << 20]);
+    cluster.range_bytes_max = rng.pick(&[1 << 10, 4 << 10, 1 << 20, 1 << 20]);
     cluster.history_ms = rng.pick(&[50, 1000, 600_000]);
     cluster.collection_interval_ms = rng.pick(&[400, 2000]);
     cluster.transactions.push_after_ms = rng.pick(&[1, 50]);

@@ -86,7 +86,7 @@ impl Workload {
             });
         }
         self.running.insert(node, running);
-        let gap_max = if self.rng.chance(120) { 250 * MS } else { 3 * MS };
+        let gap_max = if self.rng.chance(120) { 400 * MS } else { 3 * MS };
         self.rng.below(gap_max)
     }
 

@@ -13,7 +13,8 @@ use crate::rng::Rng;
 /// How long some work takes.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Pace {
-    /// The usual time, at most.
+    pub(crate) least: Micros,
+    /// What usually comes on top of that, at most.
     pub(crate) usual: Micros,
     /// How often it takes up to `LATE_MAX` instead.
     pub(crate) late_permille: u64,
@@ -23,13 +24,13 @@ impl Pace {
     const LATE_MAX: Micros = 200 * MS;
 
     pub(crate) const fn steady(usual: Micros) -> Self {
-        Self { usual, late_permille: 0 }
+        Self { least: 1, usual, late_permille: 0 }
     }
 
     pub(super) fn draw(self, rng: &mut Rng) -> Micros {
         match rng.chance(self.late_permille) {
             true => rng.spread(Self::LATE_MAX / MS) * MS,
-            false => 1 + rng.below(self.usual),
+            false => self.least + rng.below(self.usual),
         }
     }
 }

@@ -1,0 +1,178 @@
+//! Directed tests. Each steers the world into one situation, and ends with the checks of a seed.
+
+mod availability;
+mod checkers;
+mod costs;
+mod crashes;
+mod guards;
+mod seeds;
+mod snapshots;
+mod splits;
+mod timestamps;
+
+use std::ops::{Deref, DerefMut};
+
+use bytes::Bytes;
+use quorate_range_cluster::Status;
+use quorate_range_placement::{NodeNumber, RangeId, Timestamp};
+use quorate_range_txn::Isolation;
+
+use crate::checks::Checked;
+use crate::clients::{Client, Failure, Script, Step, Write};
+use crate::journal::Detail;
+use crate::rng::Rng;
+use crate::world::{Crash, MS, Micros, Settings, World};
+
+const N1: NodeNumber = NodeNumber(1);
+const N2: NodeNumber = NodeNumber(2);
+const N3: NodeNumber = NodeNumber(3);
+const SYSTEM: RangeId = RangeId::SYSTEM;
+const FIRST: RangeId = RangeId::FIRST;
+/// The length of a fault that the test ends.
+const LONG: Micros = 1_000_000 * MS;
+
+/// A world that prints its trace, which the test harness shows after a failure.
+struct Scene(World);
+
+impl Scene {
+    /// Node 1 leads both ranges. The log is large enough that no replica needs a snapshot.
+    fn new(nodes: usize) -> Checked<Self> {
+        Self::with(large_log(nodes), 0)
+    }
+
+    fn with(settings: Settings, seed: u64) -> Checked<Self> {
+        let mut scene = Self(World::new(settings, Rng::new(seed), Detail::Events));
+        scene.lead(SYSTEM, N1)?;
+        scene.lead(FIRST, N1)?;
+        Ok(scene)
+    }
+
+    fn lead(&mut self, range: RangeId, node: NodeNumber) -> Checked {
+        for _ in 0..500 {
+            self.transfer(range, node);
+            self.run_for(20 * MS)?;
+            if self.leader(range) == Some(node) {
+                return Ok(());
+            }
+        }
+        panic!("n{node} does not get r{range}");
+    }
+
+    /// Waits for the election that follows the loss of node 1.
+    fn successor(&mut self, range: RangeId) -> Checked<NodeNumber> {
+        self.run_until("another node leads", 5, |world| world.leader(range) > Some(N1))?;
+        Ok(self.leader(range).unwrap())
+    }
+
+    fn call<T: 'static>(
+        &mut self,
+        node: NodeNumber,
+        task: impl AsyncFnOnce(Client) -> T + 'static,
+    ) -> Checked<T> {
+        let pending = self.spawn(node, task);
+        Ok(self.join(&pending)?.expect("the node runs"))
+    }
+
+    fn run(
+        &mut self,
+        node: NodeNumber,
+        script: Script,
+    ) -> Checked<Result<Option<Timestamp>, Failure>> {
+        self.call(node, async move |client| client.run(script).await)
+    }
+
+    fn put(&mut self, node: NodeNumber, keys: &[&'static str]) -> Checked {
+        self.run(node, Script::put(keys.iter().copied()))?.unwrap();
+        Ok(())
+    }
+
+    /// Returns the right half.
+    fn split(&mut self, key: impl Into<Bytes>) -> Checked<RangeId> {
+        let key = key.into();
+        let at = key.clone();
+        self.call(N1, async move |client| client.node.split(at).await)?.unwrap();
+        Ok(self.replicas.ranges().find(|range| range.span.contains(&key)).unwrap().id)
+    }
+
+    /// Fills a small log several times, from the first range. Deletions also pass a full disk.
+    fn churn(&mut self) -> Checked {
+        for _ in 0..24 {
+            self.run(N1, single(Step::WriteBlind(Write::Delete, "b".into())))?.unwrap();
+        }
+        self.run_for(150 * MS)
+    }
+
+    fn kill(&mut self, node: NodeNumber) {
+        self.crash(node, Crash::Kill, LONG);
+    }
+
+    fn black_out(&mut self) {
+        self.nodes().into_iter().for_each(|node| self.crash(node, Crash::PowerFailure, LONG));
+    }
+}
+
+impl World {
+    fn status(&self, node: NodeNumber) -> Status {
+        self.node(node).expect("the node runs").status()
+    }
+
+    fn total(&self, figure: impl Fn(Status) -> u64) -> u64 {
+        self.nodes().into_iter().map(|node| figure(self.status(node))).sum()
+    }
+
+    fn replica(&self, node: NodeNumber, range: RangeId) -> Option<quorate_range_host::RangeStatus> {
+        self.node(node)?.status().replicas.into_iter().find(|it| it.descriptor.id == range)
+    }
+
+    fn knows_of_split(&self, node: NodeNumber) -> bool {
+        self.replica(node, FIRST).is_some_and(|replica| replica.descriptor.generation > 0)
+    }
+}
+
+impl Deref for Scene {
+    type Target = World;
+
+    fn deref(&self) -> &World {
+        &self.0
+    }
+}
+
+impl DerefMut for Scene {
+    fn deref_mut(&mut self) -> &mut World {
+        &mut self.0
+    }
+}
+
+impl Drop for Scene {
+    fn drop(&mut self) {
+        self.journal.lines.take().iter().for_each(|line| println!("{line}"));
+    }
+}
+
+fn large_log(nodes: usize) -> Settings {
+    let mut settings = Settings::new(nodes);
+    settings.host.log.segment_bytes = 512 << 10;
+    (settings.host.log_bytes_min, settings.host.log_bytes_max) = (8 << 20, 64 << 20);
+    settings.host.scrub_interval_ms = LONG / MS;
+    settings
+}
+
+/// Three nodes that keep next to nothing for a node that is away.
+fn small_log() -> Settings {
+    let mut settings = Settings::new(3);
+    settings.host.log_bytes_max = settings.host.log_bytes_min;
+    settings
+}
+
+fn single(step: Step) -> Script {
+    Script::new(Isolation::ReadCommitted, [step])
+}
+
+fn get(key: &'static str) -> Script {
+    single(Step::Get(key.into()))
+}
+
+fn update(key: &'static str) -> [Step; 2] {
+    let mode = quorate_range_txn::LockMode::NoKeyUpdate;
+    [Step::LockForWrite(key.into(), mode), Step::Write(Write::Put, key.into())]
+}

@@ -1,0 +1,95 @@
+//! Flushes, truncation, and nodes that were away.
+
+use quorate_range_cluster::Lane;
+
+use super::*;
+
+#[test]
+fn a_node_that_was_away_catches_up_from_the_log() -> Checked {
+    let mut scene = Scene::with(Settings::new(3), 0)?;
+    scene.kill(N3);
+    scene.split("m")?;
+    scene.churn()?;
+    assert!(scene.status(N1).host.log_bytes > scene.settings.host.log_bytes_min);
+    scene.finish()?;
+    assert_eq!(scene.status(N3).host.snapshots, 0);
+    Ok(())
+}
+
+#[test]
+fn the_log_keeps_its_budget_and_the_node_gets_snapshots() -> Checked {
+    let mut scene = Scene::with(small_log(), 0)?;
+    // Node 3 keeps an intent that no longer exists when it returns.
+    let steps = [Step::Write(Write::Put, "a".into()), Step::Flush, Step::Think(700 * MS)];
+    let script = Script::new(Isolation::ReadCommitted, steps);
+    let writer = scene.spawn(N1, async |client| client.run(script).await);
+    scene.run_for(650 * MS)?;
+    scene.kill(N3);
+    scene.join(&writer)?.unwrap().unwrap();
+    for _ in 0..2 {
+        scene.churn()?;
+        let segments = scene.storage(N1).files("log", ".segment");
+        let bytes: usize = segments.iter().map(|(_, content)| content.len()).sum();
+        let host = &scene.settings.host;
+        assert!(bytes as u64 <= host.log_bytes_max + host.log.segment_bytes, "{bytes} bytes");
+    }
+    scene.finish()?;
+    assert!(scene.status(N3).host.snapshots > 0);
+    Ok(())
+}
+
+/// The followers commit without the leader's log, so the leader applies what it could lose.
+#[test]
+fn a_flush_waits_for_the_log() -> Checked {
+    let mut scene = Scene::new(3)?;
+    scene.stall(N1, Lane::Log, LONG);
+    scene.split("m")?;
+    scene.run_for(650 * MS)?;
+    scene.crash(N1, Crash::PowerFailure, 0);
+    scene.finish()
+}
+
+#[test]
+fn the_log_keeps_what_is_not_flushed() -> Checked {
+    let mut scene = Scene::with(small_log(), 0)?;
+    scene.stall(N2, Lane::Flush, LONG);
+    scene.churn()?;
+    scene.crash(N2, Crash::PowerFailure, 0);
+    scene.finish()
+}
+
+/// Node 2 has the only other copies, and node 1 must not elect node 3 without them.
+#[test]
+fn a_damaged_log_is_repaired_before_its_node_decides_an_election() -> Checked {
+    let mut scene = Scene::new(3)?;
+    scene.kill(N3);
+    scene.stall(N1, Lane::Flush, LONG);
+    (0..4).try_for_each(|_| scene.put(N1, &["a", "b", "c"]))?;
+    scene.storage(N1).rot_log(&mut Rng::new(0));
+    scene.black_out();
+    [N1, N3].into_iter().try_for_each(|node| scene.start(node))?;
+    scene.run_for(2500 * MS)?;
+    assert_eq!(scene.journal.counters.borrow().get("log: starts with lost entries"), 1);
+    assert_eq!(scene.leader(FIRST), None);
+    scene.finish()
+}
+
+#[test]
+fn a_damaged_table_stops_its_node() -> Checked {
+    let mut scene = Scene::new(1)?;
+    let keys = || (0..40).map(|number| format!("{number:02}"));
+    let scan = Step::Scan(quorate_range_placement::Span::all(), Default::default());
+    scene.run(N1, Script::put(keys()))?.unwrap();
+    scene.run_for(700 * MS)?;
+    for seed in 0..6 {
+        scene.kill(N1);
+        scene.storage(N1).rot_engine(&mut Rng::new(seed));
+        scene.start(N1)?;
+        let script = single(scan.clone());
+        let reader = scene.spawn(N1, async |client| client.run(script).await);
+        scene.join(&reader)?;
+        scene.storage(N1).restore_engine();
+    }
+    assert!(scene.journal.counters.borrow().get("stops: damaged table") > 0);
+    scene.finish()
+}

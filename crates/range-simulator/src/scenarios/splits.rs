@@ -1,0 +1,129 @@
+//! The birth of a range.
+
+use quorate_range_cluster::{Lane, Space};
+
+use super::*;
+
+/// cockroach #7600, #16749.
+#[test]
+fn requests_for_votes_wait_for_the_split() -> Checked {
+    let mut scene = Scene::new(3)?;
+    scene.stall(N2, Lane::Apply, 20 * MS);
+    scene.stall(N3, Lane::Apply, 20 * MS);
+    let right = scene.split("m")?;
+    scene.run_for(5 * MS)?;
+    assert!(!scene.knows_of_split(N2) && !scene.knows_of_split(N3));
+    scene.run_for(25 * MS)?;
+    assert_eq!(scene.leader(right), Some(N1));
+    scene.finish()
+}
+
+#[test]
+fn a_slow_follower_gets_the_right_half_from_its_own_split() -> Checked {
+    let mut scene = Scene::new(3)?;
+    scene.stall(N3, Lane::Apply, 700 * MS);
+    scene.split("m")?;
+    scene.put(N1, &["a", "x"])?;
+    scene.finish()?;
+    assert_eq!(scene.status(N3).host.snapshots, 0);
+    Ok(())
+}
+
+/// cockroach #20629. The split is applied twice, and the right half has entries in between.
+#[test]
+fn a_repeated_split_keeps_the_log_of_the_right_half() -> Checked {
+    let mut scene = Scene::new(3)?;
+    [N1, N2, N3].into_iter().for_each(|node| scene.stall(node, Lane::Flush, LONG));
+    let right = scene.split("m")?;
+    scene.put(N1, &["x"])?;
+    let term = scene.replica(N1, right).unwrap().term;
+    scene.black_out();
+    scene.start(N1)?;
+    scene.run_for(50 * MS)?;
+    let replica = scene.replica(N1, right).expect("the split needs no quorum to be applied again");
+    assert_eq!(replica.term, term);
+    scene.finish()
+}
+
+/// cockroach #31875.
+fn split_in_a_row(count: usize) -> Checked {
+    let mut settings = large_log(3);
+    settings.host.engine = quorate_engine::Config::new(1 << 20);
+    let mut scene = Scene::with(settings, 0)?;
+    for number in 0..count {
+        scene.split(format!("{number:04}"))?;
+    }
+    scene.settle()?;
+    assert_eq!(scene.total(|status| status.host.splits), 3 * count as u64);
+    assert_eq!(scene.total(|status| status.host.snapshots), 0);
+    Ok(())
+}
+
+#[test]
+fn twenty_splits_cause_no_snapshot() -> Checked {
+    split_in_a_row(20)
+}
+
+#[test]
+#[ignore = "takes minutes in a debug build"]
+fn a_thousand_splits_cause_no_snapshot() -> Checked {
+    split_in_a_row(1000)
+}
+
+#[test]
+fn a_range_splits_by_size() -> Checked {
+    let mut settings = large_log(3);
+    settings.cluster.range_bytes_max = 200;
+    let mut scene = Scene::with(settings, 0)?;
+    scene.run(N2, Script::put((0..12).map(|number| format!("{number:02}"))))?.unwrap();
+    scene
+        .run_until("three ranges hold the keys", 50, |world| world.replicas.ranges().count() > 3)?;
+    scene.finish()
+}
+
+#[test]
+fn the_right_half_elects_after_a_follower_skipped_its_split() -> Checked {
+    let mut scene = Scene::with(small_log(), 0)?;
+    scene.put(N1, &["a", "x"])?;
+    scene.kill(N3);
+    let right = scene.split("m")?;
+    scene.churn()?;
+    scene.start(N3)?;
+    scene.run_until("n3 has the left half", 1, |world| world.knows_of_split(N3))?;
+    scene.kill(N1);
+    assert!(scene.replica(N3, right).is_none());
+    scene.insist(N2, &Script::put(["y"]))?;
+    scene.finish()
+}
+
+/// Node 2 acknowledges a split, but never learns of its commit. Node 3 skips it by a snapshot. If
+/// node 2 did the same, only node 1 would have the right half's rows.
+#[test]
+fn a_follower_never_skips_a_split_that_it_acknowledged() -> Checked {
+    let mut scene = Scene::with(small_log(), 0)?;
+    scene.put(N1, &["a", "x"])?;
+    scene.kill(N3);
+    scene.churn()?;
+    // The first proposal names the new range, and the second splits.
+    let proposals = scene.status(N1).host.proposals + 2;
+    let split = scene.spawn(N1, async |client| client.node.split("m".into()).await);
+    while split.is_running() && scene.status(N1).host.proposals < proposals {
+        scene.run_for(10)?;
+    }
+    scene.cut(N1, N2, LONG);
+    scene.join(&split)?.unwrap().unwrap();
+    assert!(!scene.knows_of_split(N2));
+    scene.kill(N2);
+
+    // A full disk keeps node 3 from fetching the right half.
+    scene.start(N3)?;
+    scene.run_until("n3 has two snapshots", 1, |world| world.status(N3).host.snapshots == 2)?;
+    scene.report_space(N3, Space::Low);
+    scene.churn()?;
+    scene.kill(N1);
+    assert!(scene.knows_of_split(N3) && scene.status(N3).replicas.len() == 2);
+    scene.report_space(N3, Space::Enough);
+    scene.start(N2)?;
+    scene.insist(N2, &get("x"))?;
+    scene.finish()
+}

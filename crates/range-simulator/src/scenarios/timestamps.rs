@@ -1,0 +1,86 @@
+//! Leaders that do not know that they are deposed, and wrong clocks (pd #4884, #8836, #9157).
+
+use super::*;
+
+impl Scene {
+    /// Cuts off node 1, with its `side`. The others commit while it still believes that it leads.
+    fn depose(side: &[NodeNumber], nodes: usize) -> Checked<Self> {
+        let mut settings = large_log(nodes);
+        settings.host.election_timeout_ms = 3000;
+        let mut scene = Self::with(settings, 0)?;
+        scene.put(N1, &["a"])?;
+        scene.partition(side, LONG);
+        scene.successor(SYSTEM)?;
+        scene.put(N3, &["a"])?;
+        assert!(scene.status(N1).replicas.iter().all(|replica| replica.serves));
+        Ok(scene)
+    }
+
+    /// The checks of the history decide whether the answers are right.
+    fn ask_and_finish(mut self, node: NodeNumber) -> Checked {
+        let timestamp = self.spawn(node, async |client| client.timestamp().await);
+        let read = self.spawn(node, async |client| client.run(get("a")).await);
+        self.run_for(100 * MS)?;
+        self.heal()?;
+        self.join(&timestamp)?.unwrap().unwrap();
+        self.join(&read)?.unwrap().unwrap();
+        self.finish()
+    }
+}
+
+#[test]
+fn a_deposed_leader_serves_no_timestamp_and_no_read() -> Checked {
+    Scene::depose(&[N1], 3)?.ask_and_finish(N1)
+}
+
+#[test]
+fn one_witness_is_no_quorum_of_five() -> Checked {
+    Scene::depose(&[N1, NodeNumber(4)], 5)?.ask_and_finish(NodeNumber(4))
+}
+
+/// After its restart, node 2 knows the new term, but reaches only the old leader.
+#[test]
+fn a_witness_of_a_later_term_proves_nothing() -> Checked {
+    let mut scene = Scene::depose(&[N1], 3)?;
+    scene.kill(N2);
+    scene.network.heal();
+    scene.partition(&[N3], LONG);
+    scene.start(N2)?;
+    scene.ask_and_finish(N2)
+}
+
+#[test]
+fn a_leader_that_is_elected_again_continues_above_its_successor() -> Checked {
+    let mut scene = Scene::new(3)?;
+    for leader in [N1, N2, N1] {
+        scene.lead(SYSTEM, leader)?;
+        scene.call(N3, async |client| client.timestamp().await)?.unwrap();
+    }
+    scene.finish()
+}
+
+/// The answer to the first caller is on its way when another node gets a later timestamp.
+#[test]
+fn a_caller_joins_no_request_that_was_sent() -> Checked {
+    let mut scene = Scene::new(3)?;
+    scene.put(N2, &["a"])?;
+    scene.network.link(N1, N2).busy_until = scene.now() + 50 * MS;
+    scene.spawn(N2, async |client| client.timestamp().await);
+    scene.run_for(10 * MS)?;
+    scene.put(N3, &["a"])?;
+    scene.ask_and_finish(N2)
+}
+
+/// yugabyte #975.
+#[test]
+fn commits_keep_their_order_under_any_clock() -> Checked {
+    let mut scene = Scene::new(3)?;
+    for (leader, error_ms) in [(N2, 86_400_000), (N3, -86_400_000), (N1, i64::MAX), (N1, i64::MIN)]
+    {
+        scene.set_wall_clock(leader, error_ms);
+        scene.lead(SYSTEM, leader)?;
+        scene.put(leader, &["a"])?;
+    }
+    scene.black_out();
+    scene.finish()
+}
