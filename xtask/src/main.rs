@@ -50,6 +50,9 @@ Usage: cargo xtask COMMAND
                              the same for the explorer
   test-mutants [--check | NAME...]
                              the same for ordinary tests
+  range-mutants [--check | [--seeds N] NAME...]
+                             the same for the tests of ranges and transactions. With --seeds, first
+                             try N seeds of their simulator
   compile-mutants COMMIT     check that the variants whose files changed since COMMIT still compile
   long seeds|crash-images|fuzz [--until N]
                              continue a long run until N have passed on the present code
@@ -142,6 +145,11 @@ fn execute(name: &str, options: &[&str]) -> Option<Result<()>> {
         ("explorer-mutants", names) => mutants::run(Finder::Explorer, names),
         ("test-mutants", ["--check"]) => mutants::check(Finder::Test),
         ("test-mutants", names) => mutants::run(Finder::Test, names),
+        ("range-mutants", ["--check"]) => mutants::check(Finder::Ranges { seeds: 0 }),
+        ("range-mutants", ["--seeds", seeds, names @ ..]) => {
+            mutants::run(Finder::Ranges { seeds: seeds.parse().ok()? }, names)
+        }
+        ("range-mutants", names) => mutants::run(Finder::Ranges { seeds: 0 }, names),
         ("long", [name]) => long::run(name, None),
         ("long", [name, "--until", goal]) => long::run(name, Some(goal)),
         _ => return execute_suite(name, options),

@@ -17,6 +17,8 @@ pub(crate) enum Finder {
     Explorer,
     /// The test that the patch names, for code or effects outside of the simulator.
     Test,
+    /// This many seeds of the ranges' simulator, and then the test that the patch names.
+    Ranges { seeds: u32 },
 }
 
 /// The number of seeds in which the simulator must detect a variant, unless the patch sets another.
@@ -34,13 +36,15 @@ struct Mutant {
 }
 
 impl Finder {
-    pub(crate) const ALL: [Self; 3] = [Self::Simulator, Self::Explorer, Self::Test];
+    pub(crate) const ALL: [Self; 4] =
+        [Self::Simulator, Self::Explorer, Self::Test, Self::Ranges { seeds: 0 }];
 
     fn folder(self) -> &'static str {
         match self {
             Self::Simulator => "crates/simulator/mutants",
             Self::Explorer => "crates/simulator/explorer-mutants",
             Self::Test => "crates/server/mutants",
+            Self::Ranges { .. } => "crates/range-simulator/mutants",
         }
     }
 
@@ -50,6 +54,7 @@ impl Finder {
             Self::Simulator => "docs/internals/simulator.md",
             Self::Explorer => "docs/internals/exploration.md",
             Self::Test => "docs/internals/testing.md",
+            Self::Ranges { .. } => "docs/internals/range-simulator.md",
         }
     }
 }
@@ -60,7 +65,10 @@ fn read(finder: Finder, path: PathBuf) -> Result<Mutant> {
     let value = |name: &str| text.lines().find_map(|line| line.strip_prefix(name)).map(str::trim);
     let required =
         |name: &str| value(name).with_context(|| format!("{}: no line `{name}`", path.display()));
-    let checker = required(if matches!(finder, Finder::Test) { "Test:" } else { "Checker:" })?;
+    let checker = required(match finder {
+        Finder::Simulator | Finder::Explorer => "Checker:",
+        Finder::Test | Finder::Ranges { .. } => "Test:",
+    })?;
     let (checker, file) = (checker.to_owned(), required("+++ b/")?.to_owned());
     let arguments = match finder {
         Finder::Simulator => {
@@ -68,7 +76,7 @@ fn read(finder: Finder, path: PathBuf) -> Result<Mutant> {
             format!("--count {seeds} {}", value("Arguments:").unwrap_or_default())
         }
         Finder::Explorer => format!("explore {}", required("Explore:")?),
-        Finder::Test => required("Target:")?.to_owned(),
+        Finder::Test | Finder::Ranges { .. } => required("Target:")?.to_owned(),
     };
     let arguments = arguments.split_whitespace().map(str::to_owned).collect();
     let name = path.file_stem().unwrap_or_default().to_string_lossy().into_owned();
@@ -150,7 +158,8 @@ pub(crate) fn run(finder: Finder, names: &[&str]) -> Result<()> {
         println!("mutant {}: {} must fire", mutant.name, mutant.checker);
         let is_detected = match finder {
             Finder::Simulator | Finder::Explorer => simulate(&mutant, &folder),
-            Finder::Test => fails_its_test(&mutant, &folder)?,
+            Finder::Ranges { seeds: seeds @ 1.. } if fails_a_seed(&mutant, seeds, &folder)? => true,
+            Finder::Test | Finder::Ranges { .. } => fails_its_test(&mutant, &folder)?,
         };
         if !is_detected {
             missed.push(mutant.name);
@@ -216,6 +225,16 @@ fn simulate(mutant: &Mutant, folder: &Path) -> bool {
     run_command(simulate.args(["--expect", &mutant.checker]).envs(QUICK_BUILD)).is_ok()
 }
 
+/// Stops at the first violation. A debug build shares its work with the tests.
+fn fails_a_seed(mutant: &Mutant, seeds: u32, folder: &Path) -> Result<bool> {
+    let mut simulate = cargo(folder, &["run", "--quiet", "--package", "quorate-range-simulator"]);
+    simulate.args(["--", "--fail-fast", "--threads", "1", "--count", &seeds.to_string()]);
+    let ended = simulate.stderr(Stdio::inherit()).output().context("cannot run cargo")?;
+    let text = String::from_utf8_lossy(&ended.stdout);
+    let violation = text.lines().find(|line| line.starts_with("seed "));
+    Ok(violation.inspect(|line| println!("mutant {}: caught by {line}", mutant.name)).is_some())
+}
+
 /// A variant that does not compile fails too, so this looks for the verdict of the test.
 fn fails_its_test(mutant: &Mutant, folder: &Path) -> Result<bool> {
     let mut test = cargo(folder, &["test"]);
@@ -223,7 +242,11 @@ fn fails_its_test(mutant: &Mutant, folder: &Path) -> Result<bool> {
     let ended = test.stderr(Stdio::inherit()).output().context("cannot run cargo")?;
     let text = String::from_utf8_lossy(&ended.stdout);
     print!("{text}");
-    Ok(text.contains(&format!("test {} ... FAILED", mutant.checker)))
+    let has_failed = text.contains(&format!("test {} ... FAILED", mutant.checker));
+    if has_failed {
+        println!("mutant {}: caught by the test {}", mutant.name, mutant.checker);
+    }
+    Ok(has_failed)
 }
 
 #[cfg(test)]

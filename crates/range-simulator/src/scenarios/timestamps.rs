@@ -84,3 +84,21 @@ fn commits_keep_their_order_under_any_clock() -> Checked {
     scene.black_out();
     scene.finish()
 }
+
+/// Node 2 has an acknowledged entry, but wins its election before it learns of the commit. Its
+/// commit index stays behind while node 3 cannot write, although a witness confirms its term.
+#[test]
+fn a_new_leader_first_applies_the_entries_of_earlier_terms() -> Checked {
+    let mut scene = Scene::new(3)?;
+    scene.cut(N1, N3, LONG);
+    scene.put(N1, &["a"])?;
+    scene.kill(N1);
+    scene.crash(N3, Crash::Kill, 0);
+    let deadline = scene.now() + 5000 * MS;
+    while scene.replica(N2, FIRST).unwrap().leader != Some(N2) {
+        assert!(scene.now() < deadline);
+        scene.run_for(200)?;
+    }
+    scene.stall(N3, quorate_range_cluster::Lane::Log, LONG);
+    scene.ask_and_finish(N3)
+}
