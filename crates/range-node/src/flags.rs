@@ -213,8 +213,6 @@ fn duration(text: &str) -> Result<Duration, &'static str> {
 
 #[cfg(test)]
 mod tests {
-    use std::error::Error;
-
     use clap::Parser;
 
     use super::*;
@@ -225,7 +223,14 @@ mod tests {
         flags: StartFlags,
     }
 
-    fn check(line: &str) -> Result<(), Box<dyn Error>> {
+    #[derive(Debug, thiserror::Error)]
+    #[error(transparent)]
+    enum Refusal {
+        Syntax(#[from] clap::Error),
+        Setting(#[from] NodeError),
+    }
+
+    fn check(line: &str) -> Result<(), Refusal> {
         let words = ["start", "--data-dir=d"].into_iter().chain(line.split_whitespace());
         let Line { flags } = Line::try_parse_from(words)?;
         flags.peer_tls()?;
