@@ -6,15 +6,15 @@
 //! latest outline of a group says what its log is. The entries' bytes are only *copies*, which a
 //! start finds by their IDs in any segment.
 //!
-//! - Outlines are in the batch's directory, which is written twice. So a damaged block costs only
-//!   copies, and each group knows exactly which entries it owes.
+//! - Outlines are in the batch's directory, which is on the disk twice in the batch and once after
+//!   it. So even a lost batch costs only copies, and each group knows exactly which entries it owes.
 //! - Moving a copy out of an old segment changes no outline. So a crash cannot leave half a group.
 //! - A start reads the batches from the latest to the oldest, and indexes only live entries.
 //!
 //! # Caveats
 //!
-//! - A batch that loses both directories could hide a vote of any group, so the log does not open.
-//! - A last batch that loses a sector of each directory to zeros looks as if it was never written.
+//! - A batch that loses all three directories could hide any vote, so the log does not open.
+//! - A last batch that loses a sector of all three to zeros looks as if it was never written.
 //! - Freeing a segment takes a write. The host must react when `prepare` reports a full disk.
 
 mod directory;

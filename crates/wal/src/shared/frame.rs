@@ -1,12 +1,14 @@
-//! The layout of a batch. Head and tail are equal, and never share a block.
+//! The layout of a batch. Its *label* is on the disk three times: as head, tail and echo. No two of
+//! them share a block, and the echo lies outside the batch.
 //!
 //! ```text
-//! batch       | head | body: entries back to back | tail | zeros up to a whole block |
-//! head, tail  magic | sequence u64 | previous checksum u32 | batch offset u32 |
-//!             directory bytes u32 | body bytes u32 | directory | checksum u32
+//! write  | batch | echo | zeros up to a whole block |
+//! batch  | head | body | tail | echo of the previous batch | zeros up to a whole block |
+//! label  magic | sequence u64 | previous checksum u32 | batch offset u32 | directory bytes u32 |
+//!        body bytes u32 | previous echo bytes u32 | directory | checksum u32
 //! ```
 //!
-//! Each part begins at a sector.
+//! Each part begins at a sector. A batch overwrites the previous echo, and so carries it along.
 
 use std::ops::Range;
 
@@ -17,7 +19,7 @@ use crate::format::{BLOCK_BYTES, ChainLink, Place, as_u32};
 
 const MAGIC: [u8; 8] = *b"QRTMANY\x02";
 /// The bytes before the directory.
-const FIXED_BYTES: usize = 32;
+const FIXED_BYTES: usize = 36;
 const CHECKSUM_BYTES: usize = 4;
 
 /// Where the parts of a batch are. All offsets are in the segment.
@@ -27,14 +29,16 @@ pub(super) struct Frame {
     pub(super) start: usize,
     pub(super) directory_bytes: usize,
     pub(super) body_bytes: usize,
+    /// The length of the previous batch's echo; 0 in the first batch of a segment.
+    pub(super) carried_bytes: usize,
 }
 
-/// A batch with an intact head or tail.
+/// A batch with an intact label.
 #[derive(Clone, Copy)]
 pub(super) struct Batch<'a> {
     pub(super) frame: Frame,
-    /// That head or tail.
-    pub(super) copy: &'a [u8],
+    /// That label, without the zeros that fill its last sector.
+    pub(super) label: &'a [u8],
     /// The link of the batch after it.
     pub(super) next: ChainLink,
 }
@@ -55,41 +59,68 @@ impl Frame {
         start..start + self.head().len()
     }
 
-    pub(super) fn end(&self) -> usize {
-        self.tail().end.next_multiple_of(BLOCK_BYTES)
+    /// Where the echo of the previous batch is.
+    pub(super) fn carried(&self) -> Range<usize> {
+        let start = self.tail().end.next_multiple_of(SECTOR_BYTES);
+        start..start + self.carried_bytes
     }
 
-    /// Returns the bytes of the batch, and the link of the batch after it.
-    pub(super) fn encode(
-        &self,
-        place: &Place,
-        directory: &[u8],
-        body: &[u8],
-    ) -> (Vec<u8>, ChainLink) {
+    /// Where the next batch begins.
+    pub(super) fn end(&self) -> usize {
+        self.carried().end.next_multiple_of(BLOCK_BYTES)
+    }
+
+    /// Where the echo is while the batch is the last of its segment.
+    pub(super) fn echo(&self) -> Range<usize> {
+        self.end()..self.end() + self.head().len()
+    }
+
+    /// Where the write of the batch and its echo ends.
+    pub(super) fn write_end(&self) -> usize {
+        self.echo().end.next_multiple_of(BLOCK_BYTES)
+    }
+
+    /// Returns the label of the batch, and the link of the batch after it.
+    pub(super) fn label(&self, place: &Place, directory: &[u8]) -> (Vec<u8>, ChainLink) {
         let ChainLink { sequence, previous } = self.link;
-        let mut copy = [&MAGIC[..], &sequence.to_le_bytes(), &previous.to_le_bytes()].concat();
-        for number in [self.start, self.directory_bytes, self.body_bytes] {
-            copy.extend_from_slice(&as_u32(number).to_le_bytes());
+        let mut label = [&MAGIC[..], &sequence.to_le_bytes(), &previous.to_le_bytes()].concat();
+        for number in [self.start, self.directory_bytes, self.body_bytes, self.carried_bytes] {
+            label.extend_from_slice(&as_u32(number).to_le_bytes());
         }
-        copy.extend_from_slice(directory);
-        let next = self.next_link(place, &copy);
-        copy.extend_from_slice(&next.previous.to_le_bytes());
-        let mut out = vec![0; self.end() - self.start];
-        for (part, bytes) in [(self.head(), &copy[..]), (self.body(), body), (self.tail(), &copy)] {
+        label.extend_from_slice(directory);
+        let next = self.next_link(place, &label);
+        label.extend_from_slice(&next.previous.to_le_bytes());
+        (label, next)
+    }
+
+    /// Returns the bytes of the batch and its echo.
+    pub(super) fn encode(&self, label: &[u8], body: &[u8], carried: &[u8]) -> Vec<u8> {
+        let mut out = vec![0; self.write_end() - self.start];
+        for (part, bytes) in [
+            (self.head(), label),
+            (self.body(), body),
+            (self.tail(), label),
+            (self.carried(), carried),
+            (self.echo(), label),
+        ] {
             out[part.start - self.start..part.end - self.start].copy_from_slice(bytes);
         }
-        (out, next)
+        out
     }
 
-    /// The frame that a head or tail at `at` claims, if it fits there. Verifies no checksum.
+    /// The frame that a label at `at` claims, if both fit into the segment. Verifies no checksum.
     pub(super) fn claimed(segment: &[u8], at: usize) -> Option<Self> {
         let mut input = Decoder::new(segment.get(at..)?.strip_prefix(&MAGIC)?);
         let link = ChainLink { sequence: input.u64().ok()?, previous: input.u32().ok()? };
         let mut length = || input.count().ok().filter(|&count| count <= segment.len());
-        let frame =
-            Self { link, start: length()?, directory_bytes: length()?, body_bytes: length()? };
-        let is_in_place = at == frame.start || at == frame.tail().start;
-        (is_in_place && frame.end() <= segment.len()).then_some(frame)
+        let frame = Self {
+            link,
+            start: length()?,
+            directory_bytes: length()?,
+            body_bytes: length()?,
+            carried_bytes: length()?,
+        };
+        (frame.end().max(at + frame.head().len()) <= segment.len()).then_some(frame)
     }
 
     fn next_link(&self, place: &Place, checked: &[u8]) -> ChainLink {
@@ -99,16 +130,16 @@ impl Frame {
 }
 
 impl<'a> Batch<'a> {
-    /// Parses the head or tail at `at`. `None` if it is damaged or belongs elsewhere.
+    /// Parses the label at `at`. `None` if it is damaged or belongs to another segment.
     pub(super) fn parse(segment: &'a [u8], at: usize, place: &Place) -> Option<Self> {
         let frame = Frame::claimed(segment, at)?;
-        let copy = &segment[at..][..frame.head().len()];
-        let (checked, checksum) = copy.split_last_chunk()?;
+        let label = &segment[at..][..frame.head().len()];
+        let (checked, checksum) = label.split_last_chunk()?;
         let next = frame.next_link(place, checked);
-        (next.previous == u32::from_le_bytes(*checksum)).then_some(Self { frame, copy, next })
+        (next.previous == u32::from_le_bytes(*checksum)).then_some(Self { frame, label, next })
     }
 
     pub(super) fn directory(&self) -> &'a [u8] {
-        &self.copy[FIXED_BYTES..][..self.frame.directory_bytes]
+        &self.label[FIXED_BYTES..][..self.frame.directory_bytes]
     }
 }

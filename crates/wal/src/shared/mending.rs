@@ -27,7 +27,7 @@ pub struct SegmentInspection {
     pub restored: Vec<Repair>,
     /// The groups with damaged entries. Only `damaged` and `unusable_through` are set.
     pub groups: BTreeMap<GroupId, Inspection>,
-    /// Whether a start would refuse the segment. The next `append` or `prepare` frees it.
+    /// Whether a start might refuse the segment. The next `append` or `prepare` frees it.
     pub is_lost: bool,
 }
 
@@ -49,6 +49,7 @@ impl SharedReader {
     pub fn inspect_all(&self, segment: u32) -> Result<SegmentInspection, WalError> {
         self.check_usable()?;
         let _files = self.use_files();
+        let is_continued = segment < *self.segments().end();
         // Taken first, so that all of these were durable before the segment is read.
         let Some(fill) = self.state().segments.get(&segment).copied() else {
             return Ok(SegmentInspection::default());
@@ -72,7 +73,9 @@ impl SharedReader {
             }
         }
         let (path, end) = (self.files.path(segment), fill.end as usize);
-        let scan = Scan::new(&bytes, end, &Place { identity: self.identity, segment }, &path);
+        // No patch may touch the last echo of the log: the writer may overwrite it at any time.
+        let limit = if is_continued { usize::MAX } else { end };
+        let scan = Scan::new(&bytes, limit, &Place { identity: self.identity, segment }, &path);
         let Some(scan) = scan.ok().filter(|scan| scan.end() == end) else {
             self.lose(segment);
             return Ok(SegmentInspection { is_lost: true, ..found });

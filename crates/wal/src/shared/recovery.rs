@@ -14,7 +14,7 @@ use super::frame::Batch;
 use super::reader::State;
 use super::salvage::Salvage;
 use super::scan::{Patch, Scan, corrupt, read_whole};
-use super::segments::{Fill, Tip};
+use super::segments::{Fill, Tip, mark_continued};
 use crate::config::Identity;
 use crate::error::{Damage, WalError};
 use crate::file_names::segment_path;
@@ -126,10 +126,8 @@ impl Replay<'_> {
         if is_last && (is_continued || scan.hides_batch()) {
             return Err(WalError::EndUnknown { directory: self.directory.into() });
         }
-        if is_last && scan.dirty_end() > end {
-            // Part of a torn batch could otherwise complete a later one.
-            self.patches
-                .push((number, Patch { offset: end, bytes: vec![0; scan.dirty_end() - end] }));
+        if is_last {
+            self.patches.extend(scan.erasure().map(|patch| (number, patch)));
         }
         if !is_last && !is_continued {
             self.unclosed.push(place);
@@ -147,7 +145,7 @@ impl Replay<'_> {
         }
         let segment =
             OpenSegment { place, file, bytes: as_u32(scan.bytes.len()), end: as_u32(end) };
-        let tip = Tip { segment, link };
+        let tip = Tip { segment, link, echo: scan.last().label.to_vec() };
         self.segments.insert(number, tip.fill());
         Ok(tip)
     }
@@ -195,11 +193,7 @@ impl Replay<'_> {
         // segments that it frees are removed.
         self.disk.sync_directory(self.directory)?;
         for place in &self.unclosed {
-            marks::close(
-                &*self.open(place.segment)?,
-                place,
-                self.segments[&place.segment].end as usize,
-            )?;
+            mark_continued(&*self.open(place.segment)?, place)?;
         }
         let mut freed = files.iter().filter(|segment| !self.segments.contains_key(segment));
         freed.try_for_each(|&segment| self.disk.remove(&segment_path(self.directory, segment)))

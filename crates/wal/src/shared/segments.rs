@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use quorate_disk::{Disk, DiskError};
+use quorate_disk::{Disk, DiskError, File};
 
 use super::FORMAT_VERSION;
 use super::frame::Frame;
@@ -30,6 +30,8 @@ pub(super) struct Segments {
 pub(super) struct Tip {
     pub(super) segment: OpenSegment,
     pub(super) link: ChainLink,
+    /// The label of the last batch, which the next batch in this segment carries.
+    pub(super) echo: Vec<u8>,
 }
 
 /// The encoded parts of a batch.
@@ -65,14 +67,15 @@ impl Segments {
 
     /// Durably writes a batch, in a new segment if it does not fit.
     pub(super) fn write(&mut self, tip: &mut Tip, content: Content<'_>) -> Result<Frame, WalError> {
-        let Tip { segment, link } = tip;
-        let frame = content.frame(*link, segment.end as usize);
-        if frame.end() > segment.bytes as usize {
+        let Tip { segment, link, echo } = tip;
+        let frame = content.frame(*link, segment.end as usize, echo.len());
+        if frame.write_end() > segment.bytes as usize {
             return self.write_to_next(tip, content);
         }
-        let (bytes, next) = frame.encode(&segment.place, content.directory, content.body);
+        let (label, next) = frame.label(&segment.place, content.directory);
+        let bytes = frame.encode(&label, content.body, echo);
         segment.file.write_durable_at(u64::from(segment.end), &bytes)?;
-        (segment.end, *link) = (as_u32(frame.end()), next);
+        (segment.end, *link, *echo) = (as_u32(frame.end()), next, label);
         Ok(frame)
     }
 
@@ -85,7 +88,7 @@ impl Segments {
         let place = Place { segment: tip.segment.place.segment + 1, ..tip.segment.place };
         let (next, frame) = self.begin(place, tip.link, content)?;
         let full = std::mem::replace(tip, next).segment;
-        marks::close(&*full.file, &full.place, full.end as usize)?;
+        mark_continued(&*full.file, &full.place)?;
         Ok(frame)
     }
 
@@ -96,17 +99,18 @@ impl Segments {
         link: ChainLink,
         content: Content<'_>,
     ) -> Result<(Tip, Frame), WalError> {
-        let frame = content.frame(link, SEGMENT_HEADER_BYTES);
-        check_record(frame.end(), BATCH_BYTES_MAX)?;
+        let frame = content.frame(link, SEGMENT_HEADER_BYTES, 0);
+        check_record(frame.write_end(), BATCH_BYTES_MAX)?;
         let end = as_u32(frame.end());
-        let spare = self.spares.take(place.segment, end)?;
+        let spare = self.spares.take(place.segment, as_u32(frame.write_end()))?;
         let header = SegmentHeader { place, segment_bytes: u64::from(spare.bytes) };
-        let (batch, link) = frame.encode(&place, content.directory, content.body);
+        let (echo, link) = frame.label(&place, content.directory);
+        let batch = frame.encode(&echo, content.body, &[]);
         spare.file.write_durable_at(0, &[header.encode_as(FORMAT_VERSION), batch].concat())?;
         self.disk.rename(&spare.path, &segment_path(&self.directory, place.segment))?;
         self.disk.sync_directory(&self.directory)?;
         let segment = OpenSegment { place, file: spare.file, bytes: spare.bytes, end };
-        Ok((Tip { segment, link }, frame))
+        Ok((Tip { segment, link, echo }, frame))
     }
 
     /// Removes or recycles the file of a freed segment. A crash may undo this, which is harmless:
@@ -138,7 +142,19 @@ impl Tip {
 }
 
 impl Content<'_> {
-    fn frame(self, link: ChainLink, start: usize) -> Frame {
-        Frame { link, start, directory_bytes: self.directory.len(), body_bytes: self.body.len() }
+    fn frame(self, link: ChainLink, start: usize, carried_bytes: usize) -> Frame {
+        Frame {
+            link,
+            start,
+            directory_bytes: self.directory.len(),
+            body_bytes: self.body.len(),
+            carried_bytes,
+        }
     }
+}
+
+/// Durably marks a segment as continued. Its last echo stays, because no batch carries it.
+pub(super) fn mark_continued(file: &dyn File, place: &Place) -> Result<(), DiskError> {
+    // With an end beyond the file, `close` erases nothing.
+    marks::close(file, place, usize::MAX)
 }

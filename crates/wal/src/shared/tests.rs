@@ -84,7 +84,9 @@ fn fuzz_shared_directories() {
             Frame { directory_bytes: input.len(), body_bytes: body.len(), ..scan.last().frame };
         let disk = disk.fork();
         let file = disk.open(Path::new(SEGMENT), OpenOptions::ReadWrite).unwrap();
-        file.write_durable_at(frame.start as u64, &frame.encode(&PLACE, input, &body).0).unwrap();
+        let carried = &bytes[scan.last().frame.carried()];
+        let batch = frame.encode(&frame.label(&PLACE, input).0, &body, carried);
+        file.write_durable_at(frame.start as u64, &batch).unwrap();
         let Ok(Opened { mut log, groups, .. }) = open(&disk) else { return false };
         let settle: Vec<_> = groups.into_keys().map(|group| GroupWrite::Settle { group }).collect();
         log.append(&settle).is_ok()
@@ -103,7 +105,9 @@ fn fuzz_shared_frames() {
         }
         let scan = Scan::new(&bytes, usize::MAX, &PLACE, Path::new(SEGMENT));
         scan.is_ok_and(|scan| {
-            assert!(scan.patches().iter().all(|it| intact[it.offset..].starts_with(&it.bytes)));
+            // If the last batch is lost, an earlier echo takes its place.
+            let mut patches = scan.patches().into_iter().filter(|it| it.offset < scan.end());
+            assert!(patches.all(|it| intact[it.offset..].starts_with(&it.bytes)));
             !scan.hides_batch()
         })
     });

@@ -2,6 +2,8 @@
 
 /// Damage at a start and during use, and the debts that it causes.
 mod damage;
+/// Batches that are lost whole, and writes that tear an echo.
+mod holes;
 /// Refused writes, foreign logs, full disks, and the cost of many groups.
 mod limits;
 /// Random writes compared with a model, with a failure at every step.

@@ -62,8 +62,11 @@ fn a_lost_sector_or_block_costs_only_the_entries_in_it() {
                     assert_eq!(remains.entries, entries(*group, last + 1..=6));
                     assert_eq!(problem.is_none(), (number, fill) == (2, 0), "a doubtful end");
                 }
-                let after_batches = &content(&disk, &segment(2))[2 * SECOND_BATCH..];
-                assert!(*after_batches == [0; 2 * SECOND_BATCH], "the start erases stray bytes");
+                let after_batches = &content(&disk, &segment(2))[2 * SECOND_BATCH + 512..];
+                assert!(
+                    *after_batches == [0; 2 * SECOND_BATCH - 512],
+                    "the start erases stray bytes"
+                );
                 disk.crash();
                 let again = open(&disk).unwrap();
                 assert!(again.groups == groups && again.problem.is_none(), "byte {at}");
@@ -87,15 +90,15 @@ fn damage_that_hides_a_promise_stops_the_start_and_changes_nothing() {
         assert!(error.contains(text) && files() == before, "{error}");
     };
     let wipe = |number, at, fill| {
-        move |disk: &MemoryDisk| overwrite(disk, &segment(number), at, &[fill; 8192])
+        move |disk: &MemoryDisk| overwrite(disk, &segment(number), at, &[fill; 16_384])
     };
     refuses(&wipe(1, 0, 0), "both copies of the segment's header");
     refuses(&wipe(1, SECOND_BATCH, 0), "unreadable batch");
-    refuses(&wipe(1, 57_344, 0), "unreadable batch");
+    refuses(&wipe(1, 49_152, 0), "unreadable batch");
     refuses(&wipe(2, SECOND_BATCH, 0xa5), "vote and last entry are unknown");
     let flip =
         |disk: &MemoryDisk, at| disk.flip_bit(&segment(2), SECOND_BATCH as u64 + at, 0).unwrap();
-    refuses(&|disk| [40, 4136].into_iter().for_each(|at| flip(disk, at)), "are unknown");
+    refuses(&|disk| [40, 4136, 8232].into_iter().for_each(|at| flip(disk, at)), "are unknown");
     refuses(&|disk| disk.remove(&segment(1)).unwrap(), "the file is missing");
     refuses(&|disk| disk.remove(&segment(2)).unwrap(), "are unknown");
 }

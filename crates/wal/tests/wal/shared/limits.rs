@@ -33,7 +33,7 @@ fn idle_groups_neither_pin_segments_nor_are_restated_all_the_time() {
         log.append(&[put(A, index..=index), compact(A, index)]).unwrap();
         assert!(log.bytes() <= 9 * config().segment_bytes);
     }
-    assert!(*log.reader().segments().end() < 35);
+    assert!(*log.reader().segments().end() < 42);
     disk.crash();
     assert_eq!(open(&disk).unwrap().groups.len(), 400);
 }
