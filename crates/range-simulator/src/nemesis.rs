@@ -19,6 +19,8 @@ enum Fault {
     Kill,
     PowerFailure,
     PowerFailureInWrite,
+    /// A node returns, and fails again while it starts or catches up.
+    PowerFailureInRecovery,
     Blackout,
     LowSpace,
     NoSpace,
@@ -32,7 +34,7 @@ enum Fault {
 }
 
 impl Fault {
-    const ALL: [Self; 20] = [
+    const ALL: [Self; 21] = [
         Self::Weather,
         Self::Partition,
         Self::OneWayCut,
@@ -43,6 +45,7 @@ impl Fault {
         Self::Kill,
         Self::PowerFailure,
         Self::PowerFailureInWrite,
+        Self::PowerFailureInRecovery,
         Self::Blackout,
         Self::LowSpace,
         Self::NoSpace,
@@ -136,6 +139,10 @@ impl Nemesis {
             Fault::PowerFailure => world.crash(node, Crash::PowerFailure, time),
             Fault::PowerFailureInWrite => {
                 world.storage(node).disk.cut_power_after(rng.spread(64) - 1)
+            }
+            Fault::PowerFailureInRecovery => {
+                world.crash(node, Crash::Kill, time);
+                world.storage(node).disk.cut_power_after(rng.below(120));
             }
             Fault::Blackout if rng.chance(500) => {
                 nodes.iter().for_each(|&it| world.storage(it).disk.cut_power_after(rng.below(2)));

@@ -51,12 +51,12 @@ fn run(world: &mut World, mut rng: Rng) -> Checked {
         world.run_for(client_due.min(fault_due) - world.now())?;
         if client_due <= fault_due {
             client_due += workload.start_client(world);
+            // A fault in an idle cluster tests little, so one that is near joins this burst.
+            if fault_due < client_due && rng.chance(700) {
+                fault_due = world.now() + rng.below(4 * MS);
+            }
         } else {
             fault_due += nemesis.strike(world, &mut workload);
-            // A fault in an idle cluster tests little, so most come with a burst of clients.
-            if rng.chance(700) {
-                client_due = client_due.min(world.now() + rng.below(5 * MS));
-            }
         }
     }
     world.heal()?;
@@ -80,6 +80,8 @@ fn settings(rng: &mut Rng) -> Settings {
     host.log.segment_bytes *= rng.pick(&[1, 2, 4, 16]);
     host.log_bytes_min = 2 * host.log.segment_bytes;
     host.log_bytes_max = host.log_bytes_min * rng.pick(&[2, 4]);
+    // A deposed leader lingers for about this long.
+    host.election_timeout_ms = rng.pick(&[400, 1000, 1000, 2500]);
     host.flush_interval_ms = rng.pick(&[100, 500, 2000]);
     host.backlog_bytes_max = rng.pick(&[1 << 10, 64 << 10, 64 << 10]);
     cluster.range_bytes_max = rng.pick(&[1 << 10, 4 << 10, 1 << 20, 1 << 20]);

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use quorate_range_placement::{Span, Timestamp};
-use quorate_range_txn::{Existing, Isolation, LockMode, ScanOptions, Wait};
+use quorate_range_txn::{Existing, Filter, Isolation, LockMode, ScanOptions, Wait};
 
 use crate::world::Micros;
 
@@ -25,6 +25,7 @@ pub(crate) enum Step {
     DrainCursor,
     Lock(Bytes, LockMode, Wait),
     LockForWrite(Bytes, LockMode),
+    LockMatching(Bytes, LockMode, Filter),
     Write(Write, Bytes),
     WriteBlind(Write, Bytes),
     WriteSorted(Vec<Bytes>, Existing),

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use quorate_range_placement::{Span, Timestamp};
 use quorate_range_txn::{
-    Cursor, Error, Existing, Isolation, LockMode, Locked, Row, Savepoint, ScanOptions, Transaction,
-    Wait,
+    Cursor, Error, Existing, Filter, Isolation, LockMode, Locked, Row, Savepoint, ScanOptions,
+    Transaction, Wait,
 };
 
 use super::{Client, Failure, Script, Step, VALUE_MARK, Write};
@@ -131,6 +131,7 @@ impl<'a> Session<'a> {
             Step::DrainCursor => self.drain_cursor().await?,
             Step::Lock(key, mode, wait) => self.lock(key, mode, wait).await?,
             Step::LockForWrite(key, mode) => self.lock_for_write(key, mode).await?,
+            Step::LockMatching(key, mode, filter) => self.lock_matching(key, mode, filter).await?,
             Step::Write(write, key) => self.write(write, key).await?,
             Step::WriteBlind(write, key) => self.write_blind(write, key).await?,
             Step::WriteSorted(keys, existing) => self.write_sorted(keys, existing).await?,
@@ -238,6 +239,27 @@ impl<'a> Session<'a> {
             self.record(read.clone());
         }
         self.hold(key, mode, read);
+        Ok(())
+    }
+
+    async fn lock_matching(
+        &mut self,
+        key: Bytes,
+        mode: LockMode,
+        filter: Filter,
+    ) -> Result<(), Error> {
+        self.touched.insert(key.clone());
+        let row = self.transaction.lock_matching(key.clone(), mode, &filter).await?;
+        // A row that fails the filter may be outdated too, if it stays locked for the commit to check.
+        let (is_locked, is_absent) = (row.is_some(), row.is_none() && filter == Filter::All);
+        let mut read = self.read_of_key(Sight::Latest, &key, row);
+        read.options.filter = filter;
+        if is_absent || !self.savepoints.is_empty() {
+            self.record(read.clone());
+        }
+        if is_locked {
+            self.hold(key, mode, read);
+        }
         Ok(())
     }
 

@@ -28,6 +28,8 @@ enum Shape {
     Bulk,
     /// Undoes steps that may have become intents.
     Undo,
+    /// Reads a row that its own statement has written.
+    Statement,
     Arbitrary,
 }
 
@@ -50,8 +52,9 @@ pub(crate) struct Workload {
 
 impl Workload {
     pub(crate) fn new(mut rng: Rng) -> Self {
-        use Shape::{Arbitrary, Bulk, Guarded, Put, Skew, Undo, Update};
-        let mut shapes = rng.subset(&[Put, Put, Update, Skew, Skew, Guarded, Bulk, Undo], 500);
+        use Shape::{Arbitrary, Bulk, Guarded, Put, Skew, Statement, Undo, Update};
+        let mut shapes =
+            rng.subset(&[Put, Put, Update, Skew, Skew, Guarded, Bulk, Undo, Statement], 500);
         shapes.push(rng.pick(&[Arbitrary, Arbitrary, Put]));
         let levels = [Isolation::ReadCommitted, Isolation::RepeatableRead, Isolation::Serializable];
         Self {
@@ -123,6 +126,12 @@ impl Workload {
                 [first, [Step::Flush, Step::RollbackToSavepoint, self.any_step(), self.read()]]
                     .concat()
             }
+            Shape::Statement => {
+                let key = self.key();
+                let (write, read) = (Step::Write(Write::Put, key.clone()), Step::Get(key));
+                let between = if self.rng.chance(500) { Step::Flush } else { self.any_step() };
+                vec![Step::BeginStatement, write, between, read, Step::BeginStatement, self.read()]
+            }
             Shape::Arbitrary => {
                 let steps = (0..=self.rng.below(10)).map(|_| self.any_step());
                 steps.chain([Step::DrainCursor]).collect()
@@ -180,6 +189,7 @@ impl Workload {
         let waits = [Wait::Block, Wait::Block, Wait::NoWait, Wait::SkipLocked, Wait::TimeoutMs(30)];
         match self.rng.below(6) {
             0 => Step::LockForWrite(self.key(), LockMode::Update),
+            1 => Step::LockMatching(self.key(), LockMode::NoKeyUpdate, self.filter()),
             _ => Step::Lock(self.key(), self.rng.pick(&LockMode::ALL), self.rng.pick(&waits)),
         }
     }
@@ -197,12 +207,12 @@ impl Workload {
         ScanOptions {
             direction: self.rng.pick(&[Direction::Forward, Direction::Backward]),
             limit: self.rng.chance(250).then(|| self.rng.below(4) as usize),
-            filter: if self.rng.chance(200) {
-                Filter::ValuePrefix("0".into())
-            } else {
-                Filter::All
-            },
+            filter: self.filter(),
         }
+    }
+
+    fn filter(&mut self) -> Filter {
+        if self.rng.chance(300) { Filter::ValuePrefix("0".into()) } else { Filter::All }
     }
 
     fn span(&mut self) -> Span {
