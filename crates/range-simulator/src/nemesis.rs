@@ -7,10 +7,15 @@ use crate::clients::Workload;
 use crate::rng::Rng;
 use crate::world::{Crash, MS, Micros, Weather, World};
 
+/// Long enough for a failover, and some transactions after it.
+const DEPOSITION: Micros = 1500 * MS;
+
 #[derive(Clone, Copy, Debug)]
 enum Fault {
     Weather,
     Partition,
+    /// Cuts off a leader until another has had time to serve.
+    Deposition,
     OneWayCut,
     CutLink,
     SlowLink,
@@ -34,9 +39,10 @@ enum Fault {
 }
 
 impl Fault {
-    const ALL: [Self; 21] = [
+    const ALL: [Self; 22] = [
         Self::Weather,
         Self::Partition,
+        Self::Deposition,
         Self::OneWayCut,
         Self::CutLink,
         Self::SlowLink,
@@ -75,14 +81,14 @@ impl Nemesis {
     pub(crate) fn new(mut rng: Rng, world: &World) -> Self {
         let share = rng.pick(&[100, 250, 500]);
         let mut faults = rng.subset(&Fault::ALL, share);
-        faults.extend(rng.subset(&[Fault::Partition, Fault::Stall, Fault::Transfer], 300));
+        faults.extend(rng.subset(&[Fault::Deposition, Fault::Stall, Fault::Transfer], 300));
         faults.push(Fault::Split);
         let nodes = world.nodes();
         // A single node has no copy to repair its log from.
         faults.retain(|fault| nodes.len() > 1 || !matches!(fault, Fault::LogRot));
         world.journal.note(format_args!("{} nodes, with the faults {faults:?}", nodes.len()));
         let rotting = rng.pick(&nodes[..nodes.len().min(3)]);
-        let gap_ms_max = rng.pick(&[400, 800, 1500]);
+        let gap_ms_max = rng.pick(&[400, 1000, 2500]);
         Self { rng, faults, gap_ms_max, rotting, victim: rotting, ailing: Vec::new() }
     }
 
@@ -98,15 +104,25 @@ impl Nemesis {
         let fault = self.rng.pick(&self.faults);
         self.victim = match (fault, self.rng.below(3)) {
             (Fault::LogRot | Fault::EngineRot, _) => self.rotting,
+            (Fault::Deposition, 0) => world.leader(RangeId::SYSTEM).unwrap_or(self.victim),
+            (Fault::Deposition, _) | (_, 1) => {
+                world.leader(self.range(world)).unwrap_or(self.victim)
+            }
             (_, 0) => self.victim,
-            (_, 1) => world.leader(self.range(world)).unwrap_or(self.victim),
             _ => self.rng.pick(&world.nodes()),
         };
         let time_max = self.rng.pick(&[20, 300, 1500, 1500, 5000]) * MS;
-        let time = self.rng.below(time_max);
+        let time = match fault {
+            Fault::Deposition => DEPOSITION,
+            _ => self.rng.below(time_max),
+        };
         world.journal.note(format_args!("fault {fault:?} at n{}, {} ms", self.victim, time / MS));
         world.journal.count(format_args!("faults: {fault:?}"), 1);
         self.cause(fault, time, world, workload);
+        // Another fault would usually keep the majority from serving.
+        if matches!(fault, Fault::Deposition) {
+            return time;
+        }
         let gap_ms_max = if self.rng.chance(300) { 20 } else { self.gap_ms_max };
         self.rng.below(gap_ms_max * MS)
     }
@@ -120,7 +136,10 @@ impl Nemesis {
                 let [lost, repeated, reordered] = [(); 3].map(|()| rng.pick(&[0, 20, 200]));
                 world.network.weather = Weather { lost, repeated, reordered, until };
             }
-            Fault::Partition => world.partition(&[node, rng.pick(&[node, other])], time),
+            Fault::Partition | Fault::Deposition => {
+                let companion = if nodes.len() > 3 { other } else { node };
+                world.partition(&[node, companion], time);
+            }
             Fault::OneWayCut => {
                 let is_deaf = rng.chance(500);
                 for peer in rng.subset(&nodes, 700) {

@@ -82,6 +82,7 @@ fn settings(rng: &mut Rng) -> Settings {
     host.log_bytes_max = host.log_bytes_min * rng.pick(&[2, 4]);
     // A deposed leader lingers for about this long.
     host.election_timeout_ms = rng.pick(&[400, 1000, 1000, 2500]);
+    host.flush_bytes = rng.pick(&[2 << 10, 8 << 10, 32 << 10]);
     host.flush_interval_ms = rng.pick(&[100, 500, 2000]);
     host.backlog_bytes_max = rng.pick(&[1 << 10, 64 << 10, 64 << 10]);
     cluster.range_bytes_max = rng.pick(&[1 << 10, 4 << 10, 1 << 20, 1 << 20]);

@@ -21,7 +21,7 @@ enum Shape {
     Put,
     /// Locks rows in any order, which causes deadlocks, and changes them.
     Update,
-    /// Reads some rows and writes another, which invites write skew.
+    /// Reads some rows and writes others, which invites write skew.
     Skew,
     /// Locks one row and writes another, as a foreign key does.
     Guarded,
@@ -118,13 +118,20 @@ impl Workload {
         let steps = match self.rng.pick(&self.shapes) {
             Shape::Put => Script::put(self.keys(2)).steps,
             Shape::Update => (0..self.rng.spread(3)).flat_map(|_| self.update()).collect(),
-            Shape::Skew => vec![self.read(), self.write()],
+            Shape::Skew => {
+                let (read, count) = (self.read(), self.rng.pick(&[1, 1, 3]));
+                [read].into_iter().chain((0..count).map(|_| self.write())).collect()
+            }
             Shape::Guarded => vec![self.lock(), self.think(), self.write()],
-            Shape::Bulk => vec![self.bulk(), self.think(), self.read()],
+            Shape::Bulk => vec![self.bulk(), Step::Flush, self.think(), self.read()],
             Shape::Undo => {
-                let first = [self.write(), Step::Savepoint, self.write(), self.any_step()];
-                [first, [Step::Flush, Step::RollbackToSavepoint, self.any_step(), self.read()]]
-                    .concat()
+                let mut steps = vec![self.write(), Step::Savepoint, self.write(), self.any_step()];
+                steps.extend([Step::Flush, Step::RollbackToSavepoint]);
+                // Otherwise the commit races with the removal of those intents.
+                if self.rng.chance(500) {
+                    steps.extend([self.any_step(), self.read()]);
+                }
+                steps
             }
             Shape::Statement => {
                 let key = self.key();

@@ -38,6 +38,24 @@ fn the_log_keeps_its_budget_and_the_node_gets_snapshots() -> Checked {
     Ok(())
 }
 
+#[test]
+fn a_start_completes_a_snapshot_that_is_partly_flushed() -> Checked {
+    let mut scene = Scene::with(small_log(), 0)?;
+    scene.kill(N3);
+    scene.churn()?;
+    scene.settings.host.flush_bytes = 512;
+    scene.start(N3)?;
+    let is_replacing = |world: &World| world.node(N3).unwrap().states().view(FIRST).is_none();
+    scene.run_until("n3 copies the snapshot", 1, is_replacing)?;
+    let flushes = scene.status(N3).host.flushes;
+    scene.run_until("n3 flushes a part", 1, |world| world.status(N3).host.flushes > flushes)?;
+    assert!(is_replacing(&scene));
+    scene.crash(N3, Crash::PowerFailure, 0);
+    scene.start(N3)?;
+    assert!(!is_replacing(&scene));
+    scene.finish()
+}
+
 /// The followers commit without the leader's log, so the leader applies what it could lose.
 #[test]
 fn a_flush_waits_for_the_log() -> Checked {

@@ -21,9 +21,15 @@ fn requests_for_votes_wait_for_the_split() -> Checked {
 #[test]
 fn a_slow_follower_gets_the_right_half_from_its_own_split() -> Checked {
     let mut scene = Scene::new(3)?;
-    scene.stall(N3, Lane::Apply, 700 * MS);
-    scene.split("m")?;
+    scene.kill(N3);
+    let right = scene.split("m")?;
+    scene.lead(right, N2)?;
     scene.put(N1, &["a", "x"])?;
+    // Node 3 hears from the right half long before it gets the left half's entries.
+    scene.cut(N1, N3, LONG);
+    scene.start(N3)?;
+    scene.run_for(800 * MS)?;
+    assert!(!scene.knows_of_split(N3));
     scene.finish()?;
     assert_eq!(scene.status(N3).host.snapshots, 0);
     Ok(())
