@@ -157,7 +157,7 @@ impl Nemesis {
             Fault::Kill => world.crash(node, Crash::Kill, time),
             Fault::PowerFailure => world.crash(node, Crash::PowerFailure, time),
             Fault::PowerFailureInWrite => {
-                world.storage(node).disk.cut_power_after(rng.spread(64) - 1)
+                world.storage(node).disk.cut_power_after(rng.spread(64) - 1);
             }
             Fault::PowerFailureInRecovery => {
                 world.crash(node, Crash::Kill, time);
@@ -181,7 +181,7 @@ impl Nemesis {
             }
             Fault::Transfer => world.transfer(range, other),
             Fault::HandOver => {
-                drop(world.spawn(node, async |client| client.node.hand_over().await))
+                drop(world.spawn(node, async |client| client.node.hand_over().await));
             }
             Fault::Split => {
                 let key = workload.key();

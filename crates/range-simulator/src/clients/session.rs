@@ -150,7 +150,7 @@ impl<'a> Session<'a> {
                 self.set_statement(None);
             }
             Step::Savepoint => {
-                self.savepoints.push((self.transaction.savepoint()?, self.position()))
+                self.savepoints.push((self.transaction.savepoint()?, self.position()));
             }
             Step::Release => drop(self.savepoints.pop()),
             Step::RollbackToSavepoint => self.rollback_to(self.savepoints.last().cloned()),
