@@ -12,7 +12,10 @@ pub(crate) fn run(name: &str, options: &[&str]) -> Result<()> {
     let changed = output("git", &["status", "--porcelain", "--untracked-files=no"])?;
     let state = if changed.is_empty() { "" } else { ", with uncommitted changes" };
     println!("commit {}{state}", commit.trim());
-    let programs = ["--bin", "quorate", "--bin", "measure"];
+    let mut programs = vec!["--bin", "quorate", "--bin", "measure"];
+    if name == "many-groups" {
+        programs.extend(["--bin", "quorate-range-tested"]);
+    }
     run::run("cargo", &[&["build", "--quiet", "--profile", "dist"], &programs[..]].concat())?;
     let measure = target_directory().join("dist/measure");
     run::run(&measure.to_string_lossy(), &[&[name], options].concat())

@@ -81,6 +81,9 @@ versus-etcd    ratios to etcd under the same loads, in alternating blocks; needs
   --program PATH (this build)             --server-flags are for this side only
   --against PATH (etcd)                   --against-flags TEXT ()   it runs under the name etcd
   --output DIRECTORY (target/versus-etcd) for blocks.csv and ratios.svg
+many-groups    puts over 64 ranges, beside puts in the one group of `quorate server`
+  --pairs N (12)      --puts N (100000)   in a block; a single client sends a hundredth
+  --program PATH (quorate-range-tested of this build)       --against PATH (this build)
 check-perf     `etcdctl check perf` with each load, on both sides; takes --program and --against
 scale          the cost of one item at these sizes, and at a tenth of them
   --keys N (10000000) --watchers N (100000)  --leases N (100000)
@@ -124,6 +127,7 @@ fn run(words: Vec<String>) -> Result<ExitCode> {
         "console-load" => runtime.block_on(console_load::run(&mut arguments))?,
         "consul-load" => runtime.block_on(consul_load::run(&mut arguments))?,
         "scale" => runtime.block_on(scale::run(&mut arguments))?,
+        "many-groups" => runtime.block_on(versus::many_groups::run(&mut arguments))?,
         "check-perf" => runtime.block_on(versus::run_check_perf(&mut arguments))?,
         "versus-etcd" => runtime.block_on(versus::run(&mut arguments))?,
         _ => {

@@ -1,9 +1,11 @@
 //! Runs the real program for tests and benchmarks: processes, clusters on loopback, and clients.
 //! Its functions panic instead of returning errors.
 
+#[cfg(feature = "members")]
 pub mod cluster;
 pub mod etcd_programs;
 pub mod http_client;
+#[cfg(feature = "members")]
 pub mod origin;
 pub mod process;
 pub mod time_limit;

@@ -12,6 +12,7 @@ use testkit::cluster::put;
 
 use super::figures::{Figure, Figures};
 use super::members::{MEMBERS, Members};
+use super::raw::Clients;
 use super::rows::{CLIENTS, CONNECTIONS, KEY_SPACE, Load, READ_KEYS, READ_PREFIX, VALUE_BYTES};
 use super::tool::Tool;
 use super::{OURS, Options, RIVAL, order};
@@ -115,7 +116,7 @@ async fn block(
     let before = machine::own_processor_seconds()?;
     let mut figures = match load {
         Load::Tool(tool) => tool.run(members, operations).await?,
-        Load::Raw(raw) => raw.run(members, operations).await?,
+        Load::Raw(raw) => raw.run(members, &Clients::many(), operations).await?,
         Load::FixedRate(_) => at_fixed_rate(members, operations, duration).await?,
     };
     let client = (machine::own_processor_seconds()? - before) * 1e6 / operations as f64;

@@ -13,6 +13,8 @@ mod failover;
 mod figures;
 /// Memory and start time with many keys.
 mod footprint;
+/// Puts over many ranges, beside puts in one group.
+pub(crate) mod many_groups;
 /// Running members of either program.
 mod members;
 /// The ratios as a picture.

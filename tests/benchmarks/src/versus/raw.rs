@@ -25,7 +25,6 @@ use crate::latency::{Sample, Summary};
 
 /// Timeout for a whole block.
 const PATIENCE: Duration = Duration::from_secs(300);
-const IN_FLIGHT: usize = CLIENTS / CONNECTIONS;
 const READ_BYTES: usize = 16 << 10;
 /// More than the message of any request here.
 const REQUEST_BYTES_MAX: usize = 2 * VALUE_BYTES;
@@ -63,30 +62,62 @@ pub(super) enum Raw {
     SerializableGet,
 }
 
+/// The connections of a load.
+pub(super) struct Clients {
+    /// The member at the other end of each.
+    pub(super) members: Vec<usize>,
+    /// Requests under way on each.
+    pub(super) in_flight: usize,
+}
+
+impl Clients {
+    pub(super) fn many() -> Self {
+        let members = (0..CONNECTIONS).map(|number| number % MEMBERS).collect();
+        Self { members, in_flight: CLIENTS / CONNECTIONS }
+    }
+}
+
+/// One client's share of the numbers below `requests`.
+pub(super) fn numbers(next: Arc<AtomicUsize>, requests: usize) -> impl Iterator<Item = usize> {
+    let numbers = std::iter::repeat_with(move || next.fetch_add(1, Ordering::Relaxed));
+    numbers.take_while(move |number| *number < requests)
+}
+
+/// Waits for the clients of a block.
+pub(super) async fn figures(
+    clients: JoinSet<Result<Vec<Sample>>>,
+    began: Instant,
+    requests: usize,
+) -> Result<Figures> {
+    let ended = timeout(PATIENCE, clients.join_all()).await.context("no answers")?;
+    let throughput = requests as f64 / began.elapsed().as_secs_f64();
+    let mut samples = Vec::new();
+    for of_client in ended {
+        samples.extend(of_client?);
+    }
+    let Summary { count, p50_ms, p99_ms, .. } = Summary::of(&samples, began, Instant::now());
+    ensure!(count == requests, "{count} answers to {requests} requests");
+    Ok([(Figure::Throughput, throughput), (Figure::P50, p50_ms), (Figure::P99, p99_ms)].into())
+}
+
 impl Raw {
-    pub(super) async fn run(self, members: &Members, requests: usize) -> Result<Figures> {
+    pub(super) async fn run(
+        self,
+        members: &Members,
+        clients: &Clients,
+        requests: usize,
+    ) -> Result<Figures> {
         let mut sockets = Vec::new();
-        for number in 0..CONNECTIONS {
-            let address = members.cluster.client_address(number % MEMBERS);
-            sockets.push(TcpStream::connect(address).await?);
+        for &member in &clients.members {
+            sockets.push(TcpStream::connect(members.cluster.client_address(member)).await?);
         }
         let (began, next) = (Instant::now(), Arc::new(AtomicUsize::new(0)));
         let mut connections = JoinSet::new();
         for socket in sockets {
-            let next = Arc::clone(&next);
-            let numbers = std::iter::repeat_with(move || next.fetch_add(1, Ordering::Relaxed));
-            let numbers = numbers.take_while(move |number| *number < requests);
-            connections.spawn(Connection::new(self).run(socket, numbers));
+            let numbers = numbers(Arc::clone(&next), requests);
+            connections.spawn(Connection::new(self).run(socket, clients.in_flight, numbers));
         }
-        let ended = timeout(PATIENCE, connections.join_all()).await.context("no answers")?;
-        let throughput = requests as f64 / began.elapsed().as_secs_f64();
-        let mut samples = Vec::new();
-        for of_connection in ended {
-            samples.extend(of_connection?);
-        }
-        let Summary { count, p50_ms, p99_ms, .. } = Summary::of(&samples, began, Instant::now());
-        ensure!(count == requests, "{count} answers to {requests} requests");
-        Ok([(Figure::Throughput, throughput), (Figure::P50, p50_ms), (Figure::P99, p99_ms)].into())
+        figures(connections, began, requests).await
     }
 
     fn first_headers(self) -> Vec<u8> {
@@ -156,12 +187,13 @@ impl Connection {
     async fn run(
         mut self,
         mut socket: TcpStream,
+        in_flight: usize,
         mut numbers: impl Iterator<Item = usize>,
     ) -> Result<Vec<Sample>> {
         socket.set_nodelay(true)?;
         let mut input = BytesMut::new();
         loop {
-            while self.calls.len() < IN_FLIGHT && self.window_bytes >= REQUEST_BYTES_MAX {
+            while self.calls.len() < in_flight && self.window_bytes >= REQUEST_BYTES_MAX {
                 match numbers.next() {
                     Some(number) => self.call(number),
                     None if self.calls.is_empty() => return Ok(self.samples),

@@ -45,7 +45,7 @@ pub(super) enum Load {
     FixedRate(f64),
 }
 
-const fn load(
+pub(super) const fn load(
     name: &'static str,
     title: &'static str,
     load: Load,
