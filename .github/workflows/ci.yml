@@ -4,6 +4,10 @@ on:
   push:
     branches: [main]
   pull_request:
+  # These two run the full gate.
+  schedule:
+    - cron: "43 1 * * *"
+  workflow_dispatch:
 
 permissions:
   contents: read
@@ -38,4 +42,4 @@ jobs:
           path: target/tools/cargo-deny
           key: cargo-deny-${{ runner.os }}-${{ runner.arch }}-${{ hashFiles('.ci/install-deny') }}
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --component clippy,rustfmt
-      - run: .ci/run
+      - run: .ci/run ${{ (github.event_name == 'schedule' || github.event_name == 'workflow_dispatch') && '--full' || '' }}

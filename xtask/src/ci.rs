@@ -10,17 +10,47 @@ use anyhow::Result;
 use crate::program::Program;
 use crate::run::{self, command, run_command};
 use crate::suites::{self, Profile};
-use crate::{deny, reference, released, tutorials, web};
+use crate::released::{self, Release};
+use crate::{deny, reference, tutorials, web};
 
-/// The simulator's runs: 1,050 seeds with etcd's keys, and some with the registry or the pilot.
-const SIMULATED: [&str; 7] = [
-    "--count 600",
-    "--from 601 --count 300 --watch --leases",
-    "--from 901 --count 50 --leases --users",
-    "--from 951 --count 100 --focus repairs --seconds-min 8 --operations-min 60",
-    "--count 50 --registry",
-    "--count 200 --pilot",
-    "--seed 1 --twice --watch --leases",
+/// How much the gate checks.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Depth {
+    /// For every change.
+    Usual,
+    /// Each night and before a release: more seeds and sequences, the published clients, restored
+    /// clusters, the RaftNode API on processes, and upgrades from every release.
+    Full,
+}
+
+impl Depth {
+    pub(crate) fn parse(options: &[&str]) -> Option<Self> {
+        match options {
+            [] => Some(Self::Usual),
+            ["--full"] => Some(Self::Full),
+            _ => None,
+        }
+    }
+
+    /// How many of these seeds or sequences to run.
+    fn share_of(self, full: u32) -> u32 {
+        if self == Self::Full { full } else { full / 5 }
+    }
+
+    /// Each takes minutes to build. The tests open the data of all releases at any depth.
+    fn releases(self) -> &'static [Release] {
+        if self == Self::Full { &released::ALL } else { &[released::LATEST] }
+    }
+}
+
+/// The simulator's runs, each with its full number of seeds.
+const SIMULATED: [(&str, u32); 6] = [
+    ("--from 1", 600),
+    ("--from 601 --watch --leases", 300),
+    ("--from 901 --leases --users", 50),
+    ("--from 951 --focus repairs --seconds-min 8 --operations-min 60", 100),
+    ("--registry", 50),
+    ("--pilot", 200),
 ];
 /// Bounds that the explorer covers completely within seconds.
 const EXPLORED: [&str; 5] = [
@@ -31,7 +61,7 @@ const EXPLORED: [&str; 5] = [
     "--terms 2 --commands 0 --crashes 0 --fast-disks --start led --safeguards",
 ];
 /// The number of call sequences whose answers are compared with etcd's.
-const SEQUENCES: &str = "300";
+const SEQUENCES: u32 = 300;
 /// How often the leader is killed.
 const KILLS: &str = "5";
 /// The time limit of one command, many times what the slowest one takes with a complete build.
@@ -39,7 +69,7 @@ const COMMAND_LIMIT: Duration = Duration::from_secs(40 * 60);
 
 /// Creates the packages as for publication, without building them again.
 const PACKAGE: &str = "package --workspace --no-verify --exclude-lockfile --allow-dirty --quiet \
-    --exclude benchmarks --exclude conformance --exclude testkit";
+    --exclude benchmarks --exclude conformance --exclude ranges --exclude testkit";
 
 /// With an example, the dependencies get the features that clippy has checked them with.
 const DOCUMENT: &str = "doc --workspace --no-deps --quiet --lib --example simulate_your_machine \
@@ -47,23 +77,29 @@ const DOCUMENT: &str = "doc --workspace --no-deps --quiet --lib --example simula
 
 /// Builds the other programs that the suites need, and then runs the simulator and the explorer.
 /// It never builds in `target/debug`, whose lock the tests need.
-pub(crate) fn compute() -> Result<()> {
+pub(crate) fn compute(depth: Depth) -> Result<()> {
     run::limit_commands(COMMAND_LIMIT);
-    suites::build_clients()?;
-    for release in released::ALL {
+    suites::build_etcd()?;
+    if depth == Depth::Full {
+        suites::build_clients()?;
+    }
+    for &release in depth.releases() {
         released::program(release)?;
     }
     let simulate = |options: &str| {
         let cargo = "run --quiet --release --package quorate-simulator --";
         run::run("cargo", &Vec::from_iter(cargo.split(' ').chain(options.split(' '))))
     };
-    SIMULATED.into_iter().try_for_each(simulate)?;
+    for (options, seeds) in SIMULATED {
+        simulate(&format!("{options} --count {}", depth.share_of(seeds)))?;
+    }
+    simulate("--seed 1 --twice --watch --leases")?;
     EXPLORED.into_iter().try_for_each(|bounds| simulate(&format!("explore {bounds}")))
 }
 
 /// Checks packages, dependencies and documentation, and runs the suites with real clients. A suite
 /// whose tools are missing fails.
-pub(crate) fn run_suites() -> Result<()> {
+pub(crate) fn run_suites(depth: Depth) -> Result<()> {
     run::limit_commands(COMMAND_LIMIT);
     run::run("cargo", &Vec::from_iter(PACKAGE.split(' ')))?;
     deny::run()?;
@@ -76,12 +112,15 @@ pub(crate) fn run_suites() -> Result<()> {
     suites::etcd_file(Profile::Debug)?;
     suites::imports(Profile::Debug, &["--histories", "12", "--etcd", "3.7"])?;
     suites::migration(Profile::Debug, "3.7")?;
-    suites::clients(Profile::Debug)?;
-    suites::differential(Profile::Debug, SEQUENCES, "1")?;
+    suites::differential(Profile::Debug, &depth.share_of(SEQUENCES).to_string(), "1")?;
     suites::kill_leader(Profile::Debug, KILLS)?;
     suites::chaos(Profile::Debug, &["--faults", "kill,partition,link-lose,data-wipe,data-old"])?;
+    suites::upgrade_once(Profile::Debug, depth.releases())?;
+    if depth == Depth::Usual {
+        return Ok(());
+    }
+    suites::clients(Profile::Debug)?;
     suites::restored(Profile::Debug)?;
-    suites::upgrade_once(Profile::Debug)?;
     // This suite depends on tenths of a second, so it may fail on a busy machine. The same
     // scenarios in simulated time, which are among the tests, are decisive.
     if let Err(error) = suites::raft_node(Profile::Debug, "1") {

@@ -35,6 +35,11 @@ const RUNS: [Run; 3] = [
         crates: &[
             "wal",
             "store",
+            "engine",
+            "range-host",
+            "range-cluster",
+            "range-mvcc",
+            "range-node",
             "registry",
             "database",
             "net",

@@ -34,7 +34,8 @@ Usage: cargo xtask COMMAND
   check [--no-tests]         check formatting, tidy and clippy, and run the tests without processes
   tidy                       check the sources: dependencies, lengths, phrases, links
   lines                      print the lines of each crate that are not for tests
-  ci [compute|suites]        run what .ci/run runs besides the tests, or one of its two parts
+  ci [compute|suites] [--full]
+                             run what .ci/run runs besides the tests, or one of its two parts
   web build|test|screenshots build the pages of console and playground; check them and test them in
                              Chromium; take the pictures in docs/images from an optimised build
   deny                       check the dependencies: licences, duplicates, sources, advisories
@@ -65,6 +66,7 @@ Usage: cargo xtask COMMAND
                              the same while members are killed or stopped, N times
   kill-all [--rounds N]      kill all members at once, N times; no answer may be older than before
   upgrade [--rounds N]       upgrade members of each release under load, and back, N times
+  ranges [--rounds N]        check transactions on real nodes under N faults, and memory under large loads
   restored                   test membership, repair and users on restored and imported clusters
   replace-members            replace three members under load, one after the other
   large-repair               damage one value in a store of 1 GB; no request may fail during the repair
@@ -97,10 +99,11 @@ Usage: cargo xtask COMMAND
   watch-load [...]           check that 1,020 watchers receive all changes at 1,000 puts a second
   watch-stalled [...]        measure puts with and without watchers that never read
   versus-etcd [...]          measure throughput, latency, processor time and memory beside a real etcd
+  many-groups [...]          measure puts over 64 ranges beside puts in one group
   check-perf [...]           run `etcdctl check perf` with each load, beside a real etcd
   scale [...]                measure the cost of a key, watcher, lease and connection at large numbers
 
-The options of the last nine are in tests/benchmarks/src/main.rs.
+The options of the commands with [...] are in tests/benchmarks/src/main.rs.
 ";
 
 fn main() -> ExitCode {
@@ -127,9 +130,12 @@ fn execute(name: &str, options: &[&str]) -> Option<Result<()>> {
         ("lines", []) => tidy::lines(),
         ("check", []) => check::run(),
         ("check", ["--no-tests"]) => check::lints(),
-        ("ci", []) => check::lints().and_then(|()| ci::compute()).and_then(|()| ci::run_suites()),
-        ("ci", ["compute"]) => ci::compute(),
-        ("ci", ["suites"]) => ci::run_suites(),
+        ("ci", ["compute", rest @ ..]) => ci::compute(ci::Depth::parse(rest)?),
+        ("ci", ["suites", rest @ ..]) => ci::run_suites(ci::Depth::parse(rest)?),
+        ("ci", _) => {
+            let depth = ci::Depth::parse(options)?;
+            check::lints().and_then(|()| ci::compute(depth)).and_then(|()| ci::run_suites(depth))
+        }
         ("compile-mutants", [commit]) => mutants::compile_changed(commit),
         ("web", ["build"]) => web::build(),
         ("web", ["test"]) => web::test(),
@@ -138,7 +144,7 @@ fn execute(name: &str, options: &[&str]) -> Option<Result<()>> {
         ("dist", _) => dist::run(Program::from_options(options)?),
         ("reference", _) => reference::run(reference::Options::parse(options)?),
         ("tutorials", _) => tutorials::run(Program::from_options(options)?),
-        ("console-load" | "consul-load", _) => measure::run(name, options),
+        ("console-load" | "consul-load" | "many-groups", _) => measure::run(name, options),
         ("mutants", ["--check"]) => mutants::check(Finder::Simulator),
         ("mutants", names) => mutants::run(Finder::Simulator, names),
         ("explorer-mutants", ["--check"]) => mutants::check(Finder::Explorer),
@@ -173,6 +179,7 @@ fn execute_suite(name: &str, options: &[&str]) -> Option<Result<()>> {
         ("raft-node", _) => suites::raft_node(PROFILE, value("--runs", "1")?),
         ("kill-leader", _) => suites::kill_leader(PROFILE, value("--rounds", "20")?),
         ("consistency", _) => suites::consistency(PROFILE, value("--rounds", "50")?),
+        ("ranges", _) => suites::ranges(value("--rounds", "200")?),
         ("kill-all", _) => suites::kill_all(PROFILE, value("--rounds", "50")?),
         ("upgrade", _) => suites::upgrade(PROFILE, value("--rounds", "5")?),
         ("restored", []) => suites::restored(PROFILE).and_then(|()| suites::imported(PROFILE)),

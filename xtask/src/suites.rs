@@ -105,9 +105,9 @@ pub(crate) fn upgrade(profile: Profile, rounds: &str) -> Result<()> {
 
 /// Runs one round of [`upgrade`] for the gate. It prints the longest pause but does not
 /// limit it, because a busy machine may be slow for other reasons.
-pub(crate) fn upgrade_once(profile: Profile) -> Result<()> {
+pub(crate) fn upgrade_once(profile: Profile, releases: &[Release]) -> Result<()> {
     let once = |release| upgrade_from(profile, release, &[("QUORATE_ROUNDS", "1")]);
-    released::ALL.into_iter().try_for_each(once)
+    releases.iter().copied().try_for_each(once)
 }
 
 fn upgrade_from(profile: Profile, release: Release, variables: &[(&str, &str)]) -> Result<()> {
@@ -148,6 +148,13 @@ pub(crate) fn large_repair(profile: Profile) -> Result<()> {
 pub(crate) fn many_leases(profile: Profile, leases: &str) -> Result<()> {
     let test = "many_leases::each_lasts_as_long_as_it_must_and_hardly_longer";
     conformance(profile, &["--exact", test], &[("QUORATE_LEASES", count(leases)?)])
+}
+
+/// Runs the long tests of the ranges on real nodes, one after the other.
+pub(crate) fn ranges(rounds: &str) -> Result<()> {
+    let mut cargo = command("cargo", &["test", "--release", "--package", "ranges", "--"]);
+    cargo.args(["--ignored", "--nocapture", "--test-threads=1"]);
+    run_command(cargo.env("QUORATE_ROUNDS", count(rounds)?))
 }
 
 /// Compares the core's speed with two other libraries, which are built only for this.
@@ -236,20 +243,24 @@ pub(crate) fn consul_differential(profile: Profile, sequences: &str) -> Result<(
     conformance(profile, &test, &[("QUORATE_SEQUENCES", count(sequences)?)])
 }
 
-/// Compiles the programs in Go and the client in Rust, so that their suites find them in the caches.
+/// A command in a folder of `tools`.
+fn within(folder: &str, program: &str, arguments: &str) -> std::process::Command {
+    let mut command = command(program, &Vec::from_iter(arguments.split(' ')));
+    command.current_dir(root().join("tools").join(folder));
+    command
+}
+
+/// Compiles etcd's programs, so that the suites find them in Go's cache.
+pub(crate) fn build_etcd() -> Result<()> {
+    let programs = ["server", "etcdctl", "etcdutl"].map(|it| format!("go.etcd.io/etcd/{it}/v3"));
+    // With several packages, Go links nothing.
+    let mut build = within("etcd", "go", &format!("build {}", programs.join(" ")));
+    with_go("etcd's programs", || run_command(&mut build))
+}
+
+/// The same for the clients in Go and Rust.
 pub(crate) fn build_clients() -> Result<()> {
-    let within = |folder: &str, program: &str, arguments: &str| {
-        let mut command = command(program, &Vec::from_iter(arguments.split(' ')));
-        command.current_dir(root().join("tools").join(folder));
-        command
-    };
-    with_go("etcd's programs", || {
-        let programs =
-            ["server", "etcdctl", "etcdutl"].map(|it| format!("go.etcd.io/etcd/{it}/v3"));
-        // With several packages, Go links nothing.
-        run_command(&mut within("etcd", "go", &format!("build {}", programs.join(" "))))?;
-        run_command(&mut within("go-client", "go", "test -run ^$ ./..."))
-    })?;
+    run_command(&mut within("go-client", "go", "test -run ^$ ./..."))?;
     // The same directory as in the test `clients::rust`.
     let target = target_directory().join("tmp/rust-client");
     for arguments in ["build --quiet --package protoc", "test --quiet --no-run --package client"] {
