@@ -8,9 +8,9 @@ use std::time::Duration;
 use anyhow::Result;
 
 use crate::program::Program;
+use crate::released::{self, Release};
 use crate::run::{self, command, run_command};
 use crate::suites::{self, Profile};
-use crate::released::{self, Release};
 use crate::{deny, reference, tutorials, web};
 
 /// How much the gate checks.

@@ -29,7 +29,7 @@ impl Session {
         };
         match request {
             Request::Put(key, value) => {
-                drop(self.node.transactions().put(key, value).await.map_err(failure)?)
+                self.node.transactions().put(key, value).await.map_err(failure)?;
             }
             Request::Transact(level, steps) => {
                 let (transaction, rows) =

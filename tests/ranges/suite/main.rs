@@ -2,13 +2,17 @@
 
 #[cfg(target_os = "linux")]
 mod chaos;
+mod commands;
 mod history;
 mod situations;
 #[cfg(target_os = "linux")]
 mod sizes;
 
 use std::path::Path;
+use std::sync::LazyLock;
 
+/// The node of this build, or the one in `QUORATE_PROGRAM`, such as a broken variant.
 fn program() -> &'static Path {
-    Path::new(env!("CARGO_BIN_EXE_quorate-range-tested"))
+    static PATH: LazyLock<Option<String>> = LazyLock::new(|| std::env::var("QUORATE_PROGRAM").ok());
+    Path::new(PATH.as_deref().unwrap_or(env!("CARGO_BIN_EXE_quorate-range-tested")))
 }

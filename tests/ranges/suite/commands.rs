@@ -1,0 +1,381 @@
+//! `quorate sql start` and `quorate sql init`, as an operator uses them.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+
+use ranges::client::Client;
+use ranges::protocol::{ADDRESS_VARIABLE, Request, Step};
+use serde_json::Value;
+use tempfile::TempDir;
+use testkit::http_client::{get, try_ask};
+use testkit::process::{self, Ended, Process, free_port, until};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::watch;
+
+struct Node {
+    process: Option<Process>,
+    peer: String,
+    http: String,
+    workload: String,
+    flags: Vec<String>,
+    directory: TempDir,
+}
+
+fn free_address() -> String {
+    format!("127.0.0.1:{}", free_port())
+}
+
+impl Node {
+    fn new() -> Self {
+        let [peer, http, workload] = [(); 3].map(|()| free_address());
+        let directory = tempfile::tempdir().unwrap();
+        Self { process: None, peer, http, workload, flags: Vec::new(), directory }
+    }
+
+    /// Nodes with the same `--join`.
+    fn group<const COUNT: usize>() -> [Self; COUNT] {
+        let mut nodes = [(); COUNT].map(|()| Self::new());
+        let join = nodes.each_ref().map(|node| node.peer.as_str()).join(",");
+        nodes.iter_mut().for_each(|node| node.flags.push(format!("--join={join}")));
+        nodes
+    }
+
+    fn data(&self) -> PathBuf {
+        self.directory.path().join("data")
+    }
+
+    fn command(&self) -> Command {
+        let mut command = process::program(crate::program());
+        command.args(["start", "--peer-address", &self.peer, "--http-address", &self.http]);
+        command.arg("--data-dir").arg(self.data()).args(&self.flags);
+        command
+    }
+
+    fn start(&mut self) {
+        self.spawn(self.command());
+    }
+
+    fn spawn(&mut self, mut command: Command) {
+        self.kill();
+        command.stderr(fs::File::create(self.directory.path().join("log")).unwrap());
+        self.process = Some(Process::start(command.env(ADDRESS_VARIABLE, &self.workload)));
+    }
+
+    fn kill(&mut self) {
+        self.process = None;
+    }
+
+    async fn refuses(&self, expected: &str) {
+        assert_ended(&process::run(self.command()).await, 1, expected);
+    }
+
+    async fn init(&self, flags: &[String]) -> Ended {
+        let mut command = process::program(crate::program());
+        command.args(["init", "--peer-address", &self.peer]).args(flags);
+        process::run(command).await
+    }
+
+    fn log(&self) -> String {
+        fs::read_to_string(self.directory.path().join("log")).unwrap_or_default()
+    }
+
+    async fn until_logged(&self, text: &str) {
+        until(text, async || self.log().contains(text)).await;
+    }
+
+    async fn until_health(&self, status: u16, text: &str) {
+        until(text, async || {
+            let answer = try_ask(&self.http, "GET", "/health", &[], "").await;
+            answer.iter().any(|answer| answer.status == status && answer.body.contains(text))
+        })
+        .await;
+    }
+
+    async fn until_ready(&self) {
+        self.until_health(200, r#""ready":true"#).await;
+    }
+
+    async fn status(&self) -> Value {
+        serde_json::from_str(&get(&self.http, "/status").await.body).unwrap()
+    }
+
+    async fn metric(&self, name: &str) -> u64 {
+        let page = get(&self.http, "/metrics").await.body;
+        page.lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok()).expect(name)
+    }
+
+    async fn client(&self) -> Client {
+        until("the workloads' port", async || Client::connect(&self.workload).await.is_some())
+            .await;
+        Client::connect(&self.workload).await.unwrap()
+    }
+
+    async fn put(&self, key: &str) {
+        self.until_ready().await;
+        self.client().await.ask(Request::Put(key.into(), "v".into())).await.unwrap();
+    }
+
+    async fn has(&self, key: &str) -> bool {
+        self.client().await.run(Step::Get(key.into())).await.unwrap() == [(key.into(), "v".into())]
+    }
+}
+
+impl Drop for Node {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            eprintln!("--- {}\n{}", self.peer, self.log());
+        }
+    }
+}
+
+#[track_caller]
+fn assert_ended(ended: &Ended, status: i32, expected: &str) {
+    let output = format!("{}{}", ended.stdout, ended.stderr);
+    assert!(
+        ended.status == Some(status) && output.contains(expected),
+        "{:?}: {output}",
+        ended.status
+    );
+}
+
+#[tokio::test]
+async fn a_single_node_keeps_its_data_and_guards_its_directory() {
+    let mut node = Node::new();
+    fs::create_dir_all(node.data().join("member")).unwrap();
+    node.refuses("holds the data of a member").await;
+    fs::remove_dir(node.data().join("member")).unwrap();
+    node.start();
+    node.put("kept").await;
+    assert_ended(&node.init(&[]).await, 0, "was already founded");
+    assert_eq!(node.metric("quorate_sql_leaders").await, 2);
+    assert_eq!(get(&node.http, "/").await.status, 404);
+    node.refuses("another process uses").await;
+    node.kill();
+
+    node.flags.push(format!("--advertise-address={}", free_address()));
+    node.refuses(&format!("pass --advertise-address {}", node.peer)).await;
+    node.flags.clear();
+    let (file, aside) = (node.data().join("node"), node.data().join("aside"));
+    fs::rename(&file, &aside).unwrap();
+    node.refuses("is missing or outdated").await;
+    fs::rename(&aside, &file).unwrap();
+    node.start();
+    assert!(node.has("kept").await);
+    node.kill();
+
+    for entry in fs::read_dir(node.data().join("ranges/data")).unwrap() {
+        fs::write(entry.unwrap().path(), [7; 4096]).unwrap();
+    }
+    assert_ended(&process::run(node.command()).await, 3, "check the disk");
+}
+
+#[tokio::test]
+async fn init_waits_for_all_nodes_and_founds_one_cluster() {
+    let [mut a, mut b, mut c] = Node::group();
+    a.start();
+    b.start();
+    let missing = format!("cannot reach {}", c.peer);
+    a.until_health(503, "waiting for `quorate sql init`").await;
+    b.until_health(503, &missing).await;
+    assert_eq!(get(&a.http, "/livez").await.status, 200);
+    assert_ended(&b.init(&["--wait=1s".into()]).await, 1, &missing);
+
+    a.kill();
+    let join = std::mem::take(&mut a.flags);
+    a.refuses("pass --join again").await;
+    a.flags = join;
+    c.start();
+    let (first, second, ()) = tokio::join!(b.init(&[]), c.init(&[]), async { a.start() });
+    for (node, number) in [&a, &b, &c].into_iter().zip(1..) {
+        node.until_ready().await;
+        let status = node.status().await;
+        assert_eq!(status["node"], number);
+        assert_ended(&first, 0, status["cluster"].as_str().unwrap());
+        assert_ended(&second, 0, status["cluster"].as_str().unwrap());
+    }
+
+    let mut latecomer = Node::new();
+    latecomer.flags.clone_from(&a.flags);
+    latecomer.refuses("was founded without this node").await;
+    b.kill();
+    fs::remove_dir_all(b.data()).unwrap();
+    b.refuses("had another data directory").await;
+    fs::remove_dir_all(b.data()).unwrap();
+    b.flags.clear();
+    b.start();
+    b.until_logged("belongs to another cluster").await;
+}
+
+#[tokio::test]
+async fn a_stop_hands_over_and_a_lost_quorum_is_reported() {
+    // One of two nodes cannot win an election alone. So only a handover raises its term.
+    let mut nodes = Node::group::<2>();
+    nodes.iter_mut().for_each(Node::start);
+    assert_ended(&nodes[0].init(&[]).await, 0, "is founded");
+    nodes[0].put("kept").await;
+    let before = nodes[0].status().await["ranges"][1].take();
+    if before["leader"] == 2 {
+        nodes.reverse();
+    }
+    let [leader, other] = &mut nodes;
+    let process = leader.process.as_mut().unwrap();
+    process.terminate();
+    assert_eq!(process.ended().await, Some(0));
+    assert!(other.status().await["ranges"][1]["term"].as_u64() > before["term"].as_u64());
+
+    let reason =
+        format!("no quorum: cannot reach node {} (2 ranges are affected)", before["leader"]);
+    other.until_health(503, &reason).await;
+    other.until_logged(&reason).await;
+    assert_eq!(other.metric("quorate_sql_ranges_without_quorum").await, 2);
+    let logged = other.log().len();
+    leader.flags.clear();
+    leader.start();
+    until("the quorum", async || other.log()[logged..].contains("have a quorum again")).await;
+    assert!(leader.has("kept").await);
+}
+
+#[tokio::test]
+async fn a_panic_in_a_task_stops_the_node() {
+    let node = Node::new();
+    let mut command = node.command();
+    // The task of the workloads panics if its port is taken.
+    command.env(ADDRESS_VARIABLE, &node.http);
+    assert_ended(&process::run(command).await, 3, "panicked");
+}
+
+/// Does what `quorate cert authority` and `quorate cert member` do.
+fn certificates() -> TempDir {
+    let (path, lifetime) = (tempfile::tempdir().unwrap(), Duration::from_hours(1));
+    let directory = quorate_certificates::Directory::new(path.path().to_owned());
+    directory.create_authorities(lifetime).unwrap();
+    directory
+        .create_member(&"n".parse().unwrap(), &["127.0.0.1".parse().unwrap()], lifetime)
+        .unwrap();
+    path
+}
+
+fn file_flag(flag: &str, directory: &Path, name: &str) -> String {
+    format!("--{flag}={}", directory.join(name).display())
+}
+
+#[tokio::test]
+async fn nodes_and_init_need_certificates_of_the_cluster() {
+    let (ours, foreign) = (certificates(), certificates());
+    let flags = |signer: &TempDir| {
+        [
+            file_flag("peer-cert-file", signer.path(), "n-peer.pem"),
+            file_flag("peer-key-file", signer.path(), "n-peer.key"),
+            file_flag("peer-trusted-ca-file", ours.path(), "peer-ca.pem"),
+        ]
+    };
+    let [mut a, mut b] = Node::group();
+    a.flags.extend(flags(&ours));
+    b.flags.extend(flags(&foreign));
+    a.start();
+    b.start();
+    a.until_health(503, "UnknownIssuer").await;
+    assert_ended(&a.init(&[]).await, 1, "only one side uses TLS");
+    assert_ended(&a.init(&flags(&foreign)).await, 1, "UnknownCA");
+
+    b.flags.clone_from(&a.flags);
+    b.flags.extend([
+        file_flag("cert-file", ours.path(), "n.pem"),
+        file_flag("key-file", ours.path(), "n.key"),
+    ]);
+    b.start();
+    assert_ended(&a.init(&flags(&ours)).await, 0, "is founded");
+    a.put("secret").await;
+    assert!(b.has("secret").await);
+    assert!(try_ask(&b.http, "GET", "/livez", &[], "").await.is_err(), "the port needs TLS");
+}
+
+/// Each change of `stalls` silences the connections that exist, and leaves them open.
+async fn proxy(listener: TcpListener, target: String, stalls: watch::Sender<()>) {
+    while let Ok((mut near, _)) = listener.accept().await {
+        let Ok(mut far) = TcpStream::connect(&target).await else { continue };
+        let mut stalls = stalls.subscribe();
+        tokio::spawn(async move {
+            tokio::select! {
+                _ = tokio::io::copy_bidirectional(&mut near, &mut far) => {}
+                _ = stalls.changed() => std::future::pending().await,
+            }
+        });
+    }
+}
+
+#[tokio::test]
+async fn a_silent_connection_is_replaced_but_not_by_a_copy() {
+    let (mut nodes, advertised) = ([Node::new(), Node::new()], [free_address(), free_address()]);
+    let (stalls, mut proxies) = (watch::Sender::new(()), Vec::new());
+    for (node, address) in nodes.iter_mut().zip(&advertised) {
+        let listener = TcpListener::bind(address).await.unwrap();
+        proxies.push(tokio::spawn(proxy(listener, node.peer.clone(), stalls.clone())));
+        node.flags = vec![
+            format!("--advertise-address={address}"),
+            format!("--join={}", advertised.join(",")),
+        ];
+        node.start();
+    }
+    let [a, b] = &nodes;
+    assert_ended(&a.init(&[]).await, 0, "is founded");
+    a.put("before").await;
+    let (original, mut copy) = (b.process.as_ref().unwrap(), Node::new());
+    stalls.send_replace(());
+    a.until_health(503, "cannot reach node 2").await;
+    original.pause();
+    assert!(Command::new("cp").arg("-R").args([b.data(), copy.data()]).status().unwrap().success());
+    original.resume();
+    a.put("after").await;
+
+    copy.flags.clone_from(&b.flags);
+    copy.refuses("on a copy of this directory").await;
+    // Now the copy cannot see the original, which keeps the connection that it has dialled.
+    proxies[1].abort();
+    copy.start();
+    a.until_logged("refused a second process of node 2").await;
+    assert!(b.has("after").await);
+}
+
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn a_full_disk_refuses_writes_and_the_node_recovers_by_itself() {
+    use std::io::Write as _;
+
+    let mut node = Node::new();
+    fs::create_dir(node.data()).unwrap();
+    let on_small_disk = |inner: Command| {
+        let mut command = Command::new("unshare");
+        command.args(["-rm", "sh", "-c", r#"mount -t tmpfs -o size=160m tmpfs "$0" && exec "$@""#]);
+        command.arg(node.data()).arg(inner.get_program()).args(inner.get_args());
+        command
+    };
+    if !on_small_disk(Command::new("true")).status().is_ok_and(|status| status.success()) {
+        return eprintln!("skipped: this system offers no mount namespaces");
+    }
+    node.spawn(on_small_disk(node.command()));
+    node.put("kept").await;
+    let id = node.process.as_ref().unwrap().id();
+    let mut ballast =
+        fs::File::create(format!("/proc/{id}/root{}/ballast", node.data().display())).unwrap();
+    let chunk = vec![1; 8 << 20];
+    while node.metric("quorate_sql_disk_free_bytes").await >= 60 << 20 {
+        ballast.write_all(&chunk).unwrap();
+    }
+    node.until_health(503, "the disk is nearly full").await;
+    let client = node.client().await;
+    let refusal = client.ask(Request::Put("refused".into(), "v".into())).await.unwrap_err();
+    assert_eq!(refusal.sqlstate, "53100");
+    assert!(node.has("kept").await);
+
+    assert!((0..20).any(|_| ballast.write_all(&chunk).is_err()), "the disk is small");
+    // A split is still allowed, and needs a flush.
+    let _ = client.ask(Request::Split("m".into())).await;
+    node.until_health(503, "the disk is full").await;
+    ballast.set_len(0).unwrap();
+    node.put("later").await;
+    assert!(node.has("kept").await && !node.has("refused").await);
+    assert!(node.metric("quorate_sql_reopenings_total").await > 0);
+}
