@@ -52,6 +52,7 @@ const SIMULATED: [(&str, u32); 6] = [
     ("--registry", 50),
     ("--pilot", 200),
 ];
+const SIMULATED_RANGES: &str = "run --quiet --release -p quorate-range-simulator -- --count 1000";
 /// Bounds that the explorer covers completely within seconds.
 const EXPLORED: [&str; 5] = [
     "--terms 1 --commands 1 --crashes 0",
@@ -94,6 +95,10 @@ pub(crate) fn compute(depth: Depth) -> Result<()> {
         simulate(&format!("{options} --count {}", depth.share_of(seeds)))?;
     }
     simulate("--seed 1 --twice --watch --leases")?;
+    // Its optimised build takes minutes. Its directed tests, and a few seeds, are among the tests.
+    if depth == Depth::Full {
+        run::run("cargo", &Vec::from_iter(SIMULATED_RANGES.split(' ')))?;
+    }
     EXPLORED.into_iter().try_for_each(|bounds| simulate(&format!("explore {bounds}")))
 }
 

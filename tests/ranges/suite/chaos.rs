@@ -1,4 +1,4 @@
-//! A bank and lists on three nodes with 64 ranges, under splits, kills, pauses and partitions.
+//! A bank and lists on three nodes with many ranges, under splits, kills, pauses and partitions.
 
 mod workloads;
 
@@ -52,20 +52,29 @@ fn starts() -> impl Iterator<Item = String> {
 
 #[tokio::test]
 async fn histories_are_serializable_under_each_fault() {
-    run(FAULTS.len(), Duration::from_millis(40)).await;
+    // An unoptimised node would spend its time on the heartbeats of more ranges.
+    run(Plan { rounds: FAULTS.len(), ranges: 8, pace: Duration::from_millis(100) }).await;
 }
 
 #[tokio::test]
 #[ignore = "takes minutes"]
 async fn histories_are_serializable_for_many_rounds() {
-    run(number("QUORATE_ROUNDS", 200) as usize, Duration::from_millis(10)).await;
+    let rounds = number("QUORATE_ROUNDS", 200) as usize;
+    run(Plan { rounds, ranges: 2 * SLOTS, pace: Duration::from_millis(10) }).await;
 }
 
-/// Each client pauses for `pace` between two transactions.
-async fn run(rounds: usize, pace: Duration) {
+struct Plan {
+    rounds: usize,
+    /// At the beginning.
+    ranges: usize,
+    /// The pause of each client between two transactions.
+    pace: Duration,
+}
+
+async fn run(Plan { rounds, ranges, pace }: Plan) {
     let mut random = Random::new(number("QUORATE_SEED", 0));
     let mut cluster = Cluster::start(crate::program(), NODES, Network::Proxied, &FLAGS).await;
-    cluster.split(starts().skip(1)).await;
+    cluster.split(starts().step_by(2 * SLOTS / ranges).skip(1)).await;
     let workloads = Workloads::start((0..NODES).map(|index| cluster.address(index)), pace);
     let mut resumptions = Vec::new();
     for fault in FAULTS.into_iter().cycle().take(rounds) {
@@ -149,6 +158,6 @@ fn print_times(what: &str, mut times: Vec<Duration>) {
     times.sort();
     let (count, median, longest) = (times.len(), times[times.len() / 2], times[times.len() - 1]);
     println!(
-        "after {count} kills, writes resumed {what}: median {median:.0?}, longest {longest:.0?}"
+        "after {count} kills, writes resumed {what}: median {median:.2?}, longest {longest:.2?}"
     );
 }

@@ -21,7 +21,7 @@ const ACTIVE_LISTS: usize = 8;
 /// Ticks of the clock after which a new list replaces the oldest, so that lists stay short.
 const TICKS_PER_LIST: u64 = 100;
 /// Commits between two faults.
-const PROGRESS: u64 = 100;
+const PROGRESS: u64 = 50;
 
 #[derive(Default)]
 struct Shared {
