@@ -18,7 +18,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        command: [mutants, explorer-mutants, test-mutants]
+        command: [mutants, explorer-mutants, test-mutants, range-mutants]
     runs-on: ubuntu-24.04
     timeout-minutes: 360
     steps:

@@ -6,7 +6,18 @@ use crate::mutants::{self, Finder};
 use crate::{run, tidy};
 
 /// The integration tests that start no process.
-const TESTS: [&str; 7] = ["files", "interaction", "kv", "replica", "simulator", "store", "wal"];
+const TESTS: [&str; 10] = [
+    "files",
+    "interaction",
+    "kv",
+    "placement",
+    "replica",
+    "simulator",
+    "state_machine",
+    "store",
+    "transactions",
+    "wal",
+];
 
 /// Runs [`lints`], and then the unit tests and [`TESTS`].
 pub(crate) fn run() -> Result<()> {

@@ -14,8 +14,8 @@ use testkit::process::{Ended, Process, quorate, run, run_with_input, until};
 use crate::routes::{Caller, base64};
 
 /// Commands that are not clients of a cluster. Other modules test them.
-const NO_CLIENTS: [&str; 8] =
-    ["dev", "recover", "import", "raft-node", "completion", "consul", "server", "help"];
+const NO_CLIENTS: [&str; 9] =
+    ["dev", "recover", "import", "raft-node", "completion", "consul", "server", "sql", "help"];
 
 /// The commands below these words, as `--help` lists them.
 async fn commands_below(words: &str) -> Vec<String> {
@@ -332,4 +332,21 @@ async fn every_client_command_does_what_it_reports() {
         assert!(has_case, "`quorate {command}` has no case");
         commands.extend(below);
     }
+}
+
+/// The package `ranges` tests the nodes themselves, in a program of its own.
+#[tokio::test]
+async fn the_program_runs_a_database_node() {
+    let directory = tempfile::tempdir().unwrap();
+    let [peer, http] = [(); 2].map(|()| format!("127.0.0.1:{}", testkit::process::free_port()));
+    let (mut start, mut init) = (quorate(), quorate());
+    start.args(["sql", "start", "--peer-address", &peer, "--join", &peer, "--http-address", &http]);
+    start.arg("--data-dir").arg(directory.path()).stderr(std::process::Stdio::null());
+    let mut node = Process::start(&mut start);
+    init.args(["sql", "init", "--peer-address", &peer]);
+    assert_eq!(run(init).await.status, Some(0));
+    until("readiness", async || testkit::http_client::get(&http, "/readyz").await.status == 200)
+        .await;
+    node.terminate();
+    assert_eq!(node.ended().await, Some(0));
 }

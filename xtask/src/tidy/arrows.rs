@@ -10,6 +10,8 @@ use super::{Finding, Source};
 const PREFIX: &str = "quorate-";
 /// Crates that run tasks and threads.
 const RUNNING: &[&str] = &[
+    "process",
+    "range-node",
     "net",
     "runtime",
     "quorate",
@@ -60,7 +62,7 @@ const ENCODING: &[&str] = &[
 /// Dependencies that only some crates may have.
 const RESERVED: [(&str, &[&str]); 6] = [
     ("axum", SERVING),
-    ("clap", &["server"]),
+    ("clap", &["range-node", "server"]),
     ("prost", ENCODING),
     ("tokio", RUNNING),
     ("tonic", GRPC),
@@ -159,7 +161,8 @@ mod tests {
             what,
             [
                 "`wal` must not depend on `kv` (ARCHITECTURE.md)",
-                "only net, runtime, quorate, node, service, api, console, link, catalog, agent, \
+                "only process, range-node, \
+                 net, runtime, quorate, node, service, api, console, link, catalog, agent, \
                  consul, raft-node, client, migration, archive, member, server may depend on `tokio`"
             ]
         );
