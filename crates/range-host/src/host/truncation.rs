@@ -26,7 +26,12 @@ pub(super) enum Truncation {
 
 impl Host {
     pub(super) fn begin_truncation(&mut self) {
-        if self.truncation == Truncation::Idle && self.stats.log_bytes > self.config.log_bytes_min {
+        let kept_bytes = if self.pressure.disk {
+            self.config.log.segment_bytes
+        } else {
+            self.config.log_bytes_min
+        };
+        if self.truncation == Truncation::Idle && self.stats.log_bytes > kept_bytes {
             self.truncation = Truncation::FindingPins;
             self.log_job(LogJob::FindPins);
         }
