@@ -28,6 +28,9 @@ pub struct Config {
     pub history_ms: u64,
     /// Milliseconds between two collections of older versions.
     pub collection_interval_ms: u64,
+    /// Milliseconds of silence on a link after which frames also pass through a third node. The
+    /// default is short enough that the peer does not count as failed meanwhile.
+    pub detour_after_ms: u64,
 }
 
 impl Default for Config {
@@ -37,6 +40,7 @@ impl Default for Config {
             range_bytes_max: 64 << 20,
             history_ms: 600_000,
             collection_interval_ms: 60_000,
+            detour_after_ms: 250,
         }
     }
 }

@@ -59,6 +59,10 @@ pub enum Report {
     Reachable(NodeNumber),
     /// This node has stopped answering.
     Unreachable(NodeNumber),
+    /// The link from this node is broken, and its frames pass through a third node.
+    Relayed(NodeNumber),
+    /// That link works again.
+    Direct(NodeNumber),
     /// This node sent a frame that cannot be read. Close its connection.
     BadFrame(NodeNumber, FrameError),
 }
@@ -167,11 +171,8 @@ impl Core {
 
     fn handle(&mut self, input: Input) {
         match input {
-            Input::Frame(from, bytes) => match Frame::decode(&bytes) {
-                Ok(frame) => self.receive(from, frame),
-                Err(error) => self.reports.push(Report::BadFrame(from, error)),
-            },
-            Input::Disconnected(node) => drop(self.with_peer(node, Peer::lose)),
+            Input::Frame(from, bytes) => self.receive(from, None, &bytes),
+            Input::Disconnected(node) => drop(self.with_peer(node, Peer::disconnected)),
             Input::Done(done) => self.host.done(done),
             Input::Space(space) => {
                 self.condition.is_disk_full = space == Space::Low;
@@ -180,16 +181,32 @@ impl Core {
         }
     }
 
-    fn receive(&mut self, node: NodeNumber, frame: Frame) {
+    fn receive(&mut self, node: NodeNumber, via: Option<NodeNumber>, bytes: &[u8]) {
+        let frame = match Frame::decode(bytes) {
+            Ok(frame) => frame,
+            Err(error) => return self.reports.push(Report::BadFrame(node, error)),
+        };
         let (from, now) = (Process { node, boot: frame.header.boot }, self.now);
         self.shared.timestamps.observe(frame.header.condition.timestamp, now);
-        for item in self.with_peer(node, |peer| peer.receive(now, frame)).unwrap_or_default() {
+        let items = self.with_peer(node, |peer| {
+            peer.detour.heard(now, via);
+            peer.receive(now, frame)
+        });
+        for item in items.unwrap_or_default() {
             match item {
                 Item::Host(message) => self.host.receive(node, message),
                 Item::Call(id, call) => self.shared.serve(call, move |shared, answer| {
                     shared.order(Order::Answer { to: from, id, answer });
                 }),
                 Item::Answer(..) => unreachable!("the peer has handled it"),
+                // A detour has one relay, so frames cannot circle.
+                Item::RelayTo(..) | Item::RelayedFrom(..) if via.is_some() => {}
+                Item::RelayTo(to, frame) => {
+                    if let Some(peer) = self.peers.get_mut(&to).filter(|peer| peer.can_relay()) {
+                        peer.send(&Item::RelayedFrom(node, frame));
+                    }
+                }
+                Item::RelayedFrom(origin, frame) => self.receive(origin, Some(node), &frame),
             }
         }
     }
@@ -226,6 +243,13 @@ impl Core {
             self.host.peer_reachable(node);
             self.reports.push(Report::Reachable(node));
         }
+        if status.boot.is_some() && status.is_relayed != before.is_relayed {
+            self.reports.push(if status.is_relayed {
+                Report::Relayed(node)
+            } else {
+                Report::Direct(node)
+            });
+        }
         Some(result)
     }
 
@@ -237,12 +261,16 @@ impl Core {
         self.condition.timestamp = self.shared.timestamps.recent(now).unwrap_or_default();
         let Condition { is_disk_full, oldest_start, .. } = self.condition;
         let Process { node, boot } = self.shared.process;
-        self.shared
-            .learn()
-            .nodes
-            .insert(node, PeerStatus { boot: Some(boot), is_disk_full, oldest_start });
+        self.shared.learn().nodes.insert(
+            node,
+            PeerStatus { boot: Some(boot), is_relayed: false, is_disk_full, oldest_start },
+        );
+        let detour_after_ms = self.shared.config.detour_after_ms;
         for node in Vec::from_iter(self.peers.keys().copied()) {
-            self.with_peer(node, |peer| peer.watch(now, listening_since));
+            self.with_peer(node, |peer| {
+                peer.detour.watch(now, listening_since, detour_after_ms);
+                peer.watch(now, listening_since);
+            });
         }
     }
 
@@ -255,6 +283,11 @@ impl Core {
                 route.leader = status.leader.unwrap_or(route.leader);
                 if status.serves {
                     known.directory.publish_soon(&status.descriptor);
+                }
+                if status.serves || status.leader.is_some_and(|leader| leader != own) {
+                    known.unled_since.remove(&status.descriptor.id);
+                } else {
+                    known.unled_since.entry(status.descriptor.id).or_insert(self.now);
                 }
                 known.replicas.insert(status.descriptor.id, status);
             }
@@ -275,8 +308,29 @@ impl Core {
         }
     }
 
-    fn take_frames(&mut self) -> Vec<(NodeNumber, Vec<u8>)> {
+    /// Takes the frames for broken links, and adds a copy of each to the next frame of a relay.
+    fn take_detoured_frames(&mut self) -> Vec<(NodeNumber, Vec<u8>)> {
         let mut frames = Vec::new();
+        for (&node, peer) in self.peers.iter_mut().filter(|(_, peer)| peer.needs_detour()) {
+            frames.extend(peer.take_frames(self.now, self.condition).map(|frame| (node, frame)));
+        }
+        let now = self.now;
+        for (node, frame) in &frames {
+            let relays = self.peers.iter().filter(|(_, peer)| peer.can_relay());
+            let relays = Vec::from_iter(relays.map(|(&relay, _)| relay));
+            if let Some(relay) =
+                self.with_peer(*node, |peer| peer.choose_relay(now, &relays)).flatten()
+            {
+                self.with_peer(relay, |relay| {
+                    relay.send(&Item::RelayTo(*node, frame.clone().into()))
+                });
+            }
+        }
+        frames
+    }
+
+    fn take_frames(&mut self) -> Vec<(NodeNumber, Vec<u8>)> {
+        let mut frames = self.take_detoured_frames();
         for (&node, peer) in &mut self.peers {
             frames.extend(peer.take_frames(self.now, self.condition).map(|frame| (node, frame)));
         }
@@ -303,8 +357,8 @@ impl Report {
     pub fn is_warning(&self) -> bool {
         match self {
             Self::Host(news) => news.is_warning(),
-            Self::Reachable(_) => false,
-            Self::Unreachable(_) | Self::BadFrame(..) => true,
+            Self::Reachable(_) | Self::Direct(_) => false,
+            Self::Unreachable(_) | Self::Relayed(_) | Self::BadFrame(..) => true,
         }
     }
 }
@@ -315,6 +369,11 @@ impl fmt::Display for Report {
             Self::Host(news) => news.fmt(f),
             Self::Reachable(node) => write!(f, "node {node} answers"),
             Self::Unreachable(node) => write!(f, "node {node} does not answer"),
+            Self::Relayed(node) => write!(
+                f,
+                "node {node} answers only through another node: check the network and the certificates"
+            ),
+            Self::Direct(node) => write!(f, "node {node} answers directly again"),
             Self::BadFrame(node, error) => write!(f, "cannot talk to node {node}: {error}"),
         }
     }

@@ -1,7 +1,8 @@
 //! The frames between nodes: a version byte, a [`Header`], and any number of [`Item`]s, in postcard.
 
+use bytes::Bytes;
 use quorate_range_host::PeerMessage;
-use quorate_range_placement::Timestamp;
+use quorate_range_placement::{NodeNumber, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use crate::calls::{Answer, Call};
@@ -29,6 +30,8 @@ pub(crate) struct Header {
     pub(crate) to_boot: Option<u64>,
     /// Whether the receiver's frames arrive.
     pub(crate) hears: bool,
+    /// Whether they have stopped arriving directly.
+    pub(crate) wants_detour: bool,
     /// Where the frame begins in all that the sender's run has sent to this node. A frame counts
     /// the bytes of its items, plus one.
     pub(crate) position: u64,
@@ -44,6 +47,10 @@ pub(crate) enum Item {
     Host(PeerMessage),
     Call(u64, Call),
     Answer(u64, Answer),
+    /// A frame to pass on to this node.
+    RelayTo(NodeNumber, Bytes),
+    /// A frame of this node, which the sender passes on.
+    RelayedFrom(NodeNumber, Bytes),
 }
 
 /// A frame cannot be read.

@@ -22,6 +22,7 @@ mod calls;
 mod collection;
 mod config;
 mod core;
+mod detour;
 mod directory;
 mod environment;
 mod frame;

@@ -19,6 +19,8 @@ use crate::system::{SystemAnswer, SystemCall};
 
 /// Milliseconds that a node tries to hand over its ranges.
 const HAND_OVER_MS: u64 = 2500;
+/// Milliseconds without a leader that point at a fault.
+const ELECTION_MS_MAX: u64 = 4000;
 
 /// A running node. Cheap to clone, and usable on any thread.
 #[derive(Clone)]
@@ -36,6 +38,8 @@ pub struct Status {
     pub replicas: Vec<RangeStatus>,
     /// Of those ranges and the system range, each that lacks a reachable quorum.
     pub without_quorum: Vec<Unavailable>,
+    /// Its ranges that have had no working leader for longer than an election takes.
+    pub without_leader: Vec<RangeId>,
     /// The figures of its replicas.
     pub host: Stats,
     /// What it has sent.
@@ -86,7 +90,17 @@ impl Node {
             .filter(|range| !range.has_quorum())
             .collect();
         let replicas = known.replicas.values().cloned().collect();
-        Status { nodes: known.nodes.clone(), replicas, without_quorum, host, traffic }
+        let now = self.shared.runtime.now_ms();
+        let unled = known.unled_since.iter().filter(|(_, since)| now >= *since + ELECTION_MS_MAX);
+        let without_leader = unled.map(|(&range, _)| range).collect();
+        Status {
+            nodes: known.nodes.clone(),
+            replicas,
+            without_quorum,
+            without_leader,
+            host,
+            traffic,
+        }
     }
 
     /// A new timestamp, above all that any node received before this call.

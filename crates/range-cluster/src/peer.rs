@@ -7,9 +7,10 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use futures_channel::oneshot;
-use quorate_range_placement::Timestamp;
+use quorate_range_placement::{NodeNumber, Timestamp};
 
 use crate::calls::{Answer, Call};
+use crate::detour::Detour;
 use crate::frame::{self, Condition, Frame, Header, Item};
 
 /// Milliseconds between two frames, at most.
@@ -31,6 +32,8 @@ const RUNS_MAX: usize = 8;
 pub struct PeerStatus {
     /// Its boot, while frames pass in both directions.
     pub boot: Option<u64>,
+    /// Whether it answers, but only through a third node.
+    pub is_relayed: bool,
     /// Whether it answers, and its disk is nearly full.
     pub is_disk_full: bool,
     /// The start of its oldest transaction, while it answers.
@@ -46,6 +49,7 @@ struct Run {
 #[derive(Default)]
 pub(crate) struct Peer {
     own_boot: u64,
+    pub(crate) detour: Detour,
     /// The run that was heard last is at the end.
     runs: VecDeque<Run>,
     /// The latest header, and when it arrived; `None` while the peer is silent.
@@ -76,6 +80,7 @@ impl Peer {
     pub(crate) fn status(&self) -> PeerStatus {
         self.mutual().map_or_else(PeerStatus::default, |header| PeerStatus {
             boot: Some(header.boot),
+            is_relayed: self.detour.is_in_use,
             is_disk_full: header.condition.is_disk_full,
             oldest_start: header.condition.oldest_start,
         })
@@ -84,6 +89,31 @@ impl Peer {
     pub(crate) fn is_congested(&self) -> bool {
         self.mutual()
             .is_some_and(|header| self.sent.saturating_sub(header.acknowledged) > WINDOW_BYTES)
+    }
+
+    /// Whether the link is broken in either direction.
+    pub(crate) fn needs_detour(&self) -> bool {
+        self.detour.is_wanted || self.heard.is_some_and(|(header, _)| header.wants_detour)
+    }
+
+    /// Whether the link can also carry the frames of others.
+    pub(crate) fn can_relay(&self) -> bool {
+        self.mutual().is_some() && !self.needs_detour()
+    }
+
+    /// Which of these nodes gets a copy of the next frame.
+    pub(crate) fn choose_relay(&mut self, now: u64, relays: &[NodeNumber]) -> Option<NodeNumber> {
+        match self.mutual() {
+            Some(_) => self.detour.keep(relays),
+            None => self.detour.search(now, relays),
+        }
+    }
+
+    /// On a detour, the end of the connection says nothing about the peer.
+    pub(crate) fn disconnected(&mut self) {
+        if !self.needs_detour() {
+            self.lose();
+        }
     }
 
     /// Returns the items to handle. It handles answers itself.
@@ -136,7 +166,7 @@ impl Peer {
     }
 
     /// The peer counts as failed until its next frame.
-    pub(crate) fn lose(&mut self) {
+    fn lose(&mut self) {
         self.heard = None;
         self.calls.clear();
     }
@@ -185,6 +215,7 @@ impl Peer {
                 boot: self.own_boot,
                 to_boot: self.runs.back().map(|run| run.boot),
                 hears: self.heard.is_some(),
+                wants_detour: self.detour.is_wanted,
                 position: self.sent,
                 acknowledged: self.acknowledged,
                 losses: self.losses,

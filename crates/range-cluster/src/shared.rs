@@ -50,6 +50,8 @@ pub struct Traffic {
 /// The state of the cluster as this node knows it.
 pub(crate) struct Knowledge {
     pub(crate) replicas: BTreeMap<RangeId, RangeStatus>,
+    /// Since when a replica has had no leader, or has led without serving.
+    pub(crate) unled_since: BTreeMap<RangeId, u64>,
     /// Includes this node.
     pub(crate) nodes: BTreeMap<NodeNumber, PeerStatus>,
     pub(crate) directory: Directory,
@@ -90,6 +92,7 @@ impl Shared {
     ) -> Self {
         let knowledge = Knowledge {
             replicas: BTreeMap::new(),
+            unled_since: BTreeMap::new(),
             nodes: founding.nodes.iter().map(|node| (node.number, PeerStatus::default())).collect(),
             directory: Directory::new(founding.system_range()),
             transactions: None,

@@ -27,6 +27,13 @@ pub(crate) fn reasons(state: &State) -> Vec<String> {
             if reasons.is_empty() && lacks_timestamps(&status) {
                 reasons.push("the system range has no leader".into());
             }
+            if let (true, [first, ..]) = (reasons.is_empty(), &status.without_leader[..]) {
+                reasons.push(format!(
+                    "range {first} has no leader, although most of its nodes answer: check their \
+                     logs and disks (ranges without a leader: {})",
+                    status.without_leader.len()
+                ));
+            }
             if status.nodes.get(&node.process().node).is_some_and(|own| own.is_disk_full) {
                 reasons.push(
                     "the disk is nearly full, so new data is refused: free some space".into(),

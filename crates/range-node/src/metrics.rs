@@ -75,6 +75,8 @@ impl Page {
         self.gauge("nodes", "Nodes in the cluster", nodes.len());
         let silent = nodes.values().filter(|node| node.boot.is_none()).count();
         self.gauge("nodes_unreachable", "Nodes that do not answer this node", silent);
+        let relayed = nodes.values().filter(|node| node.is_relayed).count();
+        self.gauge("nodes_relayed", "Nodes that answer only through a third node", relayed);
         let full = nodes.values().filter(|node| node.is_disk_full).count();
         self.gauge("nodes_disk_full", "Reachable nodes whose disk is nearly full", full);
         self.gauge("replicas", "Ranges with a replica on this node", replicas.len());

@@ -109,7 +109,7 @@ fn an_answer_never_reaches_a_later_run() {
 fn frames_keep_their_bytes_and_name_another_version() {
     let (mut a, _) = connected();
     drop(call(&mut a));
-    assert_eq!(frames(&mut a, 1), [[1, 1, 1, 2, 1, 2, 1, 1, 0, 0, 0, 1, 1, 1, 2, 0]]);
+    assert_eq!(frames(&mut a, 1), [[1, 1, 1, 2, 1, 0, 2, 1, 1, 0, 0, 0, 1, 1, 1, 2, 0]]);
     assert_eq!(Frame::decode(&[2, 0]).unwrap_err(), FrameError::Version(2));
 }
 

@@ -133,3 +133,45 @@ fn sixteen_clients_take_turns_on_a_hot_row() -> Checked {
     }
     scene.finish()
 }
+
+/// Regression test: both ends of a broken link failed all requests to each other's ranges.
+#[test]
+fn every_node_serves_while_links_are_broken() -> Checked {
+    // In the last case, only nodes 4 and 5 reach both 1 and 3.
+    let cases: [(usize, &[_]); 3] = [
+        (3, &[(N1, N3), (N3, N1)]),
+        (3, &[(N3, N1)]),
+        (5, &[(N1, N3), (N3, N1), (N2, N3), (N3, N2)]),
+    ];
+    for (nodes, links) in cases {
+        let mut scene = Scene::new(nodes)?;
+        let right = scene.split("m")?;
+        scene.lead(right, N3)?;
+        links.iter().for_each(|&(from, to)| scene.cut(from, to, 6000 * MS));
+        for node in [N1, N3, N2] {
+            scene.put(node, &["a", "x"])?;
+        }
+        scene.run_for(1000 * MS)?;
+        assert!(scene.status(N1).nodes[&N3].is_relayed);
+        scene.run_until("the link is used again", 8, |world| {
+            !world.status(N1).nodes[&N3].is_relayed
+        })?;
+        scene.finish()?;
+    }
+    Ok(())
+}
+
+/// Regression test: a node counted as healthy as long as most nodes answered.
+#[test]
+fn a_range_that_cannot_elect_is_reported_although_its_nodes_answer() -> Checked {
+    let mut scene = Scene::new(3)?;
+    scene.stall(N3, quorate_range_cluster::Lane::Log, 6000 * MS);
+    scene.kill(N1);
+    scene.run_for(2000 * MS)?;
+    assert_eq!(scene.status(N2).without_leader, []);
+    scene.run_for(3000 * MS)?;
+    assert_eq!(scene.status(N2).without_leader, [SYSTEM, FIRST]);
+    assert_eq!(scene.status(N2).without_quorum, []);
+    scene.run_until("it has leaders", 5, |world| world.status(N2).without_leader.is_empty())?;
+    scene.finish()
+}

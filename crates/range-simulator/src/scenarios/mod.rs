@@ -164,6 +164,12 @@ fn small_log() -> Settings {
     settings
 }
 
+/// So that one cut link separates its ends.
+fn without_detours(mut settings: Settings) -> Settings {
+    settings.cluster.detour_after_ms = LONG / MS;
+    settings
+}
+
 fn single(step: Step) -> Script {
     Script::new(Isolation::ReadCommitted, [step])
 }

@@ -20,7 +20,7 @@ fn requests_for_votes_wait_for_the_split() -> Checked {
 
 #[test]
 fn a_slow_follower_gets_the_right_half_from_its_own_split() -> Checked {
-    let mut scene = Scene::new(3)?;
+    let mut scene = Scene::with(without_detours(large_log(3)), 0)?;
     scene.kill(N3);
     let right = scene.split("m")?;
     scene.lead(right, N2)?;

@@ -240,6 +240,7 @@ impl World {
                 Report::Host(News::CopyRestored(_)) => "log: headers restored",
                 Report::Host(News::Repair { .. }) => "log: reports of repairs",
                 Report::Host(News::Dropped { .. }) => "log: torn ends dropped",
+                Report::Relayed(_) => "network: detours",
                 _ => continue,
             };
             self.journal.count(name, 1);
