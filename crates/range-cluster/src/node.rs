@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures_util::future::select;
 use quorate_range_host::{RangeStatus, Request, States, Stats};
 use quorate_range_mvcc::KEY_BYTES_MAX;
 use quorate_range_placement::system::{self, HOLDS_MAX, Hold};
@@ -157,8 +158,14 @@ impl Node {
         self.shared.order(Order::Host(Request::Transfer { range, to: Some(to) }));
     }
 
-    /// Passes all leadership to other nodes, before a planned stop. Gives up after 2.5 s.
+    /// Prepares a planned stop: passes all leadership to other nodes, and flushes. Gives up each
+    /// step after 2.5 s.
     pub async fn hand_over(&self) {
+        self.transfer_all().await;
+        select(self.shared.request(Request::Flush), self.shared.runtime.sleep(HAND_OVER_MS)).await;
+    }
+
+    async fn transfer_all(&self) {
         let mut attempts = Attempts::within(&self.shared, HAND_OVER_MS);
         loop {
             let ranges = self.ranges_to_hand_over();

@@ -32,9 +32,13 @@ pub enum HostError {
     SnapshotDamaged { path: PathBuf, offset: u64 },
     #[error("log and data of range {0} do not match: one of them is damaged, or an older copy")]
     Mismatch(RangeId),
+    #[error("the log in {} is missing or has lost its end, with writes that this node has acknowledged", .0.display())]
+    LogLost(PathBuf),
     #[error("entry {entry} of range {range} is damaged; the next start repairs the log")]
     EntryLost { range: RangeId, entry: EntryId },
-    #[error("range {range}: {fault}")]
+    #[error(
+        "range {range}: {fault}. A node has lost acknowledged writes, and it may be another node"
+    )]
     Fault { range: RangeId, fault: Fault },
 }
 

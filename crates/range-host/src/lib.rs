@@ -22,6 +22,7 @@
 mod command;
 mod config;
 mod error;
+mod flush_count;
 mod host;
 mod message;
 mod record;

@@ -16,7 +16,7 @@ use crate::command::{Outcome, Proposal};
 /// Takes the result of a request. It is dropped without one if the node stops.
 pub type Reply<T> = oneshot::Sender<Result<T, Refusal>>;
 
-/// Work for a range that this node leads.
+/// Work for the host. A request that names a range needs its leadership.
 #[derive(Debug)]
 #[expect(missing_docs, reason = "the variants describe their fields")]
 pub enum Request {
@@ -27,6 +27,8 @@ pub enum Request {
     Barrier { range: RangeId, term: u64, witness: Option<Witness>, reply: Reply<()> },
     /// Measures a range for a split. Answers `None` if it has only one key.
     Measure { range: RangeId, at: SplitAt, reply: Reply<Option<SplitPoint>> },
+    /// Flushes all that is applied. A start then notices if the log has lost any earlier write.
+    Flush(Reply<()>),
     /// Starts to transfer the leadership to this node, or else to the most advanced one that answers.
     Transfer { range: RangeId, to: Option<NodeNumber> },
 }

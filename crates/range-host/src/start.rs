@@ -9,11 +9,12 @@ use quorate_engine::{Engine, Flusher};
 use quorate_raft::GroupId;
 use quorate_range_mvcc::RangeState;
 use quorate_range_placement::{Founding, Process, RangeId, system};
-use quorate_wal::Identity;
 use quorate_wal::shared::{GroupLog, SharedWal};
+use quorate_wal::{Identity, WalError};
 
 use crate::config::Config;
 use crate::error::HostError;
+use crate::flush_count::{self, FlushCount};
 use crate::host::Host;
 use crate::record::Record;
 use crate::request::News;
@@ -67,6 +68,7 @@ pub fn found(setup: &Setup) -> Result<(), HostError> {
         clear_directory(&**disk, directory)?;
     }
     let mut log = SharedWal::create(Arc::clone(disk), &log, setup.identity(), config.log)?;
+    log.append(&[FlushCount::create_in_log()])?;
     let mut engine = Engine::create(Arc::clone(disk), &data, config.engine)?;
     for descriptor in [founding.system_range(), founding.first_range()] {
         if descriptor.replica_on(process.node).is_none() {
@@ -96,7 +98,14 @@ pub fn start(setup: &Setup, now_ms: impl FnOnce() -> u64) -> Result<Started, Hos
 
     let flushed = applier.records().map(|record| (GroupId(record.id().0), record.applied.clone()));
     let (log, flushed) = (directory.join("log"), flushed.collect());
-    let opened = SharedWal::open(Arc::clone(disk), &log, setup.identity(), config.log, &flushed)?;
+    let mut opened =
+        match SharedWal::open(Arc::clone(disk), &log, setup.identity(), config.log, &flushed) {
+            Err(WalError::NoLog { .. }) => return Err(HostError::LogLost(log)),
+            opened => opened?,
+        };
+    let count = opened.groups.remove(&flush_count::GROUP).as_ref().map(FlushCount::of_log);
+    applier.flush_count =
+        count.filter(|count| *count >= applier.flush_count).ok_or(HostError::LogLost(log))?;
     let logs = BTreeMap::from_iter(opened.groups.into_iter().map(|(id, log)| (RangeId(id.0), log)));
     // A flush waits for the log, so the log knows every flushed range.
     if let Some(record) = applier.records().find(|record| !logs.contains_key(&record.id())) {

@@ -1,4 +1,4 @@
-//! The formats. The simulator of the ranges tests the behaviour.
+//! Formats and starts. The simulator of the ranges tests the rest.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -6,12 +6,15 @@ use std::sync::Arc;
 use bytes::Bytes;
 use quorate_disk::{Disk, MemoryDisk, OpenOptions};
 use quorate_range_mvcc::RangeState;
-use quorate_range_placement::{Descriptor, RangeId, Span};
+use quorate_range_placement::{
+    Descriptor, Founding, NodeNumber, NodeRecord, Process, RangeId, Span,
+};
+use quorate_wal::WalConfig;
 
 use crate::command::Guarded;
 use crate::record::Record;
 use crate::snapshot_file::{SnapshotFiles, SnapshotName};
-use crate::{Command, HostError, Proposal};
+use crate::{Command, Config, HostError, Proposal, Request, Setup};
 
 const SNAPSHOT: &str = "1d000000e5db7d6201070161017a0400010300010100010300000103000000000000000000\
                         0c0000005c89ffc20101036b65790576616c7565\
@@ -80,4 +83,44 @@ fn entries_keep_their_bytes_and_name_a_newer_format() {
     assert_eq!(*entry, [1, 9, 4, 2, 1, b'm', 8, 172, 2]);
     let refused = Guarded::decode(&[2]).unwrap_err().to_string();
     assert_eq!(refused, "a log entry has format 2, but this program knows only 1: upgrade it");
+}
+
+/// Regression test: such a node started, and could help to elect a leader without acknowledged writes.
+#[test]
+fn a_log_that_has_lost_its_end_is_refused_at_every_start() {
+    let (disk, node) = (Arc::new(MemoryDisk::new(0)), NodeNumber(1));
+    let record =
+        NodeRecord { number: node, incarnation: 1, address: String::new(), zone: String::new() };
+    let setup = Setup {
+        disk: disk.clone(),
+        directory: "node".into(),
+        founding: Founding { cluster: 1, nodes: vec![record] },
+        process: Process { node, boot: 1 },
+        config: Config {
+            log: WalConfig { segment_bytes: 1 << 18, ..WalConfig::default() },
+            ..Config::tiny()
+        },
+    };
+    crate::found(&setup).unwrap();
+    let log = Path::new("node/log");
+    let segment =
+        disk.list(log).unwrap().into_iter().find(|name| name.ends_with(".segment")).unwrap();
+    let (segment, mut earlier) =
+        (disk.open(&log.join(segment), OpenOptions::ReadWrite).unwrap(), vec![0; 1 << 18]);
+    segment.read_at(0, &mut earlier).unwrap();
+
+    let mut started = crate::start(&setup, || 0).unwrap();
+    let (reply, mut flushed) = futures_channel::oneshot::channel();
+    started.host.request(Request::Flush(reply));
+    while flushed.try_recv().unwrap().is_none() {
+        for job in started.host.take_outputs().unwrap().jobs {
+            started.host.done(started.workers[job.lane() as usize].work(vec![job]).unwrap());
+        }
+    }
+    drop(started);
+    assert!(crate::start(&setup, || 0).is_ok());
+    segment.write_durable_at(0, &earlier).unwrap();
+    for _ in 0..2 {
+        assert!(matches!(crate::start(&setup, || 0), Err(HostError::LogLost(_))));
+    }
 }

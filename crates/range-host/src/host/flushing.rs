@@ -11,6 +11,7 @@ use quorate_range_placement::RangeId;
 use quorate_replica::Event;
 
 use super::Host;
+use crate::request::Reply;
 use crate::workers::{ApplyDone, ApplyJob, Copying, Job, LogJob, Work};
 
 /// Jobs that the applier has at a time. A small entry can write a whole slice, for example when it
@@ -27,6 +28,9 @@ pub(super) struct Pipeline {
     /// When to seal the buffer; `None` while it has nothing new.
     flush_due: Option<Millis>,
     is_flushing: bool,
+    /// Requests for the next flush, and for the present one.
+    pub(super) awaiting_seal: Vec<Reply<()>>,
+    awaiting_flush: Vec<Reply<()>>,
 }
 
 impl Host {
@@ -47,7 +51,9 @@ impl Host {
     pub(super) fn feed_applier(&mut self) {
         let Pipeline { buffered_bytes, flush_due, is_flushing, .. } = self.pipeline;
         let is_full = buffered_bytes >= self.config.flush_bytes;
-        if !is_flushing && (is_full || flush_due.is_some_and(|due| due <= self.now)) {
+        let is_due = flush_due.is_some_and(|due| due <= self.now);
+        if !is_flushing && (is_full || is_due || !self.pipeline.awaiting_seal.is_empty()) {
+            self.pipeline.awaiting_flush.append(&mut self.pipeline.awaiting_seal);
             self.pipeline.is_flushing = true;
             self.begin_apply(ApplyJob::Seal);
         }
@@ -100,6 +106,9 @@ impl Host {
 
     pub(super) fn flushed(&mut self, applied: Vec<(RangeId, LogIndex)>) {
         self.pipeline.is_flushing = false;
+        for reply in self.pipeline.awaiting_flush.drain(..) {
+            let _ = reply.send(Ok(()));
+        }
         self.stats.flushes += 1;
         for (range, index) in applied {
             self.finish_installation(range, index);

@@ -169,6 +169,7 @@ impl Host {
             Request::Measure { range, at, reply } => {
                 self.file_job(FileJob::Measure { range, at, reply });
             }
+            Request::Flush(reply) => self.pipeline.awaiting_seal.push(reply),
             Request::Transfer { range, to } => self.transfer(range, to),
         }
     }

@@ -12,6 +12,7 @@ use quorate_range_placement::{Descriptor, NodeNumber, RangeId, Span, system};
 
 use crate::command::{Command, Guarded, Outcome};
 use crate::error::HostError;
+use crate::flush_count::FlushCount;
 use crate::record::{Record, read_rows};
 use crate::request::{Refusal, Reply};
 use crate::snapshot_file::{SnapshotFile, SnapshotFiles, SnapshotName};
@@ -58,6 +59,7 @@ pub(crate) enum ApplyDone {
 /// A sealed write buffer, and how far it takes the ranges that have changed.
 pub(crate) struct Flush {
     pub(crate) buffer: Sealed,
+    pub(crate) count: FlushCount,
     pub(crate) applied: Vec<(RangeId, LogIndex)>,
 }
 
@@ -82,6 +84,7 @@ struct Installation {
 
 pub(crate) struct Applier {
     writer: Writer,
+    pub(crate) flush_count: FlushCount,
     records: BTreeMap<RangeId, Record>,
     /// Ranges that readers do not see in their latest state.
     unpublished: BTreeSet<RangeId>,
@@ -103,6 +106,7 @@ impl Applier {
         let records = Record::load_all(&writer)?;
         states.publish(&mut writer, records.iter());
         Ok(Self {
+            flush_count: FlushCount::of_engine(&writer)?,
             writer,
             records: records.into_iter().map(|record| (record.id(), record)).collect(),
             unpublished: BTreeSet::new(),
@@ -147,7 +151,11 @@ impl Applier {
                 ApplyJob::Export { range, to, transfer } => {
                     ApplyDone::Exported { to, transfer, export: self.export(range) }
                 }
-                ApplyJob::Seal => ApplyDone::Sealed(self.seal()),
+                ApplyJob::Seal => {
+                    self.flush_count.0 += 1;
+                    self.flush_count.store(&mut self.writer);
+                    ApplyDone::Sealed(self.seal())
+                }
             };
             done.push(result);
         }
@@ -218,7 +226,7 @@ impl Applier {
                 applied.push((range, record.applied.last.index));
             }
         }
-        Flush { buffer: self.writer.seal(), applied }
+        Flush { buffer: self.writer.seal(), count: self.flush_count, applied }
     }
 
     fn export(&mut self, range: RangeId) -> Option<Arc<Export>> {

@@ -53,7 +53,10 @@ pub(super) fn work(
                 }
                 writes.push(write);
             }
-            LogJob::Fence(flush) => done.push(LogDone::Fenced(flush)),
+            LogJob::Fence(flush) => {
+                writes.push(flush.count.write_to_log());
+                done.push(LogDone::Fenced(flush));
+            }
             LogJob::Reset(range, write) => {
                 writes.push(write);
                 append(log, &mut writes)?;
