@@ -20,6 +20,8 @@ use crate::shared::{Order, Shared, Traffic, lock};
 pub enum Input {
     /// A frame of this node arrived.
     Frame(NodeNumber, Bytes),
+    /// A part of a frame of this node arrived. On a slow link, a large frame is not silence.
+    Arriving(NodeNumber),
     /// The connection to this node closed. That spares the wait for its silence.
     Disconnected(NodeNumber),
     /// A worker has results.
@@ -173,6 +175,10 @@ impl Core {
         match input {
             Input::Frame(from, bytes) => self.receive(from, None, &bytes),
             Input::Disconnected(node) => drop(self.with_peer(node, Peer::disconnected)),
+            Input::Arriving(node) => {
+                let now = self.now;
+                self.with_peer(node, |peer| peer.arriving(now));
+            }
             Input::Done(done) => self.host.done(done),
             Input::Space(space) => {
                 self.condition.is_disk_full = space == Space::Low;

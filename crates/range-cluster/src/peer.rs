@@ -109,6 +109,11 @@ impl Peer {
         }
     }
 
+    pub(crate) fn arriving(&mut self, now: u64) {
+        self.detour.heard(now, None);
+        self.heard = self.heard.map(|(header, _)| (header, now));
+    }
+
     /// On a detour, the end of the connection says nothing about the peer.
     pub(crate) fn disconnected(&mut self) {
         if !self.needs_detour() {

@@ -36,9 +36,7 @@ pub enum HostError {
     LogLost(PathBuf),
     #[error("entry {entry} of range {range} is damaged; the next start repairs the log")]
     EntryLost { range: RangeId, entry: EntryId },
-    #[error(
-        "range {range}: {fault}. A node has lost acknowledged writes, and it may be another node"
-    )]
+    #[error("range {range}: {fault}. A disk has probably lost writes, perhaps on another node")]
     Fault { range: RangeId, fault: Fault },
 }
 

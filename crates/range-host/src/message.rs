@@ -43,8 +43,8 @@ pub(crate) enum Transfer {
     Open(RangeId),
     /// The state in that view, and the sender's term.
     Opened { record: Box<Record>, term: Term },
-    /// Requests the rows from this key of the engine on.
-    Fetch { from: Bytes },
+    /// Requests about `bytes` of rows, from this key of the engine on.
+    Fetch { from: Bytes, bytes: usize },
     /// Answers `Fetch`; without rows at the end. It names the view's last entry, because a late
     /// `Open` can give the sender another view.
     Rows { last: EntryId, from: Bytes, rows: Vec<(Bytes, Bytes)> },

@@ -121,7 +121,7 @@ pub fn start(setup: &Setup, now_ms: impl FnOnce() -> u64) -> Result<Started, Hos
     let mut host = Host::new(config.clone(), *process, logs, opened.log.bytes(), now_ms());
     applier.records().for_each(|record| host.start_flushed(record));
     opened.problem.into_iter().for_each(|problem| host.report(News::LogDamaged(problem)));
-    let files = FileWorker::new(opened.log.reader(), states.clone(), snapshots, config.slice_bytes);
+    let files = FileWorker::new(opened.log.reader(), states.clone(), snapshots);
     Ok(Started { host, workers: Worker::all(opened.log, applier, flusher, files), states })
 }
 

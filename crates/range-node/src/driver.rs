@@ -76,6 +76,8 @@ impl Driver {
             self.wait(timer.as_mut()).await?;
             if timer.is_elapsed() && Instant::now() >= tick_due {
                 tick_due = Instant::now() + TICK;
+                let arriving = self.links.iter().filter(|(_, link)| link.is_within_frame());
+                self.inputs.extend(arriving.map(|(&node, _)| Input::Arriving(node)));
                 self.close_silent_links();
             }
             let outputs = self.core.step(self.inputs.drain(..))?;

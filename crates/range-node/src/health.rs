@@ -34,6 +34,9 @@ pub(crate) fn reasons(state: &State) -> Vec<String> {
                     status.without_leader.len()
                 ));
             }
+            if reasons.is_empty() && status.host.is_catching_up {
+                reasons.push("the node is catching up: stop no other node yet".into());
+            }
             if status.nodes.get(&node.process().node).is_some_and(|own| own.is_disk_full) {
                 reasons.push(
                     "the disk is nearly full, so new data is refused: free some space".into(),

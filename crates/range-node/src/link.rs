@@ -45,6 +45,11 @@ impl Link {
         )
     }
 
+    /// Whether a part of a frame has arrived since the last tick.
+    pub(crate) fn is_within_frame(&self) -> bool {
+        self.silent_ticks == 0 && !self.connection.received.is_empty()
+    }
+
     /// Drops the frame if `unsent_bytes_max` already wait. The cores notice every loss.
     pub(crate) fn queue(&mut self, body: Vec<u8>, unsent_bytes_max: usize) {
         if self.unsent_bytes < unsent_bytes_max {

@@ -44,7 +44,7 @@ impl Session {
                 return Ok(rows);
             }
             Request::Split(key) => {
-                Box::pin(self.node.split(key.into())).await.map_err(Failure::unknown)?
+                Box::pin(self.node.split(key.into())).await.map_err(Failure::unknown)?;
             }
             Request::Spread => {
                 for range in self.node.status().replicas.iter().map(|replica| &replica.descriptor) {
@@ -103,7 +103,7 @@ async fn run_step(transaction: &mut Transaction, step: Step) -> Result<Vec<Row>,
             update(transaction, key, |old| (old.parse().unwrap_or(0) + amount).to_string()).await?;
         }
         Step::Append(key, number) => {
-            update(transaction, key, |old| format!("{old}{number} ")).await?
+            update(transaction, key, |old| format!("{old}{number} ")).await?;
         }
         Step::Delete(prefix) => {
             let mut cursor = transaction.cursor(span(&prefix), all).await?;

@@ -104,7 +104,7 @@ async fn suffer(cluster: &mut Cluster, fault: Fault, random: &mut Random) -> Opt
         Fault::Kill => resumption = Some(kill_holder(cluster, victim, second).await),
         Fault::Pause => cluster.process(victim).pause(),
         Fault::Isolate => {
-            cluster.cut(&[(victim, second), (second, victim), (victim, third), (third, victim)])
+            cluster.cut(&[(victim, second), (second, victim), (victim, third), (third, victim)]);
         }
         Fault::CutOneWay => cluster.cut(&[(victim, second)]),
         Fault::KillAndPartition => {

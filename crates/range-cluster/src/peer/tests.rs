@@ -84,6 +84,14 @@ fn a_link_that_works_one_way_fails_for_both() {
 }
 
 #[test]
+fn a_slow_frame_is_not_silence() {
+    let (mut a, _) = connected();
+    a.arriving(SILENCE_MS - 1);
+    a.watch(SILENCE_MS, 0);
+    assert_eq!(a.status().boot, Some(2));
+}
+
+#[test]
 fn an_own_stall_is_not_silence() {
     let (mut a, _) = connected();
     a.watch(5000, 5000);

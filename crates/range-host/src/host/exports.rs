@@ -11,7 +11,7 @@ use crate::message::{Message, Transfer};
 use crate::workers::{ApplyJob, Export, FileJob};
 
 /// Milliseconds without a request after which a view is dropped. It keeps old buffers and files.
-const LENT_MS_MAX: u64 = 10_000;
+const LENT_MS_MAX: u64 = 30_000;
 
 /// The view from which a peer fetches. A peer receives one snapshot at a time.
 pub(super) struct Lent {
@@ -38,9 +38,10 @@ impl Host {
         self.send(to, Message::Transfer(transfer, opened));
     }
 
-    pub(super) fn read_export(&mut self, to: NodeNumber, transfer: u64, from: Bytes) {
+    pub(super) fn read_export(&mut self, to: NodeNumber, transfer: u64, from: Bytes, bytes: usize) {
+        let bytes = bytes.min(self.config.slice_bytes);
         match self.lent_to(to, transfer) {
-            Some(export) => self.file_job(FileJob::ReadRows { to, transfer, export, from }),
+            Some(export) => self.file_job(FileJob::ReadRows { to, transfer, export, from, bytes }),
             None => self.send(to, Message::Transfer(transfer, Transfer::Refused)),
         }
     }

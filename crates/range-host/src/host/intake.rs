@@ -27,10 +27,15 @@ use crate::workers::{ApplyJob, FileJob, LogJob};
 
 /// Offers that may wait. Peers repeat the others.
 const WANTED_MAX: usize = 16_384;
-/// Milliseconds after which an unanswered request is repeated.
+/// Milliseconds after which an unanswered request is repeated. They double each time, because on a
+/// slow link the repeated answers would delay each other.
 const REPEAT_MS: u64 = 500;
 /// Repetitions of one request after which the transfer is given up.
-const REPEATS_MAX: u32 = 10;
+const REPEATS_MAX: u32 = 4;
+/// Milliseconds that a slice should take. It delays all other frames of its link meanwhile.
+const SLICE_MS: u64 = 200;
+/// Bytes of a transfer's first slice, and of the smallest.
+const SLICE_BYTES_MIN: usize = 16 << 10;
 
 pub(super) struct Intake {
     wanted: BTreeMap<RangeId, Wanted>,
@@ -56,6 +61,16 @@ struct Receiving {
     step: Step,
     asked_at: Millis,
     repeats: u32,
+    slice_bytes: usize,
+}
+
+impl Receiving {
+    /// Fits the next slice to the time that the last one took.
+    fn pace(&mut self, now: Millis, bytes_max: usize) {
+        let is_quick = self.repeats == 0 && now.since(self.asked_at) < SLICE_MS;
+        let bytes = if is_quick { self.slice_bytes * 3 / 2 } else { self.slice_bytes / 2 };
+        self.slice_bytes = bytes.max(SLICE_BYTES_MIN).min(bytes_max);
+    }
 }
 
 #[derive(PartialEq, Eq)]
@@ -102,8 +117,15 @@ impl Host {
             if is_useful || wanted.is_repair {
                 self.intake.transfer_last = self.intake.transfer_last.wrapping_add(1);
                 let (step, asked_at) = (Step::Opening, self.now);
-                self.intake.current =
-                    Some(Receiving { range, wanted, opened: None, step, asked_at, repeats: 0 });
+                self.intake.current = Some(Receiving {
+                    range,
+                    wanted,
+                    opened: None,
+                    step,
+                    asked_at,
+                    repeats: 0,
+                    slice_bytes: SLICE_BYTES_MIN,
+                });
                 self.ask_sender();
             }
         }
@@ -117,7 +139,9 @@ impl Host {
         self.receiving().asked_at = self.now;
         let receiving = self.receiving();
         let request = match &receiving.step {
-            Step::Fetching(from) => Transfer::Fetch { from: from.clone() },
+            Step::Fetching(from) => {
+                Transfer::Fetch { from: from.clone(), bytes: receiving.slice_bytes }
+            }
             _ => Transfer::Open(receiving.range),
         };
         self.tell_sender(request);
@@ -136,10 +160,15 @@ impl Host {
 
     pub(super) fn watch_intake(&mut self) {
         let Some(receiving) = &mut self.intake.current else { return };
+        if receiving.opened.is_some() {
+            self.lagged_at = self.now;
+        }
         let waits_for_sender = matches!(receiving.step, Step::Opening | Step::Fetching(_));
-        if waits_for_sender && self.now.since(receiving.asked_at) >= REPEAT_MS {
+        let is_gone = !self.reachable.contains(&receiving.wanted.from);
+        let is_late = self.now.since(receiving.asked_at) >= REPEAT_MS << receiving.repeats;
+        if waits_for_sender && (is_gone || is_late) {
             receiving.repeats += 1;
-            if receiving.repeats > REPEATS_MAX || !self.reachable.contains(&receiving.wanted.from) {
+            if is_gone || receiving.repeats > REPEATS_MAX {
                 return self.give_up_intake();
             }
             self.ask_sender();
@@ -162,6 +191,7 @@ impl Host {
                 if receiving.opened.as_ref().is_none_or(|(record, _)| record.applied.last != last) {
                     return self.give_up_intake();
                 }
+                receiving.pace(self.now, self.config.slice_bytes);
                 receiving.step = Step::Staging(rows.last().map(|(key, _)| Span::of_key(key).end));
                 self.file_job(FileJob::StageRows(rows));
             }
@@ -263,6 +293,7 @@ impl Host {
             None => self.start_flushed(&record),
         }
         self.stats.snapshots += 1;
+        self.lagged_at = self.now;
         self.report(News::Installed { range, from });
         self.end_intake();
     }

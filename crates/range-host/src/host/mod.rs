@@ -34,6 +34,9 @@ use crate::workers::{Done, FileDone, FileJob, Job, LogDone, LogJob, Results, Wor
 
 /// Milliseconds between two rounds of housekeeping.
 const TICK_MS: u64 = 100;
+/// Milliseconds without a sign of lag after which the node has caught up. Leaders repeat their
+/// offers of snapshots sooner.
+const CAUGHT_UP_MS: u64 = 1000;
 /// Loads of old entries that run at a time. Each takes a slice of memory.
 const LOADS_MAX: usize = 8;
 
@@ -77,6 +80,8 @@ pub struct Stats {
     pub splits: u64,
     /// Snapshots that it has installed.
     pub snapshots: u64,
+    /// Whether it is fetching committed entries or snapshots, or has only just started.
+    pub is_catching_up: bool,
 }
 
 /// The replicas of a node. The [crate's documentation](crate) says how to drive it.
@@ -101,6 +106,8 @@ pub struct Host {
     lent: BTreeMap<NodeNumber, Lent>,
     /// The peers that answer.
     reachable: BTreeSet<NodeNumber>,
+    /// When a replica last lacked committed entries. A start counts too, until leaders have probed.
+    lagged_at: Millis,
     tick_due: Millis,
     scrub_due: Millis,
     stats: Stats,
@@ -132,6 +139,7 @@ impl Host {
             intake: Intake::new(process.boot),
             lent: BTreeMap::new(),
             reachable: BTreeSet::from([process.node]),
+            lagged_at: now,
             tick_due: now,
             scrub_due: now.after(config.scrub_interval_ms),
             stats: Stats { log_bytes, ..Stats::default() },
@@ -155,7 +163,7 @@ impl Host {
 
     /// Figures for metrics.
     pub fn stats(&self) -> Stats {
-        self.stats
+        Stats { is_catching_up: self.now.since(self.lagged_at) < CAUGHT_UP_MS, ..self.stats }
     }
 
     /// Handles a request of one of the node's tasks.
@@ -202,10 +210,15 @@ impl Host {
         match message.0 {
             Message::Raft(envelope) if node_of(envelope.from) == from => self.deliver(envelope),
             Message::Raft(_) => {}
-            Message::OfferSnapshot { range, at_least } => self.intake.want(range, from, at_least),
+            Message::OfferSnapshot { range, at_least } => {
+                self.lagged_at = self.now;
+                self.intake.want(range, from, at_least);
+            }
             Message::Transfer(transfer, step) => match step {
                 Transfer::Open(range) => self.open_export(from, transfer, range),
-                Transfer::Fetch { from: key } => self.read_export(from, transfer, key),
+                Transfer::Fetch { from: key, bytes } => {
+                    self.read_export(from, transfer, key, bytes)
+                }
                 Transfer::Close => self.close_export(from, transfer),
                 answer => self.receive_snapshot(transfer, answer),
             },
@@ -222,6 +235,11 @@ impl Host {
         match envelope.message {
             // No host sends it, and it would name a snapshot that is not staged.
             quorate_raft::Message::InstallSnapshot { .. } => return,
+            quorate_raft::Message::AppendRequest { previous, ref entries, commit, .. }
+                if entries.last().map_or(previous, |entry| entry.id).index < commit =>
+            {
+                self.lagged_at = self.now;
+            }
             quorate_raft::Message::TimeoutNow => {
                 self.outputs.notices.push(Notice::TakingOver(range));
             }

@@ -37,6 +37,7 @@ pub(crate) enum FileJob {
         transfer: u64,
         export: Arc<Export>,
         from: Bytes,
+        bytes: usize,
     },
     BeginSnapshot(Box<Record>),
     /// Adds rows to the snapshot. Without rows, completes it.
@@ -62,27 +63,13 @@ pub(crate) struct FileWorker {
     states: States,
     snapshots: SnapshotFiles,
     staging: Option<SnapshotFile>,
-    slice_bytes: usize,
     scrubbed_last: u32,
     done: Vec<FileDone>,
 }
 
 impl FileWorker {
-    pub(crate) fn new(
-        log: SharedReader,
-        states: States,
-        snapshots: SnapshotFiles,
-        slice_bytes: usize,
-    ) -> Self {
-        Self {
-            log,
-            states,
-            snapshots,
-            staging: None,
-            slice_bytes,
-            scrubbed_last: 0,
-            done: Vec::new(),
-        }
+    pub(crate) fn new(log: SharedReader, states: States, snapshots: SnapshotFiles) -> Self {
+        Self { log, states, snapshots, staging: None, scrubbed_last: 0, done: Vec::new() }
     }
 
     pub(super) fn work(
@@ -115,9 +102,9 @@ impl FileWorker {
                 self.done.push(FileDone::Repair(range, event));
             }
             FileJob::Scrub => self.scrub()?,
-            FileJob::ReadRows { to, transfer, export, from } => {
+            FileJob::ReadRows { to, transfer, export, from, bytes } => {
                 let range = &export.record.descriptor;
-                let rows = read_rows(&export.rows, range.id, &range.span, &from, self.slice_bytes)?;
+                let rows = read_rows(&export.rows, range.id, &range.span, &from, bytes)?;
                 let last = export.record.applied.last;
                 let message = Message::Transfer(transfer, Transfer::Rows { last, from, rows });
                 self.done.push(FileDone::Send(to, message));

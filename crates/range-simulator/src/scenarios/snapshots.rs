@@ -111,3 +111,27 @@ fn a_damaged_table_stops_its_node() -> Checked {
     assert!(scene.journal.counters.borrow().get("stops: damaged table") > 0);
     scene.finish()
 }
+
+/// Regression test: each slice took so long that its sender counted as failed, so no snapshot ever
+/// arrived. Meanwhile the node was ready, which let a rolling restart continue.
+#[test]
+fn a_snapshot_passes_a_slow_link_and_the_node_says_that_it_lags() -> Checked {
+    let mut settings = small_log();
+    settings.host.slice_bytes = 512 << 10;
+    let mut scene = Scene::with(settings, 0)?;
+    scene.kill(N3);
+    for number in 0..30 {
+        let key = format!("{number:04000}").into();
+        scene.run(N1, single(Step::WriteBlind(Write::Put, key)))?.unwrap();
+    }
+    scene.churn()?;
+    // 1 Mbit/s.
+    [N1, N2].into_iter().for_each(|from| scene.network.link(from, N3).byte_time = 8);
+    scene.start(N3)?;
+    scene.run_for(1500 * MS)?;
+    assert!(scene.status(N3).host.is_catching_up);
+    scene.run_until("n3 has caught up", 8, |world| !world.status(N3).host.is_catching_up)?;
+    assert_eq!(scene.status(N3).host.snapshots, 2);
+    [N1, N2].into_iter().for_each(|from| scene.network.link(from, N3).byte_time = 0);
+    scene.finish()
+}

@@ -28,6 +28,8 @@ pub(crate) struct Link {
     pub(crate) cut_until: Micros,
     /// No further frame arrives before this time, which keeps them in order.
     pub(crate) busy_until: Micros,
+    /// The time that each byte takes.
+    pub(crate) byte_time: Micros,
 }
 
 #[derive(Clone)]
@@ -72,6 +74,7 @@ impl Network {
             return;
         }
         link.busy_until = link.busy_until.max(now + self.latency.draw(&mut self.rng));
+        link.busy_until += link.byte_time * packet.frame.as_ref().map_or(0, Bytes::len) as Micros;
         let mut arrival = link.busy_until;
         let stray = arrival + self.rng.spread(STRAY_MS_MAX) * MS;
         if self.rng.chance(weather.repeated) {
