@@ -29,10 +29,25 @@ pub(crate) struct Buffer {
 /// message would keep all of that message in memory.
 #[derive(Clone)]
 struct Slot {
+    prefix: Prefix,
     /// The key, then the value.
-    bytes: Bytes,
+    bytes: Arc<[u8]>,
     key_bytes: u32,
     is_tombstone: bool,
+}
+
+/// The first bytes of a key, padded with zeros. It lies in the node itself, and decides most
+/// comparisons without a cache miss for the key.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+struct Prefix(u128);
+
+impl Prefix {
+    fn of(key: &[u8]) -> Self {
+        let mut bytes = [0; size_of::<Self>()];
+        let length = key.len().min(bytes.len());
+        bytes[..length].copy_from_slice(&key[..length]);
+        Self(u128::from_be_bytes(bytes))
+    }
 }
 
 #[derive(Clone)]
@@ -43,6 +58,7 @@ enum Node {
 
 #[derive(Clone)]
 struct Child {
+    prefix: Prefix,
     /// The lowest key below `node`. Searches ignore that of a branch's first child.
     start: Arc<[u8]>,
     node: Arc<Node>,
@@ -51,6 +67,7 @@ struct Child {
 impl Slot {
     fn new(key: &[u8], value: Option<&[u8]>) -> Self {
         Self {
+            prefix: Prefix::of(key),
             bytes: [key, value.unwrap_or_default()].concat().into(),
             key_bytes: u32::try_from(key.len()).expect("the writer bounds keys"),
             is_tombstone: value.is_none(),
@@ -58,7 +75,7 @@ impl Slot {
     }
 
     fn entry(&self) -> Entry {
-        let mut value = self.bytes.clone();
+        let mut value = Bytes::from_owner(Arc::clone(&self.bytes));
         let key = value.split_to(self.key_bytes as usize);
         Entry { key, value: (!self.is_tombstone).then_some(value) }
     }
@@ -87,14 +104,18 @@ impl Buffer {
             self.bytes -= replaced.memory_bytes();
         }
         if let Some(right) = node.split_if_full() {
-            let left = Child { start: Arc::default(), node: Arc::clone(root) };
+            let left =
+                Child { prefix: Prefix::default(), start: Arc::default(), node: Arc::clone(root) };
             *root = Arc::new(Node::Branch(vec![left, right]));
         }
     }
 
     pub(crate) fn get(&self, key: &[u8]) -> Option<Entry> {
-        let position = self.root.as_ref()?.first_after(&|other| other < key)?;
-        (position.slot().key() == key).then(|| position.slot().entry())
+        let (mut node, prefix) = (self.root.as_ref()?, Prefix::of(key));
+        while let Node::Branch(children) = &**node {
+            node = &children[child_for(children, prefix, key)].node;
+        }
+        slot_for(node.slots(), prefix, key).ok().map(|at| node.slots()[at].entry())
     }
 
     /// `None` if the buffer is empty.
@@ -103,11 +124,20 @@ impl Buffer {
     }
 }
 
+fn child_for(children: &[Child], prefix: Prefix, key: &[u8]) -> usize {
+    children[1..].partition_point(|child| (child.prefix, &*child.start) <= (prefix, key))
+}
+
+/// The place of the key, or else the place for it.
+fn slot_for(slots: &[Slot], prefix: Prefix, key: &[u8]) -> Result<usize, usize> {
+    slots.binary_search_by(|slot| slot.prefix.cmp(&prefix).then_with(|| slot.key().cmp(key)))
+}
+
 impl Node {
     /// Returns the slot that the key had before.
     fn insert(&mut self, slot: Slot) -> Option<Slot> {
         match self {
-            Self::Leaf(slots) => match slots.binary_search_by(|s| s.key().cmp(slot.key())) {
+            Self::Leaf(slots) => match slot_for(slots, slot.prefix, slot.key()) {
                 Ok(at) => Some(std::mem::replace(&mut slots[at], slot)),
                 Err(at) => {
                     slots.reserve_exact(NODE_WIDTH_MAX - slots.len());
@@ -116,7 +146,7 @@ impl Node {
                 }
             },
             Self::Branch(children) => {
-                let at = children[1..].partition_point(|child| *child.start <= *slot.key());
+                let at = child_for(children, slot.prefix, slot.key());
                 let child = Arc::make_mut(&mut children[at].node);
                 let replaced = child.insert(slot);
                 if let Some(right) = child.split_if_full() {
@@ -132,12 +162,16 @@ impl Node {
         match self {
             Self::Leaf(slots) if slots.len() == NODE_WIDTH_MAX => {
                 let upper = slots.split_off(NODE_WIDTH_MAX / 2);
-                Some(Child { start: upper[0].key().into(), node: Arc::new(Self::Leaf(upper)) })
+                Some(Child {
+                    prefix: upper[0].prefix,
+                    start: upper[0].key().into(),
+                    node: Arc::new(Self::Leaf(upper)),
+                })
             }
             Self::Branch(children) if children.len() == NODE_WIDTH_MAX => {
                 let upper = children.split_off(NODE_WIDTH_MAX / 2);
                 let start = Arc::clone(&upper[0].start);
-                Some(Child { start, node: Arc::new(Self::Branch(upper)) })
+                Some(Child { prefix: upper[0].prefix, start, node: Arc::new(Self::Branch(upper)) })
             }
             _ => None,
         }
