@@ -15,7 +15,7 @@ pub struct PeerMessage(pub(crate) Message);
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Message {
-    Raft(Envelope),
+    Raft(#[serde(with = "envelope")] Envelope),
     /// A leader has discarded entries that the receiver lacks, up to `at_least`.
     OfferSnapshot {
         range: RangeId,
@@ -84,5 +84,43 @@ impl LogDescription {
         answer.is_searching = self.is_searching;
         answer.entries = self.entries;
         Some(answer)
+    }
+}
+
+/// Encodes an envelope with the commands of its entries apart, as byte strings. The derived encoding
+/// would handle them byte by byte.
+mod envelope {
+    use std::mem;
+    use std::sync::Arc;
+
+    use quorate_raft::{Envelope, Message, Payload};
+    use serde::de::Error as _;
+    use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+    pub(super) fn serialize<S: Serializer>(whole: &Envelope, out: S) -> Result<S::Ok, S::Error> {
+        let mut envelope = whole.clone();
+        let commands = Vec::from_iter(commands_of(&mut envelope).map(mem::take));
+        let strings = Vec::from_iter(commands.iter().map(|data| serde_bytes::Bytes::new(data)));
+        (envelope, strings).serialize(out)
+    }
+
+    pub(super) fn deserialize<'a, D: Deserializer<'a>>(input: D) -> Result<Envelope, D::Error> {
+        let (mut envelope, strings) = <(Envelope, Vec<&[u8]>)>::deserialize(input)?;
+        if commands_of(&mut envelope).count() != strings.len() {
+            return Err(D::Error::custom("the commands do not match the entries"));
+        }
+        commands_of(&mut envelope).zip(strings).for_each(|(data, string)| *data = string.into());
+        Ok(envelope)
+    }
+
+    fn commands_of(envelope: &mut Envelope) -> impl Iterator<Item = &mut Arc<[u8]>> {
+        let entries = match &mut envelope.message {
+            Message::AppendRequest { entries, .. } => &mut entries[..],
+            _ => &mut [],
+        };
+        entries.iter_mut().filter_map(|entry| match &mut entry.payload {
+            Payload::Command { data, .. } => Some(data),
+            Payload::Empty | Payload::Configuration { .. } => None,
+        })
     }
 }
