@@ -29,7 +29,7 @@ pub enum Request {
     Measure { range: RangeId, at: SplitAt, reply: Reply<Option<SplitPoint>> },
     /// Flushes all that is applied. A start then notices if the log has lost any earlier write.
     Flush(Reply<()>),
-    /// Starts to transfer the leadership to this node, or else to the most advanced one that answers.
+    /// Starts to transfer the leadership to this node, or else to the most advanced reachable node.
     Transfer { range: RangeId, to: Option<NodeNumber> },
 }
 

@@ -51,7 +51,7 @@ fn run(world: &mut World, mut rng: Rng) -> Checked {
         world.run_for(client_due.min(fault_due) - world.now())?;
         if client_due <= fault_due {
             client_due += workload.start_client(world);
-            // A fault in an idle cluster tests little, so one that is near joins this burst.
+            // A fault in an idle cluster tests little, so a fault that is due soon joins this burst.
             if fault_due < client_due && rng.chance(700) {
                 fault_due = world.now() + rng.below(4 * MS);
             }

@@ -64,9 +64,16 @@ impl Host {
             Action::Load(load) => self.loads.push_back((range, load)),
             Action::Apply(entries) => {
                 let bytes = entries.iter().map(|(entry, _)| entry.size_bytes()).sum();
-                self.queue_apply(ApplyJob::Entries { range, entries, bytes });
+                let job = ApplyJob::Entries { range, entries, bytes };
+                match &mut self.groups.running(range).after_installation {
+                    Some(waiting) => waiting.push(job),
+                    None => self.queue_apply(job),
+                }
             }
-            Action::Install { state, .. } => self.queue_apply(ApplyJob::CopySlice(state)),
+            Action::Install { state, .. } => {
+                self.groups.running(range).after_installation = Some(Vec::new());
+                self.queue_apply(ApplyJob::CopySlice(state));
+            }
             Action::Discard { .. } => self.end_intake(),
             Action::SendSnapshot(to) => {
                 // The follower fetches it when it has time. Until then the offer repeats.

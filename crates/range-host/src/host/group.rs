@@ -15,6 +15,7 @@ use crate::config::Config;
 use crate::record::Record;
 use crate::request::{Notice, RangeStatus, Reply};
 use crate::snapshot_file::SnapshotName;
+use crate::workers::ApplyJob;
 
 pub(super) type Action = quorate_replica::Action<Reply<Outcome>, BarrierNumber, SnapshotName>;
 
@@ -32,6 +33,9 @@ pub(super) struct Group {
     pub(super) is_splitting: bool,
     /// The node that this leader has asked to take over.
     pub(super) successor: Option<NodeNumber>,
+    /// While a snapshot is installed, the entries that follow it. Raft itself holds them back only if
+    /// its log restarts from the snapshot, and a repair may keep the log.
+    pub(super) after_installation: Option<Vec<ApplyJob>>,
     pub(super) barriers: Barriers,
     pub(super) damage: Option<Damage>,
     /// The status that the node's tasks know.
@@ -70,6 +74,7 @@ impl Group {
             commit_seen: commit,
             is_splitting: false,
             successor: None,
+            after_installation: None,
             barriers: Barriers::default(),
             damage: None,
             reported: None,

@@ -289,6 +289,9 @@ impl Host {
             Some(group) => {
                 group.descriptor = Arc::clone(&record.descriptor);
                 group.raft.event(Event::Applied(index));
+                for job in group.after_installation.take().unwrap_or_default() {
+                    self.queue_apply(job);
+                }
             }
             None => self.start_flushed(&record),
         }

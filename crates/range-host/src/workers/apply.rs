@@ -176,6 +176,7 @@ impl Applier {
     ) -> Result<Option<Outcome>, HostError> {
         let record = self.records.get_mut(&range).expect("a running replica has a record");
         assert_eq!(entry.id.index, record.applied.last.index.next(), "range {range} skips entries");
+        assert!(record.replacing.is_none(), "range {range} applies an entry to half a snapshot");
         record.applied.last = entry.id;
         let Guarded { term, generation, command } = match &entry.payload {
             Payload::Command { data, .. } => Guarded::decode(data)?,

@@ -135,3 +135,25 @@ fn a_snapshot_passes_a_slow_link_and_the_node_says_that_it_lags() -> Checked {
     [N1, N2].into_iter().for_each(|from| scene.network.link(from, N3).byte_time = 0);
     scene.finish()
 }
+
+/// Regression test: if a repair fetched a state whose last entry was in the log, later entries were
+/// applied between the slices of that state.
+#[test]
+fn entries_wait_for_the_state_that_a_repair_installs() -> Checked {
+    let mut scene = Scene::with(small_log(), 0)?;
+    // Node 3 gets holes among entries that it has not applied, and that the others have discarded.
+    scene.stall(N3, quorate_range_cluster::Lane::Apply, 2000 * MS);
+    for number in 0..40 {
+        scene.run(N1, Script::put([format!("{number:0100}")]))?.unwrap();
+    }
+    scene.churn()?;
+    scene.storage(N3).rot_log(&mut Rng::new(0));
+    scene.spawn(N1, async |client| {
+        for _ in 0..60 {
+            let steps = [Step::Think(50 * MS), Step::WriteBlind(Write::Put, "a".into())];
+            client.run(Script::new(Isolation::ReadCommitted, steps)).await.unwrap();
+        }
+    });
+    scene.run_until("n3 installs a state", 10, |world| world.status(N3).host.snapshots > 0)?;
+    scene.finish()
+}
