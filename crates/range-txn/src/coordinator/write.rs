@@ -210,7 +210,15 @@ impl Transaction {
     /// Turns all buffered steps into intents now, and reports the errors of deferred checks. The
     /// locks then survive a failover. The commit needs one more round.
     pub async fn flush(&mut self) -> Result<(), Error> {
-        if self.buffer.is_empty() { Ok(()) } else { Box::pin(self.spill()).await }
+        if self.buffer.is_empty() {
+            return Ok(());
+        }
+        // A step is checked once, when it becomes an intent. If this call fails, that can happen
+        // after a later statement has taken the snapshot.
+        if self.isolation != Isolation::ReadCommitted {
+            self.snapshot().await?;
+        }
+        Box::pin(self.spill()).await
     }
 
     /// Comes before each step, so that a call that fails here has added nothing.

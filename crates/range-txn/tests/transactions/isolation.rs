@@ -197,3 +197,19 @@ fn an_insertion_decides_on_the_newest_version() {
         });
     }
 }
+
+/// Regression test: the intent arrived after the snapshot was taken, but was not checked against it.
+#[test]
+fn an_abandoned_flush_overwrites_nothing_after_the_snapshot() {
+    run(async |cluster| {
+        let late = cluster.hold("1>3 Prepare");
+        let mut transaction = cluster.node(1).begin(RepeatableRead);
+        transaction.put_blind("x", "mine").await.unwrap();
+        cluster.abandon(transaction.flush()).await;
+        transaction.snapshot().await.unwrap();
+        cluster.write("x=other").await;
+        drop(late);
+        cluster.sleep(20).await;
+        assert_eq!(code(transaction.commit().await), "40001");
+    });
+}
