@@ -16,6 +16,15 @@ pub struct TransactionId {
     pub coordinator: Process,
 }
 
+impl TransactionId {
+    /// The ID under which this transaction repeats its blind writes, at most once, if the horizon
+    /// has passed its start. It derives from the first, so that an observer finds both records.
+    #[must_use]
+    pub fn second_attempt(self) -> Self {
+        Self { number: self.number | 1 << 63, ..self }
+    }
+}
+
 /// Everything that a range needs to find the outcome of a transaction.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TransactionMeta {

@@ -114,7 +114,8 @@ impl History {
 
     pub(super) fn in_doubt(&mut self) -> impl Iterator<Item = &mut Commit> {
         self.commits.iter_mut().filter(|commit| {
-            matches!((commit.answered, commit.recorded), (Outcome::Unknown, Outcome::Unknown))
+            // After an abort, a second attempt can still commit.
+            commit.answered == Outcome::Unknown && !matches!(commit.recorded, Outcome::Committed(_))
         })
     }
 

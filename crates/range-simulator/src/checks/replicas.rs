@@ -183,8 +183,10 @@ fn find_outcomes(
     let span = &applied.descriptor.span;
     let store = Store::new(rows, span, &applied.state);
     for commit in history.in_doubt() {
-        for home in commit.homes.iter().filter(|key| span.contains(key)) {
-            let meta = TransactionMeta { id: commit.id, start: Timestamp::MAX, home: home.clone() };
+        let homes = commit.homes.iter().filter(|key| span.contains(key));
+        let attempts = [commit.id, commit.id.second_attempt()].into_iter();
+        for (id, home) in attempts.flat_map(|id| homes.clone().map(move |home| (id, home))) {
+            let meta = TransactionMeta { id, start: Timestamp::MAX, home: home.clone() };
             commit.recorded = match store.record(&meta)? {
                 Record::Decided(Decision::Committed { at, .. }) => Outcome::Committed(at),
                 Record::Decided(Decision::Aborted) => Outcome::Failed,

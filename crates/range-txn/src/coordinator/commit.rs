@@ -59,6 +59,7 @@ impl Transaction {
     /// accepted intents with the old start.
     async fn decide_afresh(&mut self) -> Result<Timestamp, Error> {
         let mut fresh = Self::new(self.node.clone(), self.isolation);
+        fresh.id = self.id.second_attempt();
         fresh.buffer = self.buffer.clone();
         fresh.next_sequence = self.next_sequence;
         fresh.lock_timeout_ms = self.lock_timeout_ms;
