@@ -217,7 +217,7 @@ impl Host {
             Message::Transfer(transfer, step) => match step {
                 Transfer::Open(range) => self.open_export(from, transfer, range),
                 Transfer::Fetch { from: key, bytes } => {
-                    self.read_export(from, transfer, key, bytes)
+                    self.read_export(from, transfer, key, bytes);
                 }
                 Transfer::Close => self.close_export(from, transfer),
                 answer => self.receive_snapshot(transfer, answer),
