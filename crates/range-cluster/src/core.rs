@@ -328,7 +328,7 @@ impl Core {
                 self.with_peer(*node, |peer| peer.choose_relay(now, &relays)).flatten()
             {
                 self.with_peer(relay, |relay| {
-                    relay.send(&Item::RelayTo(*node, frame.clone().into()))
+                    relay.send(&Item::RelayTo(*node, frame.clone().into()));
                 });
             }
         }
