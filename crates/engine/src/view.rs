@@ -68,7 +68,7 @@ impl Reader {
         lock(&self.published).clone()
     }
 
-    /// The bytes of all finished tables, including replaced ones that a view still uses.
+    /// The bytes of all finished tables, including replaced tables that a view still uses.
     pub fn disk_bytes(&self) -> u64 {
         self.directory.table_bytes()
     }
