@@ -1,2 +1,30 @@
 #![doc = include_str!("../README.md")]
 #![forbid(unsafe_code)]
+
+mod array;
+pub mod binary;
+pub mod codec;
+pub mod datetime;
+mod error;
+mod identifier;
+pub mod key;
+mod numeric;
+mod settings;
+mod state;
+pub mod text;
+mod types;
+mod typmod;
+mod value;
+
+pub use array::{ARRAY_DIMENSIONS_MAX, ARRAY_ELEMENTS_MAX, Array, Dimension};
+pub use datetime::{Date, Interval, Time, TimeTz, TimeZone, Timestamp};
+pub use error::{Notice, Report, Result, Severity, SqlError};
+pub use identifier::{Keyword, NAME_BYTES_MAX, quote_identifier, quote_literal};
+pub use identifier::{split_identifiers, truncate_name};
+pub use numeric::Numeric;
+pub use settings::{ByteaOutput, DateFormat, DateOrder, DateStyle, IntervalStyle};
+pub use settings::{FormatContext, FormatSettings};
+pub use state::SqlState;
+pub use types::{Category, Oid, Type};
+pub use typmod::{CastContext, IntervalField, Typmod};
+pub use value::{Record, VALUE_BYTES_MAX, Value, check_size};

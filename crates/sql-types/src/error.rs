@@ -1,0 +1,187 @@
+//! Errors and notices, with the fields of PostgreSQL's protocol.
+
+use std::fmt;
+use std::ops::{Deref, DerefMut};
+
+use serde::{Deserialize, Serialize};
+
+use crate::{SqlState, Type};
+
+/// The result of anything that a statement does.
+pub type Result<T, E = SqlError> = std::result::Result<T, E>;
+
+/// An error for the client. It is one pointer wide, and dereferences to its [`Report`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SqlError(Box<Report>);
+
+/// The fields of an error or a notice.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Report {
+    /// What programs act on.
+    pub code: SqlState,
+    /// One line, without a capital or a full stop.
+    pub message: String,
+    /// Further facts, in sentences.
+    pub detail: Option<String>,
+    /// Advice, in sentences.
+    pub hint: Option<String>,
+    /// The place in the statement's text, in characters from 1.
+    pub position: Option<u32>,
+    /// What was running, such as a line of COPY.
+    pub context: Option<String>,
+    /// The schema of the object concerned.
+    pub schema: Option<String>,
+    /// The table concerned.
+    pub table: Option<String>,
+    /// The column concerned.
+    pub column: Option<String>,
+    /// The constraint that was violated.
+    pub constraint: Option<String>,
+}
+
+macro_rules! setters {
+    ($($setter:ident => $field:ident,)*) => {$(
+        #[doc = concat!("Sets [`Report::", stringify!($field), "`].")]
+        #[must_use]
+        pub fn $setter(mut self, $field: impl Into<String>) -> Self {
+            self.$field = Some($field.into());
+            self
+        }
+    )*};
+}
+
+impl SqlError {
+    /// An error with only a code and a message.
+    #[cold]
+    pub fn new(code: SqlState, message: impl Into<String>) -> Self {
+        Self(Box::new(Report {
+            code,
+            message: message.into(),
+            detail: None,
+            hint: None,
+            position: None,
+            context: None,
+            schema: None,
+            table: None,
+            column: None,
+            constraint: None,
+        }))
+    }
+
+    /// 0A000: "`what` is not supported".
+    pub fn unsupported(what: impl fmt::Display) -> Self {
+        Self::new(SqlState::FEATURE_NOT_SUPPORTED, format!("{what} is not supported"))
+    }
+
+    /// XX000: a fault of Quorate's.
+    pub fn internal(message: impl Into<String>) -> Self {
+        Self::new(SqlState::INTERNAL_ERROR, message)
+    }
+
+    /// XX001: stored bytes cannot be decoded.
+    pub fn corrupt(what: impl fmt::Display) -> Self {
+        Self::new(SqlState::DATA_CORRUPTED, format!("stored {what} is damaged"))
+    }
+
+    /// 22023: an argument or a setting has an invalid value.
+    pub fn invalid_parameter(message: impl Into<String>) -> Self {
+        Self::new(SqlState::INVALID_PARAMETER_VALUE, message)
+    }
+
+    /// 22003: a result does not fit its type.
+    pub fn out_of_range(what: impl fmt::Display) -> Self {
+        Self::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, format!("{what} out of range"))
+    }
+
+    /// 22012.
+    pub fn division_by_zero() -> Self {
+        Self::new(SqlState::DIVISION_BY_ZERO, "division by zero")
+    }
+
+    pub(crate) fn invalid_text(ty: Type, text: &str) -> Self {
+        let message = format!("invalid input syntax for type {ty}: \"{text}\"");
+        Self::new(SqlState::INVALID_TEXT_REPRESENTATION, message)
+    }
+
+    /// Sets [`Report::position`], unless an inner step has set a more exact one.
+    #[must_use]
+    pub fn with_position(mut self, position: u32) -> Self {
+        self.position.get_or_insert(position);
+        self
+    }
+
+    setters! {
+        with_detail => detail,
+        with_hint => hint,
+        with_context => context,
+        with_schema => schema,
+        with_table => table,
+        with_column => column,
+        with_constraint => constraint,
+    }
+}
+
+impl Deref for SqlError {
+    type Target = Report;
+
+    fn deref(&self) -> &Report {
+        &self.0
+    }
+}
+
+impl DerefMut for SqlError {
+    fn deref_mut(&mut self) -> &mut Report {
+        &mut self.0
+    }
+}
+
+impl fmt::Display for SqlError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: {}", self.code, self.message)
+    }
+}
+
+impl std::error::Error for SqlError {}
+
+/// A message to the client that does not end the statement.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Notice {
+    /// Clients filter by this, with `client_min_messages`.
+    pub severity: Severity,
+    /// The same fields as an error has.
+    pub report: SqlError,
+}
+
+/// The weight of a [`Notice`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Severity {
+    /// Output that the statement requested.
+    Info,
+    /// Something that the user may want to know.
+    Notice,
+    /// A likely mistake.
+    Warning,
+}
+
+impl Severity {
+    /// The word that the protocol uses.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Info => "INFO",
+            Self::Notice => "NOTICE",
+            Self::Warning => "WARNING",
+        }
+    }
+}
+
+impl Notice {
+    /// A message of the severity NOTICE.
+    pub fn new(code: SqlState, message: impl Into<String>) -> Self {
+        Self { severity: Severity::Notice, report: SqlError::new(code, message) }
+    }
+
+    /// A message of the severity WARNING.
+    pub fn warning(code: SqlState, message: impl Into<String>) -> Self {
+        Self { severity: Severity::Warning, report: SqlError::new(code, message) }
+    }
+}

@@ -1,0 +1,166 @@
+//! The settings of a session that change text forms. `Display` writes what SHOW prints.
+
+use std::fmt;
+
+use crate::{Oid, Result, SqlError, TimeZone, Timestamp, Type};
+
+/// What text forms need of a session. [`FormatSettings`] is a context without a catalog.
+pub trait FormatContext {
+    /// The session's settings.
+    fn settings(&self) -> &FormatSettings;
+
+    /// The name of an object, as the OID alias `ty` prints it. `None` prints the number.
+    fn object_name(&self, ty: Type, oid: Oid) -> Option<String>;
+
+    /// Reads a name as the OID alias `ty`.
+    ///
+    /// # Errors
+    /// If no such object exists.
+    fn object_oid(&self, ty: Type, name: &str) -> Result<Oid>;
+}
+
+/// The default is that of PostgreSQL in UTC.
+#[derive(Clone, Debug)]
+pub struct FormatSettings {
+    /// `TimeZone`.
+    pub time_zone: TimeZone,
+    /// `DateStyle`.
+    pub date_style: DateStyle,
+    /// `IntervalStyle`.
+    pub interval_style: IntervalStyle,
+    /// From -15 to 3. Above 0, a float prints the fewest digits that identify it.
+    pub extra_float_digits: i32,
+    /// `bytea_output`.
+    pub bytea_output: ByteaOutput,
+    /// The start of the transaction, in UTC.
+    pub now: Timestamp,
+}
+
+impl Default for FormatSettings {
+    fn default() -> Self {
+        Self {
+            time_zone: TimeZone::UTC,
+            date_style: DateStyle { format: DateFormat::Iso, order: DateOrder::Mdy },
+            interval_style: IntervalStyle::Postgres,
+            extra_float_digits: 1,
+            bytea_output: ByteaOutput::Hex,
+            now: Timestamp(0),
+        }
+    }
+}
+
+impl FormatContext for FormatSettings {
+    fn settings(&self) -> &FormatSettings {
+        self
+    }
+
+    fn object_name(&self, _: Type, _: Oid) -> Option<String> {
+        None
+    }
+
+    fn object_oid(&self, ty: Type, _: &str) -> Result<Oid> {
+        Err(SqlError::unsupported(format_args!("a name of type {ty} in this place")))
+    }
+}
+
+pub(crate) fn invalid_setting(name: &str, text: &str) -> SqlError {
+    SqlError::invalid_parameter(format!("invalid value for parameter \"{name}\": \"{text}\""))
+}
+
+macro_rules! choice {
+    ($(#[$doc:meta])* $name:ident of $setting:literal { $($variant:ident = $word:literal),* }) => {
+        $(#[$doc])*
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        pub enum $name {
+            $(#[doc = concat!("`", $word, "`")] $variant,)*
+        }
+
+        impl $name {
+            /// Reads the value of SET.
+            ///
+            /// # Errors
+            /// 22023 for an unknown word.
+            pub fn parse(text: &str) -> Result<Self> {
+                $(if text.eq_ignore_ascii_case($word) { return Ok(Self::$variant); })*
+                let hint = format!("Available values: {}.", [$($word),*].join(", "));
+                Err(invalid_setting($setting, text).with_hint(hint))
+            }
+        }
+
+        impl fmt::Display for $name {
+            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                f.write_str(match self { $(Self::$variant => $word,)* })
+            }
+        }
+    };
+}
+
+choice! {
+    /// How dates print.
+    DateFormat of "DateStyle" { Iso = "ISO", Sql = "SQL", Postgres = "Postgres", German = "German" }
+}
+choice! {
+    /// The order of year, month and day in an ambiguous date.
+    DateOrder of "DateStyle" { Mdy = "MDY", Dmy = "DMY", Ymd = "YMD" }
+}
+choice! {
+    /// How intervals print.
+    IntervalStyle of "IntervalStyle" {
+        Postgres = "postgres", PostgresVerbose = "postgres_verbose",
+        SqlStandard = "sql_standard", Iso8601 = "iso_8601"
+    }
+}
+choice! {
+    /// How `bytea` prints.
+    ByteaOutput of "bytea_output" { Escape = "escape", Hex = "hex" }
+}
+
+/// The two parts of the setting `DateStyle`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct DateStyle {
+    /// For output.
+    pub format: DateFormat,
+    /// For input, and for the formats SQL and Postgres.
+    pub order: DateOrder,
+}
+
+impl DateStyle {
+    /// Reads the value of SET. A part that the text leaves out stays as in `current`.
+    ///
+    /// # Errors
+    /// 22023 for unknown or conflicting words.
+    pub fn parse(text: &str, mut current: Self) -> Result<Self> {
+        let invalid = || invalid_setting("DateStyle", text);
+        let (mut format, mut order) = (None, None);
+        for word in crate::split_identifiers(&text.to_ascii_lowercase(), ',').ok_or_else(invalid)? {
+            let word = match word.as_str() {
+                "euro" | "european" => "dmy",
+                "us" | "noneuro" | "noneuropean" => "mdy",
+                "postgresql" => "postgres",
+                "default" => {
+                    current = FormatSettings::default().date_style;
+                    continue;
+                }
+                word => word,
+            };
+            let agrees = match (DateFormat::parse(word), DateOrder::parse(word)) {
+                (Ok(new), _) => *format.get_or_insert(new) == new,
+                (_, Ok(new)) => *order.get_or_insert(new) == new,
+                _ => false,
+            };
+            if !agrees {
+                return Err(invalid());
+            }
+        }
+        if format == Some(DateFormat::German) {
+            current.order = DateOrder::Dmy;
+        }
+        Ok(Self { format: format.unwrap_or(current.format), order: order.unwrap_or(current.order) })
+    }
+}
+
+impl fmt::Display for DateStyle {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}, {}", self.format, self.order)
+    }
+}

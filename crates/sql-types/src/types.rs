@@ -1,0 +1,258 @@
+//! The types, under PostgreSQL's OIDs and names.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use crate::{SqlError, SqlState};
+
+/// The number of a type, a table or another object of the catalog.
+pub type Oid = u32;
+
+/// A type that Quorate supports. Its constants work as patterns, and `Display` writes the name
+/// that messages use, such as `character varying[]`.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(try_from = "Oid", into = "Oid")]
+pub struct Type(Oid);
+
+/// A group of types that can have a common type. Each has its letter of `pg_type.typcategory`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[repr(u8)]
+pub enum Category {
+    /// Arrays and the catalog's vectors.
+    Array = b'A',
+    /// `boolean`.
+    Boolean = b'B',
+    /// Dates, times and timestamps.
+    DateTime = b'D',
+    /// Numbers and OIDs.
+    Numeric = b'N',
+    /// Types that no column of a user's table can have.
+    Pseudo = b'P',
+    /// `text` and its kinds.
+    String = b'S',
+    /// `interval`.
+    Timespan = b'T',
+    /// Types without relatives, such as `uuid`.
+    User = b'U',
+    /// A literal whose type is not known yet.
+    Unknown = b'X',
+    /// Types that are meant for the catalog.
+    Internal = b'Z',
+}
+
+struct Info {
+    name: &'static str,
+    sql_name: &'static str,
+    length: i16,
+    category: Category,
+}
+
+macro_rules! types {
+    ($($type:ident = $oid:literal, $name:literal, $sql:literal, $length:literal, $category:ident
+        $(, $array:ident = $array_oid:literal)?;)*) => {
+        impl Type {
+            $(
+                #[doc = concat!("`", $sql, "`")]
+                pub const $type: Self = Self($oid);
+                $(
+                    #[doc = concat!("`", $sql, "[]`")]
+                    pub const $array: Self = Self($array_oid);
+                )?
+            )*
+
+            /// Every built-in type.
+            pub const ALL: &[Self] = &[$(Self::$type, $(Self::$array,)?)*];
+
+            /// The type of arrays of this type. An array has none: its dimensions are not part
+            /// of its type.
+            pub fn array(self) -> Option<Self> {
+                match self {
+                    $($(Self::$type => Some(Self::$array),)?)*
+                    _ => None,
+                }
+            }
+
+            /// The type of the elements of an array, an `int2vector` or an `oidvector`.
+            pub fn element(self) -> Option<Self> {
+                match self {
+                    $($(Self::$array => Some(Self::$type),)?)*
+                    Self::INT2VECTOR => Some(Self::INT2),
+                    Self::OIDVECTOR => Some(Self::OID),
+                    _ => None,
+                }
+            }
+        }
+
+        fn info(oid: Oid) -> Option<&'static Info> {
+            Some(match oid {
+                $(
+                    $oid => &Info {
+                        name: $name,
+                        sql_name: $sql,
+                        length: $length,
+                        category: Category::$category,
+                    },
+                    $($array_oid => &Info {
+                        name: concat!("_", $name),
+                        sql_name: concat!($sql, "[]"),
+                        length: -1,
+                        category: Category::Array,
+                    },)?
+                )*
+                _ => return None,
+            })
+        }
+    };
+}
+
+types! {
+    BOOL = 16, "bool", "boolean", 1, Boolean, BOOL_ARRAY = 1000;
+    BYTEA = 17, "bytea", "bytea", -1, User, BYTEA_ARRAY = 1001;
+    CHAR = 18, "char", "\"char\"", 1, Internal, CHAR_ARRAY = 1002;
+    NAME = 19, "name", "name", 64, String, NAME_ARRAY = 1003;
+    INT8 = 20, "int8", "bigint", 8, Numeric, INT8_ARRAY = 1016;
+    INT2 = 21, "int2", "smallint", 2, Numeric, INT2_ARRAY = 1005;
+    INT2VECTOR = 22, "int2vector", "int2vector", -1, Array, INT2VECTOR_ARRAY = 1006;
+    INT4 = 23, "int4", "integer", 4, Numeric, INT4_ARRAY = 1007;
+    REGPROC = 24, "regproc", "regproc", 4, Numeric, REGPROC_ARRAY = 1008;
+    TEXT = 25, "text", "text", -1, String, TEXT_ARRAY = 1009;
+    OID = 26, "oid", "oid", 4, Numeric, OID_ARRAY = 1028;
+    XID = 28, "xid", "xid", 4, User, XID_ARRAY = 1011;
+    OIDVECTOR = 30, "oidvector", "oidvector", -1, Array, OIDVECTOR_ARRAY = 1013;
+    PG_NODE_TREE = 194, "pg_node_tree", "pg_node_tree", -1, Internal;
+    FLOAT4 = 700, "float4", "real", 4, Numeric, FLOAT4_ARRAY = 1021;
+    FLOAT8 = 701, "float8", "double precision", 8, Numeric, FLOAT8_ARRAY = 1022;
+    UNKNOWN = 705, "unknown", "unknown", -2, Unknown;
+    ACLITEM = 1033, "aclitem", "aclitem", 16, User, ACLITEM_ARRAY = 1034;
+    BPCHAR = 1042, "bpchar", "character", -1, String, BPCHAR_ARRAY = 1014;
+    VARCHAR = 1043, "varchar", "character varying", -1, String, VARCHAR_ARRAY = 1015;
+    DATE = 1082, "date", "date", 4, DateTime, DATE_ARRAY = 1182;
+    TIME = 1083, "time", "time without time zone", 8, DateTime, TIME_ARRAY = 1183;
+    TIMESTAMP = 1114, "timestamp", "timestamp without time zone", 8, DateTime, TIMESTAMP_ARRAY = 1115;
+    TIMESTAMPTZ = 1184, "timestamptz", "timestamp with time zone", 8, DateTime, TIMESTAMPTZ_ARRAY = 1185;
+    INTERVAL = 1186, "interval", "interval", 16, Timespan, INTERVAL_ARRAY = 1187;
+    TIMETZ = 1266, "timetz", "time with time zone", 12, DateTime, TIMETZ_ARRAY = 1270;
+    NUMERIC = 1700, "numeric", "numeric", -1, Numeric, NUMERIC_ARRAY = 1231;
+    REGCLASS = 2205, "regclass", "regclass", 4, Numeric, REGCLASS_ARRAY = 2210;
+    REGTYPE = 2206, "regtype", "regtype", 4, Numeric, REGTYPE_ARRAY = 2211;
+    RECORD = 2249, "record", "record", -1, Pseudo, RECORD_ARRAY = 2287;
+    ANYARRAY = 2277, "anyarray", "anyarray", -1, Pseudo;
+    VOID = 2278, "void", "void", 4, Pseudo;
+    UUID = 2950, "uuid", "uuid", 16, User, UUID_ARRAY = 2951;
+    REGNAMESPACE = 4089, "regnamespace", "regnamespace", 4, Numeric, REGNAMESPACE_ARRAY = 4090;
+    REGROLE = 4096, "regrole", "regrole", 4, Numeric, REGROLE_ARRAY = 4097;
+}
+
+/// PostgreSQL's other types. Naming one is a missing feature, not a user's mistake.
+const UNSUPPORTED: &str = "\
+    any anycompatible anycompatiblearray anycompatiblemultirange anycompatiblenonarray \
+    anycompatiblerange anyelement anyenum anymultirange anynonarray anyrange bit box cid cidr \
+    circle cstring datemultirange daterange event_trigger fdw_handler gtsvector index_am_handler \
+    inet int4multirange int4range int8multirange int8range internal json jsonb jsonpath \
+    language_handler line lseg macaddr macaddr8 money nummultirange numrange path \
+    pg_brin_bloom_summary pg_brin_minmax_multi_summary pg_ddl_command pg_dependencies pg_lsn \
+    pg_mcv_list pg_ndistinct pg_snapshot point polygon refcursor regcollation regconfig \
+    regdictionary regoper regoperator regprocedure table_am_handler tid trigger tsm_handler \
+    tsmultirange tsquery tsrange tstzmultirange tstzrange tsvector txid_snapshot varbit xid8 xml";
+
+impl Type {
+    /// The type with this OID, if Quorate supports it.
+    pub fn from_oid(oid: Oid) -> Option<Self> {
+        info(oid).map(|_| Self(oid))
+    }
+
+    /// Finds a type by its name in the catalog: `int4`, not the grammar's `integer`.
+    ///
+    /// # Errors
+    /// 0A000 for a type that only PostgreSQL has, and 42704 for any other name.
+    pub fn from_name(name: &str) -> Result<Self, SqlError> {
+        if let Some(found) = Self::ALL.iter().find(|ty| ty.name() == name) {
+            return Ok(*found);
+        }
+        let element = name.strip_prefix('_').unwrap_or(name);
+        if UNSUPPORTED.split(' ').any(|known| known == element) {
+            return Err(SqlError::unsupported(format_args!("type {name}")));
+        }
+        Err(SqlError::new(SqlState::UNDEFINED_OBJECT, format!("type \"{name}\" does not exist")))
+    }
+
+    /// The OID, which is the same as in PostgreSQL.
+    pub const fn oid(self) -> Oid {
+        self.0
+    }
+
+    /// The name in the catalog, such as `int4` or `_text`.
+    pub fn name(self) -> &'static str {
+        self.info().name
+    }
+
+    /// `pg_type.typlen`: the size in bytes, or a negative number if it varies.
+    pub fn length(self) -> i16 {
+        self.info().length
+    }
+
+    /// The type's category.
+    pub fn category(self) -> Category {
+        if self == Self::RECORD_ARRAY { Category::Pseudo } else { self.info().category }
+    }
+
+    /// Whether values have elements.
+    pub fn is_array(self) -> bool {
+        self.element().is_some()
+    }
+
+    /// Whether this is `smallint`, `integer` or `bigint`.
+    pub fn is_integer(self) -> bool {
+        matches!(self, Self::INT2 | Self::INT4 | Self::INT8)
+    }
+
+    /// Whether this is an OID whose text form is the name of its object.
+    pub fn is_oid_alias(self) -> bool {
+        matches!(
+            self,
+            Self::REGPROC | Self::REGCLASS | Self::REGTYPE | Self::REGNAMESPACE | Self::REGROLE
+        )
+    }
+
+    /// Whether COLLATE applies.
+    pub fn is_collatable(self) -> bool {
+        self.element().unwrap_or(self).category() == Category::String || self == Self::PG_NODE_TREE
+    }
+
+    /// Whether SQL can sort and index the values.
+    pub fn is_ordered(self) -> bool {
+        !matches!(self.element().unwrap_or(self), Self::VOID | Self::XID | Self::ACLITEM)
+    }
+
+    fn info(self) -> &'static Info {
+        info(self.0).expect("a `Type` holds a known OID")
+    }
+}
+
+impl TryFrom<Oid> for Type {
+    type Error = SqlError;
+
+    fn try_from(oid: Oid) -> Result<Self, SqlError> {
+        Self::from_oid(oid)
+            .ok_or_else(|| SqlError::unsupported(format_args!("type with OID {oid}")))
+    }
+}
+
+impl From<Type> for Oid {
+    fn from(ty: Type) -> Self {
+        ty.0
+    }
+}
+
+impl fmt::Display for Type {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.info().sql_name)
+    }
+}
+
+impl fmt::Debug for Type {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name())
+    }
+}
