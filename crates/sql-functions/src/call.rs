@@ -1,0 +1,62 @@
+//! The arguments of one call, as implementations read them.
+
+use quorate_sql_types::{Array, Date, Interval, Numeric, Result, Time, TimeTz, Timestamp, Value};
+
+use crate::{Function, FunctionContext};
+
+pub(crate) type Scalar = fn(&mut Call<'_>) -> Result<Value>;
+
+pub(crate) struct Call<'a> {
+    pub function: &'a Function,
+    pub arguments: &'a [Value],
+    pub context: &'a mut dyn FunctionContext,
+}
+
+// A call can arrive from another node, so a wrong type is an error and not a panic.
+macro_rules! accessors {
+    ($($name:ident -> $type:ty { $($pattern:pat => $value:expr),* })*) => {$(
+        pub(crate) fn $name(&self, place: usize) -> Result<$type> {
+            match self.arguments.get(place) {
+                $(Some($pattern) => Ok($value),)*
+                _ => Err(self.function.misused()),
+            }
+        }
+    )*};
+}
+
+impl<'a> Call<'a> {
+    accessors! {
+        value -> &'a Value { value => value }
+        bool -> bool { Value::Bool(value) => *value }
+        int -> i64 { Value::Int(number) => *number, Value::Oid(oid) => i64::from(*oid) }
+        float -> f64 { Value::Float8(number) => *number, Value::Float4(number) => (*number).into() }
+        numeric -> &'a Numeric { Value::Numeric(number) => number }
+        text -> &'a str { Value::Text(text) | Value::Bpchar(text) => text }
+        bytes -> &'a [u8] {
+            Value::Bytea(bytes) => bytes,
+            Value::Uuid(bytes) => bytes,
+            Value::Text(text) | Value::Bpchar(text) => text.as_bytes()
+        }
+        date -> Date { Value::Date(date) => *date }
+        time -> Time { Value::Time(time) => *time }
+        timetz -> TimeTz { Value::TimeTz(time) => *time }
+        timestamp -> Timestamp { Value::Timestamp(time) | Value::TimestampTz(time) => *time }
+        interval -> Interval { Value::Interval(interval) => *interval }
+        array -> &'a Array { Value::Array(array) => array }
+    }
+
+    /// `None` if the argument is left out or NULL.
+    pub(crate) fn optional_int(&self, place: usize) -> Option<i64> {
+        self.arguments.get(place)?.as_int()
+    }
+
+    /// `None` if the argument is left out or NULL.
+    pub(crate) fn optional_text(&self, place: usize) -> Option<&'a str> {
+        self.arguments.get(place)?.as_str()
+    }
+
+    /// False if the argument is left out or NULL.
+    pub(crate) fn flag(&self, place: usize) -> bool {
+        matches!(self.arguments.get(place), Some(Value::Bool(true)))
+    }
+}

@@ -1,0 +1,78 @@
+//! What functions need of the session that calls them.
+
+use quorate_sql_types::{FormatContext, FormatSettings, Result, SqlError, Value};
+
+/// The session, as functions see it. [`FormatSettings`] is a context without a session, which
+/// suffices for immutable functions.
+pub trait FunctionContext: FormatContext {
+    /// Something that the session knows about itself.
+    fn fact(&mut self, fact: Fact) -> Result<Value>;
+
+    /// 64 unpredictable bits. UUIDs are made of these.
+    fn random(&mut self) -> Result<u64>;
+
+    /// What SHOW prints; 42704 if there is no such setting.
+    fn setting(&mut self, name: &str) -> Result<String>;
+
+    /// SET, or RESET if there is no value.
+    fn set_setting(&mut self, name: &str, value: Option<&str>, scope: SettingScope) -> Result<()>;
+
+    /// Runs a function that reads the catalog, such as `pg_get_indexdef` or `current_schema`.
+    fn catalog_function(&mut self, name: &str, arguments: &[Value]) -> Result<Value>;
+}
+
+/// A question for [`FunctionContext::fact`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Fact {
+    /// `Value::Text`: the user whose rights apply.
+    CurrentUser,
+    /// `Value::Text`: the user who connected.
+    SessionUser,
+    /// `Value::Text`: the name of the database.
+    Database,
+    /// `Value::Text`: the result of `version()`.
+    Version,
+    /// `Value::Int`: the ID that the client received for cancelling.
+    BackendPid,
+    /// `Value::TimestampTz`: when the statement arrived.
+    StatementTime,
+    /// `Value::TimestampTz`: the present time.
+    ClockTime,
+    /// `Value::TimestampTz`: when the node started.
+    StartTime,
+}
+
+/// How long a changed setting lasts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SettingScope {
+    /// As with SET.
+    Session,
+    /// As with SET LOCAL.
+    Transaction,
+}
+
+fn no_session() -> SqlError {
+    SqlError::unsupported("calling this function outside a session")
+}
+
+impl FunctionContext for FormatSettings {
+    fn fact(&mut self, _: Fact) -> Result<Value> {
+        Err(no_session())
+    }
+
+    fn random(&mut self) -> Result<u64> {
+        Err(no_session())
+    }
+
+    fn setting(&mut self, _: &str) -> Result<String> {
+        Err(no_session())
+    }
+
+    fn set_setting(&mut self, _: &str, _: Option<&str>, _: SettingScope) -> Result<()> {
+        Err(no_session())
+    }
+
+    fn catalog_function(&mut self, _: &str, _: &[Value]) -> Result<Value> {
+        Err(no_session())
+    }
+}

@@ -1,0 +1,295 @@
+//! The handle of a resolved function or operator.
+
+use std::cmp::Ordering;
+use std::fmt;
+
+use quorate_sql_types::{Oid, Result, SqlError, Type, Value};
+use serde::{Deserialize, Serialize};
+
+use crate::call::{Call, Scalar};
+use crate::signatures::{Class, Signature, overloads};
+use crate::{AggregateState, FunctionContext, Rows, aggregate, scalar, sets};
+
+/// A function or operator for certain types. Its serial form holds only names and types, so
+/// another version of Quorate either finds the same function or refuses it.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+#[serde(try_from = "SerialForm", into = "SerialForm")]
+pub struct Function {
+    signature: &'static Signature,
+    body: Body,
+    /// The types of the first arguments, which tell all overloads apart; `void` where none is.
+    pub(crate) types: [Type; 3],
+    pub(crate) result: Type,
+}
+
+#[derive(Clone, Copy)]
+enum Body {
+    Comparison(Comparison),
+    Scalar(Scalar),
+    Aggregate(aggregate::Kind),
+    Set(sets::Start),
+    Effect(Effect),
+}
+
+/// How the executor runs a function.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FunctionKind {
+    /// With [`Function::call`].
+    Scalar,
+    /// With [`Function::aggregate`].
+    Aggregate,
+    /// With [`Function::rows`].
+    SetReturning,
+    /// By itself, because the function waits.
+    Effect(Effect),
+}
+
+/// A strict function that the executor implements. A sequence is given by its OID.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Effect {
+    /// `nextval(regclass)`
+    NextVal,
+    /// `setval(regclass, bigint [, boolean])`
+    SetVal,
+    /// `currval(regclass)`
+    CurrVal,
+    /// `lastval()`
+    LastVal,
+    /// `pg_sleep(double precision)`, in seconds.
+    Sleep,
+}
+
+/// For how long equal arguments give equal results.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Volatility {
+    /// Always, and without a session.
+    Immutable,
+    /// Within a statement.
+    Stable,
+    /// Not even twice in a row.
+    Volatile,
+}
+
+/// An operator that agrees with the order, the hash and the key encoding of values.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Comparison {
+    /// `=`
+    Eq,
+    /// `<>`
+    Ne,
+    /// `<`
+    Lt,
+    /// `<=`
+    Le,
+    /// `>`
+    Gt,
+    /// `>=`
+    Ge,
+}
+
+impl Comparison {
+    pub(crate) fn from_symbol(symbol: &str) -> Option<Self> {
+        Some(match symbol {
+            "=" => Self::Eq,
+            "<>" => Self::Ne,
+            "<" | "~<~" => Self::Lt,
+            "<=" | "~<=~" => Self::Le,
+            ">" | "~>~" => Self::Gt,
+            ">=" | "~>=~" => Self::Ge,
+            _ => return None,
+        })
+    }
+
+    /// The result for operands in this order.
+    #[inline]
+    pub fn holds(self, order: Ordering) -> bool {
+        match self {
+            Self::Eq => order.is_eq(),
+            Self::Ne => order.is_ne(),
+            Self::Lt => order.is_lt(),
+            Self::Le => order.is_le(),
+            Self::Gt => order.is_gt(),
+            Self::Ge => order.is_ge(),
+        }
+    }
+}
+
+/// Stands for a cast that is written as a call. Casting its argument does all the work.
+static IDENTITY: Signature = Signature {
+    oid: 0,
+    name: "",
+    parameters: Vec::new(),
+    result: 0,
+    class: Class::Function,
+    volatility: Volatility::Immutable,
+    strict: true,
+    variadic: false,
+    defaults: 0,
+};
+
+impl Function {
+    /// `None` if the signature has no implementation.
+    pub(crate) fn new(
+        signature: &'static Signature,
+        arguments: &[Type],
+        result: Type,
+    ) -> Option<Self> {
+        let types =
+            std::array::from_fn(|place| arguments.get(place).copied().unwrap_or(Type::VOID));
+        let name = signature.name;
+        let body = match (signature.class, name) {
+            (Class::Window, _) => return None,
+            (Class::Aggregate, _) => Body::Aggregate(aggregate::find(name, types[0])?),
+            (Class::SetReturning, _) => Body::Set(sets::find(name, types[0])?),
+            (_, "nextval") => Body::Effect(Effect::NextVal),
+            (_, "setval") => Body::Effect(Effect::SetVal),
+            (_, "currval") => Body::Effect(Effect::CurrVal),
+            (_, "lastval") => Body::Effect(Effect::LastVal),
+            (_, "pg_sleep") => Body::Effect(Effect::Sleep),
+            _ => match (scalar::find(name, types, result), Comparison::from_symbol(name)) {
+                (Some(body), _) => Body::Scalar(body),
+                (None, comparison) => Body::Comparison(comparison?),
+            },
+        };
+        Some(Self { signature, body, types, result })
+    }
+
+    pub(crate) fn identity(ty: Type) -> Self {
+        let body = Body::Scalar(|call| call.value(0).cloned());
+        Self { signature: &IDENTITY, body, types: [ty, Type::VOID, Type::VOID], result: ty }
+    }
+
+    /// The name or symbol.
+    pub fn name(&self) -> &'static str {
+        if self.signature.name.is_empty() { self.result.name() } else { self.signature.name }
+    }
+
+    /// Whether the name is an operator's symbol.
+    pub fn is_operator(&self) -> bool {
+        self.signature.class == Class::Operator
+    }
+
+    /// How to run it.
+    pub fn kind(&self) -> FunctionKind {
+        match self.body {
+            Body::Comparison(_) | Body::Scalar(_) => FunctionKind::Scalar,
+            Body::Aggregate(_) => FunctionKind::Aggregate,
+            Body::Set(_) => FunctionKind::SetReturning,
+            Body::Effect(effect) => FunctionKind::Effect(effect),
+        }
+    }
+
+    /// Whether a NULL argument makes the result NULL.
+    pub fn is_strict(&self) -> bool {
+        self.signature.strict
+    }
+
+    /// As in PostgreSQL.
+    pub fn volatility(&self) -> Volatility {
+        self.signature.volatility
+    }
+
+    /// Whether some arguments may cause an error.
+    pub fn can_fail(&self) -> bool {
+        self.comparison().is_none()
+    }
+
+    /// Whether it calls [`FunctionContext::catalog_function`].
+    pub fn reads_catalog(&self) -> bool {
+        scalar::reads_catalog(self.name())
+    }
+
+    /// Which comparison this is, if keys and hashes can stand in for it.
+    pub fn comparison(&self) -> Option<Comparison> {
+        if let Body::Comparison(comparison) = self.body { Some(comparison) } else { None }
+    }
+
+    /// Runs a scalar function. Arguments may be NULL.
+    pub fn call(&self, arguments: &[Value], context: &mut dyn FunctionContext) -> Result<Value> {
+        if self.is_strict() && arguments.iter().any(Value::is_null) {
+            return Ok(Value::Null);
+        }
+        match (self.body, arguments) {
+            (Body::Comparison(comparison), [a, b]) => Ok(comparison.holds(a.cmp(b)).into()),
+            (Body::Scalar(body), _) => body(&mut Call { function: self, arguments, context }),
+            _ => Err(self.misused()),
+        }
+    }
+
+    /// Starts a set-returning function. Arguments may be NULL.
+    pub fn rows(&self, arguments: &[Value], context: &mut dyn FunctionContext) -> Result<Rows> {
+        let Body::Set(start) = self.body else { return Err(self.misused()) };
+        if self.is_strict() && arguments.iter().any(Value::is_null) {
+            return Ok(Box::new(std::iter::empty()));
+        }
+        start(&mut Call { function: self, arguments, context })
+    }
+
+    /// The names and types of the fields, if each row is a record of OUT parameters. Else empty.
+    pub fn columns(&self) -> Vec<(&'static str, Type)> {
+        sets::columns(self.name(), self.types[0])
+    }
+
+    /// The state of an aggregate before its first row.
+    pub fn aggregate(&self) -> Result<AggregateState> {
+        let Body::Aggregate(kind) = self.body else { return Err(self.misused()) };
+        Ok(AggregateState::new(kind, self.result))
+    }
+
+    /// Whether this aggregate supports [`AggregateState::partial`] and [`AggregateState::merge`].
+    pub fn can_merge(&self) -> bool {
+        matches!(self.body, Body::Aggregate(kind) if kind.can_merge(self.result))
+    }
+
+    pub(crate) fn misused(&self) -> SqlError {
+        SqlError::internal(format!("the call does not fit the signature of {self:?}"))
+    }
+}
+
+impl PartialEq for Function {
+    fn eq(&self, other: &Self) -> bool {
+        std::ptr::eq(self.signature, other.signature) && self.types == other.types
+    }
+}
+
+impl Eq for Function {}
+
+impl fmt::Debug for Function {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name())?;
+        f.debug_list().entries(self.types.iter().filter(|ty| **ty != Type::VOID)).finish()
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+struct SerialForm {
+    name: String,
+    parameters: Vec<Oid>,
+    types: [Type; 3],
+    result: Type,
+}
+
+impl From<Function> for SerialForm {
+    fn from(Function { signature, types, result, .. }: Function) -> Self {
+        Self {
+            name: signature.name.into(),
+            parameters: signature.parameters.clone(),
+            types,
+            result,
+        }
+    }
+}
+
+impl TryFrom<SerialForm> for Function {
+    type Error = SqlError;
+
+    fn try_from(form: SerialForm) -> Result<Self> {
+        if form.name.is_empty() {
+            return Ok(Self::identity(form.result));
+        }
+        let signature = overloads(&form.name).iter().find(|s| s.parameters == form.parameters);
+        signature
+            .and_then(|signature| Self::new(signature, &form.types, form.result))
+            .ok_or_else(|| SqlError::unsupported(format_args!("function {}", form.name)))
+    }
+}

@@ -1,0 +1,215 @@
+//! Chooses an overload, by the chapter "Type Conversion" of PostgreSQL's manual.
+
+use quorate_sql_types::{Category, Oid, Result, SqlError, SqlState, Type};
+
+use crate::polymorphic::Binding;
+use crate::signatures::{Class, Signature, TABLES, overloads};
+use crate::{Comparison, Function};
+
+const ARGUMENTS_MAX: usize = 100;
+
+/// The overload that a call means.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Resolved {
+    /// The function or operator.
+    pub function: Function,
+    /// The caller casts each argument to its type here, as with an explicit cast.
+    pub arguments: Vec<Type>,
+    /// The type of the result, or of each row.
+    pub result: Type,
+}
+
+struct Candidate {
+    signature: &'static Signature,
+    /// One for each argument.
+    parameters: Vec<Oid>,
+}
+
+/// Whether a function of this name is an aggregate.
+pub fn is_aggregate(name: &str) -> bool {
+    overloads(name).iter().any(|signature| signature.class == Class::Aggregate)
+}
+
+/// Resolves a call. `count(*)` has no arguments; literals and NULL have the type `unknown`.
+///
+/// # Errors
+/// 42883 if no overload fits, 42725 if several do, and 0A000 if Quorate lacks the one that fits.
+pub fn resolve_function(name: &str, arguments: &[Type]) -> Result<Resolved> {
+    if arguments.len() > ARGUMENTS_MAX {
+        let message = format!("cannot pass more than {ARGUMENTS_MAX} arguments to a function");
+        return Err(SqlError::new(SqlState::TOO_MANY_ARGUMENTS, message));
+    }
+    let call = || {
+        let types: Vec<_> = arguments.iter().map(Type::to_string).collect();
+        format!("function {name}({})", types.join(", "))
+    };
+    let exact = exact(name, arguments);
+    if exact.is_none()
+        && let [argument] = *arguments
+        && let Some(cast) = call_as_cast(name, argument)
+    {
+        return Ok(cast);
+    }
+    match &exact.map_or_else(|| best(name, arguments), |found| vec![found])[..] {
+        [only] => instantiate(only, arguments)?.ok_or_else(|| SqlError::unsupported(call())),
+        [] => Err(undefined("function", format!("{} does not exist", call()))),
+        _ => Err(ambiguous("function", format!("{} is not unique", call()))),
+    }
+}
+
+/// Resolves an operator. A prefix operator has no left operand.
+///
+/// # Errors
+/// As for [`resolve_function`].
+pub fn resolve_operator(name: &str, left: Option<Type>, right: Type) -> Result<Resolved> {
+    let name = if name == "!=" { "<>" } else { name };
+    let both = [left.unwrap_or(right), right];
+    let arguments = &both[usize::from(left.is_none())..];
+    let call = || match left {
+        Some(left) => format!("{left} {name} {right}"),
+        None => format!("{name} {right}"),
+    };
+    let exact = match *arguments {
+        [Type::UNKNOWN, known] | [known, Type::UNKNOWN] => exact(name, &[known, known]),
+        _ => exact(name, arguments),
+    };
+    let resolved = match &exact.map_or_else(|| best(name, arguments), |found| vec![found])[..] {
+        [only] => instantiate(only, arguments)?,
+        [] => return Err(undefined("operator", format!("operator does not exist: {}", call()))),
+        _ => return Err(ambiguous("operator", format!("operator is not unique: {}", call()))),
+    };
+    resolved.ok_or_else(|| SqlError::unsupported(format_args!("operator {}", call())))
+}
+
+const CAST_HINT: &str = "You might need to add explicit type casts.";
+
+fn undefined(noun: &str, message: String) -> SqlError {
+    SqlError::new(SqlState::UNDEFINED_FUNCTION, message)
+        .with_hint(format!("No {noun} matches the given name and argument types. {CAST_HINT}"))
+}
+
+fn ambiguous(noun: &str, message: String) -> SqlError {
+    SqlError::new(SqlState::AMBIGUOUS_FUNCTION, message)
+        .with_hint(format!("Could not choose a best candidate {noun}. {CAST_HINT}"))
+}
+
+/// `text(1)` and `date('2000-01-01')` are casts, although no such functions exist.
+fn call_as_cast(name: &str, argument: Type) -> Option<Resolved> {
+    let ty = *Type::ALL.iter().find(|ty| ty.name() == name)?;
+    crate::find_cast(argument, ty, crate::CastContext::Explicit)
+        .filter(|_| argument != Type::RECORD)?;
+    Some(Resolved { function: Function::identity(ty), arguments: vec![ty], result: ty })
+}
+
+fn exact(name: &str, arguments: &[Type]) -> Option<Candidate> {
+    let oids = || arguments.iter().map(|ty| ty.oid());
+    let signature = overloads(name).iter().find(|s| oids().eq(s.parameters.iter().copied()))?;
+    Some(Candidate { signature, parameters: oids().collect() })
+}
+
+fn expand(signature: &'static Signature, count: usize) -> Option<Candidate> {
+    let declared = signature.parameters.len();
+    if count + signature.defaults < declared || (count > declared && !signature.variadic) {
+        return None;
+    }
+    let mut parameters = signature.parameters.clone();
+    if signature.variadic {
+        let last = parameters.pop()?;
+        parameters.resize(count, TABLES.types[&last].element.unwrap_or(last));
+    }
+    parameters.truncate(count);
+    Some(Candidate { signature, parameters })
+}
+
+/// The overloads that remain after all rules.
+fn best(name: &str, arguments: &[Type]) -> Vec<Candidate> {
+    let mut candidates: Vec<_> = overloads(name)
+        .iter()
+        .filter_map(|signature| expand(signature, arguments.len()))
+        .filter(|candidate| Binding::new(&candidate.parameters, arguments).is_some())
+        .collect();
+    keep_most(&mut candidates, arguments, |parameter, argument| parameter == argument.oid());
+    keep_most(&mut candidates, arguments, |parameter, argument| {
+        let facts = &TABLES.types[&parameter];
+        parameter == argument.oid()
+            || (facts.preferred && facts.category == argument.category() as u8)
+    });
+    if candidates.len() > 1 {
+        keep_likely_for_unknowns(&mut candidates, arguments);
+    }
+    // Last, assume that the unknown arguments have the type that all others have.
+    let mut known = arguments.iter().filter(|ty| **ty != Type::UNKNOWN);
+    if candidates.len() > 1
+        && let Some(first) = known.next()
+        && known.all(|ty| ty == first)
+    {
+        let assumed = vec![*first; arguments.len()];
+        keep_if_any(&mut candidates, &|c| Binding::new(&c.parameters, &assumed).is_some());
+    }
+    candidates
+}
+
+fn keep_if_any(candidates: &mut Vec<Candidate>, test: &dyn Fn(&Candidate) -> bool) {
+    if candidates.iter().any(test) {
+        candidates.retain(test);
+    }
+}
+
+fn keep_most(candidates: &mut Vec<Candidate>, arguments: &[Type], counts: fn(Oid, Type) -> bool) {
+    let score = |candidate: &Candidate| {
+        let pairs = candidate.parameters.iter().zip(arguments);
+        pairs.filter(|(oid, ty)| **ty != Type::UNKNOWN && counts(**oid, **ty)).count()
+    };
+    let most = candidates.iter().map(score).max();
+    candidates.retain(|candidate| Some(score(candidate)) == most);
+}
+
+/// An unknown argument is a string if any candidate takes one there. Otherwise all candidates must
+/// agree on its category. Within the category, a preferred type wins.
+fn keep_likely_for_unknowns(candidates: &mut Vec<Candidate>, arguments: &[Type]) {
+    let facts = |candidate: &Candidate, place: usize| &TABLES.types[&candidate.parameters[place]];
+    let mut likely = Vec::new();
+    for place in (0..arguments.len()).filter(|place| arguments[*place] == Type::UNKNOWN) {
+        let offered = || candidates.iter().map(|candidate| facts(candidate, place));
+        let string = offered().find(|ty| ty.category == Category::String as u8);
+        let first = string.unwrap_or(facts(&candidates[0], place));
+        if string.is_none() && offered().any(|ty| ty.category != first.category) {
+            return;
+        }
+        let preferred = offered().find(|ty| ty.category == first.category && ty.preferred);
+        likely.push((place, preferred.unwrap_or(first)));
+    }
+    keep_if_any(candidates, &|candidate| {
+        likely.iter().all(|(place, wanted)| {
+            let offered = facts(candidate, *place);
+            offered.category == wanted.category && offered.preferred == wanted.preferred
+        })
+    });
+}
+
+/// `None` if Quorate lacks the function or one of its types.
+fn instantiate(candidate: &Candidate, given: &[Type]) -> Result<Option<Resolved>> {
+    let signature = candidate.signature;
+    let Some(binding) = Binding::new(&candidate.parameters, given) else { return Ok(None) };
+    let targets = candidate.parameters.iter().zip(given).map(|(oid, ty)| binding.target(*oid, *ty));
+    let arguments: Result<Vec<_>> = targets.collect();
+    let (arguments, result) = match (arguments, binding.actual(signature.result)) {
+        (Ok(arguments), Ok(result)) => (arguments, result),
+        (Err(error), _) | (_, Err(error)) => {
+            return if error.code == SqlState::FEATURE_NOT_SUPPORTED {
+                Ok(None)
+            } else {
+                Err(error)
+            };
+        }
+    };
+    // Keys and hashes need both sides of a comparison in one type, so we cast the narrower side.
+    if Comparison::from_symbol(signature.name).is_some() && arguments[0] != arguments[1] {
+        let widest = [Type::FLOAT8, Type::TIMESTAMPTZ, Type::TIMESTAMP];
+        if let Some(wide) = widest.into_iter().find(|ty| arguments.contains(ty)) {
+            return resolve_operator(signature.name, Some(wide), wide).map(Some);
+        }
+    }
+    let function = Function::new(signature, &arguments, result);
+    Ok(function.map(|function| Resolved { function, arguments, result }))
+}
