@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures_channel::oneshot;
 use futures_util::future::{Either, select};
-use quorate_range_placement::{NodeNumber, RangeId, Redirect, Route, Witness};
+use quorate_range_placement::{NodeNumber, RangeId, Redirect, Route, Unavailable, Witness};
 use quorate_range_txn as txn;
 use serde::{Deserialize, Serialize};
 
@@ -35,12 +35,13 @@ pub(crate) enum Answer {
 /// The attempts to reach a leader.
 pub(crate) struct Attempts {
     deadline: u64,
+    extensions: u32,
     pause_ms: u64,
 }
 
 impl Attempts {
     pub(crate) fn within(shared: &Shared, ms: u64) -> Self {
-        Self { deadline: shared.runtime.now_ms() + ms, pause_ms: 0 }
+        Self { deadline: shared.runtime.now_ms() + ms, extensions: 0, pause_ms: 0 }
     }
 
     /// Waits before the next attempt, a little longer each time. Returns false if the time is over.
@@ -51,6 +52,20 @@ impl Attempts {
         }
         self.pause_ms = (2 * self.pause_ms).clamp(1, PAUSE_MS_MAX);
         shared.runtime.now_ms() < self.deadline
+    }
+
+    /// Gives more time to a range that is probably only slow.
+    pub(crate) fn extend(
+        &mut self,
+        shared: &Shared,
+        range: Unavailable,
+    ) -> Result<(), Unavailable> {
+        if !range.has_quorum() || self.extensions == Unavailable::EXTENSIONS_MAX {
+            return Err(range);
+        }
+        self.extensions += 1;
+        self.deadline = shared.runtime.now_ms() + Unavailable::EXTENSION_MS;
+        Ok(())
     }
 
     /// Makes one attempt. If that fails, it corrects the route for the next one.

@@ -76,7 +76,7 @@ impl Shared {
                 return Ok(route.clone());
             }
             if !attempts.pause(self).await {
-                return Err(self.system_unavailable());
+                attempts.extend(self, self.system_unavailable())?;
             }
             let answer = self.try_system(&attempts, SystemCall::LookUp(key.clone())).await;
             if let Some(SystemAnswer::Ranges(ranges)) = answer {

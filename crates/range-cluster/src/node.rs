@@ -107,7 +107,7 @@ impl Node {
     /// A new timestamp, above all that any node received before this call.
     ///
     /// # Errors
-    /// If the system range does not answer within 3 s.
+    /// If the system range does not answer in time.
     pub async fn timestamp(&self) -> Result<Timestamp, Unavailable> {
         self.shared.timestamp().await
     }
@@ -115,7 +115,7 @@ impl Node {
     /// The table of nodes.
     ///
     /// # Errors
-    /// If the system range does not answer within 3 s.
+    /// If the system range does not answer in time.
     pub async fn nodes(&self) -> Result<Vec<NodeRecord>, Unavailable> {
         let expected = |answer| match answer {
             SystemAnswer::Nodes(nodes) => Some(nodes),

@@ -64,7 +64,7 @@ impl Shared {
                 return Ok(answer);
             }
             if !attempts.pause(self).await {
-                return Err(self.system_unavailable());
+                attempts.extend(self, self.system_unavailable())?;
             }
         }
     }

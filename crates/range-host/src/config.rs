@@ -6,6 +6,9 @@ use quorate_range_placement::RangeId;
 use quorate_replica::ReplicaConfig;
 use quorate_wal::WalConfig;
 
+/// Memory that does not shrink with the budget: the program, and the slices that are under way.
+const FIXED_BYTES: usize = 80 << 20;
+
 /// Settings of a [`Host`](crate::Host). Each limit is for all ranges together, unless it says
 /// otherwise.
 #[derive(Clone, Debug)]
@@ -40,9 +43,11 @@ impl Config {
     /// Divides a node's memory. Caches, buffers and the log's index get about half of it. The rest
     /// is for transactions, connections, and the allocator.
     pub fn new(memory_bytes: usize) -> Self {
+        // The scrub holds a whole segment in memory.
+        let segment_bytes = (memory_bytes as u64 / 16).min(WalConfig::default().segment_bytes);
         Self {
-            engine: quorate_engine::Config::new(memory_bytes / 5),
-            log: WalConfig::default(),
+            engine: quorate_engine::Config::new(memory_bytes.saturating_sub(FIXED_BYTES) / 5),
+            log: WalConfig { segment_bytes, ..WalConfig::default() },
             heartbeat_ms: 100,
             election_timeout_ms: 1000,
             fast_failover_ms: 100,

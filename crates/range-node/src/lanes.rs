@@ -11,6 +11,8 @@ use crate::driver::{Event, Events};
 
 /// The pause that [`Idle::Later`] asks for.
 const IDLE_PAUSE: Duration = Duration::from_millis(250);
+/// Work that takes longer delays transactions noticeably.
+const SLOW_WORK: Duration = Duration::from_secs(1);
 
 /// The host bounds the jobs that are under way, so the queues need no limit of their own.
 #[derive(Default)]
@@ -65,11 +67,11 @@ fn work(mut worker: Worker, queue: &Receiver<Vec<Job>>, events: &Events) -> Resu
         match received {
             Ok(mut jobs) => {
                 jobs.extend(queue.try_iter().flatten());
-                events.send(Event::Input(Input::Done(worker.work(jobs)?)));
+                events.send(Event::Input(Input::Done(timed(|| worker.work(jobs))?)));
                 idle_due.get_or_insert_with(Instant::now);
             }
             Err(RecvTimeoutError::Timeout) => {
-                idle_due = match worker.idle()? {
+                idle_due = match timed(|| worker.idle())? {
                     Idle::Done => None,
                     Idle::More => Some(Instant::now()),
                     Idle::Later => Some(Instant::now() + IDLE_PAUSE),
@@ -78,4 +80,18 @@ fn work(mut worker: Worker, queue: &Receiver<Vec<Job>>, events: &Events) -> Resu
             Err(RecvTimeoutError::Disconnected) => return Ok(()),
         }
     }
+}
+
+fn timed<T>(work: impl FnOnce() -> T) -> T {
+    let began = Instant::now();
+    let result = work();
+    let took = began.elapsed();
+    if took >= SLOW_WORK {
+        let thread = thread::current();
+        let lane = thread.name().unwrap_or_default();
+        tracing::warn!(
+            "one step of the {lane} thread took {took:.1?}: disk or processor is too slow"
+        );
+    }
+    result
 }

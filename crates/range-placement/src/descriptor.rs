@@ -94,6 +94,12 @@ pub struct Unavailable {
 }
 
 impl Unavailable {
+    /// While most nodes of a range answer, it is probably only slow. A request then extends its
+    /// deadline by these milliseconds, so that overload delays a transaction and does not fail it.
+    pub const EXTENSION_MS: u64 = 1000;
+    /// The number of such extensions.
+    pub const EXTENSIONS_MAX: u32 = 26;
+
     /// Whether most of its nodes answer.
     pub fn has_quorum(&self) -> bool {
         self.missing.len() * 2 < self.nodes.len()
@@ -108,10 +114,10 @@ impl fmt::Display for Unavailable {
         };
         let kind = if self.range == RangeId::SYSTEM { " (the system range)" } else { "" };
         write!(f, "range {}{kind} on {} ", self.range, list(&self.nodes))?;
-        if self.missing.is_empty() {
-            return write!(f, "does not answer, although its nodes do: check their disks and logs");
+        if self.has_quorum() {
+            let share = if self.missing.is_empty() { "its nodes" } else { "most of its nodes" };
+            return write!(f, "does not answer, although {share} do: check their disks and logs");
         }
-        let problem = if self.has_quorum() { "does not answer" } else { "has no quorum" };
-        write!(f, "{problem}: cannot reach {}", list(&self.missing))
+        write!(f, "has no quorum: cannot reach {}", list(&self.missing))
     }
 }

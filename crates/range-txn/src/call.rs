@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_range_mvcc::{Claim, Record, TransactionId};
-use quorate_range_placement::{Descriptor, Redirect, Route, Span};
+use quorate_range_placement::{Descriptor, Redirect, Route, Span, Unavailable};
 
 use crate::message::{Failure, Header, Operation, Question, Reply, WaitSite};
 use crate::node::Node;
-use crate::{Conflict, Error, Request, Response, Unreachable};
+use crate::{Conflict, Error, Request, Response, Task, Unreachable};
 
 /// A series of attempts. A range can split between any two, so the caller asks for a route each time,
 /// and builds the operation for that descriptor.
@@ -16,6 +16,8 @@ pub(crate) struct Call<'a> {
     node: &'a Node,
     timeout_ms: u64,
     deadline_ms: u64,
+    /// How often the deadline has moved since the last progress.
+    extensions: u32,
     backoff_ms: u64,
     /// The range of the last attempt, if that failed.
     failing: Option<Arc<Descriptor>>,
@@ -43,6 +45,7 @@ impl<'a> Call<'a> {
             node,
             timeout_ms,
             deadline_ms: node.now_ms() + timeout_ms,
+            extensions: 0,
             backoff_ms: 1,
             failing: None,
             waiter: None,
@@ -113,7 +116,7 @@ impl<'a> Call<'a> {
         let witness = operation.may_need_barrier().then(|| environment.witness(range)).flatten();
         let header = Header { range, witness, wait_ms: self.wait_ms() };
         let answer = environment.call(route.leader, Request(Question::Range { header, operation }));
-        let failure = match self.node.until(self.deadline_ms, answer).await {
+        let failure = match self.wait_for(route, answer).await {
             Some(Ok(Response(Ok(reply)))) => {
                 self.note_progress();
                 self.move_wait(None);
@@ -144,7 +147,28 @@ impl<'a> Call<'a> {
         Ok(None)
     }
 
+    async fn wait_for<T>(&mut self, route: &Route, mut answer: Task<T>) -> Option<T> {
+        loop {
+            let answered = self.node.until(self.deadline_ms, &mut answer).await;
+            if answered.is_some() || self.extend_deadline(route).is_err() {
+                return answered;
+            }
+        }
+    }
+
+    /// Gives more time to a range that is probably only slow.
+    fn extend_deadline(&mut self, route: &Route) -> Result<(), Unavailable> {
+        let range = self.node.environment.unavailable(&route.descriptor);
+        if !range.has_quorum() || self.extensions == Unavailable::EXTENSIONS_MAX {
+            return Err(range);
+        }
+        self.extensions += 1;
+        self.deadline_ms = self.node.now_ms() + Unavailable::EXTENSION_MS;
+        Ok(())
+    }
+
     fn note_progress(&mut self) {
+        self.extensions = 0;
         self.deadline_ms = self.node.now_ms() + self.timeout_ms;
         self.backoff_ms = 1;
         self.failing = None;
@@ -153,7 +177,7 @@ impl<'a> Call<'a> {
     async fn back_off(&mut self, route: &Route) -> Result<(), Error> {
         // An attempt just before the deadline could only leave the outcome in doubt.
         if self.node.now_ms() + 2 * self.backoff_ms >= self.deadline_ms {
-            return Err(self.node.environment.unavailable(&route.descriptor).into());
+            self.extend_deadline(route)?;
         }
         self.failing = Some(route.descriptor.clone());
         self.node.environment.sleep(self.backoff_ms).await;

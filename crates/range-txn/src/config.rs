@@ -29,7 +29,7 @@ pub struct Config {
     pub probed_transactions_max: usize,
     /// The timestamps that one commit tries.
     pub commit_attempts_max: usize,
-    /// A coordinator reports a range as unavailable after this time without progress.
+    /// A coordinator reports a range without a quorum after this time without progress.
     pub request_timeout_ms: u64,
     /// The same for a leader that asks a home range. It is shorter, so the error names that range.
     pub home_timeout_ms: u64,

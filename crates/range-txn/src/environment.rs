@@ -31,7 +31,7 @@ pub trait Environment: Send + Sync + 'static {
     fn spawn(&self, task: Task<()>);
 
     /// A unique timestamp above all that were handed out anywhere before this call. Calls on one
-    /// node get rising timestamps in call order. Retries for 3 s.
+    /// node get rising timestamps in call order. Fails after 3 s without a quorum.
     fn timestamp(&self) -> Task<Result<Timestamp, Unavailable>>;
 
     /// Some timestamp that was handed out at most a few seconds ago.

@@ -27,6 +27,7 @@ impl Host {
             group.report_status(&mut self.outputs.notices);
             let status = group.node().status();
             group.barriers.applied(status.applied);
+            group.watch_applying(status.commit, status.applied, self.now);
             group.is_splitting &= status.applied < status.last.index;
             // Followers learn a new commit index with the next entry or heartbeat. With many ranges,
             // a message for it would double the messages of a write. Only a split is urgent: its

@@ -19,6 +19,16 @@ use crate::workers::ApplyJob;
 
 pub(super) type Action = quorate_replica::Action<Reply<Outcome>, BarrierNumber, SnapshotName>;
 
+/// Milliseconds for which a committed entry may wait to be applied, before its replica refuses more.
+const APPLY_LAG_MS_MAX: u64 = 500;
+
+/// An entry that was known to be committed at some time, and was not applied.
+#[derive(Clone, Copy)]
+struct Unapplied {
+    index: LogIndex,
+    since: Millis,
+}
+
 pub(super) struct Group {
     pub(super) raft: quorate_replica::Host<Reply<Outcome>, BarrierNumber, SnapshotName>,
     /// As of the last entry that is known to be applied.
@@ -38,6 +48,7 @@ pub(super) struct Group {
     pub(super) after_installation: Option<Vec<ApplyJob>>,
     pub(super) barriers: Barriers,
     pub(super) damage: Option<Damage>,
+    unapplied: Option<Unapplied>,
     /// The status that the node's tasks know.
     reported: Option<RangeStatus>,
 }
@@ -77,6 +88,7 @@ impl Group {
             after_installation: None,
             barriers: Barriers::default(),
             damage: None,
+            unapplied: None,
             reported: None,
         }
     }
@@ -97,6 +109,24 @@ impl Group {
     pub(super) fn serves(&self, term: Term) -> bool {
         let node = self.node();
         self.leads() && node.term() == term && node.term_at(node.status().applied) == Some(term)
+    }
+
+    /// Times one committed entry after another on its way to the state.
+    pub(super) fn watch_applying(&mut self, commit: LogIndex, applied: LogIndex, now: Millis) {
+        if self.unapplied.is_none_or(|watched| watched.index <= applied) {
+            self.unapplied = (applied < commit).then_some(Unapplied { index: commit, since: now });
+        }
+    }
+
+    /// A follower acknowledges entries before it applies them, and keeps the unapplied ones only on
+    /// disk. So nothing else would slow its leader, and it could fall behind without a limit. It could
+    /// then neither take over quickly, nor vote in the new range after a split.
+    pub(super) fn applies_too_slowly(&self, now: Millis) -> bool {
+        // A repair and a snapshot delay applying too, but they need the leader's entries.
+        self.unapplied.is_some_and(|watched| now.since(watched.since) > APPLY_LAG_MS_MAX)
+            && self.damage.is_none()
+            && self.after_installation.is_none()
+            && !self.leads()
     }
 
     /// Reports what has changed since the last call.

@@ -80,8 +80,9 @@ impl Groups {
         if !mem::replace(&mut slot.is_touched, true) {
             self.touched.push_back(range);
         }
+        let is_behind = self.is_behind || slot.group.applies_too_slowly(self.now);
         // Work that drains the backlog needs timestamps, and the system range writes little.
-        slot.group.raft.begin(self.now, self.is_behind && range != RangeId::SYSTEM);
+        slot.group.raft.begin(self.now, is_behind && range != RangeId::SYSTEM);
         Some(&mut slot.group)
     }
 

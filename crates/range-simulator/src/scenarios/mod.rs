@@ -5,6 +5,7 @@ mod checkers;
 mod costs;
 mod crashes;
 mod guards;
+mod overload;
 mod seeds;
 mod snapshots;
 mod splits;
