@@ -1,0 +1,335 @@
+//! All descriptors at one moment, in memory.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use quorate_sql_types::{Oid, Result, SqlError, SqlState};
+
+use crate::{Database, Object, ObjectId, Relation, Role, Schema, Sequence, Settings, Statistics};
+use crate::{StorageId, Table, VirtualTable, oids};
+
+/// On one node, catalogs with equal versions are equal.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct CatalogVersion {
+    /// Counts the cluster's commits that changed the catalog.
+    pub committed: u64,
+    /// Zero, unless the catalog belongs to one transaction.
+    pub private: u64,
+}
+
+/// The objects of all databases. Lists ascend by OID.
+#[derive(Clone, Debug, Default)]
+pub struct Catalog {
+    version: CatalogVersion,
+    databases: BTreeMap<Oid, Arc<Database>>,
+    roles: BTreeMap<Oid, Arc<Role>>,
+    schemas: BTreeMap<Oid, Arc<Schema>>,
+    relations: BTreeMap<Oid, Relation>,
+    /// The relations of each schema.
+    names: BTreeMap<Oid, BTreeMap<Arc<str>, Oid>>,
+    statistics: BTreeMap<StorageId, Statistics>,
+    settings: Settings,
+}
+
+/// Where a session looks for names, in one version of the catalog.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct SearchPath {
+    /// The session's database.
+    pub database: Oid,
+    /// The schemas of `search_path` that exist. New objects go into the first.
+    pub schemas: Vec<Oid>,
+}
+
+impl SearchPath {
+    /// The schemas in the order of a search. `pg_catalog` comes first, unless the path names it.
+    pub fn searched(&self) -> impl Iterator<Item = Oid> {
+        let implicit = Some(oids::PG_CATALOG).filter(|schema| !self.schemas.contains(schema));
+        implicit.into_iter().chain(self.schemas.iter().copied())
+    }
+}
+
+impl Catalog {
+    /// Only the built-in schemas and these tables, which are never stored.
+    pub fn built_in(tables: Vec<VirtualTable>) -> Self {
+        let mut catalog = Self::default();
+        for (oid, name) in [
+            (oids::PG_CATALOG, "pg_catalog"),
+            (oids::INFORMATION_SCHEMA, "information_schema"),
+            (oids::QUORATE, "quorate"),
+        ] {
+            let schema = Schema { oid, database: None, name: name.into(), owner: oids::FIRST_ROLE };
+            catalog.put(Object::Schema(schema.into()));
+        }
+        tables.into_iter().for_each(|table| catalog.add_relation(Relation::Virtual(table.into())));
+        catalog
+    }
+
+    /// The stored objects of a new cluster.
+    pub fn first_objects() -> [Object; 3] {
+        let (owner, database) = (oids::FIRST_ROLE, oids::FIRST_DATABASE);
+        let role = Role {
+            oid: owner,
+            name: "postgres".into(),
+            is_superuser: true,
+            can_create_databases: true,
+            can_login: true,
+            verifier: None,
+        };
+        let public = Schema {
+            oid: oids::FIRST_PUBLIC,
+            database: Some(database),
+            name: "public".into(),
+            owner,
+        };
+        let database = Database { oid: database, name: "postgres".into(), owner };
+        [
+            Object::Role(role.into()),
+            Object::Database(database.into()),
+            Object::Schema(public.into()),
+        ]
+    }
+
+    /// A plan is valid for the version that it was made from.
+    pub fn version(&self) -> CatalogVersion {
+        self.version
+    }
+
+    /// All databases.
+    pub fn databases(&self) -> impl Iterator<Item = &Arc<Database>> {
+        self.databases.values()
+    }
+
+    /// A database by its OID.
+    pub fn database(&self, oid: Oid) -> Option<&Arc<Database>> {
+        self.databases.get(&oid)
+    }
+
+    /// A database by its name.
+    pub fn database_named(&self, name: &str) -> Option<&Arc<Database>> {
+        self.databases().find(|database| database.name == name)
+    }
+
+    /// All roles.
+    pub fn roles(&self) -> impl Iterator<Item = &Arc<Role>> {
+        self.roles.values()
+    }
+
+    /// A role by its OID.
+    pub fn role(&self, oid: Oid) -> Option<&Arc<Role>> {
+        self.roles.get(&oid)
+    }
+
+    /// A role by its name.
+    pub fn role_named(&self, name: &str) -> Option<&Arc<Role>> {
+        self.roles().find(|role| role.name == name)
+    }
+
+    /// The schemas of a database, with the built-in ones.
+    pub fn schemas(&self, database: Oid) -> impl Iterator<Item = &Arc<Schema>> {
+        self.schemas.values().filter(move |schema| schema.database.is_none_or(|it| it == database))
+    }
+
+    /// A schema of any database.
+    pub fn schema(&self, oid: Oid) -> Option<&Arc<Schema>> {
+        self.schemas.get(&oid)
+    }
+
+    /// A schema by its name.
+    pub fn schema_named(&self, database: Oid, name: &str) -> Option<&Arc<Schema>> {
+        self.schemas(database).find(|schema| schema.name == name)
+    }
+
+    /// The relations of a database, with the virtual ones.
+    pub fn relations(&self, database: Oid) -> impl Iterator<Item = &Relation> {
+        self.all_relations().filter(move |relation| self.is_in_database(relation, database))
+    }
+
+    /// The relations of all databases.
+    pub fn all_relations(&self) -> impl Iterator<Item = &Relation> {
+        self.relations.values()
+    }
+
+    /// Whether the sessions of a database see the relation.
+    pub fn is_in_database(&self, relation: &Relation, database: Oid) -> bool {
+        let schema = self.schema(relation.schema());
+        schema.is_some_and(|schema| schema.database.is_none_or(|it| it == database))
+    }
+
+    /// A relation of any database.
+    pub fn relation(&self, oid: Oid) -> Option<&Relation> {
+        self.relations.get(&oid)
+    }
+
+    /// A relation by its name within a schema.
+    pub fn relation_named(&self, schema: Oid, name: &str) -> Option<&Relation> {
+        self.relation(*self.names.get(&schema)?.get(name)?)
+    }
+
+    /// The relation, if it is a table.
+    pub fn table(&self, oid: Oid) -> Option<&Arc<Table>> {
+        if let Relation::Table(table) = self.relation(oid)? { Some(table) } else { None }
+    }
+
+    /// The relation, if it is a sequence.
+    pub fn sequence(&self, oid: Oid) -> Option<&Arc<Sequence>> {
+        if let Relation::Sequence(sequence) = self.relation(oid)? { Some(sequence) } else { None }
+    }
+
+    /// Resolves the names in the setting `search_path`, including `$user`.
+    pub fn search_path(&self, database: Oid, user: &str, names: &[String]) -> SearchPath {
+        let mut schemas = Vec::new();
+        for name in names {
+            let schema = self.schema_named(database, if name == "$user" { user } else { name });
+            schemas.extend(schema.map(|schema| schema.oid).filter(|oid| !schemas.contains(oid)));
+        }
+        SearchPath { database, schemas }
+    }
+
+    /// Divides a name into its schema, if it has one, and its last part.
+    ///
+    /// # Errors
+    /// 0A000 if it names another database, and 42601 if it has more than three parts.
+    pub fn split_name<'a>(
+        &self,
+        database: Oid,
+        name: &'a [String],
+    ) -> Result<(Option<&'a str>, &'a str)> {
+        match name {
+            [last] => Ok((None, last)),
+            [schema, last] => Ok((Some(schema), last)),
+            [first, schema, last]
+                if self.database(database).is_some_and(|it| it.name == *first) =>
+            {
+                Ok((Some(schema), last))
+            }
+            [_, _, _] => Err(SqlError::new(
+                SqlState::FEATURE_NOT_SUPPORTED,
+                format!("cross-database references are not implemented: \"{}\"", name.join(".")),
+            )),
+            _ => Err(SqlError::new(
+                SqlState::SYNTAX_ERROR,
+                format!("improper qualified name (too many dotted names): {}", name.join(".")),
+            )),
+        }
+    }
+
+    /// The first relation with this name in the path.
+    pub fn search(&self, path: &SearchPath, name: &str) -> Option<&Relation> {
+        path.searched().find_map(|schema| self.relation_named(schema, name))
+    }
+
+    /// The relation that a name of one to three parts stands for.
+    ///
+    /// # Errors
+    /// 42P01, and those of [`split_name`](Self::split_name).
+    pub fn resolve(&self, path: &SearchPath, name: &[String]) -> Result<&Relation> {
+        let found = match self.split_name(path.database, name)? {
+            (None, last) => self.search(path, last),
+            (Some(schema), last) => self
+                .schema_named(path.database, schema)
+                .and_then(|schema| self.relation_named(schema.oid, last)),
+        };
+        found.ok_or_else(|| {
+            let name = name[name.len().saturating_sub(2)..].join(".");
+            SqlError::new(SqlState::UNDEFINED_TABLE, format!("relation \"{name}\" does not exist"))
+        })
+    }
+
+    /// About how many rows a table has. `None` for a new or very small table.
+    pub fn row_count(&self, table: &Table) -> Option<u64> {
+        self.statistics(table.storage).map(|statistics| statistics.rows)
+    }
+
+    /// The statistics of the table with this storage.
+    pub fn statistics(&self, storage: StorageId) -> Option<Statistics> {
+        self.statistics.get(&storage).copied()
+    }
+
+    /// The cluster's settings.
+    pub fn settings(&self) -> Settings {
+        self.settings
+    }
+
+    /// A stored object.
+    pub fn object(&self, id: ObjectId) -> Option<Object> {
+        let oid = match id {
+            ObjectId::Oid(oid) => oid,
+            ObjectId::Statistics(storage) => {
+                return self.statistics(storage).map(Object::Statistics);
+            }
+            ObjectId::Settings => return Some(Object::Settings(self.settings)),
+        };
+        match self.relation(oid).cloned() {
+            Some(Relation::Table(table)) => Some(Object::Table(table)),
+            Some(Relation::View(view)) => Some(Object::View(view)),
+            Some(Relation::Sequence(sequence)) => Some(Object::Sequence(sequence)),
+            Some(Relation::Index(..) | Relation::Virtual(_)) => None,
+            None => (self.schema(oid).cloned().map(Object::Schema))
+                .or_else(|| self.role(oid).cloned().map(Object::Role))
+                .or_else(|| self.database(oid).cloned().map(Object::Database)),
+        }
+    }
+
+    /// Names the result of changes.
+    pub fn set_version(&mut self, version: CatalogVersion) {
+        self.version = version;
+    }
+
+    /// Adds or replaces an object. The changes of one commit can come in any order.
+    pub fn put(&mut self, object: Object) {
+        self.remove(object.id());
+        match object {
+            Object::Database(database) => drop(self.databases.insert(database.oid, database)),
+            Object::Role(role) => drop(self.roles.insert(role.oid, role)),
+            Object::Schema(schema) => drop(self.schemas.insert(schema.oid, schema)),
+            Object::Table(table) => {
+                for place in 0..table.indexes.len() {
+                    self.add_relation(Relation::Index(table.clone(), place));
+                }
+                self.add_relation(Relation::Table(table));
+            }
+            Object::View(view) => self.add_relation(Relation::View(view)),
+            Object::Sequence(sequence) => self.add_relation(Relation::Sequence(sequence)),
+            Object::Statistics(statistics) => {
+                self.statistics.insert(statistics.storage, statistics);
+            }
+            Object::Settings(settings) => self.settings = settings,
+        }
+    }
+
+    /// Removes an object, if it exists.
+    pub fn remove(&mut self, id: ObjectId) {
+        match id {
+            ObjectId::Oid(oid) => {
+                self.databases.remove(&oid);
+                self.roles.remove(&oid);
+                self.schemas.remove(&oid);
+                self.remove_relation(oid);
+            }
+            ObjectId::Statistics(storage) => drop(self.statistics.remove(&storage)),
+            ObjectId::Settings => self.settings = Settings::default(),
+        }
+    }
+
+    fn add_relation(&mut self, relation: Relation) {
+        let names = self.names.entry(relation.schema()).or_default();
+        names.insert(relation.name().into(), relation.oid());
+        self.relations.insert(relation.oid(), relation);
+    }
+
+    fn remove_relation(&mut self, oid: Oid) {
+        let Some(relation) = self.relations.remove(&oid) else { return };
+        // Its successor may already have taken the name.
+        if let Some(names) = self.names.get_mut(&relation.schema())
+            && names.get(relation.name()) == Some(&oid)
+        {
+            names.remove(relation.name());
+            if names.is_empty() {
+                self.names.remove(&relation.schema());
+            }
+        }
+        if let Relation::Table(table) = relation {
+            table.indexes.iter().for_each(|index| self.remove_relation(index.oid));
+        }
+    }
+}

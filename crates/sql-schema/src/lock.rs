@@ -1,0 +1,82 @@
+//! The modes of locks.
+
+use quorate_sql_types::Oid;
+use serde::{Deserialize, Serialize};
+
+/// PostgreSQL's table locks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum TableLock {
+    /// SELECT.
+    AccessShare,
+    /// SELECT with a locking clause.
+    RowShare,
+    /// INSERT, UPDATE and DELETE.
+    RowExclusive,
+    /// Excludes changes of the schema, and itself.
+    ShareUpdateExclusive,
+    /// Excludes writers: CREATE INDEX.
+    Share,
+    /// Excludes writers, and itself.
+    ShareRowExclusive,
+    /// Admits only plain readers.
+    Exclusive,
+    /// Excludes everything: DROP, TRUNCATE and ALTER TABLE.
+    AccessExclusive,
+}
+
+impl TableLock {
+    /// Whether two transactions cannot hold these modes together.
+    pub fn conflicts_with(self, other: Self) -> bool {
+        match self {
+            Self::AccessShare => other == Self::AccessExclusive,
+            Self::RowShare => other >= Self::Exclusive,
+            Self::RowExclusive => other >= Self::Share,
+            Self::ShareUpdateExclusive => other >= Self::ShareUpdateExclusive,
+            Self::Share => other >= Self::RowExclusive && other != Self::Share,
+            Self::ShareRowExclusive => other >= Self::RowExclusive,
+            Self::Exclusive => other >= Self::RowShare,
+            Self::AccessExclusive => true,
+        }
+    }
+
+    /// Whether queries take this mode. Such modes never conflict with each other.
+    pub fn is_weak(self) -> bool {
+        self <= Self::RowExclusive
+    }
+}
+
+/// A table, view, virtual table or sequence that a plan reads or changes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct RelationUse {
+    /// The relation.
+    pub oid: Oid,
+    /// The lock that the statement needs.
+    pub mode: TableLock,
+    /// The owner of the view that names the relation. That role's rights count, not the user's.
+    pub view_owner: Option<Oid>,
+}
+
+/// PostgreSQL's row locks, weakest first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum RowLock {
+    /// FOR KEY SHARE.
+    KeyShare,
+    /// FOR SHARE.
+    Share,
+    /// FOR NO KEY UPDATE, and UPDATE. The storage upgrades it if a unique key changes.
+    NoKeyUpdate,
+    /// FOR UPDATE, and DELETE.
+    Update,
+}
+
+/// What to do at a conflicting lock.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Wait {
+    /// Wait, up to the lock timeout.
+    #[default]
+    Block,
+    /// Leave the row out.
+    SkipLocked,
+    /// Fail with 55P03.
+    NoWait,
+}

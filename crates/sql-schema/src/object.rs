@@ -1,0 +1,147 @@
+//! The stored objects of the catalog.
+
+use std::sync::Arc;
+
+use quorate_sql_types::Oid;
+use serde::{Deserialize, Serialize};
+
+use crate::{Sequence, StorageId, Table, View};
+
+/// The OIDs that every cluster has.
+pub mod oids {
+    use super::Oid;
+
+    /// The database `postgres`.
+    pub const FIRST_DATABASE: Oid = 5;
+    /// The superuser `postgres`.
+    pub const FIRST_ROLE: Oid = 10;
+    /// The schema `pg_catalog`.
+    pub const PG_CATALOG: Oid = 11;
+    /// The schema `public` of the first database.
+    pub const FIRST_PUBLIC: Oid = 2200;
+    /// The schema `information_schema`.
+    pub const INFORMATION_SCHEMA: Oid = 13000;
+    /// The schema `quorate`.
+    pub const QUORATE: Oid = 16000;
+    /// The first OID of a user's object.
+    pub const FIRST_FREE: Oid = 16384;
+}
+
+/// One row of the stored catalog. Cheap to clone.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum Object {
+    /// A database.
+    Database(Arc<Database>),
+    /// A role.
+    Role(Arc<Role>),
+    /// A schema.
+    Schema(Arc<Schema>),
+    /// A table with its indexes.
+    Table(Arc<Table>),
+    /// A view.
+    View(Arc<View>),
+    /// A sequence.
+    Sequence(Arc<Sequence>),
+    /// The size of a table.
+    Statistics(Statistics),
+    /// The cluster's settings.
+    Settings(Settings),
+}
+
+/// Names an [`Object`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum ObjectId {
+    /// An object with an OID.
+    Oid(Oid),
+    /// The size of the table that has this storage.
+    Statistics(StorageId),
+    /// The cluster's settings.
+    Settings,
+}
+
+impl Object {
+    /// Its name in the stored catalog.
+    pub fn id(&self) -> ObjectId {
+        ObjectId::Oid(match self {
+            Self::Database(database) => database.oid,
+            Self::Role(role) => role.oid,
+            Self::Schema(schema) => schema.oid,
+            Self::Table(table) => table.oid,
+            Self::View(view) => view.oid,
+            Self::Sequence(sequence) => sequence.oid,
+            Self::Statistics(statistics) => return ObjectId::Statistics(statistics.storage),
+            Self::Settings(_) => return ObjectId::Settings,
+        })
+    }
+
+    /// Where its data is.
+    pub fn storages(&self) -> Vec<StorageId> {
+        match self {
+            Self::Table(table) => {
+                let indexes = table.secondary_indexes().iter().map(|index| index.storage);
+                indexes.chain([table.storage]).collect()
+            }
+            Self::Sequence(sequence) => vec![sequence.storage],
+            _ => Vec::new(),
+        }
+    }
+}
+
+/// A database. Its encoding is UTF8, and its locale C.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Database {
+    /// Its OID.
+    pub oid: Oid,
+    /// Its name.
+    pub name: String,
+    /// The role that owns it.
+    pub owner: Oid,
+}
+
+/// A user.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Role {
+    /// Its OID.
+    pub oid: Oid,
+    /// Its name.
+    pub name: String,
+    /// SUPERUSER.
+    pub is_superuser: bool,
+    /// CREATEDB.
+    pub can_create_databases: bool,
+    /// LOGIN.
+    pub can_login: bool,
+    /// Its password, as `SCRAM-SHA-256$iterations:salt$stored key:server key` in Base64.
+    pub verifier: Option<String>,
+}
+
+/// A schema.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Schema {
+    /// Its OID.
+    pub oid: Oid,
+    /// `None` for a built-in schema, which every database has.
+    pub database: Option<Oid>,
+    /// Its name.
+    pub name: String,
+    /// The role that owns it.
+    pub owner: Oid,
+}
+
+/// What the planner knows about a table's data.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Statistics {
+    /// The table's storage.
+    pub storage: StorageId,
+    /// About how many rows it has.
+    pub rows: u64,
+    /// How often ANALYZE has counted them.
+    pub analyses: u64,
+}
+
+/// What ALTER SYSTEM has set.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Settings {
+    /// `quorate.range_max_bytes`. With `None`, each node uses its own default.
+    pub range_max_bytes: Option<u64>,
+}

@@ -1,0 +1,191 @@
+//! The objects that share the names of a schema.
+
+use std::sync::Arc;
+
+use quorate_sql_types::{Oid, Type};
+use serde::{Deserialize, Serialize};
+
+use crate::{Column, ColumnId, StorageId, Table, oids};
+
+/// A row of `pg_class`. Cheap to clone.
+#[derive(Clone, Debug)]
+pub enum Relation {
+    /// A table.
+    Table(Arc<Table>),
+    /// A table, and a place among its indexes.
+    Index(Arc<Table>, usize),
+    /// A view.
+    View(Arc<View>),
+    /// A sequence.
+    Sequence(Arc<Sequence>),
+    /// A table whose rows the node computes.
+    Virtual(Arc<VirtualTable>),
+}
+
+impl Relation {
+    /// Its OID.
+    pub fn oid(&self) -> Oid {
+        match self {
+            Self::Table(table) => table.oid,
+            Self::Index(table, place) => table.indexes[*place].oid,
+            Self::View(view) => view.oid,
+            Self::Sequence(sequence) => sequence.oid,
+            Self::Virtual(table) => table.oid,
+        }
+    }
+
+    /// Its name, without the schema.
+    pub fn name(&self) -> &str {
+        match self {
+            Self::Table(table) => &table.name,
+            Self::Index(table, place) => &table.indexes[*place].name,
+            Self::View(view) => &view.name,
+            Self::Sequence(sequence) => &sequence.name,
+            Self::Virtual(table) => &table.name,
+        }
+    }
+
+    /// Its schema.
+    pub fn schema(&self) -> Oid {
+        match self {
+            Self::Table(table) | Self::Index(table, _) => table.schema,
+            Self::View(view) => view.schema,
+            Self::Sequence(sequence) => sequence.schema,
+            Self::Virtual(table) => table.schema,
+        }
+    }
+
+    /// The role that owns it.
+    pub fn owner(&self) -> Oid {
+        match self {
+            Self::Table(table) | Self::Index(table, _) => table.owner,
+            Self::View(view) => view.owner,
+            Self::Sequence(sequence) => sequence.owner,
+            Self::Virtual(_) => oids::FIRST_ROLE,
+        }
+    }
+
+    /// Its columns. Empty for an index or a sequence.
+    pub fn columns(&self) -> &[Column] {
+        match self {
+            Self::Table(table) => &table.columns,
+            Self::View(view) => &view.columns,
+            Self::Virtual(table) => &table.columns,
+            Self::Index(..) | Self::Sequence(_) => &[],
+        }
+    }
+
+    /// The word for it in messages.
+    pub fn noun(&self) -> &'static str {
+        match self {
+            Self::Virtual(table) if table.is_view => "view",
+            Self::Table(_) | Self::Virtual(_) => "table",
+            Self::Index(..) => "index",
+            Self::View(_) => "view",
+            Self::Sequence(_) => "sequence",
+        }
+    }
+}
+
+/// An expression or a query in the catalog. Its meaning does not depend on the search path.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StoredSql {
+    /// Its source.
+    pub text: String,
+    /// The relations that it names, also in `regclass` constants.
+    pub bindings: Vec<Binding>,
+}
+
+impl StoredSql {
+    /// What a name in the text stands for.
+    pub fn binding(&self, name: &[String]) -> Option<&Binding> {
+        self.bindings.iter().find(|binding| binding.name == name)
+    }
+}
+
+/// What a name meant when its text was stored.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Binding {
+    /// The folded parts of the name, as written.
+    pub name: Vec<String>,
+    /// The relation.
+    pub oid: Oid,
+    /// The text does not see columns with a higher ID, so `*` keeps its meaning.
+    pub last_column: ColumnId,
+    /// The columns that the text uses.
+    pub columns: Vec<ColumnId>,
+}
+
+/// A view.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct View {
+    /// Its OID.
+    pub oid: Oid,
+    /// Its schema.
+    pub schema: Oid,
+    /// Its name.
+    pub name: String,
+    /// The role that owns it.
+    pub owner: Oid,
+    /// One for each column of the query.
+    pub columns: Vec<Column>,
+    /// Its definition.
+    pub query: StoredSql,
+}
+
+/// A sequence.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Sequence {
+    /// Its OID.
+    pub oid: Oid,
+    /// Its schema.
+    pub schema: Oid,
+    /// Its name.
+    pub name: String,
+    /// The role that owns it.
+    pub owner: Oid,
+    /// An integer type.
+    pub ty: Type,
+    /// The value to which RESTART returns.
+    pub start: i64,
+    /// The step. Never zero.
+    pub increment: i64,
+    /// The lowest value.
+    pub min: i64,
+    /// The highest value.
+    pub max: i64,
+    /// The values that a node fetches at once.
+    pub cache: i64,
+    /// Whether it continues at the other bound.
+    pub cycles: bool,
+    /// Dropping this column drops the sequence.
+    pub owned_by: Option<ColumnRef>,
+    /// Where its counter is.
+    pub storage: StorageId,
+}
+
+/// Names a column.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct ColumnRef {
+    /// Its table.
+    pub table: Oid,
+    /// Its number.
+    pub column: ColumnId,
+}
+
+/// A built-in table or view. Every database has it.
+#[derive(Clone, Debug)]
+pub struct VirtualTable {
+    /// Below [`oids::FIRST_FREE`].
+    pub oid: Oid,
+    /// A built-in schema.
+    pub schema: Oid,
+    /// Its name.
+    pub name: String,
+    /// Its columns.
+    pub columns: Vec<Column>,
+    /// Whether `pg_class` lists it as a view.
+    pub is_view: bool,
+    /// Whether only superusers may read it.
+    pub is_restricted: bool,
+}

@@ -1,0 +1,224 @@
+//! All that the executor knows about stored data.
+
+use std::any::Any;
+use std::ops::Bound;
+use std::pin::Pin;
+use std::sync::Arc;
+
+use quorate_sql_types::{Oid, Result, Value};
+
+use crate::{RowLock, Table, Wait};
+
+/// One value for each column of a table. A column that was not requested may be NULL.
+///
+/// A row *with a handle* has one more value at its end: an opaque `Bytea` that names the row.
+pub type Row = Vec<Value>;
+
+/// The future of a call. After an error, or if it is dropped, the statement must be rolled back.
+pub type Pending<'a, T> = Pin<Box<dyn Future<Output = Result<T>> + Send + 'a>>;
+
+/// The data, as one statement of a transaction sees it.
+///
+/// The storage maintains indexes and enforces unique keys. Defaults, NOT NULL and CHECK are the
+/// caller's work. Values must have the variant of their column's type. A call sends one request to
+/// each range that it needs, so batches of about a thousand rows are cheapest.
+pub trait Storage: Send {
+    /// Opens a scan, without a message. It never shows the writes of its own statement.
+    fn scan(&mut self, scan: Scan<'_>) -> Result<Cursor>;
+
+    /// The next rows, at least one, or `None` at the end.
+    fn next<'a>(&'a mut self, cursor: &'a mut Cursor) -> Pending<'a, Option<Vec<Row>>>;
+
+    /// The columns at these positions of the row with this primary key, without a handle. It needs
+    /// no snapshot, so it must be the statement's only read, and come before its writes.
+    fn get<'a>(
+        &'a mut self,
+        table: &'a Arc<Table>,
+        key: &'a [Value],
+        columns: &'a [usize],
+    ) -> Pending<'a, Option<Row>>;
+
+    /// Finds and locks the row with this primary key in one request, under the terms of `get`.
+    /// Returns its newest version, whole and with a handle. With a further condition, scan and
+    /// `lock` instead: a row that does not match must not be locked.
+    fn lock_one<'a>(
+        &'a mut self,
+        table: &'a Arc<Table>,
+        key: &'a [Value],
+        locking: Locking,
+    ) -> Pending<'a, Option<Row>>;
+
+    /// Locks scanned rows, and follows those whose primary key has changed. Returns one result for
+    /// each handle. A repeated handle has the same result; the caller must change its row once.
+    fn lock<'a>(
+        &'a mut self,
+        table: &'a Arc<Table>,
+        handles: &'a [Value],
+        locking: Locking,
+    ) -> Pending<'a, Vec<Locked>>;
+
+    /// ON CONFLICT: looks for a row that shares a key with `row` in one of these unique indexes,
+    /// given as places in [`Table::indexes`]. Locks that row if there is a mode.
+    fn find_conflict<'a>(
+        &'a mut self,
+        table: &'a Arc<Table>,
+        row: &'a [Value],
+        arbiters: &'a [usize],
+        mode: Option<RowLock>,
+    ) -> Pending<'a, Conflict>;
+
+    /// Adds rows. A duplicate may be reported later in the statement, or at its end.
+    fn insert<'a>(&'a mut self, table: &'a Arc<Table>, rows: &'a [Row]) -> Pending<'a, ()>;
+
+    /// Replaces distinct locked rows, in order.
+    fn update<'a>(&'a mut self, table: &'a Arc<Table>, changes: &'a [RowChange])
+    -> Pending<'a, ()>;
+
+    /// Removes distinct rows, given as their lock returned them.
+    fn delete<'a>(&'a mut self, table: &'a Arc<Table>, rows: &'a [Row]) -> Pending<'a, ()>;
+
+    /// Draws `count` values. The calls for sequences lock the relation, and check its kind and the
+    /// user's rights.
+    fn next_values(&mut self, sequence: Oid, count: usize) -> Pending<'_, Vec<i64>>;
+
+    /// `setval`.
+    fn set_value(&mut self, sequence: Oid, value: i64, is_called: bool) -> Pending<'_, ()>;
+
+    /// The row of a sequence: `last_value`, `log_cnt` and `is_called`.
+    fn sequence_row(&mut self, sequence: Oid) -> Pending<'_, Row>;
+
+    /// How often the transaction has waited for ranges. Parallel requests count once.
+    fn round_trips(&self) -> u64;
+}
+
+/// What to read.
+#[derive(Clone, Copy)]
+pub struct Scan<'a> {
+    /// The table.
+    pub table: &'a Arc<Table>,
+    /// A place in [`Table::indexes`]. `None` is the order of the rows themselves. The storage
+    /// fetches the rows if the index lacks a column.
+    pub index: Option<usize>,
+    /// In any order, and they may overlap. Each row comes once, in the order of the index.
+    pub spans: &'a [KeySpan],
+    /// Along or against that order.
+    pub direction: Direction,
+    /// The positions of the needed columns, including those that the program reads.
+    pub columns: &'a [usize],
+    /// Whether the rows need handles.
+    pub with_handles: bool,
+    /// The scan ends after this many rows have passed the filter.
+    pub limit: Option<usize>,
+    /// The caller will probably stop after this many rows, so the first pages are small.
+    pub expected: Option<usize>,
+    /// Runs at the range if that is possible, and otherwise here.
+    pub pushed: Option<&'a Pushed>,
+    /// Whether other reads must agree with this one.
+    pub reads: Reads,
+}
+
+/// Keys of an index. The default is all of them.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct KeySpan {
+    /// The first columns equal these values. NULL means IS NULL.
+    pub prefix: Vec<Value>,
+    /// The next column is not NULL, and lies between the lower and the upper bound. The bounds
+    /// follow the order of values, also in a descending column, and are not NULL.
+    pub range: Option<(Bound<Value>, Bound<Value>)>,
+}
+
+/// The order of a scan.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Direction {
+    /// That of the index.
+    #[default]
+    Forward,
+    /// The reverse.
+    Backward,
+}
+
+/// How many scans a statement opens.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Reads {
+    /// Only this one, once. If one request answers it, it needs no snapshot.
+    Only,
+    /// Any number.
+    #[default]
+    Several,
+}
+
+/// The position of a scan. Only its storage knows the content.
+pub struct Cursor(pub Box<dyn Any + Send + Sync>);
+
+/// The code of a [`Program`]. It must depend on nothing but the row.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Pushed {
+    /// The scan returns the rows that match.
+    Filter(Vec<u8>),
+    /// The scan returns partial results over the rows that match: any number, or none.
+    Aggregate(Vec<u8>),
+}
+
+/// Loads the code of a program, which may come from another node.
+pub type Evaluator = fn(&[u8]) -> Result<Box<dyn Program>>;
+
+/// Filters or aggregates rows where they are.
+pub trait Program: Send + Sync {
+    /// Whether the row passes the filter.
+    fn matches(&mut self, row: &[Value]) -> Result<bool>;
+
+    /// Aggregates a row that has passed.
+    fn accumulate(&mut self, row: &[Value]) -> Result<()>;
+
+    /// Returns the partial results since the last call, and starts again.
+    fn finish(&mut self) -> Result<Vec<Row>>;
+}
+
+/// Why and how a statement locks rows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Locking {
+    /// SELECT with a locking clause.
+    Read(RowLock, Wait),
+    /// UPDATE or DELETE.
+    Write(RowLock),
+}
+
+/// The result of locking a scanned row.
+#[derive(Clone, Debug)]
+pub enum Locked {
+    /// The row is locked.
+    Row {
+        /// Its newest version, whole and with a handle.
+        row: Row,
+        /// Whether that is later than the scan. The caller must then test its condition again.
+        has_changed: bool,
+    },
+    /// It was deleted.
+    Gone,
+    /// Another transaction holds it, and the statement says SKIP LOCKED.
+    Skipped,
+    /// This statement has already updated or deleted it.
+    ChangedByStatement,
+}
+
+/// The result of [`Storage::find_conflict`].
+#[derive(Clone, Debug)]
+pub enum Conflict {
+    /// The keys are free, and now reserved. Insert the row before the next search.
+    None,
+    /// A row has one of the keys. No mode was given.
+    Found,
+    /// This row has one of the keys. It is locked, whole, and has a handle.
+    Locked(Row),
+    /// This statement has inserted or updated the row that has the key. Only with a mode.
+    ChangedByStatement,
+}
+
+/// An update.
+#[derive(Clone, Debug)]
+pub struct RowChange {
+    /// The row as its lock returned it.
+    pub old: Row,
+    /// All new values. A handle at the end is ignored.
+    pub new: Row,
+}
