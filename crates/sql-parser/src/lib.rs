@@ -1,2 +1,104 @@
 #![doc = include_str!("../README.md")]
 #![forbid(unsafe_code)]
+
+pub mod ast;
+pub mod ddl;
+mod escape;
+mod grammar;
+mod lexer;
+mod tokens;
+pub mod utility;
+
+use std::ops::Range;
+
+use quorate_sql_types::Result;
+
+pub use ast::{Expr, Identifier, QualifiedName, Query, Sourced, TypeName};
+pub use tokens::{Mark, Tokens};
+
+/// The greatest height of a syntax tree. A higher one fails with 54001.
+pub const DEPTH_MAX: u32 = 2_000;
+
+/// The most tokens in one text. More fail with 54001.
+pub const TOKENS_MAX: usize = 2_000_000;
+
+/// One statement of a text.
+#[derive(Clone, Debug)]
+pub struct Parsed {
+    /// Its tree. Positions count from the start of the whole text.
+    pub statement: Statement,
+    /// Its bytes in the text, without the semicolon.
+    pub span: Range<usize>,
+}
+
+/// A statement, by the part of the server that runs it.
+#[derive(Clone, Debug)]
+pub enum Statement {
+    /// SELECT, VALUES, TABLE, INSERT, UPDATE or DELETE.
+    Query(Query),
+    /// A change of the schema, or maintenance of a table.
+    Ddl(ddl::Ddl),
+    /// A command to the session.
+    Utility(utility::Utility),
+}
+
+/// Parses statements that semicolons separate, and drops the empty ones.
+///
+/// # Errors
+/// 42601 for wrong syntax, 0A000 for a missing feature, and 54001 beyond the limits.
+pub fn parse(text: &str) -> Result<Vec<Parsed>> {
+    parse_with(text, |tokens| {
+        let mut statements = Vec::with_capacity(1);
+        loop {
+            if !tokens.at_end() {
+                let start = tokens.mark();
+                let statement = tokens.statement()?;
+                statements.push(Parsed { statement, span: tokens.span_since(start) });
+            }
+            if !tokens.eat(";") {
+                return Ok(statements);
+            }
+        }
+    })
+}
+
+/// Parses a lone expression, such as a stored default. Fails like [`parse`].
+pub fn parse_expression(text: &str) -> Result<Expr> {
+    parse_with(text, |tokens| tokens.expression())
+}
+
+/// Parses a lone query, such as a stored view. Fails like [`parse`].
+pub fn parse_query(text: &str) -> Result<Query> {
+    parse_with(text, |tokens| tokens.query())
+}
+
+/// Parses a lone type name. Fails like [`parse`].
+pub fn parse_type_name(text: &str) -> Result<TypeName> {
+    parse_with(text, |tokens| tokens.type_name())
+}
+
+/// Applies a rule that must consume the whole text.
+fn parse_with<T>(text: &str, rule: impl FnOnce(&mut Tokens<'_>) -> Result<T>) -> Result<T> {
+    // Words borrow from this copy, so that folding them allocates only once.
+    let folded = text.to_ascii_lowercase();
+    let mut tokens = Tokens::new(text, lexer::split(text, &folded)?);
+    let tree = rule(&mut tokens)?;
+    if tokens.kind(0) == lexer::Kind::End { Ok(tree) } else { Err(tokens.syntax_error()) }
+}
+
+impl Tokens<'_> {
+    /// Any statement.
+    pub fn statement(&mut self) -> Result<Statement> {
+        self.nested(|tokens| {
+            if tokens.peek_query() {
+                return tokens.query().map(Statement::Query);
+            }
+            let start = tokens.mark();
+            if let Some(utility) = utility::parse(tokens)? {
+                return Ok(Statement::Utility(utility));
+            }
+            tokens.reset(start);
+            ddl::parse(tokens)?.map(Statement::Ddl).ok_or_else(|| tokens.syntax_error())
+        })
+    }
+}

@@ -1,0 +1,109 @@
+//! INSERT, UPDATE and DELETE.
+
+use super::{Expr, FromItem, Identifier, QualifiedName, Query, SelectItem, Subscript};
+
+/// A statement that changes the rows of a table.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Change {
+    /// The table.
+    pub table: QualifiedName,
+    /// Its name within the statement.
+    pub alias: Option<String>,
+    /// What happens to it.
+    pub action: Action,
+    /// `RETURNING`.
+    pub returning: Option<Returning>,
+}
+
+/// The kinds of [`Change`].
+#[derive(Clone, Debug, PartialEq)]
+pub enum Action {
+    /// `INSERT`.
+    Insert(Box<Insert>),
+    /// `UPDATE … SET`.
+    Update(Vec<Assignment>, Search),
+    /// `DELETE`.
+    Delete(Search),
+}
+
+/// The rows that UPDATE or DELETE affects.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Search {
+    /// The other tables, after `FROM` or `USING`.
+    pub from: Vec<FromItem>,
+    /// `WHERE`.
+    pub filter: Option<Expr>,
+}
+
+/// The clauses of `INSERT`.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Insert {
+    /// Empty for the table's first columns.
+    pub columns: Vec<Target>,
+    /// `OVERRIDING … VALUE`.
+    pub overriding: Option<Overriding>,
+    /// `None` for `DEFAULT VALUES`.
+    pub rows: Option<Query>,
+    /// `ON CONFLICT`.
+    pub on_conflict: Option<OnConflict>,
+}
+
+/// The value of an identity column that INSERT discards.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Overriding {
+    /// The sequence's.
+    System,
+    /// The statement's.
+    User,
+}
+
+/// A column that receives a value.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Target {
+    /// Its name.
+    pub column: Identifier,
+    /// The part of an array that receives it, if any.
+    pub subscripts: Vec<Subscript>,
+}
+
+/// An element of `SET`.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Assignment {
+    /// `column = value`.
+    Column(Target, Expr),
+    /// `(columns) = row`.
+    Row(Vec<Target>, Expr),
+}
+
+/// `ON CONFLICT arbiter DO …`.
+#[derive(Clone, Debug, PartialEq)]
+pub struct OnConflict {
+    /// The unique indexes that count.
+    pub arbiter: Arbiter,
+    /// Empty for `DO NOTHING`.
+    pub assignments: Vec<Assignment>,
+    /// The `WHERE` of `DO UPDATE`.
+    pub filter: Option<Expr>,
+}
+
+/// Names the unique indexes whose conflicts [`OnConflict`] handles.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Arbiter {
+    /// All of them.
+    Any,
+    /// `(keys) [WHERE predicate]`.
+    Keys(Vec<Expr>, Option<Expr>),
+    /// `ON CONSTRAINT name`.
+    Constraint(String),
+}
+
+/// `RETURNING [WITH (OLD AS …, NEW AS …)] items`.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Returning {
+    /// Another name for `old`, the row before the change.
+    pub old: Option<String>,
+    /// Another name for `new`, the row after it.
+    pub new: Option<String>,
+    /// The result's columns.
+    pub items: Vec<SelectItem>,
+}

@@ -1,0 +1,254 @@
+//! Queries and their clauses.
+
+use super::{Change, Expr, Identifier, QualifiedName};
+
+/// A statement that reads or changes rows.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Query {
+    /// `WITH`.
+    pub with: Option<With>,
+    /// The source of the rows.
+    pub body: Body,
+    /// `ORDER BY`. A change has neither this nor the following clauses.
+    pub order_by: Vec<OrderItem>,
+    /// `LIMIT` or `FETCH FIRST`. `LIMIT ALL` is NULL.
+    pub limit: Option<Box<Expr>>,
+    /// `WITH TIES`.
+    pub with_ties: bool,
+    /// `OFFSET`.
+    pub offset: Option<Box<Expr>>,
+    /// `FOR UPDATE` and its variants.
+    pub locking: Vec<Locking>,
+}
+
+impl From<Body> for Query {
+    fn from(body: Body) -> Self {
+        Self {
+            with: None,
+            body,
+            order_by: Vec::new(),
+            limit: None,
+            with_ties: false,
+            offset: None,
+            locking: Vec::new(),
+        }
+    }
+}
+
+impl Query {
+    /// Whether the query is only its body.
+    pub fn is_bare(&self) -> bool {
+        let Self { with, body: _, order_by, limit, with_ties: _, offset, locking } = self;
+        with.is_none()
+            && order_by.is_empty()
+            && limit.is_none()
+            && offset.is_none()
+            && locking.is_empty()
+    }
+}
+
+/// The main part of a [`Query`].
+#[derive(Clone, Debug, PartialEq)]
+pub enum Body {
+    /// `SELECT`, or `TABLE name`.
+    Select(Box<Select>),
+    /// `VALUES`, with one row or more.
+    Values(Vec<Vec<Expr>>),
+    /// `UNION`, `INTERSECT` or `EXCEPT`.
+    SetOperation(Box<SetOperation>),
+    /// `INSERT`, `UPDATE` or `DELETE`: a whole statement, or a part of WITH.
+    Change(Box<Change>),
+}
+
+/// `WITH [RECURSIVE] …`.
+#[derive(Clone, Debug, PartialEq)]
+pub struct With {
+    /// Whether the tables see themselves and each other.
+    pub recursive: bool,
+    /// In the order of the text.
+    pub tables: Vec<CommonTable>,
+}
+
+/// `name [(columns)] AS [[NOT] MATERIALIZED] (query)`.
+#[derive(Clone, Debug, PartialEq)]
+pub struct CommonTable {
+    /// Its name, and those of its first columns.
+    pub alias: Alias,
+    /// `None` leaves the choice to the planner.
+    pub materialized: Option<bool>,
+    /// Its rows.
+    pub query: Query,
+}
+
+/// `SELECT` up to `HAVING`.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Select {
+    /// `DISTINCT`, with the expressions of `ON` if it has any.
+    pub distinct: Option<Vec<Expr>>,
+    /// The result's columns. There may be none.
+    pub items: Vec<SelectItem>,
+    /// `FROM`.
+    pub from: Vec<FromItem>,
+    /// `WHERE`.
+    pub filter: Option<Expr>,
+    /// `GROUP BY`. The empty set `()` is an empty row.
+    pub group_by: Vec<Expr>,
+    /// `HAVING`.
+    pub having: Option<Expr>,
+}
+
+/// `expression [[AS] alias]`.
+#[derive(Clone, Debug, PartialEq)]
+pub struct SelectItem {
+    /// A value, or a star.
+    pub expr: Expr,
+    /// The name of the result's column.
+    pub alias: Option<String>,
+}
+
+/// `left operator [ALL] right`.
+#[derive(Clone, Debug, PartialEq)]
+pub struct SetOperation {
+    /// How the rows are combined.
+    pub operator: SetOperator,
+    /// Whether duplicates count.
+    pub all: bool,
+    /// It names the result's columns.
+    pub left: Query,
+    /// It has as many columns.
+    pub right: Query,
+}
+
+/// The operator of a [`SetOperation`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SetOperator {
+    /// Rows of either side.
+    Union,
+    /// Rows of both sides.
+    Intersect,
+    /// Rows of the left side only.
+    Except,
+}
+
+/// A key of `ORDER BY`.
+#[derive(Clone, Debug, PartialEq)]
+pub struct OrderItem {
+    /// An expression, or the name or number of a result column.
+    pub expr: Expr,
+    /// `DESC`.
+    pub descending: bool,
+    /// Equals `descending` unless `NULLS` says otherwise.
+    pub nulls_first: bool,
+}
+
+/// An element of `FROM`.
+#[derive(Clone, Debug, PartialEq)]
+pub struct FromItem {
+    /// Its rows.
+    pub source: Source,
+    /// The name that hides the source's own.
+    pub alias: Option<Alias>,
+}
+
+/// Where a [`FromItem`] gets its rows.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Source {
+    /// A table, a view, or a part of WITH.
+    Table(QualifiedName),
+    /// `(query)`.
+    Query(Box<Query>),
+    /// `LATERAL (query)`.
+    Lateral(Box<Query>),
+    /// A function, or `ROWS FROM (…)`. Functions are always lateral.
+    Functions {
+        /// Their results stand side by side.
+        calls: Vec<Expr>,
+        /// `WITH ORDINALITY`.
+        ordinality: bool,
+    },
+    /// `JOIN`.
+    Join(Box<Join>),
+}
+
+/// `name [(columns)]`.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Alias {
+    /// The table's name.
+    pub table: Identifier,
+    /// The names of its first columns.
+    pub columns: Vec<String>,
+}
+
+/// `left kind JOIN right condition`.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Join {
+    /// Which sides keep their unmatched rows.
+    pub kind: JoinKind,
+    /// The first operand.
+    pub left: FromItem,
+    /// The second operand.
+    pub right: FromItem,
+    /// Which rows match.
+    pub condition: JoinCondition,
+}
+
+/// The sides of a join that keep their unmatched rows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum JoinKind {
+    /// Neither.
+    Inner,
+    /// The left.
+    Left,
+    /// The right.
+    Right,
+    /// Both.
+    Full,
+}
+
+/// The rows of a join that match.
+#[derive(Clone, Debug, PartialEq)]
+pub enum JoinCondition {
+    /// `CROSS JOIN`: all.
+    Cross,
+    /// `ON`.
+    On(Expr),
+    /// `USING (columns) [AS alias]`.
+    Using(Vec<String>, Option<String>),
+    /// `NATURAL`.
+    Natural,
+}
+
+/// `FOR strength [OF tables] [NOWAIT | SKIP LOCKED]`.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Locking {
+    /// The mode of the row locks.
+    pub strength: LockStrength,
+    /// Empty for all tables of FROM.
+    pub tables: Vec<Identifier>,
+    /// What happens at a row that another transaction has locked.
+    pub wait: LockWait,
+}
+
+/// The modes of row locks, from the weakest.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum LockStrength {
+    /// `FOR KEY SHARE`.
+    KeyShare,
+    /// `FOR SHARE`.
+    Share,
+    /// `FOR NO KEY UPDATE`.
+    NoKeyUpdate,
+    /// `FOR UPDATE`.
+    Update,
+}
+
+/// The reactions to a locked row. If several clauses name a table, the greatest applies.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum LockWait {
+    /// The default.
+    Wait,
+    /// `SKIP LOCKED`.
+    Skip,
+    /// `NOWAIT`.
+    Fail,
+}

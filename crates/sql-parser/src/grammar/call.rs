@@ -1,0 +1,170 @@
+//! Calls of functions, also those that have a syntax of their own.
+
+use quorate_sql_types::{Keyword, Result};
+
+use crate::Tokens;
+use crate::ast::{Call, Expr, ExprKind, QualifiedName, TypeName};
+
+pub(super) fn built_in(name: &str, arguments: Vec<Expr>, position: u32) -> ExprKind {
+    ExprKind::Call(Call::plain(QualifiedName::built_in(name, position), arguments).into())
+}
+
+impl Tokens<'_> {
+    /// Everything after the name of a function.
+    pub(super) fn call(&mut self, name: QualifiedName) -> Result<ExprKind> {
+        let mut call = Call::plain(name, Vec::new());
+        self.expect("(")?;
+        call.star = self.eat("*");
+        if !call.star && !self.peek(")") {
+            call.distinct = self.eat_any(&["all", "distinct"]) == Some("distinct");
+            call.arguments = self.list(|tokens| tokens.argument(&mut call.argument_names))?;
+            call.order_by = self.order_by()?;
+        }
+        self.expect(")")?;
+        if self.peek_all(&["within", "group"]) {
+            return Err(self.unsupported("WITHIN GROUP"));
+        }
+        if self.eat("filter") {
+            self.expect_all(&["(", "where"])?;
+            call.filter = Some(self.expression()?);
+            self.expect(")")?;
+        }
+        if self.peek("over") {
+            return Err(self.unsupported("a window function"));
+        }
+        Ok(ExprKind::Call(call.into()))
+    }
+
+    fn argument(&mut self, names: &mut Vec<String>) -> Result<Expr> {
+        if self.peek("variadic") {
+            return Err(self.unsupported("VARIADIC"));
+        }
+        if matches!(self.symbol(1), "=>" | ":=") {
+            names.push(self.label()?);
+            self.advance();
+        } else if !names.is_empty() {
+            return Err(self.error("positional argument cannot follow named argument"));
+        }
+        self.expression()
+    }
+
+    /// Zero or more expressions before a closing parenthesis.
+    pub(super) fn arguments(&mut self) -> Result<Vec<Expr>> {
+        if self.peek(")") { Ok(Vec::new()) } else { self.list(Self::expression) }
+    }
+
+    /// A call that starts with a keyword, if one is next.
+    pub(super) fn keyword_call(&mut self) -> Result<Option<ExprKind>> {
+        let (word, position) = (self.symbol(0), self.position());
+        match (word, self.symbol(1)) {
+            ("current_schema", "(") => Ok(None),
+            ("current_time" | "current_timestamp" | "localtime" | "localtimestamp", _) => {
+                self.advance();
+                Ok(Some(ExprKind::SessionValue(word.into(), self.precision()?)))
+            }
+            ("current_date" | "current_catalog" | "current_schema" | "current_role", _)
+            | ("current_user" | "session_user" | "system_user" | "user", _) => {
+                self.advance();
+                Ok(Some(ExprKind::SessionValue(word.into(), None)))
+            }
+            ("cast" | "coalesce" | "greatest" | "least" | "nullif", "(")
+            | ("extract" | "overlay" | "position" | "substring" | "trim", "(") => {
+                self.advance();
+                self.parenthesized(|tokens| tokens.keyword_arguments(word, position)).map(Some)
+            }
+            ("collation", "for") => Err(self.unsupported("COLLATION FOR")),
+            ("grouping" | "merge_action" | "normalize" | "treat", "(") => {
+                Err(self.unsupported(word.to_uppercase()))
+            }
+            (_, "(")
+                if (word.starts_with("xml") || word.starts_with("json"))
+                    && Keyword::find(word).is_some() =>
+            {
+                Err(self.unsupported(word.to_uppercase()))
+            }
+            _ => Ok(None),
+        }
+    }
+
+    fn keyword_arguments(&mut self, word: &str, position: u32) -> Result<ExprKind> {
+        Ok(match word {
+            "coalesce" => ExprKind::Coalesce(self.list(Self::expression)?),
+            "greatest" => ExprKind::Greatest(self.list(Self::expression)?),
+            "least" => ExprKind::Least(self.list(Self::expression)?),
+            "cast" => {
+                ExprKind::Cast(self.expression_before("as")?.into(), self.type_name()?.into())
+            }
+            "nullif" => {
+                ExprKind::NullIf(self.expression_before(",")?.into(), self.expression()?.into())
+            }
+            "extract" => {
+                let field = self.eat_string().map_or_else(|| self.identifier(), Ok)?;
+                self.expect("from")?;
+                built_in(
+                    word,
+                    vec![ExprKind::String(field).at(position), self.expression()?],
+                    position,
+                )
+            }
+            "position" => {
+                let needle = self.restricted_expression()?;
+                self.expect("in")?;
+                built_in(word, vec![self.restricted_expression()?, needle], position)
+            }
+            "overlay" => {
+                let mut arguments = self.arguments()?;
+                if arguments.len() == 1 && self.eat("placing") {
+                    arguments.extend([self.expression_before("from")?, self.expression()?]);
+                    arguments.extend(self.after("for", Self::expression)?);
+                }
+                built_in(word, arguments, position)
+            }
+            "substring" => built_in(word, self.substring_arguments()?, position),
+            _ => self.trim(position)?,
+        })
+    }
+
+    fn expression_before(&mut self, symbol: &str) -> Result<Expr> {
+        let expr = self.expression()?;
+        self.expect(symbol)?;
+        Ok(expr)
+    }
+
+    fn substring_arguments(&mut self) -> Result<Vec<Expr>> {
+        let mut arguments = self.arguments()?;
+        let position = self.position();
+        if arguments.len() != 1 {
+            return Ok(arguments);
+        }
+        if self.eat("similar") {
+            arguments.extend([self.expression_before("escape")?, self.expression()?]);
+        } else if self.eat("from") {
+            arguments.push(self.expression()?);
+            arguments.extend(self.after("for", Self::expression)?);
+        } else if let Some(length) = self.after("for", Self::expression)? {
+            if let Some(start) = self.after("from", Self::expression)? {
+                arguments.extend([start, length]);
+            } else {
+                let name = QualifiedName::built_in("int4", position);
+                let integer = TypeName { name, modifiers: Vec::new(), is_array: false };
+                let length = ExprKind::Cast(length.into(), integer.into());
+                arguments.extend([ExprKind::Integer(1).at(position), length.at(position)]);
+            }
+        }
+        Ok(arguments)
+    }
+
+    fn trim(&mut self, position: u32) -> Result<ExprKind> {
+        let name = match self.eat_any(&["both", "leading", "trailing"]) {
+            Some("leading") => "ltrim",
+            Some("trailing") => "rtrim",
+            _ => "btrim",
+        };
+        let mut arguments =
+            if self.peek("from") { Vec::new() } else { self.list(Self::expression)? };
+        if arguments.len() <= 1 && self.eat("from") {
+            arguments.splice(..0, self.list(Self::expression)?);
+        }
+        Ok(built_in(name, arguments, position))
+    }
+}

@@ -1,0 +1,132 @@
+//! INSERT, UPDATE and DELETE.
+
+use quorate_sql_types::Result;
+
+use crate::Tokens;
+use crate::ast::{Action, Arbiter, Assignment, Change, Insert, OnConflict, Overriding};
+use crate::ast::{Returning, Search, Target};
+
+impl Tokens<'_> {
+    pub(super) fn peek_change(&self) -> bool {
+        matches!(self.symbol(0), "insert" | "update" | "delete" | "merge")
+    }
+
+    pub(super) fn change(&mut self) -> Result<Change> {
+        let (table, alias);
+        let action = match self.eat_any(&["insert", "update", "delete"]) {
+            Some("insert") => {
+                self.expect("into")?;
+                (table, alias) = (self.qualified_name()?, self.after("as", Self::identifier)?);
+                Action::Insert(self.insert()?.into())
+            }
+            Some("update") => {
+                (table, alias) = (self.relation()?, self.target_alias()?);
+                Action::Update(self.assignments()?, self.search("from")?)
+            }
+            Some(_) => {
+                self.expect("from")?;
+                (table, alias) = (self.relation()?, self.target_alias()?);
+                Action::Delete(self.search("using")?)
+            }
+            None => return Err(self.unsupported("MERGE")),
+        };
+        Ok(Change { table, alias, action, returning: self.after("returning", Self::returning)? })
+    }
+
+    fn target_alias(&mut self) -> Result<Option<String>> {
+        let named = self.eat("as") || !self.peek("set") && self.peek_identifier();
+        named.then(|| self.identifier()).transpose()
+    }
+
+    fn search(&mut self, keyword: &str) -> Result<Search> {
+        let from = self.tables_after(keyword)?;
+        if self.peek_all(&["where", "current", "of"]) {
+            return Err(self.unsupported("WHERE CURRENT OF"));
+        }
+        Ok(Search { from, filter: self.after("where", Self::expression)? })
+    }
+
+    fn insert(&mut self) -> Result<Insert> {
+        let mut insert =
+            Insert { columns: Vec::new(), overriding: None, rows: None, on_conflict: None };
+        if !self.eat_all(&["default", "values"]) {
+            if self.peek("(") && !self.peek_subquery() {
+                insert.columns = self.parenthesized_list(Self::target)?;
+            }
+            if self.eat("overriding") {
+                let user = self.expect_any(&["system", "user"])? == "user";
+                insert.overriding = Some(if user { Overriding::User } else { Overriding::System });
+                self.expect("value")?;
+            }
+            insert.rows = Some(self.select()?);
+        }
+        insert.on_conflict = self.after("on", Self::on_conflict)?;
+        Ok(insert)
+    }
+
+    fn on_conflict(&mut self) -> Result<OnConflict> {
+        self.expect("conflict")?;
+        let arbiter = if self.eat_all(&["on", "constraint"]) {
+            Arbiter::Constraint(self.identifier()?)
+        } else if self.peek("(") {
+            let keys = self.parenthesized_list(|tokens| match tokens.operand()? {
+                _ if tokens.peek_label() => {
+                    Err(tokens.unsupported("an index option in ON CONFLICT"))
+                }
+                key => Ok(key),
+            })?;
+            Arbiter::Keys(keys, self.after("where", Self::expression)?)
+        } else {
+            Arbiter::Any
+        };
+        self.expect("do")?;
+        if self.expect_any(&["nothing", "update"])? == "nothing" {
+            return Ok(OnConflict { arbiter, assignments: Vec::new(), filter: None });
+        }
+        if arbiter == Arbiter::Any {
+            let message =
+                "ON CONFLICT DO UPDATE requires inference specification or constraint name";
+            return Err(self.error(message).with_hint("For example, ON CONFLICT (column_name)."));
+        }
+        let assignments = self.assignments()?;
+        Ok(OnConflict { arbiter, assignments, filter: self.after("where", Self::expression)? })
+    }
+
+    fn assignments(&mut self) -> Result<Vec<Assignment>> {
+        let value = |tokens: &mut Self| tokens.expect("=").and_then(|()| tokens.expression());
+        self.expect("set")?;
+        self.list(|tokens| {
+            Ok(if tokens.peek("(") {
+                Assignment::Row(tokens.parenthesized_list(Self::target)?, value(tokens)?)
+            } else {
+                Assignment::Column(tokens.target()?, value(tokens)?)
+            })
+        })
+    }
+
+    fn target(&mut self) -> Result<Target> {
+        let target = Target { column: self.located_identifier()?, subscripts: self.subscripts()? };
+        if self.peek(".") {
+            let hint = "SET target columns cannot be qualified with the relation name.";
+            return Err(self.unsupported("assignment to a field").with_hint(hint));
+        }
+        Ok(target)
+    }
+
+    fn returning(&mut self) -> Result<Returning> {
+        let (mut old, mut new) = (None, None);
+        if self.eat("with") {
+            self.parenthesized_list(|tokens| {
+                let row = tokens.expect_any(&["old", "new"])?;
+                tokens.expect("as")?;
+                let alias = tokens.identifier()?;
+                tokens.set_once(
+                    if row == "old" { &mut old } else { &mut new },
+                    alias,
+                    &row.to_uppercase(),
+                )
+            })?;
+        }
+        Ok(Returning { old, new, items: self.list(Self::select_item)? })
+    }
+}

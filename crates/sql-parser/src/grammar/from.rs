@@ -1,0 +1,139 @@
+//! FROM and its joins.
+
+use quorate_sql_types::Result;
+
+use crate::Tokens;
+use crate::ast::{Alias, Expr, FromItem, Join, JoinCondition, JoinKind, QualifiedName, Source};
+
+impl Tokens<'_> {
+    /// `[keyword item, …]`.
+    pub(super) fn tables_after(&mut self, keyword: &str) -> Result<Vec<FromItem>> {
+        if self.eat(keyword) { self.list(Self::joined) } else { Ok(Vec::new()) }
+    }
+
+    /// `[ONLY] name [*]`. No table inherits from another, so all forms mean the same.
+    pub fn relation(&mut self) -> Result<QualifiedName> {
+        if !self.eat("only") {
+            let name = self.qualified_name()?;
+            self.eat("*");
+            Ok(name)
+        } else if self.peek("(") {
+            self.parenthesized(Self::qualified_name)
+        } else {
+            self.qualified_name()
+        }
+    }
+
+    fn joined(&mut self) -> Result<FromItem> {
+        self.nested(|tokens| {
+            let mut left = tokens.table()?;
+            while let "join" | "cross" | "natural" | "inner" | "left" | "right" | "full" =
+                tokens.symbol(0)
+            {
+                tokens.grow()?;
+                left = FromItem { source: Source::Join(tokens.join(left)?.into()), alias: None };
+            }
+            Ok(left)
+        })
+    }
+
+    fn join(&mut self, left: FromItem) -> Result<Join> {
+        if self.eat("cross") {
+            self.expect("join")?;
+            let right = self.table()?;
+            return Ok(Join {
+                kind: JoinKind::Inner,
+                left,
+                right,
+                condition: JoinCondition::Cross,
+            });
+        }
+        let natural = self.eat("natural");
+        let kind = match self.eat_any(&["inner", "left", "right", "full"]) {
+            Some("left") => JoinKind::Left,
+            Some("right") => JoinKind::Right,
+            Some("full") => JoinKind::Full,
+            _ => JoinKind::Inner,
+        };
+        if kind != JoinKind::Inner {
+            self.eat("outer");
+        }
+        self.expect("join")?;
+        if natural {
+            return Ok(Join {
+                kind,
+                left,
+                right: self.table()?,
+                condition: JoinCondition::Natural,
+            });
+        }
+        // Until its condition arrives, further joins nest: `a JOIN b JOIN c ON … ON …`.
+        let right = self.joined()?;
+        let condition = if self.expect_any(&["on", "using"])? == "on" {
+            JoinCondition::On(self.expression()?)
+        } else {
+            let columns = self.parenthesized_list(Self::identifier)?;
+            JoinCondition::Using(columns, self.after("as", Self::identifier)?)
+        };
+        Ok(Join { kind, left, right, condition })
+    }
+
+    fn table(&mut self) -> Result<FromItem> {
+        let lateral = self.eat("lateral");
+        let source = if self.peek_subquery() {
+            let query = self.subquery()?;
+            if lateral { Source::Lateral(query) } else { Source::Query(query) }
+        } else if let Some(calls) = self.table_functions()? {
+            Source::Functions { calls, ordinality: self.eat_all(&["with", "ordinality"]) }
+        } else if lateral {
+            return Err(self.syntax_error());
+        } else if self.peek("(") {
+            self.parenthesized(|tokens| match tokens.joined()? {
+                FromItem { source: join @ Source::Join(_), alias: None } => Ok(join),
+                _ => Err(tokens.syntax_error()),
+            })?
+        } else {
+            Source::Table(self.relation()?)
+        };
+        let named = self.eat("as") || self.peek_identifier();
+        let typed = self.peek("(") || self.symbol(1) == "(" && !matches!(self.symbol(3), "," | ")");
+        if named && typed && matches!(source, Source::Functions { .. }) {
+            return Err(self.unsupported("a column definition list"));
+        }
+        let alias = if named { Some(self.alias()?) } else { None };
+        if self.peek("tablesample") {
+            return Err(self.unsupported("TABLESAMPLE"));
+        }
+        Ok(FromItem { source, alias })
+    }
+
+    fn table_functions(&mut self) -> Result<Option<Vec<Expr>>> {
+        if !self.eat_all(&["rows", "from"]) {
+            return Ok(self.table_function()?.map(|call| vec![call]));
+        }
+        self.parenthesized_list(|tokens| {
+            tokens.table_function()?.ok_or_else(|| tokens.syntax_error())
+        })
+        .map(Some)
+    }
+
+    fn table_function(&mut self) -> Result<Option<Expr>> {
+        let position = self.position();
+        if let Some(call) = self.keyword_call()? {
+            return Ok(Some(call.at(position)));
+        }
+        let length = if self.symbol(1) == "." { 3 } else { 1 };
+        if !self.peek_label() || self.peek("only") || self.symbol(length) != "(" {
+            return Ok(None);
+        }
+        let name = self.function_name()?;
+        Ok(Some(self.call(name)?.at(position)))
+    }
+
+    pub(super) fn alias(&mut self) -> Result<Alias> {
+        let table = self.located_identifier()?;
+        let columns =
+            if self.peek("(") { self.parenthesized_list(Self::identifier)? } else { Vec::new() };
+        Ok(Alias { table, columns })
+    }
+}

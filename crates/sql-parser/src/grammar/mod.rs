@@ -1,0 +1,9 @@
+//! The grammar of queries, as methods of `Tokens`.
+
+mod call;
+mod change;
+mod from;
+mod operand;
+mod operator;
+mod query;
+mod type_name;
