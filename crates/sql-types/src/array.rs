@@ -1,46 +1,204 @@
-//! The interface; the next commit brings the implementation.
-#![allow(warnings, missing_docs, clippy::unimplemented)]
-use crate::*;
-use serde::{Deserialize, Serialize};
+//! Arrays with dimensions and bounds.
+
+use crate::{Result, SqlError, SqlState, Value, check_size};
+
+/// As in PostgreSQL.
 pub const ARRAY_DIMENSIONS_MAX: usize = 6;
-pub const ARRAY_ELEMENTS_MAX: usize = 1 << 21;
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+/// So many elements fill the largest value.
+pub const ARRAY_ELEMENTS_MAX: usize = crate::VALUE_BYTES_MAX / 32;
+
+/// The subscripts of one dimension.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Dimension {
+    /// The first subscript.
     pub lower: i32,
+    /// The number of subscripts.
     pub length: i32,
 }
+
+impl Dimension {
+    /// The last subscript.
+    pub fn upper(self) -> i32 {
+        self.lower.saturating_add(self.length - 1)
+    }
+}
+
+/// Elements in row-major order. An array has no dimensions exactly if it has no elements.
 #[derive(Clone, Debug, Default)]
-pub struct Array {}
+pub struct Array {
+    dimensions: Vec<Dimension>,
+    elements: Vec<Value>,
+}
+
+fn subscript_error(message: &str) -> SqlError {
+    SqlError::new(SqlState::ARRAY_SUBSCRIPT_ERROR, message)
+}
+
+pub(crate) fn too_large() -> SqlError {
+    let message = format!("array size exceeds the maximum allowed ({ARRAY_ELEMENTS_MAX})");
+    SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message)
+}
+
+pub(crate) fn too_many_dimensions() -> SqlError {
+    let message = "number of array dimensions exceeds the maximum allowed (6)";
+    SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message)
+}
+
 impl Array {
+    /// An array of one dimension that starts at 1. The caller limits its size.
     pub fn from_elements(elements: Vec<Value>) -> Self {
-        unimplemented!()
+        let dimension = Dimension { lower: 1, length: elements.len() as i32 };
+        Self { dimensions: if elements.is_empty() { vec![] } else { vec![dimension] }, elements }
     }
+
+    /// An array of any shape.
+    ///
+    /// # Errors
+    /// 54000 if it is too large, and 2202E if the elements do not fill the dimensions.
     pub fn new(dimensions: Vec<Dimension>, elements: Vec<Value>) -> Result<Self> {
-        unimplemented!()
+        if Self::count(&dimensions)? != elements.len() {
+            return Err(subscript_error("array dimensions do not match the elements"));
+        }
+        check_size(elements.iter().map(Value::memory_size).sum())?;
+        Ok(if elements.is_empty() { Self::default() } else { Self { dimensions, elements } })
     }
-    /// `ARRAY[a, b]` where a and b are arrays or NULL.
+
+    /// The number of elements that fill these dimensions.
+    ///
+    /// # Errors
+    /// 54000 if no array can have them.
+    pub fn count(dimensions: &[Dimension]) -> Result<usize> {
+        if dimensions.len() > ARRAY_DIMENSIONS_MAX {
+            return Err(too_many_dimensions());
+        }
+        dimensions.iter().try_fold(usize::from(!dimensions.is_empty()), |count, dimension| {
+            let length = usize::try_from(dimension.length).map_err(|_| too_large())?;
+            if dimension.lower.checked_add(dimension.length).is_none() {
+                let message = format!("array lower bound is too large: {}", dimension.lower);
+                return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
+            }
+            count.checked_mul(length).filter(|n| *n <= ARRAY_ELEMENTS_MAX).ok_or_else(too_large)
+        })
+    }
+
+    /// `ARRAY[a, b]`, where each part is an array or NULL.
+    ///
+    /// # Errors
+    /// 2202E if their dimensions differ.
     pub fn from_subarrays(parts: &[Value]) -> Result<Self> {
-        unimplemented!()
+        let empty = Self::default();
+        let arrays = || parts.iter().map(|part| part.as_array().unwrap_or(&empty));
+        let inner = arrays().next().unwrap_or(&empty).dimensions();
+        if arrays().any(|array| array.dimensions != inner) {
+            return Err(subscript_error(
+                "multidimensional arrays must have array expressions with matching dimensions",
+            ));
+        }
+        if inner.is_empty() {
+            return Ok(Self::default());
+        }
+        let dimensions = [&[Dimension { lower: 1, length: parts.len() as i32 }], inner].concat();
+        Self::count(&dimensions)?;
+        Self::new(dimensions, arrays().flat_map(Self::elements).cloned().collect())
     }
+
+    /// An `int2vector` or `oidvector`, which starts at 0.
+    pub fn vector(elements: Vec<Value>) -> Self {
+        let mut array = Self::from_elements(elements);
+        array.dimensions.iter_mut().for_each(|dimension| dimension.lower = 0);
+        array
+    }
+
+    /// All elements, with the last subscript changing fastest.
     pub fn elements(&self) -> &[Value] {
-        unimplemented!()
+        &self.elements
     }
+
+    /// The dimensions, outermost first.
     pub fn dimensions(&self) -> &[Dimension] {
-        unimplemented!()
+        &self.dimensions
     }
-    /// `a[i][j]`; NULL outside the bounds.
+
+    /// An array of the same shape, with each element converted.
+    pub fn map(&self, convert: &dyn Fn(&Value) -> Result<Value>) -> Result<Self> {
+        let mut size = 0;
+        let elements = self.elements.iter().map(|element| {
+            let converted = convert(element)?;
+            size += converted.memory_size();
+            check_size(size).map(|()| converted)
+        });
+        Ok(Self { dimensions: self.dimensions.clone(), elements: elements.collect::<Result<_>>()? })
+    }
+
+    /// `a[i][j]`, which is NULL outside the bounds.
     pub fn get(&self, subscripts: &[i32]) -> Value {
-        unimplemented!()
+        self.offset(subscripts).and_then(|at| self.elements.get(at)).cloned().into()
     }
-    /// `a[i:j]`; `None` is an omitted bound.
+
+    /// `a[i:j]`, where `None` is an omitted bound. The result starts at 1.
+    #[must_use]
     pub fn slice(&self, bounds: &[(Option<i32>, Option<i32>)]) -> Self {
-        unimplemented!()
+        if bounds.len() > self.dimensions.len() || self.elements.is_empty() {
+            return Self::default();
+        }
+        let (mut dimensions, mut offsets) = (Vec::new(), vec![0]);
+        for (place, whole) in self.dimensions.iter().enumerate() {
+            let (first, last) = bounds.get(place).copied().unwrap_or_default();
+            let first = first.unwrap_or(i32::MIN).max(whole.lower);
+            let last = last.unwrap_or(i32::MAX).min(whole.upper());
+            if first > last {
+                return Self::default();
+            }
+            dimensions.push(Dimension { lower: 1, length: last - first + 1 });
+            let row = |outer| (first..=last).map(move |i| outer * whole.length + (i - whole.lower));
+            offsets = offsets.into_iter().flat_map(row).collect();
+        }
+        let elements = offsets.into_iter().map(|at| self.elements[at as usize].clone()).collect();
+        Self { dimensions, elements }
     }
-    /// `SET a[i] = value`
+
+    /// `SET a[i] = value`. An array of one dimension grows, with NULL in any gap.
+    ///
+    /// # Errors
+    /// 2202E for subscripts that do not fit the array.
     pub fn with_element(&self, subscripts: &[i32], value: Value) -> Result<Self> {
-        unimplemented!()
+        if self.elements.is_empty() {
+            let dimensions = subscripts.iter().map(|&lower| Dimension { lower, length: 1 });
+            return Self::new(dimensions.collect(), vec![value]);
+        }
+        if subscripts.len() != self.dimensions.len() {
+            return Err(subscript_error("wrong number of array subscripts"));
+        }
+        let mut array = self.clone();
+        if let ([old], [subscript]) = (self.dimensions(), subscripts) {
+            let lower = old.lower.min(*subscript);
+            let length = old.upper().max(*subscript).saturating_sub(lower).saturating_add(1);
+            array.dimensions[0] = Dimension { lower, length };
+            array.elements.resize(Self::count(&array.dimensions)?, Value::Null);
+            array.elements.rotate_right((old.lower - lower) as usize);
+        }
+        let at = array
+            .offset(subscripts)
+            .ok_or_else(|| subscript_error("array subscript out of range"))?;
+        array.elements[at] = value;
+        Self::new(array.dimensions, array.elements)
     }
-    pub(crate) fn shape(&self) -> std::vec::IntoIter<i32> {
-        unimplemented!()
+
+    fn offset(&self, subscripts: &[i32]) -> Option<usize> {
+        if subscripts.len() != self.dimensions.len() {
+            return None;
+        }
+        self.dimensions.iter().zip(subscripts).try_fold(0, |outer, (dimension, subscript)| {
+            let inner = usize::try_from(subscript.checked_sub(dimension.lower)?).ok()?;
+            let length = dimension.length as usize;
+            (inner < length).then_some(outer * length + inner)
+        })
+    }
+
+    /// What orders arrays with equal elements: the number of dimensions, lengths, lower bounds.
+    pub(crate) fn shape(&self) -> impl Iterator<Item = i32> {
+        std::iter::once(self.dimensions.len() as i32)
+            .chain(self.dimensions.iter().map(|dimension| dimension.length))
+            .chain(self.dimensions.iter().map(|dimension| dimension.lower))
     }
 }

@@ -26,5 +26,5 @@ pub use settings::{ByteaOutput, DateFormat, DateOrder, DateStyle, IntervalStyle}
 pub use settings::{FormatContext, FormatSettings};
 pub use state::SqlState;
 pub use types::{Category, Oid, Type};
-pub use typmod::{CastContext, IntervalField, Typmod};
+pub use typmod::{CastContext, Typmod};
 pub use value::{Record, VALUE_BYTES_MAX, Value, check_size};

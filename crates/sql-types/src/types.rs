@@ -215,6 +215,11 @@ impl Type {
         )
     }
 
+    /// Whether its values are [`crate::Value::Oid`].
+    pub fn holds_oid(self) -> bool {
+        matches!(self, Self::OID | Self::XID) || self.is_oid_alias()
+    }
+
     /// Whether COLLATE applies.
     pub fn is_collatable(self) -> bool {
         self.element().unwrap_or(self).category() == Category::String || self == Self::PG_NODE_TREE
