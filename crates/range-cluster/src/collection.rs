@@ -26,7 +26,11 @@ impl Shared {
             .propose_system(&leadership, system::Command::RaiseHorizon { wanted, now })
             .await?
         {
-            system::Outcome::Horizon(horizon) => self.transactions()?.collect(horizon).await.ok(),
+            system::Outcome::Horizon(horizon) => {
+                self.transactions()?.collect(horizon).await.ok()?;
+                self.learn().collected = horizon;
+                Some(())
+            }
             other => unreachable!("raising the horizon ended with {other:?}"),
         }
     }

@@ -14,6 +14,7 @@ use quorate_range_placement::{
 use quorate_range_txn::Transactions;
 
 use crate::calls::Attempts;
+use crate::config::Runtime;
 use crate::peer::PeerStatus;
 use crate::shared::{Order, Shared, Traffic, lock};
 use crate::system::{SystemAnswer, SystemCall};
@@ -78,6 +79,31 @@ impl Node {
     /// The applied state of its replicas, which may be stale.
     pub fn states(&self) -> &States {
         &self.shared.states
+    }
+
+    /// Its clocks and its executor.
+    pub fn runtime(&self) -> &Arc<dyn Runtime> {
+        &self.shared.runtime
+    }
+
+    /// The current run of a node, while that answers.
+    pub fn peer(&self, node: NodeNumber) -> Option<Process> {
+        Some(Process { node, boot: self.shared.known().nodes.get(&node)?.boot? })
+    }
+
+    /// Bytes above which it splits the ranges that it leads.
+    pub fn range_bytes_max(&self) -> u64 {
+        self.shared.range_bytes_max()
+    }
+
+    /// Changes that size. `None` restores the configured one.
+    pub fn set_range_bytes_max(&self, bytes: Option<u64>) {
+        self.shared.learn().range_bytes_max = bytes;
+    }
+
+    /// The horizon of its last complete collection, while it is the node that collects.
+    pub fn collected(&self) -> Option<Timestamp> {
+        self.shared.leadership(RangeId::SYSTEM).map(|_| self.shared.known().collected)
     }
 
     /// Its view of the cluster.

@@ -9,7 +9,7 @@ use quorate_range_host::{
     Command, HostError, Outcome, Proposal, RangeStatus, Refusal, Reply, Request, States, Stats,
 };
 use quorate_range_placement::{
-    Descriptor, Founding, NodeNumber, Process, RangeId, Unavailable, Witness,
+    Descriptor, Founding, NodeNumber, Process, RangeId, Timestamp, Unavailable, Witness,
 };
 use quorate_range_txn::{Leadership, Transactions};
 
@@ -55,6 +55,10 @@ pub(crate) struct Knowledge {
     /// Includes this node.
     pub(crate) nodes: BTreeMap<NodeNumber, PeerStatus>,
     pub(crate) directory: Directory,
+    /// Replaces the value in the node's configuration.
+    pub(crate) range_bytes_max: Option<u64>,
+    /// The horizon of the last collection that this node has completed.
+    pub(crate) collected: Timestamp,
     /// They own a reference to all of this, so the core takes them out when it stops.
     pub(crate) transactions: Option<Transactions>,
 }
@@ -95,6 +99,8 @@ impl Shared {
             unled_since: BTreeMap::new(),
             nodes: founding.nodes.iter().map(|node| (node.number, PeerStatus::default())).collect(),
             directory: Directory::new(founding.system_range()),
+            range_bytes_max: None,
+            collected: Timestamp::ZERO,
             transactions: None,
         };
         Self {

@@ -53,12 +53,16 @@ impl Shared {
         self.propose(leadership, Command::Split { key, right, left_bytes }).await.map(drop)
     }
 
+    pub(crate) fn range_bytes_max(&self) -> u64 {
+        self.known().range_bytes_max.unwrap_or(self.config.range_bytes_max)
+    }
+
     pub(crate) async fn split_large_ranges(self: Arc<Self>) {
-        let bytes_max = self.config.range_bytes_max;
         // For ranges with a single key: the size at which another search is worth its scan.
         let mut postponed = BTreeMap::<RangeId, u64>::new();
         loop {
             self.runtime.sleep(SEARCH_MS).await;
+            let bytes_max = self.range_bytes_max();
             for applied in self.states.all() {
                 let (range, bytes) = (applied.descriptor.id, applied.state.bytes());
                 if bytes <= bytes_max {

@@ -16,7 +16,7 @@ use crate::record::Record;
 use crate::snapshot_file::{SnapshotFiles, SnapshotName};
 use crate::{Command, Config, HostError, Proposal, Request, Setup};
 
-const SNAPSHOT: &str = "1d000000e5db7d6201070161017a0400010300010100010300000103000000000000000000\
+const SNAPSHOT: &str = "1e0000009f8eb2be01070161017a040001030001010001030000010300000000000000000000\
                         0c0000005c89ffc20101036b65790576616c7565\
                         020000009943aa120100";
 const PATH: &str = "node/snapshots/7-1";

@@ -104,6 +104,13 @@ impl Store<'_, &mut Writer> {
                 self.collect(*horizon, garbage)?;
                 Outcome::Done
             }
+            Command::Ban { passes, .. } => {
+                passes.iter().for_each(|pass| self.state.ban(*pass));
+                Outcome::Done
+            }
+            Command::Erase { span, keys_max } => {
+                self.erase(span, *keys_max)?.map_or(Outcome::Done, Outcome::Resume)
+            }
         })
     }
 
@@ -127,9 +134,9 @@ impl Store<'_, &mut Writer> {
         at: Timestamp,
         void: &Void,
     ) -> Result<Record, Stop> {
-        let horizon = self.state.horizon;
+        let is_refused = self.check_start(meta).is_err();
         self.change_pending(meta, |after| {
-            if meta.start < horizon {
+            if is_refused {
                 Record::Decided(Decision::Aborted)
             } else if at <= after {
                 Record::Pending { after }
@@ -171,6 +178,9 @@ impl Store<'_, &mut Writer> {
     }
 
     fn check_start(&self, meta: &TransactionMeta) -> Result<(), Refusal> {
+        if self.state.is_banned(meta.pass()) {
+            return Err(Refusal::Banned);
+        }
         if meta.start < self.state.horizon { Err(Refusal::TooOld) } else { Ok(()) }
     }
 

@@ -4,7 +4,9 @@ use bytes::Bytes;
 use quorate_range_placement::{Span, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use crate::{Decision, Record, Sequence, Step, StoredKey, TransactionId, TransactionMeta, Void};
+use crate::{
+    Decision, Pass, Record, Sequence, Step, StoredKey, TransactionId, TransactionMeta, Void,
+};
 
 /// The limit of an encoded command. Ordinary commands stay under about 1 MiB.
 pub const COMMAND_BYTES_MAX: usize = 8 << 20;
@@ -63,6 +65,20 @@ pub enum Command {
         /// Found by the leader.
         garbage: Vec<StoredKey>,
     },
+    /// Refuses the reads and commits of these passes from now on.
+    Ban {
+        /// Keys that the range must still have, so that the ban misses no half of a split.
+        span: Span,
+        /// The passes.
+        passes: Vec<Pass>,
+    },
+    /// Deletes the first rows of a span that is out of use, and leaves no versions.
+    Erase {
+        /// The span.
+        span: Span,
+        /// The slice ends after this many keys, or earlier if their values are large.
+        keys_max: usize,
+    },
 }
 
 impl Command {
@@ -85,6 +101,9 @@ impl Command {
             Self::Resolve { target: Target::Keys(keys), .. } => has_all(keys),
             Self::Resolve { target: Target::Span { span: target, .. }, .. } => span.covers(target),
             Self::Fence(_) => true,
+            Self::Ban { span: target, .. } | Self::Erase { span: target, .. } => {
+                span.covers(target)
+            }
             Self::Collect { garbage, .. } => garbage.iter().all(|key| key.is_within(span)),
         }
     }
@@ -126,7 +145,8 @@ pub struct CommitOne {
     pub meta: TransactionMeta,
     /// Ascending by key.
     pub claims: Vec<Claim>,
-    /// No written key, and no key in `reads`, may have a later version. `None` checks nothing.
+    /// No blindly written key, and no key in `reads`, may have a later version.
+    /// `None` checks nothing.
     pub snapshot: Option<Timestamp>,
     /// What a serializable transaction has read.
     pub reads: Vec<Span>,
@@ -148,7 +168,7 @@ pub struct Prepare {
     pub meta: TransactionMeta,
     /// Ascending by key.
     pub claims: Vec<Claim>,
-    /// No written key may have a later version. `None` checks nothing.
+    /// No blindly written key may have a later version. `None` checks nothing.
     pub snapshot: Option<Timestamp>,
     /// Steps of earlier parts that no longer count.
     pub void: Void,
@@ -186,7 +206,7 @@ pub enum Target {
 pub enum Outcome {
     /// It was applied.
     Done,
-    /// It resolved a slice. The rest of the span begins at this key.
+    /// It resolved or erased a slice. The rest of the span begins at this key.
     Resume(Bytes),
     /// The transaction's record after the command.
     Record(Record),
@@ -217,4 +237,6 @@ pub enum Refusal {
     ReadsUnchecked,
     /// Savepoints and cursors keep too many values of this key.
     IntentTooLarge(Bytes),
+    /// The transaction's pass is banned.
+    Banned,
 }

@@ -83,6 +83,27 @@ impl<D: Deref<Target: Read>> Store<'_, D> {
 }
 
 impl Store<'_, &mut Writer> {
+    /// Deletes newest versions; collection removes all other rows. Returns where to continue.
+    pub(crate) fn erase(
+        &mut self,
+        span: &Span,
+        keys_max: usize,
+    ) -> Result<Option<Bytes>, StorageError> {
+        let Span { start, end } = Table::Heads.span(span);
+        let (mut slots, mut bytes, mut resume) = (Vec::new(), 0, None);
+        for row in self.data.scan(&start, &end) {
+            let (key, value) = row?;
+            if slots.len() >= keys_max || bytes >= PAGE_BYTES {
+                resume = Some(Table::Heads.user_key(&key));
+                break;
+            }
+            bytes += key.len() + value.len();
+            slots.push(Slot::new(Bytes::copy_from_slice(&key), Some(&value)));
+        }
+        slots.into_iter().for_each(|slot| self.delete(slot));
+        Ok(resume)
+    }
+
     pub(crate) fn collect(
         &mut self,
         horizon: Timestamp,

@@ -108,6 +108,10 @@ impl KeyState {
         snapshot: Option<Timestamp>,
     ) -> Result<(), Refusal> {
         let key = || claim.key.clone();
+        // The coordinator compares a grant with the snapshot, unless it wants the newest version.
+        let granted = claim.steps.first().filter(|step| matches!(step.expect, Expect::Seen(_)));
+        let is_held = earlier.iter().chain(granted).any(|step| step.mode >= LockMode::Share);
+        let snapshot = snapshot.filter(|_| !is_held);
         let last_write = earlier.iter().rfind(|step| step.change.is_write());
         let committed = self.head.newest.value.as_ref();
         let mut value = last_write.map_or(committed, |step| step.change.value());

@@ -29,4 +29,6 @@ pub use scan::{Direction, is_single_key};
 pub use split::{SplitPoint, split, split_point, stored_bytes};
 pub use state::RangeState;
 pub use store::Store;
-pub use transaction::{Decision, Record, Sequence, TransactionId, TransactionMeta, Void};
+pub use transaction::{
+    Decision, Epoch, Pass, Record, Sequence, TransactionId, TransactionMeta, Void,
+};

@@ -9,8 +9,8 @@ use quorate_range_placement::{Span, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Change, Decision, Direction, KeyState, Sequence, StorageError, Store, TransactionId,
-    TransactionMeta, Version, Void,
+    Change, Decision, Direction, KeyState, Pass, Sequence, Step, StorageError, Store,
+    TransactionId, TransactionMeta, Version, Void,
 };
 
 /// A read within one range.
@@ -24,6 +24,8 @@ pub struct Query {
     pub at: Option<Timestamp>,
     /// The reader's own intents, if it may have any.
     pub own: Option<OwnWrites>,
+    /// The reader's pass, which the leader checks.
+    pub pass: Option<Pass>,
     /// The rows to return.
     pub selection: Selection,
     /// The page ends after this many returned rows.
@@ -48,8 +50,13 @@ pub struct OwnWrites {
 impl OwnWrites {
     /// The last visible write among the intents of a key.
     pub fn last<'a>(&'a self, state: &'a KeyState) -> Option<&'a Change> {
+        self.last_step(state).map(|step| &step.change)
+    }
+
+    /// The step of that write.
+    pub fn last_step<'a>(&'a self, state: &'a KeyState) -> Option<&'a Step> {
         let mut writes = state.intent_of(self.id)?.writes(&self.void);
-        writes.find(|step| step.sequence < self.before).map(|step| &step.change)
+        writes.find(|step| step.sequence < self.before)
     }
 }
 

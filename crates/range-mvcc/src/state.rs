@@ -1,7 +1,11 @@
 //! The part of a range's state that belongs to no key.
 
+use std::sync::Arc;
+
 use quorate_range_placement::Timestamp;
 use serde::{Deserialize, Serialize};
+
+use crate::Pass;
 
 /// Small and replicated. The host stores it with the descriptor.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -13,6 +17,8 @@ pub struct RangeState {
     pub(crate) bytes: u64,
     /// While this is false, the lookup of a key needs no search for a batch.
     pub(crate) has_batches: bool,
+    /// At most one for each node.
+    pub(crate) bans: Arc<[Pass]>,
 }
 
 impl RangeState {
@@ -24,5 +30,19 @@ impl RangeState {
     /// The range refuses reads and transactions from before this timestamp.
     pub fn horizon(&self) -> Timestamp {
         self.horizon
+    }
+
+    /// Whether the range refuses the reads and commits of this pass.
+    pub fn is_banned(&self, pass: Option<Pass>) -> bool {
+        pass.is_some_and(|pass| {
+            self.bans.iter().any(|ban| ban.node == pass.node && ban.epoch >= pass.epoch)
+        })
+    }
+
+    pub(crate) fn ban(&mut self, pass: Pass) {
+        if !self.is_banned(Some(pass)) {
+            let others = self.bans.iter().copied().filter(|ban| ban.node != pass.node);
+            self.bans = others.chain([pass]).collect();
+        }
     }
 }

@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_range_placement::{Process, Timestamp};
+use quorate_range_placement::{NodeNumber, Process, Timestamp};
 use serde::{Deserialize, Serialize};
 
 /// Names a transaction. No ID is used twice.
@@ -34,6 +34,29 @@ pub struct TransactionMeta {
     pub start: Timestamp,
     /// The range that holds this key holds its record.
     pub home: Bytes,
+    /// The epoch of its coordinator's [`Pass`].
+    pub epoch: Option<Epoch>,
+}
+
+impl TransactionMeta {
+    /// The pass under which it runs.
+    pub fn pass(&self) -> Option<Pass> {
+        Some(Pass { node: self.id.coordinator.node, epoch: self.epoch? })
+    }
+}
+
+/// Orders the passes of a node.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Epoch(pub u64);
+
+/// A node's permission to rely on its caches. Once all ranges have banned a pass, its transactions
+/// can neither read nor commit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Pass {
+    /// The coordinator's node.
+    pub node: NodeNumber,
+    /// A ban also covers the node's lower epochs.
+    pub epoch: Epoch,
 }
 
 /// Orders the locks and writes within a transaction.

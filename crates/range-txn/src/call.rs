@@ -6,7 +6,7 @@ use bytes::Bytes;
 use quorate_range_mvcc::{Claim, Record, TransactionId};
 use quorate_range_placement::{Descriptor, Redirect, Route, Span, Unavailable};
 
-use crate::message::{Failure, Header, Operation, Question, Reply, WaitSite};
+use crate::message::{Failure, Header, Operation, Question, Reply, WaitSite, Want};
 use crate::node::Node;
 use crate::{Conflict, Error, Request, Response, Task, Unreachable};
 
@@ -139,6 +139,7 @@ impl<'a> Call<'a> {
             }
             Failure::Delayed => self.note_progress(),
             Failure::Ended => return Err(Conflict::Aborted.into()),
+            Failure::Banned => return Err(Conflict::Banned.into()),
             Failure::TooOld => return Err(Error::TooOld),
             Failure::Protocol => return Err(Error::Protocol),
             Failure::Unavailable(unavailable) => return Err(unavailable.into()),
@@ -198,6 +199,11 @@ impl<'a> Call<'a> {
     /// shows that the lock is still taken, and leaves the queue.
     async fn queued(&mut self, site: WaitSite, waited_ms: u64) -> Result<(), Error> {
         self.move_wait(Some(&site));
+        if let Some(waiter) = &mut self.waiter
+            && self.node.registry().is_interrupted(waiter.id)
+        {
+            waiter.gives_up_ms = 0;
+        }
         let waiter = self.waiter.as_mut().ok_or(Error::Protocol)?;
         if waiter.has_found_cycle {
             self.node.stats().deadlocks += 1;
@@ -258,6 +264,12 @@ pub(crate) trait Keyed {
 impl Keyed for Bytes {
     fn key(&self) -> &Bytes {
         self
+    }
+}
+
+impl Keyed for Want {
+    fn key(&self) -> &Bytes {
+        &self.key
     }
 }
 

@@ -72,6 +72,7 @@ impl From<Refusal> for Error {
     fn from(refusal: Refusal) -> Self {
         match refusal {
             Refusal::TooOld => Self::TooOld,
+            Refusal::Banned => Conflict::Banned.into(),
             Refusal::LockLost(key) => Conflict::LockLost(key).into(),
             Refusal::WriteConflict(key) => Conflict::Write(key).into(),
             Refusal::ReadConflict(key) => Conflict::Read(key).into(),
@@ -104,6 +105,9 @@ pub enum Conflict {
     /// Readers pushed every attempt to commit.
     #[error("readers have delayed the commit too often")]
     Pushed,
+    /// The transaction's pass is banned.
+    #[error("this node has lost contact with the cluster, and may have missed a change")]
+    Banned,
 }
 
 /// An exceeded limit.

@@ -7,6 +7,7 @@ mod config;
 mod coordinator;
 mod environment;
 mod error;
+mod extension;
 mod leader;
 mod message;
 mod node;
@@ -14,13 +15,17 @@ mod transactions;
 
 pub use config::Config;
 pub use coordinator::{
-    Cursor, Existing, Isolation, Locked, Savepoint, ScanOptions, Transaction, Wait,
+    Batch, Cursor, Existing, ExternalWait, Granted, Isolation, Locked, Purpose, Savepoint,
+    ScanOptions, Snapshot, Statement, Transaction, Wait,
 };
 pub use environment::{
     Deposed, Environment, Leadership, ProposeError, RangeView, Task, Unreachable, Urgency,
 };
 pub use error::{Conflict, Error, Limit};
+pub use extension::{Edges, Extension};
 pub use leader::{LockTable, MovedLock, Ticket};
 pub use message::{Request, Response};
-pub use quorate_range_mvcc::{Direction, Filter, KEY_BYTES_MAX, LockMode, Row, VALUE_BYTES_MAX};
+pub use quorate_range_mvcc::{
+    Direction, Epoch, Filter, KEY_BYTES_MAX, LockMode, Pass, Row, TransactionId, VALUE_BYTES_MAX,
+};
 pub use transactions::{Stats, Transactions};

@@ -2,15 +2,15 @@
 
 use bytes::Bytes;
 use quorate_range_mvcc::{
-    Command, CommitOne, Decision, Fate, Filter, Outcome, OwnWrites, Page, Prepare, Query, Record,
-    Row, Seen, StoredKey, TransactionId, TransactionMeta, Verdict, Void,
+    Command, CommitOne, Decision, Fate, Filter, Outcome, OwnWrites, Page, Pass, Prepare, Query,
+    Record, Row, Seen, Sequence, StoredKey, TransactionId, TransactionMeta, Verdict, Void,
 };
 use quorate_range_placement::{
     NodeNumber, RangeId, Redirect, Span, Timestamp, Unavailable, Witness,
 };
 use serde::{Deserialize, Serialize};
 
-use crate::{Error, MovedLock, Ticket};
+use crate::{Edges, Error, MovedLock, Ticket};
 
 /// A request to a node. The host only carries it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -29,9 +29,11 @@ pub(crate) enum Question {
     /// From a reader to the coordinator of a write intent.
     Advice { id: TransactionId, snapshot: Timestamp },
     /// From a deadlock probe to the node where this transaction waits.
-    Blockers { id: TransactionId, key: Bytes },
+    Blockers { id: TransactionId, key: Bytes, edges: Edges },
     /// From a former leader to its successor. The last part names the range that can now grant locks.
     Handover { locks: Vec<MovedLock>, completes: Option<RangeId> },
+    /// To the node's extension.
+    Extension(Bytes),
 }
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
@@ -68,15 +70,26 @@ pub(crate) enum Operation {
         horizon: Timestamp,
         phase: CollectionPhase,
     },
+    /// Reads a page, and passes it through a program of the extension.
+    Reduce {
+        query: Query,
+        program: Bytes,
+    },
+    /// Takes locks in order.
+    LockAll(LockAllRequest),
 }
 
 impl Operation {
     pub(crate) fn is_within(&self, range: &Span) -> bool {
         match self {
-            Self::Read(query) => query.spans.iter().all(|span| range.covers(span)),
+            Self::Read(query) | Self::Reduce { query, .. } => {
+                query.spans.iter().all(|span| range.covers(span))
+            }
             Self::Record(meta) => range.contains(&meta.home),
             Self::Lock(request) => range.contains(&request.want.key),
-            Self::Reserve(wants) => wants.iter().all(|want| range.contains(&want.key)),
+            Self::Reserve(wants) | Self::LockAll(LockAllRequest { wants, .. }) => {
+                wants.iter().all(|want| range.contains(&want.key))
+            }
             Self::Release { .. } => true,
             Self::CommitOne(commit) => commit.is_within(range),
             Self::Prepare { prepare, .. } => {
@@ -88,7 +101,14 @@ impl Operation {
     }
 
     pub(crate) fn may_need_barrier(&self) -> bool {
-        matches!(self, Self::Read(_) | Self::Record(_) | Self::Lock(_))
+        matches!(
+            self,
+            Self::Read(_)
+                | Self::Record(_)
+                | Self::Lock(_)
+                | Self::Reduce { .. }
+                | Self::LockAll(_)
+        )
     }
 }
 
@@ -102,12 +122,25 @@ pub(crate) struct Want {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct LockRequest {
     pub(crate) want: Want,
-    pub(crate) start: Timestamp,
-    /// Present if the transaction may have an intent on the key.
-    pub(crate) own: Option<OwnWrites>,
-    pub(crate) confirm: Confirm,
+    pub(crate) terms: Terms,
     /// If present, a key without a matching row stays unlocked, and the reply is that of a read.
     pub(crate) filter: Option<Filter>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct LockAllRequest {
+    pub(crate) wants: Vec<Want>,
+    pub(crate) terms: Terms,
+}
+
+/// What a leader must know about a transaction to grant its locks.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Terms {
+    pub(crate) start: Timestamp,
+    pub(crate) pass: Option<Pass>,
+    /// Present if the transaction may have an intent on a key.
+    pub(crate) own: Option<OwnWrites>,
+    pub(crate) confirm: Confirm,
 }
 
 /// When a grant needs a barrier: whenever no commit will check its result.
@@ -146,6 +179,13 @@ pub(crate) enum Reply {
     Blockers(Vec<TransactionId>),
     /// The span may have garbage from this key on.
     Garbage(StoredKey),
+    /// For the first locks of a request: at least one, and about a page of rows at most.
+    Grants(Vec<Grant>),
+    Reduced {
+        output: Bytes,
+        stopped_at: Option<Bytes>,
+    },
+    Extension(Bytes),
 }
 
 impl Reply {
@@ -187,6 +227,8 @@ pub(crate) struct Grant {
     pub(crate) seen: Seen,
     /// The last version that conflicts with the lock.
     pub(crate) changed: Timestamp,
+    /// The sequence of the transaction's last write among the key's intents.
+    pub(crate) written: Option<Sequence>,
     pub(crate) was_contended: bool,
 }
 
@@ -243,4 +285,5 @@ pub(crate) enum Failure {
     DiskFull(NodeNumber),
     /// No correct node sends this request.
     Protocol,
+    Banned,
 }

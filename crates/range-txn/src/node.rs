@@ -1,7 +1,7 @@
 //! The state that a node's coordinators and leaders share.
 
 use std::pin::pin;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, Weak};
 
 use futures_util::future::{Either, select};
 use futures_util::stream::{FuturesUnordered, StreamExt};
@@ -10,12 +10,13 @@ use quorate_range_placement::NodeNumber;
 use crate::coordinator::Registry;
 use crate::leader::Tables;
 use crate::message::{Question, Reply};
-use crate::{Config, Environment, Request, Stats};
+use crate::{Config, Environment, Extension, Request, Stats};
 
 /// No task holds two of the mutexes together, or one of them while it awaits or reads the engine.
 pub(crate) struct Node {
     pub(crate) environment: Arc<dyn Environment>,
     pub(crate) config: Config,
+    pub(crate) extension: OnceLock<Weak<dyn Extension>>,
     tables: Mutex<Tables>,
     registry: Mutex<Registry>,
     stats: Mutex<Stats>,
@@ -24,7 +25,14 @@ pub(crate) struct Node {
 impl Node {
     pub(crate) fn new(environment: Arc<dyn Environment>, config: Config) -> Self {
         let tables = Mutex::new(Tables::new(config.decisions_max));
-        Self { environment, config, tables, registry: Mutex::default(), stats: Mutex::default() }
+        Self {
+            environment,
+            config,
+            extension: OnceLock::new(),
+            tables,
+            registry: Mutex::default(),
+            stats: Mutex::default(),
+        }
     }
 
     pub(crate) fn tables(&self) -> MutexGuard<'_, Tables> {
@@ -37,6 +45,10 @@ impl Node {
 
     pub(crate) fn stats(&self) -> MutexGuard<'_, Stats> {
         self.stats.lock().expect("no task panics while it counts")
+    }
+
+    pub(crate) fn extension(&self) -> Option<Arc<dyn Extension>> {
+        self.extension.get()?.upgrade()
     }
 
     pub(crate) fn now_ms(&self) -> u64 {

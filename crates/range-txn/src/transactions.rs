@@ -1,15 +1,16 @@
 //! The entry point, for clients and for the host.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use quorate_range_placement::{Descriptor, NodeNumber, RangeId, Span, Timestamp};
 
 use crate::leader::{Leader, start_sweepers};
-use crate::message::{Question, Reply};
+use crate::message::{Failure, Question, Reply};
 use crate::node::Node;
 use crate::{
-    Config, Environment, Error, Isolation, Request, Response, Row, ScanOptions, Task, Transaction,
+    Config, Environment, Error, Extension, Isolation, Pass, Request, Response, Row, ScanOptions,
+    Task, Transaction,
 };
 
 /// One for each node: its coordinators, and the locks and marks of the ranges that it leads.
@@ -24,6 +25,22 @@ impl Transactions {
         let node = Arc::new(Node::new(environment, config));
         start_sweepers(&node);
         Self { node }
+    }
+
+    /// Registers the layer above.
+    ///
+    /// # Panics
+    /// If the node already has an extension.
+    pub fn extend(&self, extension: Weak<dyn Extension>) {
+        assert!(self.node.extension.set(extension).is_ok(), "a node has one extension");
+    }
+
+    /// Sends a message to a node's extension, once. Without an answer, it may still arrive.
+    pub async fn ask(&self, node: NodeNumber, message: Bytes) -> Option<Bytes> {
+        match self.node.ask(node, Question::Extension(message)).await? {
+            Reply::Extension(answer) => Some(answer),
+            _ => None,
+        }
     }
 
     /// Begins a transaction. That sends no message.
@@ -76,12 +93,20 @@ impl Transactions {
                 Question::Range { header, operation } => {
                     Leader::serve(&node, header, operation).await
                 }
+                Question::Extension(message) => match node.extension() {
+                    Some(extension) => extension
+                        .answer(message)
+                        .await
+                        .map(Reply::Extension)
+                        .ok_or(Failure::Protocol),
+                    None => Err(Failure::Retry),
+                },
                 Question::Status(id) => Ok(Reply::Status(node.own_status(id))),
                 Question::Advice { id, snapshot } => {
                     Ok(Reply::Advice(node.advise(id, snapshot).await))
                 }
-                Question::Blockers { id, key } => {
-                    Ok(Reply::Blockers(node.tables().locks.blockers(&key, id)))
+                Question::Blockers { id, key, edges } => {
+                    Ok(Reply::Blockers(node.blockers(&key, id, edges)))
                 }
                 Question::Handover { locks, completes } => {
                     node.tables().accept_handover(locks, completes);
@@ -115,6 +140,18 @@ impl Transactions {
     /// before it. Writes nothing if no range has garbage. After an error, it can run again.
     pub async fn collect(&self, horizon: Timestamp) -> Result<(), Error> {
         self.node.collect(horizon).await
+    }
+
+    /// Bans passes in all ranges. Afterwards, each of their transactions has either committed, or
+    /// never will. After an error, it can run again.
+    pub async fn ban(&self, passes: &[Pass]) -> Result<(), Error> {
+        self.node.ban(passes).await
+    }
+
+    /// Deletes the first slice of a span outside any transaction, and returns the rest. A completed
+    /// collection must have passed the last use of the span.
+    pub async fn erase(&self, span: Span) -> Result<Span, Error> {
+        self.node.erase(span).await
     }
 
     /// The numbers for metrics.

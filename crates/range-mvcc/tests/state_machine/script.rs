@@ -10,9 +10,9 @@ use bytes::Bytes;
 use quorate_disk::MemoryDisk;
 use quorate_engine::{Config, Engine, Read, Writer};
 use quorate_range_mvcc::{
-    Change, Claim, Command, CommitOne, Decision, Direction, Expect, Filter, LockMode, Outcome,
-    Prepare, Query, RangeState, Record, Seen, Selection, Sequence, Step, Store, StoredKey, Target,
-    TransactionId, TransactionMeta, Verdict, Void, apply, split, stored_bytes,
+    Change, Claim, Command, CommitOne, Decision, Direction, Epoch, Expect, Filter, LockMode,
+    Outcome, Prepare, Query, RangeState, Record, Seen, Selection, Sequence, Step, Store, StoredKey,
+    Target, TransactionId, TransactionMeta, Verdict, Void, apply, split, stored_bytes,
 };
 use quorate_range_placement::{NodeNumber, Process, Span, Timestamp};
 
@@ -125,6 +125,8 @@ impl Runner {
             "resolve" => resolve(Verdict::Decided(Decision::Committed { at, void })),
             "discard" => resolve(Verdict::Decided(Decision::Aborted)),
             "undo" => resolve(Verdict::Undone(void)),
+            "ban" => Command::Ban { span: self.span.clone(), passes: Vec::from_iter(meta.pass()) },
+            "erase" => Command::Erase { span: arguments.span("span").unwrap(), keys_max: 2 },
             "fence" => Command::Fence(at),
             "collect" => {
                 // It lists every candidate, so the checks of applying decide.
@@ -146,6 +148,7 @@ impl Runner {
             direction: Direction::Forward,
             at: arguments.timestamp("at"),
             own: None,
+            pass: None,
             selection: Selection::Rows(Filter::All),
             rows_max: 100,
             keys_max: 100,
@@ -221,6 +224,7 @@ impl Arguments<'_> {
             id: TransactionId { number: self.number("id").unwrap_or(0), coordinator },
             start: self.timestamp("start").unwrap_or(Timestamp(1)),
             home: bytes(self.settings.get("home").unwrap_or(&"a")),
+            epoch: self.number("epoch").map(Epoch),
         }
     }
 

@@ -186,7 +186,8 @@ fn find_outcomes(
         let homes = commit.homes.iter().filter(|key| span.contains(key));
         let attempts = [commit.id, commit.id.second_attempt()].into_iter();
         for (id, home) in attempts.flat_map(|id| homes.clone().map(move |home| (id, home))) {
-            let meta = TransactionMeta { id, start: Timestamp::MAX, home: home.clone() };
+            let meta =
+                TransactionMeta { id, start: Timestamp::MAX, home: home.clone(), epoch: None };
             commit.recorded = match store.record(&meta)? {
                 Record::Decided(Decision::Committed { at, .. }) => Outcome::Committed(at),
                 Record::Decided(Decision::Aborted) => Outcome::Failed,

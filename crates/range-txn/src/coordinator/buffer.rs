@@ -16,6 +16,8 @@ pub(super) struct Buffer {
     bytes: usize,
     /// Whether it has sorted bulk writes.
     pub(super) is_bulk: bool,
+    /// Whether it has blind writes that another running transaction may want too.
+    pub(super) has_uncovered_writes: bool,
 }
 
 impl Buffer {
@@ -73,7 +75,24 @@ impl Buffer {
         last_write(self.steps.get(key)?, before)
     }
 
-    /// The same for each key of a span.
+    /// The step of a key's last write.
+    pub(super) fn last_write(&self, key: &[u8]) -> Option<&Step> {
+        self.steps.get(key)?.iter().rfind(|step| step.change.is_write())
+    }
+
+    /// Removes the last step of a key, if that is a granted lock.
+    pub(super) fn pop_lock(&mut self, key: &[u8]) -> Option<Sequence> {
+        let steps = self.steps.get_mut(key)?;
+        let before = memory(key.len(), steps);
+        let lock = steps.pop_if(|step| is_granted(step))?;
+        self.bytes -= before - memory(key.len(), steps);
+        if steps.is_empty() {
+            self.steps.remove(key);
+        }
+        Some(lock.sequence)
+    }
+
+    /// The last write before a sequence, for each key of a span.
     pub(super) fn writes(
         &self,
         span: &Span,

@@ -36,10 +36,16 @@ impl Leftovers {
 impl Transaction {
     /// Frees the locks and intents of sequences that were rolled back.
     pub(super) fn undo(&self, sequences: Range<Sequence>, leftovers: Leftovers) {
-        self.node.registry().note_rollback(self.id, sequences.clone(), &self.void);
+        self.undo_all(Void::default().with([sequences]), leftovers);
+    }
+
+    pub(super) fn undo_all(&self, undone: Void, leftovers: Leftovers) {
+        for sequences in undone.intervals() {
+            self.node.registry().note_rollback(self.id, sequences.clone(), &self.void);
+        }
         if !leftovers.is_empty() {
             let (node, id) = (self.node.clone(), self.id);
-            let verdict = Verdict::Undone(Void::default().with([sequences]));
+            let verdict = Verdict::Undone(undone);
             let task = async move { node.clean(id, &verdict, &leftovers).await };
             self.node.environment.spawn(Box::pin(task));
         }
@@ -58,7 +64,8 @@ impl Drop for Transaction {
             Footprint::Locks => leftovers.locks.extend(self.buffer.keys().cloned()),
             Footprint::Intents(keys) => leftovers.intents = keys,
         }
-        if leftovers.is_empty() {
+        let kept = self.kept.take().filter(|_| is_in_doubt);
+        if leftovers.is_empty() && kept.is_none() {
             return self.node.registry().remove(self.id);
         }
 
@@ -72,7 +79,10 @@ impl Drop for Transaction {
         }
         self.node.environment.spawn(Box::pin(async move {
             if let (None, Some(meta)) = (&decision, meta) {
-                decision = node.abort(&meta).await.ok();
+                decision = match kept {
+                    Some(_kept) => node.insist_on_abort(&meta).await,
+                    None => node.abort(&meta).await.ok(),
+                };
             }
             if let Some(decision) = decision {
                 node.tables().decide(id, &decision);
@@ -91,6 +101,17 @@ impl Node {
             Record::Decided(decision) => Ok(decision),
             Record::Forgotten => Err(Error::TooOld),
             Record::Pending { .. } => Err(Error::Protocol),
+        }
+    }
+
+    /// Tries until the home has a quorum. `None` if the transaction ended too long ago to tell how.
+    async fn insist_on_abort(&self, meta: &TransactionMeta) -> Option<Decision> {
+        loop {
+            match self.abort(meta).await {
+                Ok(decision) => return Some(decision),
+                Err(Error::TooOld) => return None,
+                Err(_) => self.environment.sleep(self.config.probe_ms_max).await,
+            }
         }
     }
 

@@ -22,7 +22,7 @@ impl Transaction {
     /// After [`Error::UnknownOutcome`], or if the future is dropped, the transaction may have
     /// committed. After any other error it has not, and never will.
     pub async fn commit(mut self) -> Result<Option<Timestamp>, Error> {
-        if self.buffer.is_empty() && self.spilled.is_empty() {
+        if !self.has_steps() {
             return Ok(None);
         }
         let mut result = self.decide().await;
@@ -63,6 +63,9 @@ impl Transaction {
         fresh.buffer = self.buffer.clone();
         fresh.next_sequence = self.next_sequence;
         fresh.lock_timeout_ms = self.lock_timeout_ms;
+        fresh.epoch = self.epoch;
+        fresh.interrupt = self.interrupt.take();
+        fresh.kept = self.kept.take();
         *self = fresh;
         self.renew_start().await?;
         self.decide().await
@@ -178,6 +181,9 @@ impl Transaction {
     /// Takes the locks of blind writes in key order, since parallel `Prepare`s could deadlock. The
     /// last slice that needs locks takes them in its `Prepare`.
     async fn reserve(&self, slices: &[&[Claim]]) -> Result<(), Error> {
+        if !self.buffer.has_uncovered_writes {
+            return Ok(());
+        }
         let is_blind = |claim: &Claim| {
             claim.steps.iter().any(|step| self.buffer.lock(&claim.key, step.mode).is_none())
         };
@@ -206,6 +212,7 @@ impl Transaction {
             // A copy, since the client's key may be a slice of a large buffer.
             self.spilled.insert(Span::new(Bytes::copy_from_slice(&claims[0].key), end));
         }
+        self.round_trips += 1;
         self.spilled_before = self.next_sequence;
         self.prepare(&meta, &slices, Stage::Spill).await?;
         self.buffer = Buffer::default();
@@ -243,7 +250,7 @@ impl Transaction {
             own: Some(self.own_writes(self.next_sequence)),
             selection: Selection::ChangedAfter(snapshot),
             rows_max: 1,
-            ..self.node.query(Some(at))
+            ..self.node.query(Some(at), self.pass())
         };
         match self.node.read_spans(reads, &query).await?.pop() {
             Some(changed) => Err(Conflict::Read(changed.key).into()),

@@ -1,24 +1,84 @@
 //! Searches for a cycle of waiting transactions.
 
 use std::collections::{BTreeSet, VecDeque};
+use std::sync::Arc;
 
+use bytes::Bytes;
 use quorate_range_mvcc::TransactionId;
+use quorate_range_placement::{KEY_END, NodeNumber};
 
 use crate::message::{Question, Reply, Status, WaitSite};
 use crate::node::Node;
+use crate::{Edges, Error, Transaction};
+
+/// A wait for a lock of the [`Extension`](crate::Extension). While it lives, searches for deadlocks
+/// follow it like the wait for a row.
+pub struct ExternalWait {
+    node: Arc<Node>,
+    id: TransactionId,
+    /// The lock's name after `KEY_END`, where no row is.
+    key: Bytes,
+    sites: Vec<WaitSite>,
+}
+
+impl Transaction {
+    /// Begins a wait for the lock with this name.
+    pub async fn begin_wait(&mut self, lock: &[u8]) -> Result<ExternalWait, Error> {
+        self.start().await?;
+        let key = [KEY_END, lock].concat().into();
+        Ok(ExternalWait { node: self.node.clone(), id: self.id, key, sites: Vec::new() })
+    }
+}
+
+impl ExternalWait {
+    /// Names the nodes on which the request is queued.
+    pub fn set_nodes(&mut self, nodes: impl IntoIterator<Item = NodeNumber>) {
+        let mut registry = self.node.registry();
+        self.sites.drain(..).for_each(|site| registry.move_wait(self.id, Some(&site), None));
+        self.sites.extend(nodes.into_iter().map(|node| WaitSite { node, key: self.key.clone() }));
+        self.sites.iter().for_each(|site| registry.move_wait(self.id, None, Some(site)));
+    }
+
+    /// Whether the wait is in a cycle. Of a firm cycle, only the youngest transaction learns that.
+    pub async fn finds_cycle(&self, edges: Edges) -> bool {
+        self.node.finds_cycle(self.id, &self.sites, edges).await
+    }
+}
+
+impl Drop for ExternalWait {
+    fn drop(&mut self) {
+        self.set_nodes([]);
+    }
+}
 
 impl Node {
+    pub(crate) fn blockers(
+        &self,
+        key: &[u8],
+        id: TransactionId,
+        edges: Edges,
+    ) -> Vec<TransactionId> {
+        match (key.strip_prefix(KEY_END), self.extension()) {
+            (Some(lock), Some(extension)) => extension.blockers(lock, id, edges),
+            _ => self.tables().locks.blockers(key, id),
+        }
+    }
+
     /// Whether this wait leads back to its own transaction, through older transactions only.
     ///
     /// Every waiter searches, and only the youngest of a cycle finds it. So a cycle has one victim,
     /// and no transaction needs to end another's wait. After a lost message, the next search succeeds.
     pub(crate) async fn is_deadlock_victim(&self, origin: TransactionId, site: WaitSite) -> bool {
+        self.finds_cycle(origin, &[site], Edges::Firm).await
+    }
+
+    async fn finds_cycle(&self, origin: TransactionId, sites: &[WaitSite], edges: Edges) -> bool {
         let Status::Active { start: own_start, .. } = self.own_status(origin) else { return false };
         let mut visited = BTreeSet::new();
-        let mut pending = VecDeque::from([(origin, site)]);
+        let mut pending = VecDeque::from_iter(sites.iter().map(|site| (origin, site.clone())));
         while let Some((id, WaitSite { node, key })) = pending.pop_front() {
             let Some(Reply::Blockers(blockers)) =
-                self.ask(node, Question::Blockers { id, key }).await
+                self.ask(node, Question::Blockers { id, key, edges }).await
             else {
                 continue;
             };
@@ -29,7 +89,7 @@ impl Node {
                 if visited.len() < self.config.probed_transactions_max
                     && visited.insert(blocker)
                     && let Some(Status::Active { start, waits, .. }) = self.status(blocker).await
-                    && (start, blocker) < (own_start, origin)
+                    && (edges == Edges::All || (start, blocker) < (own_start, origin))
                 {
                     pending.extend(waits.into_iter().map(|site| (blocker, site)));
                 }

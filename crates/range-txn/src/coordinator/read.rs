@@ -1,7 +1,9 @@
 //! Reads rows by key.
 
 use bytes::Bytes;
-use quorate_range_mvcc::{Direction, Filter, OwnWrites, Query, Record, Row, Selection, Sequence};
+use quorate_range_mvcc::{
+    Direction, Filter, OwnWrites, Pass, Query, Record, Row, Selection, Sequence,
+};
 use quorate_range_placement::{Span, Timestamp};
 
 use super::transaction::check_key;
@@ -37,6 +39,11 @@ impl Transaction {
         Ok(self.read_keys(&[key.into()], Moment::Latest).await?.pop().flatten())
     }
 
+    /// Like `get_latest`, for many keys.
+    pub async fn get_many_latest(&mut self, keys: &[Bytes]) -> Result<Vec<Option<Row>>, Error> {
+        self.read_keys(keys, Moment::Latest).await
+    }
+
     async fn read_keys(
         &mut self,
         keys: &[Bytes],
@@ -55,7 +62,8 @@ impl Transaction {
         let mut rows = Vec::new();
         if !spans.is_empty() {
             let at = if needs_snapshot { Some(self.snapshot().await?) } else { None };
-            let query = Query { own: self.own_intents(&spans, before), ..self.node.query(at) };
+            let query =
+                Query { own: self.own_intents(&spans, before), ..self.node.query(at, self.pass()) };
             rows = self.fetch(&spans, query).await?;
             rows.sort_by(|left, right| left.key.cmp(&right.key));
             spans.into_iter().for_each(|span| self.note_read(span));
@@ -69,11 +77,13 @@ impl Transaction {
 
     async fn fetch(&mut self, spans: &[Span], mut query: Query) -> Result<Vec<Row>, Error> {
         if query.at.is_none() {
+            self.round_trips += 1;
             if let Some(rows) = self.node.read_at_once(spans, &query).await? {
                 return self.confirm_intents(query.own.as_ref()).await.map(|()| rows);
             }
             query.at = Some(self.new_snapshot().await?);
         }
+        self.round_trips += 1;
         let rows = self.node.read_spans(spans, &query).await?;
         self.confirm_intents(query.own.as_ref()).await.map(|()| rows)
     }
@@ -108,12 +118,13 @@ impl Transaction {
 
 impl Node {
     /// A query for all rows, still without spans.
-    pub(crate) fn query(&self, at: Option<Timestamp>) -> Query {
+    pub(crate) fn query(&self, at: Option<Timestamp>, pass: Option<Pass>) -> Query {
         Query {
             spans: Vec::new(),
             direction: Direction::Forward,
             at,
             own: None,
+            pass,
             selection: Selection::Rows(Filter::All),
             rows_max: usize::MAX,
             keys_max: self.config.page_keys_max,
@@ -122,11 +133,7 @@ impl Node {
     }
 
     /// Reads without a timestamp. Returns `None` unless one request gives the whole answer.
-    pub(super) async fn read_at_once(
-        &self,
-        spans: &[Span],
-        query: &Query,
-    ) -> Result<Option<Vec<Row>>, Error> {
+    async fn read_at_once(&self, spans: &[Span], query: &Query) -> Result<Option<Vec<Row>>, Error> {
         let mut call = Call::new(self);
         loop {
             let route = call.route(&spans[0].start).await?;

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures_channel::oneshot::{self, Sender};
 use quorate_range_mvcc::{Decision, Fate, Sequence, TransactionId, TransactionMeta, Void};
@@ -28,6 +30,7 @@ struct Entry {
     void: Void,
     recent_rollbacks: Vec<Range<Sequence>>,
     waits: Vec<WaitSite>,
+    interrupt: Option<Arc<AtomicBool>>,
     /// Closed when the phase changes.
     readers: Vec<Sender<()>>,
 }
@@ -61,8 +64,19 @@ impl Registry {
         self.entries.values().map(|entry| entry.start).min()
     }
 
-    pub(super) fn register(&mut self, id: TransactionId, start: Timestamp) {
-        self.entries.entry(id).or_default().start = start;
+    pub(super) fn register(
+        &mut self,
+        id: TransactionId,
+        start: Timestamp,
+        interrupt: Option<Arc<AtomicBool>>,
+    ) {
+        let entry = self.entries.entry(id).or_default();
+        (entry.start, entry.interrupt) = (start, interrupt);
+    }
+
+    pub(crate) fn is_interrupted(&self, id: TransactionId) -> bool {
+        let flag = self.entries.get(&id).and_then(|entry| entry.interrupt.as_ref());
+        flag.is_some_and(|flag| flag.load(Ordering::Relaxed))
     }
 
     pub(super) fn remove(&mut self, id: TransactionId) {

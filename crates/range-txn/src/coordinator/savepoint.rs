@@ -3,6 +3,7 @@
 use std::sync::{Arc, Weak};
 
 use quorate_range_mvcc::{Sequence, TransactionId};
+use quorate_range_placement::Timestamp;
 
 use super::cleanup::Leftovers;
 use super::{Isolation, Transaction};
@@ -11,6 +12,13 @@ use crate::{Error, Limit};
 /// A state that its transaction can return to, more than once. Dropping it releases it.
 #[derive(Clone, Debug)]
 pub struct Savepoint(Arc<Boundary>);
+
+/// A statement that pauses while its transaction runs others.
+#[derive(Debug)]
+pub struct Statement {
+    began: Option<Savepoint>,
+    snapshot: Option<Timestamp>,
+}
 
 #[derive(Debug)]
 struct Boundary {
@@ -75,6 +83,20 @@ impl Transaction {
         self.end_statement();
     }
 
+    /// Sets the open statement aside, with its snapshot and its view of own writes.
+    pub fn suspend_statement(&mut self) -> Statement {
+        let statement = Statement { began: self.statement.take(), snapshot: self.snapshot };
+        self.end_statement();
+        statement
+    }
+
+    /// Ends the open statement, and continues a suspended one.
+    pub fn resume_statement(&mut self, statement: Statement) {
+        self.end_statement();
+        self.statement = statement.began;
+        self.snapshot = self.snapshot.or(statement.snapshot);
+    }
+
     /// Marks the present state. Sends no message.
     pub fn savepoint(&mut self) -> Result<Savepoint, Error> {
         self.boundary(Purpose::Client)
@@ -100,7 +122,12 @@ impl Transaction {
 
     /// Hides the writes from the start of the statement on, as long as the result lives.
     pub(super) fn freeze_visibility(&mut self) -> Result<Savepoint, Error> {
-        self.statement.clone().map_or_else(|| self.boundary(Purpose::Visibility), Ok)
+        self.statement.clone().map_or_else(|| self.freeze_now(), Ok)
+    }
+
+    /// Hides the writes from now on, as long as the result lives.
+    pub(super) fn freeze_now(&mut self) -> Result<Savepoint, Error> {
+        self.boundary(Purpose::Visibility)
     }
 
     fn boundary(&mut self, purpose: Purpose) -> Result<Savepoint, Error> {

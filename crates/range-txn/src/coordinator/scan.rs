@@ -1,10 +1,12 @@
-//! Reads a span page by page.
+//! Reads spans page by page.
+
+use std::collections::VecDeque;
 
 use bytes::Bytes;
 use quorate_range_mvcc::{Direction, Filter, KEY_BYTES_MAX, Query, Row, Selection};
-use quorate_range_placement::{Span, Timestamp};
+use quorate_range_placement::{Route, Span, Timestamp};
 
-use super::{Savepoint, Transaction};
+use super::{Isolation, Savepoint, Transaction};
 use crate::Error;
 use crate::call::Call;
 use crate::message::{Operation, Reply};
@@ -20,14 +22,37 @@ pub struct ScanOptions {
     pub filter: Filter,
 }
 
+/// The moment that a cursor shows. Its first page fixes it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Snapshot {
+    /// The statement's snapshot.
+    Statement,
+    /// The same, but under READ COMMITTED it first tries one request without a timestamp. That suits
+    /// the only read of a statement.
+    IfNeeded,
+    /// A new timestamp at every isolation level, with all own writes so far. SERIALIZABLE does not
+    /// validate such a read.
+    Newest,
+}
+
+/// One page of a scan.
+#[derive(Debug)]
+pub enum Batch {
+    /// Its rows, which may be none.
+    Rows(Vec<Row>),
+    /// What the program made of its rows.
+    Reduced(Bytes),
+}
+
 /// The position of a scan. It keeps its snapshot through later statements, and hides their writes.
 #[derive(Debug)]
 pub struct Cursor {
-    rest: Span,
+    /// In the order of the scan. None is empty.
+    rest: VecDeque<Span>,
     /// Its limit counts the rows that are still to come.
     options: ScanOptions,
-    /// `None` only while `scan` tries a single request.
-    snapshot: Option<Timestamp>,
+    snapshot: Snapshot,
+    at: Option<Timestamp>,
     opened: Savepoint,
 }
 
@@ -36,15 +61,24 @@ impl Cursor {
         if self.rest.is_empty() { 0 } else { self.options.limit.unwrap_or(usize::MAX) }
     }
 
-    /// The rest, divided into the keys that come before a border in this scan, and those after it.
-    fn divide(&self, border: Bytes) -> (Span, Span) {
-        let border = border.clamp(self.rest.start.clone(), self.rest.end.clone());
-        let low = Span::new(self.rest.start.clone(), border.clone());
-        let high = Span::new(border, self.rest.end.clone());
+    /// All keys, divided into the keys that come before a border in this scan, and those after it.
+    fn divide(&self, border: &Bytes) -> (Span, Span) {
+        let low = Span { end: border.clone(), ..Span::all() };
+        let high = Span { start: border.clone(), ..Span::all() };
         match self.options.direction {
             Direction::Forward => (low, high),
             Direction::Backward => (high, low),
         }
+    }
+
+    /// The remaining keys before a border.
+    fn until(&self, border: &Bytes) -> impl Iterator<Item = Span> + use<'_> {
+        let (before, _) = self.divide(border);
+        self.rest.iter().map_while(move |span| span.intersection(&before))
+    }
+
+    fn ends_by(&self, border: &Bytes) -> bool {
+        self.rest.back().is_none_or(|last| self.divide(border).0.covers(last))
     }
 
     /// The border at which this scan leaves a span.
@@ -59,11 +93,10 @@ impl Cursor {
 impl Transaction {
     /// Reads the rows of a span at one snapshot, into memory. Use a cursor if there can be many.
     pub async fn scan(&mut self, span: Span, options: ScanOptions) -> Result<Vec<Row>, Error> {
-        let mut cursor = self.open(span, options)?;
-        if let Some(rows) = self.scan_at_once(&cursor).await? {
-            return Ok(rows);
+        let mut cursor = self.open(vec![span], options, Snapshot::IfNeeded)?;
+        if self.keeps_snapshot() {
+            cursor.at = Some(self.snapshot().await?);
         }
-        cursor.snapshot = Some(self.snapshot().await?);
         let mut rows = Vec::new();
         while let Some(page) = self.next_page(&mut cursor).await? {
             rows.extend(page);
@@ -73,7 +106,33 @@ impl Transaction {
 
     /// Opens a scan at the snapshot.
     pub async fn cursor(&mut self, span: Span, options: ScanOptions) -> Result<Cursor, Error> {
-        Ok(Cursor { snapshot: Some(self.snapshot().await?), ..self.open(span, options)? })
+        let at = Some(self.snapshot().await?);
+        Ok(Cursor { at, ..self.open(vec![span], options, Snapshot::Statement)? })
+    }
+
+    /// Opens a scan of disjoint, ascending spans, without a message. Fetch its first page in the same
+    /// statement.
+    pub fn open(
+        &mut self,
+        mut spans: Vec<Span>,
+        options: ScanOptions,
+        snapshot: Snapshot,
+    ) -> Result<Cursor, Error> {
+        spans.retain_mut(|span| {
+            // A longer border divides the permitted keys in the same way.
+            span.start.truncate(KEY_BYTES_MAX + 1);
+            span.end.truncate(KEY_BYTES_MAX + 1);
+            span.end = std::mem::take(&mut span.end).min(Span::all().end);
+            !span.is_empty()
+        });
+        if options.direction == Direction::Backward {
+            spans.reverse();
+        }
+        let opened = match snapshot {
+            Snapshot::Statement | Snapshot::IfNeeded => self.freeze_visibility()?,
+            Snapshot::Newest => self.freeze_now()?,
+        };
+        Ok(Cursor { rest: spans.into(), options, snapshot, at: None, opened })
     }
 
     /// Returns at least one more row, or `None` at the end. After an error, the cursor can continue.
@@ -81,66 +140,122 @@ impl Transaction {
     /// # Panics
     /// If the cursor belongs to another transaction.
     pub async fn next_page(&mut self, cursor: &mut Cursor) -> Result<Option<Vec<Row>>, Error> {
+        loop {
+            match self.next_batch(cursor, usize::MAX, None).await? {
+                Some(Batch::Rows(rows)) if rows.is_empty() => {}
+                Some(Batch::Rows(rows)) => return Ok(Some(rows)),
+                Some(Batch::Reduced(_)) => return Err(Error::Protocol),
+                None => return Ok(None),
+            }
+        }
+    }
+
+    /// Reads one page with up to `rows_max` stored rows, or returns `None` at the end.
+    ///
+    /// A leader on another node passes the page through the program, unless the cursor has a limit or
+    /// the buffer has writes among these keys. So the caller must be able to run the program too.
+    pub async fn next_batch(
+        &mut self,
+        cursor: &mut Cursor,
+        rows_max: usize,
+        program: Option<&Bytes>,
+    ) -> Result<Option<Batch>, Error> {
         let node = self.node.clone();
         let mut call = Call::new(&node);
+        let direction = cursor.options.direction;
         while cursor.rows_left() > 0 {
-            let direction = cursor.options.direction;
-            let route = match direction {
-                Direction::Forward => call.route(&cursor.rest.start).await?,
-                Direction::Backward => call.route_before(&cursor.rest.end).await?,
-            };
-            let exit = cursor.exit(&route.descriptor.span);
-            let query = self.scan_query(cursor, cursor.divide(exit.clone()).0);
-            let own = query.own.clone();
-            let Some(reply) = call.attempt(&route, Operation::Read(query)).await? else { continue };
-            let Reply::Page(page) = reply else { return Err(reply.into_error()) };
-            self.confirm_intents(own.as_ref()).await?;
-            let border = page.stopped_at.map_or(exit, |key| direction.border_after(&key));
-            let rows = self.advance(cursor, page.rows, border);
-            if !rows.is_empty() {
-                return Ok(Some(rows));
+            if self.fix_snapshot(cursor).await? {
+                call = Call::new(&node);
             }
+            let route = match direction {
+                Direction::Forward => call.route(&cursor.rest[0].start).await?,
+                Direction::Backward => call.route_before(&cursor.rest[0].end).await?,
+            };
+            let query = self.scan_query(cursor, &route, rows_max);
+            let exit = cursor.exit(query.spans.last().unwrap_or(&route.descriptor.span));
+            if cursor.at.is_none() && !cursor.ends_by(&exit) {
+                cursor.snapshot = Snapshot::Statement;
+                continue;
+            }
+            let own = query.own.clone();
+            let operation = match program.filter(|_| self.may_reduce(cursor, &route, &query)) {
+                Some(program) => Operation::Reduce { query, program: program.clone() },
+                None => Operation::Read(query),
+            };
+            let Some(reply) = call.attempt(&route, operation).await? else { continue };
+            self.round_trips += 1;
+            let (mut batch, stopped_at) = match reply {
+                Reply::Page(page) => (Batch::Rows(page.rows), page.stopped_at),
+                Reply::Reduced { output, stopped_at } => (Batch::Reduced(output), stopped_at),
+                Reply::NeedsTimestamp if cursor.at.is_none() => {
+                    cursor.snapshot = Snapshot::Statement;
+                    continue;
+                }
+                other => return Err(other.into_error()),
+            };
+            self.confirm_intents(own.as_ref()).await?;
+            let mut border = stopped_at.map_or(exit, |key| direction.border_after(&key));
+            let count = match &mut batch {
+                Batch::Rows(rows) => self.overlay(cursor, rows, &mut border),
+                Batch::Reduced(_) => 0,
+            };
+            if cursor.at.is_some() || cursor.ends_by(&border) || count == cursor.rows_left() {
+                self.advance(cursor, count, &border);
+                return Ok(Some(batch));
+            }
+            // A second page would show another moment.
+            cursor.snapshot = Snapshot::Statement;
         }
         Ok(None)
     }
 
-    fn open(&mut self, mut span: Span, options: ScanOptions) -> Result<Cursor, Error> {
-        // A longer border divides the permitted keys in the same way.
-        span.start.truncate(KEY_BYTES_MAX + 1);
-        span.end.truncate(KEY_BYTES_MAX + 1);
-        let rest = span.intersection(&Span::all()).unwrap_or_default();
-        Ok(Cursor { rest, options, snapshot: None, opened: self.freeze_visibility()? })
+    /// Returns whether the cursor has got its timestamp just now.
+    async fn fix_snapshot(&mut self, cursor: &mut Cursor) -> Result<bool, Error> {
+        let has_choice = self.isolation == Isolation::ReadCommitted && self.snapshot.is_none();
+        cursor.at = Some(match cursor.snapshot {
+            _ if cursor.at.is_some() => return Ok(false),
+            Snapshot::IfNeeded if has_choice => return Ok(false),
+            Snapshot::IfNeeded | Snapshot::Statement => self.snapshot().await?,
+            Snapshot::Newest => self.new_snapshot().await?,
+        });
+        Ok(true)
     }
 
-    /// Tries to do without a timestamp, if the scan is a whole statement and meets no own write.
-    async fn scan_at_once(&self, cursor: &Cursor) -> Result<Option<Vec<Row>>, Error> {
-        let has_writes = self.spilled.overlaps(&cursor.rest)
-            || self.buffer.writes(&cursor.rest, self.next_sequence).next().is_some();
-        if self.keeps_snapshot() || has_writes || cursor.rows_left() == 0 {
-            return Ok(None);
-        }
-        let query = self.scan_query(cursor, cursor.rest.clone());
-        self.node.read_at_once(&query.spans, &query).await
-    }
-
-    fn scan_query(&self, cursor: &Cursor, span: Span) -> Query {
-        let spans = vec![span];
+    fn scan_query(&self, cursor: &Cursor, route: &Route, rows_max: usize) -> Query {
+        let mut bytes = 0;
+        let has_room = |span: &Span| {
+            let has_room = bytes < self.node.config.slice_bytes_max;
+            bytes += span.start.len() + span.end.len();
+            has_room
+        };
+        let in_range = cursor.until(&cursor.exit(&route.descriptor.span));
+        let spans =
+            Vec::from_iter(in_range.take(self.node.config.slice_keys_max).take_while(has_room));
         Query {
             own: self.own_intents(&spans, cursor.opened.sequence(self.id)),
             spans,
             direction: cursor.options.direction,
             selection: Selection::Rows(cursor.options.filter.clone()),
-            rows_max: cursor.rows_left(),
-            ..self.node.query(cursor.snapshot)
+            rows_max: cursor.rows_left().min(rows_max),
+            ..self.node.query(cursor.at, self.pass())
         }
     }
 
-    /// Lays the buffer over the stored rows up to a border, and moves the cursor past them.
-    fn advance(&mut self, cursor: &mut Cursor, mut rows: Vec<Row>, mut border: Bytes) -> Vec<Row> {
+    fn may_reduce(&self, cursor: &Cursor, route: &Route, query: &Query) -> bool {
+        let before = cursor.opened.sequence(self.id);
+        route.leader != self.id.coordinator.node
+            && cursor.options.limit.is_none()
+            && query.spans.iter().all(|span| self.buffer.writes(span, before).next().is_none())
+    }
+
+    /// Lays the buffer over the stored rows up to a border, and cuts both at the cursor's limit.
+    /// Returns the number of rows.
+    fn overlay(&self, cursor: &Cursor, rows: &mut Vec<Row>, border: &mut Bytes) -> usize {
         let ScanOptions { direction, filter, .. } = &cursor.options;
         let before = cursor.opened.sequence(self.id);
-        let (covered, _) = cursor.divide(border.clone());
-        let writes = Vec::from_iter(self.buffer.writes(&covered, before));
+        let covered = Vec::from_iter(cursor.until(border));
+        let writes =
+            Vec::from_iter(covered.iter().flat_map(|span| self.buffer.writes(span, before)));
         if !writes.is_empty() {
             rows.retain(|row| self.buffer.write(&row.key, before).is_none());
             let written = writes.into_iter().filter_map(|(key, change)| Row::written(key, change));
@@ -148,13 +263,24 @@ impl Transaction {
             rows.sort_by(|left, right| direction.compare(&left.key, &right.key));
         }
         if let Some(last) = rows.get(cursor.rows_left() - 1) {
-            border = direction.border_after(&last.key);
+            *border = direction.border_after(&last.key);
             rows.truncate(cursor.rows_left());
         }
-        let (passed, rest) = cursor.divide(border);
-        self.note_read(passed);
-        cursor.rest = rest;
-        cursor.options.limit = cursor.options.limit.map(|limit| limit - rows.len());
-        rows
+        rows.len()
+    }
+
+    /// Moves the cursor past a number of rows, to a border.
+    fn advance(&mut self, cursor: &mut Cursor, rows: usize, border: &Bytes) {
+        if cursor.snapshot != Snapshot::Newest {
+            cursor.until(border).for_each(|passed| self.note_read(passed));
+        }
+        let (_, after) = cursor.divide(border);
+        while let Some(span) = cursor.rest.pop_front() {
+            if let Some(rest) = span.intersection(&after) {
+                cursor.rest.push_front(rest);
+                break;
+            }
+        }
+        cursor.options.limit = cursor.options.limit.map(|limit| limit - rows);
     }
 }

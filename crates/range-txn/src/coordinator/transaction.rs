@@ -1,9 +1,12 @@
 //! The state of a transaction, its start and its snapshots.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use bytes::Bytes;
-use quorate_range_mvcc::{Decision, KEY_BYTES_MAX, Sequence, TransactionId, TransactionMeta, Void};
+use quorate_range_mvcc::{
+    Decision, Epoch, KEY_BYTES_MAX, Pass, Sequence, TransactionId, TransactionMeta, Void,
+};
 use quorate_range_placement::{KEY_END, Timestamp};
 
 use super::Savepoint;
@@ -56,6 +59,11 @@ pub struct Transaction {
     /// The undone sequences among those.
     pub(super) void: Void,
     pub(super) progress: Progress,
+    pub(super) epoch: Option<Epoch>,
+    pub(super) interrupt: Option<Arc<AtomicBool>>,
+    pub(super) round_trips: u64,
+    /// Dropped once the transaction has committed, or never will.
+    pub(super) kept: Option<Box<dyn Send + Sync>>,
 }
 
 /// How far the commit has come. The cleanup depends on it.
@@ -97,6 +105,10 @@ impl Transaction {
             spilled_before: Sequence::default(),
             void: Void::default(),
             progress: Progress::default(),
+            epoch: None,
+            interrupt: None,
+            round_trips: 0,
+            kept: None,
             node,
         }
     }
@@ -112,6 +124,64 @@ impl Transaction {
     /// Its name in the cluster.
     pub fn id(&self) -> TransactionId {
         self.id
+    }
+
+    /// Its isolation level.
+    pub fn isolation(&self) -> Isolation {
+        self.isolation
+    }
+
+    /// Changes the isolation level.
+    ///
+    /// # Panics
+    /// If the transaction has a snapshot, a lock or a write.
+    pub fn set_isolation(&mut self, isolation: Isolation) {
+        assert!(
+            self.snapshot.is_none() && !self.has_steps(),
+            "the level is fixed by its first use"
+        );
+        self.isolation = isolation;
+    }
+
+    /// Lets ranges refuse the transaction once they have banned this epoch of its node. Call it
+    /// before the first read or step.
+    pub fn set_epoch(&mut self, epoch: Epoch) {
+        self.epoch = Some(epoch);
+    }
+
+    /// Its pass, if it has an epoch.
+    pub fn pass(&self) -> Option<Pass> {
+        Some(Pass { node: self.id.coordinator.node, epoch: self.epoch? })
+    }
+
+    /// Whether it has locked or written a key, so that its commit has work to do.
+    pub fn has_steps(&self) -> bool {
+        !self.buffer.is_empty() || !self.spilled.is_empty()
+    }
+
+    /// Drops the value only when the transaction has committed, or never will. After a commit with
+    /// an unknown outcome, that is later than the drop of the transaction.
+    pub fn keep_until_decided(&mut self, value: Box<dyn Send + Sync>) {
+        self.kept = Some(value);
+    }
+
+    /// Its snapshots, reads, lock requests and spills. Parallel and repeated requests count once.
+    pub fn round_trips(&self) -> u64 {
+        self.round_trips
+    }
+
+    /// Once the flag is set, waits for locks end as after their timeout. Unlike a dropped future,
+    /// that leaves no commit in doubt.
+    pub fn set_interrupt(&mut self, flag: Arc<AtomicBool>) {
+        self.interrupt = Some(flag);
+        if let Some(start) = self.start {
+            self.set_start(start);
+        }
+    }
+
+    /// The limit that [`set_lock_timeout_ms`](Self::set_lock_timeout_ms) has set.
+    pub fn lock_timeout_ms(&self) -> Option<u64> {
+        self.lock_timeout_ms
     }
 
     /// Limits every later wait for locks that has no limit of its own, also in the commit.
@@ -153,6 +223,7 @@ impl Transaction {
     }
 
     pub(super) async fn new_snapshot(&mut self) -> Result<Timestamp, Error> {
+        self.round_trips += 1;
         let snapshot = self.node.environment.timestamp().await?;
         if self.start.is_none() {
             self.set_start(snapshot);
@@ -187,7 +258,7 @@ impl Transaction {
 
     fn set_start(&mut self, start: Timestamp) {
         self.start = Some(start);
-        self.node.registry().register(self.id, start);
+        self.node.registry().register(self.id, start, self.interrupt.clone());
     }
 
     /// Fixes start and home. The transaction must have a lock or a write.
@@ -200,7 +271,12 @@ impl Transaction {
     }
 
     pub(super) fn meta(&self) -> Option<TransactionMeta> {
-        Some(TransactionMeta { id: self.id, start: self.start?, home: self.home.clone()? })
+        Some(TransactionMeta {
+            id: self.id,
+            start: self.start?,
+            home: self.home.clone()?,
+            epoch: self.epoch,
+        })
     }
 
     pub(super) fn take_sequence(&mut self) -> Sequence {

@@ -8,7 +8,7 @@ use super::cleanup::Leftovers;
 use super::transaction::{Footprint, check_key};
 use super::{Isolation, Transaction};
 use crate::call::Call;
-use crate::message::{Confirm, Grant, LockRequest, Operation, Reply, Want};
+use crate::message::{Confirm, Grant, LockRequest, Operation, Reply, Terms, Want};
 use crate::{Conflict, Error, Limit, Ticket};
 
 /// What to do if another transaction holds a conflicting lock.
@@ -56,8 +56,8 @@ pub enum Existing {
 }
 
 /// Why a transaction takes a lock.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Purpose {
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Purpose {
     /// The client gets the row.
     Read,
     /// The client changes the row, if there is one.
@@ -66,6 +66,9 @@ enum Purpose {
     Insert,
     /// The row does not matter.
     Overwrite,
+    /// The client gets the newest row, even if it is later than the snapshot. The transaction must
+    /// not read this key in any other way.
+    Newest,
 }
 
 impl Transaction {
@@ -104,7 +107,17 @@ impl Transaction {
         mode: LockMode,
         filter: &Filter,
     ) -> Result<Option<Row>, Error> {
-        let key = key.into();
+        self.find_and_lock(key.into(), mode, filter, Purpose::Modify).await
+    }
+
+    /// Like `lock_matching`, for any purpose.
+    pub async fn find_and_lock(
+        &mut self,
+        key: Bytes,
+        mode: LockMode,
+        filter: &Filter,
+        purpose: Purpose,
+    ) -> Result<Option<Row>, Error> {
         let matching = |row: Option<Row>| row.filter(|row| filter.matches(row));
         self.make_room(&key).await?;
         let is_untouched = !self.buffer.contains(&key) && !self.spilled.contains(&key);
@@ -113,12 +126,8 @@ impl Transaction {
             let ticket = Ticket { id: self.id, sequence, mode };
             let want = Want { key: key.clone(), ticket };
             let mut pending = PendingLock { transaction: self, sequence, key: Some(key.clone()) };
-            let request = pending.transaction.request_lock(
-                want,
-                Wait::Block,
-                Purpose::Modify,
-                Some(filter.clone()),
-            );
+            let request =
+                pending.transaction.request_lock(want, Wait::Block, purpose, Some(filter.clone()));
             match request.await? {
                 Reply::Grant(grant) => {
                     pending.key = None;
@@ -133,7 +142,7 @@ impl Transaction {
         if matching(self.get_latest(key.clone()).await?).is_none() {
             return Ok(None);
         }
-        self.lock_for_write(key, mode).await.map(matching)
+        self.take_lock(&key, mode, Wait::Block, purpose).await.map(matching)
     }
 
     /// Locks a key with `NoKeyUpdate`, and creates or replaces its row. To exclude holders of
@@ -189,6 +198,19 @@ impl Transaction {
         self.write_blind(key.into(), LockMode::Update, Change::Delete, Expect::Nothing).await
     }
 
+    /// Writes or deletes a key that no other running transaction can want, because this one holds its
+    /// lock, or another lock that covers it. The commit then need not lock in key order.
+    pub async fn write_covered(&mut self, key: Bytes, value: Option<Bytes>) -> Result<(), Error> {
+        let (mode, change) = match value {
+            Some(value) => (LockMode::NoKeyUpdate, put(value)?),
+            None => (LockMode::Update, Change::Delete),
+        };
+        self.make_room(&key).await?;
+        let sequence = self.take_sequence();
+        self.push(key, Step { sequence, mode, change, expect: Expect::Nothing });
+        Ok(())
+    }
+
     /// Writes pairs of key and value blindly. Ranges store their intents in batches, so each row costs
     /// one write in the engine. Keys should ascend, also from call to call; other orders are slower.
     /// After an error, some rows may be written: roll back the statement.
@@ -222,7 +244,7 @@ impl Transaction {
     }
 
     /// Comes before each step, so that a call that fails here has added nothing.
-    async fn make_room(&mut self, key: &[u8]) -> Result<(), Error> {
+    pub(super) async fn make_room(&mut self, key: &[u8]) -> Result<(), Error> {
         if self.is_read_only {
             return Err(Error::ReadOnly);
         }
@@ -244,6 +266,7 @@ impl Transaction {
         self.make_room(&key).await?;
         let sequence = self.take_sequence();
         self.push(key, Step { sequence, mode, change, expect });
+        self.buffer.has_uncovered_writes = true;
         Ok(())
     }
 
@@ -307,7 +330,7 @@ impl Transaction {
     }
 
     /// Adds a granted lock to the buffer, and returns its row.
-    fn hold(&mut self, key: &Bytes, ticket: Ticket, grant: Grant) -> Option<Row> {
+    pub(super) fn hold(&mut self, key: &Bytes, ticket: Ticket, grant: Grant) -> Option<Row> {
         let Ticket { sequence, mode, .. } = ticket;
         if grant.was_contended {
             self.home.get_or_insert_with(|| key.clone());
@@ -329,19 +352,8 @@ impl Transaction {
         let want = Want { key: key.clone(), ticket };
         let reply = self.request_lock(want, wait, purpose, None).await?;
         let Reply::Grant(mut grant) = reply else { return Err(reply.into_error()) };
-        if let Some(change) = self.buffer.write(key, self.next_sequence) {
-            grant.row = Row::written(key, change);
-        }
-        let has_changed = self.conflict_snapshot().is_some_and(|snapshot| grant.changed > snapshot);
-        let is_duplicate = purpose == Purpose::Insert && grant.row.is_some();
-        // A duplicate must not contradict what a serializable transaction has read.
-        if has_changed && (!is_duplicate || self.reads.contains(key)) {
-            return Err(Conflict::Write(key.clone()).into());
-        }
-        if purpose != Purpose::Overwrite {
-            self.note_read(Span::of_key(key));
-        }
-        if is_duplicate {
+        self.review(key, &mut grant, purpose)?;
+        if purpose == Purpose::Insert && grant.row.is_some() {
             return Err(Error::Duplicate(key.clone()));
         }
         // This mode admits writers, so the granted version can be outdated, or after the snapshot.
@@ -351,14 +363,34 @@ impl Transaction {
         Ok(grant)
     }
 
-    async fn request_lock(
+    /// Lays the buffer over a grant, and checks it against the snapshot.
+    pub(super) fn review(
         &mut self,
-        want: Want,
-        wait: Wait,
+        key: &Bytes,
+        grant: &mut Grant,
         purpose: Purpose,
-        filter: Option<Filter>,
-    ) -> Result<Reply, Error> {
-        let own = self.spilled.contains(&want.key).then(|| self.own_writes(self.next_sequence));
+    ) -> Result<(), Error> {
+        if let Some(step) = self.buffer.last_write(key) {
+            (grant.row, grant.written) = (Row::written(key, &step.change), Some(step.sequence));
+        }
+        if purpose == Purpose::Newest {
+            return Ok(());
+        }
+        let has_changed = self.conflict_snapshot().is_some_and(|snapshot| grant.changed > snapshot);
+        let is_duplicate = purpose == Purpose::Insert && grant.row.is_some();
+        // A duplicate must not contradict what a serializable transaction has read.
+        if has_changed && (!is_duplicate || self.reads.contains(key)) {
+            return Err(Conflict::Write(key.clone()).into());
+        }
+        if purpose != Purpose::Overwrite && self.isolation == Isolation::Serializable {
+            self.note_read(Span::of_key(key));
+        }
+        Ok(())
+    }
+
+    pub(super) async fn terms(&mut self, wants: &[Want], purpose: Purpose) -> Result<Terms, Error> {
+        let is_spilled = wants.iter().any(|want| self.spilled.contains(&want.key));
+        let own = is_spilled.then(|| self.own_writes(self.next_sequence));
         let confirm = match purpose {
             Purpose::Overwrite => Confirm::Never,
             // A deposed leader can lack own intents. A savepoint can undo the step, with its check.
@@ -366,23 +398,36 @@ impl Transaction {
             Purpose::Read => Confirm::Always,
             Purpose::Modify => Confirm::IfAbsent,
             Purpose::Insert => Confirm::IfPresent,
+            Purpose::Newest => Confirm::Always,
         };
         let own = own.filter(|_| purpose != Purpose::Overwrite);
+        Ok(Terms { start: self.start().await?, pass: self.pass(), own, confirm })
+    }
+
+    async fn request_lock(
+        &mut self,
+        want: Want,
+        wait: Wait,
+        purpose: Purpose,
+        filter: Option<Filter>,
+    ) -> Result<Reply, Error> {
+        let terms = self.terms(std::slice::from_ref(&want), purpose).await?;
+        self.round_trips += 1;
         let wait_ms = match wait {
             Wait::Block => self.lock_timeout_ms,
             Wait::TimeoutMs(ms) => Some(ms),
             Wait::NoWait | Wait::SkipLocked => Some(0),
         };
-        let mut request = LockRequest { want, start: self.start().await?, own, confirm, filter };
+        let mut request = LockRequest { want, terms, filter };
         let node = self.node.clone();
         let mut call = Call::locking(&node, self.id, wait_ms);
         let mut reply = call.send(&request.want.key, &Operation::Lock(request.clone())).await;
         if matches!(reply, Err(Error::TooOld)) && !self.depends_on_start() {
-            request.start = self.renew_start().await?;
+            request.terms.start = self.renew_start().await?;
             reply = call.send(&request.want.key, &Operation::Lock(request.clone())).await;
         }
         let reply = reply?;
-        self.confirm_intents(request.own.as_ref()).await?;
+        self.confirm_intents(request.terms.own.as_ref()).await?;
         Ok(reply)
     }
 }

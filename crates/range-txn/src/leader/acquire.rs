@@ -9,7 +9,7 @@ use quorate_range_placement::Span;
 
 use super::{Leader, Ticket};
 use crate::RangeView;
-use crate::message::{Confirm, Failure, Grant, LockRequest, Reply, Want};
+use crate::message::{Confirm, Failure, Grant, LockRequest, Reply, Terms, Want};
 
 pub(super) struct Acquired {
     /// Taken after the last grant.
@@ -50,38 +50,62 @@ impl Leader<'_> {
             if !Row::committed(key, stored).is_some_and(|row| filter.matches(&row)) {
                 // No commit checks this result, and an intent may already be committed.
                 let (spans, selection) = (vec![Span::of_key(key)], Selection::Rows(filter.clone()));
-                return self.read(&Query { spans, selection, ..self.node.query(None) }).await;
+                let all = self.node.query(None, request.terms.pass);
+                return self.read(&Query { spans, selection, ..all }).await;
             }
         }
-        if request.confirm != Confirm::Always {
-            let grant = self.grant(request).await?;
-            let unchecked =
-                if grant.row.is_some() { Confirm::IfPresent } else { Confirm::IfAbsent };
-            if request.confirm != unchecked {
-                return Ok(Reply::Grant(grant));
-            }
-        }
-        self.barrier(&[Span::of_key(key)]).await?;
-        self.grant(request).await.map(Reply::Grant)
+        let mut grants = self.lock_all(std::slice::from_ref(&request.want), &request.terms).await?;
+        grants.pop().map(Reply::Grant).ok_or(Failure::Protocol)
     }
 
-    async fn grant(&self, request: &LockRequest) -> Result<Grant, Failure> {
-        let Want { key, ticket } = &request.want;
-        let Acquired { view, decided, was_contended } =
-            self.acquire(std::slice::from_ref(&request.want)).await?;
-        if request.start < view.state.horizon() {
+    pub(super) async fn lock_all(
+        &self,
+        wants: &[Want],
+        terms: &Terms,
+    ) -> Result<Vec<Grant>, Failure> {
+        if terms.confirm != Confirm::Always {
+            let grants = self.grant(wants, terms).await?;
+            let unchecked = |grant: &Grant| match grant.row {
+                Some(_) => Confirm::IfPresent,
+                None => Confirm::IfAbsent,
+            };
+            if grants.iter().all(|grant| terms.confirm != unchecked(grant)) {
+                return Ok(grants);
+            }
+        }
+        self.barrier(&Vec::from_iter(wants.iter().map(|want| Span::of_key(&want.key)))).await?;
+        self.grant(wants, terms).await
+    }
+
+    async fn grant(&self, wants: &[Want], terms: &Terms) -> Result<Vec<Grant>, Failure> {
+        let Acquired { view, decided, was_contended } = self.acquire(wants).await?;
+        if terms.start < view.state.horizon() {
             return Err(Failure::TooOld);
         }
-        let mut state = self.stored(view.store().key_state(key))?;
-        for (id, intents) in &decided {
-            state.assume(*id, &intents.decision);
+        if view.state.is_banned(terms.pass) {
+            return Err(Failure::Banned);
         }
-        let row = match request.own.as_ref().and_then(|own| own.last(&state)) {
-            Some(change) => Row::written(key, change),
-            None => Row::committed(key, state.newest().clone()),
-        };
-        let (seen, changed) = (state.seen(ticket.mode), state.changed(ticket.mode));
-        Ok(Grant { row, seen, changed, was_contended })
+        let mut store = view.store();
+        let (mut grants, mut bytes) = (Vec::with_capacity(wants.len()), 0);
+        for Want { key, ticket } in wants {
+            let mut state = self.stored(store.key_state(key))?;
+            for (id, intents) in &decided {
+                state.assume(*id, &intents.decision);
+            }
+            let write = terms.own.as_ref().and_then(|own| own.last_step(&state));
+            let row = match write {
+                Some(step) => Row::written(key, &step.change),
+                None => Row::committed(key, state.newest().clone()),
+            };
+            bytes += row.as_ref().map_or(0, |row| row.value.len());
+            let (seen, changed) = (state.seen(ticket.mode), state.changed(ticket.mode));
+            let written = write.map(|step| step.sequence);
+            grants.push(Grant { row, seen, changed, written, was_contended });
+            if bytes >= self.node.config.page_bytes_max {
+                break;
+            }
+        }
+        Ok(grants)
     }
 
     /// Takes the locks in order. The locks that it got stay, even if it fails.

@@ -11,7 +11,7 @@ mod tables;
 mod write;
 
 pub use lock_table::{LockTable, MovedLock, Ticket};
-use quorate_range_mvcc::{Command, Outcome, Refusal, StorageError};
+use quorate_range_mvcc::{Command, Outcome, Pass, Refusal, StorageError};
 use quorate_range_placement::Redirect;
 pub(crate) use sweep::start_sweepers;
 pub(crate) use tables::Tables;
@@ -43,6 +43,10 @@ impl<'a> Leader<'a> {
             Operation::Read(query) => leader.read(&query).await,
             Operation::Record(meta) => leader.read_record(&meta).await,
             Operation::Lock(request) => leader.lock(&request).await,
+            Operation::LockAll(request) => {
+                leader.lock_all(&request.wants, &request.terms).await.map(Reply::Grants)
+            }
+            Operation::Reduce { query, program } => leader.reduce(&query, &program).await,
             Operation::Reserve(wants) => leader.acquire(&wants).await.map(|_| Reply::DONE),
             Operation::Release { id, verdict } => {
                 node.tables().learn(id, &verdict);
@@ -81,6 +85,12 @@ impl<'a> Leader<'a> {
         self.check_leadership()?;
         let generation = self.leadership.descriptor.generation;
         view.filter(|view| view.descriptor.generation == generation).ok_or_else(|| self.moved())
+    }
+
+    /// A view for a transaction with this pass.
+    fn view_for(&self, pass: Option<Pass>) -> Result<RangeView, Failure> {
+        let view = self.view()?;
+        if view.state.is_banned(pass) { Err(Failure::Banned) } else { Ok(view) }
     }
 
     /// After a failed read, the node stops, and another replica must answer.

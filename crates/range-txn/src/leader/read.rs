@@ -31,6 +31,18 @@ impl Leader<'_> {
         }
     }
 
+    pub(super) async fn reduce(&self, query: &Query, program: &[u8]) -> Result<Reply, Failure> {
+        let reply = self.read(query).await?;
+        if let Reply::Page(page) = &reply
+            && let Some(extension) = self.node.extension()
+            && let Some(output) = extension.reduce(program, &page.rows)
+            && output.len() <= self.node.config.page_bytes_max
+        {
+            return Ok(Reply::Reduced { output, stopped_at: page.stopped_at.clone() });
+        }
+        Ok(reply)
+    }
+
     pub(super) async fn read_record(&self, meta: &TransactionMeta) -> Result<Reply, Failure> {
         self.barrier(&[]).await?;
         Ok(Reply::Outcome(Outcome::Record(self.stored(self.view()?.store().record(meta))?)))
@@ -38,7 +50,7 @@ impl Leader<'_> {
 
     async fn read_at(&self, query: &Query, snapshot: Timestamp) -> Result<Reply, Failure> {
         // All passes use one view, so new intents cannot starve the reader.
-        let view = self.view()?;
+        let view = self.view_for(query.pass)?;
         if snapshot < view.state.horizon() {
             return Err(Failure::TooOld);
         }
@@ -57,7 +69,7 @@ impl Leader<'_> {
 
     /// The newest version of one key was current at some moment of the request.
     fn read_key(&self, query: &Query) -> Result<Reply, Failure> {
-        let view = self.view()?;
+        let view = self.view_for(query.pass)?;
         let mut fates = BTreeMap::new();
         loop {
             let unknown = match self.stored(view.store().read(query, &fates))? {
@@ -80,7 +92,7 @@ impl Leader<'_> {
         if tables.marks.has_any(&query.spans) {
             return Ok(Reply::NeedsTimestamp);
         }
-        let view = self.view()?;
+        let view = self.view_for(query.pass)?;
         drop(tables);
         let page = self.stored(view.store().read(query, &BTreeMap::new()))?;
         Ok(page.map_or(Reply::NeedsTimestamp, Reply::Page))

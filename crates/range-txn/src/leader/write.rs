@@ -92,6 +92,9 @@ impl Leader<'_> {
                 self.node.tables().locks.undo(id, &void);
                 Ok(outcome)
             }
+            Command::Ban { .. } | Command::Erase { .. } => {
+                self.propose(command, Urgency::Now).await
+            }
             // These have operations of their own, with locks, marks or a search.
             Command::CommitOne { .. }
             | Command::Prepare(_)

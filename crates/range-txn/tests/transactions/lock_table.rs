@@ -47,7 +47,8 @@ impl goldenscript::Runner for Runner {
             "forget" => table.forget(&KEY, id(words[0]), Sequence(99)),
             "yield" => {
                 let Ticket { id, sequence, mode } = ticket(&words[4..]);
-                let owner = TransactionMeta { id, start: Timestamp::ZERO, home: KEY.clone() };
+                let owner =
+                    TransactionMeta { id, start: Timestamp::ZERO, home: KEY.clone(), epoch: None };
                 let steps =
                     vec![Step { sequence, mode, change: Change::Lock, expect: Expect::Nothing }];
                 table.yield_to(&KEY, ticket(&words), &Intent { owner, steps });
