@@ -117,6 +117,25 @@ pub struct Scan<'a> {
     pub reads: Reads,
 }
 
+impl<'a> Scan<'a> {
+    /// These columns of all rows.
+    pub fn all(table: &'a Arc<Table>, columns: &'a [usize]) -> Self {
+        static ALL: [KeySpan; 1] = [KeySpan { prefix: Vec::new(), range: None }];
+        Self {
+            table,
+            index: None,
+            spans: &ALL,
+            direction: Direction::Forward,
+            columns,
+            with_handles: false,
+            limit: None,
+            expected: None,
+            pushed: None,
+            reads: Reads::Several,
+        }
+    }
+}
+
 /// Keys of an index. The default is all of them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KeySpan {

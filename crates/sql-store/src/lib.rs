@@ -1,2 +1,21 @@
 #![doc = include_str!("../README.md")]
 #![forbid(unsafe_code)]
+
+mod errors;
+mod format;
+mod locks;
+mod message;
+mod ranges;
+mod rows;
+mod schema;
+mod sequences;
+mod store;
+mod transaction;
+mod upkeep;
+
+pub use quorate_range_txn::Isolation;
+pub use ranges::RangeRow;
+pub use schema::Claim;
+pub use sequences::Position;
+pub use store::{Connection, Store};
+pub use transaction::{Begun, Extent, Savepoint, SqlTransaction, Suspended};

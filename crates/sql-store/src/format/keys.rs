@@ -1,0 +1,204 @@
+//! The key space.
+//!
+//! ```text
+//! 0x01                         the head of the catalog
+//! 0x02 object ID               an object of the catalog
+//! 0x03 claim                   never has a row; DDL locks it
+//! 0x04 storage                 dropped data that awaits erasure
+//! 0x10 storage                 a counter
+//! 0x10 storage columns         a row, or an entry of a unique index
+//! 0x10 storage columns row     any other entry, which ends with the columns of its row's key
+//! 0x10 storage 0xff row ID     the present key of a row whose primary key has changed
+//! ```
+//!
+//! A storage has four bytes, big-endian. No encoded column begins with 0xff.
+
+use std::ops::Bound;
+
+use bytes::Bytes;
+use quorate_range_placement::Span;
+use quorate_sql_schema::{Index, IndexKind, KeySpan, ObjectId, StorageId, Table};
+use quorate_sql_types::key::{self, Order};
+use quorate_sql_types::{Result, SqlError, Value};
+use serde::Serialize;
+
+use super::row::RowId;
+use crate::Claim;
+
+const HEAD: u8 = 0x01;
+const OBJECT: u8 = 0x02;
+const CLAIM: u8 = 0x03;
+const DROPPED: u8 = 0x04;
+const DATA: u8 = 0x10;
+const AFTER_COLUMNS: u8 = 0xff;
+const PREFIX_BYTES: usize = 5;
+
+pub(crate) fn head() -> Bytes {
+    Bytes::from_static(&[HEAD])
+}
+
+pub(crate) fn object(id: ObjectId) -> Bytes {
+    tagged(OBJECT, &id)
+}
+
+pub(crate) fn all_objects() -> Span {
+    Span::new(vec![OBJECT], vec![OBJECT + 1])
+}
+
+pub(crate) fn claim(claim: &Claim<'_>) -> Bytes {
+    tagged(CLAIM, claim)
+}
+
+pub(crate) fn dropped(storage: StorageId) -> Bytes {
+    tagged(DROPPED, &storage)
+}
+
+pub(crate) fn all_dropped() -> Span {
+    Span::new(vec![DROPPED], vec![DROPPED + 1])
+}
+
+fn tagged(tag: u8, name: &impl Serialize) -> Bytes {
+    postcard::to_extend(name, vec![tag]).expect("postcard encodes our types").into()
+}
+
+fn prefix(storage: StorageId) -> Vec<u8> {
+    let mut key = Vec::with_capacity(32);
+    key.push(DATA);
+    key.extend(storage.0.to_be_bytes());
+    key
+}
+
+fn followed_by(key: &[u8], byte: u8) -> Vec<u8> {
+    [key, &[byte]].concat()
+}
+
+pub(crate) fn counter(storage: StorageId) -> Bytes {
+    prefix(storage).into()
+}
+
+/// Every key of a storage.
+pub(crate) fn all_of(storage: StorageId) -> Span {
+    let start = prefix(storage);
+    let end = [&start[..], &[AFTER_COLUMNS; 2]].concat();
+    Span::new(start, end)
+}
+
+/// The storage of a key, and the bytes that follow it.
+pub(crate) fn split(key: &[u8]) -> Option<(StorageId, &[u8])> {
+    let (storage, rest) = key.strip_prefix(&[DATA])?.split_first_chunk()?;
+    Some((StorageId(u32::from_be_bytes(*storage)), rest))
+}
+
+/// The key that begins with these values of the first columns of an index.
+pub(crate) fn of_values<'a>(index: &Index, values: impl IntoIterator<Item = &'a Value>) -> Vec<u8> {
+    let mut bytes = prefix(index.storage);
+    for (column, value) in index.columns.iter().zip(values) {
+        key::encode(value, column.order, &mut bytes);
+    }
+    bytes
+}
+
+/// The values of a row that form its key in an index.
+pub(crate) fn values<'a>(index: &'a Index, row: &'a [Value]) -> impl Iterator<Item = &'a Value> {
+    index.columns.iter().map(|column| &row[column.position])
+}
+
+/// Whether no other row may have these values in the index.
+pub(crate) fn is_unique<'a>(index: &Index, mut values: impl Iterator<Item = &'a Value>) -> bool {
+    match index.kind {
+        IndexKind::Plain => false,
+        IndexKind::Unique => !values.any(Value::is_null),
+        IndexKind::UniqueWithNulls | IndexKind::Primary => true,
+    }
+}
+
+pub(crate) fn row(table: &Table, id: RowId, row: &[Value]) -> Bytes {
+    match table.primary_key() {
+        Some(index) => of_values(index, values(index, row)).into(),
+        None => with_id(prefix(table.storage), id),
+    }
+}
+
+pub(crate) fn entry(index: &Index, row: &[Value], row_key: &[u8]) -> Bytes {
+    let mut bytes = of_values(index, values(index, row));
+    if !is_unique(index, values(index, row)) {
+        bytes.extend(&row_key[PREFIX_BYTES..]);
+    }
+    bytes.into()
+}
+
+pub(crate) fn forward(table: &Table, id: RowId) -> Bytes {
+    with_id(followed_by(&prefix(table.storage), AFTER_COLUMNS), id)
+}
+
+fn with_id(mut bytes: Vec<u8>, id: RowId) -> Bytes {
+    for part in [id.epoch, id.number] {
+        key::encode(&Value::Int(part.cast_signed()), Order::ASC, &mut bytes);
+    }
+    bytes.into()
+}
+
+/// Reads the columns of an index back, for messages. Some types return only an equal value.
+pub(crate) fn decode(table: &Table, index: &Index, mut columns: &[u8]) -> Result<Vec<Value>> {
+    let parts = index.columns.iter();
+    parts.map(|it| key::decode(&mut columns, table.columns[it.position].ty, it.order)).collect()
+}
+
+/// Disjoint and ascending. Without an index, all rows of the table.
+pub(crate) fn spans(table: &Table, index: Option<&Index>, wanted: &[KeySpan]) -> Result<Vec<Span>> {
+    let mut spans = Vec::with_capacity(wanted.len());
+    for keys in wanted {
+        let used = keys.prefix.len() + usize::from(keys.range.is_some());
+        spans.push(match index {
+            Some(index) if used <= index.columns.len() => span(index, keys),
+            None if used == 0 => beginning_with(prefix(table.storage)),
+            _ => return Err(SqlError::internal("a span has more columns than its index")),
+        });
+    }
+    spans.retain(|span| !span.is_empty());
+    spans.sort_unstable();
+    spans.dedup_by(|later, earlier| {
+        let overlaps = later.start < earlier.end;
+        if overlaps && later.end > earlier.end {
+            earlier.end = later.end.clone();
+        }
+        overlaps
+    });
+    Ok(spans)
+}
+
+/// Whether the span has one row at most.
+pub(crate) fn is_point(index: &Index, keys: &KeySpan) -> bool {
+    keys.prefix.len() == index.columns.len() && is_unique(index, keys.prefix.iter())
+}
+
+fn span(index: &Index, keys: &KeySpan) -> Span {
+    let prefix = of_values(index, &keys.prefix);
+    let Some((lower, upper)) = &keys.range else {
+        return if is_point(index, keys) { Span::of_key(&prefix) } else { beginning_with(prefix) };
+    };
+    let order = index.columns[keys.prefix.len()].order;
+    let equal = |value| {
+        let mut bytes = prefix.clone();
+        key::encode(value, order, &mut bytes);
+        beginning_with(bytes)
+    };
+    let (first, last) = if order.descending { (upper, lower) } else { (lower, upper) };
+    let start = match first {
+        Bound::Included(value) => equal(value).start,
+        Bound::Excluded(value) => equal(value).end,
+        Bound::Unbounded => followed_by(&prefix, key::NOT_NULL).into(),
+    };
+    let end = match last {
+        Bound::Included(value) => equal(value).end,
+        Bound::Excluded(value) => equal(value).start,
+        Bound::Unbounded => followed_by(&prefix, key::NOT_NULL + 1).into(),
+    };
+    Span { start, end }
+}
+
+fn beginning_with(mut columns: Vec<u8>) -> Span {
+    columns.push(AFTER_COLUMNS);
+    let end = Bytes::from(columns);
+    Span { start: end.slice(..end.len() - 1), end }
+}

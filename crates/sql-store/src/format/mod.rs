@@ -1,0 +1,5 @@
+//! The bytes of keys, rows and catalog records.
+
+pub(crate) mod keys;
+pub(crate) mod record;
+pub(crate) mod row;

@@ -1,0 +1,173 @@
+//! The values of rows and index entries.
+//!
+//! ```text
+//! format   varint(2 * epoch + has moved)   varint(number)   values
+//! ```
+//!
+//! A row has one value for each column ID that its table had at the time, with NULL for dropped
+//! columns. An entry has the columns that its index covers. Both repeat the columns of their key,
+//! because keys lose details such as the scale of a number.
+
+use bytes::Bytes;
+use quorate_range_placement::Timestamp;
+use quorate_sql_schema::{Index, Row, Table};
+use quorate_sql_types::{Result, SqlError, Value, codec};
+use serde::{Deserialize, Serialize};
+
+use super::record::{FORMAT, body};
+
+/// Names a row from its insertion to its deletion, through all updates.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct RowId {
+    /// The epoch of the inserting node, which no other node has.
+    pub(crate) epoch: u64,
+    pub(crate) number: u64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Header {
+    pub(crate) id: RowId,
+    /// Whether its primary key has ever changed, so that it has a forward. False in entries.
+    pub(crate) has_moved: bool,
+}
+
+impl Header {
+    pub(crate) fn of(stored: &[u8]) -> Result<Self> {
+        Self::take(&mut body(stored)?)
+    }
+
+    fn take(input: &mut &[u8]) -> Result<Self> {
+        let (first, number) = (codec::take_varint(input)?, codec::take_varint(input)?);
+        Ok(Self { id: RowId { epoch: first >> 1, number }, has_moved: first & 1 == 1 })
+    }
+
+    fn begin(self) -> Vec<u8> {
+        let mut bytes = Vec::with_capacity(128);
+        bytes.push(FORMAT);
+        codec::put_varint(self.id.epoch << 1 | u64::from(self.has_moved), &mut bytes);
+        codec::put_varint(self.id.number, &mut bytes);
+        bytes
+    }
+}
+
+pub(crate) fn encode_row(table: &Table, header: Header, row: &[Value]) -> Bytes {
+    let (mut bytes, mut next_id) = (header.begin(), 1);
+    for (column, value) in table.columns.iter().zip(row) {
+        (next_id..column.id).for_each(|_| codec::encode(&Value::Null, &mut bytes));
+        codec::encode(value, &mut bytes);
+        next_id = column.id + 1;
+    }
+    bytes.into_boxed_slice().into()
+}
+
+pub(crate) fn encode_entry(table: &Table, index: &Index, id: RowId, row: &[Value]) -> Bytes {
+    let mut bytes = Header { id, has_moved: false }.begin();
+    covered(table, index).for_each(|position| codec::encode(&row[position], &mut bytes));
+    bytes.into_boxed_slice().into()
+}
+
+/// The positions of the columns in an entry.
+pub(crate) fn covered(table: &Table, index: &Index) -> impl Iterator<Item = usize> {
+    (0..table.columns.len()).filter(|position| table.covers(index, *position))
+}
+
+/// Reads some columns of rows or entries. It needs no catalog, so it can travel to a range.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Projection {
+    width: u16,
+    /// Ascending by both places.
+    fields: Vec<Field>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+struct Field {
+    /// Its place among the stored values.
+    stored: u16,
+    position: u16,
+    missing: Value,
+}
+
+impl Projection {
+    pub(crate) fn whole(table: &Table) -> Self {
+        Self::of_rows(table, 0..table.columns.len())
+    }
+
+    pub(crate) fn of_rows(table: &Table, positions: impl IntoIterator<Item = usize>) -> Self {
+        let mut fields = Vec::from_iter(positions.into_iter().map(|position| {
+            let column = &table.columns[position];
+            let (stored, position) = (column.id as u16 - 1, position as u16);
+            Field { stored, position, missing: column.missing.clone() }
+        }));
+        fields.sort_by_key(|field| field.position);
+        fields.dedup_by_key(|field| field.position);
+        Self { width: table.columns.len() as u16, fields }
+    }
+
+    pub(crate) fn of_entries(table: &Table, index: &Index) -> Self {
+        let field =
+            |(position, stored)| Field { stored, position: position as u16, missing: Value::Null };
+        let fields = covered(table, index).zip(0..).map(field).collect();
+        Self { width: table.columns.len() as u16, fields }
+    }
+
+    /// Whether it leaves out at least half of the columns.
+    pub(crate) fn is_narrow(&self) -> bool {
+        2 * self.fields.len() <= usize::from(self.width)
+    }
+
+    /// Replaces the content of `row`, and leaves room for a handle.
+    pub(crate) fn read(&self, stored: &[u8], row: &mut Row) -> Result<Header> {
+        let mut input = body(stored)?;
+        let header = Header::take(&mut input)?;
+        row.clear();
+        row.reserve(usize::from(self.width) + 1);
+        let mut next = 0;
+        for field in &self.fields {
+            while next < usize::from(field.stored) && !input.is_empty() {
+                codec::skip(&mut input)?;
+                next += 1;
+            }
+            row.resize(field.position.into(), Value::Null);
+            row.push(if input.is_empty() {
+                field.missing.clone()
+            } else {
+                codec::decode(&mut input)?
+            });
+            next += 1;
+        }
+        row.resize(self.width.into(), Value::Null);
+        Ok(header)
+    }
+}
+
+/// What the executor carries from the read of a row to its lock, and from there to its change.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Handle {
+    pub(crate) header: Header,
+    /// The reader has seen the row's versions up to here.
+    pub(crate) read_at: Timestamp,
+    pub(crate) key: Bytes,
+}
+
+impl Handle {
+    pub(crate) fn to_value(&self) -> Value {
+        let mut bytes = self.header.begin();
+        codec::put_varint(self.read_at.0, &mut bytes);
+        bytes.extend_from_slice(&self.key);
+        bytes.into()
+    }
+
+    pub(crate) fn of_value(value: &Value) -> Result<Self> {
+        let Value::Bytea(bytes) = value else {
+            return Err(SqlError::internal("a row has no handle"));
+        };
+        let mut input = body(bytes)?;
+        let header = Header::take(&mut input)?;
+        let read_at = Timestamp(codec::take_varint(&mut input)?);
+        Ok(Self { header, read_at, key: Bytes::copy_from_slice(input) })
+    }
+
+    pub(crate) fn of_row(table: &Table, row: &[Value]) -> Result<Self> {
+        Self::of_value(row.get(table.columns.len()).unwrap_or(&Value::Null))
+    }
+}

@@ -1,0 +1,162 @@
+//! Takes a table lock, through waits, timeouts and deadlocks.
+
+use futures_util::future::try_join_all;
+use quorate_range_txn::{Edges, Error};
+use quorate_sql_schema::{ObjectId, TableLock, Wait};
+use quorate_sql_types::{Oid, Result};
+
+use super::{Request, RequestId, Turn};
+use crate::SqlTransaction;
+use crate::errors::{self, Attempt};
+use crate::message::{Answer, MemberQuestion};
+use crate::schema::Member;
+use crate::store::Shared;
+
+/// Milliseconds after which a waiter first searches for a deadlock.
+const PROBE_MS_MIN: u64 = 25;
+/// That interval doubles up to this.
+const PROBE_MS_MAX: u64 = 400;
+
+enum Outcome {
+    Granted,
+    TimedOut,
+    Deadlock,
+    /// A transaction that this request waits for is queued behind a request that can step back.
+    InTheWay,
+}
+
+impl SqlTransaction {
+    /// Locks a relation or a database until the transaction ends, and brings the catalog up to date.
+    /// The object may be gone by then.
+    ///
+    /// # Errors
+    /// 55P03 and 40P01.
+    pub async fn lock_object(&mut self, object: Oid, mode: TableLock, wait: Wait) -> Result<()> {
+        let locking = async {
+            self.enter().await?;
+            self.acquire(object, mode, wait).await?;
+            self.catch_up()
+        };
+        locking.await.map_err(|fault| self.explain(fault))
+    }
+
+    /// Returns whether the lock is new. The node then has the changes of all conflicting holders.
+    pub(crate) async fn acquire(
+        &mut self,
+        object: Oid,
+        mode: TableLock,
+        wait: Wait,
+    ) -> Attempt<bool> {
+        let covers = |held| held == mode || (held > mode && held != TableLock::Share);
+        if self.locks.modes(object).any(covers) || self.has_created(object) {
+            return Ok(false);
+        }
+        let request = self.request(object, mode);
+        if !self.locks.add(request.clone()) {
+            Box::pin(self.wait_for(request, wait)).await?;
+        }
+        Ok(true)
+    }
+
+    /// No other transaction can see such an object.
+    fn has_created(&self, object: Oid) -> bool {
+        self.draft.change_count() > 0
+            && self.draft.committed.object(ObjectId::Oid(object)).is_none()
+            && self.draft.catalog.object(ObjectId::Oid(object)).is_some()
+    }
+
+    fn request(&self, object: Oid, mode: TableLock) -> Request {
+        let id = RequestId { object, owner: self.inner.id(), number: self.shared.new_number() };
+        Request { id, epoch: self.epoch(), mode, held: self.locks.modes(object).collect() }
+    }
+
+    async fn wait_for(&mut self, mut request: Request, wait: Wait) -> Attempt {
+        let timeout_ms = if wait == Wait::Block { self.inner.lock_timeout_ms() } else { Some(0) };
+        let deadline_ms = self.shared.now_ms().saturating_add(timeout_ms.unwrap_or(u64::MAX));
+        let name = match self.catalog().relation(request.id.object) {
+            Some(relation) => format!("relation \"{}\"", relation.name()),
+            None => "a database".to_owned(),
+        };
+        loop {
+            match self.collect_grants(&request, deadline_ms).await? {
+                Outcome::Granted => break,
+                Outcome::TimedOut if wait == Wait::Block => {
+                    return Err(errors::lock_timeout(&name).into());
+                }
+                Outcome::TimedOut => return Err(errors::not_available(&name).into()),
+                Outcome::Deadlock => return Err(errors::deadlock(&name).into()),
+                // A new request starts at the end of the queues, and lets the others pass.
+                Outcome::InTheWay => {
+                    self.locks.truncate(self.locks.count() - 1);
+                    request = self.request(request.id.object, request.mode);
+                    self.locks.add(request.clone());
+                }
+            }
+        }
+        self.locks.grant_last();
+        Ok(())
+    }
+
+    async fn collect_grants(&mut self, request: &Request, deadline_ms: u64) -> Attempt<Outcome> {
+        let is_weak = request.mode.is_weak();
+        let mut members =
+            if is_weak { vec![request.member()] } else { self.shared.ban_departed().await? };
+        let mut wait = self.inner.begin_wait(&request.id.object.to_be_bytes()).await?;
+        let (mut probe_ms, mut is_victim) = (PROBE_MS_MIN, false);
+        loop {
+            // A wait ends only after a last attempt, which shows that the lock is still taken.
+            let left_ms =
+                if is_victim { 0 } else { deadline_ms.saturating_sub(self.shared.now_ms()) };
+            members = self.shared.ask_for_lock(request, &members, probe_ms.min(left_ms)).await?;
+            self.check_epoch(&self.shared.state())?;
+            if members.is_empty() {
+                return Ok(Outcome::Granted);
+            }
+            if left_ms == 0 {
+                return Ok(if is_victim { Outcome::Deadlock } else { Outcome::TimedOut });
+            }
+            wait.set_nodes(members.iter().map(|member| member.process.node));
+            is_victim = wait.finds_cycle(Edges::Firm).await;
+            // The victim of a firm cycle gets time to find it, which needs this request in place.
+            if !is_victim
+                && !is_weak
+                && probe_ms == PROBE_MS_MAX
+                && wait.finds_cycle(Edges::All).await
+            {
+                return Ok(Outcome::InTheWay);
+            }
+            probe_ms = (2 * probe_ms).min(PROBE_MS_MAX);
+        }
+    }
+}
+
+impl Shared {
+    /// Returns the members that have not granted the request.
+    async fn ask_for_lock(
+        &self,
+        request: &Request,
+        members: &[Member],
+        wait_ms: u64,
+    ) -> Attempt<Vec<Member>> {
+        // The first member orders the strong requests. Otherwise two could each get some members.
+        let Some((first, others)) = members.split_first() else { return Ok(Vec::new()) };
+        let mut turns = vec![self.turn_at(*first, request, wait_ms).await?];
+        if turns[0] == Turn::Behind {
+            return Ok(members.to_vec());
+        }
+        turns.extend(
+            try_join_all(others.iter().map(|it| self.turn_at(*it, request, wait_ms))).await?,
+        );
+        let waiting = members.iter().zip(turns).filter(|(_, turn)| *turn != Turn::Granted);
+        Ok(waiting.map(|(member, _)| *member).collect())
+    }
+
+    async fn turn_at(&self, member: Member, request: &Request, wait_ms: u64) -> Attempt<Turn> {
+        let question = MemberQuestion::Lock { request: request.clone(), wait_ms };
+        match self.ask_member(member, question).await? {
+            Some(Answer::Turn(turn)) => Ok(turn),
+            Some(_) => Err(Error::Protocol.into()),
+            None => Box::pin(self.ban_departed()).await.map(|_| Turn::Granted),
+        }
+    }
+}

@@ -1,0 +1,119 @@
+//! The table locks of one transaction.
+
+use std::sync::Arc;
+
+use futures_util::future::join_all;
+use quorate_sql_schema::TableLock;
+use quorate_sql_types::Oid;
+use serde::{Deserialize, Serialize};
+
+use super::{Request, RequestId};
+use crate::message::Question;
+use crate::store::Shared;
+
+/// Dropping it frees them. That must not happen while the transaction can still commit.
+pub(crate) struct HeldLocks {
+    shared: Arc<Shared>,
+    /// Oldest first.
+    locks: Vec<Held>,
+}
+
+struct Held {
+    id: RequestId,
+    mode: TableLock,
+    is_granted: bool,
+}
+
+/// A strong request, as its own node reports it.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Listed {
+    pub(crate) request: Request,
+    /// Whether all members have granted it.
+    pub(crate) is_firm: bool,
+}
+
+impl HeldLocks {
+    pub(crate) fn new(shared: Arc<Shared>) -> Self {
+        Self { shared, locks: Vec::new() }
+    }
+
+    pub(crate) fn count(&self) -> usize {
+        self.locks.len()
+    }
+
+    pub(crate) fn has_strong(&self) -> bool {
+        self.locks.iter().any(|lock| !lock.mode.is_weak())
+    }
+
+    pub(super) fn modes(&self, object: Oid) -> impl Iterator<Item = TableLock> {
+        let held = self.locks.iter().filter(move |it| it.id.object == object && it.is_granted);
+        held.map(|lock| lock.mode)
+    }
+
+    /// Enters a weak request in the node's table, or lists a strong one. Returns whether it is granted.
+    pub(super) fn add(&mut self, request: Request) -> bool {
+        let (id, mode) = (request.id, request.mode);
+        let mut state = self.shared.state();
+        let is_granted = if mode.is_weak() {
+            state.locks.enter(request)
+        } else {
+            state.own_requests.insert(id, Listed { request, is_firm: false });
+            false
+        };
+        self.locks.push(Held { id, mode, is_granted });
+        is_granted
+    }
+
+    pub(super) fn grant_last(&mut self) {
+        let last = self.locks.last_mut().expect("a grant follows a request");
+        last.is_granted = true;
+        if let Some(listed) = self.shared.state().own_requests.get_mut(&last.id) {
+            listed.is_firm = true;
+        }
+    }
+
+    /// Frees all but the first locks. The members learn that in the background.
+    pub(crate) fn truncate(&mut self, count: usize) {
+        let strong = self.forget(count);
+        if !strong.is_empty() {
+            self.shared.node.runtime().spawn(Box::pin(announce(self.shared.clone(), strong)));
+        }
+    }
+
+    /// Frees all locks, and waits until the members that answer have the transaction's changes.
+    pub(crate) async fn release(mut self) {
+        let strong = self.forget(0);
+        if !strong.is_empty() {
+            Box::pin(announce(self.shared.clone(), strong)).await;
+        }
+    }
+
+    /// Returns the strong requests, which the members still have.
+    fn forget(&mut self, kept: usize) -> Vec<RequestId> {
+        let mut strong = Vec::new();
+        if kept < self.locks.len() {
+            let mut state = self.shared.state();
+            for Held { id, mode, .. } in self.locks.drain(kept..) {
+                if mode.is_weak() {
+                    state.locks.remove(id);
+                } else {
+                    state.own_requests.remove(&id);
+                    strong.push(id);
+                }
+            }
+        }
+        strong
+    }
+}
+
+impl Drop for HeldLocks {
+    fn drop(&mut self) {
+        self.truncate(0);
+    }
+}
+
+/// A member that misses this message soon asks by itself.
+async fn announce(shared: Arc<Shared>, released: Vec<RequestId>) {
+    let (members, question) = (shared.state().members.clone(), Question::Release(released));
+    join_all(members.iter().map(|member| shared.ask(member.process.node, &question))).await;
+}

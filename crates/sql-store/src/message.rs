@@ -1,0 +1,98 @@
+//! The messages between the stores of a cluster. Each may be lost, come late, or be sent again.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use quorate_range_placement::NodeNumber;
+use quorate_range_txn::{Edges, Extension, Row, Task, TransactionId};
+use quorate_sql_types::Oid;
+use serde::{Deserialize, Serialize};
+
+use crate::format::record;
+use crate::locks::{Listed, Request, RequestId, Turn};
+use crate::ranges::Replica;
+use crate::rows::run_pushed;
+use crate::schema::Member;
+use crate::sequences::{Draw, Position};
+use crate::store::Shared;
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum Question {
+    /// Only this member may answer, not a later run or epoch of its node.
+    Member(Member, MemberQuestion),
+    /// The transaction of these requests is decided, or has given them up.
+    Release(Vec<RequestId>),
+    /// To the node that has reserved values of a counter.
+    Draw(Draw),
+    Replicas,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum MemberQuestion {
+    /// Queues a request, and waits for its grant. The last attempt has no time to wait.
+    Lock { request: Request, wait_ms: u64 },
+    /// Which strong locks do the member's transactions hold or await?
+    Requests,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum Answer {
+    /// The node is no longer that member.
+    Replaced,
+    Turn(Turn),
+    Requests(Vec<Listed>),
+    Released,
+    /// `None` if another node has taken the counter.
+    Drawn(Option<Position>),
+    Replicas(Vec<Replica>),
+}
+
+impl Shared {
+    /// Asks once.
+    pub(crate) async fn ask(&self, node: NodeNumber, question: &Question) -> Option<Answer> {
+        record::decode(&self.node.transactions().ask(node, record::encode(question)).await?).ok()
+    }
+
+    async fn respond(&self, question: Question) -> Option<Answer> {
+        Some(match question {
+            Question::Member(member, question) => self.respond_as(member, question).await,
+            Question::Release(ids) => self.release(&ids).await.map(|()| Answer::Released).ok()?,
+            Question::Draw(draw) => Answer::Drawn(self.serve_draw(&draw).await.ok()?),
+            Question::Replicas => Answer::Replicas(self.replicas()),
+        })
+    }
+
+    async fn respond_as(&self, member: Member, question: MemberQuestion) -> Answer {
+        let answer = match question {
+            MemberQuestion::Lock { request, wait_ms } => {
+                Answer::Turn(self.await_turn(request, wait_ms).await)
+            }
+            MemberQuestion::Requests => {
+                Answer::Requests(self.state().own_requests.values().cloned().collect())
+            }
+        };
+        // This comes last. A node that joins again grants locks without a wait for its old
+        // transactions, so the requester must ban them.
+        let is_member =
+            member.process == self.node.process() && self.state().joined <= member.epoch;
+        if is_member { answer } else { Answer::Replaced }
+    }
+}
+
+impl Extension for Shared {
+    fn answer(self: Arc<Self>, message: Bytes) -> Task<Option<Bytes>> {
+        Box::pin(async move {
+            Some(record::encode(&self.respond(record::decode(&message).ok()?).await?))
+        })
+    }
+
+    fn reduce(&self, program: &[u8], rows: &[Row]) -> Option<Bytes> {
+        // After an error, the reader runs the program itself, and reports it.
+        run_pushed(self.evaluator, program, rows).ok()
+    }
+
+    fn blockers(&self, lock: &[u8], waiter: TransactionId, edges: Edges) -> Vec<TransactionId> {
+        let Ok(object) = lock.try_into().map(Oid::from_be_bytes) else { return Vec::new() };
+        self.state().locks.blockers(object, waiter, edges)
+    }
+}

@@ -1,0 +1,349 @@
+//! Locks rows, and finds out what became of them during the wait.
+
+use std::pin::pin;
+
+use bytes::Bytes;
+use futures_util::future::{Either, select};
+use quorate_range_txn::{self as txn, Error, Filter, Granted, Isolation, LockMode, Purpose};
+use quorate_sql_schema::{Conflict, Index, Locked, Locking, Row, RowLock, Table, Wait};
+use quorate_sql_types::{Result, Value};
+
+use super::edits::check_key;
+use super::scan::primary_key;
+use crate::SqlTransaction;
+use crate::errors::{self, Attempt};
+use crate::format::row::{Handle, Header, Projection};
+use crate::format::{keys, record};
+
+/// How often a statement follows a row or a key that other transactions keep changing.
+const ATTEMPTS_MAX: usize = 1000;
+/// Milliseconds after which a statement without a snapshot notes which row it waits for.
+const LOOK_AFTER_MS: u64 = 100;
+/// The rows in [`LockedRows`].
+const REMEMBERED_ROWS_MAX: usize = 32;
+/// The size of each.
+const REMEMBERED_BYTES_MAX: usize = 4 << 10;
+
+/// The last rows that SELECT has locked and that are unchanged. Updating one needs no request.
+#[derive(Default)]
+pub(crate) struct LockedRows(Vec<txn::Row>);
+
+impl LockedRows {
+    pub(crate) fn clear(&mut self) {
+        self.0.clear();
+    }
+
+    pub(super) fn take(&mut self, key: &[u8]) -> Option<txn::Row> {
+        self.0.extract_if(.., |row| row.key == key).next()
+    }
+
+    fn remember(&mut self, row: &txn::Row, locking: Locking) {
+        let precedes_update =
+            matches!(locking, Locking::Read(mode, _) if mode >= RowLock::NoKeyUpdate);
+        if precedes_update && row.value.len() <= REMEMBERED_BYTES_MAX {
+            if self.take(&row.key).is_none() && self.0.len() == REMEMBERED_ROWS_MAX {
+                self.0.remove(0);
+            }
+            self.0.push(row.clone());
+        }
+    }
+}
+
+/// A [`Locking`] in the terms of transactions.
+#[derive(Clone, Copy)]
+struct Terms {
+    mode: LockMode,
+    wait: txn::Wait,
+    purpose: Purpose,
+}
+
+impl Terms {
+    fn of(locking: Locking) -> Self {
+        let (mode, wait, purpose) = match locking {
+            Locking::Read(mode, wait) => (mode, wait, Purpose::Read),
+            Locking::Write(mode) => (mode.max(RowLock::NoKeyUpdate), Wait::Block, Purpose::Modify),
+        };
+        let mode = match mode {
+            RowLock::KeyShare => LockMode::KeyShare,
+            RowLock::Share => LockMode::Share,
+            RowLock::NoKeyUpdate => LockMode::NoKeyUpdate,
+            RowLock::Update => LockMode::Update,
+        };
+        let wait = match wait {
+            Wait::Block => txn::Wait::Block,
+            Wait::SkipLocked => txn::Wait::SkipLocked,
+            Wait::NoWait => txn::Wait::NoWait,
+        };
+        Self { mode, wait, purpose }
+    }
+}
+
+/// A row that is not locked yet.
+struct Sought {
+    /// Its place among the results.
+    place: usize,
+    handle: Handle,
+}
+
+fn with_handle(whole: &Projection, stored: &txn::Row) -> Result<Row> {
+    let mut row = Row::new();
+    let header = whole.read(&stored.value, &mut row)?;
+    let read_at = stored.version.unwrap_or_default();
+    row.push(Handle { header, read_at, key: stored.key.clone() }.to_value());
+    Ok(row)
+}
+
+pub(super) fn ascending(keys: impl Iterator<Item = Bytes>) -> Vec<Bytes> {
+    let mut keys = Vec::from_iter(keys);
+    keys.sort();
+    keys.dedup();
+    keys
+}
+
+pub(super) fn place_of(key: &Bytes, locked: &[Bytes]) -> usize {
+    locked.binary_search(key).expect("the key is among the locked ones")
+}
+
+impl SqlTransaction {
+    pub(super) async fn find_and_lock(
+        &mut self,
+        table: &Table,
+        key: &[Value],
+        locking: Locking,
+    ) -> Attempt<Option<Row>> {
+        let Some(key) = primary_key(table, key)? else { return Ok(None) };
+        let terms = Terms::of(locking);
+        let stored = match self.locked_rows.take(&key) {
+            Some(known) if self.inner.holds(&key, terms.mode) => Some(known),
+            _ if terms.wait == txn::Wait::Block => self.await_row(key, terms).await?,
+            _ if self.inner.get_latest(key.clone()).await?.is_none() => None,
+            _ => Box::pin(self.lock_key(table, &key, terms)).await?.and_then(|granted| granted.row),
+        };
+        let Some(stored) = stored else { return Ok(None) };
+        self.locked_rows.remember(&stored, locking);
+        Ok(Some(with_handle(&Projection::whole(table), &stored)?))
+    }
+
+    /// A row that replaces the awaited one is no match. After a short wait, we do not know which row
+    /// that was, and the statement counts as having begun after the wait.
+    async fn await_row(&mut self, key: Bytes, terms: Terms) -> Attempt<Option<txn::Row>> {
+        let (shared, filter) = (&self.shared, Filter::All);
+        let locking =
+            pin!(self.inner.find_and_lock(key.clone(), terms.mode, &filter, terms.purpose));
+        let looking = pin!(async {
+            shared.sleep(LOOK_AFTER_MS).await;
+            Box::pin(shared.node.transactions().get(key)).await.ok().flatten()
+        });
+        Ok(match select(locking, looking).await {
+            Either::Left((locked, _)) => locked?,
+            Either::Right((awaited, locking)) => match (awaited, locking.await?) {
+                (Some(old), Some(new))
+                    if old.version < new.version
+                        && Header::of(&old.value)?.id != Header::of(&new.value)?.id =>
+                {
+                    None
+                }
+                (_, locked) => locked,
+            },
+        })
+    }
+
+    pub(super) async fn lock_rows(
+        &mut self,
+        table: &Table,
+        handles: &[Value],
+        locking: Locking,
+    ) -> Attempt<Vec<Locked>> {
+        let mut results = vec![Locked::Gone; handles.len()];
+        let mut sought = Vec::with_capacity(handles.len());
+        for (place, handle) in handles.iter().enumerate() {
+            sought.push(Sought { place, handle: Handle::of_value(handle)? });
+        }
+        for _ in 0..ATTEMPTS_MAX {
+            let vanished = self.lock_in_place(table, sought, locking, &mut results).await?;
+            // Such a row was deleted, unless a forward names its new primary key.
+            let forwards =
+                Vec::from_iter(vanished.iter().map(|it| keys::forward(table, it.handle.header.id)));
+            sought = Vec::new();
+            for (mut row, forward) in
+                vanished.into_iter().zip(self.inner.get_many_latest(&forwards).await?)
+            {
+                if let Some(forward) = forward {
+                    row.handle.key = record::decode(&forward.value)?;
+                    sought.push(row);
+                }
+            }
+            if sought.is_empty() {
+                return Ok(results);
+            }
+        }
+        Err(txn::Conflict::Write(sought.swap_remove(0).handle.key).into())
+    }
+
+    /// Locks the rows that still have their keys, and returns the others.
+    async fn lock_in_place(
+        &mut self,
+        table: &Table,
+        sought: Vec<Sought>,
+        locking: Locking,
+        results: &mut [Locked],
+    ) -> Attempt<Vec<Sought>> {
+        let wanted = ascending(sought.iter().map(|row| row.handle.key.clone()));
+        let mut grants = self.lock_keys(table, &wanted, Terms::of(locking)).await?;
+        let (whole, mut vanished) = (Projection::whole(table), Vec::new());
+        for row in sought {
+            let Handle { header, read_at, key } = &row.handle;
+            let Some(granted) = &mut grants[place_of(key, &wanted)] else {
+                results[row.place] = Locked::Skipped;
+                continue;
+            };
+            match &granted.row {
+                Some(stored) if Header::of(&stored.value)?.id == header.id => {
+                    granted.is_new = false;
+                    self.locked_rows.remember(stored, locking);
+                    results[row.place] = match granted.is_from_statement {
+                        true => Locked::ChangedByStatement,
+                        false => Locked::Row {
+                            row: with_handle(&whole, stored)?,
+                            has_changed: stored.version > Some(*read_at),
+                        },
+                    };
+                }
+                // A deposed leader has returned a predecessor of the row.
+                Some(txn::Row { version: Some(version), .. }) if version <= read_at => {
+                    return Err(txn::Conflict::LockLost(key.clone()).into());
+                }
+                _ => {
+                    if granted.is_from_statement {
+                        results[row.place] = Locked::ChangedByStatement;
+                    }
+                    vanished.push(row);
+                }
+            }
+        }
+        let is_needless = |granted: &Option<Granted>| granted.as_ref().is_some_and(|it| it.is_new);
+        let needless = wanted.into_iter().zip(&grants).filter(|(_, granted)| is_needless(granted));
+        self.inner.unlock(needless.map(|(key, _)| key).collect());
+        Ok(vanished)
+    }
+
+    /// `None` stands for a skipped key.
+    async fn lock_keys(
+        &mut self,
+        table: &Table,
+        wanted: &[Bytes],
+        terms: Terms,
+    ) -> Attempt<Vec<Option<Granted>>> {
+        if terms.wait == txn::Wait::Block && terms.mode > LockMode::KeyShare {
+            let grants = self.inner.lock_all(wanted, terms.mode, terms.purpose).await?;
+            return Ok(grants.into_iter().map(Some).collect());
+        }
+        let mut grants = Vec::with_capacity(wanted.len());
+        for key in wanted {
+            grants.push(Box::pin(self.lock_key(table, key, terms)).await?);
+        }
+        Ok(grants)
+    }
+
+    async fn lock_key(
+        &mut self,
+        table: &Table,
+        key: &Bytes,
+        terms: Terms,
+    ) -> Attempt<Option<Granted>> {
+        let is_new = !self.inner.holds(key, terms.mode);
+        match self.inner.lock(key.clone(), terms.mode, terms.wait).await {
+            Ok(txn::Locked::Skipped) => Ok(None),
+            Ok(locked) => {
+                Ok(Some(Granted { row: locked.into_row(), is_from_statement: false, is_new }))
+            }
+            Err(Error::LockNotAvailable(_)) if terms.wait == txn::Wait::NoWait => {
+                Err(errors::not_available(&format!("row in relation \"{}\"", table.name)).into())
+            }
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    pub(super) async fn arbitrate(
+        &mut self,
+        table: &Table,
+        row: &[Value],
+        arbiters: &[usize],
+        mode: Option<RowLock>,
+    ) -> Attempt<Conflict> {
+        self.statement.handles_conflicts = true;
+        let mut candidates = Vec::with_capacity(arbiters.len());
+        for index in arbiters.iter().map(|place| &table.indexes[*place]) {
+            if keys::is_unique(index, keys::values(index, row)) {
+                let key = Bytes::from(keys::of_values(index, keys::values(index, row)));
+                check_key(index, &key)?;
+                candidates.push((index, key));
+            }
+        }
+        let wanted = ascending(candidates.iter().map(|(_, key)| key.clone()));
+        for _ in 0..ATTEMPTS_MAX {
+            let grants =
+                self.inner.lock_all(&wanted, LockMode::NoKeyUpdate, Purpose::Insert).await?;
+            let taken = candidates.iter().find_map(|(index, key)| {
+                let granted = &grants[place_of(key, &wanted)];
+                Some((*index, granted, granted.row.as_ref()?))
+            });
+            let Some((index, granted, stored)) = taken else { return Ok(Conflict::None) };
+            if self.inner.isolation() != Isolation::ReadCommitted
+                && stored.version > self.inner.current_snapshot()
+            {
+                return Err(txn::Conflict::Write(stored.key.clone()).into());
+            }
+
+            // Writers lock a row before its entries, so keeping an entry could cause a deadlock.
+            let keeps_row = index.is_primary() && mode.is_some();
+            let new = wanted.iter().zip(&grants).filter(|(_, it)| it.is_new).map(|(key, _)| key);
+            self.inner
+                .unlock(new.filter(|key| !keeps_row || **key != stored.key).cloned().collect());
+            let Some(mode) = mode else { return Ok(Conflict::Found) };
+            if granted.is_from_statement {
+                return Ok(Conflict::ChangedByStatement);
+            }
+            if keeps_row && mode <= RowLock::NoKeyUpdate {
+                return Ok(Conflict::Locked(with_handle(&Projection::whole(table), stored)?));
+            }
+            if let Some(conflict) = Box::pin(self.lock_owner(table, index, stored, mode)).await? {
+                return Ok(conflict);
+            }
+        }
+        Err(txn::Conflict::Write(wanted[0].clone()).into())
+    }
+
+    /// Locks the row of a unique entry. Returns `None` if the row has given up that key meanwhile.
+    async fn lock_owner(
+        &mut self,
+        table: &Table,
+        index: &Index,
+        entry: &txn::Row,
+        mode: RowLock,
+    ) -> Attempt<Option<Conflict>> {
+        let mut key = entry.key.clone();
+        if !index.is_primary() {
+            let mut values = Row::new();
+            let header = Projection::of_entries(table, index).read(&entry.value, &mut values)?;
+            key = keys::row(table, header.id, &values);
+        }
+        let (wanted, mode) = (vec![key], Terms::of(Locking::Write(mode)).mode);
+        let granted = self.inner.lock_all(&wanted, mode, Purpose::Read).await?.swap_remove(0);
+        if let Some(stored) = &granted.row {
+            let row = with_handle(&Projection::whole(table), stored)?;
+            if keys::of_values(index, keys::values(index, &row)) == entry.key {
+                let is_own = granted.is_from_statement;
+                return Ok(Some(if is_own {
+                    Conflict::ChangedByStatement
+                } else {
+                    Conflict::Locked(row)
+                }));
+            }
+        }
+        if granted.is_new {
+            self.inner.unlock(wanted);
+        }
+        Ok(None)
+    }
+}

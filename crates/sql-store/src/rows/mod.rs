@@ -1,0 +1,112 @@
+//! Rows and indexes on a transaction.
+
+mod edits;
+mod lock;
+mod reader;
+mod scan;
+mod write;
+
+use std::sync::Arc;
+
+pub(crate) use lock::LockedRows;
+use quorate_sql_schema::{
+    Conflict, Cursor, Locked, Locking, Pending, Row, RowChange, RowLock, Scan, Storage, Table,
+    TableLock,
+};
+use quorate_sql_types::{Oid, Result, SqlError, Value};
+pub(crate) use reader::run_pushed;
+
+use crate::{Position, SqlTransaction};
+
+/// Boxes the future of a method, and explains its fault.
+macro_rules! pending {
+    ($transaction:ident.$($call:tt)+) => {
+        Box::pin(async move { $transaction.$($call)+.await.map_err(|it| $transaction.explain(it)) })
+    };
+}
+
+impl Storage for SqlTransaction {
+    fn scan(&mut self, scan: Scan<'_>) -> Result<Cursor> {
+        let scan =
+            self.open_scan(&scan, scan.pushed.into()).map_err(|fault| self.explain(fault))?;
+        Ok(Cursor(Box::new(scan)))
+    }
+
+    fn next<'a>(&'a mut self, cursor: &'a mut Cursor) -> Pending<'a, Option<Vec<Row>>> {
+        let scan = cursor.0.downcast_mut().ok_or_else(|| SqlError::internal("a foreign cursor"));
+        pending!(self.next_rows(scan?))
+    }
+
+    fn get<'a>(
+        &'a mut self,
+        table: &'a Arc<Table>,
+        key: &'a [Value],
+        columns: &'a [usize],
+    ) -> Pending<'a, Option<Row>> {
+        pending!(self.get_row(table, key, columns))
+    }
+
+    fn lock_one<'a>(
+        &'a mut self,
+        table: &'a Arc<Table>,
+        key: &'a [Value],
+        locking: Locking,
+    ) -> Pending<'a, Option<Row>> {
+        pending!(self.find_and_lock(table, key, locking))
+    }
+
+    fn lock<'a>(
+        &'a mut self,
+        table: &'a Arc<Table>,
+        handles: &'a [Value],
+        locking: Locking,
+    ) -> Pending<'a, Vec<Locked>> {
+        pending!(self.lock_rows(table, handles, locking))
+    }
+
+    fn find_conflict<'a>(
+        &'a mut self,
+        table: &'a Arc<Table>,
+        row: &'a [Value],
+        arbiters: &'a [usize],
+        mode: Option<RowLock>,
+    ) -> Pending<'a, Conflict> {
+        pending!(self.arbitrate(table, row, arbiters, mode))
+    }
+
+    fn insert<'a>(&'a mut self, table: &'a Arc<Table>, rows: &'a [Row]) -> Pending<'a, ()> {
+        pending!(self.insert_rows(table, rows))
+    }
+
+    fn update<'a>(
+        &'a mut self,
+        table: &'a Arc<Table>,
+        changes: &'a [RowChange],
+    ) -> Pending<'a, ()> {
+        pending!(self.update_rows(table, changes))
+    }
+
+    fn delete<'a>(&'a mut self, table: &'a Arc<Table>, rows: &'a [Row]) -> Pending<'a, ()> {
+        pending!(self.delete_rows(table, rows))
+    }
+
+    fn next_values(&mut self, sequence: Oid, count: usize) -> Pending<'_, Vec<i64>> {
+        pending!(self.draw_values(sequence, count))
+    }
+
+    fn set_value(&mut self, sequence: Oid, value: i64, is_called: bool) -> Pending<'_, ()> {
+        pending!(self.set_position(sequence, Position { value, is_called }))
+    }
+
+    fn sequence_row(&mut self, sequence: Oid) -> Pending<'_, Row> {
+        Box::pin(async move {
+            let sequence = self.open_sequence(sequence, TableLock::AccessShare).await?;
+            let Position { value, is_called } = self.position(&sequence).await?;
+            Ok(vec![Value::Int(value), Value::Int(0), Value::Bool(is_called)])
+        })
+    }
+
+    fn round_trips(&self) -> u64 {
+        self.inner.round_trips() + self.side_trips
+    }
+}

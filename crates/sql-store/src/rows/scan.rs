@@ -1,0 +1,211 @@
+//! Reads rows, directly or through an index.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use quorate_range_txn::{self as txn, Batch, KEY_BYTES_MAX, ScanOptions, Snapshot};
+use quorate_sql_schema::{Direction, Object, Reads, Row, Scan, Statistics, Table};
+use quorate_sql_types::{Result, SqlError, SqlState, Value};
+
+use super::reader::{Reader, Recipe, Source, Work, decode_results};
+use crate::SqlTransaction;
+use crate::errors::Attempt;
+use crate::format::row::Projection;
+use crate::format::{keys, record};
+
+/// The first page of a scan that may stop early has at least this many rows.
+const FIRST_PAGE_ROWS_MIN: usize = 16;
+/// Each further page is this many times as large.
+const PAGE_GROWTH: usize = 4;
+/// The rows of unknown size that one batch fetches or locks for the entries of an index.
+const FETCHED_ROWS_MAX: usize = 256;
+/// Once a scan has met large rows, it fetches only about this much at once.
+const FETCHED_BYTES: usize = 4 << 20;
+/// The first fetch of a scan assumes rows of this size.
+const ASSUMED_ROW_BYTES: usize = 64 << 10;
+
+pub(super) struct OpenScan {
+    table: Arc<Table>,
+    cursor: txn::Cursor,
+    access: Access,
+    reader: Reader,
+    /// The reader's recipe, if ranges should follow it.
+    program: Option<Bytes>,
+    page_rows: usize,
+    page_rows_max: usize,
+    rows_left: usize,
+}
+
+enum Access {
+    Rows,
+    /// The index has all needed columns.
+    Entries,
+    /// The index leads to the rows.
+    Fetch(Fetch),
+}
+
+struct Fetch {
+    entries: Projection,
+    /// The rows of the current page of entries that are still to come.
+    keys: VecDeque<Bytes>,
+    row_bytes_max: Option<usize>,
+}
+
+/// `None` if no row can have this primary key.
+pub(super) fn primary_key(table: &Table, values: &[Value]) -> Result<Option<Bytes>> {
+    let index = table.primary_key().filter(|index| index.columns.len() == values.len());
+    let key =
+        keys::of_values(index.ok_or_else(|| SqlError::internal("an incomplete key"))?, values);
+    Ok((key.len() <= KEY_BYTES_MAX).then(|| key.into()))
+}
+
+impl SqlTransaction {
+    /// Counts the rows of a table that the transaction has locked, for the planner.
+    pub async fn analyze(&mut self, table: &Arc<Table>) -> Result<()> {
+        let rows = self.count(table).await.map_err(|fault| self.explain(fault))?;
+        let analyses = self.catalog().statistics(table.storage).map_or(0, |it| it.analyses) + 1;
+        self.growth.remove(&table.storage);
+        self.put(Object::Statistics(Statistics { storage: table.storage, rows, analyses }));
+        Ok(())
+    }
+
+    async fn count(&mut self, table: &Arc<Table>) -> Attempt<u64> {
+        let mut scan = self.open_scan(&Scan::all(table, &[]), Work::Count)?;
+        let mut count = 0;
+        while let Some(pages) = self.next_rows(&mut scan).await? {
+            count += pages.iter().flatten().filter_map(Value::as_int).sum::<i64>();
+        }
+        Ok(count.unsigned_abs())
+    }
+
+    pub(super) async fn get_row(
+        &mut self,
+        table: &Table,
+        key: &[Value],
+        columns: &[usize],
+    ) -> Attempt<Option<Row>> {
+        let Some(key) = primary_key(table, key)? else { return Ok(None) };
+        // A cursor has taken its snapshot ahead of the read.
+        let stored = match self.inner.current_snapshot() {
+            Some(_) => self.inner.get(key).await?,
+            None => self.inner.get_latest(key).await?,
+        };
+        let Some(stored) = stored else { return Ok(None) };
+        let mut row = Row::new();
+        Projection::of_rows(table, columns.iter().copied()).read(&stored.value, &mut row)?;
+        Ok(Some(row))
+    }
+
+    pub(super) fn open_scan(&mut self, scan: &Scan<'_>, work: Work) -> Attempt<OpenScan> {
+        let Scan { table, with_handles, .. } = *scan;
+        let index = scan.index.map(|place| &table.indexes[place]).or(table.primary_key());
+        let of_rows = || Projection::of_rows(table, scan.columns.iter().copied());
+        let (access, projection) = match index.filter(|index| !index.is_primary()) {
+            None => (Access::Rows, of_rows()),
+            Some(index) if scan.columns.iter().all(|column| table.covers(index, *column)) => {
+                (Access::Entries, Projection::of_entries(table, index))
+            }
+            Some(index) => {
+                let entries = Projection::of_entries(table, index);
+                (
+                    Access::Fetch(Fetch { entries, keys: VecDeque::new(), row_bytes_max: None }),
+                    of_rows(),
+                )
+            }
+        };
+
+        let is_point =
+            matches!((index, scan.spans), (Some(index), [span]) if keys::is_point(index, span));
+        let returns_all = matches!(work, Work::Project);
+        // The range can apply a limit only if every stored row counts.
+        let limit = scan.limit.filter(|_| returns_all);
+        let expected = scan.expected.or(scan.limit).filter(|_| limit.is_none() && !is_point);
+        let fetches = matches!(access, Access::Fetch(_));
+        let snapshot = match scan.reads {
+            _ if self.statement.is_ddl => Snapshot::Newest,
+            Reads::Only if !fetches && expected.is_none() => Snapshot::IfNeeded,
+            Reads::Only | Reads::Several => Snapshot::Statement,
+        };
+        let direction = match scan.direction {
+            Direction::Forward => txn::Direction::Forward,
+            Direction::Backward => txn::Direction::Backward,
+        };
+        let options = ScanOptions { direction, limit, ..ScanOptions::default() };
+        let cursor = self.inner.open(keys::spans(table, index, scan.spans)?, options, snapshot)?;
+
+        // Only this node can derive the key of a row from its entry.
+        let locks_entries = with_handles && matches!(access, Access::Entries);
+        let saves_traffic =
+            !is_point && limit.is_none() && (!returns_all || projection.is_narrow());
+        let recipe = Recipe { projection, work, with_handles };
+        Ok(OpenScan {
+            table: table.clone(),
+            cursor,
+            access,
+            program: (saves_traffic && !fetches && !locks_entries).then(|| record::encode(&recipe)),
+            reader: Reader::new(recipe, self.shared.evaluator),
+            page_rows: expected.map_or(usize::MAX, |rows| rows.max(FIRST_PAGE_ROWS_MIN)),
+            page_rows_max: if locks_entries { FETCHED_ROWS_MAX } else { usize::MAX },
+            rows_left: scan.limit.unwrap_or(usize::MAX),
+        })
+    }
+
+    pub(super) async fn next_rows(&mut self, scan: &mut OpenScan) -> Attempt<Option<Vec<Row>>> {
+        while scan.rows_left > 0
+            && let Some(mut rows) = self.step(scan).await?
+        {
+            rows.truncate(scan.rows_left);
+            scan.rows_left -= rows.len();
+            if !rows.is_empty() {
+                return Ok(Some(rows));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Makes one round trip, which may bring no result.
+    async fn step(&mut self, scan: &mut OpenScan) -> Attempt<Option<Vec<Row>>> {
+        if let Access::Fetch(fetch) = &mut scan.access
+            && !fetch.keys.is_empty()
+        {
+            let page = self.fetch(&scan.table, fetch).await?;
+            return Ok(Some(scan.reader.read(&page, Source::Rows, scan.rows_left)?));
+        }
+        let rows_max = scan.page_rows.min(scan.page_rows_max);
+        scan.page_rows = rows_max.saturating_mul(PAGE_GROWTH);
+        let page =
+            match self.inner.next_batch(&mut scan.cursor, rows_max, scan.program.as_ref()).await? {
+                None => return Ok(None),
+                Some(Batch::Reduced(output)) => return Ok(Some(decode_results(&output)?)),
+                Some(Batch::Rows(page)) => page,
+            };
+        let source = match &mut scan.access {
+            Access::Rows => Source::Rows,
+            Access::Entries => Source::Entries(&scan.table, self.inner.current_snapshot()),
+            Access::Fetch(fetch) => {
+                let mut row = Row::new();
+                for entry in &page {
+                    let header = fetch.entries.read(&entry.value, &mut row)?;
+                    fetch.keys.push_back(keys::row(&scan.table, header.id, &row));
+                }
+                return Ok(Some(Vec::new()));
+            }
+        };
+        Ok(Some(scan.reader.read(&page, source, scan.rows_left)?))
+    }
+
+    async fn fetch(&mut self, table: &Table, fetch: &mut Fetch) -> Attempt<Vec<txn::Row>> {
+        let fitting = FETCHED_BYTES / fetch.row_bytes_max.unwrap_or(ASSUMED_ROW_BYTES).max(1);
+        let count = fitting.clamp(1, FETCHED_ROWS_MAX).min(fetch.keys.len());
+        let wanted = Vec::from_iter(fetch.keys.drain(..count));
+        let rows = Vec::from_iter(self.inner.get_many(&wanted).await?.into_iter().flatten());
+        if rows.len() < count {
+            let message =
+                format!("an index of table \"{}\" has an entry without a row", table.name);
+            return Err(SqlError::new(SqlState::INDEX_CORRUPTED, message).into());
+        }
+        fetch.row_bytes_max = fetch.row_bytes_max.max(rows.iter().map(|row| row.value.len()).max());
+        Ok(rows)
+    }
+}

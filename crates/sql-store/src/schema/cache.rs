@@ -1,0 +1,74 @@
+//! Loads the committed catalog into the node's memory.
+
+use std::sync::Arc;
+
+use quorate_range_txn::{Isolation, Row, ScanOptions};
+use quorate_sql_schema::{Catalog, CatalogVersion, Object, ValidFrom};
+use quorate_sql_types::Result;
+
+use super::Head;
+use crate::errors::Attempt;
+use crate::format::{keys, record};
+use crate::store::Shared;
+
+impl Shared {
+    /// Afterwards, the cache has every change that committed before the call. If there is none, that
+    /// takes one request.
+    pub(crate) async fn refresh(&self) -> Attempt<Head> {
+        let head = Head::of(self.node.transactions().get(keys::head()).await?)?;
+        self.note_members(&head);
+        self.reach(head.version).await?;
+        Ok(head)
+    }
+
+    /// Loads this committed version or a later one, unless the cache has it.
+    pub(crate) async fn reach(&self, version: u64) -> Attempt {
+        let is_behind = || self.catalog().version().committed < version;
+        if is_behind() {
+            let _loading = self.loading.lock().await;
+            if is_behind() {
+                let catalog = Box::pin(self.load(&self.catalog())).await?;
+                self.node.set_range_bytes_max(catalog.settings().range_max_bytes);
+                self.state().catalog = Arc::new(catalog);
+            }
+        }
+        Ok(())
+    }
+
+    async fn load(&self, cached: &Catalog) -> Attempt<Catalog> {
+        let mut transaction = self.node.transactions().begin(Isolation::RepeatableRead);
+        let head = Head::of(transaction.get(keys::head()).await?)?;
+        let (mut catalog, rows) = match head.changed_since(cached.version().committed) {
+            Some(changed) => {
+                let mut catalog = cached.clone();
+                changed.iter().for_each(|id| catalog.remove(*id));
+                let changed = Vec::from_iter(changed.into_iter().map(keys::object));
+                (catalog, transaction.get_many(&changed).await?.into_iter().flatten().collect())
+            }
+            None => {
+                let rows = transaction.scan(keys::all_objects(), ScanOptions::default()).await?;
+                (Catalog::clone(&self.built_in), rows)
+            }
+        };
+        for row in &rows {
+            catalog.put(object(row)?);
+        }
+        catalog.set_version(CatalogVersion { committed: head.version, private: 0 });
+        Ok(catalog)
+    }
+}
+
+/// A transaction cannot write its own commit timestamp, so the reader fills it in.
+fn object(row: &Row) -> Result<Object> {
+    let mut object = record::decode(&row.value)?;
+    if let (Object::Table(table), Some(version)) = (&mut object, row.version) {
+        let table = Arc::make_mut(table);
+        let of_indexes = table.indexes.iter_mut().map(|index| &mut index.valid_from);
+        for valid_from in of_indexes.chain([&mut table.valid_from]) {
+            if *valid_from == ValidFrom::Commit {
+                *valid_from = ValidFrom::Timestamp(version.0);
+            }
+        }
+    }
+    Ok(object)
+}

@@ -1,0 +1,105 @@
+//! What DDL does to a transaction, and how its changes commit.
+
+use quorate_range_txn::{Conflict, LockMode, Purpose};
+use quorate_sql_schema::{Object, ObjectId, StorageId, TableLock, Wait};
+use quorate_sql_types::{Oid, Result};
+use serde::Serialize;
+
+use super::Head;
+use crate::SqlTransaction;
+use crate::errors::Attempt;
+use crate::format::{keys, record};
+use crate::locks::CATALOG;
+
+/// Something that only DDL locks. Queries never wait for it.
+#[derive(Clone, Copy, Debug, Serialize)]
+pub enum Claim<'a> {
+    /// The name of a database.
+    DatabaseName(&'a str),
+    /// The name of a role.
+    RoleName(&'a str),
+    /// The name of a schema within a database, or of a relation within a schema.
+    NameIn(Oid, &'a str),
+    /// The right to replace a descriptor.
+    Definition(Oid),
+    /// The right to drop an object. It conflicts with [`SqlTransaction::depend_on`].
+    Existence(Oid),
+}
+
+impl SqlTransaction {
+    /// Locks claims until the transaction ends, and brings the catalog up to date. Test what they
+    /// protect only afterwards.
+    pub async fn claim(&mut self, claims: &[Claim<'_>]) -> Result<()> {
+        self.lock_claims(claims, LockMode::Update).await.map_err(|fault| self.explain(fault))
+    }
+
+    /// Keeps other transactions from dropping these databases, schemas or roles, and brings the
+    /// catalog up to date. They may be gone by then.
+    pub async fn depend_on(&mut self, objects: &[Oid]) -> Result<()> {
+        let claims = Vec::from_iter(objects.iter().copied().map(Claim::Existence));
+        self.lock_claims(&claims, LockMode::Share).await.map_err(|fault| self.explain(fault))
+    }
+
+    async fn lock_claims(&mut self, claims: &[Claim<'_>], mode: LockMode) -> Attempt {
+        let mut wanted = Vec::from_iter(claims.iter().map(keys::claim));
+        wanted.retain(|key| !self.inner.holds(key, mode));
+        if wanted.is_empty() {
+            return Ok(());
+        }
+        wanted.sort();
+        wanted.dedup();
+        self.inner.lock_all(&wanted, mode, Purpose::Newest).await?;
+        self.confirm().await
+    }
+
+    /// Empty keys for a table, an index or a counter. If no object has them at the commit, or later
+    /// gives them up, their data is erased in the background.
+    pub async fn new_storage(&mut self) -> Result<StorageId> {
+        let storage = StorageId(self.new_oid().await?);
+        self.draft.created.insert(storage);
+        Ok(storage)
+    }
+
+    /// Adds or replaces an object. The caller must hold the locks and claims that make this valid.
+    pub fn put(&mut self, object: Object) {
+        self.draft.change(object.id(), Some(object), &self.shared);
+    }
+
+    /// Removes an object, under the same terms.
+    pub fn remove(&mut self, oid: Oid) {
+        self.draft.change(ObjectId::Oid(oid), None, &self.shared);
+    }
+
+    /// Prepares the commit of a transaction with DDL or strong locks.
+    pub(crate) async fn write_catalog(&mut self) -> Attempt {
+        if self.draft.change_count() == 0 {
+            if self.inner.has_steps() {
+                return self.lock_head(LockMode::Share).await.map(drop);
+            }
+            return self.confirm().await;
+        }
+        // While a member knows this lock, each of its statements checks the head first. So the
+        // change appears on all nodes at the same moment.
+        self.acquire(CATALOG, TableLock::Share, Wait::Block).await?;
+
+        let mut changes = self.draft.changes();
+        let abandoned = self.draft.abandoned(&changes);
+        self.new_counters.retain(|storage, _| !abandoned.contains(storage));
+        self.write_new_counters().await?;
+        for storage in abandoned {
+            changes.insert(ObjectId::Statistics(storage), None);
+            self.inner
+                .write_covered(keys::dropped(storage), Some(record::encode(&storage)))
+                .await?;
+        }
+        let mut head = self.lock_head(LockMode::Update).await?;
+        head.add_version(&mut self.inner, &changes).await?;
+        head.write(&mut self.inner).await
+    }
+
+    /// Other members free the locks of an expelled member, so its transaction must not commit.
+    async fn lock_head(&mut self, mode: LockMode) -> Attempt<Head> {
+        let head = Head::lock(&mut self.inner, mode).await?;
+        if head.has_member(self.epoch()) { Ok(head) } else { Err(Conflict::Banned.into()) }
+    }
+}

@@ -1,0 +1,110 @@
+//! The catalog of one transaction: the committed one, under its own changes.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use quorate_sql_schema::{Catalog, CatalogVersion, Object, ObjectId, Relation, StorageId};
+use quorate_sql_types::Oid;
+
+use crate::store::Shared;
+
+/// `None` removes the object.
+pub(crate) type Changes = BTreeMap<ObjectId, Option<Object>>;
+
+pub(crate) struct Draft {
+    pub(crate) committed: Arc<Catalog>,
+    pub(crate) catalog: Arc<Catalog>,
+    /// In order, so that a rollback cuts the list.
+    log: Vec<(ObjectId, Option<Object>)>,
+    /// Indexes that are incomplete in the transaction's snapshot.
+    hidden: BTreeSet<Oid>,
+    /// The storages that the transaction has drawn.
+    pub(crate) created: BTreeSet<StorageId>,
+}
+
+impl Draft {
+    pub(crate) fn new(committed: Arc<Catalog>) -> Self {
+        let (log, hidden, created) = Default::default();
+        Self { catalog: committed.clone(), committed, log, hidden, created }
+    }
+
+    pub(crate) fn change_count(&self) -> usize {
+        self.log.len()
+    }
+
+    pub(crate) fn changes(&self) -> Changes {
+        let mut changes = Changes::new();
+        changes.extend(self.log.iter().cloned());
+        changes
+    }
+
+    pub(crate) fn change(&mut self, id: ObjectId, mut object: Option<Object>, shared: &Shared) {
+        let catalog = Arc::make_mut(&mut self.catalog);
+        apply(catalog, id, object.clone());
+        catalog.set_version(CatalogVersion { private: shared.new_number(), ..catalog.version() });
+        // The descriptor derives from this transaction's catalog, but other snapshots may read all.
+        if let Some(Object::Table(table)) = &mut object
+            && !self.hidden.is_empty()
+        {
+            for index in &mut Arc::make_mut(table).indexes {
+                index.is_readable |= self.hidden.contains(&index.oid);
+            }
+        }
+        self.log.push((id, object));
+    }
+
+    /// Moves to a later committed catalog. The transaction's locks keep its changes valid.
+    pub(crate) fn rebase(&mut self, committed: Arc<Catalog>, shared: &Shared) {
+        if committed.version() != self.committed.version() {
+            self.committed = committed;
+            self.rebuild(shared);
+        }
+    }
+
+    pub(crate) fn truncate(&mut self, change_count: usize, shared: &Shared) {
+        if change_count < self.log.len() {
+            self.log.truncate(change_count);
+            self.rebuild(shared);
+        }
+    }
+
+    pub(crate) fn hide(&mut self, index: Oid, shared: &Shared) {
+        self.hidden.insert(index);
+        self.rebuild(shared);
+    }
+
+    fn rebuild(&mut self, shared: &Shared) {
+        self.catalog = self.committed.clone();
+        if self.log.is_empty() && self.hidden.is_empty() {
+            return;
+        }
+        let changes = self.changes();
+        let catalog = Arc::make_mut(&mut self.catalog);
+        changes.into_iter().for_each(|(id, object)| apply(catalog, id, object));
+        for index in &self.hidden {
+            if let Some(Relation::Index(mut table, place)) = catalog.relation(*index).cloned() {
+                Arc::make_mut(&mut table).indexes[place].is_readable = false;
+                catalog.put(Object::Table(table));
+            }
+        }
+        catalog.set_version(CatalogVersion { private: shared.new_number(), ..catalog.version() });
+    }
+
+    /// The storages that no object uses after these changes.
+    pub(crate) fn abandoned(&self, changes: &Changes) -> BTreeSet<StorageId> {
+        let mut storages = self.created.clone();
+        let before = changes.keys().filter_map(|id| self.committed.object(*id));
+        storages.extend(before.flat_map(|object| object.storages()));
+        for kept in changes.values().flatten().flat_map(Object::storages) {
+            storages.remove(&kept);
+        }
+        storages
+    }
+}
+
+fn apply(catalog: &mut Catalog, id: ObjectId, object: Option<Object>) {
+    match object {
+        Some(object) => catalog.put(object),
+        None => catalog.remove(id),
+    }
+}

@@ -1,0 +1,138 @@
+//! Decides which nodes may trust their cached catalog.
+//!
+//! DDL takes its locks on every member. If a member does not answer, DDL expels it, and bans its pass
+//! in all ranges. So each node either knows the lock, or can neither read nor commit. A wrong
+//! suspicion costs that node its open transactions, and it joins again.
+
+use std::sync::Arc;
+
+use quorate_range_txn::{Epoch, LockMode};
+use quorate_sql_schema::Catalog;
+use quorate_sql_types::{Result, SqlError, SqlState};
+
+use super::{Head, Member};
+use crate::errors::Attempt;
+use crate::message::{Answer, MemberQuestion, Question};
+use crate::sequences::create_oid_counter;
+use crate::store::Shared;
+
+/// Milliseconds that a statement waits for its node to join.
+const JOIN_TIMEOUT_MS: u64 = 5000;
+/// Milliseconds without an answer after which a member is expelled.
+const SILENCE_MS: u64 = 1000;
+/// Milliseconds between two attempts.
+const RETRY_MS: u64 = 20;
+/// Milliseconds between two looks at the node's own membership.
+const WATCH_MS: u64 = 100;
+
+impl Shared {
+    pub(crate) async fn stay_member(self: Arc<Self>) {
+        loop {
+            if self.state().serving.is_none() {
+                let failure = self.join().await.err().map(|fault| fault.explain(&self.built_in));
+                self.state().join_failure = failure;
+            }
+            self.sleep(WATCH_MS).await;
+        }
+    }
+
+    /// The epoch for a new transaction. Waits while the node joins.
+    pub(crate) async fn serving(&self) -> Result<Epoch> {
+        for _ in 0..JOIN_TIMEOUT_MS / RETRY_MS {
+            if let Some(epoch) = self.state().serving {
+                return Ok(epoch);
+            }
+            self.sleep(RETRY_MS).await;
+        }
+        let mut error =
+            SqlError::new(SqlState::CANNOT_CONNECT_NOW, "this node has not loaded the catalog yet");
+        error.detail =
+            self.state().join_failure.as_ref().map(|it| format!("Reason: {}.", it.message));
+        Err(error)
+    }
+
+    /// The node has learned that this epoch has ended.
+    pub(crate) fn lose(&self, epoch: Epoch) {
+        self.state().serving.take_if(|serving| *serving == epoch);
+    }
+
+    pub(super) fn note_members(&self, head: &Head) {
+        let mut state = self.state();
+        state.members.clone_from(&head.members);
+        state.serving.take_if(|epoch| *epoch <= head.last_epoch && !head.has_member(*epoch));
+    }
+
+    async fn join(&self) -> Attempt {
+        let mut transaction = self.side_transaction();
+        let mut head = Head::lock(&mut transaction, LockMode::Update).await?;
+        if head.version == 0 {
+            let first = Catalog::first_objects().map(|object| (object.id(), Some(object)));
+            head.add_version(&mut transaction, &first.into()).await?;
+            create_oid_counter(&mut transaction).await?;
+        }
+        let own = head.admit(self.node.process());
+        head.commit(transaction).await?;
+        self.state().joined = own.epoch;
+
+        // DDL lists its request before it reads the head. So it has either seen this member, or the
+        // list has its request. The DDL of an expelled member cannot commit.
+        for member in head.members.into_iter().filter(|member| *member != own) {
+            for listed in self.requests_of(member).await? {
+                self.state().locks.impose(listed.request);
+            }
+        }
+        if self.refresh().await?.has_member(own.epoch) {
+            self.state().serving = Some(own.epoch);
+        }
+        Ok(())
+    }
+
+    /// Asks until the member answers. Returns `None` once it is no member.
+    pub(crate) async fn ask_member(
+        &self,
+        member: Member,
+        question: MemberQuestion,
+    ) -> Attempt<Option<Answer>> {
+        let question = Question::Member(member, question);
+        let deadline_ms = self.now_ms() + SILENCE_MS;
+        loop {
+            let seems_gone = match self.ask(member.process.node, &question).await {
+                Some(Answer::Replaced) => true,
+                Some(answer) => return Ok(Some(answer)),
+                None => self.now_ms() >= deadline_ms,
+            };
+            if seems_gone && Box::pin(self.expel(member)).await? {
+                return Ok(None);
+            }
+            self.sleep(RETRY_MS).await;
+        }
+    }
+
+    /// Returns false if the member stays.
+    async fn expel(&self, member: Member) -> Attempt<bool> {
+        let mut transaction = self.side_transaction();
+        let mut head = Head::lock(&mut transaction, LockMode::Update).await?;
+        if head.has_member(member.epoch) {
+            // It may have been this node that was cut off, until just now.
+            if self.node.peer(member.process.node) == Some(member.process) {
+                return Ok(false);
+            }
+            head.expel(member);
+            head.commit(transaction).await?;
+        }
+        Ok(true)
+    }
+
+    /// Returns the current members. Afterwards, no earlier member can read or commit.
+    pub(crate) async fn ban_departed(&self) -> Attempt<Vec<Member>> {
+        let Head { members, departed, .. } = self.refresh().await?;
+        if !departed.is_empty() {
+            self.node.transactions().ban(&departed).await?;
+            let mut transaction = self.side_transaction();
+            let mut head = Head::lock(&mut transaction, LockMode::Update).await?;
+            head.departed.retain(|pass| !departed.contains(pass));
+            head.commit(transaction).await?;
+        }
+        Ok(members)
+    }
+}

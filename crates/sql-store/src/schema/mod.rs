@@ -1,0 +1,11 @@
+//! The catalog as transactional data, and what keeps the nodes' copies of it current.
+
+mod cache;
+mod changes;
+mod draft;
+mod head;
+mod membership;
+
+pub use changes::Claim;
+pub(crate) use draft::{Changes, Draft};
+pub(crate) use head::{Head, Member};

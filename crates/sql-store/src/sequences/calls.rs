@@ -1,0 +1,168 @@
+//! What a transaction does with counters.
+
+use std::sync::Arc;
+
+use quorate_range_txn::Transaction;
+use quorate_sql_schema::{Relation, RelationUse, Sequence, StorageId, TableLock, Wait, oids};
+use quorate_sql_types::{Oid, Result, SqlError, SqlState};
+
+use super::position::Series;
+use super::{Position, counter};
+use crate::SqlTransaction;
+use crate::errors::{Attempt, Fault};
+
+/// The counter of OIDs and storages.
+pub(super) const OID_COUNTER: StorageId = StorageId(0);
+/// Many clients read an OID as a signed number.
+const OIDS: Series =
+    Series { increment: 1, min: oids::FIRST_FREE as i64, max: i32::MAX as i64, cycles: false };
+/// The OIDs that a transaction draws at once.
+const OID_BATCH: usize = 16;
+/// The values in one request, and in a node's cache of one sequence.
+const DRAWN_MAX: u16 = 4096;
+
+pub(crate) async fn create_oid_counter(transaction: &mut Transaction) -> Attempt {
+    counter::write(transaction, OID_COUNTER, Position { value: OIDS.min, is_called: false }).await
+}
+
+impl SqlTransaction {
+    /// An OID that no object has had.
+    pub async fn new_oid(&mut self) -> Result<Oid> {
+        if self.spare_oids.is_empty() {
+            let drawn =
+                self.draw(OID_COUNTER, OIDS, OID_BATCH).await.map_err(|it| self.explain(it))?;
+            self.spare_oids = drawn.into_iter().rev().map(|oid| oid as Oid).collect();
+        }
+        let exhausted = || SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "all OIDs are used");
+        self.spare_oids.pop().ok_or_else(exhausted)
+    }
+
+    /// The storage for a new or altered sequence. A rollback returns to the former counter.
+    pub async fn new_counter(&mut self, position: Position) -> Result<StorageId> {
+        let storage = self.new_storage().await?;
+        self.new_counters.insert(storage, position);
+        Ok(storage)
+    }
+
+    /// The state of a sequence that the transaction has locked.
+    pub async fn position(&mut self, sequence: &Sequence) -> Result<Position> {
+        self.advance(sequence.storage, Series::of(sequence), 0).await.map_err(|it| self.explain(it))
+    }
+
+    pub(crate) async fn write_new_counters(&mut self) -> Attempt {
+        for (storage, position) in &self.new_counters {
+            counter::write(&mut self.inner, *storage, *position).await?;
+        }
+        Ok(())
+    }
+
+    pub(crate) async fn open_sequence(
+        &mut self,
+        oid: Oid,
+        mode: TableLock,
+    ) -> Result<Arc<Sequence>> {
+        self.lock_object(oid, mode, Wait::Block).await?;
+        match self.catalog().relation(oid) {
+            Some(Relation::Sequence(sequence)) => Ok(sequence.clone()),
+            Some(other) => Err(SqlError::new(
+                SqlState::WRONG_OBJECT_TYPE,
+                format!("cannot open relation \"{}\"", other.name()),
+            )
+            .with_detail("It is not a sequence.")),
+            None => Err(SqlError::new(
+                SqlState::UNDEFINED_TABLE,
+                format!("could not open relation with OID {oid}"),
+            )),
+        }
+    }
+
+    async fn open_for(&mut self, oid: Oid, function: &str) -> Result<Arc<Sequence>> {
+        let used = RelationUse { oid, mode: TableLock::RowExclusive, view_owner: None };
+        let sequence = self.open_sequence(oid, used.mode).await?;
+        self.catalog().check_rights(self.user(), &[used])?;
+        if self.is_read_only {
+            let message = format!("cannot execute {function}() in a read-only transaction");
+            return Err(SqlError::new(SqlState::READ_ONLY_SQL_TRANSACTION, message));
+        }
+        Ok(sequence)
+    }
+
+    pub(crate) async fn draw_values(&mut self, oid: Oid, count: usize) -> Attempt<Vec<i64>> {
+        let sequence = self.open_for(oid, "nextval").await?;
+        let mut values = Vec::new();
+        if let Some(cached) = self.shared.state().counters.cached.get_mut(&sequence.storage) {
+            values.extend(std::iter::from_fn(|| cached.pop()).take(count));
+        }
+        if values.len() < count {
+            let is_shared = !self.new_counters.contains_key(&sequence.storage);
+            let cache = if is_shared { sequence.cache.clamp(1, DRAWN_MAX.into()) } else { 1 };
+            let wanted = (count - values.len()).next_multiple_of(cache as usize);
+            values.extend(self.draw(sequence.storage, Series::of(&sequence), wanted).await?);
+        }
+        if values.len() > count {
+            let spare = values.drain(count..).rev().collect();
+            self.shared.state().counters.cached.insert(sequence.storage, spare);
+        }
+        if values.len() < count { Err(exhausted(&sequence).into()) } else { Ok(values) }
+    }
+
+    pub(crate) async fn set_position(&mut self, oid: Oid, position: Position) -> Attempt {
+        let sequence = self.open_for(oid, "setval").await?;
+        let Sequence { name, min, max, storage, .. } = &*sequence;
+        if !(min..=max).contains(&&position.value) {
+            let message = format!(
+                "setval: value {} is out of bounds for sequence \"{name}\" ({min}..{max})",
+                position.value
+            );
+            return Err(SqlError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, message).into());
+        }
+        if let Some(own) = self.new_counters.get_mut(storage) {
+            *own = position;
+            return Ok(());
+        }
+        self.side_trips += 1;
+        let mut transaction = self.shared.side_transaction();
+        transaction.set_epoch(self.epoch());
+        counter::write(&mut transaction, *storage, position).await?;
+        transaction.commit().await.map_err(Fault::of_side_commit)?;
+        self.shared.state().counters.cached.remove(storage);
+        Ok(())
+    }
+
+    /// Returns fewer values at the end of the series.
+    async fn draw(
+        &mut self,
+        storage: StorageId,
+        series: Series,
+        count: usize,
+    ) -> Attempt<Vec<i64>> {
+        let mut values = Vec::new();
+        for done in (0..count).step_by(DRAWN_MAX.into()) {
+            let part = (count - done).min(DRAWN_MAX.into());
+            values
+                .extend(series.after(self.advance(storage, series, part as u16).await?).take(part));
+        }
+        Ok(values)
+    }
+
+    /// Returns the position before the values.
+    async fn advance(
+        &mut self,
+        storage: StorageId,
+        series: Series,
+        count: u16,
+    ) -> Attempt<Position> {
+        if let Some(own) = self.new_counters.get_mut(&storage) {
+            return Ok(std::mem::replace(own, series.advance(*own, count.into())));
+        }
+        self.side_trips += 1;
+        self.shared.draw(self.epoch(), storage, series, count).await
+    }
+}
+
+fn exhausted(sequence: &Sequence) -> SqlError {
+    let Sequence { name, min, max, increment, .. } = sequence;
+    let (bound, value) = if *increment > 0 { ("maximum", max) } else { ("minimum", min) };
+    let message = format!("nextval: reached {bound} value of sequence \"{name}\" ({value})");
+    SqlError::new(SqlState::SEQUENCE_GENERATOR_LIMIT_EXCEEDED, message)
+}

@@ -1,0 +1,154 @@
+//! Hands out the values of a counter in order, to all nodes, mostly without a write.
+//!
+//! One node reserves a block of values by writing its end into the counter's row. A caller first
+//! reads the row, and then asks that node, which answers only from a block that is at least as new.
+//! If it does not answer, the caller reserves the next block itself. That leaves a gap, but values
+//! never repeat or fall.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use futures_util::lock::Mutex;
+use quorate_range_placement::{Process, Timestamp};
+use quorate_range_txn::{Conflict, Epoch, LockMode, Row, Transaction};
+use quorate_sql_schema::StorageId;
+use quorate_sql_types::{Result, SqlError};
+use serde::{Deserialize, Serialize};
+
+use super::Position;
+use super::position::Series;
+use crate::errors::{Attempt, Fault};
+use crate::format::{keys, record};
+use crate::message::{Answer, Question};
+use crate::store::Shared;
+
+/// The values that a node's first block has beyond the request, as in PostgreSQL.
+const AHEAD_MIN: usize = 32;
+/// That number doubles with each block up to this, which bounds the gap after a failure.
+const AHEAD_MAX: usize = 1024;
+/// How often a caller follows a counter to another node.
+const ATTEMPTS_MAX: usize = 16;
+
+#[derive(Debug, Serialize, Deserialize)]
+struct Counter {
+    /// No value after it has been handed out.
+    limit: Position,
+    /// The process that has reserved the values before the limit.
+    owner: Option<Process>,
+}
+
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct Draw {
+    storage: StorageId,
+    series: Series,
+    count: u16,
+    /// The version of the row that the caller has read.
+    seen: Timestamp,
+}
+
+/// What a node remembers about counters. Forgetting any of it only leaves a gap.
+#[derive(Default)]
+pub(crate) struct Counters {
+    blocks: BTreeMap<StorageId, Arc<Mutex<Option<Block>>>>,
+    /// The values that CACHE has fetched ahead, last first.
+    pub(super) cached: BTreeMap<StorageId, Vec<i64>>,
+}
+
+#[derive(Clone, Copy)]
+struct Block {
+    /// The commit that reserved it.
+    version: Timestamp,
+    position: Position,
+    left: usize,
+    ahead: usize,
+}
+
+impl Counters {
+    pub(crate) fn retain(&mut self, is_used: impl Fn(StorageId) -> bool) {
+        self.blocks.retain(|storage, _| *storage == super::calls::OID_COUNTER || is_used(*storage));
+        self.cached.retain(|storage, _| is_used(*storage));
+    }
+}
+
+/// Sets a counter, which voids its block.
+pub(super) async fn write(
+    transaction: &mut Transaction,
+    storage: StorageId,
+    limit: Position,
+) -> Attempt {
+    let row = record::encode(&Counter { limit, owner: None });
+    Ok(transaction.put_blind(keys::counter(storage), row).await?)
+}
+
+fn decode(row: Option<Row>) -> Result<(Counter, Timestamp)> {
+    let row = row.ok_or_else(|| SqlError::corrupt("counter"))?;
+    Ok((record::decode(&row.value)?, row.version.unwrap_or_default()))
+}
+
+impl Shared {
+    /// Takes `count` values, and returns the position before them. A count of zero writes nothing.
+    pub(super) async fn draw(
+        &self,
+        epoch: Epoch,
+        storage: StorageId,
+        series: Series,
+        count: u16,
+    ) -> Attempt<Position> {
+        let mut reader = self.side_transaction();
+        reader.set_epoch(epoch);
+        for _ in 0..ATTEMPTS_MAX {
+            let (counter, seen) = decode(reader.get(keys::counter(storage)).await?)?;
+            let draw = Draw { storage, series, count, seen };
+            let answer = match counter.owner.filter(|owner| *owner != self.node.process()) {
+                Some(owner) => self.ask(owner.node, &Question::Draw(draw)).await,
+                None => None,
+            };
+            let drawn = match answer {
+                Some(Answer::Drawn(drawn)) => drawn,
+                _ => self.serve_draw(&draw).await?,
+            };
+            if let Some(position) = drawn {
+                return Ok(position);
+            }
+        }
+        Err(Conflict::Write(keys::counter(storage)).into())
+    }
+
+    /// Returns `None` if another node has reserved a block since the caller's read.
+    pub(crate) async fn serve_draw(&self, draw: &Draw) -> Attempt<Option<Position>> {
+        let slot = self.state().counters.blocks.entry(draw.storage).or_default().clone();
+        let mut slot = slot.lock().await;
+        let count = usize::from(draw.count);
+        if !slot.is_some_and(|block| block.version >= draw.seen && block.left >= count) {
+            if count == 0 {
+                let row = self.node.transactions().get(keys::counter(draw.storage)).await?;
+                return Ok(Some(decode(row)?.0.limit));
+            }
+            *slot = Box::pin(self.reserve(draw, *slot)).await?;
+        }
+        Ok(slot.as_mut().map(|block| {
+            block.left -= count;
+            let after = draw.series.advance(block.position, count);
+            std::mem::replace(&mut block.position, after)
+        }))
+    }
+
+    async fn reserve(&self, draw: &Draw, last: Option<Block>) -> Attempt<Option<Block>> {
+        let (key, own) = (keys::counter(draw.storage), self.node.process());
+        let mut transaction = self.side_transaction();
+        let (counter, version) =
+            decode(transaction.lock_for_write(key.clone(), LockMode::Update).await?)?;
+        let (position, ahead) = match last {
+            Some(last) if last.version == version => (last.position, AHEAD_MAX.min(2 * last.ahead)),
+            _ if version > draw.seen && counter.owner.is_some_and(|it| it != own) => {
+                return Ok(None);
+            }
+            _ => (counter.limit, AHEAD_MIN),
+        };
+        let left = usize::from(draw.count) + ahead;
+        let counter = Counter { limit: draw.series.advance(position, left), owner: Some(own) };
+        transaction.put(key, record::encode(&counter)).await?;
+        let version = transaction.commit().await.map_err(Fault::of_side_commit)?;
+        Ok(version.map(|version| Block { version, position, left, ahead }))
+    }
+}

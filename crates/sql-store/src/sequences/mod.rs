@@ -1,0 +1,9 @@
+//! Sequences and OIDs, which come from counters outside transactions.
+
+mod calls;
+mod counter;
+mod position;
+
+pub(crate) use calls::create_oid_counter;
+pub(crate) use counter::{Counters, Draw};
+pub use position::Position;

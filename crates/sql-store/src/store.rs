@@ -1,0 +1,161 @@
+//! The entry point, and the state that a node's sessions share.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard};
+
+use quorate_range_cluster::Node;
+use quorate_range_txn::{Epoch, Isolation, Task, Transaction};
+use quorate_sql_schema::{Catalog, Evaluator, StorageId, TableLock, VirtualTable, Wait, oids};
+use quorate_sql_types::{Oid, Result, SqlError, SqlState};
+
+use crate::SqlTransaction;
+use crate::locks::{HeldLocks, Listed, LockTable, RequestId};
+use crate::schema::Member;
+use crate::sequences::Counters;
+use crate::upkeep::Growth;
+
+/// The SQL data of a cluster, as one node sees it. Cheap to clone.
+#[derive(Clone)]
+pub struct Store {
+    pub(crate) shared: Arc<Shared>,
+}
+
+/// A session's use of a database. DROP DATABASE fails while it lives.
+pub struct Connection {
+    database: Oid,
+    _locks: HeldLocks,
+}
+
+impl Connection {
+    /// The database.
+    pub fn database(&self) -> Oid {
+        self.database
+    }
+}
+
+impl Store {
+    /// Spawns the tasks that load the catalog, or create it in a new cluster. They end with the node.
+    ///
+    /// # Panics
+    /// If the node already has a store.
+    pub fn start(node: Node, tables: Vec<VirtualTable>, evaluator: Evaluator) -> Self {
+        let built_in = Arc::new(Catalog::built_in(tables));
+        let state = Mutex::new(State { catalog: built_in.clone(), ..State::default() });
+        let (loading, last_number) = Default::default();
+        let shared = Arc::new(Shared { node, evaluator, built_in, loading, last_number, state });
+        shared.node.transactions().extend(Arc::<Shared>::downgrade(&shared));
+        let tasks: [Task<()>; 4] = [
+            Box::pin(shared.clone().stay_member()),
+            Box::pin(shared.clone().watch_locks()),
+            Box::pin(shared.clone().keep_current()),
+            Box::pin(shared.clone().erase_dropped_data()),
+        ];
+        tasks.into_iter().for_each(|task| shared.node.runtime().spawn(task));
+        Self { shared }
+    }
+
+    /// The node below it.
+    pub fn node(&self) -> &Node {
+        &self.shared.node
+    }
+
+    /// The cached catalog. It may be outdated, and is empty just after the start.
+    pub fn catalog(&self) -> Arc<Catalog> {
+        self.shared.catalog()
+    }
+
+    /// A catalog with every change that has committed before this call.
+    ///
+    /// # Errors
+    /// 57P03 or 58000 if the catalog's range does not answer.
+    pub async fn confirmed_catalog(&self) -> Result<Arc<Catalog>> {
+        let mut transaction = self.begin(Isolation::ReadCommitted, oids::FIRST_ROLE);
+        transaction.confirm_catalog().await?;
+        Ok(transaction.catalog().clone())
+    }
+
+    /// Opens a database for a session. Waits for a DROP DATABASE in progress.
+    ///
+    /// # Errors
+    /// 3D000, and those of [`confirmed_catalog`](Self::confirmed_catalog).
+    pub async fn connect(&self, name: &str) -> Result<Connection> {
+        let mut transaction = self.begin(Isolation::ReadCommitted, oids::FIRST_ROLE);
+        transaction.confirm_catalog().await?;
+        if let Some(database) = transaction.catalog().database_named(name).map(|it| it.oid) {
+            transaction.lock_object(database, TableLock::AccessShare, Wait::Block).await?;
+            if transaction.catalog().database(database).is_some() {
+                return Ok(Connection { database, _locks: transaction.locks });
+            }
+        }
+        let message = format!("database \"{name}\" does not exist");
+        Err(SqlError::new(SqlState::INVALID_CATALOG_NAME, message))
+    }
+
+    /// Begins a transaction with the rights of a role. That sends no message.
+    pub fn begin(&self, isolation: Isolation, user: Oid) -> SqlTransaction {
+        SqlTransaction::new(self.shared.clone(), isolation, user)
+    }
+
+    /// The value of `quorate.range_max_bytes` on this node.
+    pub fn range_max_bytes(&self) -> u64 {
+        self.shared.node.range_bytes_max()
+    }
+}
+
+pub(crate) struct Shared {
+    pub(crate) node: Node,
+    pub(crate) evaluator: Evaluator,
+    pub(crate) built_in: Arc<Catalog>,
+    /// One task at a time loads the catalog.
+    pub(crate) loading: futures_util::lock::Mutex<()>,
+    last_number: AtomicU64,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+pub(crate) struct State {
+    pub(crate) catalog: Arc<Catalog>,
+    /// The epoch of new transactions. `None` while the node joins.
+    pub(crate) serving: Option<Epoch>,
+    /// The last epoch that the node has received.
+    pub(crate) joined: Epoch,
+    /// Why the last attempt to join has failed.
+    pub(crate) join_failure: Option<SqlError>,
+    /// The members at the last look.
+    pub(crate) members: Vec<Member>,
+    pub(crate) locks: LockTable,
+    /// The strong locks that this node's transactions hold or await.
+    pub(crate) own_requests: BTreeMap<RequestId, Listed>,
+    pub(crate) counters: Counters,
+    /// Commits of this node that the statistics do not reflect yet.
+    pub(crate) growth: BTreeMap<StorageId, Growth>,
+}
+
+impl Shared {
+    pub(crate) fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().expect("no task panics while it changes the state")
+    }
+
+    pub(crate) fn catalog(&self) -> Arc<Catalog> {
+        self.state().catalog.clone()
+    }
+
+    /// Above zero, and unique within this process.
+    pub(crate) fn new_number(&self) -> u64 {
+        self.last_number.fetch_add(1, Ordering::Relaxed) + 1
+    }
+
+    /// A transaction of the store's own, which no ban affects.
+    pub(crate) fn side_transaction(&self) -> Transaction {
+        self.node.transactions().begin(Isolation::ReadCommitted)
+    }
+
+    pub(crate) fn now_ms(&self) -> u64 {
+        self.node.runtime().now_ms()
+    }
+
+    pub(crate) fn sleep(&self, ms: u64) -> Task<()> {
+        self.node.runtime().sleep(ms)
+    }
+}

@@ -1,0 +1,393 @@
+//! A transaction with its statements, savepoints and commit.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+
+use quorate_range_placement::Timestamp;
+use quorate_range_txn::{self as txn, Conflict, Epoch, Isolation};
+use quorate_sql_schema::{
+    Catalog, CatalogVersion, Relation, RelationUse, StorageId, ValidFrom, Wait,
+};
+use quorate_sql_types::{Oid, Result, SqlError, SqlState};
+
+use crate::Position;
+use crate::errors::{self, Attempt, Fault};
+use crate::locks::{CATALOG, HeldLocks};
+use crate::rows::LockedRows;
+use crate::schema::Draft;
+use crate::store::{Shared, State};
+
+/// A running transaction. Dropping it rolls it back.
+///
+/// After a call has failed, or its future was dropped, drop the transaction or roll it back to a
+/// savepoint. Any call that needs a range can fail with 40001 or 58000.
+pub struct SqlTransaction {
+    pub(crate) shared: Arc<Shared>,
+    pub(crate) inner: txn::Transaction,
+    pub(crate) locks: HeldLocks,
+    pub(crate) draft: Draft,
+    pub(crate) statement: StatementState,
+    pub(crate) locked_rows: LockedRows,
+    /// Inserted minus deleted rows.
+    pub(crate) growth: BTreeMap<StorageId, i64>,
+    /// Counters that no other transaction can see yet. A rollback does not turn them back.
+    pub(crate) new_counters: BTreeMap<StorageId, Position>,
+    /// Descending.
+    pub(crate) spare_oids: Vec<Oid>,
+    /// Round trips for counters.
+    pub(crate) side_trips: u64,
+    pub(crate) is_read_only: bool,
+    user: Oid,
+    has_queried: bool,
+    /// The last call of `begin_statement` has brought the catalog up to date.
+    is_planning_again: bool,
+}
+
+/// How much of its transaction a statement is.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Extent {
+    /// Other statements may follow.
+    #[default]
+    Part,
+    /// The commit follows at once, and may report its duplicate keys.
+    WholeTransaction,
+}
+
+/// The result of [`SqlTransaction::begin_statement`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[must_use]
+pub enum Begun {
+    /// The plan may run.
+    Ready,
+    /// The catalog has changed. Plan with the new one, and begin again.
+    PlanAgain,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct StatementState {
+    pub(crate) extent: Extent,
+    /// DDL reads the newest rows at every isolation level, and writes in bulk.
+    pub(crate) is_ddl: bool,
+    /// ON CONFLICT needs each key checked at once.
+    pub(crate) handles_conflicts: bool,
+    pub(crate) has_unchecked_keys: bool,
+    pub(crate) inserted_rows: usize,
+}
+
+/// A statement that pauses while its transaction runs others.
+#[derive(Debug)]
+pub struct Suspended {
+    inner: txn::Statement,
+    state: StatementState,
+}
+
+/// A state that its transaction can return to, more than once. Dropping it releases it.
+#[derive(Clone, Debug)]
+pub struct Savepoint {
+    inner: txn::Savepoint,
+    lock_count: usize,
+    change_count: usize,
+    growth: BTreeMap<StorageId, i64>,
+}
+
+impl SqlTransaction {
+    pub(crate) fn new(shared: Arc<Shared>, isolation: Isolation, user: Oid) -> Self {
+        Self {
+            inner: shared.node.transactions().begin(isolation),
+            locks: HeldLocks::new(shared.clone()),
+            draft: Draft::new(shared.catalog()),
+            statement: StatementState::default(),
+            locked_rows: LockedRows::default(),
+            growth: BTreeMap::new(),
+            new_counters: BTreeMap::new(),
+            spare_oids: Vec::new(),
+            side_trips: 0,
+            is_read_only: false,
+            user,
+            has_queried: false,
+            is_planning_again: false,
+            shared,
+        }
+    }
+
+    /// The catalog with the transaction's own changes. It may be outdated until a statement begins.
+    pub fn catalog(&self) -> &Arc<Catalog> {
+        &self.draft.catalog
+    }
+
+    /// Brings the catalog up to date, with one request. Returns whether it has changed.
+    pub async fn confirm_catalog(&mut self) -> Result<bool> {
+        let before = self.catalog().version();
+        self.confirm().await.map_err(|fault| self.explain(fault))?;
+        Ok(self.catalog().version() != before)
+    }
+
+    /// The role whose rights count.
+    pub fn user(&self) -> Oid {
+        self.user
+    }
+
+    /// Changes that role.
+    pub fn set_user(&mut self, user: Oid) {
+        self.user = user;
+    }
+
+    /// Changes the isolation level.
+    ///
+    /// # Errors
+    /// 25001 after the first query.
+    pub fn set_isolation(&mut self, isolation: Isolation) -> Result<()> {
+        if isolation == self.inner.isolation() {
+            return Ok(());
+        }
+        if self.has_queried || self.inner.has_steps() || self.inner.current_snapshot().is_some() {
+            let message = "SET TRANSACTION ISOLATION LEVEL must be called before any query";
+            return Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, message));
+        }
+        self.inner.set_isolation(isolation);
+        Ok(())
+    }
+
+    /// Makes `nextval` and `setval` fail with 25006. The caller refuses all other writes.
+    pub fn set_read_only(&mut self, is_read_only: bool) {
+        self.is_read_only = is_read_only;
+    }
+
+    /// Limits each later wait for a lock.
+    pub fn set_lock_timeout_ms(&mut self, timeout_ms: Option<u64>) {
+        self.inner.set_lock_timeout_ms(timeout_ms);
+    }
+
+    /// Once the flag is set, waits for rows end with 55P03. That can cancel a commit without leaving
+    /// its outcome in doubt.
+    pub fn set_interrupt(&mut self, flag: Arc<AtomicBool>) {
+        self.inner.set_interrupt(flag);
+    }
+
+    /// Locks the relations of a plan, and checks that the plan is current and that the user may run
+    /// it. Under READ COMMITTED, that usually sends no message.
+    ///
+    /// # Errors
+    /// 42501; 55P03 and 40P01 from locks; 40001 if a table was rewritten after the snapshot.
+    pub async fn begin_statement(
+        &mut self,
+        relations: &[RelationUse],
+        planned: CatalogVersion,
+        extent: Extent,
+    ) -> Result<Begun> {
+        self.lock_relations(relations).await.map_err(|fault| self.explain(fault))?;
+        if self.catalog().version() == planned && self.inner.isolation() != Isolation::ReadCommitted
+        {
+            let snapshot = self.inner.snapshot().await.map_err(|error| self.explain(error))?;
+            self.restrict_to(snapshot, relations)?;
+        }
+        if self.catalog().version() != planned {
+            self.is_planning_again = true;
+            return Ok(Begun::PlanAgain);
+        }
+        if let Err(refusal) = self.catalog().check_rights(self.user, relations) {
+            return if self.confirm_catalog().await? { Ok(Begun::PlanAgain) } else { Err(refusal) };
+        }
+        self.has_queried = true;
+        self.open_statement(StatementState { extent, ..StatementState::default() })?;
+        Ok(Begun::Ready)
+    }
+
+    /// Begins a statement that takes its own locks. Its scans show the newest rows at every isolation
+    /// level, with all own writes from before the scan.
+    pub async fn begin_ddl(&mut self) -> Result<()> {
+        self.confirm_catalog().await?;
+        self.enter().await?;
+        self.open_statement(StatementState { is_ddl: true, ..StatementState::default() })
+    }
+
+    fn open_statement(&mut self, state: StatementState) -> Result<()> {
+        self.statement = state;
+        self.inner.begin_statement().map_err(|error| self.explain(error))
+    }
+
+    async fn lock_relations(&mut self, relations: &[RelationUse]) -> Attempt {
+        self.enter().await?;
+        // A second attempt keeps its catalog, so that a stream of DDL cannot starve it.
+        let is_first = !std::mem::take(&mut self.is_planning_again);
+        let (mut has_new_lock, mut has_table, mut has_virtual) = (false, false, false);
+        for used in relations {
+            match self.catalog().relation(used.oid) {
+                Some(Relation::Virtual(_)) => has_virtual = true,
+                relation => {
+                    has_table |= matches!(relation, Some(Relation::Table(_)));
+                    has_new_lock |= self.acquire(used.oid, used.mode, Wait::Block).await?;
+                }
+            }
+        }
+        // Ranges refuse a node that has missed a change, but these statements may reach none.
+        let is_unguarded = has_virtual || (!has_table && !relations.is_empty());
+        if is_first && (is_unguarded || self.shared.state().locks.has_queue(CATALOG)) {
+            return self.confirm().await;
+        }
+        if is_first || has_new_lock { self.catch_up() } else { Ok(()) }
+    }
+
+    /// Keeps a snapshot away from data that was built after it.
+    fn restrict_to(&mut self, snapshot: Timestamp, relations: &[RelationUse]) -> Result<()> {
+        let catalog = self.catalog().clone();
+        for table in relations.iter().filter_map(|used| catalog.table(used.oid)) {
+            let is_own = self.draft.created.contains(&table.storage);
+            let is_later = |valid_from| match valid_from {
+                ValidFrom::Always => false,
+                ValidFrom::Commit => !is_own,
+                ValidFrom::Timestamp(at) => at > snapshot.0,
+            };
+            if is_later(table.valid_from) {
+                let detail = format!("Table \"{}\" was truncated or rewritten.", table.name);
+                return Err(errors::not_serializable("concurrent DDL", detail));
+            }
+            for index in table.secondary_indexes() {
+                if index.is_readable && is_later(index.valid_from) {
+                    self.draft.hide(index.oid, &self.shared);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Takes the statement's snapshot now, and not at its first read.
+    pub async fn take_snapshot(&mut self) -> Result<()> {
+        self.inner.snapshot().await.map(drop).map_err(|error| self.explain(error))
+    }
+
+    /// Ends a statement that has succeeded so far.
+    ///
+    /// # Errors
+    /// 23505 if it has inserted many rows, and one of them is a duplicate.
+    pub async fn end_statement(&mut self) -> Result<()> {
+        if self.statement.extent == Extent::Part {
+            self.check_keys().await?;
+        }
+        self.inner.end_statement();
+        self.statement = StatementState::default();
+        Ok(())
+    }
+
+    /// Reports the duplicates among the rows that the statement has inserted so far.
+    pub async fn check_keys(&mut self) -> Result<()> {
+        if std::mem::take(&mut self.statement.has_unchecked_keys) {
+            self.inner.flush().await.map_err(|error| self.explain(error))?;
+        }
+        Ok(())
+    }
+
+    /// Sets the open statement aside.
+    pub fn suspend_statement(&mut self) -> Suspended {
+        Suspended {
+            inner: self.inner.suspend_statement(),
+            state: std::mem::take(&mut self.statement),
+        }
+    }
+
+    /// Continues a statement of this transaction.
+    pub fn resume_statement(&mut self, statement: Suspended) {
+        self.inner.resume_statement(statement.inner);
+        self.statement = statement.state;
+    }
+
+    /// Marks the present state. While the result lives, each row lock needs a barrier.
+    ///
+    /// # Errors
+    /// 54000 if too many are open.
+    pub fn savepoint(&mut self) -> Result<Savepoint> {
+        Ok(Savepoint {
+            inner: self.inner.savepoint().map_err(|error| self.explain(error))?,
+            lock_count: self.locks.count(),
+            change_count: self.draft.change_count(),
+            growth: self.growth.clone(),
+        })
+    }
+
+    /// Ends the open statement, and undoes all writes, DDL and locks since the savepoint.
+    pub fn rollback_to(&mut self, savepoint: &Savepoint) {
+        self.inner.rollback_to(&savepoint.inner);
+        self.inner.end_statement();
+        self.statement = StatementState::default();
+        self.is_planning_again = false;
+        self.locked_rows.clear();
+        self.growth.clone_from(&savepoint.growth);
+        self.draft.truncate(savepoint.change_count, &self.shared);
+        self.locks.truncate(savepoint.lock_count);
+    }
+
+    /// Commits.
+    ///
+    /// # Errors
+    /// After 40003, or if the future is dropped, the transaction may have committed. After any other
+    /// error it has not.
+    pub async fn commit(mut self) -> Result<()> {
+        if self.draft.change_count() > 0 || self.locks.has_strong() {
+            Box::pin(self.write_catalog()).await.map_err(|fault| self.explain(fault))?;
+        }
+        if !self.inner.has_steps() {
+            return Ok(());
+        }
+        let epoch = self.epoch();
+        let Self { shared, mut inner, locks, draft, growth, .. } = self;
+        // If the locks ended while the commit was in doubt, DDL could overlook its rows.
+        let locks = Arc::new(locks);
+        inner.keep_until_decided(Box::new(locks.clone()));
+        let committed = Box::pin(inner.commit()).await;
+        committed.map_err(|error| explain(&shared, epoch, &draft.catalog, error.into()))?;
+        if let Some(locks) = Arc::into_inner(locks) {
+            locks.release().await;
+        }
+        shared.note_growth(&draft.catalog, &growth);
+        Ok(())
+    }
+
+    /// Binds the transaction to the node's epoch. That comes before its first lock or read.
+    pub(crate) async fn enter(&mut self) -> Result<()> {
+        if self.inner.pass().is_none() {
+            self.inner.set_epoch(self.shared.serving().await?);
+        }
+        Ok(())
+    }
+
+    /// Before `enter`, an epoch that no member has.
+    pub(crate) fn epoch(&self) -> Epoch {
+        self.inner.pass().map_or_else(Epoch::default, |pass| pass.epoch)
+    }
+
+    pub(crate) fn check_epoch(&self, state: &State) -> Attempt {
+        match self.inner.pass() {
+            Some(pass) if state.serving != Some(pass.epoch) => Err(Conflict::Banned.into()),
+            _ => Ok(()),
+        }
+    }
+
+    /// Moves to the node's cached catalog.
+    pub(crate) fn catch_up(&mut self) -> Attempt {
+        let state = self.shared.state();
+        self.check_epoch(&state)?;
+        let committed = state.catalog.clone();
+        drop(state);
+        self.draft.rebase(committed, &self.shared);
+        Ok(())
+    }
+
+    /// Moves to the current catalog.
+    pub(crate) async fn confirm(&mut self) -> Attempt {
+        self.shared.serving().await?;
+        Box::pin(self.shared.refresh()).await?;
+        self.catch_up()
+    }
+
+    pub(crate) fn explain(&self, fault: impl Into<Fault>) -> SqlError {
+        explain(&self.shared, self.epoch(), self.catalog(), fault.into())
+    }
+}
+
+fn explain(shared: &Shared, epoch: Epoch, catalog: &Catalog, fault: Fault) -> SqlError {
+    if fault.is_ban() {
+        shared.lose(epoch);
+    }
+    fault.explain(catalog)
+}
