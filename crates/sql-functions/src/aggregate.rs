@@ -1,37 +1,276 @@
-//! The interface; the next commit brings the implementation.
-#![allow(warnings, missing_docs, clippy::unimplemented)]
-use crate::*;
-use quorate_sql_types::*;
-use serde::{Deserialize, Serialize};
-#[derive(Clone, Copy)]
-pub(crate) struct Kind;
+//! Aggregates and their states.
+
+use quorate_sql_types::{
+    Array, Numeric, Result, SqlError, SqlState, Type, Value, check_size, text,
+};
+
+use crate::scalar::{float, interval, transcendental};
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) enum Kind {
+    Count,
+    Sum,
+    Average,
+    Min,
+    Max,
+    Any,
+    BitAnd,
+    BitOr,
+    BitXor,
+    Variance(Population),
+    Deviation(Population),
+    Strings,
+    Elements,
+    Subarrays,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) enum Population {
+    Whole,
+    Sample,
+}
+
+pub(crate) fn find(name: &str, argument: Type) -> Option<Kind> {
+    Some(match name {
+        "count" => Kind::Count,
+        "sum" => Kind::Sum,
+        "avg" => Kind::Average,
+        "min" | "bool_and" | "every" => Kind::Min,
+        "max" | "bool_or" => Kind::Max,
+        "any_value" => Kind::Any,
+        "bit_and" => Kind::BitAnd,
+        "bit_or" => Kind::BitOr,
+        "bit_xor" => Kind::BitXor,
+        "var_pop" => Kind::Variance(Population::Whole),
+        "var_samp" | "variance" => Kind::Variance(Population::Sample),
+        "stddev_pop" => Kind::Deviation(Population::Whole),
+        "stddev_samp" | "stddev" => Kind::Deviation(Population::Sample),
+        "string_agg" => Kind::Strings,
+        "array_agg" if argument.is_array() => Kind::Subarrays,
+        "array_agg" => Kind::Elements,
+        _ => return None,
+    })
+}
+
 impl Kind {
-    pub(crate) fn can_merge(self, t: Type) -> bool {
-        unimplemented!()
+    pub(crate) fn can_merge(self, result: Type) -> bool {
+        match self {
+            // A sum of floats would depend on where the ranges are split.
+            Self::Sum | Self::Average => !matches!(result, Type::FLOAT4 | Type::FLOAT8),
+            Self::Count | Self::Min | Self::Max | Self::BitAnd | Self::BitOr | Self::BitXor => true,
+            _ => false,
+        }
     }
 }
-pub(crate) fn find(n: &str, t: Type) -> Option<Kind> {
-    unimplemented!()
-}
+
+/// What an aggregate remembers of the rows of one group.
 #[derive(Clone, Debug)]
-pub struct AggregateState {}
+pub struct AggregateState {
+    kind: Kind,
+    result: Type,
+    /// The rows that were not skipped.
+    count: i64,
+    memory: Memory,
+}
+
+#[derive(Clone, Debug)]
+enum Memory {
+    /// All rows combined into one value, or NULL before the first.
+    Folded(Value),
+    /// `deviations` sums the squared distances from the mean, by Youngs and Cramer's method.
+    Floats {
+        sum: f64,
+        deviations: f64,
+    },
+    /// The sum, and the sum of the squares.
+    Exact(Box<[Numeric; 2]>),
+    Bytes(Vec<u8>),
+    List {
+        values: Vec<Value>,
+        size: usize,
+    },
+}
+
+fn mismatch() -> SqlError {
+    SqlError::internal("an aggregate received a value of the wrong type")
+}
+
+fn exact(value: &Value) -> Result<Numeric> {
+    match value {
+        Value::Int(number) => Ok((*number).into()),
+        Value::Numeric(number) => Ok(number.clone()),
+        _ => Err(mismatch()),
+    }
+}
+
+fn inexact(value: &Value) -> Result<f64> {
+    match value {
+        Value::Float4(number) => Ok((*number).into()),
+        Value::Float8(number) => Ok(*number),
+        _ => Err(mismatch()),
+    }
+}
+
 impl AggregateState {
-    pub(crate) fn new(k: Kind, t: Type) -> Self {
-        unimplemented!()
+    pub(crate) fn new(kind: Kind, result: Type) -> Self {
+        let memory = match kind {
+            Kind::Average | Kind::Variance(_) | Kind::Deviation(_) if result == Type::FLOAT8 => {
+                Memory::Floats { sum: 0.0, deviations: 0.0 }
+            }
+            Kind::Variance(_) | Kind::Deviation(_) => Memory::Exact([Numeric::ZERO; 2].into()),
+            Kind::Strings => Memory::Bytes(Vec::new()),
+            Kind::Elements | Kind::Subarrays => Memory::List { values: Vec::new(), size: 0 },
+            _ => Memory::Folded(Value::Null),
+        };
+        Self { kind, result, count: 0, memory }
     }
+
+    /// Adds a row. All aggregates but `array_agg` skip it if its first argument is NULL.
     pub fn update(&mut self, arguments: &[Value]) -> Result<()> {
-        unimplemented!()
+        let value = arguments.first().unwrap_or(&Value::Bool(true));
+        if value.is_null() && !matches!(self.memory, Memory::List { .. }) {
+            return Ok(());
+        }
+        self.count += 1;
+        match &mut self.memory {
+            Memory::Folded(folded) => fold(self.kind, self.result, folded, value)?,
+            Memory::Floats { sum, deviations } => {
+                let (number, count, before) = (inexact(value)?, self.count as f64, *sum);
+                *sum += number;
+                let distance = number * count - *sum;
+                *deviations += distance * distance / (count * (count - 1.0)).max(1.0);
+                float::sum(sum.abs().max(*deviations), Type::FLOAT8, &[before, number])?;
+                if !sum.is_finite() {
+                    *deviations = f64::NAN;
+                }
+            }
+            Memory::Exact(sums) => {
+                let number = exact(value)?;
+                **sums = [sums[0].add(&number)?, sums[1].add(&number.multiply(&number)?)?];
+            }
+            Memory::Bytes(bytes) => {
+                for part in arguments.get(1).filter(|_| self.count > 1).into_iter().chain([value]) {
+                    quorate_sql_types::binary::output(part, self.result, bytes)?;
+                }
+                check_size(bytes.len())?;
+            }
+            Memory::List { values, size } => {
+                if self.kind == Kind::Subarrays {
+                    check_subarray(value, values.first())?;
+                }
+                *size += value.memory_size();
+                check_size(*size)?;
+                values.push(value.clone());
+            }
+        }
+        Ok(())
     }
+
+    /// The result for the rows so far.
     pub fn finish(&self) -> Result<Value> {
-        unimplemented!()
+        let is_sample = matches!(
+            self.kind,
+            Kind::Variance(Population::Sample) | Kind::Deviation(Population::Sample)
+        );
+        let divisor = self.count - i64::from(is_sample);
+        Ok(match (&self.memory, self.kind) {
+            (_, Kind::Count) => self.count.into(),
+            _ if divisor <= 0 => Value::Null,
+            (Memory::Folded(Value::Interval(sum)), Kind::Average) => {
+                interval::divide(*sum, divisor as f64)?.into()
+            }
+            (Memory::Folded(sum), Kind::Average) => exact(sum)?.divide(&divisor.into())?.into(),
+            (Memory::Folded(sum), Kind::Sum) if self.result == Type::NUMERIC => exact(sum)?.into(),
+            (Memory::Folded(value), _) => value.clone(),
+            (Memory::Floats { sum, .. }, Kind::Average) => (sum / divisor as f64).into(),
+            (Memory::Floats { deviations, .. }, Kind::Variance(_)) => {
+                (deviations / divisor as f64).into()
+            }
+            (Memory::Floats { deviations, .. }, _) => (deviations / divisor as f64).sqrt().into(),
+            (Memory::Exact(sums), kind) => {
+                let ([sum, squares], count) = (&**sums, Numeric::from(self.count));
+                let spread = count.multiply(squares)?.subtract(&sum.multiply(sum)?)?;
+                let variance = spread.divide(&count.multiply(&divisor.into())?)?;
+                match kind {
+                    _ if spread <= Numeric::ZERO => Numeric::ZERO.into(),
+                    Kind::Variance(_) => variance.into(),
+                    _ => transcendental::sqrt_at(&variance, variance.scale())?.into(),
+                }
+            }
+            (Memory::Bytes(bytes), _) if self.result == Type::BYTEA => bytes[..].into(),
+            (Memory::Bytes(bytes), _) => text::from_utf8(bytes)?.into(),
+            (Memory::List { values, .. }, Kind::Subarrays) => Array::from_subarrays(values)?.into(),
+            (Memory::List { values, .. }, _) => Value::array(values.clone()),
+        })
     }
+
+    /// The bytes of memory that the state takes, itself included.
     pub fn memory_size(&self) -> usize {
-        unimplemented!()
+        size_of::<Self>()
+            + match &self.memory {
+                Memory::Folded(value) => value.memory_size() - size_of::<Value>(),
+                Memory::Floats { .. } => 0,
+                Memory::Exact(sums) => {
+                    sums.iter().map(|sum| Value::from(sum.clone()).memory_size()).sum()
+                }
+                Memory::Bytes(bytes) => bytes.capacity(),
+                Memory::List { size, .. } => *size,
+            }
     }
+
+    /// The state as a value for [`AggregateState::merge`], if the aggregate can merge.
     pub fn partial(&self) -> Value {
-        unimplemented!()
+        let Memory::Folded(folded) = &self.memory else { return Value::Null };
+        Value::record([Type::INT8, self.result], vec![self.count.into(), folded.clone()])
     }
+
+    /// Adds the rows that another state of the same aggregate has seen.
     pub fn merge(&mut self, partial: &Value) -> Result<()> {
-        unimplemented!()
+        let (Memory::Folded(folded), Value::Record(record)) = (&mut self.memory, partial) else {
+            return Err(mismatch());
+        };
+        let [Value::Int(count), value] = &record.values[..] else { return Err(mismatch()) };
+        self.count = self.count.saturating_add(*count);
+        fold(self.kind, self.result, folded, value)
     }
+}
+
+fn fold(kind: Kind, result: Type, folded: &mut Value, next: &Value) -> Result<()> {
+    *folded = match (kind, &*folded, next) {
+        (Kind::Count, ..) | (.., Value::Null) => return Ok(()),
+        (_, Value::Null, _) => next.clone(),
+        (Kind::Any, ..) => return Ok(()),
+        // Of equal values, PostgreSQL keeps the first `character`, and otherwise the last.
+        (Kind::Min | Kind::Max, old @ Value::Bpchar(_), _) if old == next => return Ok(()),
+        (Kind::Min, old, _) if old < next => return Ok(()),
+        (Kind::Max, old, _) if old > next => return Ok(()),
+        (Kind::Min | Kind::Max, ..) => next.clone(),
+        (Kind::BitAnd, Value::Int(a), Value::Int(b)) => (a & b).into(),
+        (Kind::BitOr, Value::Int(a), Value::Int(b)) => (a | b).into(),
+        (Kind::BitXor, Value::Int(a), Value::Int(b)) => (a ^ b).into(),
+        // A sum of integers becomes a `numeric` only when it must.
+        (_, Value::Int(a), Value::Int(b)) if a.checked_add(*b).is_some() => (a + b).into(),
+        _ if result == Type::INT8 => return Err(SqlError::out_of_range(result)),
+        (_, Value::Interval(a), Value::Interval(b)) => interval::add(*a, *b, 1)?.into(),
+        (_, old @ (Value::Float4(_) | Value::Float8(_)), _) => {
+            let (a, b) = (inexact(old)?, inexact(next)?);
+            float::sum(a + b, result, &[a, b])?
+        }
+        (_, old, _) => exact(old)?.add(&exact(next)?)?.into(),
+    };
+    Ok(())
+}
+
+fn check_subarray(next: &Value, first: Option<&Value>) -> Result<()> {
+    let (code, what) = match (next.as_array(), first.and_then(Value::as_array)) {
+        (None, _) => (SqlState::NULL_VALUE_NOT_ALLOWED, "null arrays"),
+        (Some(next), None) if next.elements().is_empty() => {
+            (SqlState::ARRAY_SUBSCRIPT_ERROR, "empty arrays")
+        }
+        (Some(next), Some(first)) if next.dimensions() != first.dimensions() => {
+            (SqlState::ARRAY_SUBSCRIPT_ERROR, "arrays of different dimensionality")
+        }
+        _ => return Ok(()),
+    };
+    Err(SqlError::new(code, format!("cannot accumulate {what}")))
 }

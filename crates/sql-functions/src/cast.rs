@@ -1,39 +1,253 @@
-//! The interface; the next commit brings the implementation.
-#![allow(warnings, missing_docs, clippy::unimplemented)]
-use crate::*;
-use quorate_sql_types::*;
+//! Casts, and the common type of several expressions.
+
+use quorate_sql_types::datetime::DAY;
+use quorate_sql_types::{CastContext, Category, FormatContext, Interval, Numeric, Oid, Result};
+use quorate_sql_types::{SqlError, SqlState, Time, TimeTz, Type, Typmod, Value, text};
 use serde::{Deserialize, Serialize};
+
+use crate::Volatility;
+use crate::scalar::float;
+use crate::signatures::TABLES;
+
+/// A conversion between two types.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Cast {}
-impl Cast {
-    /// Also for NULL. The caller applies a typmod afterwards.
-    pub fn apply(&self, value: Value, context: &dyn FormatContext) -> Result<Value> {
-        unimplemented!()
-    }
-    /// The value stays as it is: varchar to text, int4 to int8.
-    pub fn is_noop(&self) -> bool {
-        unimplemented!()
-    }
-    pub fn can_fail(&self) -> bool {
-        unimplemented!()
-    }
-    pub fn volatility(&self) -> Volatility {
-        unimplemented!()
-    }
-    pub fn source(&self) -> Type {
-        unimplemented!()
-    }
-    pub fn target(&self) -> Type {
-        unimplemented!()
-    }
+pub struct Cast {
+    source: Type,
+    target: Type,
 }
-pub fn find_cast(from: Type, to: Type, context: CastContext) -> Option<Cast> {
-    unimplemented!()
+
+/// The cast that PostgreSQL permits in this context. Every type has one to itself.
+pub fn find_cast(source: Type, target: Type, context: CastContext) -> Option<Cast> {
+    exists(source, target.oid(), context).then_some(Cast { source, target })
 }
-/// `construct` is "UNION", "CASE" …, for 42804 and 42846. All unknown gives text.
+
+/// The target may be a type that Quorate lacks.
+pub(crate) fn exists(source: Type, target: Oid, context: CastContext) -> bool {
+    if source.oid() == target || source == Type::UNKNOWN {
+        return true;
+    }
+    if let Some(cast) = TABLES.casts.get(&(source.oid(), target)) {
+        return cast.context <= context;
+    }
+    let Some(facts) = TABLES.types.get(&target) else { return false };
+    if let (Some(from), Some(to)) = (source.element(), facts.element) {
+        let is_vector = target == Type::INT2VECTOR.oid() || target == Type::OIDVECTOR.oid();
+        return !is_vector && exists(from, to, context);
+    }
+    // All other casts go through the text form.
+    (facts.category == Category::String as u8 && context >= CastContext::Assignment)
+        || (source.category() == Category::String && context == CastContext::Explicit)
+}
+
+/// The type of the branches of UNION, CASE and the like, which `construct` names in errors.
+/// It is `text` if all are unknown.
+///
+/// # Errors
+/// 42804 for types of different categories, and 42846 if one has no cast to the result.
 pub fn common_type(types: &[Type], construct: &str) -> Result<Type> {
-    unimplemented!()
+    let implicit = |from: Type, to: Type| exists(from, to.oid(), CastContext::Implicit);
+    let mut known = types.iter().copied().filter(|ty| *ty != Type::UNKNOWN);
+    let mut common = known.next().unwrap_or(Type::TEXT);
+    for ty in known {
+        if ty.category() != common.category() {
+            let message = format!("{construct} types {common} and {ty} cannot be matched");
+            return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message));
+        }
+        if implicit(common, ty) && !implicit(ty, common) && !TABLES.types[&common.oid()].preferred {
+            common = ty;
+        }
+    }
+    let Some(ty) = types.iter().find(|ty| !implicit(**ty, common)) else { return Ok(common) };
+    let message = format!("{construct} could not convert type {ty} to {common}");
+    Err(SqlError::new(SqlState::CANNOT_COERCE, message))
 }
-pub(crate) fn exists(from: Type, to: Oid, context: CastContext) -> bool {
-    unimplemented!()
+
+impl Cast {
+    /// The type that it reads.
+    pub fn source(&self) -> Type {
+        self.source
+    }
+
+    /// The type that it returns.
+    pub fn target(&self) -> Type {
+        self.target
+    }
+
+    /// Whether the value stays as it is, as from `varchar` to `text` or `integer` to `bigint`.
+    pub fn is_noop(&self) -> bool {
+        match (self.source, self.target) {
+            (Type::INT2, Type::INT4) | (Type::INT2 | Type::INT4, Type::INT8) => true,
+            (
+                Type::TEXT | Type::VARCHAR | Type::NAME | Type::UNKNOWN,
+                Type::TEXT | Type::VARCHAR,
+            ) => true,
+            (source, target) if source == target || (source.holds_oid() && target.holds_oid()) => {
+                true
+            }
+            _ => self.of_elements().is_some_and(|cast| cast.is_noop()),
+        }
+    }
+
+    /// Whether some value may cause an error.
+    pub fn can_fail(&self) -> bool {
+        let safe = match self.target {
+            Type::NUMERIC | Type::FLOAT4 | Type::FLOAT8 => {
+                self.source.is_integer() || self.source == Type::FLOAT4
+            }
+            Type::TEXT | Type::VARCHAR | Type::BPCHAR | Type::NAME => true,
+            _ => false,
+        };
+        !safe && !self.is_noop()
+    }
+
+    /// A cast is stable if it depends on the settings or the catalog.
+    pub fn volatility(&self) -> Volatility {
+        let plain = |ty: Type| text::input_is_immutable(ty) && ty.category() != Category::Pseudo;
+        // PostgreSQL calls these text forms immutable, although settings change them.
+        let styled = matches!(
+            self.source.element().unwrap_or(self.source),
+            Type::FLOAT4 | Type::FLOAT8 | Type::BYTEA
+        );
+        match (TABLES.casts.get(&(self.source.oid(), self.target.oid())), self.of_elements()) {
+            _ if self.is_noop() => Volatility::Immutable,
+            (Some(facts), _) => facts.volatility,
+            (None, Some(cast)) => cast.volatility(),
+            _ if plain(self.source) && plain(self.target) && !styled => Volatility::Immutable,
+            _ => Volatility::Stable,
+        }
+    }
+
+    /// Converts a value, which may be NULL. The caller applies any type modifier afterwards.
+    pub fn apply(&self, value: Value, context: &dyn FormatContext) -> Result<Value> {
+        if value.is_null() || self.is_noop() {
+            return Ok(value);
+        }
+        let Self { source, target } = *self;
+        let read = |text: &str| text::input(text, target, Typmod::NONE, context);
+        let to_string = target.category() == Category::String;
+        match (&value, self.of_elements()) {
+            (Value::Array(array), Some(cast)) => {
+                Ok(array.map(&|element| cast.apply(element.clone(), context))?.into())
+            }
+            (Value::Bpchar(text), _) if to_string => read(text.trim_end_matches(' ')),
+            (Value::Text(text) | Value::Bpchar(text), _) => read(text),
+            (Value::Bool(value), _) if to_string && target != Type::NAME => {
+                read(&value.to_string())
+            }
+            _ if to_string => read(&text::to_string(&value, source, context)?),
+            (Value::Int(number), _) => self.convert_integer(*number),
+            (Value::Float4(number), _) => self.convert_float((*number).into()),
+            (Value::Float8(number), _) => self.convert_float(*number),
+            (Value::Numeric(number), _) if target.is_integer() => {
+                numeric_to_integer(number, target)
+            }
+            (Value::Numeric(number), _) => read(&number.to_string()),
+            (Value::Bool(value), _) => Ok(i64::from(*value).into()),
+            (Value::Char(byte), _) => Ok(i64::from(*byte as i8).into()),
+            (Value::Oid(oid), _) if target == Type::INT4 => Ok((*oid as i32).into()),
+            (Value::Oid(oid), _) => Ok(i64::from(*oid).into()),
+            (Value::Bytea(bytes), _) if target.is_integer() => {
+                if bytes.len() > target.length() as usize {
+                    return Err(SqlError::out_of_range(target));
+                }
+                let bits = bytes.iter().fold(0, |bits, byte| bits << 8 | i64::from(*byte));
+                Ok(crate::scalar::integer::wrap(bits, target))
+            }
+            _ => self.convert_time(&value, context),
+        }
+    }
+
+    fn of_elements(&self) -> Option<Self> {
+        Some(Self { source: self.source.element()?, target: self.target.element()? })
+    }
+
+    fn convert_integer(&self, number: i64) -> Result<Value> {
+        Ok(match self.target {
+            Type::INT2 | Type::INT4 => Value::integer(number, self.target)?,
+            Type::NUMERIC => Numeric::from(number).into(),
+            Type::FLOAT4 => (number as f32).into(),
+            Type::FLOAT8 => (number as f64).into(),
+            Type::BOOL => (number != 0).into(),
+            Type::BYTEA if self.source.is_integer() => {
+                number.to_be_bytes()[8 - self.source.length() as usize..].into()
+            }
+            Type::CHAR => Value::Char(
+                i8::try_from(number).map_err(|_| SqlError::out_of_range(Type::CHAR))? as u8,
+            ),
+            _ if self.source == Type::INT8 => {
+                Value::Oid(number.try_into().map_err(|_| SqlError::out_of_range("OID"))?)
+            }
+            _ => Value::Oid(number as u32),
+        })
+    }
+
+    fn convert_float(&self, number: f64) -> Result<Value> {
+        match self.target {
+            Type::FLOAT4 | Type::FLOAT8 => float::product(number, self.target, &[number]),
+            Type::NUMERIC => {
+                let digits = if self.source == Type::FLOAT4 { f32::DIGITS } else { f64::DIGITS };
+                let rounded = Numeric::parse(&format!("{number:.*e}", digits as usize - 1))?;
+                Ok(rounded.round(rounded.min_scale())?.into())
+            }
+            target => match i64::try_from(number.round_ties_even() as i128) {
+                Ok(whole) if !number.is_nan() => Value::integer(whole, target),
+                _ => Err(SqlError::out_of_range(target)),
+            },
+        }
+    }
+
+    fn convert_time(&self, value: &Value, context: &dyn FormatContext) -> Result<Value> {
+        let (zone, now) = (&context.settings().time_zone, context.settings().now);
+        Ok(match (value, self.target) {
+            (Value::Date(date), Type::TIMESTAMP) => Value::Timestamp(date.midnight()?),
+            (Value::Date(date), _) => Value::TimestampTz(zone.to_utc(date.midnight()?)?),
+            (Value::Timestamp(time) | Value::TimestampTz(time), Type::TIME | Type::TIMETZ)
+                if !time.is_finite() =>
+            {
+                Value::Null
+            }
+            (Value::Timestamp(time), Type::DATE) => time.date().into(),
+            (Value::Timestamp(time), Type::TIME) => time.time().into(),
+            (Value::Timestamp(time), _) => Value::TimestampTz(zone.to_utc(*time)?),
+            (Value::TimestampTz(time), Type::TIMESTAMP) => {
+                Value::Timestamp(zone.to_local(*time).shift(0)?)
+            }
+            (Value::TimestampTz(time), Type::TIMETZ) => {
+                TimeTz { time: zone.to_local(*time).time(), offset: zone.offset_at(*time) }.into()
+            }
+            (Value::TimestampTz(time), _) => {
+                self.convert_time(&Value::Timestamp(zone.to_local(*time)), context)?
+            }
+            (Value::Time(time), Type::INTERVAL) => {
+                Interval { micros: time.0, ..Interval::default() }.into()
+            }
+            (Value::Time(time), _) => {
+                let today = zone.to_local(now).date().midnight()?;
+                TimeTz { time: *time, offset: zone.offset_of_local(today.shift(time.0)?) }.into()
+            }
+            (Value::TimeTz(time), _) => time.time.into(),
+            (Value::Interval(span), _) if span.is_finite() => {
+                Time(span.micros.rem_euclid(DAY)).into()
+            }
+            (Value::Interval(_), _) => {
+                let message = "cannot convert infinite interval to time";
+                return Err(SqlError::new(SqlState::DATETIME_FIELD_OVERFLOW, message));
+            }
+            (_, target) => {
+                return Err(SqlError::unsupported(format_args!(
+                    "cast from {} to {target}",
+                    self.source
+                )));
+            }
+        })
+    }
+}
+
+pub(crate) fn numeric_to_integer(number: &Numeric, ty: Type) -> Result<Value> {
+    if !number.is_finite() {
+        let message =
+            format!("cannot convert {} to {ty}", if number.is_nan() { "NaN" } else { "infinity" });
+        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+    }
+    Value::integer(number.to_i64().ok_or_else(|| SqlError::out_of_range(ty))?, ty)
 }

@@ -3,7 +3,7 @@
 use std::cmp::Ordering;
 use std::fmt;
 
-use quorate_sql_types::{Oid, Result, SqlError, Type, Value};
+use quorate_sql_types::{Oid, Result, SqlError, Type, Value, check_size};
 use serde::{Deserialize, Serialize};
 
 use crate::call::{Call, Scalar};
@@ -211,7 +211,16 @@ impl Function {
         }
         match (self.body, arguments) {
             (Body::Comparison(comparison), [a, b]) => Ok(comparison.holds(a.cmp(b)).into()),
-            (Body::Scalar(body), _) => body(&mut Call { function: self, arguments, context }),
+            (Body::Scalar(body), _) => {
+                let result = body(&mut Call { function: self, arguments, context })?;
+                // A function checks beforehand only if it can multiply the size of its arguments.
+                match &result {
+                    Value::Text(text) => check_size(text.len())?,
+                    Value::Bytea(bytes) => check_size(bytes.len())?,
+                    _ => {}
+                }
+                Ok(result)
+            }
             _ => Err(self.misused()),
         }
     }

@@ -2,15 +2,18 @@
 #![forbid(unsafe_code)]
 
 mod aggregate;
+mod calendar;
 mod call;
 mod cast;
 mod context;
 mod function;
 mod polymorphic;
+mod regex;
 mod resolve;
 mod scalar;
 mod sets;
 mod signatures;
+mod template;
 
 pub use aggregate::AggregateState;
 pub use cast::{Cast, common_type, find_cast};

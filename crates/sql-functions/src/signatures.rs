@@ -52,6 +52,15 @@ pub(crate) struct Tables {
     signatures: BTreeMap<&'static str, Vec<Signature>>,
 }
 
+/// PostgreSQL's grammar implements these keywords. Our parser turns them into calls.
+const KEYWORDS: [&str; 5] = [
+    "current_date;;date;fs;0;0",
+    "current_time;;timetz;fs;0;0",
+    "current_timestamp;;timestamptz;fs;0;0",
+    "localtime;;time;fs;0;0",
+    "localtimestamp;;timestamp;fs;0;0",
+];
+
 pub(crate) static TABLES: LazyLock<Tables> = LazyLock::new(load);
 
 pub(crate) fn overloads(name: &str) -> &'static [Signature] {
@@ -101,7 +110,7 @@ fn load() -> Tables {
         let facts = CastFacts { context, volatility: volatility(letter) };
         tables.casts.insert((oids[source], oids[target]), facts);
     }
-    for line in include_str!("../postgres/signatures.txt").lines() {
+    for line in include_str!("../postgres/signatures.txt").lines().chain(KEYWORDS) {
         let [name, parameters, result, flags, defaults, oid] = fields(line, ';');
         tables.signatures.entry(name).or_default().push(Signature {
             oid: number(oid),

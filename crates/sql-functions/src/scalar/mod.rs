@@ -1,11 +1,97 @@
-//! The interface; the next commit brings the implementation.
-#![allow(warnings, missing_docs, clippy::unimplemented)]
-use crate::*;
-use quorate_sql_types::*;
-use serde::{Deserialize, Serialize};
-pub(crate) fn find(n: &str, t: [Type; 3], r: Type) -> Option<call::Scalar> {
-    unimplemented!()
+//! The implementations of scalar functions and operators.
+//!
+//! Resolution has already chosen a signature of PostgreSQL whose types we all have. So each module
+//! tests only as many types as it needs to tell the overloads of a name apart.
+
+pub(crate) mod array;
+mod bytes;
+mod extract;
+pub(crate) mod float;
+mod format;
+pub(crate) mod integer;
+pub(crate) mod interval;
+mod make;
+mod numeric;
+pub(crate) mod pattern;
+pub(crate) mod session;
+mod string;
+pub(crate) mod time;
+pub(crate) mod transcendental;
+
+use quorate_sql_types::{CastContext, Category, Result, SqlError, SqlState, Type, Value};
+
+use crate::call::{Call, Scalar};
+use crate::{Comparison, find_cast, template};
+pub(crate) use session::reads_catalog;
+
+pub(crate) fn find(name: &str, types: [Type; 3], result: Type) -> Option<Scalar> {
+    let [first, second, _] = types;
+    if Comparison::from_symbol(name).is_some() {
+        return match (first, second) {
+            (Type::XID, Type::INT4) => {
+                Some(|c| compared(c, (c.int(0)? as u32).cmp(&(c.int(1)? as u32))))
+            }
+            (Type::RECORD, _) => Some(compare_records),
+            _ => None,
+        };
+    }
+    if name == result.name() && second == Type::VOID {
+        return Some(|c| c.cast(c.value(0)?.clone(), c.function.types[0]));
+    }
+    let has = |category| types.iter().any(|ty| ty.category() == category);
+    session::find(name, first)
+        .or_else(|| format::find(name))
+        .or_else(|| array::find(name, types, result))
+        .or_else(|| make::find(name, first))
+        .or_else(|| template::find(name, first))
+        .or_else(|| extract::find(name, second))
+        .or_else(|| match first {
+            _ if has(Category::DateTime) => time::find(name, types),
+            _ if has(Category::Timespan) => interval::find(name, types),
+            Type::INT2 | Type::INT4 | Type::INT8 => integer::find(name, second),
+            Type::FLOAT4 | Type::FLOAT8 | Type::VOID => float::find(name, second),
+            Type::NUMERIC => numeric::find(name, second),
+            Type::BYTEA | Type::UUID => bytes::find(name).or_else(|| pattern::find(name, second)),
+            Type::TEXT | Type::BPCHAR | Type::NAME => pattern::find(name, second)
+                .or_else(|| string::find(name))
+                .or_else(|| bytes::find(name)),
+            _ => None,
+        })
 }
-pub(crate) fn reads_catalog(n: &str) -> bool {
-    unimplemented!()
+
+impl Call<'_> {
+    /// Converts a value to the type of the result.
+    fn cast(&self, value: Value, from: Type) -> Result<Value> {
+        let cast = find_cast(from, self.function.result, CastContext::Explicit);
+        cast.ok_or_else(|| self.function.misused())?.apply(value, self.context)
+    }
+}
+
+fn compared(call: &Call<'_>, order: std::cmp::Ordering) -> Result<Value> {
+    Ok(Comparison::from_symbol(call.function.name()).map(|test| test.holds(order)).into())
+}
+
+/// Only the values tell whether two records can be compared.
+fn compare_records(call: &mut Call<'_>) -> Result<Value> {
+    let [Value::Record(a), Value::Record(b)] = call.arguments else {
+        return Err(call.function.misused());
+    };
+    let mismatch = |what: &str| {
+        Err(SqlError::new(SqlState::DATATYPE_MISMATCH, format!("cannot compare {what}")))
+    };
+    for (place, (left, right)) in a.types.iter().zip(&*b.types).enumerate() {
+        if left != right {
+            return mismatch(&format!(
+                "dissimilar column types {left} and {right} at record column {}",
+                place + 1
+            ));
+        }
+        if a.values[place] != b.values[place] {
+            return compared(call, a.values[place].cmp(&b.values[place]));
+        }
+    }
+    if a.types.len() != b.types.len() {
+        return mismatch("record types with different numbers of columns");
+    }
+    compared(call, std::cmp::Ordering::Equal)
 }

@@ -1,0 +1,84 @@
+//! PostgreSQL's regular expressions, without back references.
+//!
+//! Rust's libraries prefer the first alternative that matches. PostgreSQL takes the longest or the
+//! shortest match, and then divides it among the groups, so they would return other strings. We
+//! simulate a Thompson automaton instead, in which each part of the pattern is a range of
+//! instructions that can also run alone.
+
+mod compile;
+mod parse;
+mod run;
+
+use quorate_sql_types::{Result, SqlError, SqlState};
+
+pub(crate) use compile::Regex;
+pub(crate) use run::Matcher;
+
+/// The steps that one call may spend on matching: about half a second.
+const STEPS_MAX: usize = 1 << 26;
+
+/// Counts the steps of one call.
+#[derive(Default)]
+pub(crate) struct Work(usize);
+
+impl Work {
+    pub(crate) fn spend(&mut self, steps: usize) -> Result<()> {
+        self.0 += steps;
+        if self.0 <= STEPS_MAX {
+            return Ok(());
+        }
+        Err(SqlError::new(
+            SqlState::PROGRAM_LIMIT_EXCEEDED,
+            "pattern matching takes too many steps",
+        ))
+    }
+}
+
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Flags {
+    ignore_case: bool,
+    /// `.` and `[^x]` do not match a newline.
+    stop_at_newline: bool,
+    /// `^` and `$` match at newlines too.
+    anchor_lines: bool,
+    /// White space and comments in the pattern mean nothing.
+    expanded: bool,
+    literal: bool,
+}
+
+impl Flags {
+    /// Returns whether the letter is a flag.
+    pub(crate) fn set(&mut self, letter: char) -> Result<bool> {
+        match letter {
+            'i' | 'c' => self.ignore_case = letter == 'i',
+            'x' | 't' => self.expanded = letter == 'x',
+            'q' => self.literal = true,
+            'n' | 'm' | 'p' | 'w' | 's' => {
+                self.stop_at_newline = "nmp".contains(letter);
+                self.anchor_lines = "nmw".contains(letter);
+            }
+            'b' | 'e' => {
+                return Err(SqlError::unsupported(format_args!(
+                    "regular expression option \"{letter}\""
+                )));
+            }
+            _ => return Ok(false),
+        }
+        Ok(true)
+    }
+}
+
+fn invalid(problem: &str) -> SqlError {
+    SqlError::new(
+        SqlState::INVALID_REGULAR_EXPRESSION,
+        format!("invalid regular expression: {problem}"),
+    )
+}
+
+fn too_complex() -> SqlError {
+    invalid("regular expression is too complex")
+}
+
+fn is_word(byte: &u8) -> bool {
+    byte.is_ascii_alphanumeric() || *byte == b'_'
+}

@@ -1,0 +1,231 @@
+//! Finds matches, and divides them among the groups. Positions count bytes.
+
+use std::ops::Range;
+
+use quorate_sql_types::Result;
+
+use super::Work;
+use super::compile::{Instruction, Part, Regex, Shape};
+use super::parse::Preference;
+
+type Span = Range<usize>;
+
+/// Finds the matches in one text, from left to right.
+pub(crate) struct Matcher<'a> {
+    regex: &'a Regex,
+    text: &'a str,
+    /// Where the next search starts.
+    from: usize,
+    /// For each instruction, the last step in which a thread reached it.
+    visited: Vec<usize>,
+    steps: usize,
+    pub work: Work,
+}
+
+#[derive(Clone, Copy)]
+struct Thread {
+    instruction: usize,
+    start: usize,
+}
+
+impl<'a> Matcher<'a> {
+    pub(crate) fn new(regex: &'a Regex, text: &'a str, from: usize) -> Self {
+        Self {
+            regex,
+            text,
+            from,
+            visited: vec![0; regex.code.len()],
+            steps: 0,
+            work: Work::default(),
+        }
+    }
+
+    pub(crate) fn is_match(&mut self) -> Result<bool> {
+        self.matches_from(&self.regex.whole.code, 0, usize::MAX)
+    }
+
+    pub(crate) fn next_match(&mut self) -> Result<Option<Span>> {
+        let (whole, mut best) = (&self.regex.whole, None);
+        if self.from <= self.text.len() {
+            self.run(&whole.code, self.from..self.text.len(), usize::MAX, &mut |span| {
+                best.insert(span).start
+                    + usize::from(whole.preference != Some(Preference::Shortest))
+            })?;
+        }
+        self.from = match &best {
+            Some(span) if span.is_empty() => {
+                span.end + self.text[span.end..].chars().next().map_or(1, char::len_utf8)
+            }
+            Some(span) => span.end,
+            None => usize::MAX,
+        };
+        Ok(best)
+    }
+
+    /// The match itself, and then what each group took of it.
+    pub(crate) fn groups(&mut self, span: Span) -> Result<Vec<Option<Span>>> {
+        let mut groups = vec![None; self.regex.groups + 1];
+        self.work.spend(groups.len())?;
+        if self.regex.groups > 0 {
+            self.divide(&self.regex.whole, span.clone(), &mut groups)?;
+        }
+        groups[0] = Some(span);
+        Ok(groups)
+    }
+
+    /// Runs some instructions on some text, with a thread from each position below `starts_before`.
+    /// `found` receives each match, and returns a new such limit, which also ends later threads.
+    fn run(
+        &mut self,
+        code: &Range<usize>,
+        span: Span,
+        mut starts_before: usize,
+        found: &mut dyn FnMut(Span) -> usize,
+    ) -> Result<()> {
+        let (bytes, mut at) = (self.text.as_bytes(), span.start);
+        let (mut stack, mut advanced) = (Vec::new(), Vec::new());
+        loop {
+            self.steps += 1;
+            let (step, next) = (self.steps, self.text[at..span.end].chars().next());
+            // Earlier starts go first, so they win each instruction.
+            stack.push(Thread { instruction: code.start, start: at });
+            stack.extend(advanced.drain(..).rev());
+            while let Some(Thread { instruction, start }) = stack.pop() {
+                self.work.spend(1)?;
+                if start >= starts_before {
+                    continue;
+                } else if instruction == code.end {
+                    starts_before = found(start..at);
+                    continue;
+                } else if std::mem::replace(&mut self.visited[instruction], step) == step {
+                    continue;
+                }
+                let to = |instruction| Thread { instruction, start };
+                let onward = to(instruction + 1);
+                match &self.regex.code[instruction] {
+                    Instruction::Set(set) => {
+                        self.work.spend(set.others.len() / 8)?;
+                        advanced.extend(next.is_some_and(|c| set.contains(c)).then_some(onward));
+                    }
+                    Instruction::Anchor(holds) => {
+                        stack.extend(holds(bytes[..at].last(), bytes.get(at)).then_some(onward));
+                    }
+                    Instruction::Fork(other) => stack.extend([to(*other), onward]),
+                    Instruction::Jump(target) => stack.push(to(*target)),
+                    Instruction::Look(look, end) => {
+                        let inner = instruction + 1..*end;
+                        let holds = if look.behind {
+                            self.matches_up_to(&inner, 0..at, usize::MAX)?
+                        } else {
+                            self.matches_from(&inner, at, at + 1)?
+                        };
+                        stack.extend((holds != look.negated).then_some(to(*end)));
+                    }
+                }
+            }
+            match next {
+                Some(c) if !advanced.is_empty() || at + 1 < starts_before => at += c.len_utf8(),
+                _ => return Ok(()),
+            }
+        }
+    }
+
+    fn matches_from(
+        &mut self,
+        code: &Range<usize>,
+        from: usize,
+        starts_before: usize,
+    ) -> Result<bool> {
+        let mut matched = false;
+        self.run(code, from..self.text.len(), starts_before, &mut |_| {
+            matched = true;
+            0
+        })?;
+        Ok(matched)
+    }
+
+    fn matches_up_to(
+        &mut self,
+        code: &Range<usize>,
+        span: Span,
+        starts_before: usize,
+    ) -> Result<bool> {
+        let (end, mut matched) = (span.end, false);
+        self.run(code, span, starts_before, &mut |found| {
+            matched = found.end == end;
+            starts_before
+        })?;
+        Ok(matched)
+    }
+
+    fn covers(&mut self, code: &Range<usize>, span: &Span) -> Result<bool> {
+        self.matches_up_to(code, span.clone(), span.start + 1)
+    }
+
+    /// The end that `first` prefers, from `earliest` on, among those that let `rest` cover the rest.
+    fn boundary(
+        &mut self,
+        first: &Part,
+        rest: &Range<usize>,
+        span: &Span,
+        earliest: usize,
+    ) -> Result<usize> {
+        let mut ends = Vec::new();
+        self.run(&first.code, span.clone(), span.start + 1, &mut |found| {
+            let end = found.end as u32;
+            ends.extend((found.end >= earliest && ends.last() != Some(&end)).then_some(end));
+            span.start + 1
+        })?;
+        if first.preference == Some(Preference::Shortest) {
+            ends.reverse();
+        }
+        // The whole is known to match, so the last candidate needs no test.
+        while let Some(end) = ends.pop().map(|end| end as usize) {
+            if ends.is_empty() || self.covers(rest, &(end..span.end))? {
+                return Ok(end);
+            }
+        }
+        Ok(span.end)
+    }
+
+    fn divide(&mut self, part: &Part, mut span: Span, groups: &mut [Option<Span>]) -> Result<()> {
+        match &part.shape {
+            Shape::Plain => {}
+            Shape::Group(number, inner) => {
+                groups[*number] = Some(span.clone());
+                self.divide(inner, span, groups)?;
+            }
+            Shape::Sequence(parts) => {
+                for first in parts {
+                    let end = self.boundary(first, &(first.code.end..part.code.end), &span, 0)?;
+                    self.divide(first, span.start..end, groups)?;
+                    span.start = end;
+                }
+            }
+            Shape::Choice(branches) => {
+                for branch in branches {
+                    if self.covers(&branch.code, &span)? {
+                        return self.divide(branch, span, groups);
+                    }
+                }
+            }
+            Shape::Rounds(inner, _) if span.is_empty() => {
+                if inner.preference != Some(Preference::Shortest)
+                    && self.covers(&inner.code, &span)?
+                {
+                    self.divide(inner, span, groups)?;
+                }
+            }
+            Shape::Rounds(inner, starts) => {
+                for round in 1.. {
+                    let rest = starts[round.min(starts.len() - 1)]..part.code.end;
+                    match self.boundary(inner, &rest, &span, span.start + 1)? {
+                        end if end == span.end => return self.divide(inner, span, groups),
+                        end => span.start = end,
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+}

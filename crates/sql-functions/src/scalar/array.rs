@@ -1,0 +1,238 @@
+//! Functions of arrays, and `||`.
+
+use std::collections::BTreeSet;
+
+use quorate_sql_types::{
+    ARRAY_ELEMENTS_MAX, Array, Dimension, Result, SqlError, SqlState, Type, Value,
+};
+
+use super::{format, string};
+use crate::call::{Call, Scalar};
+
+pub(super) fn find(name: &str, [first, second, _]: [Type; 3], result: Type) -> Option<Scalar> {
+    Some(match name {
+        "||" if result == Type::TEXT => format::concatenate,
+        "||" if result == Type::BYTEA => |c| Ok([c.bytes(0)?, c.bytes(1)?].concat().into()),
+        "||" | "array_cat" if first == second => concatenate,
+        "||" | "array_append" if first.is_array() => {
+            |c| insert(c.value(0)?, usize::MAX, c.value(1)?)
+        }
+        "||" | "array_prepend" => |c| insert(c.value(1)?, 0, c.value(0)?),
+        "@>" if first == second => {
+            |c| Ok(found_in(c.array(1)?, c.array(0)?).all(|found| found).into())
+        }
+        "<@" if first == second => {
+            |c| Ok(found_in(c.array(0)?, c.array(1)?).all(|found| found).into())
+        }
+        "&&" => |c| Ok(found_in(c.array(0)?, c.array(1)?).any(|found| found).into()),
+        "cardinality" => |c| Ok((c.array(0)?.elements().len() as i64).into()),
+        "array_ndims" => {
+            |c| Ok(Some(c.array(0)?.dimensions().len() as i64).filter(|count| *count > 0).into())
+        }
+        "array_length" => |c| Ok(dimension(c)?.map(|d| d.length).into()),
+        "array_lower" => |c| Ok(dimension(c)?.map(|d| d.lower).into()),
+        "array_upper" => |c| Ok(dimension(c)?.map(Dimension::upper).into()),
+        "array_dims" => |c| {
+            let bounds =
+                c.array(0)?.dimensions().iter().map(|d| format!("[{}:{}]", d.lower, d.upper()));
+            Ok(bounds.reduce(|all, next| all + &next).into())
+        },
+        "array_position" => position,
+        "array_positions" => |c| Ok(positions(c)?.map(Value::array).into()),
+        "array_remove" => |c| {
+            let (Some(array), unwanted) = (flat(c, "removing elements from")?, c.value(1)?) else {
+                return Ok(Value::Null);
+            };
+            like(
+                array,
+                array.elements().iter().filter(|element| *element != unwanted).cloned().collect(),
+            )
+        },
+        "array_replace" => |c| {
+            let [Value::Array(array), old, new] = c.arguments else { return Ok(Value::Null) };
+            Ok(array.map(&|element| Ok(if element == old { new } else { element }.clone()))?.into())
+        },
+        "array_to_string" => |c| {
+            let [Value::Array(array), Value::Text(separator), null @ ..] = c.arguments else {
+                return Ok(Value::Null);
+            };
+            let mut values = array
+                .elements()
+                .iter()
+                .map(|value| null.first().filter(|_| value.is_null()).unwrap_or(value));
+            format::join(
+                c,
+                &mut values,
+                c.function.types[0].element().unwrap_or(Type::TEXT),
+                separator,
+            )
+        },
+        "string_to_array" => split,
+        "array_fill" => fill,
+        "array_reverse" => |c| rearrange(c.array(0)?, &|rows| rows.reverse()),
+        "array_sort" => sort,
+        "trim_array" => trim,
+        _ => return None,
+    })
+}
+
+pub(crate) fn dimension(call: &Call<'_>) -> Result<Option<Dimension>> {
+    let dimensions = call.array(0)?.dimensions();
+    Ok(usize::try_from(call.int(1)? - 1).ok().and_then(|place| dimensions.get(place)).copied())
+}
+
+fn lower(array: &Array) -> i32 {
+    array.dimensions().first().map_or(1, |dimension| dimension.lower)
+}
+
+/// An array of one dimension with the lower bound of another.
+pub(super) fn like(model: &Array, elements: Vec<Value>) -> Result<Value> {
+    let dimension = Dimension { lower: lower(model), length: elements.len() as i32 };
+    Ok(Array::new(vec![dimension], elements)?.into())
+}
+
+fn flat<'a>(call: &Call<'a>, action: &str) -> Result<Option<&'a Array>> {
+    match call.value(0)?.as_array() {
+        Some(array) if array.dimensions().len() > 1 => {
+            Err(SqlError::unsupported(format_args!("{action} multidimensional arrays")))
+        }
+        array => Ok(array),
+    }
+}
+
+fn insert(array: &Value, place: usize, element: &Value) -> Result<Value> {
+    let empty = Array::default();
+    let array = array.as_array().unwrap_or(&empty);
+    if array.dimensions().len() > 1 {
+        return Err(SqlError::new(
+            SqlState::DATA_EXCEPTION,
+            "argument must be empty or one-dimensional array",
+        ));
+    }
+    let mut elements = array.elements().to_vec();
+    elements.insert(place.min(elements.len()), element.clone());
+    like(array, elements)
+}
+
+fn concatenate(call: &mut Call<'_>) -> Result<Value> {
+    let (a, b) = match (call.value(0)?, call.value(1)?) {
+        (Value::Array(a), Value::Array(b)) => (a, b),
+        (Value::Null, other) | (other, _) => return Ok(other.clone()),
+    };
+    let (outer, added) = match (a.dimensions(), b.dimensions()) {
+        ([], _) => return Ok(Value::Array(b.clone())),
+        (_, []) => return Ok(Value::Array(a.clone())),
+        (x, y) if x[1..] == y[1..] => (x, y[0].length),
+        (x, y) | (y, x) if x[1..] == *y => (x, 1),
+        _ => {
+            return Err(SqlError::new(
+                SqlState::ARRAY_SUBSCRIPT_ERROR,
+                "cannot concatenate incompatible arrays",
+            ));
+        }
+    };
+    let mut dimensions = outer.to_vec();
+    dimensions[0].length += added;
+    Ok(Array::new(dimensions, [a.elements(), b.elements()].concat())?.into())
+}
+
+fn found_in<'a>(wanted: &'a Array, array: &'a Array) -> impl Iterator<Item = bool> {
+    let present: BTreeSet<_> = array.elements().iter().collect();
+    wanted.elements().iter().map(move |element| !element.is_null() && present.contains(element))
+}
+
+fn positions(call: &Call<'_>) -> Result<Option<Vec<Value>>> {
+    let (Some(array), wanted) = (flat(call, "searching for elements in")?, call.value(1)?) else {
+        return Ok(None);
+    };
+    let numbered = array.elements().iter().zip(i64::from(lower(array))..);
+    Ok(Some(
+        numbered.filter(|(element, _)| *element == wanted).map(|(_, place)| place.into()).collect(),
+    ))
+}
+
+fn position(call: &mut Call<'_>) -> Result<Value> {
+    let Some(places) = positions(call)? else { return Ok(Value::Null) };
+    let needs_no_search =
+        call.array(0)?.elements().is_empty() || (places.is_empty() && call.value(1)?.is_null());
+    match call.arguments.get(2) {
+        Some(Value::Null) if !needs_no_search => Err(SqlError::new(
+            SqlState::NULL_VALUE_NOT_ALLOWED,
+            "initial position must not be null",
+        )),
+        start => Ok(places.into_iter().find(|place| Some(place) >= start).into()),
+    }
+}
+
+pub(crate) fn split(call: &mut Call<'_>) -> Result<Value> {
+    let parts: &mut dyn Iterator<Item = &str> = match (call.optional_text(0), call.optional_text(1))
+    {
+        (None, _) => return Ok(Value::Null),
+        (Some(""), _) => return Ok(Array::default().into()),
+        (Some(text), None) => &mut text.matches(|_| true),
+        (Some(text), Some(delimiter)) => &mut string::fields(text, delimiter),
+    };
+    let values =
+        parts.map(|part| Some(part).filter(|part| Some(*part) != call.optional_text(2)).into());
+    like(&Array::default(), values.take(ARRAY_ELEMENTS_MAX + 1).collect())
+}
+
+fn fill(call: &mut Call<'_>) -> Result<Value> {
+    let null =
+        || SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, "dimension values cannot be null");
+    let shape =
+        || SqlError::new(SqlState::ARRAY_SUBSCRIPT_ERROR, "wrong number of array subscripts");
+    if call.arguments.iter().skip(1).any(Value::is_null) {
+        return Err(null());
+    }
+    let numbers = |place| match call.array(place)? {
+        array if array.dimensions().len() > 1 => Err(shape()),
+        array => {
+            array.elements().iter().map(|n| n.as_int().map(|n| n as i32).ok_or_else(null)).collect()
+        }
+    };
+    let lengths: Vec<_> = numbers(1)?;
+    let lowers = if call.arguments.len() > 2 { numbers(2)? } else { vec![1; lengths.len()] };
+    if lowers.len() != lengths.len() {
+        return Err(shape());
+    }
+    let dimensions: Vec<_> = lowers
+        .into_iter()
+        .zip(lengths)
+        .map(|(lower, length)| Dimension { lower, length })
+        .collect();
+    let count = Array::count(&dimensions)?;
+    quorate_sql_types::check_size(count.saturating_mul(call.value(0)?.memory_size()))?;
+    Ok(Array::new(dimensions, vec![call.value(0)?.clone(); count])?.into())
+}
+
+/// Changes the order within the first dimension.
+fn rearrange(array: &Array, change: &dyn Fn(&mut [&[Value]])) -> Result<Value> {
+    let width = array.dimensions().iter().skip(1).map(|d| d.length as usize).product();
+    let mut rows: Vec<_> = array.elements().chunks(width).collect();
+    change(&mut rows);
+    Ok(Array::new(array.dimensions().to_vec(), rows.concat())?.into())
+}
+
+fn sort(call: &mut Call<'_>) -> Result<Value> {
+    let (array, descending) = (call.array(0)?, call.flag(1));
+    let nulls_first = if call.arguments.len() > 2 { call.bool(2)? } else { descending };
+    let goes_last =
+        |row: &[Value]| array.dimensions().len() == 1 && row[0].is_null() != nulls_first;
+    rearrange(array, &|rows| {
+        rows.sort_by(|a, b| {
+            goes_last(a).cmp(&goes_last(b)).then(if descending { b.cmp(a) } else { a.cmp(b) })
+        });
+    })
+}
+
+fn trim(call: &mut Call<'_>) -> Result<Value> {
+    let (array, count) = (call.array(0)?, call.int(1)? as i32);
+    let length = array.dimensions().first().map_or(0, |dimension| dimension.length);
+    if !(0..=length).contains(&count) {
+        let message = format!("number of elements to trim must be between 0 and {length}");
+        return Err(SqlError::new(SqlState::ARRAY_SUBSCRIPT_ERROR, message));
+    }
+    let last = lower(array).checked_add(length - count - 1);
+    Ok(last.map(|last| array.slice(&[(None, Some(last))])).unwrap_or_default().into())
+}

@@ -1,0 +1,172 @@
+//! Functions of `bytea` and `uuid`, hashes, and encodings.
+
+use base64::Engine;
+use base64::engine::{GeneralPurpose, GeneralPurposeConfig};
+use quorate_sql_types::{Result, SqlError, SqlState, Timestamp, Value, text};
+use sha2::{Digest, Sha224, Sha256, Sha384, Sha512};
+
+use super::string::{length, overlay_range, substring_range};
+use crate::call::{Call, Scalar};
+
+const BASE64: GeneralPurpose = GeneralPurpose::new(
+    &base64::alphabet::STANDARD,
+    GeneralPurposeConfig::new().with_decode_allow_trailing_bits(true),
+);
+/// So many bytes fill a line of 76 characters.
+const BASE64_LINE_BYTES: usize = 57;
+
+pub(super) fn find(name: &str) -> Option<Scalar> {
+    Some(match name {
+        "length" | "octet_length" => |c| match c.optional_text(1) {
+            Some(_) => Ok(length(as_utf8(c)?).into()),
+            None => Ok((c.bytes(0)?.len() as i64).into()),
+        },
+        "bit_length" => |c| Ok((c.bytes(0)?.len() as i64 * 8).into()),
+        "bit_count" => {
+            |c| Ok(c.bytes(0)?.iter().map(|byte| i64::from(byte.count_ones())).sum::<i64>().into())
+        }
+        "substring" | "substr" => |c| {
+            let range = substring_range(c)?;
+            Ok(split(split(c.bytes(0)?, range.end).0, range.start).1.into())
+        },
+        "overlay" => |c| {
+            let (bytes, new) = (c.bytes(0)?, c.bytes(1)?);
+            let cut = overlay_range(c, new.len() as i64)?;
+            Ok([split(bytes, cut.start).0, new, split(bytes, cut.end).1].concat().into())
+        },
+        "position" => |c| {
+            let (whole, part) = (as_latin1(c.bytes(0)?), as_latin1(c.bytes(1)?));
+            Ok(whole.split_once(&part).map_or(0, |(before, _)| length(before) + 1).into())
+        },
+        "btrim" | "ltrim" | "rtrim" => trim,
+        "reverse" => |c| Ok(c.bytes(0)?.iter().rev().copied().collect::<Vec<_>>().into()),
+        "get_byte" => |c| Ok(i64::from(c.bytes(0)?[index(c, 1)?]).into()),
+        "get_bit" => |c| Ok(i64::from(c.bytes(0)?[index(c, 8)?] >> (c.int(1)? % 8) & 1).into()),
+        "set_byte" => |c| {
+            let mut bytes = c.bytes(0)?.to_vec();
+            bytes[index(c, 1)?] = c.int(2)? as u8;
+            Ok(bytes.into())
+        },
+        "set_bit" => set_bit,
+        "md5" => |c| hex(&<md5::Md5 as md5::Digest>::digest(c.bytes(0)?)),
+        "sha224" => |c| Ok(Sha224::digest(c.bytes(0)?)[..].into()),
+        "sha256" => |c| Ok(Sha256::digest(c.bytes(0)?)[..].into()),
+        "sha384" => |c| Ok(Sha384::digest(c.bytes(0)?)[..].into()),
+        "sha512" => |c| Ok(Sha512::digest(c.bytes(0)?)[..].into()),
+        "encode" => encode,
+        "decode" => decode,
+        "convert_from" => |c| Ok(as_utf8(c)?.into()),
+        "convert_to" => |c| Ok(as_utf8(c)?.as_bytes().into()),
+        "uuid_extract_version" => |c| Ok(uuid_bits(c)?.map(|bits| bits >> 12 & 15).into()),
+        "uuid_extract_timestamp" => {
+            |c| Ok(uuid_bits(c)?.and_then(uuid_time).map(Value::TimestampTz).into())
+        }
+        _ => return None,
+    })
+}
+
+fn split(bytes: &[u8], count: i64) -> (&[u8], &[u8]) {
+    bytes.split_at(count.clamp(0, bytes.len() as i64) as usize)
+}
+
+/// One character for each byte, so that the searches of strings apply.
+pub(super) fn as_latin1(bytes: &[u8]) -> String {
+    bytes.iter().copied().map(char::from).collect()
+}
+
+fn as_utf8<'a>(call: &Call<'a>) -> Result<&'a str> {
+    match &*call.text(1)?.to_ascii_lowercase().replace(['-', '_'], "") {
+        "utf8" | "unicode" | "sqlascii" => text::from_utf8(call.bytes(0)?),
+        _ => Err(SqlError::unsupported(format_args!("encoding \"{}\"", call.text(1)?))),
+    }
+}
+
+fn trim(call: &mut Call<'_>) -> Result<Value> {
+    let (mut bytes, mut set) = (call.bytes(0)?, [false; 256]);
+    call.bytes(1)?.iter().for_each(|byte| set[usize::from(*byte)] = true);
+    let trimmed = |byte: &&u8| set[usize::from(**byte)];
+    if call.function.name() != "rtrim" {
+        bytes = &bytes[bytes.iter().take_while(trimmed).count()..];
+    }
+    if call.function.name() != "ltrim" {
+        bytes = &bytes[..bytes.len() - bytes.iter().rev().take_while(trimmed).count()];
+    }
+    Ok(bytes.into())
+}
+
+/// The byte that holds the place of the second argument.
+fn index(call: &Call<'_>, places_per_byte: i64) -> Result<usize> {
+    let (place, last) = (call.int(1)?, call.bytes(0)?.len() as i64 * places_per_byte - 1);
+    if !(0..=last).contains(&place) {
+        let message = format!("index {place} out of valid range, 0..{last}");
+        return Err(SqlError::new(SqlState::ARRAY_SUBSCRIPT_ERROR, message));
+    }
+    Ok((place / places_per_byte) as usize)
+}
+
+fn set_bit(call: &mut Call<'_>) -> Result<Value> {
+    let (mut bytes, at) = (call.bytes(0)?.to_vec(), index(call, 8)?);
+    match (call.int(2)?, 1 << (call.int(1)? % 8)) {
+        (0, bit) => bytes[at] &= !bit,
+        (1, bit) => bytes[at] |= bit,
+        _ => return Err(SqlError::invalid_parameter("new bit must be 0 or 1")),
+    }
+    Ok(bytes.into())
+}
+
+fn hex(bytes: &[u8]) -> Result<Value> {
+    let mut digits = Vec::new();
+    text::write_hex(bytes, &mut digits);
+    Ok(text::from_utf8(&digits)?.into())
+}
+
+fn unknown_encoding(name: &str) -> SqlError {
+    SqlError::invalid_parameter(format!("unrecognized encoding: \"{name}\""))
+}
+
+fn encode(call: &mut Call<'_>) -> Result<Value> {
+    let (bytes, mut out) = (call.bytes(0)?, String::new());
+    match &*call.text(1)?.to_ascii_lowercase() {
+        "hex" => return hex(bytes),
+        "base64" => bytes.chunks(BASE64_LINE_BYTES).for_each(|line| {
+            BASE64.encode_string(line, &mut out);
+            out.extend((line.len() == BASE64_LINE_BYTES).then_some('\n'));
+        }),
+        "escape" => bytes.iter().for_each(|byte| match byte {
+            b'\\' => out.push_str("\\\\"),
+            1..0x80 => out.push((*byte).into()),
+            _ => out.push_str(&format!("\\{byte:03o}")),
+        }),
+        other => return Err(unknown_encoding(other)),
+    }
+    Ok(out.into())
+}
+
+fn decode(call: &mut Call<'_>) -> Result<Value> {
+    let encoded = call.text(0)?;
+    let bytes = match &*call.text(1)?.to_ascii_lowercase() {
+        "hex" => text::parse_hex(encoded),
+        "escape" => text::parse_escaped(encoded),
+        "base64" => BASE64
+            .decode(encoded.replace([' ', '\t', '\n', '\r'], ""))
+            .map_err(|_| SqlError::invalid_parameter("invalid base64 sequence")),
+        other => Err(unknown_encoding(other)),
+    };
+    bytes.map(Value::from)
+}
+
+/// The first half of a UUID, if it has the variant of RFC 9562.
+fn uuid_bits(call: &Call<'_>) -> Result<Option<i64>> {
+    let bits = call.bytes(0)?.iter().fold(0, |bits, byte| bits << 8 | u128::from(*byte));
+    Ok((bits >> 62 & 3 == 2).then_some((bits >> 64) as i64))
+}
+
+fn uuid_time(bits: i64) -> Option<Timestamp> {
+    const MICROS_FROM_1582_TO_1970: i64 = 12_219_292_800_000_000;
+    let (first, second, third) = (bits >> 32 & 0xFFFF_FFFF, bits >> 16 & 0xFFFF, bits & 0xFFF);
+    Some(Timestamp::from_unix_micros(match bits >> 12 & 15 {
+        1 => (third << 48 | second << 32 | first) / 10 - MICROS_FROM_1582_TO_1970,
+        7 => (first << 16 | second) * 1000,
+        _ => return None,
+    }))
+}

@@ -1,0 +1,154 @@
+//! Functions that take values of any type.
+
+use quorate_sql_types::{Result, SqlError, SqlState, Type, Value, check_size};
+use quorate_sql_types::{quote_identifier, quote_literal, text};
+
+use crate::call::{Call, Scalar};
+
+pub(super) fn find(name: &str) -> Option<Scalar> {
+    Some(match name {
+        "concat" => |c| join(c, &mut c.arguments.iter(), Type::TEXT, ""),
+        "concat_ws" => |c| match c.optional_text(0) {
+            Some(separator) => join(c, &mut c.arguments[1..].iter(), Type::TEXT, separator),
+            None => Ok(Value::Null),
+        },
+        "format" => format,
+        "quote_literal" | "quote_nullable" => {
+            |c| Ok(as_text(c, 0)?.as_str().map_or("NULL".into(), quote_literal).into())
+        }
+        "num_nulls" => {
+            |c| Ok((c.arguments.iter().filter(|value| value.is_null()).count() as i64).into())
+        }
+        "num_nonnulls" => {
+            |c| Ok((c.arguments.iter().filter(|value| !value.is_null()).count() as i64).into())
+        }
+        _ => return None,
+    })
+}
+
+fn as_text(call: &Call<'_>, place: usize) -> Result<Value> {
+    call.cast(call.value(place)?.clone(), call.function.types[place])
+}
+
+/// `||` casts its operands, so a boolean is `true` here and `t` in `concat`.
+pub(super) fn concatenate(call: &mut Call<'_>) -> Result<Value> {
+    let parts = [as_text(call, 0)?, as_text(call, 1)?];
+    Ok(parts.each_ref().map(|part| part.as_str().unwrap_or("")).concat().into())
+}
+
+/// Joins the text forms of the values that are not NULL.
+pub(super) fn join(
+    call: &Call<'_>,
+    values: &mut dyn Iterator<Item = &Value>,
+    ty: Type,
+    separator: &str,
+) -> Result<Value> {
+    let mut out = Vec::new();
+    for (place, value) in values.filter(|value| !value.is_null()).enumerate() {
+        if place > 0 {
+            out.extend_from_slice(separator.as_bytes());
+        }
+        text::output(value, ty, call.context, &mut out)?;
+        check_size(out.len())?;
+    }
+    Ok(text::from_utf8(&out)?.into())
+}
+
+/// Reads specifiers of the form `%[position$][-][width | *[position$]]type`.
+struct Specifiers<'a> {
+    rest: &'a str,
+    arguments: &'a [Value],
+    last_used: usize,
+}
+
+impl<'a> Specifiers<'a> {
+    fn eat(&mut self, c: char) -> bool {
+        self.rest.strip_prefix(c).map(|rest| self.rest = rest).is_some()
+    }
+
+    fn number(&mut self) -> Result<i64> {
+        let digits;
+        (digits, self.rest) =
+            self.rest.split_at(self.rest.bytes().take_while(u8::is_ascii_digit).count());
+        let number: Result<i32, _> = if digits.is_empty() { Ok(0) } else { digits.parse() };
+        number.map(i64::from).map_err(|_| SqlError::out_of_range("number is"))
+    }
+
+    fn position(&mut self) -> Result<Option<usize>> {
+        let before = self.rest;
+        match (self.number()?, self.eat('$')) {
+            (0, true) => Err(SqlError::invalid_parameter(
+                "format specifies argument 0, but arguments are numbered from 1",
+            )),
+            (position, true) => Ok(Some(position as usize)),
+            (_, false) => {
+                self.rest = before;
+                Ok(None)
+            }
+        }
+    }
+
+    fn argument(&mut self, position: Option<usize>) -> Result<&'a Value> {
+        self.last_used = position.unwrap_or(self.last_used + 1);
+        self.arguments
+            .get(self.last_used)
+            .ok_or_else(|| SqlError::invalid_parameter("too few arguments for format()"))
+    }
+
+    /// Negative if the text goes to the left.
+    fn width(&mut self, call: &Call<'_>) -> Result<i64> {
+        let left = self.eat('-');
+        self.rest = self.rest.trim_start_matches('-');
+        let width = if self.eat('*') {
+            let given = self.position().and_then(|position| self.argument(position))?;
+            let digits = if given.is_null() {
+                "0".into()
+            } else {
+                text::to_string(given, Type::TEXT, call.context)?
+            };
+            text::input(&digits, Type::INT4, quorate_sql_types::Typmod::NONE, call.context)?
+                .as_int()
+                .unwrap_or(0)
+        } else {
+            self.number()?
+        };
+        Ok(if left { -width.abs() } else { width })
+    }
+}
+
+fn format(call: &mut Call<'_>) -> Result<Value> {
+    let Some(rest) = call.optional_text(0) else { return Ok(Value::Null) };
+    let (mut input, mut out) =
+        (Specifiers { rest, arguments: call.arguments, last_used: 0 }, String::new());
+    while let Some((plain, rest)) = input.rest.split_once('%') {
+        out.push_str(plain);
+        input.rest = rest;
+        if input.eat('%') {
+            out.push('%');
+            continue;
+        }
+        let (position, width) = (input.position()?, input.width(call)?);
+        let Some(kind) = ['s', 'I', 'L'].into_iter().find(|kind| input.eat(*kind)) else {
+            let message = format!("unrecognized format() type specifier \"{:.1}\"", input.rest);
+            return Err(
+                SqlError::invalid_parameter(message).with_hint("For a single \"%\" use \"%%\".")
+            );
+        };
+        let value = input.argument(position)?;
+        let shown = match (kind, text::to_string(value, Type::TEXT, call.context)?) {
+            ('I', _) if value.is_null() => {
+                let message = "null values cannot be formatted as an SQL identifier";
+                return Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, message));
+            }
+            ('I', text) => quote_identifier(&text).into(),
+            ('L', _) if value.is_null() => "NULL".into(),
+            ('L', text) => quote_literal(&text),
+            (_, text) => text,
+        };
+        let missing = (width.abs() - super::string::length(&shown)).max(0) as usize;
+        check_size(out.len() + shown.len() + missing)?;
+        let padding = " ".repeat(missing);
+        out.extend(if width < 0 { [shown, padding] } else { [padding, shown] });
+    }
+    Ok((out + input.rest).into())
+}

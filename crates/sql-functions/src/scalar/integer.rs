@@ -1,0 +1,97 @@
+//! Functions of `smallint`, `integer` and `bigint`.
+
+use num_bigint::BigInt;
+use quorate_sql_types::{Numeric, Result, SqlError, SqlState, Type, Value};
+
+use crate::call::{Call, Scalar};
+
+pub(super) fn find(name: &str, second: Type) -> Option<Scalar> {
+    Some(match name {
+        "+" if second == Type::VOID => |c| c.value(0).cloned(),
+        "-" if second == Type::VOID => |c| fit(c, c.int(0)?.checked_neg()),
+        "+" => |c| fit(c, c.int(0)?.checked_add(c.int(1)?)),
+        "-" => |c| fit(c, c.int(0)?.checked_sub(c.int(1)?)),
+        "*" => |c| fit(c, c.int(0)?.checked_mul(c.int(1)?)),
+        "/" => |c| fit(c, c.int(0)?.checked_div(divisor(c)?)),
+        "%" | "mod" => |c| Ok(c.int(0)?.wrapping_rem(divisor(c)?).into()),
+        "@" | "abs" => |c| fit(c, c.int(0)?.checked_abs()),
+        "&" => |c| Ok((c.int(0)? & c.int(1)?).into()),
+        "|" => |c| Ok((c.int(0)? | c.int(1)?).into()),
+        "#" => |c| Ok((c.int(0)? ^ c.int(1)?).into()),
+        "~" => |c| Ok((!c.int(0)?).into()),
+        "<<" => |c| Ok(wrap(c.int(0)? << distance(c)?, c.function.result)),
+        ">>" => |c| Ok((c.int(0)? >> distance(c)?).into()),
+        "gcd" => |c| fit(c, gcd(c)?.try_into().ok()),
+        "lcm" => |c| {
+            let product = i128::from(c.int(0)?) * i128::from(c.int(1)?);
+            fit(c, (product.abs() / i128::from(gcd(c)?.max(1))).try_into().ok())
+        },
+        "to_hex" => |c| Ok(format!("{:x}", unsigned(c)?).into()),
+        "to_oct" => |c| Ok(format!("{:o}", unsigned(c)?).into()),
+        "to_bin" => |c| Ok(format!("{:b}", unsigned(c)?).into()),
+        "chr" => chr,
+        "factorial" => factorial,
+        "pg_size_pretty" => |c| super::numeric::pretty_size(&c.int(0)?.into()),
+        _ => return None,
+    })
+}
+
+#[inline]
+fn fit(call: &Call<'_>, number: Option<i64>) -> Result<Value> {
+    let ty = call.function.result;
+    Value::integer(number.ok_or_else(|| SqlError::out_of_range(ty))?, ty)
+}
+
+/// Drops the bits that the type does not have.
+pub(crate) fn wrap(bits: i64, ty: Type) -> Value {
+    match ty {
+        Type::INT2 => (bits as i16).into(),
+        Type::INT4 => (bits as i32).into(),
+        _ => bits.into(),
+    }
+}
+
+fn divisor(call: &Call<'_>) -> Result<i64> {
+    Some(call.int(1)?).filter(|divisor| *divisor != 0).ok_or_else(SqlError::division_by_zero)
+}
+
+/// PostgreSQL leaves large shifts to the processor, which ignores the higher bits.
+fn distance(call: &Call<'_>) -> Result<i64> {
+    Ok(call.int(1)? & if call.function.result == Type::INT8 { 63 } else { 31 })
+}
+
+fn unsigned(call: &Call<'_>) -> Result<u64> {
+    Ok(call.int(0)? as u64
+        & if call.function.types[0] == Type::INT8 { u64::MAX } else { u32::MAX.into() })
+}
+
+fn gcd(call: &Call<'_>) -> Result<u64> {
+    let (mut a, mut b) = (call.int(0)?.unsigned_abs(), call.int(1)?.unsigned_abs());
+    while b != 0 {
+        (a, b) = (b, a % b);
+    }
+    Ok(a)
+}
+
+fn chr(call: &mut Call<'_>) -> Result<Value> {
+    let message = match call.int(0)? {
+        ..0 => return Err(SqlError::invalid_parameter("character number must be positive")),
+        0 => "null character not permitted".into(),
+        code => match char::from_u32(code as u32) {
+            Some(c) => return Ok(c.to_string().into()),
+            None => format!("requested character not valid for encoding: {code}"),
+        },
+    };
+    Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message))
+}
+
+fn factorial(call: &mut Call<'_>) -> Result<Value> {
+    let message = match call.int(0)? {
+        ..0 => "factorial of a negative number is undefined",
+        last @ 0..=32_177 => {
+            return Ok(Numeric::from_units((1..=last).product::<BigInt>(), 0)?.into());
+        }
+        _ => "value overflows numeric format",
+    };
+    Err(SqlError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, message))
+}

@@ -1,0 +1,145 @@
+//! Functions of `text`. Positions count characters, and only ASCII has case, as in the locale C.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+
+use quorate_sql_types::{Result, SqlError, SqlState, Type, Value, check_size, quote_identifier};
+
+use crate::call::{Call, Scalar};
+
+pub(super) fn find(name: &str) -> Option<Scalar> {
+    Some(match name {
+        "length" | "char_length" | "character_length" => |c| {
+            let is_padded = c.function.types[0] == Type::BPCHAR;
+            Ok(length(c.text(0)?.trim_end_matches(|c| is_padded && c == ' ')).into())
+        },
+        "lower" | "casefold" => |c| Ok(c.text(0)?.to_ascii_lowercase().into()),
+        "upper" => |c| Ok(c.text(0)?.to_ascii_uppercase().into()),
+        "initcap" => initcap,
+        "ascii" => |c| Ok(c.text(0)?.chars().next().map_or(0, |c| c as i64).into()),
+        "reverse" => |c| Ok(c.text(0)?.chars().rev().collect::<String>().into()),
+        "substring" | "substr" => |c| Ok(slice(c.text(0)?, substring_range(c)?).into()),
+        "left" => |c| {
+            let (text, count) = (c.text(0)?, c.int(1)?);
+            Ok(split(text, if count < 0 { length(text) + count } else { count }).0.into())
+        },
+        "right" => |c| {
+            let (text, count) = (c.text(0)?, c.int(1)?);
+            Ok(split(text, if count < 0 { -count } else { length(text) - count }).1.into())
+        },
+        "overlay" => |c| {
+            let (text, new) = (c.text(0)?, c.text(1)?);
+            let cut = overlay_range(c, length(new))?;
+            Ok([split(text, cut.start).0, new, split(text, cut.end).1].concat().into())
+        },
+        "position" | "strpos" => |c| {
+            Ok(c.text(0)?.split_once(c.text(1)?).map_or(0, |(before, _)| length(before) + 1).into())
+        },
+        "starts_with" | "^@" => |c| Ok(c.text(0)?.starts_with(c.text(1)?).into()),
+        "btrim" => |c| Ok(c.text(0)?.trim_matches(trimmed(c)).into()),
+        "ltrim" => |c| Ok(c.text(0)?.trim_start_matches(trimmed(c)).into()),
+        "rtrim" => |c| Ok(c.text(0)?.trim_end_matches(trimmed(c)).into()),
+        "lpad" => |c| padding(c).map(|(text, padding)| (padding + text).into()),
+        "rpad" => |c| padding(c).map(|(text, padding)| [text, &padding].concat().into()),
+        "repeat" => |c| {
+            let (text, count) = (c.text(0)?, c.int(1)?.max(0) as usize);
+            check_size(text.len().saturating_mul(count))?;
+            Ok(text.repeat(count).into())
+        },
+        "replace" => |c| match (c.text(0)?, c.text(1)?, c.text(2)?) {
+            (text, "", _) => Ok(text.into()),
+            (text, old, new) => {
+                check_size(text.matches(old).count().saturating_mul(new.len()))?;
+                Ok(text.replace(old, new).into())
+            }
+        },
+        "translate" => translate,
+        "split_part" => split_part,
+        "quote_ident" => |c| Ok(Value::text(quote_identifier(c.text(0)?))),
+        _ => return None,
+    })
+}
+
+pub(super) fn length(text: &str) -> i64 {
+    text.chars().count() as i64
+}
+
+/// Splits after so many characters, or at the nearer end.
+pub(super) fn split(text: &str, count: i64) -> (&str, &str) {
+    text.split_at(text.char_indices().nth(count.max(0) as usize).map_or(text.len(), |(at, _)| at))
+}
+
+fn slice(text: &str, range: Range<i64>) -> &str {
+    split(split(text, range.end).0, range.start).1
+}
+
+fn negative_length() -> SqlError {
+    SqlError::new(SqlState::SUBSTRING_ERROR, "negative substring length not allowed")
+}
+
+/// Counts from 0, and may exceed the string at both ends.
+pub(super) fn substring_range(call: &Call<'_>) -> Result<Range<i64>> {
+    let start = call.int(1)? - 1;
+    match call.optional_int(2) {
+        Some(..0) => Err(negative_length()),
+        length => Ok(start..length.map_or(i64::MAX, |length| start + length)),
+    }
+}
+
+/// The part that `overlay` replaces, counted from 0.
+pub(super) fn overlay_range(call: &Call<'_>, new_length: i64) -> Result<Range<i64>> {
+    let start @ 1.. = call.int(2)? else { return Err(negative_length()) };
+    let end = start + call.optional_int(3).unwrap_or(new_length);
+    Value::integer(end, Type::INT4).map(|_| start - 1..end - 1)
+}
+
+fn trimmed(call: &Call<'_>) -> impl Fn(char) -> bool + use<> {
+    let mut set = BTreeSet::new();
+    set.extend(call.optional_text(1).unwrap_or(" ").chars());
+    move |c| set.contains(&c)
+}
+
+fn padding<'a>(call: &Call<'a>) -> Result<(&'a str, String)> {
+    let (text, fill) = (split(call.text(0)?, call.int(1)?).0, call.optional_text(2).unwrap_or(" "));
+    let missing = if fill.is_empty() { 0 } else { (call.int(1)? - length(text)).max(0) };
+    let width = length(fill).max(1);
+    check_size((missing / width) as usize * fill.len())?;
+    Ok((text, fill.repeat((missing / width) as usize) + split(fill, missing % width).0))
+}
+
+fn initcap(call: &mut Call<'_>) -> Result<Value> {
+    let mut in_word = false;
+    let convert = |c: char| match std::mem::replace(&mut in_word, c.is_ascii_alphanumeric()) {
+        true => c.to_ascii_lowercase(),
+        false => c.to_ascii_uppercase(),
+    };
+    Ok(call.text(0)?.chars().map(convert).collect::<String>().into())
+}
+
+fn translate(call: &mut Call<'_>) -> Result<Value> {
+    let (mut table, mut new) = (BTreeMap::new(), call.text(2)?.chars());
+    for old in call.text(1)?.chars() {
+        table.entry(old).or_insert(new.next());
+    }
+    let chars = call.text(0)?.chars().filter_map(|c| table.get(&c).copied().unwrap_or(Some(c)));
+    Ok(chars.collect::<String>().into())
+}
+
+/// Splits at a delimiter. An empty one never occurs.
+pub(super) fn fields<'a>(text: &'a str, delimiter: &'a str) -> impl Iterator<Item = &'a str> {
+    text.splitn(if delimiter.is_empty() { 1 } else { usize::MAX }, delimiter)
+}
+
+fn split_part(call: &mut Call<'_>) -> Result<Value> {
+    let (text, delimiter) = (call.text(0)?, call.text(1)?);
+    let place = match call.int(2)? {
+        0 => return Err(SqlError::invalid_parameter("field position must not be zero")),
+        back @ ..0 => fields(text, delimiter).count() as i64 + back,
+        place => place - 1,
+    };
+    Ok(usize::try_from(place)
+        .ok()
+        .and_then(|place| fields(text, delimiter).nth(place))
+        .unwrap_or("")
+        .into())
+}
