@@ -1,0 +1,21 @@
+-- Lists the tables of PostgreSQL's catalog, and the rows that never change. Run it in this
+-- directory, on a new database of PostgreSQL 18: psql -XAtq -f export.sql
+
+-- A `!` marks a column that is NOT NULL.
+SELECT c.oid, relnamespace::regnamespace, relname, relkind,
+    CASE WHEN has_table_privilege('public', c.oid, 'SELECT') THEN 'public' ELSE 'restricted' END,
+    string_agg(concat(attname, ':', typname, CASE WHEN attnotnull THEN '!' END), ' ' ORDER BY attnum)
+FROM pg_class c
+JOIN pg_attribute ON attrelid = c.oid AND attnum > 0
+JOIN pg_type t ON t.oid = pg_basetype(atttypid)
+WHERE relkind IN ('r', 'v') AND c.oid < 16384 AND relname !~ '^_'
+GROUP BY c.oid ORDER BY 2, 3 \g tables.txt
+
+SELECT word, catcode, barelabel FROM pg_get_keywords() \g keywords.txt
+
+\o rows.txt
+SELECT 'pg_am', * FROM pg_am WHERE amname IN ('heap', 'btree') ORDER BY oid;
+SELECT 'pg_collation', * FROM pg_collation WHERE collname IN ('default', 'C', 'POSIX') ORDER BY oid;
+SELECT 'pg_opclass', * FROM pg_opclass WHERE opcmethod = 403 AND opcdefault ORDER BY oid;
+SELECT 'pg_tablespace', * FROM pg_tablespace ORDER BY oid;
+SELECT 'pg_type', * FROM pg_type WHERE oid < 10000 AND typtype IN ('b', 'p') ORDER BY oid;
