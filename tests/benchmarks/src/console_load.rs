@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use testkit::cluster::Cluster;
+use testkit::statistics::{Interval, geometric_mean};
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
@@ -18,7 +19,6 @@ use crate::content::{Content, KeyShape};
 use crate::ledger::Ledger;
 use crate::load::{FixedRate, Width};
 use crate::machine::{Busy, print_surroundings, processor_microseconds};
-use crate::statistics::{Interval, geometric_mean};
 use crate::table::Table;
 
 const MEMBERS: usize = 3;

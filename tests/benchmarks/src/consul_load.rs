@@ -9,6 +9,7 @@ use quorate_consul::{Links, Prepared, Settings, Source};
 use serde_json::{Value, json};
 use testkit::http_client::try_ask;
 use testkit::process::{Process, free_port, program};
+use testkit::statistics::{Interval, geometric_mean};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
@@ -17,7 +18,6 @@ use tokio::time::{Instant, sleep};
 use crate::arguments::Arguments;
 use crate::bars::Bars;
 use crate::machine::{Memory, memory, print_surroundings, processor_microseconds};
-use crate::statistics::{Interval, geometric_mean};
 use crate::table::{Table, mebibytes};
 
 const SERVICES: usize = 10;

@@ -30,8 +30,6 @@ mod load;
 mod machine;
 /// The cost of keys, watchers, leases and connections at ten times their usual number.
 mod scale;
-/// Confidence intervals.
-mod statistics;
 /// A million puts over a thousand keys: memory and disk usage must not grow.
 mod steady_store;
 /// Tables in Markdown.

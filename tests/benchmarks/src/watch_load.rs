@@ -9,6 +9,7 @@ use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use testkit::cluster::Cluster;
 use testkit::cluster::proto::etcdserverpb::{CompactionRequest, RangeRequest};
+use testkit::statistics::{Interval, geometric_mean};
 use tokio::time::sleep_until;
 
 use crate::arguments::Arguments;
@@ -18,7 +19,6 @@ use crate::latency::{Sample, Summary};
 use crate::ledger::Ledger;
 use crate::load::{self, FixedRate};
 use crate::machine::{self, Busy};
-use crate::statistics::{Interval, geometric_mean};
 use crate::table::{Table, mebibytes};
 use crate::watchers::{Received, STALLED_WINDOW_BYTES, Stream, Watchers, first_bytes, stalled};
 

@@ -8,6 +8,7 @@ pub mod http_client;
 #[cfg(feature = "members")]
 pub mod origin;
 pub mod process;
+pub mod statistics;
 pub mod time_limit;
 
 use std::io::ErrorKind;

@@ -2,10 +2,10 @@
 //! is better in every line.
 
 use std::ops::RangeInclusive;
+use testkit::statistics::Interval;
 
 use super::figures::Figure;
 use super::report::{Measured, rounded};
-use crate::statistics::Interval;
 
 // Sizes in pixels.
 const WIDTH: usize = 940;

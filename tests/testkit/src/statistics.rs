@@ -1,10 +1,13 @@
 //! Confidence intervals.
 
 /// A mean with its 95% confidence interval.
-pub(crate) struct Interval {
-    pub(crate) mean: f64,
-    pub(crate) low: f64,
-    pub(crate) high: f64,
+pub struct Interval {
+    /// The mean.
+    pub mean: f64,
+    /// The lower bound.
+    pub low: f64,
+    /// The upper bound.
+    pub high: f64,
 }
 
 /// Quantiles of Student's t distribution at 97.5%, for 1, 2, ... degrees of freedom.
@@ -16,7 +19,7 @@ const T_975: [f64; 30] = [
 
 /// The geometric mean of ratios, so that a half and a double cancel out, with the interval of a
 /// paired t test. There is no interval for fewer than two ratios.
-pub(crate) fn geometric_mean(ratios: &[f64]) -> Interval {
+pub fn geometric_mean(ratios: &[f64]) -> Interval {
     let count = ratios.len() as f64;
     let logarithms: Vec<f64> = ratios.iter().map(|ratio| ratio.ln()).collect();
     let mean = logarithms.iter().sum::<f64>() / count;
