@@ -10,7 +10,7 @@ use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{
     CertificateDer, CertificateRevocationListDer, PrivateKeyDer,
 };
-use tokio_rustls::rustls::sign::{CertifiedKey, SigningKey, SingleCertAndKey};
+use tokio_rustls::rustls::sign::{CertifiedKey, SigningKey};
 use tokio_rustls::rustls::{InconsistentKeys, RootCertStore};
 use x509_parser::num_bigint::BigUint;
 
@@ -44,7 +44,7 @@ impl CertificateFiles<'_> {
         self,
         usage: Usage,
         provider: &CryptoProvider,
-    ) -> Result<Arc<SingleCertAndKey>, TlsError> {
+    ) -> Result<Arc<CertifiedKey>, TlsError> {
         let (flag, path) = self.cert;
         let path = path.unwrap_or(Path::new(""));
         let chain = certificates(flag, path)?;
@@ -65,7 +65,7 @@ impl CertificateFiles<'_> {
             let error = InconsistentKeys::KeyMismatch.into();
             return Err(TlsError::Pair { cert: self.cert.0, key: self.key.0, error });
         }
-        Ok(Arc::new(CertifiedKey::new(chain, key).into()))
+        Ok(Arc::new(CertifiedKey::new(chain, key)))
     }
 
     fn read_key(self, provider: &CryptoProvider) -> Result<Arc<dyn SigningKey>, TlsError> {

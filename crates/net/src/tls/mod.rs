@@ -16,6 +16,7 @@ mod certificate;
 mod error;
 mod files;
 mod options;
+mod protocol_server;
 mod reloading;
 mod self_signed;
 mod stream;
@@ -32,6 +33,7 @@ use tokio_rustls::rustls::client::WebPkiServerVerifier;
 use tokio_rustls::rustls::crypto::CryptoProvider;
 use tokio_rustls::rustls::pki_types::ServerName;
 use tokio_rustls::rustls::server::WebPkiClientVerifier;
+use tokio_rustls::rustls::sign::{CertifiedKey, SingleCertAndKey};
 use tokio_rustls::rustls::version::{TLS12, TLS13};
 use tokio_rustls::rustls::{
     ClientConfig, DEFAULT_VERSIONS, RootCertStore, ServerConfig, SupportedProtocolVersion,
@@ -44,6 +46,7 @@ pub use error::TlsError;
 use files::CertificateFiles;
 pub use files::certificate_expires;
 pub use options::{ClientTlsOptions, TlsOptions, TlsSide, TlsVersion};
+pub use protocol_server::{Accepted, ProtocolServer};
 use reloading::Reloading;
 pub use self_signed::{with_own_certificate, with_shared_key};
 pub use stream::Stream;
@@ -95,7 +98,7 @@ impl TlsServer {
         let paths =
             [&options.cert_file, &options.key_file, &options.trusted_ca_file, &options.crl_file];
         let paths = paths.into_iter().flatten().cloned().collect();
-        let config = Reloading::new(flag, paths, move || server_config(&options, clients))?;
+        let config = Reloading::new(flag, paths, move || Ok(server_config(&options, clients)?.0))?;
         Ok(Self { config, verifies_identity: false, members_name: None, admits_plain: None })
     }
 
@@ -180,10 +183,21 @@ impl TlsClient {
     /// # Errors
     /// As [`TlsServer::open`].
     pub fn for_http1(options: &ClientTlsOptions) -> Result<Self, TlsError> {
+        Self::for_protocol(options, "http/1.1")
+    }
+
+    /// As [`TlsClient::for_http1`], for the protocol with this ALPN name.
+    ///
+    /// # Errors
+    /// As [`TlsServer::open`].
+    pub fn for_protocol(
+        options: &ClientTlsOptions,
+        protocol: &'static str,
+    ) -> Result<Self, TlsError> {
         let options = options.clone();
         let load = move || {
             let mut config = program_config(&options)?;
-            config.alpn_protocols = vec![HTTP_PROTOCOLS[1].to_vec()];
+            config.alpn_protocols = vec![protocol.into()];
             Ok(config)
         };
         Ok(Self(Reloading::new("cert", Vec::new(), load)?))
@@ -209,10 +223,11 @@ fn versions(options: &TlsOptions) -> Vec<&'static SupportedProtocolVersion> {
     }
 }
 
+/// Also returns the certificate that the server will present.
 fn server_config(
     options: &TlsOptions,
     clients: ClientCertificates,
-) -> Result<ServerConfig, TlsError> {
+) -> Result<(ServerConfig, Arc<CertifiedKey>), TlsError> {
     let side = options.side;
     let files = CertificateFiles {
         cert: (side.cert_flag(), options.cert_file.as_deref()),
@@ -230,9 +245,10 @@ fn server_config(
     } else {
         builder.with_no_client_auth()
     };
-    let mut config = builder.with_cert_resolver(certificate);
+    let mut config =
+        builder.with_cert_resolver(Arc::new(SingleCertAndKey::from(Arc::clone(&certificate))));
     config.alpn_protocols = HTTP_PROTOCOLS.map(<[u8]>::to_vec).to_vec();
-    Ok(config)
+    Ok((config, certificate))
 }
 
 fn client_verifier(
@@ -309,7 +325,9 @@ fn client_config(
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(verifier));
     Ok(match certificate {
-        Some(certificate) => builder.with_client_cert_resolver(certificate),
+        Some(certificate) => {
+            builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(certificate)))
+        }
         None => builder.with_no_client_auth(),
     })
 }
