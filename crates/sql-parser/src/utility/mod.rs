@@ -1,14 +1,213 @@
 //! Commands to the session.
 
+mod copy;
+mod cursor;
+mod setting;
+mod transaction;
+
+pub use copy::{Copy, CopyFlow};
+pub use cursor::{Declare, Distance, Fetch};
 use quorate_sql_types::Result;
+pub use setting::{Assignment, Set};
+pub use transaction::{Chain, Control};
 
-use crate::Tokens;
+use crate::{Expr, Query, Sourced, Statement, Tokens, TypeName};
 
-/// A statement of this grammar.
+/// A statement of this grammar. Where a name is optional, `None` means ALL.
 #[derive(Clone, Debug)]
-pub enum Utility {}
+pub enum Utility {
+    /// Begins or ends a transaction or a savepoint.
+    Control(Control),
+    /// SET, in all its forms.
+    Set(Set),
+    /// SET CONSTRAINTS ALL.
+    SetConstraints,
+    /// RESET.
+    Reset(Option<String>),
+    /// SHOW.
+    Show(Option<String>),
+    /// DISCARD.
+    Discard(Discard),
+    /// PREPARE.
+    Prepare {
+        /// The statement's name.
+        name: String,
+        /// The types of the first parameters.
+        types: Vec<TypeName>,
+        /// The statement.
+        query: Box<Sourced<Query>>,
+    },
+    /// EXECUTE.
+    Execute {
+        /// The prepared statement.
+        name: String,
+        /// Its parameters.
+        arguments: Vec<Expr>,
+    },
+    /// DEALLOCATE.
+    Deallocate(Option<String>),
+    /// DECLARE.
+    Declare(Box<Declare>),
+    /// FETCH and MOVE.
+    Fetch(Fetch),
+    /// CLOSE.
+    Close(Option<String>),
+    /// EXPLAIN.
+    Explain {
+        /// Its options.
+        options: Vec<CommandOption>,
+        /// A query or EXECUTE.
+        statement: Box<Statement>,
+    },
+    /// COPY.
+    Copy(Box<Copy>),
+    /// UNLISTEN, which connection pools send.
+    Unlisten,
+}
+
+/// What DISCARD forgets.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Discard {
+    /// The whole state of the session.
+    All,
+    /// Cached plans.
+    Plans,
+    /// The values of `currval`.
+    Sequences,
+    /// Temporary tables.
+    Temporary,
+}
+
+/// An option of COPY or EXPLAIN.
+#[derive(Clone, Debug)]
+pub struct CommandOption {
+    /// In lower case.
+    pub name: String,
+    /// What follows the name.
+    pub argument: Argument,
+    /// Where the name starts.
+    pub position: u32,
+}
+
+/// The value of a [`CommandOption`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Argument {
+    /// Nothing.
+    Absent,
+    /// A word, a string or a number.
+    Text(String),
+    /// `*`.
+    AllColumns,
+    /// Names in parentheses.
+    Columns(Vec<String>),
+}
 
 /// Returns `None` if the statement belongs to another grammar.
-pub(crate) fn parse(_tokens: &mut Tokens<'_>) -> Result<Option<Utility>> {
-    Ok(None)
+pub(crate) fn parse(tokens: &mut Tokens<'_>) -> Result<Option<Utility>> {
+    let command = tokens.symbol(0);
+    if ["listen", "notify", "do", "call", "load", "checkpoint"].contains(&command) {
+        return Err(tokens.unsupported(command.to_ascii_uppercase()));
+    }
+    tokens.advance();
+    Ok(Some(match command {
+        "begin" | "start" | "commit" | "end" | "rollback" | "abort" | "savepoint" | "release" => {
+            Utility::Control(transaction::control(command, tokens)?)
+        }
+        "set" => setting::set(tokens)?,
+        "reset" => Utility::Reset(all_or(tokens, setting::name)?),
+        "show" => Utility::Show(all_or(tokens, setting::name)?),
+        "discard" => {
+            let words = ["all", "plans", "sequences", "temp", "temporary"];
+            Utility::Discard(match tokens.expect_any(&words)? {
+                "all" => Discard::All,
+                "plans" => Discard::Plans,
+                "sequences" => Discard::Sequences,
+                _ => Discard::Temporary,
+            })
+        }
+        "prepare" => prepare(tokens)?,
+        "execute" => Utility::Execute {
+            name: tokens.identifier()?,
+            arguments: optional_list(tokens, Tokens::expression)?,
+        },
+        "deallocate" => {
+            tokens.eat("prepare");
+            Utility::Deallocate(all_or(tokens, Tokens::identifier)?)
+        }
+        "declare" => Utility::Declare(Box::new(cursor::declare(tokens)?)),
+        "fetch" | "move" => Utility::Fetch(cursor::fetch(command, tokens)?),
+        "close" => Utility::Close(all_or(tokens, Tokens::identifier)?),
+        "explain" => explain(tokens)?,
+        "copy" => Utility::Copy(Box::new(copy::parse(tokens)?)),
+        "unlisten" => {
+            if !tokens.eat("*") {
+                tokens.identifier()?;
+            }
+            Utility::Unlisten
+        }
+        _ => return Ok(None),
+    }))
+}
+
+fn prepare(tokens: &mut Tokens<'_>) -> Result<Utility> {
+    if tokens.peek_all(&["transaction", ""]) {
+        return Err(tokens.unsupported("PREPARE TRANSACTION"));
+    }
+    let (name, types) = (tokens.identifier()?, optional_list(tokens, Tokens::type_name)?);
+    tokens.expect("as")?;
+    Ok(Utility::Prepare { name, types, query: Box::new(tokens.sourced(Tokens::query)?) })
+}
+
+fn explain(tokens: &mut Tokens<'_>) -> Result<Utility> {
+    let mut options = Vec::new();
+    if tokens.peek("(") && !tokens.peek_subquery() {
+        options = tokens.parenthesized_list(option)?;
+    } else {
+        for words in [&["analyze", "analyse"][..], &["verbose"]] {
+            let position = tokens.position();
+            let flag = |name: &str| CommandOption {
+                name: name.into(),
+                argument: Argument::Absent,
+                position,
+            };
+            options.extend(tokens.eat_any(words).map(flag));
+        }
+    }
+    if tokens.peek("create") || tokens.peek("declare") {
+        return Err(tokens.unsupported("EXPLAIN of this statement"));
+    }
+    if !tokens.peek_query() && !tokens.peek("execute") {
+        return Err(tokens.syntax_error());
+    }
+    Ok(Utility::Explain { options, statement: Box::new(tokens.statement()?) })
+}
+
+fn option(tokens: &mut Tokens<'_>) -> Result<CommandOption> {
+    let (position, name) = (tokens.position(), tokens.label()?);
+    let argument = match tokens.symbol(0) {
+        "," | ")" => Argument::Absent,
+        "(" => Argument::Columns(tokens.parenthesized_list(constant)?),
+        _ if tokens.eat("*") => Argument::AllColumns,
+        _ => Argument::Text(constant(tokens)?),
+    };
+    Ok(CommandOption { name, argument, position })
+}
+
+/// A word, a string or a number.
+fn constant(tokens: &mut Tokens<'_>) -> Result<String> {
+    match tokens.eat_string() {
+        Some(text) => Ok(text),
+        None if tokens.peek_number() => tokens.number(),
+        None => tokens.label(),
+    }
+}
+
+type Rule<'a, T> = fn(&mut Tokens<'a>) -> Result<T>;
+
+fn all_or<'a>(tokens: &mut Tokens<'a>, name: Rule<'a, String>) -> Result<Option<String>> {
+    if tokens.eat("all") { Ok(None) } else { name(tokens).map(Some) }
+}
+
+fn optional_list<'a, T>(tokens: &mut Tokens<'a>, item: Rule<'a, T>) -> Result<Vec<T>> {
+    if tokens.peek("(") { tokens.parenthesized_list(item) } else { Ok(Vec::new()) }
 }

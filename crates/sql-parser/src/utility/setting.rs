@@ -1,0 +1,95 @@
+//! SET, and the names of settings.
+
+use quorate_sql_types::{Result, quote_literal};
+
+use super::{Utility, constant, transaction};
+use crate::Tokens;
+
+/// Changes settings.
+#[derive(Clone, Debug)]
+pub struct Set {
+    /// "SET LOCAL" or "SET TRANSACTION", if the change ends with the transaction.
+    pub local_command: Option<&'static str>,
+    /// At least one.
+    pub assignments: Vec<Assignment>,
+}
+
+/// The new value of a setting.
+#[derive(Clone, Debug)]
+pub struct Assignment {
+    /// The setting.
+    pub name: String,
+    /// Empty for DEFAULT.
+    pub values: Vec<String>,
+}
+
+pub(super) fn set(tokens: &mut Tokens<'_>) -> Result<Utility> {
+    // The keywords of this statement can all be names too.
+    let is_plain = |tokens: &Tokens<'_>| ["=", "to", "."].contains(&tokens.symbol(1));
+    let has_scope =
+        !is_plain(tokens) && !["characteristics", "authorization"].contains(&tokens.symbol(1));
+    let is_local = has_scope && tokens.eat_any(&["local", "session"]) == Some("local");
+    let mut local_command = is_local.then_some("SET LOCAL");
+    let assignments = if is_plain(tokens) {
+        let name = name(tokens)?;
+        tokens.expect_any(&["=", "to"])?;
+        let values = if tokens.eat("default") { Vec::new() } else { tokens.list(constant)? };
+        vec![Assignment { name, values }]
+    } else if tokens.eat("constraints") {
+        if !tokens.eat("all") {
+            return Err(tokens.unsupported("SET CONSTRAINTS with names"));
+        }
+        return tokens.expect_any(&["deferred", "immediate"]).map(|_| Utility::SetConstraints);
+    } else if tokens.eat("transaction") {
+        if tokens.peek("snapshot") {
+            return Err(tokens.unsupported("SET TRANSACTION SNAPSHOT"));
+        }
+        local_command = Some("SET TRANSACTION");
+        transaction::modes(tokens, "transaction")?
+    } else if tokens.eat_all(&["session", "characteristics", "as", "transaction"]) {
+        transaction::modes(tokens, "default_transaction")?
+    } else {
+        vec![standard_form(tokens)?]
+    };
+    Ok(Utility::Set(Set { local_command, assignments }))
+}
+
+/// The forms without TO, such as SET TIME ZONE.
+fn standard_form(tokens: &mut Tokens<'_>) -> Result<Assignment> {
+    let name = match name(tokens)?.as_str() {
+        "schema" => "search_path".into(),
+        "names" => "client_encoding".into(),
+        name @ ("timezone" | "role" | "session_authorization") => name.to_owned(),
+        _ => return Err(tokens.syntax_error()),
+    };
+    let values = if tokens.eat("default") || (name == "timezone" && tokens.eat("local")) {
+        Vec::new()
+    } else if name == "timezone" && tokens.eat("interval") {
+        let text = tokens.string()?;
+        // These fields change nothing in a text such as -08:00.
+        if text.matches(':').count() == 1 {
+            tokens.eat_all(&["hour", "to", "minute"]);
+        }
+        vec![format!("INTERVAL {}", quote_literal(&text))]
+    } else {
+        vec![constant(tokens)?]
+    };
+    Ok(Assignment { name, values })
+}
+
+pub(super) fn name(tokens: &mut Tokens<'_>) -> Result<String> {
+    for (words, name) in [
+        (&["time", "zone"][..], "timezone"),
+        (&["transaction", "isolation", "level"], "transaction_isolation"),
+        (&["session", "authorization"], "session_authorization"),
+    ] {
+        if tokens.eat_all(words) {
+            return Ok(name.into());
+        }
+    }
+    let mut parts = vec![tokens.identifier()?];
+    while tokens.eat(".") {
+        parts.push(tokens.identifier()?);
+    }
+    Ok(parts.join("."))
+}
