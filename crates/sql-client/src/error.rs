@@ -1,0 +1,80 @@
+//! What can go wrong for a client.
+
+use std::{fmt, io};
+
+use pgwire::error::PgWireError;
+use quorate_net::tls::TlsError;
+
+use crate::TargetError;
+
+/// Why a request failed.
+#[derive(Debug, thiserror::Error)]
+pub enum ClientError {
+    /// The server refused it.
+    #[error("{0}")]
+    Server(Report),
+    /// The URL is invalid.
+    #[error(transparent)]
+    Target(#[from] TargetError),
+    /// No connection was made.
+    #[error("cannot connect to {address}: {error}. Check the URL, and that the node runs")]
+    Connect {
+        /// The last host that was tried, with its port.
+        address: String,
+        /// The cause.
+        error: io::Error,
+    },
+    /// The connection broke.
+    #[error("the connection is lost: {0}")]
+    Lost(#[from] io::Error),
+    /// The trusted authorities are unusable.
+    #[error("cannot use sslrootcert: {0}")]
+    Authorities(#[from] TlsError),
+    /// The URL requires TLS.
+    #[error("the server offers no TLS, which sslmode requires")]
+    NoTls,
+    /// The server asks for a password.
+    #[error("the server needs a password: set PGPASSWORD")]
+    NoPassword,
+    /// The server broke the protocol.
+    #[error("the server does not speak PostgreSQL's protocol with SCRAM: check the port")]
+    Protocol,
+}
+
+impl ClientError {
+    /// The SQLSTATE of the server's refusal.
+    pub fn sqlstate(&self) -> Option<&str> {
+        let Self::Server(report) = self else { return None };
+        report.field(b'C')
+    }
+}
+
+impl From<PgWireError> for ClientError {
+    fn from(_: PgWireError) -> Self {
+        Self::Protocol
+    }
+}
+
+/// An error or a notice: its fields, each with the protocol's letter.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Report(pub Vec<(u8, String)>);
+
+impl Report {
+    /// The field with this letter, such as `M` for the message.
+    pub fn field(&self, letter: u8) -> Option<&str> {
+        self.0.iter().find(|field| field.0 == letter).map(|field| field.1.as_str())
+    }
+}
+
+impl fmt::Display for Report {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let [severity, message, code] = b"SMC".map(|letter| self.field(letter).unwrap_or_default());
+        write!(f, "{severity}: {message} ({code})")?;
+        for (letter, label) in [(b'D', "DETAIL"), (b'H', "HINT"), (b'W', "CONTEXT")] {
+            if let Some(text) = self.field(letter) {
+                write!(f, "\n{label}: {text}")?;
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,21 @@
+#![doc = include_str!("../README.md")]
+#![forbid(unsafe_code)]
+
+mod connection;
+mod error;
+mod login;
+mod target;
+
+pub use connection::{Answer, Canceller, Connection, Row, fields_of};
+pub use error::{ClientError, Report};
+pub use pgwire::messages::{
+    self, PgWireBackendMessage as Backend, PgWireFrontendMessage as Frontend,
+};
+pub use target::{Target, TargetError};
+
+/// The protocol's name in a TLS handshake.
+const PROTOCOL_NAME: &str = "postgresql";
+
+#[cfg(test)]
+#[global_allocator]
+static ALLOCATOR: quorate_fuzz::Counting = quorate_fuzz::Counting;

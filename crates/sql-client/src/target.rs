@@ -1,0 +1,148 @@
+//! Connection URLs, as libpq reads them.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::str::FromStr;
+
+use percent_encoding::percent_decode_str;
+use quorate_net::url::Url;
+
+const PORT: u16 = 5432;
+
+/// Where and how to connect.
+#[derive(Clone)]
+pub struct Target {
+    /// Tried in order. Never empty.
+    pub(crate) hosts: Vec<Url>,
+    /// The parameters of the startup message, such as `user` and `database`.
+    pub parameters: BTreeMap<String, String>,
+    /// Used only for SCRAM, so the server never receives it.
+    pub password: Option<String>,
+    pub(crate) encryption: Encryption,
+    pub(crate) authorities: Option<PathBuf>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Encryption {
+    Disable,
+    Prefer,
+    Require,
+    VerifyFull,
+}
+
+/// Why a URL is invalid. No message repeats a part that may hold the password.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum TargetError {
+    /// It has another form.
+    #[error(
+        "expected a URL such as postgres://user@host:5432/database; write / ? # % in a password as \
+         %2F %3F %23 %25"
+    )]
+    Syntax,
+    /// `sslmode` has another value.
+    #[error("sslmode must be disable, prefer, require or verify-full")]
+    Mode,
+    /// A parameter is unknown.
+    #[error(
+        "the URL may have only the parameters sslmode, sslrootcert, user, password, dbname, \
+         application_name and options"
+    )]
+    Parameter,
+}
+
+impl FromStr for Target {
+    type Err = TargetError;
+
+    fn from_str(url: &str) -> Result<Self, TargetError> {
+        let (scheme, rest) = url.trim().split_once("://").ok_or(TargetError::Syntax)?;
+        if !["postgres", "postgresql"].contains(&scheme.to_ascii_lowercase().as_str()) {
+            return Err(TargetError::Syntax);
+        }
+        let (rest, query) = rest.split_once('?').unwrap_or((rest, ""));
+        let (authority, database) = rest.split_once('/').unwrap_or((rest, ""));
+        let (login, hosts) = authority.rsplit_once('@').unwrap_or(("", authority));
+        let (user, password) = login.split_once(':').unwrap_or((login, ""));
+        let mut target = Self {
+            hosts: hosts.split(',').map(host).collect::<Result<_, _>>()?,
+            parameters: BTreeMap::from([("user".into(), "postgres".into())]),
+            password: None,
+            encryption: Encryption::Prefer,
+            authorities: None,
+        };
+        let parts = [("user", user), ("password", password), ("dbname", database)];
+        for (name, value) in parts.into_iter().filter(|(_, value)| !value.is_empty()) {
+            target.set(name, value)?;
+        }
+        for pair in query.split('&').filter(|pair| !pair.is_empty()) {
+            let (name, value) = pair.split_once('=').ok_or(TargetError::Syntax)?;
+            target.set(name, value)?;
+        }
+        Ok(target)
+    }
+}
+
+impl Target {
+    fn set(&mut self, name: &str, encoded: &str) -> Result<(), TargetError> {
+        let value = percent_decode_str(encoded).decode_utf8().ok().filter(|it| !it.contains('\0'));
+        let value = value.ok_or(TargetError::Syntax)?.into_owned();
+        match name {
+            "password" => self.password = Some(value),
+            "sslrootcert" => self.authorities = Some(value.into()),
+            "sslmode" => {
+                self.encryption = match value.as_str() {
+                    "disable" => Encryption::Disable,
+                    "prefer" => Encryption::Prefer,
+                    "require" => Encryption::Require,
+                    "verify-full" => Encryption::VerifyFull,
+                    _ => return Err(TargetError::Mode),
+                }
+            }
+            "dbname" => drop(self.parameters.insert("database".into(), value)),
+            "user" | "application_name" | "options" => {
+                self.parameters.insert(name.into(), value);
+            }
+            _ => return Err(TargetError::Parameter),
+        }
+        Ok(())
+    }
+}
+
+fn host(text: &str) -> Result<Url, TargetError> {
+    let default = if text.is_empty() || text.starts_with(':') { "127.0.0.1" } else { "" };
+    let has_port = text.rsplit(']').next().is_some_and(|end| end.contains(':'));
+    let port = if has_port { String::new() } else { format!(":{PORT}") };
+    Url::parse(&format!("http://{default}{text}{port}")).map_err(|_| TargetError::Syntax)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const URL: &str = "PostgreSQL://a%20b:p%2Fw@db1,[::1]:7,:8/shop?sslmode=verify-full";
+
+    #[test]
+    fn a_url_has_defaults_and_escapes() {
+        let target: Target = URL.parse().unwrap();
+        let hosts = Vec::from_iter(target.hosts.iter().map(|host| host.address().to_string()));
+        assert_eq!(hosts, ["db1:5432", "[::1]:7", "127.0.0.1:8"]);
+        assert_eq!(Vec::from_iter(target.parameters.values()), ["shop", "a b"]);
+        assert_eq!(target.password.as_deref(), Some("p/w"));
+        assert_eq!(target.encryption, Encryption::VerifyFull);
+    }
+
+    #[test]
+    fn a_misspelt_security_setting_is_refused() {
+        for (url, error) in [
+            ("postgres://h?sslmode=required", TargetError::Mode),
+            ("postgres://h?ssl_mode=require", TargetError::Parameter),
+            ("postgres://u:p/w@h", TargetError::Syntax),
+        ] {
+            assert_eq!(url.parse::<Target>().err(), Some(error), "{url}");
+        }
+    }
+
+    #[test]
+    fn fuzz_urls() {
+        quorate_fuzz::fuzz(1, &[URL], |url| String::from_utf8_lossy(url).parse::<Target>().is_ok());
+    }
+}

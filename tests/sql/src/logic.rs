@@ -1,0 +1,175 @@
+//! Runs sqllogictest files, each in a new database. Empty lines separate the records:
+//!
+//! ```text
+//! statement ok                     or: statement count 2, statement error 23505
+//! INSERT INTO t VALUES (1, NULL)
+//!
+//! query 23,25 rowsort colnames     the OIDs of the types, and two options; or: query error 42703
+//! SELECT * FROM t
+//! ----
+//! id | name
+//! 1 | NULL
+//! ```
+//!
+//! Write only `statement` or `query`, the options and the SQL: recording adds the rest. The option
+//! `messages` also compares notices, and the fields of an error. Before a record, `connection NAME`
+//! chooses another session, and `onlyif quorate` marks an answer that PostgreSQL does not give.
+//! `exchange.rs` describes a third kind of record, for the protocol itself.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use quorate_sql_client::{Answer, ClientError, Connection, Report, Target};
+
+const OPTIONS: [&str; 3] = ["rowsort", "colnames", "messages"];
+
+/// What to do with the server's answers.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Mode {
+    /// Compare them with the file.
+    Check,
+    /// Write PostgreSQL's answers into the file.
+    Record,
+    /// Write Quorate's answers into the records with `onlyif quorate`, and compare the others.
+    RecordOwn,
+}
+
+struct Record<'a> {
+    /// Comments and conditions.
+    preface: Vec<&'a str>,
+    kind: &'a str,
+    options: Vec<&'a str>,
+    sql: String,
+}
+
+impl<'a> Record<'a> {
+    /// `None` for a comment.
+    fn parse(block: &'a str) -> Option<Self> {
+        let is_preface = |line: &&str| {
+            ["", "onlyif quorate"].contains(line)
+                || ["#", "connection "].iter().any(|start| line.starts_with(start))
+        };
+        let preface = Vec::from_iter(block.lines().take_while(is_preface));
+        let mut lines = block.lines().skip(preface.len());
+        let mut words = lines.next()?.split(' ');
+        let kind = words.next()?;
+        assert!(["statement", "query", "exchange"].contains(&kind), "not a record: {block}");
+        let options = words.filter(|word| OPTIONS.contains(word)).collect();
+        let sql = Vec::from_iter(lines.take_while(|line| *line != "----")).join("\n");
+        Some(Self { preface, kind, options, sql })
+    }
+
+    fn render(&self, result: Result<Answer, ClientError>) -> String {
+        let (outcome, reports, rows) = match result {
+            Err(ClientError::Server(error)) => {
+                (format!("error {}", error.field(b'C').unwrap_or_default()), vec![error], vec![])
+            }
+            Err(error) => panic!("{error}: {}", self.sql),
+            Ok(answer) if self.kind == "query" => {
+                let types = Vec::from_iter(answer.columns.iter().map(|it| it.type_id.to_string()));
+                let rows = self.rows(&answer);
+                (types.join(","), answer.notices, rows)
+            }
+            Ok(answer) => match answer.tag.rsplit(' ').next().map(str::parse::<u64>) {
+                Some(Ok(count)) => (format!("count {count}"), answer.notices, vec![]),
+                _ => ("ok".into(), answer.notices, vec![]),
+            },
+        };
+        let header = [&[self.kind, &outcome], &self.options[..]].concat().join(" ");
+        let reports = reports.iter().filter(|_| self.options.contains(&"messages"));
+        let results = Vec::from_iter(reports.flat_map(lines_of).chain(rows));
+        self.assemble(&header, &results)
+    }
+
+    fn assemble(&self, header: &str, results: &[String]) -> String {
+        let mut lines = [&self.preface[..], &[header.trim_end(), &self.sql]].concat();
+        if !results.is_empty() {
+            lines.push("----");
+            lines.extend(results.iter().map(String::as_str));
+        }
+        lines.join("\n")
+    }
+
+    fn rows(&self, answer: &Answer) -> Vec<String> {
+        let mut rows =
+            Vec::from_iter(answer.rows.iter().map(|row| line(row.iter().map(Option::as_deref))));
+        if self.options.contains(&"rowsort") {
+            rows.sort();
+        }
+        if self.options.contains(&"colnames") {
+            rows.insert(0, line(answer.columns.iter().map(|column| Some(column.name.as_str()))));
+        }
+        rows
+    }
+}
+
+/// Message, detail, position and names.
+fn lines_of(report: &Report) -> impl Iterator<Item = String> {
+    b"MDPstcn".iter().filter_map(|&letter| {
+        Some(format!("{}: {}", char::from(letter), line([Some(report.field(letter)?)])))
+    })
+}
+
+fn line<'a>(fields: impl IntoIterator<Item = Option<&'a str>>) -> String {
+    let fields = Vec::from_iter(fields.into_iter().map(|field| match field {
+        None => "NULL".into(),
+        Some(text) if ["", "NULL"].contains(&text) || text.ends_with(' ') => format!("{text:?}"),
+        Some(text) if text.contains(char::is_control) => format!("{text:?}"),
+        Some(text) => text.to_owned(),
+    }));
+    if fields.is_empty() { "()".into() } else { fields.join(" | ") }
+}
+
+/// The files at or below a path, in order.
+pub fn files(path: &Path) -> Vec<PathBuf> {
+    let Ok(entries) = fs::read_dir(path) else { return vec![path.to_owned()] };
+    let mut found = Vec::from_iter(entries.flatten().flat_map(|entry| files(&entry.path())));
+    found.sort();
+    found
+}
+
+/// Runs a file, and describes each answer that differs.
+pub async fn run(server: &Target, path: &Path, mode: Mode) -> Vec<String> {
+    let script = fs::read_to_string(path).expect("the file is text");
+    let mut administrator = Connection::open(server).await.expect("the server runs");
+    for statement in ["DROP DATABASE IF EXISTS logic", "CREATE DATABASE logic"] {
+        administrator.query(statement).await.expect(statement);
+    }
+    let mut target = server.clone();
+    target.parameters.insert("database".into(), "logic".into());
+    let (mut sessions, mut differences) = (BTreeMap::new(), Vec::new());
+    let (mut blocks, mut next_line) = (Vec::new(), 1);
+    for block in script.trim_end().split("\n\n") {
+        let place = format!("{}:{next_line}", path.display());
+        next_line += block.lines().count() + 1;
+        let written = blocks.push_mut(block.to_owned());
+        let Some(record) = Record::parse(block) else { continue };
+        let is_own = record.preface.contains(&"onlyif quorate");
+        if is_own && mode == Mode::Record {
+            continue;
+        }
+        let name = record.preface.iter().find_map(|line| line.strip_prefix("connection "));
+        let session = match sessions.get_mut(&name) {
+            Some(session) => session,
+            None => {
+                sessions.entry(name).or_insert(Connection::open(&target).await.expect("it runs"))
+            }
+        };
+        let mut error = String::new();
+        let found = if record.kind == "exchange" {
+            record.assemble(record.kind, &crate::exchange::run(session, &record.sql).await)
+        } else {
+            record.render(session.query(&record.sql).await.inspect_err(|it| error = it.to_string()))
+        };
+        if mode == Mode::Record || (is_own && mode == Mode::RecordOwn) {
+            *written = found;
+        } else if found != block {
+            differences.push(format!("{place}: expected\n{block}\n==== found\n{found}\n{error}"));
+        }
+    }
+    if mode != Mode::Check {
+        fs::write(path, blocks.join("\n\n") + "\n").expect("the file is writable");
+    }
+    differences
+}

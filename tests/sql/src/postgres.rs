@@ -1,0 +1,92 @@
+//! A real PostgreSQL 18 on loopback, from the programs in `PATH`.
+
+use std::os::unix::fs::{MetadataExt as _, chown};
+use std::os::unix::process::CommandExt as _;
+use std::process::{Command, Stdio};
+
+use quorate_sql_client::Connection;
+use tempfile::TempDir;
+use testkit::process::{Process, free_port, until};
+
+use crate::cluster::{connect, rows, url};
+use crate::programs::{command, output};
+
+/// PostgreSQL refuses to run as root. Every Unix has this unprivileged ID.
+const OVERFLOW_ID: u32 = 65534;
+
+/// A primary and its standbys. They end when it is dropped.
+pub struct Postgres {
+    /// The primary's.
+    pub port: u16,
+    /// The first process of each server.
+    pub servers: Vec<Process>,
+    directory: TempDir,
+    is_root: bool,
+}
+
+impl Postgres {
+    /// Starts a primary in the locale C, with settings such as `--fsync=off`. If it has standbys,
+    /// each commit waits for the disk of one.
+    pub async fn start(standbys: usize, settings: &str) -> Self {
+        let version = output(command("postgres --version")).await;
+        assert!(version.contains(") 18"), "put PostgreSQL 18 into PATH, not {version}");
+        let directory = tempfile::tempdir().expect("a directory");
+        let is_root = directory.path().metadata().expect("it exists").uid() == 0;
+        if is_root {
+            chown(&directory, Some(OVERFLOW_ID), None).expect("root may do that");
+        }
+        let port = free_port();
+        let mut postgres = Self { port, servers: Vec::new(), directory, is_root };
+        output(postgres.command("initdb -D primary -U postgres -A trust -E UTF8 --locale=C -N"))
+            .await;
+        let names = Vec::from_iter((1..=standbys).map(|number| format!("s{number}")));
+        postgres.serve("primary", port, settings).await;
+        for name in &names {
+            let copy =
+                format!("pg_basebackup -R -N -c fast -C -S {name} -D {name} -d {}", url(port));
+            output(postgres.command(&copy)).await;
+            postgres.serve(name, free_port(), settings).await;
+        }
+        if standbys > 0 {
+            let (session, names) = (&mut connect(port).await, names.join(","));
+            rows(
+                session,
+                &format!("ALTER SYSTEM SET synchronous_standby_names = 'ANY 1 ({names})'"),
+            )
+            .await;
+            rows(session, "SELECT pg_reload_conf()").await;
+            let counted = "SELECT FROM pg_stat_replication WHERE sync_state = 'quorum'";
+            until("the standbys to count", async || rows(session, counted).await.len() == standbys)
+                .await;
+        }
+        postgres
+    }
+
+    async fn serve(&mut self, name: &str, port: u16, settings: &str) {
+        let mut command = self.command(&format!(
+            "postgres -D {name} -h 127.0.0.1 -p {port} --unix-socket-directories= --cluster-name={name} \
+             --timezone=UTC {settings}"
+        ));
+        self.servers.push(Process::start(command.stderr(Stdio::null())));
+        let target = url(port).parse().expect("a URL");
+        until("PostgreSQL to serve", async || Connection::open(&target).await.is_ok()).await;
+    }
+
+    fn command(&self, line: &str) -> Command {
+        let mut command = command(line);
+        command.current_dir(&self.directory).env("HOME", self.directory.path());
+        if self.is_root {
+            command.uid(OVERFLOW_ID).gid(OVERFLOW_ID);
+        }
+        command
+    }
+}
+
+impl Drop for Postgres {
+    /// A killed server would leave its shared memory behind.
+    fn drop(&mut self) {
+        for entry in std::fs::read_dir(&self.directory).into_iter().flatten().flatten() {
+            let _ = self.command("pg_ctl stop -s -m immediate -D").arg(entry.path()).status();
+        }
+    }
+}
