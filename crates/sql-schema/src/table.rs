@@ -69,11 +69,17 @@ impl Table {
         &self.indexes[usize::from(self.primary_key().is_some())..]
     }
 
+    /// Whether a key, a check or a NOT NULL has this name.
+    pub fn has_constraint(&self, name: &str) -> bool {
+        self.indexes.iter().any(|index| index.constraint.is_some() && index.name == name)
+            || self.checks.iter().any(|check| check.name == name)
+            || self.columns.iter().flat_map(|column| &column.not_null).any(|it| it.name == name)
+    }
+
     /// Whether a scan of the index returns this column without a look at the row.
     pub fn covers(&self, index: &Index, position: usize) -> bool {
         index.is_primary()
-            || index.has_key_column(position)
-            || index.included.contains(&position)
+            || index.has_column(position)
             || self.primary_key().is_some_and(|key| key.has_key_column(position))
     }
 }
@@ -189,6 +195,11 @@ impl Index {
     /// Whether a key without NULL has at most one row.
     pub fn is_unique(&self) -> bool {
         self.kind != IndexKind::Plain
+    }
+
+    /// Whether its key or its INCLUDE has the column at this position.
+    pub fn has_column(&self, position: usize) -> bool {
+        self.has_key_column(position) || self.included.contains(&position)
     }
 
     /// Whether its key has the column at this position.

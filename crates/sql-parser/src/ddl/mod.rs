@@ -1,14 +1,222 @@
 //! Changes of the schema.
 
-use quorate_sql_types::Result;
+mod ast;
+mod constraint;
+mod maintenance;
+mod object;
+mod sequence;
+mod table;
 
-use crate::Tokens;
+pub use ast::*;
+use quorate_sql_types::{Result, SqlError, SqlState};
 
-/// A statement of this grammar.
-#[derive(Clone, Debug)]
-pub enum Ddl {}
+use crate::{QualifiedName, Tokens};
+
+/// PostgreSQL's other objects. A longer name comes before its prefix.
+const UNSUPPORTED_OBJECTS: &str = "access method,aggregate,cast,collation,constraint trigger,\
+    conversion,default conversion,default privileges,domain,event trigger,extension,\
+    foreign data wrapper,foreign table,function,global temp,global temporary,group,language,\
+    large object,local temp,local temporary,materialized view,operator,owned,policy,\
+    procedural language,procedure,publication,recursive view,routine,rule,server,statistics,\
+    subscription,tablespace,temp,temporary,text search,transform,trigger,trusted,type,unlogged,\
+    user mapping";
+const UNSUPPORTED_COMMANDS: &str = "cluster,comment,grant,import foreign schema,reassign owned,\
+    refresh materialized view,reindex,revoke,security label";
 
 /// Returns `None` if the statement belongs to another grammar.
-pub(crate) fn parse(_tokens: &mut Tokens<'_>) -> Result<Option<Ddl>> {
-    Ok(None)
+pub(crate) fn parse(tokens: &mut Tokens<'_>) -> Result<Option<Ddl>> {
+    let rule = match tokens.symbol(0) {
+        "create" => create,
+        "alter" => alter,
+        "drop" => drop,
+        "truncate" => maintenance::truncate,
+        "lock" => maintenance::lock,
+        "vacuum" => maintenance::vacuum,
+        "analyze" | "analyse" => maintenance::analyze,
+        _ => return refuse(tokens, "", UNSUPPORTED_COMMANDS).map(|()| None),
+    };
+    tokens.advance();
+    rule(tokens).map(Some)
+}
+
+fn create(tokens: &mut Tokens<'_>) -> Result<Ddl> {
+    if tokens.peek_all(&["or", "replace", "view"]) || tokens.peek("view") {
+        return object::create_view(tokens);
+    }
+    if tokens.eat_all(&["or", "replace"]) {
+        return Err(unknown(tokens, "CREATE ", UNSUPPORTED_OBJECTS));
+    }
+    if tokens.peek("unique") || tokens.peek("index") {
+        return constraint::create_index(tokens);
+    }
+    let is_user = tokens.peek("user");
+    match object_kind(tokens, "CREATE ")? {
+        ObjectKind::Database => object::create_database(tokens),
+        ObjectKind::Schema => object::create_schema(tokens),
+        ObjectKind::Table => table::create(tokens),
+        ObjectKind::Sequence => sequence::create(tokens),
+        ObjectKind::Role => {
+            let name = object::new_role_name(tokens)?;
+            let mut options = object::role_options(tokens)?;
+            options.can_login.get_or_insert(is_user);
+            Ok(Ddl::CreateRole(name, options))
+        }
+        ObjectKind::Index | ObjectKind::View => unreachable!("handled above"),
+    }
+}
+
+fn alter(tokens: &mut Tokens<'_>) -> Result<Ddl> {
+    if tokens.eat("system") {
+        return maintenance::alter_system(tokens);
+    }
+    match object_kind(tokens, "ALTER ")? {
+        ObjectKind::Role => {
+            refuse(tokens, "ALTER ROLE ", "all")?;
+            let role = object::role_name(tokens)?;
+            refuse(tokens, "ALTER ROLE ... ", "rename,set,reset,in database")?;
+            Ok(Ddl::AlterRole(role, object::role_options(tokens)?))
+        }
+        kind @ (ObjectKind::Database | ObjectKind::Schema) => {
+            let name = tokens.identifier()?;
+            if !tokens.at_end() && !tokens.eat_all(&["owner", "to"]) {
+                return Err(
+                    tokens.unsupported(format_args!("this form of {}", kind.alter_command()))
+                );
+            }
+            Ok(Ddl::AlterOwner(kind, name, object::role_name(tokens)?))
+        }
+        ObjectKind::Index => Err(tokens.unsupported("ALTER INDEX")),
+        kind => table::alter(tokens, kind),
+    }
+}
+
+fn drop(tokens: &mut Tokens<'_>) -> Result<Ddl> {
+    let kind = object_kind(tokens, "DROP ")?;
+    if kind == ObjectKind::Index {
+        refuse(tokens, "DROP INDEX ", "concurrently")?;
+    }
+    let if_exists = if_exists(tokens);
+    let simple_name = |tokens: &mut Tokens<'_>| {
+        let position = tokens.position();
+        Ok(QualifiedName { database: None, schema: None, name: tokens.identifier()?, position })
+    };
+    let (names, behavior) = match kind {
+        ObjectKind::Database => (vec![simple_name(tokens)?], Behavior::Restrict),
+        ObjectKind::Role => (tokens.list(simple_name)?, Behavior::Restrict),
+        ObjectKind::Schema => (tokens.list(simple_name)?, behavior(tokens)),
+        _ => (tokens.list(Tokens::qualified_name)?, behavior(tokens)),
+    };
+    if kind == ObjectKind::Database && (tokens.peek("with") || tokens.peek("(")) {
+        return Err(tokens.unsupported("DROP DATABASE with FORCE"));
+    }
+    Ok(Ddl::Drop(DropObjects { kind, names, if_exists, behavior }))
+}
+
+fn object_kind(tokens: &mut Tokens<'_>, verb: &str) -> Result<ObjectKind> {
+    let is_mapping = tokens.symbol(1) == "mapping" && matches!(tokens.symbol(2), "for" | "if");
+    let kind = match tokens.symbol(0) {
+        "database" => ObjectKind::Database,
+        "role" | "user" if !is_mapping => ObjectKind::Role,
+        "schema" => ObjectKind::Schema,
+        "table" => ObjectKind::Table,
+        "index" => ObjectKind::Index,
+        "view" => ObjectKind::View,
+        "sequence" => ObjectKind::Sequence,
+        _ => return Err(unknown(tokens, verb, UNSUPPORTED_OBJECTS)),
+    };
+    tokens.advance();
+    Ok(kind)
+}
+
+/// Fails with 0A000 if one of these phrases is next. Commas separate them.
+fn refuse(tokens: &Tokens<'_>, context: &str, phrases: &str) -> Result<()> {
+    let is_next =
+        |phrase: &&str| phrase.split(' ').zip(0..).all(|(word, at)| tokens.symbol(at) == word);
+    match phrases.split(',').find(is_next) {
+        Some(phrase) => Err(tokens.unsupported(format_args!("{context}{}", phrase.to_uppercase()))),
+        None => Ok(()),
+    }
+}
+
+/// Like `refuse`, but anything else is a syntax error.
+fn unknown(tokens: &Tokens<'_>, context: &str, phrases: &str) -> SqlError {
+    refuse(tokens, context, phrases).err().unwrap_or_else(|| tokens.syntax_error())
+}
+
+fn if_exists(tokens: &mut Tokens<'_>) -> bool {
+    tokens.eat_all(&["if", "exists"])
+}
+
+fn new_name(tokens: &mut Tokens<'_>) -> Result<NewName> {
+    let if_not_exists = tokens.eat_all(&["if", "not", "exists"]);
+    Ok(NewName { if_not_exists, name: tokens.qualified_name()? })
+}
+
+fn behavior(tokens: &mut Tokens<'_>) -> Behavior {
+    match tokens.eat_any(&["cascade", "restrict"]) {
+        Some("cascade") => Behavior::Cascade,
+        _ => Behavior::Restrict,
+    }
+}
+
+/// `[( name, … )]`.
+fn column_names(tokens: &mut Tokens<'_>) -> Result<Vec<String>> {
+    if tokens.peek("(") { tokens.parenthesized_list(Tokens::identifier) } else { Ok(Vec::new()) }
+}
+
+fn dotted_name(tokens: &mut Tokens<'_>) -> Result<Vec<String>> {
+    let mut parts = vec![tokens.label()?];
+    while tokens.eat(".") {
+        parts.push(tokens.label()?);
+    }
+    Ok(parts)
+}
+
+/// A string, a number or a word.
+fn value(tokens: &mut Tokens<'_>) -> Result<String> {
+    match tokens.eat_string() {
+        Some(text) => Ok(text),
+        None if tokens.peek_number() => tokens.number(),
+        None => tokens.label(),
+    }
+}
+
+/// `[WITH ( name [= value], … )]`.
+fn storage_parameters(tokens: &mut Tokens<'_>) -> Result<Vec<Parameter>> {
+    let parameter = |tokens: &mut Tokens<'_>| {
+        let name = dotted_name(tokens)?.join(".");
+        Ok(Parameter { name, value: tokens.after("=", value)?.unwrap_or_else(|| "true".into()) })
+    };
+    Ok(tokens.after("with", |tokens| tokens.parenthesized_list(parameter))?.unwrap_or_default())
+}
+
+/// `[keyword name]`, where only PostgreSQL's default is supported.
+fn default_only(tokens: &mut Tokens<'_>, keyword: &str, default: &str) -> Result<()> {
+    match tokens.after(keyword, Tokens::located_identifier)? {
+        Some(given) if given.name != default => {
+            let clause = format_args!("{} {}", keyword.to_uppercase(), given.name);
+            Err(SqlError::unsupported(clause).with_position(given.position))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// `[COLLATE name]`, for the names of the one order that there is. Returns whether it was present.
+fn collation(tokens: &mut Tokens<'_>) -> Result<bool> {
+    match tokens.after("collate", Tokens::qualified_name)? {
+        Some(name) if !matches!(&*name.name, "default" | "C" | "POSIX") => {
+            Err(SqlError::unsupported(format_args!("collation \"{name}\""))
+                .with_position(name.position))
+        }
+        name => Ok(name.is_some()),
+    }
+}
+
+fn set_once<T>(option: &mut Option<T>, value: T, position: u32) -> Result<()> {
+    option.replace(value).map_or(Ok(()), |_| Err(redundant(position)))
+}
+
+fn redundant(position: u32) -> SqlError {
+    SqlError::new(SqlState::SYNTAX_ERROR, "conflicting or redundant options")
+        .with_position(position)
 }
