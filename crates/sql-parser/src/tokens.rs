@@ -229,9 +229,9 @@ impl<'a> Tokens<'a> {
 
     /// The result of `rule`, with the text that it consumed.
     pub fn sourced<T>(&mut self, rule: impl FnOnce(&mut Self) -> Result<T>) -> Result<Sourced<T>> {
-        let start = self.mark();
+        let (start, position) = (self.mark(), self.position());
         let tree = rule(self)?;
-        Ok(Sourced { tree, text: self.source[self.span_since(start)].to_owned() })
+        Ok(Sourced { tree, text: self.source[self.span_since(start)].to_owned(), position })
     }
 
     /// The current place.
