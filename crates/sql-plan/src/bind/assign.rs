@@ -1,0 +1,154 @@
+//! The SET list of UPDATE and ON CONFLICT.
+
+use quorate_sql_parser::ast::{self, Assignment, ExprKind, Subscript};
+use quorate_sql_schema::{Column, Generated, Table};
+use quorate_sql_types::{Result, SqlError};
+
+use super::change::Target;
+use super::composite::subscripted;
+use super::names::Clause;
+use super::{Binder, at, error, unsupported};
+use crate::expr::{Expr, Op};
+use crate::tree::Definition;
+
+pub(super) fn column_position(table: &Table, name: &str, position: u32) -> Result<usize> {
+    table.position(name).ok_or_else(|| {
+        error!(
+            UNDEFINED_COLUMN,
+            position, "column \"{name}\" of relation \"{}\" does not exist", table.name
+        )
+    })
+}
+
+pub(super) fn is_always_generated(column: &Column) -> bool {
+    column.identity.is_some_and(|identity| identity.generated == Generated::Always)
+}
+
+pub(super) fn always_generated(name: &str, message: &str) -> SqlError {
+    error!(GENERATED_ALWAYS, 0, "{message}").with_detail(format!(
+        "Column \"{name}\" is an identity column defined as GENERATED ALWAYS."
+    ))
+}
+
+impl<'a> Binder<'a> {
+    pub(super) fn assignments(
+        &mut self,
+        target: Target<'a, '_>,
+        set: &[Assignment],
+    ) -> Result<Vec<Definition>> {
+        self.level().clause = Clause::Set;
+        let mut definitions = Vec::with_capacity(set.len());
+        let mut values = Vec::with_capacity(set.len());
+        for assignment in set {
+            match assignment {
+                Assignment::Column(column, value) => {
+                    values.push((column, self.value_or_default(value)?));
+                }
+                Assignment::Row(columns, row) => {
+                    let fields = self.assigned_row(row, &mut definitions)?;
+                    if fields.len() != columns.len() {
+                        return Err(error!(
+                            SYNTAX_ERROR,
+                            row.position, "number of columns does not match number of values"
+                        ));
+                    }
+                    values.extend(columns.iter().zip(fields));
+                }
+            }
+        }
+        super::select::check_column_count(values.len())?;
+        for (column, value) in values {
+            let new = self.assignment(target, column, value)?;
+            let is_partial = |definition: &Definition| definition.expr.op == Op::WithElement;
+            if definitions
+                .iter()
+                .any(|old| old.var == new.var && !(is_partial(old) && is_partial(&new)))
+            {
+                return Err(error!(
+                    SYNTAX_ERROR,
+                    0, "multiple assignments to same column \"{}\"", column.column.name
+                ));
+            }
+            definitions.push(new);
+        }
+        // Volatile functions run in the order of the table's columns, after the rows of subqueries.
+        definitions.sort_by_key(|definition| target.new.position(definition.var));
+        Ok(definitions)
+    }
+
+    /// `None` stands for DEFAULT.
+    pub(super) fn value_or_default(&mut self, value: &ast::Expr) -> Result<Option<Expr>> {
+        if matches!(value.kind, ExprKind::Default) { Ok(None) } else { self.expr(value).map(Some) }
+    }
+
+    fn assigned_row(
+        &mut self,
+        row: &ast::Expr,
+        definitions: &mut Vec<Definition>,
+    ) -> Result<Vec<Option<Expr>>> {
+        let mut values = Vec::new();
+        match &row.kind {
+            ExprKind::Row(fields) => {
+                for field in fields {
+                    match self.expansion(field)? {
+                        Some(columns) => {
+                            values.extend(columns.into_iter().map(|column| Some(column.expr)));
+                        }
+                        None => values.push(self.value_or_default(field)?),
+                    }
+                }
+            }
+            ExprKind::Subquery(query) => {
+                let (mut record, types) = self.record_subquery(query)?;
+                definitions.push(self.extract(&mut record));
+                let field =
+                    |(place, ty)| Some(Expr::new(Op::Field(place), vec![record.clone()], ty));
+                values.extend(types.into_iter().enumerate().map(field));
+            }
+            _ => {
+                let rule = "must be a sub-SELECT or ROW() expression";
+                return Err(error!(
+                    FEATURE_NOT_SUPPORTED,
+                    row.start(),
+                    "source for a multiple-column UPDATE item {rule}"
+                ));
+            }
+        }
+        Ok(values)
+    }
+
+    fn assignment(
+        &mut self,
+        target: Target<'a, '_>,
+        assigned: &ast::Target,
+        value: Option<Expr>,
+    ) -> Result<Definition> {
+        let ast::Target { column: ast::Identifier { name, position }, subscripts } = assigned;
+        let place = column_position(target.table, name, *position)?;
+        let (column, var) = (&target.table.columns[place], target.new.at(place));
+        let expr = match value {
+            None if subscripts.is_empty() => self.default_of(column)?,
+            None => return Err(unsupported("setting an array element to DEFAULT", *position)),
+            Some(_) if is_always_generated(column) => {
+                return Err(always_generated(
+                    name,
+                    &format!("column \"{name}\" can only be updated to DEFAULT"),
+                ));
+            }
+            Some(value) if subscripts.is_empty() => self.assign(value, column, column.ty)?,
+            Some(value) => {
+                let element = subscripted(column.ty, subscripts).map_err(at(*position))?;
+                let mut args =
+                    vec![Expr::var(var, column.ty), self.assign(value, column, element)?];
+                for subscript in subscripts {
+                    let Subscript::Index(index) = subscript else {
+                        return Err(unsupported("assignment to a slice of an array", *position));
+                    };
+                    args.push(self.index(index)?);
+                }
+                Expr::new(Op::WithElement, args, column.ty)
+            }
+        };
+        Ok(Definition { var, expr })
+    }
+}

@@ -1,0 +1,164 @@
+//! UPDATE, DELETE, RETURNING, and what they share with INSERT.
+
+use std::sync::Arc;
+
+use quorate_sql_parser::ast;
+use quorate_sql_schema::{Locking, Relation, RowLock, Table, TableLock};
+use quorate_sql_types::Result;
+
+use super::names::{Clause, Entry};
+use super::{Binder, Column, Rows, error, unsupported};
+use crate::expr::Vars;
+use crate::tree::{Action, Change, Kind, Lock, LockTarget, Node, Scan};
+
+/// The table that a statement changes.
+#[derive(Clone, Copy)]
+pub(super) struct Target<'a, 't> {
+    pub(super) table: &'a Arc<Table>,
+    alias: Option<&'t str>,
+    pub(super) old: Vars,
+    pub(super) new: Vars,
+}
+
+impl<'a> Target<'a, '_> {
+    pub(super) fn entry(&self, row: Vars) -> Entry<'a> {
+        let entry = Entry::of_table(self.table, row);
+        if let Some(alias) = self.alias { entry.renamed(alias) } else { entry }
+    }
+}
+
+impl<'a> Binder<'a> {
+    pub(super) fn change(&mut self, change: &ast::Change) -> Result<Rows<'a>> {
+        let ast::Change { table, alias, action, returning } = change;
+        let target = self.target(table, alias.as_deref())?;
+        let (input, action) = match action {
+            ast::Action::Insert(insert) => self.insert(target, insert)?,
+            ast::Action::Update(set, search) => {
+                (self.search(target, search)?, Action::Update(self.assignments(target, set)?))
+            }
+            ast::Action::Delete(search) => (self.search(target, search)?, Action::Delete),
+        };
+        let mut change = self.checked_change(target, action)?;
+        let mut columns = Vec::new();
+        if let Some(returning) = returning {
+            let shown =
+                if matches!(change.action, Action::Delete) { target.old } else { target.new };
+            columns = self.returning(target, shown, returning)?;
+            columns.iter_mut().try_for_each(|column| self.settle(&mut column.expr))?;
+            change.returning =
+                Some(columns.iter_mut().map(|column| self.extract(&mut column.expr)).collect());
+        }
+        Ok(Rows {
+            node: input.then(Kind::Change(change)),
+            columns,
+            first_var: self.level().first_var,
+        })
+    }
+
+    pub(super) fn target<'t>(
+        &mut self,
+        name: &ast::QualifiedName,
+        alias: Option<&'t str>,
+    ) -> Result<Target<'a, 't>> {
+        let table = match self.find_relation(name)?.relation {
+            Relation::Table(table) => table,
+            Relation::View(_) => {
+                return Err(unsupported("changing rows through a view", name.position));
+            }
+            Relation::Virtual(_) => {
+                return Err(unsupported("changing a system table", name.position));
+            }
+            other => {
+                return Err(error!(
+                    WRONG_OBJECT_TYPE,
+                    0,
+                    "cannot change {} \"{}\"",
+                    other.noun(),
+                    name.name
+                ));
+            }
+        };
+        self.use_relation(table.oid, TableLock::RowExclusive);
+        self.plan.writes = true;
+        self.spend(table.columns.len())?;
+        Ok(Target { table, alias, old: self.row_vars(table), new: self.row_vars(table) })
+    }
+
+    /// Adds the lock and the constraints that an action needs.
+    pub(super) fn checked_change(
+        &mut self,
+        target: Target<'a, '_>,
+        action: Action,
+    ) -> Result<Box<Change>> {
+        let Target { table, old, new, .. } = target;
+        let (mode, checks) = match action {
+            Action::Insert(..) => (None, &table.checks[..]),
+            Action::Update(_) => (Some(RowLock::NoKeyUpdate), &table.checks[..]),
+            Action::Delete => (Some(RowLock::Update), &[][..]),
+        };
+        let checks = checks.iter().map(|check| self.stored_check(&check.condition, table, new));
+        let checks = checks.collect::<Result<_>>()?;
+        let locked = mode.map(|mode| LockTarget {
+            table: Arc::clone(table),
+            vars: old,
+            locking: Locking::Write(mode),
+        });
+        let lock = Lock { targets: Vec::from_iter(locked), recheck: Vec::new() };
+        let schema = self
+            .scope
+            .catalog
+            .schema(table.schema)
+            .map(|schema| schema.name.clone())
+            .unwrap_or_default();
+        Ok(Change {
+            table: Arc::clone(table),
+            schema,
+            old,
+            new,
+            lock,
+            action,
+            checks,
+            returning: None,
+        }
+        .into())
+    }
+
+    fn search(
+        &mut self,
+        target: Target<'a, '_>,
+        ast::Search { from, filter }: &ast::Search,
+    ) -> Result<Node> {
+        let scan = Scan::new(target.table, target.alias.unwrap_or(&target.table.name), target.old);
+        self.level().entries.push(Entry { is_forbidden: true, ..target.entry(target.old) });
+        let node = self.tables(Some(Node::leaf(Kind::Scan(scan.into()))), from)?;
+        self.level().entries[0].is_forbidden = false;
+        Ok(node.then(Kind::Filter(self.filter(filter.as_ref(), Clause::Where)?)))
+    }
+
+    /// `shown` is the row that the table's own name stands for.
+    fn returning(
+        &mut self,
+        target: Target<'a, '_>,
+        shown: Vars,
+        returning: &ast::Returning,
+    ) -> Result<Vec<Column<'a>>> {
+        let ast::Returning { old, new, items } = returning;
+        let level = self.level();
+        level.clause = Clause::Returning;
+        level.entries.splice(..level.entries.len().min(1), [target.entry(shown)]);
+        for (alias, usual, row) in [(old, "old", target.old), (new, "new", target.new)] {
+            let is_taken = level.entries.iter().any(|entry| entry.is_named(usual))
+                || new.as_deref() == Some(usual);
+            if alias.is_some() || !is_taken {
+                let entry = Entry {
+                    needs_qualifier: true,
+                    presence: Some(row.last()),
+                    ..target.entry(row)
+                };
+                level.entries.push(entry.renamed(alias.as_deref().unwrap_or(usual)));
+                level.check_unique_names(0, level.entries.len() - 1)?;
+            }
+        }
+        self.items(items)
+    }
+}

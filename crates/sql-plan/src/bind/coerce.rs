@@ -1,0 +1,232 @@
+//! Casts, and the types of literals and parameters.
+
+use std::mem::take;
+
+use quorate_sql_functions::{common_type, find_cast};
+use quorate_sql_parser::ast::{QualifiedName, TypeName};
+use quorate_sql_schema::{Column, oids};
+use quorate_sql_types::{CastContext, FormatSettings, Result, SqlError, Type, Typmod, Value};
+use quorate_sql_types::{split_identifiers, text};
+
+use super::{Binder, Scope, at, error, unsupported};
+use crate::expr::{Expr, Op};
+
+/// Finds a type and checks its modifiers.
+///
+/// # Errors
+/// 42704 if there is no such type, 0A000 if only PostgreSQL has it, and 22023 for a bad modifier.
+pub fn resolve_type(type_name: &TypeName, scope: &Scope<'_>) -> Result<(Type, Typmod)> {
+    let TypeName { name, modifiers, is_array } = type_name;
+    let undefined = || error!(UNDEFINED_OBJECT, name.position, "type \"{name}\" does not exist");
+    if !is_built_in(name, scope)? {
+        return Err(undefined());
+    }
+    let ty = Type::from_name(&name.name).map_err(|error| {
+        match scope.catalog.search(scope.path, &name.name) {
+            Some(_) => unsupported("the row type of a table", name.position),
+            None => at(name.position)(error),
+        }
+    })?;
+    let typmod = Typmod::new(ty, modifiers).map_err(at(name.position))?;
+    Ok((if *is_array { ty.array().ok_or_else(undefined)? } else { ty }, typmod))
+}
+
+/// Whether the name can stand for a built-in type, function or collation.
+pub(super) fn is_built_in(name: &QualifiedName, scope: &Scope<'_>) -> Result<bool> {
+    check_database(name, scope)?;
+    let Some(schema) = name.schema.as_ref().filter(|schema| *schema != "pg_catalog") else {
+        return Ok(true);
+    };
+    match scope.catalog.schema_named(scope.path.database, schema) {
+        Some(schema) => Ok(schema.oid == oids::INFORMATION_SCHEMA && name.name.starts_with("_pg_")),
+        None => {
+            Err(error!(INVALID_SCHEMA_NAME, name.position, "schema \"{schema}\" does not exist"))
+        }
+    }
+}
+
+pub(super) fn check_database(name: &QualifiedName, scope: &Scope<'_>) -> Result<()> {
+    let current = || scope.catalog.database(scope.path.database).map(|database| &database.name);
+    if name.database.is_none() || name.database.as_ref() == current() {
+        return Ok(());
+    }
+    Err(error!(
+        FEATURE_NOT_SUPPORTED,
+        name.position, "cross-database references are not implemented: {name}"
+    ))
+}
+
+pub(super) fn array_of(element: Type) -> Result<Type> {
+    element.array().ok_or_else(|| {
+        error!(UNDEFINED_OBJECT, 0, "could not find array type for data type {element}")
+    })
+}
+
+/// Checks that values can be sorted or grouped.
+pub(super) fn check_ordered(expr: &Expr) -> Result<()> {
+    if expr.ty.is_ordered() {
+        return Ok(());
+    }
+    let problem = "could not identify an ordering operator for type";
+    Err(error!(UNDEFINED_FUNCTION, expr.position, "{problem} {}", expr.ty))
+}
+
+pub(super) fn fit(expr: Expr, typmod: Typmod, context: CastContext) -> Expr {
+    if typmod == Typmod::NONE || typmod == expr.typmod {
+        return expr.with_typmod(typmod);
+    }
+    let Expr { ty, position, .. } = expr;
+    Expr { op: Op::Fit(typmod, context), args: vec![expr], ty, typmod, position }
+}
+
+impl Binder<'_> {
+    /// Converts to `ty`. `refusal` builds the error for a type that has no such cast.
+    pub(super) fn convert(
+        &mut self,
+        mut expr: Expr,
+        ty: Type,
+        context: CastContext,
+        refusal: &dyn Fn(Type) -> SqlError,
+    ) -> Result<Expr> {
+        let Expr { ty: from, position, .. } = expr;
+        match (&mut expr.op, from) {
+            _ if from == ty => return Ok(expr),
+            (Op::Constant(Value::Null), Type::UNKNOWN) => {}
+            (Op::Constant(_), Type::UNKNOWN) if matches!(ty, Type::TEXT | Type::VARCHAR) => {}
+            (Op::Constant(value), Type::UNKNOWN) => {
+                let text = value.as_str().unwrap_or_default();
+                *value = self.literal(text, ty, expr.typmod, position).map_err(at(position))?;
+            }
+            (Op::Parameter(index), Type::UNKNOWN) => {
+                let earlier = std::mem::replace(&mut self.plan.parameters[*index], ty);
+                if earlier != Type::UNKNOWN && earlier != ty {
+                    let problem = "inconsistent types deduced for parameter";
+                    let error = error!(AMBIGUOUS_PARAMETER, position, "{problem} ${}", *index + 1);
+                    return Err(error.with_detail(format!("{earlier} versus {ty}")));
+                }
+            }
+            _ => {
+                let cast =
+                    find_cast(from, ty, context).ok_or_else(|| at(position)(refusal(from)))?;
+                if !cast.is_noop() {
+                    self.note_text_form(from);
+                    self.note_text_form(ty);
+                }
+                expr = Expr::new(Op::Cast(cast), vec![expr], ty);
+            }
+        }
+        Ok(Expr { ty, typmod: Typmod::NONE, position, ..expr })
+    }
+
+    /// Like `convert`, and enforces a length or precision.
+    fn convert_to_fit(
+        &mut self,
+        mut expr: Expr,
+        (ty, typmod): (Type, Typmod),
+        context: CastContext,
+        refusal: &dyn Fn(Type) -> SqlError,
+    ) -> Result<Expr> {
+        // The fields of an interval decide what its literal means: `INTERVAL '1' DAY`.
+        if expr.ty == Type::UNKNOWN && ty == Type::INTERVAL {
+            expr.typmod = typmod;
+        }
+        Ok(fit(self.convert(expr, ty, context, refusal)?, typmod, context))
+    }
+
+    pub(super) fn cast(&mut self, expr: Expr, ty: Type) -> Result<Expr> {
+        if expr.ty == ty { Ok(expr) } else { self.cast_to_fit(expr, (ty, Typmod::NONE), 0) }
+    }
+
+    pub(super) fn cast_to_fit(
+        &mut self,
+        expr: Expr,
+        target: (Type, Typmod),
+        position: u32,
+    ) -> Result<Expr> {
+        self.convert_to_fit(expr, target, CastContext::Explicit, &|from| {
+            error!(CANNOT_COERCE, position, "cannot cast type {from} to {}", target.0)
+        })
+    }
+
+    /// Converts a value for a column. `ty` is the column's type, or that of its elements.
+    pub(super) fn assign(&mut self, expr: Expr, column: &Column, ty: Type) -> Result<Expr> {
+        self.convert_to_fit(expr, (ty, column.typmod), CastContext::Assignment, &|from| {
+            let types = format!("is of type {ty} but expression is of type {from}");
+            error!(DATATYPE_MISMATCH, 0, "column \"{}\" {types}", column.name)
+                .with_hint("You will need to rewrite or cast the expression.")
+        })
+    }
+
+    /// Converts the argument of a construct, such as WHERE or LIMIT, that takes only one type.
+    pub(super) fn require(&mut self, expr: Expr, ty: Type, construct: &str) -> Result<Expr> {
+        self.convert(expr, ty, CastContext::Assignment, &|from| {
+            error!(
+                DATATYPE_MISMATCH,
+                0, "argument of {construct} must be type {ty}, not type {from}"
+            )
+        })
+    }
+
+    /// Makes an expression `text` if nothing has decided its type.
+    pub(super) fn settle(&mut self, expr: &mut Expr) -> Result<()> {
+        if expr.ty == Type::UNKNOWN {
+            *expr = self.cast(take(expr), Type::TEXT)?;
+        }
+        Ok(())
+    }
+
+    /// Converts expressions to their common type. They keep a modifier only if all have the same.
+    pub(super) fn unify(
+        &mut self,
+        mut exprs: Vec<&mut Expr>,
+        construct: &str,
+    ) -> Result<(Type, Typmod)> {
+        let types = Vec::from_iter(exprs.iter().map(|expr| expr.ty));
+        let ty = common_type(&types, construct).map_err(|error| {
+            let mut known = exprs.iter().filter(|expr| expr.ty != Type::UNKNOWN);
+            let category = known.next().map(|first| first.ty.category());
+            at(known
+                .find(|expr| Some(expr.ty.category()) != category)
+                .map_or(0, |odd| odd.position))(error)
+        })?;
+        for expr in &mut exprs {
+            **expr = self.convert(take(expr), ty, CastContext::Implicit, &|from| {
+                error!(CANNOT_COERCE, 0, "{construct} could not convert type {from} to {ty}")
+            })?;
+        }
+        let typmods = exprs.iter().map(|expr| expr.typmod);
+        Ok((
+            ty,
+            typmods.reduce(|a, b| if a == b { a } else { Typmod::NONE }).unwrap_or(Typmod::NONE),
+        ))
+    }
+
+    /// Notes that a value of this type may be read from text, or written as text.
+    pub(super) fn note_text_form(&mut self, ty: Type) {
+        self.plan.reads_catalog |= ty.element().unwrap_or(ty).is_oid_alias();
+    }
+
+    fn literal(&mut self, literal: &str, ty: Type, typmod: Typmod, position: u32) -> Result<Value> {
+        let is_stored = self.text.stored.is_some();
+        if ty.element().unwrap_or(ty).is_oid_alias() {
+            self.plan.reads_catalog |= !is_stored;
+            let is_name = literal != "-" && !literal.bytes().all(|byte| byte.is_ascii_digit());
+            return match split_identifiers(literal, '.') {
+                Some(name) if ty == Type::REGCLASS && is_name && !name.is_empty() => {
+                    Ok(Value::Oid(self.relation_named(&name)?.relation.oid()))
+                }
+                _ => text::input(literal, ty, typmod, self.scope.format),
+            };
+        }
+        let value = text::input(literal, ty, typmod, self.scope.format)?;
+        if !is_stored && !text::input_is_immutable(ty) {
+            self.plan.is_cacheable = false;
+            if let Some(recording) = &mut self.text.recording {
+                recording
+                    .literals
+                    .insert(position, text::to_string(&value, ty, &FormatSettings::default())?);
+            }
+        }
+        Ok(value)
+    }
+}

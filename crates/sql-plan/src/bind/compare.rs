@@ -1,0 +1,201 @@
+//! Operators, and the comparisons that are built from them.
+
+use quorate_sql_functions::{Comparison, common_type, find_cast, resolve_operator};
+use quorate_sql_parser::ast::{self, ExprKind, Quantifier};
+use quorate_sql_types::{CastContext, Result, Type};
+
+use super::coerce::array_of;
+use super::{Binder, error, too_complex, unsupported};
+use crate::expr::{Expr, Op};
+
+/// Each field of `(a, b) < (c, d)` adds two levels to the expression. An index has no more columns.
+const ORDERED_FIELDS_MAX: usize = 32;
+
+fn is_row(expr: &Expr) -> bool {
+    matches!(expr.op, Op::Row(_))
+}
+
+fn pairs(left: Vec<Expr>, right: Vec<Expr>) -> Result<impl Iterator<Item = (Expr, Expr)>> {
+    if left.len() != right.len() {
+        return Err(error!(SYNTAX_ERROR, 0, "unequal number of entries in row expressions"));
+    }
+    Ok(left.into_iter().zip(right))
+}
+
+impl Binder<'_> {
+    pub(super) fn prefix(&mut self, operator: &str, operand: &ast::Expr) -> Result<Expr> {
+        let operand = self.expr(operand)?;
+        self.apply(&resolve_operator(operator, None, operand.ty)?, vec![operand])
+    }
+
+    pub(super) fn operator(&mut self, left: Expr, operator: &str, right: Expr) -> Result<Expr> {
+        if left.ty == Type::RECORD {
+            self.check_same_fields(&left, &right)?;
+        }
+        self.apply(&resolve_operator(operator, Some(left.ty), right.ty)?, vec![left, right])
+    }
+
+    pub(super) fn infix(
+        &mut self,
+        left: &ast::Expr,
+        operator: &str,
+        right: &ast::Expr,
+    ) -> Result<Expr> {
+        match (&left.kind, &right.kind) {
+            (ExprKind::Row(_), ExprKind::Subquery(query)) => {
+                self.row_subquery(left, operator, query)
+            }
+            (ExprKind::Row(left), ExprKind::Row(right)) => {
+                let (left, right) = (self.expanded(left)?, self.expanded(right)?);
+                self.compare_rows(left, operator, right)
+            }
+            _ => {
+                let (left, right) = (self.expr(left)?, self.expr(right)?);
+                self.operator(left, operator, right)
+            }
+        }
+    }
+
+    /// Spells the comparison out with AND and OR, from which the planner derives key ranges.
+    pub(super) fn compare_rows(
+        &mut self,
+        left: Vec<Expr>,
+        operator: &str,
+        right: Vec<Expr>,
+    ) -> Result<Expr> {
+        let mut tests = Vec::with_capacity(left.len());
+        for (left, right) in pairs(left, right)? {
+            let test = self.operator(left, operator, right)?;
+            tests.push(self.require(test, Type::BOOL, "a row comparison")?);
+        }
+        let strict = match tests.first().map(|test| &test.op) {
+            None => {
+                return Err(error!(FEATURE_NOT_SUPPORTED, 0, "cannot compare rows of zero length"));
+            }
+            _ if tests.len() == 1 || operator == "=" => return Ok(Expr::connect(Op::And, tests)),
+            _ if operator == "<>" => return Ok(Expr::connect(Op::Or, tests)),
+            Some(Op::Compare(Comparison::Lt | Comparison::Le)) => Comparison::Lt,
+            Some(Op::Compare(Comparison::Gt | Comparison::Ge)) => Comparison::Gt,
+            Some(_) => return Err(unsupported(format_args!("comparing rows with {operator}"), 0)),
+        };
+        if tests.len() > ORDERED_FIELDS_MAX {
+            return Err(too_complex(ORDERED_FIELDS_MAX, "fields in an ordered comparison of rows"));
+        }
+        let last = tests.remove(tests.len() - 1);
+        tests.into_iter().try_rfold(last, |rest, test| {
+            if test.is_volatile() {
+                return Err(unsupported("a volatile function in an ordered comparison of rows", 0));
+            }
+            let decides = Expr { op: Op::Compare(strict), ..self.copy(&test)? };
+            let ties = Expr { op: Op::Compare(Comparison::Eq), ..test };
+            Ok(Expr::connect(Op::Or, vec![decides, Expr::connect(Op::And, vec![ties, rest])]))
+        })
+    }
+
+    pub(super) fn between(&mut self, [operand, low, high]: [&ast::Expr; 3]) -> Result<Expr> {
+        let bounds = vec![self.infix(operand, ">=", low)?, self.infix(operand, "<=", high)?];
+        Ok(Expr::connect(Op::And, bounds))
+    }
+
+    pub(super) fn between_symmetric(&mut self, [operand, a, b]: &[ast::Expr; 3]) -> Result<Expr> {
+        Ok(Expr::connect(
+            Op::Or,
+            vec![self.between([operand, a, b])?, self.between([operand, b, a])?],
+        ))
+    }
+
+    pub(super) fn is_distinct(&mut self, left: &ast::Expr, right: &ast::Expr) -> Result<Expr> {
+        let has_null = left.kind == ExprKind::Null || right.kind == ExprKind::Null;
+        let (left, right) = (self.expr(left)?, self.expr(right)?);
+        if has_null {
+            return Ok(Expr::new(Op::IsDistinct, vec![left, right], Type::BOOL));
+        }
+        let fields = if is_row(&left) && is_row(&right) {
+            pairs(left.args, right.args)
+        } else {
+            pairs(vec![left], vec![right])
+        };
+        let tests = fields?.map(|(left, right)| match self.operator(left, "=", right)? {
+            equal @ Expr { op: Op::Compare(_), .. } => Ok(Expr { op: Op::IsDistinct, ..equal }),
+            _ => Err(unsupported("IS DISTINCT FROM on these types", 0)),
+        });
+        Ok(Expr::connect(Op::Or, tests.collect::<Result<_>>()?))
+    }
+
+    pub(super) fn null_if(&mut self, left: &ast::Expr, right: &ast::Expr) -> Result<Expr> {
+        let (mut left, right) = (self.expr(left)?, self.expr(right)?);
+        let equals = resolve_operator("=", Some(left.ty), right.ty)?;
+        // The result has the type of the operator's left side. PostgreSQL has operators that take
+        // these types as they are, where we widen them.
+        if !matches!(left.ty, Type::FLOAT4 | Type::DATE | Type::TIMESTAMP) {
+            left = self.cast(left, equals.arguments[0])?;
+        }
+        let Expr { ty, typmod, .. } = left;
+        let operand = Expr::new(Op::Operand, Vec::new(), ty);
+        let equal = self.apply(&equals, vec![operand.clone(), right])?;
+        let case = Expr::new(Op::Case, vec![equal, Expr::null(ty), operand], ty);
+        Ok(Expr::new(Op::Let, vec![left, case], ty).with_typmod(typmod))
+    }
+
+    /// The items that read no column form one array if they have a common type. Each other item
+    /// has its own comparison, and so its own operator.
+    pub(super) fn in_list(&mut self, left: &ast::Expr, list: &[ast::Expr]) -> Result<Expr> {
+        let (left, mut items) = (self.expr(left)?, self.exprs(list)?);
+        let first_var = self.level().first_var;
+        let is_fixed = |item: &Expr| !item.reads(&|var| var >= first_var);
+        let fixed = items.iter().filter(|item| is_fixed(item));
+        let types = Vec::from_iter([&left].into_iter().chain(fixed).map(|item| item.ty));
+        let converts = |from, to| {
+            from == to
+                || from == Type::UNKNOWN
+                || find_cast(from, to, CastContext::Implicit).is_some()
+        };
+        let mut tests = Vec::new();
+        if types.len() > 2
+            && let Ok(ty) = common_type(&types, "IN")
+            && let Some(array_type) = ty.array().filter(|_| ty != Type::RECORD)
+            && types.iter().all(|from| converts(*from, ty))
+        {
+            let elements =
+                items.extract_if(.., |item| is_fixed(item)).map(|item| self.cast(item, ty));
+            let array = Expr::new(Op::Array, elements.collect::<Result<_>>()?, array_type);
+            let operands = [self.copy(&left)?, array];
+            tests.push(self.quantified_array(operands, "=", Quantifier::Any)?);
+        }
+        for item in items {
+            let left = self.copy(&left)?;
+            tests.push(if is_row(&left) && is_row(&item) {
+                self.compare_rows(left.args, "=", item.args)?
+            } else {
+                self.operator(left, "=", item)?
+            });
+        }
+        Ok(Expr::connect(Op::Or, tests))
+    }
+
+    pub(super) fn quantified_array(
+        &mut self,
+        [left, mut array]: [Expr; 2],
+        operator: &str,
+        quantifier: Quantifier,
+    ) -> Result<Expr> {
+        let requires = |what| error!(WRONG_OBJECT_TYPE, 0, "op ANY/ALL (array) requires {what}");
+        let element = match array.ty {
+            Type::UNKNOWN => Type::UNKNOWN,
+            ty => ty.element().ok_or_else(|| requires("array on right side"))?,
+        };
+        let resolved = resolve_operator(operator, Some(left.ty), element)?;
+        if resolved.result != Type::BOOL {
+            return Err(requires("operator to yield boolean"));
+        }
+        let left = self.cast(left, resolved.arguments[0])?;
+        if element != resolved.arguments[1] {
+            array = self.cast(array, array_of(resolved.arguments[1])?)?;
+        }
+        let op = match quantifier {
+            Quantifier::Any => Op::Any(resolved.function),
+            Quantifier::All => Op::All(resolved.function),
+        };
+        Ok(Expr::new(op, vec![left, array], Type::BOOL))
+    }
+}

@@ -1,0 +1,210 @@
+//! The dispatch over all expressions, and the simple ones among them.
+
+use quorate_sql_parser::ast::{self, ExprKind, Test};
+use quorate_sql_types::{Numeric, Result, Type, Value};
+
+use super::coerce::{check_ordered, is_built_in};
+use super::names::Clause;
+use super::{Binder, at, error, resolve_type, unsupported};
+use crate::expr::{Expr, Op};
+
+/// The protocol counts parameters in 16 bits.
+const PARAMETERS_MAX: u32 = 65_535;
+
+/// All of these order text by its bytes.
+const COLLATIONS: [&str; 4] = ["default", "C", "POSIX", "ucs_basic"];
+
+impl Binder<'_> {
+    pub(super) fn expr(&mut self, expr: &ast::Expr) -> Result<Expr> {
+        self.spend(1)?;
+        let mut bound = self.nested(|binder| binder.dispatch(expr)).map_err(at(expr.position))?;
+        let inner = [bound.position, bound.args.first().map_or(0, |first| first.position)];
+        bound.position = inner.into_iter().filter(|inner| *inner > 0).fold(expr.position, u32::min);
+        Ok(bound)
+    }
+
+    pub(super) fn exprs(&mut self, exprs: &[ast::Expr]) -> Result<Vec<Expr>> {
+        exprs.iter().map(|expr| self.expr(expr)).collect()
+    }
+
+    pub(super) fn condition(&mut self, expr: &ast::Expr, construct: &str) -> Result<Expr> {
+        let bound = self.without_sets(construct, |binder| binder.expr(expr))?;
+        self.require(bound, Type::BOOL, construct)
+    }
+
+    /// The conditions of an optional clause, such as WHERE.
+    pub(super) fn filter(&mut self, expr: Option<&ast::Expr>, clause: Clause) -> Result<Vec<Expr>> {
+        let Some(expr) = expr else { return Ok(Vec::new()) };
+        let outer = std::mem::replace(&mut self.level().clause, clause);
+        let condition =
+            self.condition(expr, if clause == Clause::On { "JOIN/ON" } else { clause.name() })?;
+        self.level().clause = outer;
+        Ok(condition.into_conjuncts())
+    }
+
+    fn dispatch(&mut self, expr: &ast::Expr) -> Result<Expr> {
+        let position = expr.position;
+        match &expr.kind {
+            ExprKind::Null => Ok(Expr::null(Type::UNKNOWN)),
+            ExprKind::Bool(value) => Ok(Expr::truth(*value)),
+            ExprKind::Integer(number) => {
+                let ty = if i32::try_from(*number).is_ok() { Type::INT4 } else { Type::INT8 };
+                Ok(Expr::constant(Value::Int(*number), ty))
+            }
+            ExprKind::Number(text) => self.constant(Numeric::parse(text)?.into(), Type::NUMERIC),
+            ExprKind::String(text) => self.constant(Value::text(text), Type::UNKNOWN),
+            ExprKind::Parameter(number) => self.parameter(*number),
+            ExprKind::Default => {
+                Err(error!(SYNTAX_ERROR, 0, "DEFAULT is not allowed in this context"))
+            }
+            ExprKind::Column(table, name) => {
+                Ok(self.column(table.as_deref(), name, position)?.expr)
+            }
+            ExprKind::Star(Some(table)) => self.whole_row(table),
+            ExprKind::Star(None) | ExprKind::Field(_, None) => {
+                Err(unsupported("row expansion via \"*\" in this place", 0))
+            }
+            ExprKind::Field(record, Some(name)) => self.field(record, name),
+            ExprKind::Subscript(array, subscripts) => self.subscript(array, subscripts),
+            ExprKind::Prefix(operator, operand) => self.prefix(operator, operand),
+            ExprKind::Infix(left, operator, right) => self.infix(left, operator, right),
+            ExprKind::And(operands) => self.logical(Op::And, operands, "AND"),
+            ExprKind::Or(operands) => self.logical(Op::Or, operands, "OR"),
+            ExprKind::Not(operand) => self.logical(Op::Not, std::slice::from_ref(operand), "NOT"),
+            ExprKind::Is(operand, test) => self.is(operand, *test),
+            ExprKind::IsDistinct(left, right) => self.is_distinct(left, right),
+            ExprKind::Between(operands) => self.between(operands.each_ref()),
+            ExprKind::BetweenSymmetric(operands) => self.between_symmetric(operands),
+            ExprKind::InList(left, list) => self.in_list(left, list),
+            ExprKind::QuantifiedArray(left, operator, quantifier, array) => {
+                let operands = [self.expr(left)?, self.expr(array)?];
+                self.quantified_array(operands, operator, *quantifier)
+            }
+            ExprKind::QuantifiedQuery(left, operator, quantifier, query) => {
+                self.quantified_query(left, operator, *quantifier, query)
+            }
+            ExprKind::Subquery(query) => self.scalar_subquery(query, position),
+            ExprKind::Exists(query) => self.exists(query),
+            ExprKind::ArrayQuery(query) => self.array_subquery(query),
+            ExprKind::Array(elements) => self.array(elements, None),
+            ExprKind::Row(fields) => self.row(fields),
+            ExprKind::Cast(operand, ty) => self.explicit_cast(operand, ty, position),
+            ExprKind::Collate(operand, collation) => self.collate(operand, collation),
+            ExprKind::Case(case) => self.without_sets("CASE", |binder| binder.case(case)),
+            ExprKind::Coalesce(list) => self
+                .without_sets("COALESCE", |binder| binder.choice(Op::Coalesce, list, "COALESCE")),
+            ExprKind::Greatest(list) => self.choice(Op::Greatest, list, "GREATEST"),
+            ExprKind::Least(list) => self.choice(Op::Least, list, "LEAST"),
+            ExprKind::NullIf(left, right) => self.null_if(left, right),
+            ExprKind::SessionValue(keyword, precision) => self.session_value(keyword, *precision),
+            ExprKind::Call(call) => self.call(call),
+        }
+    }
+
+    fn constant(&mut self, value: Value, ty: Type) -> Result<Expr> {
+        self.spend(value.memory_size() / size_of::<Expr>())?;
+        Ok(Expr::constant(value, ty))
+    }
+
+    fn parameter(&mut self, number: u32) -> Result<Expr> {
+        if !self.takes_parameters || !(1..=PARAMETERS_MAX).contains(&number) {
+            return Err(error!(UNDEFINED_PARAMETER, 0, "there is no parameter ${number}"));
+        }
+        let (types, index) = (&mut self.plan.parameters, number as usize - 1);
+        types.resize(types.len().max(index + 1), Type::UNKNOWN);
+        Ok(Expr::new(Op::Parameter(index), Vec::new(), types[index]))
+    }
+
+    fn logical(&mut self, op: Op, operands: &[ast::Expr], construct: &str) -> Result<Expr> {
+        let operands = operands.iter().map(|operand| self.condition(operand, construct));
+        Ok(Expr::new(op, operands.collect::<Result<_>>()?, Type::BOOL))
+    }
+
+    fn is(&mut self, operand: &ast::Expr, test: Test) -> Result<Expr> {
+        Ok(match test {
+            Test::Null => self.expr(operand)?.test(Op::IsNull),
+            Test::NotNull => self.expr(operand)?.test(Op::IsNotNull),
+            Test::True => self.condition(operand, "IS TRUE")?.test(Op::IsTrue),
+            Test::False => self.condition(operand, "IS FALSE")?.test(Op::Not).test(Op::IsTrue),
+            Test::Unknown => self.condition(operand, "IS UNKNOWN")?.test(Op::IsNull),
+        })
+    }
+
+    fn explicit_cast(
+        &mut self,
+        operand: &ast::Expr,
+        ty: &ast::TypeName,
+        position: u32,
+    ) -> Result<Expr> {
+        let (ty, typmod) = resolve_type(ty, &self.scope)?;
+        let operand = match (&operand.kind, ty.element()) {
+            (ExprKind::Array(elements), element @ Some(_)) => self.array(elements, element)?,
+            _ => self.expr(operand)?,
+        };
+        self.cast_to_fit(operand, (ty, typmod), position)
+    }
+
+    fn collate(&mut self, operand: &ast::Expr, collation: &ast::QualifiedName) -> Result<Expr> {
+        let operand = self.expr(operand)?;
+        if operand.ty != Type::UNKNOWN && !operand.ty.is_collatable() {
+            return Err(error!(
+                DATATYPE_MISMATCH,
+                0, "collations are not supported by type {}", operand.ty
+            ));
+        }
+        if !is_built_in(collation, &self.scope)? || !COLLATIONS.contains(&collation.name.as_str()) {
+            return Err(unsupported(format_args!("collation \"{collation}\""), 0));
+        }
+        Ok(operand)
+    }
+
+    fn case(&mut self, ast::Case { operand, branches, otherwise }: &ast::Case) -> Result<Expr> {
+        let mut operand = operand.as_ref().map(|operand| self.expr(operand)).transpose()?;
+        operand.iter_mut().try_for_each(|operand| self.settle(operand))?;
+        let mut args = Vec::with_capacity(2 * branches.len() + 1);
+        for (when, then) in branches {
+            let mut condition = self.expr(when)?;
+            if let Some(operand) = &operand {
+                let operand = Expr::new(Op::Operand, Vec::new(), operand.ty);
+                condition = self.operator(operand, "=", condition).map_err(at(when.position))?;
+            }
+            args.extend([self.require(condition, Type::BOOL, "CASE/WHEN")?, self.expr(then)?]);
+        }
+        let mut otherwise =
+            otherwise.as_ref().map_or(Ok(Expr::default()), |last| self.expr(last))?;
+        // ELSE has the first say in the common type.
+        let results = [&mut otherwise].into_iter().chain(args.iter_mut().skip(1).step_by(2));
+        let (ty, typmod) = self.unify(results.collect(), "CASE")?;
+        args.push(otherwise);
+        let mut case = Expr::new(Op::Case, args, ty);
+        if let Some(operand) = operand {
+            case = Expr::new(Op::Let, vec![operand, case], ty);
+        }
+        Ok(case.with_typmod(typmod))
+    }
+
+    /// An operation that returns one of its arguments.
+    fn choice(&mut self, op: Op, list: &[ast::Expr], construct: &str) -> Result<Expr> {
+        let mut args = self.exprs(list)?;
+        let (ty, typmod) = self.unify(args.iter_mut().collect(), construct)?;
+        if op != Op::Coalesce {
+            check_ordered(&args[0])?;
+        }
+        Ok(Expr::new(op, args, ty).with_typmod(typmod))
+    }
+
+    /// Binds a construct in which no function may return a set.
+    pub(super) fn without_sets<T>(
+        &mut self,
+        construct: &str,
+        bind: impl FnOnce(&mut Self) -> Result<T>,
+    ) -> Result<T> {
+        let before = self.level().set_calls;
+        let bound = bind(self)?;
+        if self.level().set_calls == before {
+            Ok(bound)
+        } else {
+            Err(super::call::misplaced_set(construct))
+        }
+    }
+}

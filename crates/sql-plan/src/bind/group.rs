@@ -1,0 +1,141 @@
+//! GROUP BY, HAVING, and the rule that other columns appear only inside aggregates.
+
+use quorate_sql_parser::ast::{self, ExprKind};
+use quorate_sql_types::Result;
+
+use super::call::misplaced_aggregate;
+use super::coerce::check_ordered;
+use super::names::{Clause, Entry, EntryKind};
+use super::order::referenced_column;
+use super::select::check_column_count;
+use super::{Binder, Column, Rows, error};
+use crate::expr::{Expr, Op, Var};
+use crate::tree::{Aggregate, AggregateCall, Definition, Kind};
+
+#[derive(Default)]
+struct Grouping {
+    keys: Vec<Definition>,
+    aggregates: Vec<Definition>,
+}
+
+impl<'a> Binder<'a> {
+    pub(super) fn group_keys(
+        &mut self,
+        keys: &[ast::Expr],
+        columns: &mut [Column<'a>],
+    ) -> Result<Vec<Expr>> {
+        let outer = std::mem::replace(&mut self.level().clause, Clause::GroupBy);
+        let mut bound = Vec::new();
+        for key in keys {
+            match &key.kind {
+                // `(a, b)` is a list of keys.
+                ExprKind::Row(fields) => bound.extend(self.group_keys(fields, columns)?),
+                _ => bound.push(self.group_key(key, columns)?),
+            }
+        }
+        self.level().clause = outer;
+        check_column_count(bound.len()).map(|()| bound)
+    }
+
+    fn group_key(&mut self, key: &ast::Expr, columns: &mut [Column<'a>]) -> Result<Expr> {
+        // Unlike in ORDER BY, a column of FROM hides a result column with the same name.
+        let place = match &key.kind {
+            ExprKind::Column(None, name) if self.level().column(name, key.position)?.is_some() => {
+                None
+            }
+            _ => referenced_column(key, columns, "GROUP BY")?,
+        };
+        let expr = match place {
+            Some(place) => &mut columns[place].expr,
+            None => &mut self.expr(key)?,
+        };
+        self.settle(expr)?;
+        check_ordered(expr)?;
+        if expr.any(&|part| self.is_own_aggregate(part)) {
+            return Err(misplaced_aggregate(Clause::GroupBy, expr.position));
+        }
+        self.copy(expr)
+    }
+
+    fn is_own_aggregate(&self, expr: &Expr) -> bool {
+        matches!(expr.op, Op::Aggregate { level, .. } if level + 1 == self.text.levels.len())
+    }
+
+    /// Adds the aggregation, and rewrites the columns and HAVING to read its results.
+    pub(super) fn group(
+        &mut self,
+        rows: &mut Rows<'a>,
+        keys: &[Expr],
+        mut having: Vec<Expr>,
+    ) -> Result<()> {
+        let mut grouping = Grouping::default();
+        for key in keys {
+            self.define_once(&mut grouping.keys, key);
+        }
+        for expr in rows.columns.iter_mut().map(|column| &mut column.expr).chain(&mut having) {
+            self.regroup(expr, &mut grouping)?;
+        }
+        let Grouping { mut keys, aggregates } = grouping;
+        for step in self.expand_sets(keys.iter_mut().map(|key| &mut key.expr).collect()) {
+            rows.push(step);
+        }
+        let calls = aggregates.into_iter().map(|Definition { var, mut expr }| {
+            let (Op::Aggregate { spec, .. }, Some(filter)) = (expr.op, expr.args.pop()) else {
+                unreachable!("only aggregates were collected");
+            };
+            AggregateCall { var, spec: *spec, args: expr.args, filter: filter.into_conjuncts() }
+        });
+        rows.push(Kind::Aggregate(Aggregate { keys, calls: calls.collect(), merges: false }));
+        rows.push(Kind::Filter(having));
+        Ok(())
+    }
+
+    fn regroup(&mut self, expr: &mut Expr, grouping: &mut Grouping) -> Result<()> {
+        let is_key = || grouping.keys.iter().any(|key| key.expr == *expr);
+        match expr.op {
+            Op::Constant(_) | Op::Parameter(_) => {}
+            _ if is_key() => *expr = self.define_once(&mut grouping.keys, expr),
+            Op::Aggregate { .. } if self.is_own_aggregate(expr) => {
+                if expr.is_volatile() {
+                    grouping.aggregates.push(self.extract(expr));
+                } else {
+                    *expr = self.define_once(&mut grouping.aggregates, expr);
+                }
+                check_column_count(grouping.aggregates.len())?;
+            }
+            Op::Var(var) if var >= self.level().first_var => {
+                self.check_determined(var, expr.position, &grouping.keys)?;
+                *expr = self.define_once(&mut grouping.keys, expr);
+            }
+            _ => expr.args.iter_mut().try_for_each(|arg| self.regroup(arg, grouping))?,
+        }
+        Ok(())
+    }
+
+    /// A column needs no place in GROUP BY if its table's primary key is there.
+    fn check_determined(&mut self, var: Var, position: u32, keys: &[Definition]) -> Result<()> {
+        let is_key = |var| keys.iter().any(|key| key.expr.as_var() == Some(var));
+        let is_keyed = |entry: &Entry<'_>| match entry.kind {
+            EntryKind::Table(table) => table.primary_key().is_some_and(|key| {
+                key.columns.iter().all(|column| is_key(entry.vars.at(column.position)))
+            }),
+            _ => false,
+        };
+        let mut name = None;
+        for entry in &self.level().entries {
+            let column = entry.columns.iter().find(|column| column.expr.as_var() == Some(var));
+            if column.is_some() || entry.presence == Some(var) {
+                if is_keyed(entry) {
+                    return Ok(());
+                }
+                let table = entry.name.as_deref().unwrap_or("unnamed_subquery");
+                name.get_or_insert(format!(
+                    "{table}.{}",
+                    column.map_or("*", |column| &column.name)
+                ));
+            }
+        }
+        let rule = "must appear in the GROUP BY clause or be used in an aggregate function";
+        Err(error!(GROUPING_ERROR, position, "column \"{}\" {rule}", name.unwrap_or_default()))
+    }
+}

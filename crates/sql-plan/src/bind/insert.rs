@@ -1,0 +1,270 @@
+//! INSERT, ON CONFLICT and COPY FROM.
+
+use std::collections::BTreeSet;
+
+use quorate_sql_parser::ast::{self, Arbiter, Body, ExprKind, Overriding};
+use quorate_sql_schema::{Index, RowLock, Table};
+use quorate_sql_types::Result;
+
+use super::assign::{always_generated, column_position, is_always_generated};
+use super::change::Target;
+use super::names::{Clause, Entry, relation_columns};
+use super::select::check_same_length;
+use super::{Binder, Rows, error, unsupported};
+use crate::expr::{Expr, Var};
+use crate::tree::{Action, ConflictUpdate, Definition, Kind, Node, OnConflict};
+
+/// The rows to insert.
+struct Supplied {
+    node: Node,
+    /// One for each column of the table. `None` takes the default.
+    values: Vec<Option<Expr>>,
+}
+
+/// The positions of the named columns, or of all columns if there are no names.
+fn positions<'n>(table: &Table, names: impl Iterator<Item = (&'n str, u32)>) -> Result<Vec<usize>> {
+    let mut places = Vec::with_capacity(table.columns.len());
+    for (name, position) in names {
+        let place = column_position(table, name, position)?;
+        if places.contains(&place) {
+            return Err(error!(
+                DUPLICATE_COLUMN,
+                position, "column \"{name}\" specified more than once"
+            ));
+        }
+        places.push(place);
+    }
+    if places.is_empty() {
+        places.extend(0..table.columns.len());
+    }
+    Ok(places)
+}
+
+/// `surplus` is the position of the first value that has no column, if there is such a value.
+fn check_width(width: usize, surplus: Option<u32>, named: &[ast::Target]) -> Result<()> {
+    let (position, problem) = match (surplus, named.get(width)) {
+        (Some(position), _) => (position, "more expressions than target columns"),
+        (None, Some(unused)) => (unused.column.position, "more target columns than expressions"),
+        (None, None) => return Ok(()),
+    };
+    Err(error!(SYNTAX_ERROR, position, "INSERT has {problem}"))
+}
+
+impl<'a> Binder<'a> {
+    pub(super) fn insert(
+        &mut self,
+        target: Target<'a, '_>,
+        insert: &ast::Insert,
+    ) -> Result<(Node, Action)> {
+        let ast::Insert { columns: named, overriding, rows, on_conflict } = insert;
+        let table: &'a Table = target.table;
+        if let Some(partial) = named.iter().find(|named| !named.subscripts.is_empty()) {
+            return Err(unsupported("INSERT into an element of an array", partial.column.position));
+        }
+        let places = positions(
+            table,
+            named.iter().map(|named| (&*named.column.name, named.column.position)),
+        )?;
+        let mut supplied =
+            Supplied { node: Node::default(), values: vec![None; table.columns.len()] };
+        match rows {
+            None => {}
+            Some(query @ ast::Query { body: Body::Values(lists), .. }) if query.is_bare() => {
+                check_same_length(lists.iter().map(Vec::len), lists)?;
+                check_width(
+                    lists[0].len(),
+                    lists[0].get(places.len()).map(ast::Expr::start),
+                    named,
+                )?;
+                self.inserted_values(table, &places[..lists[0].len()], lists, &mut supplied)?;
+            }
+            Some(query) => {
+                let Rows { node, columns, .. } = self.query(query)?;
+                check_width(
+                    columns.len(),
+                    columns.get(places.len()).map(|extra| extra.expr.position),
+                    named,
+                )?;
+                supplied.node = node;
+                for (given, place) in columns.into_iter().zip(places) {
+                    let column = &table.columns[place];
+                    supplied.values[place] = Some(self.assign(given.expr, column, column.ty)?);
+                }
+            }
+        }
+        let values = self.with_defaults(table, supplied.values, *overriding)?;
+        let on_conflict =
+            on_conflict.as_ref().map(|clause| self.on_conflict(target, clause)).transpose()?;
+        Ok((supplied.node, Action::Insert(values, on_conflict)))
+    }
+
+    /// Unlike in a query, each value goes directly to its column's type, and may be DEFAULT.
+    fn inserted_values(
+        &mut self,
+        table: &'a Table,
+        places: &[usize],
+        lists: &[Vec<ast::Expr>],
+        supplied: &mut Supplied,
+    ) -> Result<()> {
+        self.level().clause = Clause::Values;
+        // A column that only ever has DEFAULT counts as absent, so its sequence is read in batches.
+        let is_given = |&field: &usize| {
+            lists.iter().any(|list| !matches!(list[field].kind, ExprKind::Default))
+        };
+        let given = Vec::from_iter((0..places.len()).filter(is_given));
+        let mut rows = Vec::with_capacity(lists.len());
+        for list in lists {
+            let mut row = Vec::with_capacity(given.len());
+            for &field in &given {
+                let column = &table.columns[places[field]];
+                row.push(match self.value_or_default(&list[field])? {
+                    Some(value) => self.assign(value, column, column.ty)?,
+                    None => self.default_of(column)?,
+                });
+            }
+            rows.push(row);
+        }
+        let values = if rows.len() == 1 {
+            rows.remove(0)
+        } else {
+            let vars = self.plan.new_vars(given.len());
+            let values =
+                rows[0].iter().zip(vars.iter()).map(|(value, var)| value.stand_in(var)).collect();
+            supplied.node = Node::leaf(Kind::Values(vars, rows));
+            values
+        };
+        for (field, value) in given.into_iter().zip(values) {
+            supplied.values[places[field]] = Some(value);
+        }
+        Ok(())
+    }
+
+    fn with_defaults(
+        &mut self,
+        table: &'a Table,
+        values: Vec<Option<Expr>>,
+        overriding: Option<Overriding>,
+    ) -> Result<Vec<Expr>> {
+        let complete =
+            table.columns.iter().zip(values).map(|(column, value)| match (value, overriding) {
+                (Some(_), None) if is_always_generated(column) => {
+                    let message = format!(
+                        "cannot insert a non-DEFAULT value into column \"{}\"",
+                        column.name
+                    );
+                    Err(always_generated(&column.name, &message)
+                        .with_hint("Use OVERRIDING SYSTEM VALUE to override."))
+                }
+                (Some(_), Some(Overriding::User)) if column.identity.is_some() => {
+                    self.default_of(column)
+                }
+                (Some(value), _) => Ok(value),
+                (None, _) => self.default_of(column),
+            });
+        complete.collect()
+    }
+
+    /// The columns of the result are those that COPY must supply.
+    pub(super) fn copy_from(
+        &mut self,
+        name: &ast::QualifiedName,
+        names: &[String],
+    ) -> Result<Rows<'a>> {
+        let target = self.target(name, None)?;
+        let table: &'a Table = target.table;
+        let places = positions(table, names.iter().map(|name| (name.as_str(), 0)))?;
+        let vars = self.plan.new_vars(places.len());
+        let (mut columns, mut values) = (Vec::new(), vec![None; table.columns.len()]);
+        for (place, var) in places.into_iter().zip(vars.iter()) {
+            columns.extend(relation_columns(
+                table.oid,
+                &table.columns[place..=place],
+                [var].into_iter(),
+            ));
+            values[place] = Some(Expr::var(var, table.columns[place].ty));
+        }
+        let values = self.with_defaults(table, values, Some(Overriding::System))?;
+        let change = self.checked_change(target, Action::Insert(values, None))?;
+        Ok(Rows {
+            node: Node::leaf(Kind::Fed(vars)).then(Kind::Change(change)),
+            columns,
+            first_var: Var(0),
+        })
+    }
+
+    fn on_conflict(
+        &mut self,
+        target: Target<'a, '_>,
+        clause: &ast::OnConflict,
+    ) -> Result<OnConflict> {
+        let ast::OnConflict { arbiter, assignments, filter } = clause;
+        self.level().entries.push(target.entry(target.old));
+        let arbiters = self.arbiters(target, arbiter)?;
+        if assignments.is_empty() {
+            return Ok(OnConflict { arbiters, update: None });
+        }
+        let excluded = self.row_vars(target.table);
+        self.level().entries.push(Entry::of_table(target.table, excluded).renamed("excluded"));
+        let assignments = self.assignments(target, assignments)?;
+        let filter = self.filter(filter.as_ref(), Clause::Where)?;
+        self.level().entries.pop();
+        let sets_key = |assignment: &Definition| {
+            let mut unique = target.table.indexes.iter().filter(|index| index.is_unique());
+            target
+                .new
+                .position(assignment.var)
+                .is_some_and(|place| unique.any(|index| index.has_key_column(place)))
+        };
+        let mode =
+            if assignments.iter().any(sets_key) { RowLock::Update } else { RowLock::NoKeyUpdate };
+        Ok(OnConflict {
+            arbiters,
+            update: Some(ConflictUpdate { excluded, mode, filter, assignments }),
+        })
+    }
+
+    fn arbiters(&mut self, target: Target<'a, '_>, arbiter: &Arbiter) -> Result<Vec<usize>> {
+        let Table { name: table, indexes, checks, .. } = &**target.table;
+        let unique_where = |test: &dyn Fn(&Index) -> bool| {
+            let places = (0..indexes.len())
+                .filter(|&place| indexes[place].is_unique() && test(&indexes[place]));
+            Some(Vec::from_iter(places)).filter(|places| !places.is_empty())
+        };
+        match arbiter {
+            Arbiter::Any => Ok(unique_where(&|_| true).unwrap_or_default()),
+            Arbiter::Constraint(name) if checks.iter().any(|check| check.name == *name) => {
+                Err(error!(
+                    WRONG_OBJECT_TYPE,
+                    0, "constraint in ON CONFLICT clause has no associated index"
+                ))
+            }
+            Arbiter::Constraint(name) => {
+                unique_where(&|index| index.constraint.is_some() && index.name == *name).ok_or_else(
+                    || {
+                        error!(
+                            UNDEFINED_OBJECT,
+                            0, "constraint \"{name}\" for table \"{table}\" does not exist"
+                        )
+                    },
+                )
+            }
+            Arbiter::Keys(keys, predicate) => {
+                let keys = self.exprs(keys)?;
+                // An index on the whole table satisfies any predicate.
+                self.filter(predicate.as_ref(), Clause::Where)?;
+                let keys: BTreeSet<_> =
+                    keys.iter().map(|key| target.old.position(key.as_var()?)).collect();
+                let has_keys = |index: &Index| {
+                    keys == index.columns.iter().map(|column| Some(column.position)).collect()
+                };
+                unique_where(&has_keys).ok_or_else(|| {
+                    let missing = "there is no unique or exclusion constraint";
+                    error!(
+                        INVALID_COLUMN_REFERENCE,
+                        0, "{missing} matching the ON CONFLICT specification"
+                    )
+                })
+            }
+        }
+    }
+}

@@ -1,0 +1,249 @@
+//! Resolves the names and types of a syntax tree, and builds a tree of operators.
+
+mod assign;
+mod call;
+mod change;
+mod coerce;
+mod compare;
+mod composite;
+mod expression;
+mod from;
+mod group;
+mod insert;
+mod join;
+mod locking;
+mod names;
+mod order;
+mod select;
+mod set_operation;
+pub(crate) mod statement;
+pub(crate) mod stored;
+mod subquery;
+mod with;
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+
+use quorate_sql_schema::{Catalog, ColumnRef, SearchPath, StoredSql};
+use quorate_sql_types::{FormatContext, Oid, Result, SqlError, SqlState, Type};
+
+pub use coerce::resolve_type;
+
+use crate::expr::{Expr, Var};
+use crate::tree::{Definition, Kind, Node};
+use crate::{Plan, Tree};
+
+/// The most operations and columns in a statement, after views and shorthands are expanded.
+const SIZE_MAX: usize = 1_000_000;
+/// The most queries and tables in a statement. This bounds the height of its plan.
+const RELATIONS_MAX: usize = 5_000;
+/// The deepest nesting, also through views.
+const DEPTH_MAX: u32 = 2 * quorate_sql_parser::DEPTH_MAX;
+/// The most columns in a result, as in PostgreSQL.
+const COLUMNS_MAX: usize = 1_664;
+
+/// What gives meaning to the names and literals of a statement.
+#[derive(Clone, Copy)]
+pub struct Scope<'a> {
+    /// The objects.
+    pub catalog: &'a Catalog,
+    /// Where to look for names without a schema.
+    pub path: &'a SearchPath,
+    /// Reads literals.
+    pub format: &'a dyn FormatContext,
+}
+
+/// The parameters that a statement may use.
+#[derive(Clone, Copy, Debug)]
+pub enum Parameters<'a> {
+    /// None.
+    None,
+    /// Any number. Their use decides the types that are not given here.
+    Inferred(&'a [Option<Type>]),
+}
+
+/// Builds an error from the name of its SQLSTATE, its position or 0, and its message.
+macro_rules! error {
+    ($code:ident, $position:expr, $($message:tt)+) => {
+        $crate::bind::at($position)(quorate_sql_types::SqlError::new(
+            quorate_sql_types::SqlState::$code,
+            format!($($message)+),
+        ))
+    };
+}
+use error;
+
+/// Adds a position to an error. 0 stands for none.
+fn at(position: u32) -> impl Fn(SqlError) -> SqlError {
+    move |error| if position == 0 { error } else { error.with_position(position) }
+}
+
+fn unsupported(what: impl std::fmt::Display, position: u32) -> SqlError {
+    at(position)(SqlError::unsupported(what))
+}
+
+pub(crate) fn too_complex(limit: usize, what: &str) -> SqlError {
+    SqlError::new(SqlState::STATEMENT_TOO_COMPLEX, "statement is too complex")
+        .with_detail(format!("It can have at most {limit} {what}."))
+}
+
+/// An error ends the binder, so no method restores its state on failure.
+struct Binder<'a> {
+    scope: Scope<'a>,
+    /// The result so far. A parameter has the type `unknown` until a use decides it.
+    plan: Plan,
+    takes_parameters: bool,
+    text: Text<'a>,
+    /// The fields of the variables that hold records, where they are known.
+    record_fields: BTreeMap<Var, Vec<composite::Field>>,
+    /// The variables that count the generations of common tables.
+    generations: Vec<Var>,
+    size: usize,
+    relation_count: usize,
+    depth: u32,
+}
+
+/// The state that belongs to one text: the statement, or a view or a default that it uses.
+#[derive(Default)]
+struct Text<'a> {
+    /// The open queries, from the outermost.
+    levels: Vec<names::Level<'a>>,
+    /// The visible parts of WITH, from the outermost.
+    common_names: Vec<with::CommonName<'a>>,
+    /// The number of open subqueries in expressions.
+    subquery_depth: usize,
+    /// The names of the columns of scalar subqueries, by their position.
+    subquery_names: BTreeMap<u32, Cow<'a, str>>,
+    /// Present if the text comes from the catalog.
+    stored: Option<&'a StoredSql>,
+    view_owner: Option<Oid>,
+    /// The views that lead to this text.
+    open_views: Vec<Oid>,
+    /// Present if the text is on its way into the catalog.
+    recording: Option<stored::Recording>,
+}
+
+/// A bound query.
+struct Rows<'a> {
+    node: Node,
+    /// Expressions on the node's rows. A literal may still have the type `unknown`.
+    columns: Vec<Column<'a>>,
+    /// Variables below this one belong to outer queries.
+    first_var: Var,
+}
+
+#[derive(Clone)]
+struct Column<'a> {
+    name: Cow<'a, str>,
+    expr: Expr,
+    origin: Option<ColumnRef>,
+}
+
+impl<'a> Column<'a> {
+    fn new(name: impl Into<Cow<'a, str>>, expr: Expr) -> Self {
+        Self { name: name.into(), expr, origin: None }
+    }
+}
+
+impl Rows<'_> {
+    fn push(&mut self, kind: Kind) {
+        self.node = std::mem::take(&mut self.node).then(kind);
+    }
+
+    fn exprs(&self) -> Vec<Expr> {
+        self.columns.iter().map(|column| column.expr.clone()).collect()
+    }
+
+    fn into_tree(self) -> Tree {
+        Tree {
+            root: self.node,
+            outputs: self.columns.into_iter().map(|column| column.expr).collect(),
+        }
+    }
+}
+
+impl<'a> Binder<'a> {
+    fn new(scope: &Scope<'a>, parameters: Parameters<'_>) -> Self {
+        let mut plan = Plan { is_cacheable: true, returns_rows: true, ..Plan::default() };
+        if let Parameters::Inferred(given) = parameters {
+            plan.parameters.extend(given.iter().map(|ty| ty.unwrap_or(Type::UNKNOWN)));
+        }
+        Self {
+            scope: *scope,
+            plan,
+            takes_parameters: matches!(parameters, Parameters::Inferred(_)),
+            text: Text::default(),
+            record_fields: BTreeMap::new(),
+            generations: Vec::new(),
+            size: 0,
+            relation_count: 0,
+            depth: 0,
+        }
+    }
+
+    fn next_var(&self) -> Var {
+        Var(self.plan.var_count)
+    }
+
+    /// Counts towards [`SIZE_MAX`]. Nested shorthands, such as BETWEEN, grow exponentially.
+    fn spend(&mut self, size: usize) -> Result<()> {
+        self.size += size;
+        if self.size > SIZE_MAX {
+            Err(too_complex(SIZE_MAX, "operations and columns"))
+        } else {
+            Ok(())
+        }
+    }
+
+    fn copy(&mut self, expr: &Expr) -> Result<Expr> {
+        self.spend(expr.size()).map(|()| expr.clone())
+    }
+
+    fn count_relation(&mut self) -> Result<()> {
+        self.relation_count += 1;
+        if self.relation_count > RELATIONS_MAX {
+            Err(too_complex(RELATIONS_MAX, "queries and tables"))
+        } else {
+            Ok(())
+        }
+    }
+
+    fn nested<T>(&mut self, bind: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
+        if self.depth == DEPTH_MAX {
+            return Err(too_complex(DEPTH_MAX as usize, "levels"));
+        }
+        self.depth += 1;
+        let bound = bind(self);
+        self.depth -= 1;
+        bound
+    }
+
+    /// Replaces an expression with a new variable, and returns the variable's definition.
+    fn extract(&mut self, expr: &mut Expr) -> Definition {
+        let var = self.plan.new_var();
+        if let Some(fields) = self.fields_of(expr) {
+            self.record_fields.insert(var, fields);
+        }
+        let stand_in = expr.stand_in(var);
+        Definition { var, expr: std::mem::replace(expr, stand_in) }
+    }
+
+    /// Makes the columns at these places variables of the query's own.
+    fn compute(&mut self, rows: &mut Rows<'a>, places: &[usize]) -> Result<()> {
+        let mut definitions = Vec::new();
+        for &place in places {
+            let expr = &mut rows.columns[place].expr;
+            self.settle(expr)?;
+            if expr.as_var().is_none_or(|var| var < rows.first_var) {
+                definitions.push(self.extract(expr));
+            }
+        }
+        rows.push(Kind::Compute(definitions));
+        Ok(())
+    }
+
+    fn compute_all(&mut self, mut rows: Rows<'a>) -> Result<Rows<'a>> {
+        let places = Vec::from_iter(0..rows.columns.len());
+        self.compute(&mut rows, &places).map(|()| rows)
+    }
+}

@@ -1,0 +1,356 @@
+//! The tables and columns that an expression can see.
+
+use std::borrow::Cow;
+
+use quorate_sql_parser::ast::{Alias, QualifiedName};
+use quorate_sql_schema::{self as schema, ColumnRef, Table};
+use quorate_sql_types::{Oid, Result, SqlError, Type};
+
+use super::{Binder, Column, error, unsupported};
+use crate::expr::{Expr, Op, Var, Vars};
+
+const SYSTEM_COLUMNS: [&str; 6] = ["ctid", "xmin", "xmax", "cmin", "cmax", "tableoid"];
+
+/// One open query.
+pub(super) struct Level<'a> {
+    /// Variables below this one belong to outer queries.
+    pub(super) first_var: Var,
+    pub(super) entries: Vec<Entry<'a>>,
+    /// So many of the first entries are out of sight, as in ON, or in a subquery without LATERAL.
+    pub(super) hidden: usize,
+    pub(super) clause: Clause,
+    pub(super) has_aggregates: bool,
+    pub(super) reads_working_table: bool,
+    /// The number of calls of set-returning functions so far.
+    pub(super) set_calls: usize,
+}
+
+/// The part of a query that is being bound. It decides which expressions are allowed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Clause {
+    /// The select list, ORDER BY and DISTINCT ON.
+    Select,
+    From,
+    FromFunction,
+    On,
+    Where,
+    GroupBy,
+    Having,
+    Filter,
+    Limit,
+    Offset,
+    Values,
+    Set,
+    Returning,
+    Default,
+    Check,
+    Arguments,
+}
+
+impl Clause {
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Self::Select => "SELECT",
+            Self::From => "FROM clause of their own query level",
+            Self::FromFunction => "functions in FROM",
+            Self::On => "JOIN conditions",
+            Self::Where => "WHERE",
+            Self::GroupBy => "GROUP BY",
+            Self::Having => "HAVING",
+            Self::Filter => "FILTER",
+            Self::Limit => "LIMIT",
+            Self::Offset => "OFFSET",
+            Self::Values => "VALUES",
+            Self::Set => "UPDATE",
+            Self::Returning => "RETURNING",
+            Self::Default => "DEFAULT expressions",
+            Self::Check => "check constraints",
+            Self::Arguments => "EXECUTE parameters",
+        }
+    }
+}
+
+/// A table in FROM, or the result of a join.
+#[derive(Default)]
+pub(super) struct Entry<'a> {
+    pub(super) name: Option<Cow<'a, str>>,
+    /// The schema of a relation that has no alias.
+    pub(super) schema: Option<Oid>,
+    pub(super) columns: Vec<Column<'a>>,
+    pub(super) kind: EntryKind<'a>,
+    /// All variables that its source sets.
+    pub(super) vars: Vars,
+    /// Whether its columns need the table's name, because a join has taken them over.
+    pub(super) needs_qualifier: bool,
+    /// Whether a reference is an error, as from the right side of a RIGHT JOIN.
+    pub(super) is_forbidden: bool,
+    /// NULL if the whole row is missing, as after an outer join.
+    pub(super) presence: Option<Var>,
+}
+
+#[derive(Clone, Copy, Default)]
+pub(super) enum EntryKind<'a> {
+    Table(&'a Table),
+    /// A subquery or a view.
+    Query,
+    /// A function with one column. Its whole row is that value, and not a record.
+    Scalar,
+    #[default]
+    Other,
+}
+
+impl<'a> Entry<'a> {
+    pub(super) fn of_table(table: &'a Table, vars: Vars) -> Self {
+        Self {
+            name: Some(table.name.as_str().into()),
+            schema: Some(table.schema),
+            columns: relation_columns(table.oid, &table.columns, vars.iter()),
+            kind: EntryKind::Table(table),
+            vars,
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn renamed(self, name: &str) -> Self {
+        Self { name: Some(name.to_owned().into()), schema: None, ..self }
+    }
+
+    pub(super) fn is_named(&self, name: &str) -> bool {
+        self.name.as_deref() == Some(name)
+    }
+
+    fn check_allowed(&self, position: u32) -> Result<&Self> {
+        if !self.is_forbidden {
+            return Ok(self);
+        }
+        let name = self.name.as_deref().unwrap_or("unnamed_join");
+        Err(error!(INVALID_COLUMN_REFERENCE, position, "{INVALID_REFERENCE} \"{name}\""))
+    }
+}
+
+const INVALID_REFERENCE: &str = "invalid reference to FROM-clause entry for table";
+
+pub(super) fn relation_columns(
+    table: Oid,
+    columns: &[schema::Column],
+    vars: impl Iterator<Item = Var>,
+) -> Vec<Column<'_>> {
+    let columns = columns.iter().zip(vars).map(|(column, var)| Column {
+        name: column.name.as_str().into(),
+        expr: Expr::var(var, column.ty).with_typmod(column.typmod),
+        origin: Some(ColumnRef { table, column: column.id }),
+    });
+    columns.collect()
+}
+
+pub(super) fn rename_columns(columns: &mut [Column<'_>], alias: &Alias) -> Result<()> {
+    let (table, available, given) = (&alias.table.name, columns.len(), alias.columns.len());
+    if given > available {
+        let counts = format!("{available} columns available but {given} columns specified");
+        return Err(error!(INVALID_COLUMN_REFERENCE, 0, "table \"{table}\" has {counts}"));
+    }
+    for (column, name) in columns.iter_mut().zip(&alias.columns) {
+        column.name = name.clone().into();
+    }
+    Ok(())
+}
+
+/// The columns of these entries that need no qualifier, in the order of `*`.
+pub(super) fn open_columns<'a>(entries: &[Entry<'a>]) -> Vec<Column<'a>> {
+    let open = entries.iter().filter(|entry| !entry.needs_qualifier);
+    open.flat_map(|entry| entry.columns.iter().cloned()).collect()
+}
+
+fn only_column<'e, 'a>(
+    entries: impl Iterator<Item = &'e Entry<'a>>,
+    name: &str,
+    position: u32,
+) -> Result<Option<&'e Column<'a>>> {
+    let mut found = None;
+    for entry in entries {
+        for column in entry.columns.iter().filter(|column| column.name == name) {
+            entry.check_allowed(position)?;
+            if found.replace(column).is_some() {
+                return Err(error!(
+                    AMBIGUOUS_COLUMN,
+                    position, "column reference \"{name}\" is ambiguous"
+                ));
+            }
+        }
+    }
+    Ok(found)
+}
+
+impl<'a> Level<'a> {
+    fn visible(&self) -> impl Iterator<Item = &Entry<'a>> {
+        self.entries.iter().skip(self.hidden)
+    }
+
+    pub(super) fn column(&self, name: &str, position: u32) -> Result<Option<&Column<'a>>> {
+        only_column(self.visible().filter(|entry| !entry.needs_qualifier), name, position)
+    }
+
+    /// Checks the entries from `middle` on against those from `start` to `middle`.
+    pub(super) fn check_unique_names(&self, start: usize, middle: usize) -> Result<()> {
+        for new in &self.entries[middle..] {
+            let Some(name) = &new.name else { continue };
+            // Tables of two schemas may share a name.
+            let clashes = |old: &Entry<'_>| {
+                old.is_named(name) && old.schema.zip(new.schema).is_none_or(|(a, b)| a == b)
+            };
+            if self.entries[start..middle].iter().any(clashes) {
+                return Err(error!(
+                    DUPLICATE_ALIAS,
+                    0, "table name \"{name}\" specified more than once"
+                ));
+            }
+        }
+        Ok(())
+    }
+}
+
+impl<'a> Binder<'a> {
+    pub(super) fn open_level(&mut self, clause: Clause) {
+        self.text.levels.push(Level {
+            first_var: self.next_var(),
+            entries: Vec::new(),
+            hidden: 0,
+            clause,
+            has_aggregates: false,
+            reads_working_table: false,
+            set_calls: 0,
+        });
+    }
+
+    pub(super) fn close_level(&mut self) {
+        self.text.levels.pop();
+    }
+
+    pub(super) fn level(&mut self) -> &mut Level<'a> {
+        self.text.levels.last_mut().expect("a query is open")
+    }
+
+    /// Variables for the columns and the handle of a row.
+    pub(super) fn row_vars(&mut self, table: &Table) -> Vars {
+        self.plan.new_vars(table.columns.len() + 1)
+    }
+
+    pub(super) fn column(
+        &mut self,
+        table: Option<&QualifiedName>,
+        name: &str,
+        position: u32,
+    ) -> Result<Column<'a>> {
+        if self.level().clause == Clause::Default {
+            return Err(error!(
+                FEATURE_NOT_SUPPORTED,
+                position, "cannot use column reference in DEFAULT expression"
+            ));
+        }
+        let mut levels = self.text.levels.iter().rev();
+        let found = match table {
+            Some(table) => only_column([self.entry(table)?].into_iter(), name, position)?,
+            None => {
+                levels.find_map(|level| level.column(name, position).transpose()).transpose()?
+            }
+        };
+        if let Some(mut column) = found.cloned() {
+            self.use_column(&mut column, position)?;
+            return Ok(column);
+        }
+        let as_table = QualifiedName { database: None, schema: None, name: name.into(), position };
+        Err(match table {
+            None if self.find_entry(&as_table)?.is_some() => {
+                return Ok(Column::new(name.to_owned(), self.whole_row(&as_table)?));
+            }
+            _ if SYSTEM_COLUMNS.contains(&name) => {
+                unsupported(format_args!("system column \"{name}\""), position)
+            }
+            None => error!(UNDEFINED_COLUMN, position, "column \"{name}\" does not exist"),
+            Some(table) => {
+                error!(UNDEFINED_COLUMN, position, "column {}.{name} does not exist", table.name)
+            }
+        })
+    }
+
+    pub(super) fn use_column(&mut self, column: &mut Column<'a>, position: u32) -> Result<()> {
+        column.expr.position = position;
+        if let Some(recording) = &mut self.text.recording {
+            recording.columns.extend(column.origin);
+        }
+        self.spend(column.expr.size())
+    }
+
+    pub(super) fn star(
+        &mut self,
+        table: Option<&QualifiedName>,
+        position: u32,
+    ) -> Result<Vec<Column<'a>>> {
+        let mut columns = match table {
+            Some(table) => self.entry(table)?.columns.clone(),
+            None if self.level().entries.is_empty() => {
+                return Err(error!(
+                    SYNTAX_ERROR,
+                    position, "SELECT * with no tables specified is not valid"
+                ));
+            }
+            None => open_columns(&self.level().entries),
+        };
+        columns.iter_mut().try_for_each(|column| self.use_column(column, position))?;
+        Ok(columns)
+    }
+
+    pub(super) fn whole_row(&mut self, table: &QualifiedName) -> Result<Expr> {
+        let mut columns = self.star(Some(table), table.position)?;
+        let entry = self.entry(table)?;
+        if matches!(entry.kind, EntryKind::Scalar) {
+            return Ok(columns.remove(0).expr);
+        }
+        let (names, values) =
+            columns.into_iter().map(|column| (column.name.into_owned(), column.expr)).unzip();
+        // Even without a variable for presence, CASE tells this from a row constructor, which
+        // compares by other rules.
+        let present = entry
+            .presence
+            .map_or(Expr::truth(true), |var| Expr::var(var, Type::BOOL).test(Op::IsNotNull));
+        let row = Expr::new(Op::Row(names), values, Type::RECORD);
+        Ok(Expr::new(Op::Case, vec![present, row, Expr::null(Type::RECORD)], Type::RECORD))
+    }
+
+    fn entry(&self, table: &QualifiedName) -> Result<&Entry<'a>> {
+        self.find_entry(table)?.ok_or_else(|| self.missing_entry(table))
+    }
+
+    fn find_entry(&self, table: &QualifiedName) -> Result<Option<&Entry<'a>>> {
+        super::coerce::check_database(table, &self.scope)?;
+        let QualifiedName { name, position, .. } = table;
+        let schema_of = |entry: &Entry<'_>| Some(&self.scope.catalog.schema(entry.schema?)?.name);
+        for level in self.text.levels.iter().rev() {
+            let mut matching = level.visible().filter(|entry| {
+                entry.is_named(name)
+                    && (table.schema.is_none() || schema_of(entry) == table.schema.as_ref())
+            });
+            let Some(entry) = matching.next() else { continue };
+            if matching.next().is_some() {
+                return Err(error!(
+                    AMBIGUOUS_ALIAS,
+                    *position, "table reference \"{name}\" is ambiguous"
+                ));
+            }
+            return entry.check_allowed(*position).map(Some);
+        }
+        // A CHECK has only one table, which may have been renamed since.
+        let check = self.text.levels.first().filter(|level| level.clause == Clause::Check);
+        Ok(self.text.stored.and(check).and_then(|level| level.entries.first()))
+    }
+
+    fn missing_entry(&self, QualifiedName { name, position, .. }: &QualifiedName) -> SqlError {
+        let exists = self.text.levels.iter().flat_map(|level| &level.entries).any(|entry| {
+            entry.is_named(name)
+                || matches!(entry.kind, EntryKind::Table(table) if table.name == *name)
+        });
+        let problem =
+            if exists { INVALID_REFERENCE } else { "missing FROM-clause entry for table" };
+        error!(UNDEFINED_TABLE, *position, "{problem} \"{name}\"")
+    }
+}

@@ -1,0 +1,169 @@
+//! ORDER BY, DISTINCT ON and LIMIT.
+
+use quorate_sql_parser::ast::{self, ExprKind};
+use quorate_sql_types::key::Order;
+use quorate_sql_types::{Result, Type};
+
+use super::coerce::check_ordered;
+use super::names::Clause;
+use super::select::check_column_count;
+use super::{Binder, Column, Rows, error};
+use crate::expr::Expr;
+use crate::tree::{Kind, Limit, SortKey};
+
+/// The order of a query's rows.
+pub(super) struct Ordering {
+    /// The number of columns in the result. Further columns exist only for sorting.
+    pub(super) width: usize,
+    /// The places of the keys among the columns.
+    places: Vec<usize>,
+    /// One for each key of ORDER BY. DISTINCT ON can add keys, which ascend.
+    orders: Vec<Order>,
+}
+
+pub(super) fn order_of(item: &ast::OrderItem) -> Order {
+    Order { descending: item.descending, nulls_first: item.nulls_first }
+}
+
+/// The place of the result column that a key names or numbers, if it does.
+pub(super) fn referenced_column(
+    key: &ast::Expr,
+    columns: &[Column<'_>],
+    clause: &str,
+) -> Result<Option<usize>> {
+    let position = key.position;
+    match &key.kind {
+        ExprKind::Column(None, name) => {
+            let mut named = (0..columns.len()).filter(|&place| columns[place].name == *name);
+            let Some(first) = named.next() else { return Ok(None) };
+            if named.any(|other| columns[other].expr != columns[first].expr) {
+                return Err(error!(AMBIGUOUS_COLUMN, position, "{clause} \"{name}\" is ambiguous"));
+            }
+            Ok(Some(first))
+        }
+        ExprKind::Integer(number) if (1..=columns.len() as i64).contains(number) => {
+            Ok(Some(*number as usize - 1))
+        }
+        ExprKind::Integer(number) => Err(error!(
+            INVALID_COLUMN_REFERENCE,
+            position, "{clause} position {number} is not in select list"
+        )),
+        ExprKind::Null | ExprKind::Bool(_) | ExprKind::Number(_) | ExprKind::String(_) => {
+            Err(error!(SYNTAX_ERROR, position, "non-integer constant in {clause}"))
+        }
+        _ => Ok(None),
+    }
+}
+
+impl<'a> Binder<'a> {
+    pub(super) fn order_by(
+        &mut self,
+        rows: &mut Rows<'a>,
+        items: &[ast::OrderItem],
+    ) -> Result<Ordering> {
+        check_column_count(items.len())?;
+        let mut ordering =
+            Ordering { width: rows.columns.len(), places: Vec::new(), orders: Vec::new() };
+        for item in items {
+            let place =
+                self.key_column(&item.expr, &mut rows.columns, ordering.width, "ORDER BY")?;
+            if !ordering.places.contains(&place) {
+                ordering.places.push(place);
+                ordering.orders.push(order_of(item));
+            }
+        }
+        Ok(ordering)
+    }
+
+    /// Returns the places of the keys, and makes sure that the order starts with them.
+    pub(super) fn distinct_on(
+        &mut self,
+        rows: &mut Rows<'a>,
+        ordering: &mut Ordering,
+        keys: &[ast::Expr],
+    ) -> Result<Vec<usize>> {
+        check_column_count(keys.len())?;
+        let mut places = Vec::new();
+        for key in keys {
+            let place = self.key_column(key, &mut rows.columns, ordering.width, "DISTINCT ON")?;
+            places.push(place);
+            if !ordering.places.contains(&place) {
+                ordering.places.push(place);
+            }
+        }
+        let mut later = ordering.places.iter().skip_while(|place| places.contains(place));
+        if let Some(late) = later.find_map(|place| places.iter().position(|key| key == place)) {
+            let message = "SELECT DISTINCT ON expressions must match initial ORDER BY expressions";
+            return Err(error!(INVALID_COLUMN_REFERENCE, keys[late].start(), "{message}"));
+        }
+        Ok(places)
+    }
+
+    /// Finds or adds the column for a key.
+    fn key_column(
+        &mut self,
+        key: &ast::Expr,
+        columns: &mut Vec<Column<'a>>,
+        width: usize,
+        clause: &str,
+    ) -> Result<usize> {
+        let place = if let Some(place) = referenced_column(key, &columns[..width], clause)? {
+            place
+        } else {
+            let expr = self.expr(key)?;
+            columns.iter().position(|column| column.expr == expr).unwrap_or_else(|| {
+                columns.push(Column::new("", expr));
+                columns.len() - 1
+            })
+        };
+        self.settle(&mut columns[place].expr)?;
+        check_ordered(&columns[place].expr).map(|()| place)
+    }
+
+    /// Only the keys are computed before the sort. LIMIT may spare the other columns.
+    pub(super) fn sort(&mut self, rows: &mut Rows<'a>, ordering: &Ordering) -> Result<()> {
+        self.compute(rows, &ordering.places)?;
+        let keys = ordering.places.iter().enumerate().map(|(rank, &place)| SortKey {
+            var: rows.columns[place].expr.as_var().expect("the keys are computed"),
+            order: ordering.orders.get(rank).copied().unwrap_or(Order::ASC),
+        });
+        rows.push(Kind::Sort(keys.collect()));
+        Ok(())
+    }
+
+    /// Applies LIMIT and OFFSET, and drops the columns that only the order needed.
+    pub(super) fn limit(
+        &mut self,
+        mut rows: Rows<'a>,
+        ordering: &Ordering,
+        query: &ast::Query,
+    ) -> Result<Rows<'a>> {
+        if query.limit.is_some() || query.offset.is_some() {
+            let offset = self.row_count(query.offset.as_deref(), Clause::Offset)?;
+            let count = self.row_count(query.limit.as_deref(), Clause::Limit)?;
+            // Rows that OFFSET skips still have their effects, such as `nextval`.
+            let volatile = Vec::from_iter(
+                (0..ordering.width).filter(|&place| rows.columns[place].expr.is_volatile()),
+            );
+            self.compute(&mut rows, &volatile)?;
+            let tied = &ordering.places[..if query.with_ties { ordering.orders.len() } else { 0 }];
+            let ties = tied.iter().map(|&place| rows.columns[place].expr.clone()).collect();
+            rows.push(Kind::Limit(Limit { offset, count, ties }.into()));
+        }
+        rows.columns.truncate(ordering.width);
+        Ok(rows)
+    }
+
+    fn row_count(&mut self, count: Option<&ast::Expr>, clause: Clause) -> Result<Expr> {
+        let Some(count) = count else { return Ok(Expr::null(Type::INT8)) };
+        self.level().clause = clause;
+        let (count, first_var, name) = (self.expr(count)?, self.level().first_var, clause.name());
+        if count.reads(&|var| var >= first_var) {
+            return Err(error!(
+                INVALID_COLUMN_REFERENCE,
+                count.position, "argument of {name} must not contain variables"
+            ));
+        }
+        self.require(count, Type::INT8, name)
+    }
+}

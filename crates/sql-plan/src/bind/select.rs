@@ -1,0 +1,261 @@
+//! Whole queries, SELECT and VALUES.
+
+use std::borrow::Cow;
+
+use quorate_sql_parser::ast::{self, Body, ExprKind};
+use quorate_sql_types::Result;
+
+use super::coerce::check_ordered;
+use super::names::{Clause, Entry};
+use super::{Binder, COLUMNS_MAX, Column, Rows, error};
+use crate::expr::Expr;
+use crate::tree::{Definition, Expand, Kind, Node};
+
+/// The name that an expression suggests for its column.
+enum Suggestion<'t> {
+    /// From a column or a function. It survives a cast.
+    Strong(&'t str),
+    Weak(&'t str),
+}
+
+impl<'a> Binder<'a> {
+    pub(super) fn query(&mut self, query: &ast::Query) -> Result<Rows<'a>> {
+        self.query_defining(query, None)
+    }
+
+    /// A query whose columns are all variables, as FROM needs it.
+    pub(super) fn table_query(&mut self, query: &ast::Query) -> Result<Rows<'a>> {
+        let rows = self.query(query)?;
+        self.compute_all(rows)
+    }
+
+    /// `recursive` is the place of the common name that the query defines and may also read.
+    pub(super) fn query_defining(
+        &mut self,
+        query: &ast::Query,
+        recursive: Option<usize>,
+    ) -> Result<Rows<'a>> {
+        self.count_relation()?;
+        let (first_var, outer_names) = (self.next_var(), self.text.common_names.len());
+        self.nested(|binder| {
+            let resets = query.with.as_ref().map_or(Ok(Vec::new()), |with| binder.with(with))?;
+            binder.open_level(Clause::From);
+            let mut rows = match &query.body {
+                Body::Select(select) => binder.select(select, query),
+                Body::Change(change) => binder.change(change),
+                Body::Values(rows) => {
+                    binder.values(rows).and_then(|rows| binder.arrange(rows, query))
+                }
+                Body::SetOperation(operation) => {
+                    let rows = binder.set_operation(operation, recursive)?;
+                    binder.arrange(rows, query)
+                }
+            }?;
+            binder.close_level();
+            binder.text.common_names.truncate(outer_names);
+            if !resets.is_empty() {
+                // Subqueries in the columns may read the common tables too.
+                rows = binder.compute_all(rows)?;
+                resets.into_iter().rev().for_each(|with| rows.push(Kind::With(with)));
+            }
+            Ok(Rows { first_var, ..rows })
+        })
+    }
+
+    fn select(&mut self, select: &ast::Select, query: &ast::Query) -> Result<Rows<'a>> {
+        let ast::Select { distinct, items, from, filter, group_by, having } = select;
+        // The clauses are bound in PostgreSQL's order, which decides the types of parameters.
+        let node = self.tables(None, from)?;
+        self.level().clause = Clause::Select;
+        let columns = self.items(items)?;
+        let mut rows = Rows { node, columns, first_var: self.level().first_var };
+        rows.push(Kind::Filter(self.filter(filter.as_ref(), Clause::Where)?));
+        let group_filter = self.filter(having.as_ref(), Clause::Having)?;
+        let mut order = self.order_by(&mut rows, &query.order_by)?;
+        let keys = self.group_keys(group_by, &mut rows.columns[..order.width])?;
+        let distinct_on =
+            self.distinct_on(&mut rows, &mut order, distinct.as_deref().unwrap_or(&[]))?;
+
+        if self.level().has_aggregates || !group_by.is_empty() || having.is_some() {
+            self.group(&mut rows, &keys, group_filter)?;
+        }
+        if self.level().set_calls > 0 {
+            let steps =
+                self.expand_sets(rows.columns.iter_mut().map(|column| &mut column.expr).collect());
+            steps.into_iter().for_each(|step| rows.push(step));
+        }
+        if distinct.as_ref().is_some_and(Vec::is_empty) {
+            if let Some(hidden) = rows.columns.get(order.width) {
+                let rule = "ORDER BY expressions must appear in select list";
+                return Err(error!(
+                    INVALID_COLUMN_REFERENCE,
+                    hidden.expr.position, "for SELECT DISTINCT, {rule}"
+                ));
+            }
+            rows = self.distinct(rows)?;
+        }
+        self.sort(&mut rows, &order)?;
+        if !distinct_on.is_empty() {
+            rows.push(Kind::Unique(
+                distinct_on.iter().map(|&place| rows.columns[place].expr.clone()).collect(),
+            ));
+        }
+        self.lock(&mut rows, &query.locking)?;
+        self.limit(rows, &order, query)
+    }
+
+    pub(super) fn distinct(&mut self, rows: Rows<'a>) -> Result<Rows<'a>> {
+        let mut rows = self.compute_all(rows)?;
+        let keys = rows.exprs();
+        keys.iter().try_for_each(check_ordered)?;
+        rows.push(Kind::Distinct(keys));
+        Ok(rows)
+    }
+
+    /// Applies ORDER BY and LIMIT to VALUES or to a set operation.
+    fn arrange(&mut self, mut rows: Rows<'a>, query: &ast::Query) -> Result<Rows<'a>> {
+        let is_arranged =
+            !query.order_by.is_empty() || query.limit.is_some() || query.offset.is_some();
+        if !query.locking.is_empty() {
+            return Err(super::locking::not_lockable("VALUES or UNION/INTERSECT/EXCEPT"));
+        }
+        if !is_arranged {
+            return Ok(rows);
+        }
+        if matches!(rows.node.kind, Kind::Recursive(_)) {
+            return Err(super::unsupported("ORDER BY, LIMIT or OFFSET in a recursive query", 0));
+        }
+        self.level().entries.push(Entry { columns: rows.columns.clone(), ..Entry::default() });
+        self.level().clause = Clause::Values;
+        let order = self.order_by(&mut rows, &query.order_by)?;
+        if let (Body::SetOperation(_), Some(hidden)) = (&query.body, rows.columns.get(order.width))
+        {
+            let message = "invalid UNION/INTERSECT/EXCEPT ORDER BY clause";
+            return Err(error!(FEATURE_NOT_SUPPORTED, hidden.expr.position, "{message}")
+                .with_detail(
+                    "Only result column names can be used, not expressions or functions.",
+                ));
+        }
+        self.sort(&mut rows, &order)?;
+        self.limit(rows, &order, query)
+    }
+
+    fn values(&mut self, lists: &[Vec<ast::Expr>]) -> Result<Rows<'a>> {
+        self.level().clause = Clause::Values;
+        let mut rows = lists.iter().map(|list| self.expanded(list)).collect::<Result<Vec<_>>>()?;
+        check_same_length(rows.iter().map(Vec::len), lists)?;
+        let vars = self.plan.new_vars(rows[0].len());
+        let mut columns = Vec::new();
+        for (place, var) in vars.iter().enumerate() {
+            let (ty, typmod) =
+                self.unify(rows.iter_mut().map(|row| &mut row[place]).collect(), "VALUES")?;
+            columns.push(Column::new(
+                format!("column{}", place + 1),
+                Expr::var(var, ty).with_typmod(typmod),
+            ));
+        }
+        Ok(Rows {
+            node: Node::leaf(Kind::Values(vars, rows)),
+            columns,
+            first_var: self.level().first_var,
+        })
+    }
+
+    pub(super) fn items(&mut self, items: &[ast::SelectItem]) -> Result<Vec<Column<'a>>> {
+        let mut columns = Vec::with_capacity(items.len());
+        for ast::SelectItem { expr, alias } in items {
+            if let Some(expansion) = self.expansion(expr)? {
+                columns.extend(expansion);
+                continue;
+            }
+            let mut column = match &expr.kind {
+                ExprKind::Column(table, name) => {
+                    self.column(table.as_deref(), name, expr.position)?
+                }
+                _ => Column { expr: self.expr(expr)?, name: self.column_name(expr), origin: None },
+            };
+            if let Some(alias) = alias {
+                column.name = alias.clone().into();
+            }
+            columns.push(column);
+        }
+        check_column_count(columns.len()).map(|()| columns)
+    }
+
+    pub(super) fn column_name(&self, expr: &ast::Expr) -> Cow<'a, str> {
+        let (Suggestion::Strong(name) | Suggestion::Weak(name)) = self.suggestion(expr);
+        name.to_owned().into()
+    }
+
+    fn suggestion<'t>(&'t self, expr: &'t ast::Expr) -> Suggestion<'t> {
+        let strong_or =
+            |inner: Option<&'t ast::Expr>, weak| match inner.map(|inner| self.suggestion(inner)) {
+                Some(strong @ Suggestion::Strong(_)) => strong,
+                _ => Suggestion::Weak(weak),
+            };
+        Suggestion::Strong(match &expr.kind {
+            ExprKind::Column(_, name)
+            | ExprKind::Field(_, Some(name))
+            | ExprKind::SessionValue(name, _) => name,
+            ExprKind::Star(Some(table)) => &table.name,
+            ExprKind::Call(call) => &call.name.name,
+            ExprKind::Subquery(_) => &self.text.subquery_names[&expr.position],
+            ExprKind::Exists(_) => "exists",
+            ExprKind::Array(_) | ExprKind::ArrayQuery(_) => "array",
+            ExprKind::Row(_) => "row",
+            ExprKind::Coalesce(_) => "coalesce",
+            ExprKind::Greatest(_) => "greatest",
+            ExprKind::Least(_) => "least",
+            ExprKind::NullIf(..) => "nullif",
+            ExprKind::Subscript(inner, _) | ExprKind::Collate(inner, _) => {
+                return self.suggestion(inner);
+            }
+            ExprKind::Cast(inner, ty) => return strong_or(Some(inner), &ty.name.name),
+            ExprKind::Case(case) => return strong_or(case.otherwise.as_ref(), "case"),
+            _ => return Suggestion::Weak("?column?"),
+        })
+    }
+
+    /// Replaces the set-returning calls with variables, and returns the operators that set them.
+    /// Calls with the same depth of nesting advance together.
+    pub(super) fn expand_sets(&mut self, exprs: Vec<&mut Expr>) -> Vec<Kind> {
+        let mut layers = Vec::new();
+        for expr in exprs {
+            self.extract_sets(expr, &mut layers);
+        }
+        let expand = |sets| Kind::Expand(Expand { sets, ordinality: self.plan.new_var() });
+        layers.into_iter().map(expand).collect()
+    }
+
+    /// Returns the number of layers that the expression needs.
+    fn extract_sets(&mut self, expr: &mut Expr, layers: &mut Vec<Vec<Definition>>) -> usize {
+        let below =
+            expr.args.iter_mut().map(|arg| self.extract_sets(arg, layers)).max().unwrap_or(0);
+        if !expr.returns_set() {
+            return below;
+        }
+        layers.resize_with(layers.len().max(below + 1), Vec::new);
+        layers[below].push(self.extract(expr));
+        below + 1
+    }
+}
+
+pub(super) fn check_column_count(count: usize) -> Result<()> {
+    if count <= COLUMNS_MAX {
+        return Ok(());
+    }
+    Err(error!(TOO_MANY_COLUMNS, 0, "target lists can have at most {COLUMNS_MAX} entries"))
+}
+
+pub(super) fn check_same_length(
+    mut lengths: impl Iterator<Item = usize>,
+    lists: &[Vec<ast::Expr>],
+) -> Result<()> {
+    let first = lengths.next();
+    let Some(place) = lengths.position(|length| Some(length) != first) else { return Ok(()) };
+    Err(error!(
+        SYNTAX_ERROR,
+        lists[place + 1][0].start(),
+        "VALUES lists must all be the same length"
+    ))
+}

@@ -1,0 +1,114 @@
+//! The entry points that return a plan.
+
+use std::sync::Arc;
+
+use quorate_sql_parser::ast::{self, Action, Body};
+use quorate_sql_schema::{self as schema, StoredSql, Table, TableLock};
+use quorate_sql_types::{CastContext, Result, Type};
+
+use super::names::Clause;
+use super::{Binder, Column, Parameters, Rows, Scope, error};
+use crate::expr::{Expr, Op, Var};
+use crate::optimize::optimize;
+use crate::tree::{Kind, Limit, Node, Scan};
+use crate::{Command, Plan, ResultColumn};
+
+/// Plans a query or a change.
+///
+/// # Errors
+/// Those of PostgreSQL, with their position; 0A000 for a missing feature; 54001 beyond a limit.
+pub fn plan(query: &ast::Query, scope: &Scope<'_>, parameters: Parameters<'_>) -> Result<Plan> {
+    let mut binder = Binder::new(scope, parameters);
+    if let Body::Change(change) = &query.body {
+        binder.plan.returns_rows = change.returning.is_some();
+        binder.plan.command = match change.action {
+            Action::Insert(_) => Command::Insert,
+            Action::Update(..) => Command::Update,
+            Action::Delete(_) => Command::Delete,
+        };
+    }
+    let rows = binder.query(query)?;
+    binder.finish(rows)
+}
+
+/// Plans COPY FROM into these columns, or into all if there are none. Fails like [`plan`].
+pub fn plan_copy_from(
+    table: &ast::QualifiedName,
+    columns: &[String],
+    scope: &Scope<'_>,
+) -> Result<Plan> {
+    let mut binder = Binder::new(scope, Parameters::None);
+    let rows = binder.copy_from(table, columns)?;
+    Ok(Plan { command: Command::Insert, returns_rows: false, ..binder.finish(rows)? })
+}
+
+/// Plans one row with the arguments of EXECUTE, cast to these types. Fails like [`plan`].
+pub fn plan_arguments(arguments: &[ast::Expr], types: &[Type], scope: &Scope<'_>) -> Result<Plan> {
+    if arguments.len() != types.len() {
+        return Err(error!(SYNTAX_ERROR, 0, "wrong number of parameters for prepared statement"));
+    }
+    let mut binder = Binder::new(scope, Parameters::None);
+    binder.open_level(Clause::Arguments);
+    let mut columns = Vec::new();
+    for (number, (argument, &ty)) in (1..).zip(arguments.iter().zip(types)) {
+        let value = binder.expr(argument)?;
+        let value = binder.convert(value, ty, CastContext::Assignment, &|from| {
+            let problem = "cannot be coerced to the expected type";
+            error!(DATATYPE_MISMATCH, 0, "parameter ${number} of type {from} {problem} {ty}")
+        })?;
+        columns.push(Column::new("", value));
+    }
+    binder.finish(Rows { node: Node::default(), columns, first_var: Var(0) })
+}
+
+/// Plans one row with the default of a column. Fails like [`plan`].
+pub fn plan_default(column: &schema::Column, scope: &Scope<'_>) -> Result<Plan> {
+    let mut binder = Binder::new(scope, Parameters::None);
+    let columns = vec![Column::new(&column.name, binder.default_of(column)?)];
+    binder.finish(Rows { node: Node::default(), columns, first_var: Var(0) })
+}
+
+/// Plans a query that has a row if a stored row violates this CHECK. Fails like [`plan`].
+pub fn plan_validation(table: &Arc<Table>, check: &StoredSql, scope: &Scope<'_>) -> Result<Plan> {
+    let mut binder = Binder::new(scope, Parameters::None);
+    binder.use_relation(table.oid, TableLock::AccessShare);
+    let vars = binder.row_vars(table);
+    let violated = binder.stored_check(check, table, vars)?.test(Op::Not);
+    let first = Limit { offset: Expr::default(), count: Expr::bigint(1), ties: Vec::new() };
+    let node = Node::leaf(Kind::Scan(Scan::new(table, &table.name, vars).into()))
+        .then(Kind::Filter(vec![violated]))
+        .then(Kind::Limit(first.into()));
+    binder.finish(Rows { node, columns: Vec::new(), first_var: Var(0) })
+}
+
+impl<'a> Binder<'a> {
+    pub(super) fn result_columns(&mut self, rows: &mut Rows<'a>) -> Result<Vec<ResultColumn>> {
+        let describe = |Column { name, expr, origin }: &mut Column<'a>| {
+            self.settle(expr)?;
+            self.note_text_form(expr.ty);
+            let name = std::mem::take(name).into_owned();
+            Ok(ResultColumn { name, ty: expr.ty, typmod: expr.typmod, origin: *origin })
+        };
+        rows.columns.iter_mut().map(describe).collect()
+    }
+
+    fn finish(mut self, mut rows: Rows<'a>) -> Result<Plan> {
+        self.plan.columns = self.result_columns(&mut rows)?;
+        for number in 1..=self.plan.parameters.len() {
+            let ty = self.plan.parameters[number - 1];
+            if ty == Type::UNKNOWN {
+                let problem = "could not determine data type of parameter";
+                return Err(error!(INDETERMINATE_DATATYPE, 0, "{problem} ${number}"));
+            }
+            self.note_text_form(ty);
+        }
+        let mut plan = self.plan;
+        plan.relations.sort_unstable();
+        plan.relations.dedup();
+        plan.main = rows.into_tree();
+        optimize(&mut plan, self.scope.catalog)?;
+        plan.size +=
+            size_of::<Plan>() + self.size * size_of::<Expr>() + plan.node_count * size_of::<Node>();
+        Ok(plan)
+    }
+}

@@ -1,0 +1,175 @@
+//! Queries inside expressions.
+
+use quorate_sql_parser::ast::{self, Quantifier};
+use quorate_sql_types::{Result, Type};
+
+use super::coerce::array_of;
+use super::names::Clause;
+use super::{Binder, Rows, error};
+use crate::expr::{Expr, Op, SubqueryRef, Var};
+use crate::tree::Definition;
+use crate::{Subquery, SubqueryKind, Tree};
+
+/// A subquery whose rows are compared with a row of the outer query.
+struct Compared<'a> {
+    rows: Rows<'a>,
+    /// The fields of the outer row.
+    operands: Vec<Definition>,
+    test: Expr,
+}
+
+impl<'a> Binder<'a> {
+    pub(super) fn scalar_subquery(&mut self, query: &ast::Query, position: u32) -> Result<Expr> {
+        let mut rows = self.single_column(query)?;
+        let column = rows.columns.remove(0);
+        self.text.subquery_names.insert(position, column.name);
+        Ok(self.enclose(SubqueryKind::Scalar, rows, Vec::new(), column.expr))
+    }
+
+    pub(super) fn array_subquery(&mut self, query: &ast::Query) -> Result<Expr> {
+        let mut rows = self.single_column(query)?;
+        let element = rows.columns.remove(0).expr;
+        let ty = array_of(element.ty.element().unwrap_or(element.ty))?;
+        Ok(Expr { ty, ..self.enclose(SubqueryKind::Array, rows, Vec::new(), element) })
+    }
+
+    pub(super) fn exists(&mut self, query: &ast::Query) -> Result<Expr> {
+        let rows = self.subquery(query)?;
+        Ok(self.enclose(SubqueryKind::Exists, rows, Vec::new(), Expr::truth(true)))
+    }
+
+    /// The only row of a query as a record, with the types of its fields.
+    pub(super) fn record_subquery(&mut self, query: &ast::Query) -> Result<(Expr, Vec<Type>)> {
+        let rows = self.subquery(query)?;
+        let record = Expr::new(Op::Row(Vec::new()), rows.exprs(), Type::RECORD);
+        let types = record.args.iter().map(|field| field.ty).collect();
+        Ok((self.enclose(SubqueryKind::Scalar, rows, Vec::new(), record), types))
+    }
+
+    /// `(a, b) = (SELECT …)`.
+    pub(super) fn row_subquery(
+        &mut self,
+        left: &ast::Expr,
+        operator: &str,
+        query: &ast::Query,
+    ) -> Result<Expr> {
+        let left = self.expr(left)?.args;
+        let (record, types) = self.record_subquery(query)?;
+        check_width(types.len(), left.len())?;
+        let operand = Expr::new(Op::Operand, Vec::new(), Type::RECORD);
+        let field = |(place, ty)| Expr::new(Op::Field(place), vec![operand.clone()], ty);
+        let test =
+            self.compare_rows(left, operator, types.into_iter().enumerate().map(field).collect())?;
+        Ok(Expr::new(Op::Let, vec![record, test], Type::BOOL))
+    }
+
+    pub(super) fn quantified_query(
+        &mut self,
+        left: &ast::Expr,
+        operator: &str,
+        quantifier: Quantifier,
+        query: &ast::Query,
+    ) -> Result<Expr> {
+        let Compared { rows, operands, test } = self.compared(left, operator, query)?;
+        let kind = SubqueryKind::Any { operands: operands.len() };
+        Ok(match quantifier {
+            Quantifier::Any => self.enclose(kind, rows, operands, test),
+            Quantifier::All => self.enclose(kind, rows, operands, test.test(Op::Not)).test(Op::Not),
+        })
+    }
+
+    fn compared(
+        &mut self,
+        left: &ast::Expr,
+        operator: &str,
+        query: &ast::Query,
+    ) -> Result<Compared<'a>> {
+        let rows = self.subquery(query)?;
+        let rows = self.compute_all(rows)?;
+        let mut fields = match self.expr(left)? {
+            Expr { op: Op::Row(_), args, .. } => args,
+            single => vec![single],
+        };
+        check_width(rows.columns.len(), fields.len())?;
+        // A literal stays in the test, where the operator decides its type.
+        let typed = fields.iter_mut().filter(|field| field.ty != Type::UNKNOWN);
+        let operands = typed.map(|field| self.extract(field)).collect();
+        Ok(Compared { test: self.compare_rows(fields, operator, rows.exprs())?, rows, operands })
+    }
+
+    fn single_column(&mut self, query: &ast::Query) -> Result<Rows<'a>> {
+        let rows = self.subquery(query)?;
+        if rows.columns.len() != 1 {
+            return Err(error!(SYNTAX_ERROR, 0, "subquery must return only one column"));
+        }
+        Ok(rows)
+    }
+
+    fn subquery(&mut self, query: &ast::Query) -> Result<Rows<'a>> {
+        if let clause @ (Clause::Default | Clause::Check | Clause::Arguments) = self.level().clause
+        {
+            let place = clause.name().trim_end_matches('s');
+            return Err(error!(FEATURE_NOT_SUPPORTED, 0, "cannot use subquery in {place}"));
+        }
+        self.text.subquery_depth += 1;
+        let mut rows = self.query(query)?;
+        self.text.subquery_depth -= 1;
+        rows.columns.iter_mut().try_for_each(|column| self.settle(&mut column.expr))?;
+        Ok(rows)
+    }
+
+    /// Adds a subquery to the plan, and returns the expression that runs it.
+    fn enclose(
+        &mut self,
+        kind: SubqueryKind,
+        rows: Rows<'a>,
+        operands: Vec<Definition>,
+        output: Expr,
+    ) -> Expr {
+        let Expr { ty, typmod, .. } = output;
+        let mut tree = Tree { root: rows.node, outputs: vec![output] };
+        let captured = self.capture(&mut tree, rows.first_var);
+        // A subquery that ignores the outer row runs once, even if it calls `random()`.
+        let is_volatile = !captured.is_empty() && tree.is_volatile();
+        let (parameters, args) = operands
+            .into_iter()
+            .chain(captured)
+            .map(|Definition { var, expr }| (var, expr))
+            .unzip();
+        let id = self.plan.subqueries.len();
+        self.plan.subqueries.push(Subquery { kind, parameters, tree: Some(tree) });
+        Expr::new(Op::Subquery(SubqueryRef { id, is_volatile }), args, ty).with_typmod(typmod)
+    }
+
+    /// Replaces all that a tree takes from outer queries with parameters: their columns, and
+    /// their aggregates. Later steps then find every dependency without looking inside.
+    pub(super) fn capture(&mut self, tree: &mut Tree, first_var: Var) -> Vec<Definition> {
+        let mut captured = Vec::new();
+        tree.rewrite(&mut |expr| {
+            expr.replace(&mut |part| {
+                let is_outer = part.as_var().is_some_and(|var| var < first_var)
+                    || matches!(part.op, Op::Aggregate { .. });
+                is_outer.then(|| self.define_once(&mut captured, part))
+            });
+        });
+        captured
+    }
+
+    /// Returns the variable that `definitions` has for this expression, and adds one if necessary.
+    pub(super) fn define_once(&mut self, definitions: &mut Vec<Definition>, expr: &Expr) -> Expr {
+        if let Some(known) = definitions.iter().find(|known| known.expr == *expr) {
+            return expr.stand_in(known.var);
+        }
+        let mut stand_in = expr.clone();
+        definitions.push(self.extract(&mut stand_in));
+        stand_in
+    }
+}
+
+fn check_width(columns: usize, expected: usize) -> Result<()> {
+    if columns == expected {
+        return Ok(());
+    }
+    let amount = if columns > expected { "many" } else { "few" };
+    Err(error!(SYNTAX_ERROR, 0, "subquery has too {amount} columns"))
+}

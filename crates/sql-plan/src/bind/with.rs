@@ -1,0 +1,260 @@
+//! WITH: common tables, also recursive ones and changes.
+
+use quorate_sql_parser::ast::{self, Body};
+use quorate_sql_types::{Result, SqlError, Type, Typmod};
+
+use super::coerce::check_ordered;
+use super::names::{Entry, rename_columns};
+use super::{Binder, Column, Rows, error, unsupported};
+use crate::expr::{Expr, Var};
+use crate::tree::{CommonScan, Kind, Node, Recursive, With};
+use crate::{CommonTable, Timing};
+
+/// A name that WITH has introduced.
+pub(super) struct CommonName<'a> {
+    alias: ast::Alias,
+    meaning: Meaning<'a>,
+    subquery_depth: usize,
+}
+
+enum Meaning<'a> {
+    /// WITH RECURSIVE defines it further on.
+    Later,
+    /// Its own query is being bound, outside the recursive term.
+    Open,
+    /// Its recursive term is being bound.
+    Working(Source<'a>),
+    Ready(Source<'a>),
+    /// A change without RETURNING.
+    Silent,
+}
+
+#[derive(Clone)]
+pub(super) struct Source<'a> {
+    table: usize,
+    columns: Vec<Column<'a>>,
+    generation: Option<Var>,
+}
+
+fn misplaced_recursion(name: &str, place: &str, position: u32) -> SqlError {
+    error!(
+        INVALID_RECURSION,
+        position, "recursive reference to query \"{name}\" must not appear {place}"
+    )
+}
+
+impl<'a> Binder<'a> {
+    /// Introduces the names. Returns an operator for each table that depends on an outer row.
+    pub(super) fn with(
+        &mut self,
+        ast::With { recursive, tables }: &ast::With,
+    ) -> Result<Vec<With>> {
+        let (first, subquery_depth) = (self.text.common_names.len(), self.text.subquery_depth);
+        let name = |table: &ast::CommonTable, meaning| CommonName {
+            alias: table.alias.clone(),
+            meaning,
+            subquery_depth,
+        };
+        if *recursive {
+            self.text.common_names.extend(tables.iter().map(|table| name(table, Meaning::Later)));
+        }
+        let mut resets = Vec::new();
+        for (place, table) in tables.iter().enumerate() {
+            let ast::Identifier { name: own, position } = &table.alias.table;
+            if tables[..place].iter().any(|earlier| earlier.alias.table.name == *own) {
+                return Err(error!(
+                    DUPLICATE_ALIAS,
+                    *position, "WITH query name \"{own}\" specified more than once"
+                ));
+            }
+            if *recursive {
+                let place = first + place;
+                self.text.common_names[place].meaning = Meaning::Open;
+                self.text.common_names[place].meaning =
+                    self.common_table(table, Some(place), &mut resets)?;
+            } else {
+                let meaning = self.common_table(table, None, &mut resets)?;
+                self.text.common_names.push(name(table, meaning));
+            }
+        }
+        Ok(resets)
+    }
+
+    fn common_table(
+        &mut self,
+        definition: &ast::CommonTable,
+        recursive: Option<usize>,
+        resets: &mut Vec<With>,
+    ) -> Result<Meaning<'a>> {
+        let ast::CommonTable { alias, materialized, query } = definition;
+        let change = if let Body::Change(change) = &query.body { Some(change) } else { None };
+        if change.is_some() && self.depth > 1 {
+            let message =
+                "WITH clause containing a data-modifying statement must be at the top level";
+            return Err(error!(FEATURE_NOT_SUPPORTED, alias.table.position, "{message}"));
+        }
+        let rows = self.query_defining(query, recursive)?;
+        let mut rows = self.compute_all(rows)?;
+        rename_columns(&mut rows.columns, alias)?;
+        let (columns, first_var) = (rows.columns.clone(), rows.first_var);
+        let mut tree = rows.into_tree();
+        let parameters = self.capture(&mut tree, first_var);
+        let table = self.plan.common_tables.len();
+        let generation = (!parameters.is_empty()).then(|| self.new_generation());
+        resets.extend(generation.map(|generation| With { table, generation, parameters }));
+        self.plan.common_tables.push(CommonTable {
+            name: alias.table.name.clone(),
+            timing: if change.is_some() { Timing::After } else { Timing::OnDemand },
+            readers: 0,
+            may_inline: *materialized != Some(true)
+                && generation.is_none()
+                && !matches!(tree.root.kind, Kind::Recursive(_))
+                && !tree.is_volatile(),
+            tree: Some(tree),
+        });
+        Ok(match change {
+            Some(change) if change.returning.is_none() => Meaning::Silent,
+            _ => Meaning::Ready(Source { table, columns, generation }),
+        })
+    }
+
+    fn new_generation(&mut self) -> Var {
+        let var = self.plan.new_var();
+        self.generations.push(var);
+        var
+    }
+
+    /// Reads the common table with this name, if there is one.
+    pub(super) fn common_scan(
+        &mut self,
+        name: &ast::QualifiedName,
+    ) -> Result<Option<(Node, Entry<'a>)>> {
+        let ast::QualifiedName { schema: None, name, position, .. } = name else { return Ok(None) };
+        let Some(common) =
+            self.text.common_names.iter().rfind(|common| common.alias.table.name == *name)
+        else {
+            return Ok(None);
+        };
+        let misplaced = |place| Err(misplaced_recursion(name, place, *position));
+        let Source { table, mut columns, generation } = match &common.meaning {
+            Meaning::Later => {
+                return Err(unsupported(
+                    "a reference to a later part of WITH RECURSIVE",
+                    *position,
+                ));
+            }
+            Meaning::Silent => {
+                return Err(error!(
+                    FEATURE_NOT_SUPPORTED,
+                    *position, "WITH query \"{name}\" does not have a RETURNING clause"
+                ));
+            }
+            Meaning::Open => return misplaced("outside the second term of a UNION"),
+            Meaning::Working(_) if common.subquery_depth != self.text.subquery_depth => {
+                return misplaced("within a subquery");
+            }
+            Meaning::Working(source) if self.plan.common_tables[source.table].readers > 0 => {
+                return misplaced("more than once");
+            }
+            Meaning::Working(source) | Meaning::Ready(source) => source.clone(),
+        };
+        let common = &mut self.plan.common_tables[table];
+        common.readers += 1;
+        if common.timing == Timing::After {
+            common.timing = Timing::Before;
+        }
+        let is_working_table = common.tree.is_none();
+        self.level().reads_working_table |= is_working_table;
+        let vars = self.plan.new_vars(columns.len());
+        for (column, var) in columns.iter_mut().zip(vars.iter()) {
+            self.record_fields.extend(self.fields_of(&column.expr).map(|fields| (var, fields)));
+            column.expr = column.expr.stand_in(var);
+        }
+        let generation = generation.map(|var| Expr::var(var, Type::INT8).into());
+        let node = Node::leaf(Kind::Common(CommonScan { table, vars, generation }));
+        Ok(Some((node, Entry { columns, ..Entry::default() }.renamed(name))))
+    }
+
+    /// Lets the second term of a UNION read rows like those of the first.
+    pub(super) fn open_working_table(&mut self, place: usize, first_term: &Rows<'a>) -> Result<()> {
+        let (table, generation) = (self.plan.common_tables.len(), Some(self.new_generation()));
+        let common = &mut self.text.common_names[place];
+        let mut columns =
+            Vec::from_iter(first_term.columns.iter().map(|Column { name, expr, .. }| {
+                let ty = if expr.ty == Type::UNKNOWN { Type::TEXT } else { expr.ty };
+                Column::new(name.clone(), Expr::null(ty).with_typmod(expr.typmod))
+            }));
+        rename_columns(&mut columns, &common.alias)?;
+        common.meaning = Meaning::Working(Source { table, columns, generation });
+        let (name, timing) = (common.alias.table.name.clone(), Timing::OnDemand);
+        self.plan.common_tables.push(CommonTable {
+            name,
+            tree: None,
+            timing,
+            readers: 0,
+            may_inline: false,
+        });
+        Ok(())
+    }
+
+    /// Returns the working table if the second term has read it.
+    pub(super) fn close_working_table(&mut self, place: usize) -> Option<Source<'a>> {
+        match std::mem::replace(&mut self.text.common_names[place].meaning, Meaning::Open) {
+            Meaning::Working(source) if self.plan.common_tables[source.table].readers > 0 => {
+                Some(source)
+            }
+            _ => None,
+        }
+    }
+
+    pub(super) fn recursive_union(
+        &mut self,
+        union: &ast::SetOperation,
+        terms: [Rows<'a>; 2],
+        working: &Source<'a>,
+    ) -> Result<Rows<'a>> {
+        let vars = self.plan.new_vars(working.columns.len());
+        let mut rows = self.append_into(vars, terms, "UNION")?;
+        for (number, (first, overall)) in (1..).zip(working.columns.iter().zip(&rows.columns)) {
+            let position = overall.expr.position;
+            if !union.all {
+                check_ordered(&overall.expr)?;
+            }
+            let [first, overall] =
+                [&first.expr, &overall.expr].map(|expr| Typmod::format(expr.typmod, expr.ty));
+            if first != overall {
+                let name = &self.plan.common_tables[working.table].name;
+                let types =
+                    format!("type {first} in non-recursive term but type {overall} overall");
+                return Err(error!(
+                    DATATYPE_MISMATCH,
+                    position, "recursive query \"{name}\" column {number} has {types}"
+                )
+                .with_hint("Cast the output of the non-recursive term to the correct type."));
+            }
+        }
+        let generation = working.generation.expect("a working table has generations");
+        rows.node.kind = Kind::Recursive(Recursive {
+            working_table: working.table,
+            generation,
+            vars,
+            distinct: !union.all,
+        });
+        Ok(rows)
+    }
+
+    /// Recursion has no meaning where more input can take rows out of the result.
+    pub(super) fn refuse_working_table(&self, node: &Node, construct: &str) -> Result<()> {
+        for CommonName { alias, meaning, .. } in &self.text.common_names {
+            let Meaning::Working(source) = meaning else { continue };
+            if node.reads(&|var| Some(var) == source.generation) {
+                return Err(misplaced_recursion(
+                    &alias.table.name,
+                    &format!("within {construct}"),
+                    0,
+                ));
+            }
+        }
+        Ok(())
+    }
+}

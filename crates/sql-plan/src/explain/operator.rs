@@ -1,0 +1,187 @@
+//! The titles and details of operators.
+
+use quorate_sql_schema::Direction;
+use quorate_sql_types::Value;
+
+use super::expression::Names;
+use crate::expr::Expr;
+use crate::tree::{Access, Action, HashKeys, Join, JoinKind, JoinMethod, KeyBound, KeyMatch};
+use crate::tree::{KeyRange, Kind, Scan, SortKey};
+
+/// Further ranges of a scan are only counted.
+const RANGES_SHOWN_MAX: usize = 8;
+
+impl Names<'_> {
+    pub(super) fn title(&self, kind: &Kind) -> String {
+        let common = |table: usize| &self.plan.common_tables[table].name;
+        match kind {
+            Kind::Unit => "Result".into(),
+            Kind::Values(..) => "Values Scan".into(),
+            Kind::Fed(_) => "Copy Input".into(),
+            Kind::Scan(scan) => scan_title(scan),
+            Kind::Virtual(scan) => {
+                format!("System Scan on {}", aliased(&scan.table.name, &scan.alias))
+            }
+            Kind::Sequence(_, sequence) => format!("Sequence Scan on {}", sequence.name),
+            Kind::Common(scan) => format!("CTE Scan on {}", common(scan.table)),
+            Kind::Filter(conditions) => format!("Filter {}", self.all(conditions)),
+            Kind::Gate(conditions) => format!("One-Time Filter {}", self.all(conditions)),
+            Kind::Compute(_) => "Compute".into(),
+            Kind::Expand(expand) => {
+                format!("Expand {}", self.list(expand.sets.iter().map(|set| &set.expr)))
+            }
+            Kind::Join(join) => join_title(join),
+            Kind::Cache(_) => "Materialize".into(),
+            Kind::Aggregate(aggregate) if aggregate.merges => "Finalize Aggregate".into(),
+            Kind::Aggregate(_) => "Aggregate".into(),
+            Kind::Distinct(_) => "Distinct".into(),
+            Kind::Unique(_) => "Unique".into(),
+            Kind::Sort(_) => "Sort".into(),
+            Kind::Limit(limit) if limit.offset.as_constant().is_some_and(Value::is_null) => {
+                format!("Limit {}", self.expr(&limit.count))
+            }
+            Kind::Limit(limit) => {
+                format!("Limit {} Offset {}", self.expr(&limit.count), self.expr(&limit.offset))
+            }
+            Kind::Append => "Append".into(),
+            Kind::With(with) => format!("Reset CTE {}", common(with.table)),
+            Kind::Recursive(_) => "Recursive Union".into(),
+            Kind::Lock(_) => "Lock Rows".into(),
+            Kind::Change(change) => match change.action {
+                Action::Insert(..) => format!("Insert on {}", change.table.name),
+                Action::Update(_) => format!("Update on {}", change.table.name),
+                Action::Delete => format!("Delete on {}", change.table.name),
+            },
+        }
+    }
+
+    /// Labels with their texts. An empty text is not shown.
+    pub(super) fn details(&self, kind: &Kind) -> Vec<(&'static str, String)> {
+        match kind {
+            Kind::Scan(scan) => {
+                let partial = scan
+                    .aggregate
+                    .iter()
+                    .flat_map(|aggregate| aggregate.vars())
+                    .map(|var| self.var(var));
+                vec![
+                    ("Keys", self.ranges(scan)),
+                    ("Filter at Range", self.all(&scan.filter)),
+                    ("Aggregate at Range", Vec::from_iter(partial).join(", ")),
+                ]
+            }
+            Kind::Join(join) => {
+                vec![("Match", self.keys(&join.keys)), ("Join Filter", self.all(&join.conditions))]
+            }
+            Kind::Cache(cache) => vec![("Match", self.keys(&cache.keys))],
+            Kind::Aggregate(aggregate) => {
+                vec![("Group Key", self.list(aggregate.keys.iter().map(|key| &key.expr)))]
+            }
+            Kind::Distinct(keys) | Kind::Unique(keys) => vec![("Group Key", self.list(keys))],
+            Kind::Sort(keys) => vec![(
+                "Sort Key",
+                Vec::from_iter(keys.iter().map(|key| self.sort_key(*key))).join(", "),
+            )],
+            Kind::Change(change) => {
+                let Action::Insert(_, Some(on_conflict)) = &change.action else {
+                    return Vec::new();
+                };
+                let indexes = on_conflict
+                    .arbiters
+                    .iter()
+                    .map(|&place| change.table.indexes[place].name.as_str());
+                let resolution = if on_conflict.update.is_some() { "UPDATE" } else { "NOTHING" };
+                vec![
+                    ("Conflict Resolution", resolution.into()),
+                    ("Conflict Arbiter Indexes", Vec::from_iter(indexes).join(", ")),
+                ]
+            }
+            _ => Vec::new(),
+        }
+    }
+
+    fn keys(&self, keys: &HashKeys) -> String {
+        let pairs = keys.probe.iter().zip(&keys.stored);
+        Vec::from_iter(pairs.map(|(a, b)| format!("{} = {}", self.expr(a), self.expr(b))))
+            .join(" AND ")
+    }
+
+    fn sort_key(&self, SortKey { var, order }: SortKey) -> String {
+        let suffix = match (order.descending, order.nulls_first) {
+            (false, false) => "",
+            (false, true) => " NULLS FIRST",
+            (true, true) => " DESC",
+            (true, false) => " DESC NULLS LAST",
+        };
+        format!("{}{suffix}", self.var(var))
+    }
+
+    fn ranges(&self, scan: &Scan) -> String {
+        let Some(index) = scan.index.map(|place| &scan.table.indexes[place]) else {
+            return String::new();
+        };
+        let columns = Vec::from_iter(
+            index.columns.iter().map(|key| scan.table.columns[key.position].name.as_str()),
+        );
+        let mut shown = Vec::from_iter(
+            scan.ranges.iter().take(RANGES_SHOWN_MAX).map(|range| self.range(range, &columns)),
+        );
+        if scan.ranges.len() > shown.len() {
+            shown.push(format!("{} more", scan.ranges.len() - shown.len()));
+        }
+        shown.join("; ")
+    }
+
+    fn range(&self, KeyRange { prefix, bounds }: &KeyRange, columns: &[&str]) -> String {
+        let test = |operator: &str, value: &Expr| format!("{operator} {}", self.expr(value));
+        let matches = prefix.iter().map(|part| match part {
+            KeyMatch::Equal(value) => test("=", value),
+            KeyMatch::AnyOf(array) => test("= ANY", array),
+            KeyMatch::Null => "IS NULL".into(),
+        });
+        let bounds = bounds.iter().map(|bound| match bound {
+            KeyBound::Above(end) => test(">", end),
+            KeyBound::AtLeast(end) => test(">=", end),
+            KeyBound::Below(end) => test("<", end),
+            KeyBound::AtMost(end) => test("<=", end),
+            KeyBound::NotNull => "IS NOT NULL".into(),
+        });
+        let tests = matches.chain(bounds).enumerate();
+        Vec::from_iter(
+            tests.map(|(place, test)| format!("{} {test}", columns[place.min(prefix.len())])),
+        )
+        .join(" AND ")
+    }
+}
+
+fn aliased(name: &str, alias: &str) -> String {
+    if name == alias { name.into() } else { format!("{name} {alias}") }
+}
+
+fn scan_title(scan: &Scan) -> String {
+    let table = aliased(&scan.table.name, &scan.alias);
+    let index = match (scan.access, scan.index) {
+        (_, None) => return format!("Seq Scan on {table}"),
+        (Access::Get, _) => return format!("Get Row on {table}"),
+        (Access::LockOne(_), _) => return format!("Get and Lock Row on {table}"),
+        (_, Some(place)) => &scan.table.indexes[place],
+    };
+    let is_covering =
+        !index.is_primary() && scan.columns.iter().all(|&column| scan.table.covers(index, column));
+    let only = if is_covering { " Only" } else { "" };
+    let backward = if scan.direction == Direction::Backward { " Backward" } else { "" };
+    format!("Index{only} Scan{backward} using {} on {table}", index.name)
+}
+
+fn join_title(join: &Join) -> String {
+    let method = match join.method {
+        JoinMethod::Lateral => "Lateral",
+        JoinMethod::Lookup => "Lookup",
+        JoinMethod::Hash if join.keys.probe.is_empty() => "Nested Loop",
+        JoinMethod::Hash => "Hash",
+    };
+    match join.kind {
+        JoinKind::Inner => format!("{method} Join"),
+        kind => format!("{method} {kind:?} Join"),
+    }
+}

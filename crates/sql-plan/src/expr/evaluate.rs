@@ -1,0 +1,344 @@
+//! Computes the value of an expression.
+
+use std::cmp::Ordering;
+
+use quorate_sql_functions::{Effect, Function, FunctionContext, FunctionKind, Volatility};
+use quorate_sql_types::{Array, Result, SqlError, SqlState, VALUE_BYTES_MAX, Value};
+
+use super::{Expr, Op, SubqueryRef};
+
+/// The most memory that one row, or the intermediate values of one expression, may take.
+const ROW_BYTES_MAX: usize = 4 * VALUE_BYTES_MAX;
+
+/// Handling this many bytes takes about as long as one operation.
+const BYTES_PER_STEP: usize = 32;
+
+/// Checks the memory of values that must exist together.
+///
+/// # Errors
+/// 53200 above four times the size of the largest value.
+pub fn check_row_size(bytes: usize) -> Result<()> {
+    if bytes <= ROW_BYTES_MAX {
+        return Ok(());
+    }
+    Err(SqlError::new(SqlState::OUT_OF_MEMORY, "out of memory")
+        .with_detail(format!("The values of one row can take at most {ROW_BYTES_MAX} bytes.")))
+}
+
+/// Evaluates expressions on one row, without ever waiting.
+///
+/// At a subquery or a function that must wait, it stops with a [`Request`]. The caller appends the
+/// answer to the journal and evaluates again. The journal also holds the results of volatile
+/// functions, so the second evaluation takes the same branches, and no effect happens twice.
+pub struct Evaluator<'a> {
+    /// The results that a repeated evaluation reuses, in the order of their use.
+    pub journal: Vec<Value>,
+    row: &'a [Value],
+    parameters: &'a [Value],
+    context: &'a mut dyn FunctionContext,
+    replayed: usize,
+    operand: Value,
+    steps: usize,
+    produced_bytes: usize,
+}
+
+/// Why an evaluation has no value.
+#[derive(Debug)]
+pub enum Stop {
+    /// It failed.
+    Error(SqlError),
+    /// It needs an answer first.
+    Request(Box<Request>),
+}
+
+/// Work that an [`Evaluator`] cannot do itself.
+#[derive(Debug)]
+pub struct Request {
+    /// What to run.
+    pub wanted: Wanted,
+    /// Its arguments.
+    pub arguments: Vec<Value>,
+}
+
+/// The kinds of [`Request`].
+#[derive(Debug)]
+pub enum Wanted {
+    /// The value of a subquery.
+    Subquery(SubqueryRef),
+    /// The result of a function that waits.
+    Effect(Effect),
+}
+
+impl From<SqlError> for Stop {
+    fn from(error: SqlError) -> Self {
+        Self::Error(error)
+    }
+}
+
+/// An expression can come from another node, so a wrong shape is an error and not a panic.
+fn malformed() -> SqlError {
+    SqlError::internal("the expression is malformed")
+}
+
+impl<'a> Evaluator<'a> {
+    /// `row` holds the values of all variables.
+    #[inline]
+    pub fn new(
+        row: &'a [Value],
+        parameters: &'a [Value],
+        context: &'a mut dyn FunctionContext,
+    ) -> Self {
+        let (journal, operand) = (Vec::new(), Value::Null);
+        Self {
+            journal,
+            row,
+            parameters,
+            context,
+            replayed: 0,
+            operand,
+            steps: 0,
+            produced_bytes: 0,
+        }
+    }
+
+    /// The work so far, in simple operations.
+    #[inline]
+    pub fn steps(&self) -> usize {
+        self.steps + self.produced_bytes / BYTES_PER_STEP
+    }
+
+    /// Evaluates an expression that makes no request.
+    pub fn immediate(&mut self, expr: &Expr) -> Result<Value> {
+        self.value(expr).map_err(|stop| match stop {
+            Stop::Error(error) => error,
+            Stop::Request(_) => malformed(),
+        })
+    }
+
+    /// Evaluates any expression.
+    pub fn value(&mut self, expr: &Expr) -> Result<Value, Stop> {
+        self.steps += 1;
+        if let Some(value) = self.borrowed(expr) {
+            return Ok(value.clone());
+        }
+        Ok(match (&expr.op, &expr.args[..]) {
+            (Op::Compare(comparison), [left, right]) => {
+                let order = match (self.borrowed(left), self.borrowed(right)) {
+                    (Some(left), Some(right)) => compare(left, right),
+                    _ => compare(&self.value(left)?, &self.value(right)?),
+                };
+                order.map(|order| comparison.holds(order)).into()
+            }
+            (Op::Call(function), [a]) => {
+                let arguments = [self.value(a)?];
+                self.call(function, &arguments)?
+            }
+            (Op::Call(function), [a, b]) => {
+                let arguments = [self.value(a)?, self.value(b)?];
+                self.call(function, &arguments)?
+            }
+            (Op::Cast(cast), [value]) => {
+                let value = cast.apply(self.value(value)?, self.context)?;
+                self.produced(value)?
+            }
+            (Op::Fit(typmod, context), [value]) => {
+                let value = typmod.apply(self.value(value)?, *context)?;
+                self.produced(value)?
+            }
+            (Op::And, args) => connect(false, args.iter().map(|arg| self.value(arg)))?,
+            (Op::Or, args) => connect(true, args.iter().map(|arg| self.value(arg)))?,
+            (Op::Not, [value]) => self.value(value)?.as_bool().map(|truth| !truth).into(),
+            (Op::IsTrue, [value]) => (self.value(value)?.as_bool() == Some(true)).into(),
+            (Op::IsNull, [value]) => fields(&self.value(value)?).iter().all(Value::is_null).into(),
+            (Op::IsNotNull, [value]) => {
+                (!fields(&self.value(value)?).iter().any(Value::is_null)).into()
+            }
+            (Op::IsDistinct, [left, right]) => (self.value(left)? != self.value(right)?).into(),
+            (Op::Case, [branches @ .., otherwise]) => self.case(branches, otherwise)?,
+            (Op::Coalesce, args) => {
+                let mut values = args.iter().map(|arg| self.value(arg));
+                values.find(|value| !matches!(value, Ok(Value::Null))).transpose()?.into()
+            }
+            (Op::Let, [value, body]) => {
+                let value = self.value(value)?;
+                let outer = std::mem::replace(&mut self.operand, value);
+                let result = self.value(body)?;
+                self.operand = outer;
+                result
+            }
+            (Op::Operand, []) => self.operand.clone(),
+            (Op::InSorted, [left, array]) => in_sorted(&self.value(left)?, &self.value(array)?),
+            (_, args) => {
+                let arguments = args.iter().map(|arg| self.value(arg)).collect::<Result<_, _>>()?;
+                self.apply(expr, arguments)?
+            }
+        })
+    }
+
+    #[inline]
+    fn borrowed<'e>(&self, expr: &'e Expr) -> Option<&'e Value>
+    where
+        'a: 'e,
+    {
+        match &expr.op {
+            Op::Var(var) => self.row.get(var.0),
+            Op::Constant(value) => Some(value),
+            Op::Parameter(number) => self.parameters.get(*number),
+            _ => None,
+        }
+    }
+
+    fn case(&mut self, branches: &[Expr], otherwise: &Expr) -> Result<Value, Stop> {
+        for [when, then] in branches.as_chunks().0 {
+            if self.value(when)?.as_bool() == Some(true) {
+                return self.value(then);
+            }
+        }
+        self.value(otherwise)
+    }
+
+    /// The less frequent operations, which need all their arguments.
+    fn apply(&mut self, expr: &Expr, arguments: Vec<Value>) -> Result<Value, Stop> {
+        let known = || arguments.iter().filter(|value| !value.is_null());
+        let value = match (&expr.op, &arguments[..]) {
+            (Op::Fail(error), _) => return Err(error.clone().into()),
+            (Op::Call(function), _) => return self.call(function, &arguments),
+            (Op::Subquery(subquery), _) => {
+                return self.request(Wanted::Subquery(*subquery), arguments);
+            }
+            // Among equal values, such as 1.0 and 1.00, the first wins.
+            (Op::Greatest, _) => known().rev().max().cloned().into(),
+            (Op::Least, _) => known().min().cloned().into(),
+            (Op::Any(function) | Op::All(function), [left, Value::Array(array)]) => {
+                self.steps += array.elements().len();
+                let results = array.elements().iter().map(|element| {
+                    Ok(function.call(&[left.clone(), element.clone()], self.context)?)
+                });
+                connect(matches!(expr.op, Op::Any(_)), results)?
+            }
+            (Op::Array, _) => Value::array(arguments),
+            (Op::NestedArray, parts) => {
+                check_row_size(parts.iter().map(Value::memory_size).sum())?;
+                Array::from_subarrays(parts)?.into()
+            }
+            (Op::Element, [Value::Array(array), at @ ..]) => {
+                subscripts(at).map(|at| array.get(&at)).into()
+            }
+            (Op::Slice, [Value::Array(array), bounds @ ..]) => slice(array, bounds).into(),
+            (Op::WithElement, [array, value, at @ ..]) => with_element(array, value, at)?.into(),
+            (Op::Row(_), _) => {
+                Value::record(Vec::from_iter(expr.args.iter().map(|arg| arg.ty)), arguments)
+            }
+            (Op::Field(place), [Value::Record(record)]) => {
+                record.values.get(*place).cloned().into()
+            }
+            (Op::Any(_) | Op::All(_), [_, Value::Null])
+            | (Op::Element | Op::Slice | Op::Field(_), [Value::Null, ..]) => Value::Null,
+            _ => return Err(malformed().into()),
+        };
+        if matches!(expr.op, Op::Row(_)) {
+            check_nesting(&value, RECORD_DEPTH_MAX)?;
+        }
+        self.produced(value)
+    }
+
+    fn call(&mut self, function: &Function, arguments: &[Value]) -> Result<Value, Stop> {
+        if let FunctionKind::Effect(effect) = function.kind() {
+            return self.request(Wanted::Effect(effect), arguments.to_vec());
+        }
+        let is_volatile = function.volatility() == Volatility::Volatile;
+        if is_volatile && let Some(value) = self.replay() {
+            return Ok(value);
+        }
+        self.steps +=
+            arguments.first().and_then(Value::as_str).map_or(0, str::len) / BYTES_PER_STEP;
+        let value = function.call(arguments, self.context)?;
+        if is_volatile {
+            self.journal.push(value.clone());
+            self.replayed += 1;
+        }
+        self.produced(value)
+    }
+
+    fn produced(&mut self, value: Value) -> Result<Value, Stop> {
+        self.produced_bytes += value.memory_size();
+        check_row_size(self.produced_bytes)?;
+        Ok(value)
+    }
+
+    fn request(&mut self, wanted: Wanted, arguments: Vec<Value>) -> Result<Value, Stop> {
+        self.replay().ok_or_else(|| Stop::Request(Request { wanted, arguments }.into()))
+    }
+
+    fn replay(&mut self) -> Option<Value> {
+        let value = self.journal.get(self.replayed)?.clone();
+        self.replayed += 1;
+        Some(value)
+    }
+}
+
+/// A recursive query could otherwise nest records until comparing them overflows the stack.
+const RECORD_DEPTH_MAX: usize = 16;
+
+fn check_nesting(value: &Value, depth_left: usize) -> Result<()> {
+    let parts = match value {
+        Value::Record(record) => &record.values,
+        Value::Array(array) => array.elements(),
+        _ => return Ok(()),
+    };
+    if depth_left == 0 {
+        return Err(SqlError::new(SqlState::STATEMENT_TOO_COMPLEX, "record is nested too deeply"));
+    }
+    parts.iter().try_for_each(|part| check_nesting(part, depth_left - 1))
+}
+
+#[inline]
+fn compare(left: &Value, right: &Value) -> Option<Ordering> {
+    (!left.is_null() && !right.is_null()).then(|| left.cmp(right))
+}
+
+/// Three-valued AND or OR. It stops at the first `decisive` value: false for AND, true for OR.
+fn connect(
+    decisive: bool,
+    values: impl Iterator<Item = Result<Value, Stop>>,
+) -> Result<Value, Stop> {
+    let mut result = Some(!decisive);
+    for value in values {
+        match value?.as_bool() {
+            Some(truth) if truth == decisive => return Ok(decisive.into()),
+            Some(_) => {}
+            None => result = None,
+        }
+    }
+    Ok(result.into())
+}
+
+fn fields(value: &Value) -> &[Value] {
+    if let Value::Record(record) = value { &record.values } else { std::slice::from_ref(value) }
+}
+
+fn in_sorted(left: &Value, array: &Value) -> Value {
+    let Some(array) = array.as_array().filter(|_| !left.is_null()) else { return Value::Null };
+    match array.elements().binary_search(left) {
+        Err(_) if array.elements().last().is_some_and(Value::is_null) => Value::Null,
+        found => found.is_ok().into(),
+    }
+}
+
+fn subscripts(values: &[Value]) -> Option<Vec<i32>> {
+    values.iter().map(|value| value.as_int()?.try_into().ok()).collect()
+}
+
+fn slice(array: &Array, bounds: &[Value]) -> Option<Array> {
+    let bounds = subscripts(bounds)?;
+    let pairs = bounds.as_chunks().0.iter().map(|&[lower, upper]| (Some(lower), Some(upper)));
+    Some(array.slice(&Vec::from_iter(pairs)))
+}
+
+fn with_element(array: &Value, value: &Value, at: &[Value]) -> Result<Array> {
+    let at = subscripts(at).ok_or_else(|| {
+        let message = "array subscript in assignment must not be null";
+        SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, message)
+    })?;
+    array.as_array().unwrap_or(&Array::from_elements(Vec::new())).with_element(&at, value.clone())
+}

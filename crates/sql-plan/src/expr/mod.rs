@@ -1,0 +1,370 @@
+//! Expressions whose names and types are resolved.
+
+mod evaluate;
+mod fold;
+
+use std::ops::Range;
+
+use quorate_sql_functions::{Cast, CastContext, Comparison, Function, FunctionKind, Volatility};
+use quorate_sql_types::key::Order;
+use quorate_sql_types::{SqlError, Type, Typmod, Value};
+use serde::{Deserialize, Serialize};
+
+pub use evaluate::{Evaluator, Request, Stop, Wanted, check_row_size};
+pub(crate) use fold::Folder;
+
+/// The place of one value of the current row. Each is unique within its statement.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Var(pub usize);
+
+/// Consecutive variables, such as the columns of a table.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Vars {
+    pub(crate) first: usize,
+    pub(crate) count: usize,
+}
+
+impl Vars {
+    /// The variable at this position.
+    pub fn at(self, position: usize) -> Var {
+        assert!(position < self.count, "the position is within the variables");
+        Var(self.first + position)
+    }
+
+    /// The last variable. For a stored row, it holds the handle.
+    pub fn last(self) -> Var {
+        self.at(self.count - 1)
+    }
+
+    /// The position of a variable, if it is one of these.
+    pub fn position(self, var: Var) -> Option<usize> {
+        var.0.checked_sub(self.first).filter(|position| *position < self.count)
+    }
+
+    /// Whether the variable is one of these.
+    pub fn contains(self, var: Var) -> bool {
+        self.range().contains(&var.0)
+    }
+
+    /// Their numbers.
+    pub fn range(self) -> Range<usize> {
+        self.first..self.first + self.count
+    }
+
+    /// All of them, in order.
+    pub fn iter(self) -> impl Iterator<Item = Var> {
+        self.range().map(Var)
+    }
+}
+
+/// An operation with its arguments. Two expressions are equal if they compute the same.
+#[derive(Clone, Debug)]
+pub struct Expr {
+    /// The operation.
+    pub op: Op,
+    /// Each [`Op`] says which it takes.
+    pub args: Vec<Expr>,
+    /// The type of the result.
+    pub ty: Type,
+    pub(crate) typmod: Typmod,
+    /// Where it starts in the text, or 0 if the text does not have it.
+    pub(crate) position: u32,
+}
+
+/// The operations. Programs for other nodes contain them, so add new variants at the end.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub enum Op {
+    /// A value.
+    Constant(Value),
+    /// A parameter of the statement, counted from 0.
+    Parameter(usize),
+    /// A value of the current row.
+    Var(Var),
+    /// An expression that was computed ahead of time, and failed.
+    Fail(SqlError),
+    /// A function or an operator, with its arguments.
+    Call(Function),
+    /// `[left, right]`, by the order of values.
+    Compare(Comparison),
+    /// `[value]`.
+    Cast(Cast),
+    /// `[value]`: enforces a length or a precision.
+    Fit(Typmod, CastContext),
+    /// Any number of conditions.
+    And,
+    /// Any number of conditions.
+    Or,
+    /// `[condition]`.
+    Not,
+    /// `[value]`. True also for a record with only NULLs.
+    IsNull,
+    /// `[value]`. False also for a record with any NULL.
+    IsNotNull,
+    /// `[condition]`.
+    IsTrue,
+    /// `[left, right]`.
+    IsDistinct,
+    /// `[when, then, …, else]`.
+    Case,
+    /// The first argument that is not NULL.
+    Coalesce,
+    /// The greatest argument that is not NULL.
+    Greatest,
+    /// The least argument that is not NULL.
+    Least,
+    /// `[value, body]`: computes the value once, for each [`Op::Operand`] of the body.
+    Let,
+    /// The value of the innermost [`Op::Let`].
+    Operand,
+    /// `[left, array]`: the operator holds for some element.
+    Any(Function),
+    /// `[left, array]`: the operator holds for every element.
+    All(Function),
+    /// `[left, array]`: `= ANY` on an array in ascending order.
+    InSorted,
+    /// An array of the arguments.
+    Array,
+    /// An array with one more dimension than the arguments.
+    NestedArray,
+    /// `[array, subscript, …]`.
+    Element,
+    /// `[array, lower, upper, …]`.
+    Slice,
+    /// `[array, value, subscript, …]`: the array with one element replaced.
+    WithElement,
+    /// A record of the arguments, with the names of its fields if it has any.
+    Row(Vec<String>),
+    /// `[record]`.
+    Field(usize),
+    /// A subquery, with one argument for each of its parameters.
+    Subquery(SubqueryRef),
+    /// `[argument, …, sort key, …, filter]`. The binder moves it into its query's aggregation.
+    Aggregate {
+        /// What it computes.
+        spec: Box<AggregateSpec>,
+        /// The depth of the query whose rows it combines.
+        level: usize,
+    },
+}
+
+/// Names a subquery.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub struct SubqueryRef {
+    /// Its place among the plan's subqueries.
+    pub id: usize,
+    /// Whether it must run again even for the same arguments.
+    pub is_volatile: bool,
+}
+
+/// An aggregate function with its modifiers.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct AggregateSpec {
+    /// The function.
+    pub function: Function,
+    /// Whether equal arguments count once.
+    pub distinct: bool,
+    /// One for each sort key.
+    pub order: Vec<Order>,
+}
+
+impl PartialEq for Expr {
+    fn eq(&self, other: &Self) -> bool {
+        self.ty == other.ty
+            && match (&self.op, &other.op) {
+                (Op::Constant(a), Op::Constant(b)) => a.is_identical(b),
+                (a, b) => a == b && self.args == other.args,
+            }
+    }
+}
+
+impl Default for Expr {
+    fn default() -> Self {
+        Self::null(Type::UNKNOWN)
+    }
+}
+
+impl Expr {
+    /// An expression without a type modifier.
+    pub fn new(op: Op, args: Vec<Self>, ty: Type) -> Self {
+        Self { op, args, ty, typmod: Typmod::NONE, position: 0 }
+    }
+
+    /// A value.
+    pub fn constant(value: Value, ty: Type) -> Self {
+        Self::new(Op::Constant(value), Vec::new(), ty)
+    }
+
+    pub(crate) fn null(ty: Type) -> Self {
+        Self::constant(Value::Null, ty)
+    }
+
+    pub(crate) fn truth(value: bool) -> Self {
+        Self::constant(value.into(), Type::BOOL)
+    }
+
+    pub(crate) fn bigint(value: i64) -> Self {
+        Self::constant(value.into(), Type::INT8)
+    }
+
+    pub(crate) fn var(var: Var, ty: Type) -> Self {
+        Self::new(Op::Var(var), Vec::new(), ty)
+    }
+
+    /// A variable with the type of this expression.
+    pub(crate) fn stand_in(&self, var: Var) -> Self {
+        Self { op: Op::Var(var), args: Vec::new(), ..*self }
+    }
+
+    pub(crate) fn with_typmod(self, typmod: Typmod) -> Self {
+        Self { typmod, ..self }
+    }
+
+    /// Applies an operation whose result is a boolean.
+    pub(crate) fn test(self, op: Op) -> Self {
+        Self::new(op, vec![self], Type::BOOL)
+    }
+
+    pub(crate) fn compare(self, comparison: Comparison, right: Self) -> Self {
+        Self::new(Op::Compare(comparison), vec![self, right], Type::BOOL)
+    }
+
+    /// Combines conditions with [`Op::And`] or [`Op::Or`].
+    pub(crate) fn connect(op: Op, mut conditions: Vec<Self>) -> Self {
+        match conditions.len() {
+            0 => Self::truth(op == Op::And),
+            1 => conditions.remove(0),
+            _ => Self::new(op, conditions, Type::BOOL),
+        }
+    }
+
+    /// The conditions that must all hold for this one to hold.
+    pub(crate) fn into_conjuncts(self) -> Vec<Self> {
+        match self.op {
+            Op::And => self.args,
+            Op::Constant(Value::Bool(true)) => Vec::new(),
+            _ => vec![self],
+        }
+    }
+
+    pub(crate) fn conjuncts(&self) -> &[Self] {
+        if self.op == Op::And { &self.args } else { std::slice::from_ref(self) }
+    }
+
+    /// The value, if this is a constant.
+    pub fn as_constant(&self) -> Option<&Value> {
+        if let Op::Constant(value) = &self.op { Some(value) } else { None }
+    }
+
+    /// The variable, if this is one.
+    pub fn as_var(&self) -> Option<Var> {
+        if let Op::Var(var) = self.op { Some(var) } else { None }
+    }
+
+    /// The sides of an equality in both orders. Nothing for any other condition.
+    pub(crate) fn equated(&self) -> impl Iterator<Item = (&Self, &Self)> {
+        let sides = match (&self.op, &self.args[..]) {
+            (Op::Compare(Comparison::Eq), [a, b]) if !self.is_volatile() => Some([(a, b), (b, a)]),
+            _ => None,
+        };
+        sides.into_iter().flatten()
+    }
+
+    /// Whether the test holds for this expression or any part of it.
+    pub(crate) fn any(&self, test: &dyn Fn(&Self) -> bool) -> bool {
+        test(self) || self.args.iter().any(|arg| arg.any(test))
+    }
+
+    pub(crate) fn walk<'e>(&'e self, visit: &mut dyn FnMut(&'e Self)) {
+        visit(self);
+        for arg in &self.args {
+            arg.walk(visit);
+        }
+    }
+
+    pub(crate) fn each_var(&self, visit: &mut dyn FnMut(Var)) {
+        self.walk(&mut |part| {
+            if let Op::Var(var) = part.op {
+                visit(var);
+            }
+        });
+    }
+
+    /// Whether it reads a variable for which the test holds.
+    pub(crate) fn reads(&self, test: &dyn Fn(Var) -> bool) -> bool {
+        self.any(&|part| part.as_var().is_some_and(test))
+    }
+
+    /// Whether it has the same value for all rows in these variables, wherever it is evaluated.
+    pub fn is_fixed_for(&self, row: Vars) -> bool {
+        !self.any(&|part| match part.op {
+            Op::Var(var) => row.contains(var),
+            Op::Operand => true,
+            _ => part.op.volatility() == Volatility::Volatile,
+        })
+    }
+
+    /// Replaces the outermost parts for which there is a replacement. Each keeps its type.
+    pub fn replace(&mut self, replacement: &mut dyn FnMut(&Self) -> Option<Self>) {
+        match replacement(self) {
+            Some(new) => (self.op, self.args) = (new.op, new.args),
+            None => self.args.iter_mut().for_each(|arg| arg.replace(replacement)),
+        }
+    }
+
+    /// The number of operations.
+    pub(crate) fn size(&self) -> usize {
+        1 + self.args.iter().map(Self::size).sum::<usize>()
+    }
+
+    pub(crate) fn is_volatile(&self) -> bool {
+        self.any(&|part| part.op.volatility() == Volatility::Volatile)
+    }
+
+    pub(crate) fn has_subquery(&self) -> bool {
+        self.any(&|part| matches!(part.op, Op::Subquery(_)))
+    }
+
+    /// Whether a copy gives the same result, at a small cost.
+    pub(crate) fn is_repeatable(&self) -> bool {
+        !self.is_volatile() && !self.has_subquery()
+    }
+
+    /// Whether this is a call of a set-returning function.
+    pub fn returns_set(&self) -> bool {
+        matches!(&self.op, Op::Call(function) if function.kind() == FunctionKind::SetReturning)
+    }
+}
+
+impl Op {
+    pub(crate) fn volatility(&self) -> Volatility {
+        match self {
+            Self::Call(function) | Self::Any(function) | Self::All(function) => {
+                function.volatility()
+            }
+            Self::Cast(cast) => cast.volatility(),
+            Self::Subquery(subquery) if subquery.is_volatile => Volatility::Volatile,
+            Self::Subquery(_) | Self::Parameter(_) => Volatility::Stable,
+            _ => Volatility::Immutable,
+        }
+    }
+
+    /// Whether any NULL argument makes the result NULL.
+    pub(crate) fn is_strict(&self) -> bool {
+        match self {
+            Self::Call(function) => {
+                function.is_strict() && function.kind() != FunctionKind::SetReturning
+            }
+            Self::Compare(_) | Self::Cast(_) | Self::Fit(..) | Self::Not | Self::InSorted => true,
+            _ => false,
+        }
+    }
+
+    pub(crate) fn can_fail(&self) -> bool {
+        match self {
+            Self::Call(function) | Self::Any(function) | Self::All(function) => function.can_fail(),
+            Self::Cast(cast) => cast.can_fail(),
+            Self::Fail(_) | Self::Fit(..) | Self::NestedArray | Self::Subquery(_) => true,
+            _ => false,
+        }
+    }
+}

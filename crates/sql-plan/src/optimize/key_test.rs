@@ -1,0 +1,148 @@
+//! Reads conditions as tests of single columns, from which key ranges can be built.
+
+use quorate_sql_functions::Comparison;
+use quorate_sql_types::{Type, Value};
+
+use crate::expr::{Expr, Op};
+use crate::tree::{KeyBound, KeyMatch, Scan};
+
+/// Bounds the work of multiplying AND over OR, in operations and list elements.
+pub(super) const EXPANDED_SIZE_MAX: usize = 200_000;
+
+/// A test of an indexed column against values that do not depend on the row.
+#[derive(Clone)]
+pub(super) struct KeyTest {
+    pub(super) position: usize,
+    pub(super) part: KeyPart,
+}
+
+#[derive(Clone)]
+pub(super) enum KeyPart {
+    Match(KeyMatch),
+    Bound(KeyBound),
+}
+
+/// One way in which a condition can hold: all these tests pass.
+#[derive(Clone, Default)]
+pub(super) struct Branch {
+    pub(super) tests: Vec<KeyTest>,
+    /// Whether the tests also suffice.
+    pub(super) is_exact: bool,
+    pub(super) size: usize,
+}
+
+/// The number of elements, if the planner can know it.
+pub(super) fn list_length(array: &Expr) -> Option<usize> {
+    match &array.op {
+        Op::Constant(value) => Some(value.as_array()?.elements().len()),
+        Op::Array => Some(array.args.len()),
+        _ => None,
+    }
+}
+
+/// A row that meets the condition passes the tests of at least one of the branches.
+pub(super) fn branches(condition: &Expr, scan: &Scan) -> Vec<Branch> {
+    match condition.op {
+        Op::Or => {
+            let (mut all, mut size) = (Vec::new(), 0);
+            for branch in condition.args.iter().flat_map(|arg| branches(arg, scan)) {
+                size += branch.size;
+                if branch.tests.is_empty() || size > EXPANDED_SIZE_MAX {
+                    return vec![Branch::default()];
+                }
+                all.push(branch);
+            }
+            all
+        }
+        Op::And => condition
+            .args
+            .iter()
+            .map(|arg| branches(arg, scan))
+            .reduce(multiply)
+            .unwrap_or_default(),
+        _ => vec![single(condition, scan).unwrap_or_default()],
+    }
+}
+
+fn multiply(mut left: Vec<Branch>, mut right: Vec<Branch>) -> Vec<Branch> {
+    /// Beyond this, more precise ranges are not worth their planning.
+    const PRODUCT_SIZE_MAX: usize = 2_000;
+    let size = |branches: &[Branch]| branches.iter().map(|branch| branch.size).sum::<usize>();
+    if size(&left) * (right.len() - 1) + size(&right) * (left.len() - 1) > PRODUCT_SIZE_MAX {
+        right = vec![Branch::default()];
+    }
+    let count = left.len();
+    (1..right.len()).for_each(|_| left.extend_from_within(..count));
+    for (place, branch) in left.iter_mut().enumerate() {
+        let factor = &right[place / count];
+        branch.tests.extend_from_slice(&factor.tests);
+        branch.is_exact &= factor.is_exact;
+        branch.size += factor.size;
+    }
+    left
+}
+
+fn single(condition: &Expr, scan: &Scan) -> Option<Branch> {
+    let indexed = |expr: &Expr| {
+        let position = scan.vars.position(expr.as_var()?)?;
+        scan.table.indexes.iter().any(|index| index.has_key_column(position)).then_some(position)
+    };
+    let fixed = |value: &Expr| value.is_fixed_for(scan.vars).then(|| value.clone());
+    let (position, part) = match (&condition.op, &condition.args[..]) {
+        (Op::Var(_), _) => {
+            (indexed(condition)?, KeyPart::Match(KeyMatch::Equal(Expr::truth(true))))
+        }
+        (Op::Not, [column]) => {
+            (indexed(column)?, KeyPart::Match(KeyMatch::Equal(Expr::truth(false))))
+        }
+        (Op::IsNull, [column]) => (indexed(column)?, KeyPart::Match(KeyMatch::Null)),
+        (Op::IsNotNull, [column]) => (indexed(column)?, KeyPart::Bound(KeyBound::NotNull)),
+        (Op::Compare(comparison), [left, right]) => match indexed(left) {
+            Some(position) => (position, compared(*comparison, fixed(right)?)?),
+            None => (indexed(right)?, compared(mirrored(*comparison), fixed(left)?)?),
+        },
+        (Op::Any(operator), _) if operator.comparison() != Some(Comparison::Eq) => return None,
+        (Op::Any(_) | Op::InSorted, [column, array]) => {
+            (indexed(column)?, KeyPart::Match(KeyMatch::AnyOf(fixed(array)?)))
+        }
+        (Op::Call(like), [column, pattern]) if like.name() == "~~" && column.ty == Type::TEXT => {
+            return like_prefix(indexed(column)?, pattern.as_constant()?.as_str()?);
+        }
+        _ => return None,
+    };
+    let size = condition.size() + condition.args.last().and_then(list_length).unwrap_or(0);
+    Some(Branch { tests: vec![KeyTest { position, part }], is_exact: true, size })
+}
+
+fn compared(comparison: Comparison, value: Expr) -> Option<KeyPart> {
+    Some(match comparison {
+        Comparison::Ne => return None,
+        Comparison::Eq => KeyPart::Match(KeyMatch::Equal(value)),
+        Comparison::Lt => KeyPart::Bound(KeyBound::Below(value)),
+        Comparison::Le => KeyPart::Bound(KeyBound::AtMost(value)),
+        Comparison::Gt => KeyPart::Bound(KeyBound::Above(value)),
+        Comparison::Ge => KeyPart::Bound(KeyBound::AtLeast(value)),
+    })
+}
+
+fn mirrored(comparison: Comparison) -> Comparison {
+    match comparison {
+        Comparison::Lt => Comparison::Gt,
+        Comparison::Le => Comparison::Ge,
+        Comparison::Gt => Comparison::Lt,
+        Comparison::Ge => Comparison::Le,
+        symmetric => symmetric,
+    }
+}
+
+/// `LIKE 'ab%'` lies between `ab` and `ac`.
+fn like_prefix(position: usize, pattern: &str) -> Option<Branch> {
+    let prefix = pattern.split(['%', '_', '\\']).next()?;
+    let mut end = prefix.to_owned();
+    let successor = (end.pop()?..=char::MAX).nth(1)?;
+    end.push(successor);
+    let text = |text: &str| Expr::constant(Value::text(text), Type::TEXT);
+    let bounds = [KeyBound::AtLeast(text(prefix)), KeyBound::Below(text(&end))];
+    let tests = bounds.map(|bound| KeyTest { position, part: KeyPart::Bound(bound) });
+    Some(Branch { size: tests.len(), tests: tests.into(), is_exact: false })
+}

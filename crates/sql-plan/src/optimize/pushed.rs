@@ -1,0 +1,69 @@
+//! Decides which expressions may run at a range.
+//!
+//! A range has no session, and its thread serves many clients. So it runs only small expressions
+//! of immutable, cheap operations. The executor first replaces all that ignores the row with values.
+
+use quorate_sql_functions::Volatility;
+
+use crate::expr::{Expr, Op, Vars};
+use crate::tree::PUSHED_DEPTH_MAX;
+
+/// The most operations in the conditions of a scan, and in its aggregates.
+pub(super) const PUSHED_SIZE_MAX: usize = 500;
+
+const CHEAP_FUNCTIONS: &[&str] = &[
+    "+",
+    "-",
+    "*",
+    "/",
+    "%",
+    "&",
+    "|",
+    "#",
+    "~~",
+    "!~~",
+    "~~*",
+    "!~~*",
+    "abs",
+    "length",
+    "lower",
+    "mod",
+    "starts_with",
+    "upper",
+];
+
+pub(super) fn can_push(expr: &Expr, row: Vars) -> bool {
+    expr.is_repeatable() && fits(expr, row, PUSHED_DEPTH_MAX)
+}
+
+fn fits(expr: &Expr, row: Vars, depth_left: usize) -> bool {
+    let is_cheap = match &expr.op {
+        _ if depth_left == 0 => return false,
+        _ if expr.is_fixed_for(row) => return true,
+        Op::Call(function) => CHEAP_FUNCTIONS.contains(&function.name()),
+        Op::Any(_) | Op::All(_) => super::key_test::list_length(&expr.args[1])
+            .is_some_and(|length| length <= PUSHED_SIZE_MAX),
+        Op::Fit(..) | Op::Array | Op::NestedArray | Op::Row(_) => false,
+        _ => true,
+    };
+    is_cheap
+        && expr.op.volatility() == Volatility::Immutable
+        && expr.args.iter().all(|arg| fits(arg, row, depth_left - 1))
+}
+
+/// Takes out the conditions to push. A condition that can fail never overtakes another, which may
+/// be its guard, as in `code ~ '^[0-9]+$' AND code::int > 5`.
+pub(super) fn take_filters(filters: &mut Vec<Expr>, row: Vars) -> Vec<Expr> {
+    let can_fail = |test: &Expr| test.any(&|part| part.op.can_fail());
+    filters.sort_by_cached_key(|test| (test.has_subquery(), can_fail(test)));
+    let (mut size, mut overtakes) = (0, false);
+    let pushed = filters.extract_if(.., |test| {
+        let is_pushed = size + test.size() <= PUSHED_SIZE_MAX
+            && can_push(test, row)
+            && !(overtakes && can_fail(test));
+        size += if is_pushed { test.size() } else { 0 };
+        overtakes |= !is_pushed;
+        is_pushed
+    });
+    pushed.collect()
+}

@@ -1,0 +1,158 @@
+//! A planned statement.
+
+use quorate_sql_schema::{ColumnRef, RelationUse};
+use quorate_sql_types::{Type, Typmod};
+
+use crate::expr::{Expr, Var, Vars};
+use crate::tree::Node;
+
+/// A statement that is ready to run. It is valid for one version of the catalog and one search
+/// path, and for any values of its parameters.
+#[derive(Debug, Default)]
+pub struct Plan {
+    /// What the command tag says.
+    pub command: Command,
+    /// The columns of the result. For COPY FROM, those of the input.
+    pub columns: Vec<ResultColumn>,
+    /// False for a change without RETURNING. A SELECT returns rows even without columns.
+    pub returns_rows: bool,
+    /// The types of `$1` and the following.
+    pub parameters: Vec<Type>,
+    /// The relations to lock and to check rights for.
+    pub relations: Vec<RelationUse>,
+    /// Whether it changes or locks rows. Functions on sequences do not count.
+    pub writes: bool,
+    /// Whether its result depends on more of the catalog than its relations.
+    pub reads_catalog: bool,
+    /// False if the meaning of a literal depends on the time or on settings.
+    pub is_cacheable: bool,
+    /// About how many bytes of memory it takes.
+    pub size: usize,
+    /// The statement itself.
+    pub main: Tree,
+    /// The queries inside expressions.
+    pub subqueries: Vec<Subquery>,
+    /// The parts of WITH, and the working tables of recursive queries.
+    pub common_tables: Vec<CommonTable>,
+    /// All variables are below this number.
+    pub var_count: usize,
+    /// The IDs of all nodes are below this number.
+    pub node_count: usize,
+}
+
+impl Plan {
+    /// Whether two runs of the main query on the same data may differ.
+    pub fn is_volatile(&self) -> bool {
+        self.main.is_volatile()
+    }
+
+    pub(crate) fn new_vars(&mut self, count: usize) -> Vars {
+        self.var_count += count;
+        Vars { first: self.var_count - count, count }
+    }
+
+    pub(crate) fn new_var(&mut self) -> Var {
+        self.new_vars(1).at(0)
+    }
+}
+
+/// The kinds of statements.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Command {
+    /// SELECT, VALUES or TABLE.
+    #[default]
+    Select,
+    /// INSERT or COPY FROM.
+    Insert,
+    /// UPDATE.
+    Update,
+    /// DELETE.
+    Delete,
+}
+
+/// A column of a result.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ResultColumn {
+    /// Its name, which need not be unique.
+    pub name: String,
+    /// Its type.
+    pub ty: Type,
+    /// Its length or precision.
+    pub typmod: Typmod,
+    /// The column of a relation that it shows unchanged.
+    pub origin: Option<ColumnRef>,
+}
+
+/// Operators, and the values to take from each of their rows.
+#[derive(Debug, Default)]
+pub struct Tree {
+    /// The topmost operator.
+    pub root: Node,
+    /// One for each column.
+    pub outputs: Vec<Expr>,
+}
+
+impl Tree {
+    pub(crate) fn is_volatile(&self) -> bool {
+        self.root.is_volatile() || self.outputs.iter().any(Expr::is_volatile)
+    }
+
+    pub(crate) fn rewrite(&mut self, visit: &mut dyn FnMut(&mut Expr)) {
+        self.root.rewrite(visit);
+        self.outputs.iter_mut().for_each(visit);
+    }
+}
+
+/// A query inside an expression. It sees the outer row only through its parameters.
+#[derive(Debug)]
+pub struct Subquery {
+    /// How its rows become a value.
+    pub kind: SubqueryKind,
+    /// They receive the arguments of the expression.
+    pub parameters: Vec<Var>,
+    /// `None` if no expression of the plan needs it any more.
+    pub tree: Option<Tree>,
+}
+
+/// How the rows of a [`Subquery`] become a value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SubqueryKind {
+    /// The output of the only row, or NULL without a row.
+    Scalar,
+    /// Whether there is a row.
+    Exists,
+    /// An array of the outputs.
+    Array,
+    /// The OR of the outputs.
+    Any {
+        /// So many of the first parameters are the left side of the comparison.
+        operands: usize,
+    },
+    /// Like `Any`, but no true output follows a NULL.
+    HashedAny,
+}
+
+/// Rows that are computed once, for any number of readers.
+#[derive(Debug)]
+pub struct CommonTable {
+    /// Its name in WITH.
+    pub name: String,
+    /// `None` if it is unused or inlined, or if a recursive query supplies the rows.
+    pub tree: Option<Tree>,
+    /// When it runs.
+    pub timing: Timing,
+    pub(crate) readers: usize,
+    pub(crate) may_inline: bool,
+}
+
+/// When a [`CommonTable`] runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Timing {
+    /// As far as its readers need: a query.
+    OnDemand,
+    /// Before the main statement: a change that has readers. So no change ever starts between
+    /// another change's lock and its write.
+    Before,
+    /// After the main statement's changes: a change without readers.
+    After,
+}

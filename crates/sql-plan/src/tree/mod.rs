@@ -1,0 +1,309 @@
+//! The operators of a plan. The binder builds a tree of them, and the planner rewrites it.
+
+mod change;
+mod scan;
+mod visit;
+
+use std::sync::Arc;
+
+use quorate_sql_schema::{Sequence, VirtualTable};
+use quorate_sql_types::key::Order;
+
+pub use change::{Action, Change, ConflictUpdate, Lock, LockTarget, OnConflict, Recheck};
+pub use scan::{Access, KeyBound, KeyMatch, KeyRange, PUSHED_DEPTH_MAX, Scan};
+
+use crate::expr::{AggregateSpec, Expr, Var, Vars};
+
+/// An operator with its inputs. The default yields one row without columns.
+#[derive(Clone, Debug, Default)]
+pub struct Node {
+    /// What it does.
+    pub kind: Kind,
+    /// One, unless its kind says otherwise.
+    pub inputs: Vec<Node>,
+    /// The variables of its rows that later operators read, in ascending order. An operator that
+    /// stores rows saves and restores these.
+    pub output: Vec<Var>,
+    /// The estimated number of its rows.
+    pub rows: f64,
+    /// Unique within the plan.
+    pub id: usize,
+}
+
+/// The operators.
+#[derive(Clone, Debug, Default)]
+pub enum Kind {
+    /// One row without columns. This and the next six have no input.
+    #[default]
+    Unit,
+    /// A list of rows.
+    Values(Vars, Vec<Vec<Expr>>),
+    /// The rows that COPY supplies.
+    Fed(Vars),
+    /// The rows of a stored table.
+    Scan(Box<Scan>),
+    /// The rows of a built-in table.
+    Virtual(VirtualScan),
+    /// The row of a sequence.
+    Sequence(Vars, Arc<Sequence>),
+    /// The rows of a common table.
+    Common(CommonScan),
+    /// The rows for which all conditions hold.
+    Filter(Vec<Expr>),
+    /// All rows or none: tests its conditions once, before it reads.
+    Gate(Vec<Expr>),
+    /// Adds values to each row.
+    Compute(Vec<Definition>),
+    /// Repeats each row for the results of set-returning functions.
+    Expand(Expand),
+    /// Combines the rows of two inputs.
+    Join(Join),
+    /// Runs its input once in a statement, and answers all later runs from a hash table.
+    Cache(Cache),
+    /// One row for each group.
+    Aggregate(Aggregate),
+    /// The first row for each value of these keys, in any order.
+    Distinct(Vec<Expr>),
+    /// The first row of each run of equal keys.
+    Unique(Vec<Expr>),
+    /// Sorts. Rows with equal keys keep their order.
+    Sort(Vec<SortKey>),
+    /// A part of the rows.
+    Limit(Box<Limit>),
+    /// The rows of each input in turn. All inputs set the same variables.
+    Append,
+    /// Resets a common table that depends on an outer row.
+    With(With),
+    /// The rows of the first input, then those of the second until it yields none.
+    Recursive(Recursive),
+    /// Locks rows.
+    Lock(Lock),
+    /// Inserts, updates or deletes a row for each input row.
+    Change(Box<Change>),
+}
+
+/// Gives a variable its value.
+#[derive(Clone, Debug)]
+pub struct Definition {
+    /// The variable.
+    pub var: Var,
+    /// The value.
+    pub expr: Expr,
+}
+
+/// See [`Kind::Virtual`].
+#[derive(Clone, Debug)]
+pub struct VirtualScan {
+    /// The table.
+    pub table: Arc<VirtualTable>,
+    /// Its name in the query.
+    pub alias: String,
+    /// Its columns.
+    pub vars: Vars,
+    /// Values that a later filter demands of columns. The table may leave other rows out.
+    pub equal: Vec<Definition>,
+}
+
+/// See [`Kind::Common`].
+#[derive(Clone, Debug)]
+pub struct CommonScan {
+    /// Its place among the plan's common tables.
+    pub table: usize,
+    /// Its columns.
+    pub vars: Vars,
+    /// A variable that changes whenever the table's rows do. Through it, the scan counts as
+    /// correlated, so nothing keeps its rows for too long.
+    pub generation: Option<Box<Expr>>,
+}
+
+/// See [`Kind::Expand`].
+#[derive(Clone, Debug)]
+pub struct Expand {
+    /// They advance together, and NULL pads the shorter sets. A plain value is a set of one.
+    pub sets: Vec<Definition>,
+    /// Counts the results from 1.
+    pub ordinality: Var,
+}
+
+/// See [`Kind::Join`].
+#[derive(Clone, Debug)]
+pub struct Join {
+    /// Which rows it yields.
+    pub kind: JoinKind,
+    /// How it finds matches.
+    pub method: JoinMethod,
+    /// Matching rows are equal in these.
+    pub keys: HashKeys,
+    /// The other conditions for a match.
+    pub conditions: Vec<Expr>,
+}
+
+/// The rows that a join yields.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum JoinKind {
+    /// The matching pairs.
+    Inner,
+    /// Also the left rows without a match.
+    Left,
+    /// Also the rows of both sides without a match.
+    Full,
+    /// Each left row with its first match.
+    Semi,
+    /// Only the left rows without a match.
+    Anti,
+}
+
+/// How a join finds matches. Only a hash join with keys may change the order of the left rows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum JoinMethod {
+    /// Runs the right input for each left row.
+    Lateral,
+    /// Stores the right input once, by its keys if there are any.
+    Hash,
+    /// For each batch of left rows, reads and stores the right rows that have their keys.
+    Lookup,
+}
+
+/// Expressions that must be pairwise equal.
+#[derive(Clone, Debug, Default)]
+pub struct HashKeys {
+    /// Of the row that searches.
+    pub probe: Vec<Expr>,
+    /// Of the stored rows.
+    pub stored: Vec<Expr>,
+}
+
+/// See [`Kind::Cache`].
+#[derive(Clone, Debug)]
+pub struct Cache {
+    /// Each run yields only the rows with equal keys.
+    pub keys: HashKeys,
+    /// Whether the rows follow for which the comparison may be NULL, as IN needs them.
+    pub yields_unknown: bool,
+}
+
+/// See [`Kind::Aggregate`].
+#[derive(Clone, Debug)]
+pub struct Aggregate {
+    /// Without keys there is exactly one group, even for no rows.
+    pub keys: Vec<Definition>,
+    /// The values to compute for each group.
+    pub calls: Vec<AggregateCall>,
+    /// Whether each call's argument is a partial result from a range.
+    pub merges: bool,
+}
+
+/// One aggregate function of an [`Aggregate`].
+#[derive(Clone, Debug)]
+pub struct AggregateCall {
+    /// Receives the result.
+    pub var: Var,
+    /// The function.
+    pub spec: AggregateSpec,
+    /// The arguments, then the sort keys.
+    pub args: Vec<Expr>,
+    /// The conditions for a row to count.
+    pub filter: Vec<Expr>,
+}
+
+impl AggregateCall {
+    /// Whether it must see the rows of a group in order.
+    pub fn sorts(&self) -> bool {
+        self.spec.distinct || !self.spec.order.is_empty()
+    }
+}
+
+/// A key of [`Kind::Sort`].
+#[derive(Clone, Copy, Debug)]
+pub struct SortKey {
+    /// A variable of the input.
+    pub var: Var,
+    /// Its direction, and the place of NULL.
+    pub order: Order,
+}
+
+/// See [`Kind::Limit`].
+#[derive(Clone, Debug)]
+pub struct Limit {
+    /// The rows to skip. NULL skips none.
+    pub offset: Expr,
+    /// The rows to yield. NULL yields all.
+    pub count: Expr,
+    /// If there are any, the rows that equal the last row in these follow it.
+    pub ties: Vec<Expr>,
+}
+
+/// See [`Kind::With`].
+#[derive(Clone, Debug)]
+pub struct With {
+    /// Its place among the plan's common tables.
+    pub table: usize,
+    /// See [`CommonScan::generation`].
+    pub generation: Var,
+    /// The outer values that the table reads.
+    pub parameters: Vec<Definition>,
+}
+
+/// See [`Kind::Recursive`].
+#[derive(Clone, Debug)]
+pub struct Recursive {
+    /// The common table in which the second input finds the rows of the last round.
+    pub working_table: usize,
+    /// See [`CommonScan::generation`].
+    pub generation: Var,
+    /// Both inputs set these.
+    pub vars: Vars,
+    /// Whether it drops rows that it has yielded before.
+    pub distinct: bool,
+}
+
+impl Node {
+    pub(crate) fn new(kind: Kind, inputs: Vec<Self>) -> Self {
+        let rows = inputs.first().map_or(1.0, |input| input.rows);
+        Self { kind, inputs, output: Vec::new(), rows, id: 0 }
+    }
+
+    pub(crate) fn leaf(kind: Kind) -> Self {
+        Self::new(kind, Vec::new())
+    }
+
+    /// Puts an operator on top, unless it has nothing to do.
+    pub(crate) fn then(self, kind: Kind) -> Self {
+        if kind.is_idle() { self } else { Self::new(kind, vec![self]) }
+    }
+
+    pub(crate) fn join(self, kind: JoinKind, right: Self, conditions: Vec<Expr>) -> Self {
+        let join =
+            Join { kind, method: JoinMethod::Lateral, keys: HashKeys::default(), conditions };
+        Self::new(Kind::Join(join), vec![self, right])
+    }
+
+    /// The scan below this node, if only filters and computations lie between them.
+    pub fn base_scan(&self) -> Option<&Scan> {
+        match &self.kind {
+            Kind::Scan(scan) => Some(scan),
+            Kind::Filter(_) | Kind::Gate(_) | Kind::Compute(_) => self.inputs[0].base_scan(),
+            _ => None,
+        }
+    }
+}
+
+impl Kind {
+    pub(crate) fn is_idle(&self) -> bool {
+        match self {
+            Self::Filter(conditions) | Self::Gate(conditions) => conditions.is_empty(),
+            Self::Compute(definitions) => definitions.is_empty(),
+            Self::Sort(keys) => keys.is_empty(),
+            Self::Lock(lock) => lock.targets.is_empty(),
+            _ => false,
+        }
+    }
+
+    pub(crate) fn lock_mut(&mut self) -> Option<&mut Lock> {
+        match self {
+            Self::Lock(lock) => Some(lock),
+            Self::Change(change) => Some(&mut change.lock),
+            _ => None,
+        }
+    }
+}

@@ -1,0 +1,198 @@
+//! Walks over the expressions and variables of a tree.
+
+use std::collections::BTreeSet;
+
+use super::{Action, Aggregate, AggregateCall, Cache, Change, CommonScan, ConflictUpdate};
+use super::{Definition, Expand, HashKeys, Join, KeyBound, KeyMatch, KeyRange, Kind, Limit, Lock};
+use super::{Node, OnConflict, Recheck, Scan, VirtualScan, With};
+use crate::expr::{Expr, Var};
+
+/// A part of a plan that holds expressions.
+trait Holder {
+    fn each(&self, visit: &mut dyn FnMut(&Expr));
+    fn each_mut(&mut self, visit: &mut dyn FnMut(&mut Expr));
+}
+
+impl Holder for Expr {
+    fn each(&self, visit: &mut dyn FnMut(&Expr)) {
+        visit(self);
+    }
+
+    fn each_mut(&mut self, visit: &mut dyn FnMut(&mut Expr)) {
+        visit(self);
+    }
+}
+
+impl<T: Holder> Holder for Vec<T> {
+    fn each(&self, visit: &mut dyn FnMut(&Expr)) {
+        self.iter().for_each(|part| part.each(visit));
+    }
+
+    fn each_mut(&mut self, visit: &mut dyn FnMut(&mut Expr)) {
+        self.iter_mut().for_each(|part| part.each_mut(visit));
+    }
+}
+
+impl<T: Holder> Holder for Option<T> {
+    fn each(&self, visit: &mut dyn FnMut(&Expr)) {
+        self.iter().for_each(|part| part.each(visit));
+    }
+
+    fn each_mut(&mut self, visit: &mut dyn FnMut(&mut Expr)) {
+        self.iter_mut().for_each(|part| part.each_mut(visit));
+    }
+}
+
+/// Writes both walks from one list of the fields that hold expressions.
+macro_rules! holders {
+    ($($type:ty { $($shape:pat => [$($field:ident),*]),* $(,)? })*) => {$(
+        impl Holder for $type {
+            fn each(&self, visit: &mut dyn FnMut(&Expr)) {
+                match self { $($shape => { $($field.each(visit);)* })* }
+            }
+
+            fn each_mut(&mut self, visit: &mut dyn FnMut(&mut Expr)) {
+                match self { $($shape => { $($field.each_mut(visit);)* })* }
+            }
+        }
+    )*};
+}
+
+holders! {
+    Kind {
+        Self::Unit | Self::Fed(_) | Self::Sequence(..) | Self::Sort(_) | Self::Append => [],
+        Self::Recursive(_) | Self::Common(CommonScan { generation: None, .. }) => [],
+        Self::Common(CommonScan { generation: Some(generation), .. }) => [generation],
+        Self::Values(_, rows) => [rows],
+        Self::Scan(scan) => [scan],
+        Self::Virtual(VirtualScan { equal, .. }) => [equal],
+        Self::Filter(list) | Self::Gate(list) | Self::Distinct(list) | Self::Unique(list) => [list],
+        Self::Compute(definitions) => [definitions],
+        Self::Expand(Expand { sets, .. }) => [sets],
+        Self::Join(Join { keys, conditions, .. }) => [keys, conditions],
+        Self::Cache(Cache { keys, .. }) => [keys],
+        Self::Aggregate(aggregate) => [aggregate],
+        Self::Limit(limit) => [limit],
+        Self::With(With { parameters, .. }) => [parameters],
+        Self::Lock(lock) => [lock],
+        Self::Change(change) => [change],
+    }
+    Definition { Self { expr, .. } => [expr] }
+    HashKeys { Self { probe, stored } => [probe, stored] }
+    Aggregate { Self { keys, calls, .. } => [keys, calls] }
+    AggregateCall { Self { args, filter, .. } => [args, filter] }
+    Limit { Self { offset, count, ties } => [offset, count, ties] }
+    Scan { Self { ranges, filter, aggregate, .. } => [ranges, filter, aggregate] }
+    KeyRange { Self { prefix, bounds } => [prefix, bounds] }
+    KeyMatch { Self::Equal(value) | Self::AnyOf(value) => [value], Self::Null => [] }
+    KeyBound {
+        Self::Above(end) | Self::AtLeast(end) | Self::Below(end) | Self::AtMost(end) => [end],
+        Self::NotNull => [],
+    }
+    Lock { Self { recheck, .. } => [recheck] }
+    Recheck {
+        Self::Require(condition) | Self::NullUnless(condition, _) => [condition],
+        Self::Define(definition) => [definition],
+    }
+    Change { Self { lock, action, checks, returning, .. } => [lock, action, checks, returning] }
+    Action {
+        Self::Insert(values, on_conflict) => [values, on_conflict],
+        Self::Update(assignments) => [assignments],
+        Self::Delete => [],
+    }
+    OnConflict { Self { update, .. } => [update] }
+    ConflictUpdate { Self { filter, assignments, .. } => [filter, assignments] }
+}
+
+impl Aggregate {
+    /// The variables of its rows: the keys, then the results.
+    pub fn vars(&self) -> impl Iterator<Item = Var> {
+        self.keys.iter().map(|key| key.var).chain(self.calls.iter().map(|call| call.var))
+    }
+
+    pub(crate) fn each_expr(&self, visit: &mut dyn FnMut(&Expr)) {
+        self.each(visit);
+    }
+}
+
+impl Kind {
+    pub(crate) fn each_expr(&self, visit: &mut dyn FnMut(&Expr)) {
+        self.each(visit);
+    }
+
+    pub(crate) fn each_expr_mut(&mut self, visit: &mut dyn FnMut(&mut Expr)) {
+        self.each_mut(visit);
+    }
+
+    /// Visits the variables that this operator sets for others.
+    pub(crate) fn each_defined(&self, visit: &mut dyn FnMut(Var)) {
+        let var = |definition: &Definition| definition.var;
+        match self {
+            Self::Values(vars, _)
+            | Self::Fed(vars)
+            | Self::Sequence(vars, _)
+            | Self::Virtual(VirtualScan { vars, .. })
+            | Self::Common(CommonScan { vars, .. }) => vars.iter().for_each(visit),
+            Self::Scan(scan) => scan
+                .vars
+                .iter()
+                .chain(scan.aggregate.iter().flat_map(Aggregate::vars))
+                .for_each(visit),
+            Self::Compute(definitions) => definitions.iter().map(var).for_each(visit),
+            Self::Expand(expand) => {
+                expand.sets.iter().map(var).chain([expand.ordinality]).for_each(visit);
+            }
+            Self::Aggregate(aggregate) => aggregate.vars().for_each(visit),
+            Self::With(with) => visit(with.generation),
+            Self::Recursive(recursive) => visit(recursive.generation),
+            Self::Lock(lock) => {
+                lock.targets.iter().flat_map(|target| target.vars.iter()).for_each(visit);
+            }
+            Self::Change(change) => change.returning.iter().flatten().map(var).for_each(visit),
+            Self::Unit | Self::Filter(_) | Self::Gate(_) | Self::Join(_) | Self::Cache(_) => {}
+            Self::Distinct(_) | Self::Unique(_) | Self::Sort(_) | Self::Limit(_) | Self::Append => {
+            }
+        }
+    }
+}
+
+impl Node {
+    pub(crate) fn walk(&self, visit: &mut dyn FnMut(&Self)) {
+        visit(self);
+        self.inputs.iter().for_each(|input| input.walk(visit));
+    }
+
+    /// Visits the expressions of the whole tree.
+    pub(crate) fn rewrite(&mut self, visit: &mut dyn FnMut(&mut Expr)) {
+        self.kind.each_mut(visit);
+        self.inputs.iter_mut().for_each(|input| input.rewrite(visit));
+    }
+
+    /// The variables that the tree sets.
+    pub(crate) fn defined(&self) -> BTreeSet<Var> {
+        let mut vars = Vec::new();
+        self.walk(&mut |node| node.kind.each_defined(&mut |var| vars.push(var)));
+        vars.into_iter().collect()
+    }
+
+    /// Visits the variables that the tree's expressions read.
+    pub(crate) fn each_read(&self, visit: &mut dyn FnMut(Var)) {
+        self.walk(&mut |node| node.kind.each(&mut |expr| expr.each_var(visit)));
+    }
+
+    pub(crate) fn reads(&self, test: &dyn Fn(Var) -> bool) -> bool {
+        let mut found = false;
+        self.each_read(&mut |var| found |= test(var));
+        found
+    }
+
+    /// Whether a second run could have another result, or an effect.
+    pub(crate) fn is_volatile(&self) -> bool {
+        let mut found = false;
+        self.walk(&mut |node| {
+            found |= matches!(node.kind, Kind::Lock(_) | Kind::Change(_));
+            node.kind.each(&mut |expr| found |= expr.is_volatile());
+        });
+        found
+    }
+}
