@@ -1,2 +1,28 @@
 #![doc = include_str!("../README.md")]
 #![forbid(unsafe_code)]
+
+mod effect;
+mod execution;
+mod host;
+mod memory;
+mod operator;
+mod program;
+mod run;
+mod spill;
+mod subquery;
+
+pub use effect::SequenceValues;
+pub use execution::Execution;
+pub use host::{Context, Host, TemporaryFile, yield_now};
+pub use memory::MemoryPool;
+pub use program::load_program;
+pub use quorate_sql_plan::ExplainOptions;
+pub use spill::{BufferPosition, RowBuffer};
+
+/// A fixed seed keeps executions deterministic.
+type Hasher = foldhash::quality::FixedState;
+
+/// The most rows in a batch, for the client or for the storage.
+const BATCH_ROWS_MAX: usize = 1_024;
+/// A batch also ends when its rows take this much memory.
+const BATCH_BYTES_MAX: usize = 1 << 20;

@@ -1,0 +1,71 @@
+//! The functions that wait: sequences and `pg_sleep`.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use quorate_sql_functions::Effect;
+use quorate_sql_types::{Oid, Result, SqlError, SqlState, Type, Value};
+
+use crate::run::Run;
+
+/// A longer sleep would overflow the clocks of hosts. This is over a century.
+const SLEEP_SECONDS_MAX: f64 = u32::MAX as f64;
+
+/// The values that a session has last drawn from sequences.
+#[derive(Clone, Debug, Default)]
+pub struct SequenceValues {
+    current: BTreeMap<Oid, i64>,
+    last_used: Option<Oid>,
+}
+
+fn not_yet_defined(what: &str) -> SqlError {
+    let message = format!("{what} is not yet defined in this session");
+    SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+}
+
+impl Run<'_> {
+    pub(crate) async fn effect(&mut self, effect: Effect, arguments: Vec<Value>) -> Result<Value> {
+        self.pace().await;
+        match (effect, &arguments[..]) {
+            _ if arguments.iter().any(Value::is_null) => Ok(Value::Null),
+            (Effect::NextVal, &[Value::Oid(sequence)]) => {
+                let value = match self.state.drawn.get_mut(&sequence).and_then(Iterator::next) {
+                    Some(value) => value,
+                    None => self.storage.next_values(sequence, 1).await?[0],
+                };
+                self.host.sequences().current.insert(sequence, value);
+                self.host.sequences().last_used = Some(sequence);
+                Ok(value.into())
+            }
+            (Effect::SetVal, &[Value::Oid(sequence), Value::Int(value), ..]) => {
+                let is_called = arguments.get(2).and_then(Value::as_bool).unwrap_or(true);
+                self.storage.set_value(sequence, value, is_called).await?;
+                self.state.drawn.remove(&sequence);
+                self.host.sequences().current.extend(is_called.then_some((sequence, value)));
+                Ok(value.into())
+            }
+            (Effect::CurrVal, &[Value::Oid(sequence)]) => {
+                self.host.sequences().current.get(&sequence).copied().map(Value::Int).ok_or_else(
+                    || {
+                        let name = self
+                            .host
+                            .object_name(Type::REGCLASS, sequence)
+                            .unwrap_or_else(|| sequence.to_string());
+                        not_yet_defined(&format!("currval of sequence \"{name}\""))
+                    },
+                )
+            }
+            (Effect::LastVal, []) => {
+                let SequenceValues { current, last_used } = self.host.sequences();
+                last_used
+                    .map(|sequence| current[&sequence].into())
+                    .ok_or_else(|| not_yet_defined("lastval"))
+            }
+            (Effect::Sleep, &[Value::Float8(seconds)]) => {
+                let duration = Duration::try_from_secs_f64(seconds.clamp(0.0, SLEEP_SECONDS_MAX));
+                self.host.sleep(duration.unwrap_or_default()).await.map(|()| Value::void())
+            }
+            _ => Err(SqlError::internal(format!("the arguments do not fit {effect:?}"))),
+        }
+    }
+}

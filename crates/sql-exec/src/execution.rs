@@ -1,0 +1,106 @@
+//! One run of a plan.
+
+use std::sync::Arc;
+
+use quorate_sql_plan::{Command, ExplainOptions, Measured, Plan, Timing};
+use quorate_sql_schema::Row;
+use quorate_sql_types::{Result, Value};
+
+use crate::memory::row_size;
+use crate::operator::{Cursor, Demand, common};
+use crate::run::{Run, State};
+use crate::{BATCH_BYTES_MAX, BATCH_ROWS_MAX, Context};
+
+/// A running statement. After an error, or if one of its futures is dropped, it must not be used
+/// again, and its statement must be rolled back.
+pub struct Execution {
+    plan: Arc<Plan>,
+    state: State,
+    root: Cursor,
+    progress: Progress,
+    demand: Demand,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Progress {
+    New,
+    Running,
+    Done,
+}
+
+impl Execution {
+    /// `parameters` has a value for each of the plan's parameter types.
+    pub fn new(plan: Arc<Plan>, parameters: Vec<Value>) -> Self {
+        let state = State::new(&plan, parameters);
+        Self { plan, state, root: Cursor::default(), progress: Progress::New, demand: Demand::All }
+    }
+
+    /// Like [`Self::new`], and measures each operator for [`Self::explain`].
+    pub fn analyzed(plan: Arc<Plan>, parameters: Vec<Value>) -> Self {
+        let mut execution = Self::new(plan, parameters);
+        execution.state.measured = vec![Measured::default(); execution.plan.node_count];
+        execution
+    }
+
+    /// Limits the following batches, so that a cursor computes and locks only what it fetches.
+    /// 0 lifts the limit.
+    pub fn set_batch_rows(&mut self, rows: usize) {
+        self.demand =
+            if (1..BATCH_ROWS_MAX).contains(&rows) { Demand::Likely(rows) } else { Demand::All };
+    }
+
+    /// The next rows, at least one, or `None` at the end. The first call makes all changes.
+    pub async fn next(&mut self, context: &mut Context<'_>) -> Result<Option<Vec<Row>>> {
+        if self.progress == Progress::Done {
+            return Ok(None);
+        }
+        let plan = &*self.plan;
+        let run =
+            &mut Run { plan, state: &mut self.state, storage: context.storage, host: context.host };
+        let is_first = std::mem::replace(&mut self.progress, Progress::Running) == Progress::New;
+        let runs_changes = is_first && !plan.common_tables.is_empty();
+        if runs_changes {
+            Box::pin(common::complete_all(Timing::Before, run)).await?;
+        }
+        let (mut rows, mut bytes) = (Vec::new(), 0);
+        while rows.len() < self.demand.batch_rows() && bytes < BATCH_BYTES_MAX {
+            if !run.pull(&plan.main.root, &mut self.root, self.demand.less(rows.len())).await? {
+                self.progress = Progress::Done;
+                break;
+            }
+            let row = run.values(&plan.main.outputs).await?;
+            bytes += row_size(&row);
+            rows.push(row);
+        }
+        if runs_changes {
+            Box::pin(common::complete_all(Timing::After, run)).await?;
+        }
+        if plan.command == Command::Select {
+            self.state.rows_affected += rows.len() as u64;
+        }
+        if self.progress == Progress::Done {
+            self.root = Cursor::default();
+            self.state.release();
+        }
+        Ok(Some(rows).filter(|rows| !rows.is_empty()))
+    }
+
+    /// Inserts a batch of COPY FROM. The values must fit the plan's columns and their modifiers.
+    pub async fn feed(&mut self, rows: Vec<Row>, context: &mut Context<'_>) -> Result<()> {
+        self.state.fed = rows.into_iter();
+        let plan = &*self.plan;
+        let mut run =
+            Run { plan, state: &mut self.state, storage: context.storage, host: context.host };
+        run.pull(&plan.main.root, &mut Cursor::default(), Demand::All).await.map(drop)
+    }
+
+    /// The number for the command tag: the rows that were changed, or returned by a SELECT.
+    pub fn rows_affected(&self) -> u64 {
+        self.state.rows_affected
+    }
+
+    /// The lines of EXPLAIN, with the measurements so far if there are any.
+    pub fn explain(&self, options: ExplainOptions) -> Vec<String> {
+        self.plan.explain(options, &self.state.measured)
+    }
+}

@@ -1,0 +1,69 @@
+//! What an execution borrows from its session.
+
+use std::task::Poll;
+use std::time::Duration;
+
+use quorate_sql_functions::FunctionContext;
+use quorate_sql_schema::{Pending, Row, Storage, VirtualTable};
+use quorate_sql_types::{Result, Value};
+
+use crate::{MemoryPool, SequenceValues};
+
+/// The surroundings of one call to an [`Execution`](crate::Execution).
+pub struct Context<'a> {
+    /// The data, as the execution's statement sees it.
+    pub storage: &'a mut dyn Storage,
+    /// Everything else.
+    pub host: &'a mut dyn Host,
+}
+
+/// The session and its node.
+pub trait Host: FunctionContext + Send {
+    /// The rows of a built-in table. It may leave out rows that lack one of the `equal` values,
+    /// each of which has the position of its column.
+    fn virtual_rows<'a>(
+        &'a mut self,
+        table: &'a VirtualTable,
+        equal: &'a [(usize, Value)],
+    ) -> Pending<'a, Vec<Row>>;
+
+    /// Waits, for `pg_sleep`.
+    fn sleep(&mut self, duration: Duration) -> Pending<'_, ()>;
+
+    /// The time since any fixed moment. It never goes back.
+    fn clock(&self) -> Duration;
+
+    /// What `currval` and `lastval` return in this session.
+    fn sequences(&mut self) -> &mut SequenceValues;
+
+    /// Creates an empty file.
+    fn temporary_file(&mut self) -> Result<Box<dyn TemporaryFile>>;
+
+    /// The bytes that one operator may hold before it spills.
+    fn work_mem(&self) -> usize;
+
+    /// The memory that all statements of the node share.
+    fn memory(&self) -> &MemoryPool;
+}
+
+/// A file that disappears when it is dropped.
+pub trait TemporaryFile: Send + Sync {
+    /// Writes at the end.
+    fn append(&mut self, bytes: &[u8]) -> Result<()>;
+
+    /// Fills the buffer with bytes that were written before.
+    fn read_at(&mut self, offset: u64, buffer: &mut [u8]) -> Result<()>;
+}
+
+/// Lets other tasks run, on any runtime.
+pub async fn yield_now() {
+    let mut has_yielded = false;
+    std::future::poll_fn(|context| {
+        if std::mem::replace(&mut has_yielded, true) {
+            return Poll::Ready(());
+        }
+        context.waker().wake_by_ref();
+        Poll::Pending
+    })
+    .await;
+}

@@ -1,0 +1,196 @@
+//! GROUP BY and aggregate functions.
+//!
+//! Groups live in a hash table while memory lasts. The rows of further groups are sorted, and
+//! aggregated one group at a time. If a function collects its input, all groups take that path.
+
+use indexmap::IndexMap;
+use quorate_sql_functions::AggregateState;
+use quorate_sql_plan::expr::Var;
+use quorate_sql_plan::tree::{Aggregate, AggregateCall, Node};
+use quorate_sql_schema::Row;
+use quorate_sql_types::key::Order;
+use quorate_sql_types::{Result, Value};
+
+use super::{Cursor, Demand, Pull};
+use crate::memory::{Reservation, row_size};
+use crate::run::Run;
+use crate::spill::{SortColumn, Sorter};
+use crate::{Hasher, Host};
+
+#[derive(Default)]
+pub(super) struct Groups {
+    /// `None` until the input is read.
+    hashed: Option<indexmap::map::IntoIter<Row, Group>>,
+    sorted: Sorter,
+    key_vars: Vec<Var>,
+    shared: Shared,
+}
+
+/// What the groups use in turn.
+#[derive(Default)]
+struct Shared {
+    memory: Reservation,
+    arguments: Row,
+}
+
+/// One for each call.
+struct Group(Vec<Accumulator>);
+
+struct Accumulator {
+    state: AggregateState,
+    /// Holds the arguments back, for DISTINCT or ORDER BY.
+    sorter: Option<Box<Sorter>>,
+}
+
+fn collects(call: &AggregateCall) -> bool {
+    call.sorts() || matches!(call.spec.function.name(), "array_agg" | "string_agg")
+}
+
+impl Groups {
+    pub(super) async fn next(
+        &mut self,
+        aggregate: &Aggregate,
+        pull: Pull<'_>,
+        run: &mut Run<'_>,
+    ) -> Result<bool> {
+        let input = pull.input();
+        if self.hashed.is_none() {
+            Box::pin(self.read(aggregate, input, run)).await?;
+        }
+        let (key, group) = match self.hashed.as_mut().and_then(Iterator::next) {
+            Some(hashed) => hashed,
+            None => {
+                (self.hashed, self.shared.memory) =
+                    (Some(Default::default()), Reservation::default());
+                let Some(first) = self.sorted.peek() else { return Ok(false) };
+                let (key, mut group) =
+                    (first[..aggregate.keys.len()].to_vec(), Group::new(aggregate)?);
+                while let Some(row) = self.sorted.next_with(&key)? {
+                    run.state.row.restore(&input.output, row);
+                    group.add(aggregate, &mut self.shared, run).await?;
+                    run.pace().await;
+                }
+                (key, group)
+            }
+        };
+        run.state.row.restore(&self.key_vars, key);
+        group.finish(aggregate, &mut self.shared.memory, run).await.map(|()| true)
+    }
+
+    async fn read(&mut self, aggregate: &Aggregate, input: &Node, run: &mut Run<'_>) -> Result<()> {
+        self.key_vars = aggregate.keys.iter().map(|key| key.var).collect();
+        self.sorted = Sorter::by_first(aggregate.keys.len());
+        let mut groups = IndexMap::<Row, Group, Hasher>::default();
+        if aggregate.keys.is_empty() {
+            groups.insert(Vec::new(), Group::new(aggregate)?);
+        }
+        // Once a row is sorted, its group must never enter the table.
+        let mut is_closed = aggregate.calls.iter().any(collects);
+        let mut cursor = Cursor::default();
+        while run.pull(input, &mut cursor, Demand::All).await? {
+            run.define(&aggregate.keys).await?;
+            let key = run.state.row.save(&self.key_vars);
+            let group = match groups.get_index_of(&key) {
+                Some(group) => group,
+                None if is_closed => {
+                    self.sorted.push(run.state.row.save_after(key, &input.output), run).await?;
+                    continue;
+                }
+                None => {
+                    let bytes = row_size(&key)
+                        + 2 * size_of::<Group>()
+                        + aggregate.calls.len() * size_of::<Accumulator>();
+                    self.shared.memory.grow(bytes, run.host)?;
+                    is_closed = self.shared.memory.should_spill(run.host);
+                    groups.insert_full(key, Group::new(aggregate)?).0
+                }
+            };
+            groups[group].add(aggregate, &mut self.shared, run).await?;
+        }
+        self.hashed = Some(groups.into_iter());
+        self.sorted.finish(run).await
+    }
+}
+
+impl Group {
+    fn new(aggregate: &Aggregate) -> Result<Self> {
+        let mut accumulators = Vec::with_capacity(aggregate.calls.len());
+        for call in &aggregate.calls {
+            let sorter = call.sorts().then(|| sorter_for(call).into());
+            accumulators.push(Accumulator { state: call.spec.function.aggregate()?, sorter });
+        }
+        Ok(Self(accumulators))
+    }
+
+    /// Adds the current row.
+    async fn add(
+        &mut self,
+        aggregate: &Aggregate,
+        shared: &mut Shared,
+        run: &mut Run<'_>,
+    ) -> Result<()> {
+        let Shared { memory, arguments } = shared;
+        for (call, Accumulator { state, sorter }) in aggregate.calls.iter().zip(&mut self.0) {
+            if !run.holds(&call.filter).await? {
+                continue;
+            }
+            arguments.clear();
+            run.append_values(&call.args, arguments).await?;
+            match sorter {
+                Some(sorter) => sorter.push(arguments.clone(), run).await?,
+                None if aggregate.merges => {
+                    tracked(state, memory, run.host, |state| state.merge(&arguments[0]))?;
+                }
+                None => tracked(state, memory, run.host, |state| state.update(arguments))?,
+            }
+        }
+        Ok(())
+    }
+
+    /// Sets the variables of the results.
+    async fn finish(
+        self,
+        aggregate: &Aggregate,
+        memory: &mut Reservation,
+        run: &mut Run<'_>,
+    ) -> Result<()> {
+        for (call, Accumulator { mut state, sorter }) in aggregate.calls.iter().zip(self.0) {
+            if let Some(mut sorter) = sorter {
+                sorter.finish(run).await?;
+                while let Some(row) = sorter.next()? {
+                    let arguments: &[Value] = &row[..row.len() - call.spec.order.len()];
+                    tracked(&mut state, memory, run.host, |state| state.update(arguments))?;
+                    run.pace().await;
+                    while call.spec.distinct && sorter.next_with(arguments)?.is_some() {
+                        run.pace().await;
+                    }
+                }
+            }
+            run.state.row.set(call.var, state.finish()?);
+        }
+        Ok(())
+    }
+}
+
+/// Sorts by ORDER BY, and then brings equal arguments together for DISTINCT.
+fn sorter_for(call: &AggregateCall) -> Sorter {
+    let arity = call.args.len() - call.spec.order.len();
+    let keys = (arity..).zip(call.spec.order.iter().copied());
+    let arguments = (0..arity).filter(|_| call.spec.distinct).map(|place| (place, Order::ASC));
+    Sorter::new(
+        keys.chain(arguments).map(|(place, order)| SortColumn { place, order }).collect(),
+        None,
+    )
+}
+
+/// Changes a state, and accounts for its growth.
+fn tracked(
+    state: &mut AggregateState,
+    memory: &mut Reservation,
+    host: &dyn Host,
+    change: impl FnOnce(&mut AggregateState) -> Result<()>,
+) -> Result<()> {
+    let before = state.memory_size();
+    change(state)?;
+    memory.resize(before, state.memory_size(), host)
+}

@@ -1,0 +1,59 @@
+//! Reads ahead, so that one message can serve many rows.
+
+use std::collections::VecDeque;
+
+use quorate_sql_plan::expr::Var;
+use quorate_sql_plan::tree::Node;
+use quorate_sql_schema::Row;
+use quorate_sql_types::Result;
+
+use super::{Cursor, Demand};
+use crate::BATCH_BYTES_MAX;
+use crate::memory::{Reservation, row_size};
+use crate::run::Run;
+
+#[derive(Default)]
+pub(super) struct Batch {
+    /// The saved output of the input.
+    pub(super) rows: VecDeque<Row>,
+    pub(super) memory: Reservation,
+    input: Cursor,
+    is_last: bool,
+    /// The variables as the input has left them.
+    suspended: Row,
+}
+
+impl Batch {
+    /// Reads the next batch, and returns whether it has a row. `overwritten` lists all variables
+    /// of the input that the caller sets between two calls, including its output.
+    pub(super) async fn fill(
+        &mut self,
+        input: &Node,
+        overwritten: &[Var],
+        demand: Demand,
+        run: &mut Run<'_>,
+    ) -> Result<bool> {
+        run.state.row.restore(overwritten, self.suspended.drain(..));
+        self.memory = Reservation::default();
+        while !self.is_last {
+            if self.rows.len() == demand.batch_rows()
+                || self.memory.bytes() >= BATCH_BYTES_MAX.min(run.host.work_mem().max(1))
+            {
+                self.suspended = run.state.row.save(overwritten);
+                break;
+            }
+            self.is_last = !run.pull(input, &mut self.input, demand.less(self.rows.len())).await?;
+            if !self.is_last {
+                let row = run.state.row.save(&input.output);
+                self.memory.grow(row_size(&row), run.host)?;
+                self.rows.push_back(row);
+            }
+        }
+        Ok(!self.rows.is_empty())
+    }
+
+    /// Restores the batch's next row, if there is one.
+    pub(super) fn advance(&mut self, input: &Node, run: &mut Run<'_>) -> bool {
+        self.rows.pop_front().map(|row| run.state.row.restore(&input.output, row)).is_some()
+    }
+}

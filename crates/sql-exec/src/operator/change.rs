@@ -1,0 +1,220 @@
+//! INSERT, UPDATE and DELETE.
+
+use std::collections::BTreeMap;
+
+use quorate_sql_functions::{Effect, FunctionKind};
+use quorate_sql_plan::expr::{Expr, Op};
+use quorate_sql_plan::tree::{Action, Change, Definition, Node, OnConflict};
+use quorate_sql_schema::{Conflict, Row, RowChange};
+use quorate_sql_types::{Oid, Result, SqlError, SqlState, Value};
+
+use super::batch::Batch;
+use super::lock::Locker;
+use super::{Cursor, Demand, Pull, constraint};
+use crate::memory::row_size;
+use crate::run::Run;
+use crate::{BATCH_BYTES_MAX, BATCH_ROWS_MAX, BufferPosition, RowBuffer};
+
+/// The rows of RETURNING. They wait until all changes are made.
+#[derive(Default)]
+struct Returned {
+    rows: RowBuffer,
+    position: BufferPosition,
+}
+
+/// The first pull: makes all changes.
+pub(super) async fn apply(
+    cursor: &mut Cursor,
+    change: &Change,
+    pull: Pull<'_>,
+    run: &mut Run<'_>,
+) -> Result<bool> {
+    let mut writer =
+        Writer { change, cursor, rows: Vec::new(), updates: Vec::new(), bytes: 0, count: 0 };
+    let (input, draws) = (pull.input(), draws_per_row(&change.action));
+    if !change.lock.targets.is_empty() {
+        Box::pin(writer.write_locking(input, run)).await?;
+    } else if !draws.is_empty() {
+        Box::pin(writer.write_drawing(input, &draws, run)).await?;
+    } else {
+        let mut cursor = Cursor::default();
+        while run.pull(input, &mut cursor, Demand::All).await? {
+            writer.write(run).await?;
+        }
+    }
+    writer.flush(run).await?;
+    if pull.node.id == run.plan.main.root.id {
+        run.state.rows_affected += writer.count;
+    }
+    returned(cursor, change, run).await
+}
+
+pub(super) async fn returned(
+    cursor: &mut Cursor,
+    change: &Change,
+    run: &mut Run<'_>,
+) -> Result<bool> {
+    let Some(columns) = &change.returning else { return Ok(false) };
+    let Returned { rows, position } = cursor.state();
+    let Some(row) = rows.next(position)? else { return Ok(false) };
+    columns.iter().zip(row).for_each(|(column, value)| run.state.row.set(column.var, value));
+    Ok(true)
+}
+
+/// How many values each inserted row is certain to draw from each sequence.
+fn draws_per_row(action: &Action) -> BTreeMap<Oid, usize> {
+    fn sequence(value: &Expr) -> Option<Oid> {
+        match &value.op {
+            Op::Cast(_) | Op::Fit(..) => sequence(&value.args[0]),
+            Op::Call(function) if function.kind() == FunctionKind::Effect(Effect::NextVal) => {
+                value.args[0].as_constant()?.as_oid()
+            }
+            _ => None,
+        }
+    }
+    let mut draws = BTreeMap::new();
+    if let Action::Insert(values, _) = action {
+        values.iter().filter_map(sequence).for_each(|oid| *draws.entry(oid).or_default() += 1);
+    }
+    draws
+}
+
+struct Writer<'a> {
+    change: &'a Change,
+    cursor: &'a mut Cursor,
+    /// Rows to insert, or to delete.
+    rows: Vec<Row>,
+    updates: Vec<RowChange>,
+    /// The memory of those two.
+    bytes: usize,
+    count: u64,
+}
+
+impl Writer<'_> {
+    async fn write_locking(&mut self, input: &Node, run: &mut Run<'_>) -> Result<()> {
+        let (lock, mut locker) = (&self.change.lock, Locker::default());
+        while locker.lock_batch(lock, input, Demand::All, run).await? {
+            while locker.advance(lock, input, run).await? {
+                self.write(run).await?;
+            }
+            // The storage must know these rows as changed, in case the next batch has them again.
+            self.flush(run).await?;
+        }
+        Ok(())
+    }
+
+    /// Draws the values of sequences with one request for each batch.
+    async fn write_drawing(
+        &mut self,
+        input: &Node,
+        draws: &BTreeMap<Oid, usize>,
+        run: &mut Run<'_>,
+    ) -> Result<()> {
+        let mut batch = Batch::default();
+        while batch.fill(input, &input.output, Demand::All, run).await? {
+            for (&sequence, per_row) in draws {
+                let values = run.storage.next_values(sequence, per_row * batch.rows.len()).await?;
+                run.state.drawn.insert(sequence, values.into_iter());
+            }
+            while batch.advance(input, run) {
+                self.write(run).await?;
+                run.pace().await;
+            }
+        }
+        Ok(())
+    }
+
+    /// Applies the action to the current row.
+    async fn write(&mut self, run: &mut Run<'_>) -> Result<()> {
+        let change = self.change;
+        match &change.action {
+            Action::Insert(values, on_conflict) => {
+                let row = run.values(values).await?;
+                if change.returning.is_some() || !change.checks.is_empty() {
+                    run.state.row.load(change.new, row.iter().cloned().chain([true.into()]));
+                }
+                constraint::check(change, &row, run).await?;
+                match on_conflict {
+                    Some(clause) => return Box::pin(self.upsert(row, clause, run)).await,
+                    None => self.queue(row),
+                }
+            }
+            Action::Update(assignments) => self.update(assignments, run).await?,
+            Action::Delete => self.queue(run.state.row.slice(change.old).to_vec()),
+        }
+        if self.rows.len() >= BATCH_ROWS_MAX || self.bytes >= BATCH_BYTES_MAX {
+            self.flush(run).await?;
+        }
+        self.report(run).await
+    }
+
+    fn queue(&mut self, row: Row) {
+        self.bytes += row_size(&row);
+        self.rows.push(row);
+    }
+
+    async fn update(&mut self, assignments: &[Definition], run: &mut Run<'_>) -> Result<()> {
+        let old = run.state.row.slice(self.change.old).to_vec();
+        run.state.row.slice(self.change.new).clone_from_slice(&old);
+        run.define(assignments).await?;
+        let new = run.state.row.slice(self.change.new).to_vec();
+        constraint::check(self.change, &new, run).await?;
+        self.bytes += row_size(&new);
+        self.updates.push(RowChange { old, new });
+        Ok(())
+    }
+
+    async fn upsert(&mut self, row: Row, clause: &OnConflict, run: &mut Run<'_>) -> Result<()> {
+        let Change { table, old, .. } = self.change;
+        let mode = clause.update.as_ref().map(|update| update.mode);
+        let conflict = run.storage.find_conflict(table, &row, &clause.arbiters, mode).await?;
+        match (conflict, &clause.update) {
+            (Conflict::None, _) => {
+                run.state.row.slice(*old).fill(Value::Null);
+                self.queue(row);
+            }
+            (Conflict::Found, _) | (_, None) => return Ok(()),
+            (Conflict::Locked(existing), Some(update)) => {
+                run.state.row.load(*old, existing);
+                run.state.row.load(update.excluded, row);
+                if !run.holds(&update.filter).await? {
+                    return Ok(());
+                }
+                self.update(&update.assignments, run).await?;
+            }
+            (Conflict::ChangedByStatement, Some(_)) => {
+                let message = "ON CONFLICT DO UPDATE command cannot affect row a second time";
+                return Err(SqlError::new(SqlState::CARDINALITY_VIOLATION, message).with_hint(
+                    "Ensure that no rows proposed for insertion within the same command have \
+                     duplicate constrained values.",
+                ));
+            }
+        }
+        // The next search must find this row.
+        self.flush(run).await?;
+        self.report(run).await
+    }
+
+    /// Counts the current row, and computes its RETURNING.
+    async fn report(&mut self, run: &mut Run<'_>) -> Result<()> {
+        self.count += 1;
+        let Some(columns) = &self.change.returning else { return Ok(()) };
+        run.define(columns).await?;
+        let row = columns.iter().map(|column| run.state.row.0[column.var.0].clone()).collect();
+        self.cursor.state::<Returned>().rows.add(row, run)
+    }
+
+    async fn flush(&mut self, run: &mut Run<'_>) -> Result<()> {
+        let table = &self.change.table;
+        match self.change.action {
+            _ if !self.updates.is_empty() => run.storage.update(table, &self.updates).await?,
+            _ if self.rows.is_empty() => {}
+            Action::Delete => run.storage.delete(table, &self.rows).await?,
+            _ => run.storage.insert(table, &self.rows).await?,
+        }
+        self.rows.clear();
+        self.updates.clear();
+        self.bytes = 0;
+        Ok(())
+    }
+}

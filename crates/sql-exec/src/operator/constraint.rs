@@ -1,0 +1,48 @@
+//! NOT NULL and CHECK.
+
+use quorate_sql_plan::tree::Change;
+use quorate_sql_types::{Result, SqlError, SqlState, Value, text};
+
+use crate::run::Run;
+
+/// An error shows at most this much of each value.
+const SHOWN_BYTES_MAX: usize = 64;
+
+/// If the table has a CHECK, the change's new variables must hold `row`.
+pub(super) async fn check(change: &Change, row: &[Value], run: &mut Run<'_>) -> Result<()> {
+    let table = &change.table;
+    for (column, value) in table.columns.iter().zip(row) {
+        if value.is_null() && column.not_null.is_some() {
+            let place = format!("column \"{}\" of relation \"{}\"", column.name, table.name);
+            let message = format!("null value in {place} violates not-null constraint");
+            let error =
+                SqlError::new(SqlState::NOT_NULL_VIOLATION, message).with_column(&column.name);
+            return Err(with_row(error, change, row, run));
+        }
+    }
+    for (condition, check) in change.checks.iter().zip(&table.checks) {
+        if run.value(condition).await?.as_bool() == Some(false) {
+            let (table, name) = (&table.name, &check.name);
+            let message =
+                format!("new row for relation \"{table}\" violates check constraint \"{name}\"");
+            let error = SqlError::new(SqlState::CHECK_VIOLATION, message).with_constraint(name);
+            return Err(with_row(error, change, row, run));
+        }
+    }
+    Ok(())
+}
+
+fn with_row(error: SqlError, change: &Change, row: &[Value], run: &Run<'_>) -> SqlError {
+    let values = change.table.columns.iter().zip(row).map(|(column, value)| {
+        if value.is_null() {
+            return "null".into();
+        }
+        let mut text = text::to_string(value, column.ty, run.host).unwrap_or_else(|_| "...".into());
+        if text.len() > SHOWN_BYTES_MAX {
+            text.replace_range(text.floor_char_boundary(SHOWN_BYTES_MAX).., "...");
+        }
+        text
+    });
+    let detail = format!("Failing row contains ({}).", Vec::from_iter(values).join(", "));
+    error.with_detail(detail).with_schema(&change.schema).with_table(&change.table.name)
+}

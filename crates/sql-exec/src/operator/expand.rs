@@ -1,0 +1,67 @@
+//! Set-returning functions.
+
+use quorate_sql_functions::Rows;
+use quorate_sql_plan::expr::Op;
+use quorate_sql_plan::tree::{Definition, Expand};
+use quorate_sql_types::Result;
+
+use super::{Cursor, Pull};
+use crate::memory::{Reservation, row_size};
+use crate::run::Run;
+
+#[derive(Default)]
+pub(super) struct Expanding {
+    input: Cursor,
+    sets: Vec<std::iter::Fuse<Rows>>,
+    /// The sets keep their arguments.
+    memory: Reservation,
+    ordinality: i64,
+}
+
+impl Expanding {
+    pub(super) async fn next(
+        &mut self,
+        expand: &Expand,
+        pull: Pull<'_>,
+        run: &mut Run<'_>,
+    ) -> Result<bool> {
+        loop {
+            let mut has_row = false;
+            for (set, Definition { var, .. }) in self.sets.iter_mut().zip(&expand.sets) {
+                let value = set.next().transpose()?;
+                has_row |= value.is_some();
+                run.state.row.set(*var, value.into());
+            }
+            if has_row {
+                self.ordinality += 1;
+                run.state.row.set(expand.ordinality, self.ordinality.into());
+                return Ok(true);
+            }
+            if !run.pull(pull.input(), &mut self.input, pull.demand.loose()).await? {
+                return Ok(false);
+            }
+            Box::pin(self.start(expand, run)).await?;
+        }
+    }
+
+    async fn start(&mut self, expand: &Expand, run: &mut Run<'_>) -> Result<()> {
+        self.sets.clear();
+        (self.ordinality, self.memory) = (0, Reservation::default());
+        for Definition { expr, .. } in &expand.sets {
+            let (set, bytes): (Rows, _) = match &expr.op {
+                Op::Call(function) if expr.returns_set() => {
+                    let arguments = run.values(&expr.args).await?;
+                    (function.rows(&arguments, run.host)?, row_size(&arguments))
+                }
+                _ => {
+                    let value = run.value(expr).await?;
+                    let bytes = value.memory_size();
+                    (Box::new(std::iter::once(Ok(value))), bytes)
+                }
+            };
+            self.memory.grow(bytes, run.host)?;
+            self.sets.push(set.fuse());
+        }
+        Ok(())
+    }
+}

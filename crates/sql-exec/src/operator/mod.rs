@@ -1,0 +1,190 @@
+//! The operators. Each has a state, and a method that sets the variables of its next row.
+
+mod aggregate;
+mod batch;
+mod cache;
+mod change;
+pub(crate) mod common;
+mod constraint;
+mod distinct;
+mod expand;
+mod join;
+mod lock;
+mod order;
+mod scan;
+mod simple;
+
+use std::any::Any;
+
+use quorate_sql_plan::tree::{Access, Kind, Node};
+use quorate_sql_schema::Pending;
+use quorate_sql_types::Result;
+
+use crate::BATCH_ROWS_MAX;
+use crate::run::{ROW_STEPS, Run};
+
+/// The progress of one run of an operator. A new cursor starts the operator again.
+///
+/// It borrows nothing from the plan, so an execution can own both.
+#[derive(Default)]
+pub(crate) struct Cursor {
+    state: Option<Box<dyn Any + Send + Sync>>,
+    is_started: bool,
+}
+
+impl Cursor {
+    fn state<T: Any + Send + Sync + Default>(&mut self) -> &mut T {
+        self.is_started = true;
+        let state = self.state.get_or_insert_with(|| Box::new(T::default()));
+        state.downcast_mut().expect("a cursor serves one operator")
+    }
+
+    /// Whether this is the first pull. Operators with a single row need no other state.
+    fn start(&mut self) -> bool {
+        !std::mem::replace(&mut self.is_started, true)
+    }
+}
+
+/// How many more rows a consumer wants. It sizes pages, batches and sorts.
+#[derive(Clone, Copy)]
+pub(crate) enum Demand {
+    All,
+    Likely(usize),
+    /// A promise: the operator may discard further rows.
+    AtMost(usize),
+}
+
+impl Demand {
+    fn likely(self) -> Option<usize> {
+        if let Self::Likely(rows) | Self::AtMost(rows) = self { Some(rows) } else { None }
+    }
+
+    fn at_most(self) -> Option<usize> {
+        if let Self::AtMost(rows) = self { Some(rows) } else { None }
+    }
+
+    /// The demand of an operator that may drop rows.
+    fn loose(self) -> Self {
+        self.likely().map_or(Self::All, Self::Likely)
+    }
+
+    /// What is likely to remain after these rows.
+    pub(crate) fn less(self, taken: usize) -> Self {
+        self.likely().map_or(Self::All, |rows| Self::Likely(rows.saturating_sub(taken).max(1)))
+    }
+
+    pub(crate) fn batch_rows(self) -> usize {
+        self.likely().unwrap_or(BATCH_ROWS_MAX).clamp(1, BATCH_ROWS_MAX)
+    }
+}
+
+impl Run<'_> {
+    /// Sets the variables of the node's next row. Returns false at the end, after which the cursor
+    /// must not be used again.
+    pub(crate) fn pull<'a>(
+        &'a mut self,
+        node: &'a Node,
+        cursor: &'a mut Cursor,
+        demand: Demand,
+    ) -> Pending<'a, bool> {
+        self.state.steps += ROW_STEPS;
+        if self.should_yield() || !self.state.measured.is_empty() {
+            return Box::pin(self.pull_slowly(node, cursor, demand));
+        }
+        self.dispatch(node, cursor, demand)
+    }
+
+    async fn pull_slowly(
+        &mut self,
+        node: &Node,
+        cursor: &mut Cursor,
+        demand: Demand,
+    ) -> Result<bool> {
+        self.pace().await;
+        if self.state.measured.is_empty() {
+            return self.dispatch(node, cursor, demand).await;
+        }
+        self.state.measured[node.id].loops += u64::from(!cursor.is_started);
+        let (time, round_trips, spilled) =
+            (self.host.clock(), self.storage.round_trips(), self.state.spilled_bytes);
+        let has_row = self.dispatch(node, cursor, demand).await?;
+        let measured = &mut self.state.measured[node.id];
+        measured.rows += u64::from(has_row);
+        measured.round_trips += self.storage.round_trips() - round_trips;
+        measured.spilled_bytes += self.state.spilled_bytes - spilled;
+        measured.time += self.host.clock().saturating_sub(time);
+        Ok(has_row)
+    }
+
+    fn dispatch<'a>(
+        &'a mut self,
+        node: &'a Node,
+        cursor: &'a mut Cursor,
+        demand: Demand,
+    ) -> Pending<'a, bool> {
+        let pull = Pull { node, demand };
+        match &node.kind {
+            Kind::Unit => ready(cursor.start()),
+            Kind::Values(vars, rows) => Box::pin(simple::values(cursor.state(), *vars, rows, self)),
+            Kind::Fed(vars) => {
+                ready(self.state.fed.next().map(|row| self.state.row.load(*vars, row)).is_some())
+            }
+            Kind::Scan(scan) => match scan.access {
+                Access::Get | Access::LockOne(_) if cursor.start() => {
+                    Box::pin(scan::point(scan, self))
+                }
+                Access::Get | Access::LockOne(_) => ready(false),
+                _ => scan::Scanning::next(cursor.state(), scan, pull, self),
+            },
+            Kind::Virtual(scan) => Box::pin(scan::virtual_table(cursor.state(), scan, self)),
+            Kind::Sequence(vars, it) if cursor.start() => Box::pin(scan::sequence(*vars, it, self)),
+            Kind::Sequence(..) => ready(false),
+            Kind::Common(scan) => Box::pin(common::scan(cursor.state(), scan, demand, self)),
+            Kind::Filter(conditions) => Box::pin(simple::filter(cursor, conditions, pull, self)),
+            Kind::Gate(conditions) => Box::pin(simple::gate(cursor, conditions, pull, self)),
+            Kind::Compute(values) => Box::pin(simple::compute(cursor, values, pull, self)),
+            Kind::Expand(it) => Box::pin(expand::Expanding::next(cursor.state(), it, pull, self)),
+            Kind::Join(it) => Box::pin(join::Joining::next(cursor.state(), it, pull, self)),
+            Kind::Cache(it) => Box::pin(cache::Replay::next(cursor.state(), it, pull, self)),
+            Kind::Aggregate(it) => {
+                Box::pin(aggregate::Groups::next(cursor.state(), it, pull, self))
+            }
+            Kind::Distinct(keys) => {
+                Box::pin(distinct::Seen::next(cursor.state(), keys, pull, self))
+            }
+            Kind::Unique(keys) => Box::pin(distinct::Runs::next(cursor.state(), keys, pull, self)),
+            Kind::Sort(keys) => Box::pin(order::sort(cursor.state(), keys, pull, self)),
+            Kind::Limit(it) => Box::pin(order::Limiting::next(cursor.state(), it, pull, self)),
+            Kind::Append => Box::pin(simple::Appending::next(cursor.state(), pull, self)),
+            Kind::With(with) => Box::pin(common::reset(cursor, with, pull, self)),
+            Kind::Recursive(it) => Box::pin(common::Rounds::next(cursor.state(), it, pull, self)),
+            Kind::Lock(it) => Box::pin(lock::Locker::next(cursor.state(), it, pull, self)),
+            Kind::Change(it) if cursor.is_started => Box::pin(change::returned(cursor, it, self)),
+            Kind::Change(it) => Box::pin(change::apply(cursor, it, pull, self)),
+        }
+    }
+}
+
+/// A request for the next row of a node.
+#[derive(Clone, Copy)]
+struct Pull<'a> {
+    node: &'a Node,
+    demand: Demand,
+}
+
+impl<'a> Pull<'a> {
+    fn input(self) -> &'a Node {
+        &self.node.inputs[0]
+    }
+}
+
+/// These futures have no size, so boxing them allocates nothing.
+fn ready(has_row: bool) -> Pending<'static, bool> {
+    use std::future::poll_fn;
+    use std::task::Poll::Ready;
+    if has_row {
+        Box::pin(poll_fn(|_| Ready(Ok(true))))
+    } else {
+        Box::pin(poll_fn(|_| Ready(Ok(false))))
+    }
+}

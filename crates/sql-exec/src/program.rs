@@ -1,0 +1,181 @@
+//! Filters and aggregates that travel to a range.
+//!
+//! The code is a version byte, then a [`Code`] in postcard. Expressions are flat lists in prefix
+//! order, so decoding bounds their depth before it recurses.
+
+use indexmap::IndexMap;
+use quorate_sql_functions::{AggregateState, Function};
+use quorate_sql_plan::expr::{Evaluator, Expr, Op, Var, Vars};
+use quorate_sql_plan::tree::{PUSHED_DEPTH_MAX, Scan};
+use quorate_sql_schema::{Program, Pushed, Row};
+use quorate_sql_types::{FormatSettings, Result, SqlError, Type, Value};
+use serde::{Deserialize, Serialize};
+
+use crate::Hasher;
+use crate::run::Run;
+
+const VERSION: u8 = 1;
+
+/// `L` is a list of expressions: flat in a message, and as trees once it is loaded.
+#[derive(Serialize, Deserialize)]
+struct Code<L> {
+    filter: L,
+    keys: L,
+    calls: Vec<Call<L>>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Call<L> {
+    function: Function,
+    args: L,
+    filter: L,
+}
+
+/// An operation, whose arguments follow it. A variable is the position of a column.
+#[derive(Serialize, Deserialize)]
+struct Instruction {
+    op: Op,
+    ty: Type,
+    arg_count: usize,
+}
+
+/// The program of a scan, with the present values of parameters and outer rows.
+pub(crate) fn compile(scan: &Scan, run: &mut Run<'_>) -> Result<Option<Pushed>> {
+    if scan.filter.is_empty() && scan.aggregate.is_none() {
+        return Ok(None);
+    }
+    let mut evaluator = Evaluator::new(&run.state.row.0, &run.state.parameters, run.host);
+    let mut flat = |exprs: &mut dyn Iterator<Item = &Expr>| {
+        let mut list = Vec::new();
+        exprs.for_each(|expr| flatten(expr, scan.vars, &mut evaluator, &mut list));
+        list
+    };
+    let mut code =
+        Code { filter: flat(&mut scan.filter.iter()), keys: Vec::new(), calls: Vec::new() };
+    if let Some(aggregate) = &scan.aggregate {
+        code.keys = flat(&mut aggregate.keys.iter().map(|key| &key.expr));
+        for call in &aggregate.calls {
+            let (args, filter) = (flat(&mut call.args.iter()), flat(&mut call.filter.iter()));
+            code.calls.push(Call { function: call.spec.function, args, filter });
+        }
+    }
+    let bytes = postcard::to_extend(&code, vec![VERSION]).map_err(|_| malformed())?;
+    Ok(Some(if scan.aggregate.is_some() {
+        Pushed::Aggregate(bytes)
+    } else {
+        Pushed::Filter(bytes)
+    }))
+}
+
+fn flatten(expr: &Expr, row: Vars, evaluator: &mut Evaluator<'_>, list: &mut Vec<Instruction>) {
+    let (op, args) = match expr.as_var().and_then(|var| row.position(var)) {
+        Some(position) => (Op::Var(Var(position)), &[][..]),
+        // An error counts only if a row reaches it.
+        None if expr.is_fixed_for(row) => {
+            (evaluator.immediate(expr).map_or_else(Op::Fail, Op::Constant), &[][..])
+        }
+        None => (expr.op.clone(), &expr.args[..]),
+    };
+    list.push(Instruction { op, ty: expr.ty, arg_count: args.len() });
+    args.iter().for_each(|arg| flatten(arg, row, evaluator, list));
+}
+
+fn malformed() -> SqlError {
+    SqlError::internal("the program for a range is malformed")
+}
+
+/// Loads the code of a pushed filter or aggregate.
+///
+/// # Errors
+/// 0A000 for another version of the format, and XX000 for code that this node cannot decode.
+pub fn load_program(bytes: &[u8]) -> Result<Box<dyn Program>> {
+    let (&version, bytes) = bytes.split_first().ok_or_else(malformed)?;
+    if version != VERSION {
+        return Err(SqlError::unsupported(format_args!(
+            "version {version} of programs for ranges"
+        )));
+    }
+    let Code { filter, keys, calls } = postcard::from_bytes(bytes).map_err(|_| malformed())?;
+    let calls = calls.into_iter().map(|Call { function, args, filter }| {
+        let function = Some(function).filter(Function::can_merge).ok_or_else(malformed)?;
+        Ok(Call { function, args: trees(args)?, filter: trees(filter)? })
+    });
+    let code =
+        Code { filter: trees(filter)?, keys: trees(keys)?, calls: calls.collect::<Result<_>>()? };
+    Ok(Box::new(Loaded {
+        code,
+        context: FormatSettings::default(),
+        groups: IndexMap::default(),
+        scratch: Vec::new(),
+    }))
+}
+
+fn trees(list: Vec<Instruction>) -> Result<Vec<Expr>> {
+    fn tree(rest: &mut std::vec::IntoIter<Instruction>, depth_left: usize) -> Result<Expr> {
+        let Instruction { op, ty, arg_count } =
+            rest.next().filter(|_| depth_left > 0).ok_or_else(malformed)?;
+        Ok(Expr::new(
+            op,
+            (0..arg_count).map(|_| tree(rest, depth_left - 1)).collect::<Result<_>>()?,
+            ty,
+        ))
+    }
+    let mut rest = list.into_iter();
+    std::iter::from_fn(|| (rest.len() > 0).then(|| tree(&mut rest, PUSHED_DEPTH_MAX))).collect()
+}
+
+struct Loaded {
+    code: Code<Vec<Expr>>,
+    context: FormatSettings,
+    /// The storage finishes after each page, which bounds this.
+    groups: IndexMap<Row, Vec<AggregateState>, Hasher>,
+    scratch: Row,
+}
+
+fn holds(conditions: &[Expr], evaluator: &mut Evaluator<'_>) -> Result<bool> {
+    for condition in conditions {
+        if evaluator.immediate(condition)?.as_bool() != Some(true) {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
+fn evaluate_into(row: &mut Row, exprs: &[Expr], evaluator: &mut Evaluator<'_>) -> Result<()> {
+    row.clear();
+    exprs.iter().try_for_each(|expr| evaluator.immediate(expr).map(|value| row.push(value)))
+}
+
+impl Program for Loaded {
+    fn matches(&mut self, row: &[Value]) -> Result<bool> {
+        holds(&self.code.filter, &mut Evaluator::new(row, &[], &mut self.context))
+    }
+
+    fn accumulate(&mut self, row: &[Value]) -> Result<()> {
+        let Self { code, context, groups, scratch } = self;
+        let evaluator = &mut Evaluator::new(row, &[], context);
+        evaluate_into(scratch, &code.keys, evaluator)?;
+        let group = match groups.get_index_of(scratch) {
+            Some(group) => group,
+            None => {
+                let states = code.calls.iter().map(|call| call.function.aggregate());
+                groups.insert_full(scratch.clone(), states.collect::<Result<_>>()?).0
+            }
+        };
+        for (call, state) in code.calls.iter().zip(&mut groups[group]) {
+            if holds(&call.filter, evaluator)? {
+                evaluate_into(scratch, &call.args, evaluator)?;
+                state.update(scratch)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn finish(&mut self) -> Result<Vec<Row>> {
+        let rows = self.groups.drain(..).map(|(mut row, states)| {
+            row.extend(states.iter().map(AggregateState::partial));
+            row
+        });
+        Ok(rows.collect())
+    }
+}

@@ -1,0 +1,209 @@
+//! What all operators of a statement share: the current row, and the evaluation of expressions.
+
+use std::collections::BTreeMap;
+use std::vec;
+
+use quorate_sql_plan::expr::{Evaluator, Expr, Request, Stop, Var, Vars, Wanted, check_row_size};
+use quorate_sql_plan::tree::Definition;
+use quorate_sql_plan::{Measured, Plan};
+use quorate_sql_schema::{KeySpan, Pending, Row, Storage};
+use quorate_sql_types::{Oid, Result, Value};
+
+use crate::memory::Reservation;
+use crate::operator::common::CommonRows;
+use crate::spill::RowTable;
+use crate::subquery::Remembered;
+use crate::{Host, yield_now};
+
+/// About a millisecond of simple operations.
+const STEPS_PER_YIELD: usize = 20_000;
+/// Passing a row on costs about this many simple operations.
+pub(crate) const ROW_STEPS: usize = 8;
+/// A computed value of this size is charged to the pool while a variable holds it.
+const LARGE_VALUE_BYTES: usize = 4 << 10;
+
+/// The state of a statement that outlives a restart of any operator.
+#[derive(Default)]
+pub(crate) struct State {
+    pub(crate) row: Variables,
+    pub(crate) parameters: Vec<Value>,
+    /// The work since the last yield.
+    pub(crate) steps: usize,
+    pub(crate) rows_affected: u64,
+    pub(crate) spilled_bytes: u64,
+    /// How often a common table has been replaced.
+    pub(crate) generations: i64,
+    /// By node ID. Empty unless the execution is analyzed.
+    pub(crate) measured: Vec<Measured>,
+    /// By the subquery's place in the plan.
+    pub(crate) subqueries: BTreeMap<usize, Remembered>,
+    /// By the table's place in the plan.
+    pub(crate) common_tables: BTreeMap<usize, Box<CommonRows>>,
+    /// By node ID.
+    pub(crate) caches: BTreeMap<usize, Box<RowTable>>,
+    /// The keys that a join has prepared for a scan, by the scan's last variable.
+    pub(crate) lookups: BTreeMap<Var, Vec<KeySpan>>,
+    /// Values that an INSERT has drawn ahead, by sequence.
+    pub(crate) drawn: BTreeMap<Oid, vec::IntoIter<i64>>,
+    /// The rest of a batch of COPY.
+    pub(crate) fed: vec::IntoIter<Row>,
+    /// For each variable, the largest value that was computed for it.
+    large_values: BTreeMap<Var, Reservation>,
+}
+
+impl State {
+    pub(crate) fn new(plan: &Plan, parameters: Vec<Value>) -> Self {
+        Self { row: Variables(vec![Value::Null; plan.var_count]), parameters, ..Self::default() }
+    }
+
+    /// Frees memory and files. A finished portal may stay open for long.
+    pub(crate) fn release(&mut self) {
+        *self = Self {
+            rows_affected: self.rows_affected,
+            measured: std::mem::take(&mut self.measured),
+            ..Self::default()
+        };
+    }
+}
+
+/// The values of all variables.
+///
+/// An operator that has yielded a row may rely on its variables when it continues. So a consumer
+/// that overwrites them, by replaying stored rows, must restore them before it pulls again.
+#[derive(Default)]
+pub(crate) struct Variables(pub(crate) Vec<Value>);
+
+impl Variables {
+    pub(crate) fn set(&mut self, var: Var, value: Value) {
+        self.0[var.0] = value;
+    }
+
+    pub(crate) fn slice(&mut self, vars: Vars) -> &mut [Value] {
+        &mut self.0[vars.range()]
+    }
+
+    /// Sets as many of the variables as there are values.
+    pub(crate) fn load(&mut self, vars: Vars, values: impl IntoIterator<Item = Value>) {
+        self.slice(vars).iter_mut().zip(values).for_each(|(slot, value)| *slot = value);
+    }
+
+    pub(crate) fn save(&self, vars: &[Var]) -> Row {
+        self.save_after(Vec::new(), vars)
+    }
+
+    pub(crate) fn save_after(&self, mut row: Row, vars: &[Var]) -> Row {
+        row.reserve_exact(vars.len());
+        row.extend(vars.iter().map(|var| self.0[var.0].clone()));
+        row
+    }
+
+    /// Takes the values from the end of `row`, where [`Self::save_after`] has put them.
+    pub(crate) fn restore(
+        &mut self,
+        vars: &[Var],
+        row: impl IntoIterator<Item = Value, IntoIter: DoubleEndedIterator>,
+    ) {
+        vars.iter().rev().zip(row.into_iter().rev()).for_each(|(var, value)| self.set(*var, value));
+    }
+
+    pub(crate) fn clear(&mut self, vars: &[Var]) {
+        vars.iter().for_each(|var| self.set(*var, Value::Null));
+    }
+}
+
+/// An execution during one call.
+pub(crate) struct Run<'r> {
+    pub(crate) plan: &'r Plan,
+    pub(crate) state: &'r mut State,
+    pub(crate) storage: &'r mut dyn Storage,
+    pub(crate) host: &'r mut dyn Host,
+}
+
+impl Run<'_> {
+    pub(crate) fn should_yield(&self) -> bool {
+        self.state.steps >= STEPS_PER_YIELD
+    }
+
+    /// Counts the work of one row, and yields if it is time. A loop that does not pull calls this.
+    pub(crate) async fn pace(&mut self) {
+        self.state.steps += ROW_STEPS;
+        if self.should_yield() {
+            self.state.steps = 0;
+            yield_now().await;
+        }
+    }
+
+    fn attempt(&mut self, expr: &Expr, journal: &mut Vec<Value>) -> Result<Value, Stop> {
+        let mut evaluator = Evaluator::new(&self.state.row.0, &self.state.parameters, self.host);
+        evaluator.journal = std::mem::take(journal);
+        let result = evaluator.value(expr);
+        self.state.steps += evaluator.steps();
+        *journal = evaluator.journal;
+        result
+    }
+
+    pub(crate) async fn value(&mut self, expr: &Expr) -> Result<Value> {
+        if let Some(var) = expr.as_var() {
+            return Ok(self.state.row.0[var.0].clone());
+        }
+        let mut journal = Vec::new();
+        loop {
+            let request = match self.attempt(expr, &mut journal) {
+                Ok(value) => return Ok(value),
+                Err(Stop::Error(error)) => return Err(error),
+                Err(Stop::Request(request)) => request,
+            };
+            journal.push(self.answer(*request).await?);
+        }
+    }
+
+    fn answer(&mut self, Request { wanted, arguments }: Request) -> Pending<'_, Value> {
+        match wanted {
+            Wanted::Subquery(subquery) => Box::pin(self.subquery(subquery, arguments)),
+            Wanted::Effect(effect) => Box::pin(self.effect(effect, arguments)),
+        }
+    }
+
+    pub(crate) async fn values(&mut self, exprs: &[Expr]) -> Result<Row> {
+        let mut row = Vec::with_capacity(exprs.len());
+        self.append_values(exprs, &mut row).await.map(|()| row)
+    }
+
+    pub(crate) async fn append_values(&mut self, exprs: &[Expr], row: &mut Row) -> Result<()> {
+        let mut bytes = 0;
+        for expr in exprs {
+            let value = self.value(expr).await?;
+            bytes += value.memory_size();
+            check_row_size(bytes)?;
+            row.push(value);
+        }
+        self.state.steps += bytes / size_of::<Value>();
+        Ok(())
+    }
+
+    /// Whether all conditions are true.
+    pub(crate) async fn holds(&mut self, conditions: &[Expr]) -> Result<bool> {
+        for condition in conditions {
+            if self.value(condition).await?.as_bool() != Some(true) {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    pub(crate) async fn define(&mut self, definitions: &[Definition]) -> Result<()> {
+        for Definition { var, expr } in definitions {
+            let value = self.value(expr).await?;
+            let bytes = if expr.args.is_empty() { 0 } else { value.memory_size() };
+            if bytes >= LARGE_VALUE_BYTES {
+                self.state.large_values.entry(*var).or_default().resize(
+                    usize::MAX,
+                    bytes,
+                    self.host,
+                )?;
+            }
+            self.state.row.set(*var, value);
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,110 @@
+//! Subqueries in expressions.
+
+use quorate_sql_plan::expr::SubqueryRef;
+use quorate_sql_plan::{SubqueryKind, Tree};
+use quorate_sql_types::{ARRAY_ELEMENTS_MAX, Array, Result, SqlError, SqlState, Value};
+
+use crate::memory::Reservation;
+use crate::operator::{Cursor, Demand};
+use crate::run::Run;
+
+/// The last result of a subquery. One without arguments therefore runs only once.
+pub(crate) struct Remembered {
+    arguments: Vec<Value>,
+    result: Value,
+    _memory: Reservation,
+}
+
+impl Run<'_> {
+    pub(crate) async fn subquery(
+        &mut self,
+        reference: SubqueryRef,
+        arguments: Vec<Value>,
+    ) -> Result<Value> {
+        self.pace().await;
+        if let Some(last) = self.state.subqueries.get(&reference.id)
+            && !reference.is_volatile
+            && last.arguments.iter().zip(&arguments).all(|(a, b)| a.is_identical(b))
+        {
+            return Ok(last.result.clone());
+        }
+        let subquery = &self.plan.subqueries[reference.id];
+        let tree = subquery.tree.as_ref().expect("a subquery in use is planned");
+        self.state.row.restore(&subquery.parameters, arguments.iter().cloned());
+        let result = match subquery.kind {
+            SubqueryKind::Scalar => self.scalar(tree).await?,
+            SubqueryKind::Exists => {
+                self.pull(&tree.root, &mut Cursor::default(), Demand::AtMost(1)).await?.into()
+            }
+            SubqueryKind::Array => self.array(tree).await?,
+            SubqueryKind::Any { .. } | SubqueryKind::HashedAny => {
+                self.any(tree, subquery.kind).await?
+            }
+        };
+        let mut memory = Reservation::default();
+        memory.grow(result.memory_size(), self.host)?;
+        self.state.subqueries.insert(
+            reference.id,
+            Remembered { arguments, result: result.clone(), _memory: memory },
+        );
+        Ok(result)
+    }
+
+    async fn scalar(&mut self, tree: &Tree) -> Result<Value> {
+        let mut cursor = Cursor::default();
+        if !self.pull(&tree.root, &mut cursor, Demand::AtMost(2)).await? {
+            return Ok(Value::Null);
+        }
+        let value = self.value(&tree.outputs[0]).await?;
+        if self.pull(&tree.root, &mut cursor, Demand::AtMost(1)).await? {
+            let message = "more than one row returned by a subquery used as an expression";
+            return Err(SqlError::new(SqlState::CARDINALITY_VIOLATION, message));
+        }
+        Ok(value)
+    }
+
+    async fn array(&mut self, tree: &Tree) -> Result<Value> {
+        let (mut cursor, mut memory, mut elements) =
+            (Cursor::default(), Reservation::default(), Vec::new());
+        while self.pull(&tree.root, &mut cursor, Demand::All).await? {
+            let element = self.value(&tree.outputs[0]).await?;
+            memory.grow(element.memory_size(), self.host)?;
+            if elements.len() == ARRAY_ELEMENTS_MAX {
+                let message =
+                    format!("array size exceeds the maximum allowed ({ARRAY_ELEMENTS_MAX})");
+                return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
+            }
+            elements.push(element);
+        }
+        if !tree.outputs[0].ty.is_array() {
+            return Ok(Value::array(elements));
+        }
+        match elements
+            .iter()
+            .map(Value::as_array)
+            .find(|part| part.is_none_or(|part| part.elements().is_empty()))
+        {
+            None => Ok(Array::from_subarrays(&elements)?.into()),
+            Some(None) => Err(SqlError::new(
+                SqlState::NULL_VALUE_NOT_ALLOWED,
+                "cannot accumulate null arrays",
+            )),
+            Some(Some(_)) => Err(SqlError::new(
+                SqlState::ARRAY_SUBSCRIPT_ERROR,
+                "cannot accumulate empty arrays",
+            )),
+        }
+    }
+
+    async fn any(&mut self, tree: &Tree, kind: SubqueryKind) -> Result<Value> {
+        let (mut cursor, mut result) = (Cursor::default(), Some(false));
+        while self.pull(&tree.root, &mut cursor, Demand::All).await? {
+            match self.value(&tree.outputs[0]).await?.as_bool() {
+                Some(false) => {}
+                None if kind != SubqueryKind::HashedAny => result = None,
+                decided => return Ok(decided.into()),
+            }
+        }
+        Ok(result.into())
+    }
+}
