@@ -16,9 +16,10 @@ use crate::record::Record;
 use crate::snapshot_file::{SnapshotFiles, SnapshotName};
 use crate::{Command, Config, HostError, Proposal, Request, Setup};
 
-const SNAPSHOT: &str = "1e0000009f8eb2be01070161017a040001030001010001030000010300000000000000000000\
-                        0c0000005c89ffc20101036b65790576616c7565\
-                        020000009943aa120100";
+const SNAPSHOT: &str = "\
+    1e0000008c92de8401070161017a040001030001010001030000010300000000000000000000\
+    0c0000009b913b9b0101036b65790576616c7565\
+    0200000087b9bc4a0100";
 const PATH: &str = "node/snapshots/7-1";
 
 fn record() -> Record {

@@ -1,5 +1,6 @@
 //! Transactions on a small deterministic cluster, in which a test can hold back any message or entry.
 
+mod batches;
 mod cluster;
 mod collection;
 mod cost;
@@ -8,5 +9,6 @@ mod isolation;
 mod large;
 mod lock_table;
 mod locks;
+mod passes;
 mod random;
 mod reads;
