@@ -1,2 +1,87 @@
 #![doc = include_str!("../README.md")]
 #![forbid(unsafe_code)]
+
+/// An error with the name of a code, and a formatted message.
+macro_rules! error {
+    ($code:ident, $($message:tt)+) => {
+        quorate_sql_types::SqlError::new(quorate_sql_types::SqlState::$code, format!($($message)+))
+    };
+}
+
+mod alter;
+mod context;
+mod database;
+mod dependencies;
+mod drop;
+mod maintenance;
+mod names;
+mod parameters;
+mod password;
+mod role;
+mod sequence;
+mod table;
+mod view;
+
+pub use context::Context;
+use quorate_sql_parser::ddl::{Ddl, DropObjects, Maintenance, ObjectKind};
+use quorate_sql_schema::Pending;
+use quorate_sql_types::Result;
+
+/// Runs a statement within the context's transaction, and returns its command tag.
+///
+/// # Errors
+/// PostgreSQL's. The caller must then roll back, as after a dropped future.
+pub async fn execute(ddl: &Ddl, mut context: Context<'_>) -> Result<String> {
+    check_place(ddl, &context)?;
+    context.transaction.begin_ddl().await?;
+    let mut tag = ddl.command().to_owned();
+    start(ddl, &mut context, &mut tag).await?;
+    context.transaction.end_statement().await?;
+    Ok(tag)
+}
+
+fn check_place(ddl: &Ddl, context: &Context<'_>) -> Result<()> {
+    let command = ddl.command();
+    match ddl {
+        Ddl::CreateDatabase(..)
+        | Ddl::Drop(DropObjects { kind: ObjectKind::Database, .. })
+        | Ddl::AlterSystem { .. }
+        | Ddl::Maintain(Maintenance::Vacuum | Maintenance::VacuumAnalyze, _)
+            if context.is_in_block =>
+        {
+            Err(error!(ACTIVE_SQL_TRANSACTION, "{command} cannot run inside a transaction block"))
+        }
+        Ddl::Lock(_) if !context.is_in_block => Err(error!(
+            NO_ACTIVE_SQL_TRANSACTION,
+            "{command} can only be used in transaction blocks"
+        )),
+        _ => Ok(()),
+    }
+}
+
+/// Boxed, so that a session's future need not have room for the largest statement.
+fn start<'a>(ddl: &'a Ddl, context: &'a mut Context<'_>, tag: &'a mut String) -> Pending<'a, ()> {
+    match ddl {
+        Ddl::CreateDatabase(name, options) => Box::pin(context.create_database(name, options)),
+        Ddl::CreateRole(name, options) => Box::pin(context.create_role(name, options)),
+        Ddl::CreateSchema(create) => Box::pin(context.create_schema(create)),
+        Ddl::CreateTable(create) => Box::pin(context.create_table(create)),
+        Ddl::CreateTableAs(create) => Box::pin(context.create_table_as(create, tag)),
+        Ddl::CreateIndex(create) => Box::pin(context.create_index(create)),
+        Ddl::CreateView(create) => Box::pin(context.create_view(create)),
+        Ddl::CreateSequence(name, options) => Box::pin(context.create_sequence(name, options)),
+        Ddl::AlterRelation(alter) => Box::pin(context.alter_relation(alter)),
+        Ddl::AlterOwner(ObjectKind::Database, name, owner) => {
+            Box::pin(context.give_database(name, owner))
+        }
+        Ddl::AlterOwner(_, name, owner) => Box::pin(context.give_schema(name, owner)),
+        Ddl::AlterRole(role, options) => Box::pin(context.alter_role(role, options)),
+        Ddl::AlterSystem { setting, value } => {
+            Box::pin(std::future::ready(context.alter_system(setting.as_deref(), value.as_deref())))
+        }
+        Ddl::Drop(drop) => Box::pin(context.drop_objects(drop)),
+        Ddl::Truncate(truncate) => Box::pin(context.truncate(truncate)),
+        Ddl::Lock(lock) => Box::pin(context.lock_tables(lock)),
+        Ddl::Maintain(work, tables) => Box::pin(context.maintain(*work, tables)),
+    }
+}

@@ -79,6 +79,7 @@ impl Terms {
 }
 
 /// A row that is not locked yet.
+#[derive(Clone)]
 struct Sought {
     /// Its place among the results.
     place: usize,
@@ -113,13 +114,19 @@ impl SqlTransaction {
     ) -> Attempt<Option<Row>> {
         let Some(key) = primary_key(table, key)? else { return Ok(None) };
         let terms = Terms::of(locking);
+        let was_held = self.inner.holds(&key, terms.mode);
         let stored = match self.locked_rows.take(&key) {
-            Some(known) if self.inner.holds(&key, terms.mode) => Some(known),
-            _ if terms.wait == txn::Wait::Block => self.await_row(key, terms).await?,
+            Some(known) if was_held => Some(known),
+            _ if terms.wait == txn::Wait::Block => self.await_row(key.clone(), terms).await?,
             _ if self.inner.get_latest(key.clone()).await?.is_none() => None,
             _ => Box::pin(self.lock_key(table, &key, terms)).await?.and_then(|granted| granted.row),
         };
-        let Some(stored) = stored else { return Ok(None) };
+        let Some(stored) = stored else {
+            if !was_held && self.inner.holds(&key, terms.mode) {
+                self.inner.unlock(vec![key]);
+            }
+            return Ok(None);
+        };
         self.locked_rows.remember(&stored, locking);
         Ok(Some(with_handle(&Projection::whole(table), &stored)?))
     }
@@ -160,7 +167,13 @@ impl SqlTransaction {
             sought.push(Sought { place, handle: Handle::of_value(handle)? });
         }
         for _ in 0..ATTEMPTS_MAX {
-            let vanished = self.lock_in_place(table, sought, locking, &mut results).await?;
+            // Applications avoid deadlocks with ORDER BY, so SELECT batches only ascending keys.
+            let may_sort = matches!(locking, Locking::Write(_));
+            let mut vanished = Vec::new();
+            for batch in sought.chunk_by(|one, next| may_sort || one.handle.key <= next.handle.key)
+            {
+                vanished.extend(self.lock_in_place(table, batch, locking, &mut results).await?);
+            }
             // Such a row was deleted, unless a forward names its new primary key.
             let forwards =
                 Vec::from_iter(vanished.iter().map(|it| keys::forward(table, it.handle.header.id)));
@@ -184,7 +197,7 @@ impl SqlTransaction {
     async fn lock_in_place(
         &mut self,
         table: &Table,
-        sought: Vec<Sought>,
+        sought: &[Sought],
         locking: Locking,
         results: &mut [Locked],
     ) -> Attempt<Vec<Sought>> {
@@ -217,7 +230,7 @@ impl SqlTransaction {
                     if granted.is_from_statement {
                         results[row.place] = Locked::ChangedByStatement;
                     }
-                    vanished.push(row);
+                    vanished.push(row.clone());
                 }
             }
         }

@@ -24,6 +24,8 @@ const FETCHED_ROWS_MAX: usize = 256;
 const FETCHED_BYTES: usize = 4 << 20;
 /// The first fetch of a scan assumes rows of this size.
 const ASSUMED_ROW_BYTES: usize = 64 << 10;
+/// A larger program runs on this node, since it would travel with the request for each page.
+const PROGRAM_BYTES_MAX: usize = 128 << 10;
 
 pub(super) struct OpenScan {
     table: Arc<Table>,
@@ -143,7 +145,9 @@ impl SqlTransaction {
             table: table.clone(),
             cursor,
             access,
-            program: (saves_traffic && !fetches && !locks_entries).then(|| record::encode(&recipe)),
+            program: (saves_traffic && !fetches && !locks_entries)
+                .then(|| record::encode(&recipe))
+                .filter(|program| program.len() <= PROGRAM_BYTES_MAX),
             reader: Reader::new(recipe, self.shared.evaluator),
             page_rows: expected.map_or(usize::MAX, |rows| rows.max(FIRST_PAGE_ROWS_MIN)),
             page_rows_max: if locks_entries { FETCHED_ROWS_MAX } else { usize::MAX },

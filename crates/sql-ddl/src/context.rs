@@ -1,0 +1,215 @@
+//! What every statement needs: to find and lock objects, to check rights, and to bind SQL.
+//!
+//! Each lock and claim can bring a newer catalog. So a statement looks an object up, locks it, and
+//! then looks again.
+
+use std::sync::Arc;
+
+use quorate_sql_exec::{Execution, Host};
+use quorate_sql_parser::QualifiedName;
+use quorate_sql_plan::Scope;
+use quorate_sql_schema::{
+    Catalog, ObjectId, Pending, Relation, Row, Schema, SearchPath, StoredSql, Table, TableLock,
+    Wait,
+};
+use quorate_sql_store::SqlTransaction;
+use quorate_sql_types::{Notice, Oid, Result, SqlError, SqlState, Type, Value, quote_identifier};
+
+/// The session of a statement.
+pub struct Context<'a> {
+    /// It has no open statement.
+    pub transaction: &'a mut SqlTransaction,
+    /// For defaults, checks, and the query of CREATE TABLE AS.
+    pub host: &'a mut dyn Host,
+    /// The session's database.
+    pub database: Oid,
+    /// The names in the setting `search_path`.
+    pub search_path: &'a [String],
+    /// For the query of CREATE TABLE AS.
+    pub parameters: &'a [(Type, Value)],
+    /// Whether the transaction can have other statements.
+    pub is_in_block: bool,
+    /// Random bytes, for a password.
+    pub salt: [u8; 16],
+    /// The statement adds its notices here, also if it fails.
+    pub notices: &'a mut Vec<Notice>,
+}
+
+impl Context<'_> {
+    pub(crate) fn catalog(&self) -> &Arc<Catalog> {
+        self.transaction.catalog()
+    }
+
+    pub(crate) fn user(&self) -> Oid {
+        self.transaction.user()
+    }
+
+    pub(crate) fn is_superuser(&self) -> bool {
+        self.catalog().is_superuser(self.user())
+    }
+
+    pub(crate) fn acts_as(&self, owner: Oid) -> bool {
+        self.catalog().acts_as(self.user(), owner)
+    }
+
+    pub(crate) fn check_owner(&self, owner: Oid, noun: &str, name: &str) -> Result<()> {
+        match self.acts_as(owner) {
+            true => Ok(()),
+            false => Err(error!(INSUFFICIENT_PRIVILEGE, "must be owner of {noun} {name}")),
+        }
+    }
+
+    pub(crate) fn path(&self) -> SearchPath {
+        let user = self.catalog().role(self.user()).map_or("", |role| &role.name);
+        self.catalog().search_path(self.database, user, self.search_path)
+    }
+
+    /// The relation's name as the user would write it.
+    pub(crate) fn visible_name(&self, relation: &Relation) -> String {
+        let name = quote_identifier(relation.name());
+        let found = self.catalog().search(&self.path(), relation.name()).map(Relation::oid);
+        match self.catalog().schema(relation.schema()).filter(|_| found != Some(relation.oid())) {
+            Some(schema) => format!("{}.{name}", quote_identifier(&schema.name)),
+            None => name.into_owned(),
+        }
+    }
+
+    /// Turns the error about a missing or existing object into the notice of IF (NOT) EXISTS.
+    pub(crate) fn skip(&mut self, error: SqlError) -> Result<()> {
+        let code = match error.code {
+            SqlState::DUPLICATE_TABLE | SqlState::DUPLICATE_SCHEMA | SqlState::DUPLICATE_COLUMN => {
+                error.code
+            }
+            SqlState::UNDEFINED_TABLE
+            | SqlState::UNDEFINED_OBJECT
+            | SqlState::UNDEFINED_COLUMN
+            | SqlState::INVALID_SCHEMA_NAME
+            | SqlState::INVALID_CATALOG_NAME => SqlState::SUCCESSFUL_COMPLETION,
+            _ => return Err(error),
+        };
+        self.notices.push(Notice::new(code, format!("{}, skipping", error.message)));
+        Ok(())
+    }
+
+    pub(crate) fn find_schema(&self, name: &str) -> Result<Arc<Schema>> {
+        let schema = self.catalog().schema_named(self.database, name).cloned();
+        schema.ok_or_else(|| error!(INVALID_SCHEMA_NAME, "schema \"{name}\" does not exist"))
+    }
+
+    /// The schema that a name states.
+    pub(crate) fn stated_schema(&self, name: &QualifiedName) -> Result<Option<Arc<Schema>>> {
+        let parts = parts(name);
+        let (schema, _) = self.catalog().split_name(self.database, &parts)?;
+        schema.map(|schema| self.find_schema(schema)).transpose()
+    }
+
+    pub(crate) fn find(&self, name: &QualifiedName) -> Result<Relation> {
+        self.stated_schema(name)?;
+        self.catalog().resolve(&self.path(), &parts(name)).cloned()
+    }
+
+    /// Finds and locks a relation of the user's. For an index, it locks the table.
+    pub(crate) async fn open(
+        &mut self,
+        name: &QualifiedName,
+        mode: TableLock,
+        wait: Wait,
+    ) -> Result<Relation> {
+        let mut locked = None;
+        loop {
+            let relation = self.find(name)?;
+            // This comes first, or any user could block the relation.
+            self.check_owner(relation.owner(), relation.noun(), relation.name())?;
+            let object = match &relation {
+                Relation::Virtual(table) => {
+                    let name = &table.name;
+                    return Err(error!(
+                        INSUFFICIENT_PRIVILEGE,
+                        "permission denied: \"{name}\" is a system catalog"
+                    ));
+                }
+                Relation::Index(table, _) => table.oid,
+                other => other.oid(),
+            };
+            if locked.replace(object) == Some(object) {
+                return Ok(relation);
+            }
+            self.transaction.lock_object(object, mode, wait).await?;
+        }
+    }
+
+    pub(crate) async fn open_table(
+        &mut self,
+        name: &QualifiedName,
+        mode: TableLock,
+    ) -> Result<Arc<Table>> {
+        match self.open(name, mode, Wait::Block).await? {
+            Relation::Table(table) => Ok(table),
+            other => Err(wrong_kind(&other, "table")),
+        }
+    }
+
+    /// Takes the strongest lock. Returns `None` if the relation is gone by then.
+    pub(crate) async fn seize(&mut self, oid: Oid) -> Result<Option<Relation>> {
+        self.transaction.lock_object(oid, TableLock::AccessExclusive, Wait::Block).await?;
+        Ok(self.catalog().relation(oid).cloned())
+    }
+
+    /// The present descriptor of a locked table.
+    pub(crate) fn table(&self, oid: Oid) -> Result<Table> {
+        self.catalog().table(oid).map(|table| Table::clone(table)).ok_or_else(|| vanished(oid))
+    }
+
+    /// Keeps these databases, schemas or roles until the transaction ends.
+    pub(crate) async fn depend_on(&mut self, objects: &[Oid]) -> Result<()> {
+        self.transaction.depend_on(objects).await?;
+        let gone = objects.iter().find(|oid| self.catalog().object(ObjectId::Oid(**oid)).is_none());
+        gone.map_or(Ok(()), |oid| Err(vanished(*oid)))
+    }
+
+    pub(crate) fn bind<T>(&self, binder: impl FnOnce(&Scope<'_>) -> Result<T>) -> Result<T> {
+        binder(&Scope { catalog: self.catalog(), path: &self.path(), format: &*self.host })
+    }
+
+    /// Binds SQL that will be stored, and keeps its relations until the transaction ends.
+    pub(crate) async fn bind_stored<T>(
+        &mut self,
+        binder: impl Fn(&Scope<'_>) -> Result<(StoredSql, T)>,
+    ) -> Result<(StoredSql, T)> {
+        loop {
+            let (version, (stored, rest)) = (self.catalog().version(), self.bind(&binder)?);
+            for binding in &stored.bindings {
+                self.transaction
+                    .lock_object(binding.oid, TableLock::AccessShare, Wait::Block)
+                    .await?;
+            }
+            if self.catalog().version() == version {
+                return Ok((stored, rest));
+            }
+        }
+    }
+
+    pub(crate) fn next_rows<'a>(
+        &'a mut self,
+        execution: &'a mut Execution,
+    ) -> Pending<'a, Option<Vec<Row>>> {
+        let mut context = quorate_sql_exec::Context { storage: self.transaction, host: self.host };
+        Box::pin(async move { execution.next(&mut context).await })
+    }
+}
+
+fn parts(name: &QualifiedName) -> Vec<String> {
+    name.database.iter().chain(&name.schema).chain([&name.name]).cloned().collect()
+}
+
+pub(crate) fn with_article(noun: &str) -> String {
+    format!("{} {noun}", if noun == "index" { "an" } else { "a" })
+}
+
+pub(crate) fn wrong_kind(relation: &Relation, expected: &str) -> SqlError {
+    error!(WRONG_OBJECT_TYPE, "\"{}\" is not {}", relation.name(), with_article(expected))
+}
+
+pub(crate) fn vanished(oid: Oid) -> SqlError {
+    error!(UNDEFINED_OBJECT, "object {oid} was concurrently dropped")
+}

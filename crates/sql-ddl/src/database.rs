@@ -1,0 +1,192 @@
+//! Databases and schemas.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_sql_parser::ddl::{CreateSchema, Parameter, RoleName};
+use quorate_sql_schema::{Database, Object, Relation, Schema, TableLock, Wait};
+use quorate_sql_store::Claim;
+use quorate_sql_types::{Oid, Result, SqlError, SqlState, text};
+
+use crate::Context;
+use crate::context::vanished;
+
+/// DROP DATABASE tries this often, since sessions that have just closed may still be leaving.
+const DROP_ATTEMPTS: usize = 50;
+const DROP_PAUSE: Duration = Duration::from_millis(100);
+/// Both stand for an empty database.
+const TEMPLATES: [&str; 2] = ["template0", "template1"];
+
+impl Context<'_> {
+    pub(crate) async fn create_database(
+        &mut self,
+        name: &str,
+        options: &[Parameter],
+    ) -> Result<()> {
+        options.iter().try_for_each(check_option)?;
+        let user = self.catalog().role(self.user());
+        if !user.is_some_and(|user| user.is_superuser || user.can_create_databases) {
+            return Err(error!(INSUFFICIENT_PRIVILEGE, "permission denied to create database"));
+        }
+        let owner = options.iter().find(|option| option.name == "owner");
+        let owner = owner.map_or(RoleName::Current, |option| RoleName::Named(option.value.clone()));
+        let owner = self.new_owner(&owner).await?.oid;
+        self.transaction.claim(&[Claim::DatabaseName(name)]).await?;
+        if self.catalog().database_named(name).is_some() || TEMPLATES.contains(&name) {
+            return Err(error!(DUPLICATE_DATABASE, "database \"{name}\" already exists"));
+        }
+        let oid = self.transaction.new_oid().await?;
+        self.transaction.put(Object::Database(Database { oid, name: name.into(), owner }.into()));
+        self.put_new_schema(oid, "public", owner).await
+    }
+
+    pub(crate) async fn drop_database(&mut self, name: &str) -> Result<()> {
+        let oid = self.claim_database(name).await?.oid;
+        if oid == self.database {
+            return Err(error!(OBJECT_IN_USE, "cannot drop the currently open database"));
+        }
+        if !self.exclude_sessions(oid).await? {
+            return Err(error!(
+                OBJECT_IN_USE,
+                "database \"{name}\" is being accessed by other users"
+            ));
+        }
+        // A session can end while its last commit is in doubt. These claims wait for that.
+        self.transaction.claim(&[Claim::Existence(oid)]).await?;
+        let own = self.catalog().schemas(oid).filter(|schema| schema.database.is_some());
+        let schemas = Vec::from_iter(own.map(|schema| schema.oid));
+        self.transaction
+            .claim(&Vec::from_iter(schemas.iter().copied().map(Claim::Existence)))
+            .await?;
+        let is_stored = |it: &&Relation| !matches!(it, Relation::Index(..) | Relation::Virtual(_));
+        for relation in
+            Vec::from_iter(self.catalog().relations(oid).filter(is_stored).map(Relation::oid))
+        {
+            self.seize(relation).await?;
+            self.transaction.remove(relation);
+        }
+        schemas.into_iter().chain([oid]).for_each(|object| self.transaction.remove(object));
+        Ok(())
+    }
+
+    async fn exclude_sessions(&mut self, database: Oid) -> Result<bool> {
+        let before = self.transaction.savepoint()?;
+        for _ in 0..DROP_ATTEMPTS {
+            match self
+                .transaction
+                .lock_object(database, TableLock::AccessExclusive, Wait::NoWait)
+                .await
+            {
+                Err(error) if error.code == SqlState::LOCK_NOT_AVAILABLE => {}
+                result => return result.map(|()| true),
+            }
+            self.transaction.rollback_to(&before);
+            self.host.sleep(DROP_PAUSE).await?;
+        }
+        Ok(false)
+    }
+
+    pub(crate) async fn give_database(&mut self, name: &str, owner: &RoleName) -> Result<()> {
+        let database = self.claim_database(name).await?;
+        let owner = self.new_owner(owner).await?.oid;
+        // As in PostgreSQL, the schema `public` belongs to the owner of its database.
+        if let Some(public) = self.catalog().schema_named(database.oid, "public").map(|it| it.oid) {
+            let public = self.claim_schema(public).await?;
+            if public.owner == database.owner {
+                self.transaction.put(Object::Schema(Schema { owner, ..public }.into()));
+            }
+        }
+        self.transaction
+            .put(Object::Database(Database { owner, ..Database::clone(&database) }.into()));
+        Ok(())
+    }
+
+    async fn claim_database(&mut self, name: &str) -> Result<Arc<Database>> {
+        self.transaction.claim(&[Claim::DatabaseName(name)]).await?;
+        let Some(database) = self.catalog().database_named(name) else {
+            return Err(error!(INVALID_CATALOG_NAME, "database \"{name}\" does not exist"));
+        };
+        self.check_owner(database.owner, "database", name)?;
+        Ok(database.clone())
+    }
+
+    pub(crate) async fn create_schema(&mut self, create: &CreateSchema) -> Result<()> {
+        let owner = self.new_owner(&create.owner).await?;
+        let name = create.name.as_ref().unwrap_or(&owner.name);
+        self.depend_on(&[self.database]).await?;
+        if let Some(database) = self.catalog().database(self.database)
+            && !self.acts_as(database.owner)
+        {
+            return Err(error!(
+                INSUFFICIENT_PRIVILEGE,
+                "permission denied for database {}", database.name
+            ));
+        }
+        if name.starts_with("pg_") {
+            return Err(error!(RESERVED_NAME, "unacceptable schema name \"{name}\"")
+                .with_detail("The prefix \"pg_\" is reserved for system schemas."));
+        }
+        if self.find_schema(name).is_err() {
+            self.transaction.claim(&[Claim::NameIn(self.database, name)]).await?;
+        }
+        if self.find_schema(name).is_ok() {
+            let error = error!(DUPLICATE_SCHEMA, "schema \"{name}\" already exists");
+            return if create.if_not_exists { self.skip(error) } else { Err(error) };
+        }
+        self.put_new_schema(self.database, name, owner.oid).await
+    }
+
+    async fn put_new_schema(&mut self, database: Oid, name: &str, owner: Oid) -> Result<()> {
+        let oid = self.transaction.new_oid().await?;
+        let schema = Schema { oid, database: Some(database), name: name.into(), owner };
+        self.transaction.put(Object::Schema(schema.into()));
+        Ok(())
+    }
+
+    pub(crate) async fn give_schema(&mut self, name: &str, owner: &RoleName) -> Result<()> {
+        let schema = self.open_schema(name).await?;
+        let owner = self.new_owner(owner).await?.oid;
+        self.transaction.put(Object::Schema(Schema { owner, ..schema }.into()));
+        Ok(())
+    }
+
+    /// Finds a schema of the user's, in order to change or drop it.
+    pub(crate) async fn open_schema(&mut self, name: &str) -> Result<Schema> {
+        let schema = self.find_schema(name)?;
+        self.check_owner(schema.owner, "schema", name)?;
+        if schema.database.is_none() {
+            return Err(error!(
+                DEPENDENT_OBJECTS_STILL_EXIST,
+                "schema {name} is required by the database system"
+            ));
+        }
+        let schema = self.claim_schema(schema.oid).await?;
+        self.check_owner(schema.owner, "schema", name).map(|()| schema)
+    }
+
+    async fn claim_schema(&mut self, oid: Oid) -> Result<Schema> {
+        self.transaction.claim(&[Claim::Definition(oid)]).await?;
+        self.catalog().schema(oid).map(|schema| Schema::clone(schema)).ok_or_else(|| vanished(oid))
+    }
+}
+
+/// Accepts the values that describe every database.
+fn check_option(Parameter { name, value }: &Parameter) -> Result<()> {
+    let is_any = |choices: &[&str]| choices.iter().any(|it| it.eq_ignore_ascii_case(value));
+    let is_supported = match &**name {
+        "owner" => true,
+        "template" => TEMPLATES.contains(&&**value),
+        "encoding" => is_any(&["utf8", "utf-8", "unicode", "6"]),
+        "locale" | "lc_collate" | "lc_ctype" | "builtin_locale" => is_any(&["C", "POSIX"]),
+        "locale_provider" => is_any(&["libc", "builtin"]),
+        "strategy" => is_any(&["wal_log", "file_copy"]),
+        "tablespace" => value == "pg_default",
+        "connection_limit" => value == "-1",
+        "allow_connections" => text::parse_bool(value) == Some(true),
+        "is_template" => text::parse_bool(value) == Some(false),
+        "collation_version" | "icu_locale" | "icu_rules" | "location" | "oid" => false,
+        _ => return Err(error!(SYNTAX_ERROR, "option \"{name}\" not recognized")),
+    };
+    let refusal = || SqlError::unsupported(format_args!("a database with {name} \"{value}\""));
+    is_supported.then_some(()).ok_or_else(refusal)
+}

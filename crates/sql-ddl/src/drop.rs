@@ -1,0 +1,187 @@
+//! DROP, with RESTRICT or CASCADE.
+
+use std::collections::BTreeSet;
+
+use quorate_sql_parser::QualifiedName;
+use quorate_sql_parser::ddl::{Behavior, DropObjects, ObjectKind};
+use quorate_sql_schema::{Object, Relation, Table, TableLock, Wait};
+use quorate_sql_store::Claim;
+use quorate_sql_types::{Notice, Result, SqlState};
+
+use crate::Context;
+use crate::context::{with_article, wrong_kind};
+use crate::dependencies::{Target, listing};
+use crate::sequence::is_identity;
+use crate::table::remove_column;
+
+struct Dependency {
+    dependent: Target,
+    needs: Target,
+}
+
+impl Context<'_> {
+    pub(crate) async fn drop_objects(&mut self, drop: &DropObjects) -> Result<()> {
+        let mut targets = Vec::new();
+        for name in &drop.names {
+            let opened = match drop.kind {
+                ObjectKind::Database => self.drop_database(&name.name).await.map(|()| None),
+                ObjectKind::Role => self.drop_role(&name.name).await.map(|()| None),
+                ObjectKind::Schema => self.schema_to_drop(&name.name).await.map(Some),
+                kind => self.relation_to_drop(kind, name).await.map(Some),
+            };
+            match opened {
+                Err(error) if drop.if_exists => self.skip(error)?,
+                opened => targets.extend(opened?),
+            }
+        }
+        self.drop_targets(&targets, drop.behavior).await
+    }
+
+    async fn schema_to_drop(&mut self, name: &str) -> Result<Target> {
+        let oid = self.open_schema(name).await?.oid;
+        self.transaction.claim(&[Claim::Existence(oid)]).await?;
+        Ok(Target::Schema(oid))
+    }
+
+    async fn relation_to_drop(&mut self, kind: ObjectKind, name: &QualifiedName) -> Result<Target> {
+        let relation = match self.open(name, TableLock::AccessExclusive, Wait::Block).await {
+            Err(mut error) if error.code == SqlState::UNDEFINED_TABLE => {
+                error.message = format!("{} \"{}\" does not exist", kind.noun(), name.name);
+                if kind == ObjectKind::Index {
+                    error.code = SqlState::UNDEFINED_OBJECT;
+                }
+                return Err(error);
+            }
+            result => result?,
+        };
+        let (noun, target) = (relation.noun(), Target::Relation(relation.oid()));
+        if noun != kind.noun() {
+            let hint =
+                format!("Use DROP {} to remove {}.", noun.to_uppercase(), with_article(noun));
+            return Err(wrong_kind(&relation, kind.noun()).with_hint(hint));
+        }
+        let Some(user) = self.required_by(&relation) else { return Ok(target) };
+        let part = self.describe(target);
+        Err(error!(DEPENDENT_OBJECTS_STILL_EXIST, "cannot drop {part} because {user} requires it")
+            .with_hint(format!("You can drop {user} instead.")))
+    }
+
+    /// The constraint or identity column that the relation implements.
+    fn required_by(&self, relation: &Relation) -> Option<String> {
+        match relation {
+            Relation::Index(table, place) if table.indexes[*place].constraint.is_some() => {
+                Some(format!(
+                    "constraint {} on {}",
+                    relation.name(),
+                    self.describe(Target::Relation(table.oid))
+                ))
+            }
+            Relation::Sequence(sequence) if is_identity(self.catalog(), sequence) => {
+                Some(self.describe(Target::Column(sequence.owned_by?)))
+            }
+            _ => None,
+        }
+    }
+
+    /// Drops locked objects, and all that needs them.
+    pub(crate) async fn drop_targets(
+        &mut self,
+        targets: &[Target],
+        behavior: Behavior,
+    ) -> Result<()> {
+        let mut doomed = BTreeSet::from_iter(targets.iter().copied());
+        let mut others = self.lock_dependents(targets, &mut doomed).await?;
+        others.retain(|it| {
+            !it.dependent.wholes(self.catalog()).iter().any(|whole| doomed.contains(whole))
+        });
+        match behavior {
+            _ if others.is_empty() => {}
+            Behavior::Restrict => return self.refuse_drop(targets, &others),
+            Behavior::Cascade => self.report_cascade(&others),
+        }
+        doomed.into_iter().for_each(|target| self.remove(target));
+        Ok(())
+    }
+
+    /// Searches depth first. A locked object can get no new dependent, so the result is complete.
+    async fn lock_dependents(
+        &mut self,
+        targets: &[Target],
+        doomed: &mut BTreeSet<Target>,
+    ) -> Result<Vec<Dependency>> {
+        let direct = |context: &Self, needs: Target| {
+            let dependents = needs.dependents(context.catalog()).into_iter();
+            dependents.rev().map(move |dependent| Dependency { dependent, needs })
+        };
+        let version = self.catalog().version();
+        let mut pending = Vec::from_iter(targets.iter().flat_map(|target| direct(self, *target)));
+        let mut found = Vec::new();
+        while let Some(Dependency { dependent, needs }) = pending.pop() {
+            let Some(holder) = dependent.holder(self.catalog()) else { continue };
+            self.seize(holder).await?;
+            let still_holds = self.catalog().version() == version
+                || needs.dependents(self.catalog()).contains(&dependent);
+            if still_holds && doomed.insert(dependent) {
+                pending.extend(direct(self, dependent));
+                found.push(Dependency { dependent, needs });
+            }
+        }
+        Ok(found)
+    }
+
+    fn refuse_drop(&self, targets: &[Target], others: &[Dependency]) -> Result<()> {
+        let (what, pronoun) = match targets {
+            [only] => (self.describe(*only), "it"),
+            _ => ("desired object(s)".into(), "them"),
+        };
+        let line = |it: &Dependency| {
+            format!("{} depends on {}", self.describe(it.dependent), self.describe(it.needs))
+        };
+        Err(error!(
+            DEPENDENT_OBJECTS_STILL_EXIST,
+            "cannot drop {what} because other objects depend on {pronoun}"
+        )
+        .with_detail(listing(&Vec::from_iter(others.iter().map(line))))
+        .with_hint("Use DROP ... CASCADE to drop the dependent objects too."))
+    }
+
+    fn report_cascade(&mut self, others: &[Dependency]) {
+        let line = |it: &Dependency| format!("drop cascades to {}", self.describe(it.dependent));
+        let lines = Vec::from_iter(others.iter().map(line));
+        let mut notice = Notice::new(SqlState::SUCCESSFUL_COMPLETION, &lines[0]);
+        if lines.len() > 1 {
+            notice.report.message = format!("drop cascades to {} other objects", lines.len());
+            notice.report.detail = Some(listing(&lines));
+        }
+        self.notices.push(notice);
+    }
+
+    fn remove(&mut self, target: Target) {
+        let holder = target.holder(self.catalog());
+        match target {
+            Target::Schema(oid) => self.transaction.remove(oid),
+            Target::Relation(oid) if holder == Some(oid) => self.transaction.remove(oid),
+            part => {
+                // Its whole table may be gone already.
+                if let Some(Ok(mut table)) = holder.map(|oid| self.table(oid)) {
+                    remove_part(&mut table, part);
+                    self.transaction.put(Object::Table(table.into()));
+                }
+            }
+        }
+    }
+}
+
+fn remove_part(table: &mut Table, part: Target) {
+    match part {
+        Target::Relation(oid) => table.indexes.retain(|index| index.oid != oid),
+        Target::Column(it) => remove_column(table, it.column),
+        Target::Default(it) => {
+            if let Some(column) = table.columns.iter_mut().find(|column| column.id == it.column) {
+                column.default = None;
+            }
+        }
+        Target::Check { check, .. } => table.checks.retain(|it| it.oid != check),
+        Target::Schema(_) => unreachable!("a schema is no part of a table"),
+    }
+}

@@ -1,0 +1,116 @@
+//! Reserves the names of new relations, and generates names as PostgreSQL does.
+
+use quorate_sql_parser::QualifiedName;
+use quorate_sql_parser::ddl::NewName;
+use quorate_sql_schema::{Relation, Table};
+use quorate_sql_store::Claim;
+use quorate_sql_types::{NAME_BYTES_MAX, Oid, Result};
+
+use crate::Context;
+
+impl Context<'_> {
+    /// The schema for a new relation. It and the user then stay until the transaction ends.
+    pub(crate) async fn creation_schema(&mut self, name: &QualifiedName) -> Result<Oid> {
+        let schema =
+            self.writable_schema(name).map_err(|error| error.with_position(name.position))?;
+        self.depend_on(&[schema, self.user()]).await?;
+        Ok(schema)
+    }
+
+    fn writable_schema(&self, name: &QualifiedName) -> Result<Oid> {
+        let first = || self.catalog().schema(*self.path().schemas.first()?).cloned();
+        match self.stated_schema(name)?.or_else(first) {
+            Some(schema) if schema.database.is_some() && self.acts_as(schema.owner) => {
+                Ok(schema.oid)
+            }
+            Some(schema) => {
+                Err(error!(INSUFFICIENT_PRIVILEGE, "permission denied for schema {}", schema.name))
+            }
+            None => Err(error!(INVALID_SCHEMA_NAME, "no schema has been selected to create in")),
+        }
+    }
+
+    /// Reserves a name, and returns its schema. `None` if the statement has nothing to do.
+    pub(crate) async fn place(&mut self, new: &NewName) -> Result<Option<Oid>> {
+        let schema = self.creation_schema(&new.name).await?;
+        match self.reserve(schema, &new.name.name).await {
+            Err(error) if new.if_not_exists => self.skip(error).map(|()| None),
+            result => result.map(|()| Some(schema)),
+        }
+    }
+
+    pub(crate) async fn reserve(&mut self, schema: Oid, name: &str) -> Result<()> {
+        match self.try_reserve(schema, name).await? {
+            true => Ok(()),
+            false => Err(error!(DUPLICATE_TABLE, "relation \"{name}\" already exists")),
+        }
+    }
+
+    /// Waits for another transaction that is creating this name.
+    pub(crate) async fn try_reserve(&mut self, schema: Oid, name: &str) -> Result<bool> {
+        if self.catalog().relation_named(schema, name).is_none() {
+            self.transaction.claim(&[Claim::NameIn(schema, name)]).await?;
+        }
+        Ok(self.catalog().relation_named(schema, name).is_none())
+    }
+
+    /// Reserves a name for an index or a sequence of a table.
+    pub(crate) async fn generate_relation_name(
+        &mut self,
+        table: &Table,
+        columns: &str,
+        label: &str,
+    ) -> Result<String> {
+        for name in candidates(&table.name, columns, label) {
+            if !table.has_constraint(&name) && self.try_reserve(table.schema, &name).await? {
+                return Ok(name);
+            }
+        }
+        unreachable!("the candidates never end")
+    }
+
+    /// A name that no constraint in the table's schema has.
+    pub(crate) fn generate_constraint_name(
+        &self,
+        table: &Table,
+        column: &str,
+        label: &str,
+    ) -> String {
+        let is_taken = |name: &str| {
+            table.has_constraint(name)
+                || self.catalog().all_relations().any(|relation| {
+                    matches!(relation, Relation::Table(other)
+                    if other.schema == table.schema && other.has_constraint(name))
+                })
+        };
+        candidates(&table.name, column, label).find(|name| !is_taken(name)).expect("they never end")
+    }
+}
+
+/// `table_columns_label`, and then the same with 1, 2 and so on.
+fn candidates(table: &str, columns: &str, label: &str) -> impl Iterator<Item = String> {
+    let labels =
+        [label.to_owned()].into_iter().chain((1_u64..).map(move |it| format!("{label}{it}")));
+    labels.map(move |label| join(table, columns, &label))
+}
+
+/// The label stays whole. The other parts share the remaining room, and the longer one shrinks first.
+fn join(table: &str, columns: &str, label: &str) -> String {
+    let separator = if columns.is_empty() { "" } else { "_" };
+    let room = NAME_BYTES_MAX - separator.len() - 1 - label.len();
+    let for_columns = columns.len().min(room.saturating_sub(table.len()).max(room / 2));
+    let table = &table[..table.floor_char_boundary(room - for_columns)];
+    format!("{table}{separator}{}_{label}", &columns[..columns.floor_char_boundary(for_columns)])
+}
+
+/// The columns of an index, for its name. A repeated column gets a number.
+pub(crate) fn column_list(columns: &[&str]) -> String {
+    let mut names = Vec::new();
+    for column in columns {
+        let numbered = (1_u64..).map(|number| format!("{column}{number}"));
+        names.extend(
+            [(*column).to_owned()].into_iter().chain(numbered).find(|it| !names.contains(it)),
+        );
+    }
+    names.join("_")
+}

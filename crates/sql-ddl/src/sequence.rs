@@ -1,0 +1,196 @@
+//! Sequences.
+
+use std::ops::RangeInclusive;
+
+use quorate_sql_parser::ddl::{ColumnName, NewName, SequenceOptions};
+use quorate_sql_plan::resolve_type;
+use quorate_sql_schema::{Catalog, ColumnRef, Object, Relation, Sequence, StorageId, TableLock};
+use quorate_sql_store::Position;
+use quorate_sql_types::{Oid, Result, Type};
+
+use crate::Context;
+use crate::table::position_of;
+
+impl Context<'_> {
+    pub(crate) async fn create_sequence(
+        &mut self,
+        new: &NewName,
+        options: &SequenceOptions,
+    ) -> Result<()> {
+        let Some(schema) = self.place(new).await? else { return Ok(()) };
+        let sequence = self.blank_sequence(schema, new.name.name.clone()).await?;
+        self.define_sequence(sequence, None, options).await
+    }
+
+    /// A sequence whose bounds, start and counter `define_sequence` must still set.
+    pub(crate) async fn blank_sequence(&mut self, schema: Oid, name: String) -> Result<Sequence> {
+        Ok(Sequence {
+            oid: self.transaction.new_oid().await?,
+            schema,
+            name,
+            owner: self.user(),
+            ty: Type::INT8,
+            start: 0,
+            increment: 1,
+            min: 0,
+            max: 0,
+            cache: 1,
+            cycles: false,
+            owned_by: None,
+            storage: StorageId::default(),
+        })
+    }
+
+    pub(crate) async fn alter_sequence(
+        &mut self,
+        sequence: &Sequence,
+        options: &SequenceOptions,
+    ) -> Result<()> {
+        if options.owned_by.is_some() && is_identity(self.catalog(), sequence) {
+            return Err(error!(
+                FEATURE_NOT_SUPPORTED,
+                "cannot change ownership of identity sequence"
+            ));
+        }
+        let position = self.transaction.position(sequence).await?;
+        self.define_sequence(sequence.clone(), Some(position), options).await
+    }
+
+    /// Applies options, and stores the sequence with a new counter. A new sequence has no position.
+    pub(crate) async fn define_sequence(
+        &mut self,
+        mut sequence: Sequence,
+        position: Option<Position>,
+        options: &SequenceOptions,
+    ) -> Result<()> {
+        let ty = match &options.ty {
+            Some(name) => self.bind(|scope| resolve_type(name, scope))?.0,
+            None => sequence.ty,
+        };
+        let position = configure(&mut sequence, ty, position, options)?;
+        sequence.owned_by = match &options.owned_by {
+            None => sequence.owned_by,
+            Some(None) => None,
+            Some(Some(column)) => Some(self.owning_column(&sequence, column).await?),
+        };
+        sequence.storage = self.transaction.new_counter(position).await?;
+        self.transaction.put(Object::Sequence(sequence.into()));
+        Ok(())
+    }
+
+    async fn owning_column(&mut self, sequence: &Sequence, name: &ColumnName) -> Result<ColumnRef> {
+        let table = self.open_table(&name.table, TableLock::AccessShare).await?;
+        let unlike = |need| {
+            error!(
+                OBJECT_NOT_IN_PREREQUISITE_STATE,
+                "sequence must {need} as table it is linked to"
+            )
+        };
+        if table.owner != sequence.owner {
+            return Err(unlike("have same owner"));
+        }
+        if table.schema != sequence.schema {
+            return Err(unlike("be in same schema"));
+        }
+        Ok(ColumnRef {
+            table: table.oid,
+            column: table.columns[position_of(&table, &name.column)?].id,
+        })
+    }
+
+    /// Locks the sequences that belong to the columns of a locked table.
+    pub(crate) async fn seize_sequences_of(&mut self, table: Oid) -> Result<Vec<Sequence>> {
+        let owned = |relation: &Relation| match relation {
+            Relation::Sequence(it) if it.owned_by?.table == table => Some(Sequence::clone(it)),
+            _ => None,
+        };
+        for sequence in Vec::from_iter(self.catalog().all_relations().filter_map(owned)) {
+            self.seize(sequence.oid).await?;
+        }
+        Ok(self.catalog().all_relations().filter_map(owned).collect())
+    }
+}
+
+pub(crate) fn is_identity(catalog: &Catalog, sequence: &Sequence) -> bool {
+    let table = sequence.owned_by.and_then(|column| catalog.table(column.table));
+    let mut identities = table.into_iter().flat_map(|it| &it.columns).filter_map(|it| it.identity);
+    identities.any(|identity| identity.sequence == sequence.oid)
+}
+
+fn limits(ty: Type) -> Result<RangeInclusive<i64>> {
+    match ty {
+        Type::INT2 => Ok(i16::MIN.into()..=i16::MAX.into()),
+        Type::INT4 => Ok(i32::MIN.into()..=i32::MAX.into()),
+        Type::INT8 => Ok(i64::MIN..=i64::MAX),
+        _ => Err(error!(
+            INVALID_PARAMETER_VALUE,
+            "sequence type must be smallint, integer, or bigint"
+        )),
+    }
+}
+
+/// Returns the position at which the sequence continues.
+fn configure(
+    sequence: &mut Sequence,
+    ty: Type,
+    position: Option<Position>,
+    options: &SequenceOptions,
+) -> Result<Position> {
+    let (old, new) = (limits(sequence.ty)?, limits(ty)?);
+    sequence.ty = ty;
+    sequence.increment = options.increment.unwrap_or(sequence.increment);
+    sequence.cycles = options.cycles.unwrap_or(sequence.cycles);
+    sequence.cache = options.cache.unwrap_or(sequence.cache);
+
+    let ascends = sequence.increment > 0;
+    let natural = if ascends { 1..=*new.end() } else { *new.start()..=-1 };
+    let bound = |given: Option<Option<i64>>, present, side: fn(&RangeInclusive<i64>) -> &i64| match (
+        given, position,
+    ) {
+        (Some(Some(value)), _) => value,
+        (Some(None), _) | (None, None) => *side(&natural),
+        // A bound at the limit of its type follows a change of the type.
+        (None, Some(_)) if present == *side(&old) => *side(&new),
+        (None, Some(_)) => present,
+    };
+    sequence.min = bound(options.min, sequence.min, RangeInclusive::start);
+    sequence.max = bound(options.max, sequence.max, RangeInclusive::end);
+    let first = if ascends { sequence.min } else { sequence.max };
+    sequence.start = options.start.or(position.and(Some(sequence.start))).unwrap_or(first);
+
+    let restarted =
+        Position { value: options.restart.flatten().unwrap_or(sequence.start), is_called: false };
+    let position = position.filter(|_| options.restart.is_none()).unwrap_or(restarted);
+    match problem(sequence, &new, position) {
+        Some(problem) => Err(error!(INVALID_PARAMETER_VALUE, "{problem}")),
+        None => Ok(position),
+    }
+}
+
+fn problem(
+    sequence: &Sequence,
+    limits: &RangeInclusive<i64>,
+    position: Position,
+) -> Option<String> {
+    let Sequence { ty, start, increment, min, max, cache, .. } = *sequence;
+    if increment == 0 {
+        return Some("INCREMENT must not be zero".into());
+    }
+    for (name, bound) in [("MAXVALUE", max), ("MINVALUE", min)] {
+        if !limits.contains(&bound) {
+            return Some(format!("{name} ({bound}) is out of range for sequence data type {ty}"));
+        }
+    }
+    if min >= max {
+        return Some(format!("MINVALUE ({min}) must be less than MAXVALUE ({max})"));
+    }
+    for (name, value) in [("START", start), ("RESTART", position.value)] {
+        if value < min {
+            return Some(format!("{name} value ({value}) cannot be less than MINVALUE ({min})"));
+        }
+        if value > max {
+            return Some(format!("{name} value ({value}) cannot be greater than MAXVALUE ({max})"));
+        }
+    }
+    (cache <= 0).then(|| format!("CACHE ({cache}) must be greater than zero"))
+}

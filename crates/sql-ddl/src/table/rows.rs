@@ -1,0 +1,119 @@
+//! Checks and rewrites the stored rows of a table, one page at a time.
+
+use std::sync::Arc;
+
+use quorate_sql_exec::Execution;
+use quorate_sql_plan::{Plan, plan_validation};
+use quorate_sql_schema::{Check, Row, Scan, Storage, Table, ValidFrom};
+use quorate_sql_types::{Result, SqlError, SqlState, Value};
+
+use super::{Contents, Editor};
+
+impl Editor<'_, '_> {
+    /// Gives the table and its indexes empty keys. A rollback returns to the former ones.
+    pub(crate) async fn renew_storage(&mut self) -> Result<()> {
+        let transaction = &mut *self.context.transaction;
+        self.table.storage = transaction.new_storage().await?;
+        self.table.valid_from = ValidFrom::Commit;
+        for index in &mut self.table.indexes {
+            index.valid_from = ValidFrom::Always;
+            index.storage = if index.is_primary() {
+                self.table.storage
+            } else {
+                transaction.new_storage().await?
+            };
+        }
+        Ok(())
+    }
+
+    /// Copies the rows of an earlier descriptor with the same columns into new keys, because their
+    /// order has changed, or because a plan computes their last column.
+    pub(super) async fn rewrite(
+        &mut self,
+        old: &Arc<Table>,
+        last_column: Option<&Arc<Plan>>,
+    ) -> Result<()> {
+        self.renew_storage().await?;
+        let new = self.save();
+        let all = Vec::from_iter(0..new.columns.len());
+        let required =
+            Vec::from_iter((0..all.len()).filter(|it| new.columns[*it].not_null.is_some()));
+        let mut cursor = self.context.transaction.scan(Scan::all(old, &all))?;
+        while let Some(mut rows) = self.context.transaction.next(&mut cursor).await? {
+            if let Some(plan) = last_column {
+                for row in &mut rows {
+                    row[all.len() - 1] = self.evaluate(plan).await?;
+                }
+            }
+            self.check_not_null(&rows, &required)?;
+            self.context.transaction.insert(&new, &rows).await.map_err(of_build)?;
+        }
+        self.context.transaction.check_keys().await.map_err(of_build)
+    }
+
+    /// Runs a plan that returns one value.
+    pub(super) async fn evaluate(&mut self, plan: &Arc<Plan>) -> Result<Value> {
+        let rows = self.context.next_rows(&mut Execution::new(plan.clone(), Vec::new())).await?;
+        let value = rows.into_iter().flatten().flatten().next();
+        value.ok_or_else(|| SqlError::internal("a default has no value"))
+    }
+
+    pub(super) async fn validate_not_null(&mut self, positions: &[usize]) -> Result<()> {
+        if self.contents == Contents::Empty || positions.is_empty() {
+            return Ok(());
+        }
+        let table = self.save();
+        let mut cursor = self.context.transaction.scan(Scan::all(&table, positions))?;
+        while let Some(rows) = self.context.transaction.next(&mut cursor).await? {
+            self.check_not_null(&rows, positions)?;
+        }
+        Ok(())
+    }
+
+    fn check_not_null(&self, rows: &[Row], positions: &[usize]) -> Result<()> {
+        let Some(position) =
+            rows.iter().find_map(|row| positions.iter().find(|it| row[**it].is_null()))
+        else {
+            return Ok(());
+        };
+        let (column, table) = (&self.table.columns[*position].name, &self.table.name);
+        let error = error!(
+            NOT_NULL_VIOLATION,
+            "column \"{column}\" of relation \"{table}\" contains null values"
+        );
+        Err(self.about_table(error).with_column(column))
+    }
+
+    pub(super) async fn validate_check(&mut self, check: &Check) -> Result<()> {
+        // An index would lead to the rows of the snapshot, and not to the newest ones.
+        let mut table = self.save();
+        Arc::make_mut(&mut table).indexes.retain(|index| index.is_primary());
+        let plan = self.context.bind(|scope| plan_validation(&table, &check.condition, scope))?;
+        if self.context.next_rows(&mut Execution::new(plan.into(), Vec::new())).await?.is_none() {
+            return Ok(());
+        }
+        let (name, table) = (&check.name, &table.name);
+        let error = error!(
+            CHECK_VIOLATION,
+            "check constraint \"{name}\" of relation \"{table}\" is violated by some row"
+        );
+        Err(self.about_table(error).with_constraint(name))
+    }
+
+    fn about_table(&self, mut error: SqlError) -> SqlError {
+        error.schema = self.context.catalog().schema(self.table.schema).map(|it| it.name.clone());
+        error.with_table(&self.table.name)
+    }
+}
+
+/// Rewords a duplicate among stored rows.
+pub(super) fn of_build(mut error: SqlError) -> SqlError {
+    if error.code == SqlState::UNIQUE_VIOLATION
+        && let Some(index) = &error.constraint
+    {
+        error.message = format!("could not create unique index \"{index}\"");
+        let key = error.detail.as_ref().and_then(|detail| detail.strip_suffix("already exists."));
+        error.detail = key.map(|key| format!("{key}is duplicated."));
+    }
+    error
+}

@@ -1,0 +1,64 @@
+//! Views.
+
+use quorate_sql_parser::QualifiedName;
+use quorate_sql_parser::ddl::CreateView;
+use quorate_sql_plan::describe_view;
+use quorate_sql_schema::{Column, Object, Relation, TableLock, View, Wait};
+use quorate_sql_types::Result;
+
+use crate::Context;
+use crate::context::wrong_kind;
+use crate::table::columns_of_query;
+
+impl Context<'_> {
+    pub(crate) async fn create_view(&mut self, create: &CreateView) -> Result<()> {
+        let (query, results) =
+            self.bind_stored(|scope| describe_view(&create.query, scope)).await?;
+        if create.columns.len() > results.len() {
+            return Err(error!(
+                SYNTAX_ERROR,
+                "CREATE VIEW specifies more column names than columns"
+            ));
+        }
+        let columns = columns_of_query(&results, &create.columns)?;
+        let (schema, name) = (self.creation_schema(&create.name).await?, create.name.name.clone());
+        let (oid, owner) = if create.or_replace && !self.try_reserve(schema, &name).await? {
+            let schema = self.catalog().schema(schema).map(|schema| schema.name.clone());
+            let exact = QualifiedName { schema, ..create.name.clone() };
+            let old = self.open(&exact, TableLock::AccessExclusive, Wait::Block).await?;
+            let Relation::View(old) = old else { return Err(wrong_kind(&old, "view")) };
+            check_replacement(&old.columns, &columns)?;
+            (old.oid, old.owner)
+        } else {
+            self.reserve(schema, &name).await?;
+            (self.transaction.new_oid().await?, self.user())
+        };
+        self.transaction
+            .put(Object::View(View { oid, schema, name, owner, columns, query }.into()));
+        Ok(())
+    }
+}
+
+/// Other views may use the old columns, so a new definition can only add some at the end.
+fn check_replacement(old: &[Column], new: &[Column]) -> Result<()> {
+    if new.len() < old.len() {
+        return Err(error!(INVALID_TABLE_DEFINITION, "cannot drop columns from view"));
+    }
+    for (old, new) in old.iter().zip(new) {
+        let name = &old.name;
+        if *name != new.name {
+            return Err(error!(
+                INVALID_TABLE_DEFINITION,
+                "cannot change name of view column \"{name}\" to \"{}\"", new.name
+            ));
+        }
+        if (old.ty, old.typmod) != (new.ty, new.typmod) {
+            let [from, to] = [old, new].map(|column| column.typmod.format(column.ty));
+            return Err(error!(
+                INVALID_TABLE_DEFINITION,
+                "cannot change data type of view column \"{name}\" from {from} to {to}"
+            ));
+        }
+    }
+    Ok(())
+}
