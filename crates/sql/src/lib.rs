@@ -1,2 +1,27 @@
 #![doc = include_str!("../README.md")]
 #![forbid(unsafe_code)]
+
+mod answer;
+mod cache;
+mod copy;
+mod environment;
+mod interrupt;
+mod options;
+mod protocol;
+mod service;
+mod session;
+mod settings;
+mod views;
+
+pub use answer::Answer;
+pub use interrupt::{Cause, Interrupt};
+pub use protocol::{Bind, Client, Format, Formats, Named, Request, Response, Status};
+pub use quorate_sql_exec::TemporaryFile;
+pub use quorate_sql_plan::ResultColumn;
+pub use quorate_sql_schema::Pending;
+pub use service::{Counters, Limits, Platform, Service};
+pub use session::{CHANGED_RESULT_TYPE, Deadline, Login, Session};
+
+#[cfg(test)]
+#[global_allocator]
+static ALLOCATOR: quorate_fuzz::Counting = quorate_fuzz::Counting;

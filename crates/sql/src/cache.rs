@@ -1,0 +1,146 @@
+//! Parsed statements with their plans, which sessions share by their text.
+
+use std::collections::BTreeMap;
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use quorate_sql_parser::utility::{CopyFlow, Utility};
+use quorate_sql_parser::{Query, Statement};
+use quorate_sql_plan::Plan;
+use quorate_sql_schema::{CatalogVersion, SearchPath};
+use quorate_sql_types::Type;
+
+/// About the size of a syntax tree, for each byte of its text.
+const TREE_BYTES_PER_BYTE: usize = 24;
+/// Longer texts hold data, and seldom return.
+const TEXT_BYTES_MAX: usize = 16 << 10;
+/// The hashes of texts that were seen once.
+const SEEN_MAX: usize = 4096;
+
+/// The types that a client gave to parameters. `None` for a simple query, which can have none.
+pub(crate) type Declared = Option<Vec<Option<Type>>>;
+
+/// A statement, and its latest plan.
+pub(crate) struct Source {
+    pub(crate) text: String,
+    pub(crate) statement: Statement,
+    pub(crate) declared: Declared,
+    planned: Mutex<Option<Planned>>,
+}
+
+struct Planned {
+    version: CatalogVersion,
+    path: SearchPath,
+    plan: Arc<Plan>,
+}
+
+impl Source {
+    pub(crate) fn new(text: String, statement: Statement, declared: Declared) -> Arc<Self> {
+        Arc::new(Self { text, statement, declared, planned: Mutex::default() })
+    }
+
+    /// The part that has a plan.
+    pub(crate) fn query(&self) -> Option<&Query> {
+        let statement = match &self.statement {
+            Statement::Utility(Utility::Explain { statement, .. }) => statement,
+            statement => statement,
+        };
+        match statement {
+            Statement::Query(query) => Some(query),
+            Statement::Utility(Utility::Declare(declare)) => Some(&declare.query),
+            Statement::Utility(Utility::Copy(copy)) => match &copy.flow {
+                CopyFlow::Out(query) => Some(query),
+                CopyFlow::In { .. } => None,
+            },
+            _ => None,
+        }
+    }
+
+    pub(crate) fn plan(&self, version: CatalogVersion, path: &SearchPath) -> Option<Arc<Plan>> {
+        let planned = lock(&self.planned);
+        let valid = planned.as_ref().filter(|it| it.version == version && it.path == *path)?;
+        Some(Arc::clone(&valid.plan))
+    }
+
+    pub(crate) fn keep_plan(&self, version: CatalogVersion, path: &SearchPath, plan: &Arc<Plan>) {
+        if plan.is_cacheable {
+            *lock(&self.planned) =
+                Some(Planned { version, path: path.clone(), plan: plan.clone() });
+        }
+    }
+
+    /// About its size in memory.
+    pub(crate) fn bytes(&self) -> usize {
+        let plan = lock(&self.planned).as_ref().map_or(0, |planned| planned.plan.size);
+        size_of::<Self>() + self.text.len() * TREE_BYTES_PER_BYTE + plan
+    }
+}
+
+/// Keeps two generations. A statement that is used moves to the young one, and when that is full, it
+/// replaces the old one.
+pub(crate) struct StatementCache {
+    bytes_max: usize,
+    state: Mutex<Generations>,
+}
+
+struct Generations {
+    young: BTreeMap<Key, Arc<Source>>,
+    young_bytes: usize,
+    old: BTreeMap<Key, Arc<Source>>,
+    /// A text enters only when it comes again. Otherwise statements with changing literals would
+    /// displace the useful ones.
+    seen: Vec<Key>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Key(u64);
+
+impl Key {
+    /// `None` if the text is too long. Each search path has its own entry, since it has its own plan.
+    pub(crate) fn of(text: &str, declared: &Declared, path: &SearchPath) -> Option<Self> {
+        let parts = (text, declared, path.database, &path.schemas);
+        let hash = || Self(BuildHasherDefault::<DefaultHasher>::new().hash_one(parts));
+        (text.len() <= TEXT_BYTES_MAX).then(hash)
+    }
+}
+
+impl StatementCache {
+    pub(crate) fn new(bytes_max: usize) -> Self {
+        let (young, old, seen) = (BTreeMap::new(), BTreeMap::new(), vec![Key(0); SEEN_MAX]);
+        Self { bytes_max, state: Mutex::new(Generations { young, young_bytes: 0, old, seen }) }
+    }
+
+    pub(crate) fn get(&self, key: Key, text: &str, declared: &Declared) -> Option<Arc<Source>> {
+        let mut state = lock(&self.state);
+        if let Some(source) = state.old.remove(&key) {
+            state.insert(key, source, self.bytes_max);
+        }
+        state.young.get(&key).filter(|it| it.text == text && it.declared == *declared).cloned()
+    }
+
+    /// Offers a statement that `get` did not find, after it was planned.
+    pub(crate) fn offer(&self, key: Key, source: &Arc<Source>) {
+        let mut state = lock(&self.state);
+        let was_seen = std::mem::replace(&mut state.seen[key.0 as usize % SEEN_MAX], key) == key;
+        // DDL can hold a password.
+        if was_seen && !matches!(source.statement, Statement::Ddl(_)) {
+            state.insert(key, Arc::clone(source), self.bytes_max);
+        }
+    }
+}
+
+impl Generations {
+    fn insert(&mut self, key: Key, source: Arc<Source>, bytes_max: usize) {
+        let bytes = source.bytes();
+        if self.young_bytes + bytes > bytes_max / 2 {
+            (self.old, self.young_bytes) = (std::mem::take(&mut self.young), 0);
+        }
+        self.young_bytes += bytes;
+        self.young.insert(key, source);
+    }
+}
+
+/// Every state of a cache is valid, also after a panic.
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

@@ -1,0 +1,237 @@
+//! COPY streams rows between the client and one statement.
+
+mod dialect;
+mod reader;
+mod writer;
+
+use std::sync::Arc;
+
+use quorate_sql_exec::{Execution, yield_now};
+use quorate_sql_parser::utility::{Copy, CopyFlow};
+use quorate_sql_plan::{Plan, ResultColumn, plan_copy_from};
+use quorate_sql_schema::Row;
+use quorate_sql_store::Extent;
+use quorate_sql_types::{CastContext, Result, SqlError, Value, binary, check_size, text};
+
+use self::dialect::{Dialect, Direction, Forced, Header, SIGNATURE, Syntax};
+use self::reader::{Reader, malformed};
+use crate::environment::Environment;
+use crate::session::Invocation;
+use crate::{Client, Format, Formats, Response, Session};
+
+/// A batch of COPY FROM ends at either limit. Other sessions run between two batches.
+const BATCH_ROWS_MAX: usize = 1000;
+const BATCH_BYTES_MAX: usize = 512 << 10;
+
+/// The line that COPY FROM reads, for its errors.
+struct Place<'a> {
+    table: &'a str,
+    line: u64,
+}
+
+impl Place<'_> {
+    fn blame(&self, error: SqlError, column: Option<&ResultColumn>) -> SqlError {
+        let column = column.map(|column| format!(", column {}", column.name)).unwrap_or_default();
+        error.with_context(format!("COPY {}, line {}{column}", self.table, self.line))
+    }
+}
+
+impl Session {
+    /// Returns the number of rows.
+    pub(crate) async fn copy(
+        &mut self,
+        copy: &Copy,
+        invocation: Invocation<'_>,
+        client: &mut dyn Client,
+    ) -> Result<u64> {
+        let planner = |environment: &Environment| match &copy.flow {
+            CopyFlow::Out(_) => environment.plan_for(invocation),
+            CopyFlow::In { table, columns } => {
+                let columns = Vec::from_iter(columns.iter().map(|column| column.name.clone()));
+                plan_copy_from(table, &columns, &environment.scope()).map(Arc::new)
+            }
+        };
+        let plan = self.begin_statement(&planner, Extent::Part).await?;
+        self.admit_plan(&plan)?;
+        let names = Vec::from_iter(plan.columns.iter().map(|column| column.name.as_str()));
+        let rows = match &copy.flow {
+            CopyFlow::In { table, .. } => {
+                let dialect = Dialect::new(&copy.options, Direction::In, &names)?;
+                self.copy_in(&table.name, &plan, &dialect, client).await?
+            }
+            CopyFlow::Out(_) if !plan.returns_rows || !plan.parameters.is_empty() => {
+                return Err(SqlError::unsupported(
+                    "COPY with parameters, or of a change without RETURNING,",
+                ));
+            }
+            CopyFlow::Out(_) => {
+                let dialect = Dialect::new(&copy.options, Direction::Out, &names)?;
+                self.copy_out(&plan, &dialect, client).await?
+            }
+        };
+        self.end_statement().await.map(|()| rows)
+    }
+
+    async fn copy_in(
+        &mut self,
+        table: &str,
+        plan: &Arc<Plan>,
+        dialect: &Dialect,
+        client: &mut dyn Client,
+    ) -> Result<u64> {
+        client.send(Response::CopyIn(dialect.format(), plan.columns.len()));
+        client.flush().await?;
+        let mut execution = Execution::new(Arc::clone(plan), Vec::new());
+        let (mut reader, mut place) = (Reader::new(dialect), Place { table, line: 1 });
+        let (mut batch, mut batch_bytes) = (Vec::new(), 0);
+        loop {
+            let data = client.copy_data().await?;
+            reader.push(data.as_deref());
+            while reader.advance().map_err(|error| place.blame(error, None))? {
+                if place.line > 1 || dialect.header == Header::Absent {
+                    let row = self.environment.read_row(&reader, dialect, &plan.columns, &place)?;
+                    batch_bytes += row.iter().map(Value::memory_size).sum::<usize>();
+                    batch.push(row);
+                } else if dialect.header == Header::Matching {
+                    check_header(&reader, &plan.columns)
+                        .map_err(|error| place.blame(error, None))?;
+                }
+                place.line += 1;
+                if batch.len() >= BATCH_ROWS_MAX || batch_bytes >= BATCH_BYTES_MAX {
+                    execution.feed(std::mem::take(&mut batch), &mut self.context()).await?;
+                    batch_bytes = 0;
+                    yield_now().await;
+                }
+            }
+            if data.is_none() {
+                execution.feed(batch, &mut self.context()).await?;
+                return Ok(execution.rows_affected());
+            }
+        }
+    }
+
+    async fn copy_out(
+        &mut self,
+        plan: &Arc<Plan>,
+        dialect: &Dialect,
+        client: &mut dyn Client,
+    ) -> Result<u64> {
+        client.send(Response::CopyOut(dialect.format(), plan.columns.len()));
+        let (mut line, mut count, binary) = (Vec::new(), 0, Formats(vec![Format::Binary]));
+        if dialect.syntax == Syntax::Binary {
+            // Drivers expect the header in one message with the first row.
+            line = [SIGNATURE, &[0; 8]].concat();
+        } else if dialect.header == Header::Present {
+            client.send(Response::CopyData(&header(dialect, &plan.columns)));
+        }
+        let mut execution = Execution::new(Arc::clone(plan), Vec::new());
+        while let Some(rows) = execution.next(&mut self.context()).await? {
+            for row in rows {
+                match dialect.syntax {
+                    Syntax::Binary => {
+                        self.environment.write_row(&row, &plan.columns, &binary, &mut line)?
+                    }
+                    _ => self.environment.write_line(&row, &plan.columns, dialect, &mut line)?,
+                }
+                client.send(Response::CopyData(&line));
+                line.clear();
+                count += 1;
+                if client.is_full() {
+                    client.flush().await?;
+                }
+            }
+        }
+        if dialect.syntax == Syntax::Binary {
+            line.extend([0xff; 2]);
+            client.send(Response::CopyData(&line));
+        }
+        client.send(Response::CopyDone);
+        Ok(count)
+    }
+}
+
+impl Environment {
+    fn read_row(
+        &self,
+        reader: &Reader<'_>,
+        dialect: &Dialect,
+        columns: &[ResultColumn],
+        place: &Place<'_>,
+    ) -> Result<Row> {
+        let mut fields = reader.fields();
+        if fields.len() > columns.len() {
+            return Err(place.blame(malformed("extra data after last expected column"), None));
+        }
+        let mut row = Vec::with_capacity(columns.len());
+        for column @ &ResultColumn { ty, typmod, .. } in columns {
+            let field = fields.next();
+            let value = match field {
+                None => Err(malformed(format!("missing data for column \"{}\"", column.name))),
+                Some(None) => Ok(Value::Null),
+                Some(Some(bytes)) if dialect.syntax == Syntax::Binary => binary::input(bytes, ty)
+                    .and_then(|value| typmod.apply(value, CastContext::Assignment)),
+                Some(Some(bytes)) => {
+                    text::from_utf8(bytes).and_then(|it| text::input(it, ty, typmod, self))
+                }
+            };
+            row.push(value.map_err(|error| {
+                place.blame(mention_mark(error, field.flatten()), Some(column))
+            })?);
+        }
+        Ok(row)
+    }
+
+    fn write_line(
+        &self,
+        row: &[Value],
+        columns: &[ResultColumn],
+        dialect: &Dialect,
+        line: &mut Vec<u8>,
+    ) -> Result<()> {
+        let mut field = Vec::new();
+        for ((value, column), &forced) in row.iter().zip(columns).zip(&dialect.forced) {
+            if value.is_null() {
+                line.extend_from_slice(&dialect.null);
+            } else {
+                field.clear();
+                text::output(value, column.ty, self, &mut field)?;
+                dialect.write_field(&field, forced, line);
+            }
+            line.push(dialect.delimiter);
+            check_size(line.len())?;
+        }
+        line.pop();
+        line.push(b'\n');
+        Ok(())
+    }
+}
+
+fn header(dialect: &Dialect, columns: &[ResultColumn]) -> Vec<u8> {
+    let mut line = Vec::new();
+    for column in columns {
+        dialect.write_field(column.name.as_bytes(), Forced::default(), &mut line);
+        line.push(dialect.delimiter);
+    }
+    line.pop();
+    line.push(b'\n');
+    line
+}
+
+fn check_header(reader: &Reader<'_>, columns: &[ResultColumn]) -> Result<()> {
+    let names = Vec::from_iter(columns.iter().map(|column| column.name.as_str()));
+    if reader.fields().eq(names.iter().map(|name| Some(name.as_bytes()))) {
+        return Ok(());
+    }
+    let error = malformed(format!("the header must name the columns {}", names.join(", ")));
+    Err(mention_mark(error, reader.fields().next().flatten()))
+}
+
+/// Spreadsheets begin files with a byte order mark, which no message would show.
+fn mention_mark(error: SqlError, field: Option<&[u8]>) -> SqlError {
+    match field {
+        Some([0xef, 0xbb, 0xbf, ..] | [0xff, 0xfe, ..] | [0xfe, 0xff, ..]) => {
+            error.with_hint("The data begins with a byte order mark. Save it as UTF-8 without one.")
+        }
+        _ => error,
+    }
+}

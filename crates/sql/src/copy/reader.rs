@@ -1,0 +1,315 @@
+//! Splits the data of COPY FROM into rows and fields. The data may arrive cut at any byte.
+
+use std::ops::Range;
+
+use bytes::{Buf as _, BytesMut};
+use quorate_sql_types::{Result, SqlError, SqlState};
+
+use super::dialect::{Dialect, ESCAPES, SIGNATURE, Syntax};
+
+/// Enough for the largest row, even if each byte is written as `\\001`.
+const ROW_BYTES_MAX: usize = 12 << 20;
+
+pub(super) struct Reader<'a> {
+    dialect: &'a Dialect,
+    input: BytesMut,
+    has_all_input: bool,
+    /// The end marker has been read.
+    has_ended: bool,
+    has_signature: bool,
+    /// The bytes of `input` that are known to hold no end of a line.
+    searched: usize,
+    is_in_quotes: bool,
+    /// The first line decides. Another ending is probably data that lacks its escape.
+    line_ending: Option<&'static [u8]>,
+    /// The last row, without quotes and escapes.
+    row: Vec<u8>,
+    fields: Vec<Option<Range<usize>>>,
+}
+
+pub(super) fn malformed(message: impl Into<String>) -> SqlError {
+    SqlError::new(SqlState::BAD_COPY_FILE_FORMAT, message)
+}
+
+impl<'a> Reader<'a> {
+    pub(super) fn new(dialect: &'a Dialect) -> Self {
+        Self {
+            dialect,
+            input: BytesMut::new(),
+            has_all_input: false,
+            has_ended: false,
+            has_signature: false,
+            searched: 0,
+            is_in_quotes: false,
+            line_ending: None,
+            row: Vec::new(),
+            fields: Vec::new(),
+        }
+    }
+
+    /// `None` ends the input.
+    pub(super) fn push(&mut self, data: Option<&[u8]>) {
+        self.has_all_input = data.is_none();
+        self.input.extend_from_slice(data.unwrap_or_default());
+    }
+
+    /// Reads the next row. Returns false if the input holds no further whole row.
+    pub(super) fn advance(&mut self) -> Result<bool> {
+        self.row.clear();
+        self.fields.clear();
+        let has_row = match self.dialect.syntax {
+            Syntax::Binary => self.binary_row()?,
+            Syntax::Text | Syntax::Csv => self.line()?,
+        };
+        if !has_row && self.input.len() > ROW_BYTES_MAX {
+            let message = format!("a row of COPY exceeds {ROW_BYTES_MAX} bytes");
+            return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message)
+                .with_hint("Check the format, and look for a quote that is not closed."));
+        }
+        Ok(has_row)
+    }
+
+    /// The fields of the row, but at most one too many. `None` is NULL.
+    pub(super) fn fields(&self) -> impl ExactSizeIterator<Item = Option<&[u8]>> {
+        self.fields.iter().map(|field| field.clone().map(|field| &self.row[field]))
+    }
+
+    fn line(&mut self) -> Result<bool> {
+        if self.has_ended {
+            self.input.clear();
+        }
+        let Some(line) = self.take_line()? else { return Ok(false) };
+        if self.dialect.syntax == Syntax::Text && *line == *b"\\." {
+            self.has_ended = true;
+            return Ok(false);
+        }
+        let (mut rest, columns) = (&line[..], self.dialect.forced.len());
+        while self.fields.len() <= columns && (columns > 0 || !line.is_empty()) {
+            let start = self.row.len();
+            let length = match self.dialect.syntax {
+                Syntax::Csv => self.csv_field(rest)?,
+                _ => self.text_field(rest)?,
+            };
+            let forced = self.dialect.forced.get(self.fields.len()).copied().unwrap_or_default();
+            let is_null = match rest[..length] == self.dialect.null {
+                true => !forced.not_null,
+                false => forced.null && self.row[start..] == self.dialect.null,
+            };
+            self.fields.push((!is_null).then_some(start..self.row.len()));
+            let Some(next) = rest.get(length + 1..) else { break };
+            rest = next;
+        }
+        Ok(true)
+    }
+
+    fn take_line(&mut self) -> Result<Option<BytesMut>> {
+        let &Dialect { syntax, quote, escape, .. } = self.dialect;
+        let (quote, escape) = if syntax == Syntax::Csv { (quote, escape) } else { (b'\\', b'\\') };
+        let is_special =
+            |&byte: &u8| byte == b'\n' || byte == b'\r' || byte == quote || byte == escape;
+        loop {
+            let rest = &self.input[self.searched..];
+            self.searched += rest.iter().position(is_special).unwrap_or(rest.len());
+            let ending: &[u8] = match self.input[self.searched..] {
+                // The next byte may change the meaning of a special one.
+                [] | [_] if !self.has_all_input => return Ok(None),
+                [] => {
+                    self.searched = 0;
+                    return Ok(Some(self.input.split()).filter(|line| !line.is_empty()));
+                }
+                [b'\r', b'\n', ..] if !self.is_in_quotes => b"\r\n",
+                [b'\r', ..] if !self.is_in_quotes => b"\r",
+                [b'\n', ..] if !self.is_in_quotes => b"\n",
+                [byte, next, ..]
+                    if syntax == Syntax::Text
+                        || (self.is_in_quotes
+                            && byte == escape
+                            && [quote, escape].contains(&next)) =>
+                {
+                    self.searched += 2;
+                    continue;
+                }
+                [byte, ..] => {
+                    self.is_in_quotes ^= syntax == Syntax::Csv && byte == quote;
+                    self.searched += 1;
+                    continue;
+                }
+            };
+            if *self.line_ending.get_or_insert(ending) != ending {
+                return Err(malformed("this line has another line ending than the first")
+                    .with_hint("Within a value, write \\r and \\n, or in CSV use quotes."));
+            }
+            let line = self.input.split_to(std::mem::take(&mut self.searched));
+            self.input.advance(ending.len());
+            return Ok(Some(line));
+        }
+    }
+
+    /// Decodes the first field into `row`, and returns its length in the line.
+    fn text_field(&mut self, line: &[u8]) -> Result<usize> {
+        let (mut rest, delimiter) = (line, self.dialect.delimiter);
+        loop {
+            let plain = rest.iter().position(|&byte| byte == delimiter || byte == b'\\');
+            let (plain, special) = rest.split_at(plain.unwrap_or(rest.len()));
+            self.row.extend_from_slice(plain);
+            let (byte, after) = match special {
+                [b'\\'] => return Ok(line.len()),
+                [b'\\', b'.', ..] => {
+                    return Err(malformed("end-of-copy marker is not alone on its line"));
+                }
+                [b'\\', b'0'..=b'7', ..] => coded_byte(&special[1..], 8, 3),
+                [b'\\', b'x', digit, ..] if digit.is_ascii_hexdigit() => {
+                    coded_byte(&special[2..], 16, 2)
+                }
+                [b'\\', letter, after @ ..] => {
+                    (ESCAPES.iter().find(|it| it.1 == *letter).map_or(*letter, |it| it.0), after)
+                }
+                _ => return Ok(line.len() - special.len()),
+            };
+            self.row.push(byte);
+            rest = after;
+        }
+    }
+
+    /// The same for CSV, where quotes may enclose any part of a field.
+    fn csv_field(&mut self, line: &[u8]) -> Result<usize> {
+        let &Dialect { delimiter, quote, escape, .. } = self.dialect;
+        let (mut at, mut is_quoted) = (0, false);
+        loop {
+            match line[at..] {
+                [] if is_quoted => return Err(malformed("unterminated CSV quoted field")),
+                [] => return Ok(at),
+                [byte, ..] if byte == delimiter && !is_quoted => return Ok(at),
+                [byte, next, ..]
+                    if is_quoted && byte == escape && [quote, escape].contains(&next) =>
+                {
+                    self.row.push(next);
+                    at += 1;
+                }
+                [byte, ..] if byte == quote => is_quoted = !is_quoted,
+                [byte, ..] => self.row.push(byte),
+            }
+            at += 1;
+        }
+    }
+
+    fn binary_row(&mut self) -> Result<bool> {
+        if !self.has_signature {
+            self.has_signature = self.take_signature()?;
+        }
+        if self.has_signature && !self.has_ended && self.input.starts_with(&[0xff; 2]) {
+            self.input.advance(2);
+            self.has_ended = true;
+        }
+        if !self.has_signature || self.input.is_empty() {
+            return Ok(false);
+        }
+        if self.has_ended {
+            return Err(malformed("received copy data after EOF marker"));
+        }
+        match self.find_binary_fields()? {
+            Some(length) => self.row.extend_from_slice(&self.input.split_to(length)),
+            None if self.has_all_input => return Err(malformed("unexpected EOF in COPY data")),
+            None => return Ok(false),
+        }
+        Ok(true)
+    }
+
+    fn take_signature(&mut self) -> Result<bool> {
+        let mut rest = &self.input[..];
+        let header = (rest.split_off(..SIGNATURE.len()), rest.try_get_u32(), rest.try_get_u32());
+        match header {
+            // The upper flags change the meaning of the data.
+            (Some(SIGNATURE), Ok(0..0x1_0000), Ok(extension))
+                if extension as usize <= rest.len() =>
+            {
+                self.input.advance(SIGNATURE.len() + 8 + extension as usize);
+                Ok(true)
+            }
+            (None, ..) | (Some(SIGNATURE), Ok(0..0x1_0000) | Err(_), _) if !self.has_all_input => {
+                Ok(false)
+            }
+            _ => Err(malformed("COPY file signature not recognized")),
+        }
+    }
+
+    /// Returns the length of the row, if it is whole.
+    fn find_binary_fields(&mut self) -> Result<Option<usize>> {
+        let (mut rest, columns) = (&self.input[..], self.dialect.forced.len());
+        let Ok(count) = rest.try_get_u16() else { return Ok(None) };
+        if usize::from(count) != columns {
+            return Err(malformed(format!("row field count is {count}, expected {columns}")));
+        }
+        for _ in 0..count {
+            let length = match rest.try_get_i32() {
+                Ok(..-1) => return Err(malformed("invalid field size")),
+                Ok(length) => usize::try_from(length).ok(),
+                Err(_) => return Ok(None),
+            };
+            let start = self.input.len() - rest.len();
+            if rest.split_off(..length.unwrap_or(0)).is_none() {
+                return Ok(None);
+            }
+            self.fields.push(length.map(|length| start..start + length));
+        }
+        Ok(Some(self.input.len() - rest.len()))
+    }
+}
+
+/// Reads a byte's number, and returns the text after it too.
+fn coded_byte(text: &[u8], radix: u32, digits_max: usize) -> (u8, &[u8]) {
+    let digits = text.iter().take(digits_max).map_while(|&byte| char::from(byte).to_digit(radix));
+    (digits.clone().fold(0, |number, digit| number * radix + digit) as u8, &text[digits.count()..])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::dialect::Forced;
+    use super::*;
+
+    type Rows = Vec<Vec<Option<Vec<u8>>>>;
+
+    fn read(dialect: &Dialect, data: &[u8], piece_bytes: usize) -> Option<Rows> {
+        let (mut reader, mut rows) = (Reader::new(dialect), Vec::new());
+        for piece in data.chunks(piece_bytes).map(Some).chain([None]) {
+            reader.push(piece);
+            while reader.advance().ok()? {
+                rows.push(reader.fields().map(|field| field.map(<[u8]>::to_vec)).collect());
+            }
+        }
+        Some(rows)
+    }
+
+    #[test]
+    fn fuzz_data_that_is_cut_anywhere() {
+        let binary = [SIGNATURE, b"\0\0\0\0\0\0\0\x01x\0\x02\0\0\0\x02hi\xff\xff\xff\xff\xff\xff"];
+        for (syntax, sample) in [
+            (Syntax::Text, &b"a\\tb\\101\\x41\t\\N\r\n\\\\\t\\\n\r\n\\.\r\n"[..]),
+            (Syntax::Csv, b"\"a,\"\"\n\",\n\"\",b\"c\"d"),
+            (Syntax::Binary, &binary.concat()),
+        ] {
+            let dialect = Dialect::plain(syntax, 2);
+            quorate_fuzz::fuzz(4, &[sample], |data| {
+                let whole = read(&dialect, data, usize::MAX);
+                assert_eq!(read(&dialect, data, 1), whole);
+                whole.is_some()
+            });
+        }
+    }
+
+    #[test]
+    fn fuzz_written_fields() {
+        let backslashed = Dialect { escape: b'\\', ..Dialect::plain(Syntax::Csv, 1) };
+        for dialect in
+            [Dialect::plain(Syntax::Text, 1), Dialect::plain(Syntax::Csv, 1), backslashed]
+        {
+            quorate_fuzz::fuzz(4, &["", "\\N", "\\.", "a,\"\t\r\n\\"], |field| {
+                let mut line = Vec::new();
+                dialect.write_field(field, Forced::default(), &mut line);
+                line.push(b'\n');
+                assert_eq!(read(&dialect, &line, 3).unwrap(), [[Some(field.to_vec())]]);
+                true
+            });
+        }
+    }
+}

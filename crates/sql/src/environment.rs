@@ -1,0 +1,168 @@
+//! The part of a session that running statements see: its user, settings, catalog and resources.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_sql_catalog::Viewer;
+use quorate_sql_exec::{Host, MemoryPool, SequenceValues, TemporaryFile};
+use quorate_sql_functions::{Fact, FunctionContext, SettingScope};
+use quorate_sql_plan::{ResultColumn, Scope};
+use quorate_sql_schema::{Catalog, Pending, Row, SearchPath, VirtualTable};
+use quorate_sql_types::{
+    FormatContext, FormatSettings, Oid, Result, Timestamp, Type, Value, binary, check_size, text,
+};
+
+use crate::service::{Service, count};
+use crate::settings::{SERVER_VERSION, Settings, Values, size_text};
+use crate::{Format, Formats, Login};
+
+pub(crate) struct Environment {
+    pub(crate) service: Arc<Service>,
+    pub(crate) login: Login,
+    pub(crate) user: Oid,
+    pub(crate) settings: Settings,
+    pub(crate) sequences: SequenceValues,
+    pub(crate) statement_time: Timestamp,
+    pub(crate) catalog: Arc<Catalog>,
+    /// The settings from which `path` and `format` were derived.
+    pub(crate) followed: Arc<Values>,
+    pub(crate) path: SearchPath,
+    pub(crate) format: FormatSettings,
+}
+
+impl Environment {
+    /// Takes a new catalog, and the latest settings.
+    pub(crate) fn follow(&mut self, catalog: Arc<Catalog>) {
+        let values = &self.settings.current;
+        if Arc::ptr_eq(&self.catalog, &catalog) && Arc::ptr_eq(&self.followed, values) {
+            return;
+        }
+        self.path = catalog.search_path(self.path.database, &self.login.user, &values.search_path);
+        self.format = FormatSettings { now: self.format.now, ..values.format.clone() };
+        (self.catalog, self.followed) = (catalog, Arc::clone(values));
+    }
+
+    pub(crate) fn scope(&self) -> Scope<'_> {
+        Scope { catalog: &self.catalog, path: &self.path, format: self }
+    }
+
+    pub(crate) fn show(&self, name: &str) -> Result<String> {
+        if name.eq_ignore_ascii_case("quorate.range_max_bytes") {
+            return Ok(size_text(self.service.store.range_max_bytes()));
+        }
+        self.settings.get(name).map(Into::into)
+    }
+
+    /// Appends a row as the protocol and binary COPY send it.
+    pub(crate) fn write_row(
+        &self,
+        row: &[Value],
+        columns: &[ResultColumn],
+        formats: &Formats,
+        out: &mut Vec<u8>,
+    ) -> Result<()> {
+        out.extend((columns.len() as u16).to_be_bytes());
+        for (index, (value, column)) in row.iter().zip(columns).enumerate() {
+            out.extend((-1_i32).to_be_bytes());
+            let start = out.len();
+            match formats.of(index) {
+                _ if value.is_null() => continue,
+                Format::Text => text::output(value, column.ty, self, out)?,
+                Format::Binary => binary::output(value, column.ty, out)?,
+            }
+            check_size(out.len())?;
+            let length = (out.len() - start) as u32;
+            out[start - 4..start].copy_from_slice(&length.to_be_bytes());
+        }
+        Ok(())
+    }
+
+    pub(crate) fn view(&self) -> Viewer<'_> {
+        Viewer { catalog: &self.catalog, path: &self.path, user: self.user }
+    }
+}
+
+impl FormatContext for Environment {
+    fn settings(&self) -> &FormatSettings {
+        &self.format
+    }
+
+    fn object_name(&self, ty: Type, oid: Oid) -> Option<String> {
+        self.view().object_name(ty, oid)
+    }
+
+    fn object_oid(&self, ty: Type, name: &str) -> Result<Oid> {
+        self.view().object_oid(ty, name)
+    }
+}
+
+impl FunctionContext for Environment {
+    fn fact(&mut self, fact: Fact) -> Result<Value> {
+        Ok(match fact {
+            Fact::CurrentUser | Fact::SessionUser => Value::text(&self.login.user),
+            Fact::Database => Value::text(&self.login.database),
+            Fact::Version => Value::text(format!("PostgreSQL {SERVER_VERSION}")),
+            Fact::BackendPid => Value::Int(self.login.process_id.into()),
+            Fact::StatementTime => Value::TimestampTz(self.statement_time),
+            Fact::ClockTime => Value::TimestampTz(self.service.now()),
+            Fact::StartTime => Value::TimestampTz(self.service.started),
+        })
+    }
+
+    fn random(&mut self) -> Result<u64> {
+        Ok(self.service.platform.random())
+    }
+
+    fn setting(&mut self, name: &str) -> Result<String> {
+        self.show(name)
+    }
+
+    fn set_setting(&mut self, name: &str, value: Option<&str>, scope: SettingScope) -> Result<()> {
+        self.settings.set(name, value, scope)?;
+        self.follow(Arc::clone(&self.catalog));
+        Ok(())
+    }
+
+    fn catalog_function(&mut self, name: &str, arguments: &[Value]) -> Result<Value> {
+        self.view().function(name, arguments)
+    }
+}
+
+impl Host for Environment {
+    fn virtual_rows<'a>(
+        &'a mut self,
+        table: &'a VirtualTable,
+        _equal: &'a [(usize, Value)],
+    ) -> Pending<'a, Vec<Row>> {
+        Box::pin(self.rows_of(table))
+    }
+
+    fn sleep(&mut self, time: Duration) -> Pending<'_, ()> {
+        let elapsed = self.service.sleep(time);
+        Box::pin(async {
+            elapsed.await;
+            Ok(())
+        })
+    }
+
+    fn clock(&self) -> Duration {
+        self.service.platform.clock()
+    }
+
+    fn sequences(&mut self) -> &mut SequenceValues {
+        &mut self.sequences
+    }
+
+    fn temporary_file(&mut self) -> Result<Box<dyn TemporaryFile>> {
+        count(&self.service.counters.files);
+        self.service.platform.temporary_file()
+    }
+
+    fn work_mem(&self) -> usize {
+        self.settings.current.work_bytes
+    }
+
+    fn memory(&self) -> &MemoryPool {
+        &self.service.memory
+    }
+}

@@ -1,0 +1,143 @@
+//! Ends a running statement from outside.
+//!
+//! A statement ends by dropping its future. A commit must not end that way, because it could still
+//! succeed after the client has read an error. It only stops waiting for locks.
+
+use std::future::poll_fn;
+use std::pin::Pin;
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::task::{Context, Poll};
+
+use futures_util::future::BoxFuture;
+use futures_util::task::AtomicWaker;
+use quorate_sql_types::{Result, SqlError, SqlState};
+
+/// Why a statement must end. From `TransactionTimeout` on, the session ends too.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Cause {
+    /// The client has asked for it.
+    Cancelled,
+    /// `statement_timeout`.
+    StatementTimeout,
+    /// `transaction_timeout`.
+    TransactionTimeout,
+    /// `idle_in_transaction_session_timeout`.
+    IdleInTransaction,
+    /// `idle_session_timeout`.
+    Idle,
+    /// The client has gone.
+    Disconnected,
+    /// The node is stopping.
+    Shutdown,
+}
+
+impl From<Cause> for SqlError {
+    fn from(cause: Cause) -> Self {
+        let (code, reason) = match cause {
+            Cause::Cancelled => (SqlState::QUERY_CANCELED, "user request"),
+            Cause::StatementTimeout => (SqlState::QUERY_CANCELED, "statement timeout"),
+            Cause::TransactionTimeout => (SqlState::TRANSACTION_TIMEOUT, "transaction timeout"),
+            Cause::IdleInTransaction => {
+                (SqlState::IDLE_IN_TRANSACTION_SESSION_TIMEOUT, "idle-in-transaction timeout")
+            }
+            Cause::Idle => (SqlState::IDLE_SESSION_TIMEOUT, "idle-session timeout"),
+            Cause::Disconnected => (SqlState::CONNECTION_FAILURE, "loss of the client"),
+            Cause::Shutdown => (SqlState::ADMIN_SHUTDOWN, "administrator command"),
+        };
+        let action =
+            if cause.is_fatal() { "terminating connection" } else { "canceling statement" };
+        Self::new(code, format!("{action} due to {reason}"))
+    }
+}
+
+impl Cause {
+    fn is_fatal(self) -> bool {
+        self >= Self::TransactionTimeout
+    }
+}
+
+/// Interrupts one session, from any thread.
+#[derive(Default)]
+pub struct Interrupt {
+    cause: Mutex<Option<Cause>>,
+    /// Whether there is a cause. A commit watches this.
+    is_raised: Arc<AtomicBool>,
+    is_committing: AtomicBool,
+    waker: AtomicWaker,
+}
+
+pub(crate) struct Timer {
+    pub(crate) elapsed: BoxFuture<'static, ()>,
+    pub(crate) cause: Cause,
+}
+
+impl Interrupt {
+    /// Ends the running statement, if there is one.
+    pub fn raise(&self, cause: Cause) {
+        let mut strongest = self.lock();
+        *strongest = strongest.max(Some(cause));
+        self.is_raised.store(true, SeqCst);
+        self.waker.wake();
+    }
+
+    /// Waits until the session must end. Only the session's own task may call this.
+    pub async fn ended(&self) -> Cause {
+        poll_fn(|context| {
+            self.waker.register(context.waker());
+            self.fatal_cause().map_or(Poll::Pending, Poll::Ready)
+        })
+        .await
+    }
+
+    pub(crate) fn cause(&self) -> Option<Cause> {
+        if self.is_raised.load(SeqCst) { *self.lock() } else { None }
+    }
+
+    pub(crate) fn fatal_cause(&self) -> Option<Cause> {
+        self.cause().filter(|cause| cause.is_fatal())
+    }
+
+    /// Forgets a cause that concerned an earlier statement.
+    pub(crate) fn clear(&self) {
+        let mut cause = self.lock();
+        *cause = cause.filter(|cause| cause.is_fatal());
+        self.is_raised.store(cause.is_some(), SeqCst);
+    }
+
+    /// Lets the guarded work run to its end. Returns the flag at which it should stop waiting.
+    pub(crate) fn begin_commit(&self) -> Arc<AtomicBool> {
+        self.is_committing.store(true, SeqCst);
+        Arc::clone(&self.is_raised)
+    }
+
+    /// The guarded work has committed nothing, so it may be dropped.
+    pub(crate) fn permit(&self) {
+        self.is_committing.store(false, SeqCst);
+    }
+
+    /// Runs the work until it ends, or is interrupted.
+    pub(crate) async fn guard<T>(
+        &self,
+        mut timer: Option<Timer>,
+        mut work: Pin<&mut impl Future<Output = Result<T>>>,
+    ) -> Result<T> {
+        self.permit();
+        let mut check = |context: &mut Context<'_>| {
+            self.waker.register(context.waker());
+            if let Some(timer) = timer.take_if(|it| it.elapsed.as_mut().poll(context).is_ready()) {
+                self.raise(timer.cause);
+            }
+            self.cause().filter(|_| !self.is_committing.load(SeqCst))
+        };
+        poll_fn(|context| match check(context) {
+            Some(cause) => Poll::Ready(Err(cause.into())),
+            None => work.as_mut().poll(context),
+        })
+        .await
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Option<Cause>> {
+        self.cause.lock().expect("nothing panics under this lock")
+    }
+}

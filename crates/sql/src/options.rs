@@ -1,0 +1,30 @@
+//! Reads the options of COPY and EXPLAIN.
+
+use quorate_sql_parser::utility::{Argument, CommandOption};
+use quorate_sql_types::text::parse_bool;
+use quorate_sql_types::{Result, SqlError, SqlState};
+
+pub(crate) fn text(option: &CommandOption) -> Result<&str> {
+    match &option.argument {
+        Argument::Text(text) => Ok(text),
+        _ => Err(mistake(option, "requires a value")),
+    }
+}
+
+pub(crate) fn flag(option: &CommandOption) -> Result<bool> {
+    if option.argument == Argument::Absent {
+        return Ok(true);
+    }
+    parse_bool(text(option)?).ok_or_else(|| mistake(option, "requires a Boolean value"))
+}
+
+pub(crate) fn mistake(option: &CommandOption, problem: &str) -> SqlError {
+    SqlError::new(SqlState::SYNTAX_ERROR, format!("option \"{}\" {problem}", option.name))
+        .with_position(option.position)
+}
+
+pub(crate) fn unsupported(option: &CommandOption) -> SqlError {
+    let value = text(option).map(|text| format!(" {text}")).unwrap_or_default();
+    SqlError::unsupported(format_args!("the option {}{value}", option.name.to_ascii_uppercase()))
+        .with_position(option.position)
+}

@@ -1,0 +1,164 @@
+//! What a session and its client say to each other: PostgreSQL's messages, without their encoding.
+
+use bytes::Bytes;
+use quorate_sql_plan::ResultColumn;
+use quorate_sql_schema::Pending;
+use quorate_sql_types::{Notice, Oid, SqlError, Type};
+
+/// A message of the client. The empty name is the unnamed statement or portal.
+#[derive(Debug)]
+pub enum Request {
+    /// Runs any number of statements.
+    Query(String),
+    /// Prepares a statement.
+    Parse {
+        /// Its name.
+        name: String,
+        /// At most one statement.
+        text: String,
+        /// The types of its first parameters. Zero leaves a type to the server.
+        types: Vec<Oid>,
+    },
+    /// Creates a portal.
+    Bind(Bind),
+    /// Asks for the types of parameters and results.
+    Describe(Named),
+    /// Runs or continues a portal.
+    Execute {
+        /// Its name.
+        portal: String,
+        /// The portal pauses after this many rows.
+        rows_max: u64,
+        /// Whether the next request is known to be `Sync`. A statement that is its whole transaction
+        /// needs fewer messages between nodes.
+        is_last: bool,
+    },
+    /// Forgets a statement or a portal.
+    Close(Named),
+    /// Ends a series of the requests above, and commits it outside a transaction block.
+    Sync,
+    /// A `Query` that could not be read.
+    BadQuery(SqlError),
+    /// Another request that could not be read.
+    Bad(SqlError),
+}
+
+/// The arguments of a prepared statement.
+#[derive(Debug, Default)]
+pub struct Bind {
+    /// The new portal.
+    pub portal: String,
+    /// The statement.
+    pub statement: String,
+    /// `None` is NULL.
+    pub parameters: Vec<Option<Bytes>>,
+    /// The formats of the parameters.
+    pub parameter_formats: Formats,
+    /// The formats of the result.
+    pub result_formats: Formats,
+}
+
+/// An object of the session.
+#[derive(Debug)]
+pub enum Named {
+    /// A prepared statement.
+    Statement(String),
+    /// A portal or a cursor.
+    Portal(String),
+}
+
+/// The form of a value, with the protocol's number.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Format {
+    /// Its text form.
+    Text = 0,
+    /// Its binary form.
+    Binary = 1,
+}
+
+/// One format for each field, one for all, or none for text.
+#[derive(Clone, Debug, Default)]
+pub struct Formats(pub Vec<Format>);
+
+impl Formats {
+    /// The format of a field.
+    pub fn of(&self, field: usize) -> Format {
+        self.0.get(field).or(self.0.first()).copied().unwrap_or(Format::Text)
+    }
+
+    pub(crate) fn fit(&self, fields: usize) -> bool {
+        self.0.len() <= 1 || self.0.len() == fields
+    }
+}
+
+/// A message to the client.
+#[derive(Clone, Copy)]
+pub enum Response<'a> {
+    /// Answers `Parse`.
+    Parsed,
+    /// Answers `Bind`.
+    Bound,
+    /// Answers `Close`.
+    Closed,
+    /// The types of a statement's parameters.
+    Parameters(&'a [Type]),
+    /// The columns of a result.
+    Columns(&'a [ResultColumn], &'a Formats),
+    /// The statement returns no rows.
+    NoColumns,
+    /// A count of 16 bits, then each field after its length of 32 bits. NULL has the length -1.
+    Row(&'a [u8]),
+    /// The portal has reached its limit of rows.
+    Suspended,
+    /// The statement has ended, with this tag.
+    Complete(&'a str),
+    /// The text had no statement.
+    Empty,
+    /// The client must now send rows with this many columns.
+    CopyIn(Format, usize),
+    /// Rows with this many columns follow.
+    CopyOut(Format, usize),
+    /// A row of COPY.
+    CopyData(&'a [u8]),
+    /// The end of those rows.
+    CopyDone,
+    /// A notice.
+    Notice(&'a Notice),
+    /// The request has failed.
+    Error(&'a SqlError),
+    /// A setting that drivers follow has changed.
+    Setting {
+        /// Its name.
+        name: &'a str,
+        /// Its value.
+        value: &'a str,
+    },
+    /// The session waits for the next request.
+    Ready(Status),
+}
+
+/// Where a session stands between requests.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Status {
+    /// Outside a transaction block.
+    Idle,
+    /// Inside one.
+    InBlock,
+    /// Inside one that has failed.
+    Failed,
+}
+
+/// The connection of a session. Dropping one of its futures loses no data.
+pub trait Client: Send {
+    /// Queues a message.
+    fn send(&mut self, response: Response<'_>);
+
+    /// Whether the queue is so long that the session must call `flush`.
+    fn is_full(&self) -> bool;
+
+    /// Waits until the client has taken the queue.
+    fn flush(&mut self) -> Pending<'_, ()>;
+
+    /// The next bytes for COPY FROM, or `None` at their end.
+    fn copy_data(&mut self) -> Pending<'_, Option<Bytes>>;
+}

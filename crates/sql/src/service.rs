@@ -1,0 +1,117 @@
+//! What the sessions of a node share.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use quorate_range_cluster::Node;
+use quorate_sql_exec::{MemoryPool, TemporaryFile, load_program};
+use quorate_sql_store::Store;
+use quorate_sql_types::{Result, Timestamp};
+
+use crate::cache::StatementCache;
+use crate::views;
+
+/// Clocks, randomness and files, from the operating system or the simulator.
+pub trait Platform: Send + Sync {
+    /// A monotonic clock.
+    fn clock(&self) -> Duration;
+
+    /// Microseconds since 1970.
+    fn unix_micros(&self) -> i64;
+
+    /// 64 unpredictable bits.
+    fn random(&self) -> u64;
+
+    /// A file for rows that do not fit into memory.
+    fn temporary_file(&self) -> Result<Box<dyn TemporaryFile>>;
+}
+
+/// The resources of all sessions together.
+#[derive(Clone, Copy, Debug)]
+pub struct Limits {
+    /// Memory for running statements. Beyond it, they use files.
+    pub work_bytes: usize,
+    /// Memory for cached statements. Each session may keep as much in prepared ones.
+    pub cache_bytes: usize,
+    /// What SHOW prints. The server enforces it.
+    pub connections_max: usize,
+}
+
+/// Counts since the service started.
+#[derive(Debug, Default)]
+pub struct Counters {
+    /// Statements that were run.
+    pub statements: AtomicU64,
+    /// Requests that failed.
+    pub errors: AtomicU64,
+    /// Plans that were made, and not found in a cache.
+    pub plans: AtomicU64,
+    /// Statements that the node repeated by itself.
+    pub retries: AtomicU64,
+    /// Temporary files.
+    pub files: AtomicU64,
+}
+
+pub(crate) fn count(counter: &AtomicU64) {
+    counter.fetch_add(1, Ordering::Relaxed);
+}
+
+/// SQL on one node.
+pub struct Service {
+    pub(crate) store: Store,
+    pub(crate) platform: Arc<dyn Platform>,
+    pub(crate) limits: Limits,
+    pub(crate) memory: MemoryPool,
+    pub(crate) cache: StatementCache,
+    pub(crate) started: Timestamp,
+    /// For metrics.
+    pub counters: Counters,
+}
+
+impl Service {
+    /// Every node needs one, even without clients: it takes part in table locks, and runs filters.
+    pub fn start(node: Node, platform: Arc<dyn Platform>, limits: Limits) -> Arc<Self> {
+        let mut tables = quorate_sql_catalog::virtual_tables();
+        tables.extend(views::descriptors());
+        Arc::new(Self {
+            store: Store::start(node, tables, load_program),
+            started: Timestamp::from_unix_micros(platform.unix_micros()),
+            platform,
+            limits,
+            memory: MemoryPool::new(limits.work_bytes),
+            cache: StatementCache::new(limits.cache_bytes),
+            counters: Counters::default(),
+        })
+    }
+
+    /// Its tables.
+    pub fn store(&self) -> &Store {
+        &self.store
+    }
+
+    /// The bytes that running statements hold.
+    pub fn work_bytes(&self) -> usize {
+        self.memory.used()
+    }
+
+    /// The current SCRAM verifier of a user. `None` if there is no such user, or no password.
+    ///
+    /// # Errors
+    /// If the catalog's range does not answer.
+    pub async fn verifier(&self, user: &str) -> Result<Option<String>> {
+        let catalog = self.store.confirmed_catalog().await?;
+        Ok(catalog.role_named(user).and_then(|role| role.verifier.clone()))
+    }
+
+    pub(crate) fn now(&self) -> Timestamp {
+        Timestamp::from_unix_micros(self.platform.unix_micros())
+    }
+
+    /// Waits for at least this time, but for no more than 49 days.
+    pub(crate) fn sleep(&self, time: Duration) -> BoxFuture<'static, ()> {
+        let ms = u32::try_from(time.as_micros().div_ceil(1000)).unwrap_or(u32::MAX);
+        self.store.node().runtime().sleep(ms.into())
+    }
+}

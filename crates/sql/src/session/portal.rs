@@ -1,0 +1,156 @@
+//! A portal is a statement with its parameters, and later its unread rows. A cursor is a portal too.
+
+use std::sync::Arc;
+
+use quorate_sql_plan::ResultColumn;
+use quorate_sql_types::{Result, SqlError, SqlState, Typmod, Value, binary, text};
+
+use super::Session;
+use super::prepared::Prepared;
+use super::query::check_columns;
+use super::rows::Rows;
+use super::statement::{Invocation, Outcome, Place};
+use crate::{Bind, Client, Format, Formats, Response};
+
+/// For each session. Each can hold a batch of rows.
+const PORTALS_MAX: usize = 1000;
+
+pub(super) struct Portal {
+    pub(super) number: u64,
+    pub(super) formats: Formats,
+    pub(super) is_held: bool,
+    /// The rows that it has passed.
+    pub(super) position: u64,
+    pub(super) state: State,
+}
+
+pub(super) enum State {
+    Bound { prepared: Arc<Prepared>, parameters: Vec<Value> },
+    Started(Box<Rows>),
+}
+
+impl Portal {
+    pub(super) fn columns(&self) -> Option<&[ResultColumn]> {
+        match &self.state {
+            State::Bound { prepared, .. } => prepared.columns.as_deref(),
+            State::Started(rows) => Some(rows.columns()),
+        }
+    }
+}
+
+fn missing(name: &str) -> SqlError {
+    SqlError::new(SqlState::INVALID_CURSOR_NAME, format!("cursor \"{name}\" does not exist"))
+}
+
+impl Session {
+    pub(super) fn open_portal(
+        &mut self,
+        name: String,
+        formats: Formats,
+        state: State,
+    ) -> Result<&mut Portal> {
+        if !name.is_empty() && self.portals.contains_key(&name) {
+            let message = format!("cursor \"{name}\" already exists");
+            return Err(SqlError::new(SqlState::DUPLICATE_CURSOR, message));
+        }
+        if !name.is_empty() && self.portals.len() >= PORTALS_MAX {
+            let message = format!("a session can have at most {PORTALS_MAX} open cursors");
+            return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
+        }
+        self.portals_opened += 1;
+        let portal =
+            Portal { number: self.portals_opened, formats, is_held: false, position: 0, state };
+        Ok(self.portals.entry(name).insert_entry(portal).into_mut())
+    }
+
+    /// A portal leaves the session while it runs, so an error or an interrupt closes it.
+    pub(super) fn take_portal(&mut self, name: &str) -> Result<Portal> {
+        self.portals.remove(name).ok_or_else(|| missing(name))
+    }
+
+    pub(super) fn bind(&mut self, bind: Bind) -> Result<()> {
+        let prepared = self.current_statement(&bind.statement)?;
+        let (given, needed) = (bind.parameters.len(), prepared.parameters.len());
+        if given != needed {
+            let message = format!(
+                "bind message supplies {given} parameters, but prepared statement \"{}\" requires {needed}",
+                bind.statement
+            );
+            return Err(SqlError::new(SqlState::PROTOCOL_VIOLATION, message));
+        }
+        let fits_result =
+            prepared.columns.as_ref().is_none_or(|it| bind.result_formats.fit(it.len()));
+        if !bind.parameter_formats.fit(needed) || !fits_result {
+            let message = "bind message has the wrong number of formats";
+            return Err(SqlError::new(SqlState::PROTOCOL_VIOLATION, message));
+        }
+        let mut parameters = Vec::with_capacity(needed);
+        for (index, (bytes, &ty)) in bind.parameters.iter().zip(&prepared.parameters).enumerate() {
+            let value = match (bytes, bind.parameter_formats.of(index)) {
+                (None, _) => Ok(Value::Null),
+                (Some(bytes), Format::Binary) => binary::input(bytes, ty),
+                (Some(bytes), Format::Text) => text::from_utf8(bytes)
+                    .and_then(|text| text::input(text, ty, Typmod::NONE, &self.environment)),
+            };
+            parameters.push(
+                value.map_err(|error| error.with_context(format!("parameter ${}", index + 1)))?,
+            );
+        }
+        self.open_portal(bind.portal, bind.result_formats, State::Bound { prepared, parameters })?;
+        Ok(())
+    }
+
+    pub(super) fn describe_portal(&self, name: &str, client: &mut dyn Client) -> Result<()> {
+        let portal = self.portals.get(name).ok_or_else(|| missing(name))?;
+        let described = portal.columns().map(|it| Response::Columns(it, &portal.formats));
+        client.send(described.unwrap_or(Response::NoColumns));
+        Ok(())
+    }
+
+    pub(super) async fn execute(
+        &mut self,
+        name: String,
+        rows_max: u64,
+        place: Place,
+        client: &mut dyn Client,
+    ) -> Result<()> {
+        if !self.portals.get(&name).is_some_and(|it| matches!(it.state, State::Bound { .. })) {
+            self.admit(None)?;
+        }
+        let mut portal = self.take_portal(&name)?;
+        let outcome = match portal.state {
+            State::Started(rows) => Outcome::Rows(rows),
+            State::Bound { ref prepared, ref parameters } => {
+                let Some(source) = &prepared.source else {
+                    client.send(Response::Empty);
+                    return Ok(());
+                };
+                let invocation =
+                    Invocation { source, prepared: Some(prepared), parameters, place, rows_max };
+                let outcome = self.run(invocation, client).await?;
+                if let (Outcome::Rows(rows), None) = (&outcome, source.query()) {
+                    check_columns(prepared.columns.as_deref().unwrap_or_default(), rows.columns())?;
+                }
+                outcome
+            }
+        };
+        let tag = match outcome {
+            Outcome::Done(tag) => Some(tag),
+            Outcome::Rows(mut rows) => {
+                let sent = self.send_rows(&mut rows, &portal.formats, rows_max, client).await?;
+                let tag = (sent < rows_max).then(|| rows.tag(sent));
+                portal.position += sent;
+                portal.state = State::Started(rows);
+                if self.block.is_some() {
+                    self.portals.insert(name, portal);
+                }
+                tag
+            }
+        };
+        if place == Place::Alone {
+            self.commit_if_implicit().await?;
+        }
+        client.send(tag.as_deref().map_or(Response::Suspended, Response::Complete));
+        Ok(())
+    }
+}

@@ -1,0 +1,209 @@
+//! Prepared statements. The protocol and PREPARE share their names.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use quorate_sql_exec::Execution;
+use quorate_sql_parser::utility::Utility;
+use quorate_sql_parser::{Expr, Query, Sourced, Statement, TypeName};
+use quorate_sql_plan::{ResultColumn, plan_arguments, resolve_type};
+use quorate_sql_store::Extent;
+use quorate_sql_types::{Oid, Result, SqlError, SqlState, Type, Value};
+
+use super::rows::Rows;
+use super::statement::{Invocation, show_columns};
+use super::{Session, explain};
+use crate::cache::{Key, Source};
+use crate::environment::Environment;
+use crate::{Client, Formats, Response};
+
+/// A statement with the types that its client relies on.
+#[derive(Default)]
+pub(super) struct Prepared {
+    /// `None` if the text is empty.
+    pub(super) source: Option<Arc<Source>>,
+    pub(super) parameters: Vec<Type>,
+    pub(super) columns: Option<Vec<ResultColumn>>,
+    /// What it adds to the session's total.
+    bytes: usize,
+}
+
+#[derive(Default)]
+pub(super) struct PreparedStatements {
+    by_name: BTreeMap<String, Arc<Prepared>>,
+    bytes: usize,
+}
+
+/// The statement that EXECUTE names, and its arguments.
+pub(super) struct Call {
+    source: Arc<Source>,
+    prepared: Arc<Prepared>,
+    arguments: Vec<Value>,
+}
+
+impl Call {
+    pub(super) fn within<'a>(&'a self, outer: Invocation<'a>) -> Invocation<'a> {
+        Invocation {
+            source: &self.source,
+            prepared: Some(&self.prepared),
+            parameters: &self.arguments,
+            ..outer
+        }
+    }
+}
+
+impl PreparedStatements {
+    pub(super) fn get(&self, name: &str) -> Result<&Arc<Prepared>> {
+        self.by_name.get(name).ok_or_else(|| {
+            let message = format!("prepared statement \"{name}\" does not exist");
+            SqlError::new(SqlState::INVALID_SQL_STATEMENT_NAME, message)
+        })
+    }
+
+    pub(super) fn remove(&mut self, name: &str) {
+        self.bytes -= self.by_name.remove(name).map_or(0, |prepared| prepared.bytes);
+    }
+
+    fn insert(&mut self, name: String, mut prepared: Prepared, bytes_max: usize) -> Result<()> {
+        if self.by_name.contains_key(&name) {
+            let message = format!("prepared statement \"{name}\" already exists");
+            return Err(SqlError::new(SqlState::DUPLICATE_PREPARED_STATEMENT, message));
+        }
+        if !name.is_empty() {
+            if self.bytes >= bytes_max {
+                let message =
+                    format!("the prepared statements of this session exceed {bytes_max} bytes");
+                return Err(SqlError::new(SqlState::OUT_OF_MEMORY, message)
+                    .with_hint("Deallocate some, or raise the node's --memory."));
+            }
+            let source = prepared.source.as_ref().map_or(0, |source| source.bytes());
+            prepared.bytes = size_of::<Prepared>() + name.len() + source;
+        }
+        self.bytes += prepared.bytes;
+        self.by_name.insert(name, Arc::new(prepared));
+        Ok(())
+    }
+}
+
+fn declared_type(oid: Oid) -> Result<Option<Type>> {
+    match Type::from_oid(oid) {
+        None if oid != 0 => Err(SqlError::unsupported(format_args!("the type with the OID {oid}"))),
+        ty => Ok(ty.filter(|&ty| ty != Type::UNKNOWN)),
+    }
+}
+
+impl Session {
+    pub(super) async fn parse(&mut self, name: String, text: String, types: &[Oid]) -> Result<()> {
+        if name.is_empty() {
+            self.statements.remove("");
+        }
+        let declared = Some(types.iter().copied().map(declared_type).collect::<Result<_>>()?);
+        let service = Arc::clone(&self.environment.service);
+        let key = Key::of(&text, &declared, &self.environment.path);
+        if let Some(source) = key.and_then(|key| service.cache.get(key, &text, &declared)) {
+            return self.prepare(name, &source).await;
+        }
+        let mut parsed = quorate_sql_parser::parse(&text)?;
+        let Some(only) = parsed.pop() else {
+            return self.statements.insert(name, Prepared::default(), service.limits.cache_bytes);
+        };
+        if !parsed.is_empty() {
+            let message = "cannot insert multiple commands into a prepared statement";
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
+        }
+        let source = Source::new(text, only.statement, declared);
+        self.prepare(name, &source).await?;
+        if let Some(key) = key {
+            service.cache.offer(key, &source);
+        }
+        Ok(())
+    }
+
+    pub(super) async fn prepare_named(
+        &mut self,
+        name: &str,
+        types: &[TypeName],
+        query: &Sourced<Query>,
+    ) -> Result<()> {
+        let resolve = |name| declared_type(resolve_type(name, &self.environment.scope())?.0.oid());
+        let declared = Some(types.iter().map(resolve).collect::<Result<_>>()?);
+        let statement = Statement::Query(query.tree.clone());
+        self.prepare(name.into(), &Source::new(query.text.clone(), statement, declared)).await
+    }
+
+    async fn prepare(&mut self, name: String, source: &Arc<Source>) -> Result<()> {
+        self.admit(Some(&source.statement))?;
+        let mut prepared = Prepared { source: Some(Arc::clone(source)), ..Prepared::default() };
+        if source.query().is_some() {
+            let plan = self.plan_with(&|environment| environment.plan(source)).await?;
+            prepared.parameters.clone_from(&plan.parameters);
+            prepared.columns = plan.returns_rows.then(|| plan.columns.clone());
+        } else {
+            let types = source.declared.iter().flatten().copied().collect::<Option<_>>();
+            let message = "this statement cannot determine the data type of a parameter";
+            prepared.parameters =
+                types.ok_or_else(|| SqlError::new(SqlState::INDETERMINATE_DATATYPE, message))?;
+        }
+        if let Statement::Utility(utility) = &source.statement {
+            prepared.columns = self.columns_of(utility);
+        }
+        self.statements.insert(name, prepared, self.environment.service.limits.cache_bytes)
+    }
+
+    fn columns_of(&self, utility: &Utility) -> Option<Vec<ResultColumn>> {
+        match utility {
+            Utility::Show(name) => Some(show_columns(name.as_deref())),
+            Utility::Explain { .. } => Some(explain::columns()),
+            Utility::Execute { name, .. } => self.statements.get(name).ok()?.columns.clone(),
+            Utility::Fetch(fetch) if fetch.returns_rows => {
+                self.portals.get(&fetch.name)?.columns().map(Into::into)
+            }
+            _ => None,
+        }
+    }
+
+    /// A prepared FETCH or EXECUTE follows the object that has its name now.
+    pub(super) fn current_statement(&self, name: &str) -> Result<Arc<Prepared>> {
+        let prepared = self.statements.get(name)?;
+        let statement = prepared.source.as_ref().map(|source| &source.statement);
+        self.admit(statement)?;
+        let Some(Statement::Utility(utility @ (Utility::Fetch(_) | Utility::Execute { .. }))) =
+            statement
+        else {
+            return Ok(Arc::clone(prepared));
+        };
+        let (source, parameters) = (prepared.source.clone(), prepared.parameters.clone());
+        Ok(Arc::new(Prepared { source, parameters, columns: self.columns_of(utility), bytes: 0 }))
+    }
+
+    pub(super) fn describe_statement(&self, name: &str, client: &mut dyn Client) -> Result<()> {
+        let (prepared, formats) = (self.current_statement(name)?, Formats::default());
+        client.send(Response::Parameters(&prepared.parameters));
+        let columns = prepared.columns.as_deref();
+        client.send(columns.map_or(Response::NoColumns, |it| Response::Columns(it, &formats)));
+        Ok(())
+    }
+
+    /// Evaluates the arguments of EXECUTE.
+    pub(super) async fn call(&mut self, name: &str, arguments: &[Expr]) -> Result<Call> {
+        let prepared = Arc::clone(self.statements.get(name)?);
+        let source =
+            prepared.source.clone().filter(|it| matches!(it.statement, Statement::Query(_)));
+        let source =
+            source.ok_or_else(|| SqlError::unsupported("EXECUTE of this kind of statement"))?;
+        let (expected, given) = (prepared.parameters.len(), arguments.len());
+        if expected != given {
+            let message = format!("wrong number of parameters for prepared statement \"{name}\"");
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, message)
+                .with_detail(format!("Expected {expected} parameters but got {given}.")));
+        }
+        let planner = |it: &Environment| {
+            plan_arguments(arguments, &prepared.parameters, &it.scope()).map(Arc::new)
+        };
+        let plan = self.begin_statement(&planner, Extent::Part).await?;
+        let mut rows = Rows::running(Arc::clone(&plan), Execution::new(plan, Vec::new()));
+        self.store_rest(&mut rows).await?;
+        let arguments = self.next_row(&mut rows, 1).await?.expect("the arguments are one row");
+        Ok(Call { source, prepared, arguments })
+    }
+}

@@ -1,0 +1,167 @@
+//! Plans a query, takes its table locks, and starts it.
+
+use std::sync::Arc;
+
+use quorate_sql_exec::Execution;
+use quorate_sql_parser::Statement;
+use quorate_sql_plan::{Command, Parameters, Plan, ResultColumn};
+use quorate_sql_schema::TableLock;
+use quorate_sql_store::{Begun, Extent, Isolation};
+use quorate_sql_types::{Result, SqlError, SqlState};
+
+use super::Session;
+use super::rows::Rows;
+use super::statement::{Invocation, Outcome, Place};
+use crate::cache::Source;
+use crate::environment::Environment;
+use crate::service::count;
+
+/// The message if DDL has changed the columns of a prepared statement. Drivers then prepare it again.
+pub const CHANGED_RESULT_TYPE: &str = "cached plan must not change result type";
+/// Runs of a statement that loses its locks in failovers.
+const ATTEMPTS_MAX: u32 = 5;
+/// Plans for one run, while the schema keeps changing.
+const PLANS_MAX: u32 = 100;
+
+type Planner<'a> = &'a (dyn Fn(&Environment) -> Result<Arc<Plan>> + Sync);
+
+impl Environment {
+    /// Uses the cached plan if catalog and search path are the same.
+    pub(super) fn plan(&self, source: &Source) -> Result<Arc<Plan>> {
+        if let Some(plan) = source.plan(self.catalog.version(), &self.path) {
+            return Ok(plan);
+        }
+        let parameters = source.declared.as_deref().map_or(Parameters::None, Parameters::Inferred);
+        let plan = self.plan_anew(source, parameters)?;
+        source.keep_plan(self.catalog.version(), &self.path, &plan);
+        Ok(plan)
+    }
+
+    fn plan_anew(&self, source: &Source, parameters: Parameters<'_>) -> Result<Arc<Plan>> {
+        count(&self.service.counters.plans);
+        let query = source.query().expect("only a statement with a query is planned");
+        quorate_sql_plan::plan(query, &self.scope(), parameters).map(Arc::new)
+    }
+
+    /// The client encodes and decodes by the types that it learned when it prepared the statement,
+    /// so a new plan must keep them.
+    pub(crate) fn plan_for(&self, invocation: Invocation<'_>) -> Result<Arc<Plan>> {
+        let (source, mut plan) = (invocation.source, self.plan(invocation.source)?);
+        let Some(prepared) = invocation.prepared else { return Ok(plan) };
+        if plan.parameters != prepared.parameters {
+            let types = Vec::from_iter(prepared.parameters.iter().copied().map(Some));
+            plan = self.plan_anew(source, Parameters::Inferred(&types))?;
+        }
+        if let (Statement::Query(_), Some(columns)) = (&source.statement, &prepared.columns) {
+            check_columns(columns, &plan.columns)?;
+        }
+        Ok(plan)
+    }
+}
+
+pub(super) fn check_columns(described: &[ResultColumn], actual: &[ResultColumn]) -> Result<()> {
+    let agree = |(left, right): (&ResultColumn, &ResultColumn)| {
+        left.ty == right.ty && left.typmod == right.typmod && left.name == right.name
+    };
+    if described.len() == actual.len() && described.iter().zip(actual).all(agree) {
+        return Ok(());
+    }
+    Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, CHANGED_RESULT_TYPE))
+}
+
+/// Unlike `Plan::writes`, this does not count row locks.
+pub(super) fn changes_rows(plan: &Plan) -> bool {
+    plan.relations.iter().any(|relation| relation.mode == TableLock::RowExclusive)
+}
+
+impl Session {
+    /// Plans on the cached catalog. Only the current one can prove an error, or serve as data.
+    pub(super) async fn plan_with(&mut self, planner: Planner<'_>) -> Result<Arc<Plan>> {
+        self.refresh();
+        let (first, version) = (planner(&self.environment), self.environment.catalog.version());
+        if first.as_ref().is_ok_and(|plan| !plan.reads_catalog) {
+            return first;
+        }
+        match &mut self.transaction {
+            Some(transaction) => drop(Box::pin(transaction.confirm_catalog()).await?),
+            None => drop(Box::pin(self.environment.service.store.confirmed_catalog()).await?),
+        }
+        self.refresh();
+        if self.environment.catalog.version() == version {
+            first
+        } else {
+            planner(&self.environment)
+        }
+    }
+
+    /// Returns a plan whose tables are locked. A wait for such a lock often ends with a new schema.
+    pub(crate) async fn begin_statement(
+        &mut self,
+        planner: Planner<'_>,
+        extent: Extent,
+    ) -> Result<Arc<Plan>> {
+        self.storage();
+        for _ in 0..PLANS_MAX {
+            let plan = self.plan_with(planner).await?;
+            let version = self.environment.catalog.version();
+            match self.storage().begin_statement(&plan.relations, version, extent).await? {
+                Begun::Ready => return Ok(plan),
+                Begun::PlanAgain => {}
+            }
+        }
+        Err(SqlError::new(SqlState::SERIALIZATION_FAILURE, "the schema keeps changing"))
+    }
+
+    pub(crate) async fn end_statement(&mut self) -> Result<()> {
+        self.storage().end_statement().await
+    }
+
+    /// Refuses what a read-only transaction must not run.
+    pub(crate) fn admit_plan(&self, plan: &Plan) -> Result<()> {
+        self.admit_write(match plan.command {
+            _ if !plan.writes => return Ok(()),
+            Command::Select => "SELECT with locks or changes",
+            Command::Insert => "INSERT",
+            Command::Update => "UPDATE",
+            Command::Delete => "DELETE",
+        })
+    }
+
+    /// A failover can cost a transaction its locks. If the statement is the whole transaction, and the
+    /// client has seen none of it, the session repeats it.
+    pub(super) async fn run_query(&mut self, invocation: Invocation<'_>) -> Result<Outcome> {
+        let is_whole = invocation.place == Place::Alone && !self.is_in_block(invocation.place);
+        let extent = if is_whole { Extent::WholeTransaction } else { Extent::Part };
+        let isolation = self.environment.settings.modes.isolation;
+        let mut attempts =
+            if is_whole && isolation == Isolation::ReadCommitted { ATTEMPTS_MAX } else { 1 };
+        loop {
+            attempts -= 1;
+            match self.attempt(invocation, extent).await {
+                Err(error) if error.code == SqlState::SERIALIZATION_FAILURE && attempts > 0 => {
+                    count(&self.environment.service.counters.retries);
+                    self.interrupt.permit();
+                    self.undo();
+                }
+                result => return result,
+            }
+        }
+    }
+
+    async fn attempt(&mut self, invocation: Invocation<'_>, extent: Extent) -> Result<Outcome> {
+        let plan = self.begin_statement(&|it| it.plan_for(invocation), extent).await?;
+        self.admit_plan(&plan)?;
+        let execution = Execution::new(Arc::clone(&plan), invocation.parameters.to_vec());
+        let mut rows = Rows::running(Arc::clone(&plan), execution);
+        if changes_rows(&plan) {
+            // The client must not get the rows of RETURNING before all constraints are checked.
+            self.store_rest(&mut rows).await?;
+            if extent == Extent::WholeTransaction {
+                self.commit_if_implicit().await?;
+            }
+        } else {
+            self.fill(&mut rows, invocation.rows_max).await?;
+        }
+        Ok(if plan.returns_rows { Outcome::Rows(rows) } else { Outcome::Done(rows.tag(0)) })
+    }
+}

@@ -1,0 +1,179 @@
+//! The course of a request: its timeout, its error, and the end of an implicit transaction.
+
+use std::pin::pin;
+use std::sync::Arc;
+
+use quorate_sql_exec::yield_now;
+use quorate_sql_types::{Result, SqlError};
+
+use super::statement::{Invocation, Outcome, Place};
+use super::{Phase, Session};
+use crate::cache::{Key, Source};
+use crate::interrupt::Timer;
+use crate::service::count;
+use crate::{Cause, Client, Formats, Named, Request, Response};
+
+/// What runs under one `statement_timeout`.
+enum Step<'a> {
+    /// A statement of a simple query.
+    Statement(&'a Arc<Source>, Place),
+    Request(Request),
+}
+
+impl Session {
+    /// Answers a request, also if it fails. The future must not be dropped, unless the session is.
+    ///
+    /// # Errors
+    /// The session must end with this error.
+    pub async fn handle(&mut self, request: Request, client: &mut dyn Client) -> Result<()> {
+        match self.phase {
+            Phase::Ready => self.interrupt.clear(),
+            Phase::Skipping if !matches!(request, Request::Sync) => return Ok(()),
+            Phase::Skipping => {
+                self.send_ready(client);
+                return Ok(());
+            }
+            Phase::Running => {}
+        }
+        self.phase = Phase::Running;
+        self.environment.statement_time = self.environment.service.now();
+        let ends_series =
+            matches!(request, Request::Query(_) | Request::BadQuery(_) | Request::Sync);
+        let result = match request {
+            Request::Query(text) => self.simple_query(text, client).await,
+            // An interrupt must not turn a commit that has succeeded into an error.
+            Request::Sync if !self.is_in_implicit_transaction() => Ok(()),
+            request => self.guarded(Step::Request(request), client).await,
+        };
+        if let Err(error) = result {
+            self.fail(&error, client)?;
+        }
+        if ends_series {
+            self.send_ready(client);
+        }
+        Ok(())
+    }
+
+    fn fail(&mut self, error: &SqlError, client: &mut dyn Client) -> Result<()> {
+        count(&self.environment.service.counters.errors);
+        self.abort();
+        self.phase = Phase::Skipping;
+        // Any other error, such as the unknown outcome of a commit, must reach the client first.
+        if self
+            .interrupt
+            .fatal_cause()
+            .is_some_and(|cause| SqlError::from(cause).code == error.code)
+        {
+            return Err(error.clone());
+        }
+        client.send(Response::Error(error));
+        Ok(())
+    }
+
+    async fn simple_query(&mut self, text: String, client: &mut dyn Client) -> Result<()> {
+        self.statements.remove("");
+        self.portals.remove("");
+        let key = Key::of(&text, &None, &self.environment.path);
+        if let Some(source) =
+            key.and_then(|key| self.environment.service.cache.get(key, &text, &None))
+        {
+            return self.guarded(Step::Statement(&source, Place::Alone), client).await;
+        }
+        let mut parsed = quorate_sql_parser::parse(&text)?;
+        let Some(last) = parsed.pop() else {
+            client.send(Response::Empty);
+            return self.guarded(Step::Request(Request::Sync), client).await;
+        };
+        if parsed.is_empty() {
+            let source = Source::new(text, last.statement, None);
+            self.guarded(Step::Statement(&source, Place::Alone), client).await?;
+            if let Some(key) = key {
+                self.environment.service.cache.offer(key, &source);
+            }
+            return Ok(());
+        }
+        let earlier = parsed.into_iter().map(|parsed| (parsed, Place::WithinText));
+        for (parsed, place) in earlier.chain([(last, Place::EndOfText)]) {
+            let source = Source::new(text[parsed.span].into(), parsed.statement, None);
+            self.guarded(Step::Statement(&source, place), client).await?;
+            yield_now().await;
+        }
+        Ok(())
+    }
+
+    async fn guarded(&mut self, step: Step<'_>, client: &mut dyn Client) -> Result<()> {
+        self.enter_transaction();
+        let timeout_ms = self.environment.settings.current.timeouts.statement;
+        let timer = self.deadline(timeout_ms, Cause::StatementTimeout).map(|deadline| Timer {
+            elapsed: self.environment.service.sleep(deadline.after),
+            cause: deadline.cause,
+        });
+        let interrupt = Arc::clone(&self.interrupt);
+        interrupt.guard(timer, pin!(self.take_step(step, client))).await
+    }
+
+    async fn take_step(&mut self, step: Step<'_>, client: &mut dyn Client) -> Result<()> {
+        if client.is_full() {
+            client.flush().await?;
+        }
+        self.refresh();
+        let request = match step {
+            Step::Statement(source, place) => return self.answer(source, place, client).await,
+            Step::Request(request) => request,
+        };
+        match request {
+            Request::Parse { name, text, types } => {
+                self.parse(name, text, &types).await?;
+                client.send(Response::Parsed);
+            }
+            Request::Bind(bind) => {
+                self.bind(bind)?;
+                client.send(Response::Bound);
+            }
+            Request::Describe(Named::Statement(name)) => self.describe_statement(&name, client)?,
+            Request::Describe(Named::Portal(name)) => self.describe_portal(&name, client)?,
+            Request::Execute { portal, rows_max, is_last } => {
+                let place = if is_last { Place::Alone } else { Place::InPipeline };
+                self.execute(portal, rows_max, place, client).await?;
+            }
+            Request::Close(named) => {
+                match named {
+                    Named::Statement(name) => self.statements.remove(&name),
+                    Named::Portal(name) => drop(self.portals.remove(&name)),
+                }
+                client.send(Response::Closed);
+            }
+            Request::Sync => self.commit_if_implicit().await?,
+            Request::BadQuery(error) | Request::Bad(error) => return Err(error),
+            Request::Query(_) => unreachable!("each of its statements is a step"),
+        }
+        Ok(())
+    }
+
+    /// Runs a statement of a simple query.
+    async fn answer(
+        &mut self,
+        source: &Source,
+        place: Place,
+        client: &mut dyn Client,
+    ) -> Result<()> {
+        let invocation =
+            Invocation { source, prepared: None, parameters: &[], place, rows_max: u64::MAX };
+        let tag = match self.run(invocation, client).await? {
+            Outcome::Done(tag) => tag,
+            Outcome::Rows(mut rows) => {
+                let formats =
+                    self.cursor_formats(&source.statement).unwrap_or_else(Formats::default);
+                client.send(Response::Columns(rows.columns(), &formats));
+                let sent = self.send_rows(&mut rows, &formats, u64::MAX, client).await?;
+                rows.tag(sent)
+            }
+        };
+        // Clients take the last tag as the report of the commit.
+        if place != Place::WithinText {
+            self.commit_if_implicit().await?;
+        }
+        client.send(Response::Complete(&tag));
+        Ok(())
+    }
+}

@@ -1,0 +1,183 @@
+//! The result of a statement on its way to the client. It can pause between any two rows.
+
+use std::borrow::Cow;
+use std::sync::Arc;
+use std::vec;
+
+use quorate_sql_exec::{BufferPosition, Execution, RowBuffer, yield_now};
+use quorate_sql_plan::{Command, Plan, ResultColumn};
+use quorate_sql_schema::Row;
+use quorate_sql_store::Suspended;
+use quorate_sql_types::{Result, Type, Typmod};
+
+use super::Session;
+use crate::{Client, Formats, Response};
+
+/// As the size of a batch, this leaves the choice to the executor.
+const NO_LIMIT: u32 = 0;
+
+pub(super) struct Rows {
+    origin: Origin,
+    batch: vec::IntoIter<Row>,
+    supply: Supply,
+}
+
+enum Origin {
+    Query { plan: Arc<Plan>, affected: u64 },
+    Command { columns: Vec<ResultColumn>, tag: Cow<'static, str> },
+}
+
+/// The rows after the batch.
+enum Supply {
+    /// Without `paused`, this is the transaction's running statement.
+    Running {
+        execution: Execution,
+        paused: Option<Suspended>,
+    },
+    Stored {
+        buffer: RowBuffer,
+        position: BufferPosition,
+    },
+    Exhausted,
+}
+
+pub(super) fn text_columns(names: &[&str]) -> Vec<ResultColumn> {
+    let column = |&name: &&str| ResultColumn {
+        name: name.into(),
+        ty: Type::TEXT,
+        typmod: Typmod::NONE,
+        origin: None,
+    };
+    names.iter().map(column).collect()
+}
+
+impl Rows {
+    pub(super) fn running(plan: Arc<Plan>, execution: Execution) -> Box<Self> {
+        let supply = Supply::Running { execution, paused: None };
+        let origin = Origin::Query { plan, affected: 0 };
+        Box::new(Self { origin, batch: vec::IntoIter::default(), supply })
+    }
+
+    pub(super) fn listed(
+        columns: Vec<ResultColumn>,
+        rows: Vec<Row>,
+        tag: Cow<'static, str>,
+    ) -> Box<Self> {
+        let origin = Origin::Command { columns, tag };
+        Box::new(Self { origin, batch: rows.into_iter(), supply: Supply::Exhausted })
+    }
+
+    /// Replaces an exhausted supply.
+    pub(super) fn continue_with(&mut self, buffer: RowBuffer) {
+        self.supply = Supply::Stored { buffer, position: BufferPosition::default() };
+    }
+
+    pub(super) fn columns(&self) -> &[ResultColumn] {
+        match &self.origin {
+            Origin::Query { plan, .. } => &plan.columns,
+            Origin::Command { columns, .. } => columns,
+        }
+    }
+
+    /// The tag after the last row. That of SELECT counts only the rows of the last request.
+    pub(super) fn tag(&self, sent: u64) -> Cow<'static, str> {
+        match &self.origin {
+            Origin::Command { tag, .. } => tag.clone(),
+            Origin::Query { plan, affected } => Cow::Owned(match plan.command {
+                Command::Select => format!("SELECT {sent}"),
+                Command::Insert => format!("INSERT 0 {affected}"),
+                Command::Update => format!("UPDATE {affected}"),
+                Command::Delete => format!("DELETE {affected}"),
+            }),
+        }
+    }
+}
+
+impl Session {
+    /// Gets the next batch, if the last is used up. The caller needs at most `wanted` rows, so a
+    /// locking query should lock no more.
+    pub(super) async fn fill(&mut self, rows: &mut Rows, wanted: u64) -> Result<()> {
+        while rows.batch.len() == 0 {
+            let batch = match &mut rows.supply {
+                Supply::Exhausted => break,
+                Supply::Stored { buffer, position } => {
+                    yield_now().await;
+                    buffer.read(position)?
+                }
+                Supply::Running { execution, paused } => {
+                    if let Some(statement) = paused.take() {
+                        self.storage().resume_statement(statement);
+                    }
+                    execution.set_batch_rows(u32::try_from(wanted).unwrap_or(NO_LIMIT) as usize);
+                    let batch = execution.next(&mut self.context()).await?;
+                    if let (None, Origin::Query { affected, .. }) = (&batch, &mut rows.origin) {
+                        *affected = execution.rows_affected();
+                        self.end_statement().await?;
+                    }
+                    batch
+                }
+            };
+            match batch {
+                Some(batch) => rows.batch = batch.into_iter(),
+                None => rows.supply = Supply::Exhausted,
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) async fn next_row(&mut self, rows: &mut Rows, wanted: u64) -> Result<Option<Row>> {
+        if rows.batch.len() == 0 {
+            self.fill(rows, wanted).await?;
+        }
+        Ok(rows.batch.next())
+    }
+
+    /// Lets the transaction run other statements.
+    pub(super) fn pause(&mut self, rows: &mut Rows) {
+        if let Supply::Running { paused: paused @ None, .. } = &mut rows.supply {
+            *paused = Some(self.storage().suspend_statement());
+        }
+    }
+
+    /// Runs the statement to its end, so that its rows outlast the transaction.
+    pub(super) async fn store_rest(&mut self, rows: &mut Rows) -> Result<()> {
+        if !matches!(rows.supply, Supply::Running { .. }) {
+            return Ok(());
+        }
+        self.fill(rows, u64::MAX).await?;
+        let (first, mut rest) = (std::mem::take(&mut rows.batch), None);
+        while let Some(row) = self.next_row(rows, u64::MAX).await? {
+            let buffer = rest.get_or_insert_with(RowBuffer::default);
+            buffer.push(row, &mut self.environment)?;
+        }
+        rows.batch = first;
+        if let Some(buffer) = rest {
+            rows.continue_with(buffer);
+        }
+        Ok(())
+    }
+
+    /// Sends rows at the client's pace, and returns their number.
+    pub(super) async fn send_rows(
+        &mut self,
+        rows: &mut Rows,
+        formats: &Formats,
+        rows_max: u64,
+        client: &mut dyn Client,
+    ) -> Result<u64> {
+        let (mut sent, mut message) = (0, Vec::with_capacity(256));
+        while sent < rows_max
+            && let Some(row) = self.next_row(rows, rows_max - sent).await?
+        {
+            message.clear();
+            self.environment.write_row(&row, rows.columns(), formats, &mut message)?;
+            client.send(Response::Row(&message));
+            sent += 1;
+            if client.is_full() {
+                client.flush().await?;
+            }
+        }
+        self.pause(rows);
+        Ok(sent)
+    }
+}

@@ -1,0 +1,222 @@
+//! Passes each kind of statement to the code that runs it.
+
+use std::borrow::Cow;
+
+use quorate_sql_exec::SequenceValues;
+use quorate_sql_functions::SettingScope;
+use quorate_sql_parser::Statement;
+use quorate_sql_parser::ddl::Ddl;
+use quorate_sql_parser::utility::{Discard, Set, Utility};
+use quorate_sql_plan::ResultColumn;
+use quorate_sql_types::{Notice, Result, Severity, SqlError, SqlState, Value};
+
+use super::Session;
+use super::prepared::{Prepared, PreparedStatements};
+use super::rows::{Rows, text_columns};
+use super::transaction::needs_block;
+use crate::cache::Source;
+use crate::service::count;
+use crate::settings::{DEFINITIONS, Definition};
+use crate::{Client, Status};
+
+/// A statement with all that it needs to run once.
+#[derive(Clone, Copy)]
+pub(crate) struct Invocation<'a> {
+    pub(super) source: &'a Source,
+    /// What the client knows about its types.
+    pub(super) prepared: Option<&'a Prepared>,
+    pub(super) parameters: &'a [Value],
+    pub(super) place: Place,
+    /// The rows that the client wants for now.
+    pub(super) rows_max: u64,
+}
+
+/// Where a statement stands among the client's requests.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Place {
+    /// It is the whole request, and `Ready` follows.
+    Alone,
+    /// It is the whole request, and others may follow.
+    InPipeline,
+    /// Further statements follow in its text.
+    WithinText,
+    /// It is the last of several in its text.
+    EndOfText,
+}
+
+pub(super) enum Outcome {
+    /// The command's tag.
+    Done(Cow<'static, str>),
+    Rows(Box<Rows>),
+}
+
+impl Session {
+    pub(super) async fn run(
+        &mut self,
+        invocation: Invocation<'_>,
+        client: &mut dyn Client,
+    ) -> Result<Outcome> {
+        self.admit(Some(&invocation.source.statement))?;
+        count(&self.environment.service.counters.statements);
+        self.enter_transaction().statements += 1;
+        // The rare statements are boxed, to keep this future small.
+        match &invocation.source.statement {
+            Statement::Query(_) => self.run_query(invocation).await,
+            Statement::Utility(Utility::Control(control)) => {
+                Ok(Outcome::Done(self.control(control, client).await?.into()))
+            }
+            Statement::Utility(utility) => {
+                Box::pin(self.run_utility(utility, invocation, client)).await
+            }
+            Statement::Ddl(ddl) => Box::pin(self.run_ddl(ddl, invocation, client)).await,
+        }
+    }
+
+    /// Whether the running statement is known to share its transaction.
+    pub(super) fn is_in_block(&self, place: Place) -> bool {
+        self.status != Status::Idle
+            || matches!(place, Place::WithinText | Place::EndOfText)
+            || self.block.as_ref().is_some_and(|block| block.statements > 1)
+    }
+
+    async fn run_ddl(
+        &mut self,
+        ddl: &Ddl,
+        invocation: Invocation<'_>,
+        client: &mut dyn Client,
+    ) -> Result<Outcome> {
+        if ddl.writes() {
+            self.admit_write(ddl.command())?;
+        }
+        let types = invocation.prepared.iter().flat_map(|prepared| &prepared.parameters);
+        let parameters = Vec::from_iter(types.copied().zip(invocation.parameters.iter().cloned()));
+        let random = || u128::from(self.environment.service.platform.random());
+        let salt = (random() << 64 | random()).to_be_bytes();
+        let (values, mut notices) = (self.environment.settings.current.clone(), Vec::new());
+        self.storage();
+        let context = quorate_sql_ddl::Context {
+            is_in_block: self.is_in_block(invocation.place),
+            database: self.environment.path.database,
+            search_path: &values.search_path,
+            parameters: &parameters,
+            salt,
+            notices: &mut notices,
+            transaction: self.transaction.as_mut().expect("it was just prepared"),
+            host: &mut self.environment,
+        };
+        let tag = quorate_sql_ddl::execute(ddl, context).await;
+        notices.iter().for_each(|notice| self.notify(notice, client));
+        Ok(Outcome::Done(tag?.into()))
+    }
+
+    async fn run_utility(
+        &mut self,
+        utility: &Utility,
+        invocation: Invocation<'_>,
+        client: &mut dyn Client,
+    ) -> Result<Outcome> {
+        let tag = match utility {
+            Utility::Control(control) => self.control(control, client).await?,
+            Utility::Set(set) => self.set(set, invocation.place, client).map(|()| "SET")?,
+            // No constraint is deferrable, and no session listens.
+            Utility::SetConstraints => "SET CONSTRAINTS",
+            Utility::Unlisten => "UNLISTEN",
+            Utility::Reset(name) => {
+                match name {
+                    Some(name) => {
+                        self.environment.settings.set(name, None, SettingScope::Session)?
+                    }
+                    None => self.environment.settings.reset_all(),
+                }
+                "RESET"
+            }
+            Utility::Show(name) => return self.show(name.as_deref()),
+            Utility::Discard(what) => self.discard(what, invocation.place)?,
+            Utility::Prepare { name, types, query } => {
+                self.prepare_named(name, types, query).await.map(|()| "PREPARE")?
+            }
+            Utility::Execute { name, arguments } => {
+                let call = self.call(name, arguments).await?;
+                return self.run_query(call.within(invocation)).await;
+            }
+            Utility::Deallocate(Some(name)) => {
+                self.statements.get(name)?;
+                self.statements.remove(name);
+                "DEALLOCATE"
+            }
+            Utility::Deallocate(None) => {
+                self.statements = PreparedStatements::default();
+                "DEALLOCATE ALL"
+            }
+            Utility::Declare(declare) => {
+                self.declare(declare, invocation).await.map(|()| "DECLARE CURSOR")?
+            }
+            Utility::Fetch(fetch) => return self.fetch(fetch).await,
+            Utility::Close(Some(name)) => self.take_portal(name).map(|_| "CLOSE CURSOR")?,
+            Utility::Close(None) => {
+                self.portals.clear();
+                "CLOSE CURSOR ALL"
+            }
+            Utility::Explain { options, statement } => {
+                return self.explain(options, statement, invocation).await;
+            }
+            Utility::Copy(copy) => {
+                let rows = self.copy(copy, invocation, client).await?;
+                return Ok(Outcome::Done(format!("COPY {rows}").into()));
+            }
+        };
+        Ok(Outcome::Done(tag.into()))
+    }
+
+    fn set(&mut self, set: &Set, place: Place, client: &mut dyn Client) -> Result<()> {
+        if let Some(command) = set.local_command.filter(|_| !self.is_in_block(place)) {
+            self.notify(
+                &Notice { severity: Severity::Warning, report: needs_block(command) },
+                client,
+            );
+        }
+        let scope = set.local_command.map_or(SettingScope::Session, |_| SettingScope::Transaction);
+        set.assignments.iter().try_for_each(|it| self.environment.settings.assign(it, scope))
+    }
+
+    fn show(&self, name: Option<&str>) -> Result<Outcome> {
+        let described = |setting: &Definition| {
+            let value = self.environment.show(setting.name)?;
+            Ok([setting.name, &value, setting.description].map(Value::text).into())
+        };
+        let rows = match name {
+            Some(name) => vec![vec![Value::text(self.environment.show(name)?)]],
+            None => DEFINITIONS.iter().map(described).collect::<Result<_>>()?,
+        };
+        Ok(Outcome::Rows(Rows::listed(show_columns(name), rows, "SHOW".into())))
+    }
+
+    fn discard(&mut self, what: &Discard, place: Place) -> Result<&'static str> {
+        if *what == Discard::All {
+            if self.is_in_block(place) {
+                let message = "DISCARD ALL cannot run inside a transaction block";
+                return Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, message));
+            }
+            self.statements = PreparedStatements::default();
+            self.portals.clear();
+            self.environment.settings.reset_all();
+        }
+        if matches!(what, Discard::All | Discard::Sequences) {
+            self.environment.sequences = SequenceValues::default();
+        }
+        // A cached plan equals a new one, and no table is temporary.
+        Ok(match what {
+            Discard::All => "DISCARD ALL",
+            Discard::Plans => "DISCARD PLANS",
+            Discard::Sequences => "DISCARD SEQUENCES",
+            Discard::Temporary => "DISCARD TEMP",
+        })
+    }
+}
+
+pub(super) fn show_columns(name: Option<&str>) -> Vec<ResultColumn> {
+    match name {
+        Some(name) => text_columns(&[Definition::find(name).map_or(name, |known| known.name)]),
+        None => text_columns(&["name", "setting", "description"]),
+    }
+}

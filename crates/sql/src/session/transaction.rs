@@ -1,0 +1,232 @@
+//! Transaction blocks and savepoints. They cover data, settings and cursors.
+//!
+//! Outside a block, the requests up to the next `Ready` form an *implicit* transaction.
+
+use std::time::Duration;
+
+use quorate_sql_exec::Context;
+use quorate_sql_functions::SettingScope;
+use quorate_sql_parser::Statement;
+use quorate_sql_parser::utility::{Chain, Control, Utility};
+use quorate_sql_store::{Savepoint, SqlTransaction};
+use quorate_sql_types::{Notice, Result, SqlError, SqlState};
+
+use super::Session;
+use crate::settings::Settings;
+use crate::{Client, Status};
+
+pub(super) struct Block {
+    /// On the monotonic clock.
+    pub(super) began: Duration,
+    /// The statements that have begun in it.
+    pub(super) statements: u64,
+    before: Mark,
+    /// The storage limits their number.
+    savepoints: Vec<Saved>,
+}
+
+/// What a rollback restores in the session.
+#[derive(Clone)]
+struct Mark {
+    settings: Settings,
+    portals_opened: u64,
+}
+
+struct Saved {
+    name: String,
+    data: Savepoint,
+    mark: Mark,
+}
+
+pub(super) fn needs_block(command: &str) -> SqlError {
+    let message = format!("{command} can only be used in transaction blocks");
+    SqlError::new(SqlState::NO_ACTIVE_SQL_TRANSACTION, message)
+}
+
+impl Session {
+    /// Begins an implicit transaction, unless there is a transaction.
+    pub(super) fn enter_transaction(&mut self) -> &mut Block {
+        if self.block.is_none() {
+            self.environment.format.now = self.environment.statement_time;
+            let (began, before) = (self.environment.service.platform.clock(), self.mark());
+            self.block = Some(Block { began, statements: 0, before, savepoints: Vec::new() });
+        }
+        self.block.as_mut().expect("it was just entered")
+    }
+
+    pub(super) fn is_in_implicit_transaction(&self) -> bool {
+        self.status == Status::Idle && self.block.is_some()
+    }
+
+    /// Prepares the storage's transaction for a statement.
+    pub(super) fn storage(&mut self) -> &mut SqlTransaction {
+        let (environment, user) = (&self.environment, self.environment.user);
+        let Settings { modes, current, .. } = &environment.settings;
+        let begin = || environment.service.store.begin(modes.isolation, user);
+        let transaction = self.transaction.get_or_insert_with(begin);
+        transaction.set_lock_timeout_ms(current.timeouts.lock);
+        transaction.set_read_only(modes.is_read_only);
+        self.environment.settings.are_modes_fixed = true;
+        transaction
+    }
+
+    /// What the executor needs for the running statement.
+    pub(crate) fn context(&mut self) -> Context<'_> {
+        let storage = self.transaction.as_mut().expect("a statement has begun");
+        Context { storage, host: &mut self.environment }
+    }
+
+    /// A failed block admits only the statements that leave it.
+    pub(super) fn admit(&self, statement: Option<&Statement>) -> Result<()> {
+        use Control::{Commit, Rollback, RollbackTo};
+        match statement {
+            _ if self.status != Status::Failed => Ok(()),
+            Some(Statement::Utility(Utility::Control(Commit(_) | Rollback(_) | RollbackTo(_)))) => {
+                Ok(())
+            }
+            _ => Err(SqlError::new(
+                SqlState::IN_FAILED_SQL_TRANSACTION,
+                "current transaction is aborted, commands ignored until end of transaction block",
+            )),
+        }
+    }
+
+    pub(super) fn admit_write(&self, command: &str) -> Result<()> {
+        if !self.environment.settings.modes.is_read_only {
+            return Ok(());
+        }
+        let message = format!("cannot execute {command} in a read-only transaction");
+        Err(SqlError::new(SqlState::READ_ONLY_SQL_TRANSACTION, message))
+    }
+
+    pub(super) async fn control(
+        &mut self,
+        control: &Control,
+        client: &mut dyn Client,
+    ) -> Result<&'static str> {
+        match control {
+            Control::Begin { tag, modes } => {
+                if self.status == Status::InBlock {
+                    let message = "there is already a transaction in progress";
+                    self.notify(
+                        &Notice::warning(SqlState::ACTIVE_SQL_TRANSACTION, message),
+                        client,
+                    );
+                }
+                for mode in modes {
+                    self.environment.settings.assign(mode, SettingScope::Transaction)?;
+                }
+                self.status = Status::InBlock;
+                Ok(tag)
+            }
+            Control::Commit(chain) | Control::Rollback(chain) => {
+                self.end_block(control, *chain, client).await
+            }
+            _ if self.status == Status::Idle => Err(needs_block("a savepoint")),
+            Control::Savepoint(name) => {
+                let data = self.storage().savepoint()?;
+                let saved = Saved { name: name.clone(), data, mark: self.mark() };
+                self.enter_transaction().savepoints.push(saved);
+                Ok("SAVEPOINT")
+            }
+            Control::Release(name) => {
+                let released = self.savepoints_through(name)?.pop().expect("it was found");
+                self.environment.settings.modes = released.mark.settings.modes;
+                Ok("RELEASE")
+            }
+            Control::RollbackTo(name) => {
+                self.savepoints_through(name)?;
+                self.undo();
+                self.status = Status::InBlock;
+                Ok("ROLLBACK")
+            }
+        }
+    }
+
+    async fn end_block(
+        &mut self,
+        control: &Control,
+        chain: Chain,
+        client: &mut dyn Client,
+    ) -> Result<&'static str> {
+        if self.status == Status::Idle {
+            if chain == Chain::BeginNext {
+                return Err(needs_block("AND CHAIN"));
+            }
+            let message = "there is no transaction in progress";
+            self.notify(&Notice::warning(SqlState::NO_ACTIVE_SQL_TRANSACTION, message), client);
+        }
+        let commits = matches!(control, Control::Commit(_)) && self.status != Status::Failed;
+        let modes = self.environment.settings.modes;
+        // From here on, an error ends the whole transaction.
+        self.status = Status::Idle;
+        self.enter_transaction().savepoints.clear();
+        if commits {
+            self.commit_if_implicit().await?
+        } else {
+            self.abort()
+        }
+        if chain == Chain::BeginNext {
+            self.enter_transaction();
+            (self.status, self.environment.settings.modes) = (Status::InBlock, modes);
+        }
+        Ok(if commits { "COMMIT" } else { "ROLLBACK" })
+    }
+
+    pub(super) async fn commit_if_implicit(&mut self) -> Result<()> {
+        if !self.is_in_implicit_transaction() {
+            return Ok(());
+        }
+        self.portals.retain(|_, portal| portal.is_held);
+        if !self.portals.is_empty() {
+            Box::pin(self.store_held_cursors()).await?;
+        }
+        if let Some(mut transaction) = self.transaction.take() {
+            transaction.set_interrupt(self.interrupt.begin_commit());
+            transaction.commit().await.map_err(|error| match self.interrupt.cause() {
+                Some(cause) if error.code == SqlState::LOCK_NOT_AVAILABLE => cause.into(),
+                _ => error,
+            })?;
+        }
+        self.block = None;
+        self.environment.settings.end_transaction();
+        Ok(())
+    }
+
+    /// Follows an error. It frees the locks at once, although a block lasts until its ROLLBACK.
+    pub(super) fn abort(&mut self) {
+        self.undo();
+        if self.status == Status::Idle {
+            self.block = None;
+        } else {
+            self.status = Status::Failed;
+        }
+    }
+
+    /// Returns to the last savepoint, or else to the start of the transaction.
+    pub(super) fn undo(&mut self) {
+        let Some(block) = &self.block else { return };
+        let mark = block.savepoints.last().map_or(&block.before, |saved| &saved.mark);
+        self.portals.retain(|_, portal| portal.number <= mark.portals_opened);
+        self.environment.settings = mark.settings.clone();
+        match (block.savepoints.last(), &mut self.transaction) {
+            (Some(saved), Some(transaction)) => transaction.rollback_to(&saved.data),
+            _ => self.transaction = None,
+        }
+    }
+
+    /// Forgets the savepoints after the latest of this name.
+    fn savepoints_through(&mut self, name: &str) -> Result<&mut Vec<Saved>> {
+        let savepoints = &mut self.enter_transaction().savepoints;
+        let Some(position) = savepoints.iter().rposition(|saved| saved.name == name) else {
+            let message = format!("savepoint \"{name}\" does not exist");
+            return Err(SqlError::new(SqlState::INVALID_SAVEPOINT_SPECIFICATION, message));
+        };
+        savepoints.truncate(position + 1);
+        Ok(savepoints)
+    }
+
+    fn mark(&self) -> Mark {
+        Mark { settings: self.environment.settings.clone(), portals_opened: self.portals_opened }
+    }
+}

@@ -1,0 +1,215 @@
+//! The settings that exist, and how their values read and print.
+
+use quorate_sql_types::text::parse_bool;
+use quorate_sql_types::{Result, SqlError, SqlState};
+
+pub(crate) const SERVER_VERSION: &str = concat!("18.0 (Quorate ", env!("CARGO_PKG_VERSION"), ")");
+
+pub(crate) struct Definition {
+    pub(crate) name: &'static str,
+    pub(crate) default: &'static str,
+    pub(crate) kind: Kind,
+    pub(crate) description: &'static str,
+}
+
+#[derive(Clone, Copy)]
+pub(crate) enum Kind {
+    Text,
+    Bool,
+    Choice(&'static [&'static str]),
+    Integer {
+        min: i64,
+        max: i64,
+        units: Units,
+    },
+    /// PostgreSQL has other values, but Quorate only the default.
+    OnlyDefault,
+    ReadOnly,
+}
+
+/// Each unit with its size in the base unit, largest first.
+type Units = &'static [(&'static str, f64)];
+
+const TIME: Units =
+    &[("d", 864e5), ("h", 36e5), ("min", 6e4), ("s", 1e3), ("ms", 1.0), ("us", 1e-3)];
+const KIB: f64 = 1024.0;
+const MEMORY: Units =
+    &[("TB", KIB * KIB * KIB), ("GB", KIB * KIB), ("MB", KIB), ("kB", 1.0), ("B", 1.0 / KIB)];
+const BYTES: Units = &[("GB", KIB * KIB * KIB), ("MB", KIB * KIB), ("kB", KIB), ("B", 1.0)];
+const TIMEOUT: Kind = Kind::Integer { min: 0, max: i32::MAX as i64, units: TIME };
+const LEVELS: Kind =
+    Kind::Choice(&["serializable", "repeatable read", "read committed", "read uncommitted"]);
+const SEVERITIES: Kind = Kind::Choice(&[
+    "debug5", "debug4", "debug3", "debug2", "debug1", "log", "notice", "warning", "error",
+]);
+const NO_EFFECT: &str = "Has no effect, since Quorate lacks what it controls.";
+
+/// The server reports each change of these to the client.
+pub(crate) const REPORTED: [&str; 14] = [
+    "application_name",
+    "client_encoding",
+    "DateStyle",
+    "default_transaction_read_only",
+    "in_hot_standby",
+    "integer_datetimes",
+    "IntervalStyle",
+    "is_superuser",
+    "search_path",
+    "server_encoding",
+    "server_version",
+    "session_authorization",
+    "standard_conforming_strings",
+    "TimeZone",
+];
+
+const fn setting(
+    name: &'static str,
+    default: &'static str,
+    kind: Kind,
+    description: &'static str,
+) -> Definition {
+    Definition { name, default, kind, description }
+}
+
+#[rustfmt::skip]
+pub(crate) static DEFINITIONS: &[Definition] = {
+    use Kind::{Bool, Choice, Integer, OnlyDefault, ReadOnly, Text};
+    &[
+        setting("application_name", "", Text, "Names the client."),
+        setting("array_nulls", "on", OnlyDefault, "NULL in the text of an array is a null."),
+        setting("bytea_output", "hex", Text, "The text form of bytea."),
+        setting("check_function_bodies", "on", Bool, NO_EFFECT),
+        setting("client_encoding", "UTF8", Text, "The client's character set."),
+        setting("client_min_messages", "notice", SEVERITIES, "The least notice that is sent."),
+        setting("DateStyle", "ISO, MDY", Text, "The text form of dates."),
+        setting("default_table_access_method", "heap", OnlyDefault, NO_EFFECT),
+        setting("default_tablespace", "", OnlyDefault, NO_EFFECT),
+        setting("default_transaction_deferrable", "off", Bool, "The mode of new transactions."),
+        setting("default_transaction_isolation", "read committed", LEVELS, "The level of new transactions."),
+        setting("default_transaction_read_only", "off", Bool, "The mode of new transactions."),
+        setting("default_with_oids", "off", OnlyDefault, NO_EFFECT),
+        setting("escape_string_warning", "on", Bool, NO_EFFECT),
+        setting("extra_float_digits", "1", Integer { min: -15, max: 3, units: &[] }, "The digits of floats."),
+        setting("idle_in_transaction_session_timeout", "0", TIMEOUT, "Ends a session that idles in a transaction."),
+        setting("idle_session_timeout", "0", TIMEOUT, "Ends a session that idles outside a transaction."),
+        setting("in_hot_standby", "off", ReadOnly, "Every node accepts writes."),
+        setting("integer_datetimes", "on", ReadOnly, "Times are counts of microseconds."),
+        setting("IntervalStyle", "postgres", Text, "The text form of intervals."),
+        setting("is_superuser", "off", ReadOnly, "Whether the user was a superuser at the login."),
+        setting("jit", "off", Bool, NO_EFFECT),
+        setting("lc_messages", "C", OnlyDefault, "The language of messages."),
+        setting("lc_monetary", "C", OnlyDefault, "The locale of amounts."),
+        setting("lc_numeric", "C", OnlyDefault, "The locale of numbers."),
+        setting("lc_time", "C", OnlyDefault, "The locale of dates."),
+        setting("lock_timeout", "0", TIMEOUT, "Fails a statement that waits for a lock."),
+        setting("max_connections", "", ReadOnly, "The value of --max-connections on this node."),
+        setting("max_identifier_length", "63", ReadOnly, "The bytes of a name."),
+        setting("max_index_keys", "32", ReadOnly, "The columns of an index."),
+        setting("max_prepared_transactions", "0", ReadOnly, "PREPARE TRANSACTION is not supported."),
+        setting("password_encryption", "scram-sha-256", OnlyDefault, "How passwords are stored."),
+        setting("quorate.node_id", "", ReadOnly, "The node of this session."),
+        setting("quorate.range_max_bytes", "", ReadOnly, "The size at which a range splits. ALTER SYSTEM sets it."),
+        setting("role", "none", OnlyDefault, "SET ROLE is not supported."),
+        setting("row_security", "on", Bool, NO_EFFECT),
+        setting("search_path", "\"$user\", public", Text, "The schemas of names without a schema."),
+        setting("server_encoding", "UTF8", ReadOnly, "The character set of all data."),
+        setting("server_version", SERVER_VERSION, ReadOnly, "The version of PostgreSQL that Quorate follows."),
+        setting("server_version_num", "180000", ReadOnly, "That version as a number."),
+        setting("session_authorization", "", OnlyDefault, "The user."),
+        setting("standard_conforming_strings", "on", OnlyDefault, "A backslash in a plain string is a backslash."),
+        setting("statement_timeout", "0", TIMEOUT, "Fails a statement that takes longer."),
+        setting("synchronize_seqscans", "on", Bool, NO_EFFECT),
+        setting("synchronous_commit", "on", Choice(&["local", "remote_write", "remote_apply", "on", "off"]), "Has no effect: every commit waits for a majority of disks."),
+        setting("TimeZone", "UTC", Text, "The zone in which timestamps read and print."),
+        setting("transaction_deferrable", "", Bool, "Has no effect: a transaction that only reads never fails to serialize."),
+        setting("transaction_isolation", "", LEVELS, "The level of this transaction."),
+        setting("transaction_read_only", "", Bool, "Whether this transaction refuses writes."),
+        setting("transaction_timeout", "0", TIMEOUT, "Ends a session whose transaction takes longer."),
+        setting("work_mem", "4MB", Integer { min: 64, max: i32::MAX as i64, units: MEMORY }, "The memory of a sort, join or aggregate before it uses the disk."),
+        setting("xmloption", "content", OnlyDefault, NO_EFFECT),
+    ]
+};
+
+impl Definition {
+    pub(crate) fn find(name: &str) -> Option<&'static Self> {
+        DEFINITIONS.iter().find(|definition| definition.name.eq_ignore_ascii_case(name))
+    }
+
+    /// Checks a value, and returns it as SHOW prints it.
+    pub(super) fn normalize(&self, text: &str) -> Result<String> {
+        let name = self.name;
+        let word = parse_bool(text).map_or(text, |is_on| on_off(is_on));
+        match self.kind {
+            Kind::Text => Ok(text.into()),
+            Kind::Bool => parse_bool(text).map(|_| word.into()).ok_or_else(|| {
+                SqlError::invalid_parameter(format!(
+                    "parameter \"{name}\" requires a Boolean value"
+                ))
+            }),
+            Kind::Choice(words) => match words.iter().find(|it| it.eq_ignore_ascii_case(word)) {
+                Some(&word) => Ok(word.into()),
+                None => Err(self
+                    .invalid(text)
+                    .with_hint(format!("Available values: {}.", words.join(", ")))),
+            },
+            Kind::Integer { units, .. } => Ok(with_unit(self.number(text)?, units)),
+            Kind::OnlyDefault if word.eq_ignore_ascii_case(self.default) => Ok(self.default.into()),
+            Kind::OnlyDefault => Err(SqlError::unsupported(format_args!("{name} = \"{text}\""))),
+            Kind::ReadOnly => Err(SqlError::new(
+                SqlState::CANT_CHANGE_RUNTIME_PARAM,
+                format!("parameter \"{name}\" cannot be changed"),
+            )
+            .with_detail(self.description)),
+        }
+    }
+
+    /// The value in the base unit.
+    pub(crate) fn number(&self, text: &str) -> Result<i64> {
+        let Kind::Integer { min, max, units } = self.kind else { return Err(self.invalid(text)) };
+        let digits = text.trim().trim_end_matches(|c: char| c.is_ascii_alphabetic());
+        let unit = &text.trim()[digits.len()..];
+        let size = units.iter().chain(&[("", 1.0)]).find(|known| known.0 == unit);
+        let (Ok(number), Some((_, size))) = (digits.trim().parse::<f64>(), size) else {
+            let names = Vec::from_iter(units.iter().rev().map(|unit| unit.0)).join(", ");
+            let mut error = self.invalid(text);
+            error.hint = (!units.is_empty()).then(|| format!("Valid units: {names}."));
+            return Err(error);
+        };
+        let number = (number * size).round_ties_even();
+        if !(min as f64..=max as f64).contains(&number) {
+            return Err(SqlError::invalid_parameter(format!(
+                "{text} is outside the valid range for parameter \"{}\" ({} .. {})",
+                self.name,
+                with_unit(min, units),
+                with_unit(max, units)
+            )));
+        }
+        Ok(number as i64)
+    }
+
+    pub(crate) fn base_unit(&self) -> Option<&'static str> {
+        let Kind::Integer { units, .. } = self.kind else { return None };
+        units.iter().find(|unit| unit.1 == 1.0).map(|unit| unit.0)
+    }
+
+    pub(super) fn invalid(&self, text: &str) -> SqlError {
+        let name = self.name;
+        SqlError::invalid_parameter(format!("invalid value for parameter \"{name}\": \"{text}\""))
+    }
+}
+
+pub(crate) fn on_off(is_on: bool) -> &'static str {
+    if is_on { "on" } else { "off" }
+}
+
+pub(crate) fn size_text(bytes: u64) -> String {
+    with_unit(bytes.cast_signed(), BYTES)
+}
+
+/// Uses the largest unit that leaves a whole number.
+fn with_unit(number: i64, units: Units) -> String {
+    match units.iter().find(|(_, size)| number > 0 && number as f64 % size == 0.0) {
+        Some((unit, size)) => format!("{}{unit}", number / *size as i64),
+        None => number.to_string(),
+    }
+}

@@ -1,0 +1,110 @@
+//! The settings of a session. Their changes are part of its transaction.
+
+mod definitions;
+mod values;
+
+use std::sync::Arc;
+
+pub(crate) use definitions::{DEFINITIONS, Definition, Kind, REPORTED, SERVER_VERSION};
+pub(crate) use definitions::{on_off, size_text};
+use quorate_sql_functions::SettingScope;
+use quorate_sql_parser::utility::Assignment;
+use quorate_sql_types::{Result, SqlError, SqlState, quote_identifier};
+use values::unrecognized;
+pub(crate) use values::{Modes, Values, encoding};
+
+/// Cheap to clone, which is how a transaction or savepoint remembers them.
+#[derive(Clone)]
+pub(crate) struct Settings {
+    /// What RESET returns to.
+    pub(crate) initial: Arc<Values>,
+    /// Without SET LOCAL.
+    lasting: Arc<Values>,
+    pub(crate) current: Arc<Values>,
+    pub(crate) modes: Modes,
+    /// A query or a savepoint has fixed the isolation level.
+    pub(crate) are_modes_fixed: bool,
+}
+
+impl Settings {
+    pub(crate) fn new(initial: Values) -> Self {
+        let (modes, initial) = (initial.default_modes, Arc::new(initial));
+        let (lasting, current) = (Arc::clone(&initial), Arc::clone(&initial));
+        Self { initial, lasting, current, modes, are_modes_fixed: false }
+    }
+
+    pub(crate) fn get(&self, name: &str) -> Result<&str> {
+        let mode = Definition::find(name).and_then(|known| self.modes.get(known.name));
+        mode.or_else(|| self.current.get(name)).ok_or_else(|| unrecognized(name))
+    }
+
+    /// `None` resets.
+    pub(crate) fn set(
+        &mut self,
+        name: &str,
+        text: Option<&str>,
+        scope: SettingScope,
+    ) -> Result<()> {
+        if let Some(mode) = Definition::find(name).filter(|it| self.modes.get(it.name).is_some()) {
+            let text = text.ok_or_else(|| SqlError::unsupported(format_args!("RESET {name}")))?;
+            return self.set_mode(mode, text);
+        }
+        let text = text.or_else(|| self.initial.get(name)).unwrap_or_default();
+        let has_local_changes = !Arc::ptr_eq(&self.current, &self.lasting);
+        // A new allocation, so that equal pointers mean equal values.
+        let changed = |values: &Values| {
+            let mut values = values.clone();
+            values.set(name, text).map(|()| Arc::new(values))
+        };
+        let current = changed(&self.current)?;
+        match scope {
+            SettingScope::Transaction if self.lasting.get(name).is_some() => {}
+            // An application's setting continues to exist.
+            SettingScope::Transaction => Arc::make_mut(&mut self.lasting).set(name, "")?,
+            SettingScope::Session if has_local_changes => self.lasting = changed(&self.lasting)?,
+            SettingScope::Session => self.lasting = Arc::clone(&current),
+        }
+        self.current = current;
+        Ok(())
+    }
+
+    pub(crate) fn assign(&mut self, assignment: &Assignment, scope: SettingScope) -> Result<()> {
+        let Assignment { name, values } = assignment;
+        let text = match &values[..] {
+            [] => None,
+            _ if name.eq_ignore_ascii_case("search_path") => {
+                Some(Vec::from_iter(values.iter().map(|name| quote_identifier(name))).join(", "))
+            }
+            [_, _, ..] if !name.eq_ignore_ascii_case("datestyle") => {
+                return Err(SqlError::invalid_parameter(format!(
+                    "SET {name} takes only one argument"
+                )));
+            }
+            _ => Some(values.join(", ")),
+        };
+        self.set(name, text.as_deref(), scope)
+    }
+
+    fn set_mode(&mut self, definition: &Definition, text: &str) -> Result<()> {
+        let mut modes = self.modes;
+        modes.set(definition.name, &definition.normalize(text)?);
+        let only_restricts = modes.is_read_only && !self.modes.is_read_only;
+        if self.are_modes_fixed && modes != self.modes && !only_restricts {
+            let message = format!("{} must be set before any query or savepoint", definition.name);
+            return Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, message));
+        }
+        self.modes = modes;
+        Ok(())
+    }
+
+    pub(crate) fn reset_all(&mut self) {
+        self.lasting = Arc::clone(&self.initial);
+        self.current = Arc::clone(&self.initial);
+    }
+
+    /// Forgets what was set only for the transaction.
+    pub(crate) fn end_transaction(&mut self) {
+        self.current = Arc::clone(&self.lasting);
+        (self.modes, self.are_modes_fixed) = (self.current.default_modes, false);
+    }
+}

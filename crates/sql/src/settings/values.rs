@@ -1,0 +1,182 @@
+//! One value for each setting: as text for SHOW, and parsed where statements need it.
+
+use std::collections::BTreeMap;
+
+use quorate_sql_store::Isolation;
+use quorate_sql_types::{
+    ByteaOutput, DateStyle, FormatSettings, IntervalStyle, Result, SqlError, SqlState, TimeZone,
+    split_identifiers, truncate_name,
+};
+
+use super::definitions::{Definition, Kind, on_off};
+
+/// The names and values of all settings of a session, which include those of its application.
+const TEXT_BYTES_MAX: usize = 64 << 10;
+
+#[derive(Clone)]
+pub(crate) struct Values {
+    /// What differs from the definitions. An application's names are in lower case.
+    texts: BTreeMap<String, String>,
+    pub(crate) format: FormatSettings,
+    pub(crate) search_path: Vec<String>,
+    pub(crate) timeouts: Timeouts,
+    pub(crate) work_bytes: usize,
+    pub(crate) default_modes: Modes,
+}
+
+/// In milliseconds.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Timeouts {
+    pub(crate) statement: Option<u64>,
+    pub(crate) lock: Option<u64>,
+    pub(crate) transaction: Option<u64>,
+    pub(crate) idle_in_transaction: Option<u64>,
+    pub(crate) idle: Option<u64>,
+}
+
+/// The characteristics of a transaction.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct Modes {
+    pub(crate) isolation: Isolation,
+    /// READ UNCOMMITTED is another name for READ COMMITTED, but SHOW repeats it.
+    is_called_uncommitted: bool,
+    pub(crate) is_read_only: bool,
+    is_deferrable: bool,
+}
+
+impl Modes {
+    pub(super) fn get(self, name: &str) -> Option<&'static str> {
+        Some(match (name, self.isolation) {
+            ("transaction_isolation", _) if self.is_called_uncommitted => "read uncommitted",
+            ("transaction_isolation", Isolation::ReadCommitted) => "read committed",
+            ("transaction_isolation", Isolation::RepeatableRead) => "repeatable read",
+            ("transaction_isolation", Isolation::Serializable) => "serializable",
+            ("transaction_read_only", _) => on_off(self.is_read_only),
+            ("transaction_deferrable", _) => on_off(self.is_deferrable),
+            _ => return None,
+        })
+    }
+
+    /// Takes a normalized value. Other names change nothing.
+    pub(super) fn set(&mut self, name: &str, value: &str) {
+        match name {
+            "transaction_isolation" => {
+                self.is_called_uncommitted = value == "read uncommitted";
+                self.isolation = match value {
+                    "serializable" => Isolation::Serializable,
+                    "repeatable read" => Isolation::RepeatableRead,
+                    _ => Isolation::ReadCommitted,
+                };
+            }
+            "transaction_read_only" => self.is_read_only = value == "on",
+            "transaction_deferrable" => self.is_deferrable = value == "on",
+            _ => {}
+        }
+    }
+}
+
+impl Values {
+    /// The defaults, and the values that the node fixes.
+    pub(crate) fn new(fixed: impl IntoIterator<Item = (&'static str, String)>) -> Self {
+        Self {
+            texts: fixed.into_iter().map(|(name, value)| (name.into(), value)).collect(),
+            format: FormatSettings::default(),
+            search_path: vec!["$user".into(), "public".into()],
+            timeouts: Timeouts::default(),
+            work_bytes: 4 << 20,
+            default_modes: Modes::default(),
+        }
+    }
+
+    pub(crate) fn get(&self, name: &str) -> Option<&str> {
+        match Definition::find(name) {
+            Some(known) => Some(self.texts.get(known.name).map_or(known.default, String::as_str)),
+            None => self.texts.get(&name.to_ascii_lowercase()).map(String::as_str),
+        }
+    }
+
+    pub(crate) fn set(&mut self, name: &str, text: &str) -> Result<()> {
+        let others = self.texts.iter().filter(|(other, _)| !other.eq_ignore_ascii_case(name));
+        let bytes: usize = others.map(|(name, value)| name.len() + value.len()).sum();
+        if bytes + name.len() + text.len() > TEXT_BYTES_MAX {
+            let message = format!("the settings of a session exceed {TEXT_BYTES_MAX} bytes");
+            return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
+        }
+        let Some(definition) = Definition::find(name) else {
+            let name = name.to_ascii_lowercase();
+            if !name.contains('.') || name.starts_with("quorate.") {
+                return Err(unrecognized(&name));
+            }
+            self.texts.insert(name, text.into());
+            return Ok(());
+        };
+        if matches!(definition.kind, Kind::OnlyDefault) && self.get(name) == Some(text) {
+            return Ok(());
+        }
+        let text = definition.normalize(text)?;
+        let text = self.set_format(definition, &text)?.unwrap_or(text);
+        let timeout = || definition.number(&text).ok().map(i64::unsigned_abs).filter(|&ms| ms > 0);
+        match definition.name {
+            "statement_timeout" => self.timeouts.statement = timeout(),
+            "lock_timeout" => self.timeouts.lock = timeout(),
+            "transaction_timeout" => self.timeouts.transaction = timeout(),
+            "idle_in_transaction_session_timeout" => self.timeouts.idle_in_transaction = timeout(),
+            "idle_session_timeout" => self.timeouts.idle = timeout(),
+            "work_mem" => self.work_bytes = (definition.number(&text)? as usize) << 10,
+            "extra_float_digits" => {
+                self.format.extra_float_digits = definition.number(&text)? as i32
+            }
+            "search_path" => {
+                self.search_path =
+                    split_identifiers(&text, ',').ok_or_else(|| definition.invalid(&text))?;
+            }
+            name => {
+                self.default_modes.set(name.strip_prefix("default_").unwrap_or_default(), &text)
+            }
+        }
+        self.texts.insert(definition.name.into(), text);
+        Ok(())
+    }
+
+    /// Handles the settings that have a syntax of their own, and returns their normal form.
+    fn set_format(&mut self, definition: &Definition, text: &str) -> Result<Option<String>> {
+        let format = &mut self.format;
+        Ok(Some(match definition.name {
+            "TimeZone" => {
+                format.time_zone = TimeZone::parse(text)?;
+                format.time_zone.name().into()
+            }
+            "DateStyle" => {
+                format.date_style = DateStyle::parse(text, format.date_style)?;
+                format.date_style.to_string()
+            }
+            "IntervalStyle" => {
+                format.interval_style = IntervalStyle::parse(text)?;
+                format.interval_style.to_string()
+            }
+            "bytea_output" => {
+                format.bytea_output = ByteaOutput::parse(text)?;
+                format.bytea_output.to_string()
+            }
+            "client_encoding" => encoding(text)?.into(),
+            "application_name" => truncate_name(text).into(),
+            _ => return Ok(None),
+        }))
+    }
+}
+
+/// Accepts the encodings that need no conversion.
+pub(crate) fn encoding(name: &str) -> Result<&'static str> {
+    match name.replace(|c: char| !c.is_alphanumeric(), "").to_ascii_lowercase().as_str() {
+        "utf8" | "unicode" => Ok("UTF8"),
+        "sqlascii" => Ok("SQL_ASCII"),
+        _ => Err(SqlError::unsupported(format_args!("the encoding \"{name}\""))
+            .with_hint("Use UTF8. The program iconv converts files.")),
+    }
+}
+
+pub(crate) fn unrecognized(name: &str) -> SqlError {
+    let message = format!("unrecognized configuration parameter \"{name}\"");
+    SqlError::new(SqlState::UNDEFINED_OBJECT, message)
+        .with_hint("SHOW ALL lists the settings that Quorate has.")
+}
