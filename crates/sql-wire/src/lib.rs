@@ -1,2 +1,29 @@
 #![doc = include_str!("../README.md")]
 #![forbid(unsafe_code)]
+
+mod authentication;
+mod connection;
+mod incoming;
+mod outgoing;
+mod registry;
+mod server;
+mod startup;
+
+pub use authentication::FirstUser;
+use quorate_sql_types::{SqlError, SqlState};
+pub use server::{Server, Settings};
+
+/// The protocol's name in a TLS handshake.
+pub const PROTOCOL_NAME: &str = "postgresql";
+
+fn violation(problem: impl std::fmt::Display) -> SqlError {
+    SqlError::new(SqlState::PROTOCOL_VIOLATION, problem.to_string())
+}
+
+fn lost(error: impl std::fmt::Display) -> SqlError {
+    SqlError::new(SqlState::CONNECTION_FAILURE, format!("the connection is lost: {error}"))
+}
+
+#[cfg(test)]
+#[global_allocator]
+static ALLOCATOR: quorate_fuzz::Counting = quorate_fuzz::Counting;

@@ -1,0 +1,117 @@
+//! Reads and writes one client's stream, within bounded memory.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::{Bytes, BytesMut};
+use quorate_net::tls::Stream;
+use quorate_sql::{Client, Pending, Request, Response};
+use quorate_sql_types::{Result, SqlError, SqlState};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::timeout;
+
+use crate::incoming::{Incoming, Input};
+use crate::outgoing::Output;
+use crate::startup::STARTUP_BYTES_MAX;
+use crate::{lost, violation};
+
+/// The least free space for a read, and the space that is then added.
+const READ_BYTES_MIN: usize = 1 << 10;
+const READ_BYTES: usize = 8 << 10;
+/// The queue at which a statement waits for the client.
+const OUTPUT_BYTES_MAX: usize = 32 << 10;
+/// A larger message needs room in the budget that all connections share.
+const SMALL_BYTES_MAX: usize = 64 << 10;
+/// The holders of that room may wait for this session's locks, so its own wait must end.
+const ROOM_TIMEOUT: Duration = Duration::from_secs(30);
+
+pub(crate) struct Connection {
+    pub(crate) stream: Stream,
+    pub(crate) input: Input,
+    pub(crate) output: Output,
+    /// One permit for each byte.
+    budget: Arc<Semaphore>,
+    room: Option<OwnedSemaphorePermit>,
+    /// Whether the message that has the room was passed on.
+    is_room_used: bool,
+}
+
+impl Connection {
+    pub(crate) fn new(stream: Stream, budget: Arc<Semaphore>) -> Self {
+        let (input, output) = (Input::new(STARTUP_BYTES_MAX), Output::default());
+        Self { stream, input, output, budget, room: None, is_room_used: false }
+    }
+
+    /// Sends the queue before it waits. So the answers to a pipeline share one write.
+    pub(crate) async fn receive(&mut self) -> Result<Incoming> {
+        if std::mem::take(&mut self.is_room_used) {
+            (self.input.buffer, self.room) = (BytesMut::from(&self.input.buffer[..]), None);
+        }
+        loop {
+            if let Some(incoming) = self.input.next()? {
+                self.is_room_used = self.room.is_some();
+                return Ok(incoming);
+            }
+            self.write_queue().await?;
+            let large = self.input.announced_bytes().filter(|&bytes| bytes > SMALL_BYTES_MAX);
+            if let (Some(bytes), None) = (large, &self.room) {
+                let room = Arc::clone(&self.budget).acquire_many_owned(bytes as u32);
+                let Ok(Ok(room)) = timeout(ROOM_TIMEOUT, room).await else {
+                    let message = "the node is busy with too many large statements";
+                    return Ok(self.input.refuse(SqlError::new(SqlState::OUT_OF_MEMORY, message)));
+                };
+                self.room = Some(room);
+                self.input.buffer.reserve(bytes + READ_BYTES);
+            }
+            let buffer = &mut self.input.buffer;
+            if buffer.capacity() - buffer.len() < READ_BYTES_MIN {
+                buffer.reserve(READ_BYTES);
+            }
+            if self.stream.read_buf(buffer).await.map_err(lost)? == 0 {
+                return Err(lost("the client has closed it"));
+            }
+        }
+    }
+
+    pub(crate) async fn write_queue(&mut self) -> Result<()> {
+        let is_oversized = self.output.0.len() > 2 * OUTPUT_BYTES_MAX;
+        self.stream.write_all_buf(&mut self.output.0).await.map_err(lost)?;
+        if is_oversized {
+            self.output = Output::default();
+        }
+        self.stream.flush().await.map_err(lost)
+    }
+}
+
+impl Client for Connection {
+    fn send(&mut self, response: Response<'_>) {
+        self.output.respond(response);
+    }
+
+    fn is_full(&self) -> bool {
+        self.output.0.len() >= OUTPUT_BYTES_MAX
+    }
+
+    fn flush(&mut self) -> Pending<'_, ()> {
+        Box::pin(self.write_queue())
+    }
+
+    fn copy_data(&mut self) -> Pending<'_, Option<Bytes>> {
+        Box::pin(async {
+            loop {
+                match self.receive().await? {
+                    Incoming::CopyData(data) => return Ok(Some(data)),
+                    Incoming::CopyDone => return Ok(None),
+                    Incoming::CopyFail(reason) => {
+                        let message = format!("COPY from stdin failed: {reason}");
+                        return Err(SqlError::new(SqlState::QUERY_CANCELED, message));
+                    }
+                    // Drivers send these after every Execute, also if it turns out to be a COPY.
+                    Incoming::Flush | Incoming::Request(Request::Sync) => {}
+                    _ => return Err(violation("unexpected message during COPY from stdin")),
+                }
+            }
+        })
+    }
+}

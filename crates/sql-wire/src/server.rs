@@ -1,0 +1,262 @@
+//! The life of a connection: its login, its requests, and its end.
+
+use std::io;
+use std::net::TcpStream;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::Duration;
+
+use bytes::BytesMut;
+use pgwire::messages::startup::{Authentication, BackendKeyData, SecretKey};
+use quorate_net::rate_limit::RateLimit;
+use quorate_net::socket::Socket;
+use quorate_net::tls::ProtocolServer;
+use quorate_sql::{Cause, Client as _, Login, Service, Session};
+use quorate_sql_types::{Result, SqlError, SqlState};
+use tokio::io::AsyncWriteExt as _;
+use tokio::sync::Semaphore;
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::authentication::{Authenticator, FIRST_USER};
+use crate::connection::Connection;
+use crate::incoming::Incoming;
+use crate::registry::{Entry, Registration, Registry};
+use crate::startup::{self, LATEST_MINOR_VERSION, Opened, Wish};
+use crate::{FirstUser, lost, violation};
+
+/// For the first packet, and again for the password.
+const LOGIN_TIMEOUT: Duration = Duration::from_secs(20);
+/// For the last message, which a client may never read.
+const FAREWELL_TIMEOUT: Duration = Duration::from_secs(1);
+/// Before a stop, open transactions have this long to end.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(3);
+const DRAIN_INTERVAL: Duration = Duration::from_millis(10);
+const ABANDONED_INTERVAL: Duration = Duration::from_secs(1);
+/// Seconds between TCP's probes. They free the locks of a client whose machine has vanished.
+const KEEPALIVE_S: u32 = 15;
+/// Sessions beyond the limit for `postgres`, so that an operator can always log in.
+const RESERVED_SESSIONS: usize = 3;
+
+/// How a [`Server`] treats its clients.
+pub struct Settings {
+    /// Its certificate.
+    pub tls: Option<ProtocolServer>,
+    /// Whether it refuses a login without TLS.
+    pub requires_tls: bool,
+    /// The way into a new cluster.
+    pub first_user: FirstUser,
+    /// Open sessions.
+    pub connections_max: usize,
+    /// The size of a message, below 2 GiB. The large messages of all clients share twice as much.
+    pub message_bytes_max: usize,
+}
+
+/// Serves the connections of one port.
+pub struct Server {
+    settings: Settings,
+    authenticator: Authenticator,
+    sessions: Registry,
+    large_messages: Arc<Semaphore>,
+    is_draining: AtomicBool,
+    warnings: RateLimit,
+}
+
+/// A connection before its login.
+struct Visitor {
+    connection: Connection,
+    certificate: Option<Arc<[u8]>>,
+}
+
+impl Server {
+    /// A server without sessions.
+    pub fn new(settings: Settings) -> Self {
+        Self {
+            authenticator: Authenticator::new(&settings.first_user),
+            sessions: Registry::default(),
+            large_messages: Arc::new(Semaphore::new(2 * settings.message_bytes_max)),
+            is_draining: AtomicBool::new(false),
+            warnings: RateLimit::default(),
+            settings,
+        }
+    }
+
+    /// The clients that have logged in.
+    pub fn session_count(&self) -> usize {
+        self.sessions.len()
+    }
+
+    /// Serves a connection to its end. Without a service, the login fails with 57P03.
+    pub async fn serve(&self, socket: TcpStream, service: Option<&Arc<Service>>) {
+        let Ok(client) = socket.peer_addr() else { return };
+        if let Err(error) = self.converse(socket, service).await
+            && ![SqlState::CONNECTION_FAILURE, SqlState::ADMIN_SHUTDOWN].contains(&error.code)
+            && self.warnings.report().is_some()
+        {
+            tracing::warn!(%client, reason = ?error.message, "closed a SQL connection");
+        }
+    }
+
+    /// Ends the statements of clients that have gone. Never returns.
+    pub async fn watch_clients(&self) {
+        loop {
+            sleep(ABANDONED_INTERVAL).await;
+            self.sessions.raise_where(Cause::Disconnected, Entry::is_abandoned);
+        }
+    }
+
+    /// Refuses logins, and ends each session after its transaction. Returns within 4 s.
+    pub async fn drain(&self) {
+        self.is_draining.store(true, Relaxed);
+        let began = Instant::now();
+        while self.session_count() > 0 && began.elapsed() < DRAIN_TIMEOUT + FAREWELL_TIMEOUT {
+            let is_late = began.elapsed() >= DRAIN_TIMEOUT;
+            self.sessions.raise_where(Cause::Shutdown, |it| is_late || !it.is_busy.load(Relaxed));
+            sleep(DRAIN_INTERVAL).await;
+        }
+    }
+
+    async fn converse(&self, socket: TcpStream, service: Option<&Arc<Service>>) -> Result<()> {
+        let opening = startup::open(configure(&socket).map_err(lost)?, self.settings.tls.as_ref());
+        let Opened { stream, certificate, packet } =
+            timeout(LOGIN_TIMEOUT, Box::pin(opening)).await.map_err(lost)??;
+        let connection = Connection::new(stream, Arc::clone(&self.large_messages));
+        let mut visitor = Visitor { connection, certificate };
+        let admitted = Box::pin(self.admit(&mut visitor, packet, socket, service)).await;
+        let connection = &mut visitor.connection;
+        let (result, _registration) = match admitted {
+            Ok(Some((session, registration))) => {
+                (self.answer(session, connection, &registration.entry).await, Some(registration))
+            }
+            other => (other.map(drop), None),
+        };
+        if let Err(error) = &result {
+            connection.output.fatal(error);
+        }
+        let farewell = async {
+            connection.write_queue().await?;
+            connection.stream.shutdown().await.map_err(lost)
+        };
+        let _ = timeout(FAREWELL_TIMEOUT, farewell).await;
+        result
+    }
+
+    /// `None` if the client only wanted to cancel a statement.
+    async fn admit(
+        &self,
+        visitor: &mut Visitor,
+        packet: BytesMut,
+        socket: TcpStream,
+        service: Option<&Arc<Service>>,
+    ) -> Result<Option<(Session, Registration<'_>)>> {
+        let (mut login, key_bytes) = match startup::decode(packet, &mut visitor.connection.output)?
+        {
+            Wish::LogIn { login, minor_version: LATEST_MINOR_VERSION } => (login, 32),
+            Wish::LogIn { login, .. } => (login, 4),
+            Wish::Cancel(request) => {
+                self.sessions.cancel(request.pid, &request.secret_key.to_bytes());
+                return Ok(None);
+            }
+        };
+        let Some(service) = service.filter(|_| !self.is_draining.load(Relaxed)) else {
+            return Err(SqlError::new(SqlState::CANNOT_CONNECT_NOW, "the node is starting or stopping")
+                .with_hint("A new cluster waits for `quorate sql init`. The node's /health names other causes."));
+        };
+        self.authenticate(visitor, &login, service).await?;
+        let reserved = if login.user == FIRST_USER { RESERVED_SESSIONS } else { 0 };
+        let registration =
+            self.sessions.register(socket, key_bytes, self.settings.connections_max + reserved)?;
+        login.process_id = registration.process_id;
+        let mut session = Session::open(service, login).await?;
+        registration.entry.interrupt.get_or_init(|| Arc::clone(session.interrupt()));
+        let key = SecretKey::Bytes(registration.entry.cancel_key.clone().into());
+        visitor.connection.output.push(&BackendKeyData::new(registration.process_id, key));
+        visitor.connection.input.message_bytes_max = self.settings.message_bytes_max;
+        session.send_ready(&mut visitor.connection);
+        Ok(Some((session, registration)))
+    }
+
+    async fn authenticate(
+        &self,
+        visitor: &mut Visitor,
+        login: &Login,
+        service: &Service,
+    ) -> Result<()> {
+        let Visitor { connection, certificate } = visitor;
+        if self.settings.requires_tls && certificate.is_none() {
+            return Err(SqlError::new(
+                SqlState::INVALID_AUTHORIZATION_SPECIFICATION,
+                "this node requires TLS",
+            )
+            .with_hint("Connect with sslmode=verify-full."));
+        }
+        // With this code, libpq tries its next host, and pg_isready reports the trouble.
+        let verifier = service.verifier(&login.user).await.map_err(|mut error| {
+            error.code = SqlState::CANNOT_CONNECT_NOW;
+            error
+        })?;
+        if let Some(secret) = self.authenticator.secret(&login.user, verifier.as_deref()) {
+            let proof = connection.demand_proof(&login.user, secret, certificate.as_deref());
+            timeout(LOGIN_TIMEOUT, proof).await.map_err(lost)??;
+        }
+        connection.output.push(&Authentication::Ok);
+        Ok(())
+    }
+
+    async fn answer(
+        &self,
+        mut session: Session,
+        connection: &mut Connection,
+        entry: &Entry,
+    ) -> Result<()> {
+        let mut must_flush = false;
+        loop {
+            entry.is_busy.store(!session.is_idle(), Relaxed);
+            if session.is_idle() && self.is_draining.load(Relaxed) {
+                return Err(Cause::Shutdown.into());
+            }
+            let deadline = session.idle_deadline();
+            let expired = async {
+                sleep(deadline?.after).await;
+                Some(deadline?.cause)
+            };
+            let received = async {
+                // A long pipeline must neither fill the memory, nor keep the thread.
+                if must_flush || connection.is_full() {
+                    connection.write_queue().await?;
+                }
+                tokio::task::coop::consume_budget().await;
+                connection.receive().await
+            };
+            let incoming = tokio::select! {
+                biased;
+                cause = session.interrupt().ended() => return Err(cause.into()),
+                incoming = received => incoming?,
+                Some(cause) = expired => return Err(cause.into()),
+            };
+            must_flush = matches!(incoming, Incoming::Flush);
+            match incoming {
+                Incoming::Request(request) => {
+                    entry.is_busy.store(true, Relaxed);
+                    session.handle(request, connection).await?;
+                    // The next statement may wait for something that the client does after this answer.
+                    must_flush = session.is_ready();
+                }
+                Incoming::Terminate => return Ok(()),
+                Incoming::Password(_) => return Err(violation("a password after the login")),
+                // The client continues a COPY until it reads the error.
+                Incoming::CopyData(_)
+                | Incoming::CopyDone
+                | Incoming::CopyFail(_)
+                | Incoming::Flush => {}
+            }
+        }
+    }
+}
+
+fn configure(socket: &TcpStream) -> io::Result<Socket> {
+    socket.set_nonblocking(true)?;
+    let socket = Socket::Tcp(tokio::net::TcpStream::from_std(socket.try_clone()?)?);
+    socket.send_at_once()?;
+    socket.probe_when_idle(KEEPALIVE_S)?;
+    Ok(socket)
+}
