@@ -12,18 +12,21 @@ const HOST_BYTES_MAX: usize = 253;
 /// `host:port`. Two names of one host are different addresses.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
-pub(crate) struct Address(Url);
+pub struct Address(Url);
 
+/// A text is no address.
 #[derive(Debug, thiserror::Error)]
 #[error("expected a host and a port above 0, such as 10.0.0.1:5480, db1:5480 or [::1]:5480")]
-pub(crate) struct AddressError;
+pub struct AddressError;
 
 impl Address {
-    pub(crate) fn url(&self) -> &Url {
+    /// The same with the scheme `http`.
+    pub fn url(&self) -> &Url {
         &self.0
     }
 
-    pub(crate) fn is_loopback(&self) -> bool {
+    /// Whether only this machine can reach it.
+    pub fn is_loopback(&self) -> bool {
         self.0.bind_address().is_some_and(|(ip, _)| ip.is_loopback())
     }
 

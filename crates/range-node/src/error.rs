@@ -10,6 +10,7 @@ use crate::address::Address;
 use crate::directory::DirectoryError;
 use crate::flags::FOUNDERS_MAX;
 use crate::founding::{Exclusion, Obstacle};
+use crate::guest::GuestError;
 use crate::hello::HelloError;
 
 /// Invalid settings, or a directory, port or cluster that cannot be used.
@@ -33,6 +34,8 @@ pub(crate) enum NodeError {
     Tls(#[from] TlsError),
     #[error("cannot listen on {address}: {error}; choose another {flag}")]
     Listen { flag: &'static str, address: Address, error: io::Error },
+    #[error(transparent)]
+    Guest(GuestError),
     #[error("cannot start threads: {0}; check the limits of the process")]
     Threads(io::Error),
     #[error(transparent)]

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::{Args, Subcommand};
+use clap::Args;
 use quorate_net::tls::{TlsOptions, TlsSide};
 use quorate_process::units::{parse_duration, parse_size};
 
@@ -15,22 +15,6 @@ const PEER_ADDRESS: &str = "127.0.0.1:5480";
 pub(crate) const FOUNDERS_MAX: usize = 64;
 const ZONE_BYTES_MAX: usize = 64;
 
-/// The commands below `quorate sql`.
-#[derive(Debug, Subcommand)]
-pub enum SqlCommand {
-    /// Run one node of the database
-    ///
-    /// Without --join, an empty node founds a cluster of one. With --join, it waits for
-    /// `quorate sql init`. Addresses other than loopback need certificates or --insecure.
-    #[command(verbatim_doc_comment)]
-    Start(Box<StartFlags>),
-    /// Found a cluster from the nodes that wait with --join
-    ///
-    /// All nodes of the list must run. It is safe to repeat this command, on any of them.
-    #[command(verbatim_doc_comment)]
-    Init(Box<InitFlags>),
-}
-
 /// The flags of `quorate sql start`.
 #[derive(Debug, Args)]
 pub struct StartFlags {
@@ -38,13 +22,13 @@ pub struct StartFlags {
     #[arg(long, value_name = "DIRECTORY")]
     pub(crate) data_dir: PathBuf,
     /// Address on which to listen for other nodes.
-    #[arg(long, value_name = "IP:PORT", default_value = PEER_ADDRESS, value_parser = local)]
+    #[arg(long, value_name = "IP:PORT", default_value = PEER_ADDRESS, value_parser = local_address)]
     pub(crate) peer_address: Address,
     /// Address at which other nodes reach this one [default: --peer-address].
     #[arg(long, value_name = "HOST:PORT")]
     advertise_address: Option<Address>,
     /// Address on which to serve health, status and metrics.
-    #[arg(long, value_name = "IP:PORT", default_value = "127.0.0.1:5481", value_parser = local)]
+    #[arg(long, value_name = "IP:PORT", default_value = "127.0.0.1:5481", value_parser = local_address)]
     pub(crate) http_address: Address,
     /// Advertised addresses of all founding nodes, separated by commas.
     #[arg(long, value_name = "HOST:PORT", value_delimiter = ',')]
@@ -55,7 +39,7 @@ pub struct StartFlags {
     /// Memory budget of the node, at least 128MiB.
     #[arg(long, value_name = "SIZE", default_value = "1GiB", value_parser = memory)]
     pub(crate) memory: usize,
-    /// Size above which a range splits.
+    /// Size above which a range splits, unless the setting quorate.range_max_bytes is set.
     #[arg(long, value_name = "SIZE", default_value = "64MiB", value_parser = range_size)]
     range_max_bytes: u64,
     /// Time for which old versions stay readable.
@@ -66,7 +50,7 @@ pub struct StartFlags {
     pub(crate) disk_reserve: Option<u64>,
     #[command(flatten)]
     pub(crate) security: Security,
-    /// Certificate of the HTTP port: NAME.pem of `quorate cert member`.
+    /// Certificate of the SQL and HTTP ports: NAME.pem of `quorate cert member`.
     #[arg(long, value_name = "FILE", requires = "key_file")]
     cert_file: Option<PathBuf>,
     /// Key of --cert-file.
@@ -101,7 +85,7 @@ pub(crate) struct Security {
     /// CA certificates that verify other nodes: peer-ca.pem.
     #[arg(long, value_name = "FILE", requires = "peer_cert_file")]
     peer_trusted_ca_file: Option<PathBuf>,
-    /// Allow any address without certificates (an open peer port exposes all data).
+    /// Allow any address without certificates and passwords (an open port exposes all data).
     #[arg(long)]
     pub(crate) insecure: bool,
 }
@@ -162,9 +146,9 @@ impl StartFlags {
         self.security.peer_tls(self.founders()?.iter().chain([&self.peer_address]))
     }
 
-    pub(crate) fn http_tls(&self) -> Result<Option<TlsOptions>, NodeError> {
+    pub(crate) fn client_tls(&self, address: &Address) -> Result<Option<TlsOptions>, NodeError> {
         if self.cert_file.is_none() {
-            self.security.permit_plain(&self.http_address, "--cert-file and --key-file")?;
+            self.security.permit_plain(address, "--cert-file and --key-file")?;
             return Ok(None);
         }
         let (cert_file, key_file) = (self.cert_file.clone(), self.key_file.clone());
@@ -183,7 +167,8 @@ impl StartFlags {
     }
 }
 
-fn local(text: &str) -> Result<Address, &'static str> {
+/// Parses an address to listen on.
+pub fn local_address(text: &str) -> Result<Address, &'static str> {
     let address = text.parse().ok().filter(|it: &Address| it.url().bind_address().is_some());
     address.ok_or("expected an IP address and a port above 0, such as 0.0.0.0:5480")
 }
@@ -234,7 +219,7 @@ mod tests {
         let words = ["start", "--data-dir=d"].into_iter().chain(line.split_whitespace());
         let Line { flags } = Line::try_parse_from(words)?;
         flags.peer_tls()?;
-        flags.http_tls()?;
+        flags.client_tls(&flags.http_address)?;
         Ok(())
     }
 

@@ -7,12 +7,13 @@ use quorate_range_cluster::{Node, Status};
 use quorate_range_placement::{RangeId, Unavailable};
 
 use crate::founding::Standing;
+use crate::guest::Guest;
 use crate::shared::{Data, State};
 
 const QUORUM_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Empty if the node is ready.
-pub(crate) fn reasons(state: &State) -> Vec<String> {
+pub(crate) fn reasons(state: &State, guest: &dyn Guest) -> Vec<String> {
     let mut reasons = Vec::from_iter(state.is_stopping.then(|| "the node is stopping".to_owned()));
     match (&state.profile.standing, &state.data) {
         (Standing::Waiting { obstacles, .. }, _) => {
@@ -43,6 +44,9 @@ pub(crate) fn reasons(state: &State) -> Vec<String> {
                 );
             }
         }
+    }
+    if reasons.is_empty() {
+        reasons.extend(guest.obstacle().map(Into::into));
     }
     reasons
 }

@@ -47,18 +47,14 @@ fn respond(shared: &Shared, request: &Request<()>) -> Response<String> {
         }
         "/livez" => (StatusCode::OK, json!({ "live": true })),
         "/readyz" | "/health" => {
-            let reasons = health::reasons(&state);
+            let reasons = health::reasons(&state, &*shared.guest);
             let code =
                 if reasons.is_empty() { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
             (code, json!({ "ready": reasons.is_empty(), "reasons": reasons }))
         }
         "/status" => (StatusCode::OK, status(&state)),
         "/metrics" => {
-            return page(
-                StatusCode::OK,
-                OPEN_METRICS,
-                shared.metrics.render(&shared.flags, &state),
-            );
+            return page(StatusCode::OK, OPEN_METRICS, shared.metrics.render(shared, &state));
         }
         _ => {
             let error = "use /livez, /readyz, /health, /status or /metrics";

@@ -19,6 +19,7 @@ mod error;
 mod flags;
 mod founding;
 mod frame;
+mod guest;
 mod health;
 mod hello;
 mod http;
@@ -37,30 +38,30 @@ mod tasks;
 use std::io::{self, IsTerminal as _, Write as _};
 use std::panic;
 use std::process::ExitCode;
+use std::sync::Arc;
 
-use quorate_range_cluster::Node;
-use quorate_range_txn::Task;
-
+pub use crate::address::{Address, AddressError};
 use crate::error::{EXIT_FAULT, NodeError};
-pub use crate::flags::{InitFlags, SqlCommand, StartFlags};
+pub use crate::flags::{InitFlags, StartFlags, local_address};
+pub use crate::guest::{Guest, GuestError, Premises, contain_panic};
+pub use crate::metrics::MetricsPage;
 
 /// Threads that do blocking work for the main thread.
 const POOL_THREADS_MAX: usize = 8;
 
-/// Creates a task that uses the node. The node spawns it on its tokio runtime each time it has
-/// opened its data, and drops it, with all tasks that it has spawned, when it closes the data.
-pub type Guest = Box<dyn Fn(Node) -> Task<()> + Send + Sync>;
-
-/// Runs a command to its end, and prints its error. `start` takes over the log and the signals of
+/// Runs a node until a signal arrives, and prints its error. Takes over the log and the signals of
 /// the process, and ends the process after a panic in any thread.
-pub fn run(command: SqlCommand, guest: Option<Guest>) -> ExitCode {
-    let (name, result) = match command {
-        SqlCommand::Start(flags) => {
-            prepare_process(flags.log_level);
-            ("start", block_on(start::run(*flags, guest)))
-        }
-        SqlCommand::Init(flags) => ("init", block_on(init::run(&flags))),
-    };
+pub fn start(flags: StartFlags, guest: Arc<dyn Guest>) -> ExitCode {
+    prepare_process(flags.log_level);
+    finish("start", block_on(start::run(flags, guest)))
+}
+
+/// Founds a cluster, and prints the result.
+pub fn init(flags: &InitFlags) -> ExitCode {
+    finish("init", block_on(init::run(flags)))
+}
+
+fn finish(name: &str, result: Result<(), NodeError>) -> ExitCode {
     let Err(error) = result else { return ExitCode::SUCCESS };
     let _ = writeln!(io::stderr(), "quorate sql {name}: {error}");
     ExitCode::from(error.exit_status())
@@ -79,7 +80,9 @@ fn prepare_process(level: tracing::Level) {
     let print = panic::take_hook();
     panic::set_hook(Box::new(move |panic| {
         print(panic);
-        std::process::exit(EXIT_FAULT.into());
+        if !guest::is_contained() {
+            std::process::exit(EXIT_FAULT.into());
+        }
     }));
 }
 

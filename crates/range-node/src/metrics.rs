@@ -9,11 +9,11 @@ use quorate_net::tls::certificate_expires;
 use quorate_process::metrics::ProcessMetrics;
 use quorate_range_cluster::{Node, Status};
 
-use crate::flags::StartFlags;
-use crate::shared::State;
+use crate::shared::{Shared, State};
 use crate::{health, space};
 
-struct Page(Registry);
+/// The figures of one scrape. Their names get the prefix `quorate_sql_`.
+pub struct MetricsPage(Registry);
 
 /// The metrics that last as long as the process.
 pub(crate) struct Metrics {
@@ -27,9 +27,10 @@ impl Metrics {
         Self { process: ProcessMetrics::register(&mut registry), registry }
     }
 
-    pub(crate) fn render(&self, flags: &StartFlags, state: &State) -> String {
-        let mut page = Page(Registry::default());
-        page.process(flags, state);
+    pub(crate) fn render(&self, shared: &Shared, state: &State) -> String {
+        let mut page = MetricsPage(Registry::default());
+        page.process(shared, state);
+        shared.guest.metrics(&mut page);
         if let Some(node) = state.node() {
             let status = node.status();
             page.cluster(&status);
@@ -45,18 +46,21 @@ impl Metrics {
     }
 }
 
-impl Page {
-    fn gauge(&mut self, name: &str, help: &str, value: impl TryInto<i64>) {
+impl MetricsPage {
+    /// Adds a figure that rises and falls.
+    pub fn gauge(&mut self, name: &str, help: &str, value: impl TryInto<i64>) {
         let value = value.try_into().unwrap_or(i64::MAX);
         self.0.register(format!("quorate_sql_{name}"), help, ConstGauge::new(value));
     }
 
-    fn counter(&mut self, name: &str, help: &str, value: u64) {
+    /// Adds a count since the start.
+    pub fn counter(&mut self, name: &str, help: &str, value: u64) {
         self.0.register(format!("quorate_sql_{name}"), help, ConstCounter::new(value));
     }
 
-    fn process(&mut self, flags: &StartFlags, state: &State) {
-        self.gauge("ready", "1 if /readyz succeeds, else 0", health::reasons(state).is_empty());
+    fn process(&mut self, shared: &Shared, state: &State) {
+        let (flags, reasons) = (&shared.flags, health::reasons(state, &*shared.guest));
+        self.gauge("ready", "1 if /readyz succeeds, else 0", reasons.is_empty());
         self.gauge("memory_budget_bytes", "The value of --memory", flags.memory);
         let help = "Attempts to open the data again after a full disk or a damaged log entry";
         self.counter("reopenings", help, state.reopenings);

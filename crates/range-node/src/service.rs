@@ -19,7 +19,7 @@ use crate::error::NodeError;
 use crate::lanes::Lanes;
 use crate::shared::{Data, Shared};
 use crate::tasks::{self, Tasks, in_pool};
-use crate::{Guest, health, peers, space};
+use crate::{health, peers, space};
 
 /// Repairs in a row after which the disk counts as broken.
 const REPAIRS_MAX: u32 = 3;
@@ -51,14 +51,11 @@ struct Opened {
     threads: TaskThreads,
 }
 
-pub(crate) async fn keep_serving(
-    shared: &Arc<Shared>,
-    guest: Option<Arc<Guest>>,
-) -> Result<Infallible, NodeError> {
+pub(crate) async fn keep_serving(shared: &Arc<Shared>) -> Result<Infallible, NodeError> {
     let (mut repairs, mut pause) = (0, PAUSE_MIN);
     loop {
         let began = Instant::now();
-        let Err(error) = serve(shared, guest.clone()).await;
+        let Err(error) = serve(shared).await;
         if began.elapsed() >= STABLE_AFTER {
             (repairs, pause) = (0, PAUSE_MIN);
         }
@@ -81,7 +78,7 @@ pub(crate) async fn keep_serving(
     }
 }
 
-async fn serve(shared: &Arc<Shared>, guest: Option<Arc<Guest>>) -> Result<Infallible, NodeError> {
+async fn serve(shared: &Arc<Shared>) -> Result<Infallible, NodeError> {
     let opener = Arc::clone(shared);
     let Opened { founding, node, driver, lanes, tasks, mut threads } =
         in_pool(move || open(&opener)).await?;
@@ -95,9 +92,7 @@ async fn serve(shared: &Arc<Shared>, guest: Option<Arc<Guest>>) -> Result<Infall
         helpers.spawn(peers::keep_dialing(Arc::clone(shared), peer));
     }
     tasks.handle.spawn(health::log_quorums(node.clone()));
-    if let Some(guest) = guest {
-        tasks.handle.spawn(async move { guest(node).await });
-    }
+    tasks.handle.spawn(Arc::clone(&shared.guest).run(node));
     let Err(error) = driver.run(&lanes, tasks.epoch).await;
 
     shared.state().data = Data::Closed;

@@ -1,6 +1,6 @@
 //! The state of the process, which its ports show.
 
-use std::sync::{Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use quorate_net::tls::TlsClient;
@@ -10,13 +10,15 @@ use crate::directory::Directory;
 use crate::driver::Events;
 use crate::flags::StartFlags;
 use crate::founding::{Profile, Standing};
+use crate::guest::Guest;
 use crate::metrics::Metrics;
 
 /// How long a request of `init` counts. A command that has given up must not found a cluster later.
 const INIT_LIFETIME: Duration = Duration::from_secs(3);
 
 pub(crate) struct Shared {
-    pub(crate) flags: StartFlags,
+    pub(crate) flags: Arc<StartFlags>,
+    pub(crate) guest: Arc<dyn Guest>,
     pub(crate) directory: Directory,
     pub(crate) tls: Option<TlsClient>,
     pub(crate) metrics: Metrics,

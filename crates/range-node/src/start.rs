@@ -24,32 +24,35 @@ use crate::metrics::Metrics;
 use crate::port::Port;
 use crate::shared::{Shared, State};
 use crate::tasks::in_pool;
-use crate::{Guest, http, peers, service};
+use crate::{Guest, Premises, http, peers, service};
 
 const SURVEY_INTERVAL: Duration = Duration::from_millis(200);
 /// How long a start looks for another process of this node.
 const COPY_TIMEOUT: Duration = Duration::from_millis(300);
 
-pub(crate) async fn run(flags: StartFlags, guest: Option<Guest>) -> Result<(), NodeError> {
+pub(crate) async fn run(flags: StartFlags, guest: Arc<dyn Guest>) -> Result<(), NodeError> {
     let signal = stop_requested();
+    let flags = Arc::new(flags);
     let founders = flags.founders()?;
     let peer_tls = flags.peer_tls()?;
-    let http_tls = flags.http_tls()?;
+    let http_tls = flags.client_tls(&flags.http_address)?;
     let tls = peer_tls.as_ref().map(TlsClient::open).transpose()?;
     let directory = Directory::lock(Arc::new(RealDisk), &flags.data_dir)?;
     // A new directory must not record an address that cannot be used.
     let peer_port = Port::bind("--peer-address", &flags.peer_address, peer_tls.as_ref()).await?;
     let http_port = Port::bind("--http-address", &flags.http_address, http_tls.as_ref()).await?;
+    let premises = Premises::of(Arc::clone(&flags));
+    Arc::clone(&guest).listen(premises).await.map_err(NodeError::Guest)?;
     let state = Mutex::new(State::new(identify(&flags, &directory, founders)?));
     tracing::info!(peers = %flags.peer_address, http = %flags.http_address, "listening");
 
-    let shared = Arc::new(Shared { flags, directory, tls, metrics: Metrics::new(), state });
+    let shared = Arc::new(Shared { flags, directory, tls, guest, metrics: Metrics::new(), state });
     tokio::spawn(peer_port.serve(Arc::clone(&shared), peers::welcome));
     tokio::spawn(http_port.serve(Arc::clone(&shared), http::serve));
     // Everything that was acknowledged is durable, so the exit need not wait for the disk.
     let stopped = tokio::spawn(hand_over_after(signal, Arc::clone(&shared)));
     tokio::select! {
-        Err(error) = live(&shared, guest) => Err(error),
+        Err(error) = live(&shared) => Err(error),
         _ = stopped => Ok(()),
     }
 }
@@ -58,6 +61,7 @@ async fn hand_over_after(signal: impl Future<Output = &'static str>, shared: Arc
     let signal = signal.await;
     tracing::info!("received {signal}: handing over leadership and stopping");
     shared.state().is_stopping = true;
+    Arc::clone(&shared.guest).drain().await;
     let node = shared.state().node().cloned();
     if let Some(node) = node {
         node.hand_over().await;
@@ -112,7 +116,7 @@ fn identify(
     Ok(profile)
 }
 
-async fn live(shared: &Arc<Shared>, guest: Option<Guest>) -> Result<Infallible, NodeError> {
+async fn live(shared: &Arc<Shared>) -> Result<Infallible, NodeError> {
     let own = shared.profile();
     // The lock does not cover a copy of the directory. But only one process has the node's address.
     let call = hello::call(&own.address, shared.tls.as_ref(), &Request::Survey);
@@ -131,7 +135,7 @@ async fn live(shared: &Arc<Shared>, guest: Option<Guest>) -> Result<Infallible, 
         in_pool(move || writer.directory.write(&file)).await.map_err(DirectoryError::from)?;
         shared.state().profile.standing = Standing::Founded(founding);
     }
-    service::keep_serving(shared, guest.map(Arc::new)).await
+    service::keep_serving(shared).await
 }
 
 async fn await_cluster(shared: &Shared, founders: &[Address]) -> Result<Founding, NodeError> {

@@ -11,6 +11,8 @@ use tokio::time::{Instant, sleep_until};
 use crate::driver::{Event, Events};
 
 const THREADS_MAX: usize = 16;
+/// SQL recurses over its expressions. Only the pages that are used take memory.
+const STACK_BYTES: usize = 256 << 20;
 
 pub(crate) struct Tasks {
     pub(crate) handle: Handle,
@@ -22,7 +24,12 @@ pub(crate) struct Tasks {
 pub(crate) fn start_threads() -> io::Result<Runtime> {
     let processors = std::thread::available_parallelism().map_or(1, usize::from);
     let threads = (processors - 1).clamp(1, THREADS_MAX);
-    Builder::new_multi_thread().worker_threads(threads).thread_name("tasks").enable_all().build()
+    Builder::new_multi_thread()
+        .worker_threads(threads)
+        .thread_name("tasks")
+        .thread_stack_size(STACK_BYTES)
+        .enable_all()
+        .build()
 }
 
 /// Runs blocking work of the main thread in its pool.

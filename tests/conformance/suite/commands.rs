@@ -334,14 +334,18 @@ async fn every_client_command_does_what_it_reports() {
     }
 }
 
-/// The package `ranges` tests the nodes themselves, in a program of its own.
+/// The packages `ranges` and `sql-tests` test the nodes themselves, in programs of their own.
 #[tokio::test]
 async fn the_program_runs_a_database_node() {
     let directory = tempfile::tempdir().unwrap();
-    let [peer, http] = [(); 2].map(|()| format!("127.0.0.1:{}", testkit::process::free_port()));
+    let [peer, http, sql] =
+        [(); 3].map(|()| format!("127.0.0.1:{}", testkit::process::free_port()));
     let (mut start, mut init) = (quorate(), quorate());
     start.args(["sql", "start", "--peer-address", &peer, "--join", &peer, "--http-address", &http]);
-    start.arg("--data-dir").arg(directory.path()).stderr(std::process::Stdio::null());
+    start
+        .args(["--sql-address", &sql, "--data-dir"])
+        .arg(directory.path())
+        .stderr(std::process::Stdio::null());
     let mut node = Process::start(&mut start);
     init.args(["sql", "init", "--peer-address", &peer]);
     assert_eq!(run(init).await.status, Some(0));

@@ -1,4 +1,4 @@
-//! `quorate sql`, with a port for the workloads of tests and benchmarks.
+//! A node that serves the workloads of tests and benchmarks instead of SQL.
 
 mod workloads;
 
@@ -7,7 +7,8 @@ use std::sync::Arc;
 
 use clap::Parser;
 use quorate_range_cluster::Node;
-use quorate_range_node::{Guest, SqlCommand};
+use quorate_range_node::{Guest, InitFlags, StartFlags};
+use quorate_range_txn::Task;
 use ranges::protocol::{ADDRESS_VARIABLE, write_lines};
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
@@ -19,19 +20,28 @@ use self::workloads::Session;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 #[derive(Parser)]
-struct Arguments {
-    #[command(subcommand)]
-    command: SqlCommand,
+enum Command {
+    Start(Box<StartFlags>),
+    Init(Box<InitFlags>),
+}
+
+struct Workloads;
+
+impl Guest for Workloads {
+    fn run(self: Arc<Self>, node: Node) -> Task<()> {
+        Box::pin(async {
+            if let Ok(address) = std::env::var(ADDRESS_VARIABLE) {
+                listen(address, node).await;
+            }
+        })
+    }
 }
 
 fn main() -> ExitCode {
-    let guest = |address: String| -> Guest {
-        Box::new(move |node| Box::pin(listen(address.clone(), node)))
-    };
-    quorate_range_node::run(
-        Arguments::parse().command,
-        std::env::var(ADDRESS_VARIABLE).ok().map(guest),
-    )
+    match Command::parse() {
+        Command::Start(flags) => quorate_range_node::start(*flags, Arc::new(Workloads)),
+        Command::Init(flags) => quorate_range_node::init(&flags),
+    }
 }
 
 async fn listen(address: String, node: Node) {

@@ -150,12 +150,12 @@ impl Cluster {
 /// Runs a node of the database until it is ready, and returns its metrics.
 pub(super) fn scrape_sql_node(program: &Path) -> Result<String> {
     let folder = tempfile::tempdir()?;
-    let listeners = [TcpListener::bind("127.0.0.1:0")?, TcpListener::bind("127.0.0.1:0")?];
-    let (peer, http) = (listeners[0].local_addr()?, listeners[1].local_addr()?);
-    drop(listeners);
+    let listeners = [(); 3].map(|()| TcpListener::bind("127.0.0.1:0"));
+    let [peer, http, sql] = listeners.map(|listener| listener?.local_addr());
+    let (peer, http, sql) = (peer?, http?, sql?);
     let mut command = program::command(program);
     command.args(["sql", "start", "--log-level=warn", "--disk-reserve=0", "--data-dir"]);
-    command.arg(folder.path());
+    command.arg(folder.path()).arg(format!("--sql-address={sql}"));
     command.args([format!("--peer-address={peer}"), format!("--http-address={http}")]);
     let _node = Member(command.spawn()?);
     retry(|| get(http, "/readyz"))?;

@@ -12,6 +12,9 @@ const PREFIX: &str = "quorate-";
 const RUNNING: &[&str] = &[
     "process",
     "range-node",
+    "sql-wire",
+    "sql-client",
+    "sql-node",
     "net",
     "runtime",
     "quorate",
@@ -62,7 +65,7 @@ const ENCODING: &[&str] = &[
 /// Dependencies that only some crates may have.
 const RESERVED: [(&str, &[&str]); 6] = [
     ("axum", SERVING),
-    ("clap", &["range-node", "server"]),
+    ("clap", &["range-node", "sql-node", "server"]),
     ("prost", ENCODING),
     ("tokio", RUNNING),
     ("tonic", GRPC),
@@ -161,7 +164,7 @@ mod tests {
             what,
             [
                 "`wal` must not depend on `kv` (ARCHITECTURE.md)",
-                "only process, range-node, \
+                "only process, range-node, sql-wire, sql-client, sql-node, \
                  net, runtime, quorate, node, service, api, console, link, catalog, agent, \
                  consul, raft-node, client, migration, archive, member, server may depend on `tokio`"
             ]

@@ -126,10 +126,10 @@ enum Command {
     ///   quorate raft-node 5001 5001,5002,5003 0 100 1000
     #[command(verbatim_doc_comment)]
     RaftNode(raft_node::RaftNodeArguments),
-    /// Run the nodes of a distributed database (storage only: no SQL protocol yet)
+    /// Run and use a distributed SQL database with PostgreSQL's protocol
     #[cfg(feature = "sql")]
     #[command(subcommand)]
-    Sql(quorate_range_node::SqlCommand),
+    Sql(quorate_sql_node::SqlCommand),
     /// Print a script that completes the commands of `quorate` in a shell
     ///
     /// For example, for bash:
@@ -206,7 +206,7 @@ pub fn run() -> ExitCode {
         Command::Recover(arguments) => finish("recover", recover::run(&arguments)),
         Command::RaftNode(arguments) => raft_node::run(arguments),
         #[cfg(feature = "sql")]
-        Command::Sql(command) => return quorate_range_node::run(command, None),
+        Command::Sql(command) => return quorate_sql_node::run(command),
         Command::Server { flags } => server::run(flags, None),
         Command::Consul { words } => consul::run(&words),
     };

@@ -33,6 +33,13 @@ pub(crate) enum DevError {
          cluster's data and choose new ports with --fresh"
     )]
     PortTaken { port: u16, name: String },
+    #[error(
+        "port {0} of a SQL node is in use: stop the process that listens on it, or delete all data \
+         and choose new ports with --fresh"
+    )]
+    SqlPortTaken(u16),
+    #[error("this program was built without the feature `sql`: remove --sql")]
+    NoSql,
     #[error("the playground cannot listen on port {port} ({error}): set another --playground-port")]
     PlaygroundPort { port: u16, error: io::Error },
     #[error("no cluster runs in {}: start 'quorate dev', or set its --data-dir", .0.display())]

@@ -279,13 +279,14 @@ pub(super) fn clear(directory: &Path) -> Result<(), DevError> {
         }
     };
     remove(LAYOUT_FILE)?;
+    remove(super::sql::DIRECTORY)?;
     (1..=MEMBERS_MAX).map(|number| format!("m{number}")).try_for_each(|name| {
         let log = log_name(&name);
         [&name, &log, &format!("{log}.1")].into_iter().try_for_each(|name| remove(name))
     })
 }
 
-fn listen(port: u16) -> std::io::Result<TcpListener> {
+pub(super) fn listen(port: u16) -> std::io::Result<TcpListener> {
     TcpListener::bind((Ipv4Addr::LOCALHOST, port))
 }
 

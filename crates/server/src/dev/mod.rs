@@ -12,6 +12,7 @@
 //!   <data-dir>/cluster.json       names, ports and token, chosen once
 //!   <data-dir>/m1/                data of the first member, and so on
 //!   <data-dir>/m1.log             its log; m1.log.1 is the log of the previous start
+//!   <data-dir>/sql-nodes/         ports, data and logs of the nodes of --sql
 //!   <data-dir>/quorate-dev.lock   locked while the cluster runs
 //!   <data-dir>/playground.json    port and token of the playground, while the cluster runs
 //!   <data-dir>/playground-story/  the cluster of a story, while the story runs
@@ -29,6 +30,7 @@ mod model;
 mod playground;
 mod protocol;
 mod scene;
+mod sql;
 mod state;
 mod stories;
 
@@ -51,6 +53,7 @@ pub(crate) use error::DevError;
 use layout::{Layout, MEMBERS_MAX};
 use link::PlaygroundLink;
 pub(crate) use member::attach_to_supervisor;
+use sql::SqlNodes;
 use state::EndpointsRecord;
 use stories::Stage;
 
@@ -77,6 +80,9 @@ pub(crate) struct DevOptions {
     /// Also serve Consul's API, DNS and web page, on the ports from 8500 and from 8600.
     #[arg(long)]
     consul: bool,
+    /// Also run a SQL database of three nodes, with PostgreSQL's protocol on the ports from 5432.
+    #[arg(long)]
+    sql: bool,
     #[command(subcommand)]
     pub(crate) command: Option<DevCommand>,
 }
@@ -102,6 +108,7 @@ impl DevOptions {
             ("--members", self.members.is_some()),
             ("--fresh", self.fresh),
             ("--consul", self.consul),
+            ("--sql", self.sql),
             ("--playground-port", self.playground_port.is_some()),
         ];
         flags.into_iter().find_map(|(flag, is_given)| is_given.then_some(flag))
@@ -122,6 +129,9 @@ fn members(text: &str) -> Result<usize, String> {
 
 /// Runs the cluster until it is interrupted.
 pub(crate) fn run(options: &DevOptions) -> Result<(), DevError> {
+    if options.sql && !cfg!(feature = "sql") {
+        return Err(DevError::NoSql);
+    }
     let directory = options.directory()?;
     layout::refuse_foreign(&directory)?;
     RealDisk.create_directory(&directory).map_err(|error| match error {
@@ -147,10 +157,11 @@ pub(crate) fn run(options: &DevOptions) -> Result<(), DevError> {
         layout.add_consul()?;
     }
     let program = std::env::current_exe()?;
+    let sql = options.sql.then(|| SqlNodes::prepare(&program, &directory)).transpose()?;
     // The system stops the members when the thread that started them ends, so this must be the main
     // thread.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    runtime.block_on(supervise(&program, &directory, &layout, listener))
+    runtime.block_on(supervise(&program, &directory, &layout, listener, sql))
 }
 
 async fn supervise(
@@ -158,6 +169,7 @@ async fn supervise(
     directory: &Path,
     layout: &Layout,
     listener: TcpListener,
+    sql: Option<SqlNodes>,
 ) -> Result<(), DevError> {
     let record = EndpointsRecord::claim_of_user()?;
     let link = PlaygroundLink::new(listener.local_addr()?.port())?;
@@ -169,6 +181,7 @@ async fn supervise(
     let (news, mut received) = mpsc::channel(NEWS_WAITING_MAX);
     let children = cluster.start(program, directory, |it| layout.flags(directory, it), &news);
     drop(news);
+    let sql = sql.map(SqlNodes::start);
     let members = counted(layout.members.len(), "member");
     say(format_args!("quorate dev: starting {members} in {}\n", directory.display()));
     for moved in layout.moved_ports() {
@@ -199,8 +212,13 @@ async fn supervise(
     }
     say("quorate dev: stopping\n");
     PlaygroundLink::remove(directory);
+    let stop_sql = async {
+        if let Some(nodes) = sql {
+            nodes.stop().await;
+        }
+    };
     // The next story deletes data that remains.
-    let _ = tokio::join!(children.stop(), stage.end());
+    let _ = tokio::join!(children.stop(), stage.end(), stop_sql);
     if let Some(record) = &record {
         record.remove(&layout.endpoints())?;
     }

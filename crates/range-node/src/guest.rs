@@ -1,0 +1,103 @@
+//! The layer that serves clients on a node: SQL in the program, and plain workloads in tests.
+
+use std::cell::Cell;
+use std::future::poll_fn;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::path::Path;
+use std::pin::pin;
+use std::sync::Arc;
+use std::task::Poll;
+
+use quorate_net::tls::TlsOptions;
+use quorate_range_cluster::Node;
+use quorate_range_txn::Task;
+
+use crate::{Address, MetricsPage, StartFlags, space};
+
+/// Why a guest refuses its settings. The node prints it, and exits.
+pub type GuestError = Box<dyn std::error::Error + Send + Sync>;
+
+/// Serves clients with a node's transactions.
+pub trait Guest: Send + Sync {
+    /// Opens its ports. Runs once, on the main thread, before the node knows its cluster.
+    fn listen(self: Arc<Self>, _premises: Premises) -> Task<Result<(), GuestError>> {
+        Box::pin(async { Ok(()) })
+    }
+
+    /// Runs on the threads for tasks, each time the node has opened its data. When the node closes
+    /// the data, it drops this task and all that it has spawned.
+    fn run(self: Arc<Self>, node: Node) -> Task<()>;
+
+    /// Why it cannot serve, although the node could.
+    fn obstacle(&self) -> Option<&'static str> {
+        None
+    }
+
+    /// Ends its clients' work before a planned stop, within a few seconds.
+    fn drain(self: Arc<Self>) -> Task<()> {
+        Box::pin(async {})
+    }
+
+    /// Adds its figures.
+    fn metrics(&self, _page: &mut MetricsPage) {}
+}
+
+/// What a guest may know of the node's settings. Cheap to clone.
+#[derive(Clone)]
+pub struct Premises(Arc<StartFlags>);
+
+impl Premises {
+    pub(crate) fn of(flags: Arc<StartFlags>) -> Self {
+        Self(flags)
+    }
+
+    /// The data directory, which exists.
+    pub fn directory(&self) -> &Path {
+        &self.0.data_dir
+    }
+
+    /// The budget of the whole node.
+    pub fn memory_bytes(&self) -> usize {
+        self.0.memory
+    }
+
+    /// Whether `--insecure` is set.
+    pub fn is_insecure(&self) -> bool {
+        self.0.security.insecure
+    }
+
+    /// The certificates of a port for clients. Fails if the address needs some, and has none.
+    pub fn tls(&self, address: &Address) -> Result<Option<TlsOptions>, GuestError> {
+        Ok(self.0.client_tls(address)?)
+    }
+
+    /// Whether the disk has half as much again as its reserve, so that temporary files may grow.
+    pub fn has_spare_space(&self) -> bool {
+        let disk = quorate_disk::Space::of(self.directory()).ok().filter(|disk| disk.total > 0);
+        disk.is_none_or(|disk| disk.free / 3 * 2 > space::reserve(self.0.disk_reserve, disk))
+    }
+}
+
+thread_local! {
+    static IS_CONTAINED: Cell<bool> = const { Cell::new(false) };
+}
+
+pub(crate) fn is_contained() -> bool {
+    IS_CONTAINED.get()
+}
+
+/// Runs the work of one client, and returns `None` if it panics. Otherwise a statement that meets a
+/// bug would stop one node after the other, as its client retries.
+///
+/// The work must change shared state only under mutexes. A panic there poisons the mutex, and the next
+/// task of the node that takes it ends the process.
+pub async fn contain_panic<T>(work: impl Future<Output = T>) -> Option<T> {
+    let mut work = pin!(work);
+    poll_fn(|context| {
+        let outer = IS_CONTAINED.replace(true);
+        let polled = catch_unwind(AssertUnwindSafe(|| work.as_mut().poll(context)));
+        IS_CONTAINED.set(outer);
+        polled.map_or(Poll::Ready(None), |poll| poll.map(Some))
+    })
+    .await
+}

@@ -1,0 +1,83 @@
+//! The command line.
+
+use std::num::NonZeroU16;
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand};
+use quorate_range_node::{Address, InitFlags, StartFlags, local_address};
+
+const URL: &str = "postgres://postgres@127.0.0.1:5432/postgres";
+const URL_VARIABLE: &str = "QUORATE_SQL_URL";
+
+/// The commands below `quorate sql`.
+#[derive(Debug, Subcommand)]
+pub enum SqlCommand {
+    /// Run one node of the database
+    ///
+    /// Without --join, an empty node founds a cluster of one. With --join, it waits for
+    /// `quorate sql init`. Addresses other than loopback need certificates or --insecure.
+    #[command(verbatim_doc_comment)]
+    Start(Box<NodeFlags>),
+    /// Found a cluster from the nodes that wait with --join
+    ///
+    /// All nodes of the list must run. It is safe to repeat this command, on any of them.
+    #[command(verbatim_doc_comment)]
+    Init(Box<InitFlags>),
+    /// Run SQL statements, on a machine without psql
+    ///
+    /// Reads statements from standard input, unless -c is given. Outside a terminal, it stops at
+    /// the first error. The password comes from the URL, PGPASSWORD or a prompt.
+    #[command(verbatim_doc_comment)]
+    Shell(ShellFlags),
+    /// List the nodes, with their state and size.
+    Nodes(ListFlags),
+    /// List the ranges, with their table, nodes and size.
+    Ranges(ListFlags),
+}
+
+/// The flags of `quorate sql start`.
+#[derive(Debug, Args)]
+pub struct NodeFlags {
+    #[command(flatten)]
+    pub(crate) port: PortFlags,
+    #[command(flatten)]
+    pub(crate) node: StartFlags,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct PortFlags {
+    /// Address on which to serve PostgreSQL's protocol.
+    #[arg(long, value_name = "IP:PORT", default_value = "127.0.0.1:5432", value_parser = local_address)]
+    pub(crate) sql_address: Address,
+    /// File with the password of the user postgres. It counts until ALTER USER sets one.
+    #[arg(long, value_name = "FILE")]
+    pub(crate) password_file: Option<PathBuf>,
+    /// Maximum number of SQL sessions on this node [default: one for each 2MiB of --memory].
+    #[arg(long, value_name = "N")]
+    pub(crate) max_connections: Option<NonZeroU16>,
+}
+
+/// The flags of `quorate sql shell`.
+#[derive(Debug, Args)]
+pub struct ShellFlags {
+    /// The database. The URL may list several nodes, separated by commas.
+    #[arg(default_value = URL, env = URL_VARIABLE, hide_env_values = true)]
+    pub(crate) url: String,
+    /// Run these statements, and exit. May be repeated.
+    #[arg(short, long, value_name = "SQL", allow_hyphen_values = true)]
+    pub(crate) command: Vec<String>,
+    /// Print rows as CSV.
+    #[arg(long)]
+    pub(crate) csv: bool,
+}
+
+/// The flags of `quorate sql nodes` and `quorate sql ranges`.
+#[derive(Debug, Args)]
+pub struct ListFlags {
+    /// The cluster. The URL may list several nodes, separated by commas.
+    #[arg(long, default_value = URL, env = URL_VARIABLE, hide_env_values = true)]
+    pub(crate) url: String,
+    /// Print rows as CSV.
+    #[arg(long)]
+    pub(crate) csv: bool,
+}

@@ -1,0 +1,34 @@
+#![doc = include_str!("../README.md")]
+#![forbid(unsafe_code)]
+
+mod fairness;
+mod flags;
+mod platform;
+mod port;
+mod shell;
+
+use std::process::ExitCode;
+use std::sync::Arc;
+
+pub use crate::flags::{ListFlags, NodeFlags, ShellFlags, SqlCommand};
+use crate::port::SqlPort;
+
+/// Runs a command to its end, and prints its error.
+pub fn run(command: SqlCommand) -> ExitCode {
+    let list = |name, ListFlags { url, csv }, query: &str| {
+        shell::run(name, &ShellFlags { url, command: vec![query.into()], csv })
+    };
+    match command {
+        SqlCommand::Start(flags) => {
+            quorate_range_node::start(flags.node, Arc::new(SqlPort::new(flags.port)))
+        }
+        SqlCommand::Init(flags) => quorate_range_node::init(&flags),
+        SqlCommand::Shell(flags) => shell::run("shell", &flags),
+        SqlCommand::Nodes(flags) => list("nodes", flags, "SELECT * FROM quorate.nodes ORDER BY id"),
+        SqlCommand::Ranges(flags) => list("ranges", flags, "SELECT * FROM quorate.ranges"),
+    }
+}
+
+#[cfg(test)]
+#[global_allocator]
+static ALLOCATOR: quorate_fuzz::Counting = quorate_fuzz::Counting;

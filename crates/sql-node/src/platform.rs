@@ -1,0 +1,70 @@
+//! The operating system, as sessions need it.
+
+use std::fs::File;
+use std::io::{self, ErrorKind, Write as _};
+use std::os::unix::fs::FileExt as _;
+use std::time::{Duration, Instant, SystemTime};
+
+use quorate_range_node::Premises;
+use quorate_sql::{Platform, TemporaryFile};
+use quorate_sql_types::{Result, SqlError, SqlState};
+
+/// A temporary file checks the free space each time it has grown by this much.
+const SPACE_CHECK_BYTES: usize = 1 << 20;
+
+pub(crate) struct System {
+    pub(crate) premises: Premises,
+    pub(crate) started: Instant,
+}
+
+/// Has no name, so nothing remains after a crash.
+struct SpillFile {
+    file: File,
+    premises: Premises,
+    unchecked_bytes: usize,
+}
+
+impl Platform for System {
+    fn clock(&self) -> Duration {
+        self.started.elapsed()
+    }
+
+    fn unix_micros(&self) -> i64 {
+        SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_micros() as i64
+    }
+
+    fn random(&self) -> u64 {
+        rand::random()
+    }
+
+    fn temporary_file(&self) -> Result<Box<dyn TemporaryFile>> {
+        let file =
+            tempfile::tempfile_in(self.premises.directory()).map_err(|error| failed(&error))?;
+        let premises = self.premises.clone();
+        Ok(Box::new(SpillFile { file, premises, unchecked_bytes: SPACE_CHECK_BYTES }))
+    }
+}
+
+impl TemporaryFile for SpillFile {
+    fn append(&mut self, bytes: &[u8]) -> Result<()> {
+        self.unchecked_bytes += bytes.len();
+        if self.unchecked_bytes >= SPACE_CHECK_BYTES {
+            // One query must not bring the node to refuse all writes.
+            if !self.premises.has_spare_space() {
+                return Err(failed(&ErrorKind::StorageFull.into()));
+            }
+            self.unchecked_bytes = 0;
+        }
+        self.file.write_all(bytes).map_err(|error| failed(&error))
+    }
+
+    fn read_at(&mut self, offset: u64, bytes: &mut [u8]) -> Result<()> {
+        self.file.read_exact_at(bytes, offset).map_err(|error| failed(&error))
+    }
+}
+
+fn failed(error: &io::Error) -> SqlError {
+    let is_full = matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded);
+    let code = if is_full { SqlState::DISK_FULL } else { SqlState::IO_ERROR };
+    SqlError::new(code, format!("cannot use a temporary file in the data directory: {error}"))
+}

@@ -1,0 +1,231 @@
+//! The SQL port. The main thread accepts connections as long as the process runs. While the node's
+//! data is open, they move to the threads for tasks; otherwise they get an error that says so.
+
+use std::path::{Path, PathBuf};
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, Weak};
+use std::time::{Duration, Instant};
+use std::{fs, io};
+
+use quorate_net::rate_limit::RateLimit;
+use quorate_net::socket::{Listener, Socket};
+use quorate_net::tls::ProtocolServer;
+use quorate_range_cluster::Node;
+use quorate_range_node::{Address, Guest, GuestError, MetricsPage, Premises, contain_panic};
+use quorate_range_txn::Task;
+use quorate_sql::{Limits, Service};
+use quorate_sql_wire::{FirstUser, PROTOCOL_NAME, Server, Settings};
+use tokio::runtime::Handle;
+use tokio::sync::Semaphore;
+
+use crate::fairness::take_turns;
+use crate::flags::PortFlags;
+use crate::platform::System;
+
+/// Connections beyond the sessions: they log in, or cancel. Further ones wait in the kernel.
+const VISITORS_MAX: usize = 512;
+/// The pause after a failure to accept, which usually means that descriptors have run out.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+const PASSWORD_CHECK_PAUSE: Duration = Duration::from_secs(1);
+
+#[derive(Debug, thiserror::Error)]
+enum PortError {
+    #[error("cannot listen on {address}: {error}; choose another --sql-address")]
+    Listen { address: Address, error: io::Error },
+    #[error("cannot read --password-file {}: {error}", path.display())]
+    Unreadable { path: PathBuf, error: io::Error },
+    #[error("--password-file {} must have one line, with the password", .0.display())]
+    NoPassword(PathBuf),
+}
+
+pub(crate) struct SqlPort {
+    flags: PortFlags,
+    open: OnceLock<Open>,
+    serving: Mutex<Option<Serving>>,
+}
+
+struct Open {
+    server: Server,
+    premises: Premises,
+    limits: Limits,
+    refuses_first_user: bool,
+}
+
+#[derive(Clone)]
+struct Serving {
+    /// Only tasks hold it, so that it ends when the node closes its data.
+    service: Weak<Service>,
+    tasks: Handle,
+}
+
+impl SqlPort {
+    pub(crate) fn new(flags: PortFlags) -> Self {
+        Self { flags, open: OnceLock::new(), serving: Mutex::default() }
+    }
+
+    fn opened(&self) -> &Open {
+        self.open.get().expect("the node calls `listen` first")
+    }
+
+    fn serving(&self) -> MutexGuard<'_, Option<Serving>> {
+        self.serving.lock().expect("nothing panics under this lock")
+    }
+
+    fn service(&self) -> Option<Arc<Service>> {
+        self.serving().as_ref()?.service.upgrade()
+    }
+
+    fn configure(&self, premises: Premises) -> Result<Open, GuestError> {
+        let (address, memory) = (&self.flags.sql_address, premises.memory_bytes());
+        let is_guarded = !address.is_loopback() && !premises.is_insecure();
+        if !address.is_loopback() && !is_guarded {
+            tracing::warn!(
+                "--insecure: --sql-address {address} requires neither TLS nor a first password"
+            );
+        }
+        let connections_max = self.flags.max_connections.map_or(memory >> 21, |it| it.get().into());
+        let settings = Settings {
+            tls: premises
+                .tls(address)?
+                .map(|tls| ProtocolServer::open(&tls, PROTOCOL_NAME))
+                .transpose()?,
+            requires_tls: is_guarded,
+            first_user: match &self.flags.password_file {
+                Some(path) => FirstUser::Password(read_password(path)?),
+                None if is_guarded => FirstUser::Refused,
+                None => FirstUser::Trusted,
+            },
+            connections_max,
+            // The least value holds the largest row in hexadecimal.
+            message_bytes_max: (memory / 64).clamp(5 << 20, 64 << 20),
+        };
+        Ok(Open {
+            refuses_first_user: matches!(settings.first_user, FirstUser::Refused),
+            server: Server::new(settings),
+            limits: Limits { work_bytes: memory / 5, cache_bytes: memory / 32, connections_max },
+            premises,
+        })
+    }
+
+    async fn accept(self: Arc<Self>, listener: Listener) {
+        let places = Arc::new(Semaphore::new(self.opened().limits.connections_max + VISITORS_MAX));
+        let failures = RateLimit::default();
+        while let Ok(place) = Arc::clone(&places).acquire_owned().await {
+            let socket = match next_socket(&listener).await {
+                Ok(socket) => socket,
+                Err(error) => {
+                    if failures.report().is_some() {
+                        tracing::warn!("cannot accept SQL connections: {error}");
+                    }
+                    tokio::time::sleep(ACCEPT_PAUSE).await;
+                    continue;
+                }
+            };
+            let serving = self.serving().clone().filter(|it| it.service.strong_count() > 0);
+            let closed = || Serving { service: Weak::new(), tasks: Handle::current() };
+            let (Serving { service, tasks }, port) =
+                (serving.unwrap_or_else(closed), Arc::clone(&self));
+            tasks.spawn(async move {
+                let service = service.upgrade();
+                let session = Box::pin(port.opened().server.serve(socket, service.as_ref()));
+                if contain_panic(take_turns(session)).await.is_none() {
+                    tracing::error!(
+                        "a session met a bug and was closed: please report the panic above"
+                    );
+                }
+                drop(place);
+            });
+        }
+    }
+}
+
+async fn next_socket(listener: &Listener) -> io::Result<std::net::TcpStream> {
+    match listener.accept().await?.0 {
+        Socket::Tcp(socket) => socket.into_std(),
+        Socket::Unix(_) => unreachable!("--sql-address has an IP address"),
+    }
+}
+
+fn read_password(path: &Path) -> Result<String, PortError> {
+    let text = fs::read_to_string(path)
+        .map_err(|error| PortError::Unreadable { path: path.into(), error })?;
+    let password = text.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']);
+    if password.is_empty() || password.contains(['\n', '\0']) {
+        return Err(PortError::NoPassword(path.into()));
+    }
+    Ok(password.into())
+}
+
+/// A failed login must not reveal this cause, so the log names it.
+async fn warn_if_locked_out(service: Arc<Service>) {
+    loop {
+        match service.verifier("postgres").await {
+            Ok(Some(_)) => return,
+            Ok(None) => break,
+            Err(_) => tokio::time::sleep(PASSWORD_CHECK_PAUSE).await,
+        }
+    }
+    tracing::warn!("the user postgres has no password, so it cannot log in: pass --password-file");
+}
+
+impl Guest for SqlPort {
+    fn listen(self: Arc<Self>, premises: Premises) -> Task<Result<(), GuestError>> {
+        Box::pin(async {
+            let (open, address) = (self.configure(premises)?, &self.flags.sql_address);
+            let listener = Listener::bind(address.url()).await;
+            let listener =
+                listener.map_err(|error| PortError::Listen { address: address.clone(), error })?;
+            tracing::info!(sql = %address, "listening");
+            self.open.get_or_init(|| open);
+            tokio::spawn(self.accept(listener));
+            Ok(())
+        })
+    }
+
+    fn run(self: Arc<Self>, node: Node) -> Task<()> {
+        Box::pin(async move {
+            let open = self.opened();
+            let system = System { premises: open.premises.clone(), started: Instant::now() };
+            let service = Service::start(node, Arc::new(system), open.limits);
+            *self.serving() =
+                Some(Serving { service: Arc::downgrade(&service), tasks: Handle::current() });
+            if open.refuses_first_user {
+                tokio::spawn(warn_if_locked_out(Arc::clone(&service)));
+            }
+            open.server.watch_clients().await;
+        })
+    }
+
+    fn obstacle(&self) -> Option<&'static str> {
+        let has_catalog =
+            self.service().is_some_and(|it| it.store().catalog().roles().next().is_some());
+        (!has_catalog).then_some("the node is loading the schema")
+    }
+
+    fn drain(self: Arc<Self>) -> Task<()> {
+        Box::pin(async move { self.opened().server.drain().await })
+    }
+
+    fn metrics(&self, page: &mut MetricsPage) {
+        page.gauge("sessions", "Open SQL sessions", self.opened().server.session_count());
+        page.gauge(
+            "sessions_max",
+            "The value of --max-connections",
+            self.opened().limits.connections_max,
+        );
+        let Some(service) = self.service() else {
+            return;
+        };
+        page.gauge("work_bytes", "Memory of sorts, joins and aggregates", service.work_bytes());
+        let counters = &service.counters;
+        for (name, help, counter) in [
+            ("statements", "Statements that were run", &counters.statements),
+            ("errors", "Errors that sessions reported", &counters.errors),
+            ("plans", "Plans that were made, and not found in a cache", &counters.plans),
+            ("retries", "Statements that the node repeated after a failover", &counters.retries),
+            ("temporary_files", "Files for rows that exceeded the memory", &counters.files),
+        ] {
+            page.counter(name, help, counter.load(Relaxed));
+        }
+    }
+}
