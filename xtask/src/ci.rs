@@ -11,7 +11,7 @@ use crate::program::Program;
 use crate::released::{self, Release};
 use crate::run::{self, command, run_command};
 use crate::suites::{self, Profile};
-use crate::{deny, reference, tutorials, web};
+use crate::{deny, reference, sql, tutorials, web};
 
 /// How much the gate checks.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -70,7 +70,7 @@ const COMMAND_LIMIT: Duration = Duration::from_secs(40 * 60);
 
 /// Creates the packages as for publication, without building them again.
 const PACKAGE: &str = "package --workspace --no-verify --exclude-lockfile --allow-dirty --quiet \
-    --exclude benchmarks --exclude conformance --exclude ranges --exclude testkit";
+    --exclude benchmarks --exclude conformance --exclude ranges --exclude sql-tests --exclude testkit";
 
 /// With an example, the dependencies get the features that clippy has checked them with.
 const DOCUMENT: &str = "doc --workspace --no-deps --quiet --lib --example simulate_your_machine \
@@ -113,6 +113,7 @@ pub(crate) fn run_suites(depth: Depth) -> Result<()> {
     reference::run(reference::Options::parse(&["--check"]).expect("a known option"))?;
     tutorials::run(Program::Built)?;
     web::test()?;
+    sql::tools(Profile::Debug)?;
     suites::etcdctl(Profile::Debug)?;
     suites::etcd_file(Profile::Debug)?;
     suites::imports(Profile::Debug, &["--histories", "12", "--etcd", "3.7"])?;

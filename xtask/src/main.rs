@@ -14,6 +14,7 @@ mod program;
 mod reference;
 mod released;
 mod run;
+mod sql;
 mod suites;
 mod tidy;
 mod tutorials;
@@ -67,6 +68,10 @@ Usage: cargo xtask COMMAND
   kill-all [--rounds N]      kill all members at once, N times; no answer may be older than before
   upgrade [--rounds N]       upgrade members of each release under load, and back, N times
   ranges [--rounds N]        check transactions on real nodes under N faults, and memory under large loads
+  sql-tools                  run psql and pgbench on three nodes, also through kills and splits
+  sql-drivers                run a program with each of five drivers for PostgreSQL
+  sql-compare [--help]       compare generated queries with the PostgreSQL 18 in PATH
+  versus-postgres [--help]   measure three nodes beside PostgreSQL with two standbys
   restored                   test membership, repair and users on restored and imported clusters
   replace-members            replace three members under load, one after the other
   large-repair               damage one value in a store of 1 GB; no request may fail during the repair
@@ -145,6 +150,10 @@ fn execute(name: &str, options: &[&str]) -> Option<Result<()>> {
         ("reference", _) => reference::run(reference::Options::parse(options)?),
         ("tutorials", _) => tutorials::run(Program::from_options(options)?),
         ("console-load" | "consul-load" | "many-groups", _) => measure::run(name, options),
+        ("sql-tools", []) => sql::tools(Profile::Release),
+        ("sql-drivers", []) => sql::drivers(),
+        ("sql-compare", _) => sql::program("quorate-sql-compare", "release", options),
+        ("versus-postgres", _) => sql::program("quorate-sql-versus", "dist", options),
         ("mutants", ["--check"]) => mutants::check(Finder::Simulator),
         ("mutants", names) => mutants::run(Finder::Simulator, names),
         ("explorer-mutants", ["--check"]) => mutants::check(Finder::Explorer),

@@ -1,0 +1,125 @@
+//! Who gets a session.
+
+use std::time::Duration;
+
+use quorate_sql_client::{ClientError, Connection};
+use sql_tests::cluster::{Cluster, rows};
+use tempfile::TempDir;
+use testkit::process::{self, until};
+
+use crate::{code, start, waiting};
+
+/// Has `ca.pem`, `n.pem` and `n.key`.
+fn certificates() -> TempDir {
+    let (path, lifetime) = (tempfile::tempdir().unwrap(), Duration::from_hours(1));
+    let directory = quorate_certificates::Directory::new(path.path().to_owned());
+    directory.create_authorities(lifetime).unwrap();
+    directory
+        .create_member(&"n".parse().unwrap(), &["127.0.0.1".parse().unwrap()], lifetime)
+        .unwrap();
+    path
+}
+
+/// Nodes with TLS, whose user `postgres` has the password `first`.
+pub(crate) async fn secured(count: usize) -> (Cluster, TempDir) {
+    let files = certificates();
+    std::fs::write(files.path().join("password"), "\u{feff}first\r\n").unwrap();
+    let flags = [("cert", "n.pem"), ("key", "n.key"), ("password", "password")]
+        .map(|(flag, name)| format!("--{flag}-file={}", files.path().join(name).display()));
+    let cluster = start(count, &flags.each_ref().map(String::as_str)).await;
+    (cluster, files)
+}
+
+async fn open(
+    cluster: &Cluster,
+    index: usize,
+    login: &str,
+    query: &str,
+) -> Result<Connection, ClientError> {
+    let url =
+        format!("postgres://{login}@127.0.0.1:{}/postgres?{query}", cluster.nodes[index].port);
+    Connection::open(&url.parse()?).await
+}
+
+#[tokio::test]
+async fn a_password_counts_on_every_node_from_its_commit() {
+    let (cluster, _files) = secured(3).await;
+    assert!(matches!(open(&cluster, 0, "postgres", "").await, Err(ClientError::NoPassword)));
+    let users = "ALTER USER postgres PASSWORD 'second'; CREATE USER app PASSWORD 'gr\u{fc}n'; \
+        CREATE USER keyless; CREATE ROLE team PASSWORD 'x'";
+    rows(&mut open(&cluster, 0, "postgres:first", "").await.unwrap(), users).await;
+    for (login, query, expected) in [
+        ("postgres:first", "", "28P01"),
+        ("postgres:second", "", "ok"),
+        ("app:gru\u{308}n", "", "ok"),
+        ("app:second", "", "28P01"),
+        ("keyless:first", "", "28P01"),
+        ("stranger:first", "dbname=none", "28P01"),
+        ("team:x", "", "28000"),
+        ("postgres:second", "dbname=none", "3D000"),
+        ("postgres:second", "options=-cis_superuser=on", "55P02"),
+        ("postgres:second", "options=-cstatment_timeout=1", "42704"),
+    ] {
+        assert_eq!(code(open(&cluster, 2, login, query).await), expected, "{login} {query}");
+    }
+}
+
+#[tokio::test]
+async fn tls_proves_the_node() {
+    let ((cluster, ours), foreign) = (secured(1).await, certificates());
+    for (authority, is_trusted) in [(&ours, true), (&foreign, false)] {
+        let query =
+            format!("sslmode=verify-full&sslrootcert={}/ca.pem", authority.path().display());
+        assert_eq!(open(&cluster, 0, "postgres:first", &query).await.is_ok(), is_trusted);
+    }
+}
+
+#[tokio::test]
+async fn a_shared_plan_gives_no_rights() {
+    let cluster = start(1, &[]).await;
+    let owner = &mut cluster.connect(0).await;
+    rows(owner, "CREATE USER app PASSWORD 'x'; CREATE TABLE secrets (a int)").await;
+    let mut app = open(&cluster, 0, "app:x", "").await.unwrap();
+    for sql in
+        ["TABLE secrets", "COPY secrets TO STDOUT", "EXPLAIN TABLE secrets", "TABLE quorate.ranges"]
+    {
+        for _ in 0..3 {
+            rows(owner, sql).await;
+        }
+        assert_eq!(code(app.query(sql).await), "42501", "{sql}");
+    }
+    assert_eq!(code(app.query("SET SESSION AUTHORIZATION postgres").await), "0A000");
+}
+
+#[tokio::test]
+async fn a_full_node_still_admits_postgres() {
+    let cluster = waiting(1, &["--max-connections=1"]);
+    until("a refusal", async || code(open(&cluster, 0, "postgres", "").await) == "57P03").await;
+    let cluster = cluster.init().await;
+    assert!(matches!(
+        open(&cluster, 0, "postgres", "sslmode=require").await,
+        Err(ClientError::NoTls)
+    ));
+    let mut first = cluster.connect(0).await;
+    rows(&mut first, "CREATE USER app PASSWORD 'x'").await;
+    assert_eq!(code(open(&cluster, 0, "app:x", "").await), "53300");
+    drop((cluster.connect(0).await, first));
+    until("a free place", async || open(&cluster, 0, "app:x", "").await.is_ok()).await;
+}
+
+#[tokio::test]
+async fn a_node_refuses_an_unprotected_port() {
+    let (none, directory) = (waiting(0, &[]), tempfile::tempdir().unwrap());
+    for (flag, expected) in [
+        ("--sql-address=0.0.0.0:5432", "pass --cert-file and --key-file"),
+        ("--password-file=/dev/null", "must have one line"),
+    ] {
+        let mut command =
+            none.command(&["start", flag, "--data-dir", directory.path().to_str().unwrap()]);
+        command.args(
+            ["peer", "http"].map(|it| format!("--{it}-address=127.0.0.1:{}", process::free_port())),
+        );
+        let ended = process::run(command).await;
+        assert!(ended.status == Some(1) && ended.stderr.contains(expected), "{}", ended.stderr);
+    }
+}

@@ -1,0 +1,94 @@
+//! Cancelling, timeouts, and clients and nodes that go away.
+
+use sql_tests::cluster::{Cluster, rows};
+
+use crate::{begin, code, start};
+
+const ENDLESS: &str = "SELECT count(*) FROM generate_series(1, 1e15::bigint)";
+const UPDATE: &str = "UPDATE t SET n = n + 1 WHERE id = 1";
+
+async fn with_table(nodes: usize) -> Cluster {
+    let cluster = start(nodes, &[]).await;
+    let table = "CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t VALUES (1, 0)";
+    rows(&mut cluster.connect(0).await, table).await;
+    cluster
+}
+
+#[tokio::test]
+async fn an_interrupted_statement_changes_nothing_and_stalls_no_other() {
+    let cluster = with_table(1).await;
+    let (holder, session) = (&mut cluster.connect(0).await, &mut cluster.connect(0).await);
+    rows(holder, &format!("BEGIN; {UPDATE}; INSERT INTO t VALUES (2, 0)")).await;
+    // The INSERT waits within its commit.
+    let waiting = [UPDATE, "INSERT INTO t VALUES (2, 9)", "DROP TABLE t"];
+    for sql in waiting.into_iter().chain([ENDLESS, "SELECT pg_sleep(1000)"]) {
+        begin(&cluster, session, sql).await;
+        rows(holder, "SELECT 1").await;
+        session.canceller().unwrap().cancel().await.unwrap();
+        assert_eq!(code(session.answer().await), "57014", "{sql}");
+    }
+    for (setting, expected) in [("lock_timeout", "55P03"), ("statement_timeout", "57014")] {
+        let session = &mut cluster.connect(0).await;
+        rows(session, &format!("SET {setting} = 50")).await;
+        for sql in waiting {
+            assert_eq!(code(session.query(sql).await), expected, "{sql}");
+        }
+    }
+    rows(holder, "ROLLBACK").await;
+    // A late request must not end the next statement.
+    session.canceller().unwrap().cancel().await.unwrap();
+    assert_eq!(rows(session, "TABLE t").await, ["1|0"]);
+}
+
+#[tokio::test]
+async fn a_session_that_ends_frees_its_locks() {
+    let cluster = with_table(1).await;
+    let other = &mut cluster.connect(0).await;
+    for (setting, expected) in
+        [("idle_in_transaction_session_timeout", "25P03"), ("transaction_timeout", "25P04")]
+    {
+        let session = &mut cluster.connect(0).await;
+        rows(session, &format!("BEGIN; {UPDATE}; SET {setting} = 50")).await;
+        assert_eq!(code(session.answer().await), expected);
+        rows(other, UPDATE).await;
+    }
+    let mut vanishing = cluster.connect(0).await;
+    rows(&mut vanishing, &format!("BEGIN; {UPDATE}")).await;
+    begin(&cluster, &mut vanishing, ENDLESS).await;
+    drop(vanishing);
+    assert_eq!(rows(other, &format!("{UPDATE} RETURNING n")).await, ["3"]);
+    rows(other, "SET idle_session_timeout = 50").await;
+    assert_eq!(code(other.answer().await), "57P05");
+}
+
+#[tokio::test]
+async fn a_stopping_node_lets_a_transaction_commit() {
+    let mut cluster = with_table(3).await;
+    let (idle, busy) = (&mut cluster.connect(0).await, &mut cluster.connect(0).await);
+    let endless = &mut cluster.connect(0).await;
+    rows(busy, &format!("BEGIN; {UPDATE}")).await;
+    begin(&cluster, endless, "SELECT pg_sleep(1000)").await;
+    cluster.nodes[0].running().terminate();
+    assert_eq!(code(idle.answer().await), "57P01");
+    rows(busy, "COMMIT").await;
+    assert_eq!([code(busy.answer().await), code(endless.answer().await)], ["57P01"; 2]);
+    assert_eq!(cluster.nodes[0].running().ended().await, Some(0));
+    assert_eq!(rows(&mut cluster.connect(1).await, "TABLE t").await, ["1|1"]);
+}
+
+#[tokio::test]
+async fn schema_and_rows_outlast_all_nodes() {
+    let mut cluster = with_table(3).await;
+    cluster.nodes[2].process = None;
+    let session = &mut cluster.connect(0).await;
+    rows(session, "CREATE UNIQUE INDEX ON t (n); CREATE VIEW v AS SELECT n + 7 FROM t").await;
+    cluster.nodes[1].process = None;
+    let error = session.query("TABLE v").await.unwrap_err().to_string();
+    assert!(error.contains("cannot reach nodes 2, 3"), "{error}");
+    cluster.nodes[0].process = None;
+    (0..3).for_each(|index| cluster.start_node(index));
+    cluster.until_ready().await;
+    let session = &mut cluster.connect(2).await;
+    assert_eq!(code(session.query("INSERT INTO t VALUES (2, 0)").await), "23505");
+    assert_eq!(rows(session, "TABLE v").await, ["7"]);
+}

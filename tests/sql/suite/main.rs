@@ -1,0 +1,41 @@
+//! Tests of real nodes. The ignored ones need other projects' programs: `cargo xtask sql-tools` and
+//! `cargo xtask sql-drivers` run them.
+
+mod access;
+mod commands;
+mod drivers;
+mod interruptions;
+mod logic;
+mod resources;
+mod tools;
+
+use std::path::Path;
+
+use quorate_sql_client::messages::simplequery::Query;
+use quorate_sql_client::{ClientError, Connection, Frontend};
+use sql_tests::cluster::Cluster;
+
+/// Nodes of this build, or of the program in `QUORATE_PROGRAM`.
+fn waiting(count: usize, flags: &[&str]) -> Cluster {
+    let program = std::env::var("QUORATE_PROGRAM");
+    let program = program.as_deref().unwrap_or(env!("CARGO_BIN_EXE_quorate-sql-tested"));
+    Cluster::waiting(Path::new(program), count, flags)
+}
+
+async fn start(count: usize, flags: &[&str]) -> Cluster {
+    waiting(count, flags).init().await
+}
+
+/// The SQLSTATE, or another description of the result.
+fn code<T>(result: Result<T, ClientError>) -> String {
+    result.err().map_or("ok".into(), |error| error.sqlstate().map_or(error.to_string(), Into::into))
+}
+
+/// Sends a statement to the first node, and returns once that runs it.
+async fn begin(cluster: &Cluster, session: &mut Connection, sql: &str) {
+    let count = || cluster.nodes[0].metric("statements_total");
+    let before = count().await;
+    session.send(&Frontend::Query(Query::new(sql.into()))).unwrap();
+    session.flush().await.unwrap();
+    testkit::process::until("the statement to run", async || count().await > before).await;
+}

@@ -1,0 +1,66 @@
+//! Caches, limits and memory.
+
+use quorate_sql_client::Backend;
+use sql_tests::cluster::rows;
+
+use crate::{begin, code, start};
+
+#[tokio::test]
+async fn sessions_share_a_plan_until_the_schema_changes() {
+    let cluster = start(3, &[]).await;
+    let (remote, plans) =
+        (&mut cluster.connect(1).await, || cluster.nodes[0].metric("plans_total"));
+    rows(remote, "CREATE TABLE t AS SELECT 1").await;
+    for _ in 0..10 {
+        assert_eq!(rows(&mut cluster.connect(0).await, "TABLE t").await, ["1"]);
+    }
+    assert!(plans().await < 5);
+    let session = &mut cluster.connect(0).await;
+    rows(remote, "DROP TABLE t; CREATE TABLE t AS SELECT 'a' a, 'b' b").await;
+    assert_eq!(rows(session, "TABLE t").await, ["a|b"]);
+}
+
+#[tokio::test]
+async fn an_endless_result_streams() {
+    let cluster = start(1, &[]).await;
+    let session = &mut cluster.connect(0).await;
+    begin(&cluster, session, "SELECT repeat('x', 1000) FROM generate_series(1, 1e15::bigint)")
+        .await;
+    session.receive().await.unwrap();
+    assert!(matches!(session.receive().await.unwrap(), Backend::DataRow(_)));
+    session.canceller().unwrap().cancel().await.unwrap();
+    assert_eq!(code(session.answer().await), "57014");
+}
+
+#[tokio::test]
+async fn a_large_sort_uses_files() {
+    let cluster = start(1, &["--memory=128MiB"]).await;
+    let sort = "SET work_mem = '1GB'; SELECT n FROM generate_series(1, 20000) n \
+        ORDER BY (20000 - n) || repeat('x', 10000) OFFSET 19999";
+    assert_eq!(rows(&mut cluster.connect(0).await, sort).await, ["19991"]);
+    assert!(cluster.nodes[0].metric("temporary_files_total").await > 0);
+    assert_eq!(cluster.nodes[0].metric("work_bytes").await, 0);
+}
+
+#[tokio::test]
+async fn a_session_survives_its_limits() {
+    let cluster = start(1, &["--memory=128MiB"]).await;
+    let session = &mut cluster.connect(0).await;
+    let long = |bytes| format!("SELECT length('{}')", "x".repeat(bytes));
+    let many = |statement: &str| {
+        String::from_iter((0..1001).map(|n| statement.replace('#', &n.to_string())))
+    };
+    for (sql, expected) in [
+        (long(6 << 20), "54000"),
+        (format!("SELECT {}1{}", "(".repeat(50_000), ")".repeat(50_000)), "54001"),
+        (many("DECLARE c# CURSOR FOR SELECT;"), "54000"),
+        (many(&format!("SET my.s# = '{}';", "x".repeat(200))), "54000"),
+        (many(&format!("PREPARE p# AS {};", long(200))), "53200"),
+    ] {
+        assert_eq!(code(session.query(&sql).await), expected, "{}", &sql[..30]);
+    }
+    // Together these exceed the room for large messages, so each must return its share.
+    for _ in 0..3 {
+        assert_eq!(rows(session, &long(4 << 20)).await, ["4194304"]);
+    }
+}

@@ -1,0 +1,86 @@
+//! Unmodified psql and pgbench, of version 15 or later.
+
+use futures_util::future::join_all;
+use quorate_fuzz::number;
+use sql_tests::cluster::{Cluster, rows, url};
+use sql_tests::programs::{command, figure, output};
+use testkit::process::until;
+
+use crate::start;
+
+/// The history has the sum of each kind of balance.
+const BALANCES: &str = "SELECT count(*), sum(delta) = ALL (\
+    SELECT sum(abalance) FROM pgbench_accounts UNION ALL SELECT sum(tbalance) FROM pgbench_tellers \
+    UNION ALL SELECT sum(bbalance) FROM pgbench_branches) FROM pgbench_history";
+
+#[tokio::test]
+#[ignore = "needs psql"]
+async fn psql_logs_in_with_channel_binding_and_lists_tables() {
+    let (cluster, files) = crate::access::secured(1).await;
+    let url = url(cluster.nodes[0].port)
+        + "?sslmode=verify-full&sslrootcert=ca.pem&channel_binding=require";
+    std::fs::write(files.path().join("in.csv"), "note\r\n\"a,b\"\r\n").unwrap();
+    let mut psql = command(&format!("psql -X -At -v ON_ERROR_STOP=1 -v FETCH_COUNT=1 {url}"));
+    psql.current_dir(&files).env("PGPASSWORD", "first");
+    for line in [
+        "CREATE TABLE t (id serial PRIMARY KEY, note text)",
+        "\\copy t (note) FROM in.csv CSV HEADER",
+        "SELECT * FROM t",
+        "\\dt",
+    ] {
+        psql.args(["-c", line]);
+    }
+    assert_eq!(output(psql).await, "CREATE TABLE\nCOPY 1\n1|a,b\npublic|t|table|postgres\n");
+}
+
+/// Returns the number of transactions. None may fail.
+async fn pgbench(port: u16, options: &str) -> f64 {
+    let report = output(command(&format!("pgbench -c 4 {options} {}", url(port)))).await;
+    assert!(figure(&report, "failed transactions:") == 0.0, "{report}");
+    figure(&report, "actually processed:")
+}
+
+#[tokio::test]
+#[ignore = "needs pgbench"]
+async fn pgbench_keeps_its_balances_through_kills_and_splits() {
+    let mut cluster = start(3, &[]).await;
+    let scale = number("QUORATE_SCALE", 1);
+    output(command(&format!("pgbench -i -s {scale} {}", url(cluster.nodes[0].port)))).await;
+    let ranges = cluster.nodes[0].metric("replicas").await;
+    let (mut committed, mut range_kib) = (0.0, scale << 13);
+    for round in 0..number("QUORATE_ROUNDS", 3) as usize {
+        let [victim, others @ ..] = [0, 1, 2].map(|offset| (round + offset) % 3);
+        let clients =
+            others.map(|it| pgbench(cluster.nodes[it].port, "-n -M prepared -T 6 --max-tries 20"));
+        range_kib = (range_kib / 2).max(1024);
+        let (counts, ()) =
+            tokio::join!(join_all(clients), disturb(&mut cluster, victim, range_kib));
+        committed += counts.iter().sum::<f64>();
+        cluster.until_ready().await;
+        assert_eq!(
+            rows(&mut cluster.connect(victim).await, BALANCES).await,
+            [format!("{committed}|t")]
+        );
+    }
+    let ranges_now = cluster.nodes[0].metric("replicas").await;
+    println!("{committed} transactions; from {ranges} to {ranges_now} ranges");
+    assert!(ranges_now > ranges);
+
+    for script in ["tpcb-like", "simple-update", "select-only"] {
+        for (node, mode) in cluster.nodes.iter().zip(["simple", "extended", "prepared"]) {
+            assert!(pgbench(node.port, &format!("-t 25 -b {script} -M {mode}")).await == 100.0);
+        }
+    }
+}
+
+/// Starts splits, then kills a node under load, and starts it again.
+async fn disturb(cluster: &mut Cluster, victim: usize, range_kib: u64) {
+    let statements = || cluster.nodes[(victim + 1) % 3].metric("statements_total");
+    let before = statements().await;
+    let setting = format!("ALTER SYSTEM SET quorate.range_max_bytes = '{range_kib}kB'");
+    rows(&mut cluster.connect(victim).await, &setting).await;
+    until("pgbench to work", async || statements().await > before + 20).await;
+    cluster.nodes[victim].process = None;
+    tokio::time::sleep(std::time::Duration::from_secs(2)).await;
+    cluster.start_node(victim);
+}
