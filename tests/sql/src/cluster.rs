@@ -85,11 +85,16 @@ impl Cluster {
 
     /// Founds the cluster, and waits until every node is ready.
     pub async fn init(self) -> Self {
+        self.found().await;
+        self.until_ready().await;
+        self
+    }
+
+    /// Runs `quorate sql init`.
+    pub async fn found(&self) {
         let ended =
             process::run(self.command(&["init", "--peer-address", &self.nodes[0].peer])).await;
         assert_eq!(ended.status, Some(0), "{}", ended.stderr);
-        self.until_ready().await;
-        self
     }
 
     /// A command below `quorate sql`.

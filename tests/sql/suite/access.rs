@@ -26,7 +26,12 @@ pub(crate) async fn secured(count: usize) -> (Cluster, TempDir) {
     std::fs::write(files.path().join("password"), "\u{feff}first\r\n").unwrap();
     let flags = [("cert", "n.pem"), ("key", "n.key"), ("password", "password")]
         .map(|(flag, name)| format!("--{flag}-file={}", files.path().join(name).display()));
-    let cluster = start(count, &flags.each_ref().map(String::as_str)).await;
+    let cluster = waiting(count, &flags.each_ref().map(String::as_str));
+    cluster.found().await;
+    // `/readyz` needs TLS too.
+    for index in 0..count {
+        until("a login", async || open(&cluster, index, "postgres:first", "").await.is_ok()).await;
+    }
     (cluster, files)
 }
 
@@ -111,7 +116,8 @@ async fn a_full_node_still_admits_postgres() {
 async fn a_node_refuses_an_unprotected_port() {
     let (none, directory) = (waiting(0, &[]), tempfile::tempdir().unwrap());
     for (flag, expected) in [
-        ("--sql-address=0.0.0.0:5432", "pass --cert-file and --key-file"),
+        // No machine has this address.
+        ("--sql-address=192.0.2.1:5432", "pass --cert-file and --key-file"),
         ("--password-file=/dev/null", "must have one line"),
     ] {
         let mut command =

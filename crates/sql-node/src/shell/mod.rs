@@ -19,7 +19,8 @@ use crate::ShellFlags;
 const HELP: &str =
     "End a statement with a semicolon. \\dt lists tables, \\l lists databases, \\q quits.";
 const TABLES: &str = "SELECT nspname AS schema, relname AS name FROM pg_class \
-    JOIN pg_namespace n ON n.oid = relnamespace WHERE relkind = 'r' AND nspname <> 'pg_catalog' ORDER BY 1, 2";
+    JOIN pg_namespace n ON n.oid = relnamespace WHERE relkind = 'r' \
+    AND nspname NOT IN ('pg_catalog', 'information_schema') ORDER BY 1, 2";
 const DATABASES: &str = "SELECT datname AS name FROM pg_database ORDER BY 1";
 /// The size of a message of COPY.
 const COPY_BYTES: usize = 64 << 10;
