@@ -19,3 +19,7 @@ pub use schema::Claim;
 pub use sequences::Position;
 pub use store::{Connection, Store};
 pub use transaction::{Begun, Extent, Savepoint, SqlTransaction, Suspended};
+
+#[cfg(test)]
+#[global_allocator]
+static ALLOCATOR: quorate_fuzz::Counting = quorate_fuzz::Counting;

@@ -3,3 +3,5 @@
 pub(crate) mod keys;
 pub(crate) mod record;
 pub(crate) mod row;
+#[cfg(test)]
+mod tests;

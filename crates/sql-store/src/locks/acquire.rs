@@ -34,13 +34,15 @@ impl SqlTransaction {
     pub async fn lock_object(&mut self, object: Oid, mode: TableLock, wait: Wait) -> Result<()> {
         let locking = async {
             self.enter().await?;
-            self.acquire(object, mode, wait).await?;
-            self.catch_up()
+            let is_new = self.acquire(object, mode, wait).await?;
+            // The holder of a weak lock may have created a view, and freed the lock before this node
+            // learned of that.
+            if is_new && !mode.is_weak() { self.confirm().await } else { self.catch_up() }
         };
         locking.await.map_err(|fault| self.explain(fault))
     }
 
-    /// Returns whether the lock is new. The node then has the changes of all conflicting holders.
+    /// Returns whether the lock is new. The node then has the changes of earlier strong holders.
     pub(crate) async fn acquire(
         &mut self,
         object: Oid,

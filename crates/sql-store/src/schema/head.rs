@@ -20,7 +20,7 @@ const RECENT_OBJECTS_MAX: usize = 128;
 pub(crate) struct Head {
     pub(crate) version: u64,
     /// The objects that each of the last versions has changed, newest first.
-    recent: VecDeque<Vec<ObjectId>>,
+    pub(crate) recent: VecDeque<Vec<ObjectId>>,
     /// Ascending by node, and at most one for each.
     pub(crate) members: Vec<Member>,
     /// Former members that some range may still admit. At most one for each node.

@@ -30,11 +30,11 @@ const AHEAD_MAX: usize = 1024;
 const ATTEMPTS_MAX: usize = 16;
 
 #[derive(Debug, Serialize, Deserialize)]
-struct Counter {
+pub(crate) struct Counter {
     /// No value after it has been handed out.
-    limit: Position,
+    pub(crate) limit: Position,
     /// The process that has reserved the values before the limit.
-    owner: Option<Process>,
+    pub(crate) owner: Option<Process>,
 }
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]

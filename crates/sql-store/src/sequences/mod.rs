@@ -1,7 +1,7 @@
 //! Sequences and OIDs, which come from counters outside transactions.
 
 mod calls;
-mod counter;
+pub(crate) mod counter;
 mod position;
 
 pub(crate) use calls::create_oid_counter;

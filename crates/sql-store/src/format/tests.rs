@@ -1,0 +1,170 @@
+//! The stored bytes, and the spans of keys.
+
+use std::ops::{Bound, RangeBounds};
+
+use quorate_range_placement::{NodeNumber, Process};
+use quorate_sql_schema::*;
+use quorate_sql_types::key::Order;
+use quorate_sql_types::{Type, Value};
+
+use super::row::{Header, Projection, RowId, encode_entry, encode_row};
+use super::{keys, record};
+use crate::schema::Head;
+use crate::sequences::counter::Counter;
+use crate::{Claim, Position};
+
+const HEADER: Header = Header { id: RowId { epoch: 3, number: 300 }, has_moved: true };
+
+fn index(kind: IndexKind, position: usize, order: Order) -> Index {
+    Index {
+        oid: 21,
+        name: "i".into(),
+        kind,
+        constraint: Some(22),
+        columns: vec![IndexColumn { position, order }],
+        included: vec![0],
+        options: Vec::new(),
+        storage: StorageId(7 + position as u32),
+        valid_from: ValidFrom::Timestamp(9),
+        is_readable: true,
+    }
+}
+
+fn stored_sql() -> StoredSql {
+    let binding = Binding { name: vec!["s".into()], oid: 23, last_column: 2, columns: vec![1] };
+    StoredSql { text: "sql".into(), bindings: vec![binding] }
+}
+
+/// Its second column was dropped.
+fn table() -> Table {
+    let first = Column {
+        not_null: Some(Constraint { oid: 24, name: "n".into() }),
+        identity: Some(Identity { generated: Generated::ByDefault, sequence: 23 }),
+        ..Column::new(1, "a", Type::INT4)
+    };
+    let third = Column {
+        default: Some(stored_sql()),
+        missing: "m".into(),
+        ..Column::new(3, "c", Type::TEXT)
+    };
+    Table {
+        oid: 20,
+        schema: 2200,
+        name: "t".into(),
+        owner: 10,
+        columns: vec![first, third],
+        last_column: 3,
+        indexes: vec![
+            index(IndexKind::Primary, 0, Order::ASC),
+            index(IndexKind::Unique, 1, Order::DESC),
+        ],
+        checks: vec![Check {
+            oid: 25,
+            name: "k".into(),
+            condition: stored_sql(),
+            columns: vec![3],
+        }],
+        options: vec!["o=1".into()],
+        storage: StorageId(7),
+        valid_from: ValidFrom::Commit,
+    }
+}
+
+fn objects() -> Vec<Object> {
+    let (schema, owner, storage) = (2200, 10, StorageId(9));
+    let view =
+        View { oid: 26, schema, name: "v".into(), owner, columns: Vec::new(), query: stored_sql() };
+    let sequence = Sequence {
+        oid: 23,
+        schema,
+        name: "s".into(),
+        owner,
+        ty: Type::INT4,
+        start: 4,
+        increment: -2,
+        min: 1,
+        max: 5,
+        cache: 3,
+        cycles: true,
+        owned_by: Some(ColumnRef { table: 20, column: 1 }),
+        storage,
+    };
+    let others = [
+        Object::Table(table().into()),
+        Object::View(view.into()),
+        Object::Sequence(sequence.into()),
+        Object::Statistics(Statistics { storage, rows: 100, analyses: 2 }),
+        Object::Settings(Settings { range_max_bytes: Some(1024) }),
+    ];
+    Catalog::first_objects().into_iter().chain(others).collect()
+}
+
+#[test]
+fn every_kind_of_row_keeps_its_bytes() {
+    let (table, row, with_null) = (table(), [5.into(), "x".into()], [5.into(), Value::Null]);
+    let (key, unique) = (keys::row(&table, HEADER.id, &row), &table.indexes[1]);
+    let heap = Table { indexes: Vec::new(), ..table.clone() };
+    let process = Process { node: NodeNumber(2), boot: 9 };
+    let mut head = Head { version: 4, recent: [vec![ObjectId::Oid(20)]].into(), ..Head::default() };
+    head.admit(process);
+    head.admit(process);
+    let counter = Counter { limit: Position { value: 33, is_called: true }, owner: Some(process) };
+    let mut rows = vec![
+        (keys::head(), record::encode(&head)),
+        (keys::claim(&Claim::NameIn(2200, "t")), record::encode(&())),
+        (keys::dropped(table.storage), record::encode(&table.storage)),
+        (keys::counter(StorageId(9)), record::encode(&counter)),
+        (key.clone(), encode_row(&table, HEADER, &row)),
+        (keys::row(&heap, HEADER.id, &row), encode_row(&heap, HEADER, &row)),
+        (keys::forward(&table, HEADER.id), record::encode(&key)),
+    ];
+    rows.extend(
+        [row, with_null].map(|it| {
+            (keys::entry(unique, &it, &key), encode_entry(&table, unique, HEADER.id, &it))
+        }),
+    );
+    rows.extend(objects().iter().map(|it| (keys::object(it.id()), record::encode(it))));
+    let found = String::from_iter(rows.iter().map(|(key, value)| format!("{key:x} {value:x}\n")));
+    assert!(found == include_str!("format_1.txt"), "the bytes are now:\n{found}");
+}
+
+#[test]
+fn a_newer_format_is_refused_by_its_number() {
+    for error in [record::decode::<Head>(&[2]).unwrap_err(), Header::of(&[2, 0, 0]).unwrap_err()] {
+        assert_eq!(error.message, "data of format 2 is not supported");
+    }
+}
+
+#[test]
+fn a_span_has_exactly_the_entries_between_its_bounds() {
+    let values = ["", "a", "aa", "b"].map(Value::from);
+    let bounds =
+        values.iter().flat_map(|it| [Bound::Included(it.clone()), Bound::Excluded(it.clone())]);
+    let bounds = Vec::from_iter(bounds.chain([Bound::Unbounded]));
+    let ranges =
+        bounds.iter().flat_map(|lower| bounds.iter().map(|upper| (lower.clone(), upper.clone())));
+    let table = table();
+    for (range, variant) in ranges.flat_map(|range| (0..8).map(move |bits| (range.clone(), bits))) {
+        let order = Order { descending: variant & 1 > 0, nulls_first: variant & 2 > 0 };
+        let index = index([IndexKind::Plain, IndexKind::Unique][variant / 4], 1, order);
+        let wanted = [
+            KeySpan { prefix: Vec::new(), range: Some(range.clone()) },
+            KeySpan { prefix: vec![values[1].clone()], range: None },
+        ];
+        let spans = keys::spans(&table, Some(&index), &wanted).unwrap();
+        for value in values.iter().chain([&Value::Null]) {
+            let row = [5.into(), value.clone()];
+            let key = keys::entry(&index, &row, &keys::row(&table, HEADER.id, &row));
+            let matches = *value == values[1] || (!value.is_null() && range.contains(value));
+            let found = spans.iter().filter(|span| span.contains(&key)).count();
+            assert_eq!(found, usize::from(matches), "{value:?} in {range:?} of {index:?}");
+        }
+    }
+}
+
+#[test]
+fn fuzz_rows() {
+    let (projection, sample) =
+        (Projection::whole(&table()), encode_row(&table(), HEADER, &[5.into(), "x".into()]));
+    quorate_fuzz::fuzz(1, &[sample], |bytes| projection.read(bytes, &mut Row::new()).is_ok());
+}
