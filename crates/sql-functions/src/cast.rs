@@ -94,7 +94,7 @@ impl Cast {
             Type::NUMERIC | Type::FLOAT4 | Type::FLOAT8 => {
                 self.source.is_integer() || self.source == Type::FLOAT4
             }
-            Type::TEXT | Type::VARCHAR | Type::BPCHAR | Type::NAME => true,
+            Type::TEXT | Type::VARCHAR | Type::BPCHAR | Type::NAME => self.source != Type::CHAR,
             _ => false,
         };
         !safe && !self.is_noop()
@@ -130,10 +130,20 @@ impl Cast {
                 Ok(array.map(&|element| cast.apply(element.clone(), context))?.into())
             }
             (Value::Bpchar(text), _) if to_string => read(text.trim_end_matches(' ')),
+            // Unlike the text form, this cast takes no number.
+            (Value::Text(name), _)
+                if target == Type::REGCLASS && matches!(source, Type::TEXT | Type::VARCHAR) =>
+            {
+                context.object_oid(target, name).map(Value::Oid)
+            }
             (Value::Text(text) | Value::Bpchar(text), _) => read(text),
             (Value::Bool(value), _) if to_string && target != Type::NAME => {
                 read(&value.to_string())
             }
+            (Value::Char(0 | 0x80..), _) if target == Type::BPCHAR => Err(SqlError::new(
+                SqlState::CHARACTER_NOT_IN_REPERTOIRE,
+                "the byte is not a character",
+            )),
             _ if to_string => read(&text::to_string(&value, source, context)?),
             (Value::Int(number), _) => self.convert_integer(*number),
             (Value::Float4(number), _) => self.convert_float((*number).into()),

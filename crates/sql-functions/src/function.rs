@@ -184,9 +184,17 @@ impl Function {
         self.signature.strict
     }
 
-    /// As in PostgreSQL.
+    /// As in PostgreSQL, except where it declares a function immutable that reads the session's
+    /// time zone, if only for its abbreviations. Immutable functions run without a session here.
     pub fn volatility(&self) -> Volatility {
-        self.signature.volatility
+        let reads_zone = match self.name() {
+            "age" | "date_add" | "date_subtract" | "date_trunc" | "generate_series" => {
+                self.types.contains(&Type::TIMESTAMPTZ)
+            }
+            "timezone" => self.types[0] != Type::INTERVAL,
+            _ => false,
+        };
+        if reads_zone { Volatility::Stable } else { self.signature.volatility }
     }
 
     /// Whether some arguments may cause an error.

@@ -1,7 +1,6 @@
 //! The binary forms of the protocol and of COPY.
 
 use crate::array::too_many_dimensions;
-use crate::datetime::OFFSET_SECONDS_MAX;
 use crate::numeric::Form;
 use crate::text::{from_utf8, no_input};
 use crate::{ARRAY_DIMENSIONS_MAX, Array, Date, Dimension, Interval, NAME_BYTES_MAX, Numeric};
@@ -152,14 +151,7 @@ fn read(bytes: &mut &[u8], ty: Type) -> Result<Value> {
             infinite => infinite.into(),
         },
         Type::TIME => Time::new(int8(bytes)?)?.into(),
-        Type::TIMETZ => {
-            let (time, west) = (Time::new(int8(bytes)?)?, int4(bytes)?);
-            if !(-OFFSET_SECONDS_MAX..=OFFSET_SECONDS_MAX).contains(&west) {
-                let code = SqlState::INVALID_TIME_ZONE_DISPLACEMENT_VALUE;
-                return Err(SqlError::new(code, "time zone displacement out of range"));
-            }
-            TimeTz { time, offset: -west }.into()
-        }
+        Type::TIMETZ => TimeTz::new(Time::new(int8(bytes)?)?, int4(bytes)?.wrapping_neg())?.into(),
         Type::TIMESTAMP | Type::TIMESTAMPTZ => match Timestamp(int8(bytes)?) {
             time if time.is_finite() => Timestamp::new(time.0.into())?.into_value(ty),
             infinite => infinite.into_value(ty),
@@ -168,7 +160,17 @@ fn read(bytes: &mut &[u8], ty: Type) -> Result<Value> {
             Interval { micros: int8(bytes)?, days: int4(bytes)?, months: int4(bytes)? }.into()
         }
         _ if ty.holds_oid() => Value::Oid(int4(bytes)? as u32),
-        _ => read_array(bytes, ty.element().ok_or_else(|| no_input(ty))?)?.into(),
+        _ => {
+            let array = read_array(bytes, ty.element().ok_or_else(|| no_input(ty))?)?;
+            let is_plain = || {
+                matches!(array.dimensions(), [] | [Dimension { lower: 0, .. }])
+                    && !array.elements().contains(&Value::Null)
+            };
+            if matches!(ty, Type::INT2VECTOR | Type::OIDVECTOR) && !is_plain() {
+                return Err(invalid(&format!("invalid {ty} data")));
+            }
+            array.into()
+        }
     })
 }
 

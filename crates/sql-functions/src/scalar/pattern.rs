@@ -201,6 +201,7 @@ fn matches(regex: &Regex, text: &str, limit: usize) -> Result<Vec<Value>> {
         && let Some(span) = matcher.next_match()?
     {
         let groups = matcher.groups(span)?.into_iter().skip(regex.groups.min(1));
+        check_size(groups.clone().flatten().map(|group| group.len()).sum())?;
         let row = Value::array(groups.map(|group| piece(text, group)).collect());
         size += row.memory_size();
         check_size(size)?;

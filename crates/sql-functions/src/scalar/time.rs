@@ -46,7 +46,7 @@ pub(super) fn impossible(message: &str) -> SqlError {
 pub(crate) fn zone(call: &Call<'_>, place: usize) -> Result<TimeZone> {
     let session = &call.context.settings().time_zone;
     match call.optional_text(place) {
-        Some(name) => session.lookup(name),
+        Some(name) => session.lookup(name).map(TimeZone::into_region),
         None if call.function.types.contains(&Type::TIMESTAMPTZ) => Ok(session.clone()),
         None => Ok(TimeZone::UTC),
     }
@@ -159,7 +159,7 @@ fn at_time_zone(call: &mut Call<'_>) -> Result<Value> {
                 zone.offset_at(settings.now),
             );
             let micros = old.time.0 + (i64::from(offset) - i64::from(old.offset)) * SECOND;
-            TimeTz { time: Time(micros.rem_euclid(DAY)), offset }.into()
+            TimeTz::new(Time(micros.rem_euclid(DAY)), offset)?.into()
         }
     })
 }

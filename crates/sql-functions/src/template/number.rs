@@ -73,12 +73,10 @@ impl Template {
     }
 
     /// Aligns the digits with the places. There are fewer cells if the digits run out.
-    fn cells(&self, digits: &str) -> Vec<Cell> {
+    fn cells(&self, digits: &str, decimals: usize) -> Vec<Cell> {
         let (whole, fraction) = digits.split_once('.').unwrap_or((digits, ""));
         let width = self.size().0;
         let Some(padding) = width.checked_sub(whole.len()) else {
-            let decimals =
-                if whole.starts_with(char::is_alphabetic) { self.size().1 } else { fraction.len() };
             let places = self.places.chars().take(width + 1 + decimals);
             return places.map(|c| Cell::Shown(if c == '.' { c } else { '#' })).collect();
         };
@@ -108,25 +106,32 @@ impl Template {
 }
 
 /// A float gets no more decimals than its type has reliable digits.
-fn rounded(value: &Value, decimals: usize) -> Result<String> {
-    let float = |number: f64, reliable: u32| {
-        let decimals =
-            decimals.min((reliable as usize).saturating_sub(format!("{:.0}", number.abs()).len()));
-        format!("{number:.decimals$}").replace("inf", "Infinity")
+fn decimals(value: &Value, wanted: usize) -> Result<usize> {
+    let reliable = match value {
+        Value::Float4(_) => f32::DIGITS,
+        Value::Float8(_) => f64::DIGITS,
+        _ => return Ok(wanted),
     };
+    Ok(wanted
+        .min((reliable as usize).saturating_sub(rounded(value, 0)?.trim_start_matches('-').len())))
+}
+
+fn rounded(value: &Value, decimals: usize) -> Result<String> {
     Ok(match value {
-        Value::Float4(number) => float((*number).into(), f32::DIGITS),
-        Value::Float8(number) => float(*number, f64::DIGITS),
+        Value::Float4(number) => rounded(&f64::from(*number).into(), decimals)?,
+        Value::Float8(number) => format!("{number:.decimals$}").replace("inf", "Infinity"),
         Value::Numeric(number) => number.round(decimals as i32)?.to_string(),
-        _ => Numeric::from(value.as_int().unwrap_or(0)).round(decimals as i32)?.to_string(),
+        _ => rounded(&Numeric::from(value.as_int().unwrap_or(0)).into(), decimals)?,
     })
 }
 
 pub(super) fn to_char(call: &mut Call<'_>) -> Result<Value> {
     let template = Template::new(call.text(1)?)?;
-    let number = rounded(call.value(0)?, template.size().1)?;
+    let decimals = decimals(call.value(0)?, template.size().1)?;
+    let number = rounded(call.value(0)?, decimals)?;
     let (negative, cells) =
-        (number.starts_with('-'), template.cells(number.trim_start_matches('-')));
+        (number.starts_with('-'), template.cells(number.trim_start_matches('-'), decimals));
+    let has_point = cells.contains(&Cell::Shown('.'));
     let (blank, sign) = (if template.compact { "" } else { " " }, if negative { "-" } else { "+" });
     // These signs stand next to the digits, wherever those start and end.
     let (mut before, after) = match (template.sign, negative) {
@@ -149,6 +154,7 @@ pub(super) fn to_char(call: &mut Call<'_>) -> Result<Value> {
         match field.pattern {
             "9" | "0" | "." | "D" => {
                 match cells.get(used) {
+                    None if template.compact && has_point && field.pattern == "9" => {}
                     None => break,
                     Some(Cell::Omitted) => {}
                     Some(Cell::Blank) => out.push_str(blank),
@@ -157,21 +163,21 @@ pub(super) fn to_char(call: &mut Call<'_>) -> Result<Value> {
                     }
                 }
                 used += 1;
-                if used == template.places.len()
-                    || (used == cells.len() && cells.contains(&Cell::Shown('.')))
-                {
+                if used == cells.len() && (has_point || used == template.places.len()) {
                     out.push_str(after);
                 }
             }
-            "," | "G" if matches!(cells[..used], [.., Cell::Shown(c)] if c != '.') => out.push(','),
+            "," | "G" if matches!(cells.get(..used), Some([.., Cell::Shown(c)]) if *c != '.') => {
+                out.push(',')
+            }
             "MI" | "SG" if negative => out.push('-'),
             "PL" | "SG" if !negative => out.push('+'),
             "," | "G" | "MI" | "PL" => out.push_str(blank),
             "L" => out.push(' '),
             "TH" if negative
                 || template.places.contains('.')
-                || number.len() > template.places.len() => {}
-            "TH" if number.ends_with(char::is_alphabetic) => {
+                || cells.first() == Some(&Cell::Shown('#')) => {}
+            "TH" if cells.is_empty() || number.ends_with(char::is_alphabetic) => {
                 return Err(SqlError::new(
                     SqlState::INVALID_TEXT_REPRESENTATION,
                     format!("\"{number}\" is not a number"),

@@ -43,7 +43,7 @@ pub const MONTHS: [&str; 12] = [
 pub const WEEKDAYS: [&str; 7] =
     ["Sunday", "Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday"];
 
-pub(crate) const OFFSET_SECONDS_MAX: i32 = 16 * 3600 - 1;
+const OFFSET_SECONDS_MAX: u32 = 16 * 3600 - 1;
 /// The calendar repeats after 400 years, weekdays included.
 const CYCLE_DAYS: i64 = 146_097;
 
@@ -161,6 +161,17 @@ pub struct TimeTz {
 }
 
 impl TimeTz {
+    /// Fails with 22009 from 16 hours of offset on, since input would not accept the value again.
+    pub fn new(time: Time, offset: i32) -> Result<Self> {
+        if offset.unsigned_abs() <= OFFSET_SECONDS_MAX {
+            return Ok(Self { time, offset });
+        }
+        Err(SqlError::new(
+            SqlState::INVALID_TIME_ZONE_DISPLACEMENT_VALUE,
+            "the offset of a time must be below 16 hours",
+        ))
+    }
+
     pub(crate) fn sort_key(self) -> [i64; 2] {
         let west = -i64::from(self.offset);
         [self.time.0 + west * SECOND, west]

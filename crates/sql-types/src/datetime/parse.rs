@@ -21,7 +21,7 @@ pub(crate) fn input(text: &str, ty: Type, settings: &FormatSettings) -> Result<V
         (Type::TIMETZ, _) => {
             let local = Timestamp(days.saturating_mul(DAY).saturating_add(time));
             let offset = zone.offset_of_local(local) + (summer / SECOND) as i32;
-            Ok(TimeTz { time: Time(time), offset }.into())
+            TimeTz::new(Time(time), offset).map(Value::TimeTz)
         }
         (Type::TIMESTAMP, _) => Timestamp::from_parts(days, time).map(Value::Timestamp),
         _ => zone.instant_of(days, time - summer).map(Value::TimestampTz),
@@ -164,8 +164,8 @@ impl Reader<'_> {
             }
             (Token::Clock(text), None | Some(Prefix::Time)) => {
                 let time = lex::clock(text)?;
-                require(time <= DAY.into(), Fault::Field)?;
-                fill(&mut fields.time, time as i64)
+                require(self.time_only || time <= DAY.into(), Fault::Field)?;
+                fill(&mut fields.time, time.try_into().map_err(|_| Fault::Field)?)
             }
             (Token::Joined(text), _) if !after_date => self.date(text),
             (Token::Joined(text), None) if text.starts_with(char::is_alphabetic) => {

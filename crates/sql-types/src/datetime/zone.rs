@@ -12,6 +12,8 @@ use crate::{IntervalStyle, Result, SqlError, Timestamp, Typmod};
 
 /// POSIX permits offsets of less than a week.
 const POSIX_HOURS_MAX: i32 = 167;
+/// Rules repeat for ever, but bring no new abbreviations.
+const TRANSITIONS_MAX: usize = 400;
 
 /// A time zone. All offsets are seconds east of Greenwich.
 #[derive(Clone, Debug)]
@@ -81,12 +83,21 @@ impl TimeZone {
     /// Finds an abbreviation. Its meaning in the zone `self` comes before its usual meaning.
     pub fn abbreviated(&self, text: &str) -> Option<Self> {
         let name = text.to_ascii_uppercase();
+        if matches!(&self.0, Rules::Fixed { name: own, .. } if !name.is_empty() && split_posix(own).0 == name)
+        {
+            return Some(self.clone());
+        }
         if matches!(&*name, "Z" | "UTC") {
             return Some(Self::UTC);
         }
         if let Rules::Changing { zone, .. } = &self.0
-            && meaning(zone, &name, Timestamp(0)).is_some()
+            && !name.contains('/')
+            && let Some(offset) = meaning(zone, &name, Timestamp(0))
         {
+            let mut changes = zone.following(jiff::Timestamp::MIN).take(TRANSITIONS_MAX);
+            if changes.all(|change| change.abbreviation() != name || change.offset() == offset) {
+                return Some(Self::fixed(offset.seconds()));
+            }
             return Some(Self(Rules::Abbreviation { name: name.into(), zone: zone.clone() }));
         }
         let mut usual = include_str!("abbreviations.txt").lines();
@@ -113,6 +124,15 @@ impl TimeZone {
         let rule = if name.contains(',') { "" } else { ",M3.2.0,M11.1.0" };
         let zone = tz::TimeZone::posix(&format!("{name}{rule}")).ok()?;
         Some(Self(Rules::Changing { name, zone }))
+    }
+
+    /// Turns an abbreviation whose meaning has changed, such as MSK, into the zone that defines it.
+    #[must_use]
+    pub fn into_region(self) -> Self {
+        match self.0 {
+            Rules::Abbreviation { name, zone } => Self(Rules::Changing { name, zone }),
+            _ => self,
+        }
     }
 
     /// What SHOW prints.
@@ -200,8 +220,6 @@ fn instant(time: Timestamp) -> jiff::Timestamp {
 
 /// The offset that an abbreviation last had in a zone, or else first has later.
 fn meaning(zone: &tz::TimeZone, name: &str, utc: Timestamp) -> Option<tz::Offset> {
-    // Rules repeat for ever, but bring no new abbreviations.
-    const TRANSITIONS_MAX: usize = 400;
     let at = |time| {
         Some(zone.to_offset_info(time))
             .filter(|info| info.abbreviation() == name)

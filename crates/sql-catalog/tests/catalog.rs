@@ -1,0 +1,55 @@
+//! What the catalog hides. `tests/sql/logic/catalog` has answers recorded from PostgreSQL.
+
+use quorate_sql_catalog::{Viewer, virtual_tables};
+use quorate_sql_schema::{Catalog, Column, Object, Role, SearchPath, Table, oids};
+use quorate_sql_types::{Oid, Type};
+
+const USER: Oid = 20_000;
+const TABLE: Oid = 20_001;
+
+fn catalog() -> Catalog {
+    let mut catalog = Catalog::built_in(virtual_tables());
+    Catalog::first_objects().into_iter().for_each(|object| catalog.put(object));
+    let role =
+        Role { oid: USER, can_login: true, verifier: Some("SCRAM".into()), ..Role::default() };
+    catalog.put(Object::Role(role.into()));
+    let columns = vec![Column::new(1, "salary", Type::INT4)];
+    let table = Table {
+        oid: TABLE,
+        schema: oids::FIRST_PUBLIC,
+        name: "salary".into(),
+        columns,
+        ..Table::default()
+    };
+    catalog.put(Object::Table(table.into()));
+    catalog
+}
+
+fn tables_that_show(word: &str, viewer: Viewer<'_>) -> Vec<String> {
+    let showing = virtual_tables().into_iter().filter(|table| {
+        let mut values = viewer.rows(table).unwrap_or_default().into_iter().flatten();
+        values.any(|value| value.as_str().is_some_and(|text| text.contains(word)))
+    });
+    showing.map(|table| table.name).collect()
+}
+
+#[test]
+fn only_superusers_see_the_hashes_of_passwords() {
+    let viewer =
+        Viewer { catalog: &catalog(), path: &SearchPath::default(), user: oids::FIRST_ROLE };
+    assert_eq!(tables_that_show("SCRAM", viewer), ["pg_authid", "pg_shadow"]);
+    assert!(tables_that_show("SCRAM", Viewer { user: USER, ..viewer }).is_empty());
+}
+
+#[test]
+fn a_table_shows_only_in_its_own_database() {
+    let [own, other] =
+        [oids::FIRST_DATABASE, 30_000].map(|database| SearchPath { database, schemas: vec![] });
+    let viewer = Viewer { catalog: &catalog(), path: &own, user: USER };
+    assert_eq!(tables_that_show("salary", viewer), ["pg_attribute", "pg_class", "pg_tables"]);
+    assert_eq!(viewer.object_name(Type::REGCLASS, TABLE).unwrap(), "public.salary");
+
+    let viewer = Viewer { path: &other, ..viewer };
+    assert!(tables_that_show("salary", viewer).is_empty());
+    assert_eq!(viewer.object_name(Type::REGCLASS, TABLE), None);
+}

@@ -1,0 +1,15 @@
+//! What SQL cannot easily show. `tests/sql/logic/functions` has answers recorded from PostgreSQL.
+
+mod handles; // serial forms and partial aggregates
+mod robustness; // extreme arguments, and fuzzing of patterns and templates
+
+use quorate_sql_types::{FormatSettings, Type, Typmod, Value, text};
+
+#[global_allocator]
+static ALLOCATOR: quorate_fuzz::Counting = quorate_fuzz::Counting;
+
+/// Reads values that `|` separates, and adds NULL.
+fn values(texts: &str, ty: Type) -> Vec<Value> {
+    let read = |text| text::input(text, ty, Typmod::NONE, &FormatSettings::default()).expect(text);
+    texts.split('|').map(read).chain([Value::Null]).collect()
+}

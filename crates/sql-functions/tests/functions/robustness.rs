@@ -1,0 +1,150 @@
+use std::collections::BTreeMap;
+
+use quorate_fuzz::{Random, fuzz};
+use quorate_sql_functions::{CastContext, Function, FunctionKind, find_cast, resolve_function};
+use quorate_sql_types::{
+    FormatSettings, Result, SqlState, TimeZone, Timestamp, Type, Value, binary, text,
+};
+
+const TIMESTAMPS: &str = "4714-11-24 BC|294276-12-31 23:59:59.999999|epoch|infinity|-infinity";
+const EXTREMES: &[(Type, &str)] = &[
+    (Type::BOOL, "t|f"),
+    (Type::INT2, "-32768|-1|0|32767"),
+    (Type::INT4, "-2147483648|-1|0|1|2147483647"),
+    (Type::INT8, "-9223372036854775808|-1|0|9223372036854775807"),
+    (Type::FLOAT4, "-3e38|0|1e-45|inf|nan"),
+    (Type::FLOAT8, "-1e308|-1|0|5e-324|1e308|inf|nan"),
+    (Type::NUMERIC, "-170141183460469231731687303715884105728|-1|0|1e-60|1|1e60|inf|nan"),
+    (Type::TEXT, "|é|\\|millennium|epoch|week|UTC+167|YYYY DDD IW 9.9"),
+    (Type::BPCHAR, "|é "),
+    (Type::BYTEA, "|\\xff00"),
+    (Type::DATE, "4714-11-24 BC|5874897-12-31|infinity|-infinity"),
+    (Type::TIME, "00:00|24:00"),
+    (Type::TIMETZ, "00:00+15:59|24:00-15:59"),
+    (Type::TIMESTAMP, TIMESTAMPS),
+    (Type::TIMESTAMPTZ, TIMESTAMPS),
+    (Type::INTERVAL, "0|-2147483648 mons -2147483648 days|9223372036854775807 us|-infinity"),
+    (Type::UUID, "ffffffff-ffff-1fff-bfff-ffffffffffff"),
+    (
+        Type::INT4_ARRAY,
+        "{}|{{1},{NULL}}|[-2147483648:-2147483648]={-1}|[2147483646:2147483646]={2}",
+    ),
+];
+
+fn extremes() -> BTreeMap<Type, Vec<Value>> {
+    EXTREMES.iter().map(|(ty, texts)| (*ty, crate::values(texts, *ty))).collect()
+}
+
+fn settings() -> FormatSettings {
+    FormatSettings { time_zone: TimeZone::parse("Pacific/Apia").unwrap(), ..Default::default() }
+}
+
+fn run(function: Function, arguments: &[Value]) -> Result<Value> {
+    match function.kind() {
+        FunctionKind::Aggregate => {
+            let mut state = function.aggregate()?;
+            (0..3).try_for_each(|_| state.update(arguments)).and_then(|()| state.finish())
+        }
+        FunctionKind::SetReturning => {
+            function.rows(arguments, &mut settings())?.nth(1).unwrap_or(Ok(Value::Null))
+        }
+        FunctionKind::Scalar => function.call(arguments, &mut settings()),
+        FunctionKind::Effect(_) => Ok(Value::Null),
+    }
+}
+
+/// A result must be an ordinary error, or a value within the declared type.
+fn is_proper(result: &Result<Value>, ty: Type) -> bool {
+    let mut bytes = Vec::new();
+    match result {
+        Err(error) => error.code != SqlState::INTERNAL_ERROR,
+        Ok(Value::Null | Value::Record(_)) => true,
+        Ok(value) => {
+            binary::output(value, ty, &mut bytes).is_ok() && binary::input(&bytes, ty) == *result
+        }
+    }
+}
+
+#[test]
+fn every_function_handles_extreme_arguments() {
+    let (extremes, mut random, mut tested) = (extremes(), Random::new(0), 0);
+    let mut faults = BTreeMap::new();
+    for line in include_str!("../../postgres/signatures.txt").lines() {
+        let fields = Vec::from_iter(line.split(';'));
+        let types = fields[1].split_terminator(' ').map(|name| match name {
+            "anyarray" | "anycompatiblearray" => Some(Type::INT4_ARRAY),
+            "any" | "anyelement" | "anynonarray" | "anycompatible" => Some(Type::INT4),
+            _ => extremes.keys().copied().find(|ty| ty.name() == name),
+        });
+        let Some(Ok(call)) =
+            types.collect::<Option<Vec<_>>>().map(|types| resolve_function(fields[0], &types))
+        else {
+            continue;
+        };
+        tested += 1;
+        for _ in 0..20 * call.arguments.len() {
+            let arguments = Vec::from_iter(
+                call.arguments.iter().map(|ty| random.choose(&extremes[ty]).clone()),
+            );
+            let result = run(call.function, &arguments);
+            if !is_proper(&result, call.result) {
+                faults.insert(line, format!("{arguments:?} gives {result:?}"));
+            }
+        }
+    }
+    assert!(faults.is_empty(), "{faults:#?}");
+    assert!(tested > 700, "only {tested} signatures have an implementation");
+}
+
+#[test]
+fn every_cast_handles_extreme_values() {
+    for (source, values) in extremes() {
+        for cast in
+            Type::ALL.iter().filter_map(|target| find_cast(source, *target, CastContext::Explicit))
+        {
+            for value in &values {
+                let result = cast.apply(value.clone(), &settings());
+                assert!(
+                    is_proper(&result, cast.target()),
+                    "{cast:?} of {value:?} gives {result:?}"
+                );
+                assert!(result.is_ok() || cast.can_fail(), "{cast:?} of {value:?}");
+            }
+        }
+    }
+}
+
+#[test]
+fn fuzz_patterns_and_templates() {
+    for (name, sample) in [
+        ("regexp_replace", r"ab é1;(?ix)^(a|b)*?\s(?=.)([^[:digit:]x-z]{1,2})(?<!\x41)\y;\2\&"),
+        ("regexp_match", r"aaéb;((a*)+|é)*(b?)$"),
+        ("regexp_split_to_array", r"a, é;\W*"),
+        ("substring", r##"foobar;%#"[]o]_(b|c)#"%;#"##),
+        ("like", r"aé%c;%_\%c"),
+        ("format", "%2$-5I %1$*1$L %%;3;é"),
+        ("to_timestamp", r#"5th May 2024 T 01:02.3 PM -03:30;DDth Month YYYY "T" HH:MI.MS AM TZ"#),
+        ("to_date", "21 24 366 XII 2451545;FXCC YY DDD RM J"),
+        ("to_number", "-1,234.5;S9G999D99L"),
+        ("decode", "w6k=;base64"),
+    ] {
+        let count = sample.split(';').count();
+        let call = resolve_function(name, &vec![Type::TEXT; count]).unwrap();
+        fuzz(2, &[sample], |bytes| {
+            let arguments =
+                Vec::from_iter(text::from_utf8(bytes).unwrap_or("").split(';').map(Value::from));
+            arguments.len() == count && run(call.function, &arguments).is_ok()
+        });
+    }
+    for (ty, value, sample) in [
+        (Type::TIMESTAMPTZ, Value::TimestampTz(Timestamp(0)), r#"FMDay DDth "\"é" Y,YYY FF3 OF"#),
+        (Type::FLOAT8, Value::Float8(-0.25), "FML9,099.90PRth"),
+    ] {
+        let function = resolve_function("to_char", &[ty, Type::TEXT]).unwrap().function;
+        fuzz(2, &[sample], |bytes| {
+            text::from_utf8(bytes)
+                .and_then(|text| run(function, &[value.clone(), text.into()]))
+                .is_ok()
+        });
+    }
+}

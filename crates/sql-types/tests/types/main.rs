@@ -1,0 +1,9 @@
+//! Properties of the forms. `tests/sql/logic/types` has the answers recorded from PostgreSQL.
+
+mod arithmetic; // numeric and the calendar, against plain models
+mod forms; // fuzzing of the text and binary forms
+mod samples;
+mod stored; // rows and keys
+
+#[global_allocator]
+static ALLOCATOR: quorate_fuzz::Counting = quorate_fuzz::Counting;

@@ -1,0 +1,49 @@
+//! Values of every type.
+
+use quorate_sql_types::{FormatSettings, Type, Typmod, Value, text};
+
+/// In ascending order. `<` separates different values, and `~` equal ones.
+pub(crate) const SAMPLES: &[(Type, &str)] = &[
+    (Type::BOOL, "f~no<TRUE"),
+    (Type::INT2, "-32768<0b11<32767"),
+    (Type::INT8, "-9223372036854775808<-257<-256<-1<0<127<128<0xFF<256<1_000<9223372036854775807"),
+    (Type::FLOAT4, "-inf<-1.5<-0~0<1e-45<16777216<3e38<NaN"),
+    (Type::FLOAT8, "-Infinity<-1e308<-5e-324<-0~0<0.1<1e23<inf<NaN~-NaN"),
+    (Type::NUMERIC, "-inf<-1e40<-10<-1.01<-1~-1.0<0~0.00<1e-50<1~1.000<1.001<0x10<1e19<inf<NaN"),
+    (Type::NUMERIC, "1~1.0000000000000000000000000000000000000000<1e38<2e38"),
+    (Type::TEXT, "<\u{1}<\u{2}<a<a <ab<é"),
+    (Type::TEXT, "a text of sixty-four bytes, which is too long for the short form"),
+    (Type::BPCHAR, "~ <a~a  <a\t<é "),
+    (Type::CHAR, "<a<\\351"),
+    (Type::BYTEA, "<\\x00<\\x0000<\\x00ff<\\001<\\x02<a\\\\<\\xff"),
+    (Type::OID, "0<1<-1"),
+    (Type::DATE, "-infinity<4714-11-24 BC~J0<Jan 8, 1999~1999.008~19990108<5874897-12-31<infinity"),
+    (Type::TIME, "allballs<04:05:06.789<4:05 PM~T160500<24:00"),
+    (Type::TIMETZ, "00:00+15:59<13:00+01<12:00Z<2003-04-12 09:00 America/New_York"),
+    (Type::TIMESTAMP, "-infinity<epoch<1999-01-08T04:05:06.5<294276-12-31 23:59:59<infinity"),
+    (Type::TIMESTAMPTZ, "0001-01-01 BC<2024-07-01 12:00 Europe/Berlin~7/1/24 13:00 MSK<infinity"),
+    (Type::INTERVAL, "-infinity<@ 1.5 days ago<0<1 mon~30 days~PT720H<1-2 3 4:05:06.7<infinity"),
+    (Type::UUID, "{00000000000000000000000000000001}<a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11"),
+    (Type::INT4_ARRAY, "{}<{1}<[0:1]={1,2}<{1,2}<{{1,2}}<{{1},{2}}<{1,NULL}<{NULL}"),
+    (Type::TEXT_ARRAY, r#"{""}<{"NULL"}<{ a b ,"c\"\\"}"#),
+    (Type::NUMERIC_ARRAY, "{-1.5,2}~{-1.50,2}<{0}"),
+    (Type::INT2VECTOR, "<1 2"),
+];
+
+pub(crate) fn read(text: &str, ty: Type) -> Value {
+    text::input(text, ty, Typmod::NONE, &FormatSettings::default()).expect(text)
+}
+
+pub(crate) fn texts(samples: &str) -> Vec<&str> {
+    samples.split(['<', '~']).collect()
+}
+
+pub(crate) fn values(samples: &str, ty: Type) -> Vec<Value> {
+    texts(samples).into_iter().map(|text| read(text, ty)).collect()
+}
+
+pub(crate) fn written(write: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    write(&mut bytes);
+    bytes
+}

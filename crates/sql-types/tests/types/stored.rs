@@ -1,0 +1,110 @@
+use std::hash::{BuildHasher, RandomState};
+
+use quorate_fuzz::fuzz;
+use quorate_sql_types::key::{self, Order};
+use quorate_sql_types::{Type, Value, codec};
+
+use crate::samples::{SAMPLES, read, texts, values, written};
+
+const ORDERS: [Order; 4] = [
+    Order::ASC,
+    Order::DESC,
+    Order { nulls_first: true, ..Order::ASC },
+    Order { nulls_first: false, ..Order::DESC },
+];
+
+fn key_of(value: &Value, order: Order) -> Vec<u8> {
+    written(|out| key::encode(value, order, out))
+}
+
+fn row_of(value: &Value) -> Vec<u8> {
+    written(|out| codec::encode(value, out))
+}
+
+/// Checks that `a` survives both forms, and that keys and hashes agree with the order.
+pub(crate) fn check(a: &Value, b: &Value, ty: Type) {
+    let row = [row_of(a), row_of(b)].concat();
+    let (mut decoded, mut skipped) = (&row[..], &row[..]);
+    assert!(codec::decode(&mut decoded).unwrap().is_identical(a), "{a:?}");
+    codec::skip(&mut skipped).unwrap();
+    assert_eq!([decoded, skipped], [&row_of(b); 2]);
+
+    for order in ORDERS {
+        let (first, second) = (key_of(a, order), key_of(b, order));
+        let reversed =
+            if a.is_null() || b.is_null() { order.nulls_first } else { order.descending };
+        assert_eq!(first.cmp(&second), if reversed { b.cmp(a) } else { a.cmp(b) }, "{a:?} {b:?}");
+        assert_eq!(second.starts_with(&first), a == b, "{a:?} {b:?}");
+        let mut rest = &[&first[..], &second].concat()[..];
+        let back = key::decode(&mut rest, ty, order).unwrap();
+        assert!(
+            if key::is_lossy(ty) { back == *a } else { back.is_identical(a) },
+            "{a:?} {back:?}"
+        );
+        assert_eq!(rest, second);
+    }
+    let hasher = RandomState::new();
+    assert!(a != b || hasher.hash_one(a) == hasher.hash_one(b), "{a:?} {b:?}");
+}
+
+#[test]
+fn values_keys_and_hashes_follow_the_order_of_sql() {
+    for &(ty, samples) in SAMPLES {
+        let mut groups = Vec::from_iter(samples.split('<').map(|equal| values(equal, ty)));
+        groups.push(vec![Value::Null]);
+        let ranked = || {
+            groups
+                .iter()
+                .zip(0..)
+                .flat_map(|(group, rank)| group.iter().zip(std::iter::repeat(rank)))
+        };
+        for (a, rank_a) in ranked() {
+            for (b, rank_b) in ranked() {
+                assert_eq!(a.cmp(b), i32::cmp(&rank_a, &rank_b), "{a:?} {b:?}");
+                check(a, b, ty);
+            }
+        }
+    }
+}
+
+/// These bytes are on users' disks. A change needs a new version.
+#[test]
+fn version_1_keeps_its_bytes() {
+    let hex = |bytes: Vec<u8>| String::from_iter(bytes.iter().map(|byte| format!("{byte:02x}")));
+    let line = |name: String, value: Value| {
+        format!("{name} row {} key {}\n", hex(row_of(&value)), hex(key_of(&value, Order::ASC)))
+    };
+    let mut found =
+        line("record".into(), Value::record([Type::INT4; 2], vec![1.into(), Value::Null]));
+    for &(ty, samples) in SAMPLES {
+        found.extend(
+            texts(samples).into_iter().map(|text| line(format!("{ty:?} {text:?}"), read(text, ty))),
+        );
+    }
+    assert!(found == include_str!("version-1.txt"), "the bytes are now:\n{found}");
+}
+
+#[test]
+fn a_newer_version_is_refused_by_its_number() {
+    assert_eq!(codec::check_version(1), Ok(()));
+    assert!(codec::check_version(2).unwrap_err().message.contains("version 2"));
+}
+
+#[test]
+fn fuzz_damaged_rows_and_keys() {
+    for &(ty, samples) in SAMPLES {
+        let values = values(samples, ty);
+        let keys = Vec::from_iter(values.iter().map(|value| key_of(value, Order::DESC)));
+        fuzz(10, &keys, |mut bytes| key::decode(&mut bytes, ty, Order::DESC).is_ok());
+        fuzz(10, &Vec::from_iter(values.iter().map(row_of)), |mut bytes| {
+            let mut skipped = bytes;
+            let has_end = codec::skip(&mut skipped).is_ok();
+            // Few bytes can hold the megabytes of padding of a `character`.
+            let may_be_large =
+                bytes.windows(5).any(|it| matches!(it, [0x35, _, 0x80..=0xFF, 0x80..=0xFF, _]));
+            let is_valid = !may_be_large && codec::decode(&mut bytes).is_ok();
+            assert!(!is_valid || (has_end && skipped == bytes));
+            is_valid
+        });
+    }
+}
