@@ -1,0 +1,135 @@
+//! Compares two answers, and counts the verdicts.
+
+use std::collections::BTreeMap;
+use std::process::ExitCode;
+
+use crate::server::{Outcome, Rows, Server, Statement, Success};
+
+const ROWS_SHOWN: usize = 4;
+
+/// The messages of the gaps and limits that the manual lists and that the generator can reach.
+const DOCUMENTED: &[&str] = &[
+    "a back reference in a regular expression is not supported",
+    "the offset of a time must be below 16 hours",
+    "the byte is not a character",
+    "the calculation needs more than 5000 digits",
+];
+
+pub(crate) struct Judge {
+    postgres: Server,
+    quorate: Server,
+    pub seed: u64,
+    /// By the kind of statement, and the verdict.
+    counts: BTreeMap<(&'static str, &'static str), u64>,
+    unexplained: u64,
+}
+
+impl Judge {
+    pub(crate) fn new(postgres: Server, quorate: Server) -> Self {
+        Self { postgres, quorate, seed: 0, counts: BTreeMap::new(), unexplained: 0 }
+    }
+
+    /// Compares a statement that does not count as generated.
+    pub(crate) async fn prepare(&mut self, sql: String) -> bool {
+        self.compare("set-up and checks", &Statement::unordered(sql)).await
+    }
+
+    /// Returns whether both servers succeeded, with equal answers.
+    pub(crate) async fn compare(&mut self, kind: &'static str, statement: &Statement) -> bool {
+        let (expected, found) =
+            tokio::join!(self.postgres.run(statement), self.quorate.run(statement));
+        let mut verdict = verdict(&statement.sql, &expected, &found);
+        if let (None, Ok(a), Ok(b)) = (verdict, &expected, &found)
+            && (&a.rows, &a.tag) == (&b.rows, &b.tag)
+        {
+            let unplanned = Statement { sql: statement.sql.clone(), rows: Rows::Described };
+            let agrees =
+                self.postgres.run(&unplanned).await.is_ok_and(|it| it.columns == b.columns);
+            verdict = agrees
+                .then_some("equal, but for a type modifier that PostgreSQL's planner changes");
+        }
+        if verdict.is_none() {
+            self.unexplained += 1;
+            println!("-- seed {}\n{};", self.seed, statement.sql);
+            println!(
+                "-- PostgreSQL: {}\n-- Quorate:    {}\n",
+                show(&expected, &found),
+                show(&found, &expected)
+            );
+        }
+        *self.counts.entry((kind, verdict.unwrap_or("UNEXPLAINED"))).or_default() += 1;
+        matches!((expected, found), (Ok(expected), Ok(found)) if expected == found)
+    }
+
+    pub(crate) fn report(&self) -> ExitCode {
+        for ((kind, verdict), count) in &self.counts {
+            println!("{count:>8} {kind}: {verdict}");
+        }
+        println!("{:>8} unexplained differences", self.unexplained);
+        ExitCode::from(u8::from(self.unexplained > 0))
+    }
+}
+
+/// Names the agreement or the permitted difference.
+fn verdict(sql: &str, expected: &Outcome, found: &Outcome) -> Option<&'static str> {
+    let is_violation = |code: &str| matches!(code, "21000" | "23502" | "23505" | "23514");
+    let has_many_rows =
+        sql.starts_with("UPDATE") || (sql.starts_with("INSERT") && sql.contains("),\n("));
+    let is_cube_root = sql.starts_with("SELECT cbrt(") || sql.starts_with("SELECT (||/");
+    let has = |parts: [&str; 2]| parts.iter().all(|part| sql.contains(part));
+    Some(match (expected, found) {
+        (Ok(a), Ok(b)) if a == b && a.rows.is_empty() => "equal, without rows",
+        (Ok(a), Ok(b)) if a == b => "equal rows",
+        (Ok(a), Ok(b)) if is_cube_root && distance(a, b).is_some_and(|floats| floats <= 3) => {
+            "the last two bits of a cube root, which depend on the C library"
+        }
+        (Ok(_), Ok(_))
+            if has(["\"right\"(", "'-2147483648'"]) || has(["178000000 years", "DDD"]) =>
+        {
+            "a count overflows 32 bits within PostgreSQL"
+        }
+        (Err(a), Err(b)) if a.code == b.code => "equal SQLSTATE",
+        (Err(a), Err(b)) if has_many_rows && is_violation(&a.code) && is_violation(&b.code) => {
+            "both fail, on different constraints of a change of several rows"
+        }
+        (Err(a), Ok(_)) if a.message.starts_with("FULL JOIN is only supported") => {
+            "PostgreSQL cannot plan the FULL JOIN"
+        }
+        (_, Err(b)) if is_malformed_zone(&b.message) => {
+            "PostgreSQL reads any text around a digit as a time zone"
+        }
+        (_, Err(b)) if b.code == "0A000" && b.message.starts_with("function time") => {
+            "refused: timestamptz(value, precision) and its kin"
+        }
+        (_, Err(b)) => DOCUMENTED.iter().find(|message| **message == b.message)?,
+        _ => return None,
+    })
+}
+
+fn is_malformed_zone(message: &str) -> bool {
+    let name = message
+        .strip_prefix("time zone \"")
+        .and_then(|rest| rest.strip_suffix("\" not recognized"));
+    name.is_some_and(|name| name.contains(char::is_numeric) && !name.ends_with(char::is_numeric))
+}
+
+/// How many floats apart two single results are.
+fn distance(a: &Success, b: &Success) -> Option<u64> {
+    let bits = |it: &Success| it.rows.concat().trim_matches('\'').parse().ok().map(f64::to_bits);
+    Some(bits(a)?.abs_diff(bits(b)?))
+}
+
+/// The part of an answer that differs from the other.
+fn show(outcome: &Outcome, other: &Outcome) -> String {
+    match (outcome, other.as_ref().ok()) {
+        (Err(failure), _) => format!("{} {}", failure.code, failure.message),
+        (Ok(own), Some(other)) if own.columns != other.columns => own.columns.join(", "),
+        (Ok(own), other) => {
+            let equal = other.map_or(0, |other| {
+                own.rows.iter().zip(&other.rows).take_while(|(a, b)| a == b).count()
+            });
+            let rows = &own.rows[equal..own.rows.len().min(equal + ROWS_SHOWN)];
+            format!("{}, from row {}: {:.400}", own.tag, equal + 1, rows.join("; "))
+        }
+    }
+}

@@ -1,0 +1,105 @@
+//! Sends generated statements to PostgreSQL and to Quorate, and compares the answers: rows, names
+//! and types of columns, command tags and SQLSTATE. Replaces the database `compare` on both.
+//!
+//! Rounds alternate. Even seeds test single calls on extreme values, which often fail. Odd seeds
+//! test queries and changes on new tables, with expressions that cannot fail, because SQL leaves
+//! open which rows an expression sees. To repeat a round, start with the seed that it reports.
+
+mod calls;
+mod changes;
+mod grammar;
+mod judge;
+mod queries;
+mod schema;
+mod server;
+
+use std::num::NonZeroUsize;
+use std::process::ExitCode;
+
+use clap::Parser;
+use sql_tests::cluster::{Cluster, url};
+use sql_tests::postgres::Postgres;
+
+use calls::Calls;
+use grammar::Generator;
+use judge::Judge;
+use server::{Server, Statement};
+
+const STATEMENTS_PER_ROUND: u64 = 250;
+
+/// Compare Quorate with PostgreSQL 18 on generated statements
+#[derive(Parser)]
+struct Options {
+    /// Running servers. Without them, start PostgreSQL from PATH, and three nodes
+    #[arg(num_args = 2, value_names = ["POSTGRES_URL", "QUORATE_URL"])]
+    urls: Vec<String>,
+    /// Seed of the first round
+    #[arg(long, default_value_t = 0)]
+    seed: u64,
+    /// Number of statements
+    #[arg(long, default_value_t = 10_000)]
+    count: u64,
+    /// Distance between seeds. With 2, an even seed tests only calls, and an odd one only tables
+    #[arg(long, default_value = "1")]
+    step: NonZeroUsize,
+}
+
+#[tokio::main(flavor = "current_thread")]
+async fn main() -> ExitCode {
+    let options = Options::parse();
+    if let [postgres, quorate] = &options.urls[..] {
+        return run(postgres, quorate, &options).await;
+    }
+    let program =
+        std::env::current_exe().expect("it has a path").with_file_name("quorate-sql-tested");
+    let cluster = Cluster::waiting(&program, 3, &[]).init().await;
+    let postgres = Postgres::start(0, "--fsync=off --jit=off").await;
+    run(&url(postgres.port), &url(cluster.nodes[0].port), &options).await
+}
+
+async fn run(
+    postgres: &str,
+    quorate: &str,
+    &Options { seed, count, step, .. }: &Options,
+) -> ExitCode {
+    let (mut postgres, mut quorate) = (Server::open(postgres).await, Server::open(quorate).await);
+    let calls = Calls::discover(&mut postgres, &mut quorate).await;
+    let mut judge = Judge::new(postgres, quorate);
+    for seed in (seed..).step_by(step.get()).take(count.div_ceil(STATEMENTS_PER_ROUND) as usize) {
+        judge.seed = seed;
+        let generator = &mut Generator::new(seed);
+        if seed.is_multiple_of(2) {
+            call_round(&mut judge, generator, &calls).await;
+        } else {
+            table_round(&mut judge, generator).await;
+        }
+    }
+    judge.report()
+}
+
+async fn call_round(judge: &mut Judge, generator: &mut Generator, calls: &Calls) {
+    judge.prepare(generator.expand("RESET ALL; <settings>")).await;
+    for _ in 0..STATEMENTS_PER_ROUND {
+        judge.compare("calls", &calls.statement(generator)).await;
+    }
+}
+
+async fn table_round(judge: &mut Judge, generator: &mut Generator) {
+    for sql in generator.schema() {
+        judge.prepare(sql).await;
+    }
+    for _ in 0..STATEMENTS_PER_ROUND {
+        if !generator.one_in(10) {
+            judge.compare("queries", &generator.query_statement()).await;
+            continue;
+        }
+        // Only equal changes are kept, so one difference does not cause the next.
+        let table = generator.table();
+        judge.prepare("BEGIN".into()).await;
+        let agree = judge.compare("changes", &Statement::unordered(generator.change(&table))).await
+            && judge.prepare(format!("SELECT * FROM {}", table.name)).await;
+        judge
+            .prepare(if agree && !generator.one_in(3) { "COMMIT" } else { "ROLLBACK" }.into())
+            .await;
+    }
+}
