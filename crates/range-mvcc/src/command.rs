@@ -14,6 +14,9 @@ pub const COMMAND_BYTES_MAX: usize = 8 << 20;
 pub const KEY_BYTES_MAX: usize = 4 << 10;
 /// The limit of a value.
 pub const VALUE_BYTES_MAX: usize = 2 << 20;
+/// Keys that begin with a lower byte take new values even on a full disk. They hold the catalog,
+/// without which a node could neither start nor drop a table.
+pub const FIRST_DATA_BYTE: u8 = 0x10;
 
 /// A request that every replica checks and applies in log order.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -82,10 +85,11 @@ pub enum Command {
 }
 
 impl Command {
-    /// Whether it adds values, so that a full disk must refuse it.
+    /// Whether it adds data, so that a full disk must refuse it.
     pub fn grows(&self) -> bool {
         self.claims()
             .iter()
+            .filter(|claim| claim.key.first() >= Some(&FIRST_DATA_BYTE))
             .flat_map(|claim| &claim.steps)
             .any(|step| step.change.value().is_some())
     }

@@ -17,8 +17,8 @@ mod transaction;
 
 pub use apply::apply;
 pub use command::{
-    COMMAND_BYTES_MAX, Claim, Command, CommitOne, KEY_BYTES_MAX, Outcome, Prepare, Refusal, Target,
-    VALUE_BYTES_MAX, Verdict,
+    COMMAND_BYTES_MAX, Claim, Command, CommitOne, FIRST_DATA_BYTE, KEY_BYTES_MAX, Outcome, Prepare,
+    Refusal, Target, VALUE_BYTES_MAX, Verdict,
 };
 pub use garbage::{GarbagePage, StoredKey};
 pub use intent::{Change, Expect, Intent, LockMode, Seen, Step, prune};

@@ -26,6 +26,7 @@ pub use extension::{Edges, Extension};
 pub use leader::{LockTable, MovedLock, Ticket};
 pub use message::{Request, Response};
 pub use quorate_range_mvcc::{
-    Direction, Epoch, Filter, KEY_BYTES_MAX, LockMode, Pass, Row, TransactionId, VALUE_BYTES_MAX,
+    Direction, Epoch, FIRST_DATA_BYTE, Filter, KEY_BYTES_MAX, LockMode, Pass, Row, TransactionId,
+    VALUE_BYTES_MAX,
 };
 pub use transactions::{Stats, Transactions};

@@ -5,7 +5,8 @@
 //! 0x02 object ID               an object of the catalog
 //! 0x03 claim                   never has a row; DDL locks it
 //! 0x04 storage                 dropped data that awaits erasure
-//! 0x10 storage                 a counter
+//! 0x05                         the counter of OIDs
+//! 0x10 storage                 the counter of a sequence
 //! 0x10 storage columns         a row, or an entry of a unique index
 //! 0x10 storage columns row     any other entry, which ends with the columns of its row's key
 //! 0x10 storage 0xff row ID     the present key of a row whose primary key has changed
@@ -29,9 +30,13 @@ const HEAD: u8 = 0x01;
 const OBJECT: u8 = 0x02;
 const CLAIM: u8 = 0x03;
 const DROPPED: u8 = 0x04;
-const DATA: u8 = 0x10;
+const OIDS: u8 = 0x05;
+const DATA: u8 = quorate_range_txn::FIRST_DATA_BYTE;
 const AFTER_COLUMNS: u8 = 0xff;
 const PREFIX_BYTES: usize = 5;
+
+/// The counter of OIDs and storages. It lies in the catalog, so that TRUNCATE works on a full disk.
+pub(crate) const OID_COUNTER: StorageId = StorageId(0);
 
 pub(crate) fn head() -> Bytes {
     Bytes::from_static(&[HEAD])
@@ -73,7 +78,7 @@ fn followed_by(key: &[u8], byte: u8) -> Vec<u8> {
 }
 
 pub(crate) fn counter(storage: StorageId) -> Bytes {
-    prefix(storage).into()
+    if storage == OID_COUNTER { Bytes::from_static(&[OIDS]) } else { prefix(storage).into() }
 }
 
 /// Every key of a storage.

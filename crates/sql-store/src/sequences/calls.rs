@@ -10,9 +10,8 @@ use super::position::Series;
 use super::{Position, counter};
 use crate::SqlTransaction;
 use crate::errors::{Attempt, Fault};
+use crate::format::keys::OID_COUNTER;
 
-/// The counter of OIDs and storages.
-pub(super) const OID_COUNTER: StorageId = StorageId(0);
 /// Many clients read an OID as a signed number.
 const OIDS: Series =
     Series { increment: 1, min: oids::FIRST_FREE as i64, max: i32::MAX as i64, cycles: false };

@@ -65,7 +65,7 @@ struct Block {
 
 impl Counters {
     pub(crate) fn retain(&mut self, is_used: impl Fn(StorageId) -> bool) {
-        self.blocks.retain(|storage, _| *storage == super::calls::OID_COUNTER || is_used(*storage));
+        self.blocks.retain(|storage, _| *storage == keys::OID_COUNTER || is_used(*storage));
         self.cached.retain(|storage, _| is_used(*storage));
     }
 }
