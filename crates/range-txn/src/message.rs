@@ -56,6 +56,8 @@ pub(crate) enum Operation {
     Release {
         id: TransactionId,
         verdict: Verdict,
+        /// Where the undone steps are. Empty for a decided transaction, which frees all its locks.
+        keys: Vec<Bytes>,
     },
     CommitOne(CommitOne),
     Prepare {
@@ -90,7 +92,7 @@ impl Operation {
             Self::Reserve(wants) | Self::LockAll(LockAllRequest { wants, .. }) => {
                 wants.iter().all(|want| range.contains(&want.key))
             }
-            Self::Release { .. } => true,
+            Self::Release { keys, .. } => keys.iter().all(|key| range.contains(key)),
             Self::CommitOne(commit) => commit.is_within(range),
             Self::Prepare { prepare, .. } => {
                 prepare.claims.iter().all(|claim| range.contains(&claim.key))

@@ -116,7 +116,11 @@ impl Node {
     }
 
     async fn clean(&self, id: TransactionId, verdict: &Verdict, leftovers: &Leftovers) {
-        let release = |_: &[Bytes]| Operation::Release { id, verdict: verdict.clone() };
+        let release = |keys: &[Bytes]| {
+            let keys =
+                if matches!(verdict, Verdict::Undone(_)) { keys.to_vec() } else { Vec::new() };
+            Operation::Release { id, verdict: verdict.clone(), keys }
+        };
         let resolve = |keys: &[Bytes]| resolution(id, verdict, Target::Keys(keys.to_vec()));
         let mut jobs: Vec<BoxFuture<'_, Result<(), Error>>> = Vec::new();
         for keys in self.slices(&leftovers.locks).await.unwrap_or_default() {

@@ -118,8 +118,14 @@ impl LockTable {
 
     /// Ends the void tickets of a transaction, which restores its earlier modes.
     pub fn undo(&mut self, id: TransactionId, void: &Void) {
-        for key in self.owners.get(&id).map(|owner| owner.keys.clone()).unwrap_or_default() {
-            self.remove(&key, id, |ticket| void.contains(ticket.sequence));
+        let keys = self.owners.get(&id).into_iter().flat_map(|owner| owner.keys.iter().cloned());
+        self.undo_at(&Vec::from_iter(keys), id, void);
+    }
+
+    /// The same on some keys. Its cost does not grow with the transaction.
+    pub fn undo_at(&mut self, keys: &[Bytes], id: TransactionId, void: &Void) {
+        for key in keys {
+            self.remove(key, id, |ticket| void.contains(ticket.sequence));
         }
     }
 

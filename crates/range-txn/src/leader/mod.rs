@@ -48,8 +48,8 @@ impl<'a> Leader<'a> {
             }
             Operation::Reduce { query, program } => leader.reduce(&query, &program).await,
             Operation::Reserve(wants) => leader.acquire(&wants).await.map(|_| Reply::DONE),
-            Operation::Release { id, verdict } => {
-                node.tables().learn(id, &verdict);
+            Operation::Release { id, verdict, keys } => {
+                node.tables().learn(id, &verdict, &keys);
                 Ok(Reply::DONE)
             }
             Operation::CommitOne(commit) => leader.commit_one(commit).await.map(Reply::Outcome),

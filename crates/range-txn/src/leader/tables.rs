@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use bytes::Bytes;
 use quorate_range_mvcc::{Decision, TransactionId, Verdict};
 use quorate_range_placement::{RangeId, Span};
 
@@ -47,10 +48,10 @@ impl Tables {
         self.locks.release(id);
     }
 
-    pub(super) fn learn(&mut self, id: TransactionId, verdict: &Verdict) {
+    pub(super) fn learn(&mut self, id: TransactionId, verdict: &Verdict, keys: &[Bytes]) {
         match verdict {
             Verdict::Decided(decision) => self.decide(id, decision),
-            Verdict::Undone(void) => self.locks.undo(id, void),
+            Verdict::Undone(void) => self.locks.undo_at(keys, id, void),
         }
     }
 
