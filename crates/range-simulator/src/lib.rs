@@ -3,6 +3,7 @@
 
 mod checks;
 mod clients;
+mod cluster;
 mod journal;
 mod nemesis;
 mod rng;
@@ -12,5 +13,8 @@ mod seed;
 mod world;
 
 pub use checks::{Checker, Violation};
+pub use cluster::{Cluster, Conditions};
 pub use journal::{Counters, Detail};
+pub use rng::Rng;
 pub use seed::{Report, run_seed};
+pub use world::{MS, Micros, Pending};

@@ -1,9 +1,9 @@
 //! Chooses the faults of a seed. Each seed has its own subset, because one fault often hides another.
 
+use bytes::Bytes;
 use quorate_range_cluster::{Lane, Space};
 use quorate_range_placement::{NodeNumber, RangeId};
 
-use crate::clients::Workload;
 use crate::rng::Rng;
 use crate::world::{Crash, MS, Micros, Weather, World};
 
@@ -93,7 +93,11 @@ impl Nemesis {
     }
 
     /// Causes one fault. Returns the time until the next.
-    pub(crate) fn strike(&mut self, world: &mut World, workload: &mut Workload) -> Micros {
+    pub(crate) fn strike(
+        &mut self,
+        world: &mut World,
+        split_key: impl FnOnce(&World) -> Bytes,
+    ) -> Micros {
         let now = world.now();
         for (node, _) in self.ailing.extract_if(.., |(_, until)| *until <= now) {
             world.journal.note(format_args!("n{node} has a sound disk with room"));
@@ -118,7 +122,7 @@ impl Nemesis {
         };
         world.journal.note(format_args!("fault {fault:?} at n{}, {} ms", self.victim, time / MS));
         world.journal.count(format_args!("faults: {fault:?}"), 1);
-        self.cause(fault, time, world, workload);
+        self.cause(fault, time, world, split_key);
         // Another fault would usually keep the majority from serving.
         if matches!(fault, Fault::Deposition) {
             return time;
@@ -127,7 +131,13 @@ impl Nemesis {
         self.rng.below(gap_ms_max * MS)
     }
 
-    fn cause(&mut self, fault: Fault, time: Micros, world: &mut World, workload: &mut Workload) {
+    fn cause(
+        &mut self,
+        fault: Fault,
+        time: Micros,
+        world: &mut World,
+        split_key: impl FnOnce(&World) -> Bytes,
+    ) {
         let (node, nodes, until) = (self.victim, world.nodes(), world.now() + time);
         let (range, other) = (self.range(world), self.rng.pick(&nodes));
         let rng = &mut self.rng;
@@ -184,7 +194,7 @@ impl Nemesis {
                 drop(world.spawn(node, async |client| client.node.hand_over().await));
             }
             Fault::Split => {
-                let key = workload.key();
+                let key = split_key(world);
                 world.spawn(other, async |client| client.node.split(key).await);
             }
         }

@@ -28,10 +28,15 @@ pub struct Report {
 /// Runs a seed. The same seed always gives the same run.
 pub fn run_seed(seed: u64, detail: Detail) -> Report {
     let mut rng = Rng::new(seed);
-    let mut world = World::new(settings(&mut rng), rng.split(), detail);
+    let world = World::new(settings(&mut rng), rng.split(), detail);
+    report(world, |world| run(world, rng))
+}
+
+/// A panic counts as a violation.
+pub(crate) fn report(mut world: World, run: impl FnOnce(&mut World) -> Checked) -> Report {
     let journal = Rc::clone(&world.journal);
     journal.count(format_args!("seeds: with {} nodes", world.nodes().len()), 1);
-    let result = catch_unwind(AssertUnwindSafe(|| run(&mut world, rng))).unwrap_or_else(|panic| {
+    let result = catch_unwind(AssertUnwindSafe(|| run(&mut world))).unwrap_or_else(|panic| {
         // The node's destructors would meet poisoned locks.
         std::mem::forget(world);
         Err(Checker::Stop.violation(format_args!("panic: {}", message(&*panic))))
@@ -56,7 +61,7 @@ fn run(world: &mut World, mut rng: Rng) -> Checked {
                 fault_due = world.now() + rng.below(4 * MS);
             }
         } else {
-            fault_due += nemesis.strike(world, &mut workload);
+            fault_due += nemesis.strike(world, |_| workload.key());
         }
     }
     world.heal()?;
@@ -64,7 +69,7 @@ fn run(world: &mut World, mut rng: Rng) -> Checked {
     world.finish()
 }
 
-fn settings(rng: &mut Rng) -> Settings {
+pub(crate) fn settings(rng: &mut Rng) -> Settings {
     let mut settings = Settings::new(rng.pick(&[1, 3, 3, 3, 3, 3, 4, 4, 5, 5]));
     let late_permille = rng.pick(&[0, 3, 20]);
     let mut vary = |pace: &mut Pace| {

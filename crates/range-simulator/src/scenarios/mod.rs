@@ -48,17 +48,6 @@ impl Scene {
         Ok(scene)
     }
 
-    fn lead(&mut self, range: RangeId, node: NodeNumber) -> Checked {
-        for _ in 0..500 {
-            self.transfer(range, node);
-            self.run_for(20 * MS)?;
-            if self.leader(range) == Some(node) {
-                return Ok(());
-            }
-        }
-        panic!("n{node} does not get r{range}");
-    }
-
     /// Waits for the election that follows the loss of node 1.
     fn successor(&mut self, range: RangeId) -> Checked<NodeNumber> {
         self.run_until("another node leads", 5, |world| world.leader(range) > Some(N1))?;

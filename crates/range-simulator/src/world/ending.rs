@@ -31,6 +31,10 @@ impl World {
             self.insist(node, &Script::put([key]))?;
         }
         self.insist(NodeNumber(1), &Script::new(Isolation::Serializable, [scan]))?;
+        self.check_replicas()
+    }
+
+    pub(crate) fn check_replicas(&mut self) -> Checked {
         self.settle()?;
         let mut processes = self.machines.iter().flat_map(|machine| &machine.process);
         processes.try_for_each(|process| self.replicas.check_all_rows(&process.node))

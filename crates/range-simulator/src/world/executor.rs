@@ -13,8 +13,9 @@ use quorate_range_cluster::Runtime;
 use quorate_range_txn::Task;
 
 /// Simulated time since the start of the run.
-pub(crate) type Micros = u64;
-pub(crate) const MS: Micros = 1000;
+pub type Micros = u64;
+/// A millisecond.
+pub const MS: Micros = 1000;
 pub(super) const NEVER: Micros = Micros::MAX;
 /// What a correct wall clock shows at the start.
 const START_UNIX_MS: u64 = 1_800_000_000_000;

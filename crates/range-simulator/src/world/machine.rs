@@ -81,6 +81,7 @@ impl World {
         match Process::start(&setup, self.settings.cluster.clone(), executor, paces) {
             Ok(process) => {
                 let process = machine.process.insert(process);
+                (self.on_start)(&process.node);
                 process.input(Input::Space(machine.space), self.clock.now());
                 self.replicas.check_applied(&process.node, &mut self.history.borrow_mut())
             }
@@ -118,7 +119,7 @@ impl World {
         }
     }
 
-    pub(super) fn count_work(&self, node: &Node) {
+    pub(crate) fn count_work(&self, node: &Node) {
         let (status, transactions) = (node.status(), node.transactions().stats());
         let counts = [
             ("nodes: runs", 1),
@@ -179,6 +180,18 @@ impl World {
             self.journal.note(format_args!("n{leader} transfers r{range} to n{to}"));
             self.with_process(leader, |process, _| process.node.transfer(range, to));
         }
+    }
+
+    /// Repeats the transfer until the node leads the range.
+    pub(crate) fn lead(&mut self, range: RangeId, node: NodeNumber) -> Checked {
+        for _ in 0..500 {
+            self.transfer(range, node);
+            self.run_for(20 * MS)?;
+            if self.leader(range) == Some(node) {
+                return Ok(());
+            }
+        }
+        Err(Checker::Liveness.violation(format_args!("n{node} does not get r{range}")))
     }
 
     /// Ends all faults, except wrong wall clocks and damaged logs.

@@ -13,7 +13,8 @@ use std::rc::Rc;
 use quorate_range_cluster::{Input, News, Node, Outputs, Report, describe_frame};
 use quorate_range_placement::{Founding, NodeNumber, NodeRecord, RangeId};
 
-pub(crate) use self::executor::{Clock, Handle, MS, Micros};
+pub(crate) use self::executor::{Clock, Handle};
+pub use self::executor::{MS, Micros};
 pub(crate) use self::machine::Crash;
 use self::machine::Machine;
 pub(crate) use self::network::Weather;
@@ -51,11 +52,11 @@ impl Settings {
 }
 
 /// The result of a client's task.
-pub(crate) struct Pending<T>(Rc<RefCell<Option<T>>>);
+pub struct Pending<T>(Rc<RefCell<Option<T>>>);
 
 impl<T> Pending<T> {
     /// False once the task has ended, or its node has stopped.
-    pub(crate) fn is_running(&self) -> bool {
+    pub fn is_running(&self) -> bool {
         Rc::strong_count(&self.0) > 1
     }
 }
@@ -66,6 +67,8 @@ pub(crate) struct World {
     pub(crate) journal: Rc<Journal>,
     pub(crate) history: Rc<RefCell<History>>,
     pub(crate) replicas: Replicas,
+    /// Starts the layer above on each new process.
+    pub(crate) on_start: Box<dyn FnMut(&Node)>,
     clock: Clock,
     founding: Founding,
     machines: Vec<Machine>,
@@ -91,6 +94,7 @@ impl World {
             history: Rc::default(),
             machines: nodes.iter().map(|node| Machine::new(node.number, rng.number())).collect(),
             founding: Founding { cluster: 1, nodes },
+            on_start: Box::new(|_| {}),
             steps_this_second: 0,
             settings,
             journal,
@@ -116,7 +120,7 @@ impl World {
         self.machines[position(node)].process.as_ref().map(|process| &process.node)
     }
 
-    fn running(&self) -> impl Iterator<Item = &Node> {
+    pub(crate) fn running(&self) -> impl Iterator<Item = &Node> {
         self.machines.iter().filter_map(|machine| self.node(machine.number))
     }
 

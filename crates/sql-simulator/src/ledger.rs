@@ -1,0 +1,40 @@
+//! What the clients of a seed know together.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use quorate_sql_types::{Result, SqlState};
+
+#[derive(Default)]
+pub(crate) struct Ledger {
+    pub(crate) is_closing: bool,
+    /// The transactions that have tried to add events, by their tokens.
+    pub(crate) events: Vec<Fate>,
+    /// Every result of `nextval`.
+    pub(crate) drawn: BTreeSet<i64>,
+    /// The highest generation that a client has committed or read.
+    pub(crate) generation: i64,
+    pub(crate) counts: BTreeMap<String, u64>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Fate {
+    Unknown,
+    Committed,
+    Failed,
+}
+
+impl Fate {
+    pub(crate) fn of<T>(result: &Result<T>) -> Self {
+        match result {
+            Ok(_) => Self::Committed,
+            Err(error) if error.code == SqlState::STATEMENT_COMPLETION_UNKNOWN => Self::Unknown,
+            Err(_) => Self::Failed,
+        }
+    }
+}
+
+impl Ledger {
+    pub(crate) fn count(&mut self, name: String) {
+        *self.counts.entry(name).or_default() += 1;
+    }
+}

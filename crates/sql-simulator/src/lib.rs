@@ -1,0 +1,12 @@
+#![doc = include_str!("../README.md")]
+#![forbid(unsafe_code)]
+
+mod audit;
+mod client;
+mod ledger;
+#[cfg(test)]
+mod scenarios;
+mod seed;
+mod services;
+
+pub use seed::run_seed;

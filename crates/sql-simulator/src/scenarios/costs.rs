@@ -1,0 +1,124 @@
+//! Counts the work of typical statements. Every frame takes the same time, and nothing else takes
+//! any, so the elapsed time shows how many exchanges follow each other.
+
+use quorate_range_cluster::{Config, Node};
+use quorate_range_placement::{NodeNumber, Span};
+use quorate_range_simulator::MS;
+use quorate_range_txn::ScanOptions;
+
+use super::scene::{ONE_WAY, Scene, play};
+
+const PGBENCH: &str = "
+    CREATE TABLE accounts (aid int, bid int, abalance int);
+    CREATE TABLE tellers (tid int PRIMARY KEY, tbalance int);
+    CREATE TABLE branches (bid int PRIMARY KEY, bbalance int);
+    CREATE TABLE history (tid int, bid int, aid int, delta int, mtime timestamp);
+    INSERT INTO accounts SELECT n, 1, 0 FROM generate_series(1, 100) n;
+    INSERT INTO tellers VALUES (1, 0);
+    INSERT INTO branches VALUES (1, 0);
+    ALTER TABLE accounts ADD PRIMARY KEY (aid);
+    ANALYZE";
+const POINT_SELECT: &str = "SELECT abalance FROM accounts WHERE aid = 7";
+const TPC_B: &str = "BEGIN;
+    UPDATE accounts SET abalance = abalance + 5 WHERE aid = 7;
+    SELECT abalance FROM accounts WHERE aid = 7;
+    UPDATE tellers SET tbalance = tbalance + 5 WHERE tid = 1;
+    UPDATE branches SET bbalance = bbalance + 5 WHERE bid = 1;
+    INSERT INTO history (tid, bid, aid, delta, mtime) VALUES (1, 1, 7, 5, CURRENT_TIMESTAMP);
+    END";
+const WIDE: &str =
+    "CREATE TABLE wide AS SELECT n, repeat('x', 500) AS filler FROM generate_series(1, 200) n";
+
+impl Scene<'_> {
+    fn first_node(&self) -> Node {
+        self.services.on(NodeNumber(1)).store().node().clone()
+    }
+
+    /// The key before all rows of a table.
+    fn start_of(&self, table: &str) -> Vec<u8> {
+        let catalog = self.services.on(NodeNumber(1)).store().catalog();
+        let oid = catalog.all_relations().find(|it| it.name() == table).unwrap().oid();
+        [&[0x10][..], &catalog.table(oid).unwrap().storage.0.to_be_bytes()].concat()
+    }
+
+    fn exchanges(&mut self, session: char, statement: &str) -> u64 {
+        self.cluster.run_for(50 * MS).unwrap();
+        let before = self.cluster.now();
+        self.query(session, statement);
+        (self.cluster.now() - before + ONE_WAY) / (2 * ONE_WAY)
+    }
+
+    fn rows_from(&mut self, start: &[u8]) -> usize {
+        let (node, span) = (self.first_node(), Span::new(start.to_vec(), Span::all().end));
+        self.call(async move { node.transactions().scan(span, ScanOptions::default()).await })
+            .unwrap()
+            .len()
+    }
+}
+
+#[test]
+fn statements_take_no_needless_exchange() {
+    let story = |scene: &mut Scene<'_>| {
+        scene.query('a', PGBENCH);
+        for table in ["accounts", "tellers", "branches", "history"] {
+            let (node, key) = (scene.first_node(), scene.start_of(table));
+            scene.call(async move { node.split(key.into()).await }).unwrap();
+        }
+        // Session a is on the leaders' node.
+        let expected = [
+            ('a', POINT_SELECT, 1),
+            ('b', POINT_SELECT, 1),
+            ('a', TPC_B, 3),
+            ('b', TPC_B, 8),
+            ('b', "SELECT sum(abalance) FROM accounts WHERE aid BETWEEN 1 AND 50", 1),
+            ('b', "SELECT * FROM accounts WHERE aid IN (1, 20, 40)", 1),
+            ('b', "INSERT INTO accounts VALUES (101, 1, 0)", 3),
+            ('b', "BEGIN; SELECT * FROM accounts WHERE aid = 1 FOR UPDATE", 1),
+            ('b', "UPDATE accounts SET bid = 2 WHERE aid = 1", 0),
+            // A snapshot, a scan, and all locks.
+            ('b', "UPDATE accounts SET bid = 3", 3),
+            ('b', "INSERT INTO tellers VALUES (2, 0) ON CONFLICT DO NOTHING", 1),
+        ];
+        for (session, statement, exchanges) in expected {
+            assert_eq!(scene.exchanges(session, statement), exchanges, "{session}: {statement}");
+        }
+    };
+    play(|_| {}, story);
+}
+
+#[test]
+fn filters_and_aggregates_run_at_the_range() {
+    let story = |scene: &mut Scene<'_>| {
+        scene.query('a', WIDE);
+        scene.cluster.run_for(100 * MS).unwrap();
+        let mut bytes = |statement| {
+            let before = scene.first_node().status().traffic.bytes;
+            scene.query('b', statement);
+            scene.first_node().status().traffic.bytes - before
+        };
+        assert!(bytes("SELECT * FROM wide") > 100_000);
+        assert!(bytes("SELECT * FROM wide WHERE n = 5") < 2000);
+        assert!(bytes("SELECT max(filler), sum(n) FROM wide") < 2000);
+    };
+    play(|_| {}, story);
+}
+
+#[test]
+fn dropped_data_is_erased_after_the_kept_history() {
+    let configure = |config: &mut Config| {
+        (config.history_ms, config.collection_interval_ms) = (3000, 500);
+        config.transactions.slice_keys_max = 64;
+    };
+    play(configure, |scene| {
+        scene.query('a', WIDE);
+        let start = scene.start_of("wide");
+        scene.query('b', "CREATE TABLE kept AS SELECT 1; CREATE INDEX ON wide (n)");
+        scene.query('b', "BEGIN; TRUNCATE kept; ROLLBACK");
+        scene.query('b', "TRUNCATE wide; INSERT INTO wide VALUES (1); DROP TABLE wide");
+        scene.cluster.run_for(2000 * MS).unwrap();
+        assert_eq!(scene.rows_from(&start), 403);
+        scene.cluster.run_for(4000 * MS).unwrap();
+        assert_eq!(scene.rows_from(&start), 1);
+        assert_eq!(scene.query('c', "TABLE kept").rows.len(), 1);
+    });
+}

@@ -1,0 +1,7 @@
+//! Directed tests, and a taste of the seeds.
+
+mod costs;
+mod postgres;
+mod scene;
+mod script;
+mod seeds;

@@ -1,0 +1,115 @@
+//! One seeded run: clients and faults, then the recovery, then the last checks.
+
+use std::cell::RefCell;
+use std::rc::Rc;
+
+use quorate_range_cluster::Config;
+use quorate_range_placement::NodeNumber;
+use quorate_range_simulator::{Cluster, Conditions, Detail, MS, Micros, Pending, Report, Rng};
+
+use crate::client::{Client, Job};
+use crate::ledger::Ledger;
+use crate::services::{Checked, Services};
+
+const CLIENTS: usize = 6;
+/// Long enough for DDL to expel the node, and to commit.
+const ISOLATION: Micros = 2500 * MS;
+
+/// Runs a seed, with clients and faults for this time. The same arguments give the same run.
+pub fn run_seed(seed: u64, length: Micros, detail: Detail) -> Report {
+    let (mut rng, conditions) = (Rng::new(!seed), Conditions::Seeded(seed));
+    let mut for_config = rng.split();
+    Cluster::run(
+        conditions,
+        detail,
+        |config| configure(config, &mut for_config),
+        |mut cluster| {
+            let services = Services::start(&mut cluster)?;
+            Run { cluster, services, ledger: Rc::default(), rng, last_client: 0 }.run(length)
+        },
+    )
+}
+
+fn configure(config: &mut Config, rng: &mut Rng) {
+    config.range_bytes_max = rng.pick(&[8 << 10, 1 << 20]);
+    config.history_ms = rng.pick(&[1500, 600_000]);
+    if rng.chance(600) {
+        config.transactions = quorate_range_txn::Config::default();
+    }
+}
+
+struct Run<'a> {
+    cluster: Cluster<'a>,
+    services: Services,
+    ledger: Rc<RefCell<Ledger>>,
+    rng: Rng,
+    last_client: u64,
+}
+
+impl Run<'_> {
+    fn run(mut self, length: Micros) -> Checked {
+        self.insist(NodeNumber(1), &[Job::SetUp])?;
+        let clients = self.disturb(length)?;
+        self.ledger.borrow_mut().is_closing = true;
+        self.cluster.heal()?;
+        clients.iter().try_for_each(|client| self.cluster.join(client).map(drop))?;
+        for node in self.cluster.nodes() {
+            self.insist(node, &[Job::Sum, Job::ReadGeneration, Job::Draw])?;
+        }
+        self.insist(NodeNumber(1), &[Job::CheckIndexes, Job::CheckEvents, Job::RaiseGeneration])?;
+        self.ledger
+            .borrow()
+            .counts
+            .iter()
+            .for_each(|(name, count)| self.cluster.count(name, *count));
+        Ok(())
+    }
+
+    fn disturb(&mut self, length: Micros) -> Checked<Vec<Pending<()>>> {
+        let (end, nodes, mut clients) =
+            (self.cluster.now() + length, self.cluster.nodes(), Vec::new());
+        let mut gap = self.rng.below(1000 * MS);
+        loop {
+            clients.retain(Pending::is_running);
+            for _ in clients.len()..CLIENTS {
+                let node = self.rng.pick(&nodes);
+                let client = self.client(node);
+                clients.push(self.cluster.spawn(node, client.work()));
+            }
+            self.cluster.run_for(gap.min(end - self.cluster.now()))?;
+            if self.cluster.now() >= end {
+                return Ok(clients);
+            }
+            gap = if self.rng.chance(120) {
+                self.cluster.isolate(self.rng.pick(&nodes), ISOLATION);
+                ISOLATION + 500 * MS
+            } else {
+                self.cluster.strike()
+            };
+        }
+    }
+
+    fn insist(&mut self, node: NodeNumber, jobs: &'static [Job]) -> Checked {
+        loop {
+            let client = self.client(node);
+            let pending = self.cluster.spawn(node, client.insist(jobs));
+            if self.cluster.join(&pending)?.is_some() {
+                return Ok(());
+            }
+            // An earlier fault of its disk has stopped the node only now.
+            self.cluster.heal()?;
+        }
+    }
+
+    fn client(&mut self, node: NodeNumber) -> Client {
+        self.last_client += 1;
+        let (trace, number) = (self.cluster.tracer(), self.last_client);
+        Client {
+            service: self.services.on(node),
+            session: None,
+            ledger: Rc::clone(&self.ledger),
+            rng: self.rng.split(),
+            trace: Box::new(move |event| trace(&format_args!("n{node} c{number} {event}"))),
+        }
+    }
+}
