@@ -5,12 +5,18 @@ use std::borrow::Cow;
 use super::{OrderItem, QualifiedName, Query, TypeName};
 
 /// An expression.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug)]
 pub struct Expr {
     /// What it computes.
     pub kind: ExprKind,
     /// Where its operator stands, or else where it starts.
     pub position: u32,
+}
+
+impl PartialEq for Expr {
+    fn eq(&self, other: &Self) -> bool {
+        self.kind == other.kind
+    }
 }
 
 /// The name of an operator. LIKE and its relatives appear as theirs, such as `~~`.

@@ -1,4 +1,6 @@
-//! The syntax trees of queries and expressions. Positions count characters from 1.
+//! The syntax trees of queries and expressions.
+//!
+//! Positions count characters from 1. Comparisons of trees ignore them.
 
 mod change;
 mod expr;
@@ -11,7 +13,7 @@ pub use expr::*;
 pub use query::*;
 
 /// A name, folded to lower case unless it had quotes.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug)]
 pub struct Identifier {
     /// At most 63 bytes.
     pub name: String,
@@ -19,8 +21,14 @@ pub struct Identifier {
     pub position: u32,
 }
 
+impl PartialEq for Identifier {
+    fn eq(&self, other: &Self) -> bool {
+        self.name == other.name
+    }
+}
+
 /// `[[database.]schema.]name`.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug)]
 pub struct QualifiedName {
     /// Only the current database is valid here.
     pub database: Option<String>,
@@ -30,6 +38,12 @@ pub struct QualifiedName {
     pub name: String,
     /// Where the first part starts.
     pub position: u32,
+}
+
+impl PartialEq for QualifiedName {
+    fn eq(&self, other: &Self) -> bool {
+        self.name == other.name && self.schema == other.schema && self.database == other.database
+    }
 }
 
 impl QualifiedName {

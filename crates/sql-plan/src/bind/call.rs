@@ -113,7 +113,10 @@ impl Binder<'_> {
         }
         if bound.returns_set() {
             let level = self.level();
-            if !matches!(level.clause, Clause::Select | Clause::GroupBy | Clause::FromFunction) {
+            if !matches!(
+                level.clause,
+                Clause::Select | Clause::GroupBy | Clause::FromFunction | Clause::InsertedRow
+            ) {
                 return Err(misplaced_set(level.clause.name()));
             }
             level.set_calls += 1;

@@ -159,6 +159,6 @@ impl<'a> Binder<'a> {
                 level.check_unique_names(0, level.entries.len() - 1)?;
             }
         }
-        self.items(items)
+        self.items(items).map(|(columns, _)| columns)
     }
 }

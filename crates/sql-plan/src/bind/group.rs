@@ -6,7 +6,7 @@ use quorate_sql_types::Result;
 use super::call::misplaced_aggregate;
 use super::coerce::check_ordered;
 use super::names::{Clause, Entry, EntryKind};
-use super::order::referenced_column;
+use super::order::{Written, referenced_column};
 use super::select::check_column_count;
 use super::{Binder, Column, Rows, error};
 use crate::expr::{Expr, Op, Var};
@@ -23,27 +23,33 @@ impl<'a> Binder<'a> {
         &mut self,
         keys: &[ast::Expr],
         columns: &mut [Column<'a>],
+        written: Written<'_>,
     ) -> Result<Vec<Expr>> {
         let outer = std::mem::replace(&mut self.level().clause, Clause::GroupBy);
         let mut bound = Vec::new();
         for key in keys {
             match &key.kind {
                 // `(a, b)` is a list of keys.
-                ExprKind::Row(fields) => bound.extend(self.group_keys(fields, columns)?),
-                _ => bound.push(self.group_key(key, columns)?),
+                ExprKind::Row(fields) => bound.extend(self.group_keys(fields, columns, written)?),
+                _ => bound.push(self.group_key(key, columns, written)?),
             }
         }
         self.level().clause = outer;
         check_column_count(bound.len()).map(|()| bound)
     }
 
-    fn group_key(&mut self, key: &ast::Expr, columns: &mut [Column<'a>]) -> Result<Expr> {
+    fn group_key(
+        &mut self,
+        key: &ast::Expr,
+        columns: &mut [Column<'a>],
+        written: Written<'_>,
+    ) -> Result<Expr> {
         // Unlike in ORDER BY, a column of FROM hides a result column with the same name.
         let place = match &key.kind {
             ExprKind::Column(None, name) if self.level().column(name, key.position)?.is_some() => {
                 None
             }
-            _ => referenced_column(key, columns, "GROUP BY")?,
+            _ => referenced_column(key, columns, written, "GROUP BY")?,
         };
         let expr = match place {
             Some(place) => &mut columns[place].expr,

@@ -106,7 +106,7 @@ impl<'a> Binder<'a> {
         lists: &[Vec<ast::Expr>],
         supplied: &mut Supplied,
     ) -> Result<()> {
-        self.level().clause = Clause::Values;
+        self.level().clause = if lists.len() == 1 { Clause::InsertedRow } else { Clause::Values };
         // A column that only ever has DEFAULT counts as absent, so its sequence is read in batches.
         let is_given = |&field: &usize| {
             lists.iter().any(|list| !matches!(list[field].kind, ExprKind::Default))
@@ -125,6 +125,8 @@ impl<'a> Binder<'a> {
             rows.push(row);
         }
         let values = if rows.len() == 1 {
+            let steps = self.expand_sets(rows[0].iter_mut().collect());
+            supplied.node = steps.into_iter().fold(Node::default(), Node::then);
             rows.remove(0)
         } else {
             let vars = self.plan.new_vars(given.len());

@@ -40,6 +40,8 @@ pub(super) enum Clause {
     Limit,
     Offset,
     Values,
+    /// VALUES with one row, in an INSERT.
+    InsertedRow,
     Set,
     Returning,
     Default,
@@ -60,7 +62,7 @@ impl Clause {
             Self::Filter => "FILTER",
             Self::Limit => "LIMIT",
             Self::Offset => "OFFSET",
-            Self::Values => "VALUES",
+            Self::Values | Self::InsertedRow => "VALUES",
             Self::Set => "UPDATE",
             Self::Returning => "RETURNING",
             Self::Default => "DEFAULT expressions",

@@ -11,8 +11,12 @@ use super::{Binder, Column, Rows, error};
 use crate::expr::Expr;
 use crate::tree::{Kind, Limit, SortKey};
 
+/// For the first result columns, their expressions in the text. A column from a star has none.
+pub(super) type Written<'t> = &'t [Option<&'t ast::Expr>];
+
 /// The order of a query's rows.
-pub(super) struct Ordering {
+pub(super) struct Ordering<'t> {
+    written: Written<'t>,
     /// The number of columns in the result. Further columns exist only for sorting.
     pub(super) width: usize,
     /// The places of the keys among the columns.
@@ -25,10 +29,11 @@ pub(super) fn order_of(item: &ast::OrderItem) -> Order {
     Order { descending: item.descending, nulls_first: item.nulls_first }
 }
 
-/// The place of the result column that a key names or numbers, if it does.
+/// The place of the result column that a key names, numbers or repeats.
 pub(super) fn referenced_column(
     key: &ast::Expr,
     columns: &[Column<'_>],
+    written: Written<'_>,
     clause: &str,
 ) -> Result<Option<usize>> {
     let position = key.position;
@@ -51,22 +56,23 @@ pub(super) fn referenced_column(
         ExprKind::Null | ExprKind::Bool(_) | ExprKind::Number(_) | ExprKind::String(_) => {
             Err(error!(SYNTAX_ERROR, position, "non-integer constant in {clause}"))
         }
-        _ => Ok(None),
+        // Two subqueries differ once they are bound, even if they have the same text.
+        _ => Ok(written.iter().position(|item| *item == Some(key))),
     }
 }
 
 impl<'a> Binder<'a> {
-    pub(super) fn order_by(
+    pub(super) fn order_by<'t>(
         &mut self,
         rows: &mut Rows<'a>,
+        written: Written<'t>,
         items: &[ast::OrderItem],
-    ) -> Result<Ordering> {
+    ) -> Result<Ordering<'t>> {
         check_column_count(items.len())?;
         let mut ordering =
-            Ordering { width: rows.columns.len(), places: Vec::new(), orders: Vec::new() };
+            Ordering { written, width: rows.columns.len(), places: Vec::new(), orders: Vec::new() };
         for item in items {
-            let place =
-                self.key_column(&item.expr, &mut rows.columns, ordering.width, "ORDER BY")?;
+            let place = self.key_column(&item.expr, &mut rows.columns, &ordering, "ORDER BY")?;
             if !ordering.places.contains(&place) {
                 ordering.places.push(place);
                 ordering.orders.push(order_of(item));
@@ -79,13 +85,13 @@ impl<'a> Binder<'a> {
     pub(super) fn distinct_on(
         &mut self,
         rows: &mut Rows<'a>,
-        ordering: &mut Ordering,
+        ordering: &mut Ordering<'_>,
         keys: &[ast::Expr],
     ) -> Result<Vec<usize>> {
         check_column_count(keys.len())?;
         let mut places = Vec::new();
         for key in keys {
-            let place = self.key_column(key, &mut rows.columns, ordering.width, "DISTINCT ON")?;
+            let place = self.key_column(key, &mut rows.columns, ordering, "DISTINCT ON")?;
             places.push(place);
             if !ordering.places.contains(&place) {
                 ordering.places.push(place);
@@ -104,10 +110,12 @@ impl<'a> Binder<'a> {
         &mut self,
         key: &ast::Expr,
         columns: &mut Vec<Column<'a>>,
-        width: usize,
+        ordering: &Ordering<'_>,
         clause: &str,
     ) -> Result<usize> {
-        let place = if let Some(place) = referenced_column(key, &columns[..width], clause)? {
+        let place = if let Some(place) =
+            referenced_column(key, &columns[..ordering.width], ordering.written, clause)?
+        {
             place
         } else {
             let expr = self.expr(key)?;
@@ -121,7 +129,7 @@ impl<'a> Binder<'a> {
     }
 
     /// Only the keys are computed before the sort. LIMIT may spare the other columns.
-    pub(super) fn sort(&mut self, rows: &mut Rows<'a>, ordering: &Ordering) -> Result<()> {
+    pub(super) fn sort(&mut self, rows: &mut Rows<'a>, ordering: &Ordering<'_>) -> Result<()> {
         self.compute(rows, &ordering.places)?;
         let keys = ordering.places.iter().enumerate().map(|(rank, &place)| SortKey {
             var: rows.columns[place].expr.as_var().expect("the keys are computed"),
@@ -135,7 +143,7 @@ impl<'a> Binder<'a> {
     pub(super) fn limit(
         &mut self,
         mut rows: Rows<'a>,
-        ordering: &Ordering,
+        ordering: &Ordering<'_>,
         query: &ast::Query,
     ) -> Result<Rows<'a>> {
         if query.limit.is_some() || query.offset.is_some() {

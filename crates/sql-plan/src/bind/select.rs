@@ -67,12 +67,12 @@ impl<'a> Binder<'a> {
         // The clauses are bound in PostgreSQL's order, which decides the types of parameters.
         let node = self.tables(None, from)?;
         self.level().clause = Clause::Select;
-        let columns = self.items(items)?;
+        let (columns, written) = self.items(items)?;
         let mut rows = Rows { node, columns, first_var: self.level().first_var };
         rows.push(Kind::Filter(self.filter(filter.as_ref(), Clause::Where)?));
         let group_filter = self.filter(having.as_ref(), Clause::Having)?;
-        let mut order = self.order_by(&mut rows, &query.order_by)?;
-        let keys = self.group_keys(group_by, &mut rows.columns[..order.width])?;
+        let mut order = self.order_by(&mut rows, &written, &query.order_by)?;
+        let keys = self.group_keys(group_by, &mut rows.columns[..order.width], &written)?;
         let distinct_on =
             self.distinct_on(&mut rows, &mut order, distinct.as_deref().unwrap_or(&[]))?;
 
@@ -127,7 +127,7 @@ impl<'a> Binder<'a> {
         }
         self.level().entries.push(Entry { columns: rows.columns.clone(), ..Entry::default() });
         self.level().clause = Clause::Values;
-        let order = self.order_by(&mut rows, &query.order_by)?;
+        let order = self.order_by(&mut rows, &[], &query.order_by)?;
         if let (Body::SetOperation(_), Some(hidden)) = (&query.body, rows.columns.get(order.width))
         {
             let message = "invalid UNION/INTERSECT/EXCEPT ORDER BY clause";
@@ -161,11 +161,17 @@ impl<'a> Binder<'a> {
         })
     }
 
-    pub(super) fn items(&mut self, items: &[ast::SelectItem]) -> Result<Vec<Column<'a>>> {
+    /// The columns, and the expression that each has in the text.
+    pub(super) fn items<'t>(
+        &mut self,
+        items: &'t [ast::SelectItem],
+    ) -> Result<(Vec<Column<'a>>, Vec<Option<&'t ast::Expr>>)> {
+        let mut written = Vec::with_capacity(items.len());
         let mut columns = Vec::with_capacity(items.len());
         for ast::SelectItem { expr, alias } in items {
             if let Some(expansion) = self.expansion(expr)? {
                 columns.extend(expansion);
+                written.resize(columns.len(), None);
                 continue;
             }
             let mut column = match &expr.kind {
@@ -178,8 +184,9 @@ impl<'a> Binder<'a> {
                 column.name = alias.clone().into();
             }
             columns.push(column);
+            written.push(Some(expr));
         }
-        check_column_count(columns.len()).map(|()| columns)
+        check_column_count(columns.len()).map(|()| (columns, written))
     }
 
     pub(super) fn column_name(&self, expr: &ast::Expr) -> Cow<'a, str> {
