@@ -97,7 +97,7 @@ impl Joining {
             (JoinMethod::Lookup, _) => {
                 self.batch.advance(left, run) || Box::pin(self.look_up(join, pull, run)).await?
             }
-            (JoinMethod::Hash, _) if self.table.is_none() => {
+            (JoinMethod::Hash | JoinMethod::OrderedHash, _) if self.table.is_none() => {
                 Box::pin(self.build(join, pull, run)).await?
             }
             (_, Some(sorter)) => restore_next(sorter, left, run)?,
@@ -130,7 +130,10 @@ impl Joining {
             self.memory.grow(table.count(), run.host)?;
             self.matched = vec![false; table.count()];
         }
-        if !table.is_spilled() || join.keys.probe.is_empty() {
+        if !table.is_spilled()
+            || join.keys.probe.is_empty()
+            || join.method == JoinMethod::OrderedHash
+        {
             return Ok(has_left && (table.count() > 0 || keeps_unmatched(join.kind)));
         }
         let sorter = self.sorted_left.insert(Sorter::by_first(1).into());

@@ -74,10 +74,9 @@ pub fn plan_validation(table: &Arc<Table>, check: &StoredSql, scope: &Scope<'_>)
     binder.use_relation(table.oid, TableLock::AccessShare);
     let vars = binder.row_vars(table);
     let violated = binder.stored_check(check, table, vars)?.test(Op::Not);
-    let first = Limit { offset: Expr::default(), count: Expr::bigint(1), ties: Vec::new() };
     let node = Node::leaf(Kind::Scan(Scan::new(table, &table.name, vars).into()))
         .then(Kind::Filter(vec![violated]))
-        .then(Kind::Limit(first.into()));
+        .then(Kind::Limit(Limit::first_row()));
     binder.finish(Rows { node, columns: Vec::new(), first_var: Var(0) })
 }
 

@@ -166,8 +166,7 @@ fn scan_title(scan: &Scan) -> String {
         (Access::LockOne(_), _) => return format!("Get and Lock Row on {table}"),
         (_, Some(place)) => &scan.table.indexes[place],
     };
-    let is_covering =
-        !index.is_primary() && scan.columns.iter().all(|&column| scan.table.covers(index, column));
+    let is_covering = !index.is_primary() && scan.is_covered_by(index);
     let only = if is_covering { " Only" } else { "" };
     let backward = if scan.direction == Direction::Backward { " Backward" } else { "" };
     format!("Index{only} Scan{backward} using {} on {table}", index.name)
@@ -177,8 +176,8 @@ fn join_title(join: &Join) -> String {
     let method = match join.method {
         JoinMethod::Lateral => "Lateral",
         JoinMethod::Lookup => "Lookup",
-        JoinMethod::Hash if join.keys.probe.is_empty() => "Nested Loop",
-        JoinMethod::Hash => "Hash",
+        _ if join.keys.probe.is_empty() => "Nested Loop",
+        JoinMethod::Hash | JoinMethod::OrderedHash => "Hash",
     };
     match join.kind {
         JoinKind::Inner => format!("{method} Join"),

@@ -113,6 +113,10 @@ impl<'t> Paths<'t> {
             self.scan.table.indexes.iter().enumerate().filter(|(_, index)| index.is_readable)
         {
             let plain = self.path(place, None, self.direction(index, goal.order));
+            // No guess beats the certainty of one row.
+            if is_one_key(index, &plain.ranges[0]) {
+                return plain;
+            }
             paths.extend(
                 unions
                     .clone()
@@ -138,7 +142,7 @@ impl<'t> Paths<'t> {
     }
 
     fn path(&self, place: usize, union: Option<usize>, direction: Option<Direction>) -> Path<'t> {
-        let (table, index) = (&self.scan.table, &self.scan.table.indexes[place]);
+        let index = &self.scan.table.indexes[place];
         let mut ranges = vec![usable_tests(index, &self.common)];
         let mut rows = self.range_rows(index, &ranges[0]);
         if let Some(union) = union {
@@ -158,8 +162,7 @@ impl<'t> Paths<'t> {
             };
             rows = sizes.sum::<f64>().min(ceiling);
         }
-        let is_covering = self.scan.columns.iter().all(|&position| table.covers(index, position));
-        let cost = rows * if is_covering { 1.0 } else { 1.0 + cost::SEEK };
+        let cost = rows * cost::index_row(self.scan, Some(place));
         Path { index: Some(place), union, ranges, rows, cost, direction }
     }
 
@@ -181,14 +184,10 @@ impl<'t> Paths<'t> {
             }
             matched += usize::from(matches!(test.part, KeyPart::Match(_)));
         }
+        if matched > 0 || has_lower && has_upper {
+            rows *= cost::first_column(self.table_rows);
+        }
         match (matched == index.columns.len(), has_lower, has_upper) {
-            // No guess may beat the certainty of one row.
-            _ if is_one_key(index, tests)
-                && keys == 1.0
-                && tests.iter().all(|test| contains(&self.common, test)) =>
-            {
-                1e-9
-            }
             (true, ..) if is_unique => rows.min(keys),
             // An index on one column exists because that column is selective.
             (true, ..) if matched == 1 => rows * 0.5,

@@ -64,10 +64,9 @@ impl Planner<'_> {
             if !rows.is_ordered {
                 return Ok(None);
             }
-            let first = Limit { offset: Expr::default(), count: Expr::bigint(1), ties: Vec::new() };
             candidates.push(Chosen {
                 cost: cost::SEEK,
-                ..Chosen::new(Kind::Limit(first.into()), vec![rows], 1.0)
+                ..Chosen::new(Kind::Limit(Limit::first_row()), vec![rows], 1.0)
             });
         }
         let rows = candidates.len() as f64;

@@ -6,6 +6,7 @@
 use quorate_sql_functions::Comparison;
 
 use crate::expr::{Expr, Op};
+use crate::tree::Scan;
 
 /// The size of a table without statistics.
 pub(super) const UNKNOWN_ROWS: f64 = 1_000.0;
@@ -25,6 +26,20 @@ pub(super) const EQUAL: f64 = 0.1;
 pub(super) const OPEN_RANGE: f64 = 0.25;
 /// The fraction of rows between two bounds.
 pub(super) const CLOSED_RANGE: f64 = 0.01;
+
+/// Scales the fractions for an index's first column. A larger table has more distinct values there.
+pub(super) fn first_column(table_rows: f64) -> f64 {
+    (UNKNOWN_ROWS / table_rows).sqrt().min(1.0)
+}
+
+/// Reading one row through the index at this place.
+pub(super) fn index_row(scan: &Scan, index: Option<usize>) -> f64 {
+    if index.is_none_or(|place| scan.is_covered_by(&scan.table.indexes[place])) {
+        1.0
+    } else {
+        1.0 + SEEK
+    }
+}
 
 /// A part of some rows. It stays above one row, since only a unique key can promise that few.
 pub(super) fn part(rows: f64, fraction: f64) -> f64 {

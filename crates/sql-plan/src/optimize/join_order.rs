@@ -11,7 +11,7 @@ use super::choose::{Chosen, Goal, passing};
 use super::join_graph::{Edge, Graph, Origin, Tables};
 use super::{Planner, cost};
 use crate::expr::Expr;
-use crate::tree::{Access, HashKeys, Join, JoinKind, JoinMethod, Kind, Node};
+use crate::tree::{Access, HashKeys, Join, JoinKind, JoinMethod, Kind, Limit, Node};
 
 /// The number of first members to try, times the size of the join.
 const SEARCH_SIZE_MAX: usize = 48;
@@ -53,10 +53,13 @@ impl Planner<'_> {
             .first()
             .map_or(firsts[0], |key| search.graph.owner(key.var).trailing_zeros() as usize);
         if let Some(first) = self.ordered_start(&search, leader, goal)? {
-            let steps = self.extend(&search, first)?;
-            orders.extend(
-                steps[1..].iter().all(|step| step.method != JoinMethod::Hash).then_some(steps),
-            );
+            let mut steps = self.extend(&search, first)?;
+            for step in steps[1..].iter_mut().filter(|step| step.method == JoinMethod::Hash) {
+                step.method = JoinMethod::OrderedHash;
+                // It cannot store the smaller side.
+                step.cost += search.alone[step.member].node.rows;
+            }
+            orders.push(steps);
         }
         for member in firsts {
             let Chosen { node, cost, .. } = &search.alone[member];
@@ -203,10 +206,13 @@ impl Planner<'_> {
                 added.filters.clone(),
                 Goal { lookup: &lookup, ..Goal::ONCE },
             )?;
-            if input.node.base_scan().is_some_and(|scan| scan.access == Access::Lookup) {
+            if let Some(scan) = input.node.base_scan().filter(|scan| scan.access == Access::Lookup)
+            {
                 matches = matches.min(input.node.rows);
-                let fetched = input.cost.min(search.base_rows[member] / distinct * cost::SEEK);
-                let cost = outer * (1.0 + cost::SEEK) + (outer * fetched).min(alone.cost);
+                let row_cost = cost::index_row(scan, scan.index);
+                let fetched = input.cost.min(search.base_rows[member] / distinct * row_cost);
+                let cost =
+                    outer * (1.0 + cost::SEEK) + (outer * fetched).min(alone.cost * row_cost);
                 if cost < step.cost {
                     step = Step { method: JoinMethod::Lookup, input: Some(input), cost, ..step };
                 }
@@ -296,6 +302,12 @@ impl Search {
             }
         }
         let kind = self.graph.members[member].kind;
+        if matches!(kind, JoinKind::Semi | JoinKind::Anti)
+            && keys.probe.is_empty()
+            && conditions.is_empty()
+        {
+            inputs[1] = take(&mut inputs[1]).then(Kind::Limit(Limit::first_row()));
+        }
         // The smaller side goes into the hash table.
         if (kind, method) == (JoinKind::Inner, JoinMethod::Hash)
             && inputs[0].node.rows < inputs[1].node.rows

@@ -153,13 +153,15 @@ pub enum JoinKind {
     Anti,
 }
 
-/// How a join finds matches. Only a hash join with keys may change the order of the left rows.
+/// How a join finds matches. Only `Hash` may change the order of the left rows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum JoinMethod {
     /// Runs the right input for each left row.
     Lateral,
     /// Stores the right input once, by its keys if there are any.
     Hash,
+    /// The same, but it keeps the order even if the stored rows spill.
+    OrderedHash,
     /// For each batch of left rows, reads and stores the right rows that have their keys.
     Lookup,
 }
@@ -255,6 +257,12 @@ pub struct Recursive {
     pub vars: Vars,
     /// Whether it drops rows that it has yielded before.
     pub distinct: bool,
+}
+
+impl Limit {
+    pub(crate) fn first_row() -> Box<Self> {
+        Self { offset: Expr::default(), count: Expr::bigint(1), ties: Vec::new() }.into()
+    }
 }
 
 impl Node {

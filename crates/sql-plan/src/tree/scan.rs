@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use quorate_sql_schema::{Direction, Locking, Table};
+use quorate_sql_schema::{Direction, Index, Locking, Table};
 
 use super::Aggregate;
 use crate::expr::{Expr, Vars};
@@ -99,6 +99,11 @@ impl Scan {
             aggregate: None,
             access: Access::Snapshot,
         }
+    }
+
+    /// Whether the index has all needed columns.
+    pub(crate) fn is_covered_by(&self, index: &Index) -> bool {
+        self.columns.iter().all(|&position| self.table.covers(index, position))
     }
 
     /// Whether it names exactly one primary key.
