@@ -6,4 +6,6 @@ mod from;
 mod operand;
 mod operator;
 mod query;
+#[cfg(test)]
+mod tests;
 mod type_name;

@@ -1,0 +1,80 @@
+use quorate_sql_parser::parse_query;
+use quorate_sql_plan::{ExplainOptions, Parameters, Plan, Scope, plan};
+use quorate_sql_schema::{Catalog, Column, Index, IndexColumn, IndexKind, Object, SearchPath};
+use quorate_sql_schema::{StorageId, Table, ValidFrom, oids};
+use quorate_sql_types::key::Order;
+use quorate_sql_types::{FormatSettings, Result, Type};
+
+pub(crate) struct Fixture {
+    pub(crate) catalog: Catalog,
+}
+
+impl Fixture {
+    pub(crate) fn new() -> Self {
+        let mut catalog = Catalog::built_in(Vec::new());
+        Catalog::first_objects().into_iter().for_each(|object| catalog.put(object));
+        Self { catalog }
+    }
+
+    /// With the table `t`.
+    pub(crate) fn standard() -> Self {
+        let mut fixture = Self::new();
+        let indexes =
+            [(IndexKind::Primary, "a b"), (IndexKind::Plain, "c"), (IndexKind::Unique, "s")];
+        fixture.add_table("t", "a b c s:text v:_int4", &indexes);
+        fixture
+    }
+
+    /// Each column is `name`, for an integer, or `name:type`.
+    pub(crate) fn add_table(
+        &mut self,
+        name: &str,
+        columns: &str,
+        indexes: &[(IndexKind, &str)],
+    ) -> StorageId {
+        let oid = oids::FIRST_FREE + self.catalog.all_relations().count() as u32;
+        let mut table = Table {
+            oid,
+            schema: oids::FIRST_PUBLIC,
+            name: name.into(),
+            storage: StorageId(oid),
+            ..Table::default()
+        };
+        for (id, column) in (1..).zip(columns.split(' ')) {
+            let (name, ty) = column.split_once(':').unwrap_or((column, "int4"));
+            table.columns.push(Column::new(id, name, Type::from_name(ty).unwrap()));
+        }
+        for (oid, &(kind, keys)) in (oid + 1..).zip(indexes) {
+            let key =
+                |name| IndexColumn { position: table.position(name).unwrap(), order: Order::ASC };
+            let columns = keys.split(' ').map(key).collect();
+            let suffix =
+                if kind == IndexKind::Primary { "pkey".into() } else { keys.replace(' ', "_") };
+            table.indexes.push(Index {
+                oid,
+                name: format!("{name}_{suffix}"),
+                kind,
+                constraint: None,
+                columns,
+                included: Vec::new(),
+                options: Vec::new(),
+                storage: StorageId(oid),
+                valid_from: ValidFrom::Always,
+                is_readable: true,
+            });
+        }
+        self.catalog.put(Object::Table(table.into()));
+        StorageId(oid)
+    }
+
+    pub(crate) fn plan(&self, sql: &str) -> Result<Plan> {
+        let path = SearchPath { database: oids::FIRST_DATABASE, schemas: vec![oids::FIRST_PUBLIC] };
+        let scope =
+            Scope { catalog: &self.catalog, path: &path, format: &FormatSettings::default() };
+        plan(&parse_query(sql)?, &scope, Parameters::Inferred(&[]))
+    }
+
+    pub(crate) fn explain(&self, sql: &str) -> Result<String> {
+        Ok(self.plan(sql)?.explain(ExplainOptions::default(), &[]).join("\n"))
+    }
+}

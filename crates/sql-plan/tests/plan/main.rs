@@ -1,0 +1,9 @@
+//! Tests of plans. The files in `tests/sql/logic` test what the plans compute.
+
+mod fixture; // catalogs without a store
+mod fuzz; // mutated statements
+mod limits; // very large statements
+mod scripts; // the plans that statements get
+
+#[global_allocator]
+static ALLOCATOR: quorate_fuzz::Counting = quorate_fuzz::Counting;
