@@ -211,8 +211,10 @@ impl<'a> Evaluator<'a> {
             (Op::Least, _) => known().min().cloned().into(),
             (Op::Any(function) | Op::All(function), [left, Value::Array(array)]) => {
                 self.steps += array.elements().len();
-                let results = array.elements().iter().map(|element| {
-                    Ok(function.call(&[left.clone(), element.clone()], self.context)?)
+                let comparison = function.comparison();
+                let results = array.elements().iter().map(|element| match comparison {
+                    Some(test) => Ok(compare(left, element).map(|order| test.holds(order)).into()),
+                    None => Ok(function.call(&[left.clone(), element.clone()], self.context)?),
                 });
                 connect(matches!(expr.op, Op::Any(_)), results)?
             }

@@ -75,7 +75,10 @@ impl Planner<'_> {
             conditions.iter().enumerate().map(|(place, all)| path.enforces(place, all));
         filters.retain(|_| enforced.next() == Some(false));
         let access = if enforced.any(|is_key| is_key) { Access::Lookup } else { Access::Snapshot };
-        let is_single = matches!((path.index, &path.ranges[..]), (Some(index), [tests]) if is_one_key(&scan.table.indexes[index], tests));
+        let is_single = path.ranges.len() == 1
+            && path
+                .index
+                .is_some_and(|place| is_one_key(&scan.table.indexes[place], &path.ranges[0]));
         let ranges = path.ranges.iter().map(|tests| key_range(tests)).collect();
         let Path { index, rows, cost, direction, .. } = path;
         (scan.index, scan.ranges, scan.access) = (index, ranges, access);

@@ -1,7 +1,7 @@
 //! Decides which expressions may run at a range.
 //!
 //! A range has no session, and its thread serves many clients. So it runs only small expressions
-//! of immutable, cheap operations. The executor first replaces all that ignores the row with values.
+//! of immutable, cheap operations. The executor first computes the parts that ignore the row.
 
 use quorate_sql_functions::Volatility;
 

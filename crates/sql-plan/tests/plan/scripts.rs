@@ -1,5 +1,5 @@
 //! `table NAME "COLUMNS" [key="…"] [index="…"] [unique="…"] rows=N` defines a table. Any other
-//! command is a statement. It prints its plan, and also its plan without row counts if that differs.
+//! command is a statement. It prints its plan, and the plan without row counts if that differs.
 
 use std::error::Error;
 

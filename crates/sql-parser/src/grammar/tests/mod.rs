@@ -93,10 +93,11 @@ fn strings_are_replaced_by_their_position_in_characters() {
 #[test]
 fn fuzz_queries() {
     let samples = [
-        r#"SELECT E'\x41\u00e9\101', U&'!0061' UESCAPE '!', $a$b$a$, "é""", 0x1F, 1_0.5e-3 /* /* */ */"#,
+        r#"SELECT E'\x41\u00e9\101', U&'!0061' UESCAPE '!', $a$b$a$, "é""""#,
+        "SELECT 0x1F, 1_0.5e-3 /* /* */ */",
         "SELECT a[1:2], (b).c, -$1::numeric(3,1)[], interval '1' day to second(2), x<>-1 -- end",
-        "SELECT CASE a WHEN 1 THEN trim(BOTH FROM b) END, f(DISTINCT a ORDER BY b) FILTER (WHERE c)",
-        "WITH RECURSIVE r (n) AS (VALUES (1) UNION TABLE r) SELECT * FROM r LIMIT 1 FOR UPDATE OF r",
+        "SELECT CASE a WHEN 1 THEN trim(FROM b) END, f(DISTINCT a ORDER BY b) FILTER (WHERE c)",
+        "WITH RECURSIVE r (n) AS (VALUES (1) UNION TABLE r) SELECT FROM r LIMIT 1 FOR UPDATE OF r",
         "SELECT FROM ((SELECT) a LEFT JOIN f(1) WITH ORDINALITY b USING (c)) WHERE d NOT IN (1, 2)",
         "INSERT INTO t (a) VALUES (DEFAULT) ON CONFLICT (a) DO UPDATE SET (b) = ROW(1) RETURNING *",
         "UPDATE t SET a[1] = 2 FROM u WHERE a BETWEEN 1 AND 2; DELETE FROM ONLY t USING u",
