@@ -4,7 +4,7 @@ use quorate_sql_types::{
     Array, Numeric, Result, SqlError, SqlState, Type, Value, check_size, text,
 };
 
-use crate::scalar::{float, interval, transcendental};
+use crate::scalar::{checked_order, float, interval, transcendental};
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Kind {
@@ -242,8 +242,8 @@ fn fold(kind: Kind, result: Type, folded: &mut Value, next: &Value) -> Result<()
         (Kind::Any, ..) => return Ok(()),
         // Of equal values, PostgreSQL keeps the first `character`, and otherwise the last.
         (Kind::Min | Kind::Max, old @ Value::Bpchar(_), _) if old == next => return Ok(()),
-        (Kind::Min, old, _) if old < next => return Ok(()),
-        (Kind::Max, old, _) if old > next => return Ok(()),
+        (Kind::Min, old, _) if checked_order(old, next)?.is_lt() => return Ok(()),
+        (Kind::Max, old, _) if checked_order(old, next)?.is_gt() => return Ok(()),
         (Kind::Min | Kind::Max, ..) => next.clone(),
         (Kind::BitAnd, Value::Int(a), Value::Int(b)) => (a & b).into(),
         (Kind::BitOr, Value::Int(a), Value::Int(b)) => (a | b).into(),

@@ -69,7 +69,7 @@ impl Set {
     }
 }
 
-/// The ASCII characters of a class. In the locale C, it has no others.
+/// The ASCII characters of a class. In the locale C, only `cntrl` has others.
 fn class(name: &str) -> Result<u128> {
     let test: fn(&u8) -> bool = match name {
         "alnum" => u8::is_ascii_alphanumeric,
@@ -311,7 +311,10 @@ impl<'a> Parser<'a> {
     fn member(&mut self, set: &mut Set) -> Result<Option<char>> {
         match self.next(BRACKETS)? {
             '[' if self.eat(":") => {
-                class(self.until(":]")).map(|bits| set.ascii |= bits).map(|()| None)
+                let name = self.until(":]");
+                set.ascii |= class(name)?;
+                set.others.extend((name == "cntrl").then_some('\u{80}'..='\u{9F}'));
+                Ok(None)
             }
             '[' if self.rest.starts_with(['.', '=']) => {
                 Err(SqlError::unsupported("a collating element in a regular expression"))

@@ -54,6 +54,7 @@ fn field(call: &Call<'_>) -> Result<Field> {
     Ok(match word.get(..10).unwrap_or(&word) {
         "epoch" => Field::Epoch,
         "julian" | "j" | "jd" => Field::Julian,
+        "mm" if call.function.name() != "date_trunc" => Field::Unit(Unit::Minute),
         "dow" => Field::Weekday,
         "isodow" => Field::IsoWeekday,
         "doy" => Field::DayOfYear,

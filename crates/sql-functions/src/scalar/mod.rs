@@ -18,6 +18,8 @@ mod string;
 pub(crate) mod time;
 pub(crate) mod transcendental;
 
+use std::cmp::Ordering;
+
 use quorate_sql_types::{CastContext, Category, Result, SqlError, SqlState, Type, Value};
 
 use crate::call::{Call, Scalar};
@@ -31,7 +33,9 @@ pub(crate) fn find(name: &str, types: [Type; 3], result: Type) -> Option<Scalar>
             (Type::XID, Type::INT4) => {
                 Some(|c| compared(c, (c.int(0)? as u32).cmp(&(c.int(1)? as u32))))
             }
-            (Type::RECORD, _) => Some(compare_records),
+            (Type::RECORD | Type::RECORD_ARRAY, _) => {
+                Some(|c| compared(c, checked_order(c.value(0)?, c.value(1)?)?))
+            }
             _ => None,
         };
     }
@@ -67,31 +71,39 @@ impl Call<'_> {
     }
 }
 
-fn compared(call: &Call<'_>, order: std::cmp::Ordering) -> Result<Value> {
+fn compared(call: &Call<'_>, order: Ordering) -> Result<Value> {
     Ok(Comparison::from_symbol(call.function.name()).map(|test| test.holds(order)).into())
 }
 
-/// Only the values tell whether two records can be compared.
-fn compare_records(call: &mut Call<'_>) -> Result<Value> {
-    let [Value::Record(a), Value::Record(b)] = call.arguments else {
-        return Err(call.function.misused());
-    };
+/// The order of two values that may hold records. Only the values tell whether their fields have
+/// equal types.
+pub(crate) fn checked_order(a: &Value, b: &Value) -> Result<Ordering> {
     let mismatch = |what: &str| {
         Err(SqlError::new(SqlState::DATATYPE_MISMATCH, format!("cannot compare {what}")))
     };
-    for (place, (left, right)) in a.types.iter().zip(&*b.types).enumerate() {
-        if left != right {
-            return mismatch(&format!(
-                "dissimilar column types {left} and {right} at record column {}",
-                place + 1
-            ));
+    match (a, b) {
+        (Value::Array(a), Value::Array(b)) => {
+            for (a, b) in a.elements().iter().zip(b.elements()) {
+                if checked_order(a, b)?.is_ne() {
+                    break;
+                }
+            }
         }
-        if a.values[place] != b.values[place] {
-            return compared(call, a.values[place].cmp(&b.values[place]));
+        (Value::Record(a), Value::Record(b)) => {
+            for (place, (left, right)) in a.types.iter().zip(&*b.types).enumerate() {
+                if left != right {
+                    return mismatch(&format!("dissimilar column types {left} and {right}"));
+                }
+                let order = checked_order(&a.values[place], &b.values[place])?;
+                if order.is_ne() {
+                    return Ok(order);
+                }
+            }
+            if a.types.len() != b.types.len() {
+                return mismatch("record types with different numbers of columns");
+            }
         }
+        _ => {}
     }
-    if a.types.len() != b.types.len() {
-        return mismatch("record types with different numbers of columns");
-    }
-    compared(call, std::cmp::Ordering::Equal)
+    Ok(a.cmp(b))
 }

@@ -97,6 +97,11 @@ fn items(mut rest: &str, patterns: &[&'static str]) -> Result<Vec<Item>> {
             Some((pattern @ ("FM" | "TM"), _)) if has_affixes => pending = pattern,
             Some((pattern, case)) => {
                 let ordinal = has_affixes.then(|| take_pattern(&mut rest, "TH")).flatten();
+                // PostgreSQL accepts the suffix SP, which has no effect.
+                rest = rest
+                    .strip_prefix("SP")
+                    .filter(|_| has_affixes && ordinal.is_none())
+                    .unwrap_or(rest);
                 items.push(Item::Field(Field { pattern, case, prefix, ordinal }));
             }
             None => match take_char(&mut rest) {

@@ -133,7 +133,10 @@ fn fuzz_patterns_and_templates() {
         fuzz(2, &[sample], |bytes| {
             let arguments =
                 Vec::from_iter(text::from_utf8(bytes).unwrap_or("").split(';').map(Value::from));
-            arguments.len() == count && run(call.function, &arguments).is_ok()
+            // A width may rightly request megabytes.
+            let is_wide =
+                name == "format" && bytes.windows(6).any(|it| it.iter().all(u8::is_ascii_digit));
+            !is_wide && arguments.len() == count && run(call.function, &arguments).is_ok()
         });
     }
     for (ty, value, sample) in [
