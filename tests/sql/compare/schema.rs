@@ -71,7 +71,7 @@ impl Generator {
             let rows =
                 Vec::from_iter((0..3 + self.random.below(18)).map(|id| self.row(&table, id)));
             steps.push(format!("INSERT INTO {} VALUES {}", table.name, rows.join(", ")));
-            steps.push(format!("ANALYZE {}", table.name));
+            steps.push(self.analyze(&table));
             script.extend(self.shuffled(steps));
             self.tables.push(table);
         }
@@ -81,6 +81,18 @@ impl Generator {
         script.push(format!("CREATE VIEW {} AS {}", view.heading(), self.subquery(&kinds)));
         self.tables.push(view);
         script
+    }
+
+    /// Some tables seem large to the planner, so that it chooses other joins.
+    fn analyze(&mut self, table: &Table) -> String {
+        let name = &table.name;
+        if !self.one_in(4) {
+            return format!("ANALYZE {name}");
+        }
+        let rows = Vec::from_iter((1000..1300).map(|id| self.row(table, id))).join(", ");
+        format!(
+            "INSERT INTO {name} VALUES {rows}; ANALYZE {name}; DELETE FROM {name} WHERE id >= 1000"
+        )
     }
 
     fn create_table(&mut self, table: &mut Table) -> String {

@@ -80,7 +80,7 @@ impl Server {
                         .collect();
                 }
                 Backend::DataRow(row) if *rows == Rows::Binary => {
-                    success.rows.push(format!("{:02x?}", &row.data[..]))
+                    success.rows.push(format!("{:02x?}", &row.data[..]));
                 }
                 Backend::DataRow(row) => {
                     let fields = fields_of(&row).expect(sql).into_iter();

@@ -168,7 +168,7 @@ pub(super) fn to_char(call: &mut Call<'_>) -> Result<Value> {
                 }
             }
             "," | "G" if matches!(cells.get(..used), Some([.., Cell::Shown(c)]) if *c != '.') => {
-                out.push(',')
+                out.push(',');
             }
             "MI" | "SG" if negative => out.push('-'),
             "PL" | "SG" if !negative => out.push('+'),
