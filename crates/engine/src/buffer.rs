@@ -125,7 +125,9 @@ impl Buffer {
 }
 
 fn child_for(children: &[Child], prefix: Prefix, key: &[u8]) -> usize {
-    children[1..].partition_point(|child| (child.prefix, &*child.start) <= (prefix, key))
+    children[1..].partition_point(|child| {
+        child.prefix < prefix || (child.prefix == prefix && *child.start <= *key)
+    })
 }
 
 /// The place of the key, or else the place for it.

@@ -3,6 +3,7 @@
 //! a simulation repeats its reads of the disk exactly.
 
 use std::collections::{HashMap, VecDeque};
+use std::hash::{BuildHasherDefault, Hasher};
 use std::sync::Mutex;
 
 use crate::lock;
@@ -36,10 +37,28 @@ pub(crate) struct Cache {
 
 #[derive(Default)]
 struct Shard {
-    /// Never iterated, because its order is random.
-    blocks: HashMap<BlockId, Cached>,
+    /// Never iterated, because its order is arbitrary.
+    blocks: HashMap<BlockId, Cached, BuildHasherDefault<IdHasher>>,
     clock: VecDeque<BlockId>,
     bytes: usize,
+}
+
+/// The engine chooses the IDs itself, so they need no keyed hash, which would take longer than a hit.
+#[derive(Default)]
+struct IdHasher(u64);
+
+impl Hasher for IdHasher {
+    fn write(&mut self, bytes: &[u8]) {
+        bytes.iter().for_each(|&byte| self.write_u64(byte.into()));
+    }
+
+    fn write_u64(&mut self, number: u64) {
+        self.0 = (self.0 ^ number).wrapping_mul(0xbf58_476d_1ce4_e5b9).rotate_left(26);
+    }
+
+    fn finish(&self) -> u64 {
+        self.0
+    }
 }
 
 struct Cached {

@@ -1,14 +1,17 @@
 //! Cursors over sorted layers, and their merge.
 
+use std::cmp::Ordering;
+
 use bytes::Bytes;
 
 use crate::error::EngineError;
 
 /// A layer's last write to a key.
-pub(crate) struct Entry {
-    pub(crate) key: Bytes,
+pub struct Entry {
+    /// The key.
+    pub key: Bytes,
     /// `None` is a tombstone: it hides the values in older layers.
-    pub(crate) value: Option<Bytes>,
+    pub value: Option<Bytes>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,18 +62,35 @@ pub(crate) trait Cursor: Send + Sync {
 /// Yields the newest entry of each key. Cursors move only when the next entry is requested, so a
 /// scan for one key reads no further.
 pub(crate) struct Merge {
-    /// The newest layer first. They are few, so a linear search replaces a heap.
-    cursors: Vec<Box<dyn Cursor>>,
+    /// In the order of their keys, and among equal keys the newest first. They are few, and the first
+    /// often stays first, so a sorted list is faster than a heap.
+    layers: Vec<Layer>,
     direction: Direction,
     /// The bound of a seek that the cursors have yet to make.
     skip_to: Option<Vec<u8>>,
-    /// The key of the last entry. Cursors may still be at it.
-    yielded: Option<Bytes>,
+    /// The number of layers that are still at the key of the last entry.
+    yielded: usize,
+}
+
+struct Layer {
+    cursor: Box<dyn Cursor>,
+    /// The newest layer has 0.
+    age: usize,
+}
+
+impl Layer {
+    fn compare(&self, other: &Self, direction: Direction) -> Ordering {
+        let order = self.cursor.key().cmp(&other.cursor.key());
+        let order = if direction == Direction::Ascending { order } else { order.reverse() };
+        order.then(self.age.cmp(&other.age))
+    }
 }
 
 impl Merge {
+    /// The newest layer comes first.
     pub(crate) fn new(cursors: Vec<Box<dyn Cursor>>, direction: Direction, from: &[u8]) -> Self {
-        Self { cursors, direction, skip_to: Some(from.to_vec()), yielded: None }
+        let layers = cursors.into_iter().enumerate().map(|(age, cursor)| Layer { cursor, age });
+        Self { layers: layers.collect(), direction, skip_to: Some(from.to_vec()), yielded: 0 }
     }
 
     /// Skips the keys that the walk meets before `key`. Never moves back.
@@ -87,46 +107,49 @@ impl Merge {
     /// The next entry, unless it lies beyond the bound `limit`.
     pub(crate) fn next(&mut self, limit: Option<&[u8]>) -> Result<Option<Entry>, EngineError> {
         // An error ends the merge: without the failed layer, hidden values would show.
-        self.find_next(limit).inspect_err(|_| self.cursors.clear())
+        self.find_next(limit).inspect_err(|_| self.layers.clear())
     }
 
     fn find_next(&mut self, limit: Option<&[u8]>) -> Result<Option<Entry>, EngineError> {
-        self.move_cursors()?;
-        let heads = self.cursors.iter().filter_map(|cursor| Some((cursor.key()?, cursor)));
-        // Among equal keys, `min_by` returns the first, which is the newest.
-        let next = heads.min_by(|(left, _), (right, _)| match self.direction {
-            Direction::Ascending => left.cmp(right),
-            Direction::Descending => right.cmp(left),
-        });
-        let Some((key, cursor)) = next else { return Ok(None) };
+        self.leave_last_key()?;
+        if let Some(bound) = self.skip_to.take() {
+            self.skip(&bound)?;
+        }
+        let Some((first, older)) = self.layers.split_first() else { return Ok(None) };
+        let key = first.cursor.key().expect("an ended layer leaves the list");
         if limit.is_some_and(|limit| !self.direction.is_before(key, limit)) {
             return Ok(None);
         }
-        let entry = cursor.entry()?;
-        self.yielded = Some(entry.key.clone());
+        let entry = first.cursor.entry()?;
+        self.yielded = 1 + older.iter().take_while(|layer| layer.cursor.key() == Some(key)).count();
         Ok(Some(entry))
     }
 
-    fn move_cursors(&mut self) -> Result<(), EngineError> {
-        let (skip_to, yielded) = (self.skip_to.take(), self.yielded.take());
-        let mut any_ended = false;
-        for cursor in &mut self.cursors {
-            let key = cursor.key();
-            if let Some(bound) = &skip_to
-                && key.is_none_or(|key| self.direction.is_before(key, bound))
-            {
-                cursor.seek(bound)?;
-            } else if key == yielded.as_deref() {
-                cursor.advance()?;
-            } else {
+    fn leave_last_key(&mut self) -> Result<(), EngineError> {
+        for mut at in (0..std::mem::take(&mut self.yielded)).rev() {
+            self.layers[at].cursor.advance()?;
+            if self.layers[at].cursor.key().is_none() {
+                self.layers.remove(at);
                 continue;
             }
-            any_ended |= cursor.key().is_none();
+            while let [moved, next, ..] = &mut self.layers[at..]
+                && moved.compare(next, self.direction).is_gt()
+            {
+                std::mem::swap(moved, next);
+                at += 1;
+            }
         }
-        // A later seek would mistake an ended cursor for a new one.
-        if any_ended {
-            self.cursors.retain(|cursor| cursor.key().is_some());
+        Ok(())
+    }
+
+    fn skip(&mut self, bound: &[u8]) -> Result<(), EngineError> {
+        for Layer { cursor, .. } in &mut self.layers {
+            if cursor.key().is_none_or(|key| self.direction.is_before(key, bound)) {
+                cursor.seek(bound)?;
+            }
         }
+        self.layers.retain(|layer| layer.cursor.key().is_some());
+        self.layers.sort_unstable_by(|left, right| left.compare(right, self.direction));
         Ok(())
     }
 }

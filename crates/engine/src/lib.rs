@@ -38,6 +38,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use quorate_disk::Disk;
 
 pub use config::Config;
+pub use cursor::Entry;
 use directory::Directory;
 pub use error::{Damage, EngineError};
 pub use flusher::{Flusher, Maintained};

@@ -38,6 +38,12 @@ impl Scan<'_> {
     pub fn seek(&mut self, key: &[u8]) {
         self.merge.seek(key);
     }
+
+    /// Also yields the deletions that no compaction has removed yet, so that each step is short.
+    /// Engines with the same content differ in these.
+    pub fn with_tombstones(mut self) -> impl Iterator<Item = Result<Entry, EngineError>> {
+        std::iter::from_fn(move || self.merge.next(Some(&self.limit)).transpose())
+    }
 }
 
 impl Iterator for Scan<'_> {

@@ -22,7 +22,8 @@ mod builder;
 mod cursor;
 mod filter;
 
-use std::sync::Arc;
+use std::borrow::Cow;
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use quorate_codec::{Decoder, Malformed, put_varint};
@@ -35,6 +36,9 @@ use crate::error::{Damage, EngineError};
 pub(crate) use block::Block;
 pub(crate) use builder::TableBuilder;
 pub(crate) use cursor::RunCursor;
+
+/// Every lookup needs the root, so a table keeps it outside the cache, unless long keys bloat it.
+const KEPT_ROOT_BYTES_MAX: u64 = 8 << 10;
 
 const TOMBSTONE: u8 = 0;
 const INLINE_VALUE: u8 = 1;
@@ -63,6 +67,7 @@ pub(crate) struct Table {
     pub(crate) summary: Summary,
     file: Box<dyn File>,
     directory: Arc<Directory>,
+    root: OnceLock<Block>,
 }
 
 impl Extent {
@@ -92,7 +97,7 @@ impl Table {
 
     fn new(directory: Arc<Directory>, file: Box<dyn File>, summary: Summary) -> Self {
         directory.table_opened(summary.root.end());
-        Self { summary, file, directory }
+        Self { summary, file, directory, root: OnceLock::new() }
     }
 
     /// The length of the file.
@@ -115,11 +120,22 @@ impl Table {
 
     /// The index of the key's partition, unless its filter excludes the key.
     fn index_for(&self, key: &[u8]) -> Result<Option<Extent>, EngineError> {
-        let root = self.block(self.summary.root, Caching::Keep)?;
+        let root = self.root()?;
         let mut partition = Decoder::new(root.payload(root.search(key)));
         let index = self.extent(&mut partition)?;
         let filter = self.block(self.extent(&mut partition)?, Caching::Keep)?;
         Ok(filter::may_contain(filter.payload(0), key).then_some(index))
+    }
+
+    fn root(&self) -> Result<Cow<'_, Block>, EngineError> {
+        if let Some(root) = self.root.get() {
+            return Ok(Cow::Borrowed(root));
+        }
+        let root = self.block(self.summary.root, Caching::Keep)?;
+        if self.summary.root.bytes > KEPT_ROOT_BYTES_MAX {
+            return Ok(Cow::Owned(root));
+        }
+        Ok(Cow::Borrowed(self.root.get_or_init(|| root)))
     }
 
     fn entry(&self, data: &Block, at: usize) -> Result<Entry, EngineError> {

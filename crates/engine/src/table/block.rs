@@ -51,6 +51,7 @@ impl Block {
         (self.bytes.len() - self.ends_at) / END_BYTES
     }
 
+    #[inline]
     pub(crate) fn key(&self, at: usize) -> &[u8] {
         self.pair(at).0
     }
@@ -78,9 +79,17 @@ impl Block {
         let (pairs, ends) = self.bytes.split_at(self.ends_at);
         let (ends, _) = ends.as_chunks();
         let start = if at == 0 { 0 } else { u32::from_le_bytes(ends[at - 1]) };
-        let mut pair = Decoder::new(&pairs[start as usize..u32::from_le_bytes(ends[at]) as usize]);
-        (pair.bytes().expect("the block was parsed"), pair.rest())
+        match &pairs[start as usize..u32::from_le_bytes(ends[at]) as usize] {
+            [short @ 0..0x80, rest @ ..] => rest.split_at(usize::from(*short)),
+            pair => split_long_key(pair),
+        }
     }
+}
+
+#[cold]
+fn split_long_key(pair: &[u8]) -> (&[u8], &[u8]) {
+    let mut pair = Decoder::new(pair);
+    (pair.bytes().expect("the block was parsed"), pair.rest())
 }
 
 impl BlockBuilder {

@@ -41,7 +41,7 @@ impl RunCursor {
         while self.path.len() < TIERS {
             let block = match self.path.last() {
                 Some(parent) => table.child(&parent.block, parent.at, self.caching)?,
-                None => table.block(table.summary.root, self.caching)?,
+                None => table.root()?.into_owned(),
             };
             self.path.push(Position { at: choose(&block), block });
         }
