@@ -1,5 +1,6 @@
 //! Checks and applies commands. All checks come before the first write.
 
+use bytes::Bytes;
 use quorate_engine::Writer;
 use quorate_range_placement::{Span, Timestamp};
 
@@ -156,7 +157,8 @@ impl Store<'_, &mut Writer> {
             return Err(Refusal::OutOfOrder.into());
         }
         let mut heads = Vec::with_capacity(commit.claims.len());
-        for claim in &commit.claims {
+        for (index, claim) in commit.claims.iter().enumerate() {
+            self.look_ahead(index, &claim.key, commit.claims.len())?;
             let (slot, head) = self.load_head(&claim.key)?;
             let state = KeyState { head, intents: self.intents(&claim.key)? };
             state.check(commit.meta.id, claim, &[], commit.snapshot)?;
@@ -206,7 +208,8 @@ impl Store<'_, &mut Writer> {
     fn prepare(&mut self, prepare: &Prepare) -> Result<(), Stop> {
         self.check_start(&prepare.meta)?;
         let mut staged = Vec::with_capacity(prepare.claims.len());
-        for claim in &prepare.claims {
+        for (index, claim) in prepare.claims.iter().enumerate() {
+            self.look_ahead(index, &claim.key, prepare.claims.len())?;
             staged.extend(self.stage(prepare, claim)?);
         }
 
@@ -256,12 +259,22 @@ impl Store<'_, &mut Writer> {
         self.put_intents(staged.slot, &intents);
     }
 
+    /// Returns whether a batch can have these first and last keys. The last batch of a load often also
+    /// has keys of another table or index. It then surrounds all further rows, unless it is cut.
+    fn make_room(&mut self, first: &Bytes, last: &Bytes) -> Result<bool, StorageError> {
+        let Some(next) = self.batch_from(first)? else { return Ok(true) };
+        let below = next.claims.partition_point(|claim| claim.key < first);
+        let has_room = next.claims.get(below).is_some_and(|claim| claim.key > last);
+        if has_room && below > 0 {
+            self.cut_batch(&next, first)?;
+        }
+        Ok(has_room)
+    }
+
     /// Stores a batch, unless it would overlap another.
     fn store_together(&mut self, owner: &TransactionMeta, run: Vec<Staged>) -> Result<(), Stop> {
         if let [first, .., last] = &run[..]
-            && self
-                .batch_from(&first.claim.key)?
-                .is_none_or(|next| last.claim.key < next.first_key())
+            && self.make_room(&first.claim.key, &last.claim.key)?
         {
             let claims = run.into_iter().map(|staged| staged.claim).collect();
             self.put_batch(&Batch { owner: owner.clone(), claims });

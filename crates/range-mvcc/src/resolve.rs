@@ -4,13 +4,15 @@ use bytes::Bytes;
 use quorate_engine::Writer;
 use quorate_range_placement::Span;
 
+use crate::layout::Table;
+use crate::scan::{Keys, join};
 use crate::store::{Batch, add_batched};
 use crate::{
-    Decision, Direction, Intent, Step, StorageError, Store, Target, TransactionId, Verdict,
+    Claim, Decision, Direction, Intent, StorageError, Store, Target, TransactionId, Verdict,
 };
 
 /// A slice of a span ends once its intents have this size.
-const SLICE_BYTES: usize = 1 << 20;
+const SLICE_BYTES: usize = 256 << 10;
 
 #[derive(Default)]
 struct Slice {
@@ -29,32 +31,34 @@ impl Store<'_, &mut Writer> {
         match target {
             Target::Keys(keys) => self.resolve_keys(id, verdict, keys).map(|()| None),
             Target::Span { span, keys_max } => {
-                let slice = self.first_slice(id, span, *keys_max)?;
+                let slice = self.first_slice(span, *keys_max)?;
                 self.resolve_keys(id, verdict, &slice.keys)?;
                 Ok(slice.resume)
             }
         }
     }
 
-    fn first_slice(
-        &self,
-        id: TransactionId,
-        span: &Span,
-        keys_max: usize,
-    ) -> Result<Slice, StorageError> {
+    fn first_slice(&self, span: &Span, keys_max: usize) -> Result<Slice, StorageError> {
+        // A batch is stored under its last key, and that key stands for it without decoding.
+        let sizes =
+            |table: Table| -> Keys<'_, usize> {
+                let rows = self.scan_rows(table, span, Direction::Forward);
+                Box::new(rows.map(move |row| {
+                    Ok(row.map(|(key, value)| (table.user_key(&key), value.len()))?)
+                }))
+            };
+        let sum = |left: Option<_>, right: Option<_>| left.unwrap_or(0) + right.unwrap_or(0);
         let (mut slice, mut bytes) = (Slice::default(), 0);
-        for (examined, entry) in self.scan_intents(span, Direction::Forward)?.enumerate() {
-            let (key, intents) = entry?;
-            if examined >= keys_max || bytes >= SLICE_BYTES {
-                slice.resume = Some(key);
-                break;
+        for entry in join(sizes(Table::Intents), sizes(Table::Batches), Direction::Forward, sum) {
+            let (key, size) = entry?;
+            if slice.keys.len() >= keys_max || bytes >= SLICE_BYTES {
+                return Ok(Slice { resume: Some(key), ..slice });
             }
-            let steps = intents.iter().flat_map(|intent| &intent.steps);
-            bytes += key.len() + steps.map(Step::bytes).sum::<usize>();
-            if intents.iter().any(|intent| intent.owner.id == id) {
-                slice.keys.push(key);
-            }
+            bytes += key.len() + size;
+            slice.keys.push(key);
         }
+        let overhanging = self.search_batch(&span.end)?.filter(|it| *it.first_key() < *span.end);
+        slice.keys.extend(overhanging.map(|batch| Bytes::copy_from_slice(batch.last_key())));
         Ok(slice)
     }
 
@@ -72,15 +76,27 @@ impl Store<'_, &mut Writer> {
                 && batch.first_key() <= &key[..]
                 && changes_batch(verdict, &batch)
             {
-                self.delete_batch(&batch)?;
-                for claim in &batch.claims {
-                    self.resolve_key(id, verdict, &claim.key, Some(batch.intent(claim)))?;
-                }
+                self.resolve_batch(verdict, &batch)?;
                 has_removed_batch = true;
             }
             self.resolve_key(id, verdict, key, None)?;
         }
         if has_removed_batch { self.recheck_batches() } else { Ok(()) }
+    }
+
+    fn resolve_batch(&mut self, verdict: &Verdict, batch: &Batch) -> Result<(), StorageError> {
+        self.delete_batch(batch)?;
+        for (index, claim @ Claim { key, steps }) in batch.claims.iter().enumerate() {
+            self.look_ahead(index, key, batch.claims.len())?;
+            match verdict {
+                Verdict::Decided(Decision::Committed { at, void }) if self.gap.contains(key) => {
+                    self.commit_steps(key, self.load_head(key)?, steps, *at, void)?;
+                }
+                _ => self.resolve_key(batch.owner.id, verdict, key, Some(batch.intent(claim)))?,
+            }
+        }
+        self.gap = Span::default();
+        Ok(())
     }
 
     fn resolve_key(

@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 use std::ops::Deref;
 
 use bytes::Bytes;
-use quorate_engine::Read;
+use quorate_engine::{Entry, Read, Scan};
 use quorate_range_placement::Span;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -48,7 +48,7 @@ pub fn is_single_key(span: &Span) -> bool {
 }
 
 type Keyed<T> = Result<(Bytes, T), StorageError>;
-type Keys<'a, T> = Box<dyn Iterator<Item = Keyed<T>> + 'a>;
+pub(crate) type Keys<'a, T> = Box<dyn Iterator<Item = Keyed<T>> + 'a>;
 
 impl<D: Deref<Target: Read>> Store<'_, D> {
     /// The keys of a span that have intents.
@@ -57,7 +57,26 @@ impl<D: Deref<Target: Read>> Store<'_, D> {
         span: &'a Span,
         direction: Direction,
     ) -> Result<Keys<'a, Vec<Intent>>, StorageError> {
-        let separate = self.scan_table(Table::Intents, span, direction);
+        let keys = self.scan_present_and_resolved(span, direction)?;
+        Ok(Box::new(
+            keys.filter(|entry| !entry.as_ref().is_ok_and(|(_, intents)| intents.is_empty())),
+        ))
+    }
+
+    /// Also has keys without intents, where the engine still has a tombstone. A large commit leaves
+    /// many of those, and a read of a few rows must not search through all of them for the next intent.
+    fn scan_present_and_resolved<'a>(
+        &'a self,
+        span: &'a Span,
+        direction: Direction,
+    ) -> Result<Keys<'a, Vec<Intent>>, StorageError> {
+        let entries = self.scan_rows(Table::Intents, span, direction).with_tombstones();
+        let separate = Box::new(entries.map(|entry| match entry? {
+            Entry { key, value: Some(value) } => {
+                Ok((Table::Intents.user_key(&key), decode(&key, &value)?))
+            }
+            Entry { key, value: None } => Ok((key.slice(1..), Vec::new())),
+        }));
         if !self.state.has_batches {
             return Ok(separate);
         }
@@ -83,11 +102,14 @@ impl<D: Deref<Target: Read>> Store<'_, D> {
             return visitor(self, span.start.clone(), state);
         }
         let heads = self.scan_table::<Head>(Table::Heads, span, direction);
-        let keys = join(heads, self.scan_intents(span, direction)?, direction, |head, intents| {
-            KeyState { head: head.unwrap_or_default(), intents: intents.unwrap_or_default() }
+        let intents = self.scan_present_and_resolved(span, direction)?;
+        let keys = join(heads, intents, direction, |head, intents| {
+            let intents = intents.unwrap_or_default();
+            let exists = head.is_some() || !intents.is_empty();
+            exists.then(|| KeyState { head: head.unwrap_or_default(), intents })
         });
         for entry in keys {
-            let (key, state) = entry?;
+            let (key, Some(state)) = entry? else { continue };
             if let Some(result) = visitor(self, key, state)? {
                 return Ok(Some(result));
             }
@@ -121,18 +143,21 @@ impl<D: Deref<Target: Read>> Store<'_, D> {
         })))
     }
 
+    pub(crate) fn scan_rows(&self, table: Table, span: &Span, direction: Direction) -> Scan<'_> {
+        let Span { start, end } = table.span(span);
+        match direction {
+            Direction::Forward => self.data.scan(&start, &end),
+            Direction::Backward => self.data.scan_back(&start, &end),
+        }
+    }
+
     fn scan_table<T: DeserializeOwned>(
         &self,
         table: Table,
         span: &Span,
         direction: Direction,
     ) -> Keys<'_, T> {
-        let Span { start, end } = table.span(span);
-        let rows = match direction {
-            Direction::Forward => self.data.scan(&start, &end),
-            Direction::Backward => self.data.scan_back(&start, &end),
-        };
-        Box::new(rows.map(move |row| {
+        Box::new(self.scan_rows(table, span, direction).map(move |row| {
             let (key, value) = row?;
             Ok((table.user_key(&key), decode(&key, &value)?))
         }))
@@ -140,7 +165,7 @@ impl<D: Deref<Target: Read>> Store<'_, D> {
 }
 
 /// The full outer join of two scans.
-fn join<'a, L: 'a, R: 'a, T: 'a>(
+pub(crate) fn join<'a, L: 'a, R: 'a, T: 'a>(
     left: Keys<'a, L>,
     right: Keys<'a, R>,
     direction: Direction,

@@ -5,7 +5,6 @@ use quorate_engine::{Read, View, Writer};
 use quorate_range_placement::Span;
 
 use crate::layout::Table;
-use crate::store::Batch;
 use crate::{RangeState, StorageError, Store, stored_spans};
 
 /// A place to split a range.
@@ -32,10 +31,7 @@ pub fn split(
     if let Some(batch) = store.batch_from(&key)?
         && batch.first_key() < &key[..]
     {
-        store.delete_batch(&batch)?;
-        for claims in batch.claims.chunk_by(|one, next| (one.key < key) == (next.key < key)) {
-            store.put_batch(&Batch { owner: batch.owner.clone(), claims: claims.to_vec() });
-        }
+        store.cut_batch(&batch, &key)?;
     }
     let whole = store.state;
     let mut side = |span: Span, bytes| {

@@ -12,8 +12,12 @@ use serde::{Deserialize, Serialize};
 use crate::key_state::Head;
 use crate::layout::{Table, decode, encode, history_key, record_key};
 use crate::{
-    Claim, Intent, KeyState, RangeState, Record, Step, StorageError, TransactionMeta, Version, Void,
+    Claim, Direction, Intent, KeyState, RangeState, Record, Step, StorageError, TransactionMeta,
+    Version, Void,
 };
+
+/// Lookups for each search of a gap, which costs as much as a few of them.
+const LOOK_AHEAD_KEYS: usize = 32;
 
 /// The rows of a range, in a view of the engine or in its writer. Keys must lie in the range.
 pub struct Store<'a, D> {
@@ -22,6 +26,9 @@ pub struct Store<'a, D> {
     pub(crate) state: RangeState,
     /// The last search for a batch. Keys come in order, so it usually answers the next one too.
     search: Option<BatchSearch>,
+    /// Keys that are known to have no head and no separate intent. It must not outlast a loop
+    /// that writes such keys.
+    pub(crate) gap: Span,
 }
 
 struct BatchSearch {
@@ -84,7 +91,31 @@ impl Slot {
 impl<'a, D: Deref<Target: Read>> Store<'a, D> {
     /// The three arguments must describe the same moment.
     pub fn new(data: D, span: &'a Span, state: &RangeState) -> Self {
-        Self { data, span, state: state.clone(), search: None }
+        Self { data, span, state: state.clone(), search: None, gap: Span::default() }
+    }
+
+    /// Speeds up the lookups of many ascending keys, of which this is the one at `index`. A bulk load
+    /// usually fills a gap between stored keys, and then needs no lookups in the engine.
+    pub fn look_ahead(
+        &mut self,
+        index: usize,
+        key: &Bytes,
+        count: usize,
+    ) -> Result<(), StorageError> {
+        let is_due = index.is_multiple_of(LOOK_AHEAD_KEYS) && index + LOOK_AHEAD_KEYS <= count;
+        if !is_due || self.gap.contains(key) {
+            return Ok(());
+        }
+        let mut gap = Span::new(key.clone(), self.span.end.clone());
+        for table in [Table::Heads, Table::Intents] {
+            if let Some(entry) =
+                self.scan_rows(table, &gap, Direction::Forward).with_tombstones().next()
+            {
+                gap.end = table.user_key(&entry?.key);
+            }
+        }
+        self.gap = gap;
+        Ok(())
     }
 
     /// The current state of a key.
@@ -112,13 +143,22 @@ impl<'a, D: Deref<Target: Read>> Store<'a, D> {
     }
 
     pub(crate) fn load_head(&self, key: &[u8]) -> Result<(Slot, Head), StorageError> {
-        let (slot, head) = self.load(Table::Heads.key(key))?;
-        Ok((slot, head.unwrap_or_default()))
+        self.load_unless_in_gap(Table::Heads, key)
     }
 
     pub(crate) fn load_separate(&self, key: &[u8]) -> Result<(Slot, Vec<Intent>), StorageError> {
-        let (slot, intents) = self.load(Table::Intents.key(key))?;
-        Ok((slot, intents.unwrap_or_default()))
+        self.load_unless_in_gap(Table::Intents, key)
+    }
+
+    fn load_unless_in_gap<T: DeserializeOwned + Default>(
+        &self,
+        table: Table,
+        key: &[u8],
+    ) -> Result<(Slot, T), StorageError> {
+        if self.gap.contains(key) {
+            return Ok((Slot::new(table.key(key), None), T::default()));
+        }
+        self.load(table.key(key)).map(|(slot, row)| (slot, row.unwrap_or_default()))
     }
 
     pub(crate) fn load_intents(
@@ -221,6 +261,15 @@ impl Store<'_, &mut Writer> {
         let value = self.data.get(&key)?;
         self.delete(Slot::new(key, value.as_deref()));
         self.search = None;
+        Ok(())
+    }
+
+    /// Divides a batch into its keys below `key`, and the others.
+    pub(crate) fn cut_batch(&mut self, batch: &Batch, key: &Bytes) -> Result<(), StorageError> {
+        self.delete_batch(batch)?;
+        for claims in batch.claims.chunk_by(|one, next| (one.key < key) == (next.key < key)) {
+            self.put_batch(&Batch { owner: batch.owner.clone(), claims: claims.to_vec() });
+        }
         Ok(())
     }
 

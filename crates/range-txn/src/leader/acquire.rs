@@ -161,6 +161,7 @@ impl Leader<'_> {
         let mut store = view.store();
         let mut first = None;
         for (index, Want { key, ticket }) in granted.iter().enumerate() {
+            self.stored(store.look_ahead(index, key, granted.len()))?;
             for intent in self.stored(store.intents(key))? {
                 let id = intent.owner.id;
                 if id == ticket.id || !intent.blocks(ticket.mode) {

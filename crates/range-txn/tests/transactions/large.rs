@@ -114,3 +114,28 @@ fn limits_are_errors() {
         },
     );
 }
+
+#[test]
+fn a_distant_key_does_not_keep_later_rows_out_of_batches() {
+    run_with(&Config { buffer_bytes_max: 200_000, ..Config::default() }, async |cluster| {
+        let mut transaction = cluster.begin(1);
+        let rows = numbered(99_999..100_000).chain(numbered(0..3000));
+        transaction.write_sorted(rows, Existing::Refuse).await.unwrap();
+        assert_eq!(cluster.stored(), "batches=25");
+    });
+}
+
+#[test]
+fn a_bulk_load_notices_what_lies_between_its_gaps() {
+    run(async |cluster| {
+        cluster.write("k00050=old").await;
+        let mut holder = cluster.writing(2, "k00150=held").await;
+        holder.flush().await.unwrap();
+        for (rows, expected) in [(0..100, "23505"), (100..200, "55P03")] {
+            let mut transaction = cluster.begin(1);
+            transaction.set_lock_timeout_ms(Some(10));
+            transaction.write_sorted(numbered(rows), Existing::Refuse).await.unwrap();
+            assert_eq!(code(transaction.flush().await), expected);
+        }
+    });
+}
