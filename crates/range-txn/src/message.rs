@@ -21,6 +21,7 @@ pub struct Request(pub(crate) Question);
 pub struct Response(pub(crate) Result<Reply, Failure>);
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[expect(clippy::large_enum_variant, reason = "nearly every question is of the large kind")]
 pub(crate) enum Question {
     /// To the leader of a range.
     Range { header: Header, operation: Operation },

@@ -35,10 +35,10 @@ impl Context<'_> {
             match (self.catalog().relation(oid).cloned().ok_or_else(|| vanished(oid))?, action) {
                 (relation, Action::SetOwner(owner)) => self.give_relation(relation, owner).await?,
                 (Relation::Sequence(it), Action::SetOptions(options)) => {
-                    self.alter_sequence(&it, options).await?
+                    self.alter_sequence(&it, options).await?;
                 }
                 (Relation::Table(table), _) => {
-                    Box::pin(self.alter_table(Table::clone(&table), action)).await?
+                    Box::pin(self.alter_table(Table::clone(&table), action)).await?;
                 }
                 (Relation::View(_), Action::SetSource(..)) => {
                     return Err(SqlError::unsupported("a default for a column of a view"));
@@ -54,13 +54,13 @@ impl Context<'_> {
         match action {
             Action::AddColumn(add) => editor.add_column(add).await?,
             Action::AddConstraint(constraint) => {
-                editor.add_constraints(std::slice::from_ref(constraint)).await?
+                editor.add_constraints(std::slice::from_ref(constraint)).await?;
             }
             Action::DropColumn(part) => editor.drop_column(part).await?,
             Action::DropConstraint(part) => editor.drop_constraint(part).await?,
             Action::DropNotNull(column) => editor.drop_not_null(column)?,
             Action::SetSource(column, source) => {
-                editor.change_source(column, source.as_ref()).await?
+                editor.change_source(column, source.as_ref()).await?;
             }
             Action::SetOwner(_) | Action::SetOptions(_) => unreachable!("the caller handles these"),
         }

@@ -55,10 +55,10 @@ impl Target {
                 Relation::Index(..) | Relation::Virtual(_) => {}
                 _ if self == Self::Schema(relation.schema()) => found.push(whole),
                 Relation::View(view) => {
-                    found.extend(self.is_in(&view.query, catalog).then_some(whole))
+                    found.extend(self.is_in(&view.query, catalog).then_some(whole));
                 }
                 Relation::Sequence(_) => {
-                    found.extend(whole.wholes(catalog).contains(&self).then_some(whole))
+                    found.extend(whole.wholes(catalog).contains(&self).then_some(whole));
                 }
                 Relation::Table(table) => {
                     for it in &table.columns {

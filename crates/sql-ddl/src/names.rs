@@ -1,5 +1,7 @@
 //! Reserves the names of new relations, and generates names as PostgreSQL does.
 
+use std::collections::BTreeSet;
+
 use quorate_sql_parser::QualifiedName;
 use quorate_sql_parser::ddl::NewName;
 use quorate_sql_schema::{Relation, Table};
@@ -76,14 +78,17 @@ impl Context<'_> {
         column: &str,
         label: &str,
     ) -> String {
-        let is_taken = |name: &str| {
-            table.has_constraint(name)
-                || self.catalog().all_relations().any(|relation| {
-                    matches!(relation, Relation::Table(other)
-                    if other.schema == table.schema && other.has_constraint(name))
-                })
-        };
-        candidates(&table.name, column, label).find(|name| !is_taken(name)).expect("they never end")
+        let neighbours = self.catalog().all_relations().filter_map(|relation| match relation {
+            Relation::Table(other) if other.schema == table.schema => Some(&**other),
+            _ => None,
+        });
+        // No candidate shortens the table's name further than this.
+        let stem = &table.name[..table.name.floor_char_boundary(NAME_BYTES_MAX / 4)];
+        let names = neighbours.chain([table]).flat_map(Table::constraint_names);
+        let taken = BTreeSet::from_iter(names.filter(|name| name.starts_with(stem)));
+        candidates(&table.name, column, label)
+            .find(|it| !taken.contains(it))
+            .expect("they never end")
     }
 }
 

@@ -69,11 +69,16 @@ impl Table {
         &self.indexes[usize::from(self.primary_key().is_some())..]
     }
 
-    /// Whether a key, a check or a NOT NULL has this name.
+    /// The names of its keys, checks and NOT NULL constraints.
+    pub fn constraint_names(&self) -> impl Iterator<Item = &String> {
+        let keys = self.indexes.iter().filter(|it| it.constraint.is_some()).map(|it| &it.name);
+        let not_null = self.columns.iter().flat_map(|it| &it.not_null).map(|it| &it.name);
+        keys.chain(self.checks.iter().map(|check| &check.name)).chain(not_null)
+    }
+
+    /// Whether one of them has this name.
     pub fn has_constraint(&self, name: &str) -> bool {
-        self.indexes.iter().any(|index| index.constraint.is_some() && index.name == name)
-            || self.checks.iter().any(|check| check.name == name)
-            || self.columns.iter().flat_map(|column| &column.not_null).any(|it| it.name == name)
+        self.constraint_names().any(|other| other == name)
     }
 
     /// Whether a scan of the index returns this column without a look at the row.

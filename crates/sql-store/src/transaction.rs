@@ -300,7 +300,7 @@ impl SqlTransaction {
         Ok(Savepoint {
             inner: self.inner.savepoint().map_err(|error| self.explain(error))?,
             lock_count: self.locks.count(),
-            change_count: self.draft.change_count(),
+            change_count: self.draft.seal(),
             growth: self.growth.clone(),
         })
     }

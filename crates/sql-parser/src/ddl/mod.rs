@@ -220,3 +220,25 @@ fn redundant(position: u32) -> SqlError {
     SqlError::new(SqlState::SYNTAX_ERROR, "conflicting or redundant options")
         .with_position(position)
 }
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn fuzz_ddl() {
+        let samples = [
+            "CREATE TABLE IF NOT EXISTS s.t (a serial PRIMARY KEY, b text NULL COLLATE \"C\")",
+            "CREATE TABLE t (a int GENERATED ALWAYS AS IDENTITY (START -1), UNIQUE (a) INCLUDE (b))",
+            "CREATE TABLE t (a) WITH (fillfactor = 9) AS SELECT 1 WITH NO DATA",
+            "CREATE UNIQUE INDEX ON t USING btree (a DESC NULLS LAST) NULLS NOT DISTINCT",
+            "ALTER TABLE t ADD CONSTRAINT c CHECK (a), DROP b CASCADE, ALTER a SET DEFAULT 1",
+            "ALTER SEQUENCE s AS int RESTART 0x10 NO CYCLE OWNED BY s.t.a",
+            "CREATE OR REPLACE VIEW v (a) AS TABLE t; DROP INDEX IF EXISTS i, j RESTRICT",
+            "CREATE USER u PASSWORD 'p' CREATEDB; CREATE DATABASE d OWNER = u; CREATE SCHEMA s",
+            "TRUNCATE t RESTART IDENTITY; LOCK t IN SHARE MODE NOWAIT; VACUUM (ANALYZE on) t (a)",
+            "ALTER SYSTEM SET a.b TO 1; ALTER SCHEMA s OWNER TO CURRENT_USER",
+        ];
+        quorate_fuzz::fuzz(1, &samples, |bytes| {
+            crate::parse(&String::from_utf8_lossy(bytes)).is_ok()
+        });
+    }
+}

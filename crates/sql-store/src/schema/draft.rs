@@ -16,6 +16,8 @@ pub(crate) struct Draft {
     pub(crate) catalog: Arc<Catalog>,
     /// In order, so that a rollback cuts the list.
     log: Vec<(ObjectId, Option<Object>)>,
+    /// A savepoint may need this many entries of the log. Later ones can be replaced.
+    sealed: usize,
     /// Indexes that are incomplete in the transaction's snapshot.
     hidden: BTreeSet<Oid>,
     /// The storages that the transaction has drawn.
@@ -25,11 +27,17 @@ pub(crate) struct Draft {
 impl Draft {
     pub(crate) fn new(committed: Arc<Catalog>) -> Self {
         let (log, hidden, created) = Default::default();
-        Self { catalog: committed.clone(), committed, log, hidden, created }
+        Self { catalog: committed.clone(), committed, log, sealed: 0, hidden, created }
     }
 
     pub(crate) fn change_count(&self) -> usize {
         self.log.len()
+    }
+
+    /// Returns the count with which `truncate` restores the present state.
+    pub(crate) fn seal(&mut self) -> usize {
+        self.sealed = self.log.len();
+        self.sealed
     }
 
     pub(crate) fn changes(&self) -> Changes {
@@ -50,7 +58,10 @@ impl Draft {
                 index.is_readable |= self.hidden.contains(&index.oid);
             }
         }
-        self.log.push((id, object));
+        match self.log.iter_mut().skip(self.sealed).rfind(|(other, _)| *other == id) {
+            Some((_, earlier)) => *earlier = object,
+            None => self.log.push((id, object)),
+        }
     }
 
     /// Moves to a later committed catalog. The transaction's locks keep its changes valid.
