@@ -110,7 +110,8 @@ fn is_malformed_zone(message: &str) -> bool {
     let name = message
         .strip_prefix("time zone \"")
         .and_then(|rest| rest.strip_suffix("\" not recognized"));
-    name.is_some_and(|name| name.contains(char::is_numeric) && !name.ends_with(char::is_numeric))
+    let from_offset = name.unwrap_or("").trim_start_matches(|c: char| !c.is_ascii_digit());
+    from_offset.contains(|c: char| !c.is_ascii_digit() && c != ':')
 }
 
 /// How many floats apart two single results are.

@@ -167,7 +167,7 @@ impl Reader<'_> {
                 require(self.time_only || time <= DAY.into(), Fault::Field)?;
                 fill(&mut fields.time, time.try_into().map_err(|_| Fault::Field)?)
             }
-            (Token::Joined(text), _) if !after_date => self.date(text),
+            (Token::Joined(text), _) if !after_date || fields.special.is_some() => self.date(text),
             (Token::Joined(text), None) if text.starts_with(char::is_alphabetic) => {
                 fill(&mut fields.zone, TimeZone::UTC.lookup(text).map_err(Fault::Other)?)
             }

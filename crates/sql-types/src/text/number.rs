@@ -84,7 +84,9 @@ pub(super) fn parse_float(text: &str, ty: Type) -> Result<Value> {
     let trimmed = text.trim_matches(is_space);
     let Some(number) = nearest_float(trimmed, ty) else {
         return Err(match split_radix(split_sign(trimmed).1) {
-            (16, _) => SqlError::unsupported("hexadecimal input of floats"),
+            (16, digits) if !digits.is_empty() => {
+                SqlError::unsupported("hexadecimal input of floats")
+            }
             _ => SqlError::invalid_text(ty, text),
         });
     };
