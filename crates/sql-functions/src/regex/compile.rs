@@ -113,8 +113,11 @@ impl Compiler {
             open = next.is_plain(run.as_ref().and_then(|run| run.preference));
             match run.filter(|_| open) {
                 Some(run) => {
-                    *run =
-                        self.since(run.code.start, run.preference.or(next.preference), Shape::Plain)
+                    *run = self.since(
+                        run.code.start,
+                        run.preference.or(next.preference),
+                        Shape::Plain,
+                    );
                 }
                 None => parts.push(next),
             }

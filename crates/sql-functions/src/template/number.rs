@@ -51,7 +51,7 @@ impl Template {
                 }
                 "." | "D" => template.places.push('.'),
                 "S" | "MI" | "PL" | "SG" | "PR" if template.sign.is_empty() => {
-                    template.sign = pattern
+                    template.sign = pattern;
                 }
                 "S" | "MI" | "PL" | "SG" | "PR" => {
                     return Err(SqlError::unsupported("a template with two signs"));
