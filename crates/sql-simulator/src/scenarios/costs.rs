@@ -104,6 +104,29 @@ fn filters_and_aggregates_run_at_the_range() {
 }
 
 #[test]
+fn an_index_scan_fetches_large_rows_a_page_at_a_time() {
+    let configure = |config: &mut Config| config.transactions.page_bytes_max = 1000;
+    play(configure, |scene| {
+        scene.query('a', "CREATE TABLE doc (id int PRIMARY KEY, k int, rank int, body text)");
+        scene.query('a', "CREATE INDEX ON doc (k, rank)");
+        scene.query(
+            'a',
+            "INSERT INTO doc SELECT n, 1, -n, repeat('x', 280000) FROM generate_series(1, 5) n",
+        );
+        scene.cluster.run_for(100 * MS).unwrap();
+        let before = scene.first_node().status().traffic.bytes;
+        let open = "BEGIN; DECLARE c CURSOR FOR SELECT id, length(body) FROM doc WHERE k = 1";
+        let mut rows = scene.query('b', &format!("{open} ORDER BY rank; FETCH c")).rows;
+        assert!(scene.first_node().status().traffic.bytes - before < 1_200_000);
+        rows.extend(scene.query('b', "FETCH ALL c").rows);
+        assert_eq!(
+            String::from_iter(rows.into_iter().filter_map(|mut row| row.remove(0))),
+            "54321"
+        );
+    });
+}
+
+#[test]
 fn dropped_data_is_erased_after_the_kept_history() {
     let configure = |config: &mut Config| {
         (config.history_ms, config.collection_interval_ms) = (3000, 500);

@@ -1,20 +1,20 @@
 //! Turns stored rows into the results of a scan: on the client's node, or where the range is.
 
 use bytes::Bytes;
-use quorate_range_placement::Timestamp;
 use quorate_range_txn as txn;
-use quorate_sql_schema::{Evaluator, Program, Pushed, Row, Table};
+use quorate_sql_schema::{Evaluator, Program, Pushed, Row};
 use quorate_sql_types::{Result, Value, codec};
 use serde::{Deserialize, Serialize};
 
+use crate::format::record;
 use crate::format::row::{Handle, Projection};
-use crate::format::{keys, record};
 
 /// All that a range needs to do the work of a scan.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Recipe {
     pub(super) projection: Projection,
     pub(super) work: Work,
+    /// Only for rows, not for entries.
     pub(super) with_handles: bool,
 }
 
@@ -37,14 +37,6 @@ impl From<Option<&Pushed>> for Work {
     }
 }
 
-/// What a page holds.
-#[derive(Clone, Copy)]
-pub(super) enum Source<'a> {
-    Rows,
-    /// Entries of an index of this table, and their snapshot if they have one.
-    Entries(&'a Table, Option<Timestamp>),
-}
-
 pub(super) struct Reader {
     recipe: Recipe,
     evaluator: Evaluator,
@@ -58,12 +50,7 @@ impl Reader {
     }
 
     /// Stops after `limit` results, so that a later row cannot fail the statement.
-    pub(super) fn read(
-        &mut self,
-        page: &[txn::Row],
-        source: Source<'_>,
-        limit: usize,
-    ) -> Result<Vec<Row>> {
+    pub(super) fn read(&mut self, page: &[txn::Row], limit: usize) -> Result<Vec<Row>> {
         match &self.recipe.work {
             _ if page.is_empty() => return Ok(Vec::new()),
             Work::Count => return Ok(vec![vec![Value::Int(page.len() as i64)]]),
@@ -86,14 +73,8 @@ impl Reader {
                 }
             }
             if self.recipe.with_handles {
-                let (key, read_at) = match source {
-                    Source::Rows => (stored.key.clone(), stored.version),
-                    // The row can be newer than its entry.
-                    Source::Entries(table, snapshot) => {
-                        (keys::row(table, header.id, &row), snapshot.or(stored.version))
-                    }
-                };
-                row.push(Handle { header, key, read_at: read_at.unwrap_or_default() }.to_value());
+                let read_at = stored.version.unwrap_or_default();
+                row.push(Handle { header, key: stored.key.clone(), read_at }.to_value());
             }
             results.push(std::mem::take(&mut row));
             if results.len() >= limit {
@@ -110,9 +91,7 @@ impl Reader {
 /// Follows an encoded [`Recipe`]. Each result becomes the number of its values, and the values.
 pub(crate) fn run_pushed(evaluator: Evaluator, recipe: &[u8], page: &[txn::Row]) -> Result<Bytes> {
     let mut output = Vec::new();
-    for row in
-        Reader::new(record::decode(recipe)?, evaluator).read(page, Source::Rows, usize::MAX)?
-    {
+    for row in Reader::new(record::decode(recipe)?, evaluator).read(page, usize::MAX)? {
         codec::put_varint(row.len() as u64, &mut output);
         row.iter().for_each(|value| codec::encode(value, &mut output));
     }

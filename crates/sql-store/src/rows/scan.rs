@@ -4,11 +4,13 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use quorate_range_placement::Span;
 use quorate_range_txn::{self as txn, Batch, KEY_BYTES_MAX, ScanOptions, Snapshot};
 use quorate_sql_schema::{Direction, Object, Reads, Row, Scan, Statistics, Table};
 use quorate_sql_types::{Result, SqlError, SqlState, Value};
 
-use super::reader::{Reader, Recipe, Source, Work, decode_results};
+use super::lock::ascending;
+use super::reader::{Reader, Recipe, Work, decode_results};
 use crate::SqlTransaction;
 use crate::errors::Attempt;
 use crate::format::row::Projection;
@@ -18,12 +20,10 @@ use crate::format::{keys, record};
 const FIRST_PAGE_ROWS_MIN: usize = 16;
 /// Each further page is this many times as large.
 const PAGE_GROWTH: usize = 4;
-/// The rows of unknown size that one batch fetches or locks for the entries of an index.
-const FETCHED_ROWS_MAX: usize = 256;
-/// Once a scan has met large rows, it fetches only about this much at once.
-const FETCHED_BYTES: usize = 4 << 20;
-/// The first fetch of a scan assumes rows of this size.
-const ASSUMED_ROW_BYTES: usize = 64 << 10;
+/// The rows that one batch fetches for the entries of an index.
+const FETCHED_ROWS_MAX: usize = 2048;
+/// A batch requests no further page once its rows have this size.
+const FETCHED_BYTES: usize = 512 << 10;
 /// A larger program runs on this node, since it would travel with the request for each page.
 const PROGRAM_BYTES_MAX: usize = 128 << 10;
 
@@ -35,14 +35,12 @@ pub(super) struct OpenScan {
     /// The reader's recipe, if ranges should follow it.
     program: Option<Bytes>,
     page_rows: usize,
-    page_rows_max: usize,
     rows_left: usize,
 }
 
 enum Access {
-    Rows,
-    /// The index has all needed columns.
-    Entries,
+    /// The scanned rows or entries have all needed columns.
+    Direct,
     /// The index leads to the rows.
     Fetch(Fetch),
 }
@@ -51,7 +49,8 @@ struct Fetch {
     entries: Projection,
     /// The rows of the current page of entries that are still to come.
     keys: VecDeque<Bytes>,
-    row_bytes_max: Option<usize>,
+    /// It adapts to the size of the rows.
+    batch_rows: usize,
 }
 
 /// `None` if no row can have this primary key.
@@ -104,14 +103,22 @@ impl SqlTransaction {
         let index = scan.index.map(|place| &table.indexes[place]).or(table.primary_key());
         let of_rows = || Projection::of_rows(table, scan.columns.iter().copied());
         let (access, projection) = match index.filter(|index| !index.is_primary()) {
-            None => (Access::Rows, of_rows()),
-            Some(index) if scan.columns.iter().all(|column| table.covers(index, *column)) => {
-                (Access::Entries, Projection::of_entries(table, index))
+            None => (Access::Direct, of_rows()),
+            // A lock returns whole rows, so their size must bound a batch of handles.
+            Some(index)
+                if !with_handles
+                    && scan.columns.iter().all(|column| table.covers(index, *column)) =>
+            {
+                (Access::Direct, Projection::of_entries(table, index))
             }
             Some(index) => {
                 let entries = Projection::of_entries(table, index);
                 (
-                    Access::Fetch(Fetch { entries, keys: VecDeque::new(), row_bytes_max: None }),
+                    Access::Fetch(Fetch {
+                        entries,
+                        keys: VecDeque::new(),
+                        batch_rows: FETCHED_ROWS_MAX,
+                    }),
                     of_rows(),
                 )
             }
@@ -136,8 +143,6 @@ impl SqlTransaction {
         let options = ScanOptions { direction, limit, ..ScanOptions::default() };
         let cursor = self.inner.open(keys::spans(table, index, scan.spans)?, options, snapshot)?;
 
-        // Only this node can derive the key of a row from its entry.
-        let locks_entries = with_handles && matches!(access, Access::Entries);
         let saves_traffic =
             !is_point && limit.is_none() && (!returns_all || projection.is_narrow());
         let recipe = Recipe { projection, work, with_handles };
@@ -145,12 +150,11 @@ impl SqlTransaction {
             table: table.clone(),
             cursor,
             access,
-            program: (saves_traffic && !fetches && !locks_entries)
+            program: (saves_traffic && !fetches)
                 .then(|| record::encode(&recipe))
                 .filter(|program| program.len() <= PROGRAM_BYTES_MAX),
             reader: Reader::new(recipe, self.shared.evaluator),
             page_rows: expected.map_or(usize::MAX, |rows| rows.max(FIRST_PAGE_ROWS_MIN)),
-            page_rows_max: if locks_entries { FETCHED_ROWS_MAX } else { usize::MAX },
             rows_left: scan.limit.unwrap_or(usize::MAX),
         })
     }
@@ -168,15 +172,15 @@ impl SqlTransaction {
         Ok(None)
     }
 
-    /// Makes one round trip, which may bring no result.
+    /// Reads one page or batch, which may bring no result.
     async fn step(&mut self, scan: &mut OpenScan) -> Attempt<Option<Vec<Row>>> {
         if let Access::Fetch(fetch) = &mut scan.access
             && !fetch.keys.is_empty()
         {
             let page = self.fetch(&scan.table, fetch).await?;
-            return Ok(Some(scan.reader.read(&page, Source::Rows, scan.rows_left)?));
+            return Ok(Some(scan.reader.read(&page, scan.rows_left)?));
         }
-        let rows_max = scan.page_rows.min(scan.page_rows_max);
+        let rows_max = scan.page_rows;
         scan.page_rows = rows_max.saturating_mul(PAGE_GROWTH);
         let page =
             match self.inner.next_batch(&mut scan.cursor, rows_max, scan.program.as_ref()).await? {
@@ -184,32 +188,39 @@ impl SqlTransaction {
                 Some(Batch::Reduced(output)) => return Ok(Some(decode_results(&output)?)),
                 Some(Batch::Rows(page)) => page,
             };
-        let source = match &mut scan.access {
-            Access::Rows => Source::Rows,
-            Access::Entries => Source::Entries(&scan.table, self.inner.current_snapshot()),
-            Access::Fetch(fetch) => {
-                let mut row = Row::new();
-                for entry in &page {
-                    let header = fetch.entries.read(&entry.value, &mut row)?;
-                    fetch.keys.push_back(keys::row(&scan.table, header.id, &row));
-                }
-                return Ok(Some(Vec::new()));
-            }
+        let Access::Fetch(fetch) = &mut scan.access else {
+            return Ok(Some(scan.reader.read(&page, scan.rows_left)?));
         };
-        Ok(Some(scan.reader.read(&page, source, scan.rows_left)?))
+        let mut row = Row::new();
+        for entry in &page {
+            let header = fetch.entries.read(&entry.value, &mut row)?;
+            fetch.keys.push_back(keys::row(&scan.table, header.id, &row));
+        }
+        Ok(Some(Vec::new()))
     }
 
+    /// The rows of the next entries, in their order. After an empty result, the next batch is smaller.
     async fn fetch(&mut self, table: &Table, fetch: &mut Fetch) -> Attempt<Vec<txn::Row>> {
-        let fitting = FETCHED_BYTES / fetch.row_bytes_max.unwrap_or(ASSUMED_ROW_BYTES).max(1);
-        let count = fitting.clamp(1, FETCHED_ROWS_MAX).min(fetch.keys.len());
-        let wanted = Vec::from_iter(fetch.keys.drain(..count));
-        let rows = Vec::from_iter(self.inner.get_many(&wanted).await?.into_iter().flatten());
-        if rows.len() < count {
-            let message =
-                format!("an index of table \"{}\" has an entry without a row", table.name);
-            return Err(SqlError::new(SqlState::INDEX_CORRUPTED, message).into());
+        let wanted = ascending(fetch.keys.iter().take(fetch.batch_rows).cloned());
+        let spans = wanted.iter().map(|key| Span::of_key(key)).collect();
+        let mut cursor = self.inner.open(spans, ScanOptions::default(), Snapshot::Statement)?;
+        let (mut rows, mut bytes) = (Vec::new(), 0);
+        while rows.len() < wanted.len() && bytes < FETCHED_BYTES {
+            let Some(page) = self.inner.next_page(&mut cursor).await? else {
+                let message =
+                    format!("an index of table \"{}\" has an entry without a row", table.name);
+                return Err(SqlError::new(SqlState::INDEX_CORRUPTED, message).into());
+            };
+            bytes += page.iter().map(|row| row.value.len()).sum::<usize>();
+            rows.extend(page);
         }
-        fetch.row_bytes_max = fetch.row_bytes_max.max(rows.iter().map(|row| row.value.len()).max());
-        Ok(rows)
+        fetch.batch_rows = (rows.len() * FETCHED_BYTES / bytes.max(1)).clamp(1, FETCHED_ROWS_MAX);
+
+        // Rows arrive in the order of their keys. If the batch was cut short, some are read again.
+        let find = |key: &Bytes| rows.binary_search_by(|row| row.key.cmp(key)).ok();
+        let next =
+            Vec::from_iter(fetch.keys.iter().map_while(find).map(|place| rows[place].clone()));
+        fetch.keys.drain(..next.len());
+        Ok(next)
     }
 }
