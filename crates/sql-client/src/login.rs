@@ -1,7 +1,6 @@
 //! Opens a connection: TLS, the startup message, and SCRAM.
 
 use std::io;
-use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use pgwire::messages::Message as _;
@@ -17,34 +16,28 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use crate::target::Encryption;
 use crate::{Backend, ClientError, Connection, Frontend, PROTOCOL_NAME, Report, Target};
 
-/// For each host, including the login.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(15);
-
 impl Connection {
     /// Logs in at the first host that serves.
     ///
     /// # Errors
-    /// The error of the last host, or a refusal of the user.
+    /// A refusal of the user. Otherwise the answer of a node, which says more than a silent host.
     pub async fn open(target: &Target) -> Result<Self, ClientError> {
-        let mut hosts = target.hosts.iter().peekable();
-        loop {
-            let host = hosts.next().expect("a target has a host");
-            let opened = tokio::time::timeout(CONNECT_TIMEOUT, Self::open_at(host, target)).await;
-            let error =
-                match opened.unwrap_or(Err(ClientError::Lost(io::ErrorKind::TimedOut.into()))) {
-                    Ok(connection) => return Ok(connection),
-                    Err(ClientError::Lost(error)) => {
-                        ClientError::Connect { address: host.address().to_string(), error }
-                    }
-                    Err(error) => error,
-                };
-            // Class 5 has the troubles of one node, such as a start or too many connections.
-            let is_local = matches!(error, ClientError::Connect { .. })
-                || error.sqlstate().is_some_and(|code| code.starts_with('5'));
-            if !is_local || hosts.peek().is_none() {
-                return Err(error);
+        let mut errors = Vec::new();
+        for host in &target.hosts {
+            let opened = tokio::time::timeout(target.timeout, Self::open_at(host, target)).await;
+            match opened.unwrap_or(Err(ClientError::Lost(io::ErrorKind::TimedOut.into()))) {
+                Err(ClientError::Lost(error)) => {
+                    errors
+                        .push(ClientError::Connect { address: host.address().to_string(), error });
+                }
+                // Class 5 has the troubles of one node, such as a start or too many connections.
+                Err(error) if error.sqlstate().is_some_and(|code| code.starts_with('5')) => {
+                    errors.insert(0, error);
+                }
+                decided => return decided,
             }
         }
+        Err(errors.swap_remove(0))
     }
 
     async fn open_at(host: &Url, target: &Target) -> Result<Self, ClientError> {

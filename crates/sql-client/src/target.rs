@@ -3,11 +3,16 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::str::FromStr;
+use std::time::Duration;
 
 use percent_encoding::percent_decode_str;
 use quorate_net::url::Url;
 
 const PORT: u16 = 5432;
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(15);
+/// libpq's variables that count here too, and their parameters.
+const VARIABLES: [(&str, &str); 3] =
+    [("PGPASSWORD", "password"), ("PGSSLMODE", "sslmode"), ("PGSSLROOTCERT", "sslrootcert")];
 
 /// Where and how to connect.
 #[derive(Clone)]
@@ -20,6 +25,8 @@ pub struct Target {
     pub password: Option<String>,
     pub(crate) encryption: Encryption,
     pub(crate) authorities: Option<PathBuf>,
+    /// For each host, including the login.
+    pub(crate) timeout: Duration,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,7 +52,7 @@ pub enum TargetError {
     /// A parameter is unknown.
     #[error(
         "the URL may have only the parameters sslmode, sslrootcert, user, password, dbname, \
-         application_name and options"
+         application_name, options, connect_timeout and load_balance_hosts"
     )]
     Parameter,
 }
@@ -54,6 +61,13 @@ impl FromStr for Target {
     type Err = TargetError;
 
     fn from_str(url: &str) -> Result<Self, TargetError> {
+        Self::parse(url, |_| None)
+    }
+}
+
+impl Target {
+    /// Reads a URL. Its password and its demands on TLS have their defaults in libpq's variables.
+    pub fn parse(url: &str, variable: fn(&str) -> Option<String>) -> Result<Self, TargetError> {
         let (scheme, rest) = url.trim().split_once("://").ok_or(TargetError::Syntax)?;
         if !["postgres", "postgresql"].contains(&scheme.to_ascii_lowercase().as_str()) {
             return Err(TargetError::Syntax);
@@ -68,23 +82,25 @@ impl FromStr for Target {
             password: None,
             encryption: Encryption::Prefer,
             authorities: None,
+            timeout: CONNECT_TIMEOUT,
         };
+        for (name, parameter) in VARIABLES {
+            if let Some(value) = variable(name) {
+                target.set(parameter, value)?;
+            }
+        }
         let parts = [("user", user), ("password", password), ("dbname", database)];
         for (name, value) in parts.into_iter().filter(|(_, value)| !value.is_empty()) {
-            target.set(name, value)?;
+            target.set(name, decode(value)?)?;
         }
         for pair in query.split('&').filter(|pair| !pair.is_empty()) {
             let (name, value) = pair.split_once('=').ok_or(TargetError::Syntax)?;
-            target.set(name, value)?;
+            target.set(name, decode(value)?)?;
         }
         Ok(target)
     }
-}
 
-impl Target {
-    fn set(&mut self, name: &str, encoded: &str) -> Result<(), TargetError> {
-        let value = percent_decode_str(encoded).decode_utf8().ok().filter(|it| !it.contains('\0'));
-        let value = value.ok_or(TargetError::Syntax)?.into_owned();
+    fn set(&mut self, name: &str, value: String) -> Result<(), TargetError> {
         match name {
             "password" => self.password = Some(value),
             "sslrootcert" => self.authorities = Some(value.into()),
@@ -97,6 +113,13 @@ impl Target {
                     _ => return Err(TargetError::Mode),
                 }
             }
+            "connect_timeout" => {
+                let seconds = value.parse().map_err(|_| TargetError::Syntax)?;
+                self.timeout =
+                    if seconds == 0 { Duration::MAX } else { Duration::from_secs(seconds) };
+            }
+            // One session has no load to spread.
+            "load_balance_hosts" => {}
             "dbname" => drop(self.parameters.insert("database".into(), value)),
             "user" | "application_name" | "options" => {
                 self.parameters.insert(name.into(), value);
@@ -105,6 +128,11 @@ impl Target {
         }
         Ok(())
     }
+}
+
+fn decode(encoded: &str) -> Result<String, TargetError> {
+    let text = percent_decode_str(encoded).decode_utf8().ok().filter(|it| !it.contains('\0'));
+    text.map(Into::into).ok_or(TargetError::Syntax)
 }
 
 fn host(text: &str) -> Result<Url, TargetError> {
@@ -139,6 +167,13 @@ mod tests {
         ] {
             assert_eq!(url.parse::<Target>().err(), Some(error), "{url}");
         }
+    }
+
+    #[test]
+    fn the_environment_can_demand_a_verified_node() {
+        let mode = |url| Target::parse(url, |_| Some("verify-full".into())).unwrap().encryption;
+        assert_eq!(mode("postgres://h"), Encryption::VerifyFull);
+        assert_eq!(mode("postgres://h?sslmode=disable"), Encryption::Disable);
     }
 
     #[test]

@@ -10,6 +10,8 @@ use std::time::{Duration, Instant};
 
 /// A point query takes much less.
 const LONG_TURN: Duration = Duration::from_micros(300);
+/// Only a single step that cannot yield takes this long, such as a function on a huge value.
+const STALL: Duration = Duration::from_millis(40);
 
 /// Runs the work, and lets all other tasks run after each long turn.
 pub(crate) async fn take_turns<F: Future + Unpin>(mut work: F) -> F::Output {
@@ -20,8 +22,14 @@ pub(crate) async fn take_turns<F: Future + Unpin>(mut work: F) -> F::Output {
         }
         let began = Instant::now();
         let polled = Pin::new(&mut work).poll(context);
-        pause.set((began.elapsed() >= LONG_TURN).then(tokio::task::yield_now));
+        let took = began.elapsed();
+        pause.set((took >= LONG_TURN).then(|| step_aside(took)));
         polled
     })
     .await
+}
+
+/// Another client's request needs many short turns. It must not wait for a stall before each.
+async fn step_aside(took: Duration) {
+    if took >= STALL { tokio::time::sleep(STALL / 2).await } else { tokio::task::yield_now().await }
 }

@@ -63,6 +63,9 @@ pub struct ShellFlags {
     /// The database. The URL may list several nodes, separated by commas.
     #[arg(default_value = URL, env = URL_VARIABLE, hide_env_values = true)]
     pub(crate) url: String,
+    /// The same as URL, as the other commands take it.
+    #[arg(long = "url", value_name = "URL")]
+    pub(crate) url_flag: Option<String>,
     /// Run these statements, and exit. May be repeated.
     #[arg(short, long, value_name = "SQL", allow_hyphen_values = true)]
     pub(crate) command: Vec<String>,

@@ -16,7 +16,7 @@ use crate::port::SqlPort;
 /// Runs a command to its end, and prints its error.
 pub fn run(command: SqlCommand) -> ExitCode {
     let list = |name, ListFlags { url, csv }, query: &str| {
-        shell::run(name, &ShellFlags { url, command: vec![query.into()], csv })
+        shell::run(name, &ShellFlags { url, url_flag: None, command: vec![query.into()], csv })
     };
     match command {
         SqlCommand::Start(flags) => {

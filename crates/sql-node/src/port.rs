@@ -1,6 +1,7 @@
 //! The SQL port. The main thread accepts connections as long as the process runs. While the node's
 //! data is open, they move to the threads for tasks; otherwise they get an error that says so.
 
+use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, Weak};
@@ -16,7 +17,7 @@ use quorate_range_txn::Task;
 use quorate_sql::{Limits, Service};
 use quorate_sql_wire::{FirstUser, PROTOCOL_NAME, Server, Settings};
 use tokio::runtime::Handle;
-use tokio::sync::Semaphore;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::fairness::take_turns;
 use crate::flags::PortFlags;
@@ -26,6 +27,8 @@ use crate::platform::System;
 const VISITORS_MAX: usize = 512;
 /// The pause after a failure to accept, which usually means that descriptors have run out.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+/// Scripts connect right after `init`, while the node still opens its data.
+const START_PATIENCE: Duration = Duration::from_secs(2);
 const PASSWORD_CHECK_PAUSE: Duration = Duration::from_secs(1);
 
 #[derive(Debug, thiserror::Error)]
@@ -121,25 +124,34 @@ impl SqlPort {
                     continue;
                 }
             };
-            let serving = self.serving().clone().filter(|it| it.service.strong_count() > 0);
-            let closed = || Serving { service: Weak::new(), tasks: Handle::current() };
-            let (Serving { service, tasks }, port) =
-                (serving.unwrap_or_else(closed), Arc::clone(&self));
-            tasks.spawn(async move {
-                let service = service.upgrade();
-                let session = Box::pin(port.opened().server.serve(socket, service.as_ref()));
-                if contain_panic(take_turns(session)).await.is_none() {
-                    tracing::error!(
-                        "a session met a bug and was closed: please report the panic above"
-                    );
-                }
-                drop(place);
-            });
+            tokio::spawn(Arc::clone(&self).pass_on(socket, place));
         }
+    }
+
+    async fn pass_on(self: Arc<Self>, socket: TcpStream, place: OwnedSemaphorePermit) {
+        let began = Instant::now();
+        let Serving { service, tasks } = loop {
+            let serving = self.serving().clone().filter(|it| it.service.strong_count() > 0);
+            match serving {
+                Some(serving) => break serving,
+                None if began.elapsed() < START_PATIENCE => tokio::time::sleep(ACCEPT_PAUSE).await,
+                None => break Serving { service: Weak::new(), tasks: Handle::current() },
+            }
+        };
+        tasks.spawn(async move {
+            let service = service.upgrade();
+            let session = Box::pin(self.opened().server.serve(socket, service.as_ref()));
+            if contain_panic(take_turns(session)).await.is_none() {
+                tracing::error!(
+                    "a session met a bug and was closed: please report the panic above"
+                );
+            }
+            drop(place);
+        });
     }
 }
 
-async fn next_socket(listener: &Listener) -> io::Result<std::net::TcpStream> {
+async fn next_socket(listener: &Listener) -> io::Result<TcpStream> {
     match listener.accept().await?.0 {
         Socket::Tcp(socket) => socket.into_std(),
         Socket::Unix(_) => unreachable!("--sql-address has an IP address"),

@@ -16,6 +16,9 @@ async fn the_shell_runs_a_script_up_to_its_first_error() {
         id | note\n----+----------\n 1  | a;\\u{1b}\n 2  | NULL\n(2 rows)\n";
     assert_eq!((ended.status, ended.stdout.as_str()), (Some(1), expected));
     assert!(ended.stderr.contains("\"t_pkey\" (23505)\nDETAIL: Key (id)=(1)"), "{}", ended.stderr);
+    assert!(ended.stderr.starts_with("stopped at line 8\n"));
+    let ended = run(cluster.command(&["shell", "--url", &url, "-c", "BEGIN; DROP TABLE t"])).await;
+    assert!(ended.status == Some(1) && ended.stderr.contains("has no COMMIT"));
 
     let commands =
         ["shell", &url, "--csv", "-c", "COPY t FROM STDIN CSV", "-c", "TABLE t OFFSET 1"];
@@ -40,6 +43,9 @@ async fn nodes_and_ranges_show_the_cluster() {
     let states =
         |table: String| Vec::from_iter(table.lines().flat_map(|it| it.split(',').nth(3))).join(" ");
     until("states", async || states(list("nodes").await) == "state unreachable live live").await;
+    cluster.nodes[1].process = None;
+    let ended = run(cluster.command(&["nodes", &format!("--url=postgres://:{up},:{down}")])).await;
+    assert!(ended.stderr.contains("cannot reach nodes 1, 2 (57P03)"), "{}", ended.stderr);
 
     let ended =
         run(cluster.command(&["nodes", &format!("--url=postgres://u:secret@:{}", free_port())]))

@@ -7,6 +7,7 @@ use std::io::{self, BufWriter, IsTerminal as _, Stdout, Write as _};
 use std::process::ExitCode;
 
 use quorate_sql_client::messages::copy::{CopyData, CopyDone, CopyFail};
+use quorate_sql_client::messages::response::TransactionStatus;
 use quorate_sql_client::messages::simplequery::Query;
 use quorate_sql_client::{Backend, ClientError, Connection, Frontend, Report, Target, fields_of};
 use tokio::io::{AsyncBufReadExt as _, BufReader, Stdin};
@@ -37,9 +38,17 @@ enum ShellError {
     Unknown(String),
     #[error("interrupted")]
     Interrupted,
+    #[error("the transaction has no COMMIT, so it was rolled back")]
+    Uncommitted,
 }
 
 type Result<T = ()> = std::result::Result<T, ShellError>;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Source {
+    Terminal,
+    File,
+}
 
 struct Shell {
     connection: Connection,
@@ -49,6 +58,8 @@ struct Shell {
     style: Style,
     /// Whether statements come from the input too, so that `\.` must end the data of COPY.
     reads_script: bool,
+    lines_read: u64,
+    status: TransactionStatus,
 }
 
 pub(crate) fn run(name: &str, flags: &ShellFlags) -> ExitCode {
@@ -74,8 +85,9 @@ fn complain(message: impl std::fmt::Display) {
 }
 
 async fn converse(flags: &ShellFlags) -> Result {
-    let mut target: Target = flags.url.parse().map_err(ClientError::from)?;
-    target.password = target.password.or_else(|| std::env::var("PGPASSWORD").ok());
+    let url = flags.url_flag.as_ref().unwrap_or(&flags.url);
+    let mut target =
+        Target::parse(url, |name| std::env::var(name).ok()).map_err(ClientError::from)?;
     let connection = match Connection::open(&target).await {
         Err(ClientError::NoPassword) if io::stdin().is_terminal() => {
             target.password = Some(rpassword::prompt_password("Password: ")?);
@@ -90,22 +102,29 @@ async fn converse(flags: &ShellFlags) -> Result {
         interrupts: signal(SignalKind::interrupt())?,
         style: if flags.csv { Style::Csv } else { Style::Aligned },
         reads_script: flags.command.is_empty(),
+        lines_read: 0,
+        status: TransactionStatus::Idle,
     };
     for command in &flags.command {
         shell.execute(command).await?;
     }
-    if shell.reads_script { shell.follow_input().await } else { Ok(()) }
+    if shell.reads_script {
+        shell.follow_input().await?;
+    }
+    if shell.status == TransactionStatus::Idle { Ok(()) } else { Err(ShellError::Uncommitted) }
 }
 
 impl Shell {
     /// At a terminal, a mistake or Ctrl-C ends only the statement.
     async fn follow_input(&mut self) -> Result {
         if !io::stdin().is_terminal() {
-            return self.run_script(["", ""]).await;
+            let result = self.run_script(Source::File).await;
+            return result
+                .inspect_err(|_| complain(format_args!("stopped at line {}", self.lines_read)));
         }
         writeln!(self.output, "{HELP}")?;
         loop {
-            match self.run_script(["sql> ", "...> "]).await {
+            match self.run_script(Source::Terminal).await {
                 Err(ShellError::Client(ClientError::Server(error))) => complain(error),
                 Err(error @ (ShellError::Unknown(_) | ShellError::Encoding)) => complain(error),
                 Err(ShellError::Interrupted) => writeln!(self.output)?,
@@ -114,10 +133,16 @@ impl Shell {
         }
     }
 
-    async fn run_script(&mut self, [prompt, continuation]: [&str; 2]) -> Result {
+    async fn run_script(&mut self, source: Source) -> Result {
         let mut script = Script::default();
         loop {
-            write!(self.output, "{}", if script.is_blank() { prompt } else { continuation })?;
+            self.output.write_all(match self.status {
+                _ if source == Source::File => b"",
+                _ if !script.is_blank() => b"...> ",
+                TransactionStatus::Idle => b"sql> ",
+                TransactionStatus::Transaction => b"sql*> ",
+                TransactionStatus::Error => b"sql!> ",
+            })?;
             self.output.flush()?;
             let line =
                 String::from_utf8(self.read_line().await?).map_err(|_| ShellError::Encoding)?;
@@ -125,6 +150,7 @@ impl Shell {
                 _ if line.is_empty() => break,
                 _ if !script.is_blank() => script.push(&line),
                 "\\q" | "quit" | "exit" => break,
+                "\\?" | "help" => writeln!(self.output, "{HELP}")?,
                 command if command.starts_with('\\') => self.execute(command).await?,
                 _ => script.push(line.trim_start_matches('\u{feff}')),
             }
@@ -133,7 +159,7 @@ impl Shell {
             }
         }
         // At a terminal, an unfinished DELETE must not run because the user quits.
-        match script.into_rest().filter(|_| prompt.is_empty()) {
+        match script.into_rest().filter(|_| source == Source::File) {
             Some(rest) => self.execute(&rest).await,
             None => Ok(()),
         }
@@ -142,6 +168,7 @@ impl Shell {
     /// Empty at the end of the input.
     async fn read_line(&mut self) -> Result<Vec<u8>> {
         let mut line = Vec::new();
+        self.lines_read += 1;
         tokio::select! {
             read = self.input.read_until(b'\n', &mut line) => Ok(read.map(|_| line)?),
             _ = self.interrupts.recv() => Err(ShellError::Interrupted),
@@ -183,7 +210,8 @@ impl Shell {
                 Backend::ErrorResponse(error) => {
                     result = Err(ClientError::Server(Report(error.fields)).into())
                 }
-                Backend::ReadyForQuery(_) => {
+                Backend::ReadyForQuery(ready) => {
+                    self.status = ready.status;
                     return result.and(self.output.flush().map_err(Into::into));
                 }
                 _ => {}
