@@ -6,16 +6,20 @@ use crate::mutants::{self, Finder};
 use crate::{run, tidy};
 
 /// The integration tests that start no process.
-const TESTS: [&str; 10] = [
+const TESTS: [&str; 14] = [
+    "exec",
     "files",
+    "functions",
     "interaction",
     "kv",
     "placement",
+    "plan",
     "replica",
     "simulator",
     "state_machine",
     "store",
     "transactions",
+    "types",
     "wal",
 ];
 

@@ -42,6 +42,10 @@ const RUNS: [Run; 3] = [
             "range-node",
             "sql-types",
             "sql-parser",
+            "sql-functions",
+            "sql-plan",
+            "sql-exec",
+            "sql-store",
             "sql",
             "sql-wire",
             "sql-client",
@@ -108,7 +112,10 @@ impl Run {
                 "run --release",
                 &*format!("--from {first} --count {SEEDS_PER_BATCH} --threads 1 {mixture}"),
             ),
-            "fuzz" => ("test --profile checked --lib", "--nocapture fuzz_"),
+            "fuzz" => (
+                "test --profile checked --lib --test types --test functions --test plan --test exec",
+                "--nocapture fuzz_",
+            ),
             _ => ("test --profile checked --test *", "--nocapture --ignored crash_images_of"),
         };
         let mut cargo = self.cargo(cargo);

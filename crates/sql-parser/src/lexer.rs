@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use quorate_sql_types::{Result, SqlError, SqlState, truncate_name};
 
-use crate::{TOKENS_MAX, escape};
+use crate::escape;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
@@ -46,16 +46,20 @@ impl<'a> Token<'a> {
 }
 
 /// Returns all tokens, with [`Kind::End`] as the last. `folded` is `text` in ASCII lower case.
-pub(crate) fn split<'a>(text: &'a str, folded: &'a str) -> Result<Vec<Token<'a>>> {
+pub(crate) fn split<'a>(
+    text: &'a str,
+    folded: &'a str,
+    tokens_max: usize,
+) -> Result<Vec<Token<'a>>> {
     let too_long = || {
         SqlError::new(SqlState::STATEMENT_TOO_COMPLEX, "statement is too long")
-            .with_detail(format!("A query string can have at most {TOKENS_MAX} tokens."))
+            .with_detail(format!("A query string can have at most {tokens_max} tokens."))
     };
     i32::try_from(text.len()).map_err(|_| too_long())?;
     let mut lexer = Lexer { text, folded, start: 0, at: 0, signs_end: 0 };
     let mut tokens = Vec::with_capacity((text.len() / 3).clamp(4, 1024));
     let (mut counted, mut position) = (0, 1);
-    while tokens.len() <= TOKENS_MAX {
+    while tokens.len() <= tokens_max {
         let token = lexer.token();
         position += text[counted..lexer.start].chars().count() as u32;
         counted = lexer.start;

@@ -48,7 +48,12 @@ pub enum Statement {
 /// # Errors
 /// 42601 for wrong syntax, 0A000 for a missing feature, and 54001 beyond the limits.
 pub fn parse(text: &str) -> Result<Vec<Parsed>> {
-    parse_with(text, |tokens| {
+    parse_within(text, TOKENS_MAX)
+}
+
+/// Like [`parse`], with a lower limit for a node that has little memory.
+pub fn parse_within(text: &str, tokens_max: usize) -> Result<Vec<Parsed>> {
+    parse_with(text, tokens_max.min(TOKENS_MAX), |tokens| {
         let mut statements = Vec::with_capacity(1);
         loop {
             if !tokens.at_end() {
@@ -65,24 +70,24 @@ pub fn parse(text: &str) -> Result<Vec<Parsed>> {
 
 /// Parses a lone expression, such as a stored default. Fails like [`parse`].
 pub fn parse_expression(text: &str) -> Result<Expr> {
-    parse_with(text, |tokens| tokens.expression())
+    parse_with(text, TOKENS_MAX, |tokens| tokens.expression())
 }
 
 /// Parses a lone query, such as a stored view. Fails like [`parse`].
 pub fn parse_query(text: &str) -> Result<Query> {
-    parse_with(text, |tokens| tokens.query())
+    parse_with(text, TOKENS_MAX, |tokens| tokens.query())
 }
 
 /// Parses a lone type name. Fails like [`parse`].
 pub fn parse_type_name(text: &str) -> Result<TypeName> {
-    parse_with(text, |tokens| tokens.type_name())
+    parse_with(text, TOKENS_MAX, |tokens| tokens.type_name())
 }
 
 /// Gives new contents to the string constants at these positions of a text that starts at
 /// position `start`. Fails like [`parse`].
 pub fn replace_strings(text: &str, start: u32, contents: &BTreeMap<u32, String>) -> Result<String> {
     let (mut result, mut copied) = (String::new(), 0);
-    for token in lexer::split(text, &text.to_ascii_lowercase())? {
+    for token in lexer::split(text, &text.to_ascii_lowercase(), TOKENS_MAX)? {
         let content = contents.get(&(start + token.position - 1));
         if let Some(content) = content.filter(|_| token.kind == lexer::Kind::String) {
             result += &text[copied..token.start as usize];
@@ -94,10 +99,14 @@ pub fn replace_strings(text: &str, start: u32, contents: &BTreeMap<u32, String>)
 }
 
 /// Applies a rule that must consume the whole text.
-fn parse_with<T>(text: &str, rule: impl FnOnce(&mut Tokens<'_>) -> Result<T>) -> Result<T> {
+fn parse_with<T>(
+    text: &str,
+    tokens_max: usize,
+    rule: impl FnOnce(&mut Tokens<'_>) -> Result<T>,
+) -> Result<T> {
     // Words borrow from this copy, so that folding them allocates only once.
     let folded = text.to_ascii_lowercase();
-    let mut tokens = Tokens::new(text, lexer::split(text, &folded)?);
+    let mut tokens = Tokens::new(text, lexer::split(text, &folded, tokens_max)?);
     let tree = rule(&mut tokens)?;
     if tokens.kind(0) == lexer::Kind::End { Ok(tree) } else { Err(tokens.syntax_error()) }
 }

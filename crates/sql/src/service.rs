@@ -1,17 +1,25 @@
 //! What the sessions of a node share.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, Either, select};
 use quorate_range_cluster::Node;
+use quorate_range_placement::RangeId;
 use quorate_sql_exec::{MemoryPool, TemporaryFile, load_program};
+use quorate_sql_parser::{Parsed, parse_within};
 use quorate_sql_store::Store;
-use quorate_sql_types::{Result, Timestamp};
+use quorate_sql_types::{Result, SqlError, SqlState, Timestamp};
 
 use crate::cache::StatementCache;
 use crate::views;
+
+/// About the memory of a statement's tree and plan, for each token.
+const TOKEN_BYTES: usize = 200;
+/// A login waits this long for a quorum. Then its client should try another node.
+const QUORUM_PATIENCE: Duration = Duration::from_secs(1);
 
 /// Clocks, randomness and files, from the operating system or the simulator.
 pub trait Platform: Send + Sync {
@@ -101,8 +109,27 @@ impl Service {
     /// # Errors
     /// If the catalog's range does not answer.
     pub async fn verifier(&self, user: &str) -> Result<Option<String>> {
-        let catalog = self.store.confirmed_catalog().await?;
+        let catalog =
+            match select(pin!(self.store.confirmed_catalog()), pin!(self.lost_quorum())).await {
+                Either::Left((catalog, _)) => catalog?,
+                Either::Right((error, _)) => return Err(error),
+            };
         Ok(catalog.role_named(user).and_then(|role| role.verifier.clone()))
+    }
+
+    async fn lost_quorum(&self) -> SqlError {
+        loop {
+            self.sleep(QUORUM_PATIENCE).await;
+            // The system range comes first. The catalog is in the first range of keys.
+            let lost = self.store.node().status().without_quorum;
+            if let Some(range) = lost.first().filter(|lost| lost.range <= RangeId::FIRST) {
+                return SqlError::new(SqlState::SYSTEM_ERROR, range.to_string());
+            }
+        }
+    }
+
+    pub(crate) fn parse(&self, text: &str) -> Result<Vec<Parsed>> {
+        parse_within(text, self.limits.work_bytes / TOKEN_BYTES)
     }
 
     pub(crate) fn now(&self) -> Timestamp {

@@ -52,6 +52,7 @@ async fn a_session_survives_its_limits() {
     };
     for (sql, expected) in [
         (long(6 << 20), "54000"),
+        (format!("SELECT 1 IN (0{})", ",0".repeat(100_000)), "54001"),
         (format!("SELECT {}1{}", "(".repeat(50_000), ")".repeat(50_000)), "54001"),
         (many("DECLARE c# CURSOR FOR SELECT;"), "54000"),
         (many(&format!("SET my.s# = '{}';", "x".repeat(200))), "54000"),

@@ -104,6 +104,9 @@ impl Session {
                 }
             }
             if data.is_none() {
+                if place.line == 1 && dialect.header == Header::Matching {
+                    check_header(&reader, &plan.columns)?;
+                }
                 execution.feed(batch, &mut self.context()).await?;
                 return Ok(execution.rows_affected());
             }

@@ -103,7 +103,7 @@ impl Session {
         if let Some(source) = key.and_then(|key| service.cache.get(key, &text, &declared)) {
             return self.prepare(name, &source).await;
         }
-        let mut parsed = quorate_sql_parser::parse(&text)?;
+        let mut parsed = service.parse(&text)?;
         let Some(only) = parsed.pop() else {
             return self.statements.insert(name, Prepared::default(), service.limits.cache_bytes);
         };

@@ -79,7 +79,7 @@ impl Session {
         {
             return self.guarded(Step::Statement(&source, Place::Alone), client).await;
         }
-        let mut parsed = quorate_sql_parser::parse(&text)?;
+        let mut parsed = self.environment.service.parse(&text)?;
         let Some(last) = parsed.pop() else {
             client.send(Response::Empty);
             return self.guarded(Step::Request(Request::Sync), client).await;
