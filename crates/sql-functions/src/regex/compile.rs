@@ -1,20 +1,27 @@
 //! Turns the tree into instructions, and into a plan that divides a match among the groups.
 
+use std::cell::RefCell;
 use std::ops::Range;
 use std::rc::Rc;
 
 use quorate_sql_types::Result;
 
 use super::parse::{Anchor, Look, Node, Preference, Quantifier, Set, parse};
+use super::screen::Screen;
 use super::{Flags, too_complex};
 
 /// Counted repetitions multiply the size of a pattern.
 const PARTS_MAX: usize = 200_000;
+/// The patterns that each thread keeps compiled.
+const CACHED_MAX: usize = 16;
 
 pub(crate) struct Regex {
     pub(super) code: Vec<Instruction>,
     pub(super) whole: Part,
     pub groups: usize,
+    pub(super) screen: Option<Screen>,
+    pattern: String,
+    flags: Flags,
 }
 
 pub(super) enum Instruction {
@@ -52,11 +59,33 @@ impl Part {
 }
 
 impl Regex {
-    pub(crate) fn new(pattern: &str, flags: Flags) -> Result<Self> {
+    /// A statement usually applies the same few patterns to every row.
+    pub(crate) fn cached(pattern: &str, flags: Flags) -> Result<Rc<Self>> {
+        thread_local!(static RECENT: RefCell<Vec<Rc<Regex>>> = RefCell::default());
+        RECENT.with_borrow_mut(|recent| {
+            let regex =
+                match recent.iter().position(|it| it.pattern == pattern && it.flags == flags) {
+                    Some(place) => recent.remove(place),
+                    None => Self::new(pattern, flags)?.into(),
+                };
+            recent.insert(0, regex.clone());
+            recent.truncate(CACHED_MAX);
+            Ok(regex)
+        })
+    }
+
+    fn new(pattern: &str, flags: Flags) -> Result<Self> {
         let (tree, groups) = parse(pattern, flags)?;
         let mut compiler = Compiler { code: Vec::new(), parts: 0 };
         let whole = compiler.part(&tree)?;
-        Ok(Self { code: compiler.code, whole, groups })
+        Ok(Self {
+            code: compiler.code,
+            whole,
+            groups,
+            screen: Screen::new(&tree),
+            pattern: pattern.into(),
+            flags,
+        })
     }
 }
 

@@ -1,13 +1,14 @@
 //! PostgreSQL's regular expressions, without back references.
 //!
-//! Rust's libraries prefer the first alternative that matches. PostgreSQL takes the longest or the
-//! shortest match, and then divides it among the groups, so they would return other strings. We
-//! simulate a Thompson automaton instead, in which each part of the pattern is a range of
-//! instructions that can also run alone.
+//! A library decides whether a match exists. It cannot tell where: it prefers the first alternative
+//! that matches, while PostgreSQL takes the longest or shortest match, and then divides it among the
+//! groups. Nor does it have lookaround. For these we simulate a Thompson automaton, in which each
+//! part of the pattern is a range of instructions that can also run alone.
 
 mod compile;
 mod parse;
 mod run;
+mod screen;
 
 use quorate_sql_types::{Result, SqlError, SqlState};
 
@@ -34,7 +35,7 @@ impl Work {
     }
 }
 
-#[derive(Clone, Copy, Default)]
+#[derive(Clone, Copy, Default, PartialEq)]
 pub(crate) struct Flags {
     ignore_case: bool,
     /// `.` and `[^x]` do not match a newline.

@@ -5,6 +5,7 @@ use std::rc::Rc;
 
 use quorate_sql_types::text::is_space;
 use quorate_sql_types::{Result, SqlError};
+pub(super) use regex_syntax::hir::Look as Anchor;
 
 use super::{Flags, invalid, is_word, too_complex};
 
@@ -36,9 +37,6 @@ pub(super) enum Preference {
     Shortest,
 }
 
-/// Tests the bytes before and after a position.
-pub(super) type Anchor = fn(Option<&u8>, Option<&u8>) -> bool;
-
 #[derive(Clone, Copy)]
 pub(super) struct Look {
     pub behind: bool,
@@ -50,7 +48,7 @@ pub(super) struct Set {
     /// A bit for each ASCII character.
     ascii: u128,
     pub others: Vec<RangeInclusive<char>>,
-    negated: bool,
+    pub negated: bool,
 }
 
 impl Set {
@@ -240,14 +238,14 @@ impl<'a> Parser<'a> {
     fn anchor(&mut self) -> Option<Anchor> {
         let symbols = ["^", "$", "\\A", "\\Z", "\\m", "\\M", "\\y", "\\Y", "[[:<:]]", "[[:>:]]"];
         Some(match symbols.into_iter().find(|symbol| self.eat(symbol))? {
-            "^" if self.flags.anchor_lines => |before, _| matches!(before, None | Some(b'\n')),
-            "$" if self.flags.anchor_lines => |_, after| matches!(after, None | Some(b'\n')),
-            "^" | "\\A" => |before, _| before.is_none(),
-            "$" | "\\Z" => |_, after| after.is_none(),
-            "\\m" | "[[:<:]]" => |a, b| !a.is_some_and(is_word) && b.is_some_and(is_word),
-            "\\M" | "[[:>:]]" => |a, b| a.is_some_and(is_word) && !b.is_some_and(is_word),
-            "\\y" => |a, b| a.is_some_and(is_word) != b.is_some_and(is_word),
-            _ => |a, b| a.is_some_and(is_word) == b.is_some_and(is_word),
+            "^" if self.flags.anchor_lines => Anchor::StartLF,
+            "$" if self.flags.anchor_lines => Anchor::EndLF,
+            "^" | "\\A" => Anchor::Start,
+            "$" | "\\Z" => Anchor::End,
+            "\\m" | "[[:<:]]" => Anchor::WordStartAscii,
+            "\\M" | "[[:>:]]" => Anchor::WordEndAscii,
+            "\\y" => Anchor::WordAscii,
+            _ => Anchor::WordAsciiNegate,
         })
     }
 

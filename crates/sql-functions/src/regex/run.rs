@@ -4,9 +4,10 @@ use std::ops::Range;
 
 use quorate_sql_types::Result;
 
-use super::Work;
 use super::compile::{Instruction, Part, Regex, Shape};
-use super::parse::Preference;
+use super::parse::{Anchor, Preference};
+use super::screen::Screen;
+use super::{Work, is_word};
 
 type Span = Range<usize>;
 
@@ -19,6 +20,8 @@ pub(crate) struct Matcher<'a> {
     /// For each instruction, the last step in which a thread reached it.
     visited: Vec<usize>,
     steps: usize,
+    /// `None` once the library has given up on this text.
+    screen: Option<&'a Screen>,
     pub work: Work,
 }
 
@@ -36,17 +39,24 @@ impl<'a> Matcher<'a> {
             from,
             visited: vec![0; regex.code.len()],
             steps: 0,
+            screen: regex.screen.as_ref(),
             work: Work::default(),
         }
     }
 
     pub(crate) fn is_match(&mut self) -> Result<bool> {
-        self.matches_from(&self.regex.whole.code, 0, usize::MAX)
+        self.screened().map_or_else(|| self.matches_from(&self.regex.whole.code, 0, usize::MAX), Ok)
+    }
+
+    fn screened(&mut self) -> Option<bool> {
+        let answer = self.screen?.has_match(self.text, self.from);
+        self.screen = answer.and(self.screen);
+        answer
     }
 
     pub(crate) fn next_match(&mut self) -> Result<Option<Span>> {
         let (whole, mut best) = (&self.regex.whole, None);
-        if self.from <= self.text.len() {
+        if self.from <= self.text.len() && self.screened() != Some(false) {
             self.run(&whole.code, self.from..self.text.len(), usize::MAX, &mut |span| {
                 best.insert(span).start
                     + usize::from(whole.preference != Some(Preference::Shortest))
@@ -107,8 +117,8 @@ impl<'a> Matcher<'a> {
                         self.work.spend(set.others.len() / 8)?;
                         advanced.extend(next.is_some_and(|c| set.contains(c)).then_some(onward));
                     }
-                    Instruction::Anchor(holds) => {
-                        stack.extend(holds(bytes[..at].last(), bytes.get(at)).then_some(onward));
+                    Instruction::Anchor(anchor) => {
+                        stack.extend(is_at(*anchor, bytes, at).then_some(onward));
                     }
                     Instruction::Fork(other) => stack.extend([to(*other), onward]),
                     Instruction::Jump(target) => stack.push(to(*target)),
@@ -227,5 +237,20 @@ impl<'a> Matcher<'a> {
             }
         }
         Ok(())
+    }
+}
+
+fn is_at(anchor: Anchor, bytes: &[u8], at: usize) -> bool {
+    let (before, after) = (bytes[..at].last(), bytes.get(at));
+    let words = [before, after].map(|byte| byte.is_some_and(is_word));
+    match anchor {
+        Anchor::Start => before.is_none(),
+        Anchor::End => after.is_none(),
+        Anchor::StartLF => matches!(before, None | Some(b'\n')),
+        Anchor::EndLF => matches!(after, None | Some(b'\n')),
+        Anchor::WordStartAscii => words == [false, true],
+        Anchor::WordEndAscii => words == [true, false],
+        Anchor::WordAscii => words[0] != words[1],
+        _ => words[0] == words[1],
     }
 }

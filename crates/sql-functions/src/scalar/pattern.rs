@@ -1,6 +1,7 @@
 //! LIKE, SIMILAR TO, and the functions of regular expressions.
 
 use std::ops::Range;
+use std::rc::Rc;
 
 use quorate_sql_types::{Result, SqlError, SqlState, Type, Value, check_size};
 
@@ -22,13 +23,13 @@ pub(super) fn find(name: &str, second: Type) -> Option<Scalar> {
         "like_escape" => like_escape,
         "similar_to_escape" => |c| Ok(similar_to_regex(c.text(0)?, escape(c, 1)?)?.into()),
         "~" | "!~" | "regexp_like" => {
-            |c| verdict(c, Matcher::new(&regex(c, 2)?, c.text(0)?, 0).is_match())
+            |c| verdict(c, Matcher::new(&*regex(c, 2)?, c.text(0)?, 0).is_match())
         }
         "~*" | "!~*" => {
-            |c| verdict(c, Matcher::new(&compile(c.text(1)?, "i")?, c.text(0)?, 0).is_match())
+            |c| verdict(c, Matcher::new(&*compile(c.text(1)?, "i")?, c.text(0)?, 0).is_match())
         }
         "substring" if second == Type::TEXT => substring,
-        "regexp_match" => |c| Ok(matches(&regex(c, 2)?, c.text(0)?, 1)?.pop().into()),
+        "regexp_match" => |c| Ok(matches(&*regex(c, 2)?, c.text(0)?, 1)?.pop().into()),
         "regexp_replace" => replace,
         "regexp_split_to_array" => split,
         "regexp_count" => |c| {
@@ -138,7 +139,7 @@ fn similar_to_regex(pattern: &str, escape: Option<char>) -> Result<String> {
     Ok(out + ")$")
 }
 
-fn compile(pattern: &str, letters: &str) -> Result<Regex> {
+fn compile(pattern: &str, letters: &str) -> Result<Rc<Regex>> {
     let mut flags = Flags::default();
     for letter in letters.chars().filter(|letter| *letter != 'g') {
         if !flags.set(letter)? {
@@ -147,11 +148,11 @@ fn compile(pattern: &str, letters: &str) -> Result<Regex> {
             )));
         }
     }
-    Regex::new(pattern, flags)
+    Regex::cached(pattern, flags)
 }
 
 /// The pattern of a function that has optional flags at `place`, and no use for `g`.
-fn regex(call: &Call<'_>, place: usize) -> Result<Regex> {
+fn regex(call: &Call<'_>, place: usize) -> Result<Rc<Regex>> {
     let (letters, name) = (call.optional_text(place).unwrap_or(""), call.function.name());
     if letters.contains('g') {
         return Err(SqlError::invalid_parameter(format!(
@@ -213,7 +214,7 @@ fn matches(regex: &Regex, text: &str, limit: usize) -> Result<Vec<Value>> {
 pub(crate) fn all_matches(call: &mut Call<'_>) -> Result<Value> {
     let letters = call.optional_text(2).unwrap_or("");
     let limit = if letters.contains('g') { usize::MAX } else { 1 };
-    matches(&compile(call.text(1)?, letters)?, call.text(0)?, limit).map(Value::array)
+    matches(&*compile(call.text(1)?, letters)?, call.text(0)?, limit).map(Value::array)
 }
 
 fn substring(call: &mut Call<'_>) -> Result<Value> {

@@ -1,6 +1,7 @@
 //! What SQL cannot easily show. `tests/sql/logic/functions` has answers recorded from PostgreSQL.
 
 mod handles; // serial forms and partial aggregates
+mod regex; // the library against our matcher
 mod robustness; // extreme arguments, and fuzzing of patterns and templates
 
 use quorate_sql_types::{FormatSettings, Type, Typmod, Value, text};
