@@ -2,6 +2,7 @@
 
 use std::fmt::Display;
 use std::io;
+use std::path::PathBuf;
 
 use quorate_net::tls::TlsError;
 use quorate_range_cluster::HostError;
@@ -10,7 +11,6 @@ use crate::address::Address;
 use crate::directory::DirectoryError;
 use crate::flags::FOUNDERS_MAX;
 use crate::founding::{Exclusion, Obstacle};
-use crate::guest::GuestError;
 use crate::hello::HelloError;
 
 /// Invalid settings, or a directory, port or cluster that cannot be used.
@@ -34,8 +34,8 @@ pub(crate) enum NodeError {
     Tls(#[from] TlsError),
     #[error("cannot listen on {address}: {error}; choose another {flag}")]
     Listen { flag: &'static str, address: Address, error: io::Error },
-    #[error(transparent)]
-    Guest(GuestError),
+    #[error("cannot use {flag} {}: {error}", path.display())]
+    File { flag: &'static str, path: PathBuf, error: io::Error },
     #[error("cannot start threads: {0}; check the limits of the process")]
     Threads(io::Error),
     #[error(transparent)]

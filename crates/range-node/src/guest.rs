@@ -2,20 +2,36 @@
 
 use std::cell::Cell;
 use std::future::poll_fn;
+use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 use std::pin::pin;
 use std::sync::Arc;
 use std::task::Poll;
 
-use quorate_net::tls::TlsOptions;
+use quorate_net::tls::ProtocolServer;
 use quorate_range_cluster::Node;
 use quorate_range_txn::Task;
 
+use crate::error::NodeError;
 use crate::{Address, MetricsPage, StartFlags, space};
 
 /// Why a guest refuses its settings. The node prints it, and exits.
-pub type GuestError = Box<dyn std::error::Error + Send + Sync>;
+#[derive(Debug, thiserror::Error)]
+#[error(transparent)]
+pub struct GuestError(pub(crate) NodeError);
+
+impl GuestError {
+    /// The address in this flag is unusable.
+    pub fn listen(flag: &'static str, address: Address, error: io::Error) -> Self {
+        Self(NodeError::Listen { flag, address, error })
+    }
+
+    /// The file in this flag is unusable.
+    pub fn file(flag: &'static str, path: &Path, error: io::Error) -> Self {
+        Self(NodeError::File { flag, path: path.into(), error })
+    }
+}
 
 /// Serves clients with a node's transactions.
 pub trait Guest: Send + Sync {
@@ -66,9 +82,16 @@ impl Premises {
         self.0.security.insecure
     }
 
-    /// The certificates of a port for clients. Fails if the address needs some, and has none.
-    pub fn tls(&self, address: &Address) -> Result<Option<TlsOptions>, GuestError> {
-        Ok(self.0.client_tls(address)?)
+    /// The TLS of a port for clients of this protocol. Fails if the address needs a certificate, and
+    /// has none.
+    pub fn tls(
+        &self,
+        address: &Address,
+        protocol: &'static str,
+    ) -> Result<Option<ProtocolServer>, GuestError> {
+        let options = self.0.client_tls(address).map_err(GuestError)?;
+        let server = options.map(|options| ProtocolServer::open(&options, protocol));
+        server.transpose().map_err(|error| GuestError(error.into()))
     }
 
     /// Whether the disk has half as much again as its reserve, so that temporary files may grow.

@@ -42,7 +42,7 @@ pub(crate) async fn run(flags: StartFlags, guest: Arc<dyn Guest>) -> Result<(), 
     let peer_port = Port::bind("--peer-address", &flags.peer_address, peer_tls.as_ref()).await?;
     let http_port = Port::bind("--http-address", &flags.http_address, http_tls.as_ref()).await?;
     let premises = Premises::of(Arc::clone(&flags));
-    Arc::clone(&guest).listen(premises).await.map_err(NodeError::Guest)?;
+    Arc::clone(&guest).listen(premises).await.map_err(|error| error.0)?;
     let state = Mutex::new(State::new(identify(&flags, &directory, founders)?));
     tracing::info!(peers = %flags.peer_address, http = %flags.http_address, "listening");
 

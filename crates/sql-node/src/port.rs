@@ -2,7 +2,7 @@
 //! data is open, they move to the threads for tasks; otherwise they get an error that says so.
 
 use std::net::TcpStream;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, Weak};
 use std::time::{Duration, Instant};
@@ -10,9 +10,8 @@ use std::{fs, io};
 
 use quorate_net::rate_limit::RateLimit;
 use quorate_net::socket::{Listener, Socket};
-use quorate_net::tls::ProtocolServer;
 use quorate_range_cluster::Node;
-use quorate_range_node::{Address, Guest, GuestError, MetricsPage, Premises, contain_panic};
+use quorate_range_node::{Guest, GuestError, MetricsPage, Premises, contain_panic};
 use quorate_range_txn::Task;
 use quorate_sql::{Limits, Service};
 use quorate_sql_wire::{FirstUser, PROTOCOL_NAME, Server, Settings};
@@ -30,16 +29,6 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// Scripts connect right after `init`, while the node still opens its data.
 const START_PATIENCE: Duration = Duration::from_secs(2);
 const PASSWORD_CHECK_PAUSE: Duration = Duration::from_secs(1);
-
-#[derive(Debug, thiserror::Error)]
-enum PortError {
-    #[error("cannot listen on {address}: {error}; choose another --sql-address")]
-    Listen { address: Address, error: io::Error },
-    #[error("cannot read --password-file {}: {error}", path.display())]
-    Unreadable { path: PathBuf, error: io::Error },
-    #[error("--password-file {} must have one line, with the password", .0.display())]
-    NoPassword(PathBuf),
-}
 
 pub(crate) struct SqlPort {
     flags: PortFlags,
@@ -88,10 +77,7 @@ impl SqlPort {
         }
         let connections_max = self.flags.max_connections.map_or(memory >> 21, |it| it.get().into());
         let settings = Settings {
-            tls: premises
-                .tls(address)?
-                .map(|tls| ProtocolServer::open(&tls, PROTOCOL_NAME))
-                .transpose()?,
+            tls: premises.tls(address, PROTOCOL_NAME)?,
             requires_tls: is_guarded,
             first_user: match &self.flags.password_file {
                 Some(path) => FirstUser::Password(read_password(path)?),
@@ -158,12 +144,12 @@ async fn next_socket(listener: &Listener) -> io::Result<TcpStream> {
     }
 }
 
-fn read_password(path: &Path) -> Result<String, PortError> {
-    let text = fs::read_to_string(path)
-        .map_err(|error| PortError::Unreadable { path: path.into(), error })?;
+fn read_password(path: &Path) -> Result<String, GuestError> {
+    let unusable = |error| GuestError::file("--password-file", path, error);
+    let text = fs::read_to_string(path).map_err(unusable)?;
     let password = text.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']);
     if password.is_empty() || password.contains(['\n', '\0']) {
-        return Err(PortError::NoPassword(path.into()));
+        return Err(unusable(io::Error::other("it must have one line, with the password")));
     }
     Ok(password.into())
 }
@@ -185,8 +171,8 @@ impl Guest for SqlPort {
         Box::pin(async {
             let (open, address) = (self.configure(premises)?, &self.flags.sql_address);
             let listener = Listener::bind(address.url()).await;
-            let listener =
-                listener.map_err(|error| PortError::Listen { address: address.clone(), error })?;
+            let listener = listener
+                .map_err(|error| GuestError::listen("--sql-address", address.clone(), error))?;
             tracing::info!(sql = %address, "listening");
             self.open.get_or_init(|| open);
             tokio::spawn(self.accept(listener));

@@ -7,7 +7,7 @@
 //! CopyData | VALUE                       Sync, Flush, CopyDone, CopyFail
 //! ```
 //!
-//! `_` is the empty name. Values have `%0A` for bytes. One that begins with `%` is a binary parameter.
+//! `_` is the empty name. Values have `%0A` for bytes. A parameter is binary if it begins with `%`.
 
 use percent_encoding::percent_decode_str;
 use quorate_sql_client::messages::copy::{CopyData, CopyDone, CopyFail};

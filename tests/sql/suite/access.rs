@@ -70,6 +70,19 @@ async fn a_password_counts_on_every_node_from_its_commit() {
 }
 
 #[tokio::test]
+async fn loopback_trusts_only_postgres_until_it_has_a_password() {
+    let cluster = start(1, &[]).await;
+    let users = "CREATE USER keyless SUPERUSER; ALTER USER postgres PASSWORD 'x'";
+    rows(&mut cluster.connect(0).await, users).await;
+    for user in ["keyless", "stranger", "postgres"] {
+        assert!(
+            matches!(open(&cluster, 0, user, "").await, Err(ClientError::NoPassword)),
+            "{user}"
+        );
+    }
+}
+
+#[tokio::test]
 async fn tls_proves_the_node() {
     let ((cluster, ours), foreign) = (secured(1).await, certificates());
     for (authority, is_trusted) in [(&ours, true), (&foreign, false)] {
