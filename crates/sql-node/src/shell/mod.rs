@@ -208,7 +208,7 @@ impl Shell {
                 Backend::CommandComplete(done) => writeln!(self.output, "{}", done.tag)?,
                 Backend::NoticeResponse(notice) => complain(Report(notice.fields)),
                 Backend::ErrorResponse(error) => {
-                    result = Err(ClientError::Server(Report(error.fields)).into())
+                    result = Err(ClientError::Server(Report(error.fields)).into());
                 }
                 Backend::ReadyForQuery(ready) => {
                     self.status = ready.status;

@@ -136,7 +136,7 @@ impl Dialect {
             }
             ("force_quote", _) => self.force(option, columns, |forced| forced.quote = true)?,
             ("force_not_null", _) => {
-                self.force(option, columns, |forced| forced.not_null = true)?
+                self.force(option, columns, |forced| forced.not_null = true)?;
             }
             ("force_null", _) => self.force(option, columns, |forced| forced.null = true)?,
             ("on_error", Direction::In) if is("stop") => {}

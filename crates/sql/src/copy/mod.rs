@@ -132,7 +132,7 @@ impl Session {
             for row in rows {
                 match dialect.syntax {
                     Syntax::Binary => {
-                        self.environment.write_row(&row, &plan.columns, &binary, &mut line)?
+                        self.environment.write_row(&row, &plan.columns, &binary, &mut line)?;
                     }
                     _ => self.environment.write_line(&row, &plan.columns, dialect, &mut line)?,
                 }

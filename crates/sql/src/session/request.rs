@@ -11,7 +11,7 @@ use super::{Phase, Session};
 use crate::cache::{Key, Source};
 use crate::interrupt::Timer;
 use crate::service::count;
-use crate::{Cause, Client, Formats, Named, Request, Response};
+use crate::{Cause, Client, Named, Request, Response};
 
 /// What runs under one `statement_timeout`.
 enum Step<'a> {
@@ -162,8 +162,7 @@ impl Session {
         let tag = match self.run(invocation, client).await? {
             Outcome::Done(tag) => tag,
             Outcome::Rows(mut rows) => {
-                let formats =
-                    self.cursor_formats(&source.statement).unwrap_or_else(Formats::default);
+                let formats = self.cursor_formats(&source.statement).unwrap_or_default();
                 client.send(Response::Columns(rows.columns(), &formats));
                 let sent = self.send_rows(&mut rows, &formats, u64::MAX, client).await?;
                 rows.tag(sent)

@@ -124,7 +124,7 @@ impl Session {
             Utility::Reset(name) => {
                 match name {
                     Some(name) => {
-                        self.environment.settings.set(name, None, SettingScope::Session)?
+                        self.environment.settings.set(name, None, SettingScope::Session)?;
                     }
                     None => self.environment.settings.reset_all(),
                 }

@@ -162,9 +162,9 @@ impl Session {
         self.status = Status::Idle;
         self.enter_transaction().savepoints.clear();
         if commits {
-            self.commit_if_implicit().await?
+            self.commit_if_implicit().await?;
         } else {
-            self.abort()
+            self.abort();
         }
         if chain == Chain::BeginNext {
             self.enter_transaction();

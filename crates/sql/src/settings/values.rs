@@ -124,14 +124,14 @@ impl Values {
             "idle_session_timeout" => self.timeouts.idle = timeout(),
             "work_mem" => self.work_bytes = (definition.number(&text)? as usize) << 10,
             "extra_float_digits" => {
-                self.format.extra_float_digits = definition.number(&text)? as i32
+                self.format.extra_float_digits = definition.number(&text)? as i32;
             }
             "search_path" => {
                 self.search_path =
                     split_identifiers(&text, ',').ok_or_else(|| definition.invalid(&text))?;
             }
             name => {
-                self.default_modes.set(name.strip_prefix("default_").unwrap_or_default(), &text)
+                self.default_modes.set(name.strip_prefix("default_").unwrap_or_default(), &text);
             }
         }
         self.texts.insert(definition.name.into(), text);
