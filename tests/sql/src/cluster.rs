@@ -3,14 +3,18 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::{Duration, Instant};
 
 use quorate_sql_client::{Connection, Target};
 use tempfile::TempDir;
 use testkit::http_client::{get, try_ask};
-use testkit::process::{self, Process, free_port, until};
+use testkit::process::{self, Process, free_port};
 
 /// Lines of each node's log that a failing test prints.
 const LOG_LINES: usize = 20;
+/// A debug build on a busy machine needs long to work through a bulk load.
+const PATIENCE: Duration = Duration::from_secs(240);
+const POLL: Duration = Duration::from_millis(50);
 
 /// One of its nodes.
 pub struct Node {
@@ -47,6 +51,15 @@ pub async fn rows(connection: &mut Connection, sql: &str) -> Vec<String> {
     let fields =
         |row: Vec<Option<String>>| Vec::from_iter(row.into_iter().map(Option::unwrap_or_default));
     answer.rows.into_iter().map(|row| fields(row).join("|")).collect()
+}
+
+/// Waits until the condition holds, for minutes if need be.
+pub async fn eventually(what: &str, mut holds: impl AsyncFnMut() -> bool) {
+    let began = Instant::now();
+    while !holds().await {
+        assert!(began.elapsed() < PATIENCE, "waited in vain for {what}");
+        tokio::time::sleep(POLL).await;
+    }
 }
 
 impl Node {
@@ -131,8 +144,10 @@ impl Cluster {
     pub async fn until_ready(&self) {
         for node in &self.nodes {
             let ask = || try_ask(&node.http, "GET", "/readyz", &[], "");
-            until("the node to be ready", async || ask().await.is_ok_and(|it| it.status == 200))
-                .await;
+            eventually("the node to be ready", async || {
+                ask().await.is_ok_and(|it| it.status == 200)
+            })
+            .await;
         }
     }
 

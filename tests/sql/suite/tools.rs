@@ -2,9 +2,8 @@
 
 use futures_util::future::join_all;
 use quorate_fuzz::number;
-use sql_tests::cluster::{Cluster, rows, url};
+use sql_tests::cluster::{Cluster, eventually, rows, url};
 use sql_tests::programs::{command, figure, output};
-use testkit::process::until;
 
 use crate::start;
 
@@ -46,12 +45,14 @@ async fn pgbench_keeps_its_balances_through_kills_and_splits() {
     let mut cluster = start(3, &[]).await;
     let scale = number("QUORATE_SCALE", 1);
     output(command(&format!("pgbench -i -s {scale} {}", url(cluster.nodes[0].port)))).await;
+    eventually("the load's cleanup", async || cluster.nodes[0].metric("transactions").await == 0)
+        .await;
     let ranges = cluster.nodes[0].metric("replicas").await;
+    let options = format!("-n -M prepared -t {} --max-tries 20", 30 * scale);
     let (mut committed, mut range_kib) = (0.0, scale << 13);
     for round in 0..number("QUORATE_ROUNDS", 3) as usize {
         let [victim, others @ ..] = [0, 1, 2].map(|offset| (round + offset) % 3);
-        let clients =
-            others.map(|it| pgbench(cluster.nodes[it].port, "-n -M prepared -T 6 --max-tries 20"));
+        let clients = others.map(|it| pgbench(cluster.nodes[it].port, &options));
         range_kib = (range_kib / 2).max(1024);
         let (counts, ()) =
             tokio::join!(join_all(clients), disturb(&mut cluster, victim, range_kib));
@@ -62,9 +63,9 @@ async fn pgbench_keeps_its_balances_through_kills_and_splits() {
             [format!("{committed}|t")]
         );
     }
-    let ranges_now = cluster.nodes[0].metric("replicas").await;
-    println!("{committed} transactions; from {ranges} to {ranges_now} ranges");
-    assert!(ranges_now > ranges);
+    let ranges_now = || cluster.nodes[0].metric("replicas");
+    eventually("splits", async || ranges_now().await > ranges).await;
+    println!("{committed} transactions; from {ranges} to {} ranges", ranges_now().await);
 
     for script in ["tpcb-like", "simple-update", "select-only"] {
         for (node, mode) in cluster.nodes.iter().zip(["simple", "extended", "prepared"]) {
@@ -79,7 +80,7 @@ async fn disturb(cluster: &mut Cluster, victim: usize, range_kib: u64) {
     let before = statements().await;
     let setting = format!("ALTER SYSTEM SET quorate.range_max_bytes = '{range_kib}kB'");
     rows(&mut cluster.connect(victim).await, &setting).await;
-    until("pgbench to work", async || statements().await > before + 20).await;
+    eventually("pgbench to work", async || statements().await > before + 20).await;
     cluster.nodes[victim].process = None;
     tokio::time::sleep(std::time::Duration::from_secs(2)).await;
     cluster.start_node(victim);
