@@ -11,7 +11,7 @@ use quorate_sql_types::{FormatSettings, Oid, Type, Typmod, Value, text};
 pub const PG_SETTINGS: Oid = 12104;
 
 /// The tables and views of `pg_catalog` and `information_schema`, with all columns of
-/// PostgreSQL 18. [`crate::Viewer::rows`] refuses the ones that Quorate does not fill.
+/// PostgreSQL 18. [`crate::Viewer::rows`] refuses the tables that Quorate does not fill.
 pub fn virtual_tables() -> Vec<VirtualTable> {
     TABLES.clone()
 }

@@ -33,7 +33,7 @@ pub fn is_aggregate(name: &str) -> bool {
 /// Resolves a call. `count(*)` has no arguments; literals and NULL have the type `unknown`.
 ///
 /// # Errors
-/// 42883 if no overload fits, 42725 if several do, and 0A000 if Quorate lacks the one that fits.
+/// 42883 if no overload fits, 42725 if several do, and 0A000 if Quorate lacks the fitting overload.
 pub fn resolve_function(name: &str, arguments: &[Type]) -> Result<Resolved> {
     if arguments.len() > ARGUMENTS_MAX {
         let message = format!("cannot pass more than {ARGUMENTS_MAX} arguments to a function");

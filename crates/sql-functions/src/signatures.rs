@@ -1,6 +1,6 @@
 //! PostgreSQL's types, casts and signatures, as `postgres/export.sql` lists them.
 //!
-//! Resolution considers all of them, also the ones that Quorate lacks. A call therefore never
+//! Resolution considers all of them, even if Quorate lacks the function. A call therefore never
 //! reaches another overload than in PostgreSQL, and keeps its meaning when we add a function.
 
 use std::collections::BTreeMap;

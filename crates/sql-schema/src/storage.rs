@@ -103,7 +103,7 @@ pub struct Scan<'a> {
     pub spans: &'a [KeySpan],
     /// Along or against that order.
     pub direction: Direction,
-    /// The positions of the needed columns, including those that the program reads.
+    /// The positions of the columns that the caller or the program reads.
     pub columns: &'a [usize],
     /// Whether the rows need handles.
     pub with_handles: bool,

@@ -144,7 +144,7 @@ pub enum Status {
     Idle,
     /// Inside one.
     InBlock,
-    /// Inside one that has failed.
+    /// Inside a failed block.
     Failed,
 }
 

@@ -172,7 +172,7 @@ impl<'a> Matcher<'a> {
         self.matches_up_to(code, span.clone(), span.start + 1)
     }
 
-    /// The end that `first` prefers, from `earliest` on, among those that let `rest` cover the rest.
+    /// The end that `first` prefers, from `earliest` on, among the ends that let `rest` cover the rest.
     fn boundary(
         &mut self,
         first: &Part,

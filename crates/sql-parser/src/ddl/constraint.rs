@@ -23,7 +23,7 @@ pub(super) fn of_table(tokens: &mut Tokens<'_>) -> Result<Constraint> {
     Ok(Constraint { name, rule, position })
 }
 
-/// A rule for this column, or one that names its columns.
+/// A rule for this column, or a table constraint that names its columns.
 pub(super) fn rule(tokens: &mut Tokens<'_>, column: Option<&str>) -> Result<Option<Rule>> {
     if tokens.peek("references") || tokens.peek("foreign") {
         return Err(tokens.unsupported("FOREIGN KEY"));

@@ -1,4 +1,4 @@
-//! Calls of functions, also those that have a syntax of their own.
+//! Calls of functions, in the usual syntax or in their own.
 
 use quorate_sql_types::{Keyword, Result};
 

@@ -166,7 +166,7 @@ impl<'a> Binder<'a> {
         complete.collect()
     }
 
-    /// The columns of the result are those that COPY must supply.
+    /// COPY must supply the columns of the result.
     pub(super) fn copy_from(
         &mut self,
         name: &ast::QualifiedName,
