@@ -59,11 +59,6 @@ impl Connection {
         Ok(message.encode(&mut self.output)?)
     }
 
-    /// Queues an encoded message.
-    pub fn send_bytes(&mut self, bytes: &[u8]) {
-        self.output.extend_from_slice(bytes);
-    }
-
     /// Sends the queued messages.
     pub async fn flush(&mut self) -> Result<(), ClientError> {
         self.stream.write_all_buf(&mut self.output).await?;

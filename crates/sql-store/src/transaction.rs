@@ -9,7 +9,7 @@ use quorate_range_txn::{self as txn, Conflict, Epoch, Isolation};
 use quorate_sql_schema::{
     Catalog, CatalogVersion, Relation, RelationUse, StorageId, ValidFrom, Wait,
 };
-use quorate_sql_types::{Oid, Result, SqlError, SqlState};
+use quorate_sql_types::{Oid, Result, SqlError};
 
 use crate::Position;
 use crate::errors::{self, Attempt, Fault};
@@ -39,7 +39,6 @@ pub struct SqlTransaction {
     pub(crate) side_trips: u64,
     pub(crate) is_read_only: bool,
     user: Oid,
-    has_queried: bool,
     /// The last call of `begin_statement` has brought the catalog up to date.
     is_planning_again: bool,
 }
@@ -105,7 +104,6 @@ impl SqlTransaction {
             side_trips: 0,
             is_read_only: false,
             user,
-            has_queried: false,
             is_planning_again: false,
             shared,
         }
@@ -126,27 +124,6 @@ impl SqlTransaction {
     /// The role whose rights count.
     pub fn user(&self) -> Oid {
         self.user
-    }
-
-    /// Changes that role.
-    pub fn set_user(&mut self, user: Oid) {
-        self.user = user;
-    }
-
-    /// Changes the isolation level.
-    ///
-    /// # Errors
-    /// 25001 after the first query.
-    pub fn set_isolation(&mut self, isolation: Isolation) -> Result<()> {
-        if isolation == self.inner.isolation() {
-            return Ok(());
-        }
-        if self.has_queried || self.inner.has_steps() || self.inner.current_snapshot().is_some() {
-            let message = "SET TRANSACTION ISOLATION LEVEL must be called before any query";
-            return Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, message));
-        }
-        self.inner.set_isolation(isolation);
-        Ok(())
     }
 
     /// Makes `nextval` and `setval` fail with 25006. The caller refuses all other writes.
@@ -189,7 +166,6 @@ impl SqlTransaction {
         if let Err(refusal) = self.catalog().check_rights(self.user, relations) {
             return if self.confirm_catalog().await? { Ok(Begun::PlanAgain) } else { Err(refusal) };
         }
-        self.has_queried = true;
         self.open_statement(StatementState { extent, ..StatementState::default() })?;
         Ok(Begun::Ready)
     }

@@ -131,18 +131,6 @@ impl Transaction {
         self.isolation
     }
 
-    /// Changes the isolation level.
-    ///
-    /// # Panics
-    /// If the transaction has a snapshot, a lock or a write.
-    pub fn set_isolation(&mut self, isolation: Isolation) {
-        assert!(
-            self.snapshot.is_none() && !self.has_steps(),
-            "the level is fixed by its first use"
-        );
-        self.isolation = isolation;
-    }
-
     /// Lets ranges refuse the transaction once they have banned this epoch of its node. Call it
     /// before the first read or step.
     pub fn set_epoch(&mut self, epoch: Epoch) {
