@@ -40,7 +40,8 @@ fn table(line: &str) -> Option<VirtualTable> {
         name: name.into(),
         columns: columns.collect::<Option<_>>()?,
         is_view: kind == "v",
-        is_restricted: access != "public",
+        reader: if access == "public" { oids::PUBLIC } else { oids::FIRST_ROLE },
+        indexed: Vec::new(),
     })
 }
 

@@ -68,7 +68,7 @@ impl Viewer<'_> {
     /// superuser, even within a superuser's view.
     pub fn rows(&self, table: &VirtualTable) -> Result<Vec<Vec<Value>>> {
         let name = table.name.as_str();
-        if table.is_restricted && !self.catalog.is_superuser(self.user) {
+        if table.reader != 0 && !self.catalog.is_superuser(self.user) {
             return Err(SqlError::new(
                 SqlState::INSUFFICIENT_PRIVILEGE,
                 format!("permission denied for table {name}"),
@@ -77,11 +77,7 @@ impl Viewer<'_> {
         let mut rows = Vec::new();
         let out: &mut Sink<'_> = &mut |values| rows.push(row(table, values));
         let password = |role: &Role| {
-            Value::from(if table.is_restricted {
-                role.verifier.as_deref()
-            } else {
-                Some("********")
-            })
+            Value::from(if table.reader != 0 { role.verifier.as_deref() } else { Some("********") })
         };
         match name {
             "pg_database" => self.database_rows(out),

@@ -43,8 +43,8 @@ fn only_superusers_see_the_hashes_of_passwords() {
 
 #[test]
 fn a_table_shows_only_in_its_own_database() {
-    let [own, other] =
-        [oids::FIRST_DATABASE, 30_000].map(|database| SearchPath { database, schemas: vec![] });
+    let [own, other] = [oids::FIRST_DATABASE, 30_000]
+        .map(|database| SearchPath { database, ..SearchPath::default() });
     let viewer = Viewer { catalog: &catalog(), path: &own, user: USER };
     assert_eq!(tables_that_show("salary", viewer), ["pg_attribute", "pg_class", "pg_tables"]);
     assert_eq!(viewer.object_name(Type::REGCLASS, TABLE).unwrap(), "public.salary");

@@ -9,8 +9,8 @@ use quorate_sql_exec::{Execution, Host};
 use quorate_sql_parser::QualifiedName;
 use quorate_sql_plan::Scope;
 use quorate_sql_schema::{
-    Catalog, ObjectId, Pending, Relation, Row, Schema, SearchPath, StoredSql, Table, TableLock,
-    Wait,
+    Catalog, ObjectId, Pending, Relation, Rights, Row, Schema, SearchPath, StoredSql, Table,
+    TableLock, Wait,
 };
 use quorate_sql_store::SqlTransaction;
 use quorate_sql_types::{Notice, Oid, Result, SqlError, SqlState, Type, Value, quote_identifier};
@@ -25,6 +25,8 @@ pub struct Context<'a> {
     pub database: Oid,
     /// The names in the setting `search_path`.
     pub search_path: &'a [String],
+    /// The name of the session's temporary schema, which need not exist yet.
+    pub temporary_schema: &'a str,
     /// For the query of CREATE TABLE AS.
     pub parameters: &'a [(Type, Value)],
     /// Whether the transaction can have other statements.
@@ -49,7 +51,11 @@ impl Context<'_> {
     }
 
     pub(crate) fn acts_as(&self, owner: Oid) -> bool {
-        self.catalog().acts_as(self.user(), owner)
+        self.rights().acts_as(owner)
+    }
+
+    pub(crate) fn rights(&self) -> Rights<'_> {
+        self.catalog().rights(self.user(), self.database)
     }
 
     pub(crate) fn check_owner(&self, owner: Oid, noun: &str, name: &str) -> Result<()> {
@@ -60,8 +66,12 @@ impl Context<'_> {
     }
 
     pub(crate) fn path(&self) -> SearchPath {
-        let user = self.catalog().role(self.user()).map_or("", |role| &role.name);
-        self.catalog().search_path(self.database, user, self.search_path)
+        self.catalog().search_path(
+            self.database,
+            self.user(),
+            self.temporary_schema,
+            self.search_path,
+        )
     }
 
     /// The relation's name as the user would write it.
@@ -100,6 +110,7 @@ impl Context<'_> {
     pub(crate) fn stated_schema(&self, name: &QualifiedName) -> Result<Option<Arc<Schema>>> {
         let parts = parts(name);
         let (schema, _) = self.catalog().split_name(self.database, &parts)?;
+        let schema = schema.map(|it| if it == "pg_temp" { self.temporary_schema } else { it });
         schema.map(|schema| self.find_schema(schema)).transpose()
     }
 

@@ -4,7 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_sql_parser::ddl::{CreateSchema, Parameter, RoleName};
-use quorate_sql_schema::{Database, Object, Relation, Schema, TableLock, Wait};
+use quorate_sql_schema::{
+    Database, Object, Privileges, Properties, Relation, Schema, TableLock, Wait, oids,
+};
 use quorate_sql_store::Claim;
 use quorate_sql_types::{Oid, Result, SqlError, SqlState, text};
 
@@ -36,8 +38,11 @@ impl Context<'_> {
             return Err(error!(DUPLICATE_DATABASE, "database \"{name}\" already exists"));
         }
         let oid = self.transaction.new_oid().await?;
-        self.transaction.put(Object::Database(Database { oid, name: name.into(), owner }.into()));
-        self.put_new_schema(oid, "public", owner).await
+        let database = Database { oid, name: name.into(), owner, extensions: Vec::new() };
+        self.transaction.put(Object::Database(database.into()));
+        let public = self.put_new_schema(oid, "public", oids::DATABASE_OWNER).await?;
+        self.transaction.put(Object::Properties(Properties::of_public_schema(public).into()));
+        Ok(())
     }
 
     pub(crate) async fn drop_database(&mut self, name: &str) -> Result<()> {
@@ -89,13 +94,6 @@ impl Context<'_> {
     pub(crate) async fn give_database(&mut self, name: &str, owner: &RoleName) -> Result<()> {
         let database = self.claim_database(name).await?;
         let owner = self.new_owner(owner).await?.oid;
-        // As in PostgreSQL, the schema `public` belongs to the owner of its database.
-        if let Some(public) = self.catalog().schema_named(database.oid, "public").map(|it| it.oid) {
-            let public = self.claim_schema(public).await?;
-            if public.owner == database.owner {
-                self.transaction.put(Object::Schema(Schema { owner, ..public }.into()));
-            }
-        }
         self.transaction
             .put(Object::Database(Database { owner, ..Database::clone(&database) }.into()));
         Ok(())
@@ -114,14 +112,7 @@ impl Context<'_> {
         let owner = self.new_owner(&create.owner).await?;
         let name = create.name.as_ref().unwrap_or(&owner.name);
         self.depend_on(&[self.database]).await?;
-        if let Some(database) = self.catalog().database(self.database)
-            && !self.acts_as(database.owner)
-        {
-            return Err(error!(
-                INSUFFICIENT_PRIVILEGE,
-                "permission denied for database {}", database.name
-            ));
-        }
+        self.rights().require(self.database, Privileges::CREATE)?;
         if name.starts_with("pg_") {
             return Err(error!(RESERVED_NAME, "unacceptable schema name \"{name}\"")
                 .with_detail("The prefix \"pg_\" is reserved for system schemas."));
@@ -133,14 +124,26 @@ impl Context<'_> {
             let error = error!(DUPLICATE_SCHEMA, "schema \"{name}\" already exists");
             return if create.if_not_exists { self.skip(error) } else { Err(error) };
         }
-        self.put_new_schema(self.database, name, owner.oid).await
+        self.put_new_schema(self.database, name, owner.oid).await.map(drop)
     }
 
-    async fn put_new_schema(&mut self, database: Oid, name: &str, owner: Oid) -> Result<()> {
+    /// The session's temporary schema. The first call creates it.
+    pub(crate) async fn own_temporary_schema(&mut self) -> Result<Oid> {
+        self.rights().require(self.database, Privileges::TEMPORARY)?;
+        self.depend_on(&[self.database]).await?;
+        match self.path().temporary {
+            Some(oid) => self.depend_on(&[oid]).await.map(|()| oid),
+            None => {
+                self.put_new_schema(self.database, self.temporary_schema, oids::FIRST_ROLE).await
+            }
+        }
+    }
+
+    async fn put_new_schema(&mut self, database: Oid, name: &str, owner: Oid) -> Result<Oid> {
         let oid = self.transaction.new_oid().await?;
         let schema = Schema { oid, database: Some(database), name: name.into(), owner };
         self.transaction.put(Object::Schema(schema.into()));
-        Ok(())
+        Ok(oid)
     }
 
     pub(crate) async fn give_schema(&mut self, name: &str, owner: &RoleName) -> Result<()> {

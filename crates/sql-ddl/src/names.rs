@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use quorate_sql_parser::QualifiedName;
 use quorate_sql_parser::ddl::NewName;
-use quorate_sql_schema::{Relation, Table};
+use quorate_sql_schema::{Privileges, Relation, Table};
 use quorate_sql_store::Claim;
 use quorate_sql_types::{NAME_BYTES_MAX, Oid, Result};
 
@@ -13,6 +13,10 @@ use crate::Context;
 impl Context<'_> {
     /// The schema for a new relation. It and the user then stay until the transaction ends.
     pub(crate) async fn creation_schema(&mut self, name: &QualifiedName) -> Result<Oid> {
+        if name.schema.as_ref().or(self.search_path.first()).is_some_and(|it| it == "pg_temp") {
+            self.depend_on(&[self.user()]).await?;
+            return self.own_temporary_schema().await;
+        }
         let schema =
             self.writable_schema(name).map_err(|error| error.with_position(name.position))?;
         self.depend_on(&[schema, self.user()]).await?;
@@ -22,7 +26,10 @@ impl Context<'_> {
     fn writable_schema(&self, name: &QualifiedName) -> Result<Oid> {
         let first = || self.catalog().schema(*self.path().schemas.first()?).cloned();
         match self.stated_schema(name)?.or_else(first) {
-            Some(schema) if schema.database.is_some() && self.acts_as(schema.owner) => {
+            Some(schema)
+                if schema.database.is_some()
+                    && self.rights().on(schema.oid).contains(Privileges::CREATE) =>
+            {
                 Ok(schema.oid)
             }
             Some(schema) => {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use quorate_sql_types::{Oid, Result, SqlError, SqlState};
 
 use crate::{Database, Object, ObjectId, Relation, Role, Schema, Sequence, Settings, Statistics};
-use crate::{StorageId, Table, VirtualTable, oids};
+use crate::{Enum, Privileges, Properties, Securable, StorageId, Table, VirtualTable, oids};
 
 /// On one node, catalogs with equal versions are equal.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -27,6 +27,8 @@ pub struct Catalog {
     relations: BTreeMap<Oid, Relation>,
     /// The relations of each schema.
     names: BTreeMap<Oid, BTreeMap<Arc<str>, Oid>>,
+    enums: BTreeMap<Oid, Arc<Enum>>,
+    properties: BTreeMap<Oid, Arc<Properties>>,
     statistics: BTreeMap<StorageId, Statistics>,
     settings: Settings,
 }
@@ -38,20 +40,28 @@ pub struct SearchPath {
     pub database: Oid,
     /// The schemas of `search_path` that exist. New objects go into the first.
     pub schemas: Vec<Oid>,
+    /// The session's temporary schema, once it exists.
+    pub temporary: Option<Oid>,
+    /// The role that needs USAGE on the schema of a qualified name. `None` for a superuser.
+    pub user: Option<Oid>,
 }
 
 impl SearchPath {
-    /// The schemas in the order of a search. `pg_catalog` comes first, unless the path names it.
+    /// The schemas in the order of a search. The temporary one and `pg_catalog` come first, unless
+    /// the path names them.
     pub fn searched(&self) -> impl Iterator<Item = Oid> {
-        let implicit = Some(oids::PG_CATALOG).filter(|schema| !self.schemas.contains(schema));
-        implicit.into_iter().chain(self.schemas.iter().copied())
+        let implicit = self.temporary.into_iter().chain([oids::PG_CATALOG]);
+        implicit.filter(|schema| !self.schemas.contains(schema)).chain(self.schemas.iter().copied())
     }
 }
 
 impl Catalog {
-    /// Only the built-in schemas and these tables, which are never stored.
+    /// Only the built-in schemas and roles, and these tables, which are never stored.
     pub fn built_in(tables: Vec<VirtualTable>) -> Self {
         let mut catalog = Self::default();
+        let readable = |oid, kind, reader| {
+            Object::Properties(Properties::readable(oid, kind, oids::FIRST_ROLE, reader).into())
+        };
         for (oid, name) in [
             (oids::PG_CATALOG, "pg_catalog"),
             (oids::INFORMATION_SCHEMA, "information_schema"),
@@ -59,33 +69,32 @@ impl Catalog {
         ] {
             let schema = Schema { oid, database: None, name: name.into(), owner: oids::FIRST_ROLE };
             catalog.put(Object::Schema(schema.into()));
+            catalog.put(readable(oid, Securable::Schema, oids::PUBLIC));
         }
-        tables.into_iter().for_each(|table| catalog.add_relation(Relation::Virtual(table.into())));
+        for table in tables {
+            catalog.put(readable(table.oid, Securable::Table, table.reader));
+            catalog.add_relation(Relation::Virtual(table.into()));
+        }
+        Role::predefined().into_iter().for_each(|role| catalog.put(Object::Role(role.into())));
         catalog
     }
 
     /// The stored objects of a new cluster.
-    pub fn first_objects() -> [Object; 3] {
+    pub fn first_objects() -> [Object; 4] {
         let (owner, database) = (oids::FIRST_ROLE, oids::FIRST_DATABASE);
-        let role = Role {
-            oid: owner,
-            name: "postgres".into(),
-            is_superuser: true,
-            can_create_databases: true,
-            can_login: true,
-            verifier: None,
-        };
         let public = Schema {
             oid: oids::FIRST_PUBLIC,
             database: Some(database),
             name: "public".into(),
-            owner,
+            owner: oids::DATABASE_OWNER,
         };
-        let database = Database { oid: database, name: "postgres".into(), owner };
+        let database =
+            Database { oid: database, name: "postgres".into(), owner, extensions: Vec::new() };
         [
-            Object::Role(role.into()),
+            Object::Role(Role::first().into()),
             Object::Database(database.into()),
             Object::Schema(public.into()),
+            Object::Properties(Properties::of_public_schema(oids::FIRST_PUBLIC).into()),
         ]
     }
 
@@ -175,14 +184,77 @@ impl Catalog {
         if let Relation::Sequence(sequence) = self.relation(oid)? { Some(sequence) } else { None }
     }
 
-    /// Resolves the names in the setting `search_path`, including `$user`.
-    pub fn search_path(&self, database: Oid, user: &str, names: &[String]) -> SearchPath {
-        let mut schemas = Vec::new();
+    /// The enums of all databases.
+    pub fn enums(&self) -> impl Iterator<Item = &Arc<Enum>> {
+        self.enums.values()
+    }
+
+    /// An enum of any database.
+    pub fn enum_type(&self, oid: Oid) -> Option<&Arc<Enum>> {
+        self.enums.get(&oid)
+    }
+
+    /// The properties of an object. If it has none, they name no object.
+    pub fn properties(&self, object: Oid) -> &Properties {
+        static NONE: Properties = Properties::new(0);
+        self.properties.get(&object).map_or(&NONE, |it| it)
+    }
+
+    /// The properties of all objects that have some.
+    pub fn all_properties(&self) -> impl Iterator<Item = &Arc<Properties>> {
+        self.properties.values()
+    }
+
+    /// Whether the schema exists, and belongs to a session.
+    pub fn is_temporary(&self, schema: Oid) -> bool {
+        self.schema(schema).is_some_and(|it| it.is_temporary())
+    }
+
+    /// Resolves the names in the setting `search_path`, and leaves out what the user may not use.
+    /// `temporary` is the name of the session's own schema.
+    pub fn search_path(
+        &self,
+        database: Oid,
+        user: Oid,
+        temporary: &str,
+        names: &[String],
+    ) -> SearchPath {
+        let mut path = SearchPath {
+            database,
+            schemas: Vec::new(),
+            temporary: self.schema_named(database, temporary).map(|schema| schema.oid),
+            user: Some(user).filter(|user| !self.is_superuser(*user)),
+        };
         for name in names {
-            let schema = self.schema_named(database, if name == "$user" { user } else { name });
-            schemas.extend(schema.map(|schema| schema.oid).filter(|oid| !schemas.contains(oid)));
+            let own = self.role(user).filter(|_| name == "$user");
+            if let Ok(Some(schema)) = self.usable_schema(&path, own.map_or(name, |it| &it.name))
+                && !path.schemas.contains(&schema.oid)
+            {
+                path.schemas.push(schema.oid);
+            }
         }
-        SearchPath { database, schemas }
+        path
+    }
+
+    /// The schema of a qualified name. `pg_temp` is the session's own.
+    ///
+    /// # Errors
+    /// 42501 without USAGE, and 0A000 for the schema of another session.
+    pub fn usable_schema(&self, path: &SearchPath, name: &str) -> Result<Option<&Arc<Schema>>> {
+        let schema = match name {
+            "pg_temp" => path.temporary.and_then(|oid| self.schema(oid)),
+            _ => self.schema_named(path.database, name),
+        };
+        if let Some(other) = schema.filter(|it| Some(it.oid) != path.temporary) {
+            if other.is_temporary() {
+                let message = "cannot access temporary tables of other sessions";
+                return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+            }
+            if let Some(user) = path.user {
+                self.rights(user, path.database).require(other.oid, Privileges::USAGE)?;
+            }
+        }
+        Ok(schema)
     }
 
     /// Divides a name into its schema, if it has one, and its last part.
@@ -221,12 +293,13 @@ impl Catalog {
     /// The relation that a name of one to three parts stands for.
     ///
     /// # Errors
-    /// 42P01, and those of [`split_name`](Self::split_name).
+    /// 42P01, and those of [`split_name`](Self::split_name) and
+    /// [`usable_schema`](Self::usable_schema).
     pub fn resolve(&self, path: &SearchPath, name: &[String]) -> Result<&Relation> {
         let found = match self.split_name(path.database, name)? {
             (None, last) => self.search(path, last),
             (Some(schema), last) => self
-                .schema_named(path.database, schema)
+                .usable_schema(path, schema)?
                 .and_then(|schema| self.relation_named(schema.oid, last)),
         };
         found.ok_or_else(|| {
@@ -257,6 +330,9 @@ impl Catalog {
             ObjectId::Statistics(storage) => {
                 return self.statistics(storage).map(Object::Statistics);
             }
+            ObjectId::Properties(oid) => {
+                return self.properties.get(&oid).cloned().map(Object::Properties);
+            }
             ObjectId::Settings => return Some(Object::Settings(self.settings)),
         };
         match self.relation(oid).cloned() {
@@ -265,6 +341,7 @@ impl Catalog {
             Some(Relation::Sequence(sequence)) => Some(Object::Sequence(sequence)),
             Some(Relation::Index(..) | Relation::Virtual(_)) => None,
             None => (self.schema(oid).cloned().map(Object::Schema))
+                .or_else(|| self.enum_type(oid).cloned().map(Object::Enum))
                 .or_else(|| self.role(oid).cloned().map(Object::Role))
                 .or_else(|| self.database(oid).cloned().map(Object::Database)),
         }
@@ -282,6 +359,8 @@ impl Catalog {
             Object::Database(database) => drop(self.databases.insert(database.oid, database)),
             Object::Role(role) => drop(self.roles.insert(role.oid, role)),
             Object::Schema(schema) => drop(self.schemas.insert(schema.oid, schema)),
+            Object::Enum(it) => drop(self.enums.insert(it.oid, it)),
+            Object::Properties(it) => drop(self.properties.insert(it.object, it)),
             Object::Table(table) => {
                 for place in 0..table.indexes.len() {
                     self.add_relation(Relation::Index(table.clone(), place));
@@ -304,9 +383,11 @@ impl Catalog {
                 self.databases.remove(&oid);
                 self.roles.remove(&oid);
                 self.schemas.remove(&oid);
+                self.enums.remove(&oid);
                 self.remove_relation(oid);
             }
             ObjectId::Statistics(storage) => drop(self.statistics.remove(&storage)),
+            ObjectId::Properties(oid) => drop(self.properties.remove(&oid)),
             ObjectId::Settings => self.settings = Settings::default(),
         }
     }

@@ -1,17 +1,21 @@
 #![doc = include_str!("../README.md")]
 #![forbid(unsafe_code)]
 
+mod access;
 mod catalog;
 mod lock;
 mod object;
+mod properties;
 mod relation;
-mod rights;
 mod storage;
 mod table;
+mod user_type;
 
+pub use access::{Acl, AclItem, Membership, Privileges, Rights, Role, Securable};
 pub use catalog::{Catalog, CatalogVersion, SearchPath};
 pub use lock::{RelationUse, RowLock, TableLock, Wait};
-pub use object::{Database, Object, ObjectId, Role, Schema, Settings, Statistics, oids};
+pub use object::{Database, Extension, Object, ObjectId, Schema, Settings, Statistics, oids};
+pub use properties::{DefaultAcl, Owned, Part, Properties, SessionDefault};
 pub use relation::{Binding, ColumnRef, Relation, Sequence, StoredSql, View, VirtualTable};
 pub use storage::{
     Conflict, Cursor, Direction, Evaluator, KeySpan, Locked, Locking, Pending, Program, Pushed,
@@ -21,3 +25,4 @@ pub use table::{
     Check, Column, ColumnId, Constraint, Generated, Identity, Index, IndexColumn, IndexKind,
     StorageId, Table, ValidFrom,
 };
+pub use user_type::{Enum, EnumLabel};

@@ -5,12 +5,14 @@ use std::sync::Arc;
 use quorate_sql_types::Oid;
 use serde::{Deserialize, Serialize};
 
-use crate::{Sequence, StorageId, Table, View};
+use crate::{Enum, Properties, Role, Sequence, StorageId, Table, View};
 
 /// The OIDs that every cluster has.
 pub mod oids {
     use super::Oid;
 
+    /// Stands for every role in a grant.
+    pub const PUBLIC: Oid = 0;
     /// The database `postgres`.
     pub const FIRST_DATABASE: Oid = 5;
     /// The superuser `postgres`.
@@ -19,6 +21,22 @@ pub mod oids {
     pub const PG_CATALOG: Oid = 11;
     /// The schema `public` of the first database.
     pub const FIRST_PUBLIC: Oid = 2200;
+    /// The group `pg_monitor`.
+    pub const MONITOR: Oid = 3373;
+    /// The group `pg_read_all_settings`.
+    pub const READ_ALL_SETTINGS: Oid = 3374;
+    /// The group `pg_read_all_stats`.
+    pub const READ_ALL_STATS: Oid = 3375;
+    /// The group `pg_signal_backend`.
+    pub const SIGNAL_BACKEND: Oid = 4200;
+    /// The group `pg_database_owner`.
+    pub const DATABASE_OWNER: Oid = 6171;
+    /// The group `pg_read_all_data`.
+    pub const READ_ALL_DATA: Oid = 6181;
+    /// The group `pg_write_all_data`.
+    pub const WRITE_ALL_DATA: Oid = 6182;
+    /// The group `pg_maintain`.
+    pub const MAINTAIN: Oid = 6337;
     /// The schema `information_schema`.
     pub const INFORMATION_SCHEMA: Oid = 13000;
     /// The schema `quorate`.
@@ -46,6 +64,10 @@ pub enum Object {
     Statistics(Statistics),
     /// The cluster's settings.
     Settings(Settings),
+    /// An enum.
+    Enum(Arc<Enum>),
+    /// The grants and comments of another object.
+    Properties(Arc<Properties>),
 }
 
 /// Names an [`Object`].
@@ -57,6 +79,8 @@ pub enum ObjectId {
     Statistics(StorageId),
     /// The cluster's settings.
     Settings,
+    /// The properties of the object with this OID.
+    Properties(Oid),
 }
 
 impl Object {
@@ -69,6 +93,8 @@ impl Object {
             Self::Table(table) => table.oid,
             Self::View(view) => view.oid,
             Self::Sequence(sequence) => sequence.oid,
+            Self::Enum(it) => it.oid,
+            Self::Properties(it) => return ObjectId::Properties(it.object),
             Self::Statistics(statistics) => return ObjectId::Statistics(statistics.storage),
             Self::Settings(_) => return ObjectId::Settings,
         })
@@ -96,23 +122,19 @@ pub struct Database {
     pub name: String,
     /// The role that owns it.
     pub owner: Oid,
+    /// Oldest first.
+    pub extensions: Vec<Extension>,
 }
 
-/// A user.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Role {
+/// The record of CREATE EXTENSION. Its functions are built in.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Extension {
     /// Its OID.
     pub oid: Oid,
     /// Its name.
     pub name: String,
-    /// SUPERUSER.
-    pub is_superuser: bool,
-    /// CREATEDB.
-    pub can_create_databases: bool,
-    /// LOGIN.
-    pub can_login: bool,
-    /// Its password, as `SCRAM-SHA-256$iterations:salt$stored key:server key` in Base64.
-    pub verifier: Option<String>,
+    /// The schema in which its functions appear.
+    pub schema: Oid,
 }
 
 /// A schema.
@@ -126,6 +148,16 @@ pub struct Schema {
     pub name: String,
     /// The role that owns it.
     pub owner: Oid,
+}
+
+impl Schema {
+    /// The names of temporary schemas begin so. Users cannot choose such a name.
+    pub const TEMPORARY_PREFIX: &str = "pg_temp_";
+
+    /// Whether it belongs to one session, and ends with it.
+    pub fn is_temporary(&self) -> bool {
+        self.name.starts_with(Self::TEMPORARY_PREFIX)
+    }
 }
 
 /// What the planner knows about a table's data.

@@ -186,6 +186,8 @@ pub struct VirtualTable {
     pub columns: Vec<Column>,
     /// Whether `pg_class` lists it as a view.
     pub is_view: bool,
-    /// Whether only superusers may read it.
-    pub is_restricted: bool,
+    /// The role that may read it, or [`oids::PUBLIC`].
+    pub reader: Oid,
+    /// The positions of columns whose value finds the rows without a look at all others.
+    pub indexed: Vec<usize>,
 }

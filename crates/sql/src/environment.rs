@@ -20,6 +20,7 @@ pub(crate) struct Environment {
     pub(crate) service: Arc<Service>,
     pub(crate) login: Login,
     pub(crate) user: Oid,
+    pub(crate) temporary_schema: Arc<str>,
     pub(crate) settings: Settings,
     pub(crate) sequences: SequenceValues,
     pub(crate) statement_time: Timestamp,
@@ -37,7 +38,12 @@ impl Environment {
         if Arc::ptr_eq(&self.catalog, &catalog) && Arc::ptr_eq(&self.followed, values) {
             return;
         }
-        self.path = catalog.search_path(self.path.database, &self.login.user, &values.search_path);
+        self.path = catalog.search_path(
+            self.path.database,
+            self.user,
+            &self.temporary_schema,
+            &values.search_path,
+        );
         self.format = FormatSettings { now: self.format.now, ..values.format.clone() };
         (self.catalog, self.followed) = (catalog, Arc::clone(values));
     }

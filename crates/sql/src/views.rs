@@ -18,7 +18,8 @@ pub(crate) fn descriptors() -> [VirtualTable; 2] {
         columns: (1..).zip(columns).map(|(id, &(name, ty))| Column::new(id, name, ty)).collect(),
         is_view: true,
         // The borders of ranges are values from all tables.
-        is_restricted: oid == RANGES,
+        reader: if oid == RANGES { oids::READ_ALL_DATA } else { oids::MONITOR },
+        indexed: Vec::new(),
     };
     let nodes = [
         ("id", Type::INT4),

@@ -60,7 +60,11 @@ impl Fixture {
 
     /// The rows as text. `Pending` if the statement was dropped.
     pub(crate) fn poll(&mut self, sql: &str) -> Poll<Result<Vec<String>>> {
-        let path = SearchPath { database: oids::FIRST_DATABASE, schemas: vec![oids::FIRST_PUBLIC] };
+        let path = SearchPath {
+            database: oids::FIRST_DATABASE,
+            schemas: vec![oids::FIRST_PUBLIC],
+            ..SearchPath::default()
+        };
         let format = &FormatSettings::default();
         let scope = Scope { catalog: &self.catalog, path: &path, format };
         let plan =

@@ -68,7 +68,11 @@ impl Fixture {
     }
 
     pub(crate) fn plan(&self, sql: &str) -> Result<Plan> {
-        let path = SearchPath { database: oids::FIRST_DATABASE, schemas: vec![oids::FIRST_PUBLIC] };
+        let path = SearchPath {
+            database: oids::FIRST_DATABASE,
+            schemas: vec![oids::FIRST_PUBLIC],
+            ..SearchPath::default()
+        };
         let scope =
             Scope { catalog: &self.catalog, path: &path, format: &FormatSettings::default() };
         plan(&parse_query(sql)?, &scope, Parameters::Inferred(&[]))

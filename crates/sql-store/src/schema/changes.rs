@@ -65,9 +65,12 @@ impl SqlTransaction {
         self.draft.change(object.id(), Some(object), &self.shared);
     }
 
-    /// Removes an object, under the same terms.
+    /// Removes an object and its properties, under the same terms.
     pub fn remove(&mut self, oid: Oid) {
         self.draft.change(ObjectId::Oid(oid), None, &self.shared);
+        if self.catalog().properties(oid).object == oid {
+            self.draft.change(ObjectId::Properties(oid), None, &self.shared);
+        }
     }
 
     /// Prepares the commit of a transaction with DDL or strong locks.

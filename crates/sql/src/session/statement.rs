@@ -98,6 +98,7 @@ impl Session {
             is_in_block: self.is_in_block(invocation.place),
             database: self.environment.path.database,
             search_path: &values.search_path,
+            temporary_schema: &self.environment.temporary_schema.clone(),
             parameters: &parameters,
             salt,
             notices: &mut notices,

@@ -1,0 +1,9 @@
+//! Roles, and what they may do.
+
+mod acl;
+mod rights;
+mod role;
+
+pub use acl::{Acl, AclItem, Privileges, Securable};
+pub use rights::Rights;
+pub use role::{Membership, Role};

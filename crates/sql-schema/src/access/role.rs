@@ -1,0 +1,97 @@
+//! Users and groups.
+
+use quorate_sql_types::Oid;
+use serde::{Deserialize, Serialize};
+
+use crate::oids;
+
+/// A user or a group.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Role {
+    /// Its OID.
+    pub oid: Oid,
+    /// Its name.
+    pub name: String,
+    /// SUPERUSER.
+    pub is_superuser: bool,
+    /// CREATEDB.
+    pub can_create_databases: bool,
+    /// CREATEROLE.
+    pub can_create_roles: bool,
+    /// LOGIN.
+    pub can_login: bool,
+    /// INHERIT: the default of its new memberships.
+    pub inherits: bool,
+    /// REPLICATION. Dumps carry it, and nothing needs it.
+    pub can_replicate: bool,
+    /// BYPASSRLS. Dumps carry it, and nothing needs it.
+    pub bypasses_policies: bool,
+    /// Its sessions on each node.
+    pub connection_limit: Option<u32>,
+    /// Its password, as `SCRAM-SHA-256$iterations:salt$stored key:server key` in Base64.
+    pub verifier: Option<String>,
+    /// When the password expires, in microseconds since 2000.
+    pub valid_until: Option<i64>,
+    /// The groups of which it is a direct member. They form no cycle.
+    pub memberships: Vec<Membership>,
+}
+
+/// A role's place in a group. It has at most one for each group and grantor.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Membership {
+    /// Its row in `pg_auth_members`.
+    pub oid: Oid,
+    /// The group.
+    pub group: Oid,
+    /// The first superuser, or an administrator of the group.
+    pub grantor: Oid,
+    /// Whether the member may add others.
+    pub is_admin: bool,
+    /// Whether the member has the group's privileges.
+    pub inherits: bool,
+    /// Whether the member may SET ROLE to the group.
+    pub can_set: bool,
+}
+
+impl Role {
+    /// The superuser of a new cluster.
+    pub(crate) fn first() -> Self {
+        Self {
+            oid: oids::FIRST_ROLE,
+            name: "postgres".into(),
+            is_superuser: true,
+            can_create_databases: true,
+            can_create_roles: true,
+            can_login: true,
+            inherits: true,
+            can_replicate: true,
+            bypasses_policies: true,
+            ..Self::default()
+        }
+    }
+
+    /// The groups that every cluster has. They are not stored.
+    pub(crate) fn predefined() -> [Self; 8] {
+        let group =
+            |oid, name: &str| Self { oid, name: name.into(), inherits: true, ..Self::default() };
+        let member_of = |group| Membership {
+            oid: group,
+            group,
+            grantor: oids::FIRST_ROLE,
+            is_admin: false,
+            inherits: true,
+            can_set: true,
+        };
+        let memberships = [oids::READ_ALL_SETTINGS, oids::READ_ALL_STATS].map(member_of).into();
+        [
+            Self { memberships, ..group(oids::MONITOR, "pg_monitor") },
+            group(oids::READ_ALL_SETTINGS, "pg_read_all_settings"),
+            group(oids::READ_ALL_STATS, "pg_read_all_stats"),
+            group(oids::SIGNAL_BACKEND, "pg_signal_backend"),
+            group(oids::DATABASE_OWNER, "pg_database_owner"),
+            group(oids::READ_ALL_DATA, "pg_read_all_data"),
+            group(oids::WRITE_ALL_DATA, "pg_write_all_data"),
+            group(oids::MAINTAIN, "pg_maintain"),
+        ]
+    }
+}
