@@ -40,8 +40,8 @@ pub(crate) fn index_columns<'a>(
     table: &'a Table,
     index: &'a Index,
 ) -> impl Iterator<Item = &'a Column> {
-    let positions = index.columns.iter().map(|key| &key.position).chain(&index.included);
-    positions.map(|position| &table.columns[*position])
+    let positions = index.positions().chain(index.included.iter().copied());
+    positions.map(|position| &table.columns[position])
 }
 
 pub(crate) fn index_rows(table: &Table, out: &mut Sink<'_>) {
@@ -49,7 +49,7 @@ pub(crate) fn index_rows(table: &Table, out: &mut Sink<'_>) {
         let each_key = |value: &dyn Fn(&IndexColumn) -> Value| {
             Array::vector(index.columns.iter().map(value).collect()).into()
         };
-        let ty = |key: &IndexColumn| table.columns[key.position].ty;
+        let ty = |key: &IndexColumn| key.ty(table);
         let options = |key: &IndexColumn| {
             i64::from(key.order.descending) | i64::from(key.order.nulls_first) << 1
         };
@@ -85,7 +85,7 @@ pub(crate) fn constraint_rows(table: &Table, out: &mut Sink<'_>) {
             }
             Rule::Key(index) => {
                 index_oid = index.oid;
-                let ids = index.columns.iter().map(|key| table.columns[key.position].id);
+                let ids = index.positions().map(|position| table.columns[position].id);
                 (if index.is_primary() { b'p' } else { b'u' }, ids.collect())
             }
         };

@@ -4,7 +4,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use quorate_sql_functions::FunctionContext;
-use quorate_sql_schema::{Pending, Row, Storage, VirtualTable};
+use quorate_sql_schema::{Pending, Row, Storage, TemporaryFile, VirtualTable};
 use quorate_sql_types::{Result, Value};
 
 use crate::{MemoryPool, SequenceValues};
@@ -44,15 +44,6 @@ pub trait Host: FunctionContext + Send {
 
     /// The memory that all statements of the node share.
     fn memory(&self) -> &MemoryPool;
-}
-
-/// A file that disappears when it is dropped.
-pub trait TemporaryFile: Send + Sync {
-    /// Writes at the end.
-    fn append(&mut self, bytes: &[u8]) -> Result<()>;
-
-    /// Fills the buffer with bytes that were written before.
-    fn read_at(&mut self, offset: u64, buffer: &mut [u8]) -> Result<()>;
 }
 
 /// Lets other tasks run, on any runtime.

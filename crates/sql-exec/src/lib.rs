@@ -13,10 +13,11 @@ mod subquery;
 
 pub use effect::SequenceValues;
 pub use execution::Execution;
-pub use host::{Context, Host, TemporaryFile, yield_now};
+pub use host::{Context, Host, yield_now};
 pub use memory::MemoryPool;
 pub use program::load_program;
 pub use quorate_sql_plan::ExplainOptions;
+pub use quorate_sql_schema::TemporaryFile;
 pub use spill::{BufferPosition, RowBuffer};
 
 /// A fixed seed keeps executions deterministic.

@@ -1,11 +1,13 @@
 //! All descriptors at one moment, in memory.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use quorate_sql_types::{Oid, Result, SqlError, SqlState};
 
-use crate::{Database, Object, ObjectId, Relation, Role, Schema, Sequence, Settings, Statistics};
+use crate::{
+    Database, ForeignKey, Object, ObjectId, Relation, Role, Schema, Sequence, Settings, Statistics,
+};
 use crate::{Enum, Privileges, Properties, Securable, StorageId, Table, VirtualTable, oids};
 
 /// On one node, catalogs with equal versions are equal.
@@ -29,6 +31,8 @@ pub struct Catalog {
     names: BTreeMap<Oid, BTreeMap<Arc<str>, Oid>>,
     enums: BTreeMap<Oid, Arc<Enum>>,
     properties: BTreeMap<Oid, Arc<Properties>>,
+    /// Pairs of an object, and a relation that needs it.
+    users: BTreeSet<(Oid, Oid)>,
     statistics: BTreeMap<StorageId, Statistics>,
     settings: Settings,
 }
@@ -308,6 +312,20 @@ impl Catalog {
         })
     }
 
+    /// The tables, views and sequences that need an object, apart from its role as schema or owner.
+    pub fn users_of(&self, object: Oid) -> impl Iterator<Item = &Relation> {
+        let pairs = self.users.range((object, 0)..=(object, Oid::MAX));
+        pairs.filter_map(|(_, user)| self.relation(*user))
+    }
+
+    /// The foreign keys that reference a table, each with its child.
+    pub fn references_to(&self, parent: Oid) -> impl Iterator<Item = (&Arc<Table>, &ForeignKey)> {
+        let children = self.users_of(parent).filter_map(|user| self.table(user.oid()));
+        let keys =
+            children.flat_map(|child| child.foreign_keys.iter().map(move |key| (child, key)));
+        keys.filter(move |(_, key)| key.parent == parent)
+    }
+
     /// About how many rows a table has. `None` for a new or very small table.
     pub fn row_count(&self, table: &Table) -> Option<u64> {
         self.statistics(table.storage).map(|statistics| statistics.rows)
@@ -395,11 +413,15 @@ impl Catalog {
     fn add_relation(&mut self, relation: Relation) {
         let names = self.names.entry(relation.schema()).or_default();
         names.insert(relation.name().into(), relation.oid());
+        self.users.extend(relation.needs().into_iter().map(|needed| (needed, relation.oid())));
         self.relations.insert(relation.oid(), relation);
     }
 
     fn remove_relation(&mut self, oid: Oid) {
         let Some(relation) = self.relations.remove(&oid) else { return };
+        for needed in relation.needs() {
+            self.users.remove(&(needed, oid));
+        }
         // Its successor may already have taken the name.
         if let Some(names) = self.names.get_mut(&relation.schema())
             && names.get(relation.name()) == Some(&oid)

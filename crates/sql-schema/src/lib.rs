@@ -3,6 +3,8 @@
 
 mod access;
 mod catalog;
+mod constraint;
+mod index;
 mod lock;
 mod object;
 mod properties;
@@ -13,16 +15,17 @@ mod user_type;
 
 pub use access::{Acl, AclItem, Membership, Privileges, Rights, Role, Securable};
 pub use catalog::{Catalog, CatalogVersion, SearchPath};
+pub use constraint::{Check, Constraint, Deferral, ForeignKey, KeyAction};
+pub use index::{Index, IndexColumn, IndexKind, IndexMethod, IndexState, KeyExpression, KeySource};
 pub use lock::{RelationUse, RowLock, TableLock, Wait};
 pub use object::{Database, Extension, Object, ObjectId, Schema, Settings, Statistics, oids};
 pub use properties::{DefaultAcl, Owned, Part, Properties, SessionDefault};
 pub use relation::{Binding, ColumnRef, Relation, Sequence, StoredSql, View, VirtualTable};
 pub use storage::{
     Conflict, Cursor, Direction, Evaluator, KeySpan, Locked, Locking, Pending, Program, Pushed,
-    Reads, Row, RowChange, Scan, Storage,
+    Reads, Row, RowChange, Scan, Storage, TemporaryFile,
 };
 pub use table::{
-    Check, Column, ColumnId, Constraint, Generated, Identity, Index, IndexColumn, IndexKind,
-    StorageId, Table, ValidFrom,
+    Column, ColumnId, Generated, Generation, Identity, OnCommit, StorageId, Table, ValidFrom,
 };
 pub use user_type::{Enum, EnumLabel};

@@ -75,6 +75,20 @@ impl Relation {
         }
     }
 
+    /// The objects that its definition names.
+    pub fn needs(&self) -> Vec<Oid> {
+        let of_sql = |sql: &StoredSql| Vec::from_iter(sql.bindings.iter().map(|it| it.oid));
+        match self {
+            Self::Table(table) => {
+                let parents = table.foreign_keys.iter().map(|key| key.parent);
+                table.stored_sql().flat_map(of_sql).chain(parents).collect()
+            }
+            Self::View(view) => of_sql(&view.query),
+            Self::Sequence(sequence) => Vec::from_iter(sequence.owned_by.map(|it| it.table)),
+            Self::Index(..) | Self::Virtual(_) => Vec::new(),
+        }
+    }
+
     /// The word for it in messages.
     pub fn noun(&self) -> &'static str {
         match self {

@@ -146,6 +146,15 @@ pub struct KeySpan {
     pub range: Option<(Bound<Value>, Bound<Value>)>,
 }
 
+impl KeySpan {
+    /// The rows that have all these terms in one part of an inverted index's key. Without a term,
+    /// all rows of the table.
+    pub fn of_terms(part: usize, terms: &[u64]) -> Self {
+        let numbers = [part as u64].into_iter().chain(terms.iter().copied());
+        Self { prefix: numbers.map(|it| Value::Int(it.cast_signed())).collect(), range: None }
+    }
+}
+
 /// The order of a scan.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Direction {
@@ -191,6 +200,15 @@ pub trait Program: Send + Sync {
 
     /// Returns the partial results since the last call, and starts again.
     fn finish(&mut self) -> Result<Vec<Row>>;
+}
+
+/// A file that disappears when it is dropped.
+pub trait TemporaryFile: Send + Sync {
+    /// Writes at the end.
+    fn append(&mut self, bytes: &[u8]) -> Result<()>;
+
+    /// Fills the buffer with bytes that were written before.
+    fn read_at(&mut self, offset: u64, buffer: &mut [u8]) -> Result<()>;
 }
 
 /// Why and how a statement locks rows.

@@ -1,10 +1,9 @@
-//! Tables, with their columns, constraints and indexes.
+//! Tables and their columns.
 
-use quorate_sql_types::key::Order;
 use quorate_sql_types::{Oid, Type, Typmod, Value};
 use serde::{Deserialize, Serialize};
 
-use crate::StoredSql;
+use crate::{Check, Constraint, ForeignKey, Index, IndexMethod, StoredSql};
 
 /// PostgreSQL's `attnum`. It counts from 1, and a table never uses one twice.
 pub type ColumnId = i16;
@@ -45,6 +44,14 @@ pub struct Table {
     pub indexes: Vec<Index>,
     /// Ordered by name, which is the order in which PostgreSQL tests them.
     pub checks: Vec<Check>,
+    /// Oldest first, which is the order in which PostgreSQL enforces them.
+    pub foreign_keys: Vec<ForeignKey>,
+    /// Declared as UNLOGGED. Its rows are replicated like all others.
+    pub is_unlogged: bool,
+    /// REPLICA IDENTITY FULL.
+    pub has_full_identity: bool,
+    /// For a temporary table.
+    pub on_commit: OnCommit,
     /// Storage parameters, each as `name=value`.
     pub options: Vec<String>,
     /// Where its rows are.
@@ -59,7 +66,21 @@ impl Table {
         self.columns.iter().position(|column| column.name == name)
     }
 
-    /// The primary key. It has no entries apart from the rows.
+    /// The position of a column that the table has.
+    pub fn position_of(&self, id: ColumnId) -> usize {
+        self.columns
+            .binary_search_by_key(&id, |column| column.id)
+            .expect("the table has the column")
+    }
+
+    /// Its defaults, and the expressions of its generated columns, checks and indexes.
+    pub fn stored_sql(&self) -> impl Iterator<Item = &StoredSql> {
+        let of_columns = self.columns.iter().filter_map(Column::stored_sql);
+        let of_indexes = self.indexes.iter().flat_map(Index::stored_sql);
+        of_columns.chain(self.checks.iter().map(|check| &check.condition)).chain(of_indexes)
+    }
+
+    /// The primary key, unless it is deferrable. It has no entries apart from the rows.
     pub fn primary_key(&self) -> Option<&Index> {
         self.indexes.first().filter(|index| index.is_primary())
     }
@@ -69,11 +90,12 @@ impl Table {
         &self.indexes[usize::from(self.primary_key().is_some())..]
     }
 
-    /// The names of its keys, checks and NOT NULL constraints.
+    /// The names of all its constraints.
     pub fn constraint_names(&self) -> impl Iterator<Item = &String> {
         let keys = self.indexes.iter().filter(|it| it.constraint.is_some()).map(|it| &it.name);
         let not_null = self.columns.iter().flat_map(|it| &it.not_null).map(|it| &it.name);
-        keys.chain(self.checks.iter().map(|check| &check.name)).chain(not_null)
+        let foreign = self.foreign_keys.iter().map(|key| &key.name);
+        keys.chain(foreign).chain(self.checks.iter().map(|check| &check.name)).chain(not_null)
     }
 
     /// Whether one of them has this name.
@@ -84,7 +106,7 @@ impl Table {
     /// Whether a scan of the index returns this column without a look at the row.
     pub fn covers(&self, index: &Index, position: usize) -> bool {
         index.is_primary()
-            || index.has_column(position)
+            || (index.method == IndexMethod::Btree && index.has_column(position))
             || self.primary_key().is_some_and(|key| key.has_key_column(position))
     }
 }
@@ -106,6 +128,10 @@ pub struct Column {
     pub default: Option<StoredSql>,
     /// Present for an identity column, which has no default.
     pub identity: Option<Identity>,
+    /// Present for a generated column, which has no default.
+    pub generation: Option<Generation>,
+    /// The name after COLLATE, unless it is the default. All collations have the same order.
+    pub collation: Option<String>,
     /// Its value in rows that were written before it was added.
     pub missing: Value,
 }
@@ -121,8 +147,15 @@ impl Column {
             not_null: None,
             default: None,
             identity: None,
+            generation: None,
+            collation: None,
             missing: Value::Null,
         }
+    }
+
+    /// Its default, or the expression that generates it.
+    pub fn stored_sql(&self) -> Option<&StoredSql> {
+        self.default.as_ref().or(self.generation.as_ref().map(|it| &it.expression))
     }
 }
 
@@ -144,93 +177,25 @@ pub enum Generated {
     ByDefault,
 }
 
-/// Names a constraint.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Constraint {
-    /// Its OID.
-    pub oid: Oid,
-    /// Unique within the table.
-    pub name: String,
-}
-
-/// A CHECK constraint.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Check {
-    /// Its OID.
-    pub oid: Oid,
-    /// Unique within the table.
-    pub name: String,
-    /// It must not be false.
-    pub condition: StoredSql,
-    /// The columns that it reads.
+/// The source of a generated column.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Generation {
+    /// Immutable. It still needs the assignment cast to the column's type.
+    pub expression: StoredSql,
+    /// The columns that it reads. None of them is generated.
     pub columns: Vec<ColumnId>,
+    /// Declared as VIRTUAL. Rows store the value in either case.
+    pub is_virtual: bool,
 }
 
-/// An index. Entries with equal keys follow the order of the table's rows.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Index {
-    /// Its OID.
-    pub oid: Oid,
-    /// Its name, and that of its constraint.
-    pub name: String,
-    /// What it enforces.
-    pub kind: IndexKind,
-    /// The OID of its PRIMARY KEY or UNIQUE constraint. `None` after CREATE INDEX.
-    pub constraint: Option<Oid>,
-    /// Its key.
-    pub columns: Vec<IndexColumn>,
-    /// The positions of the columns of INCLUDE.
-    pub included: Vec<usize>,
-    /// Storage parameters, each as `name=value`.
-    pub options: Vec<String>,
-    /// Where its entries are. The primary key has the table's.
-    pub storage: StorageId,
-    /// When it was built.
-    pub valid_from: ValidFrom,
-    /// Whether a plan may scan it. Writers maintain it in any case.
-    pub is_readable: bool,
-}
-
-impl Index {
-    /// Whether it is the primary key.
-    pub fn is_primary(&self) -> bool {
-        self.kind == IndexKind::Primary
-    }
-
-    /// Whether a key without NULL has at most one row.
-    pub fn is_unique(&self) -> bool {
-        self.kind != IndexKind::Plain
-    }
-
-    /// Whether its key or its INCLUDE has the column at this position.
-    pub fn has_column(&self, position: usize) -> bool {
-        self.has_key_column(position) || self.included.contains(&position)
-    }
-
-    /// Whether its key has the column at this position.
-    pub fn has_key_column(&self, position: usize) -> bool {
-        self.columns.iter().any(|column| column.position == position)
-    }
-}
-
-/// What an index enforces.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum IndexKind {
+/// What a commit does to a temporary table.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum OnCommit {
     /// Nothing.
-    Plain,
-    /// Keys without NULL are unique.
-    Unique,
-    /// All keys are unique: NULLS NOT DISTINCT.
-    UniqueWithNulls,
-    /// The primary key.
-    Primary,
-}
-
-/// A part of an index's key.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct IndexColumn {
-    /// The column's position in the table.
-    pub position: usize,
-    /// Its direction, and the place of NULL.
-    pub order: Order,
+    #[default]
+    Preserve,
+    /// It empties the table.
+    DeleteRows,
+    /// It drops the table.
+    Drop,
 }

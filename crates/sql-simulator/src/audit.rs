@@ -38,7 +38,7 @@ async fn check_table(transaction: &mut SqlTransaction, table: &Arc<Table>) -> Re
         }
         let mut seen = BTreeSet::new();
         for row in rows.iter().filter(|_| index.is_unique()) {
-            let key = Vec::from_iter(index.columns.iter().map(|it| row[it.position].clone()));
+            let key = Vec::from_iter(index.positions().map(|it| row[it].clone()));
             assert!(
                 key.contains(&Value::Null) || seen.insert(key),
                 "{} repeats {row:?}",

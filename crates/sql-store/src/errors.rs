@@ -132,7 +132,7 @@ pub(crate) fn duplicate(
     index: &Index,
     key: &[Value],
 ) -> SqlError {
-    let names = index.columns.iter().map(|it| quote_identifier(&table.columns[it.position].name));
+    let names = index.columns.iter().map(|it| quote_identifier(it.name(table)));
     let (names, values) = (Vec::from_iter(names).join(", "), key_text(table, index, key));
     let message = format!("duplicate key value violates unique constraint \"{}\"", index.name);
     SqlError::new(SqlState::UNIQUE_VIOLATION, message)
@@ -144,8 +144,8 @@ pub(crate) fn duplicate(
 
 pub(crate) fn key_text(table: &Table, index: &Index, key: &[Value]) -> String {
     let settings = FormatSettings::default();
-    let texts = index.columns.iter().zip(key).map(|(part, value)| {
-        let column = &table.columns[part.position];
+    let texts = index.positions().zip(key).map(|(part, value)| {
+        let column = &table.columns[part];
         // The modifier restores the padding or scale that a decoded key has lost.
         match column.typmod.apply(value.clone(), quorate_sql_types::CastContext::Assignment) {
             Ok(Value::Null) | Err(_) => "null".to_owned(),

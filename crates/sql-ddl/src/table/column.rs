@@ -8,7 +8,8 @@ use quorate_sql_parser::ddl::{
 };
 use quorate_sql_plan::{ResultColumn, describe_default, plan_default, resolve_type};
 use quorate_sql_schema::{
-    Binding, Column, ColumnId, ColumnRef, Generated, Identity, Relation, Sequence, StoredSql, Table,
+    Binding, Column, ColumnId, ColumnRef, Generated, Identity, KeySource, Relation, Sequence,
+    StoredSql, Table,
 };
 use quorate_sql_types::{Category, Result, SqlError, quote_literal, split_identifiers};
 
@@ -206,7 +207,10 @@ pub(crate) fn remove_column(table: &mut Table, id: ColumnId) {
     table.checks.retain(|check| !check.columns.contains(&id));
     table.indexes.retain(|index| !index.has_column(position));
     for index in &mut table.indexes {
-        let keys = index.columns.iter_mut().map(|column| &mut column.position);
+        let keys = index.columns.iter_mut().filter_map(|column| match &mut column.source {
+            KeySource::Column(position) => Some(position),
+            KeySource::Expression(_) => None,
+        });
         keys.chain(&mut index.included)
             .filter(|other| **other > position)
             .for_each(|other| *other -= 1);

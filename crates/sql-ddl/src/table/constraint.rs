@@ -57,7 +57,7 @@ impl Editor<'_, '_> {
         let only = table.columns.iter().find(|column| columns == [column.id]);
         let column = only.map(|column| column.name.clone()).unwrap_or_default();
         let Constraint { oid, name } = self.new_constraint(name, &column, "check").await?;
-        let check = Check { oid, name, condition, columns };
+        let check = Check { oid, name, condition, columns, is_valid: true, no_inherit: false };
         if self.contents == Contents::Stored {
             self.validate_check(&check).await?;
         }

@@ -66,8 +66,8 @@ impl Editor<'_, '_> {
             return self.add_secondary(index).await;
         }
         let old = self.save();
-        for column in &index.columns {
-            self.add_not_null(None, column.position).await?;
+        for position in Vec::from_iter(index.positions()) {
+            self.add_not_null(None, position).await?;
         }
         self.table.indexes.insert(0, index);
         self.save();
@@ -124,7 +124,7 @@ impl Editor<'_, '_> {
                     "data type {ty} has no default operator class for access method \"btree\""
                 ));
             }
-            columns.push(IndexColumn { position, order: column.order });
+            columns.push(IndexColumn::new(position, column.order));
         }
         let included = definition.included.iter().map(find).collect::<Result<_>>()?;
         let options = storage_options(ObjectKind::Index, &definition.parameters)?;
@@ -152,6 +152,7 @@ impl Editor<'_, '_> {
             storage: table.storage,
             valid_from: ValidFrom::Always,
             is_readable: true,
+            ..Index::default()
         })
     }
 }

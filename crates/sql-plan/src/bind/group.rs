@@ -122,9 +122,9 @@ impl<'a> Binder<'a> {
     fn check_determined(&mut self, var: Var, position: u32, keys: &[Definition]) -> Result<()> {
         let is_key = |var| keys.iter().any(|key| key.expr.as_var() == Some(var));
         let is_keyed = |entry: &Entry<'_>| match entry.kind {
-            EntryKind::Table(table) => table.primary_key().is_some_and(|key| {
-                key.columns.iter().all(|column| is_key(entry.vars.at(column.position)))
-            }),
+            EntryKind::Table(table) => table
+                .primary_key()
+                .is_some_and(|key| key.positions().all(|position| is_key(entry.vars.at(position)))),
             _ => false,
         };
         let mut name = None;

@@ -257,7 +257,7 @@ impl<'a> Binder<'a> {
                 let keys: BTreeSet<_> =
                     keys.iter().map(|key| target.old.position(key.as_var()?)).collect();
                 let has_keys = |index: &Index| {
-                    keys == index.columns.iter().map(|column| Some(column.position)).collect()
+                    keys == index.columns.iter().map(|column| column.position()).collect()
                 };
                 unique_where(&has_keys).ok_or_else(|| {
                     let missing = "there is no unique or exclusion constraint";

@@ -120,9 +120,7 @@ impl Names<'_> {
         let Some(index) = scan.index.map(|place| &scan.table.indexes[place]) else {
             return String::new();
         };
-        let columns = Vec::from_iter(
-            index.columns.iter().map(|key| scan.table.columns[key.position].name.as_str()),
-        );
+        let columns = Vec::from_iter(index.columns.iter().map(|key| key.name(&scan.table)));
         let mut shown = Vec::from_iter(
             scan.ranges.iter().take(RANGES_SHOWN_MAX).map(|range| self.range(range, &columns)),
         );

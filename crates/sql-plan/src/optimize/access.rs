@@ -210,11 +210,14 @@ impl<'t> Paths<'t> {
             })
         };
         let row_key = table.primary_key().into_iter().flat_map(|key| &key.columns);
-        let columns = index
-            .columns
-            .iter()
-            .chain(row_key.filter(|column| !index.has_key_column(column.position)));
-        let mut columns = columns.filter(|column| !is_fixed(column.position));
+        let columns =
+            index
+                .columns
+                .iter()
+                .chain(row_key.filter(|column| {
+                    !column.position().is_some_and(|it| index.has_key_column(it))
+                }));
+        let mut columns = columns.filter(|column| !column.position().is_some_and(is_fixed));
         let mut reversal = None;
         for key in order {
             let position = self.scan.vars.position(key.var)?;
@@ -231,7 +234,7 @@ impl<'t> Paths<'t> {
                 table.columns[position].not_null.is_some() || tests_of(position).next().is_some();
             let nulls_agree =
                 has_no_nulls || (column.order.nulls_first != key.order.nulls_first) == is_reversed;
-            if column.position != position
+            if column.position() != Some(position)
                 || *reversal.get_or_insert(is_reversed) != is_reversed
                 || !nulls_agree
             {
@@ -266,7 +269,8 @@ fn is_one_key(index: &Index, tests: &[&KeyTest]) -> bool {
 fn usable_tests<'t>(index: &Index, tests: &[&'t KeyTest]) -> Vec<&'t KeyTest> {
     let (mut usable, mut combinations) = (Vec::new(), 1);
     for column in &index.columns {
-        let on_column = tests.iter().copied().filter(|test| test.position == column.position);
+        let on_column =
+            tests.iter().copied().filter(|test| Some(test.position) == column.position());
         let matches = on_column.clone().filter_map(|test| match &test.part {
             KeyPart::Match(KeyMatch::AnyOf(array)) => {
                 Some((list_length(array).unwrap_or(COMBINATIONS_MAX), test))

@@ -45,8 +45,7 @@ impl Fixture {
             table.columns.push(Column::new(id, name, Type::from_name(ty).unwrap()));
         }
         for (oid, &(kind, keys)) in (oid + 1..).zip(indexes) {
-            let key =
-                |name| IndexColumn { position: table.position(name).unwrap(), order: Order::ASC };
+            let key = |name| IndexColumn::new(table.position(name).unwrap(), Order::ASC);
             let columns = keys.split(' ').map(key).collect();
             let suffix =
                 if kind == IndexKind::Primary { "pkey".into() } else { keys.replace(' ', "_") };
@@ -61,6 +60,7 @@ impl Fixture {
                 storage: StorageId(oid),
                 valid_from: ValidFrom::Always,
                 is_readable: true,
+                ..Index::default()
             });
         }
         self.catalog.put(Object::Table(table.into()));

@@ -105,7 +105,7 @@ pub(crate) fn of_values<'a>(index: &Index, values: impl IntoIterator<Item = &'a 
 
 /// The values of a row that form its key in an index.
 pub(crate) fn values<'a>(index: &'a Index, row: &'a [Value]) -> impl Iterator<Item = &'a Value> {
-    index.columns.iter().map(|column| &row[column.position])
+    index.positions().map(|position| &row[position])
 }
 
 /// Whether no other row may have these values in the index.
@@ -146,7 +146,7 @@ fn with_id(mut bytes: Vec<u8>, id: RowId) -> Bytes {
 /// Reads the columns of an index back, for messages. Some types return only an equal value.
 pub(crate) fn decode(table: &Table, index: &Index, mut columns: &[u8]) -> Result<Vec<Value>> {
     let parts = index.columns.iter();
-    parts.map(|it| key::decode(&mut columns, table.columns[it.position].ty, it.order)).collect()
+    parts.map(|it| key::decode(&mut columns, it.ty(table), it.order)).collect()
 }
 
 /// Disjoint and ascending. Without an index, all rows of the table.

@@ -21,12 +21,13 @@ fn index(kind: IndexKind, position: usize, order: Order) -> Index {
         name: "i".into(),
         kind,
         constraint: Some(22),
-        columns: vec![IndexColumn { position, order }],
+        columns: vec![IndexColumn::new(position, order)],
         included: vec![0],
         options: Vec::new(),
         storage: StorageId(7 + position as u32),
         valid_from: ValidFrom::Timestamp(9),
         is_readable: true,
+        ..Index::default()
     }
 }
 
@@ -63,10 +64,13 @@ fn table() -> Table {
             name: "k".into(),
             condition: stored_sql(),
             columns: vec![3],
+            is_valid: true,
+            no_inherit: false,
         }],
         options: vec!["o=1".into()],
         storage: StorageId(7),
         valid_from: ValidFrom::Commit,
+        ..Table::default()
     }
 }
 

@@ -1,0 +1,96 @@
+//! The constraints that need no index of their own.
+
+use quorate_sql_types::Oid;
+use serde::{Deserialize, Serialize};
+
+use crate::{ColumnId, StoredSql};
+
+/// Names a constraint.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Constraint {
+    /// Its OID.
+    pub oid: Oid,
+    /// Unique within the table.
+    pub name: String,
+}
+
+/// A CHECK constraint.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Check {
+    /// Its OID.
+    pub oid: Oid,
+    /// Unique within the table.
+    pub name: String,
+    /// It must not be false.
+    pub condition: StoredSql,
+    /// The columns that it reads.
+    pub columns: Vec<ColumnId>,
+    /// False if older rows may violate it: NOT VALID.
+    pub is_valid: bool,
+    /// NO INHERIT. Only the catalog shows it, since no table inherits.
+    pub no_inherit: bool,
+}
+
+/// A FOREIGN KEY constraint. The table that has it is the *child*.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ForeignKey {
+    /// Its OID.
+    pub oid: Oid,
+    /// Unique within the table.
+    pub name: String,
+    /// The child's columns.
+    pub columns: Vec<ColumnId>,
+    /// The referenced table.
+    pub parent: Oid,
+    /// One for each of the child's columns.
+    pub parent_columns: Vec<ColumnId>,
+    /// The parent's index that has those columns as its key, in any order.
+    pub index: Oid,
+    /// Whether a key must be NULL in all of its columns, or in none.
+    pub is_match_full: bool,
+    /// ON UPDATE.
+    pub on_update: KeyAction,
+    /// ON DELETE.
+    pub on_delete: KeyAction,
+    /// The columns after ON DELETE SET NULL or SET DEFAULT. Empty for all of the key.
+    pub cleared: Vec<ColumnId>,
+    /// When it is checked. Actions other than NO ACTION are never deferred.
+    pub deferral: Deferral,
+    /// False if older rows may violate it: NOT VALID.
+    pub is_valid: bool,
+}
+
+/// What happens to the children of a key that disappears.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum KeyAction {
+    /// They fail the check, unless the key has returned by then.
+    #[default]
+    NoAction,
+    /// They fail the statement.
+    Restrict,
+    /// They follow their parent.
+    Cascade,
+    /// Their columns become NULL.
+    SetNull,
+    /// Their columns get their defaults.
+    SetDefault,
+}
+
+/// When a constraint is checked.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Deferral {
+    /// Within each statement.
+    #[default]
+    NotDeferrable,
+    /// At the end of each statement, unless SET CONSTRAINTS defers it.
+    InitiallyImmediate,
+    /// At the commit, unless SET CONSTRAINTS says otherwise.
+    InitiallyDeferred,
+}
+
+impl Deferral {
+    /// Whether SET CONSTRAINTS affects the constraint.
+    pub fn is_deferrable(self) -> bool {
+        self != Self::NotDeferrable
+    }
+}

@@ -1,0 +1,215 @@
+//! Indexes, and the keys that they enforce.
+
+use quorate_sql_types::key::Order;
+use quorate_sql_types::{Oid, Type, Typmod};
+use serde::{Deserialize, Serialize};
+
+use crate::{ColumnId, Deferral, StorageId, StoredSql, Table, ValidFrom};
+
+/// An index. Entries with equal keys follow the order of the table's rows.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Index {
+    /// Its OID.
+    pub oid: Oid,
+    /// Its name, and that of its constraint.
+    pub name: String,
+    /// What it enforces.
+    pub kind: IndexKind,
+    /// The OID of its PRIMARY KEY or UNIQUE constraint. `None` after CREATE INDEX.
+    pub constraint: Option<Oid>,
+    /// When that constraint is checked.
+    pub deferral: Deferral,
+    /// How it finds rows.
+    pub method: IndexMethod,
+    /// Its key.
+    pub columns: Vec<IndexColumn>,
+    /// The positions of the columns of INCLUDE.
+    pub included: Vec<usize>,
+    /// A partial index has entries only for the rows for which this is true.
+    pub predicate: Option<StoredSql>,
+    /// The columns that its expressions and its predicate read.
+    pub reads: Vec<ColumnId>,
+    /// Storage parameters, each as `name=value`.
+    pub options: Vec<String>,
+    /// Where its entries are. The primary index has the table's.
+    pub storage: StorageId,
+    /// When it was built.
+    pub valid_from: ValidFrom,
+    /// What writers do with it.
+    pub state: IndexState,
+    /// Whether a plan may scan it: it is ready, and complete in the transaction's snapshot.
+    pub is_readable: bool,
+}
+
+impl Index {
+    /// Whether the rows are stored under its key. A deferrable primary key has entries instead.
+    pub fn is_primary(&self) -> bool {
+        self.kind == IndexKind::Primary && !self.deferral.is_deferrable()
+    }
+
+    /// Whether a key without NULL has at most one entry at any moment.
+    pub fn is_unique(&self) -> bool {
+        self.kind != IndexKind::Plain && !self.deferral.is_deferrable()
+    }
+
+    /// Whether its columns identify a row of the table, so that a foreign key can reference them.
+    pub fn is_key(&self) -> bool {
+        self.is_unique() && !self.is_computed() && self.is_ready()
+    }
+
+    /// Whether it is complete, and will stay.
+    pub fn is_ready(&self) -> bool {
+        self.state == IndexState::Ready
+    }
+
+    /// Whether it has an expression or a predicate.
+    pub fn is_computed(&self) -> bool {
+        self.stored_sql().next().is_some()
+    }
+
+    /// Its expressions, and then its predicate.
+    pub fn stored_sql(&self) -> impl Iterator<Item = &StoredSql> {
+        let expressions = self.columns.iter().filter_map(IndexColumn::expression);
+        expressions.map(|it| &it.sql).chain(&self.predicate)
+    }
+
+    /// The positions of the plain columns in its key.
+    pub fn positions(&self) -> impl Iterator<Item = usize> + Clone {
+        self.columns.iter().filter_map(IndexColumn::position)
+    }
+
+    /// Whether its key or its INCLUDE has the column at this position.
+    pub fn has_column(&self, position: usize) -> bool {
+        self.has_key_column(position) || self.included.contains(&position)
+    }
+
+    /// Whether its key has the column at this position.
+    pub fn has_key_column(&self, position: usize) -> bool {
+        self.positions().any(|other| other == position)
+    }
+
+    /// Whether it needs the column at this position in any way.
+    pub fn uses(&self, table: &Table, position: usize) -> bool {
+        self.has_column(position) || self.reads.contains(&table.columns[position].id)
+    }
+}
+
+/// What an index enforces.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum IndexKind {
+    /// Nothing.
+    #[default]
+    Plain,
+    /// Keys without NULL are unique.
+    Unique,
+    /// All keys are unique: NULLS NOT DISTINCT.
+    UniqueWithNulls,
+    /// The primary key.
+    Primary,
+}
+
+/// How an index finds rows. Only a B-tree has an order. Scans of the others can return rows that do
+/// not match.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum IndexMethod {
+    /// By the values of its key.
+    #[default]
+    Btree,
+    /// By a hash of its one value, which is not NULL.
+    Hash,
+    /// By the terms of documents or arrays.
+    Gin,
+}
+
+impl IndexMethod {
+    /// The word after USING.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Btree => "btree",
+            Self::Hash => "hash",
+            Self::Gin => "gin",
+        }
+    }
+}
+
+/// The steps of CONCURRENTLY. Running transactions are at most one step apart.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum IndexState {
+    /// Writers remove entries, and add none.
+    DeleteOnly,
+    /// Writers maintain it, but older rows may have no entry yet.
+    Filling,
+    /// It is complete.
+    #[default]
+    Ready,
+    /// Writers maintain it for the readers that still use it.
+    Dropping,
+}
+
+/// A part of an index's key.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct IndexColumn {
+    /// Where its values come from.
+    pub source: KeySource,
+    /// Its direction, and the place of NULL.
+    pub order: Order,
+    /// Its operator class, unless that is the default one.
+    pub class: Option<String>,
+    /// Its collation, unless that is the column's. All collations have the same order.
+    pub collation: Option<String>,
+}
+
+impl IndexColumn {
+    /// A plain column.
+    pub fn new(position: usize, order: Order) -> Self {
+        Self { source: KeySource::Column(position), order, class: None, collation: None }
+    }
+
+    /// The position of a plain column.
+    pub fn position(&self) -> Option<usize> {
+        if let KeySource::Column(position) = self.source { Some(position) } else { None }
+    }
+
+    /// `None` for a plain column.
+    pub fn expression(&self) -> Option<&KeyExpression> {
+        if let KeySource::Expression(it) = &self.source { Some(it) } else { None }
+    }
+
+    /// The type of its values.
+    pub fn ty(&self, table: &Table) -> Type {
+        match &self.source {
+            KeySource::Column(position) => table.columns[*position].ty,
+            KeySource::Expression(expression) => expression.ty,
+        }
+    }
+
+    /// Its name as a column of the index.
+    pub fn name<'a>(&'a self, table: &'a Table) -> &'a str {
+        match &self.source {
+            KeySource::Column(position) => &table.columns[*position].name,
+            KeySource::Expression(expression) => &expression.name,
+        }
+    }
+}
+
+/// Where a part of a key comes from.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum KeySource {
+    /// The column at this position.
+    Column(usize),
+    /// A computed value.
+    Expression(KeyExpression),
+}
+
+/// An immutable expression on the columns of a row.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct KeyExpression {
+    /// Its definition.
+    pub sql: StoredSql,
+    /// The type of its result.
+    pub ty: Type,
+    /// The length or precision of that.
+    pub typmod: Typmod,
+    /// Such as `lower` or `expr`.
+    pub name: String,
+}
