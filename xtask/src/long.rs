@@ -43,7 +43,7 @@ const RUNS: [Run; 3] = [
             "sql-types",
             "sql-parser",
             "sql-functions",
-            "sql-plan",
+            "sql-bind",
             "sql-exec",
             "sql-store",
             "sql",

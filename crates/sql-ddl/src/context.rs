@@ -5,9 +5,9 @@
 
 use std::sync::Arc;
 
+use quorate_sql_bind::Scope;
 use quorate_sql_exec::{Execution, Host};
 use quorate_sql_parser::QualifiedName;
-use quorate_sql_plan::Scope;
 use quorate_sql_schema::{
     Catalog, ObjectId, Pending, Relation, Rights, Row, Schema, SearchPath, StoredSql, Table,
     TableLock, Wait,

@@ -2,8 +2,8 @@
 
 use std::ops::RangeInclusive;
 
+use quorate_sql_bind::resolve_type;
 use quorate_sql_parser::ddl::{ColumnName, NewName, SequenceOptions};
-use quorate_sql_plan::resolve_type;
 use quorate_sql_schema::{Catalog, ColumnRef, Object, Relation, Sequence, StorageId, TableLock};
 use quorate_sql_store::Position;
 use quorate_sql_types::{Oid, Result, Type};

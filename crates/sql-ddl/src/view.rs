@@ -1,8 +1,8 @@
 //! Views.
 
+use quorate_sql_bind::describe_view;
 use quorate_sql_parser::QualifiedName;
 use quorate_sql_parser::ddl::CreateView;
-use quorate_sql_plan::describe_view;
 use quorate_sql_schema::{Column, Object, Relation, TableLock, View, Wait};
 use quorate_sql_types::Result;
 

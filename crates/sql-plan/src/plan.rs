@@ -46,12 +46,14 @@ impl Plan {
         self.main.is_volatile()
     }
 
-    pub(crate) fn new_vars(&mut self, count: usize) -> Vars {
+    /// Reserves consecutive variables.
+    pub fn new_vars(&mut self, count: usize) -> Vars {
         self.var_count += count;
         Vars { first: self.var_count - count, count }
     }
 
-    pub(crate) fn new_var(&mut self) -> Var {
+    /// Reserves a variable.
+    pub fn new_var(&mut self) -> Var {
         self.new_vars(1).at(0)
     }
 }
@@ -93,11 +95,13 @@ pub struct Tree {
 }
 
 impl Tree {
-    pub(crate) fn is_volatile(&self) -> bool {
+    /// Whether a second run could have another result, or an effect.
+    pub fn is_volatile(&self) -> bool {
         self.root.is_volatile() || self.outputs.iter().any(Expr::is_volatile)
     }
 
-    pub(crate) fn rewrite(&mut self, visit: &mut dyn FnMut(&mut Expr)) {
+    /// Visits all expressions.
+    pub fn rewrite(&mut self, visit: &mut dyn FnMut(&mut Expr)) {
         self.root.rewrite(visit);
         self.outputs.iter_mut().for_each(visit);
     }
@@ -141,8 +145,10 @@ pub struct CommonTable {
     pub tree: Option<Tree>,
     /// When it runs.
     pub timing: Timing,
-    pub(crate) readers: usize,
-    pub(crate) may_inline: bool,
+    /// The number of its scans.
+    pub readers: usize,
+    /// Whether its tree may replace its only scan.
+    pub may_inline: bool,
 }
 
 /// When a [`CommonTable`] runs.

@@ -3,10 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_sql_bind::Scope;
 use quorate_sql_catalog::Viewer;
 use quorate_sql_exec::{Host, MemoryPool, SequenceValues, TemporaryFile};
 use quorate_sql_functions::{Fact, FunctionContext, SettingScope};
-use quorate_sql_plan::{ResultColumn, Scope};
+use quorate_sql_plan::ResultColumn;
 use quorate_sql_schema::{Catalog, Pending, Row, SearchPath, VirtualTable};
 use quorate_sql_types::{
     FormatContext, FormatSettings, Oid, Result, Timestamp, Type, Value, binary, check_size, text,

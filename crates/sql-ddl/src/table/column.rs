@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
+use quorate_sql_bind::{describe_default, plan_default, resolve_type};
 use quorate_sql_parser::ast::ExprKind;
 use quorate_sql_parser::ddl::{
     AddColumn, ColumnDefinition, DropPart, SequenceOptions, ValueSource,
 };
-use quorate_sql_plan::{ResultColumn, describe_default, plan_default, resolve_type};
+use quorate_sql_plan::ResultColumn;
 use quorate_sql_schema::{
     Binding, Column, ColumnId, ColumnRef, Generated, Identity, KeySource, Relation, Sequence,
     StoredSql, Table,

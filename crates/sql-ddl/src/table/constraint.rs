@@ -1,8 +1,8 @@
 //! Adds and drops constraints.
 
+use quorate_sql_bind::describe_check;
 use quorate_sql_parser::ddl::{self, DropPart, IndexDefinition, Rule, Uniqueness};
 use quorate_sql_parser::{Expr, Sourced};
-use quorate_sql_plan::describe_check;
 use quorate_sql_schema::{Check, Constraint};
 use quorate_sql_types::Result;
 

@@ -1,9 +1,10 @@
 //! CREATE TABLE, and CREATE TABLE AS.
 
+use quorate_sql_bind::{Parameters, plan};
 use quorate_sql_exec::Execution;
 use quorate_sql_parser::Query;
 use quorate_sql_parser::ddl::{CreateTable, CreateTableAs, NewName, ObjectKind, Parameter};
-use quorate_sql_plan::{Parameters, Plan, plan};
+use quorate_sql_plan::Plan;
 use quorate_sql_schema::{Storage, Table};
 use quorate_sql_store::{Begun, Extent};
 use quorate_sql_types::Result;

@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
+use quorate_sql_bind::plan_validation;
 use quorate_sql_exec::Execution;
-use quorate_sql_plan::{Plan, plan_validation};
+use quorate_sql_plan::Plan;
 use quorate_sql_schema::{Check, Row, Scan, Storage, Table, ValidFrom};
 use quorate_sql_types::{Result, SqlError, SqlState, Value};
 

@@ -3,11 +3,11 @@ use std::sync::Arc;
 use std::task::{self, Poll, Waker};
 use std::time::Duration;
 
+use quorate_sql_bind::{Parameters, Scope, plan};
 use quorate_sql_exec::{
     Context, Execution, Host, MemoryPool, SequenceValues, TemporaryFile, load_program,
 };
 use quorate_sql_functions::{Fact, FunctionContext, SettingScope};
-use quorate_sql_plan::{Parameters, Scope, plan};
 use quorate_sql_schema::*;
 use quorate_sql_types::{FormatContext, FormatSettings, Oid, Result, SqlError, Type, Value, text};
 

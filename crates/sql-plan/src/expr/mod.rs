@@ -20,8 +20,10 @@ pub struct Var(pub usize);
 /// Consecutive variables, such as the columns of a table.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Vars {
-    pub(crate) first: usize,
-    pub(crate) count: usize,
+    /// The number of the first.
+    pub first: usize,
+    /// How many there are.
+    pub count: usize,
 }
 
 impl Vars {
@@ -66,9 +68,10 @@ pub struct Expr {
     pub args: Vec<Expr>,
     /// The type of the result.
     pub ty: Type,
-    pub(crate) typmod: Typmod,
+    /// Its length or precision.
+    pub typmod: Typmod,
     /// Where it starts in the text, or 0 if the text does not have it.
-    pub(crate) position: u32,
+    pub position: u32,
 }
 
 /// The operations. Programs for other nodes contain them, so add new variants at the end.
@@ -194,42 +197,48 @@ impl Expr {
         Self::new(Op::Constant(value), Vec::new(), ty)
     }
 
-    pub(crate) fn null(ty: Type) -> Self {
+    /// NULL.
+    pub fn null(ty: Type) -> Self {
         Self::constant(Value::Null, ty)
     }
 
-    pub(crate) fn truth(value: bool) -> Self {
+    /// TRUE or FALSE.
+    pub fn truth(value: bool) -> Self {
         Self::constant(value.into(), Type::BOOL)
     }
 
-    pub(crate) fn bigint(value: i64) -> Self {
+    /// A `bigint`.
+    pub fn bigint(value: i64) -> Self {
         Self::constant(value.into(), Type::INT8)
     }
 
-    pub(crate) fn var(var: Var, ty: Type) -> Self {
+    /// A value of the current row.
+    pub fn var(var: Var, ty: Type) -> Self {
         Self::new(Op::Var(var), Vec::new(), ty)
     }
 
     /// A variable with the type of this expression.
-    pub(crate) fn stand_in(&self, var: Var) -> Self {
+    pub fn stand_in(&self, var: Var) -> Self {
         Self { op: Op::Var(var), args: Vec::new(), ..*self }
     }
 
-    pub(crate) fn with_typmod(self, typmod: Typmod) -> Self {
+    /// Declares a length or precision, without enforcing it.
+    pub fn with_typmod(self, typmod: Typmod) -> Self {
         Self { typmod, ..self }
     }
 
     /// Applies an operation whose result is a boolean.
-    pub(crate) fn test(self, op: Op) -> Self {
+    pub fn test(self, op: Op) -> Self {
         Self::new(op, vec![self], Type::BOOL)
     }
 
-    pub(crate) fn compare(self, comparison: Comparison, right: Self) -> Self {
+    /// Compares values of the same variant.
+    pub fn compare(self, comparison: Comparison, right: Self) -> Self {
         Self::new(Op::Compare(comparison), vec![self, right], Type::BOOL)
     }
 
     /// Combines conditions with [`Op::And`] or [`Op::Or`].
-    pub(crate) fn connect(op: Op, mut conditions: Vec<Self>) -> Self {
+    pub fn connect(op: Op, mut conditions: Vec<Self>) -> Self {
         match conditions.len() {
             0 => Self::truth(op == Op::And),
             1 => conditions.remove(0),
@@ -238,7 +247,7 @@ impl Expr {
     }
 
     /// The conditions that must all hold for this one to hold.
-    pub(crate) fn into_conjuncts(self) -> Vec<Self> {
+    pub fn into_conjuncts(self) -> Vec<Self> {
         match self.op {
             Op::And => self.args,
             Op::Constant(Value::Bool(true)) => Vec::new(),
@@ -270,11 +279,12 @@ impl Expr {
     }
 
     /// Whether the test holds for this expression or any part of it.
-    pub(crate) fn any(&self, test: &dyn Fn(&Self) -> bool) -> bool {
+    pub fn any(&self, test: &dyn Fn(&Self) -> bool) -> bool {
         test(self) || self.args.iter().any(|arg| arg.any(test))
     }
 
-    pub(crate) fn walk<'e>(&'e self, visit: &mut dyn FnMut(&'e Self)) {
+    /// Visits this expression, and then its parts.
+    pub fn walk<'e>(&'e self, visit: &mut dyn FnMut(&'e Self)) {
         visit(self);
         for arg in &self.args {
             arg.walk(visit);
@@ -290,7 +300,7 @@ impl Expr {
     }
 
     /// Whether it reads a variable for which the test holds.
-    pub(crate) fn reads(&self, test: &dyn Fn(Var) -> bool) -> bool {
+    pub fn reads(&self, test: &dyn Fn(Var) -> bool) -> bool {
         self.any(&|part| part.as_var().is_some_and(test))
     }
 
@@ -312,11 +322,12 @@ impl Expr {
     }
 
     /// The number of operations.
-    pub(crate) fn size(&self) -> usize {
+    pub fn size(&self) -> usize {
         1 + self.args.iter().map(Self::size).sum::<usize>()
     }
 
-    pub(crate) fn is_volatile(&self) -> bool {
+    /// Whether two evaluations on the same row may differ.
+    pub fn is_volatile(&self) -> bool {
         self.any(&|part| part.op.volatility() == Volatility::Volatile)
     }
 
@@ -336,7 +347,8 @@ impl Expr {
 }
 
 impl Op {
-    pub(crate) fn volatility(&self) -> Volatility {
+    /// That of the operation alone, without its arguments.
+    pub fn volatility(&self) -> Volatility {
         match self {
             Self::Call(function) | Self::Any(function) | Self::All(function) => {
                 function.volatility()

@@ -9,8 +9,8 @@ use std::collections::BTreeMap;
 use quorate_sql_functions::Comparison;
 use quorate_sql_types::Result;
 
-use crate::bind::too_complex;
 use crate::expr::{Expr, Var};
+use crate::too_complex;
 use crate::tree::{JoinKind, Kind, Node};
 
 /// A set of a graph's tables, with one bit for each.

@@ -24,7 +24,7 @@ mod source;
 use std::mem::take;
 
 use quorate_sql_schema::Catalog;
-use quorate_sql_types::Result;
+use quorate_sql_types::{Result, SqlError, SqlState};
 
 use self::choose::Goal;
 use crate::expr::{Expr, Folder, Op};
@@ -46,7 +46,17 @@ struct Planner<'a> {
 /// Conditions are copied into each branch of a UNION, and grow with each computed column in them.
 const GROWTH_MAX: usize = 100_000;
 
-pub(crate) fn optimize(plan: &mut Plan, catalog: &Catalog) -> Result<()> {
+/// The error for a statement that has more than `limit` of something.
+pub fn too_complex(limit: usize, what: &str) -> SqlError {
+    SqlError::new(SqlState::STATEMENT_TOO_COMPLEX, "statement is too complex")
+        .with_detail(format!("It can have at most {limit} {what}."))
+}
+
+/// Makes the binder's plan ready to run.
+///
+/// # Errors
+/// Those of its constants, 0A000 for a row lock behind an outer join, and 54001 beyond a limit.
+pub fn optimize(plan: &mut Plan, catalog: &Catalog) -> Result<()> {
     let main = take(&mut plan.main);
     let mut planner = Planner {
         subqueries: plan.subqueries.iter_mut().map(|subquery| subquery.tree.take()).collect(),

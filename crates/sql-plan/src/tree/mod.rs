@@ -260,27 +260,31 @@ pub struct Recursive {
 }
 
 impl Limit {
-    pub(crate) fn first_row() -> Box<Self> {
+    /// `LIMIT 1`.
+    pub fn first_row() -> Box<Self> {
         Self { offset: Expr::default(), count: Expr::bigint(1), ties: Vec::new() }.into()
     }
 }
 
 impl Node {
-    pub(crate) fn new(kind: Kind, inputs: Vec<Self>) -> Self {
+    /// An operator with the estimate of its first input.
+    pub fn new(kind: Kind, inputs: Vec<Self>) -> Self {
         let rows = inputs.first().map_or(1.0, |input| input.rows);
         Self { kind, inputs, output: Vec::new(), rows, id: 0 }
     }
 
-    pub(crate) fn leaf(kind: Kind) -> Self {
+    /// An operator without input.
+    pub fn leaf(kind: Kind) -> Self {
         Self::new(kind, Vec::new())
     }
 
     /// Puts an operator on top, unless it has nothing to do.
-    pub(crate) fn then(self, kind: Kind) -> Self {
+    pub fn then(self, kind: Kind) -> Self {
         if kind.is_idle() { self } else { Self::new(kind, vec![self]) }
     }
 
-    pub(crate) fn join(self, kind: JoinKind, right: Self, conditions: Vec<Expr>) -> Self {
+    /// A join whose method the planner has yet to choose.
+    pub fn join(self, kind: JoinKind, right: Self, conditions: Vec<Expr>) -> Self {
         let join =
             Join { kind, method: JoinMethod::Lateral, keys: HashKeys::default(), conditions };
         Self::new(Kind::Join(join), vec![self, right])

@@ -86,7 +86,8 @@ pub enum KeyBound {
 }
 
 impl Scan {
-    pub(crate) fn new(table: &Arc<Table>, alias: &str, vars: Vars) -> Self {
+    /// A scan whose index and columns the planner has yet to choose.
+    pub fn new(table: &Arc<Table>, alias: &str, vars: Vars) -> Self {
         Self {
             table: Arc::clone(table),
             alias: alias.into(),

@@ -180,7 +180,8 @@ impl Node {
         self.walk(&mut |node| node.kind.each(&mut |expr| expr.each_var(visit)));
     }
 
-    pub(crate) fn reads(&self, test: &dyn Fn(Var) -> bool) -> bool {
+    /// Whether the tree reads a variable for which the test holds.
+    pub fn reads(&self, test: &dyn Fn(Var) -> bool) -> bool {
         let mut found = false;
         self.each_read(&mut |var| found |= test(var));
         found

@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use quorate_sql_bind::{plan_arguments, resolve_type};
 use quorate_sql_exec::Execution;
 use quorate_sql_parser::utility::Utility;
 use quorate_sql_parser::{Expr, Query, Sourced, Statement, TypeName};
-use quorate_sql_plan::{ResultColumn, plan_arguments, resolve_type};
+use quorate_sql_plan::ResultColumn;
 use quorate_sql_store::Extent;
 use quorate_sql_types::{Oid, Result, SqlError, SqlState, Type, Value};
 

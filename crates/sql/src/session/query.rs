@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
+use quorate_sql_bind::Parameters;
 use quorate_sql_exec::Execution;
 use quorate_sql_parser::Statement;
-use quorate_sql_plan::{Command, Parameters, Plan, ResultColumn};
+use quorate_sql_plan::{Command, Plan, ResultColumn};
 use quorate_sql_schema::TableLock;
 use quorate_sql_store::{Begun, Extent, Isolation};
 use quorate_sql_types::{Result, SqlError, SqlState};
@@ -40,7 +41,7 @@ impl Environment {
     fn plan_anew(&self, source: &Source, parameters: Parameters<'_>) -> Result<Arc<Plan>> {
         count(&self.service.counters.plans);
         let query = source.query().expect("only a statement with a query is planned");
-        quorate_sql_plan::plan(query, &self.scope(), parameters).map(Arc::new)
+        quorate_sql_bind::plan(query, &self.scope(), parameters).map(Arc::new)
     }
 
     /// The client encodes and decodes by the types that it learned when it prepared the statement,

@@ -1,16 +1,16 @@
 //! GROUP BY, HAVING, and the rule that other columns appear only inside aggregates.
 
 use quorate_sql_parser::ast::{self, ExprKind};
+use quorate_sql_plan::expr::{Expr, Op, Var};
+use quorate_sql_plan::tree::{Aggregate, AggregateCall, Definition, Kind};
 use quorate_sql_types::Result;
 
-use super::call::misplaced_aggregate;
-use super::coerce::check_ordered;
-use super::names::{Clause, Entry, EntryKind};
-use super::order::{Written, referenced_column};
-use super::select::check_column_count;
-use super::{Binder, Column, Rows, error};
-use crate::expr::{Expr, Op, Var};
-use crate::tree::{Aggregate, AggregateCall, Definition, Kind};
+use crate::call::misplaced_aggregate;
+use crate::coerce::check_ordered;
+use crate::names::{Clause, Entry, EntryKind};
+use crate::order::{Written, referenced_column};
+use crate::select::check_column_count;
+use crate::{Binder, Column, Rows, error};
 
 #[derive(Default)]
 struct Grouping {
@@ -19,7 +19,7 @@ struct Grouping {
 }
 
 impl<'a> Binder<'a> {
-    pub(super) fn group_keys(
+    pub(crate) fn group_keys(
         &mut self,
         keys: &[ast::Expr],
         columns: &mut [Column<'a>],
@@ -68,7 +68,7 @@ impl<'a> Binder<'a> {
     }
 
     /// Adds the aggregation, and rewrites the columns and HAVING to read its results.
-    pub(super) fn group(
+    pub(crate) fn group(
         &mut self,
         rows: &mut Rows<'a>,
         keys: &[Expr],

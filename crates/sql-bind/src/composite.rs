@@ -1,20 +1,20 @@
 //! Arrays and records.
 
 use quorate_sql_parser::ast::{self, ExprKind, Subscript};
+use quorate_sql_plan::expr::{Expr, Op};
 use quorate_sql_types::{ARRAY_DIMENSIONS_MAX, CastContext, Result, Type, Typmod};
 
-use super::coerce::array_of;
-use super::{Binder, COLUMNS_MAX, Column, error};
-use crate::expr::{Expr, Op};
+use crate::coerce::array_of;
+use crate::{Binder, COLUMNS_MAX, Column, error};
 
 #[derive(Clone)]
-pub(super) struct Field {
+pub(crate) struct Field {
     name: String,
     ty: Type,
 }
 
 /// The type of the elements that these subscripts select.
-pub(super) fn subscripted(array: Type, subscripts: &[Subscript]) -> Result<Type> {
+pub(crate) fn subscripted(array: Type, subscripts: &[Subscript]) -> Result<Type> {
     if subscripts.len() > ARRAY_DIMENSIONS_MAX {
         let problem = "number of array dimensions exceeds the maximum allowed";
         return Err(error!(PROGRAM_LIMIT_EXCEEDED, 0, "{problem} ({ARRAY_DIMENSIONS_MAX})"));
@@ -27,7 +27,7 @@ pub(super) fn subscripted(array: Type, subscripts: &[Subscript]) -> Result<Type>
 
 impl<'a> Binder<'a> {
     /// `ARRAY[…]`. A cast around it gives the type of the elements.
-    pub(super) fn array(&mut self, elements: &[ast::Expr], cast_to: Option<Type>) -> Result<Expr> {
+    pub(crate) fn array(&mut self, elements: &[ast::Expr], cast_to: Option<Type>) -> Result<Expr> {
         let bind = |element: &ast::Expr| match &element.kind {
             ExprKind::Array(inner) => self.array(inner, cast_to),
             _ => self.expr(element),
@@ -55,7 +55,7 @@ impl<'a> Binder<'a> {
         Ok(Expr::new(op, args, ty).with_typmod(typmod))
     }
 
-    pub(super) fn subscript(
+    pub(crate) fn subscript(
         &mut self,
         array: &ast::Expr,
         subscripts: &[Subscript],
@@ -86,19 +86,19 @@ impl<'a> Binder<'a> {
         Ok(Expr::new(op, args, ty).with_typmod(typmod))
     }
 
-    pub(super) fn index(&mut self, index: &ast::Expr) -> Result<Expr> {
+    pub(crate) fn index(&mut self, index: &ast::Expr) -> Result<Expr> {
         let index = self.expr(index)?;
         self.convert(index, Type::INT4, CastContext::Assignment, &|_| {
             error!(DATATYPE_MISMATCH, 0, "array subscript must have type integer")
         })
     }
 
-    pub(super) fn row(&mut self, fields: &[ast::Expr]) -> Result<Expr> {
+    pub(crate) fn row(&mut self, fields: &[ast::Expr]) -> Result<Expr> {
         Ok(Expr::new(Op::Row(Vec::new()), self.expanded(fields)?, Type::RECORD))
     }
 
     /// Binds the fields of a row, among which a star stands for several.
-    pub(super) fn expanded(&mut self, exprs: &[ast::Expr]) -> Result<Vec<Expr>> {
+    pub(crate) fn expanded(&mut self, exprs: &[ast::Expr]) -> Result<Vec<Expr>> {
         let mut fields = Vec::with_capacity(exprs.len());
         for expr in exprs {
             match self.expansion(expr)? {
@@ -113,7 +113,7 @@ impl<'a> Binder<'a> {
     }
 
     /// The columns of an expression that ends with a star.
-    pub(super) fn expansion(&mut self, expr: &ast::Expr) -> Result<Option<Vec<Column<'a>>>> {
+    pub(crate) fn expansion(&mut self, expr: &ast::Expr) -> Result<Option<Vec<Column<'a>>>> {
         match &expr.kind {
             ExprKind::Star(table) => self.star(table.as_deref(), expr.position).map(Some),
             ExprKind::Field(record, None) => {
@@ -124,7 +124,7 @@ impl<'a> Binder<'a> {
         }
     }
 
-    pub(super) fn field(&mut self, record: &ast::Expr, name: &str) -> Result<Expr> {
+    pub(crate) fn field(&mut self, record: &ast::Expr, name: &str) -> Result<Expr> {
         let record = self.expr(record)?;
         let fields = self.known_fields(&record)?;
         let place = fields.iter().position(|field| field.name == name).ok_or_else(|| {
@@ -133,7 +133,7 @@ impl<'a> Binder<'a> {
         Ok(Expr::new(Op::Field(place), vec![record], fields[place].ty))
     }
 
-    pub(super) fn field_columns(&mut self, record: &Expr) -> Result<Vec<Column<'a>>> {
+    pub(crate) fn field_columns(&mut self, record: &Expr) -> Result<Vec<Column<'a>>> {
         let fields = self.known_fields(record)?.into_iter().enumerate();
         let columns = fields.map(|(place, Field { name, ty })| {
             Ok(Column::new(name, Expr::new(Op::Field(place), vec![self.copy(record)?], ty)))
@@ -143,12 +143,12 @@ impl<'a> Binder<'a> {
 
     fn known_fields(&self, record: &Expr) -> Result<Vec<Field>> {
         self.fields_of(record).ok_or_else(|| match record.ty {
-            Type::RECORD => super::unsupported("selecting a field of this record", record.position),
+            Type::RECORD => crate::unsupported("selecting a field of this record", record.position),
             ty => error!(WRONG_OBJECT_TYPE, record.position, "type {ty} is not composite"),
         })
     }
 
-    pub(super) fn fields_of(&self, record: &Expr) -> Option<Vec<Field>> {
+    pub(crate) fn fields_of(&self, record: &Expr) -> Option<Vec<Field>> {
         match (&record.op, &record.args[..]) {
             _ if record.ty != Type::RECORD => None,
             (Op::Var(var), _) => self.record_fields.get(var).cloned(),
@@ -174,7 +174,7 @@ impl<'a> Binder<'a> {
     }
 
     /// Records compare without casts, so their fields must have the same types.
-    pub(super) fn check_same_fields(&self, left: &Expr, right: &Expr) -> Result<()> {
+    pub(crate) fn check_same_fields(&self, left: &Expr, right: &Expr) -> Result<()> {
         match (self.fields_of(left), self.fields_of(right)) {
             (Some(a), Some(b))
                 if a.iter().map(|field| field.ty).ne(b.iter().map(|field| field.ty)) =>

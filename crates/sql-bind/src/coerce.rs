@@ -4,12 +4,12 @@ use std::mem::take;
 
 use quorate_sql_functions::{common_type, find_cast};
 use quorate_sql_parser::ast::{QualifiedName, TypeName};
+use quorate_sql_plan::expr::{Expr, Op};
 use quorate_sql_schema::{Column, oids};
 use quorate_sql_types::{CastContext, FormatSettings, Result, SqlError, Type, Typmod, Value};
 use quorate_sql_types::{split_identifiers, text};
 
-use super::{Binder, Scope, at, error, unsupported};
-use crate::expr::{Expr, Op};
+use crate::{Binder, Scope, at, error, unsupported};
 
 /// Finds a type and checks its modifiers.
 ///
@@ -32,7 +32,7 @@ pub fn resolve_type(type_name: &TypeName, scope: &Scope<'_>) -> Result<(Type, Ty
 }
 
 /// Whether the name can stand for a built-in type, function or collation.
-pub(super) fn is_built_in(name: &QualifiedName, scope: &Scope<'_>) -> Result<bool> {
+pub(crate) fn is_built_in(name: &QualifiedName, scope: &Scope<'_>) -> Result<bool> {
     check_database(name, scope)?;
     let Some(schema) = name.schema.as_ref().filter(|schema| *schema != "pg_catalog") else {
         return Ok(true);
@@ -45,7 +45,7 @@ pub(super) fn is_built_in(name: &QualifiedName, scope: &Scope<'_>) -> Result<boo
     }
 }
 
-pub(super) fn check_database(name: &QualifiedName, scope: &Scope<'_>) -> Result<()> {
+pub(crate) fn check_database(name: &QualifiedName, scope: &Scope<'_>) -> Result<()> {
     let current = || scope.catalog.database(scope.path.database).map(|database| &database.name);
     if name.database.is_none() || name.database.as_ref() == current() {
         return Ok(());
@@ -56,14 +56,14 @@ pub(super) fn check_database(name: &QualifiedName, scope: &Scope<'_>) -> Result<
     ))
 }
 
-pub(super) fn array_of(element: Type) -> Result<Type> {
+pub(crate) fn array_of(element: Type) -> Result<Type> {
     element.array().ok_or_else(|| {
         error!(UNDEFINED_OBJECT, 0, "could not find array type for data type {element}")
     })
 }
 
 /// Checks that values can be sorted or grouped.
-pub(super) fn check_ordered(expr: &Expr) -> Result<()> {
+pub(crate) fn check_ordered(expr: &Expr) -> Result<()> {
     if expr.ty.is_ordered() {
         return Ok(());
     }
@@ -71,7 +71,7 @@ pub(super) fn check_ordered(expr: &Expr) -> Result<()> {
     Err(error!(UNDEFINED_FUNCTION, expr.position, "{problem} {}", expr.ty))
 }
 
-pub(super) fn fit(expr: Expr, typmod: Typmod, context: CastContext) -> Expr {
+pub(crate) fn fit(expr: Expr, typmod: Typmod, context: CastContext) -> Expr {
     if typmod == Typmod::NONE || typmod == expr.typmod {
         return expr.with_typmod(typmod);
     }
@@ -81,7 +81,7 @@ pub(super) fn fit(expr: Expr, typmod: Typmod, context: CastContext) -> Expr {
 
 impl Binder<'_> {
     /// Converts to `ty`. `refusal` builds the error for a type that has no such cast.
-    pub(super) fn convert(
+    pub(crate) fn convert(
         &mut self,
         mut expr: Expr,
         ty: Type,
@@ -133,11 +133,11 @@ impl Binder<'_> {
         Ok(fit(self.convert(expr, ty, context, refusal)?, typmod, context))
     }
 
-    pub(super) fn cast(&mut self, expr: Expr, ty: Type) -> Result<Expr> {
+    pub(crate) fn cast(&mut self, expr: Expr, ty: Type) -> Result<Expr> {
         if expr.ty == ty { Ok(expr) } else { self.cast_to_fit(expr, (ty, Typmod::NONE), 0) }
     }
 
-    pub(super) fn cast_to_fit(
+    pub(crate) fn cast_to_fit(
         &mut self,
         expr: Expr,
         target: (Type, Typmod),
@@ -149,7 +149,7 @@ impl Binder<'_> {
     }
 
     /// Converts a value for a column. `ty` is the column's type, or that of its elements.
-    pub(super) fn assign(&mut self, expr: Expr, column: &Column, ty: Type) -> Result<Expr> {
+    pub(crate) fn assign(&mut self, expr: Expr, column: &Column, ty: Type) -> Result<Expr> {
         self.convert_to_fit(expr, (ty, column.typmod), CastContext::Assignment, &|from| {
             let types = format!("is of type {ty} but expression is of type {from}");
             error!(DATATYPE_MISMATCH, 0, "column \"{}\" {types}", column.name)
@@ -158,7 +158,7 @@ impl Binder<'_> {
     }
 
     /// Converts the argument of a construct, such as WHERE or LIMIT, that takes only one type.
-    pub(super) fn require(&mut self, expr: Expr, ty: Type, construct: &str) -> Result<Expr> {
+    pub(crate) fn require(&mut self, expr: Expr, ty: Type, construct: &str) -> Result<Expr> {
         self.convert(expr, ty, CastContext::Assignment, &|from| {
             error!(
                 DATATYPE_MISMATCH,
@@ -168,7 +168,7 @@ impl Binder<'_> {
     }
 
     /// Makes an expression `text` if nothing has decided its type.
-    pub(super) fn settle(&mut self, expr: &mut Expr) -> Result<()> {
+    pub(crate) fn settle(&mut self, expr: &mut Expr) -> Result<()> {
         if expr.ty == Type::UNKNOWN {
             *expr = self.cast(take(expr), Type::TEXT)?;
         }
@@ -176,7 +176,7 @@ impl Binder<'_> {
     }
 
     /// Converts expressions to their common type. They keep a modifier only if all have the same.
-    pub(super) fn unify(
+    pub(crate) fn unify(
         &mut self,
         mut exprs: Vec<&mut Expr>,
         construct: &str,
@@ -202,7 +202,7 @@ impl Binder<'_> {
     }
 
     /// Notes that a value of this type may be read from text, or written as text.
-    pub(super) fn note_text_form(&mut self, ty: Type) {
+    pub(crate) fn note_text_form(&mut self, ty: Type) {
         self.plan.reads_catalog |= ty.element().unwrap_or(ty).is_oid_alias();
     }
 

@@ -3,13 +3,13 @@
 use std::borrow::Cow;
 
 use quorate_sql_parser::ast::{self, Body, ExprKind};
+use quorate_sql_plan::expr::Expr;
+use quorate_sql_plan::tree::{Definition, Expand, Kind, Node};
 use quorate_sql_types::Result;
 
-use super::coerce::check_ordered;
-use super::names::{Clause, Entry};
-use super::{Binder, COLUMNS_MAX, Column, Rows, error};
-use crate::expr::Expr;
-use crate::tree::{Definition, Expand, Kind, Node};
+use crate::coerce::check_ordered;
+use crate::names::{Clause, Entry};
+use crate::{Binder, COLUMNS_MAX, Column, Rows, error};
 
 /// The name that an expression suggests for its column.
 enum Suggestion<'t> {
@@ -19,18 +19,18 @@ enum Suggestion<'t> {
 }
 
 impl<'a> Binder<'a> {
-    pub(super) fn query(&mut self, query: &ast::Query) -> Result<Rows<'a>> {
+    pub(crate) fn query(&mut self, query: &ast::Query) -> Result<Rows<'a>> {
         self.query_defining(query, None)
     }
 
     /// A query whose columns are all variables, as FROM needs it.
-    pub(super) fn table_query(&mut self, query: &ast::Query) -> Result<Rows<'a>> {
+    pub(crate) fn table_query(&mut self, query: &ast::Query) -> Result<Rows<'a>> {
         let rows = self.query(query)?;
         self.compute_all(rows)
     }
 
     /// `recursive` is the place of the common name that the query defines and may also read.
-    pub(super) fn query_defining(
+    pub(crate) fn query_defining(
         &mut self,
         query: &ast::Query,
         recursive: Option<usize>,
@@ -104,7 +104,7 @@ impl<'a> Binder<'a> {
         self.limit(rows, &order, query)
     }
 
-    pub(super) fn distinct(&mut self, rows: Rows<'a>) -> Result<Rows<'a>> {
+    pub(crate) fn distinct(&mut self, rows: Rows<'a>) -> Result<Rows<'a>> {
         let mut rows = self.compute_all(rows)?;
         let keys = rows.exprs();
         keys.iter().try_for_each(check_ordered)?;
@@ -117,13 +117,13 @@ impl<'a> Binder<'a> {
         let is_arranged =
             !query.order_by.is_empty() || query.limit.is_some() || query.offset.is_some();
         if !query.locking.is_empty() {
-            return Err(super::locking::not_lockable("VALUES or UNION/INTERSECT/EXCEPT"));
+            return Err(crate::locking::not_lockable("VALUES or UNION/INTERSECT/EXCEPT"));
         }
         if !is_arranged {
             return Ok(rows);
         }
         if matches!(rows.node.kind, Kind::Recursive(_)) {
-            return Err(super::unsupported("ORDER BY, LIMIT or OFFSET in a recursive query", 0));
+            return Err(crate::unsupported("ORDER BY, LIMIT or OFFSET in a recursive query", 0));
         }
         self.level().entries.push(Entry { columns: rows.columns.clone(), ..Entry::default() });
         self.level().clause = Clause::Values;
@@ -162,7 +162,7 @@ impl<'a> Binder<'a> {
     }
 
     /// The columns, and the expression that each has in the text.
-    pub(super) fn items<'t>(
+    pub(crate) fn items<'t>(
         &mut self,
         items: &'t [ast::SelectItem],
     ) -> Result<(Vec<Column<'a>>, Vec<Option<&'t ast::Expr>>)> {
@@ -189,7 +189,7 @@ impl<'a> Binder<'a> {
         check_column_count(columns.len()).map(|()| (columns, written))
     }
 
-    pub(super) fn column_name(&self, expr: &ast::Expr) -> Cow<'a, str> {
+    pub(crate) fn column_name(&self, expr: &ast::Expr) -> Cow<'a, str> {
         let (Suggestion::Strong(name) | Suggestion::Weak(name)) = self.suggestion(expr);
         name.to_owned().into()
     }
@@ -225,7 +225,7 @@ impl<'a> Binder<'a> {
 
     /// Replaces the set-returning calls with variables, and returns the operators that set them.
     /// Calls with the same depth of nesting advance together.
-    pub(super) fn expand_sets(&mut self, exprs: Vec<&mut Expr>) -> Vec<Kind> {
+    pub(crate) fn expand_sets(&mut self, exprs: Vec<&mut Expr>) -> Vec<Kind> {
         let mut layers = Vec::new();
         for expr in exprs {
             self.extract_sets(expr, &mut layers);
@@ -247,14 +247,14 @@ impl<'a> Binder<'a> {
     }
 }
 
-pub(super) fn check_column_count(count: usize) -> Result<()> {
+pub(crate) fn check_column_count(count: usize) -> Result<()> {
     if count <= COLUMNS_MAX {
         return Ok(());
     }
     Err(error!(TOO_MANY_COLUMNS, 0, "target lists can have at most {COLUMNS_MAX} entries"))
 }
 
-pub(super) fn check_same_length(
+pub(crate) fn check_same_length(
     mut lengths: impl Iterator<Item = usize>,
     lists: &[Vec<ast::Expr>],
 ) -> Result<()> {

@@ -1,17 +1,17 @@
 //! WITH: common tables, also recursive ones and changes.
 
 use quorate_sql_parser::ast::{self, Body};
+use quorate_sql_plan::expr::{Expr, Var};
+use quorate_sql_plan::tree::{CommonScan, Kind, Node, Recursive, With};
+use quorate_sql_plan::{CommonTable, Timing};
 use quorate_sql_types::{Result, SqlError, Type, Typmod};
 
-use super::coerce::check_ordered;
-use super::names::{Entry, rename_columns};
-use super::{Binder, Column, Rows, error, unsupported};
-use crate::expr::{Expr, Var};
-use crate::tree::{CommonScan, Kind, Node, Recursive, With};
-use crate::{CommonTable, Timing};
+use crate::coerce::check_ordered;
+use crate::names::{Entry, rename_columns};
+use crate::{Binder, Column, Rows, error, unsupported};
 
 /// A name that WITH has introduced.
-pub(super) struct CommonName<'a> {
+pub(crate) struct CommonName<'a> {
     alias: ast::Alias,
     meaning: Meaning<'a>,
     subquery_depth: usize,
@@ -30,7 +30,7 @@ enum Meaning<'a> {
 }
 
 #[derive(Clone)]
-pub(super) struct Source<'a> {
+pub(crate) struct Source<'a> {
     table: usize,
     columns: Vec<Column<'a>>,
     generation: Option<Var>,
@@ -45,7 +45,7 @@ fn misplaced_recursion(name: &str, place: &str, position: u32) -> SqlError {
 
 impl<'a> Binder<'a> {
     /// Introduces the names. Returns an operator for each table that depends on an outer row.
-    pub(super) fn with(
+    pub(crate) fn with(
         &mut self,
         ast::With { recursive, tables }: &ast::With,
     ) -> Result<Vec<With>> {
@@ -125,7 +125,7 @@ impl<'a> Binder<'a> {
     }
 
     /// Reads the common table with this name, if there is one.
-    pub(super) fn common_scan(
+    pub(crate) fn common_scan(
         &mut self,
         name: &ast::QualifiedName,
     ) -> Result<Option<(Node, Entry<'a>)>> {
@@ -176,7 +176,7 @@ impl<'a> Binder<'a> {
     }
 
     /// Lets the second term of a UNION read rows like those of the first.
-    pub(super) fn open_working_table(&mut self, place: usize, first_term: &Rows<'a>) -> Result<()> {
+    pub(crate) fn open_working_table(&mut self, place: usize, first_term: &Rows<'a>) -> Result<()> {
         let (table, generation) = (self.plan.common_tables.len(), Some(self.new_generation()));
         let common = &mut self.text.common_names[place];
         let mut columns =
@@ -198,7 +198,7 @@ impl<'a> Binder<'a> {
     }
 
     /// Returns the working table if the second term has read it.
-    pub(super) fn close_working_table(&mut self, place: usize) -> Option<Source<'a>> {
+    pub(crate) fn close_working_table(&mut self, place: usize) -> Option<Source<'a>> {
         match std::mem::replace(&mut self.text.common_names[place].meaning, Meaning::Open) {
             Meaning::Working(source) if self.plan.common_tables[source.table].readers > 0 => {
                 Some(source)
@@ -207,7 +207,7 @@ impl<'a> Binder<'a> {
         }
     }
 
-    pub(super) fn recursive_union(
+    pub(crate) fn recursive_union(
         &mut self,
         union: &ast::SetOperation,
         terms: [Rows<'a>; 2],
@@ -244,7 +244,7 @@ impl<'a> Binder<'a> {
     }
 
     /// Recursion has no meaning where more input can take rows out of the result.
-    pub(super) fn refuse_working_table(&self, node: &Node, construct: &str) -> Result<()> {
+    pub(crate) fn refuse_working_table(&self, node: &Node, construct: &str) -> Result<()> {
         for CommonName { alias, meaning, .. } in &self.text.common_names {
             let Meaning::Working(source) = meaning else { continue };
             if node.reads(&|var| Some(var) == source.generation) {

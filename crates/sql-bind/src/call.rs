@@ -2,19 +2,19 @@
 
 use quorate_sql_functions::{FunctionKind, Resolved, resolve_function};
 use quorate_sql_parser::ast;
+use quorate_sql_plan::expr::{AggregateSpec, Expr, Op};
 use quorate_sql_types::{CastContext, Result, SqlError, Type, Typmod, Value};
 
-use super::coerce::{check_ordered, fit, is_built_in};
-use super::names::Clause;
-use super::order::order_of;
-use super::{Binder, error, unsupported};
-use crate::expr::{AggregateSpec, Expr, Op};
+use crate::coerce::{check_ordered, fit, is_built_in};
+use crate::names::Clause;
+use crate::order::order_of;
+use crate::{Binder, error, unsupported};
 
-pub(super) fn misplaced_set(construct: &str) -> SqlError {
+pub(crate) fn misplaced_set(construct: &str) -> SqlError {
     error!(FEATURE_NOT_SUPPORTED, 0, "set-returning functions are not allowed in {construct}")
 }
 
-pub(super) fn misplaced_aggregate(clause: Clause, position: u32) -> SqlError {
+pub(crate) fn misplaced_aggregate(clause: Clause, position: u32) -> SqlError {
     error!(GROUPING_ERROR, position, "aggregate functions are not allowed in {}", clause.name())
 }
 
@@ -42,11 +42,11 @@ fn place_named(function: &str, mut args: Vec<Expr>, names: &[String]) -> Result<
 
 impl Binder<'_> {
     /// Calls a built-in function, without checking that the clause allows it.
-    pub(super) fn function(&mut self, name: &str, args: Vec<Expr>) -> Result<Expr> {
+    pub(crate) fn function(&mut self, name: &str, args: Vec<Expr>) -> Result<Expr> {
         self.apply(&resolve_function(name, &Vec::from_iter(args.iter().map(|arg| arg.ty)))?, args)
     }
 
-    pub(super) fn apply(&mut self, resolved: &Resolved, mut args: Vec<Expr>) -> Result<Expr> {
+    pub(crate) fn apply(&mut self, resolved: &Resolved, mut args: Vec<Expr>) -> Result<Expr> {
         for (arg, ty) in args.iter_mut().zip(&resolved.arguments).filter(|(arg, ty)| arg.ty != **ty)
         {
             *arg = self.cast(std::mem::take(arg), *ty)?;
@@ -60,7 +60,7 @@ impl Binder<'_> {
         ))
     }
 
-    pub(super) fn session_value(&mut self, keyword: &str, precision: Option<i32>) -> Result<Expr> {
+    pub(crate) fn session_value(&mut self, keyword: &str, precision: Option<i32>) -> Result<Expr> {
         let name = match keyword {
             "user" | "current_role" => "current_user",
             "current_catalog" => "current_database",
@@ -71,7 +71,7 @@ impl Binder<'_> {
         Ok(fit(value, typmod, CastContext::Explicit))
     }
 
-    pub(super) fn call(&mut self, call: &ast::Call) -> Result<Expr> {
+    pub(crate) fn call(&mut self, call: &ast::Call) -> Result<Expr> {
         let ast::Call { name, arguments, argument_names, star, distinct, order_by, filter } = call;
         let mut args = self.exprs(arguments)?;
         if !is_built_in(name, &self.scope)? {

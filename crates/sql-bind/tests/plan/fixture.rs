@@ -1,5 +1,6 @@
+use quorate_sql_bind::{Parameters, Scope, plan};
 use quorate_sql_parser::parse_query;
-use quorate_sql_plan::{ExplainOptions, Parameters, Plan, Scope, plan};
+use quorate_sql_plan::{ExplainOptions, Plan};
 use quorate_sql_schema::{Catalog, Column, Index, IndexColumn, IndexKind, Object, SearchPath};
 use quorate_sql_schema::{StorageId, Table, ValidFrom, oids};
 use quorate_sql_types::key::Order;

@@ -1,36 +1,36 @@
 //! ORDER BY, DISTINCT ON and LIMIT.
 
 use quorate_sql_parser::ast::{self, ExprKind};
+use quorate_sql_plan::expr::Expr;
+use quorate_sql_plan::tree::{Kind, Limit, SortKey};
 use quorate_sql_types::key::Order;
 use quorate_sql_types::{Result, Type};
 
-use super::coerce::check_ordered;
-use super::names::Clause;
-use super::select::check_column_count;
-use super::{Binder, Column, Rows, error};
-use crate::expr::Expr;
-use crate::tree::{Kind, Limit, SortKey};
+use crate::coerce::check_ordered;
+use crate::names::Clause;
+use crate::select::check_column_count;
+use crate::{Binder, Column, Rows, error};
 
 /// For the first result columns, their expressions in the text. A column from a star has none.
-pub(super) type Written<'t> = &'t [Option<&'t ast::Expr>];
+pub(crate) type Written<'t> = &'t [Option<&'t ast::Expr>];
 
 /// The order of a query's rows.
-pub(super) struct Ordering<'t> {
+pub(crate) struct Ordering<'t> {
     written: Written<'t>,
     /// The number of columns in the result. Further columns exist only for sorting.
-    pub(super) width: usize,
+    pub(crate) width: usize,
     /// The places of the keys among the columns.
     places: Vec<usize>,
     /// One for each key of ORDER BY. DISTINCT ON can add keys, which ascend.
     orders: Vec<Order>,
 }
 
-pub(super) fn order_of(item: &ast::OrderItem) -> Order {
+pub(crate) fn order_of(item: &ast::OrderItem) -> Order {
     Order { descending: item.descending, nulls_first: item.nulls_first }
 }
 
 /// The place of the result column that a key names, numbers or repeats.
-pub(super) fn referenced_column(
+pub(crate) fn referenced_column(
     key: &ast::Expr,
     columns: &[Column<'_>],
     written: Written<'_>,
@@ -62,7 +62,7 @@ pub(super) fn referenced_column(
 }
 
 impl<'a> Binder<'a> {
-    pub(super) fn order_by<'t>(
+    pub(crate) fn order_by<'t>(
         &mut self,
         rows: &mut Rows<'a>,
         written: Written<'t>,
@@ -82,7 +82,7 @@ impl<'a> Binder<'a> {
     }
 
     /// Returns the places of the keys, and makes sure that the order starts with them.
-    pub(super) fn distinct_on(
+    pub(crate) fn distinct_on(
         &mut self,
         rows: &mut Rows<'a>,
         ordering: &mut Ordering<'_>,
@@ -129,7 +129,7 @@ impl<'a> Binder<'a> {
     }
 
     /// Only the keys are computed before the sort. LIMIT may spare the other columns.
-    pub(super) fn sort(&mut self, rows: &mut Rows<'a>, ordering: &Ordering<'_>) -> Result<()> {
+    pub(crate) fn sort(&mut self, rows: &mut Rows<'a>, ordering: &Ordering<'_>) -> Result<()> {
         self.compute(rows, &ordering.places)?;
         let keys = ordering.places.iter().enumerate().map(|(rank, &place)| SortKey {
             var: rows.columns[place].expr.as_var().expect("the keys are computed"),
@@ -140,7 +140,7 @@ impl<'a> Binder<'a> {
     }
 
     /// Applies LIMIT and OFFSET, and drops the columns that only the order needed.
-    pub(super) fn limit(
+    pub(crate) fn limit(
         &mut self,
         mut rows: Rows<'a>,
         ordering: &Ordering<'_>,

@@ -3,21 +3,21 @@
 use std::sync::Arc;
 
 use quorate_sql_parser::ast::{self, ExprKind, Source};
+use quorate_sql_plan::expr::{Expr, Vars};
+use quorate_sql_plan::tree::{Expand, JoinKind, Kind, Node, Scan, VirtualScan};
 use quorate_sql_schema::{Relation, TableLock};
 use quorate_sql_types::{Result, Type};
 
-use super::names::{Clause, Entry, EntryKind, open_columns, relation_columns, rename_columns};
-use super::stored::Found;
-use super::{Binder, Column, Rows, at, error};
-use crate::expr::{Expr, Vars};
-use crate::tree::{Expand, JoinKind, Kind, Node, Scan, VirtualScan};
+use crate::names::{Clause, Entry, EntryKind, open_columns, relation_columns, rename_columns};
+use crate::stored::Found;
+use crate::{Binder, Column, Rows, at, error};
 
 const SEQUENCE_COLUMNS: [(&str, Type); 3] =
     [("last_value", Type::INT8), ("log_cnt", Type::INT8), ("is_called", Type::BOOL)];
 
 impl<'a> Binder<'a> {
     /// The product of the items, and of the target of an UPDATE or DELETE.
-    pub(super) fn tables(&mut self, target: Option<Node>, items: &[ast::FromItem]) -> Result<Node> {
+    pub(crate) fn tables(&mut self, target: Option<Node>, items: &[ast::FromItem]) -> Result<Node> {
         let mut product = target;
         for item in items {
             let earlier = self.level().entries.len();
@@ -32,7 +32,7 @@ impl<'a> Binder<'a> {
     }
 
     /// Binds one item, and adds its entries to the open query.
-    pub(super) fn table(
+    pub(crate) fn table(
         &mut self,
         ast::FromItem { source, alias }: &ast::FromItem,
     ) -> Result<Node> {
@@ -176,7 +176,7 @@ impl<'a> Binder<'a> {
         };
         let mut single = ast::Call::clone(call);
         if !single.argument_names.is_empty() {
-            return Err(super::unsupported("calling unnest with named arguments", 0));
+            return Err(crate::unsupported("calling unnest with named arguments", 0));
         }
         let calls = std::mem::take(&mut single.arguments).into_iter().map(|array| {
             single.arguments = vec![array];

@@ -3,15 +3,15 @@
 use std::sync::Arc;
 
 use quorate_sql_parser::ast::{self, LockStrength, LockWait};
+use quorate_sql_plan::expr::Vars;
+use quorate_sql_plan::tree::{Kind, Lock, LockTarget, Node};
 use quorate_sql_schema::{Locking, RowLock, TableLock, Wait};
 use quorate_sql_types::{Result, SqlError};
 
-use super::names::EntryKind;
-use super::{Binder, Rows, at, error};
-use crate::expr::Vars;
-use crate::tree::{Kind, Lock, LockTarget, Node};
+use crate::names::EntryKind;
+use crate::{Binder, Rows, at, error};
 
-pub(super) fn not_lockable(what: &str) -> SqlError {
+pub(crate) fn not_lockable(what: &str) -> SqlError {
     error!(FEATURE_NOT_SUPPORTED, 0, "FOR UPDATE or FOR SHARE is not allowed with {what}")
 }
 
@@ -23,7 +23,7 @@ struct Demand {
 }
 
 impl<'a> Binder<'a> {
-    pub(super) fn lock(&mut self, rows: &mut Rows<'a>, clauses: &[ast::Locking]) -> Result<()> {
+    pub(crate) fn lock(&mut self, rows: &mut Rows<'a>, clauses: &[ast::Locking]) -> Result<()> {
         if clauses.is_empty() {
             return Ok(());
         }

@@ -6,22 +6,22 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_sql_parser::{Sourced, ast, parse_expression, parse_query, replace_strings};
-use quorate_sql_schema::{Binding, Column, ColumnId, ColumnRef, Relation, RelationUse};
-use quorate_sql_schema::{StoredSql, Table, TableLock, View};
+use quorate_sql_plan::expr::{Expr, Vars};
+use quorate_sql_plan::{ResultColumn, Timing};
+use quorate_sql_schema::{Binding, Column, ColumnId, ColumnRef, Relation, RelationUse, StoredSql};
+use quorate_sql_schema::{Table, TableLock, View};
 use quorate_sql_types::{Oid, Result, Type, Value};
 
-use super::names::{Clause, Entry};
-use super::{Binder, Parameters, Rows, Scope, Text, at, error};
-use crate::expr::{Expr, Vars};
-use crate::{ResultColumn, Timing};
+use crate::names::{Clause, Entry};
+use crate::{Binder, Parameters, Rows, Scope, Text, at, error};
 
 /// What the binder has learnt about a text that will be stored.
 #[derive(Default)]
-pub(super) struct Recording {
+pub(crate) struct Recording {
     bindings: Vec<Binding>,
-    pub(super) columns: BTreeSet<ColumnRef>,
+    pub(crate) columns: BTreeSet<ColumnRef>,
     /// Replacements for the literals that depend on the session, by their position.
-    pub(super) literals: BTreeMap<u32, String>,
+    pub(crate) literals: BTreeMap<u32, String>,
 }
 
 impl Recording {
@@ -94,13 +94,13 @@ pub fn describe_view(
 }
 
 /// A relation, with the columns that the current text can see.
-pub(super) struct Found<'a> {
-    pub(super) relation: &'a Relation,
-    pub(super) columns: &'a [Column],
+pub(crate) struct Found<'a> {
+    pub(crate) relation: &'a Relation,
+    pub(crate) columns: &'a [Column],
 }
 
 impl<'a> Binder<'a> {
-    pub(super) fn find_relation(&mut self, name: &ast::QualifiedName) -> Result<Found<'a>> {
+    pub(crate) fn find_relation(&mut self, name: &ast::QualifiedName) -> Result<Found<'a>> {
         let found = if name.schema.is_none() {
             self.relation_named(std::slice::from_ref(&name.name))
         } else {
@@ -110,7 +110,7 @@ impl<'a> Binder<'a> {
         found.map_err(at(name.position))
     }
 
-    pub(super) fn relation_named(&mut self, name: &[String]) -> Result<Found<'a>> {
+    pub(crate) fn relation_named(&mut self, name: &[String]) -> Result<Found<'a>> {
         let catalog = self.scope.catalog;
         if let Some(Binding { oid, last_column, .. }) =
             self.text.stored.and_then(|sql| sql.binding(name))
@@ -133,7 +133,7 @@ impl<'a> Binder<'a> {
         Ok(Found { relation, columns })
     }
 
-    pub(super) fn use_relation(&mut self, oid: Oid, mode: TableLock) {
+    pub(crate) fn use_relation(&mut self, oid: Oid, mode: TableLock) {
         self.plan.relations.push(RelationUse { oid, mode, view_owner: self.text.view_owner });
     }
 
@@ -155,7 +155,7 @@ impl<'a> Binder<'a> {
         })
     }
 
-    pub(super) fn view(&mut self, view: &'a View) -> Result<Rows<'a>> {
+    pub(crate) fn view(&mut self, view: &'a View) -> Result<Rows<'a>> {
         let mut open_views = self.text.open_views.clone();
         if open_views.contains(&view.oid) {
             let problem = "infinite recursion detected in rules for relation";
@@ -170,7 +170,7 @@ impl<'a> Binder<'a> {
     }
 
     /// The value of a column for which a statement gives none.
-    pub(super) fn default_of(&mut self, column: &'a Column) -> Result<Expr> {
+    pub(crate) fn default_of(&mut self, column: &'a Column) -> Result<Expr> {
         if let Some(identity) = column.identity {
             let sequence = Expr::constant(Value::Oid(identity.sequence), Type::REGCLASS);
             let next = self.function("nextval", vec![sequence])?;
@@ -186,7 +186,7 @@ impl<'a> Binder<'a> {
         self.assign(value, column, column.ty)
     }
 
-    pub(super) fn stored_check(
+    pub(crate) fn stored_check(
         &mut self,
         sql: &'a StoredSql,
         table: &'a Table,

@@ -3,15 +3,15 @@
 use std::ops::Range;
 
 use quorate_sql_parser::ast::{self, JoinCondition};
+use quorate_sql_plan::expr::{Expr, Op};
+use quorate_sql_plan::tree::{Definition, JoinKind, Kind, Node};
 use quorate_sql_types::Result;
 
-use super::names::{Clause, Entry, open_columns};
-use super::{Binder, Column, error};
-use crate::expr::{Expr, Op};
-use crate::tree::{Definition, JoinKind, Kind, Node};
+use crate::names::{Clause, Entry, open_columns};
+use crate::{Binder, Column, error};
 
 impl<'a> Binder<'a> {
-    pub(super) fn join(&mut self, join: &ast::Join) -> Result<Node> {
+    pub(crate) fn join(&mut self, join: &ast::Join) -> Result<Node> {
         use ast::JoinKind::{Full, Inner, Left, Right};
         let ast::Join { kind, left, right, condition } = join;
         let start = self.level().entries.len();

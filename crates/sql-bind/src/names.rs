@@ -3,31 +3,31 @@
 use std::borrow::Cow;
 
 use quorate_sql_parser::ast::{Alias, QualifiedName};
+use quorate_sql_plan::expr::{Expr, Op, Var, Vars};
 use quorate_sql_schema::{self as schema, ColumnRef, Table};
 use quorate_sql_types::{Oid, Result, SqlError, Type};
 
-use super::{Binder, Column, error, unsupported};
-use crate::expr::{Expr, Op, Var, Vars};
+use crate::{Binder, Column, error, unsupported};
 
 const SYSTEM_COLUMNS: [&str; 6] = ["ctid", "xmin", "xmax", "cmin", "cmax", "tableoid"];
 
 /// One open query.
-pub(super) struct Level<'a> {
+pub(crate) struct Level<'a> {
     /// Variables below this one belong to outer queries.
-    pub(super) first_var: Var,
-    pub(super) entries: Vec<Entry<'a>>,
+    pub(crate) first_var: Var,
+    pub(crate) entries: Vec<Entry<'a>>,
     /// So many of the first entries are out of sight, as in ON, or in a subquery without LATERAL.
-    pub(super) hidden: usize,
-    pub(super) clause: Clause,
-    pub(super) has_aggregates: bool,
-    pub(super) reads_working_table: bool,
+    pub(crate) hidden: usize,
+    pub(crate) clause: Clause,
+    pub(crate) has_aggregates: bool,
+    pub(crate) reads_working_table: bool,
     /// The number of calls of set-returning functions so far.
-    pub(super) set_calls: usize,
+    pub(crate) set_calls: usize,
 }
 
 /// The part of a query that is being bound. It decides which expressions are allowed.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Clause {
+pub(crate) enum Clause {
     /// The select list, ORDER BY and DISTINCT ON.
     Select,
     From,
@@ -50,7 +50,7 @@ pub(super) enum Clause {
 }
 
 impl Clause {
-    pub(super) fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Select => "SELECT",
             Self::From => "FROM clause of their own query level",
@@ -74,24 +74,24 @@ impl Clause {
 
 /// A table in FROM, or the result of a join.
 #[derive(Default)]
-pub(super) struct Entry<'a> {
-    pub(super) name: Option<Cow<'a, str>>,
+pub(crate) struct Entry<'a> {
+    pub(crate) name: Option<Cow<'a, str>>,
     /// The schema of a relation that has no alias.
-    pub(super) schema: Option<Oid>,
-    pub(super) columns: Vec<Column<'a>>,
-    pub(super) kind: EntryKind<'a>,
+    pub(crate) schema: Option<Oid>,
+    pub(crate) columns: Vec<Column<'a>>,
+    pub(crate) kind: EntryKind<'a>,
     /// All variables that its source sets.
-    pub(super) vars: Vars,
+    pub(crate) vars: Vars,
     /// Whether its columns need the table's name, because a join has taken them over.
-    pub(super) needs_qualifier: bool,
+    pub(crate) needs_qualifier: bool,
     /// Whether a reference is an error, as from the right side of a RIGHT JOIN.
-    pub(super) is_forbidden: bool,
+    pub(crate) is_forbidden: bool,
     /// NULL if the whole row is missing, as after an outer join.
-    pub(super) presence: Option<Var>,
+    pub(crate) presence: Option<Var>,
 }
 
 #[derive(Clone, Copy, Default)]
-pub(super) enum EntryKind<'a> {
+pub(crate) enum EntryKind<'a> {
     Table(&'a Table),
     /// A subquery or a view.
     Query,
@@ -102,7 +102,7 @@ pub(super) enum EntryKind<'a> {
 }
 
 impl<'a> Entry<'a> {
-    pub(super) fn of_table(table: &'a Table, vars: Vars) -> Self {
+    pub(crate) fn of_table(table: &'a Table, vars: Vars) -> Self {
         Self {
             name: Some(table.name.as_str().into()),
             schema: Some(table.schema),
@@ -113,11 +113,11 @@ impl<'a> Entry<'a> {
         }
     }
 
-    pub(super) fn renamed(self, name: &str) -> Self {
+    pub(crate) fn renamed(self, name: &str) -> Self {
         Self { name: Some(name.to_owned().into()), schema: None, ..self }
     }
 
-    pub(super) fn is_named(&self, name: &str) -> bool {
+    pub(crate) fn is_named(&self, name: &str) -> bool {
         self.name.as_deref() == Some(name)
     }
 
@@ -132,7 +132,7 @@ impl<'a> Entry<'a> {
 
 const INVALID_REFERENCE: &str = "invalid reference to FROM-clause entry for table";
 
-pub(super) fn relation_columns(
+pub(crate) fn relation_columns(
     table: Oid,
     columns: &[schema::Column],
     vars: impl Iterator<Item = Var>,
@@ -145,7 +145,7 @@ pub(super) fn relation_columns(
     columns.collect()
 }
 
-pub(super) fn rename_columns(columns: &mut [Column<'_>], alias: &Alias) -> Result<()> {
+pub(crate) fn rename_columns(columns: &mut [Column<'_>], alias: &Alias) -> Result<()> {
     let (table, available, given) = (&alias.table.name, columns.len(), alias.columns.len());
     if given > available {
         let counts = format!("{available} columns available but {given} columns specified");
@@ -158,7 +158,7 @@ pub(super) fn rename_columns(columns: &mut [Column<'_>], alias: &Alias) -> Resul
 }
 
 /// The columns of these entries that need no qualifier, in the order of `*`.
-pub(super) fn open_columns<'a>(entries: &[Entry<'a>]) -> Vec<Column<'a>> {
+pub(crate) fn open_columns<'a>(entries: &[Entry<'a>]) -> Vec<Column<'a>> {
     let open = entries.iter().filter(|entry| !entry.needs_qualifier);
     open.flat_map(|entry| entry.columns.iter().cloned()).collect()
 }
@@ -188,12 +188,12 @@ impl<'a> Level<'a> {
         self.entries.iter().skip(self.hidden)
     }
 
-    pub(super) fn column(&self, name: &str, position: u32) -> Result<Option<&Column<'a>>> {
+    pub(crate) fn column(&self, name: &str, position: u32) -> Result<Option<&Column<'a>>> {
         only_column(self.visible().filter(|entry| !entry.needs_qualifier), name, position)
     }
 
     /// Checks the entries from `middle` on against those from `start` to `middle`.
-    pub(super) fn check_unique_names(&self, start: usize, middle: usize) -> Result<()> {
+    pub(crate) fn check_unique_names(&self, start: usize, middle: usize) -> Result<()> {
         for new in &self.entries[middle..] {
             let Some(name) = &new.name else { continue };
             // Tables of two schemas may share a name.
@@ -212,7 +212,7 @@ impl<'a> Level<'a> {
 }
 
 impl<'a> Binder<'a> {
-    pub(super) fn open_level(&mut self, clause: Clause) {
+    pub(crate) fn open_level(&mut self, clause: Clause) {
         self.text.levels.push(Level {
             first_var: self.next_var(),
             entries: Vec::new(),
@@ -224,20 +224,20 @@ impl<'a> Binder<'a> {
         });
     }
 
-    pub(super) fn close_level(&mut self) {
+    pub(crate) fn close_level(&mut self) {
         self.text.levels.pop();
     }
 
-    pub(super) fn level(&mut self) -> &mut Level<'a> {
+    pub(crate) fn level(&mut self) -> &mut Level<'a> {
         self.text.levels.last_mut().expect("a query is open")
     }
 
     /// Variables for the columns and the handle of a row.
-    pub(super) fn row_vars(&mut self, table: &Table) -> Vars {
+    pub(crate) fn row_vars(&mut self, table: &Table) -> Vars {
         self.plan.new_vars(table.columns.len() + 1)
     }
 
-    pub(super) fn column(
+    pub(crate) fn column(
         &mut self,
         table: Option<&QualifiedName>,
         name: &str,
@@ -275,7 +275,7 @@ impl<'a> Binder<'a> {
         })
     }
 
-    pub(super) fn use_column(&mut self, column: &mut Column<'a>, position: u32) -> Result<()> {
+    pub(crate) fn use_column(&mut self, column: &mut Column<'a>, position: u32) -> Result<()> {
         column.expr.position = position;
         if let Some(recording) = &mut self.text.recording {
             recording.columns.extend(column.origin);
@@ -283,7 +283,7 @@ impl<'a> Binder<'a> {
         self.spend(column.expr.size())
     }
 
-    pub(super) fn star(
+    pub(crate) fn star(
         &mut self,
         table: Option<&QualifiedName>,
         position: u32,
@@ -302,7 +302,7 @@ impl<'a> Binder<'a> {
         Ok(columns)
     }
 
-    pub(super) fn whole_row(&mut self, table: &QualifiedName) -> Result<Expr> {
+    pub(crate) fn whole_row(&mut self, table: &QualifiedName) -> Result<Expr> {
         let mut columns = self.star(Some(table), table.position)?;
         let entry = self.entry(table)?;
         if matches!(entry.kind, EntryKind::Scalar) {
@@ -324,7 +324,7 @@ impl<'a> Binder<'a> {
     }
 
     fn find_entry(&self, table: &QualifiedName) -> Result<Option<&Entry<'a>>> {
-        super::coerce::check_database(table, &self.scope)?;
+        crate::coerce::check_database(table, &self.scope)?;
         let QualifiedName { name, position, .. } = table;
         let schema_of = |entry: &Entry<'_>| Some(&self.scope.catalog.schema(entry.schema?)?.name);
         for level in self.text.levels.iter().rev() {

@@ -1,4 +1,5 @@
-//! Resolves the names and types of a syntax tree, and builds a tree of operators.
+#![doc = include_str!("../README.md")]
+#![forbid(unsafe_code)]
 
 mod assign;
 mod call;
@@ -16,22 +17,23 @@ mod names;
 mod order;
 mod select;
 mod set_operation;
-pub(crate) mod statement;
-pub(crate) mod stored;
+mod statement;
+mod stored;
 mod subquery;
 mod with;
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
+use quorate_sql_plan::expr::{Expr, Var};
+use quorate_sql_plan::tree::{Definition, Kind, Node};
+use quorate_sql_plan::{Plan, Tree, too_complex};
 use quorate_sql_schema::{Catalog, ColumnRef, SearchPath, StoredSql};
-use quorate_sql_types::{FormatContext, Oid, Result, SqlError, SqlState, Type};
+use quorate_sql_types::{FormatContext, Oid, Result, SqlError, Type};
 
 pub use coerce::resolve_type;
-
-use crate::expr::{Expr, Var};
-use crate::tree::{Definition, Kind, Node};
-use crate::{Plan, Tree};
+pub use statement::{plan, plan_arguments, plan_copy_from, plan_default, plan_validation};
+pub use stored::{describe_check, describe_default, describe_view};
 
 /// The most operations and columns in a statement, after views and shorthands are expanded.
 const SIZE_MAX: usize = 1_000_000;
@@ -65,7 +67,7 @@ pub enum Parameters<'a> {
 /// Builds an error from the name of its SQLSTATE, its position or 0, and its message.
 macro_rules! error {
     ($code:ident, $position:expr, $($message:tt)+) => {
-        $crate::bind::at($position)(quorate_sql_types::SqlError::new(
+        $crate::at($position)(quorate_sql_types::SqlError::new(
             quorate_sql_types::SqlState::$code,
             format!($($message)+),
         ))
@@ -80,11 +82,6 @@ fn at(position: u32) -> impl Fn(SqlError) -> SqlError {
 
 fn unsupported(what: impl std::fmt::Display, position: u32) -> SqlError {
     at(position)(SqlError::unsupported(what))
-}
-
-pub(crate) fn too_complex(limit: usize, what: &str) -> SqlError {
-    SqlError::new(SqlState::STATEMENT_TOO_COMPLEX, "statement is too complex")
-        .with_detail(format!("It can have at most {limit} {what}."))
 }
 
 /// An error ends the binder, so no method restores its state on failure.

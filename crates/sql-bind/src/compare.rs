@@ -2,11 +2,11 @@
 
 use quorate_sql_functions::{Comparison, common_type, find_cast, resolve_operator};
 use quorate_sql_parser::ast::{self, ExprKind, Quantifier};
+use quorate_sql_plan::expr::{Expr, Op};
 use quorate_sql_types::{CastContext, Result, Type};
 
-use super::coerce::array_of;
-use super::{Binder, error, too_complex, unsupported};
-use crate::expr::{Expr, Op};
+use crate::coerce::array_of;
+use crate::{Binder, error, too_complex, unsupported};
 
 /// Each field of `(a, b) < (c, d)` adds two levels to the expression. An index has no more columns.
 const ORDERED_FIELDS_MAX: usize = 32;
@@ -23,19 +23,19 @@ fn pairs(left: Vec<Expr>, right: Vec<Expr>) -> Result<impl Iterator<Item = (Expr
 }
 
 impl Binder<'_> {
-    pub(super) fn prefix(&mut self, operator: &str, operand: &ast::Expr) -> Result<Expr> {
+    pub(crate) fn prefix(&mut self, operator: &str, operand: &ast::Expr) -> Result<Expr> {
         let operand = self.expr(operand)?;
         self.apply(&resolve_operator(operator, None, operand.ty)?, vec![operand])
     }
 
-    pub(super) fn operator(&mut self, left: Expr, operator: &str, right: Expr) -> Result<Expr> {
+    pub(crate) fn operator(&mut self, left: Expr, operator: &str, right: Expr) -> Result<Expr> {
         if left.ty == Type::RECORD {
             self.check_same_fields(&left, &right)?;
         }
         self.apply(&resolve_operator(operator, Some(left.ty), right.ty)?, vec![left, right])
     }
 
-    pub(super) fn infix(
+    pub(crate) fn infix(
         &mut self,
         left: &ast::Expr,
         operator: &str,
@@ -57,7 +57,7 @@ impl Binder<'_> {
     }
 
     /// Spells the comparison out with AND and OR, from which the planner derives key ranges.
-    pub(super) fn compare_rows(
+    pub(crate) fn compare_rows(
         &mut self,
         left: Vec<Expr>,
         operator: &str,
@@ -92,19 +92,19 @@ impl Binder<'_> {
         })
     }
 
-    pub(super) fn between(&mut self, [operand, low, high]: [&ast::Expr; 3]) -> Result<Expr> {
+    pub(crate) fn between(&mut self, [operand, low, high]: [&ast::Expr; 3]) -> Result<Expr> {
         let bounds = vec![self.infix(operand, ">=", low)?, self.infix(operand, "<=", high)?];
         Ok(Expr::connect(Op::And, bounds))
     }
 
-    pub(super) fn between_symmetric(&mut self, [operand, a, b]: &[ast::Expr; 3]) -> Result<Expr> {
+    pub(crate) fn between_symmetric(&mut self, [operand, a, b]: &[ast::Expr; 3]) -> Result<Expr> {
         Ok(Expr::connect(
             Op::Or,
             vec![self.between([operand, a, b])?, self.between([operand, b, a])?],
         ))
     }
 
-    pub(super) fn is_distinct(&mut self, left: &ast::Expr, right: &ast::Expr) -> Result<Expr> {
+    pub(crate) fn is_distinct(&mut self, left: &ast::Expr, right: &ast::Expr) -> Result<Expr> {
         let has_null = left.kind == ExprKind::Null || right.kind == ExprKind::Null;
         let (left, right) = (self.expr(left)?, self.expr(right)?);
         if has_null {
@@ -122,7 +122,7 @@ impl Binder<'_> {
         Ok(Expr::connect(Op::Or, tests.collect::<Result<_>>()?))
     }
 
-    pub(super) fn null_if(&mut self, left: &ast::Expr, right: &ast::Expr) -> Result<Expr> {
+    pub(crate) fn null_if(&mut self, left: &ast::Expr, right: &ast::Expr) -> Result<Expr> {
         let (mut left, right) = (self.expr(left)?, self.expr(right)?);
         let equals = resolve_operator("=", Some(left.ty), right.ty)?;
         // The result has the type of the operator's left side. PostgreSQL has operators that take
@@ -139,7 +139,7 @@ impl Binder<'_> {
 
     /// The items that read no column form one array if they have a common type. Each other item
     /// has its own comparison, and so its own operator.
-    pub(super) fn in_list(&mut self, left: &ast::Expr, list: &[ast::Expr]) -> Result<Expr> {
+    pub(crate) fn in_list(&mut self, left: &ast::Expr, list: &[ast::Expr]) -> Result<Expr> {
         let (left, mut items) = (self.expr(left)?, self.exprs(list)?);
         let first_var = self.level().first_var;
         let is_fixed = |item: &Expr| !item.reads(&|var| var >= first_var);
@@ -173,7 +173,7 @@ impl Binder<'_> {
         Ok(Expr::connect(Op::Or, tests))
     }
 
-    pub(super) fn quantified_array(
+    pub(crate) fn quantified_array(
         &mut self,
         [left, mut array]: [Expr; 2],
         operator: &str,

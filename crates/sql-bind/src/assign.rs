@@ -1,17 +1,17 @@
 //! The SET list of UPDATE and ON CONFLICT.
 
 use quorate_sql_parser::ast::{self, Assignment, ExprKind, Subscript};
+use quorate_sql_plan::expr::{Expr, Op};
+use quorate_sql_plan::tree::Definition;
 use quorate_sql_schema::{Column, Generated, Table};
 use quorate_sql_types::{Result, SqlError};
 
-use super::change::Target;
-use super::composite::subscripted;
-use super::names::Clause;
-use super::{Binder, at, error, unsupported};
-use crate::expr::{Expr, Op};
-use crate::tree::Definition;
+use crate::change::Target;
+use crate::composite::subscripted;
+use crate::names::Clause;
+use crate::{Binder, at, error, unsupported};
 
-pub(super) fn column_position(table: &Table, name: &str, position: u32) -> Result<usize> {
+pub(crate) fn column_position(table: &Table, name: &str, position: u32) -> Result<usize> {
     table.position(name).ok_or_else(|| {
         error!(
             UNDEFINED_COLUMN,
@@ -20,18 +20,18 @@ pub(super) fn column_position(table: &Table, name: &str, position: u32) -> Resul
     })
 }
 
-pub(super) fn is_always_generated(column: &Column) -> bool {
+pub(crate) fn is_always_generated(column: &Column) -> bool {
     column.identity.is_some_and(|identity| identity.generated == Generated::Always)
 }
 
-pub(super) fn always_generated(name: &str, message: &str) -> SqlError {
+pub(crate) fn always_generated(name: &str, message: &str) -> SqlError {
     error!(GENERATED_ALWAYS, 0, "{message}").with_detail(format!(
         "Column \"{name}\" is an identity column defined as GENERATED ALWAYS."
     ))
 }
 
 impl<'a> Binder<'a> {
-    pub(super) fn assignments(
+    pub(crate) fn assignments(
         &mut self,
         target: Target<'a, '_>,
         set: &[Assignment],
@@ -56,7 +56,7 @@ impl<'a> Binder<'a> {
                 }
             }
         }
-        super::select::check_column_count(values.len())?;
+        crate::select::check_column_count(values.len())?;
         for (column, value) in values {
             let new = self.assignment(target, column, value)?;
             let is_partial = |definition: &Definition| definition.expr.op == Op::WithElement;
@@ -77,7 +77,7 @@ impl<'a> Binder<'a> {
     }
 
     /// `None` stands for DEFAULT.
-    pub(super) fn value_or_default(&mut self, value: &ast::Expr) -> Result<Option<Expr>> {
+    pub(crate) fn value_or_default(&mut self, value: &ast::Expr) -> Result<Option<Expr>> {
         if matches!(value.kind, ExprKind::Default) { Ok(None) } else { self.expr(value).map(Some) }
     }
 

@@ -2,16 +2,16 @@
 
 use quorate_sql_functions::{Comparison, resolve_function};
 use quorate_sql_parser::ast::{self, SetOperator};
+use quorate_sql_plan::expr::{AggregateSpec, Expr, Op, Vars};
+use quorate_sql_plan::tree::{Aggregate, AggregateCall, Definition, Kind, Node};
 use quorate_sql_types::{Result, Type};
 
-use super::coerce::check_ordered;
-use super::locking::not_lockable;
-use super::{Binder, Column, Rows, error};
-use crate::expr::{AggregateSpec, Expr, Op, Vars};
-use crate::tree::{Aggregate, AggregateCall, Definition, Kind, Node};
+use crate::coerce::check_ordered;
+use crate::locking::not_lockable;
+use crate::{Binder, Column, Rows, error};
 
 impl<'a> Binder<'a> {
-    pub(super) fn set_operation(
+    pub(crate) fn set_operation(
         &mut self,
         operation: &ast::SetOperation,
         recursive: Option<usize>,
@@ -83,7 +83,7 @@ impl<'a> Binder<'a> {
     }
 
     /// Converts both sides to common types, and has both set `vars`.
-    pub(super) fn append_into(
+    pub(crate) fn append_into(
         &mut self,
         vars: Vars,
         [mut left, mut right]: [Rows<'a>; 2],

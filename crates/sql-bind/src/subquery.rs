@@ -1,14 +1,14 @@
 //! Queries inside expressions.
 
 use quorate_sql_parser::ast::{self, Quantifier};
+use quorate_sql_plan::expr::{Expr, Op, SubqueryRef, Var};
+use quorate_sql_plan::tree::Definition;
+use quorate_sql_plan::{Subquery, SubqueryKind, Tree};
 use quorate_sql_types::{Result, Type};
 
-use super::coerce::array_of;
-use super::names::Clause;
-use super::{Binder, Rows, error};
-use crate::expr::{Expr, Op, SubqueryRef, Var};
-use crate::tree::Definition;
-use crate::{Subquery, SubqueryKind, Tree};
+use crate::coerce::array_of;
+use crate::names::Clause;
+use crate::{Binder, Rows, error};
 
 /// A subquery whose rows are compared with a row of the outer query.
 struct Compared<'a> {
@@ -19,27 +19,27 @@ struct Compared<'a> {
 }
 
 impl<'a> Binder<'a> {
-    pub(super) fn scalar_subquery(&mut self, query: &ast::Query, position: u32) -> Result<Expr> {
+    pub(crate) fn scalar_subquery(&mut self, query: &ast::Query, position: u32) -> Result<Expr> {
         let mut rows = self.single_column(query)?;
         let column = rows.columns.remove(0);
         self.text.subquery_names.insert(position, column.name);
         Ok(self.enclose(SubqueryKind::Scalar, rows, Vec::new(), column.expr))
     }
 
-    pub(super) fn array_subquery(&mut self, query: &ast::Query) -> Result<Expr> {
+    pub(crate) fn array_subquery(&mut self, query: &ast::Query) -> Result<Expr> {
         let mut rows = self.single_column(query)?;
         let element = rows.columns.remove(0).expr;
         let ty = array_of(element.ty.element().unwrap_or(element.ty))?;
         Ok(Expr { ty, ..self.enclose(SubqueryKind::Array, rows, Vec::new(), element) })
     }
 
-    pub(super) fn exists(&mut self, query: &ast::Query) -> Result<Expr> {
+    pub(crate) fn exists(&mut self, query: &ast::Query) -> Result<Expr> {
         let rows = self.subquery(query)?;
         Ok(self.enclose(SubqueryKind::Exists, rows, Vec::new(), Expr::truth(true)))
     }
 
     /// The only row of a query as a record, with the types of its fields.
-    pub(super) fn record_subquery(&mut self, query: &ast::Query) -> Result<(Expr, Vec<Type>)> {
+    pub(crate) fn record_subquery(&mut self, query: &ast::Query) -> Result<(Expr, Vec<Type>)> {
         let rows = self.subquery(query)?;
         let record = Expr::new(Op::Row(Vec::new()), rows.exprs(), Type::RECORD);
         let types = record.args.iter().map(|field| field.ty).collect();
@@ -47,7 +47,7 @@ impl<'a> Binder<'a> {
     }
 
     /// `(a, b) = (SELECT …)`.
-    pub(super) fn row_subquery(
+    pub(crate) fn row_subquery(
         &mut self,
         left: &ast::Expr,
         operator: &str,
@@ -63,7 +63,7 @@ impl<'a> Binder<'a> {
         Ok(Expr::new(Op::Let, vec![record, test], Type::BOOL))
     }
 
-    pub(super) fn quantified_query(
+    pub(crate) fn quantified_query(
         &mut self,
         left: &ast::Expr,
         operator: &str,
@@ -143,7 +143,7 @@ impl<'a> Binder<'a> {
 
     /// Replaces all that a tree takes from outer queries with parameters: their columns, and
     /// their aggregates. Later steps then find every dependency without looking inside.
-    pub(super) fn capture(&mut self, tree: &mut Tree, first_var: Var) -> Vec<Definition> {
+    pub(crate) fn capture(&mut self, tree: &mut Tree, first_var: Var) -> Vec<Definition> {
         let mut captured = Vec::new();
         tree.rewrite(&mut |expr| {
             expr.replace(&mut |part| {
@@ -156,7 +156,7 @@ impl<'a> Binder<'a> {
     }
 
     /// Returns the variable that `definitions` has for this expression, and adds one if necessary.
-    pub(super) fn define_once(&mut self, definitions: &mut Vec<Definition>, expr: &Expr) -> Expr {
+    pub(crate) fn define_once(&mut self, definitions: &mut Vec<Definition>, expr: &Expr) -> Expr {
         if let Some(known) = definitions.iter().find(|known| known.expr == *expr) {
             return expr.stand_in(known.var);
         }

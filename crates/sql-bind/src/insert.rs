@@ -3,16 +3,16 @@
 use std::collections::BTreeSet;
 
 use quorate_sql_parser::ast::{self, Arbiter, Body, ExprKind, Overriding};
+use quorate_sql_plan::expr::{Expr, Var};
+use quorate_sql_plan::tree::{Action, ConflictUpdate, Definition, Kind, Node, OnConflict};
 use quorate_sql_schema::{Index, RowLock, Table};
 use quorate_sql_types::Result;
 
-use super::assign::{always_generated, column_position, is_always_generated};
-use super::change::Target;
-use super::names::{Clause, Entry, relation_columns};
-use super::select::check_same_length;
-use super::{Binder, Rows, error, unsupported};
-use crate::expr::{Expr, Var};
-use crate::tree::{Action, ConflictUpdate, Definition, Kind, Node, OnConflict};
+use crate::assign::{always_generated, column_position, is_always_generated};
+use crate::change::Target;
+use crate::names::{Clause, Entry, relation_columns};
+use crate::select::check_same_length;
+use crate::{Binder, Rows, error, unsupported};
 
 /// The rows to insert.
 struct Supplied {
@@ -51,7 +51,7 @@ fn check_width(width: usize, surplus: Option<u32>, named: &[ast::Target]) -> Res
 }
 
 impl<'a> Binder<'a> {
-    pub(super) fn insert(
+    pub(crate) fn insert(
         &mut self,
         target: Target<'a, '_>,
         insert: &ast::Insert,
@@ -167,7 +167,7 @@ impl<'a> Binder<'a> {
     }
 
     /// COPY must supply the columns of the result.
-    pub(super) fn copy_from(
+    pub(crate) fn copy_from(
         &mut self,
         name: &ast::QualifiedName,
         names: &[String],

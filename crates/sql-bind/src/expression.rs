@@ -1,12 +1,12 @@
 //! The dispatch over all expressions, and the simple ones among them.
 
 use quorate_sql_parser::ast::{self, ExprKind, Test};
+use quorate_sql_plan::expr::{Expr, Op};
 use quorate_sql_types::{Numeric, Result, Type, Value};
 
-use super::coerce::{check_ordered, is_built_in};
-use super::names::Clause;
-use super::{Binder, at, error, resolve_type, unsupported};
-use crate::expr::{Expr, Op};
+use crate::coerce::{check_ordered, is_built_in};
+use crate::names::Clause;
+use crate::{Binder, at, error, resolve_type, unsupported};
 
 /// The protocol counts parameters in 16 bits.
 const PARAMETERS_MAX: u32 = 65_535;
@@ -15,7 +15,7 @@ const PARAMETERS_MAX: u32 = 65_535;
 const COLLATIONS: [&str; 4] = ["default", "C", "POSIX", "ucs_basic"];
 
 impl Binder<'_> {
-    pub(super) fn expr(&mut self, expr: &ast::Expr) -> Result<Expr> {
+    pub(crate) fn expr(&mut self, expr: &ast::Expr) -> Result<Expr> {
         self.spend(1)?;
         let mut bound = self.nested(|binder| binder.dispatch(expr)).map_err(at(expr.position))?;
         let inner = [bound.position, bound.args.first().map_or(0, |first| first.position)];
@@ -23,17 +23,17 @@ impl Binder<'_> {
         Ok(bound)
     }
 
-    pub(super) fn exprs(&mut self, exprs: &[ast::Expr]) -> Result<Vec<Expr>> {
+    pub(crate) fn exprs(&mut self, exprs: &[ast::Expr]) -> Result<Vec<Expr>> {
         exprs.iter().map(|expr| self.expr(expr)).collect()
     }
 
-    pub(super) fn condition(&mut self, expr: &ast::Expr, construct: &str) -> Result<Expr> {
+    pub(crate) fn condition(&mut self, expr: &ast::Expr, construct: &str) -> Result<Expr> {
         let bound = self.without_sets(construct, |binder| binder.expr(expr))?;
         self.require(bound, Type::BOOL, construct)
     }
 
     /// The conditions of an optional clause, such as WHERE.
-    pub(super) fn filter(&mut self, expr: Option<&ast::Expr>, clause: Clause) -> Result<Vec<Expr>> {
+    pub(crate) fn filter(&mut self, expr: Option<&ast::Expr>, clause: Clause) -> Result<Vec<Expr>> {
         let Some(expr) = expr else { return Ok(Vec::new()) };
         let outer = std::mem::replace(&mut self.level().clause, clause);
         let condition =
@@ -194,7 +194,7 @@ impl Binder<'_> {
     }
 
     /// Binds a construct in which no function may return a set.
-    pub(super) fn without_sets<T>(
+    pub(crate) fn without_sets<T>(
         &mut self,
         construct: &str,
         bind: impl FnOnce(&mut Self) -> Result<T>,
@@ -204,7 +204,7 @@ impl Binder<'_> {
         if self.level().set_calls == before {
             Ok(bound)
         } else {
-            Err(super::call::misplaced_set(construct))
+            Err(crate::call::misplaced_set(construct))
         }
     }
 }

@@ -3,15 +3,14 @@
 use std::sync::Arc;
 
 use quorate_sql_parser::ast::{self, Action, Body};
+use quorate_sql_plan::expr::{Expr, Op, Var};
+use quorate_sql_plan::tree::{Kind, Limit, Node, Scan};
+use quorate_sql_plan::{Command, Plan, ResultColumn, optimize};
 use quorate_sql_schema::{self as schema, StoredSql, Table, TableLock};
 use quorate_sql_types::{CastContext, Result, Type};
 
-use super::names::Clause;
-use super::{Binder, Column, Parameters, Rows, Scope, error};
-use crate::expr::{Expr, Op, Var};
-use crate::optimize::optimize;
-use crate::tree::{Kind, Limit, Node, Scan};
-use crate::{Command, Plan, ResultColumn};
+use crate::names::Clause;
+use crate::{Binder, Column, Parameters, Rows, Scope, error};
 
 /// Plans a query or a change.
 ///
@@ -81,7 +80,7 @@ pub fn plan_validation(table: &Arc<Table>, check: &StoredSql, scope: &Scope<'_>)
 }
 
 impl<'a> Binder<'a> {
-    pub(super) fn result_columns(&mut self, rows: &mut Rows<'a>) -> Result<Vec<ResultColumn>> {
+    pub(crate) fn result_columns(&mut self, rows: &mut Rows<'a>) -> Result<Vec<ResultColumn>> {
         let describe = |Column { name, expr, origin }: &mut Column<'a>| {
             self.settle(expr)?;
             self.note_text_form(expr.ty);

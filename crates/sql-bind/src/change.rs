@@ -3,32 +3,32 @@
 use std::sync::Arc;
 
 use quorate_sql_parser::ast;
+use quorate_sql_plan::expr::Vars;
+use quorate_sql_plan::tree::{Action, Change, Kind, Lock, LockTarget, Node, Scan};
 use quorate_sql_schema::{Locking, Relation, RowLock, Table, TableLock};
 use quorate_sql_types::Result;
 
-use super::names::{Clause, Entry};
-use super::{Binder, Column, Rows, error, unsupported};
-use crate::expr::Vars;
-use crate::tree::{Action, Change, Kind, Lock, LockTarget, Node, Scan};
+use crate::names::{Clause, Entry};
+use crate::{Binder, Column, Rows, error, unsupported};
 
 /// The table that a statement changes.
 #[derive(Clone, Copy)]
-pub(super) struct Target<'a, 't> {
-    pub(super) table: &'a Arc<Table>,
+pub(crate) struct Target<'a, 't> {
+    pub(crate) table: &'a Arc<Table>,
     alias: Option<&'t str>,
-    pub(super) old: Vars,
-    pub(super) new: Vars,
+    pub(crate) old: Vars,
+    pub(crate) new: Vars,
 }
 
 impl<'a> Target<'a, '_> {
-    pub(super) fn entry(&self, row: Vars) -> Entry<'a> {
+    pub(crate) fn entry(&self, row: Vars) -> Entry<'a> {
         let entry = Entry::of_table(self.table, row);
         if let Some(alias) = self.alias { entry.renamed(alias) } else { entry }
     }
 }
 
 impl<'a> Binder<'a> {
-    pub(super) fn change(&mut self, change: &ast::Change) -> Result<Rows<'a>> {
+    pub(crate) fn change(&mut self, change: &ast::Change) -> Result<Rows<'a>> {
         let ast::Change { table, alias, action, returning } = change;
         let target = self.target(table, alias.as_deref())?;
         let (input, action) = match action {
@@ -55,7 +55,7 @@ impl<'a> Binder<'a> {
         })
     }
 
-    pub(super) fn target<'t>(
+    pub(crate) fn target<'t>(
         &mut self,
         name: &ast::QualifiedName,
         alias: Option<&'t str>,
@@ -85,7 +85,7 @@ impl<'a> Binder<'a> {
     }
 
     /// Adds the lock and the constraints that an action needs.
-    pub(super) fn checked_change(
+    pub(crate) fn checked_change(
         &mut self,
         target: Target<'a, '_>,
         action: Action,
