@@ -3,7 +3,7 @@
 use quorate_sql_parser::ast::{self, Assignment, ExprKind, Subscript};
 use quorate_sql_plan::expr::{Expr, Op};
 use quorate_sql_plan::tree::Definition;
-use quorate_sql_schema::{Column, Generated, Table};
+use quorate_sql_schema::{Column, Generated, Privileges, Table};
 use quorate_sql_types::{Result, SqlError};
 
 use crate::change::Target;
@@ -125,6 +125,7 @@ impl<'a> Binder<'a> {
     ) -> Result<Definition> {
         let ast::Target { column: ast::Identifier { name, position }, subscripts } = assigned;
         let place = column_position(target.table, name, *position)?;
+        self.need_at(target, place, Privileges::UPDATE);
         let (column, var) = (&target.table.columns[place], target.new.at(place));
         let expr = match value {
             None if subscripts.is_empty() => self.default_of(column)?,

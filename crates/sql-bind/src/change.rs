@@ -5,29 +5,38 @@ use std::sync::Arc;
 use quorate_sql_parser::ast;
 use quorate_sql_plan::expr::Vars;
 use quorate_sql_plan::tree::{Action, Change, Kind, Lock, LockTarget, Node, Scan};
-use quorate_sql_schema::{Locking, Relation, RowLock, Table, TableLock};
+use quorate_sql_schema::{ColumnUse, Locking, Privileges, Relation, RowLock, Table, TableLock};
 use quorate_sql_types::Result;
 
 use crate::names::{Clause, Entry};
-use crate::{Binder, Column, Rows, error, unsupported};
+use crate::{Binder, Column, Purpose, Rows, error, unsupported};
 
 /// The table that a statement changes.
 #[derive(Clone, Copy)]
 pub(crate) struct Target<'a, 't> {
     pub(crate) table: &'a Arc<Table>,
     alias: Option<&'t str>,
+    mention: usize,
     pub(crate) old: Vars,
     pub(crate) new: Vars,
 }
 
-impl<'a> Target<'a, '_> {
-    pub(crate) fn entry(&self, row: Vars) -> Entry<'a> {
-        let entry = Entry::of_table(self.table, row);
-        if let Some(alias) = self.alias { entry.renamed(alias) } else { entry }
-    }
-}
-
 impl<'a> Binder<'a> {
+    pub(crate) fn target_entry(&self, target: Target<'a, '_>, row: Vars) -> Entry<'a> {
+        let entry = self.table_entry(target.table, row, Some(target.mention));
+        if let Some(alias) = target.alias { entry.renamed(alias) } else { entry }
+    }
+
+    pub(crate) fn need_at(
+        &mut self,
+        target: Target<'a, '_>,
+        position: usize,
+        privilege: Privileges,
+    ) {
+        let id = target.table.columns[position].id;
+        self.need(target.mention, privilege).columns.push(ColumnUse { id, privilege });
+    }
+
     pub(crate) fn change(&mut self, change: &ast::Change) -> Result<Rows<'a>> {
         let ast::Change { table, alias, action, returning } = change;
         let target = self.target(table, alias.as_deref())?;
@@ -78,10 +87,10 @@ impl<'a> Binder<'a> {
                 ));
             }
         };
-        self.use_relation(table.oid, TableLock::RowExclusive);
+        let mention = self.use_relation(table.oid, TableLock::RowExclusive, Privileges::NONE);
         self.plan.writes = true;
         self.spend(table.columns.len())?;
-        Ok(Target { table, alias, old: self.row_vars(table), new: self.row_vars(table) })
+        Ok(Target { table, alias, mention, old: self.row_vars(table), new: self.row_vars(table) })
     }
 
     /// Adds the lock and the constraints that an action needs.
@@ -91,12 +100,22 @@ impl<'a> Binder<'a> {
         action: Action,
     ) -> Result<Box<Change>> {
         let Target { table, old, new, .. } = target;
+        self.need(
+            target.mention,
+            match action {
+                Action::Insert(..) => Privileges::INSERT,
+                Action::Update(_) => Privileges::UPDATE,
+                Action::Delete => Privileges::DELETE,
+            },
+        );
         let (mode, checks) = match action {
             Action::Insert(..) => (None, &table.checks[..]),
             Action::Update(_) => (Some(RowLock::NoKeyUpdate), &table.checks[..]),
             Action::Delete => (Some(RowLock::Update), &[][..]),
         };
-        let checks = checks.iter().map(|check| self.stored_check(&check.condition, table, new));
+        let checks = checks
+            .iter()
+            .map(|check| self.stored_expression(&check.condition, table, new, Purpose::Check));
         let checks = checks.collect::<Result<_>>()?;
         let locked = mode.map(|mode| LockTarget {
             table: Arc::clone(table),
@@ -129,7 +148,8 @@ impl<'a> Binder<'a> {
         ast::Search { from, filter }: &ast::Search,
     ) -> Result<Node> {
         let scan = Scan::new(target.table, target.alias.unwrap_or(&target.table.name), target.old);
-        self.level().entries.push(Entry { is_forbidden: true, ..target.entry(target.old) });
+        let entry = Entry { is_forbidden: true, ..self.target_entry(target, target.old) };
+        self.level().entries.push(entry);
         let node = self.tables(Some(Node::leaf(Kind::Scan(scan.into()))), from)?;
         self.level().entries[0].is_forbidden = false;
         Ok(node.then(Kind::Filter(self.filter(filter.as_ref(), Clause::Where)?)))
@@ -143,18 +163,16 @@ impl<'a> Binder<'a> {
         returning: &ast::Returning,
     ) -> Result<Vec<Column<'a>>> {
         let ast::Returning { old, new, items } = returning;
+        let [shown, before, after] =
+            [shown, target.old, target.new].map(|row| self.target_entry(target, row));
         let level = self.level();
         level.clause = Clause::Returning;
-        level.entries.splice(..level.entries.len().min(1), [target.entry(shown)]);
-        for (alias, usual, row) in [(old, "old", target.old), (new, "new", target.new)] {
+        level.entries.splice(..level.entries.len().min(1), [shown]);
+        for (alias, usual, row) in [(old, "old", before), (new, "new", after)] {
             let is_taken = level.entries.iter().any(|entry| entry.is_named(usual))
                 || new.as_deref() == Some(usual);
             if alias.is_some() || !is_taken {
-                let entry = Entry {
-                    needs_qualifier: true,
-                    presence: Some(row.last()),
-                    ..target.entry(row)
-                };
+                let entry = Entry { needs_qualifier: true, presence: Some(row.vars.last()), ..row };
                 level.entries.push(entry.renamed(alias.as_deref().unwrap_or(usual)));
                 level.check_unique_names(0, level.entries.len() - 1)?;
             }

@@ -6,8 +6,7 @@ use quorate_sql_functions::{common_type, find_cast};
 use quorate_sql_parser::ast::{QualifiedName, TypeName};
 use quorate_sql_plan::expr::{Expr, Op};
 use quorate_sql_schema::{Column, oids};
-use quorate_sql_types::{CastContext, FormatSettings, Result, SqlError, Type, Typmod, Value};
-use quorate_sql_types::{split_identifiers, text};
+use quorate_sql_types::{CastContext, Result, SqlError, Type, Typmod, Value};
 
 use crate::{Binder, Scope, at, error, unsupported};
 
@@ -95,7 +94,7 @@ impl Binder<'_> {
             (Op::Constant(_), Type::UNKNOWN) if matches!(ty, Type::TEXT | Type::VARCHAR) => {}
             (Op::Constant(value), Type::UNKNOWN) => {
                 let text = value.as_str().unwrap_or_default();
-                *value = self.literal(text, ty, expr.typmod, position).map_err(at(position))?;
+                *value = self.literal(text, ty, expr.typmod).map_err(at(position))?;
             }
             (Op::Parameter(index), Type::UNKNOWN) => {
                 let earlier = std::mem::replace(&mut self.plan.parameters[*index], ty);
@@ -204,29 +203,5 @@ impl Binder<'_> {
     /// Notes that a value of this type may be read from text, or written as text.
     pub(crate) fn note_text_form(&mut self, ty: Type) {
         self.plan.reads_catalog |= ty.element().unwrap_or(ty).is_oid_alias();
-    }
-
-    fn literal(&mut self, literal: &str, ty: Type, typmod: Typmod, position: u32) -> Result<Value> {
-        let is_stored = self.text.stored.is_some();
-        if ty.element().unwrap_or(ty).is_oid_alias() {
-            self.plan.reads_catalog |= !is_stored;
-            let is_name = literal != "-" && !literal.bytes().all(|byte| byte.is_ascii_digit());
-            return match split_identifiers(literal, '.') {
-                Some(name) if ty == Type::REGCLASS && is_name && !name.is_empty() => {
-                    Ok(Value::Oid(self.relation_named(&name)?.relation.oid()))
-                }
-                _ => text::input(literal, ty, typmod, self.scope.format),
-            };
-        }
-        let value = text::input(literal, ty, typmod, self.scope.format)?;
-        if !is_stored && !text::input_is_immutable(ty) {
-            self.plan.is_cacheable = false;
-            if let Some(recording) = &mut self.text.recording {
-                recording
-                    .literals
-                    .insert(position, text::to_string(&value, ty, &FormatSettings::default())?);
-            }
-        }
-        Ok(value)
     }
 }

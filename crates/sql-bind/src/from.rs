@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use quorate_sql_parser::ast::{self, ExprKind, Source};
-use quorate_sql_plan::expr::{Expr, Vars};
+use quorate_sql_plan::expr::{Expr, Var, Vars};
 use quorate_sql_plan::tree::{Expand, JoinKind, Kind, Node, Scan, VirtualScan};
-use quorate_sql_schema::{Relation, TableLock};
+use quorate_sql_schema::{Privileges, Relation, TableLock};
 use quorate_sql_types::{Result, Type};
 
 use crate::names::{Clause, Entry, EntryKind, open_columns, relation_columns, rename_columns};
@@ -80,41 +80,42 @@ impl<'a> Binder<'a> {
     }
 
     fn relation(&mut self, name: &ast::QualifiedName, alias: &str) -> Result<(Node, Entry<'a>)> {
-        let Found { relation, columns } = self.find_relation(name)?;
-        let oid = relation.oid();
-        self.use_relation(oid, TableLock::AccessShare);
+        let Found { relation, binding } = self.find_relation(name)?;
+        let (oid, first) = (relation.oid(), self.plan.var_count);
+        let mention = self.use_relation(oid, TableLock::AccessShare, Privileges::SELECT);
+        let columns = |vars: &mut dyn Iterator<Item = Var>| {
+            relation_columns(oid, relation.columns(), vars, Some(mention))
+        };
         let mut entry = Entry {
             name: Some(relation.name().into()),
-            schema: Some(relation.schema()),
+            schema: Some(self.schema_name(relation.schema())),
+            table_oid: Some(oid).filter(|_| relation.noun() != "view"),
             ..Entry::default()
         };
-        // Stored text keeps the name that the relation had.
-        if relation.name() != name.name {
-            entry.name = Some(name.name.clone().into());
-        }
         let node = match relation {
             Relation::Table(table) => {
                 let vars = self.row_vars(table);
                 entry.kind = EntryKind::Table(table);
-                entry.columns = relation_columns(oid, columns, vars.iter());
+                entry.columns = columns(&mut vars.iter());
                 Node::leaf(Kind::Scan(Scan::new(table, alias, vars).into()))
             }
             Relation::View(view) => {
                 let rows = self.view(view)?;
-                let vars = rows.columns.iter().filter_map(|column| column.expr.as_var());
+                let mut vars = rows.columns.iter().filter_map(|column| column.expr.as_var());
                 entry.kind = EntryKind::Query;
-                entry.columns = relation_columns(oid, columns, vars);
+                entry.columns = columns(&mut vars);
                 rows.node
             }
             Relation::Virtual(table) => {
                 self.plan.reads_catalog = true;
                 let (vars, table) = (self.plan.new_vars(table.columns.len()), Arc::clone(table));
-                entry.columns = relation_columns(oid, columns, vars.iter());
+                entry.columns = columns(&mut vars.iter());
                 Node::leaf(Kind::Virtual(VirtualScan {
                     table,
                     alias: alias.into(),
                     vars,
                     equal: Vec::new(),
+                    columns: Vec::new(),
                 }))
             }
             Relation::Sequence(sequence) => {
@@ -131,7 +132,8 @@ impl<'a> Binder<'a> {
                 .with_detail("This operation is not supported for indexes."));
             }
         };
-        Ok((node, entry))
+        self.mentions[mention].vars = Vars { first, count: self.plan.var_count - first };
+        Ok((node, if let Some(binding) = binding { entry.bound_by(binding) } else { entry }))
     }
 
     /// The last column of the entry is the ordinality.

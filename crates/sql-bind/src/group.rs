@@ -10,6 +10,7 @@ use crate::coerce::check_ordered;
 use crate::names::{Clause, Entry, EntryKind};
 use crate::order::{Written, referenced_column};
 use crate::select::check_column_count;
+use crate::stored::add_once;
 use crate::{Binder, Column, Rows, error};
 
 #[derive(Default)]
@@ -121,17 +122,20 @@ impl<'a> Binder<'a> {
     /// A column needs no place in GROUP BY if its table's primary key is there.
     fn check_determined(&mut self, var: Var, position: u32, keys: &[Definition]) -> Result<()> {
         let is_key = |var| keys.iter().any(|key| key.expr.as_var() == Some(var));
-        let is_keyed = |entry: &Entry<'_>| match entry.kind {
+        let grouped_key = |entry: &Entry<'a>| match entry.kind {
             EntryKind::Table(table) => table
                 .primary_key()
-                .is_some_and(|key| key.positions().all(|position| is_key(entry.vars.at(position)))),
-            _ => false,
+                .filter(|key| key.positions().all(|position| is_key(entry.vars.at(position)))),
+            _ => None,
         };
         let mut name = None;
         for entry in &self.level().entries {
             let column = entry.columns.iter().find(|column| column.expr.as_var() == Some(var));
             if column.is_some() || entry.presence == Some(var) {
-                if is_keyed(entry) {
+                if let Some(key) = grouped_key(entry) {
+                    if let (Some(sql), Some(oid)) = (self.recorded(), key.constraint) {
+                        add_once(&mut sql.keys, oid);
+                    }
                     return Ok(());
                 }
                 let table = entry.name.as_deref().unwrap_or("unnamed_subquery");

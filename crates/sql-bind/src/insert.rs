@@ -5,12 +5,12 @@ use std::collections::BTreeSet;
 use quorate_sql_parser::ast::{self, Arbiter, Body, ExprKind, Overriding};
 use quorate_sql_plan::expr::{Expr, Var};
 use quorate_sql_plan::tree::{Action, ConflictUpdate, Definition, Kind, Node, OnConflict};
-use quorate_sql_schema::{Index, RowLock, Table};
+use quorate_sql_schema::{Index, Privileges, RowLock, Table};
 use quorate_sql_types::Result;
 
 use crate::assign::{always_generated, column_position, is_always_generated};
 use crate::change::Target;
-use crate::names::{Clause, Entry, relation_columns};
+use crate::names::{Clause, relation_columns};
 use crate::select::check_same_length;
 use crate::{Binder, Rows, error, unsupported};
 
@@ -76,6 +76,9 @@ impl<'a> Binder<'a> {
                     lists[0].get(places.len()).map(ast::Expr::start),
                     named,
                 )?;
+                places[..lists[0].len()]
+                    .iter()
+                    .for_each(|place| self.need_at(target, *place, Privileges::INSERT));
                 self.inserted_values(table, &places[..lists[0].len()], lists, &mut supplied)?;
             }
             Some(query) => {
@@ -87,6 +90,7 @@ impl<'a> Binder<'a> {
                 )?;
                 supplied.node = node;
                 for (given, place) in columns.into_iter().zip(places) {
+                    self.need_at(target, place, Privileges::INSERT);
                     let column = &table.columns[place];
                     supplied.values[place] = Some(self.assign(given.expr, column, column.ty)?);
                 }
@@ -178,10 +182,12 @@ impl<'a> Binder<'a> {
         let vars = self.plan.new_vars(places.len());
         let (mut columns, mut values) = (Vec::new(), vec![None; table.columns.len()]);
         for (place, var) in places.into_iter().zip(vars.iter()) {
+            self.need_at(target, place, Privileges::INSERT);
             columns.extend(relation_columns(
                 table.oid,
                 &table.columns[place..=place],
                 [var].into_iter(),
+                None,
             ));
             values[place] = Some(Expr::var(var, table.columns[place].ty));
         }
@@ -200,13 +206,15 @@ impl<'a> Binder<'a> {
         clause: &ast::OnConflict,
     ) -> Result<OnConflict> {
         let ast::OnConflict { arbiter, assignments, filter } = clause;
-        self.level().entries.push(target.entry(target.old));
+        let entry = self.target_entry(target, target.old);
+        self.level().entries.push(entry);
         let arbiters = self.arbiters(target, arbiter)?;
         if assignments.is_empty() {
             return Ok(OnConflict { arbiters, update: None });
         }
         let excluded = self.row_vars(target.table);
-        self.level().entries.push(Entry::of_table(target.table, excluded).renamed("excluded"));
+        let entry = self.target_entry(target, excluded).renamed("excluded");
+        self.level().entries.push(entry);
         let assignments = self.assignments(target, assignments)?;
         let filter = self.filter(filter.as_ref(), Clause::Where)?;
         self.level().entries.pop();

@@ -15,11 +15,15 @@ mod join;
 mod locking;
 mod names;
 mod order;
+mod print;
+mod rights;
+mod row_expression;
 mod select;
 mod set_operation;
 mod statement;
 mod stored;
 mod subquery;
+mod view;
 mod with;
 
 use std::borrow::Cow;
@@ -32,8 +36,12 @@ use quorate_sql_schema::{Catalog, ColumnRef, SearchPath, StoredSql};
 use quorate_sql_types::{FormatContext, Oid, Result, SqlError, Type};
 
 pub use coerce::resolve_type;
+pub use print::{Style, print_expression, print_index_key, print_view};
+pub use row_expression::{
+    Described, Purpose, compile_expression, describe_check, describe_default, describe_expression,
+};
 pub use statement::{plan, plan_arguments, plan_copy_from, plan_default, plan_validation};
-pub use stored::{describe_check, describe_default, describe_view};
+pub use view::describe_view;
 
 /// The most operations and columns in a statement, after views and shorthands are expanded.
 const SIZE_MAX: usize = 1_000_000;
@@ -91,6 +99,7 @@ struct Binder<'a> {
     plan: Plan,
     takes_parameters: bool,
     text: Text<'a>,
+    mentions: Vec<rights::Mention>,
     /// The fields of the variables that hold records, where they are known.
     record_fields: BTreeMap<Var, Vec<composite::Field>>,
     /// The variables that count the generations of common tables.
@@ -117,7 +126,7 @@ struct Text<'a> {
     /// The views that lead to this text.
     open_views: Vec<Oid>,
     /// Present if the text is on its way into the catalog.
-    recording: Option<stored::Recording>,
+    recording: Option<Box<stored::Recording>>,
 }
 
 /// A bound query.
@@ -134,11 +143,13 @@ struct Column<'a> {
     name: Cow<'a, str>,
     expr: Expr,
     origin: Option<ColumnRef>,
+    /// The mention of the origin, if using the column takes a privilege.
+    mention: Option<usize>,
 }
 
 impl<'a> Column<'a> {
     fn new(name: impl Into<Cow<'a, str>>, expr: Expr) -> Self {
-        Self { name: name.into(), expr, origin: None }
+        Self { name: name.into(), expr, origin: None, mention: None }
     }
 }
 
@@ -170,6 +181,7 @@ impl<'a> Binder<'a> {
             plan,
             takes_parameters: matches!(parameters, Parameters::Inferred(_)),
             text: Text::default(),
+            mentions: Vec::new(),
             record_fields: BTreeMap::new(),
             generations: Vec::new(),
             size: 0,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use quorate_sql_parser::ast::{self, LockStrength, LockWait};
 use quorate_sql_plan::expr::Vars;
 use quorate_sql_plan::tree::{Kind, Lock, LockTarget, Node};
-use quorate_sql_schema::{Locking, RowLock, TableLock, Wait};
+use quorate_sql_schema::{Locking, Privileges, RowLock, TableLock, Wait};
 use quorate_sql_types::{Result, SqlError};
 
 use crate::names::EntryKind;
@@ -57,9 +57,13 @@ impl<'a> Binder<'a> {
         }
         let mut lock = Lock::default();
         collect_targets(&rows.node, &demands, &mut lock.targets)?;
-        for used in &mut self.plan.relations {
-            if lock.targets.iter().any(|target| target.table.oid == used.oid) {
-                used.mode = used.mode.max(TableLock::RowShare);
+        for place in 0..self.mentions.len() {
+            if lock
+                .targets
+                .iter()
+                .any(|target| self.mentions[place].vars.contains(target.vars.last()))
+            {
+                self.need(place, Privileges::UPDATE).mode = TableLock::RowShare;
                 self.plan.writes = true;
             }
         }

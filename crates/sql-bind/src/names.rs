@@ -4,12 +4,13 @@ use std::borrow::Cow;
 
 use quorate_sql_parser::ast::{Alias, QualifiedName};
 use quorate_sql_plan::expr::{Expr, Op, Var, Vars};
-use quorate_sql_schema::{self as schema, ColumnRef, Table};
-use quorate_sql_types::{Oid, Result, SqlError, Type};
+use quorate_sql_schema::{self as schema, Binding, ColumnRef, Privileges, Table};
+use quorate_sql_types::{Oid, Result, SqlError, Type, Value};
 
+use crate::stored::as_stored;
 use crate::{Binder, Column, error, unsupported};
 
-const SYSTEM_COLUMNS: [&str; 6] = ["ctid", "xmin", "xmax", "cmin", "cmax", "tableoid"];
+const SYSTEM_COLUMNS: [&str; 5] = ["ctid", "xmin", "xmax", "cmin", "cmax"];
 
 /// One open query.
 pub(crate) struct Level<'a> {
@@ -45,7 +46,8 @@ pub(crate) enum Clause {
     Set,
     Returning,
     Default,
-    Check,
+    /// An expression on a table's row, with its name in messages.
+    OfRow(&'static str),
     Arguments,
 }
 
@@ -66,7 +68,7 @@ impl Clause {
             Self::Set => "UPDATE",
             Self::Returning => "RETURNING",
             Self::Default => "DEFAULT expressions",
-            Self::Check => "check constraints",
+            Self::OfRow(name) => name,
             Self::Arguments => "EXECUTE parameters",
         }
     }
@@ -77,7 +79,11 @@ impl Clause {
 pub(crate) struct Entry<'a> {
     pub(crate) name: Option<Cow<'a, str>>,
     /// The schema of a relation that has no alias.
-    pub(crate) schema: Option<Oid>,
+    pub(crate) schema: Option<&'a str>,
+    /// The value of `tableoid`.
+    pub(crate) table_oid: Option<Oid>,
+    /// In a stored text, the columns that the relation has today.
+    pub(crate) present: Option<Vec<Column<'a>>>,
     pub(crate) columns: Vec<Column<'a>>,
     pub(crate) kind: EntryKind<'a>,
     /// All variables that its source sets.
@@ -102,23 +108,33 @@ pub(crate) enum EntryKind<'a> {
 }
 
 impl<'a> Entry<'a> {
-    pub(crate) fn of_table(table: &'a Table, vars: Vars) -> Self {
-        Self {
-            name: Some(table.name.as_str().into()),
-            schema: Some(table.schema),
-            columns: relation_columns(table.oid, &table.columns, vars.iter()),
-            kind: EntryKind::Table(table),
-            vars,
-            ..Self::default()
-        }
-    }
-
     pub(crate) fn renamed(self, name: &str) -> Self {
         Self { name: Some(name.to_owned().into()), schema: None, ..self }
     }
 
+    /// With the names that a stored text knows.
+    pub(crate) fn bound_by(mut self, binding: &'a Binding) -> Self {
+        (self.name, self.schema) =
+            (binding.name.last().map(Cow::from), Some(binding.schema.as_str()));
+        // The columns of a sequence have no origin, and never change.
+        if self.columns.iter().all(|column| column.origin.is_some()) {
+            let known = as_stored(&self.columns, &binding.names);
+            self.present = Some(std::mem::replace(&mut self.columns, known));
+        }
+        self
+    }
+
     pub(crate) fn is_named(&self, name: &str) -> bool {
         self.name.as_deref() == Some(name)
+    }
+
+    /// The value, or NULL where the whole row is missing.
+    pub(crate) fn if_present(&self, value: Expr) -> Expr {
+        let present = self
+            .presence
+            .map_or(Expr::truth(true), |var| Expr::var(var, Type::BOOL).test(Op::IsNotNull));
+        let ty = value.ty;
+        Expr::new(Op::Case, vec![present, value, Expr::null(ty)], ty)
     }
 
     fn check_allowed(&self, position: u32) -> Result<&Self> {
@@ -136,11 +152,13 @@ pub(crate) fn relation_columns(
     table: Oid,
     columns: &[schema::Column],
     vars: impl Iterator<Item = Var>,
+    mention: Option<usize>,
 ) -> Vec<Column<'_>> {
     let columns = columns.iter().zip(vars).map(|(column, var)| Column {
         name: column.name.as_str().into(),
         expr: Expr::var(var, column.ty).with_typmod(column.typmod),
         origin: Some(ColumnRef { table, column: column.id }),
+        mention,
     });
     columns.collect()
 }
@@ -163,6 +181,10 @@ pub(crate) fn open_columns<'a>(entries: &[Entry<'a>]) -> Vec<Column<'a>> {
     open.flat_map(|entry| entry.columns.iter().cloned()).collect()
 }
 
+fn ambiguous(name: &str, position: u32) -> SqlError {
+    error!(AMBIGUOUS_COLUMN, position, "column reference \"{name}\" is ambiguous")
+}
+
 fn only_column<'e, 'a>(
     entries: impl Iterator<Item = &'e Entry<'a>>,
     name: &str,
@@ -173,10 +195,7 @@ fn only_column<'e, 'a>(
         for column in entry.columns.iter().filter(|column| column.name == name) {
             entry.check_allowed(position)?;
             if found.replace(column).is_some() {
-                return Err(error!(
-                    AMBIGUOUS_COLUMN,
-                    position, "column reference \"{name}\" is ambiguous"
-                ));
+                return Err(ambiguous(name, position));
             }
         }
     }
@@ -232,6 +251,23 @@ impl<'a> Binder<'a> {
         self.text.levels.last_mut().expect("a query is open")
     }
 
+    pub(crate) fn table_entry(
+        &self,
+        table: &'a Table,
+        vars: Vars,
+        mention: Option<usize>,
+    ) -> Entry<'a> {
+        Entry {
+            name: Some(table.name.as_str().into()),
+            schema: Some(self.schema_name(table.schema)),
+            table_oid: Some(table.oid),
+            columns: relation_columns(table.oid, &table.columns, vars.iter(), mention),
+            kind: EntryKind::Table(table),
+            vars,
+            ..Entry::default()
+        }
+    }
+
     /// Variables for the columns and the handle of a row.
     pub(crate) fn row_vars(&mut self, table: &Table) -> Vars {
         self.plan.new_vars(table.columns.len() + 1)
@@ -260,6 +296,11 @@ impl<'a> Binder<'a> {
             self.use_column(&mut column, position)?;
             return Ok(column);
         }
+        if name == "tableoid"
+            && let Some(oid) = self.table_oid(table, position)?
+        {
+            return Ok(Column::new("tableoid", oid));
+        }
         let as_table = QualifiedName { database: None, schema: None, name: name.into(), position };
         Err(match table {
             None if self.find_entry(&as_table)?.is_some() => {
@@ -275,8 +316,27 @@ impl<'a> Binder<'a> {
         })
     }
 
+    fn table_oid(&self, table: Option<&QualifiedName>, position: u32) -> Result<Option<Expr>> {
+        let of = |entry: &Entry<'_>| {
+            Some(entry.if_present(Expr::constant(Value::Oid(entry.table_oid?), Type::OID)))
+        };
+        if let Some(table) = table {
+            return self.entry(table).map(of);
+        }
+        for level in self.text.levels.iter().rev() {
+            let mut found = level.visible().filter(|entry| !entry.needs_qualifier).filter_map(of);
+            match (found.next(), found.next()) {
+                (None, _) => {}
+                (only, None) => return Ok(only),
+                _ => return Err(ambiguous("tableoid", position)),
+            }
+        }
+        Ok(None)
+    }
+
     pub(crate) fn use_column(&mut self, column: &mut Column<'a>, position: u32) -> Result<()> {
         column.expr.position = position;
+        self.need_on(column, Privileges::SELECT);
         if let Some(recording) = &mut self.text.recording {
             recording.columns.extend(column.origin);
         }
@@ -308,15 +368,12 @@ impl<'a> Binder<'a> {
         if matches!(entry.kind, EntryKind::Scalar) {
             return Ok(columns.remove(0).expr);
         }
+        let columns = entry.present.clone().unwrap_or(columns);
         let (names, values) =
             columns.into_iter().map(|column| (column.name.into_owned(), column.expr)).unzip();
         // Even without a variable for presence, CASE tells this from a row constructor, which
         // compares by other rules.
-        let present = entry
-            .presence
-            .map_or(Expr::truth(true), |var| Expr::var(var, Type::BOOL).test(Op::IsNotNull));
-        let row = Expr::new(Op::Row(names), values, Type::RECORD);
-        Ok(Expr::new(Op::Case, vec![present, row, Expr::null(Type::RECORD)], Type::RECORD))
+        Ok(entry.if_present(Expr::new(Op::Row(names), values, Type::RECORD)))
     }
 
     fn entry(&self, table: &QualifiedName) -> Result<&Entry<'a>> {
@@ -324,13 +381,15 @@ impl<'a> Binder<'a> {
     }
 
     fn find_entry(&self, table: &QualifiedName) -> Result<Option<&Entry<'a>>> {
-        crate::coerce::check_database(table, &self.scope)?;
+        if self.text.stored.is_none() {
+            crate::coerce::check_database(table, &self.scope)?;
+        }
         let QualifiedName { name, position, .. } = table;
-        let schema_of = |entry: &Entry<'_>| Some(&self.scope.catalog.schema(entry.schema?)?.name);
+
         for level in self.text.levels.iter().rev() {
             let mut matching = level.visible().filter(|entry| {
                 entry.is_named(name)
-                    && (table.schema.is_none() || schema_of(entry) == table.schema.as_ref())
+                    && (table.schema.is_none() || entry.schema == table.schema.as_deref())
             });
             let Some(entry) = matching.next() else { continue };
             if matching.next().is_some() {
@@ -341,8 +400,9 @@ impl<'a> Binder<'a> {
             }
             return entry.check_allowed(*position).map(Some);
         }
-        // A CHECK has only one table, which may have been renamed since.
-        let check = self.text.levels.first().filter(|level| level.clause == Clause::Check);
+        // An expression on a row has only one table, which may have been renamed since.
+        let check =
+            self.text.levels.first().filter(|level| matches!(level.clause, Clause::OfRow(_)));
         Ok(self.text.stored.and(check).and_then(|level| level.entries.first()))
     }
 

@@ -178,7 +178,7 @@ impl<'a> Binder<'a> {
                 ExprKind::Column(table, name) => {
                     self.column(table.as_deref(), name, expr.position)?
                 }
-                _ => Column { expr: self.expr(expr)?, name: self.column_name(expr), origin: None },
+                _ => self.expr(expr).map(|bound| Column::new(self.column_name(expr), bound))?,
             };
             if let Some(alias) = alias {
                 column.name = alias.clone().into();

@@ -6,11 +6,11 @@ use quorate_sql_parser::ast::{self, Action, Body};
 use quorate_sql_plan::expr::{Expr, Op, Var};
 use quorate_sql_plan::tree::{Kind, Limit, Node, Scan};
 use quorate_sql_plan::{Command, Plan, ResultColumn, optimize};
-use quorate_sql_schema::{self as schema, StoredSql, Table, TableLock};
+use quorate_sql_schema::{self as schema, Privileges, StoredSql, Table, TableLock};
 use quorate_sql_types::{CastContext, Result, Type};
 
 use crate::names::Clause;
-use crate::{Binder, Column, Parameters, Rows, Scope, error};
+use crate::{Binder, Column, Parameters, Purpose, Rows, Scope, error};
 
 /// Plans a query or a change.
 ///
@@ -70,9 +70,9 @@ pub fn plan_default(column: &schema::Column, scope: &Scope<'_>) -> Result<Plan> 
 /// Plans a query that has a row if a stored row violates this CHECK. Fails like [`plan`].
 pub fn plan_validation(table: &Arc<Table>, check: &StoredSql, scope: &Scope<'_>) -> Result<Plan> {
     let mut binder = Binder::new(scope, Parameters::None);
-    binder.use_relation(table.oid, TableLock::AccessShare);
+    binder.use_relation(table.oid, TableLock::AccessShare, Privileges::NONE);
     let vars = binder.row_vars(table);
-    let violated = binder.stored_check(check, table, vars)?.test(Op::Not);
+    let violated = binder.stored_expression(check, table, vars, Purpose::Check)?.test(Op::Not);
     let node = Node::leaf(Kind::Scan(Scan::new(table, &table.name, vars).into()))
         .then(Kind::Filter(vec![violated]))
         .then(Kind::Limit(Limit::first_row()));
@@ -81,7 +81,7 @@ pub fn plan_validation(table: &Arc<Table>, check: &StoredSql, scope: &Scope<'_>)
 
 impl<'a> Binder<'a> {
     pub(crate) fn result_columns(&mut self, rows: &mut Rows<'a>) -> Result<Vec<ResultColumn>> {
-        let describe = |Column { name, expr, origin }: &mut Column<'a>| {
+        let describe = |Column { name, expr, origin, .. }: &mut Column<'a>| {
             self.settle(expr)?;
             self.note_text_form(expr.ty);
             let name = std::mem::take(name).into_owned();
@@ -101,6 +101,7 @@ impl<'a> Binder<'a> {
             self.note_text_form(ty);
         }
         let mut plan = self.plan;
+        plan.relations.extend(self.mentions.into_iter().map(|mention| mention.needs));
         plan.relations.sort_unstable();
         plan.relations.dedup();
         plan.main = rows.into_tree();

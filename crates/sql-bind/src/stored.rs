@@ -1,144 +1,154 @@
-//! Views, defaults and checks, which the catalog stores as text.
+//! Views and expressions, which the catalog stores as text.
 //!
-//! The text must keep its meaning in every session. So it is stored with the relations that its
-//! names stood for, and with its dates and times in a form that no setting affects.
+//! The text must keep its meaning in every session, and after every rename. So the first binding
+//! records what each name and literal stood for, and later bindings look there first.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-use quorate_sql_parser::{Sourced, ast, parse_expression, parse_query, replace_strings};
-use quorate_sql_plan::expr::{Expr, Vars};
-use quorate_sql_plan::{ResultColumn, Timing};
-use quorate_sql_schema::{Binding, Column, ColumnId, ColumnRef, Relation, RelationUse, StoredSql};
-use quorate_sql_schema::{Table, TableLock, View};
-use quorate_sql_types::{Oid, Result, Type, Value};
+use quorate_sql_parser::ast;
+use quorate_sql_plan::expr::Expr;
+use quorate_sql_schema::{
+    self as schema, Binding, ColumnName, ColumnRef, Literal, Relation, StoredSql,
+};
+use quorate_sql_types::{Oid, Result, Type, Typmod, Value, split_identifiers, text};
 
-use crate::names::{Clause, Entry};
-use crate::{Binder, Parameters, Rows, Scope, Text, at, error};
+use crate::{Binder, Column, Parameters, Scope, Text, at, error};
 
 /// What the binder has learnt about a text that will be stored.
 #[derive(Default)]
 pub(crate) struct Recording {
-    bindings: Vec<Binding>,
+    pub(crate) sql: StoredSql,
     pub(crate) columns: BTreeSet<ColumnRef>,
-    /// Replacements for the literals that depend on the session, by their position.
-    pub(crate) literals: BTreeMap<u32, String>,
 }
 
 impl Recording {
-    fn columns_of(&self, table: Oid) -> Vec<ColumnId> {
-        self.columns.iter().filter(|used| used.table == table).map(|used| used.column).collect()
+    pub(crate) fn uses(&self, table: Oid, column: &ColumnName) -> bool {
+        self.columns.contains(&ColumnRef { table, column: column.id })
     }
 
-    fn store<T>(&self, source: &Sourced<T>) -> Result<StoredSql> {
-        let complete = |binding: &Binding| Binding {
-            columns: self.columns_of(binding.oid),
-            ..binding.clone()
-        };
-        let bindings = self.bindings.iter().map(complete).collect();
-        Ok(StoredSql {
-            text: replace_strings(&source.text, source.position, &self.literals)?,
-            bindings,
-        })
+    pub(crate) fn store(mut self, text: &str) -> StoredSql {
+        let mut sql = StoredSql { text: text.into(), ..std::mem::take(&mut self.sql) };
+        for Binding { oid, names, columns, .. } in &mut sql.bindings {
+            columns.extend(names.iter().filter(|it| self.uses(*oid, it)).map(|it| it.id));
+        }
+        sql.literals.sort_by(|a, b| a.key().cmp(&b.key()));
+        sql.literals.dedup();
+        sql
     }
 }
 
-fn record<'a, T>(
+pub(crate) fn add_once<T: PartialEq>(list: &mut Vec<T>, item: T) {
+    if !list.contains(&item) {
+        list.push(item);
+    }
+}
+
+pub(crate) fn record<'a, T>(
     scope: &Scope<'a>,
     bind: impl FnOnce(&mut Binder<'a>) -> Result<T>,
 ) -> Result<(Recording, T)> {
     let mut binder = Binder::new(scope, Parameters::None);
-    binder.text.recording = Some(Recording::default());
+    binder.text.recording = Some(Box::default());
     let bound = bind(&mut binder)?;
-    Ok((binder.text.recording.unwrap_or_default(), bound))
+    Ok((*binder.text.recording.unwrap_or_default(), bound))
 }
 
-/// Checks the default of a column, and returns its stored form. Fails like [`plan`](crate::plan()).
-pub fn describe_default(
-    default: &Sourced<ast::Expr>,
-    column: &Column,
-    scope: &Scope<'_>,
-) -> Result<StoredSql> {
-    record(scope, |binder| binder.default_value(&default.tree, column))?.0.store(default)
+pub(crate) fn names_of(columns: &[schema::Column]) -> impl Iterator<Item = ColumnName> {
+    columns.iter().map(|it| ColumnName { id: it.id, name: it.name.clone() })
 }
 
-/// Checks a CHECK, and returns its stored form and the columns that it reads. The table need not
-/// be in the catalog. Fails like [`plan`](crate::plan()).
-pub fn describe_check(
-    check: &Sourced<ast::Expr>,
-    table: &Table,
-    scope: &Scope<'_>,
-) -> Result<(StoredSql, Vec<ColumnId>)> {
-    let (recording, _) = record(scope, |binder| {
-        let vars = binder.row_vars(table);
-        binder.check(&check.tree, table, vars)
-    })?;
-    Ok((recording.store(check)?, recording.columns_of(table.oid)))
+pub(crate) fn parts_of(name: &ast::QualifiedName) -> Vec<String> {
+    name.database.iter().chain(&name.schema).chain([&name.name]).cloned().collect()
 }
 
-/// Checks a view, and returns its stored form and its columns. Fails like [`plan`](crate::plan()).
-pub fn describe_view(
-    query: &Sourced<ast::Query>,
-    scope: &Scope<'_>,
-) -> Result<(StoredSql, Vec<ResultColumn>)> {
-    let (recording, columns) = record(scope, |binder| {
-        let mut rows = binder.query(&query.tree)?;
-        if matches!(query.tree.body, ast::Body::Change(_))
-            || binder.plan.common_tables.iter().any(|table| table.timing != Timing::OnDemand)
-        {
-            let message = "views must not contain data-modifying statements in WITH";
-            return Err(error!(FEATURE_NOT_SUPPORTED, 0, "{message}"));
+/// The columns as a stored text knows them. A dropped one keeps its place, for lists of aliases.
+pub(crate) fn as_stored<'a>(present: &[Column<'a>], names: &'a [ColumnName]) -> Vec<Column<'a>> {
+    let columns = names.iter().map(|ColumnName { id, name }| {
+        match present.binary_search_by_key(&Some(*id), |it| Some(it.origin?.column)) {
+            Ok(place) => Column { name: name.into(), ..present[place].clone() },
+            Err(_) => Column::new(name, Expr::default()),
         }
-        binder.result_columns(&mut rows)
-    })?;
-    Ok((recording.store(query)?, columns))
+    });
+    columns.collect()
 }
 
-/// A relation, with the columns that the current text can see.
 pub(crate) struct Found<'a> {
     pub(crate) relation: &'a Relation,
-    pub(crate) columns: &'a [Column],
+    /// Present in a stored text.
+    pub(crate) binding: Option<&'a Binding>,
 }
 
 impl<'a> Binder<'a> {
     pub(crate) fn find_relation(&mut self, name: &ast::QualifiedName) -> Result<Found<'a>> {
-        let found = if name.schema.is_none() {
-            self.relation_named(std::slice::from_ref(&name.name))
-        } else {
-            let parts = name.database.iter().chain(&name.schema).chain([&name.name]);
-            self.relation_named(&Vec::from_iter(parts.cloned()))
+        let found = match name.schema {
+            None => self.relation_named(std::slice::from_ref(&name.name)),
+            Some(_) => self.relation_named(&parts_of(name)),
         };
         found.map_err(at(name.position))
     }
 
-    pub(crate) fn relation_named(&mut self, name: &[String]) -> Result<Found<'a>> {
+    fn relation_named(&mut self, name: &[String]) -> Result<Found<'a>> {
         let catalog = self.scope.catalog;
-        if let Some(Binding { oid, last_column, .. }) =
-            self.text.stored.and_then(|sql| sql.binding(name))
-        {
-            let relation = catalog.relation(*oid);
-            let relation = relation.ok_or_else(|| {
+        let binding = self.text.stored.and_then(|sql| sql.binding(name));
+        let relation = match binding {
+            Some(Binding { oid, .. }) => catalog.relation(*oid).ok_or_else(|| {
                 error!(UNDEFINED_TABLE, 0, "relation with OID {oid} does not exist")
-            })?;
-            let visible = relation.columns().partition_point(|column| column.id <= *last_column);
-            return Ok(Found { relation, columns: &relation.columns()[..visible] });
+            })?,
+            None => catalog.resolve(self.scope.path, name)?,
+        };
+        let schema = self.schema_name(relation.schema());
+        if let Some(sql) = self.recorded().filter(|sql| sql.binding(name).is_none()) {
+            sql.bindings.push(Binding {
+                name: name.to_vec(),
+                oid: relation.oid(),
+                schema: schema.into(),
+                names: names_of(relation.columns()).collect(),
+                columns: Vec::new(),
+            });
         }
-        let relation = catalog.resolve(self.scope.path, name)?;
-        let columns = relation.columns();
-        if let Some(Recording { bindings, .. }) = &mut self.text.recording
-            && bindings.iter().all(|binding| binding.name != name)
-        {
-            let (oid, last_column) = (relation.oid(), columns.last().map_or(0, |last| last.id));
-            bindings.push(Binding { name: name.to_vec(), oid, last_column, columns: Vec::new() });
-        }
-        Ok(Found { relation, columns })
+        Ok(Found { relation, binding })
     }
 
-    pub(crate) fn use_relation(&mut self, oid: Oid, mode: TableLock) {
-        self.plan.relations.push(RelationUse { oid, mode, view_owner: self.text.view_owner });
+    pub(crate) fn schema_name(&self, oid: Oid) -> &'a str {
+        self.scope.catalog.schema(oid).map_or("", |schema| &schema.name)
+    }
+
+    pub(crate) fn recorded(&mut self) -> Option<&mut StoredSql> {
+        self.text.recording.as_mut().map(|recording| &mut recording.sql)
+    }
+
+    /// Reads a string constant as a value of this type.
+    pub(crate) fn literal(&mut self, literal: &str, ty: Type, typmod: Typmod) -> Result<Value> {
+        let known = self.text.stored.map_or(&[][..], |sql| &sql.literals);
+        if let Ok(place) = known.binary_search_by_key(&(literal, ty, typmod), Literal::key) {
+            return Ok(known[place].value.clone());
+        }
+        if ty == Type::REGCLASS
+            && literal != "-"
+            && !literal.bytes().all(|byte| byte.is_ascii_digit())
+            && let Some(name) = split_identifiers(literal, '.').filter(|name| !name.is_empty())
+        {
+            self.plan.reads_catalog |= self.text.stored.is_none();
+            return Ok(Value::Oid(self.relation_named(&name)?.relation.oid()));
+        }
+        let value = text::input(literal, ty, typmod, self.scope.format)?;
+        if !text::input_is_immutable(ty) {
+            self.note_text_form(ty);
+            self.plan.is_cacheable &= ty.element().unwrap_or(ty).is_oid_alias();
+            if let Some(sql) = self.recorded() {
+                sql.literals.push(Literal {
+                    text: literal.into(),
+                    ty,
+                    typmod,
+                    value: value.clone(),
+                });
+            }
+        }
+        Ok(value)
     }
 
     /// Binds a stored text, which sees nothing of the statement around it.
-    fn within<T>(
+    pub(crate) fn within<T>(
         &mut self,
         sql: &'a StoredSql,
         bind: impl FnOnce(&mut Self) -> Result<T>,
@@ -153,51 +163,5 @@ impl<'a> Binder<'a> {
             error.position = None;
             error
         })
-    }
-
-    pub(crate) fn view(&mut self, view: &'a View) -> Result<Rows<'a>> {
-        let mut open_views = self.text.open_views.clone();
-        if open_views.contains(&view.oid) {
-            let problem = "infinite recursion detected in rules for relation";
-            return Err(error!(INVALID_OBJECT_DEFINITION, 0, "{problem} \"{}\"", view.name));
-        }
-        open_views.push(view.oid);
-        self.within(&view.query, |binder| {
-            binder.text.view_owner = Some(view.owner);
-            binder.text.open_views = open_views;
-            binder.table_query(&parse_query(&view.query.text)?)
-        })
-    }
-
-    /// The value of a column for which a statement gives none.
-    pub(crate) fn default_of(&mut self, column: &'a Column) -> Result<Expr> {
-        if let Some(identity) = column.identity {
-            let sequence = Expr::constant(Value::Oid(identity.sequence), Type::REGCLASS);
-            let next = self.function("nextval", vec![sequence])?;
-            return self.cast(next, column.ty);
-        }
-        let Some(sql) = &column.default else { return Ok(Expr::null(column.ty)) };
-        self.within(sql, |binder| binder.default_value(&parse_expression(&sql.text)?, column))
-    }
-
-    fn default_value(&mut self, default: &ast::Expr, column: &Column) -> Result<Expr> {
-        self.open_level(Clause::Default);
-        let value = self.expr(default)?;
-        self.assign(value, column, column.ty)
-    }
-
-    pub(crate) fn stored_check(
-        &mut self,
-        sql: &'a StoredSql,
-        table: &'a Table,
-        row: Vars,
-    ) -> Result<Expr> {
-        self.within(sql, |binder| binder.check(&parse_expression(&sql.text)?, table, row))
-    }
-
-    fn check(&mut self, check: &ast::Expr, table: &'a Table, row: Vars) -> Result<Expr> {
-        self.open_level(Clause::Check);
-        self.level().entries.push(Entry::of_table(table, row));
-        self.condition(check, "CHECK")
     }
 }

@@ -106,7 +106,8 @@ impl<'a> Binder<'a> {
     }
 
     fn subquery(&mut self, query: &ast::Query) -> Result<Rows<'a>> {
-        if let clause @ (Clause::Default | Clause::Check | Clause::Arguments) = self.level().clause
+        if let clause @ (Clause::Default | Clause::OfRow(_) | Clause::Arguments) =
+            self.level().clause
         {
             let place = clause.name().trim_end_matches('s');
             return Err(error!(FEATURE_NOT_SUPPORTED, 0, "cannot use subquery in {place}"));

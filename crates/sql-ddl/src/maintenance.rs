@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use quorate_sql_parser::ddl::{
     Lock, LockMode, MaintainedTable, Maintenance, SequenceOptions, Truncate,
 };
-use quorate_sql_schema::{Relation, RelationUse, Table, TableLock, Wait};
+use quorate_sql_schema::{Privileges, Relation, RelationUse, Table, TableLock, Wait};
 use quorate_sql_types::{Notice, Oid, Result, SqlState};
 
 use crate::Context;
@@ -53,7 +53,10 @@ impl Context<'_> {
             for binding in &view.query.bindings {
                 let oid = binding.oid;
                 if self.catalog().relation(oid).is_some_and(is_lockable) && seen.insert(oid) {
-                    let used = RelationUse { oid, mode, view_owner: Some(view.owner) };
+                    let used = RelationUse {
+                        view_owner: Some(view.owner),
+                        ..RelationUse::new(oid, mode, Privileges::SELECT)
+                    };
                     self.catalog().check_rights(self.user(), &[used])?;
                     self.transaction.lock_object(oid, mode, wait).await?;
                     pending.extend(self.catalog().relation(oid).cloned());

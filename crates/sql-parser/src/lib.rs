@@ -9,10 +9,9 @@ mod lexer;
 mod tokens;
 pub mod utility;
 
-use std::collections::BTreeMap;
 use std::ops::Range;
 
-use quorate_sql_types::{Result, quote_literal};
+use quorate_sql_types::Result;
 
 pub use ast::{Expr, Identifier, QualifiedName, Query, Sourced, TypeName};
 pub use tokens::{Mark, Tokens};
@@ -81,21 +80,6 @@ pub fn parse_query(text: &str) -> Result<Query> {
 /// Parses a lone type name. Fails like [`parse`].
 pub fn parse_type_name(text: &str) -> Result<TypeName> {
     parse_with(text, TOKENS_MAX, |tokens| tokens.type_name())
-}
-
-/// Gives new contents to the string constants at these positions of a text that starts at
-/// position `start`. Fails like [`parse`].
-pub fn replace_strings(text: &str, start: u32, contents: &BTreeMap<u32, String>) -> Result<String> {
-    let (mut result, mut copied) = (String::new(), 0);
-    for token in lexer::split(text, &text.to_ascii_lowercase(), TOKENS_MAX)? {
-        let content = contents.get(&(start + token.position - 1));
-        if let Some(content) = content.filter(|_| token.kind == lexer::Kind::String) {
-            result += &text[copied..token.start as usize];
-            result += &quote_literal(content);
-            copied = token.end as usize;
-        }
-    }
-    Ok(result + &text[copied..])
 }
 
 /// Applies a rule that must consume the whole text.

@@ -10,6 +10,7 @@ mod object;
 mod properties;
 mod relation;
 mod storage;
+mod stored;
 mod table;
 mod user_type;
 
@@ -17,14 +18,15 @@ pub use access::{Acl, AclItem, Membership, Privileges, Rights, Role, Securable};
 pub use catalog::{Catalog, CatalogVersion, SearchPath};
 pub use constraint::{Check, Constraint, Deferral, ForeignKey, KeyAction};
 pub use index::{Index, IndexColumn, IndexKind, IndexMethod, IndexState, KeyExpression, KeySource};
-pub use lock::{RelationUse, RowLock, TableLock, Wait};
+pub use lock::{ColumnUse, RelationUse, RowLock, TableLock, Wait};
 pub use object::{Database, Extension, Object, ObjectId, Schema, Settings, Statistics, oids};
 pub use properties::{DefaultAcl, Owned, Part, Properties, SessionDefault};
-pub use relation::{Binding, ColumnRef, Relation, Sequence, StoredSql, View, VirtualTable};
+pub use relation::{ColumnRef, Relation, Sequence, View, VirtualTable};
 pub use storage::{
     Conflict, Cursor, Direction, Evaluator, KeySpan, Locked, Locking, Pending, Program, Pushed,
     Reads, Row, RowChange, Scan, Storage, TemporaryFile,
 };
+pub use stored::{Binding, ColumnName, Literal, StoredSql, TypeBinding};
 pub use table::{
     Column, ColumnId, Generated, Generation, Identity, OnCommit, StorageId, Table, ValidFrom,
 };

@@ -3,6 +3,8 @@
 use quorate_sql_types::Oid;
 use serde::{Deserialize, Serialize};
 
+use crate::{ColumnId, Privileges};
+
 /// PostgreSQL's table locks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum TableLock {
@@ -46,7 +48,7 @@ impl TableLock {
 }
 
 /// A table, view, virtual table or sequence that a plan reads or changes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RelationUse {
     /// The relation.
     pub oid: Oid,
@@ -54,6 +56,26 @@ pub struct RelationUse {
     pub mode: TableLock,
     /// The owner of the view that names the relation. That role's rights count, not the user's.
     pub view_owner: Option<Oid>,
+    /// The statement needs all of these.
+    pub privileges: Privileges,
+    /// Grants on these columns suffice. For a privilege without an entry, any column does.
+    pub columns: Vec<ColumnUse>,
+}
+
+impl RelationUse {
+    /// A use by the statement itself, of no particular column.
+    pub fn new(oid: Oid, mode: TableLock, privileges: Privileges) -> Self {
+        Self { oid, mode, view_owner: None, privileges, columns: Vec::new() }
+    }
+}
+
+/// A privilege that a statement needs on one column.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ColumnUse {
+    /// The column.
+    pub id: ColumnId,
+    /// SELECT, INSERT or UPDATE.
+    pub privilege: Privileges,
 }
 
 /// PostgreSQL's row locks, weakest first.

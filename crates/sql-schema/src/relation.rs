@@ -5,7 +5,7 @@ use std::sync::Arc;
 use quorate_sql_types::{Oid, Type};
 use serde::{Deserialize, Serialize};
 
-use crate::{Column, ColumnId, StorageId, Table, oids};
+use crate::{Column, ColumnId, StorageId, StoredSql, Table, oids};
 
 /// A row of `pg_class`. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -77,7 +77,9 @@ impl Relation {
 
     /// The objects that its definition names.
     pub fn needs(&self) -> Vec<Oid> {
-        let of_sql = |sql: &StoredSql| Vec::from_iter(sql.bindings.iter().map(|it| it.oid));
+        let of_sql = |sql: &StoredSql| {
+            Vec::from_iter(sql.bindings.iter().map(|it| it.oid).chain(sql.enums.iter().copied()))
+        };
         match self {
             Self::Table(table) => {
                 let parents = table.foreign_keys.iter().map(|key| key.parent);
@@ -99,35 +101,6 @@ impl Relation {
             Self::Sequence(_) => "sequence",
         }
     }
-}
-
-/// An expression or a query in the catalog. Its meaning does not depend on the search path.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct StoredSql {
-    /// Its source.
-    pub text: String,
-    /// The relations that it names, also in `regclass` constants.
-    pub bindings: Vec<Binding>,
-}
-
-impl StoredSql {
-    /// What a name in the text stands for.
-    pub fn binding(&self, name: &[String]) -> Option<&Binding> {
-        self.bindings.iter().find(|binding| binding.name == name)
-    }
-}
-
-/// What a name meant when its text was stored.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Binding {
-    /// The folded parts of the name, as written.
-    pub name: Vec<String>,
-    /// The relation.
-    pub oid: Oid,
-    /// The text does not see columns with a higher ID, so `*` keeps its meaning.
-    pub last_column: ColumnId,
-    /// The columns that the text uses.
-    pub columns: Vec<ColumnId>,
 }
 
 /// A view.

@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use quorate_sql_schema::{Relation, RelationUse, Row, Scan, Storage, Table, TableLock, oids};
+use quorate_sql_schema::{
+    Privileges, Relation, RelationUse, Row, Scan, Storage, Table, TableLock, oids,
+};
 use quorate_sql_store::{Begun, Extent, Isolation, SqlTransaction, Store};
 use quorate_sql_types::{Result, Value};
 
@@ -12,7 +14,7 @@ pub(crate) async fn check_indexes(store: &Store) -> Result<()> {
     for relation in store.catalog().all_relations() {
         let Relation::Table(table) = relation else { continue };
         let mut transaction = store.begin(Isolation::RepeatableRead, oids::FIRST_ROLE);
-        let used = [RelationUse { oid: table.oid, mode: TableLock::AccessShare, view_owner: None }];
+        let used = [RelationUse::new(table.oid, TableLock::AccessShare, Privileges::SELECT)];
         let mut begun = Begun::PlanAgain;
         while begun == Begun::PlanAgain {
             begun = transaction

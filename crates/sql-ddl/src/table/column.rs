@@ -130,6 +130,7 @@ impl Editor<'_, '_> {
                 Some(StoredSql {
                     text: format!("nextval({}::regclass)", quote_literal(&visible)),
                     bindings: vec![Binding { name, oid: sequence.oid(), ..Binding::default() }],
+                    ..StoredSql::default()
                 })
             }
             Some(ValueSource::Identity(identity)) => {

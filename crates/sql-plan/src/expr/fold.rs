@@ -22,6 +22,14 @@ pub(crate) struct Folder {
     pub(crate) has_failed: bool,
 }
 
+impl Expr {
+    /// With its constant parts computed, in the regular form in which the planner compares.
+    pub fn folded(mut self) -> Self {
+        Folder::default().fold(&mut self);
+        self
+    }
+}
+
 impl Folder {
     /// Afterwards, AND and OR are flat, NOT is as far inside as it can be, and no cast is left
     /// that changes nothing.

@@ -93,12 +93,13 @@ impl Pruner {
             _ => {}
         }
         kind.each_expr(&mut |expr| self.read(expr));
-        if let Kind::Scan(scan) = kind {
-            scan.columns.clear();
-            scan.columns.extend(
-                (0..scan.table.columns.len()).filter(|&place| self.is_read(scan.vars.at(place))),
-            );
-        }
+        let (columns, vars, count) = match kind {
+            Kind::Scan(scan) => (&mut scan.columns, scan.vars, scan.table.columns.len()),
+            Kind::Virtual(scan) => (&mut scan.columns, scan.vars, scan.vars.count),
+            _ => return,
+        };
+        columns.clear();
+        columns.extend((0..count).filter(|&place| self.is_read(vars.at(place))));
     }
 
     fn trim_recheck(&mut self, lock: &mut Lock) {

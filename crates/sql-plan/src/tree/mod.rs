@@ -102,6 +102,8 @@ pub struct VirtualScan {
     pub vars: Vars,
     /// Values that a later filter demands of columns. The table may leave other rows out.
     pub equal: Vec<Definition>,
+    /// The positions of the columns that the statement reads.
+    pub columns: Vec<usize>,
 }
 
 /// See [`Kind::Common`].

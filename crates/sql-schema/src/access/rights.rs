@@ -41,7 +41,17 @@ impl Catalog {
         for used in relations {
             let Some(relation) = self.relation(used.oid) else { continue };
             let rights = self.rights_near(used.view_owner.unwrap_or(user), relation);
-            rights.require(used.oid, Privileges::SELECT)?;
+            if rights.on(used.oid).contains(used.privileges) {
+                continue;
+            }
+            for needed in used.privileges.each() {
+                let columns = used.columns.iter().filter(|it| it.privilege == needed);
+                rights.require_columns(
+                    used.oid,
+                    needed,
+                    &Vec::from_iter(columns.map(|it| it.id)),
+                )?;
+            }
         }
         Ok(())
     }

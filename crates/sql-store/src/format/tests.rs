@@ -32,8 +32,25 @@ fn index(kind: IndexKind, position: usize, order: Order) -> Index {
 }
 
 fn stored_sql() -> StoredSql {
-    let binding = Binding { name: vec!["s".into()], oid: 23, last_column: 2, columns: vec![1] };
-    StoredSql { text: "sql".into(), bindings: vec![binding] }
+    use quorate_sql_schema::{ColumnName, Literal, TypeBinding};
+    let (name, row) = (vec!["s".to_owned()], vec![ColumnName { id: 1, name: "a".into() }]);
+    let (ty, typmod) = (Type::REGCLASS, quorate_sql_types::Typmod::NONE);
+    StoredSql {
+        text: "sql".into(),
+        types: vec![TypeBinding { name: name.clone(), ty }],
+        bindings: vec![Binding {
+            name,
+            oid: 23,
+            schema: "p".into(),
+            names: row.clone(),
+            columns: vec![1],
+        }],
+        row,
+        literals: vec![Literal { text: "s".into(), ty, typmod, value: Value::Oid(23) }],
+        enums: vec![24],
+        extensions: vec!["e".into()],
+        keys: vec![25],
+    }
 }
 
 /// Its second column was dropped.

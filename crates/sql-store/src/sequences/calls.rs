@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use quorate_range_txn::Transaction;
-use quorate_sql_schema::{Relation, RelationUse, Sequence, StorageId, TableLock, Wait, oids};
+use quorate_sql_schema::{
+    Privileges, Relation, RelationUse, Sequence, StorageId, TableLock, Wait, oids,
+};
 use quorate_sql_types::{Oid, Result, SqlError, SqlState};
 
 use super::position::Series;
@@ -76,7 +78,7 @@ impl SqlTransaction {
     }
 
     async fn open_for(&mut self, oid: Oid, function: &str) -> Result<Arc<Sequence>> {
-        let used = RelationUse { oid, mode: TableLock::RowExclusive, view_owner: None };
+        let used = RelationUse::new(oid, TableLock::RowExclusive, Privileges::UPDATE);
         let sequence = self.open_sequence(oid, used.mode).await?;
         self.catalog().check_rights(self.user(), &[used])?;
         if self.is_read_only {

@@ -2,7 +2,7 @@
 
 use quorate_sql_types::SqlState;
 
-use crate::{DEPTH_MAX, parse, parse_expression, replace_strings};
+use crate::{DEPTH_MAX, parse, parse_expression};
 
 #[global_allocator]
 static ALLOCATOR: quorate_fuzz::Counting = quorate_fuzz::Counting;
@@ -82,12 +82,6 @@ fn statements_know_their_text() {
     let text = "; SELECT ';' /* ; */ ;; VALUES (1) -- ;";
     let spans = parse(text).unwrap().into_iter().map(|parsed| &text[parsed.span]);
     assert_eq!(Vec::from_iter(spans), ["SELECT ';'", "VALUES (1)"]);
-}
-
-#[test]
-fn strings_are_replaced_by_their_position_in_characters() {
-    let replaced = replace_strings("'é' || $$now$$", 10, &[(17, "it's".into())].into());
-    assert_eq!(replaced.unwrap(), "'é' || 'it''s'");
 }
 
 #[test]

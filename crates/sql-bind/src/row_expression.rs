@@ -1,0 +1,212 @@
+//! The expressions that belong to a table: defaults, checks, generated columns and index keys.
+
+use quorate_sql_functions::Volatility;
+use quorate_sql_parser::{Sourced, ast, parse_expression};
+use quorate_sql_plan::expr::{Expr, Op, Vars};
+use quorate_sql_schema::{Column, ColumnId, StoredSql, Table};
+use quorate_sql_types::{Result, Type, Typmod, Value};
+
+use crate::names::Clause;
+use crate::stored::{as_stored, names_of, record};
+use crate::{Binder, Parameters, Scope, error};
+
+/// The job of an expression. It decides what the expression may contain, and its type.
+#[derive(Clone, Copy, Debug)]
+pub enum Purpose<'a> {
+    /// The default of this column.
+    Default(&'a Column),
+    /// The value of this generated column.
+    Generated(&'a Column),
+    /// USING in ALTER COLUMN TYPE. This is the new column, while the table has the old one.
+    Using(&'a Column),
+    /// A CHECK constraint.
+    Check,
+    /// A part of an index's key.
+    IndexKey,
+    /// The WHERE of a partial index.
+    IndexPredicate,
+}
+
+impl Purpose<'_> {
+    fn clause(self) -> Clause {
+        match self {
+            Self::Default(_) => Clause::Default,
+            Self::Generated(_) => Clause::OfRow("column generation expressions"),
+            Self::Using(_) => Clause::OfRow("transform expressions"),
+            Self::Check => Clause::OfRow("check constraints"),
+            Self::IndexKey => Clause::OfRow("index expressions"),
+            Self::IndexPredicate => Clause::OfRow("index predicates"),
+        }
+    }
+
+    fn check(self, expr: &Expr, table: &Table) -> Result<()> {
+        let message = match self {
+            Self::Default(_) | Self::Using(_) | Self::Check => return Ok(()),
+            Self::Generated(_) => "generation expression is not immutable",
+            Self::IndexKey => "functions in index expression must be marked IMMUTABLE",
+            Self::IndexPredicate => "functions in index predicate must be marked IMMUTABLE",
+        };
+        for (position, Column { id, name, generation, .. }) in table.columns.iter().enumerate() {
+            if matches!(self, Self::Generated(own) if own.id == *id || generation.is_some())
+                && expr.reads(&|var| var.0 == position)
+            {
+                let problem = format!("cannot use generated column \"{name}\"");
+                return Err(error!(
+                    INVALID_OBJECT_DEFINITION,
+                    0, "{problem} in column generation expression"
+                ));
+            }
+        }
+        if expr.clone().folded().any(&|part| !counts_as_immutable(part)) {
+            return Err(error!(INVALID_OBJECT_DEFINITION, 0, "{message}"));
+        }
+        Ok(())
+    }
+}
+
+/// As in PostgreSQL, a function that names its time zone counts as immutable, although the
+/// session's zone can define abbreviations.
+fn counts_as_immutable(expr: &Expr) -> bool {
+    let names_zone = match (&expr.op, expr.args.len()) {
+        (Op::Call(function), 2) => function.name() == "timezone" && expr.ty != Type::TIMETZ,
+        (Op::Call(function), 3) => {
+            matches!(function.name(), "date_add" | "date_subtract" | "date_trunc")
+        }
+        _ => false,
+    };
+    names_zone || expr.op.volatility() == Volatility::Immutable
+}
+
+/// An expression that is ready for the catalog.
+#[derive(Clone, Debug)]
+pub struct Described {
+    /// Its stored form.
+    pub sql: StoredSql,
+    /// The type of its result.
+    pub ty: Type,
+    /// The length or precision of that.
+    pub typmod: Typmod,
+    /// The columns that it reads.
+    pub columns: Vec<ColumnId>,
+    /// Its name as a column of an index, such as `lower` or `expr`.
+    pub name: String,
+    /// Present if it is only the column at this position.
+    pub position: Option<usize>,
+}
+
+/// Checks an expression. The table need not be in the catalog.
+///
+/// # Errors
+/// Those of [`plan`](crate::plan()), and 42P17 if the expression does not suit its purpose.
+pub fn describe_expression(
+    source: &Sourced<ast::Expr>,
+    table: &Table,
+    purpose: Purpose<'_>,
+    scope: &Scope<'_>,
+) -> Result<Described> {
+    let (mut recording, (expr, name)) = record(scope, |binder| {
+        let row = binder.row_vars(table);
+        let expr = binder.row_expression(&source.tree, table, row, purpose)?;
+        Ok((expr, binder.column_name(&source.tree)))
+    })?;
+    purpose.check(&expr, table)?;
+    recording.sql.row =
+        names_of(&table.columns).filter(|it| recording.uses(table.oid, it)).collect();
+    Ok(Described {
+        columns: recording.sql.row.iter().map(|it| it.id).collect(),
+        sql: recording.store(&source.text),
+        ty: expr.ty,
+        typmod: expr.typmod,
+        name: if name == "?column?" { "expr".into() } else { name.into() },
+        position: expr.as_var().map(|var| var.0),
+    })
+}
+
+/// [`describe_expression`] for a default.
+pub fn describe_default(
+    default: &Sourced<ast::Expr>,
+    column: &Column,
+    scope: &Scope<'_>,
+) -> Result<StoredSql> {
+    describe_expression(default, &Table::default(), Purpose::Default(column), scope)
+        .map(|it| it.sql)
+}
+
+/// [`describe_expression`] for a CHECK.
+pub fn describe_check(
+    check: &Sourced<ast::Expr>,
+    table: &Table,
+    scope: &Scope<'_>,
+) -> Result<(StoredSql, Vec<ColumnId>)> {
+    describe_expression(check, table, Purpose::Check, scope).map(|it| (it.sql, it.columns))
+}
+
+/// Binds a stored expression, so that each variable is the position of a column. Of the scope, only
+/// the catalog matters. Fails like [`plan`](crate::plan()).
+pub fn compile_expression(
+    sql: &StoredSql,
+    table: &Table,
+    purpose: Purpose<'_>,
+    scope: &Scope<'_>,
+) -> Result<Expr> {
+    let mut binder = Binder::new(scope, Parameters::None);
+    let row = binder.row_vars(table);
+    binder.stored_expression(sql, table, row, purpose).map(Expr::folded)
+}
+
+impl<'a> Binder<'a> {
+    /// The value of a column for which a statement gives none.
+    pub(crate) fn default_of(&mut self, column: &'a Column) -> Result<Expr> {
+        if let Some(identity) = column.identity {
+            let sequence = Expr::constant(Value::Oid(identity.sequence), Type::REGCLASS);
+            let next = self.function("nextval", vec![sequence])?;
+            return self.cast(next, column.ty);
+        }
+        let Some(sql) = &column.default else { return Ok(Expr::null(column.ty)) };
+        self.within(sql, |binder| {
+            binder.open_level(Clause::Default);
+            binder.expression_for(&parse_expression(&sql.text)?, Purpose::Default(column))
+        })
+    }
+
+    pub(crate) fn stored_expression(
+        &mut self,
+        sql: &'a StoredSql,
+        table: &'a Table,
+        row: Vars,
+        purpose: Purpose<'_>,
+    ) -> Result<Expr> {
+        self.within(sql, |binder| {
+            binder.row_expression(&parse_expression(&sql.text)?, table, row, purpose)
+        })
+    }
+
+    fn row_expression(
+        &mut self,
+        expr: &ast::Expr,
+        table: &'a Table,
+        row: Vars,
+        purpose: Purpose<'_>,
+    ) -> Result<Expr> {
+        let mut entry = self.table_entry(table, row, None);
+        if let Some(sql) = self.text.stored {
+            entry.columns = as_stored(&entry.columns, &sql.row);
+        }
+        self.open_level(purpose.clause());
+        self.level().first_var = row.at(0);
+        self.level().entries.push(entry);
+        self.expression_for(expr, purpose)
+    }
+
+    fn expression_for(&mut self, expr: &ast::Expr, purpose: Purpose<'_>) -> Result<Expr> {
+        let mut value = self.expr(expr)?;
+        match purpose {
+            Purpose::Default(column) | Purpose::Generated(column) | Purpose::Using(column) => {
+                self.assign(value, column, column.ty)
+            }
+            Purpose::Check => self.require(value, Type::BOOL, "CHECK"),
+            Purpose::IndexPredicate => self.require(value, Type::BOOL, "WHERE"),
+            Purpose::IndexKey => self.settle(&mut value).map(|()| value),
+        }
+    }
+}

@@ -1,0 +1,88 @@
+//! Expressions and queries in the catalog.
+
+use quorate_sql_types::{Oid, Type, Typmod, Value};
+use serde::{Deserialize, Serialize};
+
+use crate::ColumnId;
+
+/// A text, with what its names and literals meant when it was stored. So no search path, setting or
+/// rename changes its meaning.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StoredSql {
+    /// Its source.
+    pub text: String,
+    /// The relations that it names, also in `regclass` constants.
+    pub bindings: Vec<Binding>,
+    /// The columns that an expression reads from its own table.
+    pub row: Vec<ColumnName>,
+    /// The user types that it names.
+    pub types: Vec<TypeBinding>,
+    /// The literals that depend on the session or the catalog, ascending by [`Literal::key`].
+    pub literals: Vec<Literal>,
+    /// The enums that its casts and constants need.
+    pub enums: Vec<Oid>,
+    /// The extensions whose functions it calls.
+    pub extensions: Vec<String>,
+    /// The PRIMARY KEY constraints on which its GROUP BY relies.
+    pub keys: Vec<Oid>,
+}
+
+impl StoredSql {
+    /// What a name in the text stands for.
+    pub fn binding(&self, name: &[String]) -> Option<&Binding> {
+        self.bindings.iter().find(|binding| binding.name == name)
+    }
+}
+
+/// What the name of a relation meant.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Binding {
+    /// The folded parts of the name, as written.
+    pub name: Vec<String>,
+    /// The relation.
+    pub oid: Oid,
+    /// The name that its schema had.
+    pub schema: String,
+    /// All columns that it had. The text sees only these, so `*` keeps its meaning.
+    pub names: Vec<ColumnName>,
+    /// The columns that the text uses.
+    pub columns: Vec<ColumnId>,
+}
+
+/// The name that a column had.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ColumnName {
+    /// The column.
+    pub id: ColumnId,
+    /// Its name in the text.
+    pub name: String,
+}
+
+/// What the name of a type meant.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TypeBinding {
+    /// The folded parts of the name, as written.
+    pub name: Vec<String>,
+    /// The type.
+    pub ty: Type,
+}
+
+/// What a literal meant, such as `'now'` or the label of an enum.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Literal {
+    /// Its content.
+    pub text: String,
+    /// The type that it was read as.
+    pub ty: Type,
+    /// The fields of an interval.
+    pub typmod: Typmod,
+    /// The result.
+    pub value: Value,
+}
+
+impl Literal {
+    /// Within one text, equal keys have the same value.
+    pub fn key(&self) -> (&str, Type, Typmod) {
+        (&self.text, self.ty, self.typmod)
+    }
+}
