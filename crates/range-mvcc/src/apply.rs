@@ -191,6 +191,7 @@ impl Store<'_, &mut Writer> {
         let (mut keys, mut bytes) = (0, 0);
         for span in &commit.reads {
             let refusal = self.visit(span, Direction::Forward, |_, key, state| {
+                let Some(state) = state else { return Ok(None) };
                 if state.newest().at > snapshot {
                     return Ok(Some(Refusal::ReadConflict(key)));
                 }

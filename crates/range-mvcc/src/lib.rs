@@ -13,6 +13,7 @@ mod scan;
 mod split;
 mod state;
 mod store;
+mod survey;
 mod transaction;
 
 pub use apply::apply;
@@ -29,6 +30,7 @@ pub use scan::{Direction, is_single_key};
 pub use split::{SplitPoint, split, split_point, stored_bytes};
 pub use state::RangeState;
 pub use store::Store;
+pub use survey::{DeadSpan, Survey};
 pub use transaction::{
     Decision, Epoch, Pass, Record, Sequence, TransactionId, TransactionMeta, Void,
 };

@@ -9,7 +9,7 @@ use quorate_range_placement::{Span, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Change, Decision, Direction, KeyState, Pass, Sequence, Step, StorageError, Store,
+    Change, Decision, Direction, KeyState, Pass, Sequence, Step, StorageError, Store, Survey,
     TransactionId, TransactionMeta, Version, Void,
 };
 
@@ -137,18 +137,23 @@ impl<D: Deref<Target: Read>> Store<'_, D> {
         &mut self,
         query: &Query,
         fates: &BTreeMap<TransactionId, Fate>,
+        survey: &mut Survey,
     ) -> Result<Result<Page, Vec<TransactionMeta>>, StorageError> {
         let mut reader =
             PageReader { query, fates, rows: Vec::new(), unknown: Vec::new(), keys: 0, bytes: 0 };
         let mut stopped_at = None;
         for span in &query.spans {
             stopped_at = self.visit(span, query.direction, |store, key, state| {
+                survey.pass(span, query.direction, &key, state.as_ref());
+                let Some(state) = state else { return Ok(None) };
                 reader.examine(store, &key, state)?;
                 Ok(reader.is_full().then_some(key))
             })?;
             if stopped_at.is_some() {
+                survey.end_run(span, query.direction);
                 break;
             }
+            survey.end_span(span, query.direction);
         }
         let PageReader { rows, unknown, .. } = reader;
         Ok(if unknown.is_empty() { Ok(Page { rows, stopped_at }) } else { Err(unknown) })

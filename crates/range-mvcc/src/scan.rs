@@ -70,13 +70,9 @@ impl<D: Deref<Target: Read>> Store<'_, D> {
         span: &'a Span,
         direction: Direction,
     ) -> Result<Keys<'a, Vec<Intent>>, StorageError> {
-        let entries = self.scan_rows(Table::Intents, span, direction).with_tombstones();
-        let separate = Box::new(entries.map(|entry| match entry? {
-            Entry { key, value: Some(value) } => {
-                Ok((Table::Intents.user_key(&key), decode(&key, &value)?))
-            }
-            Entry { key, value: None } => Ok((key.slice(1..), Vec::new())),
-        }));
+        let entries = self.scan_with_tombstones::<Vec<Intent>>(Table::Intents, span, direction);
+        let separate =
+            Box::new(entries.map(|entry| entry.map(|(key, it)| (key, it.unwrap_or_default()))));
         if !self.state.has_batches {
             return Ok(separate);
         }
@@ -90,26 +86,26 @@ impl<D: Deref<Target: Read>> Store<'_, D> {
     }
 
     /// Shows the keys of a span to the visitor, until it returns a result. A span of one key needs
-    /// no scan.
+    /// no scan. A tombstone of the engine has no state; replicas differ in those.
     pub(crate) fn visit<B>(
         &mut self,
         span: &Span,
         direction: Direction,
-        mut visitor: impl FnMut(&Self, Bytes, KeyState) -> Result<Option<B>, StorageError>,
+        mut visitor: impl FnMut(&Self, Bytes, Option<KeyState>) -> Result<Option<B>, StorageError>,
     ) -> Result<Option<B>, StorageError> {
         if is_single_key(span) {
             let state = self.key_state(&span.start)?;
-            return visitor(self, span.start.clone(), state);
+            return visitor(self, span.start.clone(), Some(state));
         }
-        let heads = self.scan_table::<Head>(Table::Heads, span, direction);
+        let heads = Box::new(self.scan_with_tombstones::<Head>(Table::Heads, span, direction));
         let intents = self.scan_present_and_resolved(span, direction)?;
         let keys = join(heads, intents, direction, |head, intents| {
-            let intents = intents.unwrap_or_default();
+            let (head, intents) = (head.flatten(), intents.unwrap_or_default());
             let exists = head.is_some() || !intents.is_empty();
             exists.then(|| KeyState { head: head.unwrap_or_default(), intents })
         });
         for entry in keys {
-            let (key, Some(state)) = entry? else { continue };
+            let (key, state) = entry?;
             if let Some(result) = visitor(self, key, state)? {
                 return Ok(Some(result));
             }
@@ -149,6 +145,20 @@ impl<D: Deref<Target: Read>> Store<'_, D> {
             Direction::Forward => self.data.scan(&start, &end),
             Direction::Backward => self.data.scan_back(&start, &end),
         }
+    }
+
+    fn scan_with_tombstones<'a, T: DeserializeOwned>(
+        &'a self,
+        table: Table,
+        span: &'a Span,
+        direction: Direction,
+    ) -> impl Iterator<Item = Keyed<Option<T>>> + 'a {
+        self.scan_rows(table, span, direction).with_tombstones().map(move |entry| match entry? {
+            Entry { key, value: Some(value) } => {
+                Ok((table.user_key(&key), Some(decode(&key, &value)?)))
+            }
+            Entry { key, value: None } => Ok((key.slice(1..), None)),
+        })
     }
 
     fn scan_table<T: DeserializeOwned>(

@@ -14,6 +14,8 @@ pub struct Config {
     pub page_keys_max: usize,
     /// A read request ends once it has examined this much.
     pub page_bytes_max: usize,
+    /// A leader remembers runs of this many deleted keys, and skips them. That costs about as much.
+    pub dead_keys_min: usize,
     /// The memory for the spans that a transaction has read, and again for those with its intents.
     /// Beyond it, neighbouring spans are joined, which can cause needless serialization failures.
     pub spans_bytes_max: usize,
@@ -57,6 +59,7 @@ impl Default for Config {
             slice_bytes_max: 1 << 20,
             page_keys_max: 2048,
             page_bytes_max: 1 << 20,
+            dead_keys_min: 32,
             spans_bytes_max: 4 << 20,
             boundaries_max: 1 << 15,
             void_intervals_max: 1 << 14,
@@ -84,6 +87,7 @@ impl Config {
             buffer_bytes_max: 1000,
             slice_keys_max: 3,
             page_keys_max: 3,
+            dead_keys_min: 1,
             spans_bytes_max: 600,
             parallel_requests_max: 3,
             decisions_max: 8,

@@ -15,8 +15,8 @@ mod transactions;
 
 pub use config::Config;
 pub use coordinator::{
-    Batch, Cursor, Existing, ExternalWait, Granted, Isolation, Locked, Purpose, Savepoint,
-    ScanOptions, Snapshot, Statement, Transaction, Wait,
+    Batch, BusyKeys, Cursor, Existing, ExternalWait, Granted, Isolation, Locked, Purpose,
+    Savepoint, ScanOptions, Snapshot, Statement, Transaction, Wait,
 };
 pub use environment::{
     Deposed, Environment, Leadership, ProposeError, RangeView, Task, Unreachable, Urgency,

@@ -80,6 +80,11 @@ pub(crate) enum Operation {
     },
     /// Takes locks in order.
     LockAll(LockAllRequest),
+    /// Takes the locks that need no wait, and reports the busy keys of a span.
+    LockFree {
+        request: LockAllRequest,
+        around: Span,
+    },
 }
 
 impl Operation {
@@ -90,7 +95,9 @@ impl Operation {
             }
             Self::Record(meta) => range.contains(&meta.home),
             Self::Lock(request) => range.contains(&request.want.key),
-            Self::Reserve(wants) | Self::LockAll(LockAllRequest { wants, .. }) => {
+            Self::Reserve(wants)
+            | Self::LockAll(LockAllRequest { wants, .. })
+            | Self::LockFree { request: LockAllRequest { wants, .. }, .. } => {
                 wants.iter().all(|want| range.contains(&want.key))
             }
             Self::Release { keys, .. } => keys.iter().all(|key| range.contains(key)),
@@ -111,6 +118,7 @@ impl Operation {
                 | Self::Lock(_)
                 | Self::Reduce { .. }
                 | Self::LockAll(_)
+                | Self::LockFree { .. }
         )
     }
 }
@@ -182,8 +190,12 @@ pub(crate) enum Reply {
     Blockers(Vec<TransactionId>),
     /// The span may have garbage from this key on.
     Garbage(StoredKey),
-    /// For the first locks of a request: at least one, and about a page of rows at most.
-    Grants(Vec<Grant>),
+    Grants {
+        /// For the first wanted keys that are not busy: about a page of rows at most.
+        grants: Vec<Grant>,
+        /// Ascending. Only `LockFree` has such keys.
+        busy: Vec<Bytes>,
+    },
     Reduced {
         output: Bytes,
         stopped_at: Option<Bytes>,

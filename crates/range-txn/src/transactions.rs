@@ -189,4 +189,6 @@ pub struct Stats {
     pub recoveries: u64,
     /// Stored rows that this node proposed to collect.
     pub collected_rows: u64,
+    /// Stored keys, live or deleted, that the scans of this node's leaders have passed.
+    pub scanned_keys: u64,
 }

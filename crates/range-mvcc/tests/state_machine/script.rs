@@ -154,7 +154,11 @@ impl Runner {
             keys_max: 100,
             bytes_max: 1000,
         };
-        match self.store().read(&query, &BTreeMap::new()).unwrap() {
+        match self
+            .store()
+            .read(&query, &BTreeMap::new(), &mut quorate_range_mvcc::Survey::default())
+            .unwrap()
+        {
             Ok(page) => list(page.rows.iter().map(|row| {
                 format!(
                     "{}={}@{}",

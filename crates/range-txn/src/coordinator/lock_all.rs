@@ -1,7 +1,8 @@
 //! Locks many keys with one request for each range.
 
 use bytes::Bytes;
-use quorate_range_mvcc::{Expect, LockMode, Row, Seen, Sequence, Void};
+use quorate_range_mvcc::{Expect, LockMode, Row, Seen, Sequence, Step, Void};
+use quorate_range_placement::Span;
 
 use super::cleanup::Leftovers;
 use super::transaction::check_key;
@@ -21,20 +22,61 @@ pub struct Granted {
     pub is_new: bool,
 }
 
+/// The keys of a span that other transactions were seen to hold against one mode.
+#[derive(Debug)]
+pub struct BusyKeys {
+    /// All wanted keys lie in it.
+    pub span: Span,
+    /// The wanted mode.
+    pub mode: LockMode,
+    /// From the last reply that had any.
+    keys: Vec<Bytes>,
+}
+
+impl BusyKeys {
+    /// None is known yet.
+    pub fn new(span: Span, mode: LockMode) -> Self {
+        Self { span, mode, keys: Vec::new() }
+    }
+
+    fn contains(&self, key: &Bytes) -> bool {
+        self.keys.binary_search(key).is_ok()
+    }
+}
+
 impl Transaction {
     /// Locks keys in order, and waits for each. A row in the way of [`Purpose::Insert`] is a result,
     /// not an error. Returns one result for each key.
     ///
     /// # Panics
-    /// If the keys do not ascend strictly, or the mode is `KeyShare`.
+    /// If the keys do not ascend strictly.
     pub async fn lock_all(
         &mut self,
         keys: &[Bytes],
         mode: LockMode,
         purpose: Purpose,
     ) -> Result<Vec<Granted>, Error> {
+        Ok(self.lock_each(keys, mode, purpose, None).await?.into_iter().flatten().collect())
+    }
+
+    /// Like `lock_all` for [`Purpose::Read`], but returns `None` for a key instead of waiting. A key
+    /// that is known to be busy needs no request.
+    pub async fn lock_free(
+        &mut self,
+        keys: &[Bytes],
+        busy: &mut BusyKeys,
+    ) -> Result<Vec<Option<Granted>>, Error> {
+        self.lock_each(keys, busy.mode, Purpose::Read, Some(busy)).await
+    }
+
+    async fn lock_each(
+        &mut self,
+        keys: &[Bytes],
+        mode: LockMode,
+        purpose: Purpose,
+        busy: Option<&mut BusyKeys>,
+    ) -> Result<Vec<Option<Granted>>, Error> {
         assert!(keys.is_sorted_by(|left, right| left < right), "the order prevents deadlocks");
-        assert!(mode > LockMode::KeyShare, "the granted rows must stay unchanged");
         let Some(first_key) = keys.first() else { return Ok(Vec::new()) };
         keys.iter().try_for_each(|key| check_key(key))?;
         self.make_room(first_key).await?;
@@ -44,21 +86,50 @@ impl Transaction {
 
         let first = self.next_sequence;
         let mut results = Vec::from_iter(keys.iter().map(|key| self.known_grant(key, mode)));
-        let unknown = keys.iter().zip(&results).filter(|(_, result)| result.is_none());
-        let wants = Vec::from_iter(unknown.map(|(key, _)| self.want(key, mode)));
+        let is_busy = |key| busy.as_ref().is_some_and(|busy| busy.contains(key));
+        let unknown = Vec::from_iter(
+            (0..keys.len()).filter(|it| results[*it].is_none() && !is_busy(&keys[*it])),
+        );
+        let wants = Vec::from_iter(unknown.iter().map(|place| self.want(&keys[*place], mode)));
         let mut pending = PendingLocks { transaction: self, first, wants: &wants };
-        let grants = pending.transaction.request_all(&wants, purpose).await?;
+        let mut grants = pending.transaction.request_all(&wants, purpose, busy).await?;
+        if mode == LockMode::KeyShare && purpose != Purpose::Reference {
+            Box::pin(pending.transaction.read_again(&wants, &mut grants)).await?;
+        }
         pending.wants = &[];
         drop(pending);
 
-        let unknown = results.iter_mut().filter(|result| result.is_none());
-        for ((result, want), grant) in unknown.zip(&wants).zip(grants) {
-            let is_new = want.ticket.sequence >= first;
+        let mut skipped = Vec::new();
+        for ((place, Want { key, ticket }), grant) in unknown.into_iter().zip(wants).zip(grants) {
+            let is_new = ticket.sequence >= first;
+            let Some(grant) = grant else {
+                skipped.extend(is_new.then(|| ticket.sequence..ticket.sequence.next()));
+                continue;
+            };
             let is_from_statement = grant.written.is_some_and(|step| self.is_in_statement(step));
-            let row = if is_new { self.hold(&want.key, want.ticket, grant) } else { grant.row };
-            *result = Some(Granted { row, is_from_statement, is_new });
+            let row = if is_new { self.hold(&key, ticket, grant) } else { grant.row };
+            results[place] = Some(Granted { row, is_from_statement, is_new });
         }
-        Ok(results.into_iter().flatten().collect())
+        // A late copy of the request could still get these tickets.
+        if !skipped.is_empty() {
+            self.undo_all(Void::default().with(skipped), Leftovers::default());
+        }
+        Ok(results)
+    }
+
+    /// `KeyShare` admits writers, so a granted version can be outdated, or after the snapshot.
+    async fn read_again(
+        &mut self,
+        wants: &[Want],
+        grants: &mut [Option<Grant>],
+    ) -> Result<(), Error> {
+        let keys = Vec::from_iter(wants.iter().map(|want| want.key.clone()));
+        for (grant, row) in grants.iter_mut().zip(self.get_many_latest(&keys).await?) {
+            if let Some(grant) = grant {
+                grant.row = row;
+            }
+        }
+        Ok(())
     }
 
     /// Gives back locks that the last call added, on ascending keys. The commit will not check what
@@ -77,12 +148,25 @@ impl Transaction {
         self.buffer.lock(key, mode).is_some()
     }
 
+    /// Whether the buffer shows that the key has a row, which no other transaction can delete.
+    pub fn holds_row(&self, key: &Bytes) -> bool {
+        let had_row = |held: &Step| matches!(held.expect, Expect::Seen(Seen { exists: true, .. }));
+        match self.buffer.last_write(key) {
+            Some(write) => write.change.value().is_some(),
+            None => {
+                !self.spilled.contains(key)
+                    && self.buffer.lock(key, LockMode::KeyShare).is_some_and(had_row)
+            }
+        }
+    }
+
     /// The result for a held key whose row needs no request.
     fn known_grant(&self, key: &Bytes, mode: LockMode) -> Option<Granted> {
         let held = self.buffer.lock(key, mode)?;
         let Some(write) = self.buffer.last_write(key) else {
             let was_absent = matches!(held.expect, Expect::Seen(Seen { exists: false, .. }));
-            return (was_absent && !self.spilled.contains(key)).then(Granted::default);
+            let stays_absent = was_absent && held.mode > LockMode::KeyShare;
+            return (stays_absent && !self.spilled.contains(key)).then(Granted::default);
         };
         let is_from_statement = self.is_in_statement(write.sequence);
         Some(Granted { row: Row::written(key, &write.change), is_from_statement, is_new: false })
@@ -101,19 +185,40 @@ impl Transaction {
         self.statement.as_ref().is_some_and(|statement| statement.sequence(self.id) <= step)
     }
 
-    async fn request_all(&mut self, wants: &[Want], purpose: Purpose) -> Result<Vec<Grant>, Error> {
+    async fn request_all(
+        &mut self,
+        wants: &[Want],
+        purpose: Purpose,
+        mut known: Option<&mut BusyKeys>,
+    ) -> Result<Vec<Option<Grant>>, Error> {
         let mut terms = self.terms(wants, purpose).await?;
         let mut may_renew = !self.depends_on_start();
         let node = self.node.clone();
-        let mut call = Call::locking(&node, self.id, self.lock_timeout_ms);
+        let wait_ms = if known.is_some() { Some(0) } else { self.lock_timeout_ms };
+        let mut call = Call::locking(&node, self.id, wait_ms);
         let mut grants = Vec::with_capacity(wants.len());
         while let rest @ [first, ..] = &wants[grants.len()..] {
             let route = call.route(&first.key).await?;
             let slice = &rest[..node.slice_len(rest, &route)];
             let request = LockAllRequest { wants: slice.to_vec(), terms: terms.clone() };
-            match call.attempt(&route, Operation::LockAll(request)).await {
-                Ok(Some(Reply::Grants(more))) if (1..=slice.len()).contains(&more.len()) => {
-                    grants.extend(more);
+            let operation = match &known {
+                Some(known) => Operation::LockFree { request, around: known.span.clone() },
+                None => Operation::LockAll(request),
+            };
+            match call.attempt(&route, operation).await {
+                Ok(Some(Reply::Grants { grants: more, busy }))
+                    if !more.is_empty() || busy.contains(&first.key) =>
+                {
+                    let mut more = more.into_iter();
+                    grants.extend(slice.iter().map_while(
+                        |want| match busy.binary_search(&want.key) {
+                            Ok(_) => Some(None),
+                            Err(_) => more.next().map(Some),
+                        },
+                    ));
+                    if let Some(known) = known.as_mut().filter(|_| !busy.is_empty()) {
+                        known.keys = busy;
+                    }
                     self.round_trips += 1;
                 }
                 Ok(Some(other)) => return Err(other.into_error()),
@@ -127,7 +232,9 @@ impl Transaction {
         }
         self.confirm_intents(terms.own.as_ref()).await?;
         for (want, grant) in wants.iter().zip(&mut grants) {
-            self.review(&want.key, grant, purpose)?;
+            if let Some(grant) = grant {
+                self.review(&want.key, grant, purpose)?;
+            }
         }
         Ok(grants)
     }

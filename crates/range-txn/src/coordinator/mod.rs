@@ -14,7 +14,7 @@ mod transaction;
 mod write;
 
 pub use deadlock::ExternalWait;
-pub use lock_all::Granted;
+pub use lock_all::{BusyKeys, Granted};
 pub(crate) use registry::Registry;
 pub use savepoint::{Savepoint, Statement};
 pub use scan::{Batch, Cursor, ScanOptions, Snapshot};

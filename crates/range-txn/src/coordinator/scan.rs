@@ -57,6 +57,11 @@ pub struct Cursor {
 }
 
 impl Cursor {
+    /// Makes a new cursor show the same moment as another, which has returned a page.
+    pub fn align_with(&mut self, other: &Self) {
+        (self.snapshot, self.at, self.opened) = (other.snapshot, other.at, other.opened.clone());
+    }
+
     fn rows_left(&self) -> usize {
         if self.rest.is_empty() { 0 } else { self.options.limit.unwrap_or(usize::MAX) }
     }

@@ -69,6 +69,9 @@ pub enum Purpose {
     /// The client gets the newest row, even if it is later than the snapshot. The transaction must
     /// not read this key in any other way.
     Newest,
+    /// The row must keep existing, with the same unique keys. Its other columns may be outdated, and
+    /// do not count as read. A row whose commit is not resolved yet may be missing.
+    Reference,
 }
 
 impl Transaction {
@@ -382,7 +385,8 @@ impl Transaction {
         if has_changed && (!is_duplicate || self.reads.contains(key)) {
             return Err(Conflict::Write(key.clone()).into());
         }
-        if purpose != Purpose::Overwrite && self.isolation == Isolation::Serializable {
+        let reads_row = !matches!(purpose, Purpose::Overwrite | Purpose::Reference);
+        if reads_row && self.isolation == Isolation::Serializable {
             self.note_read(Span::of_key(key));
         }
         Ok(())
@@ -396,7 +400,7 @@ impl Transaction {
             // A deposed leader can lack own intents. A savepoint can undo the step, with its check.
             _ if own.is_some() || self.boundaries.has_savepoint() => Confirm::Always,
             Purpose::Read => Confirm::Always,
-            Purpose::Modify => Confirm::IfAbsent,
+            Purpose::Modify | Purpose::Reference => Confirm::IfAbsent,
             Purpose::Insert => Confirm::IfPresent,
             Purpose::Newest => Confirm::Always,
         };

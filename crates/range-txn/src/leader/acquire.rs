@@ -164,7 +164,9 @@ impl Leader<'_> {
             self.stored(store.look_ahead(index, key, granted.len()))?;
             for intent in self.stored(store.intents(key))? {
                 let id = intent.owner.id;
-                if id == ticket.id || !intent.blocks(ticket.mode) {
+                // `KeyShare` waits for no other writer, but its row may still be a committed intent.
+                let blocks = intent.blocks(ticket.mode);
+                if id == ticket.id || !(blocks || intent.is_write()) {
                     continue;
                 }
                 let mut tables = self.node.tables();
@@ -174,6 +176,7 @@ impl Leader<'_> {
                 match decided.get_mut(&id) {
                     // Keys after a yielded one come here again.
                     Some(intents) => intents.keys.extend(first.is_none().then(|| key.clone())),
+                    None if !blocks => {}
                     None => {
                         tables.locks.yield_to(key, *ticket, &intent);
                         first.get_or_insert(index);

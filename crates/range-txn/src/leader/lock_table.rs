@@ -154,6 +154,18 @@ impl LockTable {
         Vec::from_iter(blockers)
     }
 
+    /// The keys of a span that have a lock. Each comes with a holder that blocks this ticket, if
+    /// there is one.
+    pub fn holders(
+        &self,
+        span: &Span,
+        ticket: Ticket,
+    ) -> impl Iterator<Item = (&Bytes, Option<TransactionId>)> {
+        self.locks
+            .range::<Bytes, _>(&span.start..&span.end)
+            .map(move |(key, lock)| (key, lock.obstacles(ticket, 0).next().map(|holder| holder.id)))
+    }
+
     /// The granted tickets of a key, then the waiting ones.
     pub fn tickets(&self, key: &[u8]) -> impl Iterator<Item = &Ticket> {
         self.locks.get(key).into_iter().flat_map(Lock::tickets)

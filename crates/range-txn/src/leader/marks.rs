@@ -24,7 +24,7 @@ struct LastMark {
 pub(crate) struct Mark {
     number: u64,
     range: RangeId,
-    keys: Vec<Bytes>,
+    pub(super) keys: Vec<Bytes>,
 }
 
 /// A commit's place in the order of its range's proposals. Dropping it lets the next commit propose.

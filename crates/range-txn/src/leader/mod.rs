@@ -1,11 +1,13 @@
 //! The side of a range's leader: it grants locks, serves reads, and proposes commands.
 
 mod acquire;
+mod dead_spans;
 mod handover;
 mod lock_table;
 mod marks;
 mod read;
 mod recovery;
+mod skip;
 mod sweep;
 mod tables;
 mod write;
@@ -44,7 +46,11 @@ impl<'a> Leader<'a> {
             Operation::Record(meta) => leader.read_record(&meta).await,
             Operation::Lock(request) => leader.lock(&request).await,
             Operation::LockAll(request) => {
-                leader.lock_all(&request.wants, &request.terms).await.map(Reply::Grants)
+                let grants = leader.lock_all(&request.wants, &request.terms).await?;
+                Ok(Reply::Grants { grants, busy: Vec::new() })
+            }
+            Operation::LockFree { request, around } => {
+                Box::pin(leader.lock_free(&request, &around)).await
             }
             Operation::Reduce { query, program } => leader.reduce(&query, &program).await,
             Operation::Reserve(wants) => leader.acquire(&wants).await.map(|_| Reply::DONE),

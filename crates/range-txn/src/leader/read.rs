@@ -2,12 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use quorate_range_mvcc::{Fate, Outcome, Query, TransactionMeta, is_single_key};
+use quorate_range_mvcc::{
+    Fate, Outcome, Page, Query, Survey, TransactionId, TransactionMeta, is_single_key,
+};
 use quorate_range_placement::{Span, Timestamp};
 
 use super::Leader;
-use crate::Deposed;
+use super::dead_spans::{Shortcut, Tenure};
 use crate::message::{Failure, Reply};
+use crate::{Deposed, RangeView};
 
 impl Leader<'_> {
     /// Afterwards, a view has each write in these spans whose timestamp was handed out before the
@@ -50,13 +53,16 @@ impl Leader<'_> {
 
     async fn read_at(&self, query: &Query, snapshot: Timestamp) -> Result<Reply, Failure> {
         // All passes use one view, so new intents cannot starve the reader.
-        let view = self.view_for(query.pass)?;
+        let (shortcut, view) = {
+            let tables = self.node.tables();
+            (tables.dead_spans.shortcut(self.tenure(), query), self.view_for(query.pass)?)
+        };
         if snapshot < view.state.horizon() {
             return Err(Failure::TooOld);
         }
         let mut fates = BTreeMap::new();
         loop {
-            let unknown = match self.stored(view.store().read(query, &fates))? {
+            let unknown = match self.read_page(&view, query, &shortcut, &fates)? {
                 Ok(page) => return Ok(Reply::Page(page)),
                 Err(unknown) => unknown,
             };
@@ -72,10 +78,11 @@ impl Leader<'_> {
         let view = self.view_for(query.pass)?;
         let mut fates = BTreeMap::new();
         loop {
-            let unknown = match self.stored(view.store().read(query, &fates))? {
-                Ok(page) => return Ok(Reply::Page(page)),
-                Err(unknown) => unknown,
-            };
+            let unknown =
+                match self.stored(view.store().read(query, &fates, &mut Survey::default()))? {
+                    Ok(page) => return Ok(Reply::Page(page)),
+                    Err(unknown) => unknown,
+                };
             for meta in unknown {
                 let Some(decision) = self.node.tables().decision(meta.id).cloned() else {
                     return Ok(Reply::NeedsTimestamp);
@@ -93,8 +100,31 @@ impl Leader<'_> {
             return Ok(Reply::NeedsTimestamp);
         }
         let view = self.view_for(query.pass)?;
+        let shortcut = tables.dead_spans.shortcut(self.tenure(), query);
         drop(tables);
-        let page = self.stored(view.store().read(query, &BTreeMap::new()))?;
+        let page = self.read_page(&view, query, &shortcut, &BTreeMap::new())?;
         Ok(page.map_or(Reply::NeedsTimestamp, Reply::Page))
+    }
+
+    fn read_page(
+        &self,
+        view: &RangeView,
+        query: &Query,
+        shortcut: &Shortcut,
+        fates: &BTreeMap<TransactionId, Fate>,
+    ) -> Result<Result<Page, Vec<TransactionMeta>>, Failure> {
+        let mut survey = Survey::new(self.node.config.dead_keys_min, shortcut.gaps.clone());
+        let query = shortcut.query.as_ref().unwrap_or(query);
+        let page = self.stored(view.store().read(query, fates, &mut survey))?;
+        self.node.stats().scanned_keys += survey.visited_keys;
+        if !survey.dead.is_empty() {
+            let now_ms = self.node.now_ms();
+            self.node.tables().dead_spans.learn(self.tenure(), shortcut, survey.dead, now_ms);
+        }
+        Ok(page)
+    }
+
+    fn tenure(&self) -> Tenure {
+        Tenure { range: self.header.range, term: self.leadership.term }
     }
 }

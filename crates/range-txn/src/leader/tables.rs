@@ -6,6 +6,7 @@ use bytes::Bytes;
 use quorate_range_mvcc::{Decision, TransactionId, Verdict};
 use quorate_range_placement::{RangeId, Span};
 
+use super::dead_spans::DeadSpans;
 use super::marks::Marks;
 use super::{LockTable, MovedLock};
 
@@ -13,6 +14,7 @@ use super::{LockTable, MovedLock};
 pub(crate) struct Tables {
     pub(crate) locks: LockTable,
     pub(super) marks: Marks,
+    pub(super) dead_spans: DeadSpans,
     pub(super) gates: BTreeMap<RangeId, Gate>,
     decisions: BTreeMap<TransactionId, Decision>,
     /// The keys of `decisions`, oldest first.

@@ -32,6 +32,7 @@ impl Leader<'_> {
         };
 
         let mut tables = self.node.tables();
+        mark.keys.iter().for_each(|key| tables.dead_spans.note_write(key));
         tables.marks.remove(mark);
         // A transaction that tries again keeps its locks.
         if !matches!(result, Err(_) | Ok(Outcome::Refused(Refusal::ReadsUnchecked))) {
@@ -45,10 +46,13 @@ impl Leader<'_> {
         let wants = self.clear_way(id, &prepare.claims).await?;
         let steps = prepare.claims.iter().flat_map(|claim| &claim.steps);
         let last = steps.map(|step| step.sequence).max().unwrap_or_default();
+        let written = prepare.claims.iter().filter(|claim| claim.is_write());
+        let written = Vec::from_iter(written.map(|claim| claim.key.clone()));
         let outcome = self.propose(Command::Prepare(prepare), Urgency::Now).await?;
+        let mut tables = self.node.tables();
+        written.iter().for_each(|key| tables.dead_spans.note_write(key));
         if stage == Stage::Spill && outcome == Outcome::Done {
-            let locks = &mut self.node.tables().locks;
-            wants.iter().for_each(|want| locks.forget(&want.key, id, last));
+            wants.iter().for_each(|want| tables.locks.forget(&want.key, id, last));
         }
         Ok(outcome)
     }

@@ -10,5 +10,6 @@ mod large;
 mod lock_table;
 mod locks;
 mod passes;
+mod queues;
 mod random;
 mod reads;

@@ -1,0 +1,90 @@
+//! Notes the runs of deleted keys that a read passes, so that later reads can skip them.
+
+use bytes::Bytes;
+use quorate_range_placement::{Span, Timestamp};
+
+use crate::{Direction, Intent, KeyState};
+
+/// Keys without a row and without a write intent.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct DeadSpan {
+    /// The keys.
+    pub span: Span,
+    /// The last deletion among them. Earlier snapshots can have rows there.
+    pub since: Timestamp,
+    /// The stored keys that a scan of the span must pass.
+    pub keys: usize,
+}
+
+/// What a read has found beside its rows.
+#[derive(Debug, Default)]
+pub struct Survey {
+    /// The stored keys that it has passed, with the engine's tombstones.
+    pub visited_keys: u64,
+    /// In the order of the read.
+    pub dead: Vec<DeadSpan>,
+    keys_min: usize,
+    gaps: Vec<Span>,
+    run: Run,
+}
+
+/// The dead keys since the last live one.
+#[derive(Debug, Default)]
+struct Run {
+    last_live: Option<Bytes>,
+    last_dead: Option<Bytes>,
+    since: Timestamp,
+    keys: usize,
+}
+
+impl Survey {
+    /// Reports runs of at least `keys_min` keys. It also reports each of the `gaps` that is a span
+    /// of the query and wholly dead, however few keys it has.
+    pub fn new(keys_min: usize, gaps: Vec<Span>) -> Self {
+        Self { keys_min, gaps, ..Self::default() }
+    }
+
+    /// A tombstone of the engine has no state.
+    pub(crate) fn pass(
+        &mut self,
+        span: &Span,
+        direction: Direction,
+        key: &Bytes,
+        state: Option<&KeyState>,
+    ) {
+        self.visited_keys += 1;
+        let is_live =
+            |it: &KeyState| it.newest().value.is_some() || it.intents.iter().any(Intent::is_write);
+        if state.is_some_and(is_live) {
+            self.end_run(span, direction);
+            self.run.last_live = Some(key.clone());
+            return;
+        }
+        self.run.since = self.run.since.max(state.map_or(Timestamp::ZERO, |it| it.newest().at));
+        self.run.keys += 1;
+        self.run.last_dead = Some(key.clone());
+    }
+
+    /// The read has reached the end of a span.
+    pub(crate) fn end_span(&mut self, span: &Span, direction: Direction) {
+        if self.run.last_live.is_none() && self.gaps.contains(span) {
+            let Run { since, keys, .. } = std::mem::take(&mut self.run);
+            self.dead.push(DeadSpan { span: span.clone(), since, keys });
+        }
+        self.end_run(span, direction);
+    }
+
+    /// A run ends at its last dead key, and so leaves out the place where a queue grows.
+    pub(crate) fn end_run(&mut self, span: &Span, direction: Direction) {
+        let Run { last_live, last_dead, since, keys } = std::mem::take(&mut self.run);
+        let Some(last_dead) = last_dead.filter(|_| keys >= self.keys_min) else { return };
+        // A slice would keep the engine's whole block in memory.
+        let exit = Bytes::copy_from_slice(&direction.border_after(&last_dead));
+        let entry = last_live.map(|key| direction.border_after(&key));
+        let span = match direction {
+            Direction::Forward => Span::new(entry.unwrap_or_else(|| span.start.clone()), exit),
+            Direction::Backward => Span::new(exit, entry.unwrap_or_else(|| span.end.clone())),
+        };
+        self.dead.push(DeadSpan { span, since, keys });
+    }
+}

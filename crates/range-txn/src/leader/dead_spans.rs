@@ -1,0 +1,214 @@
+//! Remembers runs of deleted keys, so that scans skip them.
+//!
+//! A deleted key stays until collection, and its tombstone until a compaction. The head of a queue
+//! has millions of both. Scans report such runs, and each write cuts its key out of them before any
+//! reader must see that write. A span holds only for the term in which this node found it, because
+//! all writes of that term pass through this node.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, VecDeque};
+
+use bytes::Bytes;
+use quorate_range_mvcc::{DeadSpan, Direction, Query, Selection, is_single_key};
+use quorate_range_placement::{RangeId, Span, Timestamp};
+
+/// The spans of one layer. Beyond that, the half with the fewest keys is forgotten.
+const SPANS_MAX: usize = 2048;
+/// The spans that one page looks at. It scans the rest.
+const SKIPS_MAX: usize = 128;
+/// A scan that more writes than this have overtaken reports nothing.
+const RECENT_WRITES_MAX: usize = 4096;
+/// A growing span becomes useless for older snapshots. They use a copy from this many milliseconds
+/// earlier, or from twice as many.
+const LAYER_MS: u64 = 1000;
+
+#[derive(Default)]
+pub(crate) struct DeadSpans {
+    /// The current spans, and then the earlier copies.
+    layers: [Layer; 3],
+    copied_ms: u64,
+    /// The last written keys, oldest first.
+    recent: VecDeque<Bytes>,
+    write_count: u64,
+}
+
+/// A range in one term.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) struct Tenure {
+    pub(super) range: RangeId,
+    pub(super) term: u64,
+}
+
+/// Disjoint spans, by their starts.
+#[derive(Clone, Default)]
+struct Layer(BTreeMap<Bytes, Known>);
+
+#[derive(Clone)]
+struct Known {
+    dead: DeadSpan,
+    tenure: Tenure,
+    follows_write: bool,
+}
+
+/// How to run a query on a view of the same moment.
+pub(super) struct Shortcut {
+    /// The query without the dead keys. `None` if it has none.
+    pub(super) query: Option<Query>,
+    /// Its spans that lie between two dead ones.
+    pub(super) gaps: Vec<Span>,
+    write_count: u64,
+}
+
+impl DeadSpans {
+    pub(super) fn shortcut(&self, tenure: Tenure, query: &Query) -> Shortcut {
+        let at = match query.selection {
+            Selection::Rows(_) => query.at.unwrap_or(Timestamp::MAX),
+            Selection::ChangedAfter(snapshot) => snapshot,
+        };
+        let mut search =
+            Search { tenure, at, direction: query.direction, budget: SKIPS_MAX, found: Vec::new() };
+        for span in query.spans.iter().filter(|span| !is_single_key(span)) {
+            search.within(span, &self.layers);
+        }
+        let mut shortcut =
+            Shortcut { query: None, gaps: Vec::new(), write_count: self.write_count };
+        if search.found.is_empty() {
+            return shortcut;
+        }
+        let (mut spans, mut skipped) = (Vec::new(), search.found.into_iter().peekable());
+        for span in &query.spans {
+            let mut rest = span.clone();
+            while let Some(dead) = skipped.next_if(|dead| span.covers(dead)) {
+                let follows_dead = rest != *span;
+                let mut before = Span::new(rest.start, dead.start);
+                rest = Span::new(dead.end, rest.end);
+                if query.direction == Direction::Backward {
+                    std::mem::swap(&mut before, &mut rest);
+                }
+                shortcut.gaps.extend(follows_dead.then(|| before.clone()));
+                spans.push(before);
+            }
+            spans.push(rest);
+        }
+        spans.retain(|span| !span.is_empty());
+        Shortcut { query: Some(Query { spans, ..query.clone() }), ..shortcut }
+    }
+
+    /// Adds what a scan has found, except for the keys that were written since its view.
+    pub(super) fn learn(
+        &mut self,
+        tenure: Tenure,
+        scan: &Shortcut,
+        found: Vec<DeadSpan>,
+        now_ms: u64,
+    ) {
+        let missed = (self.write_count - scan.write_count) as usize;
+        let Some(first_missed) = self.recent.len().checked_sub(missed) else { return };
+        if now_ms >= self.copied_ms + LAYER_MS {
+            self.layers.rotate_right(1);
+            self.layers[0] = self.layers[1].clone();
+            self.copied_ms = now_ms;
+        }
+        let current = &mut self.layers[0];
+        found
+            .into_iter()
+            .for_each(|dead| current.add(Known { dead, tenure, follows_write: false }));
+        self.recent.range(first_missed..).for_each(|key| current.cut(key));
+    }
+
+    /// Call it once views show the write, and before its mark ends or its coordinator gets an answer.
+    pub(super) fn note_write(&mut self, key: &Bytes) {
+        self.layers.iter_mut().for_each(|layer| layer.cut(key));
+        if self.recent.len() == RECENT_WRITES_MAX {
+            self.recent.pop_front();
+        }
+        self.recent.push_back(key.clone());
+        self.write_count += 1;
+    }
+}
+
+struct Search {
+    tenure: Tenure,
+    at: Timestamp,
+    direction: Direction,
+    budget: usize,
+    /// In the order of the scan.
+    found: Vec<Span>,
+}
+
+impl Search {
+    fn within(&mut self, span: &Span, layers: &[Layer]) {
+        let [layer, older @ ..] = layers else { return };
+        let mut touching = layer.touching(span);
+        while self.budget > 0 {
+            let next = match self.direction {
+                Direction::Forward => touching.next(),
+                Direction::Backward => touching.next_back(),
+            };
+            let Some(known) = next else { return };
+            self.budget -= 1;
+            match known.dead.span.intersection(span).filter(|_| known.tenure == self.tenure) {
+                Some(part) if known.dead.since <= self.at => self.found.push(part),
+                Some(part) => self.within(&part, older),
+                None => {}
+            }
+        }
+    }
+}
+
+impl Layer {
+    /// The spans that overlap this one, or share a border with it.
+    fn touching(&self, span: &Span) -> impl DoubleEndedIterator<Item = &Known> {
+        let before = self.0.range::<Bytes, _>(..&span.start).next_back();
+        let within = self.0.range::<Bytes, _>(&span.start..=(&span.end).max(&span.start));
+        before
+            .filter(|(_, it)| it.dead.span.end >= span.start)
+            .into_iter()
+            .chain(within)
+            .map(|(_, it)| it)
+    }
+
+    fn add(&mut self, mut new: Known) {
+        let found = new.dead.clone();
+        for Known { dead, tenure, .. } in Vec::from_iter(self.touching(&found.span).cloned()) {
+            if tenure == new.tenure || dead.span.overlaps(&found.span) {
+                self.0.remove(&dead.span.start);
+            }
+            if tenure == new.tenure {
+                let Span { start, end } = new.dead.span;
+                new.dead = DeadSpan {
+                    span: Span::new(start.min(dead.span.start), end.max(dead.span.end)),
+                    since: new.dead.since.max(dead.since),
+                    // Both sides of a cut have kept its whole count.
+                    keys: new.dead.keys.max(dead.keys + found.keys),
+                };
+            }
+        }
+        self.insert(new);
+    }
+
+    fn cut(&mut self, key: &Bytes) {
+        let last = self.0.range::<Bytes, _>(..=key).next_back();
+        let Some((_, known)) = last.filter(|(_, it)| it.dead.span.contains(key)) else { return };
+        let (mut low, mut high) = (known.clone(), Known { follows_write: true, ..known.clone() });
+        self.0.remove(&low.dead.span.start);
+        Span { start: low.dead.span.end, end: high.dead.span.start } = Span::of_key(key);
+        // Ascending writes leave many spans without any key between them.
+        if low.follows_write {
+            low.dead.keys = 0;
+        }
+        self.insert(low);
+        self.insert(high);
+    }
+
+    fn insert(&mut self, known: Known) {
+        if !known.dead.span.is_empty() {
+            self.0.insert(known.dead.span.start.clone(), known);
+        }
+        if self.0.len() > SPANS_MAX {
+            let mut all = Vec::from_iter(std::mem::take(&mut self.0));
+            all.sort_by_key(|(_, known)| Reverse(known.dead.keys));
+            self.0.extend(all.into_iter().take(SPANS_MAX / 2));
+        }
+    }
+}
