@@ -165,7 +165,7 @@ impl Program for Loaded {
         for (call, state) in code.calls.iter().zip(&mut groups[group]) {
             if holds(&call.filter, evaluator)? {
                 evaluate_into(scratch, &call.args, evaluator)?;
-                state.update(scratch)?;
+                state.update(scratch, &FormatSettings::default())?;
             }
         }
         Ok(())

@@ -1,6 +1,9 @@
 //! The arguments of one call, as implementations read them.
 
-use quorate_sql_types::{Array, Date, Interval, Numeric, Result, Time, TimeTz, Timestamp, Value};
+use quorate_sql_types::json::Node;
+use quorate_sql_types::{
+    Array, Date, Inet, Interval, Numeric, Result, Time, TimeTz, Timestamp, Value,
+};
 
 use crate::{Function, FunctionContext};
 
@@ -42,7 +45,14 @@ impl<'a> Call<'a> {
         timetz -> TimeTz { Value::TimeTz(time) => *time }
         timestamp -> Timestamp { Value::Timestamp(time) | Value::TimestampTz(time) => *time }
         interval -> Interval { Value::Interval(interval) => *interval }
+        inet -> Inet { Value::Inet(inet) => *inet }
+        jsonb -> Node<'a> { Value::Jsonb(document) => document.root() }
         array -> &'a Array { Value::Array(array) => array }
+    }
+
+    /// The arguments from this place on.
+    pub(crate) fn from(&self, place: usize) -> &'a [Value] {
+        self.arguments.get(place..).unwrap_or_default()
     }
 
     /// `None` if the argument is left out or NULL.

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::Volatility;
 use crate::scalar::float;
-use crate::signatures::TABLES;
+use crate::signatures::{TABLES, type_facts};
 
 /// A conversion between two types.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -29,7 +29,7 @@ pub(crate) fn exists(source: Type, target: Oid, context: CastContext) -> bool {
     if let Some(cast) = TABLES.casts.get(&(source.oid(), target)) {
         return cast.context <= context;
     }
-    let Some(facts) = TABLES.types.get(&target) else { return false };
+    let facts = type_facts(target);
     if let (Some(from), Some(to)) = (source.element(), facts.element) {
         let is_vector = target == Type::INT2VECTOR.oid() || target == Type::OIDVECTOR.oid();
         return !is_vector && exists(from, to, context);
@@ -53,7 +53,7 @@ pub fn common_type(types: &[Type], construct: &str) -> Result<Type> {
             let message = format!("{construct} types {common} and {ty} cannot be matched");
             return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message));
         }
-        if implicit(common, ty) && !implicit(ty, common) && !TABLES.types[&common.oid()].preferred {
+        if implicit(common, ty) && !implicit(ty, common) && !type_facts(common.oid()).preferred {
             common = ty;
         }
     }
@@ -77,6 +77,7 @@ impl Cast {
     pub fn is_noop(&self) -> bool {
         match (self.source, self.target) {
             (Type::INT2, Type::INT4) | (Type::INT2 | Type::INT4, Type::INT8) => true,
+            (Type::CIDR, Type::INET) => true,
             (
                 Type::TEXT | Type::VARCHAR | Type::NAME | Type::UNKNOWN,
                 Type::TEXT | Type::VARCHAR,
@@ -144,7 +145,13 @@ impl Cast {
                 SqlState::CHARACTER_NOT_IN_REPERTOIRE,
                 "the byte is not a character",
             )),
-            _ if to_string => read(&text::to_string(&value, source, context)?),
+            // Unlike the text form, this cast always shows the prefix.
+            (Value::Inet(inet), _) if to_string && target != Type::NAME => read(&inet.to_string()),
+            _ if to_string || matches!(target, Type::JSON | Type::JSONB) => {
+                read(&text::to_string(&value, source, context)?)
+            }
+            (Value::Jsonb(document), _) => crate::json::cast_scalar(document.root(), target),
+            (Value::Inet(inet), _) => Ok(inet.network().into()),
             (Value::Int(number), _) => self.convert_integer(*number),
             (Value::Float4(number), _) => self.convert_float((*number).into()),
             (Value::Float8(number), _) => self.convert_float(*number),

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::call::{Call, Scalar};
 use crate::signatures::{Class, Signature, overloads};
-use crate::{AggregateState, FunctionContext, Rows, aggregate, scalar, sets};
+use crate::{AggregateState, FunctionContext, Rows, aggregate, json, scalar, sets};
 
 /// A function or operator for certain types. Its serial form holds only names and types, so
 /// another version of Quorate either finds the same function or refuses it.
@@ -20,6 +20,8 @@ pub struct Function {
     /// The types of the first arguments, which tell all overloads apart; `void` where none is.
     pub(crate) types: [Type; 3],
     pub(crate) result: Type,
+    /// The last argument is an array of the variadic arguments.
+    pub(crate) spreads: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -28,6 +30,7 @@ enum Body {
     Scalar(Scalar),
     Aggregate(aggregate::Kind),
     Set(sets::Start),
+    Window(WindowFunction),
     Effect(Effect),
 }
 
@@ -40,6 +43,8 @@ pub enum FunctionKind {
     Aggregate,
     /// With [`Function::rows`].
     SetReturning,
+    /// By itself, over a window.
+    Window(WindowFunction),
     /// By itself, because the function waits.
     Effect(Effect),
 }
@@ -57,6 +62,52 @@ pub enum Effect {
     LastVal,
     /// `pg_sleep(double precision)`, in seconds.
     Sleep,
+}
+
+/// A function that needs OVER.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum WindowFunction {
+    /// `row_number`
+    RowNumber,
+    /// `rank`
+    Rank,
+    /// `dense_rank`
+    DenseRank,
+    /// `percent_rank`
+    PercentRank,
+    /// `cume_dist`
+    CumeDist,
+    /// `ntile`
+    Ntile,
+    /// `lag`
+    Lag,
+    /// `lead`
+    Lead,
+    /// `first_value`
+    FirstValue,
+    /// `last_value`
+    LastValue,
+    /// `nth_value`
+    NthValue,
+}
+
+impl WindowFunction {
+    fn find(name: &str) -> Option<Self> {
+        Some(match name {
+            "row_number" => Self::RowNumber,
+            "rank" => Self::Rank,
+            "dense_rank" => Self::DenseRank,
+            "percent_rank" => Self::PercentRank,
+            "cume_dist" => Self::CumeDist,
+            "ntile" => Self::Ntile,
+            "lag" => Self::Lag,
+            "lead" => Self::Lead,
+            "first_value" => Self::FirstValue,
+            "last_value" => Self::LastValue,
+            "nth_value" => Self::NthValue,
+            _ => return None,
+        })
+    }
 }
 
 /// For how long equal arguments give equal results.
@@ -125,6 +176,10 @@ static IDENTITY: Signature = Signature {
     strict: true,
     variadic: false,
     defaults: 0,
+    names: "",
+    default_values: "",
+    outputs: "",
+    extension: "",
 };
 
 impl Function {
@@ -138,7 +193,7 @@ impl Function {
             std::array::from_fn(|place| arguments.get(place).copied().unwrap_or(Type::VOID));
         let name = signature.name;
         let body = match (signature.class, name) {
-            (Class::Window, _) => return None,
+            (Class::Window, _) => Body::Window(WindowFunction::find(name)?),
             (Class::Aggregate, _) => Body::Aggregate(aggregate::find(name, types[0])?),
             (Class::SetReturning, _) => Body::Set(sets::find(name, types[0])?),
             (_, "nextval") => Body::Effect(Effect::NextVal),
@@ -151,12 +206,18 @@ impl Function {
                 (None, comparison) => Body::Comparison(comparison?),
             },
         };
-        Some(Self { signature, body, types, result })
+        Some(Self { signature, body, types, result, spreads: false })
     }
 
     pub(crate) fn identity(ty: Type) -> Self {
         let body = Body::Scalar(|call| call.value(0).cloned());
-        Self { signature: &IDENTITY, body, types: [ty, Type::VOID, Type::VOID], result: ty }
+        Self {
+            signature: &IDENTITY,
+            body,
+            types: [ty, Type::VOID, Type::VOID],
+            result: ty,
+            spreads: false,
+        }
     }
 
     /// The name or symbol.
@@ -175,6 +236,7 @@ impl Function {
             Body::Comparison(_) | Body::Scalar(_) => FunctionKind::Scalar,
             Body::Aggregate(_) => FunctionKind::Aggregate,
             Body::Set(_) => FunctionKind::SetReturning,
+            Body::Window(function) => FunctionKind::Window(function),
             Body::Effect(effect) => FunctionKind::Effect(effect),
         }
     }
@@ -202,9 +264,9 @@ impl Function {
         self.comparison().is_none()
     }
 
-    /// Whether it calls [`FunctionContext::catalog_function`].
+    /// Whether it calls [`FunctionContext::catalog_function`], or lists the labels of an enum.
     pub fn reads_catalog(&self) -> bool {
-        scalar::reads_catalog(self.name())
+        scalar::reads_catalog(self.name()) || scalar::enums::find(self.name()).is_some()
     }
 
     /// Which comparison this is, if keys and hashes can stand in for it.
@@ -219,6 +281,13 @@ impl Function {
         }
         match (self.body, arguments) {
             (Body::Comparison(comparison), [a, b]) => Ok(comparison.holds(a.cmp(b)).into()),
+            (Body::Scalar(body), [fixed @ .., last]) if self.spreads => match last.as_array() {
+                None if self.name() != "format" => Ok(Value::Null),
+                array => {
+                    let arguments = &[fixed, array.map_or(&[], |it| it.elements())].concat();
+                    body(&mut Call { function: self, arguments, context })
+                }
+            },
             (Body::Scalar(body), _) => {
                 let result = body(&mut Call { function: self, arguments, context })?;
                 // A function checks beforehand only if it can multiply the size of its arguments.
@@ -244,13 +313,53 @@ impl Function {
 
     /// The names and types of the fields, if each row is a record of OUT parameters. Else empty.
     pub fn columns(&self) -> Vec<(&'static str, Type)> {
-        sets::columns(self.name(), self.types[0])
+        let outputs = self.signature.outputs.split(' ').filter(|_| self.result == Type::RECORD);
+        let column = |output: &'static str| {
+            let (name, oid) = output.split_once(':')?;
+            // The only polymorphic column holds an element of the first argument.
+            Some((name, Type::from_oid(oid.parse().ok()?).or(self.types[0].element())?))
+        };
+        outputs.filter_map(column).collect()
+    }
+
+    /// The name of the result, if that is a single OUT parameter.
+    pub fn column_name(&self) -> Option<&'static str> {
+        Some(self.signature.outputs.split_once(':')?.0).filter(|_| self.result != Type::RECORD)
+    }
+
+    /// Whether the query names the fields of the result. The caller then appends an argument: a
+    /// record of NULLs with these names and types.
+    pub fn takes_columns(&self) -> bool {
+        json::takes_columns(self.name())
+    }
+
+    /// The place of the variadic parameter, if PostgreSQL passes its arguments as an array.
+    pub fn variadic_from(&self) -> Option<usize> {
+        let (last, fixed) = self.signature.parameters.split_last()?;
+        (self.signature.variadic && *last != crate::polymorphic::ANY).then_some(fixed.len())
+    }
+
+    /// Whether the call has the keyword VARIADIC.
+    pub fn spreads_array(&self) -> bool {
+        self.spreads
+    }
+
+    /// The number of arguments before WITHIN GROUP, if this aggregate needs that clause. Its rows
+    /// must be sorted, and hold these arguments before the sorted value.
+    pub fn direct_arguments(&self) -> Option<usize> {
+        matches!(self.body, Body::Aggregate(kind) if kind.is_ordered())
+            .then(|| self.signature.parameters.len() - 1)
+    }
+
+    /// Whether the state of this aggregate grows with its rows.
+    pub fn grows(&self) -> bool {
+        matches!(self.body, Body::Aggregate(kind) if kind.grows())
     }
 
     /// The state of an aggregate before its first row.
     pub fn aggregate(&self) -> Result<AggregateState> {
         let Body::Aggregate(kind) = self.body else { return Err(self.misused()) };
-        Ok(AggregateState::new(kind, self.result))
+        Ok(AggregateState::new(kind, self.types[0], self.result))
     }
 
     /// Whether this aggregate supports [`AggregateState::partial`] and [`AggregateState::merge`].
@@ -265,7 +374,9 @@ impl Function {
 
 impl PartialEq for Function {
     fn eq(&self, other: &Self) -> bool {
-        std::ptr::eq(self.signature, other.signature) && self.types == other.types
+        std::ptr::eq(self.signature, other.signature)
+            && self.types == other.types
+            && self.spreads == other.spreads
     }
 }
 
@@ -284,15 +395,17 @@ struct SerialForm {
     parameters: Vec<Oid>,
     types: [Type; 3],
     result: Type,
+    spreads: bool,
 }
 
 impl From<Function> for SerialForm {
-    fn from(Function { signature, types, result, .. }: Function) -> Self {
+    fn from(Function { signature, types, result, spreads, .. }: Function) -> Self {
         Self {
             name: signature.name.into(),
             parameters: signature.parameters.clone(),
             types,
             result,
+            spreads,
         }
     }
 }
@@ -307,6 +420,7 @@ impl TryFrom<SerialForm> for Function {
         let signature = overloads(&form.name).iter().find(|s| s.parameters == form.parameters);
         signature
             .and_then(|signature| Self::new(signature, &form.types, form.result))
+            .map(|function| Self { spreads: form.spreads, ..function })
             .ok_or_else(|| SqlError::unsupported(format_args!("function {}", form.name)))
     }
 }

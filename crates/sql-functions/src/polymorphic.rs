@@ -4,7 +4,7 @@ use quorate_sql_types::{CastContext, Oid, Result, SqlError, SqlState, Type};
 
 use crate::cast::{common_type, exists};
 
-const ANY: Oid = 2276;
+pub(crate) const ANY: Oid = 2276;
 const ARRAY: Oid = 2277;
 const ELEMENT: Oid = 2283;
 const NON_ARRAY: Oid = 2776;
@@ -29,10 +29,9 @@ impl Binding {
         for (&parameter, &argument) in parameters.iter().zip(arguments) {
             let agrees = |slot: &mut Option<Type>, ty| *slot.get_or_insert(ty) == ty;
             let fits = match parameter {
-                ENUM => false,
                 _ if argument == Type::UNKNOWN => true,
                 ANY => true,
-                ELEMENT => agrees(&mut element, argument),
+                ELEMENT | ENUM => agrees(&mut element, argument),
                 NON_ARRAY => !argument.is_array() && agrees(&mut element, argument),
                 ARRAY => agrees(&mut array, argument) && agrees(&mut element, argument.element()?),
                 COMPATIBLE | COMPATIBLE_ARRAY => {
@@ -48,6 +47,9 @@ impl Binding {
             if !fits {
                 return None;
             }
+        }
+        if parameters.contains(&ENUM) && !element?.is_enum() {
+            return None;
         }
         let compatible = common_type(&compatibles, "").ok()?;
         Some(Self { element, array, compatible })
@@ -68,7 +70,7 @@ impl Binding {
             })
         };
         match declared {
-            ELEMENT | NON_ARRAY => element(),
+            ELEMENT | NON_ARRAY | ENUM => element(),
             ARRAY => self.array.map_or_else(|| array_of(element()?), Ok),
             COMPATIBLE => Ok(self.compatible),
             COMPATIBLE_ARRAY => array_of(self.compatible),
@@ -77,13 +79,18 @@ impl Binding {
     }
 
     /// The type that an argument must be cast to.
-    pub(crate) fn target(&self, parameter: Oid, argument: Type) -> Result<Type> {
+    pub(crate) fn target(&self, parameter: Oid, argument: Type, result: Oid) -> Result<Type> {
         if parameter != ANY {
             return self.actual(parameter);
         }
         // Such functions print values without their types. That fails only for these.
-        let needs_type = argument.element().unwrap_or(argument).is_oid_alias()
-            || matches!(argument, Type::INT2VECTOR | Type::OIDVECTOR | Type::UNKNOWN);
-        Ok(if needs_type { Type::TEXT } else { argument })
+        let element = argument.element().unwrap_or(argument);
+        let needs_type = element.is_oid_alias() || matches!(element, Type::CIDR | Type::UNKNOWN);
+        Ok(match argument {
+            Type::INT2VECTOR | Type::OIDVECTOR if result == Type::TEXT.oid() => Type::TEXT,
+            _ if needs_type && argument.is_array() => Type::TEXT_ARRAY,
+            _ if needs_type => Type::TEXT,
+            _ => argument,
+        })
     }
 }

@@ -2,8 +2,8 @@
 
 use quorate_sql_types::{Category, Oid, Result, SqlError, SqlState, Type};
 
-use crate::polymorphic::Binding;
-use crate::signatures::{Class, Signature, TABLES, overloads};
+use crate::polymorphic::{ANY, Binding};
+use crate::signatures::{Signature, overloads, type_facts};
 use crate::{Comparison, Function};
 
 const ARGUMENTS_MAX: usize = 100;
@@ -25,9 +25,16 @@ struct Candidate {
     parameters: Vec<Oid>,
 }
 
-/// Whether a function of this name is an aggregate.
-pub fn is_aggregate(name: &str) -> bool {
-    overloads(name).iter().any(|signature| signature.class == Class::Aggregate)
+pub(crate) fn check_count(arguments: &[Type]) -> Result<()> {
+    if arguments.len() <= ARGUMENTS_MAX {
+        return Ok(());
+    }
+    let message = format!("cannot pass more than {ARGUMENTS_MAX} arguments to a function");
+    Err(SqlError::new(SqlState::TOO_MANY_ARGUMENTS, message))
+}
+
+fn describe(name: &str, arguments: &[Type]) -> String {
+    format!("function {name}({})", Vec::from_iter(arguments.iter().map(Type::to_string)).join(", "))
 }
 
 /// Resolves a call. `count(*)` has no arguments; literals and NULL have the type `unknown`.
@@ -35,14 +42,11 @@ pub fn is_aggregate(name: &str) -> bool {
 /// # Errors
 /// 42883 if no overload fits, 42725 if several do, and 0A000 if Quorate lacks the fitting overload.
 pub fn resolve_function(name: &str, arguments: &[Type]) -> Result<Resolved> {
-    if arguments.len() > ARGUMENTS_MAX {
-        let message = format!("cannot pass more than {ARGUMENTS_MAX} arguments to a function");
-        return Err(SqlError::new(SqlState::TOO_MANY_ARGUMENTS, message));
+    // The constructors of SQL/JSON are syntax, so the limit on calls does not apply.
+    if !name.starts_with("JSON") {
+        check_count(arguments)?;
     }
-    let call = || {
-        let types: Vec<_> = arguments.iter().map(Type::to_string).collect();
-        format!("function {name}({})", types.join(", "))
-    };
+    let call = || describe(name, arguments);
     let exact = exact(name, arguments);
     if exact.is_none()
         && let [argument] = *arguments
@@ -55,6 +59,31 @@ pub fn resolve_function(name: &str, arguments: &[Type]) -> Result<Resolved> {
         [] => Err(undefined("function", format!("{} does not exist", call()))),
         _ => Err(ambiguous("function", format!("{} is not unique", call()))),
     }
+}
+
+/// Resolves a call whose last argument has the keyword VARIADIC.
+///
+/// # Errors
+/// As for [`resolve_function`], and 42804 if that argument is not an array.
+pub fn resolve_variadic(name: &str, arguments: &[Type]) -> Result<Resolved> {
+    let call = || describe(name, arguments);
+    let Some(signature) = overloads(name).iter().find(|it| it.variadic) else {
+        return resolve_function(name, arguments);
+    };
+    let parameters = signature.parameters.clone();
+    if parameters.len() != arguments.len() || Binding::new(&parameters, arguments).is_none() {
+        return Err(undefined("function", format!("{} does not exist", call())));
+    }
+    if parameters.last() == Some(&ANY) && arguments.last().is_some_and(|ty| !ty.is_array()) {
+        return Err(SqlError::new(
+            SqlState::DATATYPE_MISMATCH,
+            "VARIADIC argument must be an array",
+        ));
+    }
+    let mut resolved = instantiate(&Candidate { signature, parameters }, arguments)?
+        .ok_or_else(|| SqlError::unsupported(call()))?;
+    resolved.function.spreads = true;
+    Ok(resolved)
 }
 
 /// Resolves an operator. A prefix operator has no left operand.
@@ -83,7 +112,7 @@ pub fn resolve_operator(name: &str, left: Option<Type>, right: Type) -> Result<R
 
 const CAST_HINT: &str = "You might need to add explicit type casts.";
 
-fn undefined(noun: &str, message: String) -> SqlError {
+pub(crate) fn undefined(noun: &str, message: String) -> SqlError {
     SqlError::new(SqlState::UNDEFINED_FUNCTION, message)
         .with_hint(format!("No {noun} matches the given name and argument types. {CAST_HINT}"))
 }
@@ -104,7 +133,8 @@ fn call_as_cast(name: &str, argument: Type) -> Option<Resolved> {
 
 fn exact(name: &str, arguments: &[Type]) -> Option<Candidate> {
     let oids = || arguments.iter().map(|ty| ty.oid());
-    let signature = overloads(name).iter().find(|s| oids().eq(s.parameters.iter().copied()))?;
+    let signature =
+        overloads(name).iter().find(|s| !s.variadic && oids().eq(s.parameters.iter().copied()))?;
     Some(Candidate { signature, parameters: oids().collect() })
 }
 
@@ -116,7 +146,7 @@ fn expand(signature: &'static Signature, count: usize) -> Option<Candidate> {
     let mut parameters = signature.parameters.clone();
     if signature.variadic {
         let last = parameters.pop()?;
-        parameters.resize(count, TABLES.types[&last].element.unwrap_or(last));
+        parameters.resize(count, type_facts(last).element.unwrap_or(last));
     }
     parameters.truncate(count);
     Some(Candidate { signature, parameters })
@@ -131,7 +161,7 @@ fn best(name: &str, arguments: &[Type]) -> Vec<Candidate> {
         .collect();
     keep_most(&mut candidates, arguments, |parameter, argument| parameter == argument.oid());
     keep_most(&mut candidates, arguments, |parameter, argument| {
-        let facts = &TABLES.types[&parameter];
+        let facts = type_facts(parameter);
         parameter == argument.oid()
             || (facts.preferred && facts.category == argument.category() as u8)
     });
@@ -168,7 +198,7 @@ fn keep_most(candidates: &mut Vec<Candidate>, arguments: &[Type], counts: fn(Oid
 /// An unknown argument is a string if any candidate takes one there. Otherwise all candidates must
 /// agree on its category. Within the category, a preferred type wins.
 fn keep_likely_for_unknowns(candidates: &mut Vec<Candidate>, arguments: &[Type]) {
-    let facts = |candidate: &Candidate, place: usize| &TABLES.types[&candidate.parameters[place]];
+    let facts = |candidate: &Candidate, place: usize| type_facts(candidate.parameters[place]);
     let mut likely = Vec::new();
     for place in (0..arguments.len()).filter(|place| arguments[*place] == Type::UNKNOWN) {
         let offered = || candidates.iter().map(|candidate| facts(candidate, place));
@@ -192,7 +222,11 @@ fn keep_likely_for_unknowns(candidates: &mut Vec<Candidate>, arguments: &[Type])
 fn instantiate(candidate: &Candidate, given: &[Type]) -> Result<Option<Resolved>> {
     let signature = candidate.signature;
     let Some(binding) = Binding::new(&candidate.parameters, given) else { return Ok(None) };
-    let targets = candidate.parameters.iter().zip(given).map(|(oid, ty)| binding.target(*oid, *ty));
+    let targets = candidate
+        .parameters
+        .iter()
+        .zip(given)
+        .map(|(oid, ty)| binding.target(*oid, *ty, signature.result));
     let arguments: Result<Vec<_>> = targets.collect();
     let (arguments, result) = match (arguments, binding.actual(signature.result)) {
         (Ok(arguments), Ok(result)) => (arguments, result),
@@ -204,6 +238,9 @@ fn instantiate(candidate: &Candidate, given: &[Type]) -> Result<Option<Resolved>
             };
         }
     };
+    if crate::scalar::array::compares_elements(signature.name) {
+        crate::scalar::check_comparable(arguments[0])?;
+    }
     // Keys and hashes need both sides of a comparison in one type, so we cast the narrower side.
     if Comparison::from_symbol(signature.name).is_some() && arguments[0] != arguments[1] {
         let widest = [Type::FLOAT8, Type::TIMESTAMPTZ, Type::TIMESTAMP];

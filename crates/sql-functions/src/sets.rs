@@ -41,25 +41,12 @@ pub(crate) fn find(name: &str, first: Type) -> Option<Start> {
         ("pg_get_keywords" | "pg_partition_ancestors", _) => {
             |c| session::ask_catalog(c).map(elements)
         }
-        _ => return None,
+        _ if session::reads_catalog(name) => |c| session::ask_catalog(c).map(elements),
+        _ => return crate::json::find_set(name),
     })
 }
 
-pub(crate) fn columns(name: &str, first: Type) -> Vec<(&'static str, Type)> {
-    match name {
-        "_pg_expandarray" => vec![("x", first.element().unwrap_or(Type::TEXT)), ("n", Type::INT4)],
-        "pg_get_keywords" => vec![
-            ("word", Type::TEXT),
-            ("catcode", Type::CHAR),
-            ("barelabel", Type::BOOL),
-            ("catdesc", Type::TEXT),
-            ("baredesc", Type::TEXT),
-        ],
-        _ => Vec::new(),
-    }
-}
-
-fn elements(array: Value) -> Rows {
+pub(crate) fn elements(array: Value) -> Rows {
     Box::new(
         (0..).map_while(move |at: usize| array.as_array()?.elements().get(at).cloned().map(Ok)),
     )

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
-use quorate_sql_types::{CastContext, Oid};
+use quorate_sql_types::{CastContext, Oid, Type};
 
 use crate::Volatility;
 
@@ -22,6 +22,13 @@ pub(crate) struct Signature {
     pub variadic: bool,
     /// So many of the last parameters are optional.
     pub defaults: usize,
+    /// The names of the parameters. Spaces separate the items of this list and the next two.
+    pub names: &'static str,
+    pub default_values: &'static str,
+    /// The OUT parameters, each as its name, a colon, and the OID of its type.
+    pub outputs: &'static str,
+    /// Empty for a function of PostgreSQL itself.
+    pub extension: &'static str,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -33,6 +40,7 @@ pub(crate) enum Class {
     Window,
 }
 
+#[derive(Clone, Copy)]
 pub(crate) struct TypeFacts {
     pub category: u8,
     pub preferred: bool,
@@ -46,14 +54,21 @@ pub(crate) struct CastFacts {
 
 #[derive(Default)]
 pub(crate) struct Tables {
-    pub types: BTreeMap<Oid, TypeFacts>,
+    types: BTreeMap<Oid, TypeFacts>,
     /// By source and target.
     pub casts: BTreeMap<(Oid, Oid), CastFacts>,
     signatures: BTreeMap<&'static str, Vec<Signature>>,
 }
 
-/// PostgreSQL's grammar implements these keywords. Our parser turns them into calls.
-const KEYWORDS: [&str; 5] = [
+/// PostgreSQL's grammar implements these keywords and subscripts. We turn them into calls.
+const SYNTAX: [&str; 12] = [
+    "[];jsonb _text;jsonb;fi!*;0;0",
+    "[]=;jsonb jsonb any;jsonb;fi*;0;0",
+    "IS JSON;text text bool;bool;fi!;0;0",
+    "JSON_ARRAY;bool any;json;fs*;1;0",
+    "JSON_OBJECT;bool bool any;json;fs*;1;0",
+    "JSONB_ARRAY;bool any;jsonb;fs*;1;0",
+    "JSONB_OBJECT;bool bool any;jsonb;fs*;1;0",
     "current_date;;date;fs;0;0",
     "current_time;;timetz;fs;0;0",
     "current_timestamp;;timestamptz;fs;0;0",
@@ -65,6 +80,23 @@ pub(crate) static TABLES: LazyLock<Tables> = LazyLock::new(load);
 
 pub(crate) fn overloads(name: &str) -> &'static [Signature] {
     TABLES.signatures.get(name).map_or(&[], Vec::as_slice)
+}
+
+/// The facts about one of PostgreSQL's types, or about an enum or its array.
+pub(crate) fn type_facts(oid: Oid) -> TypeFacts {
+    TABLES.types.get(&oid).copied().unwrap_or_else(|| {
+        let ty = Type::try_from(oid).expect("only users' types are not listed");
+        TypeFacts {
+            category: ty.category() as u8,
+            preferred: false,
+            element: ty.element().map(Type::oid),
+        }
+    })
+}
+
+/// The extension that provides the functions of this name in PostgreSQL.
+pub fn extension_of(name: &str) -> Option<&'static str> {
+    Some(overloads(name).first()?.extension).filter(|extension| !extension.is_empty())
 }
 
 /// The OIDs of PostgreSQL's functions with this name, for `regproc`.
@@ -80,7 +112,7 @@ pub fn function_name(oid: Oid) -> Option<&'static str> {
 
 fn fields<const N: usize>(line: &str, separator: char) -> [&str; N] {
     let mut fields = line.split(separator);
-    std::array::from_fn(|_| fields.next().expect("each line has all fields"))
+    std::array::from_fn(|_| fields.next().unwrap_or_default())
 }
 
 fn load() -> Tables {
@@ -110,8 +142,19 @@ fn load() -> Tables {
         let facts = CastFacts { context, volatility: volatility(letter) };
         tables.casts.insert((oids[source], oids[target]), facts);
     }
-    for line in include_str!("../postgres/signatures.txt").lines().chain(KEYWORDS) {
-        let [name, parameters, result, flags, defaults, oid] = fields(line, ';');
+    for line in include_str!("../postgres/signatures.txt").lines().chain(SYNTAX) {
+        let [
+            name,
+            parameters,
+            result,
+            flags,
+            defaults,
+            oid,
+            names,
+            default_values,
+            outputs,
+            extension,
+        ] = fields(line, ';');
         tables.signatures.entry(name).or_default().push(Signature {
             oid: number(oid),
             name,
@@ -128,6 +171,10 @@ fn load() -> Tables {
             strict: flags.contains('!'),
             variadic: flags.contains('*'),
             defaults: number(defaults) as usize,
+            names,
+            default_values,
+            outputs,
+            extension,
         });
     }
     tables

@@ -30,4 +30,4 @@ pub use stored::{Binding, ColumnName, Literal, StoredSql, TypeBinding};
 pub use table::{
     Column, ColumnId, Generated, Generation, Identity, OnCommit, StorageId, Table, ValidFrom,
 };
-pub use user_type::{Enum, EnumLabel};
+pub use user_type::Enum;

@@ -1,12 +1,17 @@
 //! The types that users create.
 
-use quorate_sql_types::Oid;
+use std::sync::Arc;
+
+use quorate_sql_types::{EnumLabel, Oid, Result, SqlError, SqlState, Type, Typmod};
+use quorate_sql_types::{quote_identifier, truncate_name};
 use serde::{Deserialize, Serialize};
+
+use crate::{Catalog, SearchPath, oids};
 
 /// The result of CREATE TYPE … AS ENUM.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Enum {
-    /// Its OID.
+    /// Its OID, which is even. Its array has the next one.
     pub oid: Oid,
     /// Its schema.
     pub schema: Oid,
@@ -18,13 +23,75 @@ pub struct Enum {
     pub labels: Vec<EnumLabel>,
 }
 
-/// A value of an enum.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct EnumLabel {
-    /// Its row in `pg_enum`.
-    pub oid: Oid,
-    /// Its text form.
-    pub name: String,
-    /// What rows store. It never changes, and sorts as the label does.
-    pub key: Vec<u8>,
+impl Enum {
+    /// The type of its values.
+    pub fn ty(&self) -> Type {
+        Type::of_enum(self.oid)
+    }
+
+    /// The name of its array type.
+    pub fn array_name(&self) -> String {
+        truncate_name(&format!("_{}", self.name)).into()
+    }
+}
+
+impl Catalog {
+    /// The enum with this name in a schema.
+    pub fn enum_named(&self, schema: Oid, name: &str) -> Option<&Arc<Enum>> {
+        self.enums().find(|it| it.schema == schema && it.name == name)
+    }
+
+    /// A built-in type, or an enum of this database or its array.
+    pub fn type_with_oid(&self, database: Oid, oid: Oid) -> Option<Type> {
+        let ty = Type::try_from(oid).ok()?;
+        let Some(element) = ty.enum_oid() else { return Some(ty) };
+        (self.schema(self.enum_type(element)?.schema)?.database == Some(database)).then_some(ty)
+    }
+
+    /// Finds a built-in type or an enum, or the array of either, by its name in `pg_type`.
+    ///
+    /// # Errors
+    /// 42704 or 3F000 if the type or schema is missing, 0A000 for a type that only PostgreSQL has,
+    /// and those of [`usable_schema`](Self::usable_schema).
+    pub fn resolve_type(
+        &self,
+        path: &SearchPath,
+        schema: Option<&str>,
+        name: &str,
+    ) -> Result<Type> {
+        let missing = |code, noun, name: &str| {
+            SqlError::new(code, format!("{noun} \"{name}\" does not exist"))
+        };
+        let within = |schema| match schema {
+            oids::PG_CATALOG => Some(Type::from_name(name))
+                .filter(|found| !matches!(found, Err(it) if it.code == SqlState::UNDEFINED_OBJECT)),
+            _ => match self.enum_named(schema, name) {
+                Some(found) => Some(Ok(found.ty())),
+                None => self.enum_named(schema, name.strip_prefix('_')?)?.ty().array().map(Ok),
+            },
+        };
+        let undefined = |name: &str| Err(missing(SqlState::UNDEFINED_OBJECT, "type", name));
+        let Some(schema) = schema else {
+            return path.searched().find_map(within).unwrap_or_else(|| undefined(name));
+        };
+        match self.usable_schema(path, schema)? {
+            Some(found) => {
+                within(found.oid).unwrap_or_else(|| undefined(&format!("{schema}.{name}")))
+            }
+            None => Err(missing(SqlState::INVALID_SCHEMA_NAME, "schema", schema)),
+        }
+    }
+
+    /// A type as `format_type` prints it. An enum has its schema unless the path finds it.
+    pub fn format_type(&self, path: &SearchPath, ty: Type, typmod: Typmod) -> String {
+        let Some(oid) = ty.enum_oid() else { return typmod.format(ty) };
+        let Some(found) = self.enum_type(oid) else { return "???".into() };
+        let name = quote_identifier(&found.name) + if ty.is_array() { "[]" } else { "" };
+        match self.schema(found.schema) {
+            Some(schema) if self.resolve_type(path, None, &found.name) != Ok(found.ty()) => {
+                format!("{}.{name}", quote_identifier(&schema.name))
+            }
+            _ => name.into(),
+        }
+    }
 }

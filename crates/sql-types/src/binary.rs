@@ -2,8 +2,9 @@
 
 use crate::array::too_many_dimensions;
 use crate::numeric::Form;
-use crate::text::{from_utf8, no_input};
+use crate::text::{self, from_utf8, no_input};
 use crate::{ARRAY_DIMENSIONS_MAX, Array, Date, Dimension, Interval, NAME_BYTES_MAX, Numeric};
+use crate::{FormatContext, Inet, Typmod};
 use crate::{Result, SqlError, SqlState, Time, TimeTz, Timestamp, Type, Value, check_size};
 
 const POSITIVE: u16 = 0;
@@ -11,13 +12,15 @@ const NEGATIVE: u16 = 0x4000;
 const NAN: u16 = 0xC000;
 const INFINITY: u16 = 0xD000;
 const NEG_INFINITY: u16 = 0xF000;
+/// Precedes the text of a `jsonb` or `jsonpath`.
+const JSON_VERSION: u8 = 1;
 
 /// Reads a whole parameter or field. The caller applies any type modifier.
 ///
 /// # Errors
 /// 08P01 if bytes are missing, 22P03 if some are left or wrong, or the error of the type's range.
-pub fn input(mut bytes: &[u8], ty: Type) -> Result<Value> {
-    let value = read(&mut bytes, ty)?;
+pub fn input(mut bytes: &[u8], ty: Type, context: &dyn FormatContext) -> Result<Value> {
+    let value = read(&mut bytes, ty, context)?;
     if bytes.is_empty() { Ok(value) } else { Err(invalid("incorrect binary data format")) }
 }
 
@@ -25,7 +28,12 @@ pub fn input(mut bytes: &[u8], ty: Type) -> Result<Value> {
 ///
 /// # Errors
 /// 54000 if an array or record is too large.
-pub fn output(value: &Value, ty: Type, out: &mut Vec<u8>) -> Result<()> {
+pub fn output(
+    value: &Value,
+    ty: Type,
+    context: &dyn FormatContext,
+    out: &mut Vec<u8>,
+) -> Result<()> {
     let start = out.len();
     match value {
         Value::Null => {}
@@ -53,6 +61,16 @@ pub fn output(value: &Value, ty: Type, out: &mut Vec<u8>) -> Result<()> {
             out.extend(interval.months.to_be_bytes());
         }
         Value::Uuid(bytes) => out.extend_from_slice(bytes),
+        Value::Json(_) | Value::Enum { .. } => text::output(value, ty, context, out)?,
+        Value::Jsonb(_) | Value::JsonPath(_) => {
+            out.push(JSON_VERSION);
+            text::output(value, ty, context, out)?;
+        }
+        Value::Inet(inet) => {
+            out.extend([family(*inet), inet.prefix(), (ty == Type::CIDR).into(), inet.width() / 8]);
+            out.extend(inet.octets());
+        }
+        Value::Lsn(position) => out.extend(position.to_be_bytes()),
         Value::Array(array) => {
             let element =
                 ty.element().ok_or_else(|| SqlError::internal(format!("{ty} is not an array")))?;
@@ -64,7 +82,7 @@ pub fn output(value: &Value, ty: Type, out: &mut Vec<u8>) -> Result<()> {
                 out.extend(dimension.lower.to_be_bytes());
             }
             for value in array.elements() {
-                write_field(value, element, out)?;
+                write_field(value, element, context, out)?;
                 check_size(out.len() - start)?;
             }
         }
@@ -72,7 +90,7 @@ pub fn output(value: &Value, ty: Type, out: &mut Vec<u8>) -> Result<()> {
             out.extend((record.values.len() as i32).to_be_bytes());
             for (ty, value) in record.types.iter().zip(&record.values) {
                 out.extend(ty.oid().to_be_bytes());
-                write_field(value, *ty, out)?;
+                write_field(value, *ty, context, out)?;
                 check_size(out.len() - start)?;
             }
         }
@@ -80,10 +98,15 @@ pub fn output(value: &Value, ty: Type, out: &mut Vec<u8>) -> Result<()> {
     Ok(())
 }
 
-fn write_field(value: &Value, ty: Type, out: &mut Vec<u8>) -> Result<()> {
+fn write_field(
+    value: &Value,
+    ty: Type,
+    context: &dyn FormatContext,
+    out: &mut Vec<u8>,
+) -> Result<()> {
     out.extend([0; 4]);
     let start = out.len();
-    output(value, ty, out)?;
+    output(value, ty, context, out)?;
     let length = if value.is_null() { -1 } else { (out.len() - start) as i32 };
     out[start - 4..start].copy_from_slice(&length.to_be_bytes());
     Ok(())
@@ -126,7 +149,7 @@ fn int8(bytes: &mut &[u8]) -> Result<i64> {
     take(bytes).map(i64::from_be_bytes)
 }
 
-fn read(bytes: &mut &[u8], ty: Type) -> Result<Value> {
+fn read(bytes: &mut &[u8], ty: Type, context: &dyn FormatContext) -> Result<Value> {
     Ok(match ty {
         Type::BOOL => (take(bytes)? != [0]).into(),
         Type::CHAR => Value::Char(u8::from_be_bytes(take(bytes)?)),
@@ -159,9 +182,17 @@ fn read(bytes: &mut &[u8], ty: Type) -> Result<Value> {
         Type::INTERVAL => {
             Interval { micros: int8(bytes)?, days: int4(bytes)?, months: int4(bytes)? }.into()
         }
+        Type::INET | Type::CIDR => read_inet(bytes, ty)?.into(),
+        Type::PG_LSN => Value::Lsn(int8(bytes)? as u64),
+        Type::JSONB | Type::JSONPATH if take(bytes)? != [JSON_VERSION] => {
+            return Err(invalid(&format!("unsupported {ty} version number")));
+        }
+        _ if ty.is_enum() || matches!(ty, Type::JSON | Type::JSONB | Type::JSONPATH) => {
+            text::input(from_utf8(std::mem::take(bytes))?, ty, Typmod::NONE, context)?
+        }
         _ if ty.holds_oid() => Value::Oid(int4(bytes)? as u32),
         _ => {
-            let array = read_array(bytes, ty.element().ok_or_else(|| no_input(ty))?)?;
+            let array = read_array(bytes, ty.element().ok_or_else(|| no_input(ty))?, context)?;
             let is_plain = || {
                 matches!(array.dimensions(), [] | [Dimension { lower: 0, .. }])
                     && !array.elements().contains(&Value::Null)
@@ -172,6 +203,21 @@ fn read(bytes: &mut &[u8], ty: Type) -> Result<Value> {
             array.into()
         }
     })
+}
+
+fn family(inet: Inet) -> u8 {
+    if inet.width() == 32 { 2 } else { 3 }
+}
+
+fn read_inet(bytes: &mut &[u8], ty: Type) -> Result<Inet> {
+    let [given_family, prefix, _, length] = take(bytes)?;
+    bytes
+        .split_off(..length.into())
+        .and_then(|octets| Inet::from_octets(octets, prefix))
+        .filter(|inet| {
+            family(*inet) == given_family && (ty == Type::INET || *inet == inet.network())
+        })
+        .ok_or_else(|| invalid(&format!("invalid external \"{ty}\" value")))
 }
 
 fn read_numeric(bytes: &mut &[u8]) -> Result<Numeric> {
@@ -200,7 +246,7 @@ fn read_numeric(bytes: &mut &[u8]) -> Result<Numeric> {
     }
 }
 
-fn read_array(bytes: &mut &[u8], element: Type) -> Result<Array> {
+fn read_array(bytes: &mut &[u8], element: Type, context: &dyn FormatContext) -> Result<Array> {
     let count =
         usize::try_from(int4(bytes)?).map_err(|_| invalid("invalid number of dimensions"))?;
     if count > ARRAY_DIMENSIONS_MAX {
@@ -225,6 +271,7 @@ fn read_array(bytes: &mut &[u8], element: Type) -> Result<Array> {
             length => input(
                 bytes.split_off(..length as usize).ok_or_else(|| invalid(TOO_SHORT))?,
                 element,
+                context,
             )?,
         };
         size += value.memory_size();

@@ -6,15 +6,17 @@
 //! ```text
 //! 0x00..=0x02  NULL, false, true
 //! 0x03..=0x05  numeric NaN, Infinity, -Infinity
-//! 0x10..=0x16  one varint: integer, oid, "char", date, time, timestamp, timestamptz
+//! 0x10..=0x17  one varint: integer, oid, "char", date, time, timestamp, timestamptz, pg_lsn
 //! 0x20..=0x21  two varints: numeric (scale, units), timetz (time, offset)
 //! 0x28         three varints: interval (months, days, microseconds)
-//! 0x30..=0x38  a length, and so many bytes:
-//!                text, bytea, real, double precision, uuid
+//! 0x30..=0x3E  a length, and so many bytes:
+//!                text, bytea, real, double precision, uuid, json, jsonb, jsonpath
+//!                inet (length of the prefix, address)
+//!                enum (OID, key)
 //!                character (number of trailing spaces, the other bytes)
 //!                large numeric (scale, units in two's complement)
 //!                array (number of dimensions, lower bound and length of each, elements)
-//!                record (OID and value of each field)
+//!                record (OID and value of each field), and record with names (OID, value, name)
 //! 0x40..=0x7F  text of 0 to 63 bytes
 //! 0x80..=0xFF  integer from 0 to 127
 //! ```
@@ -24,9 +26,10 @@
 use num_bigint::BigInt;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+use crate::json::path::JsonPath;
 use crate::numeric::Form;
 use crate::{Array, Date, Dimension, Interval, Numeric, Result, SqlError, Time, TimeTz};
-use crate::{Timestamp, Type, Value, check_size};
+use crate::{Inet, Jsonb, Record, Timestamp, Value, check_size};
 
 /// The version of this form and of keys. A container stores it once for all its values.
 pub const VERSION: u8 = 1;
@@ -47,6 +50,7 @@ const DATE: u8 = 0x13;
 const TIME: u8 = 0x14;
 const TIMESTAMP: u8 = 0x15;
 const TIMESTAMPTZ: u8 = 0x16;
+const LSN: u8 = 0x17;
 const NUMERIC: u8 = 0x20;
 const TIMETZ: u8 = 0x21;
 const INTERVAL: u8 = 0x28;
@@ -59,6 +63,12 @@ const BPCHAR: u8 = 0x35;
 const LARGE_NUMERIC: u8 = 0x36;
 const ARRAY: u8 = 0x37;
 const RECORD: u8 = 0x38;
+const NAMED_RECORD: u8 = 0x39;
+const JSON: u8 = 0x3A;
+const JSONB: u8 = 0x3B;
+const JSONPATH: u8 = 0x3C;
+const INET: u8 = 0x3D;
+const ENUM: u8 = 0x3E;
 const SHORT_TEXT: u8 = 0x40;
 const SMALL_INT: u8 = 0x80;
 
@@ -99,6 +109,15 @@ pub fn encode(value: &Value, out: &mut Vec<u8>) {
         Value::Float4(number) => put_bytes(FLOAT4, &number.to_le_bytes(), out),
         Value::Float8(number) => put_bytes(FLOAT8, &number.to_le_bytes(), out),
         Value::Uuid(bytes) => put_bytes(UUID, bytes, out),
+        Value::Lsn(position) => put_numbers(LSN, &[*position as i64], out),
+        Value::Json(text) => put_bytes(JSON, text.as_bytes(), out),
+        Value::Jsonb(document) => put_bytes(JSONB, document.bytes(), out),
+        Value::JsonPath(path) => put_bytes(JSONPATH, path.text.as_bytes(), out),
+        Value::Inet(inet) => put_bytes(INET, &[vec![inet.prefix()], inet.octets()].concat(), out),
+        Value::Enum { ty, key } => put_body(ENUM, out, &|out| {
+            put_signed(ty.oid().into(), out);
+            out.extend_from_slice(key);
+        }),
         Value::Bpchar(text) => put_body(BPCHAR, out, &|out| {
             let spaces = text.bytes().rev().take_while(|byte| *byte == b' ').count();
             put_signed(spaces as i64, out);
@@ -124,13 +143,20 @@ pub fn encode(value: &Value, out: &mut Vec<u8>) {
             }
             array.elements().iter().for_each(|element| encode(element, out));
         }),
-        Value::Record(record) => put_body(RECORD, out, &|out| {
-            for (ty, field) in record.types.iter().zip(&record.values) {
-                put_signed(ty.oid().into(), out);
-                encode(field, out);
-            }
-        }),
+        Value::Record(record) => put_record(record, out),
     }
+}
+
+fn put_record(record: &Record, out: &mut Vec<u8>) {
+    put_body(if record.names.is_empty() { RECORD } else { NAMED_RECORD }, out, &|out| {
+        for (place, (ty, field)) in record.types.iter().zip(&record.values).enumerate() {
+            put_signed(ty.oid().into(), out);
+            encode(field, out);
+            if !record.names.is_empty() {
+                put_bytes(TEXT, record.name(place).as_bytes(), out);
+            }
+        }
+    });
 }
 
 /// Reads one value, and advances the input.
@@ -148,10 +174,10 @@ pub fn decode(input: &mut &[u8]) -> Result<Value> {
 pub fn skip(input: &mut &[u8]) -> Result<()> {
     let (varints, bytes) = match *input.split_off_first().ok_or_else(damaged)? {
         NULL..=NEG_INFINITY | SMALL_INT.. => return Ok(()),
-        INT..=TIMESTAMPTZ => (1, 0),
+        INT..=LSN => (1, 0),
         NUMERIC | TIMETZ => (2, 0),
         INTERVAL => (3, 0),
-        TEXT..=RECORD => (0, take_varint(input)? as usize),
+        TEXT..=ENUM => (0, take_varint(input)? as usize),
         tag @ SHORT_TEXT..SMALL_INT => (0, usize::from(tag - SHORT_TEXT)),
         _ => return Err(damaged()),
     };
@@ -232,6 +258,7 @@ fn take_value(input: &mut &[u8], depth: usize) -> Option<Value> {
         NEG_INFINITY => Numeric::NEG_INFINITY.into(),
         INT => Value::Int(signed(input)?),
         OID => Value::Oid(signed(input)?),
+        LSN => Value::Lsn(signed::<i64>(input)? as u64),
         CHAR => Value::Char(signed(input)?),
         DATE => Date(signed(input)?).into(),
         TIME => Time::new(signed(input)?).ok()?.into(),
@@ -245,7 +272,7 @@ fn take_value(input: &mut &[u8], depth: usize) -> Option<Value> {
         INTERVAL => {
             Interval { months: signed(input)?, days: signed(input)?, micros: signed(input)? }.into()
         }
-        tag @ TEXT..=RECORD if depth < DEPTH_MAX => {
+        tag @ TEXT..=ENUM if depth < DEPTH_MAX => {
             let length = take_varint(input).ok()? as usize;
             from_body(tag, input.split_off(..length)?, depth)?
         }
@@ -264,6 +291,11 @@ fn from_body(tag: u8, mut body: &[u8], depth: usize) -> Option<Value> {
         FLOAT4 => f32::from_le_bytes(body.try_into().ok()?).into(),
         FLOAT8 => f64::from_le_bytes(body.try_into().ok()?).into(),
         UUID => Value::Uuid(body.try_into().ok()?),
+        JSON => Value::Json(str::from_utf8(body).ok()?.into()),
+        JSONB => Jsonb::from_bytes(body).ok()?.into(),
+        JSONPATH => JsonPath::parse(str::from_utf8(body).ok()?).ok()?.into(),
+        INET => Inet::from_octets(body.get(1..)?, body[0])?.into(),
+        ENUM => Value::Enum { ty: signed::<u32>(&mut body)?.try_into().ok()?, key: body.into() },
         BPCHAR => {
             let spaces: usize = signed(&mut body)?;
             check_size(spaces).ok()?;
@@ -291,13 +323,16 @@ fn from_body(tag: u8, mut body: &[u8], depth: usize) -> Option<Value> {
                 _ => Array::new(dimensions, elements).ok()?.into(),
             }
         }
-        RECORD => {
-            let (mut types, mut values) = (Vec::new(), Vec::new());
+        RECORD | NAMED_RECORD => {
+            let (mut names, mut types, mut values) = (Vec::new(), Vec::new(), Vec::new());
             while !body.is_empty() {
-                types.push(Type::from_oid(signed(&mut body)?)?);
+                types.push(signed::<u32>(&mut body)?.try_into().ok()?);
                 values.push(take_value(&mut body, depth + 1)?);
+                if tag == NAMED_RECORD {
+                    names.push(take_value(&mut body, depth + 1)?.as_str()?.to_owned());
+                }
             }
-            Value::record(types, values)
+            Value::named_record(names, types, values)
         }
         _ => return None,
     })

@@ -4,12 +4,16 @@
 //! ```text
 //! value     0x01 (NULL, first) | 0x02 body | 0x03 (NULL, last); DESC inverts the body
 //! integer   0x80 + n and n bytes, or 0x7F - n and n bytes if negative; big-endian
-//!           also boolean, "char", oid, date, time, timestamps, and the span of an interval
+//!           also boolean, "char", oid, pg_lsn, date, time, timestamps, and the span of an interval
 //! float     8 bytes, with the sign bit set, or all bits inverted if negative
 //! string    its bytes, with 0x00 as 0x01 0x01 and 0x01 as 0x01 0x02; then 0x00
+//!           also the key of an enum's label
 //! numeric   0 -Infinity | 1 inverted magnitude | 2 zero | 3 magnitude | 4 Infinity | 5 NaN
 //! magnitude the place of the point as an integer; 1 + each pair of digits; 0x00
 //! timetz    two integers: the time in UTC, and the offset to the west
+//! inet      the bytes of an address (4 or 16); network; length of the prefix; address
+//! jsonb     0x00 for an empty array, else a node
+//! node      1 + its kind; a string, a numeric, or an integer for the count and a node for each item
 //! array     values; 0x00; integers: the number of dimensions, lengths, lower bounds
 //! record    values; 0x00
 //! ```
@@ -17,9 +21,10 @@
 use serde::{Deserialize, Serialize};
 
 use crate::datetime::SECOND;
+use crate::json::{self, Draft, Kind, Node};
 use crate::value::float_rank;
 use crate::{Array, Date, Dimension, Interval, Numeric, Result, SqlError, Time, TimeTz};
-use crate::{Timestamp, Type, Value};
+use crate::{Inet, Timestamp, Type, Value};
 
 /// How one column of a key sorts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -49,7 +54,13 @@ const NULL_LAST: u8 = 3;
 pub fn is_lossy(ty: Type) -> bool {
     matches!(
         ty.element().unwrap_or(ty),
-        Type::NUMERIC | Type::FLOAT4 | Type::FLOAT8 | Type::INTERVAL | Type::BPCHAR | Type::RECORD
+        Type::NUMERIC
+            | Type::FLOAT4
+            | Type::FLOAT8
+            | Type::INTERVAL
+            | Type::BPCHAR
+            | Type::RECORD
+            | Type::JSONB
     )
 }
 
@@ -71,10 +82,18 @@ pub fn encode(value: &Value, order: Order, out: &mut Vec<u8>) {
         Value::Float4(number) => out.extend(float_rank((*number).into()).to_be_bytes()),
         Value::Float8(number) => out.extend(float_rank(*number).to_be_bytes()),
         Value::Numeric(number) => put_numeric(number, out),
-        Value::Text(text) => put_string(text.as_bytes(), out),
+        Value::Text(text) | Value::Json(text) => put_string(text.as_bytes(), out),
         Value::Bpchar(text) => put_string(text.trim_end_matches(' ').as_bytes(), out),
-        Value::Bytea(bytes) => put_string(bytes, out),
+        Value::Bytea(bytes) | Value::Enum { key: bytes, .. } => put_string(bytes, out),
         Value::Uuid(bytes) => out.extend_from_slice(bytes),
+        Value::Lsn(position) => put_integer((*position).into(), out),
+        Value::Inet(inet) => {
+            out.push(inet.width() / 8);
+            out.extend([inet.network().octets(), vec![inet.prefix()], inet.octets()].concat());
+        }
+        Value::JsonPath(path) => put_string(path.text.as_bytes(), out),
+        Value::Jsonb(document) if document.sorts_first() => out.push(END),
+        Value::Jsonb(document) => put_node(document.root(), out),
         Value::Array(array) => {
             put_values(array.elements(), out);
             array.shape().for_each(|number| put_integer(number.into(), out));
@@ -86,7 +105,7 @@ pub fn encode(value: &Value, order: Order, out: &mut Vec<u8>) {
     }
 }
 
-/// Reads one value of any type that a column can have, and advances the input.
+/// Reads one value of any type that an index can have, and advances the input.
 ///
 /// # Errors
 /// XX001 if the bytes are damaged.
@@ -122,6 +141,18 @@ fn put_string(mut bytes: &[u8], out: &mut Vec<u8>) {
 fn put_values(values: &[Value], out: &mut Vec<u8>) {
     values.iter().for_each(|value| encode(value, Order::ASC, out));
     out.push(END);
+}
+
+fn put_node(node: Node<'_>, out: &mut Vec<u8>) {
+    out.push(1 + node.kind() as u8);
+    if let Some(number) = node.as_number() {
+        put_numeric(&number, out);
+    } else if node.kind() == Kind::String {
+        put_string(node.body(), out);
+    } else if !node.kind().is_scalar() {
+        put_integer(node.count() as i128, out);
+        node.items().for_each(|item| put_node(item, out));
+    }
 }
 
 fn put_numeric(number: &Numeric, out: &mut Vec<u8>) {
@@ -171,7 +202,15 @@ impl Reader<'_, '_> {
             Type::BYTEA => self.string()?.into(),
             Type::BPCHAR => Value::Bpchar(String::from_utf8(self.string()?).ok()?.into()),
             Type::UUID => Value::Uuid(self.fixed(0, 16)?.to_be_bytes()),
-            Type::RECORD => return None,
+            Type::PG_LSN => Value::Lsn(self.integer()?),
+            Type::INET | Type::CIDR => {
+                let length = usize::from(self.byte()?);
+                let bytes: Vec<_> = (0..=2 * length).map(|_| self.byte()).collect::<Option<_>>()?;
+                Inet::from_octets(&bytes[length + 1..], bytes[length])?.into()
+            }
+            Type::JSONB => self.node(0)?.finish().ok()?.into(),
+            Type::RECORD | Type::JSON | Type::JSONPATH => return None,
+            _ if ty.is_enum() => Value::Enum { ty, key: self.string()?.into() },
             _ if ty.holds_oid() => Value::Oid(self.integer()?),
             _ => match ty.element() {
                 Some(element) => self.array(element)?.into(),
@@ -228,6 +267,28 @@ impl Reader<'_, '_> {
         }
         let digits = digits.trim_end_matches('0');
         Numeric::from_digits(digits, 10, (digits.len() as i32).checked_sub(point)?).ok()
+    }
+
+    fn node(&mut self, depth: usize) -> Option<Draft<'static>> {
+        let Some(kind) = self.byte()?.checked_sub(1) else { return Some(Draft::Array(Vec::new())) };
+        Some(match Kind::from_number(kind)? {
+            Kind::Null => Draft::Null,
+            Kind::False => Draft::Bool(false),
+            Kind::True => Draft::Bool(true),
+            Kind::String => Draft::String(String::from_utf8(self.string()?).ok()?.into()),
+            Kind::Number => Draft::Number(self.numeric()?),
+            _ if depth == json::DEPTH_MAX => return None,
+            Kind::Array => Draft::Array(
+                (0..self.integer::<u32>()?).map(|_| self.node(depth + 1)).collect::<Option<_>>()?,
+            ),
+            Kind::Object => {
+                let members = (0..self.integer::<u32>()?).map(|_| match self.node(depth + 1)? {
+                    Draft::String(key) => Some((key, self.node(depth + 1)?)),
+                    _ => None,
+                });
+                Draft::Object(members.collect::<Option<_>>()?)
+            }
+        })
     }
 
     fn array(&mut self, element: Type) -> Option<Array> {

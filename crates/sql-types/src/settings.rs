@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::{Oid, Result, SqlError, TimeZone, Timestamp, Type};
+use crate::{EnumLabel, Oid, Result, SqlError, TimeZone, Timestamp, Type};
 
 /// What text forms need of a session. [`FormatSettings`] is a context without a catalog.
 pub trait FormatContext {
@@ -17,6 +17,11 @@ pub trait FormatContext {
     /// # Errors
     /// If no such object exists.
     fn object_oid(&self, ty: Type, name: &str) -> Result<Oid>;
+
+    /// The labels of an enum in their order, if it exists.
+    fn enum_labels(&self, _ty: Type) -> Option<&[EnumLabel]> {
+        None
+    }
 }
 
 /// The default is that of PostgreSQL in UTC.

@@ -4,13 +4,17 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use crate::enums::MARKER;
 use crate::{SqlError, SqlState};
 
 /// The number of a type, a table or another object of the catalog.
 pub type Oid = u32;
 
 /// A type that Quorate supports. Its constants work as patterns, and `Display` writes the name
-/// that messages use, such as `character varying[]`.
+/// that messages use, such as `character varying[]`. For an enum it writes a marker, which
+/// [`crate::name_types`] replaces.
+///
+/// An enum has an even OID, and its array has the next one. So a type needs no catalog.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(try_from = "Oid", into = "Oid")]
 pub struct Type(Oid);
@@ -25,6 +29,10 @@ pub enum Category {
     Boolean = b'B',
     /// Dates, times and timestamps.
     DateTime = b'D',
+    /// Enums.
+    Enum = b'E',
+    /// `inet` and `cidr`.
+    Network = b'I',
     /// Numbers and OIDs.
     Numeric = b'N',
     /// Types that no column of a user's table can have.
@@ -40,6 +48,9 @@ pub enum Category {
     /// Types that are meant for the catalog.
     Internal = b'Z',
 }
+
+/// All built-in types have lower OIDs.
+const FIRST_USER_OID: Oid = 16_384;
 
 struct Info {
     name: &'static str,
@@ -69,7 +80,7 @@ macro_rules! types {
             pub fn array(self) -> Option<Self> {
                 match self {
                     $($(Self::$type => Some(Self::$array),)?)*
-                    _ => None,
+                    _ => self.is_enum().then(|| Self(self.0 + 1)),
                 }
             }
 
@@ -79,7 +90,7 @@ macro_rules! types {
                     $($(Self::$array => Some(Self::$type),)?)*
                     Self::INT2VECTOR => Some(Self::INT2),
                     Self::OIDVECTOR => Some(Self::OID),
-                    _ => None,
+                    _ => self.enum_oid().map(Self).filter(|element| *element != self),
                 }
             }
         }
@@ -120,10 +131,13 @@ types! {
     OID = 26, "oid", "oid", 4, Numeric, OID_ARRAY = 1028;
     XID = 28, "xid", "xid", 4, User, XID_ARRAY = 1011;
     OIDVECTOR = 30, "oidvector", "oidvector", -1, Array, OIDVECTOR_ARRAY = 1013;
+    JSON = 114, "json", "json", -1, User, JSON_ARRAY = 199;
     PG_NODE_TREE = 194, "pg_node_tree", "pg_node_tree", -1, Internal;
+    CIDR = 650, "cidr", "cidr", -1, Network, CIDR_ARRAY = 651;
     FLOAT4 = 700, "float4", "real", 4, Numeric, FLOAT4_ARRAY = 1021;
     FLOAT8 = 701, "float8", "double precision", 8, Numeric, FLOAT8_ARRAY = 1022;
     UNKNOWN = 705, "unknown", "unknown", -2, Unknown;
+    INET = 869, "inet", "inet", -1, Network, INET_ARRAY = 1041;
     ACLITEM = 1033, "aclitem", "aclitem", 16, User, ACLITEM_ARRAY = 1034;
     BPCHAR = 1042, "bpchar", "character", -1, String, BPCHAR_ARRAY = 1014;
     VARCHAR = 1043, "varchar", "character varying", -1, String, VARCHAR_ARRAY = 1015;
@@ -134,30 +148,54 @@ types! {
     INTERVAL = 1186, "interval", "interval", 16, Timespan, INTERVAL_ARRAY = 1187;
     TIMETZ = 1266, "timetz", "time with time zone", 12, DateTime, TIMETZ_ARRAY = 1270;
     NUMERIC = 1700, "numeric", "numeric", -1, Numeric, NUMERIC_ARRAY = 1231;
+    REGPROCEDURE = 2202, "regprocedure", "regprocedure", 4, Numeric, REGPROCEDURE_ARRAY = 2207;
+    REGOPER = 2203, "regoper", "regoper", 4, Numeric, REGOPER_ARRAY = 2208;
+    REGOPERATOR = 2204, "regoperator", "regoperator", 4, Numeric, REGOPERATOR_ARRAY = 2209;
     REGCLASS = 2205, "regclass", "regclass", 4, Numeric, REGCLASS_ARRAY = 2210;
     REGTYPE = 2206, "regtype", "regtype", 4, Numeric, REGTYPE_ARRAY = 2211;
     RECORD = 2249, "record", "record", -1, Pseudo, RECORD_ARRAY = 2287;
     ANYARRAY = 2277, "anyarray", "anyarray", -1, Pseudo;
     VOID = 2278, "void", "void", 4, Pseudo;
     UUID = 2950, "uuid", "uuid", 16, User, UUID_ARRAY = 2951;
+    PG_LSN = 3220, "pg_lsn", "pg_lsn", 8, User, PG_LSN_ARRAY = 3221;
+    REGCONFIG = 3734, "regconfig", "regconfig", 4, Numeric, REGCONFIG_ARRAY = 3735;
+    REGDICTIONARY = 3769, "regdictionary", "regdictionary", 4, Numeric, REGDICTIONARY_ARRAY = 3770;
+    JSONB = 3802, "jsonb", "jsonb", -1, User, JSONB_ARRAY = 3807;
+    JSONPATH = 4072, "jsonpath", "jsonpath", -1, User, JSONPATH_ARRAY = 4073;
     REGNAMESPACE = 4089, "regnamespace", "regnamespace", 4, Numeric, REGNAMESPACE_ARRAY = 4090;
     REGROLE = 4096, "regrole", "regrole", 4, Numeric, REGROLE_ARRAY = 4097;
+    REGCOLLATION = 4191, "regcollation", "regcollation", 4, Numeric, REGCOLLATION_ARRAY = 4192;
 }
 
 /// PostgreSQL's other types. Naming one is a missing feature, not a user's mistake.
 const UNSUPPORTED: &str = "\
     any anycompatible anycompatiblearray anycompatiblemultirange anycompatiblenonarray \
-    anycompatiblerange anyelement anyenum anymultirange anynonarray anyrange bit box cid cidr \
-    circle cstring datemultirange daterange event_trigger fdw_handler gtsvector index_am_handler \
-    inet int4multirange int4range int8multirange int8range internal json jsonb jsonpath \
-    language_handler line lseg macaddr macaddr8 money nummultirange numrange path \
-    pg_brin_bloom_summary pg_brin_minmax_multi_summary pg_ddl_command pg_dependencies pg_lsn \
-    pg_mcv_list pg_ndistinct pg_snapshot point polygon refcursor regcollation regconfig \
-    regdictionary regoper regoperator regprocedure table_am_handler tid trigger tsm_handler \
-    tsmultirange tsquery tsrange tstzmultirange tstzrange tsvector txid_snapshot varbit xid8 xml";
+    anycompatiblerange anyelement anyenum anymultirange anynonarray anyrange bit box cid circle \
+    cstring datemultirange daterange event_trigger fdw_handler gtsvector index_am_handler \
+    int4multirange int4range int8multirange int8range internal language_handler line lseg \
+    macaddr macaddr8 money nummultirange numrange path pg_brin_bloom_summary \
+    pg_brin_minmax_multi_summary pg_ddl_command pg_dependencies pg_mcv_list pg_ndistinct \
+    pg_snapshot point polygon refcursor table_am_handler tid trigger tsm_handler tsmultirange \
+    tsquery tsrange tstzmultirange tstzrange tsvector txid_snapshot varbit xid8 xml";
 
 impl Type {
-    /// The type with this OID, if Quorate supports it.
+    /// The enum with this OID, which is even.
+    pub fn of_enum(oid: Oid) -> Self {
+        assert!(Self(oid).is_enum(), "{oid} is not the OID of an enum");
+        Self(oid)
+    }
+
+    /// Whether this is an enum, and not an array of one.
+    pub fn is_enum(self) -> bool {
+        self.enum_oid() == Some(self.0)
+    }
+
+    /// The OID of the enum, if this is one or an array of one.
+    pub fn enum_oid(self) -> Option<Oid> {
+        (self.0 >= FIRST_USER_OID).then_some(self.0 & !1)
+    }
+
+    /// The built-in type with this OID, if Quorate supports it.
     pub fn from_oid(oid: Oid) -> Option<Self> {
         info(oid).map(|_| Self(oid))
     }
@@ -182,7 +220,7 @@ impl Type {
         self.0
     }
 
-    /// The name in the catalog, such as `int4` or `_text`.
+    /// The name in the catalog, such as `int4` or `_text`. It does not tell enums apart.
     pub fn name(self) -> &'static str {
         self.info().name
     }
@@ -211,7 +249,17 @@ impl Type {
     pub fn is_oid_alias(self) -> bool {
         matches!(
             self,
-            Self::REGPROC | Self::REGCLASS | Self::REGTYPE | Self::REGNAMESPACE | Self::REGROLE
+            Self::REGPROC
+                | Self::REGCLASS
+                | Self::REGTYPE
+                | Self::REGNAMESPACE
+                | Self::REGROLE
+                | Self::REGPROCEDURE
+                | Self::REGOPER
+                | Self::REGOPERATOR
+                | Self::REGCOLLATION
+                | Self::REGCONFIG
+                | Self::REGDICTIONARY
         )
     }
 
@@ -227,11 +275,18 @@ impl Type {
 
     /// Whether SQL can sort and index the values.
     pub fn is_ordered(self) -> bool {
-        !matches!(self.element().unwrap_or(self), Self::VOID | Self::XID | Self::ACLITEM)
+        !matches!(
+            self.element().unwrap_or(self),
+            Self::VOID | Self::XID | Self::ACLITEM | Self::JSON | Self::JSONPATH
+        )
     }
 
     fn info(self) -> &'static Info {
-        info(self.0).expect("a `Type` holds a known OID")
+        info(self.0).unwrap_or(if self.is_enum() {
+            &Info { name: "enum", sql_name: "", length: 4, category: Category::Enum }
+        } else {
+            &Info { name: "_enum", sql_name: "[]", length: -1, category: Category::Array }
+        })
     }
 }
 
@@ -240,6 +295,7 @@ impl TryFrom<Oid> for Type {
 
     fn try_from(oid: Oid) -> Result<Self, SqlError> {
         Self::from_oid(oid)
+            .or((oid >= FIRST_USER_OID).then_some(Self(oid)))
             .ok_or_else(|| SqlError::unsupported(format_args!("type with OID {oid}")))
     }
 }
@@ -252,6 +308,9 @@ impl From<Type> for Oid {
 
 impl fmt::Display for Type {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Some(oid) = self.enum_oid() {
+            write!(f, "{MARKER}{oid}{MARKER}")?;
+        }
         f.write_str(self.info().sql_name)
     }
 }

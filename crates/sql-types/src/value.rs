@@ -1,11 +1,13 @@
 //! Values in memory, and their order.
 
+use std::borrow::Cow;
 use std::cmp::Ordering;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
+use crate::json::path::JsonPath;
 use crate::{Array, Date, Interval, Numeric, Oid, Result, SqlError, SqlState};
-use crate::{Time, TimeTz, Timestamp, Type};
+use crate::{Inet, Jsonb, Time, TimeTz, Timestamp, Type};
 
 /// No function builds a larger value, and no array or record has a larger text form.
 pub const VALUE_BYTES_MAX: usize = 64 << 20;
@@ -66,6 +68,23 @@ pub enum Value {
     Interval(Interval),
     /// `uuid`.
     Uuid([u8; 16]),
+    /// `json`. SQL cannot compare it.
+    Json(Arc<str>),
+    /// `jsonb`.
+    Jsonb(Jsonb),
+    /// `jsonpath`. SQL cannot compare it.
+    JsonPath(Arc<JsonPath>),
+    /// `inet` and `cidr`.
+    Inet(Inet),
+    /// `pg_lsn`.
+    Lsn(u64),
+    /// A value of any enum.
+    Enum {
+        /// The enum, whose labels give the text form.
+        ty: Type,
+        /// The [`crate::EnumLabel::key`].
+        key: Arc<[u8]>,
+    },
     /// Any array, `int2vector` and `oidvector`.
     Array(Arc<Array>),
     /// `record`.
@@ -77,10 +96,19 @@ const _: () = assert!(size_of::<Value>() <= 32);
 /// A row as a value. It holds the types of its fields, because `record` does not name them.
 #[derive(Clone, Debug)]
 pub struct Record {
+    /// One name for each value, or none at all.
+    pub names: Arc<[String]>,
     /// One type for each value.
     pub types: Arc<[Type]>,
     /// The fields.
     pub values: Vec<Value>,
+}
+
+impl Record {
+    /// The name of a field. Those of `ROW(…)` are `f1`, `f2` and so on.
+    pub fn name(&self, place: usize) -> Cow<'_, str> {
+        self.names.get(place).map_or_else(|| format!("f{}", place + 1).into(), Cow::from)
+    }
 }
 
 impl Value {
@@ -101,9 +129,18 @@ impl Value {
 
     /// A record with one type for each value.
     pub fn record(types: impl Into<Arc<[Type]>>, values: Vec<Self>) -> Self {
-        let types = types.into();
+        Self::named_record(Arc::<[String]>::default(), types, values)
+    }
+
+    /// A record with a name for each field, or with no names.
+    pub fn named_record(
+        names: impl Into<Arc<[String]>>,
+        types: impl Into<Arc<[Type]>>,
+        values: Vec<Self>,
+    ) -> Self {
+        let (names, types) = (names.into(), types.into());
         assert_eq!(types.len(), values.len(), "each field has a type");
-        Self::Record(Arc::new(Record { types, values }))
+        Self::Record(Arc::new(Record { names, types, values }))
     }
 
     /// An integer of the type `ty`.
@@ -160,8 +197,11 @@ impl Value {
         let all = |values: &[Self]| values.iter().map(Self::memory_size).sum::<usize>();
         size_of::<Self>()
             + match self {
-                Self::Text(text) | Self::Bpchar(text) => ALLOCATION + text.len(),
-                Self::Bytea(bytes) => ALLOCATION + bytes.len(),
+                Self::Text(text) | Self::Bpchar(text) | Self::Json(text) => ALLOCATION + text.len(),
+                Self::Jsonb(document) => ALLOCATION + document.bytes().len(),
+                // Each few characters of a path become a node of its tree.
+                Self::JsonPath(path) => ALLOCATION + 16 * path.text.len(),
+                Self::Bytea(bytes) | Self::Enum { key: bytes, .. } => ALLOCATION + bytes.len(),
                 Self::Numeric(number) => number.heap_size(),
                 Self::Array(array) => ALLOCATION + size_of::<Array>() + all(array.elements()),
                 Self::Record(record) => ALLOCATION + size_of::<Record>() + all(&record.values),
@@ -180,10 +220,13 @@ impl Value {
             (Self::Numeric(a), Self::Numeric(b)) => a == b && a.scale() == b.scale(),
             (Self::Bpchar(a), Self::Bpchar(b)) => a == b,
             (Self::Interval(a), Self::Interval(b)) => a == b,
+            (Self::Jsonb(a), Self::Jsonb(b)) => a.bytes() == b.bytes(),
             (Self::Array(a), Self::Array(b)) => {
                 a.dimensions() == b.dimensions() && all(a.elements(), b.elements())
             }
-            (Self::Record(a), Self::Record(b)) => a.types == b.types && all(&a.values, &b.values),
+            (Self::Record(a), Self::Record(b)) => {
+                a.names == b.names && a.types == b.types && all(&a.values, &b.values)
+            }
             _ => self == other,
         }
     }
@@ -210,6 +253,12 @@ impl Value {
             Self::Uuid(_) => 16,
             Self::Array(_) => 17,
             Self::Record(_) => 18,
+            Self::Json(_) => 19,
+            Self::Jsonb(_) => 20,
+            Self::JsonPath(_) => 21,
+            Self::Inet(_) => 22,
+            Self::Lsn(_) => 23,
+            Self::Enum { .. } => 24,
             Self::Null => u8::MAX,
         }
     }
@@ -250,6 +299,12 @@ impl Ord for Value {
             | (Self::TimestampTz(a), Self::TimestampTz(b)) => a.cmp(b),
             (Self::Interval(a), Self::Interval(b)) => a.span().cmp(&b.span()),
             (Self::Uuid(a), Self::Uuid(b)) => a.cmp(b),
+            (Self::Json(a), Self::Json(b)) => a.cmp(b),
+            (Self::Jsonb(a), Self::Jsonb(b)) => a.compare(b),
+            (Self::JsonPath(a), Self::JsonPath(b)) => a.text.cmp(&b.text),
+            (Self::Inet(a), Self::Inet(b)) => a.sort_key().cmp(&b.sort_key()),
+            (Self::Lsn(a), Self::Lsn(b)) => a.cmp(b),
+            (Self::Enum { key: a, .. }, Self::Enum { key: b, .. }) => a.cmp(b),
             (Self::Array(a), Self::Array(b)) => {
                 a.elements().cmp(b.elements()).then_with(|| a.shape().cmp(b.shape()))
             }
@@ -284,10 +339,10 @@ impl Hash for Value {
             Self::Float4(number) => float_rank(f64::from(*number)).hash(state),
             Self::Float8(number) => float_rank(*number).hash(state),
             Self::Numeric(number) => number.hash(state),
-            Self::Text(text) => text.hash(state),
+            Self::Text(text) | Self::Json(text) => text.hash(state),
             Self::Bpchar(text) => text.trim_end_matches(' ').hash(state),
             Self::Char(byte) => byte.hash(state),
-            Self::Bytea(bytes) => bytes.hash(state),
+            Self::Bytea(bytes) | Self::Enum { key: bytes, .. } => bytes.hash(state),
             Self::Oid(oid) => oid.hash(state),
             Self::Date(date) => date.0.hash(state),
             Self::Time(time) => time.0.hash(state),
@@ -295,6 +350,10 @@ impl Hash for Value {
             Self::Timestamp(time) | Self::TimestampTz(time) => time.0.hash(state),
             Self::Interval(interval) => interval.span().hash(state),
             Self::Uuid(bytes) => bytes.hash(state),
+            Self::Jsonb(document) => document.root().hash(state),
+            Self::JsonPath(path) => path.text.hash(state),
+            Self::Inet(inet) => inet.hash(state),
+            Self::Lsn(position) => position.hash(state),
             Self::Array(array) => array.elements().hash(state),
             Self::Record(record) => record.values.hash(state),
         }
@@ -329,6 +388,9 @@ conversions! {
     TimeTz => TimeTz,
     Interval => Interval,
     Array => Array,
+    Jsonb => Jsonb,
+    JsonPath => JsonPath,
+    Inet => Inet,
 }
 
 impl<T: Into<Value>> From<Option<T>> for Value {

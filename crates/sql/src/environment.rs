@@ -10,7 +10,8 @@ use quorate_sql_functions::{Fact, FunctionContext, SettingScope};
 use quorate_sql_plan::ResultColumn;
 use quorate_sql_schema::{Catalog, Pending, Row, SearchPath, VirtualTable};
 use quorate_sql_types::{
-    FormatContext, FormatSettings, Oid, Result, Timestamp, Type, Value, binary, check_size, text,
+    EnumLabel, FormatContext, FormatSettings, Oid, Result, Timestamp, Type, Value, binary,
+    check_size, text,
 };
 
 use crate::service::{Service, count};
@@ -75,7 +76,7 @@ impl Environment {
             match formats.of(index) {
                 _ if value.is_null() => continue,
                 Format::Text => text::output(value, column.ty, self, out)?,
-                Format::Binary => binary::output(value, column.ty, out)?,
+                Format::Binary => binary::output(value, column.ty, self, out)?,
             }
             check_size(out.len())?;
             let length = (out.len() - start) as u32;
@@ -100,6 +101,10 @@ impl FormatContext for Environment {
 
     fn object_oid(&self, ty: Type, name: &str) -> Result<Oid> {
         self.view().object_oid(ty, name)
+    }
+
+    fn enum_labels(&self, ty: Type) -> Option<&[EnumLabel]> {
+        Some(&self.catalog.enum_type(ty.oid())?.labels)
     }
 }
 

@@ -43,7 +43,7 @@ struct Accumulator {
 }
 
 fn collects(call: &AggregateCall) -> bool {
-    call.sorts() || matches!(call.spec.function.name(), "array_agg" | "string_agg")
+    call.sorts() || call.spec.function.grows()
 }
 
 impl Groups {
@@ -141,7 +141,9 @@ impl Group {
                 None if aggregate.merges => {
                     tracked(state, memory, run.host, |state| state.merge(&arguments[0]))?;
                 }
-                None => tracked(state, memory, run.host, |state| state.update(arguments))?,
+                None => {
+                    tracked(state, memory, run.host, |state| state.update(arguments, run.host))?
+                }
             }
         }
         Ok(())
@@ -159,7 +161,9 @@ impl Group {
                 sorter.finish(run).await?;
                 while let Some(row) = sorter.next()? {
                     let arguments: &[Value] = &row[..row.len() - call.spec.order.len()];
-                    tracked(&mut state, memory, run.host, |state| state.update(arguments))?;
+                    tracked(&mut state, memory, run.host, |state| {
+                        state.update(arguments, run.host)
+                    })?;
                     run.pace().await;
                     while call.spec.distinct && sorter.next_with(arguments)?.is_some() {
                         run.pace().await;

@@ -15,26 +15,6 @@ use quorate_sql_types::{Result, SqlError, SqlState};
 pub(crate) use compile::Regex;
 pub(crate) use run::Matcher;
 
-/// The steps that one call may spend on matching: about half a second.
-const STEPS_MAX: usize = 1 << 26;
-
-/// Counts the steps of one call.
-#[derive(Default)]
-pub(crate) struct Work(usize);
-
-impl Work {
-    pub(crate) fn spend(&mut self, steps: usize) -> Result<()> {
-        self.0 += steps;
-        if self.0 <= STEPS_MAX {
-            return Ok(());
-        }
-        Err(SqlError::new(
-            SqlState::PROGRAM_LIMIT_EXCEEDED,
-            "pattern matching takes too many steps",
-        ))
-    }
-}
-
 #[derive(Clone, Copy, Default, PartialEq)]
 pub(crate) struct Flags {
     ignore_case: bool,

@@ -5,9 +5,10 @@ use std::ops::Range;
 use quorate_sql_types::Result;
 
 use super::compile::{Instruction, Part, Regex, Shape};
+use super::is_word;
 use super::parse::{Anchor, Preference};
 use super::screen::Screen;
-use super::{Work, is_word};
+use crate::work::Work;
 
 type Span = Range<usize>;
 

@@ -24,7 +24,9 @@ pub(super) fn find(name: &str, [first, second, _]: [Type; 3], result: Type) -> O
         "<@" if first == second => {
             |c| Ok(found_in(c.array(0)?, c.array(1)?).all(|found| found).into())
         }
-        "&&" => |c| Ok(found_in(c.array(0)?, c.array(1)?).any(|found| found).into()),
+        "&&" if first.is_array() => {
+            |c| Ok(found_in(c.array(0)?, c.array(1)?).any(|found| found).into())
+        }
         "cardinality" => |c| Ok((c.array(0)?.elements().len() as i64).into()),
         "array_ndims" => {
             |c| Ok(Some(c.array(0)?.dimensions().len() as i64).filter(|count| *count > 0).into())
@@ -74,6 +76,25 @@ pub(super) fn find(name: &str, [first, second, _]: [Type; 3], result: Type) -> O
         "trim_array" => trim,
         _ => return None,
     })
+}
+
+pub(crate) fn compares_elements(name: &str) -> bool {
+    crate::Comparison::from_symbol(name).is_some()
+        || matches!(name, "@>" | "<@" | "&&" | "min" | "max")
+        || matches!(
+            name.strip_prefix("array_"),
+            Some("position" | "positions" | "remove" | "replace" | "sort")
+        )
+}
+
+/// An array of one dimension. It stops reading the values when they become too large.
+pub(crate) fn collect(values: &mut dyn Iterator<Item = Result<Value>>) -> Result<Value> {
+    let (mut elements, mut size) = (Vec::new(), 0);
+    for value in values {
+        size += elements.push_mut(value?).memory_size();
+        quorate_sql_types::check_size(size)?;
+    }
+    Ok(Value::array(elements))
 }
 
 pub(crate) fn dimension(call: &Call<'_>) -> Result<Option<Dimension>> {

@@ -3,8 +3,8 @@
 use base64::Engine;
 use base64::engine::{GeneralPurpose, GeneralPurposeConfig};
 use quorate_sql_types::{Result, SqlError, SqlState, Timestamp, Value, text};
-use sha2::{Digest, Sha224, Sha256, Sha384, Sha512};
 
+use super::extensions::digest;
 use super::string::{length, overlay_range, substring_range};
 use crate::call::{Call, Scalar};
 
@@ -14,6 +14,7 @@ const BASE64: GeneralPurpose = GeneralPurpose::new(
 );
 /// So many bytes fill a line of 76 characters.
 const BASE64_LINE_BYTES: usize = 57;
+pub(super) const MICROS_FROM_1582_TO_1970: i64 = 12_219_292_800_000_000;
 
 pub(super) fn find(name: &str) -> Option<Scalar> {
     Some(match name {
@@ -48,11 +49,10 @@ pub(super) fn find(name: &str) -> Option<Scalar> {
             Ok(bytes.into())
         },
         "set_bit" => set_bit,
-        "md5" => |c| hex(&<md5::Md5 as md5::Digest>::digest(c.bytes(0)?)),
-        "sha224" => |c| Ok(Sha224::digest(c.bytes(0)?)[..].into()),
-        "sha256" => |c| Ok(Sha256::digest(c.bytes(0)?)[..].into()),
-        "sha384" => |c| Ok(Sha384::digest(c.bytes(0)?)[..].into()),
-        "sha512" => |c| Ok(Sha512::digest(c.bytes(0)?)[..].into()),
+        "md5" => |c| hex(&digest("md5", c.bytes(0)?)?),
+        "sha224" | "sha256" | "sha384" | "sha512" => {
+            |c| Ok(digest(c.function.name(), c.bytes(0)?)?.into())
+        }
         "encode" => encode,
         "decode" => decode,
         "convert_from" => |c| Ok(as_utf8(c)?.into()),
@@ -162,7 +162,6 @@ fn uuid_bits(call: &Call<'_>) -> Result<Option<i64>> {
 }
 
 fn uuid_time(bits: i64) -> Option<Timestamp> {
-    const MICROS_FROM_1582_TO_1970: i64 = 12_219_292_800_000_000;
     let (first, second, third) = (bits >> 32 & 0xFFFF_FFFF, bits >> 16 & 0xFFFF, bits & 0xFFF);
     Some(Timestamp::from_unix_micros(match bits >> 12 & 15 {
         1 => (third << 48 | second << 32 | first) / 10 - MICROS_FROM_1582_TO_1970,

@@ -12,8 +12,10 @@ pub(super) fn find(name: &str, [first, second, _]: [Type; 3]) -> Option<Scalar> 
         "-" if second == Type::VOID => |c| Ok(negate(c.interval(0)?)?.into()),
         "+" => |c| Ok(add(c.interval(0)?, c.interval(1)?, 1)?.into()),
         "-" => |c| Ok(add(c.interval(0)?, c.interval(1)?, -1)?.into()),
-        "*" if first == Type::INTERVAL => |c| multiply(c.interval(0)?, c.float(1)?),
-        "*" => |c| multiply(c.interval(1)?, c.float(0)?),
+        "*" if first == Type::INTERVAL => {
+            |c| multiply(c.interval(0)?, c.float(1)?).map(Value::from)
+        }
+        "*" => |c| multiply(c.interval(1)?, c.float(0)?).map(Value::from),
         "/" => |c| Ok(divide(c.interval(0)?, c.float(1)?)?.into()),
         "isfinite" => |c| Ok(c.interval(0)?.is_finite().into()),
         "justify_hours" => |c| justify(c, carry_hours),
@@ -67,9 +69,9 @@ pub(crate) fn add(a: Interval, b: Interval, sign: i8) -> Result<Interval> {
     Interval::new(std::array::from_fn(|part| a.parts()[part] + i128::from(sign) * b.parts()[part]))
 }
 
-fn multiply(span: Interval, factor: f64) -> Result<Value> {
+pub(crate) fn multiply(span: Interval, factor: f64) -> Result<Interval> {
     if factor.is_infinite() {
-        return Ok(infinity(span.span() as f64 * factor)?.into());
+        return infinity(span.span() as f64 * factor);
     }
     Ok(scale(span, &|amount| amount * factor)?.into())
 }

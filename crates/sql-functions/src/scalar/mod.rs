@@ -5,13 +5,17 @@
 
 pub(crate) mod array;
 mod bytes;
+pub(crate) mod enums;
+mod extensions;
 mod extract;
 pub(crate) mod float;
 mod format;
+mod hash;
+mod inet;
 pub(crate) mod integer;
 pub(crate) mod interval;
 mod make;
-mod numeric;
+pub(crate) mod numeric;
 pub(crate) mod pattern;
 pub(crate) mod session;
 mod string;
@@ -23,7 +27,7 @@ use std::cmp::Ordering;
 use quorate_sql_types::{CastContext, Category, Result, SqlError, SqlState, Type, Value};
 
 use crate::call::{Call, Scalar};
-use crate::{Comparison, find_cast, template};
+use crate::{Comparison, find_cast, json, template};
 pub(crate) use session::reads_catalog;
 
 pub(crate) fn find(name: &str, types: [Type; 3], result: Type) -> Option<Scalar> {
@@ -39,17 +43,22 @@ pub(crate) fn find(name: &str, types: [Type; 3], result: Type) -> Option<Scalar>
             _ => None,
         };
     }
-    if name == result.name() && second == Type::VOID {
+    if name == result.name() && second == Type::VOID && result != Type::PG_LSN {
         return Some(|c| c.cast(c.value(0)?.clone(), c.function.types[0]));
     }
     let has = |category| types.iter().any(|ty| ty.category() == category);
     session::find(name, first)
         .or_else(|| format::find(name))
+        .or_else(|| json::find(name, first).filter(|_| name != "||" || result == Type::JSONB))
+        .or_else(|| enums::find(name))
+        .or_else(|| extensions::find(name))
+        .or_else(|| hash::find(name))
         .or_else(|| array::find(name, types, result))
         .or_else(|| make::find(name, first))
         .or_else(|| template::find(name, first))
         .or_else(|| extract::find(name, second))
         .or_else(|| match first {
+            _ if has(Category::Network) => inet::find(name, types),
             _ if has(Category::DateTime) => time::find(name, types),
             _ if has(Category::Timespan) => interval::find(name, types),
             Type::INT2 | Type::INT4 | Type::INT8 => integer::find(name, second),
@@ -75,6 +84,13 @@ fn compared(call: &Call<'_>, order: Ordering) -> Result<Value> {
     Ok(Comparison::from_symbol(call.function.name()).map(|test| test.holds(order)).into())
 }
 
+/// Arrays and records have comparisons whatever they hold, but some types have none.
+pub(crate) fn check_comparable(ty: Type) -> Result<()> {
+    let ty @ (Type::JSON | Type::JSONPATH) = ty.element().unwrap_or(ty) else { return Ok(()) };
+    let message = format!("could not identify a comparison function for type {ty}");
+    Err(SqlError::new(SqlState::UNDEFINED_FUNCTION, message))
+}
+
 /// The order of two values that may hold records. Only the values tell whether their fields have
 /// equal types.
 pub(crate) fn checked_order(a: &Value, b: &Value) -> Result<Ordering> {
@@ -94,6 +110,7 @@ pub(crate) fn checked_order(a: &Value, b: &Value) -> Result<Ordering> {
                 if left != right {
                     return mismatch(&format!("dissimilar column types {left} and {right}"));
                 }
+                check_comparable(*left)?;
                 let order = checked_order(&a.values[place], &b.values[place])?;
                 if order.is_ne() {
                     return Ok(order);

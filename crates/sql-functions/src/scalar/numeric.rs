@@ -48,7 +48,7 @@ fn binary(call: &Call<'_>, function: fn(&Numeric, &Numeric) -> Result<Numeric>) 
     function(call.numeric(0)?, call.numeric(1)?).map(Value::Numeric)
 }
 
-fn floor(number: &Numeric) -> Result<Numeric> {
+pub(crate) fn floor(number: &Numeric) -> Result<Numeric> {
     let whole = number.truncate(0)?;
     if whole > *number { whole.subtract(&Numeric::ONE) } else { Ok(whole) }
 }

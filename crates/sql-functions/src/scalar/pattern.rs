@@ -8,7 +8,8 @@ use quorate_sql_types::{Result, SqlError, SqlState, Type, Value, check_size};
 use super::bytes::as_latin1;
 use super::string;
 use crate::call::{Call, Scalar};
-use crate::regex::{Flags, Matcher, Regex, Work};
+use crate::regex::{Flags, Matcher, Regex};
+use crate::work::Work;
 
 pub(super) fn find(name: &str, second: Type) -> Option<Scalar> {
     Some(match name {
@@ -139,7 +140,7 @@ fn similar_to_regex(pattern: &str, escape: Option<char>) -> Result<String> {
     Ok(out + ")$")
 }
 
-fn compile(pattern: &str, letters: &str) -> Result<Rc<Regex>> {
+pub(crate) fn compile(pattern: &str, letters: &str) -> Result<Rc<Regex>> {
     let mut flags = Flags::default();
     for letter in letters.chars().filter(|letter| *letter != 'g') {
         if !flags.set(letter)? {

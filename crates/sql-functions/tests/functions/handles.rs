@@ -1,10 +1,10 @@
 use quorate_sql_functions::{Comparison, Function, resolve_function, resolve_operator};
-use quorate_sql_types::{Type, Value};
+use quorate_sql_types::{FormatSettings, Type, Value};
 
 #[test]
 fn a_function_travels_as_its_name_and_types() {
     let function = resolve_function("mod", &[Type::INT4, Type::INT2]).unwrap().function;
-    let bytes = *b"\x03mod\x02\x17\x17\x17\x17\xE6\x11\x17";
+    let bytes = *b"\x03mod\x02\x17\x17\x17\x17\xE6\x11\x17\x00";
     assert_eq!(postcard::to_allocvec(&function).unwrap(), bytes);
     assert_eq!(postcard::from_bytes(&bytes), Ok(function));
     assert!(postcard::from_bytes::<Function>(&[b"\x03new", &bytes[4..]].concat()).is_err());
@@ -36,7 +36,8 @@ fn merged_aggregates_do_not_depend_on_the_split() {
             assert!(function.can_merge());
             let over = |rows: &[Value]| {
                 let mut state = function.aggregate().unwrap();
-                rows.chunks(1).for_each(|row| state.update(row).unwrap());
+                rows.chunks(1)
+                    .for_each(|row| state.update(row, &FormatSettings::default()).unwrap());
                 state
             };
             for split in 0..=rows.len() {

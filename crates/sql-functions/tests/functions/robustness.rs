@@ -43,13 +43,15 @@ fn run(function: Function, arguments: &[Value]) -> Result<Value> {
     match function.kind() {
         FunctionKind::Aggregate => {
             let mut state = function.aggregate()?;
-            (0..3).try_for_each(|_| state.update(arguments)).and_then(|()| state.finish())
+            (0..3)
+                .try_for_each(|_| state.update(arguments, &settings()))
+                .and_then(|()| state.finish())
         }
         FunctionKind::SetReturning => {
             function.rows(arguments, &mut settings())?.nth(1).unwrap_or(Ok(Value::Null))
         }
         FunctionKind::Scalar => function.call(arguments, &mut settings()),
-        FunctionKind::Effect(_) => Ok(Value::Null),
+        FunctionKind::Effect(_) | FunctionKind::Window(_) => Ok(Value::Null),
     }
 }
 
@@ -60,7 +62,8 @@ fn is_proper(result: &Result<Value>, ty: Type) -> bool {
         Err(error) => error.code != SqlState::INTERNAL_ERROR,
         Ok(Value::Null | Value::Record(_)) => true,
         Ok(value) => {
-            binary::output(value, ty, &mut bytes).is_ok() && binary::input(&bytes, ty) == *result
+            binary::output(value, ty, &settings(), &mut bytes).is_ok()
+                && binary::input(&bytes, ty, &settings()) == *result
         }
     }
 }

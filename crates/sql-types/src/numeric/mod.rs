@@ -11,8 +11,8 @@ use num_bigint::{BigInt, Sign};
 
 use crate::{Result, SqlError, SqlState};
 
-const INTEGER_DIGITS_MAX: i32 = 131_072;
-const SCALE_MAX: i32 = 16_383;
+pub(crate) const INTEGER_DIGITS_MAX: i32 = 131_072;
+pub(crate) const SCALE_MAX: i32 = 16_383;
 
 /// A whole number of units of 10^-scale, or NaN, or an infinity.
 ///
@@ -44,7 +44,7 @@ enum Rounding {
     TowardsZero,
 }
 
-fn overflow() -> SqlError {
+pub(crate) fn overflow() -> SqlError {
     SqlError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, "value overflows numeric format")
 }
 

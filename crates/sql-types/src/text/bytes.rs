@@ -1,4 +1,4 @@
-//! The text forms of `bytea`, `uuid` and `"char"`.
+//! The text forms of `bytea`, `uuid`, `pg_lsn` and `"char"`.
 
 use super::put;
 use crate::{ByteaOutput, Result, SqlError, SqlState};
@@ -63,6 +63,14 @@ pub(super) fn parse_uuid(text: &str) -> Option<[u8; 16]> {
         number = number << 4 | u128::from(chars.next()?.to_digit(16)?);
     }
     chars.next().is_none().then_some(number.to_be_bytes())
+}
+
+pub(super) fn parse_lsn(text: &str) -> Option<u64> {
+    let half = |digits: &str| {
+        u64::from_str_radix(digits, 16).ok().filter(|_| digits.len() <= 8 && !digits.contains('+'))
+    };
+    let (high, low) = text.split_once('/')?;
+    Some(half(high)? << 32 | half(low)?)
 }
 
 /// Appends two hexadecimal digits in lower case for each byte.

@@ -8,8 +8,10 @@ use std::fmt;
 use std::io::Write;
 
 use crate::datetime::{parse, parse_interval, print};
+use crate::json::path::JsonPath;
+use crate::json::{Escapes, Parsed};
 use crate::{CastContext, Category, FormatContext, Numeric, Result, SqlError, SqlState};
-use crate::{Type, Typmod, Value, truncate_name};
+use crate::{Inet, Jsonb, Type, Typmod, Value, enums, truncate_name};
 pub use bytes::{parse_escaped, parse_hex, write_hex};
 pub(crate) use number::{split_radix, split_sign, without_underscores};
 
@@ -38,6 +40,12 @@ pub fn input(text: &str, ty: Type, typmod: Typmod, context: &dyn FormatContext) 
             parse_interval::input(text, typmod, context.settings().interval_style)?.into()
         }
         Type::VOID => Value::void(),
+        Type::JSON => Parsed::new(text, Escapes::Unchecked).map(|_| Value::Json(text.into()))?,
+        Type::JSONB => Jsonb::parse(text)?.into(),
+        Type::JSONPATH => JsonPath::parse(text)?.into(),
+        Type::INET | Type::CIDR => Inet::parse(text, ty)?.into(),
+        Type::PG_LSN => Value::Lsn(bytes::parse_lsn(text).ok_or_else(invalid)?),
+        _ if ty.is_enum() => enums::input(text, ty, context)?,
         _ if ty.category() == Category::DateTime => parse::input(text, ty, context.settings())?,
         _ if ty.is_oid_alias() => match text {
             "-" => Value::Oid(0),
@@ -56,11 +64,12 @@ pub fn input(text: &str, ty: Type, typmod: Typmod, context: &dyn FormatContext) 
 /// Whether [`input`] ignores the settings, the time and the catalog for this type.
 pub fn input_is_immutable(ty: Type) -> bool {
     let ty = ty.element().unwrap_or(ty);
-    !ty.is_oid_alias() && !matches!(ty.category(), Category::DateTime | Category::Timespan)
+    !ty.is_oid_alias()
+        && !matches!(ty.category(), Category::DateTime | Category::Timespan | Category::Enum)
 }
 
-/// Appends a value in UTF-8. NULL appends nothing. The type matters only for OID aliases and
-/// the catalog's vectors.
+/// Appends a value in UTF-8. NULL appends nothing. The type matters only for OID aliases, `cidr`
+/// and the catalog's vectors.
 ///
 /// # Errors
 /// 54000 if an array or record is too large.
@@ -78,10 +87,21 @@ pub fn output(
         Value::Float4(number) => number::write_float((*number).into(), Type::FLOAT4, settings, out),
         Value::Float8(number) => number::write_float(*number, Type::FLOAT8, settings, out),
         Value::Numeric(number) => put(out, format_args!("{number}")),
-        Value::Text(text) | Value::Bpchar(text) => out.extend_from_slice(text.as_bytes()),
+        Value::Text(text) | Value::Bpchar(text) | Value::Json(text) => {
+            out.extend_from_slice(text.as_bytes());
+        }
+        Value::Jsonb(document) => out.extend_from_slice(document.root().to_text()?.as_bytes()),
+        Value::JsonPath(path) => out.extend_from_slice(path.text.as_bytes()),
+        Value::Enum { ty, key } => out.extend(enums::output(key, *ty, context)?.bytes()),
+        Value::Inet(inet) if ty != Type::CIDR && inet.prefix() == inet.width() => {
+            out.extend(inet.host().bytes());
+        }
+        Value::Inet(inet) => put(out, format_args!("{inet}")),
+        Value::Lsn(at) => put(out, format_args!("{:X}/{:X}", at >> 32, *at as u32)),
         Value::Char(byte @ ..0x80) => out.push(*byte),
         Value::Char(byte) => put(out, format_args!("\\{byte:o}")),
         Value::Bytea(bytes) => bytes::write_bytea(bytes, settings.bytea_output, out),
+        Value::Oid(0) if matches!(ty, Type::REGOPER | Type::REGOPERATOR) => out.push(b'0'),
         Value::Oid(0) if ty.is_oid_alias() => out.push(b'-'),
         Value::Oid(oid) => match ty.is_oid_alias().then(|| context.object_name(ty, *oid)).flatten()
         {

@@ -6,7 +6,7 @@ use crate::samples::{SAMPLES, texts, values, written};
 use crate::stored;
 
 fn binary_of(value: &Value, ty: Type) -> Vec<u8> {
-    written(|out| binary::output(value, ty, out).unwrap())
+    written(|out| binary::output(value, ty, &FormatSettings::default(), out).unwrap())
 }
 
 /// Checks that an accepted value survives every form. Huge numbers would take most of the time.
@@ -19,7 +19,10 @@ fn survives(value: Value, previous: &mut Value, ty: Type) -> bool {
         FormatSettings { time_zone, interval_style: IntervalStyle::Iso8601, ..Default::default() };
     let shown = text::to_string(&value, ty, &settings).unwrap();
     assert_eq!(text::input(&shown, ty, Typmod::NONE, &settings).as_ref(), Ok(&value), "{shown}");
-    assert!(binary::input(&binary_of(&value, ty), ty).unwrap().is_identical(&value), "{shown}");
+    assert!(
+        binary::input(&binary_of(&value, ty), ty, &settings).unwrap().is_identical(&value),
+        "{shown}"
+    );
     stored::check(&value, previous, ty);
     *previous = value;
     true
@@ -44,7 +47,8 @@ fn fuzz_binary_forms() {
         let mut previous = Value::Null;
         let forms = Vec::from_iter(values(samples, ty).iter().map(|value| binary_of(value, ty)));
         fuzz(25, &forms, |bytes| {
-            binary::input(bytes, ty).is_ok_and(|value| survives(value, &mut previous, ty))
+            binary::input(bytes, ty, &FormatSettings::default())
+                .is_ok_and(|value| survives(value, &mut previous, ty))
         });
     }
 }
@@ -65,7 +69,7 @@ fn fuzz_time_zones() {
 fn small_inputs_cannot_request_huge_values() {
     let header = [2, 0, 23, 50_000, 1, 50_000, 1].map(i32::to_be_bytes).concat();
     assert_eq!(
-        binary::input(&header, Type::INT4_ARRAY).unwrap_err().code,
+        binary::input(&header, Type::INT4_ARRAY, &FormatSettings::default()).unwrap_err().code,
         SqlState::PROGRAM_LIMIT_EXCEEDED
     );
     let widest = Typmod::new(Type::BPCHAR, &[10 << 20]).unwrap();

@@ -172,8 +172,10 @@ impl Environment {
             let value = match field {
                 None => Err(malformed(format!("missing data for column \"{}\"", column.name))),
                 Some(None) => Ok(Value::Null),
-                Some(Some(bytes)) if dialect.syntax == Syntax::Binary => binary::input(bytes, ty)
-                    .and_then(|value| typmod.apply(value, CastContext::Assignment)),
+                Some(Some(bytes)) if dialect.syntax == Syntax::Binary => {
+                    binary::input(bytes, ty, self)
+                        .and_then(|value| typmod.apply(value, CastContext::Assignment))
+                }
                 Some(Some(bytes)) => {
                     text::from_utf8(bytes).and_then(|it| text::input(it, ty, typmod, self))
                 }

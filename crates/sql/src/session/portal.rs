@@ -88,7 +88,7 @@ impl Session {
         for (index, (bytes, &ty)) in bind.parameters.iter().zip(&prepared.parameters).enumerate() {
             let value = match (bytes, bind.parameter_formats.of(index)) {
                 (None, _) => Ok(Value::Null),
-                (Some(bytes), Format::Binary) => binary::input(bytes, ty),
+                (Some(bytes), Format::Binary) => binary::input(bytes, ty, &self.environment),
                 (Some(bytes), Format::Text) => text::from_utf8(bytes)
                     .and_then(|text| text::input(text, ty, Typmod::NONE, &self.environment)),
             };

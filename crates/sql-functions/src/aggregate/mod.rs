@@ -1,9 +1,13 @@
 //! Aggregates and their states.
 
+mod ordered;
+mod regression;
+
 use quorate_sql_types::{
-    Array, Numeric, Result, SqlError, SqlState, Type, Value, check_size, text,
+    Array, FormatContext, Numeric, Result, SqlError, SqlState, Type, Value, check_size, text,
 };
 
+use crate::json::{self, build};
 use crate::scalar::{checked_order, float, interval, transcendental};
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -22,6 +26,12 @@ pub(crate) enum Kind {
     Strings,
     Elements,
     Subarrays,
+    Json(build::Recipe),
+    /// An aggregate of two variables, by its name.
+    Regression(&'static str),
+    Mode,
+    ContinuousPercentile,
+    DiscretePercentile,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -30,9 +40,9 @@ pub(crate) enum Population {
     Sample,
 }
 
-pub(crate) fn find(name: &str, argument: Type) -> Option<Kind> {
+pub(crate) fn find(name: &'static str, argument: Type) -> Option<Kind> {
     Some(match name {
-        "count" => Kind::Count,
+        "count" | "regr_count" => Kind::Count,
         "sum" => Kind::Sum,
         "avg" => Kind::Average,
         "min" | "bool_and" | "every" => Kind::Min,
@@ -48,11 +58,25 @@ pub(crate) fn find(name: &str, argument: Type) -> Option<Kind> {
         "string_agg" => Kind::Strings,
         "array_agg" if argument.is_array() => Kind::Subarrays,
         "array_agg" => Kind::Elements,
-        _ => return None,
+        "mode" => Kind::Mode,
+        "percentile_cont" => Kind::ContinuousPercentile,
+        "percentile_disc" => Kind::DiscretePercentile,
+        "corr" | "covar_pop" | "covar_samp" => Kind::Regression(name),
+        _ if name.starts_with("regr_") => Kind::Regression(name),
+        _ => Kind::Json(build::Recipe::of_aggregate(json::stem(name)?)),
     })
 }
 
 impl Kind {
+    pub(crate) fn is_ordered(self) -> bool {
+        matches!(self, Self::Mode | Self::ContinuousPercentile | Self::DiscretePercentile)
+    }
+
+    pub(crate) fn grows(self) -> bool {
+        self.is_ordered()
+            || matches!(self, Self::Strings | Self::Elements | Self::Subarrays | Self::Json(_))
+    }
+
     pub(crate) fn can_merge(self, result: Type) -> bool {
         match self {
             // A sum of floats would depend on where the ranges are split.
@@ -85,6 +109,9 @@ enum Memory {
     /// The sum, and the sum of the squares.
     Exact(Box<[Numeric; 2]>),
     Bytes(Vec<u8>),
+    Json(Box<build::Builder>),
+    Moments(Box<regression::Moments>),
+    /// With WITHIN GROUP, the direct argument comes before the values.
     List {
         values: Vec<Value>,
         size: usize,
@@ -112,23 +139,32 @@ fn inexact(value: &Value) -> Result<f64> {
 }
 
 impl AggregateState {
-    pub(crate) fn new(kind: Kind, result: Type) -> Self {
+    pub(crate) fn new(kind: Kind, first_argument: Type, result: Type) -> Self {
         let memory = match kind {
             Kind::Average | Kind::Variance(_) | Kind::Deviation(_) if result == Type::FLOAT8 => {
                 Memory::Floats { sum: 0.0, deviations: 0.0 }
             }
             Kind::Variance(_) | Kind::Deviation(_) => Memory::Exact([Numeric::ZERO; 2].into()),
             Kind::Strings => Memory::Bytes(Vec::new()),
-            Kind::Elements | Kind::Subarrays => Memory::List { values: Vec::new(), size: 0 },
+            Kind::Json(recipe) => {
+                Memory::Json(build::Builder::new(recipe, first_argument, result).into())
+            }
+            Kind::Regression(_) => Memory::Moments(Box::default()),
+            _ if kind.grows() => Memory::List { values: Vec::new(), size: 0 },
             _ => Memory::Folded(Value::Null),
         };
         Self { kind, result, count: 0, memory }
     }
 
-    /// Adds a row. All aggregates but `array_agg` skip it if its first argument is NULL.
-    pub fn update(&mut self, arguments: &[Value]) -> Result<()> {
+    /// Adds a row. Aggregates skip NULL, unless they build arrays or documents.
+    pub fn update(&mut self, arguments: &[Value], context: &dyn FormatContext) -> Result<()> {
         let value = arguments.first().unwrap_or(&Value::Bool(true));
-        if value.is_null() && !matches!(self.memory, Memory::List { .. }) {
+        let is_skipped = match self.memory {
+            Memory::List { .. } | Memory::Json(_) => false,
+            Memory::Bytes(_) => value.is_null(),
+            _ => arguments.iter().any(Value::is_null),
+        };
+        if is_skipped {
             return Ok(());
         }
         self.count += 1;
@@ -150,9 +186,19 @@ impl AggregateState {
             }
             Memory::Bytes(bytes) => {
                 for part in arguments.get(1).filter(|_| self.count > 1).into_iter().chain([value]) {
-                    quorate_sql_types::binary::output(part, self.result, bytes)?;
+                    quorate_sql_types::binary::output(part, self.result, context, bytes)?;
                 }
                 check_size(bytes.len())?;
+            }
+            Memory::Json(builder) => builder.add(arguments, context)?,
+            Memory::Moments(moments) => {
+                moments.add(inexact(arguments.get(1).ok_or_else(mismatch)?)?, inexact(value)?)?;
+            }
+            Memory::List { values, size } if self.kind.is_ordered() => {
+                let sorted = arguments.last().filter(|it| !it.is_null());
+                for kept in values.is_empty().then_some(value).into_iter().chain(sorted) {
+                    *size += values.push_mut(kept.clone()).memory_size();
+                }
             }
             Memory::List { values, size } => {
                 if self.kind == Kind::Subarrays {
@@ -199,6 +245,12 @@ impl AggregateState {
             }
             (Memory::Bytes(bytes), _) if self.result == Type::BYTEA => bytes[..].into(),
             (Memory::Bytes(bytes), _) => text::from_utf8(bytes)?.into(),
+            (Memory::Json(builder), _) => builder.finish()?,
+            (Memory::Moments(moments), Kind::Regression(name)) => moments.result(name),
+            (Memory::Moments(_), _) => return Err(mismatch()),
+            (Memory::List { values, .. }, kind) if kind.is_ordered() => {
+                ordered::finish(kind, &values[1..], &values[0])?
+            }
             (Memory::List { values, .. }, Kind::Subarrays) => Array::from_subarrays(values)?.into(),
             (Memory::List { values, .. }, _) => Value::array(values.clone()),
         })
@@ -210,6 +262,8 @@ impl AggregateState {
             + match &self.memory {
                 Memory::Folded(value) => value.memory_size() - size_of::<Value>(),
                 Memory::Floats { .. } => 0,
+                Memory::Moments(_) => size_of::<regression::Moments>(),
+                Memory::Json(builder) => builder.memory_size(),
                 Memory::Exact(sums) => {
                     sums.iter().map(|sum| Value::from(sum.clone()).memory_size()).sum()
                 }

@@ -1,0 +1,50 @@
+//! `hashtext` and its kin, with the values of PostgreSQL on a little-endian machine. Applications
+//! derive the keys of advisory locks from them.
+//!
+//! The hash is Bob Jenkins's lookup3, with another start and another layout of the last block.
+
+use quorate_sql_types::{Result, Value};
+
+use crate::call::{Call, Scalar};
+
+pub(super) fn find(name: &str) -> Option<Scalar> {
+    Some(match name.trim_end_matches("extended").trim_end_matches('_') {
+        "hashtext" | "hashname" | "hashbytea" | "uuid_hash" => |c| finish(c, c.bytes(0)?),
+        "hashbpchar" => |c| finish(c, c.text(0)?.trim_end_matches(' ').as_bytes()),
+        "hashint2" | "hashint4" | "hashint8" => |c| {
+            // A number has the same hash in each type that holds it.
+            let number = c.int(0)?;
+            finish(c, &((number ^ number.max(!number) >> 32) as u32).to_le_bytes())
+        },
+        _ => return None,
+    })
+}
+
+/// Only the functions with a seed return all 64 bits.
+fn finish(call: &Call<'_>, bytes: &[u8]) -> Result<Value> {
+    let bits = hash(bytes, call.optional_int(1).unwrap_or(0) as u64);
+    Ok(super::integer::wrap(bits as i64, call.function.result))
+}
+
+fn hash(bytes: &[u8], seed: u64) -> u64 {
+    let words =
+        |block: &[u8; 12]| std::array::from_fn(|at| u32::from_le_bytes(block.as_chunks().0[at]));
+    let mut state = [(0x9E37_79B9_u32 + 3_923_095).wrapping_add(bytes.len() as u32); 3];
+    let (blocks, rest) = bytes.as_chunks();
+    let seeded = (seed != 0).then_some([(seed >> 32) as u32, seed as u32, 0]);
+    for block in seeded.into_iter().chain(blocks.iter().map(words)) {
+        state = [4, 6, 8, 16, 19, 4].into_iter().fold(add(state, block), |[a, b, c], bits| {
+            [b, c.wrapping_add(b), a.wrapping_sub(c) ^ c.rotate_left(bits)]
+        });
+    }
+    let [x, y, z] = words(&std::array::from_fn(|at| rest.get(at).copied().unwrap_or(0)));
+    let rounds = [14, 11, 25, 16, 4, 14, 24].into_iter();
+    let [high, low, _] = rounds.fold(add(state, [x, y, z << 8]), |[a, b, c], bits| {
+        [b, (c ^ b).wrapping_sub(b.rotate_left(bits)), a]
+    });
+    u64::from(high) << 32 | u64::from(low)
+}
+
+fn add(a: [u32; 3], b: [u32; 3]) -> [u32; 3] {
+    std::array::from_fn(|at| a[at].wrapping_add(b[at]))
+}
