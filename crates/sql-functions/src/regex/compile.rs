@@ -6,7 +6,7 @@ use std::rc::Rc;
 
 use quorate_sql_types::Result;
 
-use super::parse::{Anchor, Look, Node, Preference, Quantifier, Set, parse};
+use super::parse::{Anchor, Look, Node, Preference, Quantifier, Reference, Set, parse};
 use super::screen::Screen;
 use super::{Flags, too_complex};
 
@@ -19,6 +19,7 @@ pub(crate) struct Regex {
     pub(super) code: Vec<Instruction>,
     pub(super) whole: Part,
     pub groups: usize,
+    pub(super) has_references: bool,
     pub(super) screen: Option<Screen>,
     pattern: String,
     flags: Flags,
@@ -49,6 +50,9 @@ pub(super) enum Shape {
     Choice(Vec<Part>),
     /// Optional rounds of a part. A list holds where each round starts; the last may repeat.
     Rounds(Box<Part>, Vec<usize>),
+    /// Rounds that contain a back reference, so that each needs a test.
+    Repeats(Box<Part>, Quantifier),
+    Reference(Reference, Quantifier),
 }
 
 impl Part {
@@ -76,12 +80,13 @@ impl Regex {
 
     fn new(pattern: &str, flags: Flags) -> Result<Self> {
         let (tree, groups) = parse(pattern, flags)?;
-        let mut compiler = Compiler { code: Vec::new(), parts: 0 };
+        let mut compiler = Compiler { code: Vec::new(), parts: 0, references: 0 };
         let whole = compiler.part(&tree)?;
         Ok(Self {
             code: compiler.code,
             whole,
             groups,
+            has_references: compiler.references > 0,
             screen: Screen::new(&tree),
             pattern: pattern.into(),
             flags,
@@ -92,6 +97,7 @@ impl Regex {
 struct Compiler {
     code: Vec<Instruction>,
     parts: usize,
+    references: usize,
 }
 
 impl Compiler {
@@ -125,6 +131,12 @@ impl Compiler {
                     inner.preference,
                     Shape::Group(*number, inner.into()),
                 ));
+            }
+            Node::Reference(reference) => {
+                self.references += 1;
+                self.part(&reference.outline)?;
+                let once = Quantifier { min: 1, max: Some(1), preference: None };
+                return Ok(self.since(start, None, Shape::Reference(reference.clone(), once)));
             }
             Node::Sequence(nodes) => return self.sequence(nodes),
             Node::Choice(branches) => return self.choice(branches),
@@ -177,10 +189,10 @@ impl Compiler {
     /// Groups report their last round. So `x{2,4}` becomes `x x? x?` without groups, and then `x`.
     fn repeat(
         &mut self,
-        Quantifier { min, max, preference }: Quantifier,
+        times @ Quantifier { min, max, preference }: Quantifier,
         node: &Node,
     ) -> Result<Part> {
-        let start = self.code.len();
+        let (start, references) = (self.code.len(), self.references);
         for _ in 1..min {
             self.part(node)?;
         }
@@ -198,9 +210,11 @@ impl Compiler {
         }
         let Some(last) = last else { return Ok(self.since(start, None, Shape::Plain)) };
         let preference = preference.or(last.preference);
-        let shape = match min {
+        let shape = match (node, min) {
+            (Node::Reference(reference), _) => Shape::Reference(reference.clone(), times),
+            _ if self.references > references => Shape::Repeats(last.into(), times),
             _ if last.is_plain(preference) => Shape::Plain,
-            0 => Shape::Rounds(last.into(), rounds),
+            (_, 0) => Shape::Rounds(last.into(), rounds),
             _ => Shape::Sequence(vec![
                 Part { code: start..end, preference, shape: Shape::Plain },
                 last,

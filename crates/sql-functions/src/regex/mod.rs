@@ -1,4 +1,4 @@
-//! PostgreSQL's regular expressions, without back references.
+//! PostgreSQL's regular expressions.
 //!
 //! A library decides whether a match exists. It cannot tell where: it prefers the first alternative
 //! that matches, while PostgreSQL takes the longest or shortest match, and then divides it among the
@@ -9,6 +9,7 @@ mod compile;
 mod parse;
 mod run;
 mod screen;
+mod verify;
 
 use quorate_sql_types::{Result, SqlError, SqlState};
 

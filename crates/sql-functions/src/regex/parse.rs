@@ -21,6 +21,32 @@ pub(super) enum Node {
     Sequence(Vec<Node>),
     Choice(Vec<Node>),
     Repeat(Quantifier, Box<Node>),
+    Reference(Reference),
+}
+
+/// `\1` to `\9`.
+#[derive(Clone)]
+pub(super) struct Reference {
+    pub group: usize,
+    pub ignores_case: bool,
+    /// Matches at least all that the group can take.
+    pub outline: Rc<Node>,
+}
+
+impl Node {
+    /// A copy without groups, and without conditions on its surroundings.
+    fn outline(&self) -> Self {
+        let all = |nodes: &[Self]| nodes.iter().map(Self::outline).collect();
+        match self {
+            Self::Set(set) => Self::Set(set.clone()),
+            Self::Anchor(_) | Self::Look(..) => Self::Sequence(Vec::new()),
+            Self::Group(_, inner) => inner.outline(),
+            Self::Sequence(nodes) => Self::Sequence(all(nodes)),
+            Self::Choice(nodes) => Self::Choice(all(nodes)),
+            Self::Repeat(quantifier, inner) => Self::Repeat(*quantifier, inner.outline().into()),
+            Self::Reference(reference) => Self::Reference(reference.clone()),
+        }
+    }
 }
 
 #[derive(Clone, Copy)]
@@ -94,7 +120,8 @@ pub(super) fn parse(pattern: &str, flags: Flags) -> Result<(Node, usize)> {
     if pattern.len() > PATTERN_BYTES_MAX {
         return Err(too_complex());
     }
-    let mut parser = Parser { rest: pattern, flags, groups: 0, open_looks: 0 };
+    let mut parser =
+        Parser { rest: pattern, flags, groups: 0, open_looks: 0, outlines: Default::default() };
     if !flags.literal {
         parser.options()?;
     }
@@ -115,6 +142,8 @@ struct Parser<'a> {
     groups: usize,
     /// Parentheses capture nothing within a lookahead or lookbehind.
     open_looks: usize,
+    /// For each closed group that a reference can name.
+    outlines: [Option<Rc<Node>>; 10],
 }
 
 impl<'a> Parser<'a> {
@@ -224,6 +253,15 @@ impl<'a> Parser<'a> {
         if let Some(anchor) = self.anchor() {
             return Ok(Node::Anchor(anchor));
         }
+        if let [b'\\', digit @ b'1'..=b'9', after @ ..] = self.rest.as_bytes()
+            && !after.first().is_some_and(u8::is_ascii_digit)
+        {
+            let (group, ignores_case) = (usize::from(digit - b'0'), self.flags.ignore_case);
+            let outline = self.outlines[group].clone().filter(|_| self.open_looks == 0);
+            let outline = outline.ok_or_else(|| invalid("invalid backreference number"))?;
+            self.rest = &self.rest[2..];
+            return Ok(Node::Reference(Reference { group, ignores_case, outline }));
+        }
         let mut set = Set::default();
         match self.next(ESCAPE)? {
             '(' => return self.group(depth),
@@ -264,7 +302,11 @@ impl<'a> Parser<'a> {
             self.choice(depth + 1)?
         } else {
             self.groups += 1;
-            Node::Group(self.groups, self.choice(depth + 1)?.into())
+            let (number, inner) = (self.groups, self.choice(depth + 1)?);
+            if let Some(outline) = self.outlines.get_mut(number) {
+                *outline = Some(inner.outline().into());
+            }
+            Node::Group(number, inner.into())
         };
         if self.eat(")") { Ok(node) } else { Err(invalid(PARENTHESES)) }
     }
@@ -340,7 +382,7 @@ impl<'a> Parser<'a> {
             'x' => self.number(16, 1..=255),
             '0' => self.number(8, 1..=2).or(Some(0)),
             '1'..='9' => {
-                return Err(SqlError::unsupported("a back reference in a regular expression"));
+                return Err(SqlError::unsupported("this numbered escape in a regular expression"));
             }
             'a'..='z' | 'A'..='Z' => {
                 "abBefnrtv".find(letter).map(|at| b"\x07\x08\\\x1B\x0C\n\r\t\x0B"[at].into())

@@ -10,12 +10,12 @@ use super::parse::{Anchor, Preference};
 use super::screen::Screen;
 use crate::work::Work;
 
-type Span = Range<usize>;
+pub(super) type Span = Range<usize>;
 
 /// Finds the matches in one text, from left to right.
 pub(crate) struct Matcher<'a> {
-    regex: &'a Regex,
-    text: &'a str,
+    pub(super) regex: &'a Regex,
+    pub(super) text: &'a str,
     /// Where the next search starts.
     from: usize,
     /// For each instruction, the last step in which a thread reached it.
@@ -46,6 +46,9 @@ impl<'a> Matcher<'a> {
     }
 
     pub(crate) fn is_match(&mut self) -> Result<bool> {
+        if self.regex.has_references {
+            return Ok(self.next_match()?.is_some());
+        }
         self.screened().map_or_else(|| self.matches_from(&self.regex.whole.code, 0, usize::MAX), Ok)
     }
 
@@ -57,7 +60,11 @@ impl<'a> Matcher<'a> {
 
     pub(crate) fn next_match(&mut self) -> Result<Option<Span>> {
         let (whole, mut best) = (&self.regex.whole, None);
-        if self.from <= self.text.len() && self.screened() != Some(false) {
+        if self.regex.has_references {
+            let text = self.text;
+            let mut starts = (self.from..=text.len()).filter(|at| text.is_char_boundary(*at));
+            best = starts.find_map(|start| self.verified_from(start).transpose()).transpose()?;
+        } else if self.from <= self.text.len() && self.screened() != Some(false) {
             self.run(&whole.code, self.from..self.text.len(), usize::MAX, &mut |span| {
                 best.insert(span).start
                     + usize::from(whole.preference != Some(Preference::Shortest))
@@ -77,7 +84,9 @@ impl<'a> Matcher<'a> {
     pub(crate) fn groups(&mut self, span: Span) -> Result<Vec<Option<Span>>> {
         let mut groups = vec![None; self.regex.groups + 1];
         self.work.spend(groups.len())?;
-        if self.regex.groups > 0 {
+        if self.regex.has_references {
+            self.verify(&self.regex.whole, span.clone(), &mut groups, 0)?;
+        } else if self.regex.groups > 0 {
             self.divide(&self.regex.whole, span.clone(), &mut groups)?;
         }
         groups[0] = Some(span);
@@ -169,8 +178,22 @@ impl<'a> Matcher<'a> {
         Ok(matched)
     }
 
-    fn covers(&mut self, code: &Range<usize>, span: &Span) -> Result<bool> {
+    pub(super) fn covers(&mut self, code: &Range<usize>, span: &Span) -> Result<bool> {
         self.matches_up_to(code, span.clone(), span.start + 1)
+    }
+
+    /// Where a part can end if it starts with the span. It prefers the last of the list.
+    pub(super) fn ends(&mut self, part: &Part, span: &Span) -> Result<Vec<u32>> {
+        let mut ends = Vec::new();
+        self.run(&part.code, span.clone(), span.start + 1, &mut |found| {
+            let end = found.end as u32;
+            ends.extend((ends.last() != Some(&end)).then_some(end));
+            span.start + 1
+        })?;
+        if part.preference == Some(Preference::Shortest) {
+            ends.reverse();
+        }
+        Ok(ends)
     }
 
     /// The end that `first` prefers, from `earliest` on, among the ends that let `rest` cover the rest.
@@ -181,15 +204,8 @@ impl<'a> Matcher<'a> {
         span: &Span,
         earliest: usize,
     ) -> Result<usize> {
-        let mut ends = Vec::new();
-        self.run(&first.code, span.clone(), span.start + 1, &mut |found| {
-            let end = found.end as u32;
-            ends.extend((found.end >= earliest && ends.last() != Some(&end)).then_some(end));
-            span.start + 1
-        })?;
-        if first.preference == Some(Preference::Shortest) {
-            ends.reverse();
-        }
+        let mut ends = self.ends(first, span)?;
+        ends.retain(|end| *end as usize >= earliest);
         // The whole is known to match, so the last candidate needs no test.
         while let Some(end) = ends.pop().map(|end| end as usize) {
             if ends.is_empty() || self.covers(rest, &(end..span.end))? {
@@ -199,9 +215,14 @@ impl<'a> Matcher<'a> {
         Ok(span.end)
     }
 
-    fn divide(&mut self, part: &Part, mut span: Span, groups: &mut [Option<Span>]) -> Result<()> {
+    pub(super) fn divide(
+        &mut self,
+        part: &Part,
+        mut span: Span,
+        groups: &mut [Option<Span>],
+    ) -> Result<()> {
         match &part.shape {
-            Shape::Plain => {}
+            Shape::Plain | Shape::Reference(..) | Shape::Repeats(..) => {}
             Shape::Group(number, inner) => {
                 groups[*number] = Some(span.clone());
                 self.divide(inner, span, groups)?;

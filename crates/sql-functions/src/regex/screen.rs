@@ -47,7 +47,7 @@ fn translate(node: &Node) -> Option<Hir> {
     let all = |nodes: &[Node]| nodes.iter().map(translate).collect::<Option<_>>();
     Some(match node {
         // The library also finds `\Y` between the bytes of one character.
-        Node::Look(..) | Node::Anchor(Look::WordAsciiNegate) => return None,
+        Node::Look(..) | Node::Reference(_) | Node::Anchor(Look::WordAsciiNegate) => return None,
         Node::Anchor(anchor) => Hir::look(*anchor),
         Node::Set(set) => {
             let ascii = ('\0'..='\x7F').filter(|c| set.contains(*c) != set.negated).map(|c| c..=c);

@@ -74,6 +74,7 @@ pub(super) fn find(name: &str, [first, second, _]: [Type; 3], result: Type) -> O
         "array_reverse" => |c| rearrange(c.array(0)?, &|rows| rows.reverse()),
         "array_sort" => sort,
         "trim_array" => trim,
+        "width_bucket" if second.is_array() => bucket,
         _ => return None,
     })
 }
@@ -245,6 +246,31 @@ fn sort(call: &mut Call<'_>) -> Result<Value> {
             goes_last(a).cmp(&goes_last(b)).then(if descending { b.cmp(a) } else { a.cmp(b) })
         });
     })
+}
+
+/// Counts the sorted thresholds that a value has reached.
+fn bucket(call: &mut Call<'_>) -> Result<Value> {
+    let (value, thresholds) = (call.value(0)?, call.array(1)?);
+    if thresholds.dimensions().len() > 1 {
+        return Err(SqlError::new(
+            SqlState::ARRAY_SUBSCRIPT_ERROR,
+            "thresholds must be one-dimensional array",
+        ));
+    }
+    if thresholds.elements().contains(&Value::Null) {
+        return Err(SqlError::new(
+            SqlState::NULL_VALUE_NOT_ALLOWED,
+            "thresholds array must not contain NULLs",
+        ));
+    }
+    // The library's search probes other places, which shows if the thresholds are not sorted.
+    let (mut low, mut high) = (0, thresholds.elements().len());
+    while low < high {
+        let middle = high.midpoint(low);
+        (low, high) =
+            if *value < thresholds.elements()[middle] { (low, middle) } else { (middle + 1, high) };
+    }
+    Ok((low as i64).into())
 }
 
 fn trim(call: &mut Call<'_>) -> Result<Value> {

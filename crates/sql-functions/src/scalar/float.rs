@@ -6,6 +6,7 @@ use std::f64::consts::PI;
 
 use quorate_sql_types::{Result, SqlError, SqlState, Type, Value};
 
+use super::degrees;
 use super::numeric::{bucket_error, check_buckets};
 use super::transcendental::{check_logarithm, complex_power, negative_root, power_of_zero};
 use crate::call::{Call, Scalar};
@@ -53,6 +54,14 @@ pub(super) fn find(name: &str, second: Type) -> Option<Scalar> {
         "sinh" => |c| total(c, f64::sinh),
         "cosh" => |c| total(c, f64::cosh),
         "tanh" => |c| total(c, f64::tanh),
+        "sind" => |c| partial(c, degrees::sin),
+        "cosd" => |c| partial(c, degrees::cos),
+        "tand" => |c| partial(c, degrees::tan),
+        "cotd" => |c| partial(c, degrees::cot),
+        "asind" => |c| partial(c, degrees::asin),
+        "acosd" => |c| partial(c, degrees::acos),
+        "atand" => |c| total(c, |x| degrees::from_arc(x.atan())),
+        "atan2d" => |c| Ok(degrees::from_arc(c.float(0)?.atan2(c.float(1)?)).into()),
         "width_bucket" if second == Type::FLOAT8 => width_bucket,
         _ => return None,
     })

@@ -1,7 +1,7 @@
 //! Functions that take values of any type.
 
 use quorate_sql_types::{Result, SqlError, SqlState, Type, Value, check_size};
-use quorate_sql_types::{quote_identifier, quote_literal, text};
+use quorate_sql_types::{binary, quote_identifier, quote_literal, text};
 
 use crate::call::{Call, Scalar};
 
@@ -22,6 +22,11 @@ pub(super) fn find(name: &str) -> Option<Scalar> {
         "num_nonnulls" => {
             |c| Ok((c.arguments.iter().filter(|value| !value.is_null()).count() as i64).into())
         }
+        "int2send" | "int4send" | "int8send" | "textsend" | "uuid_send" => |c| {
+            let mut bytes = Vec::new();
+            binary::output(c.value(0)?, c.function.types[0], c.context, &mut bytes)
+                .map(|()| bytes.into())
+        },
         _ => return None,
     })
 }

@@ -5,6 +5,7 @@
 
 pub(crate) mod array;
 mod bytes;
+mod degrees;
 pub(crate) mod enums;
 mod extensions;
 mod extract;
@@ -19,6 +20,7 @@ pub(crate) mod numeric;
 pub(crate) mod pattern;
 pub(crate) mod session;
 mod string;
+mod syntax;
 pub(crate) mod time;
 pub(crate) mod transcendental;
 
@@ -67,6 +69,7 @@ pub(crate) fn find(name: &str, types: [Type; 3], result: Type) -> Option<Scalar>
             Type::BYTEA | Type::UUID => bytes::find(name).or_else(|| pattern::find(name, second)),
             Type::TEXT | Type::BPCHAR | Type::NAME => pattern::find(name, second)
                 .or_else(|| string::find(name))
+                .or_else(|| syntax::find(name))
                 .or_else(|| bytes::find(name)),
             _ => None,
         })

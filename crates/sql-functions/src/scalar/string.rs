@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use quorate_sql_types::{Result, SqlError, SqlState, Type, Value, check_size, quote_identifier};
+use unicode_normalization::UnicodeNormalization;
 
 use crate::call::{Call, Scalar};
 
@@ -53,6 +54,8 @@ pub(super) fn find(name: &str) -> Option<Scalar> {
                 Ok(text.replace(old, new).into())
             }
         },
+        "normalize" => |c| normalize(c).map(Value::from),
+        "is_normalized" => |c| Ok((normalize(c)? == c.text(0)?).into()),
         "translate" => translate,
         "split_part" => split_part,
         "quote_ident" => |c| Ok(Value::text(quote_identifier(c.text(0)?))),
@@ -114,6 +117,23 @@ fn initcap(call: &mut Call<'_>) -> Result<Value> {
         false => c.to_ascii_uppercase(),
     };
     Ok(call.text(0)?.chars().map(convert).collect::<String>().into())
+}
+
+fn normalize(call: &Call<'_>) -> Result<String> {
+    let text = call.text(0)?;
+    let chars: &mut dyn Iterator<Item = char> =
+        match &*call.optional_text(1).unwrap_or("NFC").to_ascii_uppercase() {
+            "NFC" => &mut text.nfc(),
+            "NFD" => &mut text.nfd(),
+            "NFKC" => &mut text.nfkc(),
+            "NFKD" => &mut text.nfkd(),
+            form => {
+                return Err(SqlError::invalid_parameter(format!(
+                    "invalid normalization form: {form}"
+                )));
+            }
+        };
+    Ok(chars.take(quorate_sql_types::VALUE_BYTES_MAX + 1).collect())
 }
 
 fn translate(call: &mut Call<'_>) -> Result<Value> {
