@@ -27,6 +27,12 @@ impl Context<'_> {
                 ObjectKind::Database => self.drop_database(&name.name).await.map(|()| None),
                 ObjectKind::Role => self.drop_role(&name.name).await.map(|()| None),
                 ObjectKind::Schema => self.schema_to_drop(&name.name).await.map(Some),
+                ObjectKind::Type | ObjectKind::Extension => {
+                    Err(quorate_sql_types::SqlError::unsupported(format_args!(
+                        "DROP {}",
+                        drop.kind.noun()
+                    )))
+                }
                 kind => self.relation_to_drop(kind, name).await.map(Some),
             };
             match opened {

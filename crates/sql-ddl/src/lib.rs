@@ -13,6 +13,7 @@ mod context;
 mod database;
 mod dependencies;
 mod drop;
+mod extension;
 mod maintenance;
 mod names;
 mod parameters;
@@ -20,6 +21,7 @@ mod password;
 mod role;
 mod sequence;
 mod table;
+mod user_type;
 mod view;
 
 pub use context::Context;
@@ -70,6 +72,9 @@ fn start<'a>(ddl: &'a Ddl, context: &'a mut Context<'_>, tag: &'a mut String) ->
         Ddl::CreateIndex(create) => Box::pin(context.create_index(create)),
         Ddl::CreateView(create) => Box::pin(context.create_view(create)),
         Ddl::CreateSequence(name, options) => Box::pin(context.create_sequence(name, options)),
+        Ddl::CreateEnum(name, labels) => Box::pin(context.create_enum(name, labels)),
+        Ddl::CreateExtension(create) => Box::pin(context.create_extension(create)),
+        Ddl::AlterType(name, change) => Box::pin(context.alter_type(name, change)),
         Ddl::AlterRelation(alter) => Box::pin(context.alter_relation(alter)),
         Ddl::AlterOwner(ObjectKind::Database, name, owner) => {
             Box::pin(context.give_database(name, owner))

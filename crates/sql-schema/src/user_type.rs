@@ -1,4 +1,4 @@
-//! The types that users create.
+//! The types and extensions that users create.
 
 use std::sync::Arc;
 
@@ -6,7 +6,7 @@ use quorate_sql_types::{EnumLabel, Oid, Result, SqlError, SqlState, Type, Typmod
 use quorate_sql_types::{quote_identifier, truncate_name};
 use serde::{Deserialize, Serialize};
 
-use crate::{Catalog, SearchPath, oids};
+use crate::{Catalog, Extension, SearchPath, oids};
 
 /// The result of CREATE TYPE … AS ENUM.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,6 +32,19 @@ impl Enum {
     /// The name of its array type.
     pub fn array_name(&self) -> String {
         truncate_name(&format!("_{}", self.name)).into()
+    }
+}
+
+impl Extension {
+    /// The version that PostgreSQL 18 has, if CREATE EXTENSION accepts this name.
+    pub fn version_of(name: &str) -> Option<&'static str> {
+        Some(match name {
+            "pg_stat_statements" => "1.12",
+            "pgcrypto" => "1.4",
+            "plpgsql" => "1.0",
+            "uuid-ossp" => "1.1",
+            _ => return None,
+        })
     }
 }
 

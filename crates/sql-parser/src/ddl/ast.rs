@@ -2,6 +2,7 @@
 
 use quorate_sql_types::key::Order;
 
+use super::{CreateExtension, TypeChange};
 use crate::{Expr, QualifiedName, Query, Sourced, TypeName};
 
 /// A statement of this grammar.
@@ -23,6 +24,12 @@ pub enum Ddl {
     CreateView(Box<CreateView>),
     /// `CREATE SEQUENCE`.
     CreateSequence(NewName, Box<SequenceOptions>),
+    /// `CREATE TYPE name AS ENUM (labels)`.
+    CreateEnum(QualifiedName, Vec<String>),
+    /// `CREATE EXTENSION`.
+    CreateExtension(CreateExtension),
+    /// `ALTER TYPE`.
+    AlterType(QualifiedName, TypeChange),
     /// `ALTER TABLE`, `ALTER VIEW` and `ALTER SEQUENCE`.
     AlterRelation(AlterRelation),
     /// `ALTER DATABASE` or `ALTER SCHEMA`, with `name OWNER TO role`.
@@ -58,6 +65,9 @@ impl Ddl {
             Self::CreateIndex(_) => "CREATE INDEX",
             Self::CreateView(_) => "CREATE VIEW",
             Self::CreateSequence(..) => "CREATE SEQUENCE",
+            Self::CreateEnum(..) => "CREATE TYPE",
+            Self::CreateExtension(_) => "CREATE EXTENSION",
+            Self::AlterType(..) => "ALTER TYPE",
             Self::AlterRelation(AlterRelation { kind, .. }) | Self::AlterOwner(kind, ..) => {
                 kind.alter_command()
             }
@@ -110,6 +120,8 @@ object_kinds! {
     Index: "index" "INDEX",
     View: "view" "VIEW",
     Sequence: "sequence" "SEQUENCE",
+    Type: "type" "TYPE",
+    Extension: "extension" "EXTENSION",
 }
 
 /// `name = value`.

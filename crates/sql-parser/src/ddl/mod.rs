@@ -6,19 +6,21 @@ mod maintenance;
 mod object;
 mod sequence;
 mod table;
+mod user_type;
 
 pub use ast::*;
 use quorate_sql_types::{Result, SqlError, SqlState};
+pub use user_type::{CreateExtension, LabelPlace, TypeChange};
 
 use crate::{QualifiedName, Tokens};
 
 /// PostgreSQL's other objects. A longer name comes before its prefix.
 const UNSUPPORTED_OBJECTS: &str = "access method,aggregate,cast,collation,constraint trigger,\
-    conversion,default conversion,default privileges,domain,event trigger,extension,\
+    conversion,default conversion,default privileges,domain,event trigger,\
     foreign data wrapper,foreign table,function,global temp,global temporary,group,language,\
     large object,local temp,local temporary,materialized view,operator,owned,policy,\
     procedural language,procedure,publication,recursive view,routine,rule,server,statistics,\
-    subscription,tablespace,temp,temporary,text search,transform,trigger,trusted,type,unlogged,\
+    subscription,tablespace,temp,temporary,text search,transform,trigger,trusted,unlogged,\
     user mapping";
 const UNSUPPORTED_COMMANDS: &str = "cluster,comment,grant,import foreign schema,reassign owned,\
     refresh materialized view,reindex,revoke,security label";
@@ -54,6 +56,8 @@ fn create(tokens: &mut Tokens<'_>) -> Result<Ddl> {
         ObjectKind::Database => object::create_database(tokens),
         ObjectKind::Schema => object::create_schema(tokens),
         ObjectKind::Table => table::create(tokens),
+        ObjectKind::Type => user_type::create(tokens),
+        ObjectKind::Extension => user_type::create_extension(tokens),
         ObjectKind::Sequence => sequence::create(tokens),
         ObjectKind::Role => {
             let name = object::new_role_name(tokens)?;
@@ -86,6 +90,8 @@ fn alter(tokens: &mut Tokens<'_>) -> Result<Ddl> {
             Ok(Ddl::AlterOwner(kind, name, object::role_name(tokens)?))
         }
         ObjectKind::Index => Err(tokens.unsupported("ALTER INDEX")),
+        ObjectKind::Type => user_type::alter(tokens),
+        ObjectKind::Extension => Err(tokens.unsupported("ALTER EXTENSION")),
         kind => table::alter(tokens, kind),
     }
 }
@@ -103,7 +109,7 @@ fn drop(tokens: &mut Tokens<'_>) -> Result<Ddl> {
     let (names, behavior) = match kind {
         ObjectKind::Database => (vec![simple_name(tokens)?], Behavior::Restrict),
         ObjectKind::Role => (tokens.list(simple_name)?, Behavior::Restrict),
-        ObjectKind::Schema => (tokens.list(simple_name)?, behavior(tokens)),
+        ObjectKind::Schema | ObjectKind::Extension => (tokens.list(simple_name)?, behavior(tokens)),
         _ => (tokens.list(Tokens::qualified_name)?, behavior(tokens)),
     };
     if kind == ObjectKind::Database && (tokens.peek("with") || tokens.peek("(")) {
@@ -120,6 +126,8 @@ fn object_kind(tokens: &mut Tokens<'_>, verb: &str) -> Result<ObjectKind> {
         "schema" => ObjectKind::Schema,
         "table" => ObjectKind::Table,
         "index" => ObjectKind::Index,
+        "type" => ObjectKind::Type,
+        "extension" => ObjectKind::Extension,
         "view" => ObjectKind::View,
         "sequence" => ObjectKind::Sequence,
         _ => return Err(unknown(tokens, verb, UNSUPPORTED_OBJECTS)),
@@ -235,6 +243,7 @@ mod tests {
             "CREATE OR REPLACE VIEW v (a) AS TABLE t; DROP INDEX IF EXISTS i, j RESTRICT",
             "CREATE USER u PASSWORD 'p' CREATEDB; CREATE DATABASE d OWNER = u; CREATE SCHEMA s",
             "TRUNCATE t RESTART IDENTITY; LOCK t IN SHARE MODE NOWAIT; VACUUM (ANALYZE on) t (a)",
+            "CREATE TYPE e AS ENUM ('a'); ALTER TYPE e ADD VALUE 'b' AFTER 'a'; CREATE EXTENSION x",
             "ALTER SYSTEM SET a.b TO 1; ALTER SCHEMA s OWNER TO CURRENT_USER",
         ];
         quorate_fuzz::fuzz(1, &samples, |bytes| {

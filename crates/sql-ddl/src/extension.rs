@@ -1,0 +1,85 @@
+//! Extensions. Their functions are built in, so a database only records their names and schemas.
+
+use quorate_sql_parser::ddl::CreateExtension;
+use quorate_sql_schema::{Database, Extension, Object, Privileges};
+use quorate_sql_store::Claim;
+use quorate_sql_types::{Notice, Oid, Result, SqlError};
+
+use crate::Context;
+use crate::context::vanished;
+
+/// Every database of PostgreSQL has it, so migrations often request it without using it.
+const ALWAYS_PRESENT: &str = "plpgsql";
+
+impl Context<'_> {
+    pub(crate) async fn create_extension(&mut self, create: &CreateExtension) -> Result<()> {
+        let name = &create.name.name;
+        let Some(version) = Extension::version_of(name) else {
+            return Err(SqlError::unsupported(format_args!("extension \"{name}\"")));
+        };
+        let is_present =
+            |context: &Self| name == ALWAYS_PRESENT || context.find_extension(name).is_ok();
+        if !is_present(self) {
+            self.rights().require(self.database, Privileges::CREATE)?;
+            self.claim_extensions().await?;
+        }
+        if is_present(self) {
+            let taken = error!(DUPLICATE_OBJECT, "extension \"{name}\" already exists");
+            if !create.if_not_exists {
+                return Err(taken);
+            }
+            self.notices.push(Notice::new(taken.code, format!("{}, skipping", taken.message)));
+            return Ok(());
+        }
+        if let Some(other) = create.version.as_ref().filter(|wanted| *wanted != version) {
+            return Err(SqlError::unsupported(format_args!(
+                "version {other} of extension \"{name}\""
+            )));
+        }
+        let schema = match self.stated_schema(&create.name)? {
+            Some(built_in) if built_in.database.is_none() => built_in.oid,
+            _ => self.creation_schema(&create.name).await?,
+        };
+        let (oid, mut database) = (self.transaction.new_oid().await?, self.own_database()?);
+        database.extensions.push(Extension { oid, name: name.clone(), schema });
+        self.transaction.put(Object::Database(database.into()));
+        Ok(())
+    }
+
+    /// Finds an extension in order to drop it. It belongs to the owner of the database.
+    pub(crate) async fn open_extension(&mut self, name: &str) -> Result<Oid> {
+        if name == ALWAYS_PRESENT {
+            return Err(SqlError::unsupported(format_args!("dropping extension \"{name}\"")));
+        }
+        self.find_extension(name)?;
+        self.check_owner(self.own_database()?.owner, "extension", name)?;
+        self.claim_extensions().await?;
+        self.find_extension(name)
+    }
+
+    /// Needs [`Self::claim_extensions`].
+    pub(crate) fn remove_extension(&mut self, oid: Oid) {
+        if let Ok(mut database) = self.own_database() {
+            database.extensions.retain(|it| it.oid != oid);
+            self.transaction.put(Object::Database(database.into()));
+        }
+    }
+
+    /// The list is a part of the database's descriptor.
+    pub(crate) async fn claim_extensions(&mut self) -> Result<()> {
+        let database = self.own_database()?;
+        self.transaction.claim(&[Claim::DatabaseName(&database.name)]).await
+    }
+
+    pub(crate) fn find_extension(&self, name: &str) -> Result<Oid> {
+        let found = self.own_database()?.extensions.into_iter().find(|it| it.name == name);
+        found
+            .map(|it| it.oid)
+            .ok_or_else(|| error!(UNDEFINED_OBJECT, "extension \"{name}\" does not exist"))
+    }
+
+    fn own_database(&self) -> Result<Database> {
+        let database = self.catalog().database(self.database);
+        database.map(|it| Database::clone(it)).ok_or_else(|| vanished(self.database))
+    }
+}

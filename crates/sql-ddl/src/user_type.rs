@@ -1,0 +1,184 @@
+//! Enums. Rows hold the keys of labels, so no change of an enum locks or rewrites a table.
+
+use std::collections::BTreeSet;
+
+use quorate_sql_parser::QualifiedName;
+use quorate_sql_parser::ddl::{LabelPlace, TypeChange};
+use quorate_sql_schema::{Enum, Object, Privileges, Relation};
+use quorate_sql_store::Claim;
+use quorate_sql_types::{EnumLabel, NAME_BYTES_MAX, Notice, Oid, Result, SqlError};
+
+use crate::Context;
+
+/// The descriptor of an enum is one row.
+const LABELS_MAX: usize = 10_000;
+
+impl Context<'_> {
+    pub(crate) async fn create_enum(
+        &mut self,
+        name: &QualifiedName,
+        labels: &[String],
+    ) -> Result<()> {
+        let (schema, owner) = (self.creation_schema(name).await?, self.user());
+        self.reserve_type_name(schema, &name.name).await?;
+        let mut seen = BTreeSet::new();
+        if let Some(label) = labels.iter().find(|label| !seen.insert(*label)) {
+            return Err(error!(UNIQUE_VIOLATION, "enum label \"{label}\" used more than once"));
+        }
+        let oid = self.new_type_oid().await?;
+        let mut new = Enum { oid, schema, name: name.name.clone(), owner, labels: Vec::new() };
+        for (place, label) in labels.iter().enumerate() {
+            self.insert_label(&mut new.labels, place, label).await?;
+        }
+        self.transaction.put(Object::Enum(new.into()));
+        Ok(())
+    }
+
+    /// An even OID, whose successor is ours too. OIDs come in batches, so this takes few draws.
+    async fn new_type_oid(&mut self) -> Result<Oid> {
+        loop {
+            let oid = self.transaction.new_oid().await?;
+            if oid % 2 == 0 && self.transaction.new_oid().await? == oid + 1 {
+                return Ok(oid);
+            }
+        }
+    }
+
+    /// In PostgreSQL, tables and views are types too.
+    async fn reserve_type_name(&mut self, schema: Oid, name: &str) -> Result<()> {
+        self.transaction.claim(&[Claim::NameIn(schema, name)]).await?;
+        match (self.catalog().enum_named(schema, name), self.catalog().relation_named(schema, name))
+        {
+            (Some(_), _) | (_, Some(Relation::Table(_) | Relation::View(_))) => {
+                Err(duplicate_type(name))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    async fn insert_label(
+        &mut self,
+        labels: &mut Vec<EnumLabel>,
+        place: usize,
+        name: &str,
+    ) -> Result<()> {
+        check_length(name)?;
+        if labels.len() == LABELS_MAX {
+            return Err(error!(
+                PROGRAM_LIMIT_EXCEEDED,
+                "an enum can have at most {LABELS_MAX} labels"
+            ));
+        }
+        let [before, after] =
+            [labels[..place].last(), labels.get(place)].map(|it| Some(&it?.key[..]));
+        let (key, oid) = (EnumLabel::key_between(before, after), self.transaction.new_oid().await?);
+        labels.insert(place, EnumLabel { oid, name: name.into(), key });
+        Ok(())
+    }
+
+    pub(crate) async fn alter_type(
+        &mut self,
+        name: &QualifiedName,
+        change: &TypeChange,
+    ) -> Result<()> {
+        let mut changed = self.open_enum(name).await?;
+        match change {
+            TypeChange::AddLabel { label, place, if_not_exists } => {
+                match check_free(&changed, label) {
+                    Err(taken) if *if_not_exists => {
+                        self.notices
+                            .push(Notice::new(taken.code, format!("{}, skipping", taken.message)));
+                        return Ok(());
+                    }
+                    Err(taken) => return Err(taken),
+                    Ok(()) => {
+                        let place = match place {
+                            LabelPlace::Before(next) => place_of(&changed, next)?,
+                            LabelPlace::After(previous) => place_of(&changed, previous)? + 1,
+                            LabelPlace::Last => changed.labels.len(),
+                        };
+                        self.insert_label(&mut changed.labels, place, label).await?;
+                    }
+                }
+            }
+            TypeChange::RenameLabel(old, new) => {
+                check_length(new)?;
+                let place = place_of(&changed, old)?;
+                check_free(&changed, new)?;
+                changed.labels[place].name.clone_from(new);
+            }
+            TypeChange::Rename(new) => {
+                self.rights().require(changed.schema, Privileges::CREATE)?;
+                self.reserve_type_name(changed.schema, new).await?;
+                changed.name.clone_from(new);
+            }
+            TypeChange::Owner(role) => {
+                let owner = self.new_owner(role).await?.oid;
+                if owner != changed.owner && !self.is_superuser() {
+                    self.catalog()
+                        .rights(owner, self.database)
+                        .require(changed.schema, Privileges::CREATE)?;
+                }
+                changed.owner = owner;
+            }
+            TypeChange::Schema(schema) => {
+                let moved = QualifiedName { schema: Some(schema.clone()), ..name.clone() };
+                let schema = self.creation_schema(&moved).await?;
+                if [schema, changed.schema].iter().any(|it| self.catalog().is_temporary(*it)) {
+                    return Err(SqlError::unsupported(
+                        "moving a type into or out of a temporary schema",
+                    ));
+                }
+                if schema != changed.schema {
+                    self.reserve_type_name(schema, &changed.name).await?;
+                }
+                changed.schema = schema;
+            }
+        }
+        self.transaction.put(Object::Enum(changed.into()));
+        Ok(())
+    }
+
+    /// Finds an enum of the user's, and claims its definition.
+    pub(crate) async fn open_enum(&mut self, name: &QualifiedName) -> Result<Enum> {
+        let mut claimed = None;
+        loop {
+            self.stated_schema(name)?;
+            let ty =
+                self.catalog().resolve_type(&self.path(), name.schema.as_deref(), &name.name)?;
+            let Some(found) = self.catalog().enum_type(ty.oid()) else {
+                return Err(error!(WRONG_OBJECT_TYPE, "{ty} is not an enum"));
+            };
+            self.check_owner(found.owner, "type", &found.name)?;
+            if claimed.replace(ty) == Some(ty) {
+                return Ok(Enum::clone(found));
+            }
+            self.transaction.claim(&[Claim::Definition(ty.oid())]).await?;
+        }
+    }
+}
+
+pub(crate) fn duplicate_type(name: &str) -> SqlError {
+    error!(DUPLICATE_OBJECT, "type \"{name}\" already exists")
+}
+
+fn place_of(within: &Enum, label: &str) -> Result<usize> {
+    let place = within.labels.iter().position(|it| it.name == label);
+    place
+        .ok_or_else(|| error!(INVALID_PARAMETER_VALUE, "\"{label}\" is not an existing enum label"))
+}
+
+fn check_free(within: &Enum, label: &str) -> Result<()> {
+    match place_of(within, label) {
+        Ok(_) => Err(error!(DUPLICATE_OBJECT, "enum label \"{label}\" already exists")),
+        Err(_) => Ok(()),
+    }
+}
+
+fn check_length(label: &str) -> Result<()> {
+    if label.len() <= NAME_BYTES_MAX {
+        return Ok(());
+    }
+    Err(error!(INVALID_NAME, "invalid enum label \"{label}\"")
+        .with_detail(format!("Labels must be {NAME_BYTES_MAX} bytes or less.")))
+}
