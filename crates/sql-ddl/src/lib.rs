@@ -8,6 +8,7 @@ macro_rules! error {
     };
 }
 
+mod access;
 mod alter;
 mod context;
 mod database;
@@ -17,8 +18,6 @@ mod extension;
 mod maintenance;
 mod names;
 mod parameters;
-mod password;
-mod role;
 mod sequence;
 mod table;
 mod user_type;

@@ -7,9 +7,10 @@ use quorate_sql_schema::{Object, Relation, Role, oids};
 use quorate_sql_store::Claim;
 use quorate_sql_types::{Notice, Oid, Result, SqlState};
 
+use super::password;
+use crate::Context;
 use crate::context::vanished;
 use crate::dependencies::listing;
-use crate::{Context, password};
 
 impl Context<'_> {
     pub(crate) async fn create_role(&mut self, name: &str, options: &RoleOptions) -> Result<()> {

@@ -1,0 +1,4 @@
+//! Roles, grants and comments.
+
+mod password;
+mod role;
