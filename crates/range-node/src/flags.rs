@@ -56,6 +56,12 @@ pub struct StartFlags {
     /// Key of --cert-file.
     #[arg(long, value_name = "FILE", requires = "cert_file")]
     key_file: Option<PathBuf>,
+    /// CA certificates that verify SQL clients. A client whose certificate names its user needs no password.
+    #[arg(long, value_name = "FILE", requires = "cert_file")]
+    pub(crate) trusted_ca_file: Option<PathBuf>,
+    /// List of revoked certificates of SQL clients.
+    #[arg(long, value_name = "FILE", requires = "trusted_ca_file")]
+    pub(crate) client_crl_file: Option<PathBuf>,
     /// Lowest level to log: error, warn, info or debug.
     #[arg(long, value_name = "LEVEL", default_value = "info")]
     pub(crate) log_level: tracing::Level,

@@ -90,7 +90,11 @@ impl Premises {
         protocol: &'static str,
     ) -> Result<Option<ProtocolServer>, GuestError> {
         let options = self.0.client_tls(address).map_err(GuestError)?;
-        let server = options.map(|options| ProtocolServer::open(&options, protocol));
+        let server = options.map(|mut options| {
+            options.trusted_ca_file.clone_from(&self.0.trusted_ca_file);
+            options.crl_file.clone_from(&self.0.client_crl_file);
+            ProtocolServer::open(&options, protocol)
+        });
         server.transpose().map_err(|error| GuestError(error.into()))
     }
 

@@ -3,14 +3,14 @@
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
-use quorate_range_placement::{Descriptor, NodeNumber, RangeId, Span, Timestamp};
+use quorate_range_placement::{Descriptor, KEY_END, NodeNumber, RangeId, Span, Timestamp};
 
 use crate::leader::{Leader, start_sweepers};
 use crate::message::{Failure, Question, Reply};
 use crate::node::Node;
 use crate::{
     Config, Environment, Error, Extension, Isolation, Pass, Request, Response, Row, ScanOptions,
-    Task, Transaction,
+    Task, Transaction, TransactionId,
 };
 
 /// One for each node: its coordinators, and the locks and marks of the ranges that it leads.
@@ -152,6 +152,21 @@ impl Transactions {
     /// collection must have passed the last use of the span.
     pub async fn erase(&self, span: Span) -> Result<Span, Error> {
         self.node.erase(span).await
+    }
+
+    /// The keys for whose locks a transaction of this node waits.
+    pub fn awaited_keys(&self, id: TransactionId) -> Vec<Bytes> {
+        self.node
+            .waits(id)
+            .into_iter()
+            .map(|site| site.key)
+            .filter(|key| !key.starts_with(KEY_END))
+            .collect()
+    }
+
+    /// The transactions for which a transaction of this node waits, also at the extension's locks.
+    pub async fn blockers(&self, id: TransactionId) -> Vec<TransactionId> {
+        self.node.all_blockers(id).await
     }
 
     /// The numbers for metrics.

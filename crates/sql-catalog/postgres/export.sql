@@ -3,7 +3,7 @@
 
 -- A `!` marks a column that is NOT NULL.
 SELECT c.oid, relnamespace::regnamespace, relname, relkind,
-    CASE WHEN has_table_privilege('public', c.oid, 'SELECT') THEN 'public' ELSE 'restricted' END,
+    CASE WHEN has_any_column_privilege('public', c.oid, 'SELECT') THEN 'public' ELSE 'restricted' END,
     string_agg(concat(attname, ':', typname, CASE WHEN attnotnull THEN '!' END), ' ' ORDER BY attnum)
 FROM pg_class c
 JOIN pg_attribute ON attrelid = c.oid AND attnum > 0
@@ -14,8 +14,9 @@ GROUP BY c.oid ORDER BY 2, 3 \g tables.txt
 SELECT word, catcode, barelabel FROM pg_get_keywords() \g keywords.txt
 
 \o rows.txt
-SELECT 'pg_am', * FROM pg_am WHERE amname IN ('heap', 'btree') ORDER BY oid;
-SELECT 'pg_collation', * FROM pg_collation WHERE collname IN ('default', 'C', 'POSIX') ORDER BY oid;
-SELECT 'pg_opclass', * FROM pg_opclass WHERE opcmethod = 403 AND opcdefault ORDER BY oid;
+SELECT 'pg_am', * FROM pg_am WHERE amname IN ('heap', 'btree', 'hash', 'gin') ORDER BY oid;
+SELECT 'pg_collation', * FROM pg_collation WHERE collname IN ('default', 'C', 'POSIX', 'ucs_basic') ORDER BY oid;
+SELECT 'pg_language', * FROM pg_language WHERE lanname = 'internal';
+SELECT 'pg_opclass', * FROM pg_opclass WHERE opcmethod IN (403, 405, 2742) ORDER BY oid;
 SELECT 'pg_tablespace', * FROM pg_tablespace ORDER BY oid;
 SELECT 'pg_type', * FROM pg_type WHERE oid < 10000 AND typtype IN ('b', 'p') ORDER BY oid;

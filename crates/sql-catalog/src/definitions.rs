@@ -1,107 +1,231 @@
-//! Prints the definitions of objects. Expressions and queries keep the spelling of their source.
+//! Prints the definitions of objects as PostgreSQL does.
 
-use quorate_sql_schema::{Index, IndexKind, Relation, StoredSql, Table};
-use quorate_sql_types::{Oid, Type, quote_identifier, quote_literal};
+use std::fmt::Display;
+
+use quorate_sql_bind::{Purpose, Scope, Style, print_expression, print_index_key, print_view};
+use quorate_sql_schema::{
+    Check, Column, ColumnId, Deferral, ForeignKey, Index, IndexColumn, IndexKind, KeyAction,
+    Relation, Rule, Table,
+};
+use quorate_sql_types::{Oid, Result, quote_identifier, quote_literal};
 
 use crate::Viewer;
-use crate::constraints::{Rule, constraints, index_columns};
 
-#[derive(Clone, Copy, PartialEq)]
-pub(crate) enum Style {
-    Plain,
-    /// Without needless parentheses and schemas.
-    Pretty,
+/// The kinds of `pg_node_tree`. Such a value only names its expression, and `pg_get_expr` prints it.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Tree {
+    Default,
+    Check,
+    Keys,
+    Predicate,
 }
 
-pub(crate) fn view_definition(relation: &Relation) -> Option<String> {
-    if let Relation::View(view) = relation { Some(format!(" {};", view.query.text)) } else { None }
-}
-
-/// `(a, b DESC) INCLUDE (c)`
-fn column_list(table: &Table, index: &Index) -> String {
-    let mut names = index_columns(table, index).map(|column| quote_identifier(&column.name));
-    let keys = index.columns.iter().zip(&mut names).map(|(key, name)| {
-        name + match (key.order.descending, key.order.nulls_first) {
-            (false, false) => "",
-            (false, true) => " NULLS FIRST",
-            (true, true) => " DESC",
-            (true, false) => " DESC NULLS LAST",
-        }
-    });
-    match (Vec::from_iter(keys).join(", "), Vec::from_iter(names).join(", ")) {
-        (keys, included) if included.is_empty() => format!("({keys})"),
-        (keys, included) => format!("({keys}) INCLUDE ({included})"),
+impl Tree {
+    /// `part` is the number of a column, or the OID of a constraint or index.
+    pub(crate) fn of(self, table: &Table, part: impl Display) -> String {
+        format!("{self:?} {} {part}", table.oid)
     }
 }
 
-fn nulls_clause(index: &Index) -> &'static str {
-    if index.kind == IndexKind::UniqueWithNulls { " NULLS NOT DISTINCT" } else { "" }
-}
-
-impl Viewer<'_> {
-    /// Tools recognise a serial column by its default, so that gets PostgreSQL's spelling.
-    pub(crate) fn default_text(&self, default: &StoredSql) -> String {
-        if let ["nextval(" | "pg_catalog.nextval(", _, ")" | "::regclass)"] =
-            Vec::from_iter(default.text.split('\''))[..]
-            && let [sequence] = &default.bindings[..]
-            && let Some(name) = self.object_name(Type::REGCLASS, sequence.oid)
-        {
-            return format!("nextval({}::regclass)", quote_literal(&name));
-        }
-        default.text.clone()
+impl<'a> Viewer<'a> {
+    pub(crate) fn scope(self) -> Scope<'a> {
+        Scope { catalog: self.catalog, path: self.path, format: self.format }
     }
 
-    /// The whole statement if `column` is 0, and otherwise the name of that column.
+    pub(crate) fn expression(self, tree: &str, style: Style) -> Option<Result<String>> {
+        let [kind, table, part] = Vec::from_iter(tree.split(' '))[..] else { return None };
+        let Relation::Table(table) = self.relation(table.parse().ok()?)? else { return None };
+        let (oid, id) = (part.parse::<Oid>().ok()?, part.parse::<ColumnId>().ok());
+        let index = table.indexes.iter().find(|it| it.oid == oid);
+        let print = |sql, purpose| print_expression(sql, table, purpose, style, &self.scope());
+        match kind {
+            "Default" => self
+                .column_expression(table, table.columns.iter().find(|it| Some(it.id) == id)?, style)
+                .transpose(),
+            "Check" => {
+                Some(self.condition(table, table.checks.iter().find(|it| it.oid == oid)?, style))
+            }
+            "Predicate" => Some(print(index?.predicate.as_ref()?, Purpose::IndexPredicate)),
+            _ => {
+                let expressions = index?.columns.iter().filter_map(IndexColumn::expression);
+                Some(join(expressions.map(|it| print(&it.sql, Purpose::IndexKey))))
+            }
+        }
+    }
+
+    /// The column's default, or the expression that generates it.
+    pub(crate) fn column_expression(
+        self,
+        table: &Table,
+        column: &Column,
+        style: Style,
+    ) -> Result<Option<String>> {
+        let purpose = if column.generation.is_some() {
+            Purpose::Generated(column)
+        } else {
+            Purpose::Default(column)
+        };
+        column
+            .stored_sql()
+            .map(|sql| print_expression(sql, table, purpose, style, &self.scope()))
+            .transpose()
+    }
+
+    pub(crate) fn condition(self, table: &Table, check: &Check, style: Style) -> Result<String> {
+        print_expression(&check.condition, table, Purpose::Check, style, &self.scope())
+    }
+
+    pub(crate) fn view_definition(self, oid: Oid, style: Style) -> Result<Option<String>> {
+        let Some(Relation::View(view)) = self.relation(oid) else { return Ok(None) };
+        print_view(view, style, &self.scope()).map(Some)
+    }
+
+    /// The whole statement if `column` is 0, and otherwise the name or expression of that column.
     pub(crate) fn index_definition(
-        &self,
-        relation: &Relation,
+        self,
+        oid: Oid,
         column: i64,
         style: Style,
-    ) -> Option<String> {
-        let Relation::Index(table, place) = relation else { return None };
+    ) -> Result<Option<String>> {
+        let Some(Relation::Index(table, place)) = self.relation(oid) else { return Ok(None) };
         let index = &table.indexes[*place];
-        if column != 0 {
-            let found = index_columns(table, index).zip(1..).find(|(_, number)| *number == column);
-            return Some(
-                found.map_or(String::new(), |(column, _)| quote_identifier(&column.name).into()),
-            );
-        }
-        let target = match style {
-            Style::Plain => self.qualified_name(self.relation(table.oid)?),
-            Style::Pretty => self.object_name(Type::REGCLASS, table.oid)?,
+        let key = |key: &IndexColumn| match key.expression() {
+            Some(it) => print_index_key(&it.sql, table, style, &self.scope()),
+            None => Ok(quote_identifier(key.name(table)).into()),
         };
-        let options = index.options.iter().filter_map(|option| option.split_once('='));
-        let options =
-            Vec::from_iter(options.map(|(name, value)| format!("{name}={}", quote_literal(value))));
-        Some(format!(
-            "CREATE {}INDEX {} ON {target} USING btree {}{}{}",
-            if index.is_unique() { "UNIQUE " } else { "" },
+        if column != 0 {
+            let included = index.included.iter().map(|it| Ok(names(table, [*it])));
+            let found = index
+                .columns
+                .iter()
+                .map(key)
+                .chain(included)
+                .nth(usize::try_from(column - 1).unwrap_or(usize::MAX));
+            return found.unwrap_or(Ok(String::new())).map(Some);
+        }
+        let predicate = index
+            .predicate
+            .as_ref()
+            .map(|sql| print_expression(sql, table, Purpose::IndexPredicate, style, &self.scope()));
+        Ok(Some(format!(
+            "CREATE {}INDEX {} ON {} USING {} ({}){}{}{}{}",
+            when(index.kind != IndexKind::Plain, "UNIQUE "),
             quote_identifier(&index.name),
-            column_list(table, index),
-            nulls_clause(index),
-            if options.is_empty() {
-                String::new()
-            } else {
-                format!(" WITH ({})", options.join(", "))
+            match style {
+                Style::Plain => self.qualified_name(table.schema, &table.name),
+                Style::Pretty => self.short_name(table.schema, &table.name),
             },
-        ))
+            index.method.name(),
+            join(index.columns.iter().map(|it| Ok(key(it)? + &key_options(it))))?,
+            included(table, index),
+            when(index.kind == IndexKind::UniqueWithNulls, " NULLS NOT DISTINCT"),
+            clause(" WITH (", &storage_options(index), ")"),
+            clause(" WHERE ", &predicate.transpose()?.unwrap_or_default(), ""),
+        )))
     }
 
-    pub(crate) fn constraint_definition(&self, oid: Oid, style: Style) -> Option<String> {
-        self.tables().find_map(|table| {
-            Some(match constraints(table).find(|constraint| constraint.oid == oid)?.rule {
-                Rule::NotNull(column) => format!("NOT NULL {}", quote_identifier(&column.name)),
-                Rule::Check(check) if style == Style::Pretty => {
-                    format!("CHECK ({})", check.condition.text)
-                }
-                Rule::Check(check) => format!("CHECK (({}))", check.condition.text),
-                Rule::Key(index) if index.is_primary() => {
-                    format!("PRIMARY KEY {}", column_list(table, index))
-                }
-                Rule::Key(index) => {
-                    format!("UNIQUE{} {}", nulls_clause(index), column_list(table, index))
-                }
-            })
-        })
+    pub(crate) fn constraint_definition(self, oid: Oid, style: Style) -> Result<Option<String>> {
+        let holder = self.catalog.constraint_holder(oid).filter(|it| self.is_listed(it.schema()));
+        let Some(Relation::Table(table)) = holder else { return Ok(None) };
+        let Some(rule) = table.constraints().find(|it| it.oid == oid).map(|it| it.rule) else {
+            return Ok(None);
+        };
+        let text = match rule {
+            Rule::NotNull(column) => format!("NOT NULL {}", quote_identifier(&column.name)),
+            Rule::Check(check) => format!(
+                "CHECK ({}){}",
+                self.condition(table, check, style)?,
+                when(check.no_inherit, " NO INHERIT")
+            ),
+            Rule::Foreign(key) => self.foreign_key(table, key),
+            Rule::Key(index) => {
+                let kind = match index.kind {
+                    IndexKind::Primary => "PRIMARY KEY",
+                    IndexKind::UniqueWithNulls => "UNIQUE NULLS NOT DISTINCT",
+                    IndexKind::Unique | IndexKind::Plain => "UNIQUE",
+                };
+                format!("{kind} ({}){}", names(table, index.positions()), included(table, index))
+            }
+        };
+        let deferral = match rule.deferral() {
+            Deferral::NotDeferrable => "",
+            Deferral::InitiallyImmediate => " DEFERRABLE",
+            Deferral::InitiallyDeferred => " DEFERRABLE INITIALLY DEFERRED",
+        };
+        Ok(Some(text + deferral + when(!rule.is_valid(), " NOT VALID")))
     }
+
+    fn foreign_key(self, table: &Table, key: &ForeignKey) -> String {
+        let parent = self.catalog.table(key.parent).expect("a foreign key keeps its parent");
+        let of = |table: &Table, ids: &[ColumnId]| {
+            names(table, ids.iter().map(|id| table.position_of(*id)))
+        };
+        let action = |event, action| {
+            clause(event, when(action != KeyAction::NoAction, action_words(action)), "")
+        };
+        format!(
+            "FOREIGN KEY ({}) REFERENCES {}({}){}{}{}{}",
+            of(table, &key.columns),
+            self.short_name(parent.schema, &parent.name),
+            of(parent, &key.parent_columns),
+            when(key.is_match_full, " MATCH FULL"),
+            action(" ON UPDATE ", key.on_update),
+            action(" ON DELETE ", key.on_delete),
+            clause(" (", &of(table, &key.cleared), ")"),
+        )
+    }
+}
+
+pub(crate) fn action_words(action: KeyAction) -> &'static str {
+    match action {
+        KeyAction::NoAction => "NO ACTION",
+        KeyAction::Restrict => "RESTRICT",
+        KeyAction::Cascade => "CASCADE",
+        KeyAction::SetNull => "SET NULL",
+        KeyAction::SetDefault => "SET DEFAULT",
+    }
+}
+
+fn key_options(key: &IndexColumn) -> String {
+    let order = match (key.order.descending, key.order.nulls_first) {
+        (false, false) => "",
+        (false, true) => " NULLS FIRST",
+        (true, true) => " DESC",
+        (true, false) => " DESC NULLS LAST",
+    };
+    let [collation, class] = [&key.collation, &key.class]
+        .map(|it| it.as_deref().map(quote_identifier).unwrap_or_default());
+    clause(" COLLATE ", &collation, "") + &clause(" ", &class, "") + order
+}
+
+fn storage_options(index: &Index) -> String {
+    let options = index.options.iter().filter_map(|it| it.split_once('=')).map(|(name, value)| {
+        match quote_identifier(value) == value {
+            true => format!("{name}={value}"),
+            false => format!("{name}={}", quote_literal(value)),
+        }
+    });
+    Vec::from_iter(options).join(", ")
+}
+
+fn included(table: &Table, index: &Index) -> String {
+    clause(" INCLUDE (", &names(table, index.included.iter().copied()), ")")
+}
+
+fn names(table: &Table, positions: impl IntoIterator<Item = usize>) -> String {
+    Vec::from_iter(positions.into_iter().map(|it| quote_identifier(&table.columns[it].name)))
+        .join(", ")
+}
+
+fn join(parts: impl Iterator<Item = Result<String>>) -> Result<String> {
+    Ok(parts.collect::<Result<Vec<_>>>()?.join(", "))
+}
+
+/// Nothing without content.
+fn clause(before: &str, content: &str, after: &str) -> String {
+    if content.is_empty() { String::new() } else { [before, content, after].concat() }
+}
+
+fn when(condition: bool, text: &str) -> &str {
+    if condition { text } else { "" }
 }

@@ -4,11 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 use quorate_sql_functions::function_oids;
-use quorate_sql_schema::{Column, Constraint, VirtualTable, oids};
+use quorate_sql_schema::{Column, Constraint, IndexMethod, Row, VirtualTable, oids};
 use quorate_sql_types::{FormatSettings, Oid, Type, Typmod, Value, text};
 
-/// The OID of `pg_settings`, whose rows only the session knows.
-pub const PG_SETTINGS: Oid = 12104;
+use crate::{Sink, sources};
 
 /// The tables and views of `pg_catalog` and `information_schema`, with all columns of
 /// PostgreSQL 18. [`crate::Viewer::rows`] refuses the tables that Quorate does not fill.
@@ -34,65 +33,128 @@ fn table(line: &str) -> Option<VirtualTable> {
             ..Column::new(id, name, ty)
         })
     });
+    let columns: Vec<_> = columns.collect::<Option<_>>()?;
+    let indexed =
+        sources::indexes(name).iter().map(|(key, _)| columns.iter().position(|it| it.name == *key));
     Some(VirtualTable {
         oid: oid.parse().ok()?,
         schema: if schema == "pg_catalog" { oids::PG_CATALOG } else { oids::INFORMATION_SCHEMA },
         name: name.into(),
-        columns: columns.collect::<Option<_>>()?,
         is_view: kind == "v",
         reader: if access == "public" { oids::PUBLIC } else { oids::FIRST_ROLE },
-        indexed: Vec::new(),
+        indexed: indexed.collect::<Option<_>>()?,
+        columns,
     })
 }
 
-/// A row by the names of its columns.
-pub(crate) type FixedRow = BTreeMap<&'static str, Value>;
+/// The unchanging rows of one table, by their OID.
+pub(crate) struct Fixed {
+    table: &'static VirtualTable,
+    pub(crate) rows: BTreeMap<Oid, Row>,
+}
 
-/// By table. Rows about types that Quorate lacks are left out.
-pub(crate) static ROWS: LazyLock<BTreeMap<&str, Vec<FixedRow>>> = LazyLock::new(|| {
-    let mut tables = BTreeMap::<_, Vec<_>>::new();
+impl Fixed {
+    pub(crate) fn of(table: &str) -> &'static Self {
+        &FIXED[table]
+    }
+
+    /// NULL if there is no such row.
+    pub(crate) fn get(&self, oid: Oid, column: &str) -> Value {
+        self.rows.get(&oid).map_or(Value::Null, |row| row[self.position(column)].clone())
+    }
+
+    /// The first row with these values, or zero.
+    pub(crate) fn find<const N: usize>(&self, values: [(&str, Value); N]) -> Oid {
+        let values = values.map(|(column, value)| (self.position(column), value));
+        let found = self.rows.iter().find(|(_, row)| values.iter().all(|(at, it)| row[*at] == *it));
+        found.map_or(0, |(oid, _)| *oid)
+    }
+
+    fn position(&self, column: &str) -> usize {
+        self.table
+            .columns
+            .iter()
+            .position(|it| it.name == column)
+            .expect("the table has the column")
+    }
+}
+
+/// Types that Quorate lacks are listed too, because drivers look them up when they connect.
+static FIXED: LazyLock<BTreeMap<&str, Fixed>> = LazyLock::new(|| {
+    let mut tables = BTreeMap::new();
     for line in include_str!("../postgres/rows.txt").lines() {
-        let (name, row) = fixed_row(line).expect("the export is valid");
-        let ty =
-            row.get(if name == "pg_type" { "oid" } else { "opcintype" }).and_then(Value::as_oid);
-        if ty.is_none_or(|oid| Type::from_oid(oid).is_some()) {
-            tables.entry(name).or_default().push(row);
-        }
+        add_row(line, &mut tables).expect("the export is valid");
     }
     tables
 });
 
-fn fixed_row(line: &str) -> Option<(&str, FixedRow)> {
+fn add_row(line: &'static str, tables: &mut BTreeMap<&str, Fixed>) -> Option<()> {
     let (name, fields) = line.split_once('|')?;
-    let columns = &TABLES.iter().find(|table| table.name == name)?.columns;
-    let row = columns.iter().zip(fields.split('|')).map(|(column, field)| {
-        let value = match (column.ty, field) {
-            (_, "") => Value::Null,
-            (Type::REGPROC, _) => Value::Oid(function_oids(field).pop().unwrap_or(0)),
-            (ty, _) => text::input(field, ty, Typmod::NONE, &FormatSettings::default()).ok()?,
-        };
-        Some((column.name.as_str(), value))
+    let table = TABLES.iter().find(|table| table.name == name)?;
+    let values = table.columns.iter().zip(fields.split('|')).map(|(column, field)| {
+        match (column.ty, field) {
+            (_, "") => Some(Value::Null),
+            (Type::REGPROC, _) => Some(Value::Oid(function_oids(field).pop().unwrap_or(0))),
+            (ty, _) => text::input(field, ty, Typmod::NONE, &FormatSettings::default()).ok(),
+        }
     });
-    Some((name, row.collect::<Option<_>>()?))
+    let row: Row = values.collect::<Option<_>>()?;
+    tables
+        .entry(name)
+        .or_insert(Fixed { table, rows: BTreeMap::new() })
+        .rows
+        .insert(row[0].as_oid()?, row);
+    Some(())
 }
 
-/// A column of the type's row in `pg_type`.
+pub(crate) fn emit_rows(out: &mut Sink<'_>) {
+    let oids = out.sought("oid").and_then(Value::as_oid).map_or(0..=Oid::MAX, |oid| oid..=oid);
+    for (_, row) in Fixed::of(&out.scan.table.name).rows.range(oids) {
+        out.copy(row);
+        out.end_row();
+    }
+}
+
+/// The built-in type that PostgreSQL stores like this one.
+pub(crate) fn model(ty: Type) -> Oid {
+    match ty.enum_oid() {
+        None => ty.oid(),
+        Some(_) if ty.is_array() => Type::OID_ARRAY.oid(),
+        Some(_) => Type::OID.oid(),
+    }
+}
+
+/// A column of `pg_type` about the storage of values.
 pub(crate) fn type_property(ty: Type, column: &str) -> Value {
-    let rows = &ROWS["pg_type"];
-    let found = rows.binary_search_by_key(&Some(ty.oid()), |row| row["oid"].as_oid());
-    found.map_or(Value::Null, |place| rows[place][column].clone())
+    Fixed::of("pg_type").get(model(ty), column)
 }
 
-/// The OID of the operator class that PostgreSQL chooses for an index on the type.
-pub(crate) fn operator_class(ty: Type) -> Value {
-    let indexed = match ty {
-        Type::VARCHAR => Type::TEXT,
+/// The OID of the named collation, or else of the type's.
+pub(crate) fn collation(ty: Type, name: Option<&String>) -> Value {
+    match name {
+        Some(name) => Value::Oid(Fixed::of("pg_collation").find([("collname", Value::text(name))])),
+        None => type_property(ty, "typcollation"),
+    }
+}
+
+pub(crate) fn access_method(name: &str) -> Oid {
+    Fixed::of("pg_am").find([("amname", name.into())])
+}
+
+/// The OID of the named operator class, or else of the type's default one.
+pub(crate) fn operator_class(method: IndexMethod, ty: Type, name: Option<&String>) -> Oid {
+    let (classes, method) =
+        (Fixed::of("pg_opclass"), ("opcmethod", Value::Oid(access_method(method.name()))));
+    let indexed = match (name, ty) {
+        (Some(name), _) => return classes.find([("opcname", Value::text(name)), method]),
         _ if ty.is_array() => Type::ANYARRAY,
+        _ if ty.is_enum() => return classes.find([("opcname", "enum_ops".into()), method]),
         _ if ty.is_oid_alias() => Type::OID,
+        (_, Type::VARCHAR) => Type::TEXT,
+        (_, Type::CIDR) => Type::INET,
         _ => ty,
     };
-    let found = ROWS["pg_opclass"].iter().find(|row| row["opcintype"] == Value::Oid(indexed.oid()));
-    found.map_or(Value::Oid(0), |row| row["oid"].clone())
+    classes.find([("opcintype", Value::Oid(indexed.oid())), method, ("opcdefault", true.into())])
 }
 
 /// The rows of `pg_get_keywords()`.

@@ -1,46 +1,53 @@
-//! The text forms of `regclass`, `regtype`, `regproc`, `regnamespace` and `regrole`.
+//! The names of objects, and the text forms of `regclass` and its kin.
 
 use quorate_sql_functions::{function_name, function_oids};
-use quorate_sql_schema::Relation;
+use quorate_sql_schema::{ColumnId, Relation};
 use quorate_sql_types::{
-    Oid, Result, SqlError, SqlState, Type, Typmod, quote_identifier, split_identifiers,
+    Oid, Result, SqlError, SqlState, Type, Typmod, Value, quote_identifier, split_identifiers,
 };
 
 use crate::Viewer;
+use crate::fixed::Fixed;
+use crate::pg::cluster::TEMPLATES;
 
 fn missing(code: SqlState, noun: &str, name: &str) -> SqlError {
     SqlError::new(code, format!("{noun} \"{name}\" does not exist"))
 }
 
-impl Viewer<'_> {
+impl<'a> Viewer<'a> {
     /// The name that the OID alias `ty` prints, if the object exists.
-    pub fn object_name(&self, ty: Type, oid: Oid) -> Option<String> {
-        let name = match ty {
-            Type::REGTYPE => return Some(Type::from_oid(oid)?.to_string()),
-            Type::REGCLASS => match self.relation(oid)? {
-                relation if self.is_visible(relation) => relation.name(),
-                relation => return Some(self.qualified_name(relation)),
-            },
-            Type::REGPROC => match function_name(oid)? {
-                name if function_oids(name).len() == 1 => name,
-                name => return Some(format!("pg_catalog.{}", quote_identifier(name))),
-            },
+    pub fn object_name(self, ty: Type, oid: Oid) -> Option<String> {
+        let quoted = |name: &str| quote_identifier(name).into_owned();
+        match ty {
+            Type::REGTYPE => self.type_name(oid, None),
+            Type::REGCLASS => self.relation(oid).map(|it| self.short_name(it.schema(), it.name())),
+            Type::REGPROC => function_name(oid).map(|name| match function_oids(name).len() {
+                1 => quoted(name),
+                _ => format!("pg_catalog.{}", quoted(name)),
+            }),
             Type::REGNAMESPACE => {
-                &self.catalog.schemas(self.path.database).find(|schema| schema.oid == oid)?.name
+                let schema = self.catalog.schema(oid)?;
+                schema
+                    .database
+                    .is_none_or(|it| it == self.path.database)
+                    .then(|| quoted(&schema.name))
             }
-            _ => &self.catalog.role(oid)?.name,
-        };
-        Some(quote_identifier(name).into())
+            Type::REGROLE => self.catalog.role(oid).map(|it| quoted(&it.name)),
+            Type::REGCOLLATION => {
+                Fixed::of("pg_collation").get(oid, "collname").as_str().map(quoted)
+            }
+            _ => None,
+        }
     }
 
     /// Reads a name as the OID alias `ty`.
     ///
     /// # Errors
     /// 42602 for wrong syntax, or the code for a missing object of that kind.
-    pub fn object_oid(&self, ty: Type, text: &str) -> Result<Oid> {
+    pub fn object_oid(self, ty: Type, text: &str) -> Result<Oid> {
         let parts = split_identifiers(text, '.').unwrap_or_default();
         match (ty, &parts[..]) {
-            (Type::REGTYPE, _) => type_oid(text),
+            (Type::REGTYPE, _) => self.type_oid(text),
             (Type::REGCLASS, [_, ..]) => Ok(self.catalog.resolve(self.path, &parts)?.oid()),
             (Type::REGPROC, [.., name]) => match (
                 self.catalog.split_name(self.path.database, &parts)?.0,
@@ -53,47 +60,113 @@ impl Viewer<'_> {
                 )),
                 _ => Err(missing(SqlState::UNDEFINED_FUNCTION, "function", text)),
             },
-            (Type::REGNAMESPACE, [name]) => {
-                let schema = self.catalog.schema_named(self.path.database, name);
-                Ok(schema
-                    .ok_or_else(|| missing(SqlState::INVALID_SCHEMA_NAME, "schema", name))?
-                    .oid)
+            (Type::REGNAMESPACE, [name]) => self.schema_oid(name),
+            (Type::REGROLE, [name]) => self.role_oid(name),
+            (Type::REGCLASS | Type::REGPROC | Type::REGNAMESPACE | Type::REGROLE, _) => {
+                Err(SqlError::new(SqlState::INVALID_NAME, "invalid name syntax"))
             }
-            (Type::REGROLE, [name]) => Ok(self
-                .catalog
-                .role_named(name)
-                .ok_or_else(|| missing(SqlState::UNDEFINED_OBJECT, "role", name))?
-                .oid),
-            _ => Err(SqlError::new(SqlState::INVALID_NAME, "invalid name syntax")),
+            _ => Err(SqlError::unsupported(format_args!("a name as {ty}"))),
         }
     }
 
-    pub(crate) fn is_visible(&self, relation: &Relation) -> bool {
-        self.catalog.search(self.path, relation.name()).map(Relation::oid) == Some(relation.oid())
+    /// Also finds the types that only `pg_type` has.
+    fn type_oid(self, text: &str) -> Result<Oid> {
+        let (parsed, types) = (quorate_sql_parser::parse_type_name(text)?, Fixed::of("pg_type"));
+        let ty = match self.catalog.resolve_type(
+            self.path,
+            parsed.name.schema.as_deref(),
+            &parsed.name.name,
+        ) {
+            Err(error) if error.code == SqlState::FEATURE_NOT_SUPPORTED => {
+                let listed = types.find([("typname", Value::text(&parsed.name.name))]);
+                return types
+                    .get(listed, if parsed.is_array { "typarray" } else { "oid" })
+                    .as_oid()
+                    .ok_or(error);
+            }
+            result => result?,
+        };
+        Typmod::new(ty, &parsed.modifiers)?;
+        let ty = if parsed.is_array { ty.array() } else { Some(ty) };
+        ty.map(Type::oid).ok_or_else(|| missing(SqlState::UNDEFINED_OBJECT, "type", text))
     }
 
-    pub(crate) fn qualified_name(&self, relation: &Relation) -> String {
-        [self.schema_name(relation.schema()), relation.name()].map(quote_identifier).join(".")
+    pub(crate) fn type_name(self, oid: Oid, typmod: Option<i64>) -> Option<String> {
+        let Some(ty) = self.catalog.type_with_oid(self.path.database, oid) else {
+            let listed = Fixed::of("pg_type").get(oid, "typname");
+            return listed
+                .as_str()
+                .map(|it| it.strip_prefix('_').map_or(it.into(), |it| format!("{it}[]")));
+        };
+        Some(match typmod {
+            None if ty.enum_oid().is_none() => ty.to_string(),
+            _ => self.catalog.format_type(self.path, ty, Typmod(typmod.unwrap_or(-1) as i32)),
+        })
     }
 
-    pub(crate) fn schema_name(&self, oid: Oid) -> &str {
+    pub(crate) fn role_oid(self, name: &str) -> Result<Oid> {
+        self.catalog
+            .role_named(name)
+            .map(|it| it.oid)
+            .ok_or_else(|| missing(SqlState::UNDEFINED_OBJECT, "role", name))
+    }
+
+    pub(crate) fn schema_oid(self, name: &str) -> Result<Oid> {
+        let found = self.catalog.schema_named(self.path.database, name).map(|it| it.oid);
+        found.ok_or_else(|| missing(SqlState::INVALID_SCHEMA_NAME, "schema", name))
+    }
+
+    pub(crate) fn database_oid(self, name: &str) -> Result<Oid> {
+        let template = TEMPLATES.iter().find(|(_, it)| *it == name).map(|(oid, _)| *oid);
+        let found = self.catalog.database_named(name).map(|it| it.oid).or(template);
+        found.ok_or_else(|| missing(SqlState::INVALID_CATALOG_NAME, "database", name))
+    }
+
+    pub(crate) fn column_id(self, relation: Oid, name: &str) -> Result<ColumnId> {
+        let relation = self.relation(relation);
+        let found = relation.into_iter().flat_map(Relation::columns).find(|it| it.name == name);
+        found.map(|it| it.id).ok_or_else(|| {
+            missing(
+                SqlState::UNDEFINED_COLUMN,
+                &format!("column \"{name}\" of relation"),
+                relation.map_or("", Relation::name),
+            )
+        })
+    }
+
+    /// Whether the search path finds this relation.
+    pub(crate) fn is_visible(self, schema: Oid, name: &str) -> bool {
+        self.catalog.search(self.path, name).map(Relation::schema) == Some(schema)
+    }
+
+    /// Whether the schema belongs to another session.
+    pub(crate) fn is_foreign_temporary(self, schema: Oid) -> bool {
+        self.catalog.is_temporary(schema) && self.path.temporary != Some(schema)
+    }
+
+    /// A relation's name, with its schema if it needs that.
+    pub(crate) fn short_name(self, schema: Oid, name: &str) -> String {
+        if self.is_visible(schema, name) {
+            quote_identifier(name).into()
+        } else {
+            self.qualified_name(schema, name)
+        }
+    }
+
+    pub(crate) fn qualified_name(self, schema: Oid, name: &str) -> String {
+        let schema =
+            if self.path.temporary == Some(schema) { "pg_temp" } else { self.schema_name(schema) };
+        [schema, name].map(quote_identifier).join(".")
+    }
+
+    pub(crate) fn schema_name(self, oid: Oid) -> &'a str {
         self.catalog.schema(oid).map_or("", |schema| &schema.name)
     }
 
-    pub(crate) fn role_name(&self, oid: Oid) -> String {
+    /// What `pg_get_userbyid` returns.
+    pub fn role_name(self, oid: Oid) -> String {
         self.catalog
             .role(oid)
             .map_or_else(|| format!("unknown (OID={oid})"), |role| role.name.clone())
     }
-}
-
-fn type_oid(text: &str) -> Result<Oid> {
-    let undefined = || missing(SqlState::UNDEFINED_OBJECT, "type", text);
-    let parsed = quorate_sql_parser::parse_type_name(text)?;
-    if parsed.name.schema.is_some_and(|schema| schema != "pg_catalog") {
-        return Err(undefined());
-    }
-    let ty = Type::from_name(&parsed.name.name)?;
-    Typmod::new(ty, &parsed.modifiers)?;
-    Ok(if parsed.is_array { ty.array().ok_or_else(undefined)? } else { ty }.oid())
 }

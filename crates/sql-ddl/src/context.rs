@@ -23,6 +23,8 @@ pub struct Context<'a> {
     pub host: &'a mut dyn Host,
     /// The session's database.
     pub database: Oid,
+    /// SESSION_USER. The transaction has the current user.
+    pub session_user: Oid,
     /// The names in the setting `search_path`.
     pub search_path: &'a [String],
     /// The name of the session's temporary schema, which need not exist yet.

@@ -25,7 +25,6 @@ impl Context<'_> {
         for name in &drop.names {
             let opened = match drop.kind {
                 ObjectKind::Database => self.drop_database(&name.name).await.map(|()| None),
-                ObjectKind::Role => self.drop_role(&name.name).await.map(|()| None),
                 ObjectKind::Schema => self.schema_to_drop(&name.name).await.map(Some),
                 ObjectKind::Type | ObjectKind::Extension => {
                     Err(quorate_sql_types::SqlError::unsupported(format_args!(

@@ -64,7 +64,7 @@ fn check_place(ddl: &Ddl, context: &Context<'_>) -> Result<()> {
 fn start<'a>(ddl: &'a Ddl, context: &'a mut Context<'_>, tag: &'a mut String) -> Pending<'a, ()> {
     match ddl {
         Ddl::CreateDatabase(name, options) => Box::pin(context.create_database(name, options)),
-        Ddl::CreateRole(name, options) => Box::pin(context.create_role(name, options)),
+        Ddl::Access(statement) => access::start(statement, context),
         Ddl::CreateSchema(create) => Box::pin(context.create_schema(create)),
         Ddl::CreateTable(create) => Box::pin(context.create_table(create)),
         Ddl::CreateTableAs(create) => Box::pin(context.create_table_as(create, tag)),
@@ -79,7 +79,6 @@ fn start<'a>(ddl: &'a Ddl, context: &'a mut Context<'_>, tag: &'a mut String) ->
             Box::pin(context.give_database(name, owner))
         }
         Ddl::AlterOwner(_, name, owner) => Box::pin(context.give_schema(name, owner)),
-        Ddl::AlterRole(role, options) => Box::pin(context.alter_role(role, options)),
         Ddl::AlterSystem { setting, value } => {
             Box::pin(std::future::ready(context.alter_system(setting.as_deref(), value.as_deref())))
         }

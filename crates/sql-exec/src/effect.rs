@@ -1,4 +1,4 @@
-//! The functions that wait: sequences and `pg_sleep`.
+//! The functions that wait: sequences, `pg_sleep`, and the session's.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -64,6 +64,9 @@ impl Run<'_> {
             (Effect::Sleep, &[Value::Float8(seconds)]) => {
                 let duration = Duration::try_from_secs_f64(seconds.clamp(0.0, SLEEP_SECONDS_MAX));
                 self.host.sleep(duration.unwrap_or_default()).await.map(|()| Value::void())
+            }
+            (Effect::Session(name), _) => {
+                self.host.session_function(name, &arguments, self.storage).await
             }
             _ => Err(SqlError::internal(format!("the arguments do not fit {effect:?}"))),
         }

@@ -4,7 +4,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use quorate_sql_functions::FunctionContext;
-use quorate_sql_schema::{Pending, Row, Storage, TemporaryFile, VirtualTable};
+use quorate_sql_schema::{Pending, Row, Storage, TemporaryFile, VirtualScan};
 use quorate_sql_types::{Result, Value};
 
 use crate::{MemoryPool, SequenceValues};
@@ -19,13 +19,20 @@ pub struct Context<'a> {
 
 /// The session and its node.
 pub trait Host: FunctionContext + Send {
-    /// The rows of a built-in table. It may leave out rows that lack one of the `equal` values,
-    /// each of which has the position of its column.
+    /// The rows of a built-in table.
     fn virtual_rows<'a>(
         &'a mut self,
-        table: &'a VirtualTable,
-        equal: &'a [(usize, Value)],
+        scan: VirtualScan<'a>,
+        storage: &'a mut dyn Storage,
     ) -> Pending<'a, Vec<Row>>;
+
+    /// Runs a function that asks the cluster. No argument is NULL.
+    fn session_function<'a>(
+        &'a mut self,
+        name: &'a str,
+        arguments: &'a [Value],
+        storage: &'a mut dyn Storage,
+    ) -> Pending<'a, Value>;
 
     /// Waits, for `pg_sleep`.
     fn sleep(&mut self, duration: Duration) -> Pending<'_, ()>;

@@ -40,6 +40,14 @@ pub enum Fact {
     ClockTime,
     /// `Value::TimestampTz`: when the node started.
     StartTime,
+    /// `Value::Inet`, or NULL without a connection: the client's address.
+    ClientAddress,
+    /// `Value::Int`, or NULL without a connection: the client's port.
+    ClientPort,
+    /// `Value::Inet`, or NULL without a connection: the server's address.
+    ServerAddress,
+    /// `Value::Int`, or NULL without a connection: the server's port.
+    ServerPort,
 }
 
 /// How long a changed setting lasts.

@@ -62,6 +62,8 @@ pub enum Effect {
     LastVal,
     /// `pg_sleep(double precision)`, in seconds.
     Sleep,
+    /// The session runs the function of this name, such as `pg_advisory_lock`.
+    Session(&'static str),
 }
 
 /// A function that needs OVER.
@@ -201,6 +203,7 @@ impl Function {
             (_, "currval") => Body::Effect(Effect::CurrVal),
             (_, "lastval") => Body::Effect(Effect::LastVal),
             (_, "pg_sleep") => Body::Effect(Effect::Sleep),
+            _ if scalar::session::asks_cluster(name) => Body::Effect(Effect::Session(name)),
             _ => match (scalar::find(name, types, result), Comparison::from_symbol(name)) {
                 (Some(body), _) => Body::Scalar(body),
                 (None, comparison) => Body::Comparison(comparison?),

@@ -26,4 +26,4 @@ pub use named::{Argument, arrange_arguments};
 pub use quorate_sql_types::CastContext;
 pub use resolve::{Resolved, resolve_function, resolve_operator, resolve_variadic};
 pub use sets::Rows;
-pub use signatures::{extension_of, function_name, function_oids};
+pub use signatures::{Declaration, declarations, extension_of, function_name, function_oids};

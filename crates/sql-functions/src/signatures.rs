@@ -110,6 +110,47 @@ pub fn function_name(oid: Oid) -> Option<&'static str> {
     all.find(|s| s.oid == oid && s.class != Class::Operator).map(|s| s.name)
 }
 
+/// A row of `pg_proc`.
+pub struct Declaration {
+    /// Its OID.
+    pub oid: Oid,
+    /// Its name.
+    pub name: &'static str,
+    /// The types of its parameters.
+    pub parameters: &'static [Oid],
+    /// The type of its result.
+    pub result: Oid,
+    /// `prokind`.
+    pub kind: u8,
+    /// `provolatile`.
+    pub volatility: u8,
+    /// Whether it returns rows.
+    pub returns_set: bool,
+    /// Whether a NULL argument makes its result NULL.
+    pub is_strict: bool,
+}
+
+/// PostgreSQL's own functions, whether Quorate has them or not.
+pub fn declarations() -> impl Iterator<Item = Declaration> {
+    let all = TABLES.signatures.values().flatten();
+    all.filter(|it| it.class != Class::Operator && it.oid != 0 && it.extension.is_empty()).map(
+        |it| Declaration {
+            oid: it.oid,
+            name: it.name,
+            parameters: &it.parameters,
+            result: it.result,
+            kind: match it.class {
+                Class::Aggregate => b'a',
+                Class::Window => b'w',
+                _ => b'f',
+            },
+            volatility: b"isv"[it.volatility as usize],
+            returns_set: it.class == Class::SetReturning,
+            is_strict: it.strict,
+        },
+    )
+}
+
 fn fields<const N: usize>(line: &str, separator: char) -> [&str; N] {
     let mut fields = line.split(separator);
     std::array::from_fn(|_| fields.next().unwrap_or_default())

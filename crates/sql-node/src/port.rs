@@ -13,7 +13,7 @@ use quorate_net::socket::{Listener, Socket};
 use quorate_range_cluster::Node;
 use quorate_range_node::{Guest, GuestError, MetricsPage, Premises, contain_panic};
 use quorate_range_txn::Task;
-use quorate_sql::{Limits, Service};
+use quorate_sql::{Limits, Password, Service};
 use quorate_sql_wire::{FirstUser, PROTOCOL_NAME, Server, Settings};
 use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -157,9 +157,9 @@ fn read_password(path: &Path) -> Result<String, GuestError> {
 /// A failed login must not reveal this cause, so the log names it.
 async fn warn_if_locked_out(service: Arc<Service>) {
     loop {
-        match service.verifier("postgres").await {
-            Ok(Some(_)) => return,
-            Ok(None) => break,
+        match service.password("postgres").await {
+            Ok(Password::None) => break,
+            Ok(_) => return,
             Err(_) => tokio::time::sleep(PASSWORD_CHECK_PAUSE).await,
         }
     }

@@ -1,9 +1,11 @@
 #![doc = include_str!("../README.md")]
 #![forbid(unsafe_code)]
 
+pub mod access;
 pub mod ast;
 pub mod ddl;
 mod escape;
+mod fingerprint;
 mod grammar;
 mod lexer;
 mod tokens;
@@ -14,6 +16,7 @@ use std::ops::Range;
 use quorate_sql_types::Result;
 
 pub use ast::{Expr, Identifier, QualifiedName, Query, Sourced, TypeName};
+pub use fingerprint::{fingerprint, without_constants};
 pub use tokens::{Mark, Tokens};
 
 /// The greatest height of a syntax tree. A higher one fails with 54001.
@@ -107,6 +110,9 @@ impl Tokens<'_> {
                 return Ok(Statement::Utility(utility));
             }
             tokens.reset(start);
+            if let Some(access) = access::parse(tokens)? {
+                return Ok(Statement::Ddl(ddl::Ddl::Access(access.into())));
+            }
             ddl::parse(tokens)?.map(Statement::Ddl).ok_or_else(|| tokens.syntax_error())
         })
     }

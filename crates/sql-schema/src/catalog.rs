@@ -1,10 +1,11 @@
 //! All descriptors at one moment, in memory.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use quorate_sql_types::{Oid, Result, SqlError, SqlState};
 
+use crate::rules::Directory;
 use crate::{
     Database, ForeignKey, Object, ObjectId, Relation, Role, Schema, Sequence, Settings, Statistics,
 };
@@ -35,6 +36,7 @@ pub struct Catalog {
     users: BTreeSet<(Oid, Oid)>,
     statistics: BTreeMap<StorageId, Statistics>,
     settings: Settings,
+    pub(crate) directory: OnceLock<Arc<Directory>>,
 }
 
 /// Where a session looks for names, in one version of the catalog.
@@ -140,6 +142,20 @@ impl Catalog {
     /// The schemas of a database, with the built-in ones.
     pub fn schemas(&self, database: Oid) -> impl Iterator<Item = &Arc<Schema>> {
         self.schemas.values().filter(move |schema| schema.database.is_none_or(|it| it == database))
+    }
+
+    /// The schemas of all databases.
+    pub fn all_schemas(&self) -> impl Iterator<Item = &Arc<Schema>> {
+        self.schemas.values()
+    }
+
+    /// The relations of a schema, ascending by name.
+    pub fn relations_in(&self, schema: Oid) -> impl Iterator<Item = &Relation> {
+        self.names
+            .get(&schema)
+            .into_iter()
+            .flat_map(|it| it.values())
+            .filter_map(|oid| self.relation(*oid))
     }
 
     /// A schema of any database.
@@ -398,6 +414,7 @@ impl Catalog {
     pub fn remove(&mut self, id: ObjectId) {
         match id {
             ObjectId::Oid(oid) => {
+                self.directory.take();
                 self.databases.remove(&oid);
                 self.roles.remove(&oid);
                 self.schemas.remove(&oid);

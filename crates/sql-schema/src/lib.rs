@@ -9,6 +9,7 @@ mod lock;
 mod object;
 mod properties;
 mod relation;
+mod rules;
 mod storage;
 mod stored;
 mod table;
@@ -18,10 +19,14 @@ pub use access::{Acl, AclItem, Membership, Privileges, Rights, Role, Securable};
 pub use catalog::{Catalog, CatalogVersion, SearchPath};
 pub use constraint::{Check, Constraint, Deferral, ForeignKey, KeyAction};
 pub use index::{Index, IndexColumn, IndexKind, IndexMethod, IndexState, KeyExpression, KeySource};
-pub use lock::{ColumnUse, RelationUse, RowLock, TableLock, Wait};
+pub use lock::{
+    AdvisoryCall, AdvisoryKey, AdvisoryLock, ColumnUse, RelationUse, RowLock, TableLock, Tenure,
+    Wait,
+};
 pub use object::{Database, Extension, Object, ObjectId, Schema, Settings, Statistics, oids};
 pub use properties::{DefaultAcl, Owned, Part, Properties, SessionDefault};
-pub use relation::{ColumnRef, Relation, Sequence, View, VirtualTable};
+pub use relation::{ColumnRef, Relation, Sequence, View, VirtualScan, VirtualTable};
+pub use rules::{NamedRule, Rule};
 pub use storage::{
     Conflict, Cursor, Direction, Evaluator, KeySpan, Locked, Locking, Pending, Program, Pushed,
     Reads, Row, RowChange, Scan, Storage, TemporaryFile,

@@ -102,3 +102,41 @@ pub enum Wait {
     /// Fail with 55P03.
     NoWait,
 }
+
+/// The name that an application gives to a lock. The two forms never conflict.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum AdvisoryKey {
+    /// A `bigint`.
+    One(i64),
+    /// Two `integer`s.
+    Two(i32, i32),
+}
+
+/// A lock that only its applications give a meaning.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct AdvisoryLock {
+    /// Each database has its own keys.
+    pub database: Oid,
+    /// Its name.
+    pub key: AdvisoryKey,
+    /// `Share` or `Exclusive`.
+    pub mode: TableLock,
+}
+
+/// How long an advisory lock lasts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Tenure {
+    /// Until the session unlocks it, or ends.
+    Session,
+    /// Until the transaction ends, or rolls back to an earlier savepoint.
+    Transaction,
+}
+
+/// One of the functions `pg_advisory_…`.
+#[derive(Clone, Copy, Debug)]
+pub enum AdvisoryCall {
+    /// Takes a lock, or counts it once more.
+    Lock(AdvisoryLock, Tenure, Wait),
+    /// Undoes one `Lock` with the tenure `Session`.
+    Unlock(AdvisoryLock),
+}

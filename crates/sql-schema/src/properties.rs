@@ -54,10 +54,20 @@ pub struct DefaultAcl {
     pub acl: Acl,
 }
 
+impl DefaultAcl {
+    /// Whether it changes nothing for the objects of this database or schema.
+    pub fn is_neutral_in(&self, catalog: &Catalog, place: Oid) -> bool {
+        match catalog.database(place) {
+            Some(_) => self.acl == Acl::initial(self.kind, self.creator),
+            None => self.acl.0.is_empty(),
+        }
+    }
+}
+
 /// The result of ALTER ROLE … SET or ALTER DATABASE … SET.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SessionDefault {
-    /// A role's setting can apply to one database only.
+    /// `None` if it applies to all databases.
     pub database: Option<Oid>,
     /// The setting.
     pub name: String,
@@ -85,6 +95,20 @@ impl Properties {
             comments,
             ..Self::readable(schema, Securable::Schema, oids::DATABASE_OWNER, oids::PUBLIC)
         }
+    }
+
+    /// Removes the grants whose grantor has lost its option. Returns whether there were any.
+    pub fn remove_unfounded(&mut self, owner: Oid) -> bool {
+        let (before, none) = (self.clone(), Acl::default());
+        if let Some(acl) = &mut self.acl {
+            acl.keep_founded(owner, &none);
+        }
+        for acl in self.column_acls.values_mut() {
+            acl.keep_founded(owner, self.acl.as_ref().unwrap_or(&none));
+        }
+        let has_changed = *self != before;
+        self.column_acls.retain(|_, acl| !acl.0.is_empty());
+        has_changed
     }
 
     /// Those of a schema or table that another role may read.
@@ -134,6 +158,36 @@ impl Catalog {
             let it = self.database(oid)?;
             owned(Some(Securable::Database), "database", &it.name, it.owner, None)
         }
+    }
+
+    /// The properties that an object needs because it is new, or has a new owner.
+    pub fn implied_properties(&self, object: Oid, former_owner: Option<Oid>) -> Option<Properties> {
+        let Owned { kind, owner, parent, .. } = self.owned(object)?;
+        let Some(former) = former_owner else {
+            return Some(Properties {
+                acl: Some(self.default_acl(kind?, owner, parent?)?),
+                ..Properties::new(object)
+            });
+        };
+        let mut properties = Some(self.properties(object))
+            .filter(|it| former != owner && it.object == object)?
+            .clone();
+        let acls = properties.acl.iter_mut().chain(properties.column_acls.values_mut());
+        acls.for_each(|acl| acl.transfer(former, owner));
+        Some(properties)
+    }
+
+    fn default_acl(&self, kind: Securable, creator: Oid, parent: Oid) -> Option<Acl> {
+        let stated = |place| {
+            let mut all = self.properties(place).default_acls.iter();
+            all.find(|it| it.creator == creator && it.kind == kind).map(|it| it.acl.clone())
+        };
+        let database = self.schema(parent).map_or(Some(parent), |schema| schema.database)?;
+        let initial = Acl::initial(kind, creator);
+        let mut acl = stated(database).unwrap_or_else(|| initial.clone());
+        stated(parent).unwrap_or_default().0.into_iter().for_each(|item| acl.grant(item));
+        acl.0.sort();
+        (acl != initial).then_some(acl)
     }
 
     /// The grants on a whole object, also if none is stored.

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use quorate_sql_types::{Oid, Type};
+use quorate_sql_types::{Oid, Type, Value};
 use serde::{Deserialize, Serialize};
 
 use crate::{Column, ColumnId, StorageId, StoredSql, Table, oids};
@@ -177,4 +177,15 @@ pub struct VirtualTable {
     pub reader: Oid,
     /// The positions of columns whose value finds the rows without a look at all others.
     pub indexed: Vec<usize>,
+}
+
+/// What a query needs of a [`VirtualTable`].
+#[derive(Clone, Copy)]
+pub struct VirtualScan<'a> {
+    /// The table.
+    pub table: &'a VirtualTable,
+    /// Positions with their values. Rows with other values may be left out.
+    pub equal: &'a [(usize, Value)],
+    /// The positions that it reads. The others may be NULL.
+    pub columns: &'a [usize],
 }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use quorate_sql_types::{Oid, Result, Value};
 
-use crate::{RowLock, Table, Wait};
+use crate::{AdvisoryCall, RowLock, Table, Wait};
 
 /// One value for each column of a table. A column that was not requested may be NULL.
 ///
@@ -86,6 +86,10 @@ pub trait Storage: Send {
 
     /// The row of a sequence: `last_value`, `log_cnt` and `is_called`.
     fn sequence_row(&mut self, sequence: Oid) -> Pending<'_, Row>;
+
+    /// Takes or frees an advisory lock. False if another session has it and the call does not wait,
+    /// or if there is nothing to unlock.
+    fn advisory(&mut self, call: AdvisoryCall) -> Pending<'_, bool>;
 
     /// How often the transaction has waited for ranges. Parallel requests count once.
     fn round_trips(&self) -> u64;

@@ -36,15 +36,17 @@ impl Enum {
 }
 
 impl Extension {
-    /// The version that PostgreSQL 18 has, if CREATE EXTENSION accepts this name.
+    /// The names that CREATE EXTENSION accepts, with their versions in PostgreSQL 18.
+    pub const AVAILABLE: [(&str, &str); 4] = [
+        ("pg_stat_statements", "1.12"),
+        ("pgcrypto", "1.4"),
+        ("plpgsql", "1.0"),
+        ("uuid-ossp", "1.1"),
+    ];
+
+    /// The version of an available extension.
     pub fn version_of(name: &str) -> Option<&'static str> {
-        Some(match name {
-            "pg_stat_statements" => "1.12",
-            "pgcrypto" => "1.4",
-            "plpgsql" => "1.0",
-            "uuid-ossp" => "1.1",
-            _ => return None,
-        })
+        Self::AVAILABLE.into_iter().find_map(|(known, version)| (known == name).then_some(version))
     }
 }
 

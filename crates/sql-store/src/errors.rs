@@ -101,7 +101,10 @@ fn serialization(catalog: &Catalog, conflict: &Conflict) -> SqlError {
 }
 
 /// The table, and the index unless the key is that of a row without a primary key.
-fn owner<'a>(catalog: &'a Catalog, key: &[u8]) -> Option<(&'a Table, Option<&'a Index>)> {
+pub(crate) fn owner<'a>(
+    catalog: &'a Catalog,
+    key: &[u8],
+) -> Option<(&'a Table, Option<&'a Index>)> {
     let (storage, _) = keys::split(key)?;
     catalog.all_relations().find_map(|relation| {
         let Relation::Table(table) = relation else { return None };

@@ -1,6 +1,7 @@
 #![doc = include_str!("../README.md")]
 #![forbid(unsafe_code)]
 
+mod advisory;
 mod errors;
 mod format;
 mod locks;
@@ -9,6 +10,7 @@ mod ranges;
 mod rows;
 mod schema;
 mod sequences;
+mod sessions;
 mod store;
 mod transaction;
 mod upkeep;
@@ -17,7 +19,11 @@ pub use quorate_range_txn::Isolation;
 pub use ranges::RangeRow;
 pub use schema::Claim;
 pub use sequences::Position;
-pub use store::{Connection, Store};
+pub use sessions::{
+    Activity, Connection, LockReport, LockTarget, Permit, SessionReport, SessionState, Signal,
+    StatementKey, StatementTotals, Visitor,
+};
+pub use store::Store;
 pub use transaction::{Begun, Extent, Savepoint, SqlTransaction, Suspended};
 
 #[cfg(test)]

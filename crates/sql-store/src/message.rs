@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use quorate_range_placement::NodeNumber;
 use quorate_range_txn::{Edges, Extension, Row, Task, TransactionId};
+use quorate_sql_schema::TableLock;
 use quorate_sql_types::Oid;
 use serde::{Deserialize, Serialize};
 
@@ -14,6 +15,7 @@ use crate::ranges::Replica;
 use crate::rows::run_pushed;
 use crate::schema::Member;
 use crate::sequences::{Draw, Position};
+use crate::sessions::{self, SessionAnswer, SessionQuestion};
 use crate::store::Shared;
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -25,6 +27,7 @@ pub(crate) enum Question {
     /// To the node that has reserved values of a counter.
     Draw(Draw),
     Replicas,
+    Sessions(SessionQuestion),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -33,6 +36,8 @@ pub(crate) enum MemberQuestion {
     Lock { request: Request, wait_ms: u64 },
     /// Which strong locks do the member's transactions hold or await?
     Requests,
+    /// Which of these advisory tickets conflict with the mode, after a wait?
+    Tickets { numbers: Vec<u64>, mode: TableLock, wait_ms: u64 },
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -45,6 +50,8 @@ pub(crate) enum Answer {
     /// `None` if another node has taken the counter.
     Drawn(Option<Position>),
     Replicas(Vec<Replica>),
+    Sessions(SessionAnswer),
+    Tickets(Vec<u64>),
 }
 
 impl Shared {
@@ -59,6 +66,9 @@ impl Shared {
             Question::Release(ids) => self.release(&ids).await.map(|()| Answer::Released).ok()?,
             Question::Draw(draw) => Answer::Drawn(self.serve_draw(&draw).await.ok()?),
             Question::Replicas => Answer::Replicas(self.replicas()),
+            Question::Sessions(question) => {
+                Answer::Sessions(self.answer_about_sessions(question).await)
+            }
         })
     }
 
@@ -66,6 +76,9 @@ impl Shared {
         let answer = match question {
             MemberQuestion::Lock { request, wait_ms } => {
                 Answer::Turn(self.await_turn(request, wait_ms).await)
+            }
+            MemberQuestion::Tickets { numbers, mode, wait_ms } => {
+                Answer::Tickets(self.await_tickets(numbers, mode, wait_ms).await)
             }
             MemberQuestion::Requests => {
                 Answer::Requests(self.state().own_requests.values().cloned().collect())
@@ -92,6 +105,9 @@ impl Extension for Shared {
     }
 
     fn blockers(&self, lock: &[u8], waiter: TransactionId, edges: Edges) -> Vec<TransactionId> {
+        if let Ok(ticket) = lock.try_into().map(u64::from_be_bytes) {
+            return Vec::from_iter(sessions::lock(&self.tickets).transaction_of(ticket));
+        }
         let Ok(object) = lock.try_into().map(Oid::from_be_bytes) else { return Vec::new() };
         self.state().locks.blockers(object, waiter, edges)
     }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use quorate_range_placement::{Descriptor, KEY_END, NodeNumber, RangeId};
-use quorate_sql_schema::{Catalog, Index, Relation, Table};
+use quorate_sql_schema::{Catalog, Index, Relation, StorageId, Table};
 use quorate_sql_types::key::{self, Order};
 use quorate_sql_types::{Result, Type};
 use serde::{Deserialize, Serialize};
@@ -62,6 +62,31 @@ impl Store {
     /// The system range, and then the other ranges in the order of their keys. It asks the nodes
     /// directly, so it needs no quorum, and lacks a range whose nodes are all silent.
     pub async fn ranges(&self) -> Result<Vec<RangeRow>> {
+        let (replicas, catalog) = (self.current_replicas().await, self.catalog());
+        let owners = Owners::of(&catalog);
+        Ok(replicas.iter().map(|replica| owners.row(replica)).collect())
+    }
+
+    /// Estimates the bytes of each table and index. If several share a range, their row counts divide
+    /// its size.
+    pub async fn sizes(&self) -> BTreeMap<StorageId, u64> {
+        let (replicas, catalog) = (self.current_replicas().await, self.catalog());
+        let (owners, mut sizes) = (Owners::of(&catalog), BTreeMap::new());
+        for Replica { descriptor, bytes, .. } in replicas {
+            let later = owners.0.range::<Bytes, _>(&descriptor.span.start..).map(|(_, it)| it);
+            let within = later.take_while(|it| it.start < descriptor.span.end);
+            let rows = |it: &Owner<'_>| catalog.row_count(it.table).unwrap_or(0) as f64;
+            let bytes_per_row =
+                bytes.unwrap_or(0) as f64 / within.clone().map(rows).sum::<f64>().max(1.0);
+            for it in within {
+                let storage = it.index.map_or(it.table.storage, |index| index.storage);
+                *sizes.entry(storage).or_default() += (rows(it) * bytes_per_row) as u64;
+            }
+        }
+        sizes
+    }
+
+    async fn current_replicas(&self) -> Vec<Replica> {
         let (nodes, question) = (self.node().status().nodes.into_keys(), Question::Replicas);
         let mut replicas = Vec::new();
         for answer in join_all(nodes.map(|node| self.shared.ask(node, &question))).await {
@@ -74,9 +99,7 @@ impl Store {
             (descriptor.span.start.clone(), descriptor.id, currency)
         });
         replicas.dedup_by_key(|replica| replica.descriptor.id);
-        let catalog = self.catalog();
-        let owners = Owners::of(&catalog);
-        Ok(replicas.iter().map(|replica| owners.row(replica)).collect())
+        replicas
     }
 }
 

@@ -6,32 +6,21 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use quorate_range_cluster::Node;
 use quorate_range_txn::{Epoch, Isolation, Task, Transaction};
-use quorate_sql_schema::{Catalog, Evaluator, StorageId, TableLock, VirtualTable, Wait, oids};
-use quorate_sql_types::{Oid, Result, SqlError, SqlState};
+use quorate_sql_schema::{Catalog, Evaluator, StorageId, VirtualTable, oids};
+use quorate_sql_types::{Oid, Result, SqlError};
 
 use crate::SqlTransaction;
-use crate::locks::{HeldLocks, Listed, LockTable, RequestId};
+use crate::advisory::Tickets;
+use crate::locks::{Listed, LockTable, RequestId};
 use crate::schema::Member;
 use crate::sequences::Counters;
+use crate::sessions::{Sessions, Statements};
 use crate::upkeep::Growth;
 
 /// The SQL data of a cluster, as one node sees it. Cheap to clone.
 #[derive(Clone)]
 pub struct Store {
     pub(crate) shared: Arc<Shared>,
-}
-
-/// A session's use of a database. DROP DATABASE fails while it lives.
-pub struct Connection {
-    database: Oid,
-    _locks: HeldLocks,
-}
-
-impl Connection {
-    /// The database.
-    pub fn database(&self) -> Oid {
-        self.database
-    }
 }
 
 impl Store {
@@ -42,10 +31,22 @@ impl Store {
     pub fn start(node: Node, tables: Vec<VirtualTable>, evaluator: Evaluator) -> Self {
         let built_in = Arc::new(Catalog::built_in(tables));
         let state = Mutex::new(State { catalog: built_in.clone(), ..State::default() });
-        let (loading, last_number) = Default::default();
-        let shared = Arc::new(Shared { node, evaluator, built_in, loading, last_number, state });
+        let (loading, last_number, sessions, statements, tickets) = Default::default();
+        let shared = Arc::new(Shared {
+            node,
+            evaluator,
+            built_in,
+            loading,
+            last_number,
+            state,
+            sessions,
+            statements,
+            tickets,
+        });
         shared.node.transactions().extend(Arc::<Shared>::downgrade(&shared));
-        let tasks: [Task<()>; 4] = [
+        let tasks: [Task<()>; _] = [
+            Box::pin(shared.clone().watch_contact()),
+            Box::pin(shared.clone().sweep_queues()),
             Box::pin(shared.clone().stay_member()),
             Box::pin(shared.clone().watch_locks()),
             Box::pin(shared.clone().keep_current()),
@@ -75,23 +76,6 @@ impl Store {
         Ok(transaction.catalog().clone())
     }
 
-    /// Opens a database for a session. Waits for a DROP DATABASE in progress.
-    ///
-    /// # Errors
-    /// 3D000, and those of [`confirmed_catalog`](Self::confirmed_catalog).
-    pub async fn connect(&self, name: &str) -> Result<Connection> {
-        let mut transaction = self.begin(Isolation::ReadCommitted, oids::FIRST_ROLE);
-        transaction.confirm_catalog().await?;
-        if let Some(database) = transaction.catalog().database_named(name).map(|it| it.oid) {
-            transaction.lock_object(database, TableLock::AccessShare, Wait::Block).await?;
-            if transaction.catalog().database(database).is_some() {
-                return Ok(Connection { database, _locks: transaction.locks });
-            }
-        }
-        let message = format!("database \"{name}\" does not exist");
-        Err(SqlError::new(SqlState::INVALID_CATALOG_NAME, message))
-    }
-
     /// Begins a transaction with the rights of a role. That sends no message.
     pub fn begin(&self, isolation: Isolation, user: Oid) -> SqlTransaction {
         SqlTransaction::new(self.shared.clone(), isolation, user)
@@ -111,6 +95,9 @@ pub(crate) struct Shared {
     pub(crate) loading: futures_util::lock::Mutex<()>,
     last_number: AtomicU64,
     state: Mutex<State>,
+    pub(crate) sessions: Mutex<Sessions>,
+    pub(crate) statements: Mutex<Statements>,
+    pub(crate) tickets: Mutex<Tickets>,
 }
 
 #[derive(Default)]
@@ -124,6 +111,8 @@ pub(crate) struct State {
     pub(crate) join_failure: Option<SqlError>,
     /// The members at the last look.
     pub(crate) members: Vec<Member>,
+    /// When that look ended, in milliseconds.
+    pub(crate) head_read_ms: u64,
     pub(crate) locks: LockTable,
     /// The strong locks that this node's transactions hold or await.
     pub(crate) own_requests: BTreeMap<RequestId, Listed>,

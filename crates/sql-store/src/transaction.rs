@@ -2,20 +2,22 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use quorate_range_placement::Timestamp;
 use quorate_range_txn::{self as txn, Conflict, Epoch, Isolation};
 use quorate_sql_schema::{
-    Catalog, CatalogVersion, Relation, RelationUse, StorageId, ValidFrom, Wait,
+    Catalog, CatalogVersion, Relation, RelationUse, StorageId, Table, ValidFrom, Wait,
 };
 use quorate_sql_types::{Oid, Result, SqlError};
 
 use crate::Position;
+use crate::advisory::Hold;
 use crate::errors::{self, Attempt, Fault};
 use crate::locks::{CATALOG, HeldLocks};
 use crate::rows::LockedRows;
 use crate::schema::Draft;
+use crate::sessions::Session;
 use crate::store::{Shared, State};
 
 /// A running transaction. Dropping it rolls it back.
@@ -26,6 +28,9 @@ pub struct SqlTransaction {
     pub(crate) shared: Arc<Shared>,
     pub(crate) inner: txn::Transaction,
     pub(crate) locks: HeldLocks,
+    pub(crate) session: Option<Arc<Session>>,
+    /// Its advisory locks, oldest first.
+    pub(crate) holds: Vec<Arc<Hold>>,
     pub(crate) draft: Draft,
     pub(crate) statement: StatementState,
     pub(crate) locked_rows: LockedRows,
@@ -86,6 +91,7 @@ pub struct Suspended {
 pub struct Savepoint {
     inner: txn::Savepoint,
     lock_count: usize,
+    hold_count: usize,
     change_count: usize,
     growth: BTreeMap<StorageId, i64>,
 }
@@ -95,6 +101,8 @@ impl SqlTransaction {
         Self {
             inner: shared.node.transactions().begin(isolation),
             locks: HeldLocks::new(shared.clone()),
+            session: None,
+            holds: Vec::new(),
             draft: Draft::new(shared.catalog()),
             statement: StatementState::default(),
             locked_rows: LockedRows::default(),
@@ -124,6 +132,16 @@ impl SqlTransaction {
     /// The role whose rights count.
     pub fn user(&self) -> Oid {
         self.user
+    }
+
+    /// Follows SET ROLE.
+    pub fn set_user(&mut self, user: Oid) {
+        self.user = user;
+    }
+
+    /// Whether it has left the table with more rows than it found.
+    pub fn has_added_rows(&self, table: &Table) -> bool {
+        self.growth.get(&table.storage).is_some_and(|rows| *rows > 0)
     }
 
     /// Makes `nextval` and `setval` fail with 25006. The caller refuses all other writes.
@@ -276,6 +294,7 @@ impl SqlTransaction {
         Ok(Savepoint {
             inner: self.inner.savepoint().map_err(|error| self.explain(error))?,
             lock_count: self.locks.count(),
+            hold_count: self.holds.len(),
             change_count: self.draft.seal(),
             growth: self.growth.clone(),
         })
@@ -291,6 +310,7 @@ impl SqlTransaction {
         self.growth.clone_from(&savepoint.growth);
         self.draft.truncate(savepoint.change_count, &self.shared);
         self.locks.truncate(savepoint.lock_count);
+        self.holds.truncate(savepoint.hold_count);
     }
 
     /// Commits.
@@ -305,11 +325,11 @@ impl SqlTransaction {
         if !self.inner.has_steps() {
             return Ok(());
         }
-        let epoch = self.epoch();
+        let (epoch, holds) = (self.epoch(), self.holds_for_commit());
         let Self { shared, mut inner, locks, draft, growth, .. } = self;
         // If the locks ended while the commit was in doubt, DDL could overlook its rows.
         let locks = Arc::new(locks);
-        inner.keep_until_decided(Box::new(locks.clone()));
+        inner.keep_until_decided(Box::new((locks.clone(), holds)));
         let committed = Box::pin(inner.commit()).await;
         committed.map_err(|error| explain(&shared, epoch, &draft.catalog, error.into()))?;
         if let Some(locks) = Arc::into_inner(locks) {
@@ -322,7 +342,11 @@ impl SqlTransaction {
     /// Binds the transaction to the node's epoch. That comes before its first lock or read.
     pub(crate) async fn enter(&mut self) -> Result<()> {
         if self.inner.pass().is_none() {
-            self.inner.set_epoch(self.shared.serving().await?);
+            let epoch = self.shared.serving().await?;
+            if self.session.as_ref().is_some_and(|it| it.has_lost_locks.load(Ordering::SeqCst)) {
+                return Err(self.explain(Conflict::Banned));
+            }
+            self.inner.set_epoch(epoch);
         }
         Ok(())
     }

@@ -7,6 +7,7 @@ use pgwire::api::auth::sasl::scram::{
     SCRAM_ITERATIONS, ScramSecret, ScramServerAuth, gen_salted_password,
 };
 use pgwire::messages::startup::{Authentication, SASLInitialResponse};
+use quorate_sql::Password;
 use quorate_sql_types::{Result, SqlError, SqlState};
 use ring::hmac;
 
@@ -53,12 +54,13 @@ impl Authenticator {
     }
 
     /// What the client must prove. `None` if it needs no password.
-    pub(crate) fn secret(&self, user: &str, verifier: Option<&str>) -> Option<ScramSecret> {
-        let is_first = user == FIRST_USER && verifier.is_none();
+    pub(crate) fn secret(&self, user: &str, password: &Password) -> Option<ScramSecret> {
+        let is_first = user == FIRST_USER && matches!(password, Password::None);
         if is_first && self.trusts_first_user {
             return None;
         }
-        verifier.and_then(parse_verifier).or_else(|| {
+        let stored = if let Password::Verifier(it) = password { parse_verifier(it) } else { None };
+        stored.or_else(|| {
             let unguessable = || rand::random::<[u8; 32]>().into();
             let password =
                 self.first_password.clone().filter(|_| is_first).unwrap_or_else(unguessable);

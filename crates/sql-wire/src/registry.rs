@@ -1,4 +1,4 @@
-//! The open sessions of a node, so that other tasks can interrupt them.
+//! The open sessions of a node, so that the server can count and end them.
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -8,13 +8,11 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 
 use quorate_sql::{Cause, Interrupt};
 use quorate_sql_types::{Result, SqlError, SqlState};
-use ring::digest::{SHA256, digest};
 
 #[derive(Default)]
-pub(crate) struct Registry(Mutex<BTreeMap<i32, Arc<Entry>>>);
+pub(crate) struct Registry(Mutex<BTreeMap<u64, Arc<Entry>>>);
 
 pub(crate) struct Entry {
-    pub(crate) cancel_key: Vec<u8>,
     /// Set once the session is open.
     pub(crate) interrupt: OnceLock<Arc<Interrupt>>,
     /// Whether it has a transaction or a request.
@@ -26,7 +24,7 @@ pub(crate) struct Entry {
 /// A session's place, until it is dropped.
 pub(crate) struct Registration<'a> {
     registry: &'a Registry,
-    pub(crate) process_id: i32,
+    number: u64,
     pub(crate) entry: Arc<Entry>,
 }
 
@@ -34,7 +32,6 @@ impl Registry {
     pub(crate) fn register(
         &self,
         socket: TcpStream,
-        key_bytes: usize,
         sessions_max: usize,
     ) -> Result<Registration<'_>> {
         let mut entries = self.lock();
@@ -45,37 +42,22 @@ impl Registry {
             )
             .with_hint("Use another node or a smaller pool, or raise --max-connections."));
         }
-        // Random, so that the sessions of different nodes seldom share one.
-        let mut candidates = std::iter::repeat_with(|| rand::random_range(1..i32::MAX));
-        let process_id = candidates.find(|id| !entries.contains_key(id)).expect("it is endless");
-        let entry = Arc::new(Entry {
-            cancel_key: rand::random_iter().take(key_bytes).collect(),
-            interrupt: OnceLock::new(),
-            is_busy: AtomicBool::new(false),
-            socket,
-        });
-        entries.insert(process_id, Arc::clone(&entry));
-        Ok(Registration { registry: self, process_id, entry })
+        let number = entries.last_key_value().map_or(0, |(last, _)| last + 1);
+        let entry =
+            Arc::new(Entry { interrupt: OnceLock::new(), is_busy: AtomicBool::new(false), socket });
+        entries.insert(number, Arc::clone(&entry));
+        Ok(Registration { registry: self, number, entry })
     }
 
     pub(crate) fn len(&self) -> usize {
         self.lock().len()
     }
 
-    pub(crate) fn cancel(&self, process_id: i32, key: &[u8]) {
-        // Comparing hashes takes a time that says nothing about the key.
-        if let Some(entry) = self.lock().get(&process_id)
-            && digest(&SHA256, &entry.cancel_key).as_ref() == digest(&SHA256, key).as_ref()
-        {
-            entry.raise(Cause::Cancelled);
-        }
-    }
-
     pub(crate) fn raise_where(&self, cause: Cause, concerns: impl Fn(&Entry) -> bool) {
         self.lock().values().filter(|entry| concerns(entry)).for_each(|entry| entry.raise(cause));
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<i32, Arc<Entry>>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, Arc<Entry>>> {
         self.0.lock().expect("nothing panics under this lock")
     }
 }
@@ -101,6 +83,6 @@ impl Entry {
 
 impl Drop for Registration<'_> {
     fn drop(&mut self) {
-        self.registry.lock().remove(&self.process_id);
+        self.registry.lock().remove(&self.number);
     }
 }

@@ -13,6 +13,7 @@ use quorate_net::socket::Socket;
 use quorate_net::tls::ProtocolServer;
 use quorate_sql::{Cause, Client as _, Login, Service, Session};
 use quorate_sql_types::{Result, SqlError, SqlState};
+use ring::digest::{SHA256, digest};
 use tokio::io::AsyncWriteExt as _;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, timeout};
@@ -153,7 +154,10 @@ impl Server {
             Wish::LogIn { login, minor_version: LATEST_MINOR_VERSION } => (login, 32),
             Wish::LogIn { login, .. } => (login, 4),
             Wish::Cancel(request) => {
-                self.sessions.cancel(request.pid, &request.secret_key.to_bytes());
+                // Behind a load balancer, this request can reach any node.
+                if let Some(service) = service {
+                    service.cancel(request.pid, hash(&request.secret_key.to_bytes())).await;
+                }
                 return Ok(None);
             }
         };
@@ -162,14 +166,16 @@ impl Server {
                 .with_hint("A new cluster waits for `quorate sql init`. The node's /health names other causes."));
         };
         self.authenticate(visitor, &login, service).await?;
+        let key = Vec::from_iter(rand::random_iter().take(key_bytes));
+        (login.client, login.server) = (socket.peer_addr().ok(), socket.local_addr().ok());
+        login.cancel_hash = Some(hash(&key));
         let reserved = if login.user == FIRST_USER { RESERVED_SESSIONS } else { 0 };
         let registration =
-            self.sessions.register(socket, key_bytes, self.settings.connections_max + reserved)?;
-        login.process_id = registration.process_id;
+            self.sessions.register(socket, self.settings.connections_max + reserved)?;
         let mut session = Session::open(service, login).await?;
         registration.entry.interrupt.get_or_init(|| Arc::clone(session.interrupt()));
-        let key = SecretKey::Bytes(registration.entry.cancel_key.clone().into());
-        visitor.connection.output.push(&BackendKeyData::new(registration.process_id, key));
+        let key = SecretKey::Bytes(key.into());
+        visitor.connection.output.push(&BackendKeyData::new(session.process_id(), key));
         visitor.connection.input.message_bytes_max = self.settings.message_bytes_max;
         session.send_ready(&mut visitor.connection);
         Ok(Some((session, registration)))
@@ -190,11 +196,14 @@ impl Server {
             .with_hint("Connect with sslmode=verify-full."));
         }
         // With this code, libpq tries its next host, and pg_isready reports the trouble.
-        let verifier = service.verifier(&login.user).await.map_err(|mut error| {
+        let password = service.password(&login.user).await.map_err(|mut error| {
             error.code = SqlState::CANNOT_CONNECT_NOW;
             error
         })?;
-        if let Some(secret) = self.authenticator.secret(&login.user, verifier.as_deref()) {
+        // The handshake has verified the certificate.
+        if connection.stream.client_name().as_ref() != Some(&login.user)
+            && let Some(secret) = self.authenticator.secret(&login.user, &password)
+        {
             let proof = connection.demand_proof(&login.user, secret, certificate.as_deref());
             timeout(LOGIN_TIMEOUT, proof).await.map_err(lost)??;
         }
@@ -251,6 +260,10 @@ impl Server {
             }
         }
     }
+}
+
+fn hash(cancel_key: &[u8]) -> [u8; 32] {
+    digest(&SHA256, cancel_key).as_ref().try_into().expect("SHA-256 has 32 bytes")
 }
 
 fn configure(socket: &TcpStream) -> io::Result<Socket> {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use quorate_sql_parser::utility::{CopyFlow, Utility};
 use quorate_sql_parser::{Query, Statement};
@@ -26,6 +26,7 @@ pub(crate) struct Source {
     pub(crate) statement: Statement,
     pub(crate) declared: Declared,
     planned: Mutex<Option<Planned>>,
+    fingerprint: OnceLock<i64>,
 }
 
 struct Planned {
@@ -36,7 +37,17 @@ struct Planned {
 
 impl Source {
     pub(crate) fn new(text: String, statement: Statement, declared: Declared) -> Arc<Self> {
-        Arc::new(Self { text, statement, declared, planned: Mutex::default() })
+        Arc::new(Self {
+            text,
+            statement,
+            declared,
+            planned: Mutex::default(),
+            fingerprint: OnceLock::new(),
+        })
+    }
+
+    pub(crate) fn fingerprint(&self) -> i64 {
+        *self.fingerprint.get_or_init(|| quorate_sql_parser::fingerprint(&self.text))
     }
 
     /// The part that has a plan.
@@ -98,7 +109,7 @@ pub(crate) struct Key(u64);
 impl Key {
     /// `None` if the text is too long. Each search path has its own entry, since it has its own plan.
     pub(crate) fn of(text: &str, declared: &Declared, path: &SearchPath) -> Option<Self> {
-        let parts = (text, declared, path.database, &path.schemas);
+        let parts = (text, declared, path);
         let hash = || Self(BuildHasherDefault::<DefaultHasher>::new().hash_one(parts));
         (text.len() <= TEXT_BYTES_MAX).then(hash)
     }

@@ -1,5 +1,6 @@
 //! The part of a session that running statements see: its user, settings, catalog and resources.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,9 +9,12 @@ use quorate_sql_catalog::Viewer;
 use quorate_sql_exec::{Host, MemoryPool, SequenceValues, TemporaryFile};
 use quorate_sql_functions::{Fact, FunctionContext, SettingScope};
 use quorate_sql_plan::ResultColumn;
-use quorate_sql_schema::{Catalog, Pending, Row, SearchPath, VirtualTable};
+use quorate_sql_schema::{
+    Catalog, Pending, Rights, Role, Row, SearchPath, Storage, StorageId, VirtualScan,
+};
+use quorate_sql_store::{Connection, SessionReport};
 use quorate_sql_types::{
-    EnumLabel, FormatContext, FormatSettings, Oid, Result, Timestamp, Type, Value, binary,
+    EnumLabel, FormatContext, FormatSettings, Notice, Oid, Result, Timestamp, Type, Value, binary,
     check_size, text,
 };
 
@@ -21,8 +25,10 @@ use crate::{Format, Formats, Login};
 pub(crate) struct Environment {
     pub(crate) service: Arc<Service>,
     pub(crate) login: Login,
-    pub(crate) user: Oid,
-    pub(crate) temporary_schema: Arc<str>,
+    pub(crate) connection: Connection,
+    /// The role that has logged in.
+    pub(crate) authenticated: Oid,
+    pub(crate) step: StepState,
     pub(crate) settings: Settings,
     pub(crate) sequences: SequenceValues,
     pub(crate) statement_time: Timestamp,
@@ -33,7 +39,50 @@ pub(crate) struct Environment {
     pub(crate) format: FormatSettings,
 }
 
+/// What the functions of one statement or request leave behind.
+#[derive(Default)]
+pub(crate) struct StepState {
+    pub(crate) warnings: Vec<Notice>,
+    /// A rollback would not undo everything, so the session must not repeat the statement.
+    pub(crate) has_lasting_effect: bool,
+    pub(crate) sessions: Option<Arc<[SessionReport]>>,
+    pub(crate) sizes: Option<BTreeMap<StorageId, u64>>,
+}
+
 impl Environment {
+    pub(crate) fn new(
+        service: &Arc<Service>,
+        connection: Connection,
+        role: &Role,
+        login: Login,
+    ) -> Self {
+        let fixed = [
+            ("max_connections", service.limits.connections_max.to_string()),
+            ("quorate.node_id", service.store.node().process().node.to_string()),
+        ];
+        let settings = Settings::new(Values::new(role.into(), fixed));
+        let mut environment = Self {
+            service: Arc::clone(service),
+            authenticated: role.oid,
+            step: StepState::default(),
+            sequences: SequenceValues::default(),
+            statement_time: service.now(),
+            catalog: Arc::default(),
+            followed: Arc::clone(&settings.current),
+            path: SearchPath { database: connection.database(), ..SearchPath::default() },
+            format: FormatSettings::default(),
+            login,
+            connection,
+            settings,
+        };
+        environment.follow(service.store.catalog());
+        environment
+    }
+
+    pub(crate) fn rights(&self) -> Rights<'_> {
+        self.catalog.rights(self.user(), self.path.database)
+    }
+
     /// Takes a new catalog, and the latest settings.
     pub(crate) fn follow(&mut self, catalog: Arc<Catalog>) {
         let values = &self.settings.current;
@@ -42,8 +91,8 @@ impl Environment {
         }
         self.path = catalog.search_path(
             self.path.database,
-            self.user,
-            &self.temporary_schema,
+            self.user(),
+            self.connection.temporary_schema(),
             &values.search_path,
         );
         self.format = FormatSettings { now: self.format.now, ..values.format.clone() };
@@ -86,7 +135,7 @@ impl Environment {
     }
 
     pub(crate) fn view(&self) -> Viewer<'_> {
-        Viewer { catalog: &self.catalog, path: &self.path, user: self.user }
+        Viewer { catalog: &self.catalog, path: &self.path, user: self.user(), format: self }
     }
 }
 
@@ -111,10 +160,17 @@ impl FormatContext for Environment {
 impl FunctionContext for Environment {
     fn fact(&mut self, fact: Fact) -> Result<Value> {
         Ok(match fact {
-            Fact::CurrentUser | Fact::SessionUser => Value::text(&self.login.user),
+            Fact::CurrentUser => self.view().role_name(self.user()).into(),
+            Fact::SessionUser => {
+                self.view().role_name(self.settings.current.identity.session_user).into()
+            }
+            Fact::ClientAddress => self.login.client.map(|it| Value::Inet(it.ip().into())).into(),
+            Fact::ClientPort => self.login.client.map(|it| i64::from(it.port())).into(),
+            Fact::ServerAddress => self.login.server.map(|it| Value::Inet(it.ip().into())).into(),
+            Fact::ServerPort => self.login.server.map(|it| i64::from(it.port())).into(),
             Fact::Database => Value::text(&self.login.database),
             Fact::Version => Value::text(format!("PostgreSQL {SERVER_VERSION}")),
-            Fact::BackendPid => Value::Int(self.login.process_id.into()),
+            Fact::BackendPid => Value::Int(self.connection.process_id().into()),
             Fact::StatementTime => Value::TimestampTz(self.statement_time),
             Fact::ClockTime => Value::TimestampTz(self.service.now()),
             Fact::StartTime => Value::TimestampTz(self.service.started),
@@ -130,7 +186,7 @@ impl FunctionContext for Environment {
     }
 
     fn set_setting(&mut self, name: &str, value: Option<&str>, scope: SettingScope) -> Result<()> {
-        self.settings.set(name, value, scope)?;
+        self.set(name, value, scope)?;
         self.follow(Arc::clone(&self.catalog));
         Ok(())
     }
@@ -143,10 +199,19 @@ impl FunctionContext for Environment {
 impl Host for Environment {
     fn virtual_rows<'a>(
         &'a mut self,
-        table: &'a VirtualTable,
-        _equal: &'a [(usize, Value)],
+        scan: VirtualScan<'a>,
+        storage: &'a mut dyn Storage,
     ) -> Pending<'a, Vec<Row>> {
-        Box::pin(self.rows_of(table))
+        Box::pin(self.rows_of(scan, storage))
+    }
+
+    fn session_function<'a>(
+        &'a mut self,
+        name: &'a str,
+        arguments: &'a [Value],
+        storage: &'a mut dyn Storage,
+    ) -> Pending<'a, Value> {
+        Box::pin(self.call(name, arguments, storage))
     }
 
     fn sleep(&mut self, time: Duration) -> Pending<'_, ()> {

@@ -11,12 +11,13 @@ use std::task::{Context, Poll};
 
 use futures_util::future::BoxFuture;
 use futures_util::task::AtomicWaker;
+use quorate_sql_store::Signal;
 use quorate_sql_types::{Result, SqlError, SqlState};
 
 /// Why a statement must end. From `TransactionTimeout` on, the session ends too.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Cause {
-    /// The client has asked for it.
+    /// The client or another session has asked for it.
     Cancelled,
     /// `statement_timeout`.
     StatementTimeout,
@@ -28,7 +29,9 @@ pub enum Cause {
     Idle,
     /// The client has gone.
     Disconnected,
-    /// The node is stopping.
+    /// Other sessions may now get its advisory locks.
+    LostLocks,
+    /// The node is stopping, or another session has asked for it.
     Shutdown,
 }
 
@@ -43,11 +46,24 @@ impl From<Cause> for SqlError {
             }
             Cause::Idle => (SqlState::IDLE_SESSION_TIMEOUT, "idle-session timeout"),
             Cause::Disconnected => (SqlState::CONNECTION_FAILURE, "loss of the client"),
+            Cause::LostLocks => {
+                (SqlState::ADMIN_SHUTDOWN, "loss of its advisory locks while the node was cut off")
+            }
             Cause::Shutdown => (SqlState::ADMIN_SHUTDOWN, "administrator command"),
         };
         let action =
             if cause.is_fatal() { "terminating connection" } else { "canceling statement" };
         Self::new(code, format!("{action} due to {reason}"))
+    }
+}
+
+impl From<Signal> for Cause {
+    fn from(signal: Signal) -> Self {
+        match signal {
+            Signal::Cancel => Self::Cancelled,
+            Signal::Terminate => Self::Shutdown,
+            Signal::LostLocks => Self::LostLocks,
+        }
     }
 }
 

@@ -5,6 +5,8 @@ mod answer;
 mod cache;
 mod copy;
 mod environment;
+mod functions;
+mod identity;
 mod interrupt;
 mod options;
 mod protocol;
@@ -19,7 +21,7 @@ pub use protocol::{Bind, Client, Format, Formats, Named, Request, Response, Stat
 pub use quorate_sql_exec::TemporaryFile;
 pub use quorate_sql_plan::ResultColumn;
 pub use quorate_sql_schema::Pending;
-pub use service::{Counters, Limits, Platform, Service};
+pub use service::{Counters, Limits, Password, Platform, Service};
 pub use session::{CHANGED_RESULT_TYPE, Deadline, Login, Session};
 
 #[cfg(test)]

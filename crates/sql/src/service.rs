@@ -10,10 +10,11 @@ use quorate_range_cluster::Node;
 use quorate_range_placement::RangeId;
 use quorate_sql_exec::{MemoryPool, TemporaryFile, load_program};
 use quorate_sql_parser::{Parsed, parse_within};
-use quorate_sql_store::Store;
+use quorate_sql_store::{Permit, Signal, Store};
 use quorate_sql_types::{Result, SqlError, SqlState, Timestamp};
 
 use crate::cache::StatementCache;
+use crate::session::remove_abandoned_schemas;
 use crate::views;
 
 /// About the memory of a statement's tree and plan, for each token.
@@ -45,6 +46,16 @@ pub struct Limits {
     pub cache_bytes: usize,
     /// What SHOW prints. The server enforces it.
     pub connections_max: usize,
+}
+
+/// What a login is checked against.
+pub enum Password {
+    /// There is no such user, or it has no password.
+    None,
+    /// Its VALID UNTIL has passed.
+    Expired,
+    /// For SCRAM.
+    Verifier(String),
 }
 
 /// Counts since the service started.
@@ -83,7 +94,7 @@ impl Service {
     pub fn start(node: Node, platform: Arc<dyn Platform>, limits: Limits) -> Arc<Self> {
         let mut tables = quorate_sql_catalog::virtual_tables();
         tables.extend(views::descriptors());
-        Arc::new(Self {
+        let service = Arc::new(Self {
             store: Store::start(node, tables, load_program),
             started: Timestamp::from_unix_micros(platform.unix_micros()),
             platform,
@@ -91,7 +102,13 @@ impl Service {
             memory: MemoryPool::new(limits.work_bytes),
             cache: StatementCache::new(limits.cache_bytes),
             counters: Counters::default(),
-        })
+        });
+        service
+            .store
+            .node()
+            .runtime()
+            .spawn(Box::pin(remove_abandoned_schemas(Arc::downgrade(&service))));
+        service
     }
 
     /// Its tables.
@@ -104,17 +121,29 @@ impl Service {
         self.memory.used()
     }
 
-    /// The current SCRAM verifier of a user. `None` if there is no such user, or no password.
+    /// Ends the statement of a session on any node, if the hash is that of its login.
+    pub async fn cancel(&self, process_id: i32, hash: [u8; 32]) {
+        self.store.signal(process_id, Signal::Cancel, Permit::CancelHash(hash)).await;
+    }
+
+    /// The current password of a user.
     ///
     /// # Errors
     /// If the catalog's range does not answer.
-    pub async fn verifier(&self, user: &str) -> Result<Option<String>> {
+    pub async fn password(&self, user: &str) -> Result<Password> {
         let catalog =
             match select(pin!(self.store.confirmed_catalog()), pin!(self.lost_quorum())).await {
                 Either::Left((catalog, _)) => catalog?,
                 Either::Right((error, _)) => return Err(error),
             };
-        Ok(catalog.role_named(user).and_then(|role| role.verifier.clone()))
+        Ok(match catalog.role_named(user) {
+            Some(role) if role.valid_until.is_some_and(|until| until < self.now().0) => {
+                Password::Expired
+            }
+            role => {
+                role.and_then(|it| it.verifier.clone()).map_or(Password::None, Password::Verifier)
+            }
+        })
     }
 
     async fn lost_quorum(&self) -> SqlError {

@@ -32,7 +32,8 @@ pub struct Accepted {
 }
 
 impl ProtocolServer {
-    /// Loads the certificates. `protocol` is a name for ALPN.
+    /// Loads the certificates. `protocol` is a name for ALPN. A client need not have a certificate,
+    /// even with trusted authorities: the protocol decides what one is worth.
     ///
     /// # Errors
     /// A file is unusable. The error names its flag.
@@ -43,7 +44,7 @@ impl ProtocolServer {
             [&options.cert_file, &options.key_file, &options.trusted_ca_file, &options.crl_file];
         let paths = paths.into_iter().flatten().cloned().collect();
         let load = move || {
-            let (mut config, own) = server_config(&options, ClientCertificates::Required)?;
+            let (mut config, own) = server_config(&options, ClientCertificates::Optional)?;
             config.alpn_protocols = vec![protocol.into()];
             Ok(Loaded { config: Arc::new(config), certificate: own.cert[0].as_ref().into() })
         };

@@ -64,6 +64,23 @@ impl Node {
         }
     }
 
+    /// Where a transaction of this node waits.
+    pub(crate) fn waits(&self, id: TransactionId) -> Vec<WaitSite> {
+        if let Status::Active { waits, .. } = self.own_status(id) { waits } else { Vec::new() }
+    }
+
+    pub(crate) async fn all_blockers(&self, id: TransactionId) -> Vec<TransactionId> {
+        let mut all = Vec::new();
+        for WaitSite { node, key } in self.waits(id) {
+            if let Some(Reply::Blockers(some)) =
+                self.ask(node, Question::Blockers { id, key, edges: Edges::All }).await
+            {
+                all.extend(some);
+            }
+        }
+        all
+    }
+
     /// Whether this wait leads back to its own transaction, through older transactions only.
     ///
     /// Every waiter searches, and only the youngest of a cycle finds it. So a cycle has one victim,

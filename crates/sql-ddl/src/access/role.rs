@@ -1,11 +1,12 @@
-//! Users.
+//! CREATE, ALTER and DROP ROLE.
 
 use std::sync::Arc;
 
-use quorate_sql_parser::ddl::{RoleName, RoleOptions};
-use quorate_sql_schema::{Object, Relation, Role, oids};
+use quorate_sql_parser::access::{MembershipChange, RoleOptions};
+use quorate_sql_parser::ddl::RoleName;
+use quorate_sql_schema::{Membership, Object, Role, oids};
 use quorate_sql_store::Claim;
-use quorate_sql_types::{Notice, Oid, Result, SqlState};
+use quorate_sql_types::{Notice, Oid, Result, SqlState, Type, Typmod, Value, text};
 
 use super::password;
 use crate::Context;
@@ -13,44 +14,101 @@ use crate::context::vanished;
 use crate::dependencies::listing;
 
 impl Context<'_> {
-    pub(crate) async fn create_role(&mut self, name: &str, options: &RoleOptions) -> Result<()> {
-        self.check_administrator("create")?;
-        if name.starts_with("pg_") || matches!(name, "public" | "none") {
-            return Err(error!(RESERVED_NAME, "role name \"{name}\" is reserved"));
+    pub(super) async fn create_role(
+        &mut self,
+        name: &str,
+        options: &RoleOptions,
+        changes: &[MembershipChange],
+    ) -> Result<()> {
+        self.require_attribute("create", "CREATEROLE", |user| user.can_create_roles)?;
+        self.check_attributes("create", options, |option| option == Some(true))?;
+        self.reserve_role_name(name).await?;
+        let oid = self.transaction.new_oid().await?;
+        self.put_role(Role { oid, name: name.into(), inherits: true, ..Role::default() }, options)?;
+        // This membership is what lets the creator manage the role.
+        if !self.is_superuser() {
+            self.transaction.claim(&[Claim::Memberships]).await?;
+            let mut creator = self.claim_role(self.user()).await?;
+            creator.memberships.push(Membership {
+                oid: self.transaction.new_oid().await?,
+                group: oid,
+                grantor: oids::FIRST_ROLE,
+                is_admin: true,
+                inherits: false,
+                can_set: false,
+            });
+            self.transaction.put(Object::Role(creator.into()));
         }
-        self.transaction.claim(&[Claim::RoleName(name)]).await?;
-        if self.catalog().role_named(name).is_some() {
-            return Err(error!(DUPLICATE_OBJECT, "role \"{name}\" already exists"));
+        for change in changes {
+            self.change_memberships(change).await?;
         }
-        let role =
-            Role { oid: self.transaction.new_oid().await?, name: name.into(), ..Role::default() };
-        self.put_role(role, options)
+        Ok(())
     }
 
-    pub(crate) async fn alter_role(
+    pub(super) async fn alter_role(
         &mut self,
         name: &RoleName,
         options: &RoleOptions,
     ) -> Result<()> {
-        let oid = self.find_role(name)?.oid;
-        let RoleOptions { is_superuser, can_create_databases, can_login, password: _ } = *options;
-        if oid != self.user() || is_superuser.or(can_create_databases).or(can_login).is_some() {
-            self.check_administrator("alter")?;
+        let role = self.claim_role(self.find_role(name)?.oid).await?;
+        let others = RoleOptions { password: None, ..options.clone() };
+        if role.oid != self.user() || others != RoleOptions::default() {
+            self.check_manages(&role, "alter")?;
+            self.check_attributes("alter", options, |option| option.is_some())?;
         }
-        if oid == oids::FIRST_ROLE && is_superuser == Some(false) {
+        if role.oid == oids::FIRST_ROLE && options.is_superuser == Some(false) {
             return Err(error!(FEATURE_NOT_SUPPORTED, "permission denied to alter role")
                 .with_detail("The bootstrap superuser must have the SUPERUSER attribute."));
         }
-        self.transaction.claim(&[Claim::Definition(oid)]).await?;
-        let role = self.catalog().role(oid).ok_or_else(|| vanished(oid))?;
-        self.put_role(Role::clone(role), options)
+        self.put_role(role, options)
+    }
+
+    pub(super) async fn rename_role(&mut self, old: &RoleName, name: &str) -> Result<()> {
+        let role = self.claim_role(self.find_role(old)?.oid).await?;
+        // The way into a new cluster goes by the first role's name, so no other role may take it.
+        if [self.user(), self.session_user, oids::FIRST_ROLE].contains(&role.oid) {
+            return Err(error!(FEATURE_NOT_SUPPORTED, "role \"{}\" cannot be renamed", role.name)
+                .with_detail("It is the first superuser, or a user of this session."));
+        }
+        self.check_manages(&role, "rename")?;
+        self.reserve_role_name(name).await?;
+        self.transaction.put(Object::Role(Role { name: name.into(), ..role }.into()));
+        Ok(())
+    }
+
+    async fn reserve_role_name(&mut self, name: &str) -> Result<()> {
+        check_unreserved(name)?;
+        self.transaction.claim(&[Claim::RoleName(name)]).await?;
+        match self.catalog().role_named(name) {
+            Some(_) => Err(error!(DUPLICATE_OBJECT, "role \"{name}\" already exists")),
+            None => Ok(()),
+        }
     }
 
     fn put_role(&mut self, mut role: Role, options: &RoleOptions) -> Result<()> {
-        role.is_superuser = options.is_superuser.unwrap_or(role.is_superuser);
-        role.can_create_databases =
-            options.can_create_databases.unwrap_or(role.can_create_databases);
-        role.can_login = options.can_login.unwrap_or(role.can_login);
+        for (attribute, option) in [
+            (&mut role.is_superuser, options.is_superuser),
+            (&mut role.can_create_databases, options.can_create_databases),
+            (&mut role.can_create_roles, options.can_create_roles),
+            (&mut role.can_login, options.can_login),
+            (&mut role.inherits, options.inherits),
+            (&mut role.can_replicate, options.can_replicate),
+            (&mut role.bypasses_policies, options.bypasses_policies),
+        ] {
+            *attribute = option.unwrap_or(*attribute);
+        }
+        if let Some(limit) = options.connection_limit {
+            if !(-1..=i32::MAX.into()).contains(&limit) {
+                return Err(error!(INVALID_PARAMETER_VALUE, "invalid connection limit: {limit}"));
+            }
+            role.connection_limit = limit.try_into().ok();
+        }
+        if let Some(time) = &options.valid_until
+            && let Value::TimestampTz(time) =
+                text::input(time, Type::TIMESTAMPTZ, Typmod::NONE, &*self.host)?
+        {
+            role.valid_until = Some(time.0);
+        }
         role.verifier = match options.password.as_ref().map(Option::as_deref) {
             None => role.verifier,
             Some(None) => None,
@@ -65,54 +123,46 @@ impl Context<'_> {
         Ok(())
     }
 
-    pub(crate) async fn drop_role(&mut self, name: &str) -> Result<()> {
-        self.check_administrator("drop")?;
-        let oid = self.find_role(&RoleName::Named(name.into()))?.oid;
-        if oid == self.user() {
+    pub(super) async fn drop_role(&mut self, name: &RoleName) -> Result<()> {
+        self.require_attribute("drop", "CREATEROLE", |user| user.can_create_roles)?;
+        let oid = self.find_role(name)?.oid;
+        if [self.user(), self.session_user].contains(&oid) {
             return Err(error!(OBJECT_IN_USE, "current user cannot be dropped"));
         }
-        self.transaction.claim(&[Claim::Existence(oid), Claim::Definition(oid)]).await?;
-        self.catalog().role(oid).ok_or_else(|| vanished(oid))?;
-        let owned = self.possessions(oid);
-        if !owned.is_empty() {
+        self.transaction.claim(&[Claim::Memberships]).await?;
+        let role = self.claim_role(oid).await?;
+        self.check_manages(&role, "drop")?;
+        self.transaction.claim(&[Claim::Existence(oid)]).await?;
+        let ties = self.ties_of(oid);
+        if !ties.is_empty() {
             let error = error!(
                 DEPENDENT_OBJECTS_STILL_EXIST,
-                "role \"{name}\" cannot be dropped because some objects depend on it"
+                "role \"{}\" cannot be dropped because some objects depend on it", role.name
             );
-            return Err(error.with_detail(listing(&owned)));
+            return Err(error
+                .with_detail(listing(&ties))
+                .with_hint("Run REASSIGN OWNED and then DROP OWNED in each database."));
         }
+        self.remove_memberships(&|it| it.group == oid).await?;
         self.transaction.remove(oid);
         Ok(())
     }
 
-    /// A line for each object of a role. The first role owns the built-in ones.
-    fn possessions(&self, role: Oid) -> Vec<String> {
-        let (catalog, mut lines) = (self.catalog(), Vec::new());
-        for database in catalog.databases() {
-            if database.owner == role {
-                lines.push(format!("owner of database {}", database.name));
-            }
-            let place = match database.oid == self.database {
-                true => String::new(),
-                false => format!(" in database {}", database.name),
-            };
-            for schema in catalog.schemas(database.oid).filter(|schema| schema.owner == role) {
-                lines.push(format!("owner of schema {}{place}", schema.name));
-            }
-            for it in catalog.relations(database.oid) {
-                if it.owner() == role && !matches!(it, Relation::Index(..)) {
-                    lines.push(format!("owner of {} {}{place}", it.noun(), self.visible_name(it)));
-                }
-            }
-        }
-        lines
+    /// Returns a stored role, in order to replace it.
+    pub(super) async fn claim_role(&mut self, oid: Oid) -> Result<Role> {
+        self.transaction.claim(&[Claim::Definition(oid)]).await?;
+        let role = self.role(oid)?;
+        check_unreserved(&role.name).map(|()| Role::clone(role))
     }
 
-    fn find_role(&self, name: &RoleName) -> Result<&Arc<Role>> {
+    pub(super) fn role(&self, oid: Oid) -> Result<&Arc<Role>> {
+        self.catalog().role(oid).ok_or_else(|| vanished(oid))
+    }
+
+    pub(super) fn find_role(&self, name: &RoleName) -> Result<&Arc<Role>> {
         match name {
-            RoleName::Current => {
-                self.catalog().role(self.user()).ok_or_else(|| vanished(self.user()))
-            }
+            RoleName::Current => self.role(self.user()),
+            RoleName::Session => self.role(self.session_user),
             RoleName::Named(name) => (self.catalog().role_named(name))
                 .ok_or_else(|| error!(UNDEFINED_OBJECT, "role \"{name}\" does not exist")),
         }
@@ -121,7 +171,7 @@ impl Context<'_> {
     /// A role to which the user may give an object. It stays until the transaction ends.
     pub(crate) async fn new_owner(&mut self, name: &RoleName) -> Result<Arc<Role>> {
         let role = self.find_role(name)?.clone();
-        if !self.acts_as(role.oid) {
+        if !self.rights().can_become(role.oid) {
             return Err(error!(
                 INSUFFICIENT_PRIVILEGE,
                 "must be able to SET ROLE \"{}\"", role.name
@@ -131,11 +181,49 @@ impl Context<'_> {
         Ok(role)
     }
 
-    fn check_administrator(&self, verb: &str) -> Result<()> {
-        if self.is_superuser() {
+    /// Checks that the user may change or drop the role.
+    pub(super) fn check_manages(&self, role: &Role, verb: &str) -> Result<()> {
+        if role.is_superuser {
+            return self.require_attribute(verb, "SUPERUSER", |_| false);
+        }
+        let is_admin = self.rights().administrator_of(role.oid).is_some();
+        let needed = format!("CREATEROLE, and the ADMIN option on role \"{}\"", role.name);
+        self.require_attribute(verb, &needed, |user| user.can_create_roles && is_admin)
+    }
+
+    /// A user can pass on only its own attributes.
+    fn check_attributes(
+        &self,
+        verb: &str,
+        options: &RoleOptions,
+        counts: fn(Option<bool>) -> bool,
+    ) -> Result<()> {
+        let check = |option, name, has: fn(&Role) -> bool| {
+            self.require_attribute(verb, name, |user| !counts(option) || has(user))
+        };
+        check(options.is_superuser, "SUPERUSER", |_| false)?;
+        check(options.can_create_databases, "CREATEDB", |user| user.can_create_databases)?;
+        check(options.can_replicate, "REPLICATION", |user| user.can_replicate)?;
+        check(options.bypasses_policies, "BYPASSRLS", |user| user.bypasses_policies)
+    }
+
+    fn require_attribute(
+        &self,
+        verb: &str,
+        needed: &str,
+        has: impl Fn(&Role) -> bool,
+    ) -> Result<()> {
+        if self.is_superuser() || has(self.role(self.user())?) {
             return Ok(());
         }
         Err(error!(INSUFFICIENT_PRIVILEGE, "permission denied to {verb} role")
-            .with_detail(format!("Only superusers may {verb} roles.")))
+            .with_detail(format!("The current user needs {needed}.")))
+    }
+}
+
+fn check_unreserved(name: &str) -> Result<()> {
+    match name.starts_with("pg_") || matches!(name, "public" | "none") {
+        true => Err(error!(RESERVED_NAME, "role name \"{name}\" is reserved")),
+        false => Ok(()),
     }
 }

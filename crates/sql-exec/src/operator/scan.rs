@@ -183,7 +183,12 @@ pub(super) async fn virtual_table(
                 let value = run.value(&wanted.expr).await?;
                 equal.extend(scan.vars.position(wanted.var).map(|position| (position, value)));
             }
-            page.insert(Page::new(run.host.virtual_rows(&scan.table, &equal).await?, run)?)
+            let wanted = quorate_sql_schema::VirtualScan {
+                table: &scan.table,
+                equal: &equal,
+                columns: &Vec::from_iter(0..scan.table.columns.len()),
+            };
+            page.insert(Page::new(run.host.virtual_rows(wanted, run.storage).await?, run)?)
         }
     };
     Ok(page.rows.next().map(|row| run.state.row.load(scan.vars, row)).is_some())

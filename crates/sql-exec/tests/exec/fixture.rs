@@ -192,6 +192,10 @@ impl Storage for OneTable {
         refuse()
     }
 
+    fn advisory(&mut self, _: AdvisoryCall) -> Pending<'_, bool> {
+        refuse()
+    }
+
     fn round_trips(&self) -> u64 {
         0
     }
@@ -212,7 +216,16 @@ impl TemporaryFile for MemoryFile {
 }
 
 impl Host for Session {
-    fn virtual_rows(&mut self, _: &VirtualTable, _: &[(usize, Value)]) -> Pending<'_, Vec<Row>> {
+    fn session_function(
+        &mut self,
+        _: &str,
+        _: &[Value],
+        _: &mut dyn Storage,
+    ) -> Pending<'_, Value> {
+        refuse()
+    }
+
+    fn virtual_rows(&mut self, _: VirtualScan<'_>, _: &mut dyn Storage) -> Pending<'_, Vec<Row>> {
         refuse()
     }
 

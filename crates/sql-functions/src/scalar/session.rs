@@ -7,36 +7,87 @@ use crate::{Fact, SettingScope};
 
 const UTF8: i64 = 6;
 
+/// Ascending.
+const CATALOG_FUNCTIONS: &[&str] = &[
+    "_pg_char_max_length",
+    "_pg_char_octet_length",
+    "_pg_datetime_precision",
+    "_pg_numeric_precision",
+    "_pg_numeric_precision_radix",
+    "_pg_numeric_scale",
+    "acldefault",
+    "aclexplode",
+    "col_description",
+    "current_schema",
+    "current_schemas",
+    "format_type",
+    "has_any_column_privilege",
+    "has_column_privilege",
+    "has_database_privilege",
+    "has_schema_privilege",
+    "has_sequence_privilege",
+    "has_table_privilege",
+    "has_type_privilege",
+    "obj_description",
+    "pg_collation_is_visible",
+    "pg_function_is_visible",
+    "pg_get_constraintdef",
+    "pg_get_expr",
+    "pg_get_function_arguments",
+    "pg_get_function_identity_arguments",
+    "pg_get_function_result",
+    "pg_get_function_sqlbody",
+    "pg_get_functiondef",
+    "pg_get_indexdef",
+    "pg_get_partition_constraintdef",
+    "pg_get_partkeydef",
+    "pg_get_ruledef",
+    "pg_get_serial_sequence",
+    "pg_get_statisticsobjdef",
+    "pg_get_statisticsobjdef_columns",
+    "pg_get_triggerdef",
+    "pg_get_userbyid",
+    "pg_get_viewdef",
+    "pg_has_role",
+    "pg_is_other_temp_schema",
+    "pg_my_temp_schema",
+    "pg_opclass_is_visible",
+    "pg_operator_is_visible",
+    "pg_options_to_table",
+    "pg_relation_is_publishable",
+    "pg_statistics_obj_is_visible",
+    "pg_table_is_visible",
+    "pg_tablespace_location",
+    "pg_type_is_visible",
+    "shobj_description",
+    "to_regclass",
+    "to_regnamespace",
+    "to_regproc",
+    "to_regrole",
+    "to_regtype",
+    "to_regtypemod",
+];
+
 pub(crate) fn reads_catalog(name: &str) -> bool {
-    const NAMES: &[&str] = &[
-        "col_description",
-        "current_schema",
-        "current_schemas",
-        "format_type",
-        "obj_description",
-        "pg_collation_is_visible",
-        "pg_function_is_visible",
-        "pg_get_constraintdef",
-        "pg_get_expr",
-        "pg_get_indexdef",
-        "pg_get_partkeydef",
-        "pg_get_ruledef",
-        "pg_get_serial_sequence",
-        "pg_get_statisticsobjdef_columns",
-        "pg_get_triggerdef",
-        "pg_get_userbyid",
-        "pg_get_viewdef",
-        "pg_relation_is_publishable",
-        "pg_table_is_visible",
-        "pg_type_is_visible",
-        "shobj_description",
-        "to_regclass",
-        "to_regnamespace",
-        "to_regproc",
-        "to_regrole",
-        "to_regtype",
-    ];
-    NAMES.binary_search(&name).is_ok()
+    CATALOG_FUNCTIONS.binary_search(&name).is_ok()
+}
+
+pub(crate) fn asks_cluster(name: &str) -> bool {
+    name.contains("_advisory_")
+        || matches!(
+            name,
+            "pg_blocking_pids"
+                | "pg_cancel_backend"
+                | "pg_terminate_backend"
+                | "pg_stat_statements_reset"
+                | "pg_get_sequence_data"
+                | "pg_sequence_last_value"
+                | "pg_database_size"
+                | "pg_indexes_size"
+                | "pg_relation_size"
+                | "pg_table_size"
+                | "pg_total_relation_size"
+        )
 }
 
 pub(super) fn find(name: &str, first: Type) -> Option<Scalar> {
@@ -58,10 +109,14 @@ pub(super) fn find(name: &str, first: Type) -> Option<Scalar> {
         "current_database" => |c| c.context.fact(Fact::Database),
         "version" => |c| c.context.fact(Fact::Version),
         "pg_backend_pid" => |c| c.context.fact(Fact::BackendPid),
-        // Every node accepts writes, and no session has temporary tables or advisory locks.
-        "pg_is_in_recovery" | "pg_is_other_temp_schema" => |_| Ok(false.into()),
-        "pg_my_temp_schema" => |_| Ok(Value::Oid(0)),
-        "pg_advisory_unlock_all" => |_| Ok(Value::void()),
+        "inet_client_addr" => |c| c.context.fact(Fact::ClientAddress),
+        "inet_client_port" => |c| c.context.fact(Fact::ClientPort),
+        "inet_server_addr" => |c| c.context.fact(Fact::ServerAddress),
+        "inet_server_port" => |c| c.context.fact(Fact::ServerPort),
+        // Every node accepts writes.
+        "pg_is_in_recovery" => |_| Ok(false.into()),
+        // Each statement asks the nodes anew.
+        "pg_stat_clear_snapshot" => |_| Ok(Value::void()),
         "getdatabaseencoding" => |_| Ok("UTF8".into()),
         "pg_client_encoding" => |c| Ok(c.context.setting("client_encoding")?.into()),
         "pg_encoding_to_char" => |c| match c.int(0)? {

@@ -10,8 +10,8 @@ use crate::{Expr, QualifiedName, Query, Sourced, TypeName};
 pub enum Ddl {
     /// `CREATE DATABASE name options`, without the options that say DEFAULT.
     CreateDatabase(String, Vec<Parameter>),
-    /// `CREATE ROLE` and `CREATE USER`.
-    CreateRole(String, RoleOptions),
+    /// A statement about roles, grants or comments.
+    Access(Box<crate::access::Access>),
     /// `CREATE SCHEMA`.
     CreateSchema(CreateSchema),
     /// `CREATE TABLE`.
@@ -34,8 +34,6 @@ pub enum Ddl {
     AlterRelation(AlterRelation),
     /// `ALTER DATABASE` or `ALTER SCHEMA`, with `name OWNER TO role`.
     AlterOwner(ObjectKind, String, RoleName),
-    /// `ALTER ROLE`.
-    AlterRole(RoleName, RoleOptions),
     /// `ALTER SYSTEM`.
     AlterSystem {
         /// `None` for RESET ALL.
@@ -58,7 +56,7 @@ impl Ddl {
     pub fn command(&self) -> &'static str {
         match self {
             Self::CreateDatabase(..) => "CREATE DATABASE",
-            Self::CreateRole(..) => "CREATE ROLE",
+            Self::Access(access) => access.command(),
             Self::CreateSchema(_) => "CREATE SCHEMA",
             Self::CreateTable(_) => "CREATE TABLE",
             Self::CreateTableAs(_) => "CREATE TABLE AS",
@@ -71,7 +69,6 @@ impl Ddl {
             Self::AlterRelation(AlterRelation { kind, .. }) | Self::AlterOwner(kind, ..) => {
                 kind.alter_command()
             }
-            Self::AlterRole(..) => ObjectKind::Role.alter_command(),
             Self::AlterSystem { .. } => "ALTER SYSTEM",
             Self::Drop(drop) => drop.kind.drop_command(),
             Self::Truncate(_) => "TRUNCATE TABLE",
@@ -114,7 +111,6 @@ macro_rules! object_kinds {
 
 object_kinds! {
     Database: "database" "DATABASE",
-    Role: "role" "ROLE",
     Schema: "schema" "SCHEMA",
     Table: "table" "TABLE",
     Index: "index" "INDEX",
@@ -147,21 +143,10 @@ pub struct NewName {
 pub enum RoleName {
     /// By its name.
     Named(String),
-    /// CURRENT_USER and its synonyms.
+    /// CURRENT_USER or CURRENT_ROLE.
     Current,
-}
-
-/// The attributes of a role that a statement mentions.
-#[derive(Clone, Debug, Default)]
-pub struct RoleOptions {
-    /// SUPERUSER or NOSUPERUSER.
-    pub is_superuser: Option<bool>,
-    /// CREATEDB or NOCREATEDB.
-    pub can_create_databases: Option<bool>,
-    /// LOGIN or NOLOGIN.
-    pub can_login: Option<bool>,
-    /// PASSWORD with a string, or with NULL.
-    pub password: Option<Option<String>>,
+    /// SESSION_USER.
+    Session,
 }
 
 /// `CREATE SCHEMA`.

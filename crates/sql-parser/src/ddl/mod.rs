@@ -16,14 +16,14 @@ use crate::{QualifiedName, Tokens};
 
 /// PostgreSQL's other objects. A longer name comes before its prefix.
 const UNSUPPORTED_OBJECTS: &str = "access method,aggregate,cast,collation,constraint trigger,\
-    conversion,default conversion,default privileges,domain,event trigger,\
-    foreign data wrapper,foreign table,function,global temp,global temporary,group,language,\
-    large object,local temp,local temporary,materialized view,operator,owned,policy,\
+    conversion,default conversion,domain,event trigger,\
+    foreign data wrapper,foreign table,function,global temp,global temporary,language,\
+    large object,local temp,local temporary,materialized view,operator,policy,\
     procedural language,procedure,publication,recursive view,routine,rule,server,statistics,\
     subscription,tablespace,temp,temporary,text search,transform,trigger,trusted,unlogged,\
     user mapping";
-const UNSUPPORTED_COMMANDS: &str = "cluster,comment,grant,import foreign schema,reassign owned,\
-    refresh materialized view,reindex,revoke,security label";
+const UNSUPPORTED_COMMANDS: &str = "cluster,import foreign schema,\
+    refresh materialized view,reindex,security label";
 
 /// Returns `None` if the statement belongs to another grammar.
 pub(crate) fn parse(tokens: &mut Tokens<'_>) -> Result<Option<Ddl>> {
@@ -51,7 +51,6 @@ fn create(tokens: &mut Tokens<'_>) -> Result<Ddl> {
     if tokens.peek("unique") || tokens.peek("index") {
         return constraint::create_index(tokens);
     }
-    let is_user = tokens.peek("user");
     match object_kind(tokens, "CREATE ")? {
         ObjectKind::Database => object::create_database(tokens),
         ObjectKind::Schema => object::create_schema(tokens),
@@ -59,12 +58,6 @@ fn create(tokens: &mut Tokens<'_>) -> Result<Ddl> {
         ObjectKind::Type => user_type::create(tokens),
         ObjectKind::Extension => user_type::create_extension(tokens),
         ObjectKind::Sequence => sequence::create(tokens),
-        ObjectKind::Role => {
-            let name = object::new_role_name(tokens)?;
-            let mut options = object::role_options(tokens)?;
-            options.can_login.get_or_insert(is_user);
-            Ok(Ddl::CreateRole(name, options))
-        }
         ObjectKind::Index | ObjectKind::View => unreachable!("handled above"),
     }
 }
@@ -74,12 +67,6 @@ fn alter(tokens: &mut Tokens<'_>) -> Result<Ddl> {
         return maintenance::alter_system(tokens);
     }
     match object_kind(tokens, "ALTER ")? {
-        ObjectKind::Role => {
-            refuse(tokens, "ALTER ROLE ", "all")?;
-            let role = object::role_name(tokens)?;
-            refuse(tokens, "ALTER ROLE ... ", "rename,set,reset,in database")?;
-            Ok(Ddl::AlterRole(role, object::role_options(tokens)?))
-        }
         kind @ (ObjectKind::Database | ObjectKind::Schema) => {
             let name = tokens.identifier()?;
             if !tokens.at_end() && !tokens.eat_all(&["owner", "to"]) {
@@ -108,7 +95,6 @@ fn drop(tokens: &mut Tokens<'_>) -> Result<Ddl> {
     };
     let (names, behavior) = match kind {
         ObjectKind::Database => (vec![simple_name(tokens)?], Behavior::Restrict),
-        ObjectKind::Role => (tokens.list(simple_name)?, Behavior::Restrict),
         ObjectKind::Schema | ObjectKind::Extension => (tokens.list(simple_name)?, behavior(tokens)),
         _ => (tokens.list(Tokens::qualified_name)?, behavior(tokens)),
     };
@@ -119,10 +105,8 @@ fn drop(tokens: &mut Tokens<'_>) -> Result<Ddl> {
 }
 
 fn object_kind(tokens: &mut Tokens<'_>, verb: &str) -> Result<ObjectKind> {
-    let is_mapping = tokens.symbol(1) == "mapping" && matches!(tokens.symbol(2), "for" | "if");
     let kind = match tokens.symbol(0) {
         "database" => ObjectKind::Database,
-        "role" | "user" if !is_mapping => ObjectKind::Role,
         "schema" => ObjectKind::Schema,
         "table" => ObjectKind::Table,
         "index" => ObjectKind::Index,
@@ -160,7 +144,7 @@ fn new_name(tokens: &mut Tokens<'_>) -> Result<NewName> {
     Ok(NewName { if_not_exists, name: tokens.qualified_name()? })
 }
 
-fn behavior(tokens: &mut Tokens<'_>) -> Behavior {
+pub(crate) fn behavior(tokens: &mut Tokens<'_>) -> Behavior {
     match tokens.eat_any(&["cascade", "restrict"]) {
         Some("cascade") => Behavior::Cascade,
         _ => Behavior::Restrict,
@@ -220,7 +204,7 @@ fn collation(tokens: &mut Tokens<'_>) -> Result<bool> {
     }
 }
 
-fn set_once<T>(option: &mut Option<T>, value: T, position: u32) -> Result<()> {
+pub(crate) fn set_once<T>(option: &mut Option<T>, value: T, position: u32) -> Result<()> {
     option.replace(value).map_or(Ok(()), |_| Err(redundant(position)))
 }
 

@@ -1,6 +1,6 @@
 //! SET, and the names of settings.
 
-use quorate_sql_types::{Result, quote_literal};
+use quorate_sql_types::{Result, SqlError, quote_identifier, quote_literal};
 
 use super::{Utility, constant, transaction};
 use crate::Tokens;
@@ -21,6 +21,26 @@ pub struct Assignment {
     pub name: String,
     /// Empty for DEFAULT.
     pub values: Vec<String>,
+}
+
+impl Assignment {
+    /// The values as one text. `None` for DEFAULT.
+    ///
+    /// # Errors
+    /// 22023 if the setting takes no list.
+    pub fn text(&self) -> Result<Option<String>> {
+        let Self { name, values } = self;
+        match &values[..] {
+            [] => Ok(None),
+            _ if name.eq_ignore_ascii_case("search_path") => Ok(Some(
+                Vec::from_iter(values.iter().map(|name| quote_identifier(name))).join(", "),
+            )),
+            [_, _, ..] if !name.eq_ignore_ascii_case("datestyle") => {
+                Err(SqlError::invalid_parameter(format!("SET {name} takes only one argument")))
+            }
+            _ => Ok(Some(values.join(", "))),
+        }
+    }
 }
 
 pub(super) fn set(tokens: &mut Tokens<'_>) -> Result<Utility> {

@@ -1,5 +1,6 @@
 //! Privileges, and the lists that grant them.
 
+use std::collections::BTreeMap;
 use std::ops::{BitAnd, BitOr, BitOrAssign, Sub};
 
 use quorate_sql_types::Oid;
@@ -198,14 +199,33 @@ impl Acl {
         }
     }
 
-    /// Removes privileges and options. Returns the options that the item has lost.
-    pub fn revoke(&mut self, gone: AclItem) -> Privileges {
-        let Some(old) = self.find(gone) else { return Privileges::NONE };
-        let lost = old.grantable & (gone.grantable | gone.privileges);
+    /// Removes privileges and options.
+    pub fn revoke(&mut self, gone: AclItem) {
+        let Some(old) = self.find(gone) else { return };
         old.privileges = old.privileges - gone.privileges;
-        old.grantable = old.grantable - lost;
+        old.grantable = old.grantable - gone.grantable - gone.privileges;
         self.0.retain(|item| !item.privileges.is_empty());
-        lost
+    }
+
+    /// Keeps only what goes back to the owner through grant options, here or in the `outer` list of
+    /// a column's table. So two roles cannot keep a privilege by granting it to each other.
+    pub(crate) fn keep_founded(&mut self, owner: Oid, outer: &Self) {
+        let mut options = BTreeMap::from([(owner, Privileges(u16::MAX))]);
+        let mut pending = vec![owner];
+        while let Some(grantor) = pending.pop() {
+            for item in self.0.iter().chain(&outer.0).filter(|it| it.grantor == grantor) {
+                let passed = item.grantable & options[&grantor];
+                let known = options.entry(item.grantee).or_default();
+                pending.extend((!known.contains(passed)).then_some(item.grantee));
+                *known |= passed;
+            }
+        }
+        self.0.retain_mut(|item| {
+            let founded = options.get(&item.grantor).copied().unwrap_or_default();
+            (item.privileges, item.grantable) =
+                (item.privileges & founded, item.grantable & founded);
+            !item.privileges.is_empty()
+        });
     }
 
     /// Puts a new owner in the place of the old one.

@@ -6,6 +6,7 @@
 //! 0x03 claim                   never has a row; DDL locks it
 //! 0x04 storage                 dropped data that awaits erasure
 //! 0x05                         the counter of OIDs
+//! 0x06 database key            the queue of an advisory lock
 //! 0x10 storage                 the counter of a sequence
 //! 0x10 storage columns         a row, or an entry of a unique index
 //! 0x10 storage columns row     any other entry, which ends with the columns of its row's key
@@ -18,7 +19,7 @@ use std::ops::Bound;
 
 use bytes::Bytes;
 use quorate_range_placement::Span;
-use quorate_sql_schema::{Index, IndexKind, KeySpan, ObjectId, StorageId, Table};
+use quorate_sql_schema::{AdvisoryLock, Index, IndexKind, KeySpan, ObjectId, StorageId, Table};
 use quorate_sql_types::key::{self, Order};
 use quorate_sql_types::{Result, SqlError, Value};
 use serde::Serialize;
@@ -31,6 +32,7 @@ const OBJECT: u8 = 0x02;
 const CLAIM: u8 = 0x03;
 const DROPPED: u8 = 0x04;
 const OIDS: u8 = 0x05;
+const ADVISORY: u8 = 0x06;
 const DATA: u8 = quorate_range_txn::FIRST_DATA_BYTE;
 const AFTER_COLUMNS: u8 = 0xff;
 const PREFIX_BYTES: usize = 5;
@@ -52,6 +54,14 @@ pub(crate) fn all_objects() -> Span {
 
 pub(crate) fn claim(claim: &Claim<'_>) -> Bytes {
     tagged(CLAIM, claim)
+}
+
+pub(crate) fn advisory(lock: AdvisoryLock) -> Bytes {
+    tagged(ADVISORY, &(lock.database, lock.key))
+}
+
+pub(crate) fn all_advisory() -> Span {
+    Span::new(vec![ADVISORY], vec![ADVISORY + 1])
 }
 
 pub(crate) fn dropped(storage: StorageId) -> Bytes {

@@ -9,6 +9,7 @@ use quorate_sql_types::Oid;
 use serde::{Deserialize, Serialize};
 
 use crate::schema::Member;
+use crate::{LockReport, LockTarget};
 
 /// - Weak locks belong to this node's transactions. Strong requests come from all members.
 /// - Every waiter conflicts with a holder or with an earlier waiter.
@@ -145,6 +146,15 @@ impl LockTable {
     pub(crate) fn strong_requests(&self) -> impl Iterator<Item = &Request> {
         let requests = self.queues.values().flatten().map(|entry| &entry.request);
         requests.filter(|request| !request.mode.is_weak())
+    }
+
+    pub(crate) fn weak_requests(&self) -> impl Iterator<Item = (TransactionId, LockReport)> {
+        let report = |object, Holder { owner, mode, .. }, is_granted| {
+            (owner, LockReport { target: LockTarget::Object(object), mode, is_granted })
+        };
+        let granted = self.weak.iter().map(move |((object, _), it)| report(*object, *it, true));
+        let waiting = self.queues.values().flatten().filter(|it| it.request.mode.is_weak());
+        granted.chain(waiting.map(move |it| report(it.request.id.object, it.holder(), false)))
     }
 
     pub(crate) fn blockers(

@@ -10,8 +10,8 @@ use std::sync::Arc;
 
 pub(crate) use lock::LockedRows;
 use quorate_sql_schema::{
-    Conflict, Cursor, Locked, Locking, Pending, Row, RowChange, RowLock, Scan, Storage, Table,
-    TableLock,
+    AdvisoryCall, Conflict, Cursor, Locked, Locking, Pending, Row, RowChange, RowLock, Scan,
+    Storage, Table, TableLock,
 };
 use quorate_sql_types::{Oid, Result, SqlError, Value};
 pub(crate) use reader::run_pushed;
@@ -104,6 +104,10 @@ impl Storage for SqlTransaction {
             let Position { value, is_called } = self.position(&sequence).await?;
             Ok(vec![Value::Int(value), Value::Int(0), Value::Bool(is_called)])
         })
+    }
+
+    fn advisory(&mut self, call: AdvisoryCall) -> Pending<'_, bool> {
+        Box::pin(async move { self.run_advisory(call).await.map_err(|it| self.explain(it)) })
     }
 
     fn round_trips(&self) -> u64 {

@@ -24,6 +24,8 @@ pub enum Claim<'a> {
     Definition(Oid),
     /// The right to drop an object. It conflicts with [`SqlTransaction::depend_on`].
     Existence(Oid),
+    /// The right to change the memberships of any role.
+    Memberships,
 }
 
 impl SqlTransaction {
@@ -61,8 +63,17 @@ impl SqlTransaction {
     }
 
     /// Adds or replaces an object. The caller must hold the locks and claims that make this valid.
+    ///
+    /// A new object gets its default privileges, and a new owner the grants of the former one.
     pub fn put(&mut self, object: Object) {
+        let oid = if let ObjectId::Oid(oid) = object.id() { Some(oid) } else { None };
+        let former_owner = oid.and_then(|oid| self.catalog().owned(oid)).map(|it| it.owner);
         self.draft.change(object.id(), Some(object), &self.shared);
+        if let Some(implied) =
+            oid.and_then(|oid| self.catalog().implied_properties(oid, former_owner))
+        {
+            self.put(Object::Properties(implied.into()));
+        }
     }
 
     /// Removes an object and its properties, under the same terms.

@@ -14,6 +14,7 @@ use super::{Head, Member};
 use crate::errors::Attempt;
 use crate::message::{Answer, MemberQuestion, Question};
 use crate::sequences::create_oid_counter;
+use crate::sessions::lock;
 use crate::store::Shared;
 
 /// Milliseconds that a statement waits for its node to join.
@@ -59,6 +60,7 @@ impl Shared {
     pub(super) fn note_members(&self, head: &Head) {
         let mut state = self.state();
         state.members.clone_from(&head.members);
+        state.head_read_ms = self.now_ms();
         state.serving.take_if(|epoch| *epoch <= head.last_epoch && !head.has_member(*epoch));
     }
 
@@ -73,6 +75,7 @@ impl Shared {
         let own = head.admit(self.node.process());
         head.commit(transaction).await?;
         self.state().joined = own.epoch;
+        lock(&self.tickets).give_up();
 
         // DDL lists its request before it reads the head. So it has either seen this member, or the
         // list has its request. The DDL of an expelled member cannot commit.
@@ -132,6 +135,7 @@ impl Shared {
             let mut head = Head::lock(&mut transaction, LockMode::Update).await?;
             head.departed.retain(|pass| !departed.contains(pass));
             head.commit(transaction).await?;
+            self.sweep_after_ban();
         }
         Ok(members)
     }

@@ -6,51 +6,36 @@
 //!                                           +--> transaction
 //! ```
 
+mod activity;
 mod cursor;
 mod explain;
+mod login;
 mod portal;
 mod prepared;
 mod query;
 mod request;
 mod rows;
 mod statement;
+mod temporary;
 mod transaction;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_sql_exec::SequenceValues;
-use quorate_sql_store::{Connection, SqlTransaction};
-use quorate_sql_types::{Notice, Result, Severity, SqlError, SqlState};
+use quorate_sql_store::SqlTransaction;
+use quorate_sql_types::{Notice, Severity};
 
+pub use self::login::Login;
 use self::portal::Portal;
 use self::prepared::PreparedStatements;
 pub use self::query::CHANGED_RESULT_TYPE;
 pub(crate) use self::statement::Invocation;
+pub(crate) use self::temporary::remove_abandoned_schemas;
 use self::transaction::Block;
 use crate::environment::Environment;
-use crate::settings::{REPORTED, Settings, Values, on_off};
-use crate::{Cause, Client, Interrupt, Response, Service, Status};
-
-/// An authenticated client.
-pub struct Login {
-    /// Its role.
-    pub user: String,
-    /// Its database.
-    pub database: String,
-    /// The result of `pg_backend_pid()`.
-    pub process_id: i32,
-    /// Names and values of settings. The last value counts.
-    pub settings: Vec<(String, String)>,
-}
-
-impl Login {
-    /// A user in the database of the same name.
-    pub fn new(user: &str) -> Self {
-        Self { user: user.into(), database: user.into(), process_id: 0, settings: Vec::new() }
-    }
-}
+use crate::settings::{REPORTED, Values};
+use crate::{Cause, Client, Interrupt, Response, Status};
 
 /// When a timeout expires.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -77,8 +62,6 @@ pub struct Session {
     portals_opened: u64,
     /// The settings as the client knows them.
     reported: Option<Arc<Values>>,
-    /// Keeps the database from being dropped.
-    _connection: Connection,
 }
 
 /// The place within a series of requests, which ends with `Ready`.
@@ -91,52 +74,6 @@ enum Phase {
 }
 
 impl Session {
-    /// # Errors
-    /// 28000 if the user may not log in, 3D000 for an unknown database, and the errors of SET.
-    pub async fn open(service: &Arc<Service>, login: Login) -> Result<Self> {
-        let connection = service.store.connect(&login.database).await?;
-        let catalog = service.store.catalog();
-        let Some(role) = catalog.role_named(&login.user).filter(|role| role.can_login) else {
-            let message = format!("role \"{}\" is not permitted to log in", login.user);
-            return Err(SqlError::new(SqlState::INVALID_AUTHORIZATION_SPECIFICATION, message));
-        };
-        let mut values = Values::new([
-            ("is_superuser", on_off(role.is_superuser).into()),
-            ("max_connections", service.limits.connections_max.to_string()),
-            ("quorate.node_id", service.store.node().process().node.to_string()),
-            ("session_authorization", login.user.clone()),
-        ]);
-        login.settings.iter().try_for_each(|(name, value)| values.set(name, value))?;
-        let settings = Settings::new(values);
-        let values = Arc::clone(&settings.current);
-        let environment = Environment {
-            service: Arc::clone(service),
-            user: role.oid,
-            sequences: SequenceValues::default(),
-            statement_time: service.now(),
-            path: catalog.search_path(connection.database(), role.oid, "", &values.search_path),
-            temporary_schema: format!("pg_temp_{}", login.process_id).into(),
-            format: values.format.clone(),
-            followed: values,
-            login,
-            settings,
-            catalog,
-        };
-        Ok(Self {
-            environment,
-            interrupt: Arc::default(),
-            phase: Phase::Ready,
-            status: Status::Idle,
-            block: None,
-            transaction: None,
-            statements: PreparedStatements::default(),
-            portals: BTreeMap::new(),
-            portals_opened: 0,
-            reported: None,
-            _connection: connection,
-        })
-    }
-
     /// Ends its statements from another task.
     pub fn interrupt(&self) -> &Arc<Interrupt> {
         &self.interrupt
@@ -179,6 +116,8 @@ impl Session {
         let current = &self.environment.settings.current;
         if !self.reported.as_ref().is_some_and(|reported| Arc::ptr_eq(reported, current)) {
             let before = self.reported.replace(Arc::clone(current));
+            self.environment.connection.activity().application =
+                current.get("application_name").unwrap_or_default().into();
             for name in REPORTED {
                 let value = current.get(name).expect("a reported setting has a definition");
                 if before.as_ref().and_then(|before| before.get(name)) != Some(value) {
@@ -187,6 +126,7 @@ impl Session {
             }
         }
         self.phase = Phase::Ready;
+        self.report_ready();
         client.send(Response::Ready(self.status));
     }
 

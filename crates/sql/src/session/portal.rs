@@ -117,7 +117,7 @@ impl Session {
         if !self.portals.get(&name).is_some_and(|it| matches!(it.state, State::Bound { .. })) {
             self.admit(None)?;
         }
-        let mut portal = self.take_portal(&name)?;
+        let (mut portal, mut measured) = (self.take_portal(&name)?, None);
         let outcome = match portal.state {
             State::Started(rows) => Outcome::Rows(rows),
             State::Bound { ref prepared, ref parameters } => {
@@ -127,6 +127,7 @@ impl Session {
                 };
                 let invocation =
                     Invocation { source, prepared: Some(prepared), parameters, place, rows_max };
+                measured = Some((Arc::clone(source), self.report_start(source)));
                 let outcome = self.run(invocation, client).await?;
                 if let (Outcome::Rows(rows), None) = (&outcome, source.query()) {
                     check_columns(prepared.columns.as_deref().unwrap_or_default(), rows.columns())?;
@@ -150,6 +151,10 @@ impl Session {
         if place == Place::Alone {
             self.commit_if_implicit().await?;
         }
+        if let Some((source, measurement)) = measured {
+            self.report_success(&source, measurement, tag.as_deref().unwrap_or_default());
+        }
+        self.send_warnings(client);
         client.send(tag.as_deref().map_or(Response::Suspended, Response::Complete));
         Ok(())
     }

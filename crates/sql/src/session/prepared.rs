@@ -86,8 +86,8 @@ impl PreparedStatements {
     }
 }
 
-fn declared_type(oid: Oid) -> Result<Option<Type>> {
-    match Type::from_oid(oid) {
+fn declared_type(oid: Oid, environment: &Environment) -> Result<Option<Type>> {
+    match environment.catalog.type_with_oid(environment.path.database, oid) {
         None if oid != 0 => Err(SqlError::unsupported(format_args!("the type with the OID {oid}"))),
         ty => Ok(ty.filter(|&ty| ty != Type::UNKNOWN)),
     }
@@ -98,7 +98,12 @@ impl Session {
         if name.is_empty() {
             self.statements.remove("");
         }
-        let declared = Some(types.iter().copied().map(declared_type).collect::<Result<_>>()?);
+        let declared = Some(
+            types
+                .iter()
+                .map(|oid| declared_type(*oid, &self.environment))
+                .collect::<Result<_>>()?,
+        );
         let service = Arc::clone(&self.environment.service);
         let key = Key::of(&text, &declared, &self.environment.path);
         if let Some(source) = key.and_then(|key| service.cache.get(key, &text, &declared)) {
@@ -126,7 +131,9 @@ impl Session {
         types: &[TypeName],
         query: &Sourced<Query>,
     ) -> Result<()> {
-        let resolve = |name| declared_type(resolve_type(name, &self.environment.scope())?.0.oid());
+        let resolve = |name| {
+            declared_type(resolve_type(name, &self.environment.scope())?.0.oid(), &self.environment)
+        };
         let declared = Some(types.iter().map(resolve).collect::<Result<_>>()?);
         let statement = Statement::Query(query.tree.clone());
         self.prepare(name.into(), &Source::new(query.text.clone(), statement, declared)).await

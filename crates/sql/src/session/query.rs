@@ -83,16 +83,21 @@ impl Session {
         if first.as_ref().is_ok_and(|plan| !plan.reads_catalog) {
             return first;
         }
-        match &mut self.transaction {
-            Some(transaction) => drop(Box::pin(transaction.confirm_catalog()).await?),
-            None => drop(Box::pin(self.environment.service.store.confirmed_catalog()).await?),
-        }
-        self.refresh();
+        Box::pin(self.confirm_catalog()).await?;
         if self.environment.catalog.version() == version {
             first
         } else {
             planner(&self.environment)
         }
+    }
+
+    pub(super) async fn confirm_catalog(&mut self) -> Result<()> {
+        match &mut self.transaction {
+            Some(transaction) => drop(transaction.confirm_catalog().await?),
+            None => drop(self.environment.service.store.confirmed_catalog().await?),
+        }
+        self.refresh();
+        Ok(())
     }
 
     /// Returns a plan whose tables are locked. A wait for such a lock often ends with a new schema.
@@ -139,7 +144,11 @@ impl Session {
         loop {
             attempts -= 1;
             match self.attempt(invocation, extent).await {
-                Err(error) if error.code == SqlState::SERIALIZATION_FAILURE && attempts > 0 => {
+                Err(error)
+                    if error.code == SqlState::SERIALIZATION_FAILURE
+                        && attempts > 0
+                        && !self.environment.step.has_lasting_effect =>
+                {
                     count(&self.environment.service.counters.retries);
                     self.interrupt.permit();
                     self.undo();

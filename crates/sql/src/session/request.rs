@@ -9,6 +9,7 @@ use quorate_sql_types::{Result, SqlError};
 use super::statement::{Invocation, Outcome, Place};
 use super::{Phase, Session};
 use crate::cache::{Key, Source};
+use crate::environment::StepState;
 use crate::interrupt::Timer;
 use crate::service::count;
 use crate::{Cause, Client, Named, Request, Response};
@@ -46,7 +47,7 @@ impl Session {
             request => self.guarded(Step::Request(request), client).await,
         };
         if let Err(error) = result {
-            self.fail(&error, client)?;
+            self.fail(&error.name_types(&self.environment), client)?;
         }
         if ends_series {
             self.send_ready(client);
@@ -109,7 +110,16 @@ impl Session {
             cause: deadline.cause,
         });
         let interrupt = Arc::clone(&self.interrupt);
-        interrupt.guard(timer, pin!(self.take_step(step, client))).await
+        let result = interrupt.guard(timer, pin!(self.take_step(step, client))).await;
+        self.send_warnings(client);
+        self.environment.step = StepState::default();
+        result
+    }
+
+    pub(super) fn send_warnings(&mut self, client: &mut dyn Client) {
+        std::mem::take(&mut self.environment.step.warnings)
+            .iter()
+            .for_each(|it| self.notify(it, client));
     }
 
     async fn take_step(&mut self, step: Step<'_>, client: &mut dyn Client) -> Result<()> {
@@ -159,6 +169,7 @@ impl Session {
     ) -> Result<()> {
         let invocation =
             Invocation { source, prepared: None, parameters: &[], place, rows_max: u64::MAX };
+        let measurement = self.report_start(source);
         let tag = match self.run(invocation, client).await? {
             Outcome::Done(tag) => tag,
             Outcome::Rows(mut rows) => {
@@ -172,6 +183,8 @@ impl Session {
         if place != Place::WithinText {
             self.commit_if_implicit().await?;
         }
+        self.report_success(source, measurement, &tag);
+        self.send_warnings(client);
         client.send(Response::Complete(&tag));
         Ok(())
     }

@@ -15,6 +15,7 @@ use super::prepared::{Prepared, PreparedStatements};
 use super::rows::{Rows, text_columns};
 use super::transaction::needs_block;
 use crate::cache::Source;
+use crate::identity::{AUTHORIZATION, names_a_role};
 use crate::service::count;
 use crate::settings::{DEFINITIONS, Definition};
 use crate::{Client, Status};
@@ -88,26 +89,43 @@ impl Session {
         if ddl.writes() {
             self.admit_write(ddl.command())?;
         }
-        let types = invocation.prepared.iter().flat_map(|prepared| &prepared.parameters);
-        let parameters = Vec::from_iter(types.copied().zip(invocation.parameters.iter().cloned()));
+        let (checked, mut notices) = (self.environment.with_checked_default(ddl)?, Vec::new());
+        self.storage();
+        let tag =
+            self.execute_ddl(checked.as_ref().unwrap_or(ddl), Some(invocation), &mut notices).await;
+        notices.iter().for_each(|notice| self.notify(notice, client));
+        Ok(Outcome::Done(tag?.into()))
+    }
+
+    /// The caller has prepared the storage. The session's own statements have no invocation.
+    pub(super) async fn execute_ddl(
+        &mut self,
+        ddl: &Ddl,
+        invocation: Option<Invocation<'_>>,
+        notices: &mut Vec<Notice>,
+    ) -> Result<String> {
+        let types = invocation.iter().filter_map(|it| it.prepared).flat_map(|it| &it.parameters);
+        let parameters = Vec::from_iter(
+            types.copied().zip(invocation.iter().flat_map(|it| it.parameters).cloned()),
+        );
         let random = || u128::from(self.environment.service.platform.random());
         let salt = (random() << 64 | random()).to_be_bytes();
-        let (values, mut notices) = (self.environment.settings.current.clone(), Vec::new());
-        self.storage();
+        let values = self.environment.settings.current.clone();
         let context = quorate_sql_ddl::Context {
-            is_in_block: self.is_in_block(invocation.place),
+            is_in_block: invocation.is_none_or(|it| self.is_in_block(it.place)),
+            session_user: values.identity.session_user,
             database: self.environment.path.database,
             search_path: &values.search_path,
-            temporary_schema: &self.environment.temporary_schema.clone(),
+            temporary_schema: &self.environment.connection.temporary_schema().clone(),
             parameters: &parameters,
             salt,
-            notices: &mut notices,
+            notices,
             transaction: self.transaction.as_mut().expect("it was just prepared"),
             host: &mut self.environment,
         };
         let tag = quorate_sql_ddl::execute(ddl, context).await;
-        notices.iter().for_each(|notice| self.notify(notice, client));
-        Ok(Outcome::Done(tag?.into()))
+        self.refresh();
+        tag
     }
 
     async fn run_utility(
@@ -118,21 +136,21 @@ impl Session {
     ) -> Result<Outcome> {
         let tag = match utility {
             Utility::Control(control) => self.control(control, client).await?,
-            Utility::Set(set) => self.set(set, invocation.place, client).map(|()| "SET")?,
+            Utility::Set(set) => self.set(set, invocation.place, client).await.map(|()| "SET")?,
             // No constraint is deferrable, and no session listens.
             Utility::SetConstraints => "SET CONSTRAINTS",
             Utility::Unlisten => "UNLISTEN",
             Utility::Reset(name) => {
                 match name {
                     Some(name) => {
-                        self.environment.settings.set(name, None, SettingScope::Session)?;
+                        self.environment.set(name, None, SettingScope::Session)?;
                     }
                     None => self.environment.settings.reset_all(),
                 }
                 "RESET"
             }
             Utility::Show(name) => return self.show(name.as_deref()),
-            Utility::Discard(what) => self.discard(what, invocation.place)?,
+            Utility::Discard(what) => self.discard(what, invocation.place).await?,
             Utility::Prepare { name, types, query } => {
                 self.prepare_named(name, types, query).await.map(|()| "PREPARE")?
             }
@@ -169,7 +187,7 @@ impl Session {
         Ok(Outcome::Done(tag.into()))
     }
 
-    fn set(&mut self, set: &Set, place: Place, client: &mut dyn Client) -> Result<()> {
+    async fn set(&mut self, set: &Set, place: Place, client: &mut dyn Client) -> Result<()> {
         if let Some(command) = set.local_command.filter(|_| !self.is_in_block(place)) {
             self.notify(
                 &Notice { severity: Severity::Warning, report: needs_block(command) },
@@ -177,7 +195,12 @@ impl Session {
             );
         }
         let scope = set.local_command.map_or(SettingScope::Session, |_| SettingScope::Transaction);
-        set.assignments.iter().try_for_each(|it| self.environment.settings.assign(it, scope))
+        if set.assignments.iter().any(|it| names_a_role(&it.name)) {
+            self.confirm_catalog().await?;
+        }
+        set.assignments
+            .iter()
+            .try_for_each(|it| self.environment.set(&it.name, it.text()?.as_deref(), scope))
     }
 
     fn show(&self, name: Option<&str>) -> Result<Outcome> {
@@ -192,7 +215,7 @@ impl Session {
         Ok(Outcome::Rows(Rows::listed(show_columns(name), rows, "SHOW".into())))
     }
 
-    fn discard(&mut self, what: &Discard, place: Place) -> Result<&'static str> {
+    async fn discard(&mut self, what: &Discard, place: Place) -> Result<&'static str> {
         if *what == Discard::All {
             if self.is_in_block(place) {
                 let message = "DISCARD ALL cannot run inside a transaction block";
@@ -200,12 +223,17 @@ impl Session {
             }
             self.statements = PreparedStatements::default();
             self.portals.clear();
+            self.environment.set(AUTHORIZATION, None, SettingScope::Session)?;
             self.environment.settings.reset_all();
+            self.environment.connection.unlock_all();
+        }
+        if matches!(what, Discard::All | Discard::Temporary) {
+            self.discard_temporary().await?;
         }
         if matches!(what, Discard::All | Discard::Sequences) {
             self.environment.sequences = SequenceValues::default();
         }
-        // A cached plan equals a new one, and no table is temporary.
+        // A cached plan equals a new one.
         Ok(match what {
             Discard::All => "DISCARD ALL",
             Discard::Plans => "DISCARD PLANS",

@@ -60,10 +60,11 @@ impl Session {
 
     /// Prepares the storage's transaction for a statement.
     pub(super) fn storage(&mut self) -> &mut SqlTransaction {
-        let (environment, user) = (&self.environment, self.environment.user);
+        let (environment, user) = (&self.environment, self.environment.user());
         let Settings { modes, current, .. } = &environment.settings;
-        let begin = || environment.service.store.begin(modes.isolation, user);
+        let begin = || environment.connection.begin(modes.isolation, user);
         let transaction = self.transaction.get_or_insert_with(begin);
+        transaction.set_user(user);
         transaction.set_lock_timeout_ms(current.timeouts.lock);
         transaction.set_read_only(modes.is_read_only);
         self.environment.settings.are_modes_fixed = true;
@@ -114,7 +115,11 @@ impl Session {
                     );
                 }
                 for mode in modes {
-                    self.environment.settings.assign(mode, SettingScope::Transaction)?;
+                    self.environment.set(
+                        &mode.name,
+                        mode.text()?.as_deref(),
+                        SettingScope::Transaction,
+                    )?;
                 }
                 self.status = Status::InBlock;
                 Ok(tag)
@@ -180,6 +185,9 @@ impl Session {
         self.portals.retain(|_, portal| portal.is_held);
         if !self.portals.is_empty() {
             Box::pin(self.store_held_cursors()).await?;
+        }
+        if self.environment.path.temporary.is_some() {
+            Box::pin(self.end_temporary_tables()).await?;
         }
         if let Some(mut transaction) = self.transaction.take() {
             transaction.set_interrupt(self.interrupt.begin_commit());

@@ -1,15 +1,16 @@
 //! The settings of a session. Their changes are part of its transaction.
 
 mod definitions;
+mod identity;
 mod values;
 
 use std::sync::Arc;
 
 pub(crate) use definitions::{DEFINITIONS, Definition, Kind, REPORTED, SERVER_VERSION};
 pub(crate) use definitions::{on_off, size_text};
+use identity::Identity;
 use quorate_sql_functions::SettingScope;
-use quorate_sql_parser::utility::Assignment;
-use quorate_sql_types::{Result, SqlError, SqlState, quote_identifier};
+use quorate_sql_types::{Result, SqlError, SqlState};
 use values::unrecognized;
 pub(crate) use values::{Modes, Values, encoding};
 
@@ -68,21 +69,12 @@ impl Settings {
         Ok(())
     }
 
-    pub(crate) fn assign(&mut self, assignment: &Assignment, scope: SettingScope) -> Result<()> {
-        let Assignment { name, values } = assignment;
-        let text = match &values[..] {
-            [] => None,
-            _ if name.eq_ignore_ascii_case("search_path") => {
-                Some(Vec::from_iter(values.iter().map(|name| quote_identifier(name))).join(", "))
-            }
-            [_, _, ..] if !name.eq_ignore_ascii_case("datestyle") => {
-                return Err(SqlError::invalid_parameter(format!(
-                    "SET {name} takes only one argument"
-                )));
-            }
-            _ => Some(values.join(", ")),
-        };
-        self.set(name, text.as_deref(), scope)
+    /// The caller has checked the rights.
+    pub(crate) fn set_identity(&mut self, identity: &Identity, scope: SettingScope) {
+        self.current = with_identity(&self.current, identity);
+        if scope == SettingScope::Session {
+            self.lasting = with_identity(&self.lasting, identity);
+        }
     }
 
     fn set_mode(&mut self, definition: &Definition, text: &str) -> Result<()> {
@@ -97,9 +89,10 @@ impl Settings {
         Ok(())
     }
 
+    /// As in PostgreSQL, this keeps the role.
     pub(crate) fn reset_all(&mut self) {
-        self.lasting = Arc::clone(&self.initial);
-        self.current = Arc::clone(&self.initial);
+        self.lasting = with_identity(&self.initial, &self.lasting.identity);
+        self.current = with_identity(&self.initial, &self.current.identity);
     }
 
     /// Forgets what was set only for the transaction.
@@ -107,4 +100,10 @@ impl Settings {
         self.current = Arc::clone(&self.lasting);
         (self.modes, self.are_modes_fixed) = (self.current.default_modes, false);
     }
+}
+
+fn with_identity(values: &Values, identity: &Identity) -> Arc<Values> {
+    let mut values = values.clone();
+    values.identity.clone_from(identity);
+    Arc::new(values)
 }

@@ -8,7 +8,8 @@ use quorate_sql_types::{
     split_identifiers, truncate_name,
 };
 
-use super::definitions::{Definition, Kind, on_off};
+use super::Identity;
+use super::definitions::{Definition, on_off};
 
 /// The names and values of all settings of a session, which include those of its application.
 const TEXT_BYTES_MAX: usize = 64 << 10;
@@ -17,6 +18,7 @@ const TEXT_BYTES_MAX: usize = 64 << 10;
 pub(crate) struct Values {
     /// What differs from the definitions. An application's names are in lower case.
     texts: BTreeMap<String, String>,
+    pub(crate) identity: Identity,
     pub(crate) format: FormatSettings,
     pub(crate) search_path: Vec<String>,
     pub(crate) timeouts: Timeouts,
@@ -77,9 +79,13 @@ impl Modes {
 
 impl Values {
     /// The defaults, and the values that the node fixes.
-    pub(crate) fn new(fixed: impl IntoIterator<Item = (&'static str, String)>) -> Self {
+    pub(crate) fn new(
+        identity: Identity,
+        fixed: impl IntoIterator<Item = (&'static str, String)>,
+    ) -> Self {
         Self {
             texts: fixed.into_iter().map(|(name, value)| (name.into(), value)).collect(),
+            identity,
             format: FormatSettings::default(),
             search_path: vec!["$user".into(), "public".into()],
             timeouts: Timeouts::default(),
@@ -90,7 +96,10 @@ impl Values {
 
     pub(crate) fn get(&self, name: &str) -> Option<&str> {
         match Definition::find(name) {
-            Some(known) => Some(self.texts.get(known.name).map_or(known.default, String::as_str)),
+            Some(known) => {
+                let stored = self.texts.get(known.name).map_or(known.default, String::as_str);
+                self.identity.get(known.name).or(Some(stored))
+            }
             None => self.texts.get(&name.to_ascii_lowercase()).map(String::as_str),
         }
     }
@@ -110,9 +119,6 @@ impl Values {
             self.texts.insert(name, text.into());
             return Ok(());
         };
-        if matches!(definition.kind, Kind::OnlyDefault) && self.get(name) == Some(text) {
-            return Ok(());
-        }
         let text = definition.normalize(text)?;
         let text = self.set_format(definition, &text)?.unwrap_or(text);
         let timeout = || definition.number(&text).ok().map(i64::unsigned_abs).filter(|&ms| ms > 0);

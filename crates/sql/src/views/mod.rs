@@ -1,6 +1,9 @@
 //! The views whose rows come from the session or the cluster, not from the catalog.
 
-use quorate_sql_schema::{Column, Row, VirtualTable, oids};
+mod activity;
+
+use quorate_sql_catalog::Sink;
+use quorate_sql_schema::{Column, Row, Storage, VirtualScan, VirtualTable, oids};
 use quorate_sql_store::RangeRow;
 use quorate_sql_types::{Oid, Result, SqlError, SqlState, Type, Value};
 
@@ -9,16 +12,16 @@ use crate::settings::{DEFINITIONS, Definition, Kind};
 
 const NODES: Oid = oids::QUORATE + 1;
 const RANGES: Oid = oids::QUORATE + 2;
+const STATEMENTS: Oid = oids::QUORATE + 3;
 
-pub(crate) fn descriptors() -> [VirtualTable; 2] {
+pub(crate) fn descriptors() -> [VirtualTable; 3] {
     let view = |oid, name: &str, columns: &[(&str, Type)]| VirtualTable {
         oid,
         schema: oids::QUORATE,
         name: name.into(),
         columns: (1..).zip(columns).map(|(id, &(name, ty))| Column::new(id, name, ty)).collect(),
         is_view: true,
-        // The borders of ranges are values from all tables.
-        reader: if oid == RANGES { oids::READ_ALL_DATA } else { oids::MONITOR },
+        reader: oids::MONITOR,
         indexed: Vec::new(),
     };
     let nodes = [
@@ -39,7 +42,27 @@ pub(crate) fn descriptors() -> [VirtualTable; 2] {
         ("leader", Type::INT4),
         ("bytes", Type::INT8),
     ];
-    [view(NODES, "nodes", &nodes), view(RANGES, "ranges", &ranges)]
+    let statements = [
+        ("userid", Type::OID),
+        ("dbid", Type::OID),
+        ("toplevel", Type::BOOL),
+        ("queryid", Type::INT8),
+        ("query", Type::TEXT),
+        ("calls", Type::INT8),
+        ("total_exec_time", Type::FLOAT8),
+        ("min_exec_time", Type::FLOAT8),
+        ("max_exec_time", Type::FLOAT8),
+        ("mean_exec_time", Type::FLOAT8),
+        ("stddev_exec_time", Type::FLOAT8),
+        ("rows", Type::INT8),
+    ];
+    let statements = view(STATEMENTS, "pg_stat_statements", &statements);
+    [
+        view(NODES, "nodes", &nodes),
+        // The borders of ranges are values from all tables.
+        VirtualTable { reader: oids::READ_ALL_DATA, ..view(RANGES, "ranges", &ranges) },
+        VirtualTable { schema: oids::PG_CATALOG, reader: oids::PUBLIC, ..statements },
+    ]
 }
 
 fn number(number: impl TryInto<i64>) -> Value {
@@ -59,15 +82,41 @@ fn range_row(range: RangeRow) -> Row {
 }
 
 impl Environment {
-    pub(crate) async fn rows_of(&self, table: &VirtualTable) -> Result<Vec<Row>> {
-        match table.oid {
-            NODES => self.node_rows().await,
-            RANGES => Ok(self.service.store.ranges().await?.into_iter().map(range_row).collect()),
-            _ if table.name == "pg_settings" => {
-                DEFINITIONS.iter().map(|setting| self.setting_row(setting, table)).collect()
+    pub(crate) async fn rows_of(
+        &mut self,
+        scan: VirtualScan<'_>,
+        storage: &mut dyn Storage,
+    ) -> Result<Vec<Row>> {
+        match &*scan.table.name {
+            "nodes" => self.node_rows().await,
+            "ranges" => Ok(self.service.store.ranges().await?.into_iter().map(range_row).collect()),
+            "pg_settings" => {
+                DEFINITIONS.iter().map(|it| self.setting_row(it, scan.table)).collect()
             }
-            _ => self.view().rows(table),
+            "pg_sequences" => self.sequence_rows(scan, storage).await,
+            "pg_stat_activity" => Ok(self.activity_rows(Sink::new(scan)).await),
+            "pg_locks" => Ok(self.lock_rows(Sink::new(scan)).await),
+            "pg_stat_statements" => Ok(self.statement_rows(Sink::new(scan)).await),
+            _ => self.view().rows(scan),
         }
+    }
+
+    /// The catalog leaves the sequence's OID in the last column, in place of its value.
+    async fn sequence_rows(
+        &self,
+        scan: VirtualScan<'_>,
+        storage: &mut dyn Storage,
+    ) -> Result<Vec<Row>> {
+        let last = scan.table.columns.len() - 1;
+        let equal =
+            Vec::from_iter(scan.equal.iter().filter(|(position, _)| *position != last).cloned());
+        let mut rows = self.view().rows(VirtualScan { equal: &equal, ..scan })?;
+        for row in &mut rows {
+            if let Value::Oid(oid) = row[last] {
+                row[last] = self.last_value(oid, storage).await?;
+            }
+        }
+        Ok(rows)
     }
 
     async fn node_rows(&self) -> Result<Vec<Row>> {

@@ -1,0 +1,102 @@
+//! Databases, schemas and extensions.
+
+use std::collections::BTreeSet;
+
+use quorate_sql_schema::{Acl, AclItem, Extension, Privileges, Securable, oids};
+use quorate_sql_types::{Oid, Value};
+
+use crate::{Sink, Viewer, emit, fill};
+
+const UTF8: i64 = 6;
+const DEFAULT_TABLESPACE: Oid = 1663;
+/// CREATE DATABASE accepts these names. They take no connections.
+pub(crate) const TEMPLATES: [(Oid, &str); 2] = [(1, "template1"), (4, "template0")];
+
+pub(crate) fn databases(viewer: Viewer<'_>, out: &mut Sink<'_>) {
+    let finish = |out: &mut Sink<'_>| {
+        fill!(out, encoding = UTF8, datlocprovider = b'c', datcollate = "C", datctype = "C");
+        emit!(out, datconnlimit = -1, dattablespace = DEFAULT_TABLESPACE);
+    };
+    for it in viewer.catalog.databases() {
+        fill!(out, oid = it.oid, datname = &it.name, datdba = it.owner);
+        fill!(out, datallowconn = true, datacl = viewer.stored_acl(it.oid));
+        finish(out);
+    }
+    let mut acl = Acl::initial(Securable::Database, oids::FIRST_ROLE);
+    acl.revoke(AclItem::new(oids::PUBLIC, oids::FIRST_ROLE, Privileges::TEMPORARY));
+    for (oid, name) in TEMPLATES {
+        fill!(out, oid = oid, datname = name, datdba = oids::FIRST_ROLE);
+        fill!(out, datistemplate = true, datacl = viewer.acl_value(&acl));
+        finish(out);
+    }
+}
+
+pub(crate) fn schemas(viewer: Viewer<'_>, out: &mut Sink<'_>) {
+    let schemas = match out.sought("oid").and_then(Value::as_oid) {
+        Some(oid) => Vec::from_iter(viewer.catalog.schema(oid).map(|it| &**it)),
+        None => viewer.schemas().collect(),
+    };
+    for it in schemas.into_iter().filter(|it| viewer.is_listed(it.oid)) {
+        emit!(
+            out,
+            oid = it.oid,
+            nspname = &it.name,
+            nspowner = it.owner,
+            nspacl = viewer.stored_acl(it.oid)
+        );
+    }
+}
+
+pub(crate) fn extensions(viewer: Viewer<'_>, out: &mut Sink<'_>) {
+    for it in viewer.extensions() {
+        emit!(
+            out,
+            oid = it.oid,
+            extname = &it.name,
+            extowner = viewer.catalog.database(viewer.path.database).map(|it| it.owner),
+            extnamespace = it.schema,
+            extversion = Extension::version_of(&it.name),
+        );
+    }
+}
+
+pub(crate) fn available_extensions(viewer: Viewer<'_>, out: &mut Sink<'_>) {
+    for (name, version) in Extension::AVAILABLE {
+        let is_installed = viewer.extensions().iter().any(|it| it.name == name);
+        emit!(
+            out,
+            name = name,
+            default_version = version,
+            installed_version = is_installed.then_some(version)
+        );
+    }
+}
+
+pub(crate) fn session_defaults(viewer: Viewer<'_>, out: &mut Sink<'_>) {
+    for properties in viewer.catalog.all_properties() {
+        let databases = BTreeSet::from_iter(properties.settings.iter().map(|it| it.database));
+        for database in databases
+            .into_iter()
+            .filter(|it| it.is_none_or(|oid| viewer.catalog.database(oid).is_some()))
+        {
+            emit!(
+                out,
+                setdatabase = database.unwrap_or(0),
+                setrole = viewer.catalog.role(properties.object).map_or(0, |it| it.oid),
+                setconfig = viewer.settings_of(properties.object, database),
+            );
+        }
+    }
+}
+
+impl<'a> Viewer<'a> {
+    pub(super) fn extensions(self) -> &'a [Extension] {
+        self.catalog.database(self.path.database).map_or(&[], |it| &it.extensions)
+    }
+
+    pub(super) fn settings_of(self, object: Oid, database: Option<Oid>) -> Vec<String> {
+        let settings =
+            self.catalog.properties(object).settings.iter().filter(|it| it.database == database);
+        settings.map(|it| format!("{}={}", it.name, it.value)).collect()
+    }
+}

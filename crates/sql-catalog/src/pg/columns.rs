@@ -1,0 +1,111 @@
+//! `pg_attribute` and `pg_attrdef`.
+
+use std::borrow::Cow;
+
+use quorate_sql_schema::{
+    Column, ColumnId, Constraint, Generated, Index, KeySource, Relation, Table,
+};
+use quorate_sql_types::{Result, Type, Value};
+
+use super::part_oid;
+use crate::definitions::Tree;
+use crate::fixed::{collation, type_property};
+use crate::{Sink, Viewer, emit, fill};
+
+/// As in PostgreSQL, indexes and sequences have columns too.
+fn columns(relation: &Relation) -> Cow<'_, [Column]> {
+    let required = |id, name, ty| Column {
+        not_null: Some(Constraint::default()),
+        ..Column::new(id, name, ty)
+    };
+    match relation {
+        Relation::Index(table, place) => of_index(table, &table.indexes[*place]).into(),
+        Relation::Sequence(_) => Cow::Owned(vec![
+            required(1, "last_value", Type::INT8),
+            required(2, "log_cnt", Type::INT8),
+            required(3, "is_called", Type::BOOL),
+        ]),
+        _ => relation.columns().into(),
+    }
+}
+
+fn of_index(table: &Table, index: &Index) -> Vec<Column> {
+    let included = Vec::from_iter(index.included.iter().copied().map(KeySource::Column));
+    let sources = index.columns.iter().map(|it| &it.source).chain(&included);
+    let column = |(source, id): (&KeySource, _)| match source {
+        KeySource::Expression(it) => {
+            Column { typmod: it.typmod, ..Column::new(id, &it.name, it.ty) }
+        }
+        KeySource::Column(position) => {
+            let it = &table.columns[*position];
+            Column {
+                typmod: it.typmod,
+                collation: it.collation.clone(),
+                ..Column::new(id, &it.name, it.ty)
+            }
+        }
+    };
+    sources.zip(1..).map(column).collect()
+}
+
+/// With the dropped columns.
+pub(super) fn count(relation: &Relation) -> ColumnId {
+    if let Relation::Table(table) = relation {
+        table.last_column
+    } else {
+        columns(relation).len() as ColumnId
+    }
+}
+
+pub(crate) fn attributes(
+    viewer: Viewer<'_>,
+    relation: &Relation,
+    out: &mut Sink<'_>,
+) -> Result<()> {
+    let (columns, sought) = (columns(relation), out.sought("attnum").and_then(Value::as_int));
+    for id in (1..=count(relation)).filter(|id| sought.is_none_or(|it| it == i64::from(*id))) {
+        fill!(out, attrelid = relation.oid(), attnum = id, attislocal = true);
+        let Ok(position) = columns.binary_search_by_key(&id, |it| it.id) else {
+            fill!(out, attlen = -1, atttypmod = -1, attalign = b'i', attstorage = b'p');
+            emit!(out, attname = format!("........pg.dropped.{id}........"), attisdropped = true);
+            continue;
+        };
+        let column @ &Column { ty, .. } = &columns[position];
+        emit!(
+            out,
+            attname = &column.name,
+            atttypid = ty,
+            attlen = ty.length(),
+            atttypmod = column.typmod.0,
+            attndims = i64::from(ty.is_array() && relation.noun() == "table"),
+            attbyval = type_property(ty, "typbyval"),
+            attalign = type_property(ty, "typalign"),
+            attstorage = type_property(ty, "typstorage"),
+            attnotnull = column.not_null.is_some(),
+            atthasdef = column.stored_sql().is_some(),
+            attidentity = column.identity.map_or(0, |it| if it.generated == Generated::Always {
+                b'a'
+            } else {
+                b'd'
+            }),
+            attgenerated =
+                column.generation.as_ref().map_or(0, |it| if it.is_virtual { b'v' } else { b's' }),
+            attcollation = collation(ty, column.collation.as_ref()),
+            attacl = viewer
+                .catalog
+                .properties(relation.oid())
+                .column_acls
+                .get(&id)
+                .map(|it| viewer.acl_value(it)),
+        );
+    }
+    Ok(())
+}
+
+pub(crate) fn defaults(_: Viewer<'_>, table: &Table, out: &mut Sink<'_>) -> Result<()> {
+    for column in table.columns.iter().filter(|it| it.stored_sql().is_some()) {
+        fill!(out, oid = part_oid(table.oid, column.id), adrelid = table.oid, adnum = column.id);
+        emit!(out, adbin = Tree::Default.of(table, column.id));
+    }
+    Ok(())
+}

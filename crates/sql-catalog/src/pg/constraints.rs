@@ -1,0 +1,118 @@
+//! `pg_index` and `pg_constraint`.
+
+use quorate_sql_schema::{Deferral, IndexColumn, IndexKind, IndexState, KeyAction, Rule, Table};
+use quorate_sql_types::{Array, Result, Value};
+
+use crate::definitions::Tree;
+use crate::fixed::{collation, operator_class};
+use crate::{Sink, Viewer, emit, fill};
+
+pub(crate) fn indexes(_: Viewer<'_>, table: &Table, out: &mut Sink<'_>) -> Result<()> {
+    let sought = out.sought("indexrelid").and_then(Value::as_oid);
+    for index in table.indexes.iter().filter(|it| sought.is_none_or(|oid| oid == it.oid)) {
+        let each_key = |value: &dyn Fn(&IndexColumn) -> Value| {
+            Value::from(Array::vector(index.columns.iter().map(value).collect()))
+        };
+        let positions = index
+            .columns
+            .iter()
+            .map(IndexColumn::position)
+            .chain(index.included.iter().copied().map(Some));
+        let ids = positions.map(|position| position.map_or(0, |it| table.columns[it].id).into());
+        let inherited = |key: &IndexColumn| table.columns[key.position()?].collation.as_ref();
+        emit!(
+            out,
+            indexrelid = index.oid,
+            indrelid = table.oid,
+            indnatts = index.columns.len() + index.included.len(),
+            indnkeyatts = index.columns.len(),
+            indisunique = index.kind != IndexKind::Plain,
+            indnullsnotdistinct = index.kind == IndexKind::UniqueWithNulls,
+            indisprimary = index.kind == IndexKind::Primary,
+            indimmediate = !index.deferral.is_deferrable(),
+            indisvalid = index.is_ready(),
+            indisready = index.state != IndexState::DeleteOnly,
+            indislive = true,
+            indkey = Value::from(Array::vector(ids.collect())),
+            indcollation = each_key(&|key| collation(
+                key.ty(table),
+                key.collation.as_ref().or(inherited(key))
+            )),
+            indclass = each_key(&|key| Value::Oid(operator_class(
+                index.method,
+                key.ty(table),
+                key.class.as_ref()
+            ))),
+            indoption = each_key(&|key| Value::Int(
+                i64::from(key.order.descending) | i64::from(key.order.nulls_first) << 1
+            )),
+            indexprs = index
+                .columns
+                .iter()
+                .find_map(IndexColumn::expression)
+                .map(|_| Tree::Keys.of(table, index.oid)),
+            indpred = index.predicate.as_ref().map(|_| Tree::Predicate.of(table, index.oid)),
+        );
+    }
+    Ok(())
+}
+
+pub(crate) fn constraints(_: Viewer<'_>, table: &Table, out: &mut Sink<'_>) -> Result<()> {
+    let (oid, kind) = (out.sought("oid").and_then(Value::as_oid), out.sought("contype"));
+    for it in table.constraints().filter(|it| oid.is_none_or(|oid| oid == it.oid)) {
+        let letter = match it.rule {
+            Rule::NotNull(_) => b'n',
+            Rule::Check(_) => b'c',
+            Rule::Key(index) if index.kind == IndexKind::Primary => b'p',
+            Rule::Key(_) => b'u',
+            Rule::Foreign(_) => b'f',
+        };
+        if kind.is_some_and(|kind| *kind != Value::Char(letter)) {
+            continue;
+        }
+        fill!(out, confupdtype = b' ', confdeltype = b' ', confmatchtype = b' ');
+        match it.rule {
+            Rule::NotNull(_) => {}
+            Rule::Check(check) => {
+                fill!(out, connoinherit = check.no_inherit, conbin = Tree::Check.of(table, it.oid))
+            }
+            Rule::Key(index) => fill!(out, connoinherit = true, conindid = index.oid),
+            Rule::Foreign(key) => fill!(
+                out,
+                connoinherit = true,
+                conindid = key.index,
+                confrelid = key.parent,
+                confupdtype = action_letter(key.on_update),
+                confdeltype = action_letter(key.on_delete),
+                confmatchtype = if key.is_match_full { b'f' } else { b's' },
+                confkey = key.parent_columns.clone(),
+                confdelsetcols = key.cleared.clone(),
+            ),
+        }
+        emit!(
+            out,
+            oid = it.oid,
+            conname = it.name,
+            connamespace = table.schema,
+            contype = letter,
+            condeferrable = it.rule.deferral().is_deferrable(),
+            condeferred = it.rule.deferral() == Deferral::InitiallyDeferred,
+            conenforced = true,
+            convalidated = it.rule.is_valid(),
+            conrelid = table.oid,
+            conislocal = true,
+            conkey = it.rule.columns(table),
+        );
+    }
+    Ok(())
+}
+
+fn action_letter(action: KeyAction) -> u8 {
+    match action {
+        KeyAction::NoAction => b'a',
+        KeyAction::Restrict => b'r',
+        KeyAction::Cascade => b'c',
+        KeyAction::SetNull => b'n',
+        KeyAction::SetDefault => b'd',
+    }
+}

@@ -1,0 +1,161 @@
+//! One row for each relation.
+
+use quorate_sql_bind::Style;
+use quorate_sql_schema::{Relation, Table};
+use quorate_sql_types::Result;
+
+use super::{columns, part_oid};
+use crate::fixed::access_method;
+use crate::{Sink, Viewer, emit, fill};
+
+pub(crate) fn class(viewer: Viewer<'_>, relation: &Relation, out: &mut Sink<'_>) -> Result<()> {
+    let (kind, method, options): (_, _, &[String]) = match relation {
+        Relation::Table(table) => (b'r', "heap", &table.options),
+        Relation::Index(table, place) => {
+            (b'i', table.indexes[*place].method.name(), &table.indexes[*place].options)
+        }
+        Relation::Sequence(_) => (b'S', "", &[]),
+        Relation::View(_) => (b'v', "", &[]),
+        Relation::Virtual(table) if table.is_view => (b'v', "", &[]),
+        Relation::Virtual(_) => (b'r', "heap", &[]),
+    };
+    fill!(out, reltuples = -1.0_f32, relreplident = b'n');
+    if let Relation::Table(table) = relation {
+        fill!(
+            out,
+            reltuples = viewer.catalog.row_count(table).map_or(-1.0, |rows| rows as f32),
+            relhasindex = !table.indexes.is_empty(),
+            relchecks = table.checks.len(),
+            relhastriggers = has_triggers(viewer, table),
+            relreplident = if table.has_full_identity { b'f' } else { b'd' },
+        );
+    }
+    emit!(
+        out,
+        oid = relation.oid(),
+        relname = relation.name(),
+        relnamespace = relation.schema(),
+        relowner = relation.owner(),
+        relam = access_method(method),
+        relpersistence = persistence(viewer, relation),
+        relkind = kind,
+        relnatts = columns::count(relation),
+        relhasrules = kind == b'v',
+        relispopulated = true,
+        relacl = viewer.stored_acl(relation.oid()),
+        reloptions = options.to_vec(),
+    );
+    Ok(())
+}
+
+fn persistence(viewer: Viewer<'_>, relation: &Relation) -> u8 {
+    let table = match relation {
+        _ if viewer.catalog.is_temporary(relation.schema()) => return b't',
+        Relation::Table(table) | Relation::Index(table, _) => Some(table),
+        Relation::Sequence(it) => it.owned_by.and_then(|column| viewer.catalog.table(column.table)),
+        _ => None,
+    };
+    if table.is_some_and(|it| it.is_unlogged) { b'u' } else { b'p' }
+}
+
+/// PostgreSQL enforces foreign keys with triggers, so its tools look for them only in such tables.
+fn has_triggers(viewer: Viewer<'_>, table: &Table) -> bool {
+    !table.foreign_keys.is_empty()
+        || table.indexes.iter().any(|it| it.deferral.is_deferrable())
+        || viewer.catalog.references_to(table.oid).next().is_some()
+}
+
+pub(crate) fn summary(viewer: Viewer<'_>, relation: &Relation, out: &mut Sink<'_>) -> Result<()> {
+    let (schema, name) = (viewer.schema_name(relation.schema()), relation.name());
+    let table = viewer.catalog.table(relation.oid());
+    match (&*out.scan.table.name, relation.noun(), table) {
+        ("pg_tables", "table", _) => emit!(
+            out,
+            schemaname = schema,
+            tablename = name,
+            tableowner = viewer.role_name(relation.owner()),
+            hasindexes = table.is_some_and(|it| !it.indexes.is_empty()),
+            hasrules = false,
+            hastriggers = table.is_some_and(|it| has_triggers(viewer, it)),
+            rowsecurity = false,
+        ),
+        ("pg_views", "view", _) => emit!(
+            out,
+            schemaname = schema,
+            viewname = name,
+            viewowner = viewer.role_name(relation.owner()),
+            definition = viewer.view_definition(relation.oid(), Style::Plain)?,
+        ),
+        ("pg_indexes", _, Some(table)) => {
+            for index in &table.indexes {
+                emit!(
+                    out,
+                    schemaname = schema,
+                    tablename = name,
+                    indexname = &index.name,
+                    indexdef = viewer.index_definition(index.oid, 0, Style::Plain)?
+                );
+            }
+        }
+        _ => {}
+    }
+    Ok(())
+}
+
+pub(crate) fn sequence(viewer: Viewer<'_>, relation: &Relation, out: &mut Sink<'_>) -> Result<()> {
+    let Relation::Sequence(it) = relation else { return Ok(()) };
+    if out.scan.table.is_view && viewer.is_foreign_temporary(it.schema) {
+        return Ok(());
+    }
+    fill!(
+        out,
+        seqrelid = it.oid,
+        seqtypid = it.ty,
+        seqstart = it.start,
+        seqincrement = it.increment
+    );
+    fill!(out, seqmax = it.max, seqmin = it.min, seqcache = it.cache, seqcycle = it.cycles);
+    fill!(out, data_type = it.ty, start_value = it.start, increment_by = it.increment);
+    fill!(out, max_value = it.max, min_value = it.min, cache_size = it.cache, cycle = it.cycles);
+    emit!(
+        out,
+        schemaname = viewer.schema_name(it.schema),
+        sequencename = &it.name,
+        sequenceowner = viewer.role_name(it.owner),
+        // The session replaces the OID with what it reads from the counter.
+        last_value = it.oid,
+    );
+    Ok(())
+}
+
+/// The dependencies of a view belong to its rule.
+pub(crate) fn rule(_: Viewer<'_>, relation: &Relation, out: &mut Sink<'_>) -> Result<()> {
+    if let Relation::View(view) = relation {
+        fill!(out, oid = part_oid(view.oid, 0), rulename = "_RETURN", ev_class = view.oid);
+        emit!(
+            out,
+            ev_type = b'1',
+            ev_enabled = b'O',
+            is_instead = true,
+            ev_qual = "<>",
+            ev_action = "<>"
+        );
+    }
+    Ok(())
+}
+
+/// Quorate keeps no counters for tables, so those columns are NULL.
+pub(crate) fn table_statistics(
+    viewer: Viewer<'_>,
+    table: &Table,
+    out: &mut Sink<'_>,
+) -> Result<()> {
+    emit!(
+        out,
+        relid = table.oid,
+        schemaname = viewer.schema_name(table.schema),
+        relname = &table.name,
+        n_live_tup = viewer.catalog.row_count(table).unwrap_or(0),
+    );
+    Ok(())
+}

@@ -1,0 +1,85 @@
+//! `pg_type`, `pg_enum` and `pg_proc`.
+
+use quorate_sql_functions::{declarations, function_oids};
+use quorate_sql_schema::{Enum, oids};
+use quorate_sql_types::{Array, Oid, Type, Value};
+
+use crate::fixed::{self, Fixed};
+use crate::{Sink, Viewer, emit, fill};
+
+const LANGUAGE_INTERNAL: Oid = 12;
+
+pub(crate) fn types(viewer: Viewer<'_>, out: &mut Sink<'_>) {
+    fixed::emit_rows(out);
+    for it in enums(viewer, out.sought("oid")) {
+        let begin = |out: &mut Sink<'_>, ty: Type| {
+            out.copy(&Fixed::of("pg_type").rows[&fixed::model(ty)]);
+            fill!(
+                out,
+                oid = ty,
+                typnamespace = it.schema,
+                typowner = it.owner,
+                typispreferred = false
+            );
+        };
+        let array = it.ty().array().expect("every enum has an array");
+        begin(out, it.ty());
+        emit!(
+            out,
+            typname = &it.name,
+            typtype = b'e',
+            typcategory = b'E',
+            typarray = array,
+            typinput = function_oids("enum_in").pop(),
+            typoutput = function_oids("enum_out").pop(),
+            typreceive = function_oids("enum_recv").pop(),
+            typsend = function_oids("enum_send").pop(),
+            typacl = viewer.stored_acl(it.oid),
+        );
+        begin(out, array);
+        emit!(out, typname = it.array_name(), typelem = it.oid);
+    }
+}
+
+pub(crate) fn labels(viewer: Viewer<'_>, out: &mut Sink<'_>) {
+    for it in enums(viewer, out.sought("enumtypid")) {
+        for (label, order) in it.labels.iter().zip(1..) {
+            emit!(
+                out,
+                oid = label.oid,
+                enumtypid = it.oid,
+                enumsortorder = order as f32,
+                enumlabel = &*label.name
+            );
+        }
+    }
+}
+
+/// The enum of this type, or else all.
+fn enums<'a>(viewer: Viewer<'a>, sought: Option<&Value>) -> Vec<&'a Enum> {
+    let Some(oid) = sought.and_then(Value::as_oid) else { return viewer.enums().collect() };
+    let ty = viewer.catalog.type_with_oid(viewer.path.database, oid);
+    Vec::from_iter(ty.and_then(|ty| Some(&**viewer.catalog.enum_type(ty.enum_oid()?)?)))
+}
+
+pub(crate) fn functions(_: Viewer<'_>, out: &mut Sink<'_>) {
+    for it in declarations() {
+        emit!(
+            out,
+            oid = it.oid,
+            proname = it.name,
+            pronamespace = oids::PG_CATALOG,
+            proowner = oids::FIRST_ROLE,
+            prolang = LANGUAGE_INTERNAL,
+            prokind = it.kind,
+            proisstrict = it.is_strict,
+            proretset = it.returns_set,
+            provolatile = it.volatility,
+            pronargs = it.parameters.len(),
+            prorettype = it.result,
+            proargtypes =
+                Value::from(Array::vector(it.parameters.iter().copied().map(Value::Oid).collect())),
+            prosrc = it.name,
+        );
+    }
+}

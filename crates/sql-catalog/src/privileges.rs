@@ -1,0 +1,206 @@
+//! The text form of grants, and the functions that ask about rights.
+
+use quorate_sql_schema::{Acl, AclItem, ColumnId, Privileges, Relation, Rights, Securable, oids};
+use quorate_sql_types::{Oid, Result, SqlError, SqlState, Type, Value};
+
+use crate::Viewer;
+
+impl Viewer<'_> {
+    pub(crate) fn stored_acl(self, object: Oid) -> Option<Value> {
+        self.catalog.properties(object).acl.as_ref().map(|acl| self.acl_value(acl))
+    }
+
+    /// An array of `grantee=letters/grantor`.
+    pub(crate) fn acl_value(self, acl: &Acl) -> Value {
+        let name = |oid| match self.catalog.role(oid).map(|it| &it.name) {
+            None if oid == oids::PUBLIC => String::new(),
+            None => oid.to_string(),
+            Some(name) if name.bytes().all(|it| it.is_ascii_alphanumeric() || it == b'_') => {
+                name.clone()
+            }
+            Some(name) => format!("\"{}\"", name.replace('"', "\"\"")),
+        };
+        let item = |item: &AclItem| {
+            let letters = item
+                .privileges
+                .each()
+                .flat_map(|it| [Some(it.letter()), item.grantable.contains(it).then_some('*')]);
+            Value::from(format!(
+                "{}={}/{}",
+                name(item.grantee),
+                String::from_iter(letters.flatten()),
+                name(item.grantor)
+            ))
+        };
+        Value::array(acl.0.iter().map(item).collect())
+    }
+
+    /// `acldefault`. Kinds of objects that have no privileges here get an empty list.
+    pub(crate) fn initial_acl(self, letter: u8, owner: Oid) -> Result<Value> {
+        let kind = match letter {
+            b'r' => Securable::Table,
+            b's' => Securable::Sequence,
+            b'd' => Securable::Database,
+            b'f' => Securable::Function,
+            b'n' => Securable::Schema,
+            b'T' | b'l' => Securable::Type,
+            b'c' | b'L' | b'p' | b't' | b'F' | b'S' => Securable::Column,
+            _ => return Err(SqlError::invalid_parameter("unrecognized object type abbreviation")),
+        };
+        Ok(self.acl_value(&Acl::initial(kind, owner)))
+    }
+
+    /// The rows of `aclexplode`.
+    pub(crate) fn explode(self, items: &[Value]) -> Result<Value> {
+        let role = |name: &str| match name.strip_prefix('"').and_then(|it| it.strip_suffix('"')) {
+            None if name.is_empty() => Ok(oids::PUBLIC),
+            unquoted => self.role_oid(&unquoted.unwrap_or(name).replace("\"\"", "\"")),
+        };
+        let mut rows = Vec::new();
+        for text in items.iter().filter_map(Value::as_str) {
+            let mut is_quoted = false;
+            let parts = text.split(|it| {
+                is_quoted ^= it == '"';
+                !is_quoted && matches!(it, '=' | '/')
+            });
+            let [grantee, letters, grantor] = Vec::from_iter(parts)[..] else {
+                return Err(SqlError::new(
+                    SqlState::INVALID_TEXT_REPRESENTATION,
+                    format!("invalid aclitem: \"{text}\""),
+                ));
+            };
+            for it in Privileges::of_letters(letters).each() {
+                let is_grantable = letters.contains(&format!("{}*", it.letter()));
+                let values = vec![
+                    Value::Oid(role(grantor)?),
+                    Value::Oid(role(grantee)?),
+                    it.name().into(),
+                    is_grantable.into(),
+                ];
+                rows.push(Value::record([Type::OID, Type::OID, Type::TEXT, Type::BOOL], values));
+            }
+        }
+        Ok(Value::array(rows))
+    }
+
+    /// `has_<subject>_privilege([user,] object, [column,] privileges)`, and `pg_has_role`.
+    /// `None` if no object has that OID.
+    pub(crate) fn has_privilege(
+        self,
+        subject: &str,
+        mut arguments: &[Value],
+    ) -> Result<Option<bool>> {
+        let names_user = arguments.len() > if subject == "column" { 3 } else { 2 };
+        let user = match names_user.then(|| arguments.split_off_first()).flatten() {
+            None => self.user,
+            Some(user) if user.as_str() == Some("public") => oids::PUBLIC,
+            Some(user) => self.subject_oid("role", user)?,
+        };
+        let rights = self.catalog.rights(user, self.path.database);
+        let object = self.subject_oid(subject, &arguments[0])?;
+        let wanted = arguments[arguments.len() - 1].as_str().unwrap_or_default().to_uppercase();
+        let held = match subject {
+            "role" => None,
+            _ => match self.held(&rights, subject, object, &arguments[1])? {
+                None => return Ok(None),
+                held => held,
+            },
+        };
+        let each = wanted.split(',').map(str::trim).map(|word| {
+            let answer =
+                held.as_ref().map_or_else(|| has_role(&rights, object, word), |it| it.has(word));
+            answer.ok_or_else(|| {
+                SqlError::invalid_parameter(format!("unrecognized privilege type: \"{word}\""))
+            })
+        });
+        Ok(Some(each.collect::<Result<Vec<_>>>()?.contains(&true)))
+    }
+
+    pub(crate) fn subject_oid(self, subject: &str, given: &Value) -> Result<Oid> {
+        let Some(name) = given.as_str() else { return Ok(given.as_oid().unwrap_or(0)) };
+        match subject {
+            "role" => self.role_oid(name),
+            "schema" => self.schema_oid(name),
+            "database" => self.database_oid(name),
+            "type" => self.object_oid(Type::REGTYPE, name),
+            _ => self.object_oid(Type::REGCLASS, name),
+        }
+    }
+
+    fn held(
+        self,
+        rights: &Rights<'_>,
+        subject: &str,
+        mut object: Oid,
+        column: &Value,
+    ) -> Result<Option<Held>> {
+        let kind = match subject {
+            "database" => Securable::Database,
+            "schema" => Securable::Schema,
+            "sequence" => Securable::Sequence,
+            "table" => Securable::Table,
+            "type" => Securable::Type,
+            _ => Securable::Column,
+        };
+        let all_if = |has_all| if has_all { kind.all() } else { Privileges::NONE };
+        if let (Securable::Type, Ok(ty)) = (kind, Type::try_from(object)) {
+            let built_in =
+                Held { kind, granted: kind.all(), grantable: all_if(rights.is_superuser()) };
+            let Some(oid) = ty.enum_oid() else { return Ok(Some(built_in)) };
+            object = oid;
+        }
+        let Some(owned) = self.catalog.owned(object) else { return Ok(None) };
+        let mut held = Held {
+            kind,
+            granted: rights.on(object)
+                | all_if(rights.is_superuser() || self.path.temporary == Some(object)),
+            grantable: rights.grantable(&self.catalog.acl(object))
+                | all_if(rights.acts_as(owned.owner)),
+        };
+        let mut ids = Vec::from_iter(
+            self.relation(object).into_iter().flat_map(Relation::columns).map(|it| it.id),
+        );
+        if subject == "column" {
+            let number = column.as_int().unwrap_or(0) as ColumnId;
+            let wanted = column.as_str().map_or(Ok(number), |name| self.column_id(object, name))?;
+            ids.retain(|id| *id == wanted);
+        }
+        for id in ids.iter().filter(|_| kind == Securable::Column) {
+            let Some(acl) = self.catalog.properties(object).column_acls.get(id) else { continue };
+            held.granted |= rights.on_column(object, *id);
+            held.grantable |= rights.grantable(acl);
+        }
+        Ok((subject != "column" || !ids.is_empty()).then_some(held))
+    }
+}
+
+/// What a role may do with one object.
+struct Held {
+    kind: Securable,
+    granted: Privileges,
+    grantable: Privileges,
+}
+
+impl Held {
+    /// `None` if the word is no privilege of such an object.
+    fn has(&self, word: &str) -> Option<bool> {
+        let (name, held) = word
+            .strip_suffix(" WITH GRANT OPTION")
+            .map_or((word, self.granted), |it| (it, self.grantable));
+        Privileges::named(name)
+            .filter(|it| self.kind.all().contains(*it))
+            .map(|it| held.contains(it))
+    }
+}
+
+fn has_role(rights: &Rights<'_>, group: Oid, word: &str) -> Option<bool> {
+    Some(match word.split_once(" WITH ").unwrap_or((word, "")) {
+        ("USAGE", "") => rights.acts_as(group),
+        ("MEMBER", "") => rights.is_superuser() || rights.is_member_of(group),
+        ("SET", "") => rights.can_become(group),
+        ("USAGE" | "MEMBER" | "SET", "ADMIN OPTION" | "GRANT OPTION") => {
+            rights.administrator_of(group).is_some()
+        }
+        _ => return None,
+    })
+}

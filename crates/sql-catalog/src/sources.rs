@@ -1,0 +1,191 @@
+//! Where the rows of each table come from, and which columns find them quickly.
+//!
+//! Most tables have some rows for each relation. An index then leads from a value to the few
+//! relations that can have such rows, through the maps of the catalog.
+
+use quorate_sql_schema::{Relation, Row, Table, VirtualScan};
+use quorate_sql_types::{Result, SqlError, Value};
+
+use crate::pg::{cluster, columns, comments, constraints, dependencies, relations, roles, types};
+use crate::{Sink, Viewer, fixed, standard};
+
+enum Source {
+    /// For each relation.
+    Relations(fn(Viewer<'_>, &Relation, &mut Sink<'_>) -> Result<()>),
+    /// For each stored table.
+    Tables(fn(Viewer<'_>, &Table, &mut Sink<'_>) -> Result<()>),
+    /// All at once. The function uses the indexes itself.
+    Whole(fn(Viewer<'_>, &mut Sink<'_>)),
+}
+
+/// What the value of an indexed column is.
+#[derive(Clone, Copy)]
+pub(crate) enum Key {
+    /// The OID of the relation, or of one of its constraints.
+    Oid,
+    /// The name of the relation, or of one of its constraints.
+    Name,
+    /// The OID of the relation, or of an object that it needs.
+    Needed,
+}
+
+/// Quorate lacks the objects that these list, or does not describe its built-in ones.
+const EMPTY: &str = "pg_aggregate pg_amop pg_amproc pg_cast pg_conversion pg_event_trigger \
+    pg_foreign_data_wrapper pg_foreign_server pg_foreign_table pg_inherits pg_largeobject \
+    pg_largeobject_metadata pg_matviews pg_operator pg_opfamily pg_parameter_acl \
+    pg_partitioned_table pg_policies pg_policy pg_prepared_xacts pg_publication \
+    pg_publication_namespace pg_publication_rel pg_publication_tables pg_range \
+    pg_replication_origin pg_replication_origin_status pg_replication_slots pg_rules pg_seclabel \
+    pg_seclabels pg_shseclabel pg_stat_replication pg_stat_subscription pg_stat_user_functions \
+    pg_stat_wal_receiver pg_statistic pg_statistic_ext pg_statistic_ext_data pg_stats pg_stats_ext \
+    pg_subscription pg_subscription_rel pg_transform pg_trigger pg_ts_config pg_ts_config_map \
+    pg_ts_dict pg_ts_parser pg_ts_template pg_user_mapping pg_user_mappings \
+    attributes column_domain_usage column_options domain_constraints domain_udt_usage domains \
+    foreign_data_wrappers foreign_servers foreign_tables parameters role_routine_grants \
+    routine_privileges routines triggered_update_columns triggers user_defined_types user_mappings \
+    view_routine_usage";
+
+fn source(table: &str) -> Option<Source> {
+    use Source::{Relations, Tables, Whole};
+    Some(match table {
+        "pg_class" => Relations(relations::class),
+        "pg_tables" | "pg_views" | "pg_indexes" => Relations(relations::summary),
+        "pg_sequence" | "pg_sequences" => Relations(relations::sequence),
+        "pg_rewrite" => Relations(relations::rule),
+        "pg_stat_all_tables"
+        | "pg_stat_user_tables"
+        | "pg_statio_all_tables"
+        | "pg_statio_user_tables" => Tables(relations::table_statistics),
+        "pg_attribute" => Relations(columns::attributes),
+        "pg_attrdef" => Tables(columns::defaults),
+        "pg_index" => Tables(constraints::indexes),
+        "pg_constraint" => Tables(constraints::constraints),
+        "pg_depend" => Whole(dependencies::all),
+        "pg_description" | "pg_shdescription" => Whole(comments::descriptions),
+        "pg_type" => Whole(types::types),
+        "pg_enum" => Whole(types::labels),
+        "pg_proc" => Whole(types::functions),
+        "pg_database" => Whole(cluster::databases),
+        "pg_namespace" => Whole(cluster::schemas),
+        "pg_extension" => Whole(cluster::extensions),
+        "pg_available_extensions" => Whole(cluster::available_extensions),
+        "pg_db_role_setting" => Whole(cluster::session_defaults),
+        "pg_authid" | "pg_roles" => Whole(roles::roles),
+        "pg_shadow" | "pg_user" => Whole(roles::users),
+        "pg_group" => Whole(roles::groups),
+        "pg_auth_members" => Whole(roles::memberships),
+        "pg_default_acl" => Whole(roles::default_privileges),
+        "pg_init_privs" => Whole(roles::initial_privileges),
+        "pg_am" | "pg_collation" | "pg_language" | "pg_opclass" | "pg_tablespace" => {
+            Whole(|_, out| fixed::emit_rows(out))
+        }
+        "schemata" => Whole(standard::schemata),
+        "character_sets" | "information_schema_catalog_name" => Whole(standard::database),
+        "enabled_roles" => Whole(standard::enabled_roles),
+        "applicable_roles" => Whole(standard::applicable_roles),
+        "tables" => Relations(standard::table),
+        "views" => Relations(standard::view),
+        "view_table_usage" => Relations(standard::view_tables),
+        "sequences" => Relations(standard::sequence),
+        "columns" => Relations(standard::columns),
+        "element_types" => Relations(standard::element_types),
+        "table_privileges" | "role_table_grants" => Relations(standard::table_privileges),
+        "column_privileges" | "role_column_grants" => Relations(standard::column_privileges),
+        "table_constraints" => Tables(standard::table_constraints),
+        "check_constraints" => Tables(standard::checks),
+        "key_column_usage" => Tables(standard::key_columns),
+        "referential_constraints" => Tables(standard::foreign_keys),
+        "constraint_column_usage" => Tables(standard::used_columns),
+        "constraint_table_usage" => Tables(standard::used_tables),
+        _ => EMPTY.split(' ').any(|it| it == table).then_some(Whole(|_, _| {}))?,
+    })
+}
+
+/// The indexed columns of a table, most selective first.
+pub(crate) fn indexes(table: &str) -> &'static [(&'static str, Key)] {
+    use Key::{Name, Needed, Oid};
+    match table {
+        "pg_class" => &[("oid", Oid), ("relname", Name)],
+        "pg_attribute" => &[("attrelid", Oid)],
+        "pg_attrdef" => &[("adrelid", Oid)],
+        "pg_index" => &[("indexrelid", Oid), ("indrelid", Oid)],
+        "pg_constraint" => {
+            &[("oid", Oid), ("conrelid", Oid), ("conname", Name), ("confrelid", Needed)]
+        }
+        "pg_depend" => &[("refobjid", Needed)],
+        "pg_description" | "pg_shdescription" => &[("objoid", Oid)],
+        "pg_sequence" => &[("seqrelid", Oid)],
+        "pg_rewrite" => &[("ev_class", Oid)],
+        "pg_enum" => &[("enumtypid", Oid)],
+        "pg_namespace" | "pg_opclass" | "pg_type" => &[("oid", Oid)],
+        "pg_tables" => &[("tablename", Name)],
+        "pg_indexes" => &[("indexname", Name), ("tablename", Name)],
+        "pg_views" => &[("viewname", Name)],
+        "pg_sequences" => &[("sequencename", Name)],
+        "tables" | "views" | "columns" | "table_privileges" | "column_privileges" => {
+            &[("table_name", Name)]
+        }
+        "table_constraints" | "key_column_usage" => {
+            &[("constraint_name", Name), ("table_name", Name)]
+        }
+        "check_constraints" | "referential_constraints" | "constraint_column_usage" => {
+            &[("constraint_name", Name)]
+        }
+        _ => &[],
+    }
+}
+
+impl<'a> Viewer<'a> {
+    /// The rows of one of [`crate::virtual_tables`]. The caller has checked the right to read it.
+    ///
+    /// # Errors
+    /// 0A000 if Quorate does not fill the table.
+    pub fn rows(self, scan: VirtualScan<'_>) -> Result<Vec<Row>> {
+        let (name, mut out) = (&scan.table.name, Sink::new(scan));
+        match source(name) {
+            Some(Source::Whole(all)) => all(self, &mut out),
+            Some(Source::Relations(each)) => {
+                self.candidates(&out).into_iter().try_for_each(|it| each(self, it, &mut out))?;
+            }
+            Some(Source::Tables(each)) => {
+                for relation in self.candidates(&out) {
+                    let Relation::Table(table) = relation else { continue };
+                    each(self, table, &mut out)?;
+                }
+            }
+            None => {
+                return Err(SqlError::unsupported(format_args!(
+                    "{}.{name}",
+                    self.schema_name(scan.table.schema)
+                )));
+            }
+        }
+        Ok(out.finish())
+    }
+
+    /// The relations that can have rows for a scan, ascending by OID. An index brings its table.
+    pub(crate) fn candidates(self, out: &Sink<'_>) -> Vec<&'a Relation> {
+        let (catalog, keys) = (self.catalog, indexes(&out.scan.table.name));
+        let mut found = match keys.iter().find_map(|(column, key)| Some((key, out.sought(column)?)))
+        {
+            Some((Key::Oid, &Value::Oid(oid))) => {
+                Vec::from_iter(catalog.relation(oid).or_else(|| catalog.constraint_holder(oid)))
+            }
+            Some((Key::Name, Value::Text(name))) => catalog.relations_with_name(name).collect(),
+            // Zero stands for no object, and the catalog does not list the users of all objects.
+            Some((Key::Needed, &Value::Oid(oid))) if matches!(catalog.relation(oid), Some(it) if !matches!(it, Relation::Index(..))) => {
+                catalog.users_of(oid).chain(catalog.relation(oid)).collect()
+            }
+            _ => return self.relations().collect(),
+        };
+        for place in 0..found.len() {
+            if let Relation::Index(table, _) = found[place] {
+                found.extend(catalog.relation(table.oid));
+            }
+        }
+        found.retain(|it| self.is_listed(it.schema()));
+        found.sort_by_key(|it| it.oid());
+        found.dedup_by_key(|it| it.oid());
+        found
+    }
+}

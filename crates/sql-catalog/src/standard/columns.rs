@@ -1,0 +1,178 @@
+//! Columns, and the standard's description of their types.
+
+use quorate_sql_bind::Style;
+use quorate_sql_schema::{Column, Generated, Relation, Securable};
+use quorate_sql_types::{Result, Type, Typmod};
+
+use super::yes_no;
+use crate::{Sink, Viewer, emit, fill};
+
+/// The modifiers of strings and numerics count this header.
+const HEADER_BYTES: i32 = 4;
+const CHARACTER_BYTES_MAX: i32 = 4;
+/// What PostgreSQL states for a string without a length.
+const UNLIMITED_BYTES: i32 = 1 << 30;
+const FRACTION_DIGITS_MAX: i32 = 6;
+
+impl Viewer<'_> {
+    pub(super) fn shows_column(self, relation: &Relation, column: &Column) -> bool {
+        let (rights, oid) = (self.rights(), relation.oid());
+        let is_granted = || {
+            (rights.on(oid) | rights.on_column(oid, column.id)).intersects(Securable::Column.all())
+        };
+        !self.is_foreign_temporary(relation.schema())
+            && (rights.acts_as(relation.owner()) || is_granted())
+    }
+}
+
+pub(crate) fn columns(viewer: Viewer<'_>, relation: &Relation, out: &mut Sink<'_>) -> Result<()> {
+    for (position, column) in
+        relation.columns().iter().enumerate().filter(|(_, it)| viewer.shows_column(relation, it))
+    {
+        viewer.name_table(relation, out);
+        describe_type(viewer, column.ty, column.typmod, out);
+        describe_identity(viewer, column, out);
+        if let Some(name) = &column.collation {
+            fill!(
+                out,
+                collation_catalog = viewer.database_name(),
+                collation_schema = "pg_catalog",
+                collation_name = name
+            );
+        }
+        if let Relation::Table(table) = relation {
+            let expression = || viewer.column_expression(table, column, Style::Plain);
+            match column.generation {
+                Some(_) => fill!(out, generation_expression = expression()?),
+                None => fill!(out, column_default = expression()?),
+            }
+        }
+        emit!(
+            out,
+            column_name = &column.name,
+            ordinal_position = column.id,
+            is_nullable = yes_no(column.not_null.is_none()),
+            dtd_identifier = column.id.to_string(),
+            is_self_referencing = "NO",
+            is_generated = if column.generation.is_some() { "ALWAYS" } else { "NEVER" },
+            is_updatable = yes_no(viewer.is_updatable(relation, Some(position))),
+        );
+    }
+    Ok(())
+}
+
+fn describe_identity(viewer: Viewer<'_>, column: &Column, out: &mut Sink<'_>) {
+    fill!(out, is_identity = yes_no(column.identity.is_some()), identity_cycle = "NO");
+    if let Some(identity) = column.identity
+        && let Some(it) = viewer.catalog.sequence(identity.sequence)
+    {
+        fill!(
+            out,
+            identity_generation =
+                if identity.generated == Generated::Always { "ALWAYS" } else { "BY DEFAULT" },
+            identity_start = it.start.to_string(),
+            identity_increment = it.increment.to_string(),
+            identity_maximum = it.max.to_string(),
+            identity_minimum = it.min.to_string(),
+            identity_cycle = yes_no(it.cycles),
+        );
+    }
+}
+
+pub(crate) fn element_types(
+    viewer: Viewer<'_>,
+    relation: &Relation,
+    out: &mut Sink<'_>,
+) -> Result<()> {
+    for column in relation.columns().iter().filter(|it| viewer.shows_column(relation, it)) {
+        let Some(element) = column.ty.element() else { continue };
+        name_type(viewer, element, out);
+        emit!(
+            out,
+            object_catalog = viewer.database_name(),
+            object_schema = viewer.schema_name(relation.schema()),
+            object_name = relation.name(),
+            object_type = "TABLE",
+            collection_type_identifier = column.id.to_string(),
+            dtd_identifier = format!("a{}", column.id),
+        );
+    }
+    Ok(())
+}
+
+fn name_type(viewer: Viewer<'_>, ty: Type, out: &mut Sink<'_>) {
+    fill!(out, udt_catalog = viewer.database_name());
+    match ty.enum_oid().and_then(|oid| viewer.catalog.enum_type(oid)) {
+        None => {
+            fill!(out, data_type = ty.to_string(), udt_schema = "pg_catalog", udt_name = ty.name())
+        }
+        Some(it) => fill!(
+            out,
+            data_type = "USER-DEFINED",
+            udt_schema = viewer.schema_name(it.schema),
+            udt_name = if ty.is_array() { it.array_name() } else { it.name.clone() },
+        ),
+    }
+    if ty.is_array() {
+        fill!(out, data_type = "ARRAY");
+    }
+}
+
+pub(super) fn describe_type(viewer: Viewer<'_>, ty: Type, typmod: Typmod, out: &mut Sink<'_>) {
+    name_type(viewer, ty, out);
+    let sizes = Sizes::of(ty, typmod);
+    fill!(
+        out,
+        character_maximum_length = sizes.characters,
+        character_octet_length = sizes.bytes,
+        numeric_precision = sizes.precision,
+        numeric_precision_radix = sizes.radix,
+        numeric_scale = sizes.scale,
+        datetime_precision = sizes.fraction_digits,
+    );
+    if ty == Type::INTERVAL {
+        fill!(
+            out,
+            interval_type = typmod.format(ty).strip_prefix("interval ").map(str::to_uppercase)
+        );
+    }
+}
+
+/// The limits of a type, as far as they apply to it.
+#[derive(Default)]
+pub(crate) struct Sizes {
+    pub(crate) characters: Option<i32>,
+    pub(crate) bytes: Option<i32>,
+    pub(crate) precision: Option<i32>,
+    pub(crate) radix: Option<i32>,
+    pub(crate) scale: Option<i32>,
+    pub(crate) fraction_digits: Option<i32>,
+}
+
+impl Sizes {
+    pub(crate) fn of(ty: Type, Typmod(typmod): Typmod) -> Self {
+        let (stated, none) = ((typmod >= 0).then(|| typmod - HEADER_BYTES), Self::default());
+        let binary = |bits, scale| Self { precision: Some(bits), radix: Some(2), scale, ..none };
+        match ty {
+            Type::TEXT | Type::VARCHAR | Type::BPCHAR => {
+                let bytes =
+                    stated.map_or(UNLIMITED_BYTES, |it| it.saturating_mul(CHARACTER_BYTES_MAX));
+                Self { characters: stated, bytes: Some(bytes), ..none }
+            }
+            Type::INT2 | Type::INT4 | Type::INT8 => binary(8 * i32::from(ty.length()), Some(0)),
+            Type::FLOAT4 => binary(f32::MANTISSA_DIGITS.cast_signed(), None),
+            Type::FLOAT8 => binary(f64::MANTISSA_DIGITS.cast_signed(), None),
+            Type::NUMERIC => Self {
+                precision: stated.map(|it| it >> 16),
+                radix: Some(10),
+                scale: stated.map(|it| it & 0xffff),
+                ..none
+            },
+            Type::DATE => Self { fraction_digits: Some(0), ..none },
+            Type::TIME | Type::TIMETZ | Type::TIMESTAMP | Type::TIMESTAMPTZ | Type::INTERVAL => {
+                Self { fraction_digits: Some(FRACTION_DIGITS_MAX.min(typmod & 0xffff)), ..none }
+            }
+            _ => none,
+        }
+    }
+}

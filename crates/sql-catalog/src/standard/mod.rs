@@ -1,0 +1,50 @@
+//! The views of `information_schema`. They list only objects on which the user has some right.
+
+mod columns;
+mod constraints;
+mod grants;
+mod objects;
+
+use quorate_sql_schema::{Privileges, Relation};
+
+pub(crate) use self::columns::{Sizes, columns, element_types};
+pub(crate) use self::constraints::{
+    checks, foreign_keys, key_columns, table_constraints, used_columns, used_tables,
+};
+pub(crate) use self::grants::{
+    applicable_roles, column_privileges, enabled_roles, table_privileges,
+};
+pub(crate) use self::objects::{database, schemata, sequence, table, view, view_tables};
+use crate::{Sink, Viewer, fill};
+
+fn yes_no(is_so: bool) -> &'static str {
+    if is_so { "YES" } else { "NO" }
+}
+
+impl<'a> Viewer<'a> {
+    fn database_name(self) -> &'a str {
+        self.catalog.database(self.path.database).map_or("", |it| &it.name)
+    }
+
+    /// Whether the user owns the relation, or has a privilege other than the ignored ones.
+    fn concerns(self, relation: &Relation, ignored: Privileges) -> bool {
+        let rights = self.rights();
+        let granted =
+            || (rights.on(relation.oid()) | rights.on_any_column(relation)) - Privileges::MAINTAIN;
+        !self.is_foreign_temporary(relation.schema())
+            && (rights.acts_as(relation.owner()) || !(granted() - ignored).is_empty())
+    }
+
+    fn shows_table(self, relation: &Relation) -> bool {
+        matches!(relation.noun(), "table" | "view") && self.concerns(relation, Privileges::NONE)
+    }
+
+    fn name_table(self, relation: &Relation, out: &mut Sink<'_>) {
+        fill!(
+            out,
+            table_catalog = self.database_name(),
+            table_schema = self.schema_name(relation.schema()),
+            table_name = relation.name()
+        );
+    }
+}

@@ -1,0 +1,136 @@
+//! Schemas, tables, views and sequences.
+
+use std::collections::BTreeSet;
+
+use quorate_sql_bind::Style;
+use quorate_sql_schema::{Privileges, Relation, Sequence};
+use quorate_sql_types::{Result, Typmod};
+
+use super::columns::describe_type;
+use super::yes_no;
+use crate::{Sink, Viewer, emit, fill};
+
+pub(crate) fn database(viewer: Viewer<'_>, out: &mut Sink<'_>) {
+    fill!(out, character_set_name = "UTF8", character_repertoire = "UCS", form_of_use = "UTF8");
+    fill!(out, default_collate_schema = "pg_catalog", default_collate_name = "C");
+    emit!(
+        out,
+        catalog_name = viewer.database_name(),
+        default_collate_catalog = viewer.database_name()
+    );
+}
+
+pub(crate) fn schemata(viewer: Viewer<'_>, out: &mut Sink<'_>) {
+    let rights = viewer.rights();
+    for it in
+        viewer.schemas().filter(|it| rights.acts_as(it.owner) || !rights.on(it.oid).is_empty())
+    {
+        emit!(
+            out,
+            catalog_name = viewer.database_name(),
+            schema_name = &it.name,
+            schema_owner = viewer.role_name(it.owner)
+        );
+    }
+}
+
+pub(crate) fn table(viewer: Viewer<'_>, relation: &Relation, out: &mut Sink<'_>) -> Result<()> {
+    if viewer.shows_table(relation) {
+        let kind = match relation.noun() {
+            _ if viewer.catalog.is_temporary(relation.schema()) => "LOCAL TEMPORARY",
+            "view" => "VIEW",
+            _ => "BASE TABLE",
+        };
+        viewer.name_table(relation, out);
+        emit!(
+            out,
+            table_type = kind,
+            is_insertable_into = yes_no(viewer.is_updatable(relation, None)),
+            is_typed = "NO"
+        );
+    }
+    Ok(())
+}
+
+pub(crate) fn view(viewer: Viewer<'_>, relation: &Relation, out: &mut Sink<'_>) -> Result<()> {
+    if relation.noun() != "view" || !viewer.shows_table(relation) {
+        return Ok(());
+    }
+    let options: &[String] = &[];
+    if viewer.rights().acts_as(relation.owner()) {
+        fill!(out, view_definition = viewer.view_definition(relation.oid(), Style::Plain)?);
+    }
+    viewer.name_table(relation, out);
+    emit!(
+        out,
+        check_option = options
+            .iter()
+            .find_map(|it| it.strip_prefix("check_option="))
+            .unwrap_or("none")
+            .to_uppercase(),
+        is_updatable = yes_no(viewer.is_updatable(relation, None)),
+        is_insertable_into = yes_no(viewer.is_updatable(relation, None)),
+        is_trigger_updatable = "NO",
+        is_trigger_deletable = "NO",
+        is_trigger_insertable_into = "NO",
+    );
+    Ok(())
+}
+
+pub(crate) fn view_tables(
+    viewer: Viewer<'_>,
+    relation: &Relation,
+    out: &mut Sink<'_>,
+) -> Result<()> {
+    let Relation::View(view) = relation else { return Ok(()) };
+    let used = BTreeSet::from_iter(view.query.bindings.iter().map(|it| it.oid));
+    for used in used.into_iter().filter_map(|oid| viewer.relation(oid)) {
+        if viewer.shows_table(used) && viewer.rights().acts_as(used.owner()) {
+            viewer.name_table(used, out);
+            emit!(
+                out,
+                view_catalog = viewer.database_name(),
+                view_schema = viewer.schema_name(view.schema),
+                view_name = &view.name
+            );
+        }
+    }
+    Ok(())
+}
+
+pub(crate) fn sequence(viewer: Viewer<'_>, relation: &Relation, out: &mut Sink<'_>) -> Result<()> {
+    if let Relation::Sequence(it) = relation
+        && !viewer.is_identity(it)
+        && viewer.concerns(relation, Privileges::NONE)
+    {
+        describe_type(viewer, it.ty, Typmod::NONE, out);
+        emit!(
+            out,
+            sequence_catalog = viewer.database_name(),
+            sequence_schema = viewer.schema_name(it.schema),
+            sequence_name = &it.name,
+            start_value = it.start.to_string(),
+            minimum_value = it.min.to_string(),
+            maximum_value = it.max.to_string(),
+            increment = it.increment.to_string(),
+            cycle_option = yes_no(it.cycles),
+        );
+    }
+    Ok(())
+}
+
+impl Viewer<'_> {
+    pub(crate) fn is_identity(self, sequence: &Sequence) -> bool {
+        let table = sequence.owned_by.and_then(|it| self.relation(it.table));
+        table
+            .into_iter()
+            .flat_map(Relation::columns)
+            .filter_map(|it| it.identity)
+            .any(|it| it.sequence == sequence.oid)
+    }
+
+    /// Whether statements can change the relation, or the column at this position.
+    pub(super) fn is_updatable(self, relation: &Relation, _position: Option<usize>) -> bool {
+        matches!(relation, Relation::Table(_))
+    }
+}

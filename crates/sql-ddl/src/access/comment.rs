@@ -1,0 +1,78 @@
+//! COMMENT.
+
+use quorate_sql_parser::access::Subject;
+use quorate_sql_schema::{Part, Relation};
+use quorate_sql_types::{Oid, Result};
+
+use crate::Context;
+use crate::context::wrong_kind;
+
+/// For an object with all its parts. Every node keeps them in memory.
+const COMMENT_BYTES_MAX: usize = 1 << 20;
+
+impl Context<'_> {
+    pub(super) async fn comment(&mut self, subject: &Subject, text: &str) -> Result<()> {
+        let mut found = self.subject(subject)?;
+        let mut properties = loop {
+            let properties = self.claim_properties(found.0).await?;
+            found = self.subject(subject)?;
+            if found.0 == properties.object {
+                break properties;
+            }
+        };
+        properties.comments.insert(found.1, text.into());
+        properties.comments.retain(|_, text| !text.is_empty());
+        if properties.comments.values().map(String::len).sum::<usize>() > COMMENT_BYTES_MAX {
+            return Err(error!(
+                PROGRAM_LIMIT_EXCEEDED,
+                "the comments of one object exceed {COMMENT_BYTES_MAX} bytes"
+            ));
+        }
+        self.put_properties(properties);
+        Ok(())
+    }
+
+    /// An object of the user's, and the part of it.
+    fn subject(&self, subject: &Subject) -> Result<(Oid, Part)> {
+        let (object, part) = match subject {
+            Subject::Role(name) => {
+                let role = self.find_role(name)?;
+                return self.check_manages(role, "alter").map(|()| (role.oid, Part::Whole));
+            }
+            Subject::Object(class, name) => (self.object_named(*class, name)?, Part::Whole),
+            Subject::Relation(noun, name) => match self.find(name)? {
+                other if other.noun() != *noun => return Err(wrong_kind(&other, noun)),
+                Relation::Index(table, place) => (table.oid, Part::Index(table.indexes[place].oid)),
+                relation => (relation.oid(), Part::Whole),
+            },
+            Subject::Column(relation, name) => {
+                let relation = self.find(relation)?.oid();
+                (relation, Part::Column(self.column_named(relation, name)?))
+            }
+            Subject::Constraint(table, name) => {
+                let relation = self.find(table)?.oid();
+                let mut all =
+                    self.catalog().table(relation).into_iter().flat_map(|it| it.constraints());
+                let Some(found) = all.find(|it| it.name == name) else {
+                    return Err(error!(
+                        UNDEFINED_OBJECT,
+                        "constraint \"{name}\" for table \"{table}\" does not exist"
+                    ));
+                };
+                (relation, Part::Constraint(found.oid))
+            }
+            Subject::Extension(name) => {
+                let mut all = self
+                    .catalog()
+                    .database(self.database)
+                    .into_iter()
+                    .flat_map(|it| &it.extensions);
+                let Some(found) = all.find(|it| it.name == *name) else {
+                    return Err(error!(UNDEFINED_OBJECT, "extension \"{name}\" does not exist"));
+                };
+                (self.database, Part::Extension(found.oid))
+            }
+        };
+        self.require_ownership(object).map(|()| (object, part))
+    }
+}

@@ -1,0 +1,213 @@
+//! GRANT and REVOKE of privileges.
+
+use std::collections::BTreeMap;
+
+use quorate_sql_parser::access::{Class, Grant, Objects, Privilege, Verb};
+use quorate_sql_parser::ddl::{Behavior, RoleName};
+use quorate_sql_schema::{Acl, AclItem, ColumnId, Privileges, Properties, Securable, oids};
+use quorate_sql_types::{Notice, Oid, Result, SqlError, SqlState};
+
+use crate::Context;
+
+/// A statement with its roles resolved.
+pub(super) struct Change<'a> {
+    grant: &'a Grant,
+    grantees: Vec<Oid>,
+}
+
+impl Change<'_> {
+    pub(super) fn apply(&self, acl: &mut Acl, grantor: Oid, privileges: Privileges) {
+        let grantable = if self.grant.names_option { privileges } else { Privileges::NONE };
+        for &grantee in &self.grantees {
+            let item = AclItem { grantee, grantor, privileges, grantable };
+            match self.grant.verb {
+                Verb::Grant => acl.grant(item),
+                Verb::Revoke(_) => {
+                    acl.revoke(AclItem { privileges: privileges - grantable, ..item })
+                }
+            }
+        }
+    }
+}
+
+impl Context<'_> {
+    pub(super) async fn grant(&mut self, grant: &Grant, objects: &Objects) -> Result<()> {
+        let objects = self.grant_objects(grant.class, objects)?;
+        let change = self.resolve_grant(grant).await?;
+        for object in objects {
+            // A statement that changes nothing takes no claim. Otherwise any reader could hold up
+            // the owner's REVOKE.
+            let mut warnings = Vec::new();
+            let before = Properties { object, ..self.catalog().properties(object).clone() };
+            if self.after_grant(before.clone(), &change, &mut warnings)? != before {
+                let claimed = self.claim_properties(object).await?;
+                warnings.clear();
+                self.put_properties(self.after_grant(claimed, &change, &mut warnings)?);
+            }
+            self.notices.extend(warnings);
+        }
+        Ok(())
+    }
+
+    /// The grantees stay until the transaction ends.
+    pub(super) async fn resolve_grant<'a>(&mut self, grant: &'a Grant) -> Result<Change<'a>> {
+        if self.find_role(grant.grantor.as_ref().unwrap_or(&RoleName::Current))?.oid != self.user()
+        {
+            return Err(error!(FEATURE_NOT_SUPPORTED, "grantor must be current user"));
+        }
+        let mut grantees = Vec::new();
+        for name in &grant.grantees {
+            if !matches!(name, RoleName::Named(name) if name == "public") {
+                let role = *grantees.push_mut(self.find_role(name)?.oid);
+                self.depend_on(&[role]).await?;
+            } else if grant.names_option && grant.verb == Verb::Grant {
+                return Err(error!(
+                    INVALID_GRANT_OPERATION,
+                    "grant options can only be granted to roles"
+                ));
+            } else {
+                grantees.push(oids::PUBLIC);
+            }
+        }
+        Ok(Change { grant, grantees })
+    }
+
+    fn grant_objects(&self, class: Class, objects: &Objects) -> Result<Vec<Oid>> {
+        let schemas: Vec<Oid> = match objects {
+            Objects::Named(names) => {
+                return names.iter().map(|name| self.object_named(class, name)).collect();
+            }
+            Objects::InSchemas(names) => {
+                names.iter().map(|name| Ok(self.find_schema(name)?.oid)).collect::<Result<_>>()?
+            }
+        };
+        let within = self.catalog().all_relations().filter(|it| schemas.contains(&it.schema()));
+        let is_of_class =
+            |oid: &Oid| self.owned(*oid).is_ok_and(|it| it.kind == Some(securable(class)));
+        Ok(within.map(|it| it.oid()).filter(is_of_class).collect())
+    }
+
+    fn after_grant(
+        &self,
+        mut properties: Properties,
+        change: &Change<'_>,
+        warnings: &mut Vec<Notice>,
+    ) -> Result<Properties> {
+        let (object, verb) = (properties.object, change.grant.verb);
+        let (owned, whole) = (self.owned(object)?, self.catalog().acl(object));
+        for (column, wanted) in self.wanted(change.grant, object)? {
+            let of_column = column.and_then(|id| properties.column_acls.get(&id));
+            let items = Vec::from_iter(whole.0.iter().chain(of_column.iter().flat_map(|it| &it.0)));
+            let AclItem { grantor, privileges, .. } = self.authority(&items, owned.owner, wanted);
+            if privileges.is_empty()
+                && !items.iter().any(|it| it.grantee == oids::PUBLIC || self.acts_as(it.grantee))
+            {
+                return Err(self.rights().refusal(object));
+            }
+            warnings
+                .extend((privileges != wanted).then(|| shortfall(verb, privileges, owned.name)));
+            let acl = match column {
+                _ if privileges.is_empty() => continue,
+                Some(id) => properties.column_acls.entry(id).or_default(),
+                None => properties.acl.insert(whole.clone()),
+            };
+            change.apply(acl, grantor, privileges);
+            if column.is_none() && verb != Verb::Grant {
+                properties
+                    .column_acls
+                    .values_mut()
+                    .for_each(|acl| change.apply(acl, grantor, privileges));
+            }
+        }
+        if properties.remove_unfounded(owned.owner) && verb != Verb::Revoke(Behavior::Cascade) {
+            return Err(dependent_privileges());
+        }
+        Ok(properties)
+    }
+
+    /// The privileges that a statement names, by their column.
+    fn wanted(&self, grant: &Grant, object: Oid) -> Result<BTreeMap<Option<ColumnId>, Privileges>> {
+        let owned = self.owned(object)?;
+        let Some(kind) =
+            owned.kind.filter(|it| grant.class == Class::Table || *it == securable(grant.class))
+        else {
+            return Err(error!(
+                WRONG_OBJECT_TYPE,
+                "this grant cannot apply to {} \"{}\"", owned.noun, owned.name
+            ));
+        };
+        let mut wanted = BTreeMap::<_, Privileges>::new();
+        for privilege in &grant.privileges {
+            if privilege.columns.is_empty() {
+                *wanted.entry(None).or_default() |= privileges_of(privilege, kind)?;
+            } else if kind != Securable::Table {
+                return Err(error!(
+                    INVALID_GRANT_OPERATION,
+                    "column privileges are only valid for tables and views"
+                ));
+            }
+            for name in &privilege.columns {
+                *wanted.entry(Some(self.column_named(object, name)?)).or_default() |=
+                    privileges_of(privilege, Securable::Column)?;
+            }
+        }
+        Ok(wanted)
+    }
+
+    /// Among the user's roles, finds the grantor that can pass on most of the wanted privileges.
+    fn authority(&self, items: &[&AclItem], owner: Oid, wanted: Privileges) -> AclItem {
+        let mut best = AclItem::new(oids::PUBLIC, owner, Privileges::NONE);
+        if self.acts_as(owner) {
+            best.privileges = wanted;
+        }
+        for grantor in self.rights().roles() {
+            let own = items.iter().filter(|it| it.grantee == grantor);
+            let privileges = own.fold(Privileges::NONE, |sum, it| sum | it.grantable) & wanted;
+            if privileges.each().count() > best.privileges.each().count() {
+                best = AclItem { grantor, privileges, ..best };
+            }
+        }
+        best
+    }
+}
+
+pub(super) fn securable(class: Class) -> Securable {
+    match class {
+        Class::Database => Securable::Database,
+        Class::Schema => Securable::Schema,
+        Class::Table => Securable::Table,
+        Class::Sequence => Securable::Sequence,
+        Class::Type => Securable::Type,
+        Class::Function => Securable::Function,
+    }
+}
+
+pub(super) fn privileges_of(
+    Privilege { name, .. }: &Privilege,
+    kind: Securable,
+) -> Result<Privileges> {
+    match Privileges::named(name) {
+        None if name == "all" => Ok(kind.all()),
+        None => Err(error!(SYNTAX_ERROR, "unrecognized privilege type \"{name}\"")),
+        Some(it) if kind.all().contains(it) => Ok(it),
+        Some(it) => {
+            let valid = Vec::from_iter(kind.all().each().map(Privileges::name)).join(", ");
+            Err(error!(INVALID_GRANT_OPERATION, "invalid privilege type {}", it.name())
+                .with_hint(format!("This kind of object has {valid}.")))
+        }
+    }
+}
+
+pub(super) fn dependent_privileges() -> SqlError {
+    error!(DEPENDENT_OBJECTS_STILL_EXIST, "dependent privileges exist")
+        .with_hint("Use CASCADE to revoke them too.")
+}
+
+fn shortfall(verb: Verb, done: Privileges, name: &str) -> Notice {
+    let (code, outcome) = match verb {
+        Verb::Grant => (SqlState::PRIVILEGE_NOT_GRANTED, "were granted"),
+        Verb::Revoke(_) => (SqlState::PRIVILEGE_NOT_REVOKED, "could be revoked"),
+    };
+    let amount = if done.is_empty() { "no" } else { "not all" };
+    Notice::warning(code, format!("{amount} privileges {outcome} for \"{name}\""))
+}

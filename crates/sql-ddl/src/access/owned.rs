@@ -1,0 +1,178 @@
+//! What keeps a role from being dropped, and the statements that free it.
+
+use std::sync::Arc;
+
+use quorate_sql_parser::ddl::{Behavior, RoleName};
+use quorate_sql_schema::{Object, ObjectId, Owned, Properties, Securable, oids};
+use quorate_sql_store::Claim;
+use quorate_sql_types::{Oid, Result};
+
+use crate::Context;
+use crate::dependencies::Target;
+
+impl Context<'_> {
+    pub(super) async fn reassign_owned(
+        &mut self,
+        roles: &[RoleName],
+        heir: &RoleName,
+    ) -> Result<()> {
+        let roles = self.own_roles(roles, "reassign objects")?;
+        let heir = self.new_owner(heir).await?.oid;
+        for oid in self.seize_possessions(&roles).await? {
+            let Some(mut object) = self.catalog().object(ObjectId::Oid(oid)) else { continue };
+            match &mut object {
+                Object::Database(it) => Arc::make_mut(it).owner = heir,
+                Object::Schema(it) => Arc::make_mut(it).owner = heir,
+                Object::Table(it) => Arc::make_mut(it).owner = heir,
+                Object::View(it) => Arc::make_mut(it).owner = heir,
+                Object::Sequence(it) => Arc::make_mut(it).owner = heir,
+                Object::Enum(it) => Arc::make_mut(it).owner = heir,
+                _ => unreachable!("other objects have no owner"),
+            }
+            self.transaction.put(object);
+        }
+        Ok(())
+    }
+
+    pub(super) async fn drop_owned(
+        &mut self,
+        roles: &[RoleName],
+        behavior: Behavior,
+    ) -> Result<()> {
+        let roles = self.own_roles(roles, "drop objects")?;
+        let mut targets = Vec::new();
+        for oid in self.seize_possessions(&roles).await? {
+            targets.push(match self.owned(oid)?.kind {
+                Some(Securable::Database) => continue,
+                Some(Securable::Schema) => Target::Schema(oid),
+                Some(Securable::Type) => continue,
+                _ => Target::Relation(oid),
+            });
+            self.transaction.claim(&[Claim::Existence(oid)]).await?;
+        }
+        self.drop_targets(&targets, behavior).await?;
+        for role in roles {
+            self.revoke_everything(role).await?;
+        }
+        Ok(())
+    }
+
+    /// Removes the role's privileges, and the memberships that it has granted.
+    async fn revoke_everything(&mut self, role: Oid) -> Result<()> {
+        let concerned = self.catalog().all_properties().filter(|it| self.mentions(it, role));
+        for object in Vec::from_iter(
+            concerned.map(|it| it.object).filter(|it| self.other_database(*it).is_none()),
+        ) {
+            let mut properties = self.claim_properties(object).await?;
+            let owner = self.owned(object)?.owner;
+            let Properties { acl, column_acls, default_acls, .. } = &mut properties;
+            let is_local = object == self.database || self.catalog().database(object).is_none();
+            default_acls.retain(|it| !is_local || it.creator != role);
+            let defaults = default_acls.iter_mut().filter(|_| is_local).map(|it| &mut it.acl);
+            for acl in acl
+                .iter_mut()
+                .filter(|_| role != owner)
+                .chain(column_acls.values_mut())
+                .chain(defaults)
+            {
+                // As with REVOKE, a user takes back only its own grants.
+                acl.0.retain(|it| it.grantee != role || !self.acts_as(it.grantor));
+            }
+            default_acls.retain(|it| !it.is_neutral_in(self.catalog(), object));
+            properties.remove_unfounded(owner);
+            self.put_properties(properties);
+        }
+        let administered = self.role(role)?.memberships.iter().filter(|it| it.is_admin);
+        for group in Vec::from_iter(administered.map(|it| it.group)) {
+            self.transaction.claim(&[Claim::Memberships]).await?;
+            self.remove_memberships(&|it| it.group == group && it.grantor == role).await?;
+            self.remove_unfounded_members(group, Behavior::Cascade).await?;
+        }
+        Ok(())
+    }
+
+    /// Resolves roles whose privileges the user must have.
+    pub(super) fn own_roles(&self, names: &[RoleName], purpose: &str) -> Result<Vec<Oid>> {
+        let resolve = |name| match self.find_role(name)? {
+            role if self.acts_as(role.oid) => Ok(role.oid),
+            role => {
+                Err(error!(INSUFFICIENT_PRIVILEGE, "permission denied to {purpose}").with_detail(
+                    format!("The current user needs the privileges of role \"{}\".", role.name),
+                ))
+            }
+        };
+        names.iter().map(resolve).collect()
+    }
+
+    /// Locks the databases of these roles, and their objects in this database.
+    async fn seize_possessions(&mut self, roles: &[Oid]) -> Result<Vec<Oid>> {
+        if roles.iter().any(|role| *role < oids::FIRST_FREE) {
+            return Err(error!(
+                DEPENDENT_OBJECTS_STILL_EXIST,
+                "the objects of a built-in role are required by the database system"
+            ));
+        }
+        let mut found = self.possessions(roles);
+        found.retain(|oid| self.other_database(*oid).is_none());
+        for &oid in &found {
+            match self.catalog().relation(oid) {
+                Some(_) => drop(self.seize(oid).await?),
+                None => drop(self.claim_properties(oid).await?),
+            }
+        }
+        found.retain(|oid| self.owned(*oid).is_ok_and(|it| roles.contains(&it.owner)));
+        Ok(found)
+    }
+
+    /// The objects of these roles in all databases, without indexes.
+    fn possessions(&self, roles: &[Oid]) -> Vec<Oid> {
+        let catalog = self.catalog();
+        let mut all = Vec::from_iter(catalog.all_relations().map(|it| it.oid()));
+        all.extend(catalog.enums().map(|it| it.oid));
+        all.extend(catalog.all_schemas().map(|it| it.oid));
+        all.extend(catalog.databases().map(|it| it.oid));
+        all.retain(|oid| {
+            self.owned(*oid).is_ok_and(|it| it.kind.is_some() && roles.contains(&it.owner))
+        });
+        all.sort_unstable();
+        all
+    }
+
+    /// A line for each thing that needs the role. The first role owns the built-in objects.
+    pub(super) fn ties_of(&self, role: Oid) -> Vec<String> {
+        let line = |tie: &str, oid| {
+            let Owned { noun, name, .. } = self.catalog().owned(oid)?;
+            let place = self.other_database(oid).map(|name| format!(" in database {name}"));
+            Some(format!("{tie} {noun} {name}{}", place.unwrap_or_default()))
+        };
+        let owned = self.possessions(&[role]);
+        let mut lines = Vec::from_iter(owned.iter().filter_map(|oid| line("owner of", *oid)));
+        for it in self.catalog().all_properties() {
+            if self.mentions(it, role) && owned.binary_search(&it.object).is_err() {
+                lines.extend(line("privileges for", it.object));
+            }
+        }
+        for member in self.catalog().roles().filter(|it| it.oid != role) {
+            if member.memberships.iter().any(|it| it.grantor == role) {
+                lines.push(format!("grantor of a membership of role {}", member.name));
+            }
+        }
+        lines
+    }
+
+    fn mentions(&self, properties: &Properties, role: Oid) -> bool {
+        let columns = self.catalog().relation(properties.object).map_or(&[][..], |it| it.columns());
+        let of_columns = columns.iter().filter_map(|it| properties.column_acls.get(&it.id));
+        properties.acl.iter().chain(of_columns).any(|acl| acl.names(role))
+            || properties.default_acls.iter().any(|it| it.creator == role || it.acl.names(role))
+    }
+
+    /// The name of the database that contains the object, unless it is the session's.
+    fn other_database(&self, object: Oid) -> Option<&str> {
+        let parent = self.catalog().owned(object)?.parent?;
+        match self.catalog().database(parent) {
+            Some(database) => (parent != self.database).then_some(&database.name),
+            None => self.other_database(parent),
+        }
+    }
+}

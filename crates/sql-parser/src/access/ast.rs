@@ -1,0 +1,202 @@
+//! The syntax trees of roles, grants and comments.
+
+use crate::QualifiedName;
+use crate::ddl::{Behavior, RoleName};
+use crate::utility::Assignment;
+
+/// A statement of this grammar.
+#[derive(Clone, Debug)]
+pub enum Access {
+    /// `CREATE ROLE`, `USER` or `GROUP`, with the memberships that it implies.
+    CreateRole(String, RoleOptions, Vec<MembershipChange>),
+    /// `ALTER ROLE name options`.
+    AlterRole(RoleName, RoleOptions),
+    /// `ALTER ROLE name RENAME TO new`.
+    RenameRole(RoleName, String),
+    /// `DROP ROLE`.
+    DropRoles {
+        /// The roles.
+        roles: Vec<RoleName>,
+        /// IF EXISTS.
+        if_exists: bool,
+    },
+    /// `ALTER ROLE` or `ALTER DATABASE`, with `SET` or `RESET`.
+    SetDefault(SetDefault),
+    /// `GRANT` or `REVOKE` of roles.
+    Membership(MembershipChange),
+    /// `GRANT` or `REVOKE` of privileges.
+    Grant(Grant, Objects),
+    /// `ALTER DEFAULT PRIVILEGES`.
+    DefaultPrivileges(DefaultPrivileges),
+    /// `REASSIGN OWNED BY roles TO role`.
+    ReassignOwned(Vec<RoleName>, RoleName),
+    /// `DROP OWNED BY roles`.
+    DropOwned(Vec<RoleName>, Behavior),
+    /// `COMMENT ON subject IS text`. An empty text removes the comment.
+    Comment(Subject, String),
+}
+
+impl Access {
+    /// Its name in command tags and messages.
+    pub fn command(&self) -> &'static str {
+        match self {
+            Self::CreateRole(..) => "CREATE ROLE",
+            Self::SetDefault(SetDefault { role: None, .. }) => "ALTER DATABASE",
+            Self::AlterRole(..) | Self::RenameRole(..) | Self::SetDefault(_) => "ALTER ROLE",
+            Self::DropRoles { .. } => "DROP ROLE",
+            Self::Membership(MembershipChange { verb: Verb::Grant, .. }) => "GRANT ROLE",
+            Self::Membership(_) => "REVOKE ROLE",
+            Self::Grant(Grant { verb: Verb::Grant, .. }, _) => "GRANT",
+            Self::Grant(..) => "REVOKE",
+            Self::DefaultPrivileges(_) => "ALTER DEFAULT PRIVILEGES",
+            Self::ReassignOwned(..) => "REASSIGN OWNED",
+            Self::DropOwned(..) => "DROP OWNED",
+            Self::Comment(..) => "COMMENT",
+        }
+    }
+}
+
+/// The attributes that a statement gives to a role.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RoleOptions {
+    /// SUPERUSER.
+    pub is_superuser: Option<bool>,
+    /// CREATEDB.
+    pub can_create_databases: Option<bool>,
+    /// CREATEROLE.
+    pub can_create_roles: Option<bool>,
+    /// LOGIN.
+    pub can_login: Option<bool>,
+    /// INHERIT.
+    pub inherits: Option<bool>,
+    /// REPLICATION.
+    pub can_replicate: Option<bool>,
+    /// BYPASSRLS.
+    pub bypasses_policies: Option<bool>,
+    /// CONNECTION LIMIT.
+    pub connection_limit: Option<i64>,
+    /// VALID UNTIL.
+    pub valid_until: Option<String>,
+    /// PASSWORD, which may be NULL.
+    pub password: Option<Option<String>>,
+}
+
+/// A setting for new sessions. It names a role, a database, or both.
+#[derive(Clone, Debug)]
+pub struct SetDefault {
+    /// The role of those sessions.
+    pub role: Option<RoleName>,
+    /// Their database.
+    pub database: Option<String>,
+    /// `None` for RESET ALL.
+    pub assignment: Option<Assignment>,
+}
+
+/// Whether a statement gives or takes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Verb {
+    /// GRANT.
+    #[default]
+    Grant,
+    /// REVOKE, and what becomes of grants that relied on this one.
+    Revoke(Behavior),
+}
+
+/// Adds, changes or removes memberships. A REVOKE with an option only turns that off.
+#[derive(Clone, Debug, Default)]
+pub struct MembershipChange {
+    /// Its direction.
+    pub verb: Verb,
+    /// The groups.
+    pub groups: Vec<RoleName>,
+    /// Their members.
+    pub members: Vec<RoleName>,
+    /// ADMIN.
+    pub is_admin: Option<bool>,
+    /// INHERIT.
+    pub inherits: Option<bool>,
+    /// SET.
+    pub can_set: Option<bool>,
+    /// GRANTED BY.
+    pub grantor: Option<RoleName>,
+}
+
+/// A GRANT or REVOKE, without its objects.
+#[derive(Clone, Debug)]
+pub struct Grant {
+    /// Its direction.
+    pub verb: Verb,
+    /// What it gives or takes.
+    pub privileges: Vec<Privilege>,
+    /// The kind of its objects.
+    pub class: Class,
+    /// They may include `public`.
+    pub grantees: Vec<RoleName>,
+    /// WITH GRANT OPTION, or GRANT OPTION FOR.
+    pub names_option: bool,
+    /// GRANTED BY.
+    pub grantor: Option<RoleName>,
+}
+
+/// A part of a [`Grant`].
+#[derive(Clone, Debug)]
+pub struct Privilege {
+    /// Such as `select`, or `all`.
+    pub name: String,
+    /// Empty for the whole object.
+    pub columns: Vec<String>,
+}
+
+/// The word before the objects of a grant or comment.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Class {
+    /// DATABASE.
+    Database,
+    /// SCHEMA.
+    Schema,
+    /// TABLE. In a grant, it also covers views and sequences.
+    Table,
+    /// SEQUENCE.
+    Sequence,
+    /// TYPE.
+    Type,
+    /// FUNCTIONS, PROCEDURES or ROUTINES.
+    Function,
+}
+
+/// The objects of a [`Grant`].
+#[derive(Clone, Debug)]
+pub enum Objects {
+    /// These.
+    Named(Vec<QualifiedName>),
+    /// All of the class in these schemas.
+    InSchemas(Vec<String>),
+}
+
+/// Grants on future objects.
+#[derive(Clone, Debug)]
+pub struct DefaultPrivileges {
+    /// FOR ROLE.
+    pub creators: Vec<RoleName>,
+    /// IN SCHEMA. Empty for the whole database.
+    pub schemas: Vec<String>,
+    /// The change.
+    pub grant: Grant,
+}
+
+/// What a comment describes.
+#[derive(Clone, Debug)]
+pub enum Subject {
+    /// A database, schema or type.
+    Object(Class, QualifiedName),
+    /// A relation, with the word for its kind.
+    Relation(&'static str, QualifiedName),
+    /// A column of a relation.
+    Column(QualifiedName, String),
+    /// A constraint of a table.
+    Constraint(QualifiedName, String),
+    /// A role.
+    Role(RoleName),
+    /// An extension.
+    Extension(String),
+}

@@ -1,0 +1,46 @@
+//! COMMENT.
+
+use quorate_sql_types::Result;
+
+use super::{Access, Class, Subject, object_name, role_name};
+use crate::{QualifiedName, Tokens};
+
+pub(super) fn statement(tokens: &mut Tokens<'_>) -> Result<Access> {
+    tokens.expect("on")?;
+    let subject = subject(tokens)?;
+    tokens.expect("is")?;
+    Ok(Access::Comment(subject, if tokens.eat("null") { String::new() } else { tokens.string()? }))
+}
+
+fn subject(tokens: &mut Tokens<'_>) -> Result<Subject> {
+    if let Some(noun) = tokens.eat_any(&["table", "view", "index", "sequence"]) {
+        return Ok(Subject::Relation(noun, tokens.qualified_name()?));
+    }
+    let class = match &*tokens.label()? {
+        "database" => Class::Database,
+        "schema" => Class::Schema,
+        "type" => Class::Type,
+        "role" => return role_name(tokens).map(Subject::Role),
+        "extension" => return tokens.identifier().map(Subject::Extension),
+        "column" => return column(tokens),
+        "constraint" => {
+            let name = tokens.identifier()?;
+            tokens.expect("on")?;
+            return Ok(Subject::Constraint(tokens.qualified_name()?, name));
+        }
+        other => {
+            return Err(tokens.unsupported(format_args!("COMMENT ON {}", other.to_uppercase())));
+        }
+    };
+    Ok(Subject::Object(class, object_name(tokens, class)?))
+}
+
+/// `[schema.]table.column`.
+fn column(tokens: &mut Tokens<'_>) -> Result<Subject> {
+    let QualifiedName { database: schema, schema: Some(name), name: column, position } =
+        tokens.qualified_name()?
+    else {
+        return Err(tokens.error("column name must be qualified"));
+    };
+    Ok(Subject::Column(QualifiedName { database: None, schema, name, position }, column))
+}

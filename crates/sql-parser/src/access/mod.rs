@@ -1,0 +1,74 @@
+//! Roles, grants and comments.
+
+mod ast;
+mod comment;
+mod grant;
+mod role;
+
+pub use ast::*;
+use quorate_sql_types::Result;
+
+use crate::ddl::behavior;
+use crate::{QualifiedName, Tokens};
+pub(crate) use role::role_name;
+
+/// Returns `None`, and consumes nothing, if the statement belongs to another grammar.
+pub(crate) fn parse(tokens: &mut Tokens<'_>) -> Result<Option<Access>> {
+    let rule = match [0, 1, 2, 3].map(|ahead| tokens.symbol(ahead)) {
+        [_, "user", "mapping", "for" | "if"] => return Ok(None),
+        ["create", "role" | "user" | "group", ..] => role::create,
+        ["alter", "role" | "user" | "group", ..] => role::alter,
+        ["drop", "role" | "user" | "group", ..] => role::drop,
+        ["alter", "database", _, "set" | "reset"] if tokens.symbol(4) != "tablespace" => {
+            role::database_default
+        }
+        ["alter", "default", ..] => grant::default_privileges,
+        ["grant" | "revoke", ..] => return grant::statement(tokens).map(Some),
+        ["reassign", ..] => reassign_owned,
+        ["drop", "owned", ..] => drop_owned,
+        ["comment", ..] => comment::statement,
+        _ => return Ok(None),
+    };
+    tokens.advance();
+    rule(tokens).map(Some)
+}
+
+fn reassign_owned(tokens: &mut Tokens<'_>) -> Result<Access> {
+    tokens.expect_all(&["owned", "by"])?;
+    let roles = tokens.list(role_name)?;
+    tokens.expect("to")?;
+    Ok(Access::ReassignOwned(roles, role_name(tokens)?))
+}
+
+fn drop_owned(tokens: &mut Tokens<'_>) -> Result<Access> {
+    tokens.expect_all(&["owned", "by"])?;
+    Ok(Access::DropOwned(tokens.list(role_name)?, behavior(tokens)))
+}
+
+fn object_name(tokens: &mut Tokens<'_>, class: Class) -> Result<QualifiedName> {
+    if !matches!(class, Class::Database | Class::Schema) {
+        return tokens.qualified_name();
+    }
+    let position = tokens.position();
+    Ok(QualifiedName { database: None, schema: None, name: tokens.identifier()?, position })
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn fuzz_access() {
+        let samples = [
+            "CREATE USER u PASSWORD 'p' VALID UNTIL 'x' CONNECTION LIMIT 1 IN ROLE g ADMIN a",
+            "ALTER ROLE u IN DATABASE d SET a.b TO 1; ALTER DATABASE d RESET ALL; DROP ROLE u",
+            "GRANT SELECT (a), INSERT ON TABLE s.t TO GROUP g WITH GRANT OPTION GRANTED BY u",
+            "REVOKE GRANT OPTION FOR ALL ON ALL TABLES IN SCHEMA s FROM PUBLIC CASCADE",
+            "GRANT g TO u WITH ADMIN OPTION, SET FALSE; REVOKE INHERIT OPTION FOR g FROM u",
+            "ALTER DEFAULT PRIVILEGES FOR ROLE u IN SCHEMA s GRANT USAGE ON TYPES TO g",
+            "COMMENT ON COLUMN s.t.c IS 'x'; COMMENT ON CONSTRAINT c ON t IS NULL",
+            "REASSIGN OWNED BY u TO CURRENT_USER; DROP OWNED BY u CASCADE",
+        ];
+        quorate_fuzz::fuzz(1, &samples, |bytes| {
+            crate::parse(&String::from_utf8_lossy(bytes)).is_ok()
+        });
+    }
+}

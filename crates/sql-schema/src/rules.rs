@@ -1,0 +1,123 @@
+//! All kinds of constraints as one list, for the code that describes them.
+
+use std::collections::BTreeMap;
+
+use quorate_sql_types::Oid;
+
+use crate::{Catalog, Check, Column, ColumnId, Deferral, ForeignKey, Index, Relation, Table};
+
+/// A constraint of any kind.
+#[derive(Clone, Copy)]
+pub struct NamedRule<'a> {
+    /// Its OID.
+    pub oid: Oid,
+    /// Its name.
+    pub name: &'a str,
+    /// What it demands.
+    pub rule: Rule<'a>,
+}
+
+/// What a constraint demands.
+#[derive(Clone, Copy)]
+pub enum Rule<'a> {
+    /// NOT NULL.
+    NotNull(&'a Column),
+    /// CHECK.
+    Check(&'a Check),
+    /// PRIMARY KEY or UNIQUE.
+    Key(&'a Index),
+    /// FOREIGN KEY.
+    Foreign(&'a ForeignKey),
+}
+
+impl Rule<'_> {
+    /// The columns of its own table that it constrains.
+    pub fn columns(self, table: &Table) -> Vec<ColumnId> {
+        match self {
+            Self::NotNull(column) => vec![column.id],
+            Self::Check(Check { columns, .. }) | Self::Foreign(ForeignKey { columns, .. }) => {
+                columns.clone()
+            }
+            Self::Key(index) => index.positions().map(|it| table.columns[it].id).collect(),
+        }
+    }
+
+    /// When it is checked.
+    pub fn deferral(self) -> Deferral {
+        match self {
+            Self::Key(Index { deferral, .. }) | Self::Foreign(ForeignKey { deferral, .. }) => {
+                *deferral
+            }
+            Self::NotNull(_) | Self::Check(_) => Deferral::NotDeferrable,
+        }
+    }
+
+    /// Whether all rows obey it.
+    pub fn is_valid(self) -> bool {
+        match self {
+            Self::Check(Check { is_valid, .. }) | Self::Foreign(ForeignKey { is_valid, .. }) => {
+                *is_valid
+            }
+            Self::NotNull(_) | Self::Key(_) => true,
+        }
+    }
+}
+
+impl Table {
+    /// All its constraints.
+    pub fn constraints(&self) -> impl Iterator<Item = NamedRule<'_>> {
+        let not_nulls = self.columns.iter().filter_map(|column| {
+            let it = column.not_null.as_ref()?;
+            Some(NamedRule { oid: it.oid, name: &it.name, rule: Rule::NotNull(column) })
+        });
+        let checks = self.checks.iter().map(|it| NamedRule {
+            oid: it.oid,
+            name: &it.name,
+            rule: Rule::Check(it),
+        });
+        let keys = self.indexes.iter().filter_map(|it| {
+            Some(NamedRule { oid: it.constraint?, name: &it.name, rule: Rule::Key(it) })
+        });
+        let foreign = self.foreign_keys.iter().map(|it| NamedRule {
+            oid: it.oid,
+            name: &it.name,
+            rule: Rule::Foreign(it),
+        });
+        checks.chain(not_nulls).chain(keys).chain(foreign)
+    }
+}
+
+/// Look-ups that only queries on the catalog need. The first of them builds these.
+#[derive(Debug, Default)]
+pub(crate) struct Directory {
+    /// The table of each constraint.
+    holders: BTreeMap<Oid, Oid>,
+    named: BTreeMap<String, Vec<Oid>>,
+}
+
+impl Catalog {
+    /// The table that has the constraint with this OID.
+    pub fn constraint_holder(&self, constraint: Oid) -> Option<&Relation> {
+        self.relation(*self.directory().holders.get(&constraint)?)
+    }
+
+    /// The relations of all databases that have this name, or a constraint of this name.
+    pub fn relations_with_name(&self, name: &str) -> impl Iterator<Item = &Relation> + use<'_> {
+        self.directory().named.get(name).into_iter().flatten().filter_map(|oid| self.relation(*oid))
+    }
+
+    fn directory(&self) -> &Directory {
+        self.directory.get_or_init(|| {
+            let mut directory = Directory::default();
+            for relation in self.all_relations() {
+                directory.named.entry(relation.name().into()).or_default().push(relation.oid());
+                let Relation::Table(table) = relation else { continue };
+                for it in table.constraints() {
+                    directory.holders.insert(it.oid, table.oid);
+                    directory.named.entry(it.name.into()).or_default().push(table.oid);
+                }
+            }
+            directory.into()
+        })
+    }
+}

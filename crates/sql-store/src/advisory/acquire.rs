@@ -1,0 +1,204 @@
+//! Takes and frees advisory locks for a session or its transaction.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use quorate_range_txn::{Edges, Error};
+use quorate_sql_schema::{AdvisoryCall, AdvisoryLock, TableLock, Tenure, Wait};
+use quorate_sql_types::{SqlError, SqlState};
+
+use super::Hold;
+use super::queue::{self, Place};
+use crate::SqlTransaction;
+use crate::errors::{self, Attempt, Fault};
+use crate::format::keys;
+use crate::message::{Answer, MemberQuestion, Question};
+use crate::schema::Member;
+use crate::sessions::{Session, lock};
+use crate::store::Shared;
+
+/// The different locks of a session and its transaction.
+const LOCKS_MAX: usize = 10_000;
+/// Milliseconds between two searches for a deadlock.
+const PROBE_MS: u64 = 200;
+/// Attempts to append a ticket, while the leaders of its range change.
+const APPEND_ATTEMPTS: usize = 5;
+const NAME: &str = "an advisory lock";
+
+/// The locks that outlast transactions.
+pub(crate) type SessionLocks = BTreeMap<AdvisoryLock, Counted>;
+
+pub(crate) struct Counted {
+    hold: Arc<Hold>,
+    /// The unlocks that it takes to free it.
+    count: u64,
+}
+
+/// The numbers of tickets that may conflict, by their member. No list is empty.
+type Rivals = BTreeMap<Member, Vec<u64>>;
+
+impl SqlTransaction {
+    pub(crate) async fn run_advisory(&mut self, call: AdvisoryCall) -> Attempt<bool> {
+        let session = self
+            .session
+            .clone()
+            .ok_or_else(|| SqlError::unsupported("an advisory lock outside a session"))?;
+        match call {
+            AdvisoryCall::Lock(wanted, tenure, wait) => {
+                let Some(hold) = self.hold(&session, wanted, wait).await? else { return Ok(false) };
+                match tenure {
+                    Tenure::Session => {
+                        lock(&session.advisory)
+                            .entry(wanted)
+                            .or_insert(Counted { hold, count: 0 })
+                            .count += 1
+                    }
+                    Tenure::Transaction if self.holds.iter().any(|it| it.lock == wanted) => {}
+                    Tenure::Transaction => self.holds.push(hold),
+                }
+            }
+            AdvisoryCall::Unlock(held) => {
+                let mut locks = lock(&session.advisory);
+                match locks.get_mut(&held) {
+                    None => return Ok(false),
+                    Some(Counted { count: 1, .. }) => drop(locks.remove(&held)),
+                    Some(Counted { count, .. }) => *count -= 1,
+                }
+            }
+        }
+        Ok(true)
+    }
+
+    /// All advisory locks. They must last until the commit is decided, or the next holder could
+    /// overlook its rows.
+    pub(crate) fn holds_for_commit(&mut self) -> Vec<Arc<Hold>> {
+        let mut holds = std::mem::take(&mut self.holds);
+        if let Some(session) = &self.session {
+            holds.extend(lock(&session.advisory).values().map(|it| it.hold.clone()));
+        }
+        holds
+    }
+
+    async fn hold(
+        &mut self,
+        session: &Arc<Session>,
+        wanted: AdvisoryLock,
+        wait: Wait,
+    ) -> Attempt<Option<Arc<Hold>>> {
+        self.enter().await?;
+        let held = |mode| {
+            let like = AdvisoryLock { mode, ..wanted };
+            let lasting = lock(&session.advisory).get(&like).map(|it| it.hold.clone());
+            lasting.or_else(|| self.holds.iter().find(|it| it.lock == like).cloned())
+        };
+        if let Some(same) = held(wanted.mode) {
+            return Ok(Some(same));
+        }
+        if let Some(stronger) = held(TableLock::Exclusive) {
+            return Ok(Some(Hold::new(&self.shared, session, stronger.number, wanted).into()));
+        }
+        if lock(&session.advisory).len() + self.holds.len() >= LOCKS_MAX {
+            let message = format!("a session can have at most {LOCKS_MAX} advisory locks");
+            return Err(SqlError::new(SqlState::OUT_OF_MEMORY, message).into());
+        }
+        let (weaker, mut attempts) =
+            (held(TableLock::Share).map(|it| it.number), 1..APPEND_ATTEMPTS);
+        let (hold, rivals) = loop {
+            let hold = Hold::new(&self.shared, session, self.shared.new_number(), wanted);
+            match self.append(&hold, weaker, wait).await {
+                Ok(Some(rivals)) => break (hold, rivals),
+                Err(Fault::Range(Error::Serialization(_))) if attempts.next().is_some() => {}
+                other => return other.map(|_| None),
+            }
+        };
+        self.outwait(rivals, wanted.mode).await?;
+        // In this order: a node that joins again ends only the sessions with granted tickets.
+        lock(&self.shared.tickets).issued.entry(hold.number).and_modify(|it| it.is_granted = true);
+        self.check_epoch(&self.shared.state())?;
+        Ok(Some(hold.into()))
+    }
+
+    /// Returns the tickets to wait for, or `None` if the caller does not wait and the lock is taken.
+    async fn append(
+        &mut self,
+        hold: &Hold,
+        weaker: Option<u64>,
+        wait: Wait,
+    ) -> Attempt<Option<Rivals>> {
+        let (shared, key, mode) = (&self.shared, keys::advisory(hold.lock), hold.lock.mode);
+        let member = Member { process: shared.node.process(), epoch: self.epoch() };
+        let mut transaction = shared.side_transaction();
+        transaction.set_epoch(member.epoch);
+        let mut queue = queue::open(&mut transaction, std::slice::from_ref(&key)).await?.remove(0);
+        shared.prune(&mut queue);
+        let mut rivals = Rivals::new();
+        for place in queue.iter().filter(|it| it.mode.conflicts_with(mode)) {
+            if (place.member, Some(place.number)) != (member, weaker) {
+                rivals.entry(place.member).or_default().push(place.number);
+            }
+        }
+        // A failing attempt stays out of the queue, where it would make other attempts fail.
+        while wait != Wait::Block
+            && let Some((rival, numbers)) = rivals.pop_last()
+        {
+            if !shared.conflicting(rival, numbers, mode, 0).await?.is_empty() {
+                return Ok(None);
+            }
+        }
+        queue.push(Place { member, number: hold.number, mode });
+        queue::write(&mut transaction, key, &queue).await?;
+        transaction.commit().await.map_err(Fault::of_side_commit)?;
+        Ok(Some(rivals))
+    }
+
+    async fn outwait(&mut self, rivals: Rivals, mode: TableLock) -> Attempt {
+        let deadline_ms =
+            self.shared.now_ms().saturating_add(self.inner.lock_timeout_ms().unwrap_or(u64::MAX));
+        for (rival, mut numbers) in rivals {
+            while let Some(&last) = numbers.last() {
+                let mut wait = self.inner.begin_wait(&last.to_be_bytes()).await?;
+                wait.set_nodes([rival.process.node]);
+                let left_ms = deadline_ms.saturating_sub(self.shared.now_ms());
+                numbers =
+                    self.shared.conflicting(rival, numbers, mode, left_ms.min(PROBE_MS)).await?;
+                self.check_epoch(&self.shared.state())?;
+                match numbers.last() == Some(&last) {
+                    true if left_ms == 0 => return Err(errors::lock_timeout(NAME).into()),
+                    true if wait.finds_cycle(Edges::Firm).await => {
+                        return Err(errors::deadlock(NAME).into());
+                    }
+                    _ => {}
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Shared {
+    /// Which of a member's tickets still conflict after a wait.
+    async fn conflicting(
+        &self,
+        member: Member,
+        numbers: Vec<u64>,
+        mode: TableLock,
+        wait_ms: u64,
+    ) -> Attempt<Vec<u64>> {
+        let question = || MemberQuestion::Tickets { numbers: numbers.clone(), mode, wait_ms };
+        let answer =
+            match self.ask(member.process.node, &Question::Member(member, question())).await {
+                Some(Answer::Tickets(rest)) => return Ok(rest),
+                _ if !self.refresh().await?.has_member(member.epoch) => None,
+                None if self.has_grace(member) => {
+                    self.sleep(wait_ms).await;
+                    return Ok(numbers);
+                }
+                _ => self.ask_member(member, question()).await?,
+            };
+        match answer {
+            Some(Answer::Tickets(rest)) => Ok(rest),
+            Some(_) => Err(Error::Protocol.into()),
+            None => self.ban_departed().await.map(|_| Vec::new()),
+        }
+    }
+}

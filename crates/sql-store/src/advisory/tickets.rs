@@ -1,0 +1,143 @@
+//! The tickets that this node's sessions hold or wait with.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use bytes::Bytes;
+use futures_channel::oneshot::{self, Sender};
+use futures_util::future::select;
+use quorate_range_txn::TransactionId;
+use quorate_sql_schema::{AdvisoryLock, TableLock};
+
+use crate::schema::Member;
+use crate::sessions::{Session, lock};
+use crate::store::Shared;
+use crate::{LockReport, LockTarget, Signal};
+
+/// Queues that await the sweep. Beyond that, the next sweep scans all queues.
+const UNTIDY_MAX: usize = 100_000;
+
+#[derive(Default)]
+pub(crate) struct Tickets {
+    pub(super) issued: BTreeMap<u64, Ticket>,
+    /// The keys of queues with an ended ticket.
+    pub(super) untidy: BTreeSet<Bytes>,
+    pub(super) needs_scan: bool,
+    /// When this node last had contact with each member, in milliseconds.
+    pub(super) heard_ms: BTreeMap<Member, u64>,
+}
+
+pub(super) struct Ticket {
+    session: Arc<Session>,
+    lock: AdvisoryLock,
+    /// The mode of each `Hold`. Never empty.
+    modes: Vec<TableLock>,
+    pub(super) is_granted: bool,
+    /// Closed when a mode ends.
+    watchers: Vec<Sender<()>>,
+}
+
+/// Keeps a ticket in one mode, until it is dropped.
+pub(crate) struct Hold {
+    shared: Arc<Shared>,
+    pub(super) number: u64,
+    pub(super) lock: AdvisoryLock,
+}
+
+impl Hold {
+    /// Adds the lock's mode to the ticket with this number, or issues that ticket.
+    pub(super) fn new(
+        shared: &Arc<Shared>,
+        session: &Arc<Session>,
+        number: u64,
+        wanted: AdvisoryLock,
+    ) -> Self {
+        let issue = || Ticket {
+            session: session.clone(),
+            lock: wanted,
+            modes: Vec::new(),
+            is_granted: false,
+            watchers: Vec::new(),
+        };
+        lock(&shared.tickets).issued.entry(number).or_insert_with(issue).modes.push(wanted.mode);
+        Self { shared: shared.clone(), number, lock: wanted }
+    }
+}
+
+impl Drop for Hold {
+    fn drop(&mut self) {
+        let mut tickets = lock(&self.shared.tickets);
+        let ticket = tickets.issued.get_mut(&self.number).expect("a hold keeps its ticket");
+        ticket.modes.extract_if(.., |mode| *mode == self.lock.mode).next();
+        ticket.watchers.clear();
+        if ticket.modes.is_empty() {
+            tickets.issued.remove(&self.number);
+            match tickets.untidy.len() < UNTIDY_MAX {
+                true => drop(tickets.untidy.insert(crate::format::keys::advisory(self.lock))),
+                false => tickets.needs_scan = true,
+            }
+        }
+    }
+}
+
+impl Tickets {
+    /// The locks of each session, by its ID.
+    pub(crate) fn reports(&self) -> BTreeMap<i32, Vec<LockReport>> {
+        let mut all = BTreeMap::<_, Vec<_>>::new();
+        for Ticket { session, lock, modes, is_granted, .. } in self.issued.values() {
+            let report = |&mode| LockReport {
+                target: LockTarget::Advisory(lock.key),
+                mode,
+                is_granted: *is_granted,
+            };
+            all.entry(session.process_id)
+                .or_default()
+                .extend(BTreeSet::from_iter(modes).into_iter().map(report));
+        }
+        all
+    }
+
+    /// The transaction through which a wait for this ticket can be part of a deadlock.
+    pub(crate) fn transaction_of(&self, number: u64) -> Option<TransactionId> {
+        *lock(&self.issued.get(&number)?.session.transaction)
+    }
+
+    /// Ends every session that has a lock.
+    pub(crate) fn give_up(&self) {
+        for Ticket { session, .. } in self.issued.values().filter(|it| it.is_granted) {
+            session.has_lost_locks.store(true, Ordering::SeqCst);
+            (session.on_signal)(Signal::LostLocks);
+        }
+    }
+
+    fn blocks(&self, number: u64, mode: TableLock) -> bool {
+        self.issued.get(&number).is_some_and(|it| it.modes.iter().any(|it| it.conflicts_with(mode)))
+    }
+}
+
+impl Shared {
+    /// Waits a while for the last of these tickets that conflicts, and returns all that still do.
+    pub(crate) async fn await_tickets(
+        &self,
+        mut numbers: Vec<u64>,
+        mode: TableLock,
+        wait_ms: u64,
+    ) -> Vec<u64> {
+        let (watcher, changed) = oneshot::channel();
+        {
+            let mut tickets = lock(&self.tickets);
+            numbers.retain(|number| tickets.blocks(*number, mode));
+            let awaited = numbers.last().filter(|_| wait_ms > 0);
+            let Some(last) = awaited.and_then(|it| tickets.issued.get_mut(it)) else {
+                return numbers;
+            };
+            last.watchers.retain(|watcher| !watcher.is_canceled());
+            last.watchers.push(watcher);
+        }
+        select(changed, self.sleep(wait_ms)).await;
+        let tickets = lock(&self.tickets);
+        numbers.retain(|number| tickets.blocks(*number, mode));
+        numbers
+    }
+}

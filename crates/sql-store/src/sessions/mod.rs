@@ -1,0 +1,264 @@
+//! The sessions of a node, as the whole cluster can see and interrupt them.
+
+mod report;
+mod statistics;
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, Mutex, MutexGuard};
+
+use quorate_range_placement::NodeNumber;
+use quorate_range_txn::{Isolation, TransactionId};
+use quorate_sql_schema::{Role, Schema, TableLock, Wait, oids};
+use quorate_sql_types::{Oid, Result, SqlError, SqlState};
+use serde::{Deserialize, Serialize};
+
+pub use self::report::{LockReport, LockTarget, Permit, SessionReport};
+pub(crate) use self::report::{SessionAnswer, SessionQuestion};
+pub(crate) use self::statistics::Statements;
+pub use self::statistics::{StatementKey, StatementTotals};
+use crate::advisory::SessionLocks;
+use crate::locks::HeldLocks;
+use crate::{SqlTransaction, Store};
+
+/// The bytes of a statement that reports keep.
+const TEXT_BYTES_MAX: usize = 1024;
+/// A process ID is the node's number, followed by six digits.
+const IDS_PER_NODE: u32 = 1_000_000;
+
+/// What another task can ask of a session.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Signal {
+    /// End the running statement.
+    Cancel,
+    /// End the session.
+    Terminate,
+    /// End the session, because others may now get its advisory locks.
+    LostLocks,
+}
+
+/// Who connects, and how to reach the new session.
+pub struct Visitor<'a> {
+    /// The name of its database.
+    pub database: &'a str,
+    /// Its user.
+    pub role: &'a Role,
+    /// Its first report.
+    pub activity: Activity,
+    /// A hash of the key with which its client can cancel statements.
+    pub cancel_hash: Option<[u8; 32]>,
+    /// Must not block, or call the store.
+    pub on_signal: Box<dyn Fn(Signal) + Send + Sync>,
+}
+
+/// What a session reports about itself. Times are microseconds since 2000.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Activity {
+    /// Its client.
+    pub client: Option<SocketAddr>,
+    /// The setting `application_name`.
+    pub application: String,
+    /// When it began.
+    pub started: i64,
+    /// When its open transaction began.
+    pub transaction_started: Option<i64>,
+    /// When its latest statement began.
+    pub query_started: Option<i64>,
+    /// When `state` was last set.
+    pub state_changed: i64,
+    /// What it is doing.
+    pub state: SessionState,
+    /// The start of its latest statement.
+    pub query: String,
+    /// The [`StatementKey::fingerprint`] of that statement.
+    pub fingerprint: Option<i64>,
+}
+
+impl Activity {
+    /// Keeps the start of the text.
+    pub fn set_query(&mut self, text: &str) {
+        shortened(text).clone_into(&mut self.query);
+    }
+}
+
+/// The values of `pg_stat_activity.state`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum SessionState {
+    /// It waits for its client.
+    #[default]
+    Idle,
+    /// It runs a statement.
+    Active,
+    /// It waits for its client within a transaction.
+    IdleInTransaction,
+    /// It waits for the ROLLBACK after an error.
+    Aborted,
+}
+
+/// A session's place on its node. DROP DATABASE fails while it lives.
+pub struct Connection {
+    store: Store,
+    session: Arc<Session>,
+    _locks: HeldLocks,
+}
+
+pub(crate) struct Session {
+    pub(crate) process_id: i32,
+    database: Oid,
+    user: Oid,
+    temporary_schema: Arc<str>,
+    cancel_hash: Option<[u8; 32]>,
+    pub(crate) on_signal: Box<dyn Fn(Signal) + Send + Sync>,
+    activity: Mutex<Activity>,
+    /// Its latest transaction, which may have ended.
+    pub(crate) transaction: Mutex<Option<TransactionId>>,
+    pub(crate) advisory: Mutex<SessionLocks>,
+    /// Once this is set, no further transaction of the session reaches a range.
+    pub(crate) has_lost_locks: AtomicBool,
+}
+
+#[derive(Default)]
+pub(crate) struct Sessions {
+    open: BTreeMap<i32, Arc<Session>>,
+    /// Counts the IDs that this process has tried.
+    drawn: u64,
+}
+
+impl Store {
+    /// Opens a database for a session. Waits for a DROP DATABASE in progress.
+    ///
+    /// # Errors
+    /// 3D000, 53300 beyond the role's limit, and those of
+    /// [`confirmed_catalog`](Self::confirmed_catalog).
+    pub async fn connect(&self, visitor: Visitor<'_>) -> Result<Connection> {
+        let name = visitor.database;
+        let mut transaction = self.begin(Isolation::ReadCommitted, oids::FIRST_ROLE);
+        transaction.confirm_catalog().await?;
+        if let Some(database) = transaction.catalog().database_named(name).map(|it| it.oid) {
+            transaction.lock_object(database, TableLock::AccessShare, Wait::Block).await?;
+            if transaction.catalog().database(database).is_some_and(|it| it.name == name) {
+                let session = self.register(visitor, database)?;
+                return Ok(Connection { store: self.clone(), session, _locks: transaction.locks });
+            }
+        }
+        let message = format!("database \"{name}\" does not exist");
+        Err(SqlError::new(SqlState::INVALID_CATALOG_NAME, message))
+    }
+
+    fn register(&self, visitor: Visitor<'_>, database: Oid) -> Result<Arc<Session>> {
+        let (process, role) = (self.node().process(), visitor.role);
+        let mut sessions = lock(&self.shared.sessions);
+        if let Some(limit) = role.connection_limit.filter(|_| !role.is_superuser)
+            && sessions.open.values().filter(|it| it.user == role.oid).count() >= limit as usize
+        {
+            let message = format!("too many connections for role \"{}\"", role.name);
+            return Err(SqlError::new(SqlState::TOO_MANY_CONNECTIONS, message));
+        }
+        // Each run begins elsewhere, so that an ID from before a restart seldom names a session.
+        let process_id = loop {
+            sessions.drawn += 1;
+            let offset = process.boot.wrapping_add(sessions.drawn) % u64::from(IDS_PER_NODE);
+            let id = first_id(process.node) + offset as i32;
+            if !sessions.open.contains_key(&id) {
+                break id;
+            }
+        };
+        let session = Arc::new(Session {
+            process_id,
+            database,
+            user: role.oid,
+            temporary_schema: format!(
+                "{}{:x}_{}",
+                self.temporary_prefix(),
+                process.boot,
+                sessions.drawn
+            )
+            .into(),
+            cancel_hash: visitor.cancel_hash,
+            on_signal: visitor.on_signal,
+            activity: Mutex::new(visitor.activity),
+            transaction: Mutex::default(),
+            advisory: Mutex::default(),
+            has_lost_locks: AtomicBool::new(false),
+        });
+        sessions.open.insert(process_id, session.clone());
+        Ok(session)
+    }
+
+    /// The temporary schemas of this node's former sessions, also from before a restart.
+    pub fn abandoned_schemas(&self) -> Vec<Arc<Schema>> {
+        let (catalog, prefix) = (self.catalog(), self.temporary_prefix());
+        let own = catalog.all_schemas().filter(|it| it.name.starts_with(&prefix));
+        let mut own = BTreeMap::from_iter(own.map(|it| (it.name.as_str(), it)));
+        for session in lock(&self.shared.sessions).open.values() {
+            own.remove(&*session.temporary_schema);
+        }
+        own.into_values().cloned().collect()
+    }
+
+    fn temporary_prefix(&self) -> String {
+        format!("{}{}_", Schema::TEMPORARY_PREFIX, self.node().process().node)
+    }
+}
+
+impl Connection {
+    /// The database.
+    pub fn database(&self) -> Oid {
+        self.session.database
+    }
+
+    /// Names the session in the whole cluster.
+    pub fn process_id(&self) -> i32 {
+        self.session.process_id
+    }
+
+    /// A name that no other session has had.
+    pub fn temporary_schema(&self) -> &Arc<str> {
+        &self.session.temporary_schema
+    }
+
+    /// What other sessions see of this one.
+    pub fn activity(&self) -> MutexGuard<'_, Activity> {
+        lock(&self.session.activity)
+    }
+
+    /// Begins the session's next transaction. That sends no message.
+    pub fn begin(&self, isolation: Isolation, user: Oid) -> SqlTransaction {
+        let mut transaction = self.store.begin(isolation, user);
+        transaction.join(self.session.clone());
+        transaction
+    }
+
+    /// Frees the advisory locks that outlast transactions.
+    pub fn unlock_all(&self) {
+        lock(&self.session.advisory).clear();
+    }
+}
+
+impl SqlTransaction {
+    /// Makes it the session's transaction.
+    pub(crate) fn join(&mut self, session: Arc<Session>) {
+        *lock(&session.transaction) = Some(self.inner.id());
+        self.session = Some(session);
+    }
+}
+
+impl Drop for Connection {
+    fn drop(&mut self) {
+        self.unlock_all();
+        lock(&self.store.shared.sessions).open.remove(&self.session.process_id);
+    }
+}
+
+fn first_id(node: NodeNumber) -> i32 {
+    (node.0 % (i32::MAX.cast_unsigned() / IDS_PER_NODE) * IDS_PER_NODE).cast_signed()
+}
+
+fn shortened(text: &str) -> &str {
+    &text[..text.floor_char_boundary(TEXT_BYTES_MAX)]
+}
+
+pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().expect("nothing panics under this lock")
+}

@@ -1,0 +1,246 @@
+//! Collects sessions, locks and statistics from all nodes, and passes signals to them.
+//!
+//! Nothing here needs a quorum. A node that does not answer is left out.
+
+use std::collections::BTreeMap;
+
+use futures_util::future::join_all;
+use quorate_range_placement::NodeNumber;
+use quorate_range_txn::TransactionId;
+use quorate_sql_schema::{AdvisoryKey, TableLock};
+use quorate_sql_types::Oid;
+use serde::{Deserialize, Serialize};
+
+use super::{Activity, IDS_PER_NODE, Signal, StatementKey, StatementTotals, first_id, lock};
+use crate::locks::CATALOG;
+use crate::message::{Answer, Question};
+use crate::store::Shared;
+use crate::{Store, errors};
+
+/// An answer ends with the session that reaches this many sessions and locks.
+const PAGE_ITEMS: usize = 2000;
+
+/// A session at about one moment.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct SessionReport {
+    /// Its ID.
+    pub process_id: i32,
+    /// Its database.
+    pub database: Oid,
+    /// The role that logged in.
+    pub user: Oid,
+    /// What it does.
+    pub activity: Activity,
+    /// The locks that it holds or awaits. Of rows, only the awaited ones.
+    pub locks: Vec<LockReport>,
+    transaction: Option<TransactionId>,
+}
+
+/// A row of `pg_locks`.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct LockReport {
+    /// What is locked.
+    pub target: LockTarget,
+    /// Rows count as `Exclusive`, and advisory locks as that or `Share`.
+    pub mode: TableLock,
+    /// False while the session waits.
+    pub is_granted: bool,
+}
+
+/// The subject of a lock.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub enum LockTarget {
+    /// A relation or a database.
+    Object(Oid),
+    /// A row of this table, or else of the catalog.
+    Row(Option<Oid>),
+    /// An application's key.
+    Advisory(AdvisoryKey),
+}
+
+/// What must be true of a session for a signal to reach it.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub enum Permit {
+    /// Its cancel key has this hash.
+    CancelHash([u8; 32]),
+    /// It belongs to this role, which the sender may signal.
+    User(Oid),
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum SessionQuestion {
+    List { from: i32 },
+    Blockers(TransactionId),
+    Signal { process_id: i32, signal: Signal, permit: Permit },
+    Statements,
+    ResetStatements(StatementKey),
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum SessionAnswer {
+    Page { sessions: Vec<SessionReport>, next: Option<i32> },
+    Blockers(Vec<TransactionId>),
+    Statements(Vec<(StatementKey, StatementTotals)>),
+    Done,
+    Refused,
+}
+
+impl Store {
+    /// The sessions of all nodes that answer.
+    pub async fn sessions(&self) -> Vec<SessionReport> {
+        let lists = join_all(self.nodes().map(|node| self.sessions_of(node))).await;
+        lists.into_iter().flatten().collect()
+    }
+
+    async fn sessions_of(&self, node: NodeNumber) -> Vec<SessionReport> {
+        let (mut all, mut rest) = (Vec::new(), Some(0));
+        while let Some(from) = rest
+            && let Some(SessionAnswer::Page { sessions, next }) =
+                self.ask(node, SessionQuestion::List { from }).await
+        {
+            all.extend(sessions);
+            rest = next;
+        }
+        all
+    }
+
+    /// The IDs of the listed sessions for which this one waits.
+    pub async fn blockers(&self, waiter: &SessionReport, all: &[SessionReport]) -> Vec<i32> {
+        let waits = waiter.locks.iter().any(|it| !it.is_granted);
+        let Some(id) = waiter.transaction.filter(|_| waits) else { return Vec::new() };
+        let answer = self.ask(id.coordinator.node, SessionQuestion::Blockers(id)).await;
+        let Some(SessionAnswer::Blockers(found)) = answer else { return Vec::new() };
+        let blocking = all.iter().filter(|it| it.transaction.is_some_and(|id| found.contains(&id)));
+        blocking.map(|it| it.process_id).collect()
+    }
+
+    /// Returns whether the session's node has confirmed the signal.
+    pub async fn signal(&self, process_id: i32, signal: Signal, permit: Permit) -> bool {
+        let first = process_id - process_id % IDS_PER_NODE.cast_signed();
+        let Some(node) = self.nodes().filter(|node| first_id(*node) == first).max() else {
+            return false;
+        };
+        let answer = self.ask(node, SessionQuestion::Signal { process_id, signal, permit }).await;
+        matches!(answer, Some(SessionAnswer::Done))
+    }
+
+    /// The sums over all nodes that answer.
+    pub async fn statements(&self) -> BTreeMap<StatementKey, StatementTotals> {
+        let mut all = BTreeMap::<_, StatementTotals>::new();
+        for answer in
+            join_all(self.nodes().map(|it| self.ask(it, SessionQuestion::Statements))).await
+        {
+            let Some(SessionAnswer::Statements(listed)) = answer else { continue };
+            for (key, totals) in listed {
+                all.entry(key).and_modify(|sum| sum.add(&totals)).or_insert(totals);
+            }
+        }
+        all
+    }
+
+    /// Forgets the matching statistics on all nodes that answer. Zero matches any value.
+    pub async fn reset_statements(&self, pattern: StatementKey) {
+        join_all(self.nodes().map(|it| self.ask(it, SessionQuestion::ResetStatements(pattern))))
+            .await;
+    }
+
+    fn nodes(&self) -> impl Iterator<Item = NodeNumber> + use<> {
+        self.node().status().nodes.into_keys()
+    }
+
+    async fn ask(&self, node: NodeNumber, question: SessionQuestion) -> Option<SessionAnswer> {
+        match self.shared.ask(node, &Question::Sessions(question)).await? {
+            Answer::Sessions(answer) => Some(answer),
+            _ => None,
+        }
+    }
+}
+
+impl Shared {
+    pub(crate) async fn answer_about_sessions(&self, question: SessionQuestion) -> SessionAnswer {
+        match question {
+            SessionQuestion::List { from } => self.page(from),
+            SessionQuestion::Blockers(id) => {
+                SessionAnswer::Blockers(self.node.transactions().blockers(id).await)
+            }
+            SessionQuestion::Signal { process_id, signal, permit } => {
+                let session = lock(&self.sessions).open.get(&process_id).cloned();
+                let Some(session) = session.filter(|it| match permit {
+                    // Comparing hashes takes a time that says nothing about the key.
+                    Permit::CancelHash(hash) => it.cancel_hash == Some(hash),
+                    Permit::User(user) => it.user == user,
+                }) else {
+                    return SessionAnswer::Refused;
+                };
+                (session.on_signal)(signal);
+                SessionAnswer::Done
+            }
+            SessionQuestion::Statements => SessionAnswer::Statements(lock(&self.statements).list()),
+            SessionQuestion::ResetStatements(pattern) => {
+                lock(&self.statements).reset(pattern);
+                SessionAnswer::Done
+            }
+        }
+    }
+
+    fn page(&self, from: i32) -> SessionAnswer {
+        let open =
+            Vec::from_iter(lock(&self.sessions).open.range(from..).map(|(_, it)| it.clone()));
+        let (mut of_tables, mut advisory) = (self.table_locks(), lock(&self.tickets).reports());
+        let (catalog, mut sessions, mut items) = (self.catalog(), Vec::new(), 0);
+        for session in open {
+            let (process_id, transaction) = (session.process_id, *lock(&session.transaction));
+            if items >= PAGE_ITEMS {
+                return SessionAnswer::Page { sessions, next: Some(process_id) };
+            }
+            let mut locks = advisory.remove(&process_id).unwrap_or_default();
+            if let Some(id) = transaction {
+                locks.extend(of_tables.remove(&id).into_iter().flatten());
+                locks.extend(self.node.transactions().awaited_keys(id).iter().map(|key| {
+                    LockReport {
+                        target: LockTarget::Row(
+                            errors::owner(&catalog, key).map(|(table, _)| table.oid),
+                        ),
+                        mode: TableLock::Exclusive,
+                        is_granted: false,
+                    }
+                }));
+            }
+            items += 1 + locks.len();
+            let (database, user, activity) =
+                (session.database, session.user, lock(&session.activity).clone());
+            sessions.push(SessionReport {
+                process_id,
+                database,
+                user,
+                activity,
+                locks,
+                transaction,
+            });
+        }
+        SessionAnswer::Page { sessions, next: None }
+    }
+
+    /// The requests of this node's transactions.
+    fn table_locks(&self) -> BTreeMap<TransactionId, Vec<LockReport>> {
+        let state = self.state();
+        let strong =
+            state.own_requests.iter().filter(|(id, _)| id.object != CATALOG).map(|(id, it)| {
+                (
+                    id.owner,
+                    LockReport {
+                        target: LockTarget::Object(id.object),
+                        mode: it.request.mode,
+                        is_granted: it.is_firm,
+                    },
+                )
+            });
+        let mut all = BTreeMap::<_, Vec<_>>::new();
+        state
+            .locks
+            .weak_requests()
+            .chain(strong)
+            .for_each(|(id, it)| all.entry(id).or_default().push(it));
+        all
+    }
+}

@@ -1,0 +1,162 @@
+//! Calls, times and rows for each statement, in the memory of the node that ran it.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use quorate_sql_types::Oid;
+use serde::{Deserialize, Serialize};
+
+use super::{lock, shortened};
+use crate::Store;
+
+/// The entries of a node.
+const STATEMENTS_MAX: usize = 2000;
+/// A full table loses this many of its least used entries at once.
+const EVICTED: usize = STATEMENTS_MAX / 10;
+
+/// Names the statements that count together.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct StatementKey {
+    /// A hash of the text without its constants.
+    pub fingerprint: i64,
+    /// The role whose rights applied.
+    pub user: Oid,
+    /// The database.
+    pub database: Oid,
+}
+
+/// The successful runs of a statement.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct StatementTotals {
+    /// The start of its text, without constants.
+    pub text: String,
+    /// At least one.
+    pub calls: u64,
+    /// The rows that it has returned or changed.
+    pub rows: u64,
+    /// The sum of its times.
+    pub total_ms: f64,
+    /// The shortest time.
+    pub min_ms: f64,
+    /// The longest time.
+    pub max_ms: f64,
+    squares: f64,
+}
+
+impl StatementTotals {
+    /// The mean time.
+    pub fn mean_ms(&self) -> f64 {
+        self.total_ms / self.calls as f64
+    }
+
+    /// The standard deviation of the times.
+    pub fn deviation_ms(&self) -> f64 {
+        (self.squares / self.calls as f64 - self.mean_ms().powi(2)).max(0.0).sqrt()
+    }
+
+    pub(super) fn add(&mut self, other: &Self) {
+        self.calls += other.calls;
+        self.rows += other.rows;
+        self.total_ms += other.total_ms;
+        self.squares += other.squares;
+        (self.min_ms, self.max_ms) = (self.min_ms.min(other.min_ms), self.max_ms.max(other.max_ms));
+    }
+}
+
+#[derive(Default)]
+pub(crate) struct Statements(BTreeMap<StatementKey, Entry>);
+
+struct Entry {
+    totals: StatementTotals,
+    /// Counts calls, and shrinks at each eviction.
+    usage: u64,
+}
+
+impl Statements {
+    pub(super) fn list(&self) -> Vec<(StatementKey, StatementTotals)> {
+        self.0.iter().map(|(key, entry)| (*key, entry.totals.clone())).collect()
+    }
+
+    pub(super) fn reset(&mut self, StatementKey { fingerprint, user, database }: StatementKey) {
+        self.0.retain(|key, _| {
+            !([0, key.fingerprint].contains(&fingerprint)
+                && [0, key.user].contains(&user)
+                && [0, key.database].contains(&database))
+        });
+    }
+
+    /// Returns false if the statement has no entry.
+    fn count(&mut self, key: StatementKey, run: &StatementTotals) -> bool {
+        let Some(entry) = self.0.get_mut(&key) else { return false };
+        entry.totals.add(run);
+        entry.usage += 1;
+        true
+    }
+
+    fn insert(&mut self, key: StatementKey, totals: StatementTotals) {
+        if self.count(key, &totals) {
+            return;
+        }
+        if self.0.len() >= STATEMENTS_MAX {
+            let mut keys = Vec::from_iter(self.0.keys().copied());
+            keys.sort_by_cached_key(|key| self.0[key].usage);
+            keys[..EVICTED].iter().for_each(|key| drop(self.0.remove(key)));
+            self.0.values_mut().for_each(|entry| entry.usage = entry.usage * 9 / 10);
+        }
+        self.0.insert(key, Entry { totals, usage: 1 });
+    }
+}
+
+impl Store {
+    /// Counts a successful run. Only a new statement needs its text.
+    pub fn count_statement(
+        &self,
+        key: StatementKey,
+        time: Duration,
+        rows: u64,
+        text: &dyn Fn() -> String,
+    ) {
+        let mut run = one_run(time, rows);
+        if !lock(&self.shared.statements).count(key, &run) {
+            run.text = shortened(&text()).into();
+            lock(&self.shared.statements).insert(key, run);
+        }
+    }
+}
+
+fn one_run(time: Duration, rows: u64) -> StatementTotals {
+    let ms = time.as_secs_f64() * 1e3;
+    StatementTotals {
+        text: String::new(),
+        calls: 1,
+        rows,
+        total_ms: ms,
+        min_ms: ms,
+        max_ms: ms,
+        squares: ms * ms,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_flood_of_single_statements_keeps_the_frequent_one() {
+        let mut statements = Statements::default();
+        let mut run = |fingerprint, ms| {
+            statements.insert(
+                StatementKey { fingerprint, ..StatementKey::default() },
+                one_run(Duration::from_millis(ms), 1),
+            );
+        };
+        [2, 6].repeat(50).into_iter().for_each(|ms| run(0, ms));
+        (1..2 * STATEMENTS_MAX).for_each(|other| run(other as i64, 1));
+        assert!(statements.0.len() <= STATEMENTS_MAX);
+        let kept = &statements.0[&StatementKey::default()].totals;
+        assert_eq!(
+            [kept.min_ms, kept.mean_ms(), kept.max_ms, kept.deviation_ms()],
+            [2.0, 4.0, 6.0, 2.0]
+        );
+    }
+}

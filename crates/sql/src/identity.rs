@@ -1,0 +1,119 @@
+//! Whose rights a session has: the login, SET ROLE and SET SESSION AUTHORIZATION.
+
+use std::sync::Arc;
+
+use quorate_sql_functions::SettingScope;
+use quorate_sql_parser::access::Access;
+use quorate_sql_parser::ddl::Ddl;
+use quorate_sql_schema::{Role, SessionDefault};
+use quorate_sql_types::{Oid, Result, SqlError, SqlState};
+
+use crate::environment::Environment;
+use crate::settings::{Definition, Settings, Values};
+
+const ROLE: &str = "role";
+pub(crate) const AUTHORIZATION: &str = "session_authorization";
+
+/// Whether changing this setting needs the current catalog.
+pub(crate) fn names_a_role(setting: &str) -> bool {
+    [ROLE, AUTHORIZATION].iter().any(|it| it.eq_ignore_ascii_case(setting))
+}
+
+impl Environment {
+    /// The role whose rights apply.
+    pub(crate) fn user(&self) -> Oid {
+        self.settings.current.identity.user
+    }
+
+    /// Applies the stored defaults, least specific first, and then the client's settings.
+    pub(crate) fn apply_login(&mut self, requested: &[(String, String)]) -> Result<()> {
+        let (catalog, database) = (Arc::clone(&self.catalog), self.path.database);
+        let of = |object, database| {
+            catalog.properties(object).settings.iter().filter(move |it| it.database == database)
+        };
+        let stored = of(database, Some(database))
+            .chain(of(self.authenticated, None))
+            .chain(of(self.authenticated, Some(database)));
+        for SessionDefault { name, value, .. } in stored {
+            // A default that no longer applies must not lock its users out.
+            let _ = self.set(name, Some(value), SettingScope::Session);
+        }
+        for (name, value) in requested {
+            self.set(name, Some(value), SettingScope::Session)?;
+        }
+        self.settings = Settings::new(Values::clone(&self.settings.current));
+        self.follow(catalog);
+        Ok(())
+    }
+
+    /// SET, or RESET without a value.
+    pub(crate) fn set(
+        &mut self,
+        name: &str,
+        value: Option<&str>,
+        scope: SettingScope,
+    ) -> Result<()> {
+        if !names_a_role(name) {
+            return self.settings.set(name, value, scope);
+        }
+        let (initial, mut identity) =
+            (&self.settings.initial.identity, self.settings.current.identity.clone());
+        let is_role = name.eq_ignore_ascii_case(ROLE);
+        match value {
+            None if !is_role || identity.session_user == initial.session_user => {
+                identity.clone_from(initial)
+            }
+            None | Some("none") if is_role => identity.clear_role(&self.catalog),
+            _ => {
+                let role = self.role_named(value.unwrap_or_default())?;
+                if is_role
+                    && self
+                        .catalog
+                        .rights(identity.session_user, self.path.database)
+                        .can_become(role.oid)
+                {
+                    identity.set_role(role);
+                } else if !is_role
+                    && (role.oid == self.authenticated
+                        || self.catalog.is_superuser(self.authenticated))
+                {
+                    identity = role.into();
+                } else {
+                    let message = format!(
+                        "permission denied to set {} \"{}\"",
+                        name.replace('_', " "),
+                        role.name
+                    );
+                    return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
+                }
+            }
+        }
+        self.settings.set_identity(&identity, scope);
+        Ok(())
+    }
+
+    /// Checks the value in ALTER ROLE or ALTER DATABASE … SET, and spells the name as SHOW does.
+    /// `None` for other statements.
+    pub(crate) fn with_checked_default(&self, ddl: &Ddl) -> Result<Option<Ddl>> {
+        let Ddl::Access(access) = ddl else { return Ok(None) };
+        let Access::SetDefault(mut default) = Access::clone(access) else { return Ok(None) };
+        if let Some(assignment) = &mut default.assignment
+            && let Some(value) = assignment.text()?
+        {
+            Values::clone(&self.settings.initial).set(&assignment.name, &value)?;
+            if let Some(known) = Definition::find(&assignment.name) {
+                assignment.name = known.name.into();
+            }
+            // The login checks whether its user may take that role.
+            if assignment.name == ROLE {
+                self.role_named(&value)?;
+            }
+        }
+        Ok(Some(Ddl::Access(Access::SetDefault(default).into())))
+    }
+
+    fn role_named(&self, name: &str) -> Result<&Role> {
+        let missing = || SqlError::invalid_parameter(format!("role \"{name}\" does not exist"));
+        Ok(self.catalog.role_named(name).ok_or_else(missing)?)
+    }
+}

@@ -1,0 +1,61 @@
+//! What a session publishes about its statements.
+
+use std::time::Duration;
+
+use quorate_sql_parser::ddl::Ddl;
+use quorate_sql_parser::{Statement, without_constants};
+use quorate_sql_store::{SessionState, StatementKey};
+
+use super::Session;
+use crate::Status;
+use crate::cache::Source;
+
+/// A statement that has begun.
+#[derive(Clone, Copy)]
+pub(super) struct Measurement {
+    key: StatementKey,
+    began: Duration,
+}
+
+impl Session {
+    pub(super) fn report_start(&self, source: &Source) -> Measurement {
+        let (environment, fingerprint) = (&self.environment, source.fingerprint());
+        // These statements can hold a password.
+        let is_secret = matches!(source.statement, Statement::Ddl(Ddl::Access(_)));
+        let masked = is_secret.then(|| without_constants(&source.text));
+        let mut activity = environment.connection.activity();
+        activity.set_query(masked.as_ref().unwrap_or(&source.text));
+        (activity.state, activity.state_changed) =
+            (SessionState::Active, environment.statement_time.0);
+        activity.query_started = Some(environment.statement_time.0);
+        activity.transaction_started = Some(environment.format.now.0);
+        activity.fingerprint = Some(fingerprint);
+        let key = StatementKey {
+            fingerprint,
+            user: environment.user(),
+            database: environment.path.database,
+        };
+        Measurement { key, began: environment.service.platform.clock() }
+    }
+
+    /// The tag ends with the number of rows, if the statement has any.
+    pub(super) fn report_success(&self, source: &Source, measurement: Measurement, tag: &str) {
+        let service = &self.environment.service;
+        let rows = tag.rsplit_once(' ').and_then(|(_, count)| count.parse().ok()).unwrap_or(0);
+        let time = service.platform.clock().saturating_sub(measurement.began);
+        service
+            .store
+            .count_statement(measurement.key, time, rows, &|| without_constants(&source.text));
+    }
+
+    pub(super) fn report_ready(&self) {
+        let mut activity = self.environment.connection.activity();
+        activity.state = match self.status {
+            Status::Idle => SessionState::Idle,
+            Status::InBlock => SessionState::IdleInTransaction,
+            Status::Failed => SessionState::Aborted,
+        };
+        activity.state_changed = self.environment.service.now().0;
+        activity.transaction_started.take_if(|_| self.status == Status::Idle);
+    }
+}

@@ -1,0 +1,93 @@
+//! Opens a session for an authenticated client.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use quorate_sql_schema::{Privileges, Role};
+use quorate_sql_store::{Activity, Visitor};
+use quorate_sql_types::{Result, SqlError, SqlState};
+
+use super::prepared::PreparedStatements;
+use super::{Phase, Session};
+use crate::environment::Environment;
+use crate::{Interrupt, Service, Status};
+
+/// An authenticated client.
+#[derive(Default)]
+pub struct Login {
+    /// Its role.
+    pub user: String,
+    /// Its database.
+    pub database: String,
+    /// Names and values of settings. The last value counts.
+    pub settings: Vec<(String, String)>,
+    /// Where it connects from.
+    pub client: Option<SocketAddr>,
+    /// The address that it has reached.
+    pub server: Option<SocketAddr>,
+    /// With this, [`Service::cancel`] ends its statement.
+    pub cancel_hash: Option<[u8; 32]>,
+}
+
+impl Login {
+    /// A user in the database of the same name.
+    pub fn new(user: &str) -> Self {
+        Self { user: user.into(), database: user.into(), ..Self::default() }
+    }
+}
+
+impl Session {
+    /// # Errors
+    /// 28000 if the user may not log in, 3D000 for an unknown database, 42501 without CONNECT, 53300
+    /// beyond the role's limit, and the errors of SET.
+    pub async fn open(service: &Arc<Service>, mut login: Login) -> Result<Self> {
+        let catalog = service.store.confirmed_catalog().await?;
+        let Some(role) = catalog.role_named(&login.user).filter(|role| role.can_login) else {
+            let message = format!("role \"{}\" is not permitted to log in", login.user);
+            return Err(SqlError::new(SqlState::INVALID_AUTHORIZATION_SPECIFICATION, message));
+        };
+        let requested = std::mem::take(&mut login.settings);
+        let mut session = Self::open_as(service, role, login).await?;
+        let environment = &mut session.environment;
+        environment.rights().require(environment.path.database, Privileges::CONNECT)?;
+        environment.apply_login(&requested)?;
+        Ok(session)
+    }
+
+    /// Checks no rights, and applies no settings.
+    pub(super) async fn open_as(service: &Arc<Service>, role: &Role, login: Login) -> Result<Self> {
+        let interrupt = Arc::new(Interrupt::default());
+        let (signalled, started) = (Arc::clone(&interrupt), service.now().0);
+        let visitor = Visitor {
+            database: &login.database,
+            role,
+            activity: Activity {
+                client: login.client,
+                started,
+                state_changed: started,
+                ..Activity::default()
+            },
+            cancel_hash: login.cancel_hash,
+            on_signal: Box::new(move |signal| signalled.raise(signal.into())),
+        };
+        let connection = service.store.connect(visitor).await?;
+        Ok(Self {
+            environment: Environment::new(service, connection, role, login),
+            interrupt,
+            phase: Phase::Ready,
+            status: Status::Idle,
+            block: None,
+            transaction: None,
+            statements: PreparedStatements::default(),
+            portals: BTreeMap::new(),
+            portals_opened: 0,
+            reported: None,
+        })
+    }
+
+    /// The result of `pg_backend_pid()`.
+    pub fn process_id(&self) -> i32 {
+        self.environment.connection.process_id()
+    }
+}

@@ -1,0 +1,132 @@
+//! `pg_stat_activity`, `pg_locks` and `pg_stat_statements`, for the whole cluster.
+
+use quorate_sql_catalog::{Sink, emit, fill};
+use quorate_sql_schema::{AdvisoryKey, Row, oids};
+use quorate_sql_store::{LockTarget, SessionReport, SessionState};
+use quorate_sql_types::{Oid, Timestamp, Value};
+
+use crate::environment::Environment;
+
+const HIDDEN: &str = "<insufficient privilege>";
+
+impl Environment {
+    fn may_watch(&self, user: Oid) -> bool {
+        self.rights().acts_as(user) || self.rights().acts_as(oids::READ_ALL_STATS)
+    }
+
+    pub(super) async fn activity_rows(&mut self, mut out: Sink<'_>) -> Vec<Row> {
+        for session in &*self.sessions().await {
+            match self.may_watch(session.user) {
+                true => self.describe_work(session, &mut out),
+                false => fill!(out, query = HIDDEN),
+            }
+            emit!(
+                out,
+                datid = session.database,
+                datname = self.catalog.database(session.database).map(|it| &it.name),
+                pid = session.process_id,
+                usesysid = session.user,
+                usename = self.catalog.role(session.user).map(|it| &it.name),
+                application_name = &session.activity.application,
+            );
+        }
+        out.finish()
+    }
+
+    fn describe_work(
+        &self,
+        SessionReport { activity, locks, .. }: &SessionReport,
+        out: &mut Sink<'_>,
+    ) {
+        match locks.iter().find(|it| !it.is_granted) {
+            _ if activity.state != SessionState::Active => {
+                fill!(out, wait_event_type = "Client", wait_event = "ClientRead")
+            }
+            Some(awaited) => {
+                fill!(out, wait_event_type = "Lock", wait_event = self.lock_type(awaited.target))
+            }
+            None => {}
+        }
+        let time = |micros| Value::TimestampTz(Timestamp(micros));
+        let state = match activity.state {
+            SessionState::Idle => "idle",
+            SessionState::Active => "active",
+            SessionState::IdleInTransaction => "idle in transaction",
+            SessionState::Aborted => "idle in transaction (aborted)",
+        };
+        fill!(
+            out,
+            client_addr = activity.client.map(|it| Value::Inet(it.ip().into())),
+            client_port = activity.client.map(|it| i64::from(it.port())),
+            backend_start = time(activity.started),
+            xact_start = activity.transaction_started.map(time),
+            query_start = activity.query_started.map(time),
+            state_change = time(activity.state_changed),
+            state = state,
+            query_id = activity.fingerprint,
+            query = &activity.query,
+            backend_type = "client backend",
+        );
+    }
+
+    fn lock_type(&self, target: LockTarget) -> &'static str {
+        match target {
+            LockTarget::Object(oid) if self.catalog.database(oid).is_none() => "relation",
+            LockTarget::Object(_) | LockTarget::Row(None) => "object",
+            LockTarget::Row(Some(_)) => "tuple",
+            LockTarget::Advisory(_) => "advisory",
+        }
+    }
+
+    pub(super) async fn lock_rows(&mut self, mut out: Sink<'_>) -> Vec<Row> {
+        for session in &*self.sessions().await {
+            for lock in &session.locks {
+                let kind = self.lock_type(lock.target);
+                match lock.target {
+                    LockTarget::Object(oid) if kind == "relation" => fill!(out, relation = oid),
+                    LockTarget::Object(oid) => fill!(out, objid = oid),
+                    LockTarget::Row(table) => fill!(out, relation = table),
+                    LockTarget::Advisory(AdvisoryKey::One(key)) => {
+                        fill!(out, classid = (key >> 32) as Oid, objid = key as Oid, objsubid = 1)
+                    }
+                    LockTarget::Advisory(AdvisoryKey::Two(high, low)) => {
+                        fill!(out, classid = high as Oid, objid = low as Oid, objsubid = 2)
+                    }
+                }
+                emit!(
+                    out,
+                    locktype = kind,
+                    database = session.database,
+                    pid = session.process_id,
+                    mode = format!("{:?}Lock", lock.mode),
+                    granted = lock.is_granted,
+                    fastpath = false
+                );
+            }
+        }
+        out.finish()
+    }
+
+    pub(super) async fn statement_rows(&self, mut out: Sink<'_>) -> Vec<Row> {
+        for (key, totals) in self.service.store.statements().await {
+            match self.may_watch(key.user) {
+                true => fill!(out, queryid = key.fingerprint, query = &totals.text),
+                false => fill!(out, query = HIDDEN),
+            }
+            emit!(
+                out,
+                userid = key.user,
+                dbid = key.database,
+                toplevel = true,
+                calls = totals.calls,
+                total_exec_time = totals.total_ms,
+                min_exec_time = totals.min_ms,
+                max_exec_time = totals.max_ms,
+                mean_exec_time = totals.mean_ms(),
+                stddev_exec_time = totals.deviation_ms(),
+                rows = totals.rows,
+            );
+        }
+        out.finish()
+    }
+}
