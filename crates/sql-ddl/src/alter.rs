@@ -1,75 +1,189 @@
-//! ALTER TABLE, ALTER VIEW and ALTER SEQUENCE.
+//! ALTER TABLE, ALTER INDEX, ALTER VIEW and ALTER SEQUENCE.
 
-use quorate_sql_parser::ddl::{Action, AlterRelation, ObjectKind, RoleName};
-use quorate_sql_schema::{Object, Relation, Sequence, Table, TableLock, View, Wait};
+use std::sync::Arc;
+
+use quorate_sql_parser::ddl::{
+    Action, AlterRelation, ObjectKind, Parameter, Persistence, RoleName, Rule,
+};
+use quorate_sql_schema::{Object, Pending, Relation, Sequence, Table, TableLock, View, Wait};
 use quorate_sql_types::{Result, SqlError};
 
 use crate::Context;
 use crate::context::{vanished, wrong_kind};
-use crate::table::{Contents, Editor};
+use crate::parameters::{Holder, parameters_of, storage_options};
+use crate::table::Editor;
+
+/// As in PostgreSQL, the order of the text counts only within each of these.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Pass {
+    Drops,
+    Types,
+    Columns,
+    Constraints,
+    ForeignKeys,
+    Rest,
+    Names,
+}
+
+fn pass(action: &Action) -> Pass {
+    match action {
+        Action::DropColumn(_)
+        | Action::DropConstraint(_)
+        | Action::DropNotNull(_)
+        | Action::DropIdentity(_)
+        | Action::DropExpression(_)
+        | Action::SetSource(_, None) => Pass::Drops,
+        Action::SetType(_) => Pass::Types,
+        Action::AddColumn(_) | Action::SetExpression(..) => Pass::Columns,
+        Action::AddConstraint(it) if matches!(it.rule, Rule::Reference(_)) => Pass::ForeignKeys,
+        Action::AddConstraint(_) => Pass::Constraints,
+        Action::Rename(_)
+        | Action::RenameColumn(_)
+        | Action::RenameConstraint(_)
+        | Action::SetSchema(_) => Pass::Names,
+        _ => Pass::Rest,
+    }
+}
+
+/// Each of these modes excludes every other change of the descriptor.
+fn lock_mode(relation: &Relation, action: &Action) -> TableLock {
+    match (relation, action) {
+        (Relation::Index(..), _)
+        | (
+            Relation::Table(_),
+            Action::Validate(_) | Action::SetParameters(_) | Action::ResetParameters(_),
+        ) => TableLock::ShareUpdateExclusive,
+        (_, Action::SetOptions(_)) => TableLock::ShareRowExclusive,
+        _ if pass(action) == Pass::ForeignKeys => TableLock::ShareRowExclusive,
+        _ => TableLock::AccessExclusive,
+    }
+}
 
 impl Context<'_> {
     pub(crate) async fn alter_relation(&mut self, alter: &AlterRelation) -> Result<()> {
-        let mode = match alter.actions[..] {
-            [Action::SetOptions(_)] => TableLock::ShareRowExclusive,
-            _ => TableLock::AccessExclusive,
-        };
-        let relation = match self.open(&alter.name, mode, Wait::Block).await {
+        let oid = match self.open_to_alter(alter).await {
             Err(error) if alter.if_exists => return self.skip(error),
-            result => result?,
+            result => result?.oid(),
         };
-        if alter.kind != ObjectKind::Table && alter.kind.noun() != relation.noun() {
-            return Err(wrong_kind(&relation, alter.kind.noun()));
-        }
-        // As in PostgreSQL, the order of the text counts only among actions of one kind.
         let mut actions = Vec::from_iter(&alter.actions);
-        actions.sort_by_key(|action| match action {
-            Action::DropColumn(_) | Action::DropConstraint(_) | Action::DropNotNull(_) => 0,
-            Action::SetSource(_, None) => 0,
-            Action::AddColumn(_) => 1,
-            Action::AddConstraint(_) => 2,
-            Action::SetSource(..) | Action::SetOwner(_) | Action::SetOptions(_) => 3,
-        });
-        let oid = relation.oid();
-        for action in actions {
-            match (self.catalog().relation(oid).cloned().ok_or_else(|| vanished(oid))?, action) {
-                (relation, Action::SetOwner(owner)) => self.give_relation(relation, owner).await?,
-                (Relation::Sequence(it), Action::SetOptions(options)) => {
-                    self.alter_sequence(&it, options).await?;
-                }
-                (Relation::Table(table), _) => {
-                    Box::pin(self.alter_table(Table::clone(&table), action)).await?;
-                }
-                (Relation::View(_), Action::SetSource(..)) => {
-                    return Err(SqlError::unsupported("a default for a column of a view"));
-                }
-                (other, _) => return Err(wrong_kind(&other, "table")),
-            }
+        actions.sort_by_key(|action| pass(action));
+        if pass(actions[0]) != Pass::Names {
+            self.check_no_events(oid, "ALTER TABLE")?;
+        }
+        // Changes of types go together, since each USING reads the old row.
+        let are_types = |one: &&Action, next: &&Action| [pass(one), pass(next)] == [Pass::Types; 2];
+        for group in Vec::from_iter(actions.chunk_by(are_types)) {
+            let relation = self.catalog().relation(oid).cloned().ok_or_else(|| vanished(oid))?;
+            Box::pin(self.apply(relation, group)).await?;
         }
         Ok(())
     }
 
-    async fn alter_table(&mut self, table: Table, action: &Action) -> Result<()> {
-        let mut editor = Editor { context: self, table, contents: Contents::Stored };
-        match action {
-            Action::AddColumn(add) => editor.add_column(add).await?,
-            Action::AddConstraint(constraint) => {
-                editor.add_constraints(std::slice::from_ref(constraint)).await?;
+    async fn open_to_alter(&mut self, alter: &AlterRelation) -> Result<Relation> {
+        let needed = |relation: &Relation| {
+            alter
+                .actions
+                .iter()
+                .map(|it| lock_mode(relation, it))
+                .fold(TableLock::AccessShare, Ord::max)
+        };
+        loop {
+            let mode = needed(&self.find(&alter.name)?);
+            let relation = self.open(&alter.name, mode, Wait::Block).await?;
+            if alter.kind != ObjectKind::Table && alter.kind.noun() != relation.noun() {
+                return Err(wrong_kind(&relation, alter.kind.noun()));
             }
-            Action::DropColumn(part) => editor.drop_column(part).await?,
-            Action::DropConstraint(part) => editor.drop_constraint(part).await?,
-            Action::DropNotNull(column) => editor.drop_not_null(column)?,
-            Action::SetSource(column, source) => {
-                editor.change_source(column, source.as_ref()).await?;
+            // Another kind of relation may have taken the name during the wait.
+            if needed(&relation) == mode {
+                return self
+                    .transaction
+                    .remove_unfinished_indexes(relation.oid())
+                    .await
+                    .map(|()| relation);
             }
-            Action::SetOwner(_) | Action::SetOptions(_) => unreachable!("the caller handles these"),
         }
-        editor.save();
+    }
+
+    async fn apply(&mut self, relation: Relation, group: &[&Action]) -> Result<()> {
+        match (relation, group[0]) {
+            (relation, Action::SetOwner(owner)) => self.give_relation(relation, owner).await,
+            (relation, Action::Rename(name)) => self.rename_relation(relation, name).await,
+            (relation, Action::RenameColumn(names)) => self.rename_column(relation, names),
+            (relation, Action::SetSchema(schema)) => self.move_relation(relation, schema).await,
+            (relation, Action::SetParameters(new)) => self.change_parameters(relation, &[], new),
+            (relation, Action::ResetParameters(names)) => {
+                self.change_parameters(relation, names, &[])
+            }
+            (relation, Action::SetPersistence(new)) => {
+                self.change_persistence(relation, *new).await
+            }
+            (Relation::Sequence(it), Action::SetOptions(options)) => {
+                self.alter_sequence(&it, options).await
+            }
+            (Relation::Table(table), _) => {
+                let mut editor = self.edit(table.oid)?;
+                editor.apply(group).await?;
+                editor.save();
+                Ok(())
+            }
+            (Relation::View(_), Action::SetSource(..)) => {
+                Err(SqlError::unsupported("a default for a column of a view"))
+            }
+            (other, _) => Err(wrong_kind(&other, "table")),
+        }
+    }
+
+    fn change_parameters(
+        &mut self,
+        mut relation: Relation,
+        removed: &[String],
+        new: &[Parameter],
+    ) -> Result<()> {
+        let (holder, options) = match &mut relation {
+            Relation::Table(table) => (Holder::Table, &mut Arc::make_mut(table).options),
+            Relation::View(view) => (Holder::View, &mut Arc::make_mut(view).options),
+            Relation::Index(table, place) => {
+                let index = &mut Arc::make_mut(table).indexes[*place];
+                (Holder::Index(index.method), &mut index.options)
+            }
+            other => return Err(wrong_kind(other, "table, view or index")),
+        };
+        let mut all = parameters_of(options);
+        all.retain(|old| !removed.contains(&old.name) && new.iter().all(|it| it.name != old.name));
+        *options = storage_options(holder, &[&all, new].concat())?;
+        self.put_relation(relation);
         Ok(())
+    }
+
+    async fn change_persistence(&mut self, mut relation: Relation, new: Persistence) -> Result<()> {
+        let (oid, is_unlogged) = (relation.oid(), new == Persistence::Unlogged);
+        if self.catalog().is_temporary(relation.schema()) {
+            return Err(error!(
+                INVALID_TABLE_DEFINITION,
+                "cannot change logged status of temporary {} \"{}\"",
+                relation.noun(),
+                relation.name()
+            ));
+        }
+        match &mut relation {
+            Relation::Table(table) => Arc::make_mut(table).is_unlogged = is_unlogged,
+            Relation::Sequence(sequence) => Arc::make_mut(sequence).is_unlogged = is_unlogged,
+            other => return Err(wrong_kind(other, "table")),
+        }
+        self.put_relation(relation);
+        for sequence in self.seize_sequences_of(oid).await? {
+            self.transaction.put(Object::Sequence(Sequence { is_unlogged, ..sequence }.into()));
+        }
+        self.foreign_keys_around(oid)
+            .iter()
+            .try_for_each(|(child, key)| self.check_lifetimes(child, &self.table(key.parent)?))
     }
 
     async fn give_relation(&mut self, relation: Relation, owner: &RoleName) -> Result<()> {
         let owner = self.new_owner(owner).await?.oid;
+        if !self.is_superuser() && relation.owner() != owner {
+            self.check_creator(owner, relation.schema())?;
+        }
         let object = match relation {
             _ if relation.owner() == owner => return Ok(()),
             Relation::Table(table) => {
@@ -93,5 +207,40 @@ impl Context<'_> {
         };
         self.transaction.put(object);
         Ok(())
+    }
+}
+
+impl Editor<'_, '_> {
+    /// Takes one action, or all changes of types.
+    fn apply<'a>(&'a mut self, group: &'a [&'a Action]) -> Pending<'a, ()> {
+        let done = |result| -> Pending<'a, ()> { Box::pin(std::future::ready(result)) };
+        match group[0] {
+            Action::AddColumn(add) => Box::pin(self.add_column(add)),
+            Action::AddConstraint(it) => Box::pin(self.add_constraints(std::slice::from_ref(it))),
+            Action::DropColumn(part) => Box::pin(self.drop_column(part)),
+            Action::DropConstraint(part) => Box::pin(self.drop_constraint(part)),
+            Action::DropNotNull(column) => done(self.drop_not_null(column)),
+            Action::SetSource(column, source) => {
+                Box::pin(self.change_source(column, source.as_ref()))
+            }
+            Action::RenameConstraint(names) => Box::pin(self.rename_constraint(names)),
+            Action::SetIdentity(change) => Box::pin(self.change_identity(change)),
+            Action::DropIdentity(part) => Box::pin(self.drop_identity(part)),
+            Action::SetExpression(column, new) => Box::pin(self.change_expression(column, new)),
+            Action::DropExpression(part) => done(self.drop_expression(part)),
+            Action::SetDeferral(name, deferral) => done(self.change_deferral(name, *deferral)),
+            Action::Validate(name) => Box::pin(self.validate_constraint(name)),
+            Action::SetReplicaIdentity { is_full } => {
+                self.table.has_full_identity = *is_full;
+                done(Ok(()))
+            }
+            Action::SetType(_) => {
+                let changes = group
+                    .iter()
+                    .filter_map(|it| if let Action::SetType(it) = it { Some(&**it) } else { None });
+                Box::pin(self.change_types(changes.collect()))
+            }
+            other => unreachable!("{other:?} is not only for tables"),
+        }
     }
 }

@@ -6,11 +6,12 @@
 use std::sync::Arc;
 
 use quorate_sql_bind::Scope;
+use quorate_sql_constraints::Enforcer;
 use quorate_sql_exec::{Execution, Host};
 use quorate_sql_parser::QualifiedName;
 use quorate_sql_schema::{
-    Catalog, ObjectId, Pending, Relation, Rights, Row, Schema, SearchPath, StoredSql, Table,
-    TableLock, Wait,
+    Catalog, ObjectId, Pending, Privileges, Relation, Rights, Row, Schema, SearchPath, StoredSql,
+    Table, TableLock, Wait,
 };
 use quorate_sql_store::SqlTransaction;
 use quorate_sql_types::{Notice, Oid, Result, SqlError, SqlState, Type, Value, quote_identifier};
@@ -128,11 +129,20 @@ impl Context<'_> {
         mode: TableLock,
         wait: Wait,
     ) -> Result<Relation> {
+        self.open_with(name, mode, wait, None).await
+    }
+
+    /// Like `open`. If privileges are given, the user needs one of them instead of owning the relation.
+    pub(crate) async fn open_with(
+        &mut self,
+        name: &QualifiedName,
+        mode: TableLock,
+        wait: Wait,
+        any: Option<Privileges>,
+    ) -> Result<Relation> {
         let mut locked = None;
         loop {
             let relation = self.find(name)?;
-            // This comes first, or any user could block the relation.
-            self.check_owner(relation.owner(), relation.noun(), relation.name())?;
             let object = match &relation {
                 Relation::Virtual(table) => {
                     let name = &table.name;
@@ -144,6 +154,11 @@ impl Context<'_> {
                 Relation::Index(table, _) => table.oid,
                 other => other.oid(),
             };
+            // This comes first, or any user could block the relation.
+            match any {
+                Some(any) => self.rights().require(object, any)?,
+                None => self.check_owner(relation.owner(), relation.noun(), relation.name())?,
+            }
             if locked.replace(object) == Some(object) {
                 return Ok(relation);
             }
@@ -160,6 +175,32 @@ impl Context<'_> {
             Relation::Table(table) => Ok(table),
             other => Err(wrong_kind(&other, "table")),
         }
+    }
+
+    /// Deferred checks rely on the rows, columns and types that their table had.
+    pub(crate) fn check_no_events(&self, table: Oid, command: &str) -> Result<()> {
+        match self.catalog().table(table).filter(|_| self.transaction.has_events_on(table)) {
+            Some(table) => Err(error!(
+                OBJECT_IN_USE,
+                "cannot {command} \"{}\" because it has pending trigger events", table.name
+            )),
+            None => Ok(()),
+        }
+    }
+
+    pub(crate) fn enforcer(&mut self) -> Enforcer<'_> {
+        Enforcer { transaction: self.transaction, host: self.host }
+    }
+
+    pub(crate) fn notify(&mut self, message: String) {
+        self.notices.push(Notice::new(SqlState::SUCCESSFUL_COMPLETION, message));
+    }
+
+    /// Keeps the type of a new column until the transaction ends.
+    pub(crate) async fn use_type(&mut self, ty: Type) -> Result<()> {
+        let Some(oid) = ty.enum_oid() else { return Ok(()) };
+        self.rights().require(oid, Privileges::USAGE)?;
+        self.depend_on(&[oid]).await
     }
 
     /// Takes the strongest lock. Returns `None` if the relation is gone by then.
@@ -196,6 +237,11 @@ impl Context<'_> {
                     .lock_object(binding.oid, TableLock::AccessShare, Wait::Block)
                     .await?;
             }
+            self.depend_on(&Vec::from_iter(stored.enums.iter().copied())).await?;
+            let extensions = Vec::from_iter(
+                stored.extensions.iter().filter_map(|name| self.find_extension(name).ok()),
+            );
+            self.transaction.depend_on(&extensions).await?;
             if self.catalog().version() == version {
                 return Ok((stored, rest));
             }

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_sql_parser::ddl::{CreateSchema, Parameter, RoleName};
+use quorate_sql_parser::ddl::{CreateSchema, DropObjects, Parameter, Renaming, RoleName};
 use quorate_sql_schema::{
     Database, Object, Privileges, Properties, Relation, Schema, TableLock, Wait, oids,
 };
 use quorate_sql_store::Claim;
-use quorate_sql_types::{Oid, Result, SqlError, SqlState, text};
+use quorate_sql_types::{Oid, Result, SqlError, SqlState, Value, text};
 
 use crate::Context;
 use crate::context::vanished;
@@ -26,17 +26,11 @@ impl Context<'_> {
         options: &[Parameter],
     ) -> Result<()> {
         options.iter().try_for_each(check_option)?;
-        let user = self.catalog().role(self.user());
-        if !user.is_some_and(|user| user.is_superuser || user.can_create_databases) {
-            return Err(error!(INSUFFICIENT_PRIVILEGE, "permission denied to create database"));
-        }
+        self.check_database_creator("create")?;
         let owner = options.iter().find(|option| option.name == "owner");
         let owner = owner.map_or(RoleName::Current, |option| RoleName::Named(option.value.clone()));
         let owner = self.new_owner(&owner).await?.oid;
-        self.transaction.claim(&[Claim::DatabaseName(name)]).await?;
-        if self.catalog().database_named(name).is_some() || TEMPLATES.contains(&name) {
-            return Err(error!(DUPLICATE_DATABASE, "database \"{name}\" already exists"));
-        }
+        self.reserve_database(name).await?;
         let oid = self.transaction.new_oid().await?;
         let database = Database { oid, name: name.into(), owner, extensions: Vec::new() };
         self.transaction.put(Object::Database(database.into()));
@@ -45,17 +39,46 @@ impl Context<'_> {
         Ok(())
     }
 
-    pub(crate) async fn drop_database(&mut self, name: &str) -> Result<()> {
+    fn check_database_creator(&self, verb: &str) -> Result<()> {
+        match self.catalog().role(self.user()) {
+            Some(user) if user.is_superuser || user.can_create_databases => Ok(()),
+            _ => Err(error!(INSUFFICIENT_PRIVILEGE, "permission denied to {verb} database")),
+        }
+    }
+
+    async fn reserve_database(&mut self, name: &str) -> Result<()> {
+        self.transaction.claim(&[Claim::DatabaseName(name)]).await?;
+        if self.catalog().database_named(name).is_some() || TEMPLATES.contains(&name) {
+            return Err(error!(DUPLICATE_DATABASE, "database \"{name}\" already exists"));
+        }
+        Ok(())
+    }
+
+    pub(crate) async fn rename_database(&mut self, Renaming { old, new }: &Renaming) -> Result<()> {
+        let database = self.claim_database(old).await?;
+        self.check_database_creator("rename")?;
+        self.reserve_database(new).await?;
+        if database.oid == self.database {
+            return Err(error!(FEATURE_NOT_SUPPORTED, "current database cannot be renamed"));
+        }
+        self.exclude_sessions(database.oid, old).await?;
+        self.transaction.put(Object::Database(
+            Database { name: new.clone(), ..Database::clone(&database) }.into(),
+        ));
+        Ok(())
+    }
+
+    pub(crate) async fn drop_database(&mut self, name: &str, drop: &DropObjects) -> Result<()> {
         let oid = self.claim_database(name).await?.oid;
         if oid == self.database {
             return Err(error!(OBJECT_IN_USE, "cannot drop the currently open database"));
         }
-        if !self.exclude_sessions(oid).await? {
-            return Err(error!(
-                OBJECT_IN_USE,
-                "database \"{name}\" is being accessed by other users"
-            ));
+        if drop.is_forced {
+            self.host
+                .session_function("terminate_sessions", &[Value::Oid(oid)], self.transaction)
+                .await?;
         }
+        self.exclude_sessions(oid, name).await?;
         // A session can end while its last commit is in doubt. These claims wait for that.
         self.transaction.claim(&[Claim::Existence(oid)]).await?;
         let own = self.catalog().schemas(oid).filter(|schema| schema.database.is_some());
@@ -70,11 +93,18 @@ impl Context<'_> {
             self.seize(relation).await?;
             self.transaction.remove(relation);
         }
-        schemas.into_iter().chain([oid]).for_each(|object| self.transaction.remove(object));
+        let enums = Vec::from_iter(
+            self.catalog().enums().filter(|it| schemas.contains(&it.schema)).map(|it| it.oid),
+        );
+        enums
+            .into_iter()
+            .chain(schemas)
+            .chain([oid])
+            .for_each(|object| self.transaction.remove(object));
         Ok(())
     }
 
-    async fn exclude_sessions(&mut self, database: Oid) -> Result<bool> {
+    async fn exclude_sessions(&mut self, database: Oid, name: &str) -> Result<()> {
         let before = self.transaction.savepoint()?;
         for _ in 0..DROP_ATTEMPTS {
             match self
@@ -83,12 +113,12 @@ impl Context<'_> {
                 .await
             {
                 Err(error) if error.code == SqlState::LOCK_NOT_AVAILABLE => {}
-                result => return result.map(|()| true),
+                result => return result,
             }
             self.transaction.rollback_to(&before);
             self.host.sleep(DROP_PAUSE).await?;
         }
-        Ok(false)
+        Err(error!(OBJECT_IN_USE, "database \"{name}\" is being accessed by other users"))
     }
 
     pub(crate) async fn give_database(&mut self, name: &str, owner: &RoleName) -> Result<()> {
@@ -111,6 +141,24 @@ impl Context<'_> {
     pub(crate) async fn create_schema(&mut self, create: &CreateSchema) -> Result<()> {
         let owner = self.new_owner(&create.owner).await?;
         let name = create.name.as_ref().unwrap_or(&owner.name);
+        match self.reserve_schema(name).await {
+            Ok(()) => self.put_new_schema(self.database, name, owner.oid).await.map(drop),
+            Err(error) if create.if_not_exists => self.skip(error),
+            Err(error) => Err(error),
+        }
+    }
+
+    pub(crate) async fn rename_schema(&mut self, Renaming { old, new }: &Renaming) -> Result<()> {
+        let schema = self.open_schema(old).await?;
+        if schema.is_temporary() {
+            return Err(SqlError::unsupported("renaming a temporary schema"));
+        }
+        self.reserve_schema(new).await?;
+        self.transaction.put(Object::Schema(Schema { name: new.clone(), ..schema }.into()));
+        Ok(())
+    }
+
+    async fn reserve_schema(&mut self, name: &str) -> Result<()> {
         self.depend_on(&[self.database]).await?;
         self.rights().require(self.database, Privileges::CREATE)?;
         if name.starts_with("pg_") {
@@ -121,10 +169,9 @@ impl Context<'_> {
             self.transaction.claim(&[Claim::NameIn(self.database, name)]).await?;
         }
         if self.find_schema(name).is_ok() {
-            let error = error!(DUPLICATE_SCHEMA, "schema \"{name}\" already exists");
-            return if create.if_not_exists { self.skip(error) } else { Err(error) };
+            return Err(error!(DUPLICATE_SCHEMA, "schema \"{name}\" already exists"));
         }
-        self.put_new_schema(self.database, name, owner.oid).await.map(drop)
+        Ok(())
     }
 
     /// The session's temporary schema. The first call creates it.
@@ -180,6 +227,8 @@ fn check_option(Parameter { name, value }: &Parameter) -> Result<()> {
         "owner" => true,
         "template" => TEMPLATES.contains(&&**value),
         "encoding" => is_any(&["utf8", "utf-8", "unicode", "6"]),
+        // It sorts as C does, but has other classes of characters.
+        "lc_collate" if is_any(&["C.UTF-8", "C.utf8"]) => true,
         "locale" | "lc_collate" | "lc_ctype" | "builtin_locale" => is_any(&["C", "POSIX"]),
         "locale_provider" => is_any(&["libc", "builtin"]),
         "strategy" => is_any(&["wal_log", "file_copy"]),
@@ -190,6 +239,9 @@ fn check_option(Parameter { name, value }: &Parameter) -> Result<()> {
         "collation_version" | "icu_locale" | "icu_rules" | "location" | "oid" => false,
         _ => return Err(error!(SYNTAX_ERROR, "option \"{name}\" not recognized")),
     };
-    let refusal = || SqlError::unsupported(format_args!("a database with {name} \"{value}\""));
+    let refusal = || {
+        SqlError::unsupported(format_args!("a database with {name} \"{value}\""))
+            .with_hint("Every database has the encoding UTF8 and the locale C, and begins empty.")
+    };
     is_supported.then_some(()).ok_or_else(refusal)
 }

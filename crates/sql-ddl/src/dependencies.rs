@@ -1,7 +1,9 @@
 //! Finds the objects that need another. The descriptors hold these facts, so no table lists them.
 
-use quorate_sql_schema::{Catalog, ColumnRef, Relation, StoredSql};
-use quorate_sql_types::Oid;
+use std::collections::BTreeMap;
+
+use quorate_sql_schema::{Catalog, Column, ColumnId, ColumnRef, Relation, StoredSql, Table};
+use quorate_sql_types::{Oid, Type, Typmod};
 
 use crate::Context;
 
@@ -15,76 +17,184 @@ pub(crate) enum Target {
     Relation(Oid),
     Column(ColumnRef),
     Default(ColumnRef),
-    Check { table: Oid, check: Oid },
+    /// A CHECK or a foreign key.
+    Constraint {
+        table: Oid,
+        constraint: Oid,
+    },
+    Type(Oid),
+    Extension {
+        database: Oid,
+        extension: Oid,
+    },
 }
 
 impl Target {
     /// The relation whose lock and descriptor cover it.
     pub(crate) fn holder(self, catalog: &Catalog) -> Option<Oid> {
         Some(match self {
-            Self::Schema(_) => return None,
+            Self::Schema(_) | Self::Type(_) | Self::Extension { .. } => return None,
             Self::Relation(oid) => match catalog.relation(oid)? {
                 Relation::Index(table, _) => table.oid,
                 _ => oid,
             },
             Self::Column(column) | Self::Default(column) => column.table,
-            Self::Check { table, .. } => table,
+            Self::Constraint { table, .. } => table,
         })
     }
 
     /// The objects of which it is a part. It goes with them, without CASCADE.
     pub(crate) fn wholes(self, catalog: &Catalog) -> Vec<Self> {
-        let of = |column: ColumnRef| vec![Self::Relation(column.table), Self::Column(column)];
+        let of = |table: Oid, columns: &[ColumnId]| {
+            let columns = columns.iter().map(|&column| Self::Column(ColumnRef { table, column }));
+            columns.chain([Self::Relation(table)]).collect()
+        };
         match self {
-            Self::Schema(_) | Self::Column(_) => Vec::new(),
-            Self::Default(column) => of(column),
-            Self::Check { table, .. } => vec![Self::Relation(table)],
+            Self::Schema(_) | Self::Type(_) | Self::Extension { .. } => Vec::new(),
+            Self::Column(it) => of(it.table, &[]),
+            Self::Default(it) => of(it.table, &[it.column]),
+            Self::Constraint { table, constraint } => {
+                let Some(table) = catalog.table(table) else { return Vec::new() };
+                let check =
+                    table.checks.iter().find(|it| it.oid == constraint).map(|it| &it.columns);
+                let key =
+                    table.foreign_keys.iter().find(|it| it.oid == constraint).map(|it| &it.columns);
+                of(table.oid, check.or(key).map_or(&[], Vec::as_slice))
+            }
             Self::Relation(oid) => match catalog.relation(oid) {
-                Some(Relation::Sequence(sequence)) => sequence.owned_by.map(of).unwrap_or_default(),
+                Some(Relation::Sequence(it)) => {
+                    it.owned_by.map_or(Vec::new(), |it| of(it.table, &[it.column]))
+                }
+                Some(Relation::Index(table, place)) => {
+                    let used = (0..table.columns.len())
+                        .filter(|it| table.indexes[*place].uses(table, *it));
+                    of(table.oid, &Vec::from_iter(used.map(|it| table.columns[it].id)))
+                }
                 _ => Vec::new(),
             },
         }
     }
 
-    /// The objects that need it directly, oldest first. A table takes care of its own indexes.
+    /// The objects that need it directly, oldest first.
     pub(crate) fn dependents(self, catalog: &Catalog) -> Vec<Self> {
-        let mut found = Vec::new();
-        for relation in catalog.all_relations() {
-            let whole = Self::Relation(relation.oid());
-            match relation {
-                Relation::Index(..) | Relation::Virtual(_) => {}
-                _ if self == Self::Schema(relation.schema()) => found.push(whole),
-                Relation::View(view) => {
-                    found.extend(self.is_in(&view.query, catalog).then_some(whole));
+        let mut users = match self {
+            Self::Schema(oid) => return contents(catalog, oid),
+            Self::Default(_) | Self::Constraint { .. } => return Vec::new(),
+            Self::Type(oid) => Vec::from_iter(catalog.users_of(oid)),
+            Self::Extension { database, .. } => Vec::from_iter(catalog.relations(database)),
+            Self::Relation(oid) | Self::Column(ColumnRef { table: oid, .. }) => {
+                let holder = self.holder(catalog).unwrap_or(oid);
+                Vec::from_iter(
+                    catalog
+                        .users_of(oid)
+                        .chain(catalog.users_of(holder))
+                        .chain(catalog.relation(holder)),
+                )
+            }
+        };
+        users.sort_by_key(|it| it.oid());
+        users.dedup_by_key(|it| it.oid());
+        let (mut found, mut indexes) = (Vec::new(), Vec::new());
+        for user in users {
+            let whole = Self::Relation(user.oid());
+            match user {
+                Relation::View(view)
+                    if self.is_in(&view.query, catalog)
+                        || view.columns.iter().any(|it| self.is_type_of(it)) =>
+                {
+                    found.push(whole)
                 }
-                Relation::Sequence(_) => {
-                    found.extend(whole.wholes(catalog).contains(&self).then_some(whole));
-                }
+                Relation::Sequence(_) if whole.wholes(catalog).contains(&self) => found.push(whole),
                 Relation::Table(table) => {
-                    for it in &table.columns {
-                        if it.default.as_ref().is_some_and(|sql| self.is_in(sql, catalog)) {
-                            found
-                                .push(Self::Default(ColumnRef { table: table.oid, column: it.id }));
-                        }
-                    }
-                    for it in table.checks.iter().filter(|it| self.is_in(&it.condition, catalog)) {
-                        found.push(Self::Check { table: table.oid, check: it.oid });
+                    self.find_parts(table, catalog, &mut found);
+                    for index in &table.indexes {
+                        let part = Self::Relation(index.oid);
+                        let is_needed = part.wholes(catalog).contains(&self)
+                            || index.stored_sql().any(|sql| self.is_in(sql, catalog));
+                        indexes.extend(is_needed.then_some(part));
                     }
                 }
+                _ => {}
             }
         }
-        found
+        // So a message says that a foreign key depends on a table, and not on its index.
+        [found, indexes].concat()
+    }
+
+    /// Adds the columns, defaults and constraints of a table that need it.
+    fn find_parts(self, table: &Table, catalog: &Catalog, found: &mut Vec<Self>) {
+        let is_among = |table, ids: &[ColumnId]| matches!(self, Self::Column(it) if it.table == table && ids.contains(&it.column));
+        for it in &table.columns {
+            let column = ColumnRef { table: table.oid, column: it.id };
+            let is_in_sql = it.stored_sql().is_some_and(|sql| self.is_in(sql, catalog));
+            if self.is_type_of(it)
+                || it
+                    .generation
+                    .as_ref()
+                    .is_some_and(|it| is_in_sql || is_among(table.oid, &it.columns))
+            {
+                found.push(Self::Column(column));
+            } else if is_in_sql {
+                found.push(Self::Default(column));
+            }
+        }
+        let checks = table
+            .checks
+            .iter()
+            .filter(|it| is_among(table.oid, &it.columns) || self.is_in(&it.condition, catalog));
+        let keys = table.foreign_keys.iter().filter(|it| {
+            [it.parent, it.index].map(Self::Relation).contains(&self)
+                || is_among(it.parent, &it.parent_columns)
+                || is_among(table.oid, &it.columns)
+        });
+        let constraints = checks.map(|it| it.oid).chain(keys.map(|it| it.oid));
+        found.extend(
+            constraints.map(|constraint| Self::Constraint { table: table.oid, constraint }),
+        );
+    }
+
+    fn is_type_of(self, column: &Column) -> bool {
+        column.ty.enum_oid().map(Self::Type) == Some(self)
     }
 
     fn is_in(self, sql: &StoredSql, catalog: &Catalog) -> bool {
-        sql.bindings.iter().any(|used| match self {
+        match self {
             Self::Relation(oid) => {
-                used.oid == oid || Self::Relation(used.oid).holder(catalog) == Some(oid)
+                sql.bindings.iter().any(|used| used.oid == oid)
+                    || matches!(catalog.relation(oid), Some(Relation::Index(table, place))
+    if table.indexes[*place].constraint.is_some_and(|it| sql.keys.contains(&it)))
             }
-            Self::Column(it) => used.oid == it.table && used.columns.contains(&it.column),
-            Self::Schema(_) | Self::Default(_) | Self::Check { .. } => false,
-        })
+            Self::Column(it) => sql
+                .bindings
+                .iter()
+                .any(|used| used.oid == it.table && used.columns.contains(&it.column)),
+            Self::Type(oid) => sql.enums.contains(&oid),
+            Self::Extension { database, extension } => extension_name(catalog, database, extension)
+                .is_some_and(|it| sql.extensions.contains(it)),
+            Self::Schema(_) | Self::Default(_) | Self::Constraint { .. } => false,
+        }
     }
+}
+
+fn extension_name(catalog: &Catalog, database: Oid, extension: Oid) -> Option<&String> {
+    catalog.database(database)?.extensions.iter().find(|it| it.oid == extension).map(|it| &it.name)
+}
+
+/// The objects in a schema, oldest first.
+fn contents(catalog: &Catalog, schema: Oid) -> Vec<Target> {
+    let relations = catalog
+        .relations_in(schema)
+        .filter(|it| !matches!(it, Relation::Index(..) | Relation::Virtual(_)));
+    let mut found = BTreeMap::from_iter(relations.map(|it| (it.oid(), Target::Relation(it.oid()))));
+    found.extend(
+        catalog.enums().filter(|it| it.schema == schema).map(|it| (it.oid, Target::Type(it.oid))),
+    );
+    for database in catalog.databases() {
+        for it in database.extensions.iter().filter(|it| it.schema == schema) {
+            found.insert(it.oid, Target::Extension { database: database.oid, extension: it.oid });
+        }
+    }
+    found.into_values().collect()
 }
 
 impl Context<'_> {
@@ -108,9 +218,17 @@ impl Context<'_> {
             Target::Default(column) => {
                 format!("default value for {}", self.describe(Target::Column(column)))
             }
-            Target::Check { table, check } => {
-                let check = catalog.table(table)?.checks.iter().find(|it| it.oid == check)?;
-                format!("constraint {} on {}", check.name, self.describe(Target::Relation(table)))
+            Target::Constraint { table, constraint } => {
+                let name =
+                    catalog.table(table)?.constraints().find(|it| it.oid == constraint)?.name;
+                format!("constraint {name} on {}", self.describe(Target::Relation(table)))
+            }
+            Target::Type(oid) => format!(
+                "type {}",
+                catalog.format_type(&self.path(), Type::of_enum(oid), Typmod::NONE)
+            ),
+            Target::Extension { database, extension } => {
+                format!("extension {}", extension_name(catalog, database, extension)?)
             }
         })
     }

@@ -24,15 +24,16 @@ impl Context<'_> {
         let mut targets = Vec::new();
         for name in &drop.names {
             let opened = match drop.kind {
-                ObjectKind::Database => self.drop_database(&name.name).await.map(|()| None),
+                ObjectKind::Database => self.drop_database(&name.name, drop).await.map(|()| None),
                 ObjectKind::Schema => self.schema_to_drop(&name.name).await.map(Some),
-                ObjectKind::Type | ObjectKind::Extension => {
-                    Err(quorate_sql_types::SqlError::unsupported(format_args!(
-                        "DROP {}",
-                        drop.kind.noun()
-                    )))
-                }
-                kind => self.relation_to_drop(kind, name).await.map(Some),
+                ObjectKind::Type => self.open_enum(name).await.map(|it| Some(Target::Type(it.oid))),
+                ObjectKind::Extension => self.open_extension(&name.name).await.map(|extension| {
+                    Some(Target::Extension { database: self.database, extension })
+                }),
+                kind => self
+                    .relation_to_drop(kind, name, TableLock::AccessExclusive)
+                    .await
+                    .map(|it| Some(Target::Relation(it.oid()))),
             };
             match opened {
                 Err(error) if drop.if_exists => self.skip(error)?,
@@ -48,8 +49,13 @@ impl Context<'_> {
         Ok(Target::Schema(oid))
     }
 
-    async fn relation_to_drop(&mut self, kind: ObjectKind, name: &QualifiedName) -> Result<Target> {
-        let relation = match self.open(name, TableLock::AccessExclusive, Wait::Block).await {
+    pub(crate) async fn relation_to_drop(
+        &mut self,
+        kind: ObjectKind,
+        name: &QualifiedName,
+        mode: TableLock,
+    ) -> Result<Relation> {
+        let relation = match self.open(name, mode, Wait::Block).await {
             Err(mut error) if error.code == SqlState::UNDEFINED_TABLE => {
                 error.message = format!("{} \"{}\" does not exist", kind.noun(), name.name);
                 if kind == ObjectKind::Index {
@@ -65,7 +71,7 @@ impl Context<'_> {
                 format!("Use DROP {} to remove {}.", noun.to_uppercase(), with_article(noun));
             return Err(wrong_kind(&relation, kind.noun()).with_hint(hint));
         }
-        let Some(user) = self.required_by(&relation) else { return Ok(target) };
+        let Some(user) = self.required_by(&relation) else { return Ok(relation) };
         let part = self.describe(target);
         Err(error!(DEPENDENT_OBJECTS_STILL_EXIST, "cannot drop {part} because {user} requires it")
             .with_hint(format!("You can drop {user} instead.")))
@@ -88,12 +94,15 @@ impl Context<'_> {
         }
     }
 
-    /// Drops locked objects, and all that needs them.
+    /// Drops objects, and all that needs them.
     pub(crate) async fn drop_targets(
         &mut self,
         targets: &[Target],
         behavior: Behavior,
     ) -> Result<()> {
+        for target in targets {
+            self.lock_target(*target).await?;
+        }
         let mut doomed = BTreeSet::from_iter(targets.iter().copied());
         let mut others = self.lock_dependents(targets, &mut doomed).await?;
         others.retain(|it| {
@@ -104,8 +113,50 @@ impl Context<'_> {
             Behavior::Restrict => return self.refuse_drop(targets, &others),
             Behavior::Cascade => self.report_cascade(&others),
         }
+        for target in &doomed {
+            let Some(table) = target.holder(self.catalog()) else { continue };
+            if *target == Target::Relation(table) {
+                self.check_no_events(table, "DROP TABLE")?;
+            } else if !doomed.contains(&Target::Relation(table))
+                && self
+                    .catalog()
+                    .table(table)
+                    .and_then(|it| it.primary_key())
+                    .is_some_and(|key| *target == Target::Relation(key.oid))
+            {
+                // This copies the rows, so it comes while all that their indexes need still exists.
+                self.check_no_events(table, "ALTER TABLE")?;
+                Box::pin(self.edit(table)?.drop_primary_key()).await?;
+            }
+        }
         doomed.into_iter().for_each(|target| self.remove(target));
         Ok(())
+    }
+
+    /// Fails like DROP with RESTRICT.
+    pub(crate) fn check_unneeded(&self, needs: Target) -> Result<()> {
+        let others = Vec::from_iter(
+            needs
+                .dependents(self.catalog())
+                .into_iter()
+                .map(|dependent| Dependency { dependent, needs }),
+        );
+        if others.is_empty() { Ok(()) } else { self.refuse_drop(&[needs], &others) }
+    }
+
+    /// Afterwards, no other transaction can change the object, or make another one need it.
+    async fn lock_target(&mut self, target: Target) -> Result<()> {
+        match (target, target.holder(self.catalog())) {
+            (Target::Type(oid), _) => {
+                self.transaction.claim(&[Claim::Definition(oid), Claim::Existence(oid)]).await
+            }
+            (Target::Extension { extension, .. }, _) => {
+                self.claim_extensions().await?;
+                self.transaction.claim(&[Claim::Existence(extension)]).await
+            }
+            (_, Some(holder)) => self.seize(holder).await.map(drop),
+            (_, None) => Ok(()),
+        }
     }
 
     /// Searches depth first. A locked object can get no new dependent, so the result is complete.
@@ -122,8 +173,7 @@ impl Context<'_> {
         let mut pending = Vec::from_iter(targets.iter().flat_map(|target| direct(self, *target)));
         let mut found = Vec::new();
         while let Some(Dependency { dependent, needs }) = pending.pop() {
-            let Some(holder) = dependent.holder(self.catalog()) else { continue };
-            self.seize(holder).await?;
+            self.lock_target(dependent).await?;
             let still_holds = self.catalog().version() == version
                 || needs.dependents(self.catalog()).contains(&dependent);
             if still_holds && doomed.insert(dependent) {
@@ -136,6 +186,10 @@ impl Context<'_> {
 
     fn refuse_drop(&self, targets: &[Target], others: &[Dependency]) -> Result<()> {
         let (what, pronoun) = match targets {
+            [only @ Target::Relation(oid)] => {
+                let key = self.catalog().relation(*oid).and_then(|it| self.required_by(it));
+                (key.unwrap_or_else(|| self.describe(*only)), "it")
+            }
             [only] => (self.describe(*only), "it"),
             _ => ("desired object(s)".into(), "them"),
         };
@@ -164,7 +218,8 @@ impl Context<'_> {
     fn remove(&mut self, target: Target) {
         let holder = target.holder(self.catalog());
         match target {
-            Target::Schema(oid) => self.transaction.remove(oid),
+            Target::Schema(oid) | Target::Type(oid) => self.transaction.remove(oid),
+            Target::Extension { extension, .. } => self.remove_extension(extension),
             Target::Relation(oid) if holder == Some(oid) => self.transaction.remove(oid),
             part => {
                 // Its whole table may be gone already.
@@ -186,7 +241,12 @@ fn remove_part(table: &mut Table, part: Target) {
                 column.default = None;
             }
         }
-        Target::Check { check, .. } => table.checks.retain(|it| it.oid != check),
-        Target::Schema(_) => unreachable!("a schema is no part of a table"),
+        Target::Constraint { constraint, .. } => {
+            table.checks.retain(|it| it.oid != constraint);
+            table.foreign_keys.retain(|it| it.oid != constraint);
+        }
+        Target::Schema(_) | Target::Type(_) | Target::Extension { .. } => {
+            unreachable!("{part:?} is no part of a table")
+        }
     }
 }

@@ -1,6 +1,6 @@
 //! Extensions. Their functions are built in, so a database only records their names and schemas.
 
-use quorate_sql_parser::ddl::CreateExtension;
+use quorate_sql_parser::ddl::{CreateExtension, Persistence};
 use quorate_sql_schema::{Database, Extension, Object, Privileges};
 use quorate_sql_store::Claim;
 use quorate_sql_types::{Notice, Oid, Result, SqlError};
@@ -38,7 +38,7 @@ impl Context<'_> {
         }
         let schema = match self.stated_schema(&create.name)? {
             Some(built_in) if built_in.database.is_none() => built_in.oid,
-            _ => self.creation_schema(&create.name).await?,
+            _ => self.creation_schema(&create.name, Persistence::Permanent).await?,
         };
         let (oid, mut database) = (self.transaction.new_oid().await?, self.own_database()?);
         database.extensions.push(Extension { oid, name: name.clone(), schema });

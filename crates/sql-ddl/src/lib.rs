@@ -18,13 +18,14 @@ mod extension;
 mod maintenance;
 mod names;
 mod parameters;
+mod rename;
 mod sequence;
 mod table;
 mod user_type;
 mod view;
 
 pub use context::Context;
-use quorate_sql_parser::ddl::{Ddl, DropObjects, Maintenance, ObjectKind};
+use quorate_sql_parser::ddl::{Ddl, DropObjects, Maintenance, ObjectKind, Reindex};
 use quorate_sql_schema::Pending;
 use quorate_sql_types::Result;
 
@@ -43,14 +44,24 @@ pub async fn execute(ddl: &Ddl, mut context: Context<'_>) -> Result<String> {
 
 fn check_place(ddl: &Ddl, context: &Context<'_>) -> Result<()> {
     let command = ddl.command();
+    let in_block = |form| {
+        error!(ACTIVE_SQL_TRANSACTION, "{command}{form} cannot run inside a transaction block")
+    };
     match ddl {
         Ddl::CreateDatabase(..)
         | Ddl::Drop(DropObjects { kind: ObjectKind::Database, .. })
         | Ddl::AlterSystem { .. }
+        | Ddl::Reindex(Reindex { kind: ObjectKind::Schema | ObjectKind::Database, .. })
         | Ddl::Maintain(Maintenance::Vacuum | Maintenance::VacuumAnalyze, _)
             if context.is_in_block =>
         {
-            Err(error!(ACTIVE_SQL_TRANSACTION, "{command} cannot run inside a transaction block"))
+            Err(in_block(""))
+        }
+        Ddl::CreateIndex(create) if create.is_concurrent && context.is_in_block => {
+            Err(in_block(" CONCURRENTLY"))
+        }
+        Ddl::Drop(drop) if drop.is_concurrent && context.is_in_block => {
+            Err(in_block(" CONCURRENTLY"))
         }
         Ddl::Lock(_) if !context.is_in_block => Err(error!(
             NO_ACTIVE_SQL_TRANSACTION,
@@ -68,6 +79,9 @@ fn start<'a>(ddl: &'a Ddl, context: &'a mut Context<'_>, tag: &'a mut String) ->
         Ddl::CreateSchema(create) => Box::pin(context.create_schema(create)),
         Ddl::CreateTable(create) => Box::pin(context.create_table(create)),
         Ddl::CreateTableAs(create) => Box::pin(context.create_table_as(create, tag)),
+        Ddl::CreateIndex(create) if create.is_concurrent => {
+            Box::pin(context.create_index_concurrently(create))
+        }
         Ddl::CreateIndex(create) => Box::pin(context.create_index(create)),
         Ddl::CreateView(create) => Box::pin(context.create_view(create)),
         Ddl::CreateSequence(name, options) => Box::pin(context.create_sequence(name, options)),
@@ -82,6 +96,10 @@ fn start<'a>(ddl: &'a Ddl, context: &'a mut Context<'_>, tag: &'a mut String) ->
         Ddl::AlterSystem { setting, value } => {
             Box::pin(std::future::ready(context.alter_system(setting.as_deref(), value.as_deref())))
         }
+        Ddl::Rename(ObjectKind::Database, names) => Box::pin(context.rename_database(names)),
+        Ddl::Rename(_, names) => Box::pin(context.rename_schema(names)),
+        Ddl::Reindex(reindex) => Box::pin(context.reindex(reindex)),
+        Ddl::Drop(drop) if drop.is_concurrent => Box::pin(context.drop_index_concurrently(drop)),
         Ddl::Drop(drop) => Box::pin(context.drop_objects(drop)),
         Ddl::Truncate(truncate) => Box::pin(context.truncate(truncate)),
         Ddl::Lock(lock) => Box::pin(context.lock_tables(lock)),

@@ -1,38 +1,169 @@
-//! TRUNCATE, LOCK TABLE, ANALYZE and VACUUM.
+//! TRUNCATE, LOCK TABLE, REINDEX, ANALYZE and VACUUM.
 
 use std::collections::BTreeSet;
 
 use quorate_sql_parser::ddl::{
-    Lock, LockMode, MaintainedTable, Maintenance, SequenceOptions, Truncate,
+    Behavior, Lock, LockMode, MaintainedTable, Maintenance, ObjectKind, Reindex, SequenceOptions,
+    Truncate,
 };
-use quorate_sql_schema::{Privileges, Relation, RelationUse, Table, TableLock, Wait};
+use quorate_sql_schema::{Privileges, Relation, TableLock, Wait};
 use quorate_sql_types::{Notice, Oid, Result, SqlState};
 
 use crate::Context;
-use crate::table::{Contents, Editor, position_of};
+use crate::context::wrong_kind;
+use crate::table::position_of;
 
 impl Context<'_> {
     pub(crate) async fn truncate(&mut self, truncate: &Truncate) -> Result<()> {
-        for name in &truncate.tables {
-            let table = Table::clone(&*self.open_table(name, TableLock::AccessExclusive).await?);
+        for table in self.tables_to_truncate(truncate).await? {
+            self.check_no_events(table, "TRUNCATE")?;
             if truncate.restarts_identity {
                 let restart = SequenceOptions { restart: Some(None), ..SequenceOptions::default() };
-                for sequence in self.seize_sequences_of(table.oid).await? {
+                for sequence in self.seize_sequences_of(table).await? {
+                    self.check_owner(sequence.owner, "sequence", &sequence.name)?;
                     self.alter_sequence(&sequence, &restart).await?;
                 }
             }
-            let mut editor = Editor { context: self, table, contents: Contents::Stored };
+            let mut editor = self.edit(table)?;
             editor.renew_storage().await?;
             editor.save();
         }
         Ok(())
     }
 
+    /// Locks the named tables, and all that reference them.
+    async fn tables_to_truncate(&mut self, truncate: &Truncate) -> Result<Vec<Oid>> {
+        let mut tables = Vec::new();
+        for name in &truncate.tables {
+            match self
+                .open_with(
+                    name,
+                    TableLock::AccessExclusive,
+                    Wait::Block,
+                    Some(Privileges::TRUNCATE),
+                )
+                .await?
+            {
+                Relation::Table(table) => tables.push(table.oid),
+                other => return Err(wrong_kind(&other, "table")),
+            }
+        }
+        let (mut known, mut done) = (BTreeSet::from_iter(tables.clone()), 0);
+        while let Some(&parent) = tables.get(done) {
+            let outsider = self
+                .catalog()
+                .references_to(parent)
+                .map(|(child, _)| child)
+                .find(|it| !known.contains(&it.oid))
+                .cloned();
+            let Some(child) = outsider else {
+                done += 1;
+                continue;
+            };
+            let name = &child.name;
+            if truncate.behavior == Behavior::Restrict {
+                return Err(error!(
+                    FEATURE_NOT_SUPPORTED,
+                    "cannot truncate a table referenced in a foreign key constraint"
+                )
+                .with_detail(format!(
+                    "Table \"{name}\" references \"{}\".",
+                    self.table(parent)?.name
+                ))
+                .with_hint(format!(
+                    "Truncate table \"{name}\" at the same time, or use TRUNCATE ... CASCADE."
+                )));
+            }
+            self.rights().require(child.oid, Privileges::TRUNCATE)?;
+            // The key may be gone after the wait.
+            self.seize(child.oid).await?;
+            if self.catalog().references_to(parent).any(|(it, _)| it.oid == child.oid) {
+                self.notify(format!("truncate cascades to table \"{name}\""));
+                known.insert(child.oid);
+                tables.push(child.oid);
+            }
+        }
+        Ok(tables)
+    }
+
+    pub(crate) async fn reindex(&mut self, Reindex { kind, name }: &Reindex) -> Result<()> {
+        let whole = match (kind, name) {
+            (ObjectKind::Index | ObjectKind::Table, Some(name)) => {
+                return match (
+                    kind,
+                    self.open_with(
+                        name,
+                        TableLock::AccessExclusive,
+                        Wait::Block,
+                        Some(Privileges::MAINTAIN),
+                    )
+                    .await?,
+                ) {
+                    (ObjectKind::Index, Relation::Index(table, place)) => {
+                        self.rebuild_indexes(table.oid, Some(place)).await
+                    }
+                    (ObjectKind::Table, Relation::Table(table)) => {
+                        self.rebuild_indexes(table.oid, None).await
+                    }
+                    (_, other) => Err(wrong_kind(&other, kind.noun())),
+                };
+            }
+            (ObjectKind::Schema, Some(name)) => self.find_schema(&name.name)?.oid,
+            (_, Some(name))
+                if self
+                    .catalog()
+                    .database_named(&name.name)
+                    .is_none_or(|it| it.oid != self.database) =>
+            {
+                return Err(error!(
+                    FEATURE_NOT_SUPPORTED,
+                    "can only reindex the currently open database"
+                ));
+            }
+            _ => self.database,
+        };
+        self.catalog()
+            .owned(whole)
+            .map_or(Ok(()), |it| self.check_owner(it.owner, it.noun, it.name))?;
+        let within = self
+            .catalog()
+            .relations(self.database)
+            .filter(|it| [self.database, it.schema()].contains(&whole));
+        for table in Vec::from_iter(within.filter(|it| self.may_maintain(it)).map(Relation::oid)) {
+            if self.seize(table).await?.is_some() {
+                self.rebuild_indexes(table, None).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The primary index has no entries to build.
+    async fn rebuild_indexes(&mut self, table: Oid, only: Option<usize>) -> Result<()> {
+        let mut editor = self.edit(table)?;
+        for place in only.map_or(0..editor.table.indexes.len(), |place| place..place + 1) {
+            let index = &editor.table.indexes[place];
+            if !index.is_primary() && index.is_ready() {
+                editor.build_index(place).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The owner of a database may maintain all its tables, except those of other sessions.
+    fn may_maintain(&self, relation: &Relation) -> bool {
+        let Relation::Table(table) = relation else { return false };
+        let owns_database =
+            self.catalog().database(self.database).is_some_and(|it| self.acts_as(it.owner));
+        (owns_database || self.rights().on(table.oid).contains(Privileges::MAINTAIN))
+            && (!self.catalog().is_temporary(table.schema)
+                || self.path().temporary == Some(table.schema))
+    }
+
     pub(crate) async fn lock_tables(&mut self, lock: &Lock) -> Result<()> {
         let mode = table_lock(lock.mode);
         let wait = if lock.is_impatient { Wait::NoWait } else { Wait::Block };
         for name in &lock.relations {
-            let relation = self.open(name, mode, wait).await?;
+            let relation = self.open_with(name, mode, wait, Some(lock_privileges(mode))).await?;
             if !is_lockable(&relation) {
                 return Err(error!(
                     WRONG_OBJECT_TYPE,
@@ -53,11 +184,9 @@ impl Context<'_> {
             for binding in &view.query.bindings {
                 let oid = binding.oid;
                 if self.catalog().relation(oid).is_some_and(is_lockable) && seen.insert(oid) {
-                    let used = RelationUse {
-                        view_owner: Some(view.owner),
-                        ..RelationUse::new(oid, mode, Privileges::SELECT)
-                    };
-                    self.catalog().check_rights(self.user(), &[used])?;
+                    self.catalog()
+                        .rights(view.owner, self.database)
+                        .require(oid, lock_privileges(mode))?;
                     self.transaction.lock_object(oid, mode, wait).await?;
                     pending.extend(self.catalog().relation(oid).cloned());
                 }
@@ -77,8 +206,7 @@ impl Context<'_> {
             tables.extend(self.maintained(work, table)?);
         }
         if named.is_empty() {
-            let is_own =
-                |it: &&Relation| matches!(it, Relation::Table(it) if self.acts_as(it.owner));
+            let is_own = |it: &&Relation| self.may_maintain(it);
             tables
                 .extend(self.catalog().relations(self.database).filter(is_own).map(Relation::oid));
         }
@@ -104,12 +232,9 @@ impl Context<'_> {
         }
         let (verb, name) =
             (if work == Maintenance::Analyze { "analyze" } else { "vacuum" }, &named.name.name);
-        let warning = match self.find(&named.name)? {
-            Relation::Table(table) if self.acts_as(table.owner) => {
-                named
-                    .columns
-                    .iter()
-                    .try_for_each(|column| position_of(&table, column).map(drop))?;
+        let warning = match &self.find(&named.name)? {
+            relation @ Relation::Table(table) if self.may_maintain(relation) => {
+                named.columns.iter().try_for_each(|column| position_of(table, column).map(drop))?;
                 return Ok(Some(table.oid));
             }
             Relation::Table(_) => format!("permission denied to {verb} \"{name}\", skipping it"),
@@ -119,6 +244,17 @@ impl Context<'_> {
         };
         self.notices.push(Notice::warning(SqlState::WARNING, warning));
         Ok(None)
+    }
+}
+
+/// Each of these permits LOCK TABLE in this mode.
+fn lock_privileges(mode: TableLock) -> Privileges {
+    let strong =
+        Privileges::MAINTAIN | Privileges::UPDATE | Privileges::DELETE | Privileges::TRUNCATE;
+    match mode {
+        TableLock::AccessShare => strong | Privileges::INSERT | Privileges::SELECT,
+        TableLock::RowShare | TableLock::RowExclusive => strong | Privileges::INSERT,
+        _ => strong,
     }
 }
 

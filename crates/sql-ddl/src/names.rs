@@ -3,17 +3,42 @@
 use std::collections::BTreeSet;
 
 use quorate_sql_parser::QualifiedName;
-use quorate_sql_parser::ddl::NewName;
+use quorate_sql_parser::ddl::{NewName, Persistence};
 use quorate_sql_schema::{Privileges, Relation, Table};
 use quorate_sql_store::Claim;
 use quorate_sql_types::{NAME_BYTES_MAX, Oid, Result};
 
 use crate::Context;
+use crate::user_type::duplicate_type;
 
 impl Context<'_> {
     /// The schema for a new relation. It and the user then stay until the transaction ends.
-    pub(crate) async fn creation_schema(&mut self, name: &QualifiedName) -> Result<Oid> {
-        if name.schema.as_ref().or(self.search_path.first()).is_some_and(|it| it == "pg_temp") {
+    pub(crate) async fn creation_schema(
+        &mut self,
+        name: &QualifiedName,
+        persistence: Persistence,
+    ) -> Result<Oid> {
+        let is_own = |schema: &String| schema == "pg_temp" || schema == self.temporary_schema;
+        let is_temporary = match &name.schema {
+            Some(schema) => is_own(schema),
+            None => {
+                persistence == Persistence::Temporary
+                    || self.search_path.first().is_some_and(is_own)
+            }
+        };
+        let problem = match persistence {
+            Persistence::Temporary if !is_temporary => {
+                Some("cannot create temporary relation in non-temporary schema")
+            }
+            Persistence::Unlogged if is_temporary => {
+                Some("only temporary relations may be created in temporary schemas")
+            }
+            _ => None,
+        };
+        if let Some(problem) = problem {
+            return Err(error!(INVALID_TABLE_DEFINITION, "{problem}").with_position(name.position));
+        }
+        if is_temporary {
             self.depend_on(&[self.user()]).await?;
             return self.own_temporary_schema().await;
         }
@@ -26,6 +51,12 @@ impl Context<'_> {
     fn writable_schema(&self, name: &QualifiedName) -> Result<Oid> {
         let first = || self.catalog().schema(*self.path().schemas.first()?).cloned();
         match self.stated_schema(name)?.or_else(first) {
+            Some(schema) if schema.is_temporary() && Some(schema.oid) != self.path().temporary => {
+                Err(error!(
+                    INVALID_TABLE_DEFINITION,
+                    "cannot create relations in temporary schemas of other sessions"
+                ))
+            }
             Some(schema)
                 if schema.database.is_some()
                     && self.rights().on(schema.oid).contains(Privileges::CREATE) =>
@@ -41,7 +72,7 @@ impl Context<'_> {
 
     /// Reserves a name, and returns its schema. `None` if the statement has nothing to do.
     pub(crate) async fn place(&mut self, new: &NewName) -> Result<Option<Oid>> {
-        let schema = self.creation_schema(&new.name).await?;
+        let schema = self.creation_schema(&new.name, new.persistence).await?;
         match self.reserve(schema, &new.name.name).await {
             Err(error) if new.if_not_exists => self.skip(error).map(|()| None),
             result => result.map(|()| Some(schema)),
@@ -50,6 +81,7 @@ impl Context<'_> {
 
     pub(crate) async fn reserve(&mut self, schema: Oid, name: &str) -> Result<()> {
         match self.try_reserve(schema, name).await? {
+            true if self.catalog().enum_named(schema, name).is_some() => Err(duplicate_type(name)),
             true => Ok(()),
             false => Err(error!(DUPLICATE_TABLE, "relation \"{name}\" already exists")),
         }
@@ -85,10 +117,11 @@ impl Context<'_> {
         column: &str,
         label: &str,
     ) -> String {
-        let neighbours = self.catalog().all_relations().filter_map(|relation| match relation {
-            Relation::Table(other) if other.schema == table.schema => Some(&**other),
-            _ => None,
-        });
+        let neighbours =
+            self.catalog().relations_in(table.schema).filter_map(|relation| match relation {
+                Relation::Table(other) if other.oid != table.oid => Some(&**other),
+                _ => None,
+            });
         // No candidate shortens the table's name further than this.
         let stem = &table.name[..table.name.floor_char_boundary(NAME_BYTES_MAX / 4)];
         let names = neighbours.chain([table]).flat_map(Table::constraint_names);

@@ -2,48 +2,110 @@
 
 use std::ops::RangeInclusive;
 
-use quorate_sql_parser::ddl::{ObjectKind, Parameter};
-use quorate_sql_schema::{Object, Settings};
+use quorate_sql_parser::ddl::Parameter;
+use quorate_sql_schema::{IndexMethod, Object, Settings};
 use quorate_sql_types::{Result, SqlError, text};
 
 use crate::Context;
 
 const RANGE_MAX_BYTES: &str = "quorate.range_max_bytes";
 const RANGE_BYTES: RangeInclusive<u64> = 1 << 10..=1 << 40;
-const FILLFACTORS: RangeInclusive<f64> = 10.0..=100.0;
-/// The beginnings of PostgreSQL's other storage parameters.
-const UNSUPPORTED: &str = "autovacuum_ deduplicate_items log_autovacuum_ oids parallel_workers \
-    toast user_catalog_table vacuum_";
+const INTEGER_MAX: f64 = i32::MAX as f64;
+/// The beginnings of PostgreSQL's other parameters for tables.
+const UNSUPPORTED: &str =
+    "autovacuum_freeze autovacuum_multixact oids toast user_catalog_table vacuum_";
 
-/// Checks parameters, and returns them as the catalog lists them. They tune how PostgreSQL treats
-/// its pages, so they have no further effect.
-pub(crate) fn storage_options(kind: ObjectKind, parameters: &[Parameter]) -> Result<Vec<String>> {
+/// What can have parameters.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Holder {
+    Table,
+    Index(IndexMethod),
+    View,
+}
+
+/// The values of a parameter.
+enum Domain {
+    Boolean,
+    Integer(RangeInclusive<f64>),
+    Real(RangeInclusive<f64>),
+    Words(&'static [&'static str]),
+}
+
+fn domain(holder: Holder, name: &str) -> Option<Domain> {
+    use IndexMethod::{Btree, Gin, Hash};
+    Some(match (holder, name) {
+        (Holder::Table | Holder::Index(Btree | Hash), "fillfactor") => {
+            Domain::Integer(10.0..=100.0)
+        }
+        (Holder::Index(Btree), "deduplicate_items")
+        | (Holder::Index(Gin), "fastupdate")
+        | (Holder::Table, "autovacuum_enabled" | "vacuum_truncate")
+        | (Holder::View, "security_barrier" | "security_invoker") => Domain::Boolean,
+        (Holder::Index(Gin), "gin_pending_list_limit") => Domain::Integer(64.0..=INTEGER_MAX),
+        (Holder::View, "check_option") => Domain::Words(&["local", "cascaded"]),
+        (Holder::Table, "parallel_workers") => Domain::Integer(0.0..=1024.0),
+        (Holder::Table, "toast_tuple_target") => Domain::Integer(128.0..=8160.0),
+        (Holder::Table, "log_autovacuum_min_duration") => Domain::Integer(-1.0..=INTEGER_MAX),
+        (Holder::Table, _) => match name.strip_prefix("autovacuum_")? {
+            "vacuum_threshold" | "analyze_threshold" => Domain::Integer(0.0..=INTEGER_MAX),
+            "vacuum_insert_threshold" | "vacuum_max_threshold" => {
+                Domain::Integer(-1.0..=INTEGER_MAX)
+            }
+            "vacuum_cost_limit" => Domain::Integer(1.0..=10_000.0),
+            "vacuum_scale_factor"
+            | "vacuum_insert_scale_factor"
+            | "analyze_scale_factor"
+            | "vacuum_cost_delay" => Domain::Real(0.0..=100.0),
+            _ => return None,
+        },
+        _ => return None,
+    })
+}
+
+impl Domain {
+    fn check(&self, Parameter { name, value }: &Parameter) -> Result<()> {
+        let invalid = |ty| {
+            error!(INVALID_PARAMETER_VALUE, "invalid value for {ty} option \"{name}\": {value}")
+        };
+        let (ty, range) = match self {
+            Self::Boolean => {
+                return text::parse_bool(value).map(drop).ok_or_else(|| invalid("boolean"));
+            }
+            Self::Words(words) => {
+                return words.contains(&&**value).then_some(()).ok_or_else(|| invalid("enum"));
+            }
+            Self::Integer(range) => ("integer", range),
+            Self::Real(range) => ("floating point", range),
+        };
+        if range.contains(&value.parse().map_err(|_| invalid(ty))?) {
+            return Ok(());
+        }
+        Err(error!(INVALID_PARAMETER_VALUE, "value {value} out of bounds for option \"{name}\"")
+            .with_detail(format!(
+                "Valid values are between \"{}\" and \"{}\".",
+                range.start(),
+                range.end()
+            )))
+    }
+}
+
+/// Checks parameters, and returns them as the catalog lists them. Those of tables and indexes tune how
+/// PostgreSQL treats its pages, so they have no further effect.
+pub(crate) fn storage_options(holder: Holder, parameters: &[Parameter]) -> Result<Vec<String>> {
     let mut options = Vec::new();
-    for (place, Parameter { name, value }) in parameters.iter().enumerate() {
+    for (place, parameter @ Parameter { name, value }) in parameters.iter().enumerate() {
         if parameters[..place].iter().any(|earlier| earlier.name == *name) {
             return Err(error!(
                 INVALID_PARAMETER_VALUE,
                 "parameter \"{name}\" specified more than once"
             ));
         }
-        let invalid = |ty| {
-            error!(INVALID_PARAMETER_VALUE, "invalid value for {ty} option \"{name}\": {value}")
-        };
-        match (&**name, kind) {
-            ("fillfactor", _) => {
-                if !FILLFACTORS.contains(&value.parse().map_err(|_| invalid("integer"))?) {
-                    return Err(error!(
-                        INVALID_PARAMETER_VALUE,
-                        "value {value} out of bounds for option \"{name}\""
-                    )
-                    .with_detail("Valid values are between \"10\" and \"100\"."));
-                }
+        match (domain(holder, name), holder) {
+            (Some(domain), _) => domain.check(parameter)?,
+            (_, Holder::Table) if name == "oids" && text::parse_bool(value) == Some(false) => {
+                continue;
             }
-            ("autovacuum_enabled", ObjectKind::Table) => {
-                text::parse_bool(value).ok_or_else(|| invalid("boolean"))?;
-            }
-            ("oids", ObjectKind::Table) if text::parse_bool(value) == Some(false) => continue,
-            _ if UNSUPPORTED.split(' ').any(|known| name.starts_with(known)) => {
+            (_, Holder::Table) if UNSUPPORTED.split(' ').any(|known| name.starts_with(known)) => {
                 return Err(SqlError::unsupported(format_args!("storage parameter \"{name}\"")));
             }
             _ => return Err(error!(INVALID_PARAMETER_VALUE, "unrecognized parameter \"{name}\"")),
@@ -51,6 +113,12 @@ pub(crate) fn storage_options(kind: ObjectKind, parameters: &[Parameter]) -> Res
         options.push(format!("{name}={value}"));
     }
     Ok(options)
+}
+
+/// The reverse of `storage_options`.
+pub(crate) fn parameters_of(options: &[String]) -> Vec<Parameter> {
+    let pairs = options.iter().filter_map(|option| option.split_once('='));
+    pairs.map(|(name, value)| Parameter { name: name.into(), value: value.into() }).collect()
 }
 
 impl Context<'_> {

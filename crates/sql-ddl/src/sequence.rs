@@ -3,7 +3,7 @@
 use std::ops::RangeInclusive;
 
 use quorate_sql_bind::resolve_type;
-use quorate_sql_parser::ddl::{ColumnName, NewName, SequenceOptions};
+use quorate_sql_parser::ddl::{ColumnName, NewName, Persistence, SequenceOptions};
 use quorate_sql_schema::{Catalog, ColumnRef, Object, Relation, Sequence, StorageId, TableLock};
 use quorate_sql_store::Position;
 use quorate_sql_types::{Oid, Result, Type};
@@ -19,7 +19,8 @@ impl Context<'_> {
     ) -> Result<()> {
         let Some(schema) = self.place(new).await? else { return Ok(()) };
         let sequence = self.blank_sequence(schema, new.name.name.clone()).await?;
-        self.define_sequence(sequence, None, options).await
+        let is_unlogged = new.persistence == Persistence::Unlogged;
+        self.define_sequence(Sequence { is_unlogged, ..sequence }, None, options).await
     }
 
     /// A sequence whose bounds, start and counter `define_sequence` must still set.
@@ -36,6 +37,7 @@ impl Context<'_> {
             max: 0,
             cache: 1,
             cycles: false,
+            is_unlogged: false,
             owned_by: None,
             storage: StorageId::default(),
         })
@@ -104,10 +106,10 @@ impl Context<'_> {
             Relation::Sequence(it) if it.owned_by?.table == table => Some(Sequence::clone(it)),
             _ => None,
         };
-        for sequence in Vec::from_iter(self.catalog().all_relations().filter_map(owned)) {
+        for sequence in Vec::from_iter(self.catalog().users_of(table).filter_map(owned)) {
             self.seize(sequence.oid).await?;
         }
-        Ok(self.catalog().all_relations().filter_map(owned).collect())
+        Ok(self.catalog().users_of(table).filter_map(owned).collect())
     }
 }
 

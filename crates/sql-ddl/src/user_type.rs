@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use quorate_sql_parser::QualifiedName;
-use quorate_sql_parser::ddl::{LabelPlace, TypeChange};
+use quorate_sql_parser::ddl::{LabelPlace, Persistence, TypeChange};
 use quorate_sql_schema::{Enum, Object, Privileges, Relation};
 use quorate_sql_store::Claim;
 use quorate_sql_types::{EnumLabel, NAME_BYTES_MAX, Notice, Oid, Result, SqlError};
@@ -19,7 +19,8 @@ impl Context<'_> {
         name: &QualifiedName,
         labels: &[String],
     ) -> Result<()> {
-        let (schema, owner) = (self.creation_schema(name).await?, self.user());
+        let (schema, owner) =
+            (self.creation_schema(name, Persistence::Permanent).await?, self.user());
         self.reserve_type_name(schema, &name.name).await?;
         let mut seen = BTreeSet::new();
         if let Some(label) = labels.iter().find(|label| !seen.insert(*label)) {
@@ -123,7 +124,7 @@ impl Context<'_> {
             }
             TypeChange::Schema(schema) => {
                 let moved = QualifiedName { schema: Some(schema.clone()), ..name.clone() };
-                let schema = self.creation_schema(&moved).await?;
+                let schema = self.creation_schema(&moved, Persistence::Permanent).await?;
                 if [schema, changed.schema].iter().any(|it| self.catalog().is_temporary(*it)) {
                     return Err(SqlError::unsupported(
                         "moving a type into or out of a temporary schema",

@@ -2,12 +2,13 @@
 
 use quorate_sql_bind::describe_view;
 use quorate_sql_parser::QualifiedName;
-use quorate_sql_parser::ddl::CreateView;
+use quorate_sql_parser::ddl::{CreateView, Persistence};
 use quorate_sql_schema::{Column, Object, Relation, TableLock, View, Wait};
 use quorate_sql_types::Result;
 
 use crate::Context;
 use crate::context::wrong_kind;
+use crate::parameters::{Holder, storage_options};
 use crate::table::columns_of_query;
 
 impl Context<'_> {
@@ -21,7 +22,23 @@ impl Context<'_> {
             ));
         }
         let columns = columns_of_query(&results, &create.columns)?;
-        let (schema, name) = (self.creation_schema(&create.name).await?, create.name.name.clone());
+        let options = storage_options(Holder::View, &create.parameters)?;
+        let mut persistence = create.persistence;
+        let catalog = self.catalog();
+        let reads_temporary = (query.bindings.iter().filter_map(|it| catalog.relation(it.oid)))
+            .any(|it| catalog.is_temporary(it.schema()));
+        if persistence == Persistence::Unlogged {
+            return Err(error!(
+                SYNTAX_ERROR,
+                "views cannot be unlogged because they do not have storage"
+            ));
+        }
+        if persistence == Persistence::Permanent && reads_temporary {
+            persistence = Persistence::Temporary;
+            self.notify(format!("view \"{}\" will be a temporary view", create.name.name));
+        }
+        let (schema, name) =
+            (self.creation_schema(&create.name, persistence).await?, create.name.name.clone());
         let (oid, owner) = if create.or_replace && !self.try_reserve(schema, &name).await? {
             let schema = self.catalog().schema(schema).map(|schema| schema.name.clone());
             let exact = QualifiedName { schema, ..create.name.clone() };
@@ -34,7 +51,7 @@ impl Context<'_> {
             (self.transaction.new_oid().await?, self.user())
         };
         self.transaction
-            .put(Object::View(View { oid, schema, name, owner, columns, query }.into()));
+            .put(Object::View(View { oid, schema, name, owner, columns, query, options }.into()));
         Ok(())
     }
 }

@@ -1,6 +1,6 @@
 //! The constraints that need no index of their own.
 
-use quorate_sql_types::Oid;
+use quorate_sql_types::{Oid, Value};
 use serde::{Deserialize, Serialize};
 
 use crate::{ColumnId, StoredSql};
@@ -58,6 +58,14 @@ pub struct ForeignKey {
     pub deferral: Deferral,
     /// False if older rows may violate it: NOT VALID.
     pub is_valid: bool,
+}
+
+impl ForeignKey {
+    /// Whether a child with this key violates the constraint unless it has a parent.
+    pub fn needs_parent(&self, key: &[Value]) -> bool {
+        let nulls = key.iter().filter(|value| value.is_null()).count();
+        nulls == 0 || (self.is_match_full && nulls < key.len())
+    }
 }
 
 /// What happens to the children of a key that disappears.

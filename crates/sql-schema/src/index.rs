@@ -1,5 +1,6 @@
 //! Indexes, and the keys that they enforce.
 
+use quorate_sql_types::inverted::TermClass;
 use quorate_sql_types::key::Order;
 use quorate_sql_types::{Oid, Type, Typmod};
 use serde::{Deserialize, Serialize};
@@ -180,6 +181,15 @@ impl IndexColumn {
         match &self.source {
             KeySource::Column(position) => table.columns[*position].ty,
             KeySource::Expression(expression) => expression.ty,
+        }
+    }
+
+    /// How an inverted index divides its values.
+    pub fn term_class(&self, table: &Table) -> TermClass {
+        match self.class.as_deref() {
+            Some("jsonb_path_ops") => TermClass::JsonbPath,
+            _ if self.ty(table) == Type::JSONB => TermClass::Jsonb,
+            _ => TermClass::Array,
         }
     }
 

@@ -80,7 +80,7 @@ impl Relation {
         let of_sql = |sql: &StoredSql| {
             Vec::from_iter(sql.bindings.iter().map(|it| it.oid).chain(sql.enums.iter().copied()))
         };
-        match self {
+        let mut needs = match self {
             Self::Table(table) => {
                 let parents = table.foreign_keys.iter().map(|key| key.parent);
                 table.stored_sql().flat_map(of_sql).chain(parents).collect()
@@ -88,7 +88,9 @@ impl Relation {
             Self::View(view) => of_sql(&view.query),
             Self::Sequence(sequence) => Vec::from_iter(sequence.owned_by.map(|it| it.table)),
             Self::Index(..) | Self::Virtual(_) => Vec::new(),
-        }
+        };
+        needs.extend(self.columns().iter().filter_map(|column| column.ty.enum_oid()));
+        needs
     }
 
     /// The word for it in messages.
@@ -118,6 +120,8 @@ pub struct View {
     pub columns: Vec<Column>,
     /// Its definition.
     pub query: StoredSql,
+    /// `check_option`, `security_barrier` and `security_invoker`, each as `name=value`.
+    pub options: Vec<String>,
 }
 
 /// A sequence.
@@ -145,6 +149,8 @@ pub struct Sequence {
     pub cache: i64,
     /// Whether it continues at the other bound.
     pub cycles: bool,
+    /// Declared as UNLOGGED. Its counter is replicated like all others.
+    pub is_unlogged: bool,
     /// Dropping this column drops the sequence.
     pub owned_by: Option<ColumnRef>,
     /// Where its counter is.

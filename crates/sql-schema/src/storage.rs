@@ -81,6 +81,11 @@ pub trait Storage: Send {
     /// user's rights.
     fn next_values(&mut self, sequence: Oid, count: usize) -> Pending<'_, Vec<i64>>;
 
+    /// The same for an identity column, whose sequence needs no rights of its own.
+    fn identity_values(&mut self, sequence: Oid, count: usize) -> Pending<'_, Vec<i64>> {
+        self.next_values(sequence, count)
+    }
+
     /// `setval`.
     fn set_value(&mut self, sequence: Oid, value: i64, is_called: bool) -> Pending<'_, ()>;
 

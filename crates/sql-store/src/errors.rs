@@ -1,16 +1,19 @@
 //! Turns the errors of transactions, which name keys, into errors that name tables.
 
 use quorate_range_txn::{Conflict, Error};
-use quorate_sql_schema::{Catalog, Index, Relation, Table};
-use quorate_sql_types::{FormatSettings, SqlError, SqlState, Value, quote_identifier, text};
+use quorate_sql_schema::{Catalog, Index, Privileges, Relation, Row, Table};
+use quorate_sql_types::{CastContext, FormatContext, Oid, SqlError, SqlState, Typmod, Value, text};
 
+use crate::PlainFormat;
 use crate::format::keys;
+use crate::store::Shared;
 
 /// An error on its way to the public call, which has the catalog to explain it.
 #[derive(Debug)]
 pub(crate) enum Fault {
     Range(Error),
     Sql(SqlError),
+    Duplicate { index: Oid, values: Row },
 }
 
 pub(crate) type Attempt<T = ()> = Result<T, Fault>;
@@ -44,14 +47,27 @@ impl Fault {
         Self::Range(if let Error::UnknownOutcome(cause) = error { *cause } else { error })
     }
 
+    /// Decodes the key of a duplicate that a range has found.
+    pub(crate) fn with_values(self, catalog: &Catalog) -> Self {
+        if let Self::Range(Error::Duplicate(key)) = &self
+            && let (Some((table, Some(index))), Some((_, columns))) =
+                (owner(catalog, key), keys::split(key))
+        {
+            let values = keys::decode(table, index, columns).unwrap_or_default();
+            return Self::Duplicate { index: index.oid, values };
+        }
+        self
+    }
+
     pub(crate) fn explain(self, catalog: &Catalog) -> SqlError {
         let error = match self {
             Self::Range(error) => error,
             Self::Sql(error) => return error,
+            Self::Duplicate { .. } => return stray_duplicate(),
         };
         let code = match &error {
             Error::Serialization(conflict) => return serialization(catalog, conflict),
-            Error::Duplicate(key) => return duplicate_of_key(catalog, key),
+            Error::Duplicate(_) => return stray_duplicate(),
             Error::Deadlock(key) => return deadlock(&describe(catalog, key)),
             Error::LockNotAvailable(key) => return lock_timeout(&describe(catalog, key)),
             Error::TooOld => SqlState::SERIALIZATION_FAILURE,
@@ -120,39 +136,51 @@ fn describe(catalog: &Catalog, key: &[u8]) -> String {
     }
 }
 
-fn duplicate_of_key(catalog: &Catalog, key: &[u8]) -> SqlError {
-    let (Some((table, Some(index))), Some((_, columns))) = (owner(catalog, key), keys::split(key))
-    else {
-        return SqlError::internal("a duplicate key belongs to no index");
-    };
-    keys::decode(table, index, columns)
-        .map_or_else(|error| error, |key| duplicate(catalog, table, index, &key))
+fn stray_duplicate() -> SqlError {
+    SqlError::internal("a duplicate key belongs to no index")
 }
 
+/// Shows the key only to a user who may read its columns.
 pub(crate) fn duplicate(
+    shared: &Shared,
     catalog: &Catalog,
+    user: Oid,
+    index: Oid,
+    key: &[Value],
+) -> SqlError {
+    let Some(relation @ Relation::Index(table, place)) = catalog.relation(index) else {
+        return stray_duplicate();
+    };
+    let index = &table.indexes[*place];
+    let message = format!("duplicate key value violates unique constraint \"{}\"", index.name);
+    let error = SqlError::new(SqlState::UNIQUE_VIOLATION, message)
+        .with_schema(catalog.schema(table.schema).map_or("", |schema| &schema.name))
+        .with_table(&table.name)
+        .with_constraint(&index.name);
+    let shown = Vec::from_iter(
+        index.positions().map(|it| table.columns[it].id).chain(index.reads.iter().copied()),
+    );
+    let may_read =
+        catalog.rights_near(user, relation).require_columns(table.oid, Privileges::SELECT, &shown);
+    let Ok(program) = may_read.and_then(|()| shared.program(catalog, table, index)) else {
+        return error;
+    };
+    let values = key_text(table, index, key, &PlainFormat::new(catalog));
+    error.with_detail(format!("Key ({})=({values}) already exists.", program.label()))
+}
+
+pub(crate) fn key_text(
     table: &Table,
     index: &Index,
     key: &[Value],
-) -> SqlError {
-    let names = index.columns.iter().map(|it| quote_identifier(it.name(table)));
-    let (names, values) = (Vec::from_iter(names).join(", "), key_text(table, index, key));
-    let message = format!("duplicate key value violates unique constraint \"{}\"", index.name);
-    SqlError::new(SqlState::UNIQUE_VIOLATION, message)
-        .with_detail(format!("Key ({names})=({values}) already exists."))
-        .with_schema(catalog.schema(table.schema).map_or("", |schema| &schema.name))
-        .with_table(&table.name)
-        .with_constraint(&index.name)
-}
-
-pub(crate) fn key_text(table: &Table, index: &Index, key: &[Value]) -> String {
-    let settings = FormatSettings::default();
-    let texts = index.positions().zip(key).map(|(part, value)| {
-        let column = &table.columns[part];
+    format: &dyn FormatContext,
+) -> String {
+    let texts = index.columns.iter().zip(key).map(|(part, value)| {
         // The modifier restores the padding or scale that a decoded key has lost.
-        match column.typmod.apply(value.clone(), quorate_sql_types::CastContext::Assignment) {
+        let typmod = part.position().map_or(Typmod::NONE, |it| table.columns[it].typmod);
+        match typmod.apply(value.clone(), CastContext::Assignment) {
             Ok(Value::Null) | Err(_) => "null".to_owned(),
-            Ok(value) => text::to_string(&value, column.ty, &settings).unwrap_or_default(),
+            Ok(value) => text::to_string(&value, part.ty(table), format).unwrap_or_default(),
         }
     });
     Vec::from_iter(texts).join(", ")

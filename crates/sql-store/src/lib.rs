@@ -3,6 +3,7 @@
 
 mod advisory;
 mod errors;
+mod events;
 mod format;
 mod locks;
 mod message;
@@ -10,15 +11,18 @@ mod ranges;
 mod rows;
 mod schema;
 mod sequences;
+mod services;
 mod sessions;
 mod store;
 mod transaction;
 mod upkeep;
 
+pub use events::{Cause, Event, EventKind, Timing};
 pub use quorate_range_txn::Isolation;
 pub use ranges::RangeRow;
 pub use schema::Claim;
 pub use sequences::Position;
+pub use services::{IndexProgram, PlainFormat, Services};
 pub use sessions::{
     Activity, Connection, LockReport, LockTarget, Permit, SessionReport, SessionState, Signal,
     StatementKey, StatementTotals, Visitor,

@@ -101,7 +101,7 @@ impl Extension for Shared {
 
     fn reduce(&self, program: &[u8], rows: &[Row]) -> Option<Bytes> {
         // After an error, the reader runs the program itself, and reports it.
-        run_pushed(self.evaluator, program, rows).ok()
+        run_pushed(self.services.evaluator, program, rows).ok()
     }
 
     fn blockers(&self, lock: &[u8], waiter: TransactionId, edges: Edges) -> Vec<TransactionId> {

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use quorate_range_placement::{Descriptor, KEY_END, NodeNumber, RangeId};
-use quorate_sql_schema::{Catalog, Index, Relation, StorageId, Table};
+use quorate_sql_schema::{Catalog, Index, IndexMethod, Relation, StorageId, Table};
 use quorate_sql_types::key::{self, Order};
-use quorate_sql_types::{Result, Type};
+use quorate_sql_types::{FormatSettings, Result, Type};
 use serde::{Deserialize, Serialize};
 
 use crate::format::keys;
@@ -162,7 +162,17 @@ impl Owner<'_> {
             let mut part = || key::decode(&mut columns, Type::INT8, Order::ASC).ok()?.as_int();
             return Some(format!("/{}/{}.{}", table.name, part()?, part()?));
         };
-        let values = errors::key_text(table, index, &keys::decode(table, index, columns).ok()?);
+        let values = match index.method {
+            IndexMethod::Btree => errors::key_text(
+                table,
+                index,
+                &keys::decode(table, index, columns).ok()?,
+                &FormatSettings::default(),
+            ),
+            IndexMethod::Hash | IndexMethod::Gin => {
+                format!("{:x}", Bytes::copy_from_slice(columns))
+            }
+        };
         Some(format!("/{}/{}/{values}", table.name, index.name))
     }
 }

@@ -6,16 +6,17 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use quorate_range_cluster::Node;
 use quorate_range_txn::{Epoch, Isolation, Task, Transaction};
-use quorate_sql_schema::{Catalog, Evaluator, StorageId, VirtualTable, oids};
+use quorate_sql_schema::{Catalog, StorageId, VirtualTable, oids};
 use quorate_sql_types::{Oid, Result, SqlError};
 
-use crate::SqlTransaction;
 use crate::advisory::Tickets;
 use crate::locks::{Listed, LockTable, RequestId};
+use crate::rows::Programs;
 use crate::schema::Member;
 use crate::sequences::Counters;
 use crate::sessions::{Sessions, Statements};
 use crate::upkeep::Growth;
+use crate::{Services, SqlTransaction};
 
 /// The SQL data of a cluster, as one node sees it. Cheap to clone.
 #[derive(Clone)]
@@ -28,13 +29,13 @@ impl Store {
     ///
     /// # Panics
     /// If the node already has a store.
-    pub fn start(node: Node, tables: Vec<VirtualTable>, evaluator: Evaluator) -> Self {
+    pub fn start(node: Node, tables: Vec<VirtualTable>, services: Services) -> Self {
         let built_in = Arc::new(Catalog::built_in(tables));
         let state = Mutex::new(State { catalog: built_in.clone(), ..State::default() });
         let (loading, last_number, sessions, statements, tickets) = Default::default();
         let shared = Arc::new(Shared {
             node,
-            evaluator,
+            services,
             built_in,
             loading,
             last_number,
@@ -49,6 +50,7 @@ impl Store {
             Box::pin(shared.clone().sweep_queues()),
             Box::pin(shared.clone().stay_member()),
             Box::pin(shared.clone().watch_locks()),
+            Box::pin(shared.clone().remove_abandoned_indexes()),
             Box::pin(shared.clone().keep_current()),
             Box::pin(shared.clone().erase_dropped_data()),
         ];
@@ -89,7 +91,7 @@ impl Store {
 
 pub(crate) struct Shared {
     pub(crate) node: Node,
-    pub(crate) evaluator: Evaluator,
+    pub(crate) services: Services,
     pub(crate) built_in: Arc<Catalog>,
     /// One task at a time loads the catalog.
     pub(crate) loading: futures_util::lock::Mutex<()>,
@@ -117,6 +119,7 @@ pub(crate) struct State {
     /// The strong locks that this node's transactions hold or await.
     pub(crate) own_requests: BTreeMap<RequestId, Listed>,
     pub(crate) counters: Counters,
+    pub(crate) programs: Programs,
     /// Commits of this node that the statistics do not reflect yet.
     pub(crate) growth: BTreeMap<StorageId, Growth>,
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use quorate_range_placement::Timestamp;
-use quorate_range_txn::{self as txn, Conflict, Epoch, Isolation};
+use quorate_range_txn::{self as txn, BusyKeys, Conflict, Epoch, Isolation};
 use quorate_sql_schema::{
     Catalog, CatalogVersion, Relation, RelationUse, StorageId, Table, ValidFrom, Wait,
 };
@@ -14,6 +14,7 @@ use quorate_sql_types::{Oid, Result, SqlError};
 use crate::Position;
 use crate::advisory::Hold;
 use crate::errors::{self, Attempt, Fault};
+use crate::events::{Agenda, EventQueue};
 use crate::locks::{CATALOG, HeldLocks};
 use crate::rows::LockedRows;
 use crate::schema::Draft;
@@ -31,9 +32,14 @@ pub struct SqlTransaction {
     pub(crate) session: Option<Arc<Session>>,
     /// Its advisory locks, oldest first.
     pub(crate) holds: Vec<Arc<Hold>>,
+    /// The table locks of a change in several steps.
+    pub(crate) shared_locks: Option<Arc<HeldLocks>>,
     pub(crate) draft: Draft,
     pub(crate) statement: StatementState,
     pub(crate) locked_rows: LockedRows,
+    /// The rows that the running statement has found locked.
+    pub(crate) busy_rows: Option<BusyKeys>,
+    pub(crate) events: EventQueue,
     /// Inserted minus deleted rows.
     pub(crate) growth: BTreeMap<StorageId, i64>,
     /// Counters that no other transaction can see yet. A rollback does not turn them back.
@@ -73,6 +79,8 @@ pub(crate) struct StatementState {
     pub(crate) extent: Extent,
     /// DDL reads the newest rows at every isolation level, and writes in bulk.
     pub(crate) is_ddl: bool,
+    /// The work for constraints reads the newest rows too.
+    pub(crate) is_enforcing: bool,
     /// ON CONFLICT needs each key checked at once.
     pub(crate) handles_conflicts: bool,
     pub(crate) has_unchecked_keys: bool,
@@ -93,6 +101,7 @@ pub struct Savepoint {
     lock_count: usize,
     hold_count: usize,
     change_count: usize,
+    agenda: Agenda,
     growth: BTreeMap<StorageId, i64>,
 }
 
@@ -106,6 +115,9 @@ impl SqlTransaction {
             draft: Draft::new(shared.catalog()),
             statement: StatementState::default(),
             locked_rows: LockedRows::default(),
+            busy_rows: None,
+            events: EventQueue::default(),
+            shared_locks: None,
             growth: BTreeMap::new(),
             new_counters: BTreeMap::new(),
             spare_oids: Vec::new(),
@@ -175,7 +187,7 @@ impl SqlTransaction {
         if self.catalog().version() == planned && self.inner.isolation() != Isolation::ReadCommitted
         {
             let snapshot = self.inner.snapshot().await.map_err(|error| self.explain(error))?;
-            self.restrict_to(snapshot, relations)?;
+            relations.iter().try_for_each(|used| self.restrict_to(snapshot, used.oid))?;
         }
         if self.catalog().version() != planned {
             self.is_planning_again = true;
@@ -198,6 +210,7 @@ impl SqlTransaction {
 
     fn open_statement(&mut self, state: StatementState) -> Result<()> {
         self.statement = state;
+        self.busy_rows = None;
         self.inner.begin_statement().map_err(|error| self.explain(error))
     }
 
@@ -224,9 +237,8 @@ impl SqlTransaction {
     }
 
     /// Keeps a snapshot away from data that was built after it.
-    fn restrict_to(&mut self, snapshot: Timestamp, relations: &[RelationUse]) -> Result<()> {
-        let catalog = self.catalog().clone();
-        for table in relations.iter().filter_map(|used| catalog.table(used.oid)) {
+    pub(crate) fn restrict_to(&mut self, snapshot: Timestamp, table: Oid) -> Result<()> {
+        if let Some(table) = self.catalog().table(table).cloned() {
             let is_own = self.draft.created.contains(&table.storage);
             let is_later = |valid_from| match valid_from {
                 ValidFrom::Always => false,
@@ -284,6 +296,7 @@ impl SqlTransaction {
     pub fn resume_statement(&mut self, statement: Suspended) {
         self.inner.resume_statement(statement.inner);
         self.statement = statement.state;
+        self.busy_rows = None;
     }
 
     /// Marks the present state. While the result lives, each row lock needs a barrier.
@@ -296,6 +309,7 @@ impl SqlTransaction {
             lock_count: self.locks.count(),
             hold_count: self.holds.len(),
             change_count: self.draft.seal(),
+            agenda: self.events.agenda.clone(),
             growth: self.growth.clone(),
         })
     }
@@ -307,6 +321,7 @@ impl SqlTransaction {
         self.statement = StatementState::default();
         self.is_planning_again = false;
         self.locked_rows.clear();
+        self.events.restore(&savepoint.agenda);
         self.growth.clone_from(&savepoint.growth);
         self.draft.truncate(savepoint.change_count, &self.shared);
         self.locks.truncate(savepoint.lock_count);
@@ -319,6 +334,7 @@ impl SqlTransaction {
     /// After 40003, or if the future is dropped, the transaction may have committed. After any other
     /// error it has not.
     pub async fn commit(mut self) -> Result<()> {
+        assert!(!self.has_due_events() && !self.has_deferred_events(), "constraints come first");
         if self.draft.change_count() > 0 || self.locks.has_strong() {
             Box::pin(self.write_catalog()).await.map_err(|fault| self.explain(fault))?;
         }
@@ -326,12 +342,12 @@ impl SqlTransaction {
             return Ok(());
         }
         let (epoch, holds) = (self.epoch(), self.holds_for_commit());
-        let Self { shared, mut inner, locks, draft, growth, .. } = self;
+        let Self { shared, mut inner, locks, shared_locks, user, draft, growth, .. } = self;
         // If the locks ended while the commit was in doubt, DDL could overlook its rows.
         let locks = Arc::new(locks);
-        inner.keep_until_decided(Box::new((locks.clone(), holds)));
+        inner.keep_until_decided(Box::new((locks.clone(), shared_locks, holds)));
         let committed = Box::pin(inner.commit()).await;
-        committed.map_err(|error| explain(&shared, epoch, &draft.catalog, error.into()))?;
+        committed.map_err(|error| explain(&shared, epoch, user, &draft.catalog, error.into()))?;
         if let Some(locks) = Arc::into_inner(locks) {
             locks.release().await;
         }
@@ -381,13 +397,18 @@ impl SqlTransaction {
     }
 
     pub(crate) fn explain(&self, fault: impl Into<Fault>) -> SqlError {
-        explain(&self.shared, self.epoch(), self.catalog(), fault.into())
+        explain(&self.shared, self.epoch(), self.user, self.catalog(), fault.into())
     }
 }
 
-fn explain(shared: &Shared, epoch: Epoch, catalog: &Catalog, fault: Fault) -> SqlError {
+fn explain(shared: &Shared, epoch: Epoch, user: Oid, catalog: &Catalog, fault: Fault) -> SqlError {
     if fault.is_ban() {
         shared.lose(epoch);
     }
-    fault.explain(catalog)
+    match fault.with_values(catalog) {
+        Fault::Duplicate { index, values } => {
+            errors::duplicate(shared, catalog, user, index, &values)
+        }
+        fault => fault.explain(catalog),
+    }
 }

@@ -110,6 +110,22 @@ impl Typmod {
         (bits >> 16, ((bits & 0x7FF) ^ 1024) - 1024)
     }
 
+    /// Whether applying it leaves every value of a type with the other modifier as it is.
+    pub fn admits(self, other: Self, ty: Type) -> bool {
+        match ty.element().unwrap_or(ty) {
+            _ if self == other || self == Self::NONE => true,
+            Type::TIME | Type::TIMETZ | Type::TIMESTAMP | Type::TIMESTAMPTZ => {
+                self.0 == SECOND_DIGITS_MAX || (0..=self.0).contains(&other.0)
+            }
+            _ if other == Self::NONE => false,
+            Type::VARCHAR => other < self,
+            Type::NUMERIC => {
+                other < self && other.precision_and_scale().1 == self.precision_and_scale().1
+            }
+            _ => false,
+        }
+    }
+
     /// Pads, cuts or rounds a value, or each element of an array.
     ///
     /// # Errors

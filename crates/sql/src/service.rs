@@ -8,9 +8,10 @@ use std::time::Duration;
 use futures_util::future::{BoxFuture, Either, select};
 use quorate_range_cluster::Node;
 use quorate_range_placement::RangeId;
+use quorate_sql_constraints::compile_index;
 use quorate_sql_exec::{MemoryPool, TemporaryFile, load_program};
 use quorate_sql_parser::{Parsed, parse_within};
-use quorate_sql_store::{Permit, Signal, Store};
+use quorate_sql_store::{Permit, Services, Signal, Store};
 use quorate_sql_types::{Result, SqlError, SqlState, Timestamp};
 
 use crate::cache::StatementCache;
@@ -94,8 +95,11 @@ impl Service {
     pub fn start(node: Node, platform: Arc<dyn Platform>, limits: Limits) -> Arc<Self> {
         let mut tables = quorate_sql_catalog::virtual_tables();
         tables.extend(views::descriptors());
+        let source = platform.clone();
+        let files = Box::new(move || source.temporary_file());
+        let services = Services { evaluator: load_program, compiler: compile_index, files };
         let service = Arc::new(Self {
-            store: Store::start(node, tables, load_program),
+            store: Store::start(node, tables, services),
             started: Timestamp::from_unix_micros(platform.unix_micros()),
             platform,
             limits,

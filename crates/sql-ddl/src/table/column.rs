@@ -1,18 +1,12 @@
-//! Columns, with their defaults and sequences.
+//! Adds and drops columns.
 
-use std::sync::Arc;
-
-use quorate_sql_bind::{describe_default, plan_default, resolve_type};
-use quorate_sql_parser::ast::ExprKind;
-use quorate_sql_parser::ddl::{
-    AddColumn, ColumnDefinition, DropPart, SequenceOptions, ValueSource,
-};
+use quorate_sql_bind::resolve_type;
+use quorate_sql_constraints::Formula;
+use quorate_sql_parser::TypeName;
+use quorate_sql_parser::ddl::{AddColumn, ColumnDefinition, DropPart, ValueSource};
 use quorate_sql_plan::ResultColumn;
-use quorate_sql_schema::{
-    Binding, Column, ColumnId, ColumnRef, Generated, Identity, KeySource, Relation, Sequence,
-    StoredSql, Table,
-};
-use quorate_sql_types::{Category, Result, SqlError, quote_literal, split_identifiers};
+use quorate_sql_schema::{Column, ColumnId, ColumnRef, KeySource, Table};
+use quorate_sql_types::{Category, Result, Type};
 
 use super::{Editor, position_of};
 use crate::dependencies::Target;
@@ -23,25 +17,32 @@ const SYSTEM_COLUMNS: [&str; 6] = ["tableoid", "ctid", "xmin", "xmax", "cmin", "
 
 impl Editor<'_, '_> {
     /// Appends a column, still without its default.
-    pub(super) fn define_column(&mut self, definition: &ColumnDefinition) -> Result<()> {
-        let (ty, typmod) = self.context.bind(|scope| resolve_type(&definition.ty, scope))?;
-        if definition.is_collated && !ty.is_collatable() {
-            return Err(error!(DATATYPE_MISMATCH, "collations are not supported by type {ty}"));
-        }
-        self.push_column(Column {
-            typmod,
-            ..Column::new(self.table.last_column + 1, &definition.name, ty)
-        })
+    pub(super) async fn define_column(&mut self, definition: &ColumnDefinition) -> Result<()> {
+        let untyped = Column::new(0, &definition.name, Type::UNKNOWN);
+        self.push_column(self.with_type(
+            untyped,
+            &definition.ty,
+            definition.collation.as_deref(),
+        )?)
+        .await
     }
 
-    pub(super) fn push_column(&mut self, column: Column) -> Result<()> {
-        let name = &*column.name;
-        if SYSTEM_COLUMNS.contains(&name) {
-            return Err(error!(
-                DUPLICATE_COLUMN,
-                "column name \"{name}\" conflicts with a system column name"
-            ));
-        }
+    pub(super) fn with_type(
+        &self,
+        column: Column,
+        ty: &TypeName,
+        collation: Option<&str>,
+    ) -> Result<Column> {
+        let (ty, typmod) = self.context.bind(|scope| resolve_type(ty, scope))?;
+        let column = Column { ty, typmod, collation: collation_for(ty, collation)?, ..column };
+        check_type(&column).map(|()| column)
+    }
+
+    /// Gives the column the next ID.
+    pub(super) async fn push_column(&mut self, mut column: Column) -> Result<()> {
+        check_column_name(&column.name)?;
+        self.context.use_type(column.ty).await?;
+        column.id = self.table.last_column + 1;
         self.table.last_column = column.id;
         append(&mut self.table.columns, column)
     }
@@ -55,17 +56,19 @@ impl Editor<'_, '_> {
             );
             return if add.if_not_exists { self.context.skip(error) } else { Err(error) };
         }
-        self.define_column(&add.column)?;
+        self.define_column(&add.column).await?;
         if let Some(source) = &add.column.source {
             self.set_source(position, Some(source)).await?;
             let table = self.save();
-            let default =
-                Arc::new(self.context.bind(|scope| plan_default(&table.columns[position], scope))?);
+            let default = Formula::of_default(self.context.catalog(), &table, position)?;
             // One value can stand for all stored rows, unless each needs its own.
-            if default.is_volatile() {
-                self.rewrite(&table, Some(&default)).await?;
+            if matches!(source, ValueSource::Generated { .. }) {
+                self.rewrite(&table, &[]).await?;
+            } else if default.is_uniform() {
+                self.table.columns[position].missing =
+                    self.context.enforcer().evaluate(&default, &[]).await?;
             } else {
-                self.table.columns[position].missing = self.evaluate(&default).await?;
+                self.rewrite(&table, &[default]).await?;
             }
         }
         self.add_constraints(&add.constraints).await
@@ -77,100 +80,35 @@ impl Editor<'_, '_> {
             result => result?,
         };
         let column = ColumnRef { table: self.table.oid, column: self.table.columns[position].id };
-        if self.table.primary_key().is_some_and(|key| key.has_column(position)) {
-            self.drop_primary_key().await?;
+        self.drop_part(Target::Column(column), part.behavior).await
+    }
+}
+
+pub(crate) fn check_column_name(name: &str) -> Result<()> {
+    match SYSTEM_COLUMNS.contains(&name) {
+        true => Err(error!(
+            DUPLICATE_COLUMN,
+            "column name \"{name}\" conflicts with a system column name"
+        )),
+        false => Ok(()),
+    }
+}
+
+fn check_type(Column { name, ty, .. }: &Column) -> Result<()> {
+    match ty.category() {
+        Category::Pseudo | Category::Unknown => {
+            Err(error!(INVALID_TABLE_DEFINITION, "column \"{name}\" has pseudo-type {ty}"))
         }
-        self.context.drop_targets(&[Target::Column(column)], part.behavior).await?;
-        self.table = self.context.table(column.table)?;
-        Ok(())
+        _ => Ok(()),
     }
+}
 
-    pub(crate) async fn change_source(
-        &mut self,
-        name: &str,
-        source: Option<&ValueSource>,
-    ) -> Result<()> {
-        let position = position_of(&self.table, name)?;
-        let column = &self.table.columns[position];
-        let subject = format!("column \"{name}\" of relation \"{}\"", self.table.name);
-        let adds_identity = matches!(source, Some(ValueSource::Identity(_)));
-        let obstacle = match column {
-            Column { identity: Some(_), .. } if adds_identity => "is already an identity column",
-            Column { identity: Some(_), .. } => {
-                return Err(error!(SYNTAX_ERROR, "{subject} is an identity column"));
-            }
-            Column { not_null: None, .. } if adds_identity => {
-                "must be declared NOT NULL before identity can be added"
-            }
-            Column { default: Some(_), .. } if adds_identity => "already has a default value",
-            _ => return self.set_source(position, source).await,
-        };
-        Err(error!(OBJECT_NOT_IN_PREREQUISITE_STATE, "{subject} {obstacle}"))
+/// `None` stands for the default.
+pub(super) fn collation_for(ty: Type, name: Option<&str>) -> Result<Option<String>> {
+    if name.is_some() && !ty.is_collatable() {
+        return Err(error!(DATATYPE_MISMATCH, "collations are not supported by type {ty}"));
     }
-
-    pub(super) async fn set_source(
-        &mut self,
-        position: usize,
-        source: Option<&ValueSource>,
-    ) -> Result<()> {
-        self.table.columns[position].default = match source {
-            None => None,
-            Some(ValueSource::Default(default)) if default.tree.kind == ExprKind::Null => None,
-            Some(ValueSource::Default(default)) => {
-                let column = &self.table.columns[position];
-                let bound = self
-                    .context
-                    .bind_stored(|scope| Ok((describe_default(default, column, scope)?, ())));
-                Some(bound.await?.0)
-            }
-            Some(ValueSource::Serial) => {
-                let sequence = self.add_sequence(position, &SequenceOptions::default()).await?;
-                let visible = self.context.visible_name(&sequence);
-                let name = split_identifiers(&visible, '.').expect("the parts have their quotes");
-                Some(StoredSql {
-                    text: format!("nextval({}::regclass)", quote_literal(&visible)),
-                    bindings: vec![Binding { name, oid: sequence.oid(), ..Binding::default() }],
-                    ..StoredSql::default()
-                })
-            }
-            Some(ValueSource::Identity(identity)) => {
-                let sequence = self.add_sequence(position, &identity.options).await?.oid();
-                let generated =
-                    if identity.is_always { Generated::Always } else { Generated::ByDefault };
-                self.table.columns[position].identity = Some(Identity { generated, sequence });
-                None
-            }
-        };
-        Ok(())
-    }
-
-    async fn add_sequence(
-        &mut self,
-        position: usize,
-        options: &SequenceOptions,
-    ) -> Result<Relation> {
-        let Self { context, table, .. } = self;
-        let column = &table.columns[position];
-        if !column.ty.is_integer() {
-            return Err(SqlError::invalid_parameter(
-                "identity column type must be smallint, integer, or bigint",
-            ));
-        }
-        let name = match &options.name {
-            None => context.generate_relation_name(table, &column.name, "seq").await?,
-            Some(name) if context.stated_schema(name)?.is_some_and(|it| it.oid != table.schema) => {
-                return Err(SqlError::unsupported("an identity's sequence in another schema"));
-            }
-            Some(name) => {
-                context.reserve(table.schema, &name.name).await.map(|()| name.name.clone())?
-            }
-        };
-        let blank = context.blank_sequence(table.schema, name).await?;
-        let owned_by = Some(ColumnRef { table: table.oid, column: column.id });
-        let sequence = Sequence { owner: table.owner, ty: column.ty, owned_by, ..blank };
-        context.define_sequence(sequence, None, options).await?;
-        Ok(context.catalog().relation(blank.oid).expect("it was just stored").clone())
-    }
+    Ok(name.filter(|name| *name != "default").map(String::from))
 }
 
 /// The columns of a view or table that holds the results of a query.
@@ -184,30 +122,23 @@ pub(crate) fn columns_of_query(results: &[ResultColumn], names: &[String]) -> Re
 }
 
 fn append(columns: &mut Vec<Column>, column: Column) -> Result<()> {
-    let Column { id, name, ty, .. } = &column;
+    let Column { id, name, .. } = &column;
     if *id > COLUMNS_MAX {
         return Err(error!(TOO_MANY_COLUMNS, "tables can have at most {COLUMNS_MAX} columns"));
     }
     if columns.iter().any(|other| other.name == *name) {
         return Err(error!(DUPLICATE_COLUMN, "column \"{name}\" specified more than once"));
     }
-    if matches!(ty.category(), Category::Pseudo | Category::Unknown) {
-        return Err(error!(INVALID_TABLE_DEFINITION, "column \"{name}\" has pseudo-type {ty}"));
-    }
+    check_type(&column)?;
     columns.push(column);
     Ok(())
 }
 
-/// Also removes the indexes and checks that use the column. Stored rows keep its values.
+/// Stored rows keep its values.
 pub(crate) fn remove_column(table: &mut Table, id: ColumnId) {
     let Some(position) = table.columns.iter().position(|column| column.id == id) else { return };
-    assert!(
-        !table.primary_key().is_some_and(|key| key.has_column(position)),
-        "that needs a rewrite"
-    );
+    assert!(table.indexes.iter().all(|index| !index.uses(table, position)), "its indexes go first");
     table.columns.remove(position);
-    table.checks.retain(|check| !check.columns.contains(&id));
-    table.indexes.retain(|index| !index.has_column(position));
     for index in &mut table.indexes {
         let keys = index.columns.iter_mut().filter_map(|column| match &mut column.source {
             KeySource::Column(position) => Some(position),

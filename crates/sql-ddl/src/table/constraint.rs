@@ -1,10 +1,10 @@
 //! Adds and drops constraints.
 
-use quorate_sql_bind::describe_check;
-use quorate_sql_parser::ddl::{self, DropPart, IndexDefinition, Rule, Uniqueness};
+use quorate_sql_bind::Purpose;
+use quorate_sql_parser::ddl::{self, DropPart, IndexDefinition, Renaming, Rule, Uniqueness};
 use quorate_sql_parser::{Expr, Sourced};
-use quorate_sql_schema::{Check, Constraint};
-use quorate_sql_types::Result;
+use quorate_sql_schema::{Check, Constraint, Deferral, IndexKind, Table, TableLock, Wait};
+use quorate_sql_types::{Result, SqlError};
 
 use super::{Contents, Editor, position_of};
 use crate::dependencies::Target;
@@ -16,11 +16,12 @@ const CONSTRAINTS_MAX: usize = 4096;
 pub(super) struct Key<'a> {
     pub(super) name: Option<&'a str>,
     pub(super) definition: &'a IndexDefinition,
-    position: u32,
+    pub(super) deferral: Deferral,
+    pub(super) position: u32,
 }
 
 impl Editor<'_, '_> {
-    /// Adds checks, then NOT NULL, then keys. That order decides which names they get.
+    /// Adds checks, then NOT NULL, keys and foreign keys. That order decides their names.
     pub(crate) async fn add_constraints(&mut self, constraints: &[ddl::Constraint]) -> Result<()> {
         if constraints.len() > CONSTRAINTS_MAX {
             return Err(error!(
@@ -30,7 +31,7 @@ impl Editor<'_, '_> {
         }
         for constraint in constraints {
             if let Rule::Check(condition) = &constraint.rule {
-                self.add_check(constraint.name.as_deref(), condition).await?;
+                self.add_check(constraint, condition).await?;
             }
         }
         let mut required = Vec::new();
@@ -47,18 +48,31 @@ impl Editor<'_, '_> {
             self.check_key(key.definition).map_err(|error| error.with_position(key.position))?;
             Box::pin(self.add_key(&key)).await?;
         }
+        for constraint in constraints {
+            match &constraint.rule {
+                Rule::ExistingIndex(uniqueness, index) => {
+                    Box::pin(self.adopt_index(constraint, *uniqueness, index)).await?
+                }
+                Rule::Reference(reference) => {
+                    Box::pin(self.add_foreign_key(constraint, reference)).await?
+                }
+                Rule::NotNull(_) | Rule::Check(_) | Rule::Key(_) => {}
+            }
+        }
         Ok(())
     }
 
-    async fn add_check(&mut self, name: Option<&str>, condition: &Sourced<Expr>) -> Result<()> {
+    async fn add_check(&mut self, new: &ddl::Constraint, condition: &Sourced<Expr>) -> Result<()> {
         let table = &self.table;
-        let (condition, columns) =
-            self.context.bind_stored(|scope| describe_check(condition, table, scope)).await?;
+        let described = self.context.describe_for(table, condition, Purpose::Check).await?;
+        let (condition, columns) = (described.sql, described.columns);
         let only = table.columns.iter().find(|column| columns == [column.id]);
         let column = only.map(|column| column.name.clone()).unwrap_or_default();
-        let Constraint { oid, name } = self.new_constraint(name, &column, "check").await?;
-        let check = Check { oid, name, condition, columns, is_valid: true, no_inherit: false };
-        if self.contents == Contents::Stored {
+        let Constraint { oid, name } =
+            self.new_constraint(new.name.as_deref(), &column, "check").await?;
+        let is_valid = new.is_valid || self.contents == Contents::Empty;
+        let check = Check { oid, name, condition, columns, is_valid, no_inherit: new.no_inherit };
+        if is_valid && self.contents == Contents::Stored {
             self.validate_check(&check).await?;
         }
         let place = self.table.checks.partition_point(|other| other.name < check.name);
@@ -87,56 +101,109 @@ impl Editor<'_, '_> {
         }
     }
 
-    async fn new_constraint(
+    pub(super) async fn new_constraint(
         &mut self,
         name: Option<&str>,
         column: &str,
         label: &str,
     ) -> Result<Constraint> {
         let name = match name {
-            Some(name) => self.check_unused(name).map(|()| name.to_owned())?,
+            Some(name) => check_unused(&self.table, name).map(|()| name.to_owned())?,
             None => self.context.generate_constraint_name(&self.table, column, label),
         };
         Ok(Constraint { oid: self.context.transaction.new_oid().await?, name })
     }
 
-    pub(super) fn check_unused(&self, name: &str) -> Result<()> {
-        if !self.table.has_constraint(name) {
-            return Ok(());
+    /// The error for a name that is not that of a constraint of these kinds.
+    fn no_constraint(&self, name: &str, kinds: &str) -> SqlError {
+        let subject = format!("constraint \"{name}\" of relation \"{}\"", self.table.name);
+        match self.table.has_constraint(name) {
+            true => error!(WRONG_OBJECT_TYPE, "{subject} is not a {kinds} constraint"),
+            false => error!(UNDEFINED_OBJECT, "{subject} does not exist"),
         }
-        Err(error!(
-            DUPLICATE_OBJECT,
-            "constraint \"{name}\" for relation \"{}\" already exists", self.table.name
-        ))
+    }
+
+    /// The column that has a NOT NULL constraint with this name.
+    fn required_column(&self, name: &str) -> Option<String> {
+        let mut columns = self.table.columns.iter();
+        columns
+            .find(|it| it.not_null.as_ref().is_some_and(|it| it.name == name))
+            .map(|it| it.name.clone())
     }
 
     pub(crate) async fn drop_constraint(&mut self, part: &DropPart) -> Result<()> {
-        let (name, table) = (&part.name, &mut self.table);
-        if !table.has_constraint(name) {
-            let error = error!(
-                UNDEFINED_OBJECT,
-                "constraint \"{name}\" of relation \"{}\" does not exist", table.name
-            );
+        let name = &part.name;
+        if !self.table.has_constraint(name) {
+            let error = self.no_constraint(name, "");
             return if part.if_exists { self.context.skip(error) } else { Err(error) };
         }
-        table.checks.retain(|check| check.name != *name);
-        let mut columns = table.columns.iter();
-        if let Some(column) =
-            columns.find(|it| it.not_null.as_ref().is_some_and(|it| it.name == *name))
-        {
-            let column = column.name.clone();
+        if let Some(column) = self.required_column(name) {
             return self.drop_not_null(&column);
         }
-        let Some(index) =
-            table.indexes.iter().find(|it| it.constraint.is_some() && it.name == *name)
-        else {
-            return Ok(());
+        self.table.checks.retain(|check| check.name != *name);
+        for key in self.table.foreign_keys.extract_if(.., |key| key.name == *name) {
+            self.context.check_no_events(key.parent, "ALTER TABLE")?;
+        }
+        match self.table.indexes.iter().find(|it| it.constraint.is_some() && it.name == *name) {
+            Some(index) => self.drop_part(Target::Relation(index.oid), part.behavior).await,
+            None => Ok(()),
+        }
+    }
+
+    pub(crate) async fn rename_constraint(
+        &mut self,
+        Renaming { old, new }: &Renaming,
+    ) -> Result<()> {
+        let table = &mut self.table;
+        if !table.has_constraint(old) {
+            return Err(error!(
+                UNDEFINED_OBJECT,
+                "constraint \"{old}\" for table \"{}\" does not exist", table.name
+            ));
+        }
+        if table.indexes.iter().any(|it| it.constraint.is_some() && it.name == *old) {
+            self.context.reserve(table.schema, new).await?;
+        }
+        check_unused(table, new)?;
+        let names =
+            (table.indexes.iter_mut().filter(|it| it.constraint.is_some()).map(|it| &mut it.name))
+                .chain(
+                    table.columns.iter_mut().flat_map(|it| &mut it.not_null).map(|it| &mut it.name),
+                )
+                .chain(table.checks.iter_mut().map(|it| &mut it.name))
+                .chain(table.foreign_keys.iter_mut().map(|it| &mut it.name));
+        names.filter(|name| *name == old).for_each(|name| name.clone_from(new));
+        table.checks.sort_by(|left, right| left.name.cmp(&right.name));
+        Ok(())
+    }
+
+    pub(crate) fn change_deferral(&mut self, name: &str, new: Option<ddl::Deferral>) -> Result<()> {
+        let Some(key) = self.table.foreign_keys.iter_mut().find(|key| key.name == name) else {
+            return Err(self.no_constraint(name, "foreign key"));
         };
-        let (target, is_primary) = (Target::Relation(index.oid), index.is_primary());
-        let old = self.save();
-        self.context.drop_targets(&[target], part.behavior).await?;
-        self.table = self.context.table(old.oid)?;
-        if is_primary { self.rewrite(&old, None).await } else { Ok(()) }
+        key.deferral = new.map_or(key.deferral, deferral);
+        Ok(())
+    }
+
+    /// Writers continue, since they already enforce the constraint.
+    pub(crate) async fn validate_constraint(&mut self, name: &str) -> Result<()> {
+        if let Some(key) = self.table.foreign_keys.iter_mut().find(|it| it.name == name) {
+            if !std::mem::replace(&mut key.is_valid, true) {
+                self.context
+                    .transaction
+                    .lock_object(key.parent, TableLock::RowShare, Wait::Block)
+                    .await?;
+                self.context.enforcer().validate_foreign_key(self.table.oid, key.oid).await?;
+            }
+        } else if let Some(check) = self.table.checks.iter_mut().find(|it| it.name == name) {
+            if !std::mem::replace(&mut check.is_valid, true) {
+                let check = check.clone();
+                self.validate_check(&check).await?;
+            }
+        } else if self.required_column(name).is_none() {
+            return Err(self.no_constraint(name, "foreign key, check, or not-null"));
+        }
+        Ok(())
     }
 
     pub(crate) fn drop_not_null(&mut self, name: &str) -> Result<()> {
@@ -148,7 +215,12 @@ impl Editor<'_, '_> {
                 "column \"{name}\" of relation \"{table}\" is an identity column"
             ));
         }
-        if self.table.primary_key().is_some_and(|key| key.has_key_column(position)) {
+        if self
+            .table
+            .indexes
+            .iter()
+            .any(|it| it.kind == IndexKind::Primary && it.has_key_column(position))
+        {
             return Err(error!(INVALID_TABLE_DEFINITION, "column \"{name}\" is in a primary key"));
         }
         self.table.columns[position].not_null = None;
@@ -156,16 +228,41 @@ impl Editor<'_, '_> {
     }
 }
 
+pub(crate) fn check_unused(table: &Table, name: &str) -> Result<()> {
+    if !table.has_constraint(name) {
+        return Ok(());
+    }
+    Err(error!(
+        DUPLICATE_OBJECT,
+        "constraint \"{name}\" for relation \"{}\" already exists", table.name
+    ))
+}
+
+pub(super) fn deferral(written: ddl::Deferral) -> Deferral {
+    match written {
+        ddl::Deferral::NotDeferrable => Deferral::NotDeferrable,
+        ddl::Deferral::InitiallyImmediate => Deferral::InitiallyImmediate,
+        ddl::Deferral::InitiallyDeferred => Deferral::InitiallyDeferred,
+    }
+}
+
 /// The primary key comes first. A UNIQUE that repeats an earlier key can only give that its name.
 fn distinct_keys(constraints: &[ddl::Constraint]) -> Vec<Key<'_>> {
     let mut keys = Vec::from_iter(constraints.iter().filter_map(|constraint| {
         let Rule::Key(definition) = &constraint.rule else { return None };
-        Some(Key { name: constraint.name.as_deref(), definition, position: constraint.position })
+        Some(Key {
+            name: constraint.name.as_deref(),
+            definition,
+            deferral: deferral(constraint.deferral),
+            position: constraint.position,
+        })
     }));
     keys.sort_by_key(|key| key.definition.uniqueness != Uniqueness::Primary);
     let mut distinct = Vec::<Key<'_>>::new();
     for key in keys {
-        match distinct.iter_mut().find(|earlier| repeats(key.definition, earlier.definition)) {
+        match distinct.iter_mut().find(|earlier| {
+            key.deferral == earlier.deferral && repeats(key.definition, earlier.definition)
+        }) {
             Some(earlier) => earlier.name = earlier.name.or(key.name),
             None => distinct.push(key),
         }

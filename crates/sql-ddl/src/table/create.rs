@@ -3,27 +3,52 @@
 use quorate_sql_bind::{Parameters, plan};
 use quorate_sql_exec::Execution;
 use quorate_sql_parser::Query;
-use quorate_sql_parser::ddl::{CreateTable, CreateTableAs, NewName, ObjectKind, Parameter};
+use quorate_sql_parser::ddl::{
+    self, CreateTable, CreateTableAs, NewName, Parameter, Persistence, Rule, TableElement,
+};
 use quorate_sql_plan::Plan;
-use quorate_sql_schema::{Storage, Table};
+use quorate_sql_schema::{OnCommit, Storage, Table};
 use quorate_sql_store::{Begun, Extent};
 use quorate_sql_types::Result;
 
 use super::{Contents, Editor, columns_of_query};
 use crate::Context;
-use crate::parameters::storage_options;
+use crate::parameters::{Holder, storage_options};
 
 impl<'b> Context<'b> {
     pub(crate) async fn create_table(&mut self, create: &CreateTable) -> Result<()> {
-        let Some(mut editor) = self.new_table(&create.name, &create.parameters).await? else {
+        let Some(mut editor) =
+            self.new_table(&create.name, &create.parameters, create.on_commit).await?
+        else {
             return Ok(());
         };
-        create.columns.iter().try_for_each(|column| editor.define_column(column))?;
-        editor.save();
-        for (position, column) in create.columns.iter().enumerate() {
-            editor.set_source(position, column.source.as_ref()).await?;
+        let (mut sources, mut models) = (Vec::new(), Vec::new());
+        for element in &create.elements {
+            match element {
+                TableElement::Column(column) => {
+                    editor.define_column(column).await?;
+                    sources.push(column.source.clone());
+                }
+                TableElement::Like(name, included) => {
+                    models.push(editor.copy_columns(name, included, &mut sources).await?)
+                }
+            }
         }
-        editor.add_constraints(&create.constraints).await?;
+        editor.save();
+        for (position, source) in sources.iter().enumerate() {
+            editor.set_source(position, source.as_ref()).await?;
+        }
+        // A foreign key can reference a key that LIKE copies.
+        let (references, others): (Vec<_>, Vec<_>) = create
+            .constraints
+            .iter()
+            .cloned()
+            .partition(|it| matches!(it.rule, Rule::Reference(_)));
+        editor.add_constraints(&others).await?;
+        for model in models {
+            Box::pin(editor.copy_rest(model)).await?;
+        }
+        editor.add_constraints(&references).await?;
         editor.save();
         Ok(())
     }
@@ -34,14 +59,16 @@ impl<'b> Context<'b> {
         tag: &mut String,
     ) -> Result<()> {
         let plan = self.begin_query(&create.query).await?;
-        let Some(mut editor) = self.new_table(&create.name, &create.parameters).await? else {
+        let Some(mut editor) =
+            self.new_table(&create.name, &create.parameters, create.on_commit).await?
+        else {
             return Ok(());
         };
         if create.columns.len() > plan.columns.len() {
             return Err(error!(SYNTAX_ERROR, "too many column names were specified"));
         }
         for column in columns_of_query(&plan.columns, &create.columns)? {
-            editor.push_column(column)?;
+            editor.push_column(column).await?;
         }
         let table = editor.save();
         if create.with_data {
@@ -82,14 +109,34 @@ impl<'b> Context<'b> {
         &mut self,
         new: &NewName,
         parameters: &[Parameter],
+        on_commit: Option<ddl::OnCommit>,
     ) -> Result<Option<Editor<'_, 'b>>> {
         let Some(schema) = self.place(new).await? else { return Ok(None) };
+        let on_commit = match on_commit {
+            Some(_) if !self.catalog().is_temporary(schema) => {
+                return Err(error!(
+                    INVALID_TABLE_DEFINITION,
+                    "ON COMMIT can only be used on temporary tables"
+                ));
+            }
+            None | Some(ddl::OnCommit::PreserveRows) => OnCommit::Preserve,
+            Some(ddl::OnCommit::DeleteRows) => OnCommit::DeleteRows,
+            Some(ddl::OnCommit::Drop) => OnCommit::Drop,
+        };
         let (oid, storage) =
             (self.transaction.new_oid().await?, self.transaction.new_storage().await?);
-        let (name, options) =
-            (new.name.name.clone(), storage_options(ObjectKind::Table, parameters)?);
-        let table =
-            Table { oid, schema, name, owner: self.user(), options, storage, ..Table::default() };
+        let (name, options) = (new.name.name.clone(), storage_options(Holder::Table, parameters)?);
+        let table = Table {
+            oid,
+            schema,
+            name,
+            owner: self.user(),
+            options,
+            storage,
+            on_commit,
+            is_unlogged: new.persistence == Persistence::Unlogged,
+            ..Table::default()
+        };
         Ok(Some(Editor { context: self, table, contents: Contents::Empty }))
     }
 }

@@ -1,158 +1,202 @@
-//! Indexes, and the keys that they implement.
+//! CREATE INDEX, and the way between the definition of an index and its descriptor.
 
-use quorate_sql_parser::ddl::{CreateIndex, IndexDefinition, ObjectKind, Uniqueness};
-use quorate_sql_schema::{Index, IndexColumn, IndexKind, TableLock, ValidFrom};
+use quorate_sql_bind::Purpose;
+use quorate_sql_parser::ast::ExprKind;
+use quorate_sql_parser::ddl::{CreateIndex, IndexDefinition, KeyColumn, KeyPart, Uniqueness};
+use quorate_sql_schema::{
+    Index, IndexColumn, IndexKind, IndexMethod, KeyExpression, KeySource, Table, TableLock,
+};
 use quorate_sql_store::Claim;
-use quorate_sql_types::{Result, SqlState};
+use quorate_sql_types::key::Order;
+use quorate_sql_types::{Category, Result, SqlError, SqlState};
 
-use super::constraint::Key;
-use super::rows::of_build;
-use super::{Contents, Editor};
+use super::Editor;
+use super::classes::{class_for, method_of};
+use super::column::collation_for;
 use crate::Context;
 use crate::names::column_list;
-use crate::parameters::storage_options;
+use crate::parameters::{Holder, parameters_of, storage_options};
 
-const INDEX_COLUMNS_MAX: usize = 32;
+pub(super) const KEY_COLUMNS_MAX: usize = 32;
 
 impl Context<'_> {
     pub(crate) async fn create_index(&mut self, create: &CreateIndex) -> Result<()> {
         let oid = self.open_table(&create.table, TableLock::Share).await?.oid;
+        self.check_no_events(oid, "CREATE INDEX")?;
         // That lock admits another CREATE INDEX, which changes the same descriptor.
         self.transaction.claim(&[Claim::Definition(oid)]).await?;
-        let mut editor =
-            Editor { table: self.table(oid)?, context: self, contents: Contents::Stored };
-        match editor.new_index(create.name.as_deref(), &create.definition, "idx").await {
-            Err(error) if create.if_not_exists && error.code == SqlState::DUPLICATE_TABLE => {
-                self.skip(error)
-            }
-            index => editor.add_secondary(index?).await,
+        self.transaction.remove_unfinished_indexes(oid).await?;
+        let mut editor = self.edit(oid)?;
+        match editor.requested_index(create).await? {
+            Some(index) => editor.add_secondary(index).await,
+            None => Ok(()),
         }
+    }
+
+    /// What would create this index again.
+    pub(super) fn definition_of(&self, table: &Table, index: &Index) -> Result<IndexDefinition> {
+        let columns = index.columns.iter().map(|column| {
+            let part = match column.expression() {
+                Some(it) => {
+                    KeyPart::Expression(self.source_of(table, &it.sql, Purpose::IndexKey)?)
+                }
+                None => KeyPart::Column(column.name(table).into()),
+            };
+            let order = Some(column.order).filter(|order| *order != Order::ASC);
+            Ok(KeyColumn {
+                part,
+                collation: column.collation.clone(),
+                class: column.class.clone(),
+                order,
+            })
+        });
+        let predicate =
+            index.predicate.as_ref().map(|sql| self.source_of(table, sql, Purpose::IndexPredicate));
+        Ok(IndexDefinition {
+            uniqueness: match index.kind {
+                IndexKind::Plain => Uniqueness::None,
+                IndexKind::Unique => Uniqueness::NullsDistinct,
+                IndexKind::UniqueWithNulls => Uniqueness::NullsNotDistinct,
+                IndexKind::Primary => Uniqueness::Primary,
+            },
+            columns: columns.collect::<Result<_>>()?,
+            included: index.included.iter().map(|it| table.columns[*it].name.clone()).collect(),
+            method: Some(index.method.name().into()),
+            predicate: predicate.transpose()?,
+            parameters: parameters_of(&index.options),
+        })
     }
 }
 
 impl Editor<'_, '_> {
-    pub(super) fn check_key(&self, key: &IndexDefinition) -> Result<()> {
-        let is_primary = key.uniqueness == Uniqueness::Primary;
-        if is_primary && self.table.primary_key().is_some() {
-            let table = &self.table.name;
-            return Err(error!(
-                INVALID_TABLE_DEFINITION,
-                "multiple primary keys for table \"{table}\" are not allowed"
-            ));
-        }
-        for (place, column) in key.columns.iter().enumerate() {
-            let (name, kind) = (&column.name, if is_primary { "primary key" } else { "unique" });
-            if self.table.position(name).is_none() {
-                return Err(error!(
-                    UNDEFINED_COLUMN,
-                    "column \"{name}\" named in key does not exist"
-                ));
+    /// `None` if the statement has nothing to do.
+    pub(super) async fn requested_index(&mut self, create: &CreateIndex) -> Result<Option<Index>> {
+        self.context.check_creator(self.context.user(), self.table.schema)?;
+        match self.new_index(create.name.as_deref(), &create.definition, "idx").await {
+            Err(error) if create.if_not_exists && error.code == SqlState::DUPLICATE_TABLE => {
+                self.context.skip(error).map(|()| None)
             }
-            if key.columns[..place].contains(column) {
-                return Err(error!(
-                    DUPLICATE_COLUMN,
-                    "column \"{name}\" appears twice in {kind} constraint"
-                ));
-            }
+            index => index.map(Some),
         }
-        Ok(())
     }
 
-    pub(super) async fn add_key(&mut self, key: &Key<'_>) -> Result<()> {
-        let mut index = self.new_index(key.name, key.definition, "key").await?;
-        self.check_unused(&index.name)?;
-        index.constraint = Some(self.context.transaction.new_oid().await?);
-        if !index.is_primary() {
-            return self.add_secondary(index).await;
-        }
-        let old = self.save();
-        for position in Vec::from_iter(index.positions()) {
-            self.add_not_null(None, position).await?;
-        }
-        self.table.indexes.insert(0, index);
-        self.save();
-        if self.contents == Contents::Stored { self.rewrite(&old, None).await } else { Ok(()) }
+    pub(super) async fn add_secondary(&mut self, index: Index) -> Result<()> {
+        self.table.indexes.push(index);
+        self.build_index(self.table.indexes.len() - 1).await
     }
 
-    pub(super) async fn drop_primary_key(&mut self) -> Result<()> {
-        let old = self.save();
-        self.table.indexes.retain(|index| !index.is_primary());
-        self.rewrite(&old, None).await
-    }
-
-    async fn add_secondary(&mut self, mut index: Index) -> Result<()> {
-        index.storage = self.context.transaction.new_storage().await?;
-        if self.contents == Contents::Stored {
-            index.valid_from = ValidFrom::Commit;
-        }
-        self.table.indexes.push(index.clone());
-        let table = self.save();
-        if self.contents == Contents::Stored {
-            self.context.transaction.build_index(&table, &index).await.map_err(of_build)?;
-        }
-        Ok(())
-    }
-
-    /// Checks a definition, and reserves its name. The result still has the table's storage.
-    async fn new_index(
+    /// Checks a definition, and reserves its name. The result still needs a storage.
+    pub(super) async fn new_index(
         &mut self,
         name: Option<&str>,
         definition: &IndexDefinition,
         label: &str,
     ) -> Result<Index> {
+        let index = Box::pin(self.define_index(Index::default(), definition)).await?;
         let Self { context, table, .. } = self;
-        let keys = definition.columns.iter().map(|column| &column.name);
-        let names = Vec::from_iter(keys.chain(&definition.included).map(String::as_str));
-        if names.len() > INDEX_COLUMNS_MAX {
+        let name = match name {
+            Some(name) => context.reserve(table.schema, name).await.map(|()| name.to_owned())?,
+            None if index.kind == IndexKind::Primary => {
+                context.generate_relation_name(table, "", "pkey").await?
+            }
+            None => {
+                let mut names = Vec::from_iter(index.columns.iter().map(|it| it.name(table)));
+                names.extend(definition.included.iter().map(String::as_str));
+                context.generate_relation_name(table, &column_list(&names), label).await?
+            }
+        };
+        Ok(Index { oid: context.transaction.new_oid().await?, name, is_readable: true, ..index })
+    }
+
+    /// Replaces all of an index that a definition states.
+    pub(super) async fn define_index(
+        &mut self,
+        mut index: Index,
+        definition: &IndexDefinition,
+    ) -> Result<Index> {
+        if definition.columns.len() + definition.included.len() > KEY_COLUMNS_MAX {
             return Err(error!(
                 TOO_MANY_COLUMNS,
-                "cannot use more than {INDEX_COLUMNS_MAX} columns in an index"
+                "cannot use more than {KEY_COLUMNS_MAX} columns in an index"
             ));
         }
-        let find = |name: &String| {
-            table
-                .position(name)
-                .ok_or_else(|| error!(UNDEFINED_COLUMN, "column \"{name}\" does not exist"))
-        };
-        let mut columns = Vec::new();
-        for column in &definition.columns {
-            let position = find(&column.name)?;
-            let ty = table.columns[position].ty;
-            if !ty.is_ordered() {
-                return Err(error!(
-                    UNDEFINED_OBJECT,
-                    "data type {ty} has no default operator class for access method \"btree\""
-                ));
-            }
-            columns.push(IndexColumn::new(position, column.order));
-        }
-        let included = definition.included.iter().map(find).collect::<Result<_>>()?;
-        let options = storage_options(ObjectKind::Index, &definition.parameters)?;
-        let kind = match definition.uniqueness {
+        index.method = method_of(definition)?;
+        index.kind = match definition.uniqueness {
             Uniqueness::None => IndexKind::Plain,
             Uniqueness::NullsDistinct => IndexKind::Unique,
             Uniqueness::NullsNotDistinct => IndexKind::UniqueWithNulls,
             Uniqueness::Primary => IndexKind::Primary,
         };
-        let name = match name {
-            Some(name) => context.reserve(table.schema, name).await.map(|()| name.to_owned())?,
-            None if kind == IndexKind::Primary => {
-                context.generate_relation_name(table, "", "pkey").await?
-            }
-            None => context.generate_relation_name(table, &column_list(&names), label).await?,
-        };
-        Ok(Index {
-            oid: context.transaction.new_oid().await?,
-            name,
-            kind,
-            constraint: None,
-            columns,
-            included,
-            options,
-            storage: table.storage,
-            valid_from: ValidFrom::Always,
-            is_readable: true,
-            ..Index::default()
-        })
+        index.columns.clear();
+        for column in &definition.columns {
+            index.columns.push(self.key_column(column, index.method).await?);
+        }
+        index.included =
+            definition.included.iter().map(|it| find(&self.table, it)).collect::<Result<_>>()?;
+        if let Some(predicate) = &definition.predicate {
+            index.predicate = Some(
+                self.context
+                    .describe_for(&self.table, predicate, Purpose::IndexPredicate)
+                    .await?
+                    .sql,
+            );
+        }
+        index.reads = index.stored_sql().flat_map(|sql| &sql.row).map(|it| it.id).collect();
+        index.reads.sort_unstable();
+        index.reads.dedup();
+        index.options = storage_options(Holder::Index(index.method), &definition.parameters)?;
+        // PostgreSQL could not restore a dump with such an index.
+        let is_virtual =
+            |it: usize| self.table.columns[it].generation.as_ref().is_some_and(|it| it.is_virtual);
+        if (0..self.table.columns.len()).any(|it| is_virtual(it) && index.uses(&self.table, it)) {
+            return Err(SqlError::unsupported("an index on a virtual generated column"));
+        }
+        Ok(index)
     }
+
+    async fn key_column(
+        &mut self,
+        written: &KeyColumn,
+        method: IndexMethod,
+    ) -> Result<IndexColumn> {
+        let (table, mut collation) = (&self.table, written.collation.as_deref());
+        let source = match &written.part {
+            KeyPart::Column(name) => KeySource::Column(find(table, name)?),
+            KeyPart::Expression(source) => {
+                let it = self.context.describe_for(table, source, Purpose::IndexKey).await?;
+                if it.ty.category() == Category::Pseudo {
+                    return Err(error!(
+                        INVALID_TABLE_DEFINITION,
+                        "column \"{}\" has pseudo-type {}", it.name, it.ty
+                    ));
+                }
+                if let (Some(_), ExprKind::Collate(_, name)) = (it.position, &source.tree.kind) {
+                    collation = collation.or(Some(&name.name));
+                }
+                match it.position.filter(|position| table.columns[*position].ty == it.ty) {
+                    Some(position) => KeySource::Column(position),
+                    None => KeySource::Expression(KeyExpression {
+                        sql: it.sql,
+                        ty: it.ty,
+                        typmod: it.typmod,
+                        name: it.name,
+                    }),
+                }
+            }
+        };
+        let mut column = IndexColumn {
+            source,
+            order: written.order.unwrap_or(Order::ASC),
+            class: None,
+            collation: None,
+        };
+        let own = column.position().and_then(|it| table.columns[it].collation.as_ref());
+        column.collation = collation_for(column.ty(table), collation)?.filter(|it| Some(it) != own);
+        column.class = class_for(method, column.ty(table), written.class.as_deref())?;
+        Ok(column)
+    }
+}
+
+fn find(table: &Table, name: &str) -> Result<usize> {
+    table.position(name).ok_or_else(|| error!(UNDEFINED_COLUMN, "column \"{name}\" does not exist"))
 }

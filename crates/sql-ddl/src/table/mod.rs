@@ -1,18 +1,30 @@
 //! Builds and changes tables. CREATE TABLE alters a table that has no columns and no rows.
 
+mod classes;
 mod column;
+mod concurrent;
 mod constraint;
 mod create;
+mod foreign_key;
 mod index;
+mod key;
+mod like;
+mod retype;
 mod rows;
+mod source;
 
 use std::sync::Arc;
 
-pub(crate) use column::{columns_of_query, remove_column};
-use quorate_sql_schema::{Object, Table};
-use quorate_sql_types::Result;
+pub(crate) use column::{check_column_name, columns_of_query, remove_column};
+pub(crate) use constraint::check_unused;
+use quorate_sql_bind::{Described, Purpose, Style, describe_expression, print_expression};
+use quorate_sql_parser::ddl::Behavior;
+use quorate_sql_parser::{Expr, Sourced, parse_expression};
+use quorate_sql_schema::{Object, StoredSql, Table};
+use quorate_sql_types::{Oid, Result};
 
 use crate::Context;
+use crate::dependencies::Target;
 
 /// A descriptor on its way to the catalog. The transaction has locked or created the table.
 pub(crate) struct Editor<'a, 'b> {
@@ -29,7 +41,48 @@ pub(crate) enum Contents {
     Stored,
 }
 
+impl<'b> Context<'b> {
+    /// Begins a change of a locked table.
+    pub(crate) fn edit(&mut self, table: Oid) -> Result<Editor<'_, 'b>> {
+        Ok(Editor { table: self.table(table)?, context: self, contents: Contents::Stored })
+    }
+
+    async fn describe_for(
+        &mut self,
+        table: &Table,
+        source: &Sourced<Expr>,
+        purpose: Purpose<'_>,
+    ) -> Result<Described> {
+        let bound = self.bind_stored(|scope| {
+            describe_expression(source, table, purpose, scope).map(|it| (it.sql.clone(), it))
+        });
+        Ok(bound.await?.1)
+    }
+
+    /// A stored expression with the present names, for use with other types or in another table.
+    fn source_of(
+        &self,
+        table: &Table,
+        sql: &StoredSql,
+        purpose: Purpose<'_>,
+    ) -> Result<Box<Sourced<Expr>>> {
+        parsed(self.bind(|scope| print_expression(sql, table, purpose, Style::Plain, scope))?)
+    }
+}
+
+fn parsed(text: String) -> Result<Box<Sourced<Expr>>> {
+    Ok(Sourced { tree: parse_expression(&text)?, text, position: 1 }.into())
+}
+
 impl Editor<'_, '_> {
+    /// Drops a part of the table, or its sequence.
+    async fn drop_part(&mut self, part: Target, behavior: Behavior) -> Result<()> {
+        self.save();
+        self.context.drop_targets(&[part], behavior).await?;
+        self.table = self.context.table(self.table.oid)?;
+        Ok(())
+    }
+
     pub(crate) fn save(&mut self) -> Arc<Table> {
         let table = Arc::new(self.table.clone());
         self.context.transaction.put(Object::Table(table.clone()));

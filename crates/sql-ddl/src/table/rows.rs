@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use quorate_sql_bind::plan_validation;
-use quorate_sql_exec::Execution;
-use quorate_sql_plan::Plan;
-use quorate_sql_schema::{Check, Row, Scan, Storage, Table, ValidFrom};
-use quorate_sql_types::{Result, SqlError, SqlState, Value};
+use quorate_sql_constraints::Formula;
+use quorate_sql_exec::{Execution, yield_now};
+use quorate_sql_schema::{Check, ColumnId, KeySpan, Row, Scan, Storage, Table, ValidFrom};
+use quorate_sql_types::{Result, SqlError, SqlState};
 
 use super::{Contents, Editor};
 
@@ -28,35 +28,69 @@ impl Editor<'_, '_> {
     }
 
     /// Copies the rows of an earlier descriptor with the same columns into new keys, because their
-    /// order has changed, or because a plan computes their last column.
-    pub(super) async fn rewrite(
-        &mut self,
-        old: &Arc<Table>,
-        last_column: Option<&Arc<Plan>>,
-    ) -> Result<()> {
+    /// order or their values change. The formulas read the old rows.
+    pub(super) async fn rewrite(&mut self, old: &Arc<Table>, formulas: &[Formula]) -> Result<()> {
         self.renew_storage().await?;
         let new = self.save();
+        let generated = Formula::of_generated(self.context.catalog(), &new)?;
         let all = Vec::from_iter(0..new.columns.len());
         let required =
             Vec::from_iter((0..all.len()).filter(|it| new.columns[*it].not_null.is_some()));
         let mut cursor = self.context.transaction.scan(Scan::all(old, &all))?;
         while let Some(mut rows) = self.context.transaction.next(&mut cursor).await? {
-            if let Some(plan) = last_column {
-                for row in &mut rows {
-                    row[all.len() - 1] = self.evaluate(plan).await?;
-                }
+            for row in &mut rows {
+                self.context.enforcer().assign(formulas, row).await?;
+                self.context.enforcer().assign(&generated, row).await?;
             }
+            yield_now().await;
             self.check_not_null(&rows, &required)?;
             self.context.transaction.insert(&new, &rows).await.map_err(of_build)?;
         }
-        self.context.transaction.check_keys().await.map_err(of_build)
+        self.context.transaction.check_keys().await.map_err(of_build)?;
+        for place in 0..new.indexes.len() {
+            self.validate_deferrable(&new, place).await?;
+        }
+        Ok(())
     }
 
-    /// Runs a plan that returns one value.
-    pub(super) async fn evaluate(&mut self, plan: &Arc<Plan>) -> Result<Value> {
-        let rows = self.context.next_rows(&mut Execution::new(plan.clone(), Vec::new())).await?;
-        let value = rows.into_iter().flatten().flatten().next();
-        value.ok_or_else(|| SqlError::internal("a default has no value"))
+    /// Gives a secondary index new keys, and fills them.
+    pub(crate) async fn build_index(&mut self, place: usize) -> Result<()> {
+        let index = &mut self.table.indexes[place];
+        index.storage = self.context.transaction.new_storage().await?;
+        if self.contents == Contents::Empty {
+            self.save();
+            return Ok(());
+        }
+        index.valid_from = ValidFrom::Commit;
+        let table = self.save();
+        self.context
+            .transaction
+            .build_index(&table, &table.indexes[place])
+            .await
+            .map_err(of_build)?;
+        self.validate_deferrable(&table, place).await
+    }
+
+    /// Writes find the duplicates in all other indexes.
+    async fn validate_deferrable(&mut self, table: &Arc<Table>, place: usize) -> Result<()> {
+        if !table.indexes[place].deferral.is_deferrable() {
+            return Ok(());
+        }
+        self.context
+            .transaction
+            .refuse_duplicates(table, place, &[KeySpan::default()])
+            .await
+            .map_err(of_build)
+    }
+
+    /// Follows a change of the values or types of these columns.
+    pub(super) async fn revalidate_checks(&mut self, changed: &[ColumnId]) -> Result<()> {
+        for check in self.table.checks.clone() {
+            if check.is_valid && check.columns.iter().any(|id| changed.contains(id)) {
+                self.validate_check(&check).await?;
+            }
+        }
+        Ok(())
     }
 
     pub(super) async fn validate_not_null(&mut self, positions: &[usize]) -> Result<()> {

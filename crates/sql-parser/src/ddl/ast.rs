@@ -1,9 +1,13 @@
 //! The syntax trees of DDL.
 
-use quorate_sql_types::key::Order;
+mod alter;
+mod table;
+
+pub use alter::*;
+pub use table::*;
 
 use super::{CreateExtension, TypeChange};
-use crate::{Expr, QualifiedName, Query, Sourced, TypeName};
+use crate::{QualifiedName, Query, Sourced, TypeName};
 
 /// A statement of this grammar.
 #[derive(Clone, Debug)]
@@ -30,10 +34,14 @@ pub enum Ddl {
     CreateExtension(CreateExtension),
     /// `ALTER TYPE`.
     AlterType(QualifiedName, TypeChange),
-    /// `ALTER TABLE`, `ALTER VIEW` and `ALTER SEQUENCE`.
+    /// `ALTER TABLE`, `ALTER INDEX`, `ALTER VIEW` and `ALTER SEQUENCE`.
     AlterRelation(AlterRelation),
     /// `ALTER DATABASE` or `ALTER SCHEMA`, with `name OWNER TO role`.
     AlterOwner(ObjectKind, String, RoleName),
+    /// `ALTER DATABASE` or `ALTER SCHEMA`, with `RENAME TO`.
+    Rename(ObjectKind, Renaming),
+    /// `REINDEX`.
+    Reindex(Reindex),
     /// `ALTER SYSTEM`.
     AlterSystem {
         /// `None` for RESET ALL.
@@ -66,12 +74,13 @@ impl Ddl {
             Self::CreateEnum(..) => "CREATE TYPE",
             Self::CreateExtension(_) => "CREATE EXTENSION",
             Self::AlterType(..) => "ALTER TYPE",
-            Self::AlterRelation(AlterRelation { kind, .. }) | Self::AlterOwner(kind, ..) => {
-                kind.alter_command()
-            }
+            Self::AlterRelation(AlterRelation { kind, .. })
+            | Self::AlterOwner(kind, ..)
+            | Self::Rename(kind, _) => kind.alter_command(),
             Self::AlterSystem { .. } => "ALTER SYSTEM",
             Self::Drop(drop) => drop.kind.drop_command(),
             Self::Truncate(_) => "TRUNCATE TABLE",
+            Self::Reindex(_) => "REINDEX",
             Self::Lock(_) => "LOCK TABLE",
             Self::Maintain(Maintenance::Analyze, _) => "ANALYZE",
             Self::Maintain(..) => "VACUUM",
@@ -136,6 +145,19 @@ pub struct NewName {
     pub name: QualifiedName,
     /// Whether a taken name is only a notice.
     pub if_not_exists: bool,
+    /// The word after CREATE.
+    pub persistence: Persistence,
+}
+
+/// How long a relation lasts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Persistence {
+    /// The default.
+    Permanent,
+    /// UNLOGGED.
+    Unlogged,
+    /// TEMPORARY.
+    Temporary,
 }
 
 /// An existing role.
@@ -160,137 +182,6 @@ pub struct CreateSchema {
     pub if_not_exists: bool,
 }
 
-/// `CREATE TABLE`.
-#[derive(Clone, Debug)]
-pub struct CreateTable {
-    /// The table.
-    pub name: NewName,
-    /// Its columns.
-    pub columns: Vec<ColumnDefinition>,
-    /// The constraints of its columns and of itself, in the order of the text.
-    pub constraints: Vec<Constraint>,
-    /// WITH.
-    pub parameters: Vec<Parameter>,
-}
-
-/// `CREATE TABLE … AS`.
-#[derive(Clone, Debug)]
-pub struct CreateTableAs {
-    /// The table.
-    pub name: NewName,
-    /// The names of its first columns.
-    pub columns: Vec<String>,
-    /// WITH.
-    pub parameters: Vec<Parameter>,
-    /// The source of its columns and rows.
-    pub query: Query,
-    /// False for WITH NO DATA.
-    pub with_data: bool,
-}
-
-/// A new column, without its constraints.
-#[derive(Clone, Debug)]
-pub struct ColumnDefinition {
-    /// Its name.
-    pub name: String,
-    /// Its type. For `serial` and its kinds, the integer type.
-    pub ty: TypeName,
-    /// Whether it has a COLLATE clause.
-    pub is_collated: bool,
-    /// Where its values come from if INSERT gives none.
-    pub source: Option<ValueSource>,
-}
-
-/// The source of a column's values.
-#[derive(Clone, Debug)]
-pub enum ValueSource {
-    /// `DEFAULT expression`.
-    Default(Box<Sourced<Expr>>),
-    /// The type is `serial` or one of its kinds.
-    Serial,
-    /// `GENERATED … AS IDENTITY`.
-    Identity(Box<Identity>),
-}
-
-/// `GENERATED … AS IDENTITY`.
-#[derive(Clone, Debug)]
-pub struct Identity {
-    /// ALWAYS, or else BY DEFAULT.
-    pub is_always: bool,
-    /// For its sequence.
-    pub options: SequenceOptions,
-}
-
-/// A new constraint.
-#[derive(Clone, Debug)]
-pub struct Constraint {
-    /// `None` for a generated name.
-    pub name: Option<String>,
-    /// What it demands.
-    pub rule: Rule,
-    /// Where it starts.
-    pub position: u32,
-}
-
-/// What a constraint demands.
-#[derive(Clone, Debug)]
-pub enum Rule {
-    /// `NOT NULL column`.
-    NotNull(String),
-    /// `CHECK (condition)`.
-    Check(Box<Sourced<Expr>>),
-    /// PRIMARY KEY or UNIQUE.
-    Key(IndexDefinition),
-}
-
-/// The index of a constraint, or of CREATE INDEX.
-#[derive(Clone, Debug)]
-pub struct IndexDefinition {
-    /// What it enforces.
-    pub uniqueness: Uniqueness,
-    /// Its key.
-    pub columns: Vec<KeyColumn>,
-    /// INCLUDE.
-    pub included: Vec<String>,
-    /// WITH.
-    pub parameters: Vec<Parameter>,
-}
-
-/// What an index enforces.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Uniqueness {
-    /// Nothing.
-    None,
-    /// UNIQUE.
-    NullsDistinct,
-    /// UNIQUE NULLS NOT DISTINCT.
-    NullsNotDistinct,
-    /// PRIMARY KEY.
-    Primary,
-}
-
-/// A part of an index's key.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct KeyColumn {
-    /// The column.
-    pub name: String,
-    /// Its direction, and the place of NULL.
-    pub order: Order,
-}
-
-/// `CREATE INDEX`.
-#[derive(Clone, Debug)]
-pub struct CreateIndex {
-    /// `None` for a generated name.
-    pub name: Option<String>,
-    /// Whether a taken name is only a notice.
-    pub if_not_exists: bool,
-    /// Its table.
-    pub table: QualifiedName,
-    /// The rest.
-    pub definition: IndexDefinition,
-}
-
 /// `CREATE VIEW`.
 #[derive(Clone, Debug)]
 pub struct CreateView {
@@ -298,6 +189,10 @@ pub struct CreateView {
     pub name: QualifiedName,
     /// OR REPLACE.
     pub or_replace: bool,
+    /// The word before VIEW.
+    pub persistence: Persistence,
+    /// WITH, and the CHECK OPTION.
+    pub parameters: Vec<Parameter>,
     /// The names of its first columns.
     pub columns: Vec<String>,
     /// Its definition.
@@ -338,62 +233,6 @@ pub struct ColumnName {
     pub column: String,
 }
 
-/// `ALTER TABLE`, `ALTER VIEW` or `ALTER SEQUENCE`.
-#[derive(Clone, Debug)]
-pub struct AlterRelation {
-    /// The word after ALTER.
-    pub kind: ObjectKind,
-    /// The relation.
-    pub name: QualifiedName,
-    /// Whether a missing relation is only a notice.
-    pub if_exists: bool,
-    /// At least one.
-    pub actions: Vec<Action>,
-}
-
-/// One change of a relation.
-#[derive(Clone, Debug)]
-pub enum Action {
-    /// `ADD COLUMN`.
-    AddColumn(Box<AddColumn>),
-    /// `ADD constraint`, and `ALTER column SET NOT NULL`.
-    AddConstraint(Constraint),
-    /// `DROP COLUMN`.
-    DropColumn(DropPart),
-    /// `DROP CONSTRAINT`.
-    DropConstraint(DropPart),
-    /// `ALTER column DROP NOT NULL`.
-    DropNotNull(String),
-    /// `ALTER column` with SET DEFAULT, DROP DEFAULT, or ADD GENERATED.
-    SetSource(String, Option<ValueSource>),
-    /// `OWNER TO`.
-    SetOwner(RoleName),
-    /// The options of ALTER SEQUENCE.
-    SetOptions(Box<SequenceOptions>),
-}
-
-/// `ADD COLUMN`.
-#[derive(Clone, Debug)]
-pub struct AddColumn {
-    /// The column.
-    pub column: ColumnDefinition,
-    /// Its constraints.
-    pub constraints: Vec<Constraint>,
-    /// Whether a taken name is only a notice.
-    pub if_not_exists: bool,
-}
-
-/// A column or a constraint to drop.
-#[derive(Clone, Debug)]
-pub struct DropPart {
-    /// Its name.
-    pub name: String,
-    /// Whether its absence is only a notice.
-    pub if_exists: bool,
-    /// What happens to its dependents.
-    pub behavior: Behavior,
-}
-
 /// `DROP`.
 #[derive(Clone, Debug)]
 pub struct DropObjects {
@@ -403,6 +242,10 @@ pub struct DropObjects {
     pub names: Vec<QualifiedName>,
     /// Whether a missing object is only a notice.
     pub if_exists: bool,
+    /// CONCURRENTLY, for an index.
+    pub is_concurrent: bool,
+    /// FORCE, for a database.
+    pub is_forced: bool,
     /// What happens to their dependents.
     pub behavior: Behavior,
 }
@@ -423,6 +266,17 @@ pub struct Truncate {
     pub tables: Vec<QualifiedName>,
     /// RESTART IDENTITY.
     pub restarts_identity: bool,
+    /// What happens to the tables that reference them.
+    pub behavior: Behavior,
+}
+
+/// `REINDEX`.
+#[derive(Clone, Debug)]
+pub struct Reindex {
+    /// An index, or the table, schema or database whose indexes it builds again.
+    pub kind: ObjectKind,
+    /// A database needs none.
+    pub name: Option<QualifiedName>,
 }
 
 /// `LOCK TABLE`.

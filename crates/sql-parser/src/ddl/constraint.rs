@@ -1,11 +1,19 @@
-//! Constraints and indexes.
+//! Constraints.
 
 use quorate_sql_types::Result;
-use quorate_sql_types::key::Order;
 
 use super::ast::*;
-use super::{collation, default_only, refuse, storage_parameters};
+use super::index::{included, nulls};
+use super::{column_names, default_only, refuse, set_once, storage_parameters};
 use crate::Tokens;
+
+const ACTIONS: [(&[&str], KeyAction); 5] = [
+    (&["no", "action"], KeyAction::NoAction),
+    (&["restrict"], KeyAction::Restrict),
+    (&["cascade"], KeyAction::Cascade),
+    (&["set", "null"], KeyAction::SetNull),
+    (&["set", "default"], KeyAction::SetDefault),
+];
 
 /// Whether a constraint of the table is next, and not a column.
 pub(super) fn is_next(tokens: &Tokens<'_>) -> bool {
@@ -20,14 +28,11 @@ pub(super) fn of_table(tokens: &mut Tokens<'_>) -> Result<Constraint> {
     let position = tokens.position();
     let name = tokens.after("constraint", Tokens::identifier)?;
     let rule = rule(tokens, None)?.ok_or_else(|| tokens.syntax_error())?;
-    Ok(Constraint { name, rule, position })
+    finish(tokens, Constraint::new(name, rule, position))
 }
 
 /// A rule for this column, or a table constraint that names its columns.
 pub(super) fn rule(tokens: &mut Tokens<'_>, column: Option<&str>) -> Result<Option<Rule>> {
-    if tokens.peek("references") || tokens.peek("foreign") {
-        return Err(tokens.unsupported("FOREIGN KEY"));
-    }
     refuse(tokens, "", "exclude")?;
     let rule = if tokens.eat_all(&["not", "null"]) {
         Rule::NotNull(column.map_or_else(|| tokens.identifier(), |name| Ok(name.into()))?)
@@ -39,24 +44,27 @@ pub(super) fn rule(tokens: &mut Tokens<'_>, column: Option<&str>) -> Result<Opti
     } else if tokens.eat("unique") {
         let uniqueness = nulls(tokens);
         key(tokens, uniqueness, column)?
+    } else if let Some(column) = column.filter(|_| tokens.peek("references")) {
+        reference(tokens, vec![column.into()])?
+    } else if column.is_none() && tokens.eat_all(&["foreign", "key"]) {
+        let columns = tokens.parenthesized_list(|tokens| match tokens.symbol(1) {
+            "," | ")" => tokens.identifier(),
+            _ => refuse(tokens, "a foreign key with ", "period").and_then(|()| tokens.identifier()),
+        })?;
+        reference(tokens, columns)?
     } else {
         return Ok(None);
     };
-    let defaults = [&["not", "deferrable"][..], &["initially", "immediate"], &["enforced"]];
-    while defaults.iter().any(|default| tokens.eat_all(default)) {}
-    refuse(
-        tokens,
-        "a constraint with ",
-        "deferrable,initially deferred,no inherit,not enforced,not valid",
-    )?;
     Ok(Some(rule))
 }
 
 fn key(tokens: &mut Tokens<'_>, uniqueness: Uniqueness, column: Option<&str>) -> Result<Rule> {
     let (names, included) = match column {
         Some(name) => (vec![name.to_owned()], Vec::new()),
+        None if tokens.eat_all(&["using", "index"]) => {
+            return Ok(Rule::ExistingIndex(uniqueness, tokens.identifier()?));
+        }
         None => {
-            refuse(tokens, "a constraint with ", "using index")?;
             let names = tokens.parenthesized_list(|tokens| {
                 let name = tokens.identifier()?;
                 refuse(tokens, "", "without overlaps").map(|()| name)
@@ -64,59 +72,104 @@ fn key(tokens: &mut Tokens<'_>, uniqueness: Uniqueness, column: Option<&str>) ->
             (names, included(tokens)?)
         }
     };
-    let columns = names.into_iter().map(|name| KeyColumn { name, order: Order::ASC }).collect();
+    let plain =
+        |name| KeyColumn { part: KeyPart::Column(name), collation: None, class: None, order: None };
+    let columns = names.into_iter().map(plain).collect();
     let parameters = storage_parameters(tokens)?;
     if tokens.symbol(2) == "tablespace" && tokens.eat_all(&["using", "index"]) {
         default_only(tokens, "tablespace", "pg_default")?;
     }
-    Ok(Rule::Key(IndexDefinition { uniqueness, columns, included, parameters }))
+    Ok(Rule::Key(IndexDefinition {
+        uniqueness,
+        columns,
+        included,
+        method: None,
+        predicate: None,
+        parameters,
+    }))
 }
 
-fn nulls(tokens: &mut Tokens<'_>) -> Uniqueness {
-    if tokens.eat_all(&["nulls", "not", "distinct"]) {
-        return Uniqueness::NullsNotDistinct;
+fn reference(tokens: &mut Tokens<'_>, columns: Vec<String>) -> Result<Rule> {
+    tokens.expect("references")?;
+    let (parent, parent_columns) = (tokens.qualified_name()?, column_names(tokens)?);
+    refuse(tokens, "", "match partial")?;
+    let is_match_full =
+        tokens.after("match", |it| it.expect_any(&["full", "simple"]))? == Some("full");
+    let (mut on_update, mut on_delete, mut cleared) = (None, None, Vec::new());
+    while let at = tokens.position()
+        && tokens.eat("on")
+    {
+        let is_delete = tokens.expect_any(&["delete", "update"])? == "delete";
+        let found = ACTIONS.into_iter().find(|(words, _)| tokens.eat_all(words));
+        let (words, action) = found.ok_or_else(|| tokens.syntax_error())?;
+        set_once(if is_delete { &mut on_delete } else { &mut on_update }, action, at)?;
+        if words[0] == "set" && tokens.peek("(") {
+            if !is_delete {
+                return Err(tokens.unsupported("ON UPDATE with a list of columns"));
+            }
+            cleared = column_names(tokens)?;
+        }
     }
-    tokens.eat_all(&["nulls", "distinct"]);
-    Uniqueness::NullsDistinct
+    let [on_update, on_delete] = [on_update, on_delete].map(|it| it.unwrap_or(KeyAction::NoAction));
+    Ok(Rule::Reference(
+        Reference { columns, parent, parent_columns, is_match_full, on_update, on_delete, cleared }
+            .into(),
+    ))
 }
 
-fn included(tokens: &mut Tokens<'_>) -> Result<Vec<String>> {
-    Ok(tokens.after("include", |it| it.parenthesized_list(Tokens::identifier))?.unwrap_or_default())
+/// The words after a rule.
+#[derive(Default)]
+pub(super) struct Attributes {
+    pub(super) deferral: Option<Deferral>,
+    pub(super) not_valid: bool,
+    pub(super) no_inherit: bool,
 }
 
-pub(super) fn create_index(tokens: &mut Tokens<'_>) -> Result<Ddl> {
-    let is_unique = tokens.eat("unique");
-    tokens.expect("index")?;
-    refuse(tokens, "CREATE INDEX ", "concurrently")?;
-    let if_not_exists = tokens.eat_all(&["if", "not", "exists"]);
-    let name = (if_not_exists || !tokens.peek("on")).then(|| tokens.identifier()).transpose()?;
-    tokens.expect("on")?;
-    let table = tokens.relation()?;
-    default_only(tokens, "using", "btree")?;
-    let (columns, included) = (tokens.parenthesized_list(key_column)?, included(tokens)?);
-    let (nulls, parameters) = (nulls(tokens), storage_parameters(tokens)?);
-    default_only(tokens, "tablespace", "pg_default")?;
-    if tokens.peek("where") {
-        return Err(tokens.unsupported("a partial index"));
+pub(super) fn attributes(tokens: &mut Tokens<'_>) -> Result<Attributes> {
+    let (mut attributes, mut is_deferrable, mut initially) = (Attributes::default(), None, None);
+    loop {
+        let at = tokens.position();
+        if tokens.eat("deferrable") {
+            set_once(&mut is_deferrable, true, at)?;
+        } else if tokens.eat_all(&["not", "deferrable"]) {
+            set_once(&mut is_deferrable, false, at)?;
+        } else if tokens.eat("initially") {
+            set_once(&mut initially, tokens.expect_any(&["deferred", "immediate"])?, at)?;
+        } else if tokens.eat_all(&["not", "valid"]) {
+            attributes.not_valid = true;
+        } else if tokens.eat_all(&["no", "inherit"]) {
+            attributes.no_inherit = true;
+        } else if !tokens.eat("enforced") {
+            break;
+        }
     }
-    let uniqueness = if is_unique { nulls } else { Uniqueness::None };
-    let definition = IndexDefinition { uniqueness, columns, included, parameters };
-    Ok(Ddl::CreateIndex(CreateIndex { name, if_not_exists, table, definition }.into()))
+    attributes.deferral = match (is_deferrable, initially) {
+        (None, None) => None,
+        (Some(false), Some("deferred")) => {
+            return Err(tokens.error("constraint declared INITIALLY DEFERRED must be DEFERRABLE"));
+        }
+        (_, Some("deferred")) => Some(Deferral::InitiallyDeferred),
+        (Some(true), _) => Some(Deferral::InitiallyImmediate),
+        _ => Some(Deferral::NotDeferrable),
+    };
+    refuse(tokens, "a constraint with ", "not enforced").map(|()| attributes)
 }
 
-fn key_column(tokens: &mut Tokens<'_>) -> Result<KeyColumn> {
-    if tokens.peek("(") || matches!(tokens.symbol(1), "(" | ".") {
-        return Err(tokens.unsupported("an index on an expression"));
+/// Adds the attributes that follow a rule.
+pub(super) fn finish(tokens: &mut Tokens<'_>, plain: Constraint) -> Result<Constraint> {
+    let Attributes { deferral, not_valid, no_inherit } = attributes(tokens)?;
+    let deferral = deferral.unwrap_or(Deferral::NotDeferrable);
+    let refused = match plain.rule {
+        Rule::NotNull(_) | Rule::Check(_) if deferral != Deferral::NotDeferrable => {
+            Some("DEFERRABLE")
+        }
+        Rule::Check(_) => None,
+        _ if no_inherit => Some("NO INHERIT"),
+        Rule::Reference(_) => None,
+        _ => not_valid.then_some("NOT VALID"),
+    };
+    match refused {
+        Some(words) => Err(tokens.unsupported(format_args!("{words} for this kind of constraint"))),
+        None => Ok(Constraint { deferral, is_valid: !not_valid, no_inherit, ..plain }),
     }
-    let name = tokens.identifier()?;
-    collation(tokens)?;
-    if tokens.peek_identifier() && !tokens.peek("nulls") {
-        return Err(tokens.unsupported("an operator class"));
-    }
-    let mut order =
-        if tokens.eat_any(&["asc", "desc"]) == Some("desc") { Order::DESC } else { Order::ASC };
-    if tokens.eat("nulls") {
-        order.nulls_first = tokens.expect_any(&["first", "last"])? == "first";
-    }
-    Ok(KeyColumn { name, order })
 }

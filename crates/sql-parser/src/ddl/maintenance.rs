@@ -1,9 +1,9 @@
-//! TRUNCATE, LOCK, VACUUM, ANALYZE and ALTER SYSTEM.
+//! TRUNCATE, LOCK, REINDEX, VACUUM, ANALYZE and ALTER SYSTEM.
 
 use quorate_sql_types::{Result, text};
 
 use super::ast::*;
-use super::{behavior, column_names, dotted_name, value};
+use super::{behavior, column_names, dotted_name, refuse, value};
 use crate::Tokens;
 
 const LOCK_MODES: [(&[&str], LockMode); 8] = [
@@ -25,9 +25,23 @@ pub(super) fn truncate(tokens: &mut Tokens<'_>) -> Result<Ddl> {
     let tables = tokens.list(Tokens::relation)?;
     let restarts_identity =
         !tokens.eat_all(&["continue", "identity"]) && tokens.eat_all(&["restart", "identity"]);
-    // Only foreign keys would cascade.
-    behavior(tokens);
-    Ok(Ddl::Truncate(Truncate { tables, restarts_identity }))
+    Ok(Ddl::Truncate(Truncate { tables, restarts_identity, behavior: behavior(tokens) }))
+}
+
+pub(super) fn reindex(tokens: &mut Tokens<'_>) -> Result<Ddl> {
+    if tokens.peek("(") {
+        return Err(tokens.unsupported("REINDEX with options"));
+    }
+    refuse(tokens, "REINDEX ", "system")?;
+    let kind = match tokens.expect_any(&["index", "table", "schema", "database"])? {
+        "index" => ObjectKind::Index,
+        "table" => ObjectKind::Table,
+        "schema" => ObjectKind::Schema,
+        _ => ObjectKind::Database,
+    };
+    refuse(tokens, "REINDEX ", "concurrently")?;
+    let has_name = kind != ObjectKind::Database || !tokens.at_end();
+    Ok(Ddl::Reindex(Reindex { kind, name: has_name.then(|| tokens.qualified_name()).transpose()? }))
 }
 
 pub(super) fn lock(tokens: &mut Tokens<'_>) -> Result<Ddl> {

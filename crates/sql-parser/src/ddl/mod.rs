@@ -1,7 +1,9 @@
 //! Changes of the schema.
 
+mod alter;
 mod ast;
 mod constraint;
+mod index;
 mod maintenance;
 mod object;
 mod sequence;
@@ -16,14 +18,13 @@ use crate::{QualifiedName, Tokens};
 
 /// PostgreSQL's other objects. A longer name comes before its prefix.
 const UNSUPPORTED_OBJECTS: &str = "access method,aggregate,cast,collation,constraint trigger,\
-    conversion,default conversion,domain,event trigger,\
-    foreign data wrapper,foreign table,function,global temp,global temporary,language,\
-    large object,local temp,local temporary,materialized view,operator,policy,\
+    conversion,default conversion,domain,event trigger,foreign data wrapper,\
+    foreign table,function,language,large object,materialized view,operator,policy,\
     procedural language,procedure,publication,recursive view,routine,rule,server,statistics,\
-    subscription,tablespace,temp,temporary,text search,transform,trigger,trusted,unlogged,\
+    subscription,tablespace,text search,transform,trigger,trusted,\
     user mapping";
-const UNSUPPORTED_COMMANDS: &str = "cluster,import foreign schema,\
-    refresh materialized view,reindex,security label";
+const UNSUPPORTED_COMMANDS: &str =
+    "cluster,import foreign schema,refresh materialized view,security label";
 
 /// Returns `None` if the statement belongs to another grammar.
 pub(crate) fn parse(tokens: &mut Tokens<'_>) -> Result<Option<Ddl>> {
@@ -32,6 +33,7 @@ pub(crate) fn parse(tokens: &mut Tokens<'_>) -> Result<Option<Ddl>> {
         "alter" => alter,
         "drop" => drop,
         "truncate" => maintenance::truncate,
+        "reindex" => maintenance::reindex,
         "lock" => maintenance::lock,
         "vacuum" => maintenance::vacuum,
         "analyze" | "analyse" => maintenance::analyze,
@@ -42,23 +44,37 @@ pub(crate) fn parse(tokens: &mut Tokens<'_>) -> Result<Option<Ddl>> {
 }
 
 fn create(tokens: &mut Tokens<'_>) -> Result<Ddl> {
-    if tokens.peek_all(&["or", "replace", "view"]) || tokens.peek("view") {
+    let start = tokens.mark();
+    let persistence = persistence(tokens);
+    if tokens.peek("or") || tokens.peek("view") {
+        tokens.reset(start);
         return object::create_view(tokens);
     }
-    if tokens.eat_all(&["or", "replace"]) {
+    if persistence != Persistence::Permanent && !matches!(tokens.symbol(0), "table" | "sequence") {
         return Err(unknown(tokens, "CREATE ", UNSUPPORTED_OBJECTS));
     }
     if tokens.peek("unique") || tokens.peek("index") {
-        return constraint::create_index(tokens);
+        return index::create(tokens);
     }
     match object_kind(tokens, "CREATE ")? {
         ObjectKind::Database => object::create_database(tokens),
         ObjectKind::Schema => object::create_schema(tokens),
-        ObjectKind::Table => table::create(tokens),
+        ObjectKind::Table => table::create(tokens, persistence),
+        ObjectKind::Sequence => sequence::create(tokens, persistence),
         ObjectKind::Type => user_type::create(tokens),
         ObjectKind::Extension => user_type::create_extension(tokens),
-        ObjectKind::Sequence => sequence::create(tokens),
         ObjectKind::Index | ObjectKind::View => unreachable!("handled above"),
+    }
+}
+
+pub(crate) fn persistence(tokens: &mut Tokens<'_>) -> Persistence {
+    if matches!(tokens.symbol(1), "temp" | "temporary") {
+        tokens.eat_any(&["global", "local"]);
+    }
+    match tokens.eat_any(&["temp", "temporary", "unlogged"]) {
+        None => Persistence::Permanent,
+        Some("unlogged") => Persistence::Unlogged,
+        Some(_) => Persistence::Temporary,
     }
 }
 
@@ -69,6 +85,9 @@ fn alter(tokens: &mut Tokens<'_>) -> Result<Ddl> {
     match object_kind(tokens, "ALTER ")? {
         kind @ (ObjectKind::Database | ObjectKind::Schema) => {
             let name = tokens.identifier()?;
+            if tokens.eat_all(&["rename", "to"]) {
+                return Ok(Ddl::Rename(kind, Renaming { old: name, new: tokens.identifier()? }));
+            }
             if !tokens.at_end() && !tokens.eat_all(&["owner", "to"]) {
                 return Err(
                     tokens.unsupported(format_args!("this form of {}", kind.alter_command()))
@@ -76,18 +95,15 @@ fn alter(tokens: &mut Tokens<'_>) -> Result<Ddl> {
             }
             Ok(Ddl::AlterOwner(kind, name, object::role_name(tokens)?))
         }
-        ObjectKind::Index => Err(tokens.unsupported("ALTER INDEX")),
         ObjectKind::Type => user_type::alter(tokens),
         ObjectKind::Extension => Err(tokens.unsupported("ALTER EXTENSION")),
-        kind => table::alter(tokens, kind),
+        kind => alter::relation(tokens, kind),
     }
 }
 
 fn drop(tokens: &mut Tokens<'_>) -> Result<Ddl> {
     let kind = object_kind(tokens, "DROP ")?;
-    if kind == ObjectKind::Index {
-        refuse(tokens, "DROP INDEX ", "concurrently")?;
-    }
+    let is_concurrent = kind == ObjectKind::Index && tokens.eat("concurrently");
     let if_exists = if_exists(tokens);
     let simple_name = |tokens: &mut Tokens<'_>| {
         let position = tokens.position();
@@ -98,10 +114,11 @@ fn drop(tokens: &mut Tokens<'_>) -> Result<Ddl> {
         ObjectKind::Schema | ObjectKind::Extension => (tokens.list(simple_name)?, behavior(tokens)),
         _ => (tokens.list(Tokens::qualified_name)?, behavior(tokens)),
     };
-    if kind == ObjectKind::Database && (tokens.peek("with") || tokens.peek("(")) {
-        return Err(tokens.unsupported("DROP DATABASE with FORCE"));
+    let is_forced = kind == ObjectKind::Database && (tokens.eat("with") || tokens.peek("("));
+    if is_forced {
+        tokens.parenthesized_list(|it| it.expect("force"))?;
     }
-    Ok(Ddl::Drop(DropObjects { kind, names, if_exists, behavior }))
+    Ok(Ddl::Drop(DropObjects { kind, names, if_exists, is_concurrent, is_forced, behavior }))
 }
 
 fn object_kind(tokens: &mut Tokens<'_>, verb: &str) -> Result<ObjectKind> {
@@ -139,9 +156,9 @@ fn if_exists(tokens: &mut Tokens<'_>) -> bool {
     tokens.eat_all(&["if", "exists"])
 }
 
-fn new_name(tokens: &mut Tokens<'_>) -> Result<NewName> {
+fn new_name(tokens: &mut Tokens<'_>, persistence: Persistence) -> Result<NewName> {
     let if_not_exists = tokens.eat_all(&["if", "not", "exists"]);
-    Ok(NewName { if_not_exists, name: tokens.qualified_name()? })
+    Ok(NewName { if_not_exists, persistence, name: tokens.qualified_name()? })
 }
 
 pub(crate) fn behavior(tokens: &mut Tokens<'_>) -> Behavior {
@@ -175,11 +192,14 @@ fn value(tokens: &mut Tokens<'_>) -> Result<String> {
 
 /// `[WITH ( name [= value], … )]`.
 fn storage_parameters(tokens: &mut Tokens<'_>) -> Result<Vec<Parameter>> {
-    let parameter = |tokens: &mut Tokens<'_>| {
+    Ok(tokens.after("with", parameter_list)?.unwrap_or_default())
+}
+
+fn parameter_list(tokens: &mut Tokens<'_>) -> Result<Vec<Parameter>> {
+    tokens.parenthesized_list(|tokens| {
         let name = dotted_name(tokens)?.join(".");
         Ok(Parameter { name, value: tokens.after("=", value)?.unwrap_or_else(|| "true".into()) })
-    };
-    Ok(tokens.after("with", |tokens| tokens.parenthesized_list(parameter))?.unwrap_or_default())
+    })
 }
 
 /// `[keyword name]`, where only PostgreSQL's default is supported.
@@ -193,14 +213,14 @@ fn default_only(tokens: &mut Tokens<'_>, keyword: &str, default: &str) -> Result
     }
 }
 
-/// `[COLLATE name]`, for the names of the one order that there is. Returns whether it was present.
-fn collation(tokens: &mut Tokens<'_>) -> Result<bool> {
+/// `[COLLATE name]`, for the names of the one order that there is.
+fn collation(tokens: &mut Tokens<'_>) -> Result<Option<String>> {
     match tokens.after("collate", Tokens::qualified_name)? {
         Some(name) if !matches!(&*name.name, "default" | "C" | "POSIX") => {
             Err(SqlError::unsupported(format_args!("collation \"{name}\""))
                 .with_position(name.position))
         }
-        name => Ok(name.is_some()),
+        name => Ok(name.map(|it| it.name)),
     }
 }
 
@@ -223,6 +243,10 @@ mod tests {
             "CREATE TABLE t (a) WITH (fillfactor = 9) AS SELECT 1 WITH NO DATA",
             "CREATE UNIQUE INDEX ON t USING btree (a DESC NULLS LAST) NULLS NOT DISTINCT",
             "ALTER TABLE t ADD CONSTRAINT c CHECK (a), DROP b CASCADE, ALTER a SET DEFAULT 1",
+            "CREATE TEMP TABLE t (LIKE u INCLUDING ALL, a int REFERENCES p ON DELETE SET NULL (a))",
+            "ALTER TABLE t ADD FOREIGN KEY (a) REFERENCES p MATCH FULL INITIALLY DEFERRED NOT VALID",
+            "ALTER TABLE t ALTER a TYPE int USING b, ALTER b SET GENERATED ALWAYS RESTART, RESET (c)",
+            "CREATE INDEX CONCURRENTLY ON t USING gin (f(a) c, (b)) WHERE a; REINDEX TABLE t",
             "ALTER SEQUENCE s AS int RESTART 0x10 NO CYCLE OWNED BY s.t.a",
             "CREATE OR REPLACE VIEW v (a) AS TABLE t; DROP INDEX IF EXISTS i, j RESTRICT",
             "CREATE USER u PASSWORD 'p' CREATEDB; CREATE DATABASE d OWNER = u; CREATE SCHEMA s",

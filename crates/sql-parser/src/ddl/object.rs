@@ -5,7 +5,10 @@ use std::collections::BTreeSet;
 use quorate_sql_types::Result;
 
 use super::ast::*;
-use super::{column_names, redundant, refuse, value};
+use super::{
+    UNSUPPORTED_OBJECTS, column_names, persistence, redundant, refuse, storage_parameters, unknown,
+    value,
+};
 use crate::Tokens;
 pub(super) use crate::access::role_name;
 
@@ -38,11 +41,20 @@ pub(super) fn create_schema(tokens: &mut Tokens<'_>) -> Result<Ddl> {
 
 pub(super) fn create_view(tokens: &mut Tokens<'_>) -> Result<Ddl> {
     let or_replace = tokens.eat_all(&["or", "replace"]);
-    tokens.expect("view")?;
+    let persistence = persistence(tokens);
+    if !tokens.eat("view") {
+        return Err(unknown(tokens, "CREATE ", UNSUPPORTED_OBJECTS));
+    }
     let (name, columns) = (tokens.qualified_name()?, column_names(tokens)?);
-    refuse(tokens, "CREATE VIEW ... ", "with")?;
+    let mut parameters = storage_parameters(tokens)?;
     tokens.expect("as")?;
     let query = tokens.sourced(Tokens::select)?;
-    refuse(tokens, "", "with check option,with cascaded check option,with local check option")?;
-    Ok(Ddl::CreateView(CreateView { name, or_replace, columns, query }.into()))
+    if tokens.eat("with") {
+        let value = tokens.eat_any(&["local", "cascaded"]).unwrap_or("cascaded").into();
+        tokens.expect_all(&["check", "option"])?;
+        parameters.push(Parameter { name: "check_option".into(), value });
+    }
+    Ok(Ddl::CreateView(
+        CreateView { name, or_replace, persistence, parameters, columns, query }.into(),
+    ))
 }

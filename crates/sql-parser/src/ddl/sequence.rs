@@ -21,8 +21,8 @@ const FIRST_WORDS: &[&str] = &[
     "start",
 ];
 
-pub(super) fn create(tokens: &mut Tokens<'_>) -> Result<Ddl> {
-    Ok(Ddl::CreateSequence(new_name(tokens)?, plain_options(tokens)?.into()))
+pub(super) fn create(tokens: &mut Tokens<'_>, persistence: Persistence) -> Result<Ddl> {
+    Ok(Ddl::CreateSequence(new_name(tokens, persistence)?, plain_options(tokens)?.into()))
 }
 
 pub(super) fn plain_options(tokens: &mut Tokens<'_>) -> Result<SequenceOptions> {
@@ -46,40 +46,44 @@ pub(super) fn identity_options(tokens: &mut Tokens<'_>) -> Result<SequenceOption
 
 fn options(tokens: &mut Tokens<'_>) -> Result<SequenceOptions> {
     let mut options = SequenceOptions::default();
-    while let at = tokens.position()
-        && let Some(word) = tokens.eat_any(FIRST_WORDS)
-    {
-        match word {
-            "as" => set_once(&mut options.ty, tokens.type_name()?, at),
-            "cache" => set_once(&mut options.cache, bigint(tokens)?, at),
-            "cycle" => set_once(&mut options.cycles, true, at),
-            "increment" => {
-                tokens.eat("by");
-                set_once(&mut options.increment, bigint(tokens)?, at)
-            }
-            "maxvalue" => set_once(&mut options.max, Some(bigint(tokens)?), at),
-            "minvalue" => set_once(&mut options.min, Some(bigint(tokens)?), at),
-            "no" => match tokens.expect_any(&["cycle", "maxvalue", "minvalue"])? {
-                "cycle" => set_once(&mut options.cycles, false, at),
-                "maxvalue" => set_once(&mut options.max, None, at),
-                _ => set_once(&mut options.min, None, at),
-            },
-            "owned" => set_once(&mut options.owned_by, owner(tokens)?, at),
-            "restart" => {
-                let has_value = tokens.eat("with") || tokens.peek_number();
-                set_once(&mut options.restart, has_value.then(|| bigint(tokens)).transpose()?, at)
-            }
-            "sequence" => {
-                tokens.expect("name")?;
-                set_once(&mut options.name, tokens.qualified_name()?, at)
-            }
-            _ => {
-                tokens.eat("with");
-                set_once(&mut options.start, bigint(tokens)?, at)
-            }
-        }?;
-    }
+    while option(tokens, &mut options)? {}
     refuse(tokens, "a sequence with ", "logged,unlogged").map(|()| options)
+}
+
+/// Returns whether one was next.
+pub(super) fn option(tokens: &mut Tokens<'_>, options: &mut SequenceOptions) -> Result<bool> {
+    let at = tokens.position();
+    let Some(word) = tokens.eat_any(FIRST_WORDS) else { return Ok(false) };
+    match word {
+        "as" => set_once(&mut options.ty, tokens.type_name()?, at),
+        "cache" => set_once(&mut options.cache, bigint(tokens)?, at),
+        "cycle" => set_once(&mut options.cycles, true, at),
+        "increment" => {
+            tokens.eat("by");
+            set_once(&mut options.increment, bigint(tokens)?, at)
+        }
+        "maxvalue" => set_once(&mut options.max, Some(bigint(tokens)?), at),
+        "minvalue" => set_once(&mut options.min, Some(bigint(tokens)?), at),
+        "no" => match tokens.expect_any(&["cycle", "maxvalue", "minvalue"])? {
+            "cycle" => set_once(&mut options.cycles, false, at),
+            "maxvalue" => set_once(&mut options.max, None, at),
+            _ => set_once(&mut options.min, None, at),
+        },
+        "owned" => set_once(&mut options.owned_by, owner(tokens)?, at),
+        "restart" => {
+            let has_value = tokens.eat("with") || tokens.peek_number();
+            set_once(&mut options.restart, has_value.then(|| bigint(tokens)).transpose()?, at)
+        }
+        "sequence" => {
+            tokens.expect("name")?;
+            set_once(&mut options.name, tokens.qualified_name()?, at)
+        }
+        _ => {
+            tokens.eat("with");
+            set_once(&mut options.start, bigint(tokens)?, at)
+        }
+    }?;
+    Ok(true)
 }
 
 fn bigint(tokens: &mut Tokens<'_>) -> Result<i64> {

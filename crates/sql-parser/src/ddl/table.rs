@@ -1,60 +1,99 @@
-//! CREATE TABLE, ALTER TABLE, and their columns.
+//! CREATE TABLE, and the definitions of columns.
 
 use quorate_sql_types::{Result, SqlError, SqlState};
 
 use super::ast::*;
-use super::{behavior, collation, column_names, constraint, default_only, if_exists, new_name};
-use super::{object, refuse, sequence, storage_parameters, unknown};
+use super::{
+    collation, column_names, constraint, default_only, new_name, refuse, sequence,
+    storage_parameters,
+};
 use crate::{QualifiedName, Tokens, TypeName};
 
-const UNSUPPORTED_ACTIONS: &str = "alter constraint,attach,cluster,detach,disable,enable,force,\
-    inherit,no force,no inherit,not of,of,options,rename,replica identity,reset,set,validate";
-const UNSUPPORTED_COLUMN_ACTIONS: &str = "drop expression,drop identity,options,reset,restart,\
-    set data type,set,type";
+const INCLUSIONS: [(&str, Inclusion); 6] = [
+    ("comments", Inclusion::Comments),
+    ("constraints", Inclusion::Constraints),
+    ("defaults", Inclusion::Defaults),
+    ("generated", Inclusion::Generated),
+    ("identity", Inclusion::Identity),
+    ("indexes", Inclusion::Indexes),
+];
 
-pub(super) fn create(tokens: &mut Tokens<'_>) -> Result<Ddl> {
-    let name = new_name(tokens)?;
+pub(super) fn create(tokens: &mut Tokens<'_>, persistence: Persistence) -> Result<Ddl> {
+    let name = new_name(tokens, persistence)?;
     refuse(tokens, "CREATE TABLE ... ", "of,partition of")?;
     // A definition has a type after the first name.
     if !tokens.peek("(") || matches!(tokens.symbol(2), "," | ")") {
         return create_as(tokens, name);
     }
-    let (mut columns, mut constraints) = (Vec::new(), Vec::new());
+    let (mut elements, mut constraints) = (Vec::new(), Vec::new());
     if !tokens.eat_all(&["(", ")"]) {
         tokens.parenthesized_list(|tokens| {
-            refuse(tokens, "CREATE TABLE ... ", "like")?;
             match constraint::is_next(tokens) {
                 true => constraints.push(constraint::of_table(tokens)?),
-                false => columns.push(column(tokens, &name.name.name, &mut constraints)?),
+                false if tokens.eat("like") => elements.push(like(tokens)?),
+                false => elements.push(TableElement::Column(column(
+                    tokens,
+                    &name.name.name,
+                    &mut constraints,
+                )?)),
             }
             Ok(())
         })?;
     }
-    let parameters = storage(tokens)?;
-    Ok(Ddl::CreateTable(CreateTable { name, columns, constraints, parameters }.into()))
+    let (parameters, on_commit) = (storage(tokens)?, on_commit(tokens)?);
+    Ok(Ddl::CreateTable(CreateTable { name, elements, on_commit, constraints, parameters }.into()))
+}
+
+fn like(tokens: &mut Tokens<'_>) -> Result<TableElement> {
+    let (source, mut included) = (tokens.qualified_name()?, Vec::new());
+    while let Some(verb) = tokens.eat_any(&["including", "excluding"]) {
+        // No table has anything to copy for the last three.
+        let word = tokens.eat_any(&["all", "compression", "statistics", "storage"]);
+        let word = word.map_or_else(|| tokens.expect_any(&INCLUSIONS.map(|(word, _)| word)), Ok)?;
+        for (_, inclusion) in
+            INCLUSIONS.into_iter().filter(|(name, _)| word == "all" || *name == word)
+        {
+            included.retain(|other| *other != inclusion);
+            included.extend((verb == "including").then_some(inclusion));
+        }
+    }
+    Ok(TableElement::Like(source, included))
 }
 
 fn create_as(tokens: &mut Tokens<'_>, name: NewName) -> Result<Ddl> {
     let (columns, parameters) = (column_names(tokens)?, storage(tokens)?);
+    let on_commit = on_commit(tokens)?;
     tokens.expect("as")?;
     refuse(tokens, "CREATE TABLE AS ", "execute")?;
     let query = tokens.select()?;
     let with_data = tokens.eat_all(&["with", "data"]) || !tokens.eat_all(&["with", "no", "data"]);
-    Ok(Ddl::CreateTableAs(CreateTableAs { name, columns, parameters, query, with_data }.into()))
+    Ok(Ddl::CreateTableAs(
+        CreateTableAs { name, columns, parameters, query, with_data, on_commit }.into(),
+    ))
 }
 
 fn storage(tokens: &mut Tokens<'_>) -> Result<Vec<Parameter>> {
     refuse(tokens, "CREATE TABLE ... ", "inherits,partition by")?;
     default_only(tokens, "using", "heap")?;
     tokens.eat_all(&["without", "oids"]);
-    let parameters = storage_parameters(tokens)?;
-    refuse(tokens, "CREATE TABLE ... ", "on commit")?;
-    default_only(tokens, "tablespace", "pg_default")?;
-    Ok(parameters)
+    storage_parameters(tokens)
+}
+
+/// Also takes the TABLESPACE that follows.
+fn on_commit(tokens: &mut Tokens<'_>) -> Result<Option<OnCommit>> {
+    let action = tokens.after("on", |tokens| {
+        tokens.expect("commit")?;
+        match tokens.expect_any(&["drop", "delete", "preserve"])? {
+            "drop" => Ok(OnCommit::Drop),
+            "delete" => tokens.expect("rows").map(|()| OnCommit::DeleteRows),
+            _ => tokens.expect("rows").map(|()| OnCommit::PreserveRows),
+        }
+    })?;
+    default_only(tokens, "tablespace", "pg_default").map(|()| action)
 }
 
 /// Adds the column's constraints to the list, with the NOT NULL that a sequence implies.
-fn column(
+pub(super) fn column(
     tokens: &mut Tokens<'_>,
     table: &str,
     constraints: &mut Vec<Constraint>,
@@ -66,9 +105,9 @@ fn column(
         SqlError::new(SqlState::SYNTAX_ERROR, message).with_position(position)
     };
     let (mut source, first) = (serial(&mut ty)?, constraints.len());
-    let (mut is_collated, mut null_position) = (false, None);
+    let (mut collated, mut null_position) = (None, None);
     loop {
-        is_collated |= collation(tokens)?;
+        collated = collation(tokens)?.or(collated);
         let position = tokens.position();
         let label = tokens.after("constraint", Tokens::identifier)?;
         if tokens.eat("null") {
@@ -79,7 +118,7 @@ fn column(
             }
             source = Some(new);
         } else if let Some(rule) = constraint::rule(tokens, Some(&name))? {
-            constraints.push(Constraint { name: label, rule, position });
+            constraints.push(constraint::finish(tokens, Constraint::new(label, rule, position))?);
         } else if label.is_some() {
             return Err(tokens.syntax_error());
         } else {
@@ -88,7 +127,7 @@ fn column(
     }
     if matches!(source, Some(ValueSource::Serial | ValueSource::Identity(_))) {
         let (rule, position) = (Rule::NotNull(name.clone()), ty.name.position);
-        constraints.push(Constraint { name: None, rule, position });
+        constraints.push(Constraint::new(None, rule, position));
     }
     let refuses_null = |it: &Constraint| {
         matches!(
@@ -101,11 +140,14 @@ fn column(
     {
         return Err(conflict("conflicting NULL/NOT NULL declarations", position));
     }
-    Ok(ColumnDefinition { name, ty, is_collated, source })
+    Ok(ColumnDefinition { name, ty, collation: collated, source })
 }
 
 fn clash(old: &ValueSource, new: &ValueSource) -> &'static str {
     match [old, new].map(|source| matches!(source, ValueSource::Identity(_))) {
+        _ if [old, new].iter().any(|it| matches!(it, ValueSource::Generated { .. })) => {
+            "both a generation expression and another source specified"
+        }
         [false, false] => "multiple default values specified",
         [true, true] => "multiple identity specifications",
         _ => "both default and identity specified",
@@ -133,88 +175,35 @@ fn value_source(tokens: &mut Tokens<'_>) -> Result<Option<ValueSource>> {
             tokens.sourced(Tokens::restricted_expression)?.into(),
         )));
     }
-    tokens.after("generated", identity)
-}
-
-fn identity(tokens: &mut Tokens<'_>) -> Result<ValueSource> {
-    let is_always = tokens.eat("always");
-    tokens.expect_all(if is_always { &["as"] } else { &["by", "default", "as"] })?;
-    if tokens.peek("(") {
-        return Err(tokens.unsupported("a generated column"));
-    }
-    tokens.expect("identity")?;
-    let options = match tokens.peek("(") {
-        true => tokens.parenthesized(sequence::identity_options)?,
-        false => SequenceOptions::default(),
-    };
-    Ok(ValueSource::Identity(Identity { is_always, options }.into()))
-}
-
-pub(super) fn alter(tokens: &mut Tokens<'_>, kind: ObjectKind) -> Result<Ddl> {
-    let context = format!("{} ... ", kind.alter_command());
-    refuse(tokens, &context, "all in tablespace")?;
-    let (if_exists, name) = (if_exists(tokens), tokens.relation()?);
-    let actions = tokens.list(|tokens| {
-        refuse(tokens, &context, UNSUPPORTED_ACTIONS)?;
-        match kind {
-            _ if tokens.eat_all(&["owner", "to"]) => {
-                object::role_name(tokens).map(Action::SetOwner)
-            }
-            ObjectKind::Table => action(tokens, &name.name),
-            ObjectKind::Sequence if !tokens.at_end() => {
-                Ok(Action::SetOptions(sequence::plain_options(tokens)?.into()))
-            }
-            _ => Err(unknown(tokens, &context, "alter")),
+    tokens.after("generated", |tokens| {
+        let is_always = when_generated(tokens)?;
+        tokens.expect("as")?;
+        if !is_always || !tokens.peek("(") {
+            return Ok(ValueSource::Identity(
+                Identity { is_always, options: identity(tokens)? }.into(),
+            ));
         }
-    })?;
-    Ok(Ddl::AlterRelation(AlterRelation { kind, name, if_exists, actions }))
-}
-
-fn action(tokens: &mut Tokens<'_>, table: &str) -> Result<Action> {
-    let verb = tokens.expect_any(&["add", "drop", "alter"])?;
-    if verb == "add" && constraint::is_next(tokens) {
-        return constraint::of_table(tokens).map(Action::AddConstraint);
-    }
-    if verb == "drop" && tokens.eat("constraint") {
-        return drop_part(tokens).map(Action::DropConstraint);
-    }
-    tokens.eat("column");
-    match verb {
-        "add" => {
-            let (if_not_exists, mut constraints) =
-                (tokens.eat_all(&["if", "not", "exists"]), Vec::new());
-            let column = column(tokens, table, &mut constraints)?;
-            Ok(Action::AddColumn(AddColumn { column, constraints, if_not_exists }.into()))
-        }
-        "drop" => drop_part(tokens).map(Action::DropColumn),
-        _ => alter_column(tokens),
-    }
-}
-
-fn drop_part(tokens: &mut Tokens<'_>) -> Result<DropPart> {
-    Ok(DropPart {
-        if_exists: if_exists(tokens),
-        name: tokens.identifier()?,
-        behavior: behavior(tokens),
+        let expression = tokens.parenthesized(|it| it.sourced(Tokens::expression))?.into();
+        Ok(ValueSource::Generated {
+            expression,
+            is_virtual: tokens.eat_any(&["stored", "virtual"]) != Some("stored"),
+        })
     })
 }
 
-fn alter_column(tokens: &mut Tokens<'_>) -> Result<Action> {
-    let (position, column) = (tokens.position(), tokens.identifier()?);
-    Ok(if tokens.eat_all(&["set", "default"]) {
-        Action::SetSource(
-            column,
-            Some(ValueSource::Default(tokens.sourced(Tokens::expression)?.into())),
-        )
-    } else if tokens.eat_all(&["drop", "default"]) {
-        Action::SetSource(column, None)
-    } else if tokens.eat_all(&["add", "generated"]) {
-        Action::SetSource(column, Some(identity(tokens)?))
-    } else if tokens.eat_all(&["set", "not", "null"]) {
-        Action::AddConstraint(Constraint { name: None, rule: Rule::NotNull(column), position })
-    } else if tokens.eat_all(&["drop", "not", "null"]) {
-        Action::DropNotNull(column)
+/// True for ALWAYS, and false for BY DEFAULT.
+pub(super) fn when_generated(tokens: &mut Tokens<'_>) -> Result<bool> {
+    if tokens.eat("always") {
+        Ok(true)
     } else {
-        return Err(unknown(tokens, "ALTER COLUMN ... ", UNSUPPORTED_COLUMN_ACTIONS));
-    })
+        tokens.expect_all(&["by", "default"]).map(|()| false)
+    }
+}
+
+pub(super) fn identity(tokens: &mut Tokens<'_>) -> Result<SequenceOptions> {
+    tokens.expect("identity")?;
+    match tokens.peek("(") {
+        true => tokens.parenthesized(sequence::identity_options),
+        false => Ok(SequenceOptions::default()),
+    }
 }

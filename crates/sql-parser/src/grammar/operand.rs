@@ -9,7 +9,7 @@ use crate::lexer::Kind;
 use crate::tokens::parse_integer;
 
 impl Tokens<'_> {
-    pub(super) fn operand(&mut self) -> Result<Expr> {
+    pub(crate) fn operand(&mut self) -> Result<Expr> {
         let position = self.position();
         let text = &self.token(0).text;
         let kind = match self.kind(0) {

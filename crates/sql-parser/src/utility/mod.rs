@@ -8,7 +8,7 @@ mod transaction;
 pub use copy::{Copy, CopyFlow};
 pub use cursor::{Declare, Distance, Fetch};
 use quorate_sql_types::Result;
-pub use setting::{Assignment, Set};
+pub use setting::{Assignment, Set, SetConstraints};
 pub use transaction::{Chain, Control};
 
 use crate::{Expr, Query, Sourced, Statement, Tokens, TypeName};
@@ -20,8 +20,8 @@ pub enum Utility {
     Control(Control),
     /// SET, in all its forms.
     Set(Set),
-    /// SET CONSTRAINTS ALL.
-    SetConstraints,
+    /// SET CONSTRAINTS.
+    SetConstraints(SetConstraints),
     /// RESET.
     Reset(Option<String>),
     /// SHOW.

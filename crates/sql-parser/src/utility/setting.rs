@@ -3,7 +3,16 @@
 use quorate_sql_types::{Result, SqlError, quote_identifier, quote_literal};
 
 use super::{Utility, constant, transaction};
-use crate::Tokens;
+use crate::{QualifiedName, Tokens};
+
+/// Changes when constraints are checked.
+#[derive(Clone, Debug)]
+pub struct SetConstraints {
+    /// Empty for ALL.
+    pub names: Vec<QualifiedName>,
+    /// DEFERRED, or else IMMEDIATE.
+    pub defers: bool,
+}
 
 /// Changes settings.
 #[derive(Clone, Debug)]
@@ -56,10 +65,10 @@ pub(super) fn set(tokens: &mut Tokens<'_>) -> Result<Utility> {
         let values = if tokens.eat("default") { Vec::new() } else { tokens.list(constant)? };
         vec![Assignment { name, values }]
     } else if tokens.eat("constraints") {
-        if !tokens.eat("all") {
-            return Err(tokens.unsupported("SET CONSTRAINTS with names"));
-        }
-        return tokens.expect_any(&["deferred", "immediate"]).map(|_| Utility::SetConstraints);
+        let names =
+            if tokens.eat("all") { Vec::new() } else { tokens.list(Tokens::qualified_name)? };
+        let defers = tokens.expect_any(&["deferred", "immediate"])? == "deferred";
+        return Ok(Utility::SetConstraints(SetConstraints { names, defers }));
     } else if tokens.eat("transaction") {
         if tokens.peek("snapshot") {
             return Err(tokens.unsupported("SET TRANSACTION SNAPSHOT"));

@@ -10,6 +10,8 @@
 //! 0x10 storage                 the counter of a sequence
 //! 0x10 storage columns         a row, or an entry of a unique index
 //! 0x10 storage columns row     any other entry, which ends with the columns of its row's key
+//! 0x10 storage hash row        an entry of a hash index; the hash is an integer column
+//! 0x10 storage part term row   an entry of an inverted index; one byte, and eight
 //! 0x10 storage 0xff row ID     the present key of a row whose primary key has changed
 //! ```
 //!
@@ -19,7 +21,9 @@ use std::ops::Bound;
 
 use bytes::Bytes;
 use quorate_range_placement::Span;
-use quorate_sql_schema::{AdvisoryLock, Index, IndexKind, KeySpan, ObjectId, StorageId, Table};
+use quorate_sql_schema::{
+    AdvisoryLock, Index, IndexKind, IndexMethod, KeySpan, ObjectId, StorageId, Table,
+};
 use quorate_sql_types::key::{self, Order};
 use quorate_sql_types::{Result, SqlError, Value};
 use serde::Serialize;
@@ -36,6 +40,7 @@ const ADVISORY: u8 = 0x06;
 const DATA: u8 = quorate_range_txn::FIRST_DATA_BYTE;
 const AFTER_COLUMNS: u8 = 0xff;
 const PREFIX_BYTES: usize = 5;
+const TERM_BYTES: usize = 1 + size_of::<u64>();
 
 /// The counter of OIDs and storages. It lies in the catalog, so that TRUNCATE works on a full disk.
 pub(crate) const OID_COUNTER: StorageId = StorageId(0);
@@ -110,19 +115,23 @@ pub(crate) fn of_values<'a>(index: &Index, values: impl IntoIterator<Item = &'a 
     for (column, value) in index.columns.iter().zip(values) {
         key::encode(value, column.order, &mut bytes);
     }
+    if index.method == IndexMethod::Hash && bytes.len() > PREFIX_BYTES {
+        let hash = crc32c::crc32c(&bytes.split_off(PREFIX_BYTES));
+        key::encode(&Value::Int(hash.into()), Order::ASC, &mut bytes);
+    }
     bytes
 }
 
-/// The values of a row that form its key in an index.
+/// The values of a row that form its key in an index without expressions.
 pub(crate) fn values<'a>(index: &'a Index, row: &'a [Value]) -> impl Iterator<Item = &'a Value> {
     index.positions().map(|position| &row[position])
 }
 
 /// Whether no other row may have these values in the index.
-pub(crate) fn is_unique<'a>(index: &Index, mut values: impl Iterator<Item = &'a Value>) -> bool {
+pub(crate) fn is_unique(index: &Index, values: &[Value]) -> bool {
     match index.kind {
         IndexKind::Plain => false,
-        IndexKind::Unique => !values.any(Value::is_null),
+        IndexKind::Unique => !values.iter().any(Value::is_null),
         IndexKind::UniqueWithNulls | IndexKind::Primary => true,
     }
 }
@@ -134,12 +143,36 @@ pub(crate) fn row(table: &Table, id: RowId, row: &[Value]) -> Bytes {
     }
 }
 
-pub(crate) fn entry(index: &Index, row: &[Value], row_key: &[u8]) -> Bytes {
-    let mut bytes = of_values(index, values(index, row));
-    if !is_unique(index, values(index, row)) {
-        bytes.extend(&row_key[PREFIX_BYTES..]);
+/// A deferrable key can have duplicates for a while, so its entries always name their rows.
+pub(crate) fn entry(index: &Index, values: &[Value], row_key: &[u8]) -> Bytes {
+    let bytes = of_values(index, values);
+    if index.is_unique() && is_unique(index, values) {
+        bytes.into()
+    } else {
+        with_row(bytes, row_key)
     }
+}
+
+pub(crate) fn with_row(mut bytes: Vec<u8>, row_key: &[u8]) -> Bytes {
+    bytes.extend(&row_key[PREFIX_BYTES..]);
     bytes.into()
+}
+
+/// The beginning of the entries of one term.
+pub(crate) fn of_term(index: &Index, part: u8, term: u64) -> Vec<u8> {
+    let mut bytes = prefix(index.storage);
+    bytes.push(part);
+    bytes.extend(term.to_be_bytes());
+    bytes
+}
+
+/// The row of an entry in an inverted index.
+pub(crate) fn row_of_term(table: &Table, entry: &[u8]) -> Bytes {
+    [&prefix(table.storage), &entry[PREFIX_BYTES + TERM_BYTES..]].concat().into()
+}
+
+pub(crate) fn all_rows(table: &Table) -> Span {
+    beginning_with(prefix(table.storage))
 }
 
 pub(crate) fn forward(table: &Table, id: RowId) -> Bytes {
@@ -165,8 +198,11 @@ pub(crate) fn spans(table: &Table, index: Option<&Index>, wanted: &[KeySpan]) ->
     for keys in wanted {
         let used = keys.prefix.len() + usize::from(keys.range.is_some());
         spans.push(match index {
+            Some(index) if index.method == IndexMethod::Hash && keys.prefix.is_empty() => {
+                return Err(SqlError::internal("a scan of a hash index has no value"));
+            }
             Some(index) if used <= index.columns.len() => span(index, keys),
-            None if used == 0 => beginning_with(prefix(table.storage)),
+            None if used == 0 => all_rows(table),
             _ => return Err(SqlError::internal("a span has more columns than its index")),
         });
     }
@@ -184,7 +220,7 @@ pub(crate) fn spans(table: &Table, index: Option<&Index>, wanted: &[KeySpan]) ->
 
 /// Whether the span has one row at most.
 pub(crate) fn is_point(index: &Index, keys: &KeySpan) -> bool {
-    keys.prefix.len() == index.columns.len() && is_unique(index, keys.prefix.iter())
+    keys.prefix.len() == index.columns.len() && index.is_unique() && is_unique(index, &keys.prefix)
 }
 
 fn span(index: &Index, keys: &KeySpan) -> Span {

@@ -10,7 +10,7 @@
 
 use bytes::Bytes;
 use quorate_range_placement::Timestamp;
-use quorate_sql_schema::{Index, Row, Table};
+use quorate_sql_schema::{Index, IndexMethod, Row, Table};
 use quorate_sql_types::{Result, SqlError, Value, codec};
 use serde::{Deserialize, Serialize};
 
@@ -62,12 +62,15 @@ pub(crate) fn encode_row(table: &Table, header: Header, row: &[Value]) -> Bytes 
 
 pub(crate) fn encode_entry(table: &Table, index: &Index, id: RowId, row: &[Value]) -> Bytes {
     let mut bytes = Header { id, has_moved: false }.begin();
-    covered(table, index).for_each(|position| codec::encode(&row[position], &mut bytes));
+    // A scan of an inverted index takes the key of the row from that of the entry.
+    if index.method != IndexMethod::Gin {
+        covered(table, index).for_each(|position| codec::encode(&row[position], &mut bytes));
+    }
     bytes.into_boxed_slice().into()
 }
 
 /// The positions of the columns in an entry.
-pub(crate) fn covered(table: &Table, index: &Index) -> impl Iterator<Item = usize> {
+fn covered(table: &Table, index: &Index) -> impl Iterator<Item = usize> {
     (0..table.columns.len()).filter(|position| table.covers(index, *position))
 }
 

@@ -85,6 +85,15 @@ fn table() -> Table {
             no_inherit: false,
         }],
         options: vec!["o=1".into()],
+        foreign_keys: vec![ForeignKey {
+            columns: vec![3],
+            parent: 20,
+            parent_columns: vec![1],
+            index: 21,
+            on_delete: KeyAction::SetNull,
+            deferral: Deferral::InitiallyDeferred,
+            ..ForeignKey::default()
+        }],
         storage: StorageId(7),
         valid_from: ValidFrom::Commit,
         ..Table::default()
@@ -93,8 +102,15 @@ fn table() -> Table {
 
 fn objects() -> Vec<Object> {
     let (schema, owner, storage) = (2200, 10, StorageId(9));
-    let view =
-        View { oid: 26, schema, name: "v".into(), owner, columns: Vec::new(), query: stored_sql() };
+    let view = View {
+        oid: 26,
+        schema,
+        name: "v".into(),
+        owner,
+        columns: Vec::new(),
+        query: stored_sql(),
+        options: vec!["o=1".into()],
+    };
     let sequence = Sequence {
         oid: 23,
         schema,
@@ -107,6 +123,7 @@ fn objects() -> Vec<Object> {
         max: 5,
         cache: 3,
         cycles: true,
+        is_unlogged: false,
         owned_by: Some(ColumnRef { table: 20, column: 1 }),
         storage,
     };
@@ -139,11 +156,17 @@ fn every_kind_of_row_keeps_its_bytes() {
         (keys::row(&heap, HEADER.id, &row), encode_row(&heap, HEADER, &row)),
         (keys::forward(&table, HEADER.id), record::encode(&key)),
     ];
-    rows.extend(
-        [row, with_null].map(|it| {
-            (keys::entry(unique, &it, &key), encode_entry(&table, unique, HEADER.id, &it))
-        }),
-    );
+    rows.extend([row, with_null].map(|it| {
+        (keys::entry(unique, &it[1..], &key), encode_entry(&table, unique, HEADER.id, &it))
+    }));
+    for method in [IndexMethod::Hash, IndexMethod::Gin] {
+        let index = Index { method, ..index(IndexKind::Plain, 1, Order::ASC) };
+        let entry = match method {
+            IndexMethod::Gin => keys::with_row(keys::of_term(&index, 1, 77), &key),
+            _ => keys::entry(&index, &["x".into()], &key),
+        };
+        rows.push((entry, encode_entry(&table, &index, HEADER.id, &[5.into(), "x".into()])));
+    }
     rows.extend(objects().iter().map(|it| (keys::object(it.id()), record::encode(it))));
     let found = String::from_iter(rows.iter().map(|(key, value)| format!("{key:x} {value:x}\n")));
     assert!(found == include_str!("format_1.txt"), "the bytes are now:\n{found}");
@@ -175,7 +198,7 @@ fn a_span_has_exactly_the_entries_between_its_bounds() {
         let spans = keys::spans(&table, Some(&index), &wanted).unwrap();
         for value in values.iter().chain([&Value::Null]) {
             let row = [5.into(), value.clone()];
-            let key = keys::entry(&index, &row, &keys::row(&table, HEADER.id, &row));
+            let key = keys::entry(&index, &row[1..], &keys::row(&table, HEADER.id, &row));
             let matches = *value == values[1] || (!value.is_null() && range.contains(value));
             let found = spans.iter().filter(|span| span.contains(&key)).count();
             assert_eq!(found, usize::from(matches), "{value:?} in {range:?} of {index:?}");

@@ -42,6 +42,22 @@ impl SqlTransaction {
         locking.await.map_err(|fault| self.explain(fault))
     }
 
+    /// Waits until each transaction whose lock on the table conflicts with this mode knows the catalog
+    /// of this moment. That makes no other transaction wait. The caller must exclude strong holders.
+    ///
+    /// # Errors
+    /// 55P03 and 40P01.
+    pub async fn outwait_holders(&mut self, table: Oid, mode: TableLock) -> Result<()> {
+        self.confirm_catalog().await?;
+        let observes = Some(self.catalog().version().committed);
+        let (request, count) =
+            (Request { observes, ..self.request(table, mode) }, self.locks.count());
+        self.locks.add(request.clone());
+        let waited = self.wait_for(request, Wait::Block).await;
+        self.locks.truncate(count);
+        waited.map_err(|fault| self.explain(fault))
+    }
+
     /// Returns whether the lock is new. The node then has the changes of earlier strong holders.
     pub(crate) async fn acquire(
         &mut self,
@@ -50,7 +66,10 @@ impl SqlTransaction {
         wait: Wait,
     ) -> Attempt<bool> {
         let covers = |held| held == mode || (held > mode && held != TableLock::Share);
-        if self.locks.modes(object).any(covers) || self.has_created(object) {
+        if self.locks.modes(object).any(covers)
+            || self.shared_locks.as_ref().is_some_and(|locks| locks.modes(object).any(covers))
+            || self.has_created(object)
+        {
             return Ok(false);
         }
         let request = self.request(object, mode);
@@ -69,7 +88,13 @@ impl SqlTransaction {
 
     fn request(&self, object: Oid, mode: TableLock) -> Request {
         let id = RequestId { object, owner: self.inner.id(), number: self.shared.new_number() };
-        Request { id, epoch: self.epoch(), mode, held: self.locks.modes(object).collect() }
+        Request {
+            id,
+            epoch: self.epoch(),
+            mode,
+            held: self.locks.modes(object).collect(),
+            observes: None,
+        }
     }
 
     async fn wait_for(&mut self, mut request: Request, wait: Wait) -> Attempt {
@@ -90,7 +115,7 @@ impl SqlTransaction {
                 // A new request starts at the end of the queues, and lets the others pass.
                 Outcome::InTheWay => {
                     self.locks.truncate(self.locks.count() - 1);
-                    request = self.request(request.id.object, request.mode);
+                    request.id.number = self.shared.new_number();
                     self.locks.add(request.clone());
                 }
             }

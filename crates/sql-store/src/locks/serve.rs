@@ -18,6 +18,12 @@ const REVIEW_MS: u64 = 200;
 impl Shared {
     pub(crate) async fn await_turn(&self, request: Request, wait_ms: u64) -> Turn {
         let id = request.id;
+        if let Some(version) = request.observes
+            && self.reach(version).await.is_err()
+        {
+            self.sleep(wait_ms).await;
+            return Turn::Behind;
+        }
         // A transaction enters its weak requests itself. No review would remove a late copy.
         if !request.mode.is_weak() {
             self.state().locks.enter(request);

@@ -36,6 +36,9 @@ pub(crate) struct Request {
     pub(crate) mode: TableLock,
     /// The modes that the owner already has on this object.
     pub(crate) held: Vec<TableLock>,
+    /// An *observer* blocks nothing. It enters once the node has this version of the catalog, and waits
+    /// only for the weak holders of that moment.
+    pub(crate) observes: Option<u64>,
 }
 
 impl Request {
@@ -66,6 +69,8 @@ struct Entry {
     request: Request,
     is_granted: bool,
     is_firm: bool,
+    /// The numbers of the holders that an observer has found, ascending.
+    observed: Vec<u64>,
     /// Closed at the grant.
     watcher: Option<Sender<()>>,
 }
@@ -75,12 +80,21 @@ impl LockTable {
     pub(crate) fn enter(&mut self, request: Request) -> bool {
         let id = request.id;
         let is_weak = request.mode.is_weak();
-        let entry = Entry { request, is_granted: false, is_firm: is_weak, watcher: None };
+        let mut entry = Entry {
+            request,
+            observed: Vec::new(),
+            is_granted: false,
+            is_firm: is_weak,
+            watcher: None,
+        };
         if is_weak && !self.has_queue(id.object) {
             self.weak.insert((id.object, id.number), entry.holder());
             return true;
         }
         if self.entry(id).is_none() {
+            if entry.request.observes.is_some() {
+                entry.observed = self.weak_holders(id.object).map(|(number, _)| number).collect();
+            }
             // The request goes ahead of a waiter that waits for its owner anyway.
             let waits_for_owner = |other: &Entry| {
                 !other.is_granted
@@ -175,6 +189,12 @@ impl LockTable {
         self.weak.get(&(id.object, id.number)).is_some_and(|holder| holder.owner == id.owner)
     }
 
+    fn weak_holders(&self, object: Oid) -> impl Iterator<Item = (u64, Holder)> {
+        self.weak
+            .range((object, 0)..=(object, u64::MAX))
+            .map(|((_, number), holder)| (*number, *holder))
+    }
+
     fn queue(&self, object: Oid) -> &[Entry] {
         self.queues.get(&object).map_or(&[], Vec::as_slice)
     }
@@ -185,11 +205,16 @@ impl LockTable {
 
     /// The holders and earlier waiters that conflict with the entry at a place.
     fn obstacles(&self, queue: &[Entry], place: usize) -> impl Iterator<Item = Holder> {
-        let Request { id, mode, .. } = queue[place].request;
+        let Entry { request: Request { id, mode, observes, .. }, ref observed, .. } = queue[place];
         let later_holders = queue[place..].iter().filter(|entry| entry.is_granted);
-        let queued = queue[..place].iter().chain(later_holders).map(Entry::holder);
-        let weak = self.weak.range((id.object, 0)..=(id.object, u64::MAX));
-        let weak = weak.take_while(move |_| !mode.is_weak()).map(|(_, holder)| *holder);
+        let queued = queue[..place]
+            .iter()
+            .chain(later_holders)
+            .filter(move |it| observes.or(it.request.observes).is_none())
+            .map(Entry::holder);
+        let counts = move |number| observes.is_none() || observed.binary_search(&number).is_ok();
+        let weak = self.weak_holders(id.object).take_while(move |_| !mode.is_weak());
+        let weak = weak.filter_map(move |(number, holder)| counts(number).then_some(holder));
         queued.chain(weak).filter(move |it| it.owner != id.owner && it.mode.conflicts_with(mode))
     }
 

@@ -2,16 +2,24 @@
 
 use bytes::Bytes;
 use quorate_range_txn::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
-use quorate_sql_schema::{Index, RowChange, Table};
+use quorate_sql_schema::{Index, IndexState, Row, RowChange, Table};
 use quorate_sql_types::{Result, SqlError, SqlState, Value};
 
-use crate::format::row::{Handle, Header, RowId, covered, encode_entry, encode_row};
+use super::indexer::{Entries, Indexer};
+use crate::format::row::{Handle, Header, RowId, encode_entry, encode_row};
 use crate::format::{keys, record};
+
+/// Edits are written once they take this much memory. One row can have many entries.
+const EDITS_BYTES_MAX: usize = 4 << 20;
 
 /// In the order of the rows, which decides whether a key is free when another row wants it.
 pub(super) struct Edits<'a> {
-    pub(super) table: &'a Table,
+    table: &'a Table,
+    indexers: &'a [Indexer<'a>],
     pub(super) list: Vec<Edit<'a>>,
+    /// Deferrable keys that become free. A check of such a key must wait for this transaction.
+    pub(super) freed: Vec<Bytes>,
+    bytes: usize,
 }
 
 pub(super) struct Edit<'a> {
@@ -19,33 +27,52 @@ pub(super) struct Edit<'a> {
     /// `None` deletes the key.
     pub(super) value: Option<Bytes>,
     pub(super) need: Need<'a>,
+    /// Whether the build of an index may have written the key after the transaction's snapshot.
+    pub(super) is_in_new_index: bool,
 }
 
 /// What must happen before a write.
-#[derive(Clone, Copy)]
 pub(super) enum Need<'a> {
     /// Nothing: the lock of the row covers the key, or no other transaction knows the row.
     Nothing,
     /// The strongest lock. A unique key becomes free, and a transaction that wants it must wait.
     Lock,
-    /// The key must be free, because this row takes it in this index.
-    Vacancy(&'a Index, &'a [Value]),
+    /// The same, and the entry must belong to this row. In an unfinished index, a duplicate of the
+    /// row may have it.
+    Ownership(RowId),
+    /// The key must be free, because a row takes these values in this index.
+    Vacancy(&'a Index, Row),
 }
 
 impl<'a> Edits<'a> {
-    pub(super) fn new(table: &'a Table, rows: usize) -> Self {
-        Self { table, list: Vec::with_capacity(rows) }
+    pub(super) fn new(table: &'a Table, indexers: &'a [Indexer<'a>]) -> Self {
+        Self { table, indexers, list: Vec::new(), freed: Vec::new(), bytes: 0 }
     }
 
-    pub(super) fn insert(&mut self, id: RowId, row: &'a [Value]) -> Result<()> {
+    /// Takes the next of the rows, unless it is time to write.
+    pub(super) fn admit<'r, T>(&self, rows: &mut &'r [T]) -> Option<&'r T> {
+        if self.bytes < EDITS_BYTES_MAX { rows.split_off_first() } else { None }
+    }
+
+    /// Returns the key of the row.
+    pub(super) fn insert(&mut self, id: RowId, row: &[Value]) -> Result<Bytes> {
         let key = keys::row(self.table, id, row);
         self.put_row(key.clone(), Header { id, has_moved: false }, row, self.row_vacancy(row))?;
-        self.table.secondary_indexes().iter().try_for_each(|it| self.add_entry(it, id, row, &key))
+        self.index(id, row, &key).map(|()| key)
+    }
+
+    /// Adds only the entries of a row.
+    pub(super) fn index(&mut self, id: RowId, row: &[Value], key: &[u8]) -> Result<()> {
+        self.indexers
+            .iter()
+            .try_for_each(|it| self.add_entries(it.index, id, row, new_entries(it, row, key)?))
     }
 
     pub(super) fn delete(&mut self, row: &[Value]) -> Result<()> {
         let Handle { header, key, .. } = Handle::of_row(self.table, row)?;
-        self.table.secondary_indexes().iter().for_each(|index| self.remove_entry(index, row, &key));
+        for indexer in self.indexers {
+            self.remove_entries(indexer.index, header.id, old_entries(indexer, row, &key)?);
+        }
         if header.has_moved {
             self.push(keys::forward(self.table, header.id), None, Need::Nothing);
         }
@@ -53,7 +80,8 @@ impl<'a> Edits<'a> {
         Ok(())
     }
 
-    pub(super) fn update(&mut self, RowChange { old, new }: &'a RowChange) -> Result<()> {
+    /// Returns the new key of the row.
+    pub(super) fn update(&mut self, RowChange { old, new }: &RowChange) -> Result<Bytes> {
         let table = self.table;
         let Handle { mut header, key: old_key, .. } = Handle::of_row(table, old)?;
         let differs = |index: &Index| keys::values(index, old).ne(keys::values(index, new));
@@ -63,54 +91,69 @@ impl<'a> Edits<'a> {
             header.has_moved = true;
             self.push(old_key.clone(), None, Need::Lock);
             self.push(keys::forward(table, header.id), Some(record::encode(&key)), Need::Nothing);
-        } else if table.secondary_indexes().iter().any(|index| index.is_unique() && differs(index))
-        {
+        } else if table.secondary_indexes().iter().any(|index| index.is_key() && differs(index)) {
             need = Need::Lock;
         }
         self.put_row(key.clone(), header, new, need)?;
 
-        for index in table.secondary_indexes() {
-            if covered(table, index).all(|position| old[position].is_identical(&new[position])) {
-                continue;
-            }
-            let entry_key = keys::entry(index, new, &key);
-            if entry_key == keys::entry(index, old, &old_key) {
-                self.push(
-                    entry_key,
-                    Some(encode_entry(table, index, header.id, new)),
-                    Need::Nothing,
+        let is_same = |position: usize| old[position].is_identical(&new[position]);
+        for indexer in self.indexers.iter().filter(|it| !it.inputs().all(is_same)) {
+            let index = indexer.index;
+            let (mut before, mut after) =
+                (old_entries(indexer, old, &old_key)?, new_entries(indexer, new, &key)?);
+            // An unfinished index may lack the old entries, so it gets all new ones.
+            if index.is_ready() {
+                let kept = Vec::from_iter(
+                    after.keys.extract_if(.., |key| before.keys.binary_search(key).is_ok()),
                 );
-            } else {
-                self.remove_entry(index, old, &old_key);
-                self.add_entry(index, header.id, new, &key)?;
+                before.keys.retain(|key| kept.binary_search(key).is_err());
+                if !kept.is_empty()
+                    && indexer.inputs().any(|it| table.covers(index, it) && !is_same(it))
+                {
+                    self.add_entries(index, header.id, new, Entries { keys: kept, unique: None })?;
+                }
             }
+            self.remove_entries(index, header.id, before);
+            self.add_entries(index, header.id, new, after)?;
+        }
+        Ok(key)
+    }
+
+    fn add_entries(
+        &mut self,
+        index: &'a Index,
+        id: RowId,
+        row: &[Value],
+        entries: Entries,
+    ) -> Result<()> {
+        let mut unique = entries.unique.filter(|_| index.is_unique());
+        for key in entries.keys {
+            check_key(index, &key)?;
+            let need = unique.take().map_or(Need::Nothing, |values| Need::Vacancy(index, values));
+            let value = Some(encode_entry(self.table, index, id, row));
+            self.push_edit(Edit { key, value, need, is_in_new_index: !index.is_readable });
         }
         Ok(())
     }
 
-    pub(super) fn add_entry(
-        &mut self,
-        index: &'a Index,
-        id: RowId,
-        row: &'a [Value],
-        row_key: &[u8],
-    ) -> Result<()> {
-        let key = keys::entry(index, row, row_key);
-        check_key(index, &key)?;
-        let is_unique = keys::is_unique(index, keys::values(index, row));
-        let need = if is_unique { Need::Vacancy(index, row) } else { Need::Nothing };
-        self.push(key, Some(encode_entry(self.table, index, id, row)), need);
-        Ok(())
+    fn remove_entries(&mut self, index: &Index, id: RowId, Entries { keys, unique }: Entries) {
+        for key in keys {
+            let need = match &unique {
+                None => Need::Nothing,
+                Some(values) if index.deferral.is_deferrable() => {
+                    self.freed.push(keys::of_values(index, values).into());
+                    Need::Nothing
+                }
+                Some(_) if index.is_ready() => Need::Lock,
+                Some(_) => Need::Ownership(id),
+            };
+            self.push_edit(Edit { key, value: None, need, is_in_new_index: !index.is_readable });
+        }
     }
 
-    fn remove_entry(&mut self, index: &Index, row: &[Value], row_key: &[u8]) {
-        let is_unique = keys::is_unique(index, keys::values(index, row));
-        let need = if is_unique { Need::Lock } else { Need::Nothing };
-        self.push(keys::entry(index, row, row_key), None, need);
-    }
-
-    fn row_vacancy(&self, row: &'a [Value]) -> Need<'a> {
-        self.table.primary_key().map_or(Need::Nothing, |index| Need::Vacancy(index, row))
+    fn row_vacancy(&self, row: &[Value]) -> Need<'a> {
+        let vacancy = |index| Need::Vacancy(index, keys::values(index, row).cloned().collect());
+        self.table.primary_key().map_or(Need::Nothing, vacancy)
     }
 
     fn put_row(&mut self, key: Bytes, header: Header, row: &[Value], need: Need<'a>) -> Result<()> {
@@ -128,8 +171,32 @@ impl<'a> Edits<'a> {
     }
 
     fn push(&mut self, key: Bytes, value: Option<Bytes>, need: Need<'a>) {
-        self.list.push(Edit { key, value, need });
+        self.push_edit(Edit { key, value, need, is_in_new_index: false });
     }
+
+    fn push_edit(&mut self, edit: Edit<'a>) {
+        self.bytes +=
+            size_of_val(&edit) + edit.key.len() + edit.value.as_ref().map_or(0, Bytes::len);
+        self.list.push(edit);
+    }
+}
+
+fn new_entries(indexer: &Indexer<'_>, row: &[Value], key: &[u8]) -> Result<Entries> {
+    match indexer.index.state {
+        IndexState::DeleteOnly => Ok(Entries::default()),
+        _ => indexer.entries(row, key),
+    }
+}
+
+/// A row that an unfinished index cannot take has no entry there, and can still be changed.
+fn old_entries(indexer: &Indexer<'_>, row: &[Value], key: &[u8]) -> Result<Entries> {
+    let entries = indexer.entries(row, key);
+    if indexer.index.is_ready() {
+        return entries;
+    }
+    let mut entries = entries.unwrap_or_default();
+    entries.keys.retain(|key| key.len() <= KEY_BYTES_MAX);
+    Ok(entries)
 }
 
 pub(super) fn check_key(index: &Index, key: &[u8]) -> Result<()> {

@@ -1,14 +1,16 @@
 //! Locks rows, and finds out what became of them during the wait.
 
 use std::pin::pin;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::future::{Either, select};
-use quorate_range_txn::{self as txn, Error, Filter, Granted, Isolation, LockMode, Purpose};
+use quorate_range_txn::{self as txn, BusyKeys, Filter, Granted, Isolation, LockMode, Purpose};
 use quorate_sql_schema::{Conflict, Index, Locked, Locking, Row, RowLock, Table, Wait};
 use quorate_sql_types::{Result, Value};
 
 use super::edits::check_key;
+use super::indexer::Indexer;
 use super::scan::primary_key;
 use crate::SqlTransaction;
 use crate::errors::{self, Attempt};
@@ -16,7 +18,7 @@ use crate::format::row::{Handle, Header, Projection};
 use crate::format::{keys, record};
 
 /// How often a statement follows a row or a key that other transactions keep changing.
-const ATTEMPTS_MAX: usize = 1000;
+pub(super) const ATTEMPTS_MAX: usize = 1000;
 /// Milliseconds after which a statement without a snapshot notes which row it waits for.
 const LOOK_AFTER_MS: u64 = 100;
 /// The rows in [`LockedRows`].
@@ -53,7 +55,7 @@ impl LockedRows {
 #[derive(Clone, Copy)]
 struct Terms {
     mode: LockMode,
-    wait: txn::Wait,
+    wait: Wait,
     purpose: Purpose,
 }
 
@@ -68,11 +70,6 @@ impl Terms {
             RowLock::Share => LockMode::Share,
             RowLock::NoKeyUpdate => LockMode::NoKeyUpdate,
             RowLock::Update => LockMode::Update,
-        };
-        let wait = match wait {
-            Wait::Block => txn::Wait::Block,
-            Wait::SkipLocked => txn::Wait::SkipLocked,
-            Wait::NoWait => txn::Wait::NoWait,
         };
         Self { mode, wait, purpose }
     }
@@ -92,6 +89,16 @@ fn with_handle(whole: &Projection, stored: &txn::Row) -> Result<Row> {
     let read_at = stored.version.unwrap_or_default();
     row.push(Handle { header, read_at, key: stored.key.clone() }.to_value());
     Ok(row)
+}
+
+/// The key of the row that has an entry.
+pub(super) fn row_key(table: &Table, index: &Index, entry: &txn::Row) -> Result<Bytes> {
+    if index.is_primary() {
+        return Ok(entry.key.clone());
+    }
+    let mut values = Row::new();
+    let header = Projection::of_entries(table, index).read(&entry.value, &mut values)?;
+    Ok(keys::row(table, header.id, &values))
 }
 
 pub(super) fn ascending(keys: impl Iterator<Item = Bytes>) -> Vec<Bytes> {
@@ -117,9 +124,13 @@ impl SqlTransaction {
         let was_held = self.inner.holds(&key, terms.mode);
         let stored = match self.locked_rows.take(&key) {
             Some(known) if was_held => Some(known),
-            _ if terms.wait == txn::Wait::Block => self.await_row(key.clone(), terms).await?,
+            _ if terms.wait == Wait::Block => self.await_row(key.clone(), terms).await?,
             _ if self.inner.get_latest(key.clone()).await?.is_none() => None,
-            _ => Box::pin(self.lock_key(table, &key, terms)).await?.and_then(|granted| granted.row),
+            _ => {
+                let mut grants =
+                    Box::pin(self.lock_keys(table, std::slice::from_ref(&key), terms)).await?;
+                grants.swap_remove(0).and_then(|granted| granted.row)
+            }
         };
         let Some(stored) = stored else {
             if !was_held && self.inner.holds(&key, terms.mode) {
@@ -168,7 +179,7 @@ impl SqlTransaction {
         }
         for _ in 0..ATTEMPTS_MAX {
             // Applications avoid deadlocks with ORDER BY, so SELECT batches only ascending keys.
-            let may_sort = matches!(locking, Locking::Write(_));
+            let may_sort = !matches!(locking, Locking::Read(_, Wait::Block));
             let mut vanished = Vec::new();
             for batch in sought.chunk_by(|one, next| may_sort || one.handle.key <= next.handle.key)
             {
@@ -247,39 +258,25 @@ impl SqlTransaction {
         wanted: &[Bytes],
         terms: Terms,
     ) -> Attempt<Vec<Option<Granted>>> {
-        if terms.wait == txn::Wait::Block && terms.mode > LockMode::KeyShare {
+        if terms.wait == Wait::Block {
             let grants = self.inner.lock_all(wanted, terms.mode, terms.purpose).await?;
             return Ok(grants.into_iter().map(Some).collect());
         }
-        let mut grants = Vec::with_capacity(wanted.len());
-        for key in wanted {
-            grants.push(Box::pin(self.lock_key(table, key, terms)).await?);
+        let span = keys::all_rows(table);
+        self.busy_rows.take_if(|known| known.span != span || known.mode != terms.mode);
+        let busy = self.busy_rows.get_or_insert_with(|| BusyKeys::new(span, terms.mode));
+        let grants = Box::pin(self.inner.lock_free(wanted, busy)).await?;
+        if terms.wait == Wait::NoWait && grants.contains(&None) {
+            return Err(
+                errors::not_available(&format!("row in relation \"{}\"", table.name)).into()
+            );
         }
         Ok(grants)
     }
 
-    async fn lock_key(
-        &mut self,
-        table: &Table,
-        key: &Bytes,
-        terms: Terms,
-    ) -> Attempt<Option<Granted>> {
-        let is_new = !self.inner.holds(key, terms.mode);
-        match self.inner.lock(key.clone(), terms.mode, terms.wait).await {
-            Ok(txn::Locked::Skipped) => Ok(None),
-            Ok(locked) => {
-                Ok(Some(Granted { row: locked.into_row(), is_from_statement: false, is_new }))
-            }
-            Err(Error::LockNotAvailable(_)) if terms.wait == txn::Wait::NoWait => {
-                Err(errors::not_available(&format!("row in relation \"{}\"", table.name)).into())
-            }
-            Err(error) => Err(error.into()),
-        }
-    }
-
     pub(super) async fn arbitrate(
         &mut self,
-        table: &Table,
+        table: &Arc<Table>,
         row: &[Value],
         arbiters: &[usize],
         mode: Option<RowLock>,
@@ -287,21 +284,21 @@ impl SqlTransaction {
         self.statement.handles_conflicts = true;
         let mut candidates = Vec::with_capacity(arbiters.len());
         for index in arbiters.iter().map(|place| &table.indexes[*place]) {
-            if keys::is_unique(index, keys::values(index, row)) {
-                let key = Bytes::from(keys::of_values(index, keys::values(index, row)));
+            let indexer = self.shared.indexer(self.catalog(), table, index)?;
+            if let Some(key) = indexer.unique_key(row)? {
                 check_key(index, &key)?;
-                candidates.push((index, key));
+                candidates.push((indexer, key));
             }
         }
         let wanted = ascending(candidates.iter().map(|(_, key)| key.clone()));
         for _ in 0..ATTEMPTS_MAX {
             let grants =
                 self.inner.lock_all(&wanted, LockMode::NoKeyUpdate, Purpose::Insert).await?;
-            let taken = candidates.iter().find_map(|(index, key)| {
+            let taken = candidates.iter().find_map(|(indexer, key)| {
                 let granted = &grants[place_of(key, &wanted)];
-                Some((*index, granted, granted.row.as_ref()?))
+                Some((indexer, granted, granted.row.as_ref()?))
             });
-            let Some((index, granted, stored)) = taken else { return Ok(Conflict::None) };
+            let Some((indexer, granted, stored)) = taken else { return Ok(Conflict::None) };
             if self.inner.isolation() != Isolation::ReadCommitted
                 && stored.version > self.inner.current_snapshot()
             {
@@ -309,7 +306,7 @@ impl SqlTransaction {
             }
 
             // Writers lock a row before its entries, so keeping an entry could cause a deadlock.
-            let keeps_row = index.is_primary() && mode.is_some();
+            let keeps_row = indexer.index.is_primary() && mode.is_some();
             let new = wanted.iter().zip(&grants).filter(|(_, it)| it.is_new).map(|(key, _)| key);
             self.inner
                 .unlock(new.filter(|key| !keeps_row || **key != stored.key).cloned().collect());
@@ -320,7 +317,7 @@ impl SqlTransaction {
             if keeps_row && mode <= RowLock::NoKeyUpdate {
                 return Ok(Conflict::Locked(with_handle(&Projection::whole(table), stored)?));
             }
-            if let Some(conflict) = Box::pin(self.lock_owner(table, index, stored, mode)).await? {
+            if let Some(conflict) = Box::pin(self.lock_owner(indexer, stored, mode)).await? {
                 return Ok(conflict);
             }
         }
@@ -330,22 +327,17 @@ impl SqlTransaction {
     /// Locks the row of a unique entry. Returns `None` if the row has given up that key meanwhile.
     async fn lock_owner(
         &mut self,
-        table: &Table,
-        index: &Index,
+        indexer: &Indexer<'_>,
         entry: &txn::Row,
         mode: RowLock,
     ) -> Attempt<Option<Conflict>> {
-        let mut key = entry.key.clone();
-        if !index.is_primary() {
-            let mut values = Row::new();
-            let header = Projection::of_entries(table, index).read(&entry.value, &mut values)?;
-            key = keys::row(table, header.id, &values);
-        }
+        let table = indexer.table;
+        let key = row_key(table, indexer.index, entry)?;
         let (wanted, mode) = (vec![key], Terms::of(Locking::Write(mode)).mode);
         let granted = self.inner.lock_all(&wanted, mode, Purpose::Read).await?.swap_remove(0);
         if let Some(stored) = &granted.row {
             let row = with_handle(&Projection::whole(table), stored)?;
-            if keys::of_values(index, keys::values(index, &row)) == entry.key {
+            if indexer.unique_key(&row)?.as_ref() == Some(&entry.key) {
                 let is_own = granted.is_from_statement;
                 return Ok(Some(if is_own {
                     Conflict::ChangedByStatement

@@ -1,17 +1,22 @@
 //! Rows and indexes on a transaction.
 
+mod build;
 mod edits;
+mod indexer;
+mod inverted;
 mod lock;
 mod reader;
+mod references;
 mod scan;
 mod write;
 
 use std::sync::Arc;
 
+pub(crate) use indexer::Programs;
 pub(crate) use lock::LockedRows;
 use quorate_sql_schema::{
-    AdvisoryCall, Conflict, Cursor, Locked, Locking, Pending, Row, RowChange, RowLock, Scan,
-    Storage, Table, TableLock,
+    AdvisoryCall, Conflict, Cursor, Locked, Locking, Pending, Privileges, Row, RowChange, RowLock,
+    Scan, Storage, Table, TableLock,
 };
 use quorate_sql_types::{Oid, Result, SqlError, Value};
 pub(crate) use reader::run_pushed;
@@ -91,7 +96,11 @@ impl Storage for SqlTransaction {
     }
 
     fn next_values(&mut self, sequence: Oid, count: usize) -> Pending<'_, Vec<i64>> {
-        pending!(self.draw_values(sequence, count))
+        pending!(self.draw_values(sequence, count, Some(Privileges::USAGE | Privileges::UPDATE)))
+    }
+
+    fn identity_values(&mut self, sequence: Oid, count: usize) -> Pending<'_, Vec<i64>> {
+        pending!(self.draw_values(sequence, count, None))
     }
 
     fn set_value(&mut self, sequence: Oid, value: i64, is_called: bool) -> Pending<'_, ()> {

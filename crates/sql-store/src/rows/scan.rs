@@ -6,9 +6,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 use quorate_range_placement::Span;
 use quorate_range_txn::{self as txn, Batch, KEY_BYTES_MAX, ScanOptions, Snapshot};
-use quorate_sql_schema::{Direction, Object, Reads, Row, Scan, Statistics, Table};
+use quorate_sql_schema::{
+    Cursor, Direction, Index, IndexMethod, Object, Reads, Row, Scan, Statistics, Table,
+};
 use quorate_sql_types::{Result, SqlError, SqlState, Value};
 
+use super::inverted::TermSearch;
 use super::lock::ascending;
 use super::reader::{Reader, Recipe, Work, decode_results};
 use crate::SqlTransaction;
@@ -45,12 +48,44 @@ enum Access {
     Fetch(Fetch),
 }
 
+/// How an index names its rows.
+enum Source {
+    /// The cursor reads entries.
+    Entries(Projection),
+    /// The cursor only stands for the statement's snapshot.
+    Terms(TermSearch),
+}
+
 struct Fetch {
-    entries: Projection,
+    source: Source,
     /// The rows of the current page of entries that are still to come.
     keys: VecDeque<Bytes>,
     /// It adapts to the size of the rows.
     batch_rows: usize,
+}
+
+impl Access {
+    /// Also returns the index whose keys the cursor reads.
+    fn of<'a>(scan: &Scan<'a>) -> (Self, Option<&'a Index>) {
+        let table = scan.table;
+        let fetch = |source| {
+            Self::Fetch(Fetch { source, keys: VecDeque::new(), batch_rows: FETCHED_ROWS_MAX })
+        };
+        let Some(index) =
+            scan.index.map(|place| &table.indexes[place]).filter(|it| !it.is_primary())
+        else {
+            return (Self::Direct, table.primary_key());
+        };
+        if index.method == IndexMethod::Gin {
+            let search = TermSearch::new(table, index, scan.spans);
+            return (search.map(Source::Terms).map_or(Self::Direct, fetch), None);
+        }
+        // A lock returns whole rows, so their size must bound a batch of handles.
+        if !scan.with_handles && scan.columns.iter().all(|column| table.covers(index, *column)) {
+            return (Self::Direct, Some(index));
+        }
+        (fetch(Source::Entries(Projection::of_entries(table, index))), Some(index))
+    }
 }
 
 /// `None` if no row can have this primary key.
@@ -98,30 +133,30 @@ impl SqlTransaction {
         Ok(Some(row))
     }
 
+    /// Opens a scan of a B-tree or table that shows the same moment as another, which has returned
+    /// rows.
+    pub fn scan_beside(&mut self, scan: &Scan<'_>, other: &Cursor) -> Result<Cursor> {
+        let other = other
+            .0
+            .downcast_ref::<OpenScan>()
+            .ok_or_else(|| SqlError::internal("a foreign cursor"))?;
+        let mut scan = self.open_scan(scan, Work::Project).map_err(|fault| self.explain(fault))?;
+        scan.cursor.align_with(&other.cursor);
+        Ok(Cursor(Box::new(scan)))
+    }
+
     pub(super) fn open_scan(&mut self, scan: &Scan<'_>, work: Work) -> Attempt<OpenScan> {
         let Scan { table, with_handles, .. } = *scan;
-        let index = scan.index.map(|place| &table.indexes[place]).or(table.primary_key());
-        let of_rows = || Projection::of_rows(table, scan.columns.iter().copied());
-        let (access, projection) = match index.filter(|index| !index.is_primary()) {
-            None => (Access::Direct, of_rows()),
-            // A lock returns whole rows, so their size must bound a batch of handles.
-            Some(index)
-                if !with_handles
-                    && scan.columns.iter().all(|column| table.covers(index, *column)) =>
-            {
-                (Access::Direct, Projection::of_entries(table, index))
+        let (access, index) = Access::of(scan);
+        let projection = match (&access, index) {
+            (Access::Direct, Some(index)) if !index.is_primary() => {
+                Projection::of_entries(table, index)
             }
-            Some(index) => {
-                let entries = Projection::of_entries(table, index);
-                (
-                    Access::Fetch(Fetch {
-                        entries,
-                        keys: VecDeque::new(),
-                        batch_rows: FETCHED_ROWS_MAX,
-                    }),
-                    of_rows(),
-                )
-            }
+            _ => Projection::of_rows(table, scan.columns.iter().copied()),
+        };
+        let spans = match (scan.index, index) {
+            (Some(_), None) => vec![keys::all_rows(table)],
+            _ => keys::spans(table, index, scan.spans)?,
         };
 
         let is_point =
@@ -132,7 +167,7 @@ impl SqlTransaction {
         let expected = scan.expected.or(scan.limit).filter(|_| limit.is_none() && !is_point);
         let fetches = matches!(access, Access::Fetch(_));
         let snapshot = match scan.reads {
-            _ if self.statement.is_ddl => Snapshot::Newest,
+            _ if self.statement.is_ddl || self.statement.is_enforcing => Snapshot::Newest,
             Reads::Only if !fetches && expected.is_none() => Snapshot::IfNeeded,
             Reads::Only | Reads::Several => Snapshot::Statement,
         };
@@ -141,7 +176,7 @@ impl SqlTransaction {
             Direction::Backward => txn::Direction::Backward,
         };
         let options = ScanOptions { direction, limit, ..ScanOptions::default() };
-        let cursor = self.inner.open(keys::spans(table, index, scan.spans)?, options, snapshot)?;
+        let cursor = self.inner.open(spans, options, snapshot)?;
 
         let saves_traffic =
             !is_point && limit.is_none() && (!returns_all || projection.is_narrow());
@@ -153,7 +188,7 @@ impl SqlTransaction {
             program: (saves_traffic && !fetches)
                 .then(|| record::encode(&recipe))
                 .filter(|program| program.len() <= PROGRAM_BYTES_MAX),
-            reader: Reader::new(recipe, self.shared.evaluator),
+            reader: Reader::new(recipe, self.shared.services.evaluator),
             page_rows: expected.map_or(usize::MAX, |rows| rows.max(FIRST_PAGE_ROWS_MIN)),
             rows_left: scan.limit.unwrap_or(usize::MAX),
         })
@@ -161,7 +196,7 @@ impl SqlTransaction {
 
     pub(super) async fn next_rows(&mut self, scan: &mut OpenScan) -> Attempt<Option<Vec<Row>>> {
         while scan.rows_left > 0
-            && let Some(mut rows) = self.step(scan).await?
+            && let Some(mut rows) = self.read_page(scan).await?
         {
             rows.truncate(scan.rows_left);
             scan.rows_left -= rows.len();
@@ -173,12 +208,19 @@ impl SqlTransaction {
     }
 
     /// Reads one page or batch, which may bring no result.
-    async fn step(&mut self, scan: &mut OpenScan) -> Attempt<Option<Vec<Row>>> {
+    async fn read_page(&mut self, scan: &mut OpenScan) -> Attempt<Option<Vec<Row>>> {
         if let Access::Fetch(fetch) = &mut scan.access
             && !fetch.keys.is_empty()
         {
-            let page = self.fetch(&scan.table, fetch).await?;
+            let page = self.fetch(&scan.table, fetch, &scan.cursor).await?;
             return Ok(Some(scan.reader.read(&page, scan.rows_left)?));
+        }
+        if let Access::Fetch(Fetch { source: Source::Terms(search), keys, .. }) = &mut scan.access {
+            let Some(found) = Box::pin(self.search_terms(&scan.table, search)).await? else {
+                return Ok(None);
+            };
+            keys.extend(found);
+            return Ok(Some(Vec::new()));
         }
         let rows_max = scan.page_rows;
         scan.page_rows = rows_max.saturating_mul(PAGE_GROWTH);
@@ -188,22 +230,29 @@ impl SqlTransaction {
                 Some(Batch::Reduced(output)) => return Ok(Some(decode_results(&output)?)),
                 Some(Batch::Rows(page)) => page,
             };
-        let Access::Fetch(fetch) = &mut scan.access else {
+        let Access::Fetch(Fetch { source: Source::Entries(entries), keys, .. }) = &mut scan.access
+        else {
             return Ok(Some(scan.reader.read(&page, scan.rows_left)?));
         };
         let mut row = Row::new();
         for entry in &page {
-            let header = fetch.entries.read(&entry.value, &mut row)?;
-            fetch.keys.push_back(keys::row(&scan.table, header.id, &row));
+            let header = entries.read(&entry.value, &mut row)?;
+            keys.push_back(keys::row(&scan.table, header.id, &row));
         }
         Ok(Some(Vec::new()))
     }
 
     /// The rows of the next entries, in their order. After an empty result, the next batch is smaller.
-    async fn fetch(&mut self, table: &Table, fetch: &mut Fetch) -> Attempt<Vec<txn::Row>> {
+    async fn fetch(
+        &mut self,
+        table: &Table,
+        fetch: &mut Fetch,
+        entries: &txn::Cursor,
+    ) -> Attempt<Vec<txn::Row>> {
         let wanted = ascending(fetch.keys.iter().take(fetch.batch_rows).cloned());
         let spans = wanted.iter().map(|key| Span::of_key(key)).collect();
         let mut cursor = self.inner.open(spans, ScanOptions::default(), Snapshot::Statement)?;
+        cursor.align_with(entries);
         let (mut rows, mut bytes) = (Vec::new(), 0);
         while rows.len() < wanted.len() && bytes < FETCHED_BYTES {
             let Some(page) = self.inner.next_page(&mut cursor).await? else {

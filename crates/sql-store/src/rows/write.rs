@@ -1,56 +1,42 @@
 //! Writes rows and index entries, and enforces unique keys.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use quorate_range_txn::{Existing, Isolation, LockMode, Purpose};
-use quorate_sql_schema::{Index, Row, RowChange, Scan, Table};
-use quorate_sql_types::Result;
+use quorate_sql_schema::{Row, RowChange, Table};
 
 use super::edits::{Edit, Edits, Need};
-use super::lock::{ascending, place_of};
-use super::reader::Work;
-use crate::errors::{self, Attempt};
-use crate::format::keys;
-use crate::format::row::{Handle, RowId, covered};
+use super::lock::ascending;
+use crate::errors::{Attempt, Fault};
+use crate::events::Recorder;
+use crate::format::row::{Header, RowId};
 use crate::{Extent, SqlTransaction};
 
 /// A statement that inserts this many rows takes no locks ahead of its intents.
 const BULK_ROWS_MIN: usize = 200;
 
 impl SqlTransaction {
-    /// Fills a new index of a table in the transaction's catalog. The caller must have excluded
-    /// writers.
-    ///
-    /// # Errors
-    /// 23505, and 54000 for a key that is too large.
-    pub async fn build_index(&mut self, table: &Arc<Table>, index: &Index) -> Result<()> {
-        self.write_entries(table, index).await.map_err(|fault| self.explain(fault))?;
-        self.check_keys().await
-    }
-
-    async fn write_entries(&mut self, table: &Arc<Table>, index: &Index) -> Attempt {
-        let columns = Vec::from_iter(covered(table, index));
-        let all = Scan { with_handles: true, ..Scan::all(table, &columns) };
-        let mut scan = self.open_scan(&all, Work::Project)?;
-        while let Some(rows) = self.next_rows(&mut scan).await? {
-            let mut edits = Edits::new(table, rows.len());
-            for row in &rows {
-                let handle = Handle::of_row(table, row)?;
-                edits.add_entry(index, handle.header.id, row, &handle.key)?;
-            }
-            self.write_in_bulk(edits).await?;
-        }
-        Ok(())
-    }
-
-    pub(super) async fn insert_rows(&mut self, table: &Table, rows: &[Row]) -> Attempt {
-        let mut edits = Edits::new(table, rows.len());
-        for row in rows {
-            edits.insert(RowId { epoch: self.epoch().0, number: self.shared.new_number() }, row)?;
-        }
+    pub(super) async fn insert_rows(&mut self, table: &Arc<Table>, mut rows: &[Row]) -> Attempt {
         *self.growth.entry(table.storage).or_default() += rows.len() as i64;
         self.statement.inserted_rows += rows.len();
+        let indexers = self.shared.indexers(self.catalog(), table)?;
+        // DDL validates the rows that it copies by itself.
+        let mut recorder =
+            if self.statement.is_ddl { Recorder::default() } else { Recorder::of_inserts(table) };
+        while !rows.is_empty() {
+            let mut edits = Edits::new(table, &indexers);
+            while let Some(row) = edits.admit(&mut rows) {
+                let id = RowId { epoch: self.epoch().0, number: self.shared.new_number() };
+                recorder.insert(row, &edits.insert(id, row)?);
+            }
+            self.write_new(edits).await?;
+        }
+        Ok(self.record(recorder)?)
+    }
 
+    async fn write_new(&mut self, edits: Edits<'_>) -> Attempt {
         // Only a lock can tell a duplicate from a conflict with what SERIALIZABLE has read.
         let (statement, isolation) = (self.statement, self.inner.isolation());
         let may_defer = !statement.handles_conflicts && isolation != Isolation::Serializable;
@@ -65,41 +51,52 @@ impl SqlTransaction {
         }
     }
 
-    pub(super) async fn update_rows(&mut self, table: &Table, changes: &[RowChange]) -> Attempt {
-        let mut edits = Edits::new(table, changes.len());
-        changes.iter().try_for_each(|change| edits.update(change))?;
-        self.write_checked(edits).await
+    pub(super) async fn update_rows(
+        &mut self,
+        table: &Arc<Table>,
+        mut changes: &[RowChange],
+    ) -> Attempt {
+        let indexers = self.shared.indexers(self.catalog(), table)?;
+        let mut recorder = Recorder::of_updates(self.catalog(), table, changes);
+        while !changes.is_empty() {
+            let mut edits = Edits::new(table, &indexers);
+            while let Some(change) = edits.admit(&mut changes) {
+                recorder.update(table, change, &edits.update(change)?)?;
+            }
+            self.write_checked(edits).await?;
+        }
+        Ok(self.record(recorder)?)
     }
 
-    pub(super) async fn delete_rows(&mut self, table: &Table, rows: &[Row]) -> Attempt {
-        let mut edits = Edits::new(table, rows.len());
-        rows.iter().try_for_each(|row| edits.delete(row))?;
+    pub(super) async fn delete_rows(&mut self, table: &Arc<Table>, mut rows: &[Row]) -> Attempt {
         *self.growth.entry(table.storage).or_default() -= rows.len() as i64;
-        self.write_checked(edits).await
+        let indexers = self.shared.indexers(self.catalog(), table)?;
+        let mut recorder = Recorder::of_deletes(self.catalog(), table);
+        while !rows.is_empty() {
+            let mut edits = Edits::new(table, &indexers);
+            while let Some(row) = edits.admit(&mut rows) {
+                edits.delete(row)?;
+                recorder.delete(row);
+            }
+            self.write_checked(edits).await?;
+        }
+        Ok(self.record(recorder)?)
     }
 
     /// Locks all unique keys with one request for each range, and decides on their newest versions.
-    async fn write_checked(&mut self, edits: Edits<'_>) -> Attempt {
-        let needs_lock = |edit: &&Edit<'_>| match edit.need {
-            Need::Nothing => false,
-            Need::Lock => !self.inner.holds(&edit.key, LockMode::Update),
-            Need::Vacancy(..) => true,
-        };
-        let wanted = ascending(edits.list.iter().filter(needs_lock).map(|edit| edit.key.clone()));
-        let frees_keys = edits.list.iter().any(|edit| matches!(edit.need, Need::Lock));
-        let mode = if frees_keys { LockMode::Update } else { LockMode::NoKeyUpdate };
-        let grants = self.inner.lock_all(&wanted, mode, Purpose::Insert).await?;
-        let mut is_taken = Vec::from_iter(grants.into_iter().map(|granted| granted.row.is_some()));
-
-        for Edit { key, value, need } in edits.list {
-            if let Need::Vacancy(index, row) = need
-                && is_taken[place_of(&key, &wanted)]
-            {
-                let values = Vec::from_iter(keys::values(index, row).cloned());
-                return Err(errors::duplicate(self.catalog(), edits.table, index, &values).into());
-            }
-            if let Ok(place) = wanted.binary_search(&key) {
-                is_taken[place] = value.is_some();
+    pub(super) async fn write_checked(&mut self, edits: Edits<'_>) -> Attempt {
+        let mut owners = self.lock_edits(&edits).await?;
+        for Edit { key, value, need, .. } in edits.list {
+            if let Some(owner) = owners.get_mut(&key) {
+                let new_owner = value.as_deref().map(Header::of).transpose()?.map(|it| it.id);
+                match need {
+                    // A build finds the entries that writers have added before it.
+                    Need::Vacancy(index, values) if owner.is_some() && *owner != new_owner => {
+                        return Err(Fault::Duplicate { index: index.oid, values });
+                    }
+                    Need::Ownership(id) if *owner != Some(id) => continue,
+                    _ => *owner = new_owner,
+                }
             }
             self.locked_rows.take(&key);
             self.inner.write_covered(key, value).await?;
@@ -107,9 +104,38 @@ impl SqlTransaction {
         Ok(())
     }
 
+    /// Returns the row that has each newly locked key.
+    async fn lock_edits(&mut self, edits: &Edits<'_>) -> Attempt<BTreeMap<Bytes, Option<RowId>>> {
+        // A lock for the newest version exempts a key from the comparison with the snapshot.
+        let (mut usual, mut newest) = (Vec::new(), edits.freed.clone());
+        let has_snapshot = self.inner.isolation() != Isolation::ReadCommitted;
+        let mut mode = LockMode::NoKeyUpdate;
+        for Edit { key, need, is_in_new_index, .. } in &edits.list {
+            if matches!(need, Need::Lock | Need::Ownership(_)) {
+                mode = LockMode::Update;
+            }
+            match need {
+                _ if has_snapshot && *is_in_new_index => newest.push(key.clone()),
+                Need::Nothing => {}
+                Need::Lock if self.inner.holds(key, LockMode::Update) => {}
+                _ => usual.push(key.clone()),
+            }
+        }
+        let mut owners = BTreeMap::new();
+        for (keys, purpose) in [(usual, Purpose::Insert), (newest, Purpose::Newest)] {
+            let keys = ascending(keys.into_iter());
+            let grants = self.inner.lock_all(&keys, mode, purpose).await?;
+            for (key, granted) in keys.into_iter().zip(grants) {
+                let header = granted.row.map(|row| Header::of(&row.value)).transpose()?;
+                owners.insert(key, header.map(|it| it.id));
+            }
+        }
+        Ok(owners)
+    }
+
     /// Leaves the unique keys of new rows to the commit, which saves a round trip.
     async fn write_unchecked(&mut self, edits: Edits<'_>) -> Attempt {
-        for Edit { key, value, need } in edits.list {
+        for Edit { key, value, need, .. } in edits.list {
             match (need, value) {
                 (Need::Vacancy(..), Some(value)) => {
                     self.statement.has_unchecked_keys = true;
@@ -122,8 +148,8 @@ impl SqlTransaction {
     }
 
     /// Ranges store such writes in batches, and check their unique keys then.
-    async fn write_in_bulk(&mut self, edits: Edits<'_>) -> Attempt {
-        for Edit { key, value, need } in edits.list {
+    pub(super) async fn write_in_bulk(&mut self, edits: Edits<'_>) -> Attempt {
+        for Edit { key, value, need, .. } in edits.list {
             let is_unique = matches!(need, Need::Vacancy(..));
             self.statement.has_unchecked_keys |= is_unique;
             let existing = if is_unique { Existing::Refuse } else { Existing::Replace };

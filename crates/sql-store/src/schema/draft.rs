@@ -55,7 +55,7 @@ impl Draft {
             && !self.hidden.is_empty()
         {
             for index in &mut Arc::make_mut(table).indexes {
-                index.is_readable |= self.hidden.contains(&index.oid);
+                index.is_readable |= index.is_ready() && self.hidden.contains(&index.oid);
             }
         }
         match self.log.iter_mut().skip(self.sealed).rfind(|(other, _)| *other == id) {

@@ -5,6 +5,7 @@ mod changes;
 mod draft;
 mod head;
 mod membership;
+mod steps;
 
 pub use changes::Claim;
 pub(crate) use draft::{Changes, Draft};

@@ -3,9 +3,7 @@
 use std::sync::Arc;
 
 use quorate_range_txn::Transaction;
-use quorate_sql_schema::{
-    Privileges, Relation, RelationUse, Sequence, StorageId, TableLock, Wait, oids,
-};
+use quorate_sql_schema::{Privileges, Relation, Sequence, StorageId, TableLock, Wait, oids};
 use quorate_sql_types::{Oid, Result, SqlError, SqlState};
 
 use super::position::Series;
@@ -77,19 +75,33 @@ impl SqlTransaction {
         }
     }
 
-    async fn open_for(&mut self, oid: Oid, function: &str) -> Result<Arc<Sequence>> {
-        let used = RelationUse::new(oid, TableLock::RowExclusive, Privileges::UPDATE);
-        let sequence = self.open_sequence(oid, used.mode).await?;
-        self.catalog().check_rights(self.user(), &[used])?;
-        if self.is_read_only {
+    /// The user must have one of the needed privileges.
+    async fn open_for(
+        &mut self,
+        oid: Oid,
+        function: &str,
+        needed: Option<Privileges>,
+    ) -> Result<Arc<Sequence>> {
+        let sequence = self.open_sequence(oid, TableLock::RowExclusive).await?;
+        if let Some(needed) = needed {
+            self.catalog()
+                .rights_near(self.user(), &Relation::Sequence(sequence.clone()))
+                .require(oid, needed)?;
+        }
+        if self.is_read_only && !self.catalog().is_temporary(sequence.schema) {
             let message = format!("cannot execute {function}() in a read-only transaction");
             return Err(SqlError::new(SqlState::READ_ONLY_SQL_TRANSACTION, message));
         }
         Ok(sequence)
     }
 
-    pub(crate) async fn draw_values(&mut self, oid: Oid, count: usize) -> Attempt<Vec<i64>> {
-        let sequence = self.open_for(oid, "nextval").await?;
+    pub(crate) async fn draw_values(
+        &mut self,
+        oid: Oid,
+        count: usize,
+        needed: Option<Privileges>,
+    ) -> Attempt<Vec<i64>> {
+        let sequence = self.open_for(oid, "nextval", needed).await?;
         let mut values = Vec::new();
         if let Some(cached) = self.shared.state().counters.cached.get_mut(&sequence.storage) {
             values.extend(std::iter::from_fn(|| cached.pop()).take(count));
@@ -108,7 +120,7 @@ impl SqlTransaction {
     }
 
     pub(crate) async fn set_position(&mut self, oid: Oid, position: Position) -> Attempt {
-        let sequence = self.open_for(oid, "setval").await?;
+        let sequence = self.open_for(oid, "setval", Some(Privileges::UPDATE)).await?;
         let Sequence { name, min, max, storage, .. } = &*sequence;
         if !(min..=max).contains(&&position.value) {
             let message = format!(

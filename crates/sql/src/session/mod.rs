@@ -7,6 +7,7 @@
 //! ```
 
 mod activity;
+mod constraints;
 mod cursor;
 mod explain;
 mod login;

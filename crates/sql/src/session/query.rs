@@ -119,6 +119,7 @@ impl Session {
     }
 
     pub(crate) async fn end_statement(&mut self) -> Result<()> {
+        self.enforce_constraints().await?;
         self.storage().end_statement().await
     }
 

@@ -137,8 +137,11 @@ impl Session {
         let tag = match utility {
             Utility::Control(control) => self.control(control, client).await?,
             Utility::Set(set) => self.set(set, invocation.place, client).await.map(|()| "SET")?,
-            // No constraint is deferrable, and no session listens.
-            Utility::SetConstraints => "SET CONSTRAINTS",
+            Utility::SetConstraints(set) => self
+                .set_constraints(set, invocation.place, client)
+                .await
+                .map(|()| "SET CONSTRAINTS")?,
+            // No session listens.
             Utility::Unlisten => "UNLISTEN",
             Utility::Reset(name) => {
                 match name {

@@ -182,6 +182,7 @@ impl Session {
         if !self.is_in_implicit_transaction() {
             return Ok(());
         }
+        self.check_deferred_constraints().await?;
         self.portals.retain(|_, portal| portal.is_held);
         if !self.portals.is_empty() {
             Box::pin(self.store_held_cursors()).await?;

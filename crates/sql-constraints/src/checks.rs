@@ -1,0 +1,78 @@
+//! Checks that children have their parents.
+
+use std::collections::BTreeSet;
+
+use quorate_sql_exec::yield_now;
+use quorate_sql_schema::{KeySpan, Row, Scan, Storage};
+use quorate_sql_types::{Oid, Result, SqlError, Value};
+
+use crate::Enforcer;
+use crate::link::Link;
+
+impl Enforcer<'_> {
+    /// Each row has the key of a child, and then its address.
+    pub(crate) async fn require_parents(&mut self, link: &Link, rows: &[Row]) -> Result<()> {
+        let keys = Vec::from_iter(rows.iter().map(|row| self.index_key(link, row)));
+        let wanted = Vec::from_iter(keys.iter().flatten().cloned());
+        let mut found =
+            self.transaction.hold_parents(&link.parent, link.index(), &wanted).await?.into_iter();
+        for (row, key) in rows.iter().zip(keys) {
+            if key.is_some() && found.next() == Some(true) {
+                continue;
+            }
+            // The transaction may have deleted or corrected the child since.
+            let [values @ .., Value::Bytea(address)] = &row[..] else {
+                return Err(SqlError::corrupt("event"));
+            };
+            let child = Box::pin(self.transaction.row_at(&link.child, address)).await?;
+            if child.is_some_and(|child| link.child_key(&child) == values) {
+                return Err(self.orphan_error(link, values));
+            }
+        }
+        Ok(())
+    }
+
+    fn index_key(&self, link: &Link, child_key: &[Value]) -> Option<Row> {
+        link.parent_key(child_key, &*self.host).map(|key| link.arranged(&key))
+    }
+
+    /// Checks all rows of a child, within DDL. It reads both tables at one moment, and locks no row.
+    /// So writers may continue if they already enforce the constraint.
+    ///
+    /// # Errors
+    /// 23503.
+    pub async fn validate_foreign_key(&mut self, child: Oid, constraint: Oid) -> Result<()> {
+        let link = Link::find(self.transaction.catalog(), child, constraint);
+        let link = &link.ok_or_else(|| SqlError::internal("a foreign key is incomplete"))?;
+        let columns = Vec::from_iter(link.index().positions());
+        let mut children = self.transaction.scan(Scan::all(&link.child, &link.child_columns()))?;
+        while let Some(rows) = self.transaction.next(&mut children).await? {
+            let keys = rows.iter().map(|row| link.child_key(row));
+            let keys = Vec::from_iter(keys.filter(|key| link.key.needs_parent(key)));
+            let mut missing =
+                BTreeSet::from_iter(keys.iter().filter_map(|key| self.index_key(link, key)));
+            let spans = Vec::from_iter(
+                missing.iter().map(|key| KeySpan { prefix: key.clone(), range: None }),
+            );
+            let scan = Scan {
+                index: Some(link.place),
+                spans: &spans,
+                ..Scan::all(&link.parent, &columns)
+            };
+            let mut parents = self.transaction.scan_beside(&scan, &children)?;
+            while let Some(parents) = self.transaction.next(&mut parents).await? {
+                for parent in parents {
+                    missing.remove(&Row::from_iter(columns.iter().map(|it| parent[*it].clone())));
+                }
+            }
+            if let Some(orphan) = keys
+                .iter()
+                .find(|key| self.index_key(link, key).is_none_or(|it| missing.contains(&it)))
+            {
+                return Err(self.orphan_error(link, orphan));
+            }
+            yield_now().await;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,132 @@
+//! Finds and locks the children of keys that have disappeared.
+
+use std::collections::BTreeMap;
+
+use quorate_sql_exec::yield_now;
+use quorate_sql_schema::{
+    Cursor, Index, IndexMethod, KeySpan, Locked, Locking, Row, Scan, Storage,
+};
+use quorate_sql_types::{Result, Value, key};
+
+use crate::link::{Link, Pair};
+use crate::{Enforcer, compile_index};
+
+/// The former keys of parents, each with its new key. That is empty after a deletion.
+pub(crate) type Moves = BTreeMap<Row, Row>;
+
+pub(crate) struct Children<'a> {
+    link: &'a Link,
+    moves: &'a Moves,
+    cursor: Cursor,
+}
+
+/// A row with its handle.
+pub(crate) struct Child<'a> {
+    pub(crate) row: Row,
+    pub(crate) old_key: &'a Row,
+    pub(crate) new_key: &'a Row,
+}
+
+impl Child<'_> {
+    pub(crate) fn handle(&self) -> &Value {
+        self.row.last().expect("the row has a handle")
+    }
+}
+
+impl Enforcer<'_> {
+    /// Without a suitable index, one scan of the table serves all keys.
+    pub(crate) fn open_children<'a>(
+        &mut self,
+        link: &'a Link,
+        moves: &'a Moves,
+    ) -> Result<Children<'a>> {
+        let models = Vec::from_iter(moves.keys().filter_map(|key| self.model(link, key)));
+        let indexes = link.child.indexes.iter().enumerate().rev();
+        let best = indexes
+            .map(|(place, index)| (place, leading_columns(link, index)))
+            .filter(|(place, leading)| {
+                !leading.is_empty() && self.has_all(link, &link.child.indexes[*place], &models)
+            })
+            .max_by_key(|(_, leading)| leading.len());
+        let spans = match &best {
+            None => vec![KeySpan::default()],
+            Some((_, leading)) => Vec::from_iter(models.iter().map(|model| KeySpan {
+                prefix: leading.iter().map(|position| model[*position].clone()).collect(),
+                range: None,
+            })),
+        };
+        let (index, columns) = (best.map(|(place, _)| place), link.child_columns());
+        let scan =
+            Scan { index, spans: &spans, with_handles: true, ..Scan::all(&link.child, &columns) };
+        Ok(Children { link, moves, cursor: self.transaction.scan(scan)? })
+    }
+
+    /// A row with the values that all children of a key share. `None` if it can have no child.
+    fn model(&self, link: &Link, key: &[Value]) -> Option<Row> {
+        let mut row = vec![Value::Null; link.child.columns.len()];
+        for (pair, value) in link.pairs.iter().zip(key) {
+            if pair.conversion.is_reversible() {
+                row[pair.child] = pair.conversion.to_child(value, &*self.host).ok()?;
+            }
+        }
+        Some(row)
+    }
+
+    /// Whether the index has entries for all children, as with `WHERE parent IS NOT NULL`.
+    fn has_all(&self, link: &Link, index: &Index, models: &[Row]) -> bool {
+        let is_known = |id| {
+            shared_column(link, link.child.position_of(id))
+                .is_some_and(|it| !key::is_lossy(it.conversion.child))
+        };
+        index.predicate.is_none()
+            || index.reads.iter().copied().all(is_known)
+                && compile_index(self.transaction.catalog(), &link.child, index).is_ok_and(
+                    |program| models.iter().all(|row| matches!(program.key(row), Ok(Some(_)))),
+                )
+    }
+
+    /// The children in the next page, which may be none.
+    pub(crate) async fn next_children<'a>(
+        &mut self,
+        children: &mut Children<'a>,
+    ) -> Result<Option<Vec<Child<'a>>>> {
+        let Some(rows) = self.transaction.next(&mut children.cursor).await? else {
+            return Ok(None);
+        };
+        yield_now().await;
+        Ok(Some(rows.into_iter().filter_map(|row| self.as_child(children, row)).collect()))
+    }
+
+    /// Returns the whole rows that are still children after the wait.
+    pub(crate) async fn lock_children<'a>(
+        &mut self,
+        children: &Children<'a>,
+        found: &[Child<'a>],
+        locking: Locking,
+    ) -> Result<Vec<Child<'a>>> {
+        let handles = Vec::from_iter(found.iter().map(|child| child.handle().clone()));
+        let locked = self.transaction.lock(&children.link.child, &handles, locking).await?;
+        let remaining = locked.into_iter().filter_map(|locked| match locked {
+            Locked::Row { row, .. } => self.as_child(children, row),
+            Locked::Gone | Locked::Skipped | Locked::ChangedByStatement => None,
+        });
+        Ok(remaining.collect())
+    }
+
+    fn as_child<'a>(&self, children: &Children<'a>, row: Row) -> Option<Child<'a>> {
+        let key = children.link.parent_key(&children.link.child_key(&row), &*self.host)?;
+        let (old_key, new_key) = children.moves.get_key_value(&key)?;
+        Some(Child { row, old_key, new_key })
+    }
+}
+
+fn shared_column(link: &Link, position: usize) -> Option<&Pair> {
+    link.pairs.iter().find(|pair| pair.child == position && pair.conversion.is_reversible())
+}
+
+/// The positions of the first columns of an index, as far as a parent's key determines them.
+fn leading_columns(link: &Link, index: &Index) -> Vec<usize> {
+    let columns =
+        index.columns.iter().filter(|_| index.is_ready() && index.method != IndexMethod::Gin);
+    columns.map_while(|column| Some(shared_column(link, column.position()?)?.child)).collect()
+}

@@ -1,0 +1,167 @@
+//! Evaluates the stored expressions of a table outside any plan.
+
+use std::sync::Arc;
+
+use quorate_sql_bind::{Purpose, Scope, Style, compile_expression, plan_default, print_index_key};
+use quorate_sql_exec::{Context, Execution};
+use quorate_sql_functions::FunctionKind;
+use quorate_sql_plan::Plan;
+use quorate_sql_plan::expr::{Evaluator, Expr, Op, Var};
+use quorate_sql_schema::{Catalog, Index, KeySource, Row, SearchPath, StoredSql, Table};
+use quorate_sql_store::{IndexProgram, PlainFormat};
+use quorate_sql_types::{FormatSettings, Result, SqlError, Value, quote_identifier};
+
+use crate::Enforcer;
+
+/// Stored SQL means the same in every session.
+fn bind<T>(catalog: &Catalog, binder: impl FnOnce(&Scope<'_>) -> T) -> T {
+    binder(&Scope { catalog, path: &SearchPath::default(), format: &PlainFormat::new(catalog) })
+}
+
+pub(crate) fn compile(
+    catalog: &Catalog,
+    table: &Table,
+    sql: &StoredSql,
+    purpose: Purpose<'_>,
+) -> Result<Expr> {
+    let expr = bind(catalog, |scope| compile_expression(sql, table, purpose, scope))?;
+    if expr
+        .any(&|it| matches!(&it.op, Op::Call(it) if matches!(it.kind(), FunctionKind::Effect(_))))
+    {
+        return Err(SqlError::unsupported(format_args!(
+            "a function with side effects in \"{}\"",
+            sql.text
+        )));
+    }
+    Ok(expr)
+}
+
+/// Computes a new value for one column of a row.
+pub struct Formula {
+    /// The column.
+    pub position: usize,
+    source: Source,
+}
+
+enum Source {
+    Row(Expr),
+    /// A default may draw from a sequence, so it needs the executor.
+    Plan(Arc<Plan>),
+}
+
+impl Formula {
+    /// The column's default.
+    pub fn of_default(catalog: &Catalog, table: &Table, position: usize) -> Result<Self> {
+        let plan = bind(catalog, |scope| plan_default(&table.columns[position], scope))?;
+        Ok(Self { position, source: Source::Plan(plan.into()) })
+    }
+
+    /// An expression on the row.
+    pub fn new(
+        catalog: &Catalog,
+        table: &Table,
+        position: usize,
+        sql: &StoredSql,
+        purpose: Purpose<'_>,
+    ) -> Result<Self> {
+        Ok(Self { position, source: Source::Row(compile(catalog, table, sql, purpose)?) })
+    }
+
+    /// One for each generated column.
+    pub fn of_generated(catalog: &Catalog, table: &Table) -> Result<Vec<Self>> {
+        let formulas = table.columns.iter().enumerate().filter_map(|(position, column)| {
+            let sql = &column.generation.as_ref()?.expression;
+            Some(Self::new(catalog, table, position, sql, Purpose::Generated(column)))
+        });
+        formulas.collect()
+    }
+
+    /// `None` for a default.
+    pub fn expression(&self) -> Option<&Expr> {
+        if let Source::Row(expr) = &self.source { Some(expr) } else { None }
+    }
+
+    /// Whether all rows of a statement get the same value.
+    pub fn is_uniform(&self) -> bool {
+        matches!(&self.source, Source::Plan(plan) if !plan.is_volatile())
+    }
+}
+
+impl Enforcer<'_> {
+    /// The value of a formula for a row.
+    pub async fn evaluate(&mut self, formula: &Formula, row: &[Value]) -> Result<Value> {
+        match &formula.source {
+            Source::Row(expr) => Evaluator::new(row, &[], self.host).immediate(expr),
+            Source::Plan(plan) => {
+                let context = &mut Context { storage: self.transaction, host: self.host };
+                let rows = Box::pin(Execution::new(plan.clone(), Vec::new()).next(context)).await?;
+                let value = rows.into_iter().flatten().flatten().next();
+                value.ok_or_else(|| SqlError::internal("a default has no value"))
+            }
+        }
+    }
+
+    /// Sets columns of a row. Each formula reads the row as it was before.
+    pub async fn assign(&mut self, formulas: &[Formula], row: &mut Row) -> Result<()> {
+        let mut values = Vec::with_capacity(formulas.len());
+        for formula in formulas {
+            values.push(self.evaluate(formula, row).await?);
+        }
+        formulas.iter().zip(values).for_each(|(formula, value)| row[formula.position] = value);
+        Ok(())
+    }
+}
+
+struct CompiledIndex {
+    parts: Vec<Expr>,
+    predicate: Option<Expr>,
+    label: String,
+}
+
+/// The compiler for [`Services`](quorate_sql_store::Services).
+pub fn compile_index(
+    catalog: &Catalog,
+    table: &Table,
+    index: &Index,
+) -> Result<Arc<dyn IndexProgram>> {
+    let (mut parts, mut labels) = (Vec::new(), Vec::new());
+    for column in &index.columns {
+        match &column.source {
+            KeySource::Column(position) => {
+                parts.push(Expr::new(Op::Var(Var(*position)), Vec::new(), column.ty(table)));
+                labels.push(quote_identifier(column.name(table)).into_owned());
+            }
+            KeySource::Expression(it) => {
+                parts.push(compile(catalog, table, &it.sql, Purpose::IndexKey)?);
+                labels.push(bind(catalog, |scope| {
+                    print_index_key(&it.sql, table, Style::Pretty, scope)
+                })?);
+            }
+        }
+    }
+    let predicate =
+        index.predicate.as_ref().map(|sql| compile(catalog, table, sql, Purpose::IndexPredicate));
+    Ok(Arc::new(CompiledIndex {
+        parts,
+        predicate: predicate.transpose()?,
+        label: labels.join(", "),
+    }))
+}
+
+impl IndexProgram for CompiledIndex {
+    fn key(&self, row: &[Value]) -> Result<Option<Row>> {
+        // Every session must derive the same key, whatever its settings.
+        let mut settings = FormatSettings::default();
+        let mut evaluator = Evaluator::new(row, &[], &mut settings);
+        if let Some(predicate) = &self.predicate
+            && evaluator.immediate(predicate)?.as_bool() != Some(true)
+        {
+            return Ok(None);
+        }
+        self.parts.iter().map(|part| evaluator.immediate(part)).collect::<Result<_>>().map(Some)
+    }
+
+    fn label(&self) -> &str {
+        &self.label
+    }
+}

@@ -1,0 +1,16 @@
+#![doc = include_str!("../README.md")]
+#![forbid(unsafe_code)]
+
+mod actions;
+mod checks;
+mod children;
+mod conversion;
+mod enforcer;
+mod expressions;
+mod link;
+mod names;
+
+pub use conversion::can_reference;
+pub use enforcer::Enforcer;
+pub use expressions::{Formula, compile_index};
+pub use names::find_constraints;

@@ -1,0 +1,145 @@
+//! A foreign key with both of its tables, and its errors.
+
+use std::sync::Arc;
+
+use quorate_sql_schema::{
+    Catalog, ColumnId, ForeignKey, Index, KeyAction, Privileges, Relation, Row, Table,
+};
+use quorate_sql_types::{FormatContext, Oid, SqlError, SqlState, Value, text};
+
+use crate::Enforcer;
+use crate::conversion::Conversion;
+
+pub(crate) struct Link {
+    pub(crate) key: ForeignKey,
+    pub(crate) child: Arc<Table>,
+    pub(crate) parent: Arc<Table>,
+    /// The place of the referenced index.
+    pub(crate) place: usize,
+    /// In the order of the constraint, as are all keys.
+    pub(crate) pairs: Vec<Pair>,
+}
+
+/// The positions of a column, and of the column that it references.
+pub(crate) struct Pair {
+    pub(crate) child: usize,
+    pub(crate) parent: usize,
+    pub(crate) conversion: Conversion,
+}
+
+impl Link {
+    /// `None` if the constraint was dropped.
+    pub(crate) fn find(catalog: &Catalog, child: Oid, constraint: Oid) -> Option<Self> {
+        let child = catalog.table(child)?.clone();
+        let key = child.foreign_keys.iter().find(|key| key.oid == constraint)?.clone();
+        let Relation::Index(parent, place) = catalog.relation(key.index)?.clone() else {
+            return None;
+        };
+        let pairs = key.columns.iter().zip(&key.parent_columns).map(|(from, to)| {
+            let (from, to) = (child.position_of(*from), parent.position_of(*to));
+            let conversion =
+                Conversion { child: child.columns[from].ty, parent: parent.columns[to].ty };
+            Pair { child: from, parent: to, conversion }
+        });
+        Some(Self { pairs: pairs.collect(), key, child, parent, place })
+    }
+
+    pub(crate) fn index(&self) -> &Index {
+        &self.parent.indexes[self.place]
+    }
+
+    pub(crate) fn child_columns(&self) -> Vec<usize> {
+        self.pairs.iter().map(|pair| pair.child).collect()
+    }
+
+    pub(crate) fn child_key(&self, row: &[Value]) -> Row {
+        self.pairs.iter().map(|pair| row[pair.child].clone()).collect()
+    }
+
+    /// The key that a child's parent must have. `None` if no row can have it.
+    pub(crate) fn parent_key(
+        &self,
+        child_key: &[Value],
+        format: &dyn FormatContext,
+    ) -> Option<Row> {
+        self.pairs
+            .iter()
+            .zip(child_key)
+            .map(|(pair, value)| pair.conversion.to_parent(value, format))
+            .collect()
+    }
+
+    /// A parent's key in the order of its index.
+    pub(crate) fn arranged(&self, key: &[Value]) -> Row {
+        let places = self
+            .index()
+            .positions()
+            .filter_map(|position| self.pairs.iter().position(|pair| pair.parent == position));
+        places.map(|place| key[place].clone()).collect()
+    }
+}
+
+impl Enforcer<'_> {
+    pub(crate) fn orphan_error(&self, link: &Link, values: &[Value]) -> SqlError {
+        let Link { key, child, parent, .. } = link;
+        let message = format!(
+            "insert or update on table \"{}\" violates foreign key constraint \"{}\"",
+            child.name, key.name
+        );
+        let detail = if values.iter().any(Value::is_null) {
+            "MATCH FULL does not allow mixing of null and nonnull key values.".to_owned()
+        } else {
+            format!(
+                "{} is not present in table \"{}\".",
+                self.describe(child, &key.columns, values),
+                parent.name
+            )
+        };
+        self.error(SqlState::FOREIGN_KEY_VIOLATION, message, child)
+            .with_detail(detail)
+            .with_constraint(&key.name)
+    }
+
+    pub(crate) fn parent_error(
+        &self,
+        link: &Link,
+        action: KeyAction,
+        values: &[Value],
+    ) -> SqlError {
+        let Link { key, child, parent, .. } = link;
+        let (code, setting, still) = match action {
+            KeyAction::Restrict => (SqlState::RESTRICT_VIOLATION, "RESTRICT setting of ", ""),
+            _ => (SqlState::FOREIGN_KEY_VIOLATION, "", "still "),
+        };
+        let constraint =
+            format!("foreign key constraint \"{}\" on table \"{}\"", key.name, child.name);
+        let message =
+            format!("update or delete on table \"{}\" violates {setting}{constraint}", parent.name);
+        let shown = self.describe(parent, &key.parent_columns, values);
+        let detail = format!("{shown} is {still}referenced from table \"{}\".", child.name);
+        self.error(code, message, child).with_detail(detail).with_constraint(&key.name)
+    }
+
+    /// An error that names a table and its schema.
+    pub(crate) fn error(&self, code: SqlState, message: String, table: &Table) -> SqlError {
+        let schema = self.transaction.catalog().schema(table.schema).map_or("", |it| &it.name);
+        SqlError::new(code, message).with_schema(schema).with_table(&table.name)
+    }
+
+    /// Shows the key only to a user who may read its columns.
+    fn describe(&self, table: &Arc<Table>, ids: &[ColumnId], values: &[Value]) -> String {
+        let rights = self
+            .transaction
+            .catalog()
+            .rights_near(self.transaction.user(), &Relation::Table(table.clone()));
+        if rights.require_columns(table.oid, Privileges::SELECT, ids).is_err() {
+            return "Key".to_owned();
+        }
+        let parts = ids.iter().zip(values).map(|(id, value)| {
+            let column = &table.columns[table.position_of(*id)];
+            (&*column.name, text::to_string(value, column.ty, &*self.host).unwrap_or_default())
+        });
+        let (names, texts): (Vec<_>, Vec<_>) = parts.unzip();
+        format!("Key ({})=({})", names.join(", "), texts.join(", "))
+    }
+}

@@ -1,0 +1,52 @@
+//! Resolves the names in SET CONSTRAINTS.
+
+use quorate_sql_schema::{Catalog, Relation, SearchPath, Table};
+use quorate_sql_store::Timing;
+use quorate_sql_types::{Oid, Result, SqlError, SqlState};
+
+/// The deferrable constraints with this name, in the first schema that has the name at all.
+///
+/// # Errors
+/// 42704 or 3F000 for an unknown name, and 42809 if one of its constraints cannot have this timing.
+pub fn find_constraints(
+    catalog: &Catalog,
+    path: &SearchPath,
+    name: &[String],
+    timing: Timing,
+) -> Result<Vec<Oid>> {
+    let (schema, name) = catalog.split_name(path.database, name)?;
+    let schemas = match schema {
+        None => path.searched().collect(),
+        Some(schema) => {
+            let missing = || {
+                SqlError::new(
+                    SqlState::INVALID_SCHEMA_NAME,
+                    format!("schema \"{schema}\" does not exist"),
+                )
+            };
+            vec![catalog.usable_schema(path, schema)?.ok_or_else(missing)?.oid]
+        }
+    };
+    for schema in schemas {
+        let found = Vec::from_iter(catalog.relations_in(schema).filter_map(|it| match it {
+            Relation::Table(table) if table.has_constraint(name) => Some(deferrable(table, name)),
+            _ => None,
+        }));
+        if timing == Timing::Deferred && found.contains(&None) {
+            return Err(SqlError::new(
+                SqlState::WRONG_OBJECT_TYPE,
+                format!("constraint \"{name}\" is not deferrable"),
+            ));
+        }
+        if !found.is_empty() {
+            return Ok(found.into_iter().flatten().collect());
+        }
+    }
+    Err(SqlError::new(SqlState::UNDEFINED_OBJECT, format!("constraint \"{name}\" does not exist")))
+}
+
+fn deferrable(table: &Table, name: &str) -> Option<Oid> {
+    let key = table.foreign_keys.iter().find(|it| it.name == name && it.deferral.is_deferrable());
+    let index = table.indexes.iter().find(|it| it.name == name && it.deferral.is_deferrable());
+    key.map(|it| it.oid).or_else(|| index?.constraint)
+}

@@ -1,0 +1,113 @@
+//! CREATE and DROP INDEX CONCURRENTLY.
+//!
+//! Each state of the index commits in a step of its own. The next follows only when no transaction
+//! still writes with the state before. If the statement ends early, the store removes the index.
+
+use quorate_sql_parser::ddl::{Behavior, CreateIndex, DropObjects, ObjectKind};
+use quorate_sql_schema::{Index, IndexState, Object, Relation, TableLock, ValidFrom};
+use quorate_sql_store::SqlTransaction;
+use quorate_sql_types::{Oid, Result, SqlState};
+
+use super::rows::of_build;
+use crate::Context;
+use crate::context::vanished;
+use crate::dependencies::Target;
+
+impl Context<'_> {
+    pub(crate) async fn create_index_concurrently(&mut self, create: &CreateIndex) -> Result<()> {
+        let table = self.open_table(&create.table, TableLock::ShareUpdateExclusive).await?.oid;
+        self.clean_up(table).await?;
+        let mut step = self.begin_step().await?;
+        let mut context = Context {
+            transaction: &mut step,
+            host: &mut *self.host,
+            notices: &mut *self.notices,
+            ..*self
+        };
+        let mut editor = context.edit(table)?;
+        let Some(index @ Index { oid, .. }) = editor.requested_index(create).await? else {
+            return Ok(());
+        };
+        let storage = editor.context.transaction.new_storage().await?;
+        editor.table.indexes.push(Index {
+            storage,
+            state: IndexState::DeleteOnly,
+            is_readable: false,
+            ..index
+        });
+        editor.save();
+        self.commit_step(step).await?;
+
+        let built = Box::pin(self.complete_index(table, oid)).await;
+        if built.as_ref().is_err_and(|error| error.code != SqlState::STATEMENT_COMPLETION_UNKNOWN) {
+            // The client needs the first error. If this fails too, the store tries later.
+            let _ = self.clean_up(table).await;
+        }
+        built
+    }
+
+    async fn complete_index(&mut self, table: Oid, index: Oid) -> Result<()> {
+        // No writer may add an entry until all writers would remove it together with its row.
+        self.transaction.outwait_holders(table, TableLock::Share).await?;
+        self.commit_state(table, index, IndexState::Filling).await?;
+        // The search for rows without an entry must come after the last writer that adds none.
+        self.transaction.outwait_holders(table, TableLock::Share).await?;
+        let Some(Relation::Index(whole, place)) = self.catalog().relation(index).cloned() else {
+            return Err(vanished(index));
+        };
+        self.transaction.backfill_index(&whole, &whole.indexes[place]).await.map_err(of_build)?;
+        self.commit_state(table, index, IndexState::Ready).await
+    }
+
+    pub(crate) async fn drop_index_concurrently(&mut self, drop: &DropObjects) -> Result<()> {
+        let refusal =
+            |what| error!(FEATURE_NOT_SUPPORTED, "DROP INDEX CONCURRENTLY does not support {what}");
+        let [name] = &drop.names[..] else { return Err(refusal("dropping multiple objects")) };
+        if drop.behavior == Behavior::Cascade {
+            return Err(refusal("CASCADE"));
+        }
+        let (table, place) = match self
+            .relation_to_drop(ObjectKind::Index, name, TableLock::ShareUpdateExclusive)
+            .await
+        {
+            Ok(Relation::Index(table, place)) => (table, place),
+            Ok(_) => unreachable!("the kind was checked"),
+            Err(error) => return if drop.if_exists { self.skip(error) } else { Err(error) },
+        };
+        let index = &table.indexes[place];
+        self.check_unneeded(Target::Relation(index.oid))?;
+        if index.is_ready() {
+            self.commit_state(table.oid, index.oid, IndexState::Dropping).await?;
+        }
+        self.clean_up(table.oid).await
+    }
+
+    async fn commit_state(&mut self, table: Oid, index: Oid, state: IndexState) -> Result<()> {
+        let (mut step, mut table) = (self.begin_step().await?, self.table(table)?);
+        let index =
+            table.indexes.iter_mut().find(|it| it.oid == index).ok_or_else(|| vanished(index))?;
+        index.state = state;
+        (index.is_readable, index.valid_from) = (index.is_ready(), ValidFrom::Commit);
+        step.put(Object::Table(table.into()));
+        self.commit_step(step).await
+    }
+
+    /// Removes the indexes that are not ready.
+    async fn clean_up(&mut self, table: Oid) -> Result<()> {
+        // The holder of the lock must do the waiting, so that the search for deadlocks finds it.
+        self.transaction.outwait_readers(table).await?;
+        let mut step = self.begin_step().await?;
+        step.forget_unfinished_indexes(table);
+        self.commit_step(step).await
+    }
+
+    async fn begin_step(&mut self) -> Result<SqlTransaction> {
+        let mut step = self.transaction.step();
+        step.begin_ddl().await.map(|()| step)
+    }
+
+    async fn commit_step(&mut self, step: SqlTransaction) -> Result<()> {
+        Box::pin(step.commit()).await?;
+        self.transaction.confirm_catalog().await.map(drop)
+    }
+}

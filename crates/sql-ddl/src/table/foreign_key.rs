@@ -1,0 +1,258 @@
+//! Defines foreign keys.
+
+use std::sync::Arc;
+
+use quorate_sql_constraints::can_reference;
+use quorate_sql_parser::QualifiedName;
+use quorate_sql_parser::ddl::{self, Reference};
+use quorate_sql_schema::{
+    ColumnId, Constraint, ForeignKey, Index, IndexKind, KeyAction, OnCommit, Privileges, Relation,
+    Table, TableLock, Wait,
+};
+use quorate_sql_types::{Oid, Result, SqlError};
+
+use super::constraint::deferral;
+use super::index::KEY_COLUMNS_MAX;
+use super::{Contents, Editor};
+use crate::Context;
+
+impl Editor<'_, '_> {
+    pub(super) async fn add_foreign_key(
+        &mut self,
+        new: &ddl::Constraint,
+        reference: &Reference,
+    ) -> Result<()> {
+        let Constraint { oid, name } =
+            self.new_constraint(new.name.as_deref(), &reference.columns.join("_"), "fkey").await?;
+        let child = self.save();
+        let parent = self.context.open_parent(&reference.parent).await?;
+        self.context.check_lifetimes(&child, &parent)?;
+        let (columns, cleared) =
+            (ids(&child, &reference.columns)?, ids(&child, &reference.cleared)?);
+        let mut parent_columns = ids(&parent, &reference.parent_columns)?;
+        let index = referenced_index(&parent, &parent_columns)?;
+        if parent_columns.is_empty() {
+            parent_columns.extend(index.positions().map(|position| parent.columns[position].id));
+        }
+        self.context.rights().require_columns(
+            parent.oid,
+            Privileges::REFERENCES,
+            &parent_columns,
+        )?;
+        let key = ForeignKey {
+            oid,
+            name,
+            columns,
+            parent: parent.oid,
+            parent_columns,
+            index: index.oid,
+            is_match_full: reference.is_match_full,
+            on_update: action(reference.on_update),
+            on_delete: action(reference.on_delete),
+            cleared,
+            deferral: deferral(new.deferral),
+            is_valid: new.is_valid || self.contents == Contents::Empty,
+        };
+        check_actions(&child, &key)?;
+        check_types(&child, &parent, &key)?;
+        self.table.foreign_keys.push(key);
+        self.save();
+        if new.is_valid && self.contents == Contents::Stored {
+            self.context.enforcer().validate_foreign_key(child.oid, oid).await?;
+        }
+        Ok(())
+    }
+
+    /// Follows a change of some columns, among which the `rewritten` ones have new values.
+    pub(super) async fn revalidate_foreign_keys(
+        &mut self,
+        changed: &[ColumnId],
+        rewritten: &[ColumnId],
+    ) -> Result<()> {
+        let table = self.save().oid;
+        let has_any = |child: &Table, key: &ForeignKey, ids: &[ColumnId]| {
+            ids.iter().any(|id| {
+                (child.oid == table && key.columns.contains(id))
+                    || (key.parent == table && key.parent_columns.contains(id))
+            })
+        };
+        for (child, key) in self.context.foreign_keys_around(table) {
+            if has_any(&child, &key, changed) {
+                let other = if child.oid == table { key.parent } else { child.oid };
+                self.context
+                    .transaction
+                    .lock_object(other, TableLock::ShareRowExclusive, Wait::Block)
+                    .await?;
+            }
+        }
+        for (child, key) in self.context.foreign_keys_around(table) {
+            check_types(&child, &self.context.table(key.parent)?, &key)?;
+            if key.is_valid && has_any(&child, &key, rewritten) {
+                self.context.enforcer().validate_foreign_key(child.oid, key.oid).await?;
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Context<'_> {
+    /// The lock excludes the writers that do not know the new key.
+    async fn open_parent(&mut self, name: &QualifiedName) -> Result<Arc<Table>> {
+        let mut locked = None;
+        loop {
+            let Relation::Table(parent) = self.find(name)? else {
+                return Err(error!(
+                    WRONG_OBJECT_TYPE,
+                    "referenced relation \"{}\" is not a table", name.name
+                ));
+            };
+            self.rights().require_columns(parent.oid, Privileges::REFERENCES, &[])?;
+            if locked.replace(parent.oid) == Some(parent.oid) {
+                return Ok(parent);
+            }
+            self.transaction
+                .lock_object(parent.oid, TableLock::ShareRowExclusive, Wait::Block)
+                .await?;
+        }
+    }
+
+    /// The foreign keys from and to a table, each with its child.
+    pub(crate) fn foreign_keys_around(&self, table: Oid) -> Vec<(Arc<Table>, ForeignKey)> {
+        let own = self
+            .catalog()
+            .table(table)
+            .into_iter()
+            .flat_map(|it| it.foreign_keys.iter().map(move |key| (it, key)));
+        let others = self.catalog().references_to(table).filter(|(child, _)| child.oid != table);
+        own.chain(others).map(|(child, key)| (child.clone(), key.clone())).collect()
+    }
+
+    /// The rows of a parent must last as long as those of its child.
+    pub(crate) fn check_lifetimes(&self, child: &Table, parent: &Table) -> Result<()> {
+        let problem = match [child, parent].map(|it| self.catalog().is_temporary(it.schema)) {
+            [true, true]
+                if parent.on_commit == OnCommit::DeleteRows
+                    && child.on_commit != parent.on_commit =>
+            {
+                return Err(error!(
+                    FEATURE_NOT_SUPPORTED,
+                    "unsupported ON COMMIT and foreign key combination"
+                ));
+            }
+            [true, true] => return Ok(()),
+            [false, false] if child.is_unlogged || !parent.is_unlogged => return Ok(()),
+            [true, false] => "temporary tables may reference only temporary",
+            _ if child.is_unlogged => "unlogged tables may reference only permanent or unlogged",
+            _ => "permanent tables may reference only permanent",
+        };
+        Err(error!(INVALID_TABLE_DEFINITION, "constraints on {problem} tables"))
+    }
+}
+
+fn action(written: ddl::KeyAction) -> KeyAction {
+    match written {
+        ddl::KeyAction::NoAction => KeyAction::NoAction,
+        ddl::KeyAction::Restrict => KeyAction::Restrict,
+        ddl::KeyAction::Cascade => KeyAction::Cascade,
+        ddl::KeyAction::SetNull => KeyAction::SetNull,
+        ddl::KeyAction::SetDefault => KeyAction::SetDefault,
+    }
+}
+
+fn ids(table: &Table, names: &[String]) -> Result<Vec<ColumnId>> {
+    if names.len() > KEY_COLUMNS_MAX {
+        return Err(error!(
+            TOO_MANY_COLUMNS,
+            "cannot have more than {KEY_COLUMNS_MAX} keys in a foreign key"
+        ));
+    }
+    let id = |name: &String| match table.position(name) {
+        Some(position) => Ok(table.columns[position].id),
+        None => Err(error!(
+            UNDEFINED_COLUMN,
+            "column \"{name}\" referenced in foreign key constraint does not exist"
+        )),
+    };
+    names.iter().map(id).collect()
+}
+
+/// Without columns, the primary key.
+fn referenced_index<'a>(parent: &'a Table, columns: &[ColumnId]) -> Result<&'a Index> {
+    if (1..columns.len()).any(|place| columns[..place].contains(&columns[place])) {
+        return Err(error!(
+            INVALID_FOREIGN_KEY,
+            "foreign key referenced-columns list must not contain duplicates"
+        ));
+    }
+    let matches = |index: &&Index| match columns {
+        [] => index.kind == IndexKind::Primary,
+        _ => {
+            (index.is_key() || index.deferral.is_deferrable())
+                && index.columns.len() == columns.len()
+                && columns.iter().all(|id| index.has_key_column(parent.position_of(*id)))
+        }
+    };
+    let table = format!("for referenced table \"{}\"", parent.name);
+    let kind = if columns.is_empty() { "primary key" } else { "unique constraint" };
+    match parent.indexes.iter().filter(matches).min_by_key(|it| (!it.is_key(), it.oid)) {
+        Some(index) if index.is_key() => Ok(index),
+        Some(_) => {
+            Err(error!(OBJECT_NOT_IN_PREREQUISITE_STATE, "cannot use a deferrable {kind} {table}"))
+        }
+        None if columns.is_empty() => Err(error!(UNDEFINED_OBJECT, "there is no {kind} {table}")),
+        None => Err(error!(INVALID_FOREIGN_KEY, "there is no {kind} matching given keys {table}")),
+    }
+}
+
+fn check_actions(child: &Table, key: &ForeignKey) -> Result<()> {
+    let column = |id: &ColumnId| &child.columns[child.position_of(*id)];
+    if let Some(name) =
+        key.cleared.iter().find(|id| !key.columns.contains(id)).map(|id| &column(id).name)
+    {
+        return Err(error!(
+            INVALID_COLUMN_REFERENCE,
+            "column \"{name}\" referenced in ON DELETE SET action must be part of foreign key"
+        ));
+    }
+    for generation in key.columns.iter().flat_map(|id| &column(id).generation) {
+        let event = match (key.on_update, key.on_delete) {
+            (KeyAction::Cascade | KeyAction::SetNull | KeyAction::SetDefault, _) => "UPDATE",
+            (_, KeyAction::SetNull | KeyAction::SetDefault) => "DELETE",
+            _ if generation.is_virtual => {
+                return Err(SqlError::unsupported("a foreign key on a virtual generated column"));
+            }
+            _ => continue,
+        };
+        return Err(error!(
+            SYNTAX_ERROR,
+            "invalid ON {event} action for foreign key constraint containing generated column"
+        ));
+    }
+    Ok(())
+}
+
+fn check_types(child: &Table, parent: &Table, key: &ForeignKey) -> Result<()> {
+    if key.columns.len() != key.parent_columns.len() {
+        return Err(error!(
+            INVALID_FOREIGN_KEY,
+            "number of referencing and referenced columns for foreign key disagree"
+        ));
+    }
+    for (from, to) in key.columns.iter().zip(&key.parent_columns) {
+        let (from, to) =
+            (&child.columns[child.position_of(*from)], &parent.columns[parent.position_of(*to)]);
+        if !can_reference(from.ty, to.ty) {
+            let detail = format!(
+                "Key columns \"{}\" of the referencing table and \"{}\" of the referenced table \
+                 are of incompatible types: {} and {}.",
+                from.name, to.name, from.ty, to.ty
+            );
+            return Err(error!(
+                DATATYPE_MISMATCH,
+                "foreign key constraint \"{}\" cannot be implemented", key.name
+            )
+            .with_detail(detail));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,169 @@
+//! LIKE in CREATE TABLE.
+
+use quorate_sql_bind::Purpose;
+use quorate_sql_parser::QualifiedName;
+use quorate_sql_parser::ddl::{
+    Constraint, Identity, Inclusion, Rule, SequenceOptions, ValueSource,
+};
+use quorate_sql_schema::{
+    Column, Generated, Object, Part, Privileges, Properties, Relation, Table, TableLock, Wait,
+};
+use quorate_sql_types::Result;
+
+use super::Editor;
+use super::constraint::Key;
+use crate::context::vanished;
+
+/// A locked relation whose columns the new table has copied.
+pub(super) struct Model<'a> {
+    relation: Relation,
+    included: &'a [Inclusion],
+    /// The position of its first column in the new table.
+    offset: usize,
+}
+
+impl Editor<'_, '_> {
+    /// Appends the columns, and adds their sources to the list.
+    pub(super) async fn copy_columns<'a>(
+        &mut self,
+        name: &QualifiedName,
+        included: &'a [Inclusion],
+        sources: &mut Vec<Option<ValueSource>>,
+    ) -> Result<Model<'a>> {
+        let relation = self
+            .context
+            .open_with(name, TableLock::AccessShare, Wait::Block, Some(Privileges::SELECT))
+            .await?;
+        if !matches!(relation, Relation::Table(_) | Relation::View(_)) {
+            return Err(error!(
+                WRONG_OBJECT_TYPE,
+                "relation \"{}\" is invalid in LIKE clause",
+                relation.name()
+            ));
+        }
+        let offset = self.table.columns.len();
+        for (column, position) in relation.columns().iter().zip(offset..) {
+            let Column { id, name, ty, typmod, collation, not_null, .. } = column.clone();
+            self.push_column(Column { typmod, collation, ..Column::new(id, name, ty) }).await?;
+            if let Some(constraint) = not_null {
+                self.add_not_null(Some(&constraint.name), position).await?;
+            }
+            sources.push(match &relation {
+                Relation::Table(table) => self.copied_source(table, column, included)?,
+                _ => None,
+            });
+        }
+        Ok(Model { relation, included, offset })
+    }
+
+    fn copied_source(
+        &self,
+        table: &Table,
+        column: &Column,
+        included: &[Inclusion],
+    ) -> Result<Option<ValueSource>> {
+        Ok(Some(match column {
+            Column { default: Some(sql), .. } if included.contains(&Inclusion::Defaults) => {
+                ValueSource::Default(self.context.source_of(
+                    table,
+                    sql,
+                    Purpose::Default(column),
+                )?)
+            }
+            Column { generation: Some(it), .. } if included.contains(&Inclusion::Generated) => {
+                let expression =
+                    self.context.source_of(table, &it.expression, Purpose::Generated(column))?;
+                ValueSource::Generated { expression, is_virtual: it.is_virtual }
+            }
+            Column { identity: Some(it), .. } if included.contains(&Inclusion::Identity) => {
+                let sequence = self
+                    .context
+                    .catalog()
+                    .sequence(it.sequence)
+                    .ok_or_else(|| vanished(it.sequence))?;
+                let options = SequenceOptions {
+                    increment: Some(sequence.increment),
+                    min: Some(Some(sequence.min)),
+                    max: Some(Some(sequence.max)),
+                    start: Some(sequence.start),
+                    cache: Some(sequence.cache),
+                    cycles: Some(sequence.cycles),
+                    ..SequenceOptions::default()
+                };
+                ValueSource::Identity(
+                    Identity { is_always: it.generated == Generated::Always, options }.into(),
+                )
+            }
+            _ => return Ok(None),
+        }))
+    }
+
+    /// Copies checks, indexes and comments.
+    pub(super) async fn copy_rest(
+        &mut self,
+        Model { relation, included, offset }: Model<'_>,
+    ) -> Result<()> {
+        // Each part of the model, with its copy.
+        let mut copies = Vec::new();
+        for (old, new) in relation.columns().iter().zip(&self.table.columns[offset..]) {
+            copies.push([old.id, new.id].map(Part::Column));
+        }
+        if let Relation::Table(model) = &relation {
+            if included.contains(&Inclusion::Constraints) {
+                self.copy_checks(model, &mut copies).await?;
+            }
+            if included.contains(&Inclusion::Indexes) {
+                self.copy_indexes(model, &mut copies).await?;
+            }
+        }
+        let (catalog, object) = (self.context.catalog(), self.table.oid);
+        let mut properties = Properties { object, ..catalog.properties(object).clone() };
+        let comments = &catalog.properties(relation.oid()).comments;
+        properties.comments.extend(
+            copies.into_iter().filter_map(|[old, new]| Some((new, comments.get(&old)?.clone()))),
+        );
+        if included.contains(&Inclusion::Comments) && !properties.comments.is_empty() {
+            self.context.transaction.put(Object::Properties(properties.into()));
+        }
+        Ok(())
+    }
+
+    async fn copy_checks(&mut self, model: &Table, copies: &mut Vec<[Part; 2]>) -> Result<()> {
+        for check in &model.checks {
+            let rule =
+                Rule::Check(self.context.source_of(model, &check.condition, Purpose::Check)?);
+            let copy = Constraint {
+                no_inherit: check.no_inherit,
+                ..Constraint::new(Some(check.name.clone()), rule, 0)
+            };
+            self.add_constraints(&[copy]).await?;
+            let new = self.table.checks.iter().find(|it| it.name == check.name);
+            copies.extend(new.map(|new| [check.oid, new.oid].map(Part::Constraint)));
+        }
+        Ok(())
+    }
+
+    async fn copy_indexes(&mut self, model: &Table, copies: &mut Vec<[Part; 2]>) -> Result<()> {
+        for index in &model.indexes {
+            let definition = &self.context.definition_of(model, index)?;
+            if index.constraint.is_some() {
+                self.check_key(definition)?;
+                self.add_key(&Key {
+                    name: None,
+                    definition,
+                    deferral: index.deferral,
+                    position: 0,
+                })
+                .await?;
+            } else if index.is_ready() {
+                let copy = self.new_index(None, definition, "idx").await?;
+                self.add_secondary(copy).await?;
+            } else {
+                continue;
+            }
+            let newest = self.table.indexes.iter().map(|it| it.oid).max();
+            copies.extend(newest.map(|new| [index.oid, new].map(Part::Index)));
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,196 @@
+//! ALTER COLUMN TYPE.
+
+use quorate_sql_bind::Purpose;
+use quorate_sql_constraints::Formula;
+use quorate_sql_parser::ddl::{IdentityChange, NewType, SequenceOptions};
+use quorate_sql_plan::expr::{Expr, Op};
+use quorate_sql_schema::{Column, ColumnId, ColumnRef, Relation, Table};
+use quorate_sql_types::{Result, SqlError, SqlState, Value, quote_identifier};
+
+use super::source::check_identity_type;
+use super::{Editor, parsed, position_of};
+use crate::dependencies::Target;
+
+impl Editor<'_, '_> {
+    pub(crate) async fn change_types(&mut self, changes: Vec<&NewType>) -> Result<()> {
+        let old = self.save();
+        // Columns that only get a longer limit need no further work. With another type, their
+        // expressions can have other results. With a formula, the table needs new rows.
+        let (mut retyped, mut rewritten, mut formulas) = (Vec::new(), Vec::new(), Vec::new());
+        for (place, change) in changes.iter().enumerate() {
+            if changes[..place].iter().any(|earlier| earlier.column == change.column) {
+                return Err(error!(
+                    FEATURE_NOT_SUPPORTED,
+                    "cannot alter type of column \"{}\" twice", change.column
+                ));
+            }
+            let formula = Box::pin(self.change_type(&old, change)).await?;
+            let (before, after) =
+                (&old.columns[formula.position], &mut self.table.columns[formula.position]);
+            let keeps_values =
+                formula.expression().is_some_and(|it| keeps_value(it, formula.position, before))
+                    && (before.generation.is_none()
+                        || before.ty == after.ty && before.typmod == after.typmod);
+            if !keeps_values || before.ty != after.ty {
+                retyped.push(after.id);
+            }
+            if !keeps_values {
+                after.missing = Value::Null;
+                rewritten.push(after.id);
+                formulas.push(formula);
+            }
+        }
+        let computed = self.redefine_users(&old, &retyped).await.map_err(without_position)?;
+        if formulas.is_empty() {
+            for place in computed {
+                self.build_index(place).await?;
+            }
+        } else {
+            self.rewrite(&old, &formulas).await?;
+        }
+        self.revalidate_checks(&retyped).await?;
+        self.revalidate_foreign_keys(&retyped, &rewritten).await
+    }
+
+    /// Changes the column and its source. Returns how to convert its values.
+    async fn change_type(&mut self, old: &Table, change: &NewType) -> Result<Formula> {
+        let (name, position) = (&change.column, position_of(old, &change.column)?);
+        let before = &old.columns[position];
+        if before.generation.is_some() && change.using.is_some() {
+            return Err(error!(
+                INVALID_COLUMN_DEFINITION,
+                "cannot specify USING when altering type of generated column"
+            ));
+        }
+        let mut after = self.with_type(before.clone(), &change.ty, change.collation.as_deref())?;
+        self.context.use_type(after.ty).await?;
+
+        let itself = parsed(quote_identifier(name).into_owned())?;
+        let using = self
+            .context
+            .describe_for(old, change.using.as_ref().unwrap_or(&itself), Purpose::Using(&after))
+            .await;
+        let using = using.map_err(|error| match change.using {
+            Some(_) => error,
+            None => {
+                let cast = format!("{}::{}", itself.text, after.typmod.format(after.ty));
+                uncastable(error, "", &after)
+                    .with_hint(format!("You might need to specify \"USING {cast}\"."))
+            }
+        })?;
+        let formula = Formula::new(
+            self.context.catalog(),
+            old,
+            position,
+            &using.sql,
+            Purpose::Using(&after),
+        )?;
+
+        if let Some(sql) = before.stored_sql() {
+            let source = self.context.source_of(old, sql, purpose(before))?;
+            let described = self.context.describe_for(old, &source, purpose(&after)).await;
+            let sql = described.map_err(|error| uncastable(error, "default for ", &after))?.sql;
+            match &mut after.generation {
+                Some(generation) => generation.expression = sql,
+                None => after.default = Some(sql),
+            }
+        }
+        self.check_unread(before)?;
+        if before.identity.is_some() {
+            check_identity_type(after.ty)?;
+            let options =
+                SequenceOptions { ty: Some(change.ty.clone()), ..SequenceOptions::default() };
+            self.change_identity(&IdentityChange {
+                column: name.clone(),
+                is_always: None,
+                options,
+            })
+            .await?;
+        }
+        self.table.columns[position] = after;
+        Ok(formula)
+    }
+
+    /// Views and generated columns have fixed the types of their results.
+    fn check_unread(&self, column: &Column) -> Result<()> {
+        let catalog = self.context.catalog();
+        for user in Target::Column(ColumnRef { table: self.table.oid, column: column.id })
+            .dependents(catalog)
+        {
+            let kind = match user {
+                Target::Column(_) => "a generated column",
+                Target::Relation(oid)
+                    if matches!(catalog.relation(oid), Some(Relation::View(_))) =>
+                {
+                    "a view or rule"
+                }
+                _ => continue,
+            };
+            return Err(error!(
+                FEATURE_NOT_SUPPORTED,
+                "cannot alter type of a column used by {kind}"
+            )
+            .with_detail(format!(
+                "{} depends on column \"{}\"",
+                self.context.describe(user),
+                column.name
+            )));
+        }
+        Ok(())
+    }
+
+    /// Binds the checks and indexes of these columns to their new types. Returns the places of the
+    /// indexes whose expressions read them.
+    async fn redefine_users(&mut self, old: &Table, changed: &[ColumnId]) -> Result<Vec<usize>> {
+        let has_changed = |ids: &[ColumnId]| ids.iter().any(|id| changed.contains(id));
+        for (place, check) in old.checks.iter().enumerate() {
+            if has_changed(&check.columns) {
+                let source = self.context.source_of(old, &check.condition, Purpose::Check)?;
+                self.table.checks[place].condition =
+                    self.context.describe_for(&self.table, &source, Purpose::Check).await?.sql;
+            }
+        }
+        let mut computed = Vec::new();
+        for (place, index) in old.indexes.iter().enumerate() {
+            if changed.iter().any(|id| index.uses(old, old.position_of(*id))) {
+                let definition = self.context.definition_of(old, index)?;
+                self.table.indexes[place] =
+                    Box::pin(self.define_index(index.clone(), &definition)).await?;
+                computed.extend(has_changed(&index.reads).then_some(place));
+            }
+        }
+        Ok(computed)
+    }
+}
+
+fn purpose(column: &Column) -> Purpose<'_> {
+    if column.generation.is_some() { Purpose::Generated(column) } else { Purpose::Default(column) }
+}
+
+/// Whether the stored values of a column are already those of the expression. All integers have one
+/// stored form, so widening them changes nothing.
+fn keeps_value(expr: &Expr, position: usize, column: &Column) -> bool {
+    let is_harmless = match &expr.op {
+        Op::Var(var) => return var.0 == position,
+        Op::Cast(cast) => cast.is_noop(),
+        Op::Fit(typmod, _) => typmod.admits(column.typmod, expr.ty),
+        _ => false,
+    };
+    is_harmless && keeps_value(&expr.args[0], position, column)
+}
+
+fn uncastable(error: SqlError, part: &str, Column { name, ty, .. }: &Column) -> SqlError {
+    match error.code {
+        SqlState::DATATYPE_MISMATCH => error!(
+            DATATYPE_MISMATCH,
+            "{part}column \"{name}\" cannot be cast automatically to type {ty}"
+        ),
+        _ => without_position(error),
+    }
+}
+
+/// For an error in a text that is no part of the statement.
+fn without_position(mut error: SqlError) -> SqlError {
+    error.position = None;
+    error
+}

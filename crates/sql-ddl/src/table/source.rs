@@ -1,0 +1,217 @@
+//! Where the values of a column come from: defaults, sequences and expressions.
+
+use quorate_sql_bind::Purpose;
+use quorate_sql_parser::ast::ExprKind;
+use quorate_sql_parser::ddl::{DropPart, IdentityChange, SequenceOptions, ValueSource};
+use quorate_sql_parser::{Expr, Sourced};
+use quorate_sql_schema::{
+    Binding, Column, ColumnRef, Generated, Generation, Identity, Relation, Sequence, StoredSql,
+};
+use quorate_sql_types::{Result, SqlError, Type, quote_literal, split_identifiers};
+
+use super::{Editor, position_of};
+use crate::context::vanished;
+use crate::dependencies::Target;
+
+impl Editor<'_, '_> {
+    pub(crate) async fn change_source(
+        &mut self,
+        name: &str,
+        source: Option<&ValueSource>,
+    ) -> Result<()> {
+        let position = position_of(&self.table, name)?;
+        let column = &self.table.columns[position];
+        let subject = format!("column \"{name}\" of relation \"{}\"", self.table.name);
+        let adds_identity = matches!(source, Some(ValueSource::Identity(_)));
+        let obstacle = match column {
+            Column { identity: Some(_), .. } if adds_identity => "is already an identity column",
+            Column { identity: Some(_), .. } => {
+                return Err(error!(SYNTAX_ERROR, "{subject} is an identity column"));
+            }
+            Column { generation: Some(_), .. } if adds_identity => "already has a default value",
+            Column { generation: Some(_), .. } => {
+                return Err(error!(SYNTAX_ERROR, "{subject} is a generated column"));
+            }
+            Column { not_null: None, .. } if adds_identity => {
+                "must be declared NOT NULL before identity can be added"
+            }
+            Column { default: Some(_), .. } if adds_identity => "already has a default value",
+            _ => return self.set_source(position, source).await,
+        };
+        Err(error!(OBJECT_NOT_IN_PREREQUISITE_STATE, "{subject} {obstacle}"))
+    }
+
+    pub(super) async fn set_source(
+        &mut self,
+        position: usize,
+        source: Option<&ValueSource>,
+    ) -> Result<()> {
+        self.table.columns[position].default = match source {
+            None => None,
+            Some(ValueSource::Default(default)) if default.tree.kind == ExprKind::Null => None,
+            Some(ValueSource::Default(default)) => {
+                let column = &self.table.columns[position];
+                Some(
+                    self.context
+                        .describe_for(&self.table, default, Purpose::Default(column))
+                        .await?
+                        .sql,
+                )
+            }
+            Some(ValueSource::Generated { expression, is_virtual }) => {
+                let purpose = Purpose::Generated(&self.table.columns[position]);
+                let described = self.context.describe_for(&self.table, expression, purpose).await?;
+                let Column { id, name, .. } = &self.table.columns[position];
+                // An earlier column of the same statement may read this one.
+                if self
+                    .table
+                    .columns
+                    .iter()
+                    .flat_map(|it| &it.generation)
+                    .any(|it| it.columns.contains(id))
+                {
+                    return Err(error!(
+                        INVALID_OBJECT_DEFINITION,
+                        "cannot use generated column \"{name}\" in column generation expression"
+                    ));
+                }
+                self.table.columns[position].generation = Some(Generation {
+                    expression: described.sql,
+                    columns: described.columns,
+                    is_virtual: *is_virtual,
+                });
+                None
+            }
+            Some(ValueSource::Serial) => {
+                let sequence = self.add_sequence(position, &SequenceOptions::default()).await?;
+                let visible = self.context.visible_name(&sequence);
+                let name = split_identifiers(&visible, '.').expect("the parts have their quotes");
+                Some(StoredSql {
+                    text: format!("nextval({}::regclass)", quote_literal(&visible)),
+                    bindings: vec![Binding { name, oid: sequence.oid(), ..Binding::default() }],
+                    ..StoredSql::default()
+                })
+            }
+            Some(ValueSource::Identity(identity)) => {
+                let sequence = self.add_sequence(position, &identity.options).await?.oid();
+                let generated =
+                    if identity.is_always { Generated::Always } else { Generated::ByDefault };
+                self.table.columns[position].identity = Some(Identity { generated, sequence });
+                None
+            }
+        };
+        Ok(())
+    }
+
+    /// The error for a column that is not of this kind.
+    fn unlike(&self, column: &str, kind: &str) -> SqlError {
+        error!(
+            OBJECT_NOT_IN_PREREQUISITE_STATE,
+            "column \"{column}\" of relation \"{}\" is not {kind} column", self.table.name
+        )
+    }
+
+    fn skip_unlike(&mut self, part: &DropPart, kind: &str) -> Result<()> {
+        let error = self.unlike(&part.name, kind);
+        if !part.if_exists {
+            return Err(error);
+        }
+        self.context.notify(format!("{}, skipping", error.message));
+        Ok(())
+    }
+
+    pub(crate) async fn change_identity(&mut self, change: &IdentityChange) -> Result<()> {
+        let position = position_of(&self.table, &change.column)?;
+        let Some(identity) = &mut self.table.columns[position].identity else {
+            return Err(self.unlike(&change.column, "an identity"));
+        };
+        if let Some(is_always) = change.is_always {
+            identity.generated = if is_always { Generated::Always } else { Generated::ByDefault };
+        }
+        match self.context.seize(identity.sequence).await? {
+            Some(Relation::Sequence(sequence)) => {
+                self.context.alter_sequence(&sequence, &change.options).await
+            }
+            _ => Err(vanished(identity.sequence)),
+        }
+    }
+
+    pub(crate) async fn drop_identity(&mut self, part: &DropPart) -> Result<()> {
+        let position = position_of(&self.table, &part.name)?;
+        let Some(identity) = self.table.columns[position].identity.take() else {
+            return self.skip_unlike(part, "an identity");
+        };
+        self.drop_part(Target::Relation(identity.sequence), part.behavior).await
+    }
+
+    pub(crate) async fn change_expression(
+        &mut self,
+        column: &str,
+        new: &Sourced<Expr>,
+    ) -> Result<()> {
+        let position = position_of(&self.table, column)?;
+        let Some(Generation { is_virtual, .. }) = self.table.columns[position].generation else {
+            return Err(self.unlike(column, "a generated"));
+        };
+        self.set_source(
+            position,
+            Some(&ValueSource::Generated { expression: new.clone().into(), is_virtual }),
+        )
+        .await?;
+        let table = self.save();
+        self.rewrite(&table, &[]).await?;
+        let changed = [table.columns[position].id];
+        self.revalidate_checks(&changed).await?;
+        self.revalidate_foreign_keys(&changed, &changed).await
+    }
+
+    pub(crate) fn drop_expression(&mut self, part: &DropPart) -> Result<()> {
+        let position = position_of(&self.table, &part.name)?;
+        match self.table.columns[position].generation.take() {
+            None => self.skip_unlike(part, "a generated"),
+            Some(Generation { is_virtual: true, .. }) => {
+                Err(SqlError::unsupported("DROP EXPRESSION for a virtual generated column"))
+            }
+            Some(_) => Ok(()),
+        }
+    }
+
+    async fn add_sequence(
+        &mut self,
+        position: usize,
+        options: &SequenceOptions,
+    ) -> Result<Relation> {
+        let Self { context, table, .. } = self;
+        let column = &table.columns[position];
+        check_identity_type(column.ty)?;
+        let name = match &options.name {
+            None => context.generate_relation_name(table, &column.name, "seq").await?,
+            Some(name) if context.stated_schema(name)?.is_some_and(|it| it.oid != table.schema) => {
+                return Err(SqlError::unsupported("an identity's sequence in another schema"));
+            }
+            Some(name) => {
+                context.reserve(table.schema, &name.name).await.map(|()| name.name.clone())?
+            }
+        };
+        let blank = context.blank_sequence(table.schema, name).await?;
+        let owned_by = Some(ColumnRef { table: table.oid, column: column.id });
+        let sequence = Sequence {
+            owner: table.owner,
+            ty: column.ty,
+            owned_by,
+            is_unlogged: table.is_unlogged,
+            ..blank
+        };
+        context.define_sequence(sequence, None, options).await?;
+        Ok(context.catalog().relation(blank.oid).expect("it was just stored").clone())
+    }
+}
+
+pub(super) fn check_identity_type(ty: Type) -> Result<()> {
+    match ty.is_integer() {
+        true => Ok(()),
+        false => Err(SqlError::invalid_parameter(
+            "identity column type must be smallint, integer, or bigint",
+        )),
+    }
+}

@@ -1,0 +1,179 @@
+//! ALTER TABLE, ALTER INDEX, ALTER VIEW and ALTER SEQUENCE.
+
+use quorate_sql_types::Result;
+
+use super::ast::*;
+use super::table::{column, identity, when_generated};
+use super::{
+    behavior, collation, constraint, dotted_name, if_exists, object, parameter_list, refuse,
+    sequence, set_once, unknown,
+};
+use crate::Tokens;
+
+const UNSUPPORTED_ACTIONS: &str = "attach partition,cluster on,depends on,detach partition,\
+    disable row level security,disable rule,disable trigger,enable always,enable replica,\
+    enable row level security,enable rule,enable trigger,force row level security,inherit,\
+    no depends on,no force row level security,no inherit,not of,of,options,\
+    replica identity nothing,replica identity using index,set access method,set tablespace,\
+    set without cluster,set without oids";
+const UNSUPPORTED_COLUMN_ACTIONS: &str =
+    "options,reset,set (,set compression,set statistics,set storage";
+
+pub(super) fn relation(tokens: &mut Tokens<'_>, kind: ObjectKind) -> Result<Ddl> {
+    let context = format!("{} ... ", kind.alter_command());
+    refuse(tokens, &context, "all in tablespace")?;
+    let (if_exists, name) = (if_exists(tokens), tokens.relation()?);
+    let actions = match new_place(tokens)? {
+        Some(action) => vec![action],
+        None => tokens.list(|tokens| {
+            refuse(tokens, &context, UNSUPPORTED_ACTIONS)?;
+            match (property(tokens)?, kind) {
+                (Some(action), _) => Ok(action),
+                (None, ObjectKind::Table) => action(tokens, &name.name),
+                (None, ObjectKind::Sequence) if !tokens.at_end() => {
+                    Ok(Action::SetOptions(sequence::plain_options(tokens)?.into()))
+                }
+                _ => Err(unknown(tokens, &context, "alter")),
+            }
+        })?,
+    };
+    Ok(Ddl::AlterRelation(AlterRelation { kind, name, if_exists, actions }))
+}
+
+/// RENAME and SET SCHEMA, which stand alone.
+fn new_place(tokens: &mut Tokens<'_>) -> Result<Option<Action>> {
+    if tokens.eat_all(&["set", "schema"]) {
+        return Ok(Some(Action::SetSchema(tokens.identifier()?)));
+    }
+    tokens.after("rename", |tokens| {
+        let action = match tokens.eat_any(&["to", "constraint", "column"]) {
+            Some("to") => return tokens.identifier().map(Action::Rename),
+            Some("constraint") => Action::RenameConstraint,
+            _ => Action::RenameColumn,
+        };
+        let old = tokens.identifier()?;
+        tokens.expect("to")?;
+        Ok(action(Renaming { old, new: tokens.identifier()? }))
+    })
+}
+
+/// The actions that several kinds of relations have.
+fn property(tokens: &mut Tokens<'_>) -> Result<Option<Action>> {
+    Ok(Some(if tokens.eat_all(&["owner", "to"]) {
+        Action::SetOwner(object::role_name(tokens)?)
+    } else if tokens.eat_all(&["set", "logged"]) {
+        Action::SetPersistence(Persistence::Permanent)
+    } else if tokens.eat_all(&["set", "unlogged"]) {
+        Action::SetPersistence(Persistence::Unlogged)
+    } else if tokens.eat("set") {
+        Action::SetParameters(parameter_list(tokens)?)
+    } else if tokens.eat("reset") {
+        Action::ResetParameters(tokens.parenthesized_list(|it| Ok(dotted_name(it)?.join(".")))?)
+    } else {
+        return Ok(None);
+    }))
+}
+
+fn action(tokens: &mut Tokens<'_>, table: &str) -> Result<Action> {
+    if tokens.eat_all(&["validate", "constraint"]) {
+        return tokens.identifier().map(Action::Validate);
+    }
+    if tokens.eat_all(&["replica", "identity"]) {
+        return Ok(Action::SetReplicaIdentity {
+            is_full: tokens.expect_any(&["full", "default"])? == "full",
+        });
+    }
+    if tokens.eat_all(&["alter", "constraint"]) {
+        let (name, attributes) = (tokens.identifier()?, constraint::attributes(tokens)?);
+        if attributes.not_valid || attributes.no_inherit || tokens.peek("inherit") {
+            return Err(tokens.unsupported("ALTER CONSTRAINT with NOT VALID or INHERIT"));
+        }
+        return Ok(Action::SetDeferral(name, attributes.deferral));
+    }
+    let verb = tokens.expect_any(&["add", "drop", "alter"])?;
+    if verb == "add" && constraint::is_next(tokens) {
+        return constraint::of_table(tokens).map(Action::AddConstraint);
+    }
+    if verb == "drop" && tokens.eat("constraint") {
+        return drop_part(tokens).map(Action::DropConstraint);
+    }
+    tokens.eat("column");
+    match verb {
+        "add" => {
+            let (if_not_exists, mut constraints) =
+                (tokens.eat_all(&["if", "not", "exists"]), Vec::new());
+            let column = column(tokens, table, &mut constraints)?;
+            Ok(Action::AddColumn(AddColumn { column, constraints, if_not_exists }.into()))
+        }
+        "drop" => drop_part(tokens).map(Action::DropColumn),
+        _ => alter_column(tokens),
+    }
+}
+
+fn drop_part(tokens: &mut Tokens<'_>) -> Result<DropPart> {
+    Ok(DropPart {
+        if_exists: if_exists(tokens),
+        name: tokens.identifier()?,
+        behavior: behavior(tokens),
+    })
+}
+
+fn alter_column(tokens: &mut Tokens<'_>) -> Result<Action> {
+    let (position, column) = (tokens.position(), tokens.identifier()?);
+    Ok(if tokens.eat_all(&["set", "default"]) {
+        Action::SetSource(
+            column,
+            Some(ValueSource::Default(tokens.sourced(Tokens::expression)?.into())),
+        )
+    } else if tokens.eat_all(&["drop", "default"]) {
+        Action::SetSource(column, None)
+    } else if tokens.eat_all(&["add", "generated"]) {
+        let is_always = when_generated(tokens)?;
+        tokens.expect("as")?;
+        Action::SetSource(
+            column,
+            Some(ValueSource::Identity(Identity { is_always, options: identity(tokens)? }.into())),
+        )
+    } else if tokens.eat_all(&["set", "not", "null"]) {
+        Action::AddConstraint(Constraint::new(None, Rule::NotNull(column), position))
+    } else if tokens.eat_all(&["drop", "not", "null"]) {
+        Action::DropNotNull(column)
+    } else if tokens.eat("type") || tokens.eat_all(&["set", "data", "type"]) {
+        let (ty, collation) = (tokens.type_name()?, collation(tokens)?);
+        let using = tokens.after("using", |it| it.sourced(Tokens::expression))?;
+        Action::SetType(NewType { column, ty, collation, using }.into())
+    } else if tokens.eat_all(&["set", "expression", "as"]) {
+        Action::SetExpression(
+            column,
+            tokens.parenthesized(|it| it.sourced(Tokens::expression))?.into(),
+        )
+    } else if tokens.eat("drop") {
+        let is_identity = tokens.expect_any(&["identity", "expression"])? == "identity";
+        let part =
+            DropPart { name: column, if_exists: if_exists(tokens), behavior: Behavior::Restrict };
+        if is_identity { Action::DropIdentity(part) } else { Action::DropExpression(part) }
+    } else {
+        refuse(tokens, "ALTER COLUMN ... ", UNSUPPORTED_COLUMN_ACTIONS)?;
+        Action::SetIdentity(identity_change(tokens, column)?.into())
+    })
+}
+
+fn identity_change(tokens: &mut Tokens<'_>, column: String) -> Result<IdentityChange> {
+    let (mut is_always, mut options) = (None, SequenceOptions::default());
+    loop {
+        let at = tokens.position();
+        if !tokens.peek("restart") {
+            tokens.expect("set")?;
+        }
+        if tokens.eat("generated") {
+            set_once(&mut is_always, when_generated(tokens)?, at)?;
+        } else if matches!(tokens.symbol(0), "as" | "owned" | "sequence")
+            || !sequence::option(tokens, &mut options)?
+        {
+            return Err(tokens.syntax_error());
+        }
+        if !matches!(tokens.symbol(0), "set" | "restart") {
+            return Ok(IdentityChange { column, is_always, options });
+        }
+    }
+}

@@ -1,0 +1,129 @@
+//! The changes of existing relations.
+
+use super::{
+    Behavior, ColumnDefinition, Constraint, Deferral, ObjectKind, Parameter, Persistence, RoleName,
+    SequenceOptions, ValueSource,
+};
+use crate::{Expr, QualifiedName, Sourced, TypeName};
+
+/// `ALTER TABLE`, `ALTER INDEX`, `ALTER VIEW` or `ALTER SEQUENCE`.
+#[derive(Clone, Debug)]
+pub struct AlterRelation {
+    /// The word after ALTER.
+    pub kind: ObjectKind,
+    /// The relation.
+    pub name: QualifiedName,
+    /// Whether a missing relation is only a notice.
+    pub if_exists: bool,
+    /// At least one.
+    pub actions: Vec<Action>,
+}
+
+/// One change of a relation.
+#[derive(Clone, Debug)]
+pub enum Action {
+    /// `ADD COLUMN`.
+    AddColumn(Box<AddColumn>),
+    /// `ADD constraint`, and `ALTER column SET NOT NULL`.
+    AddConstraint(Constraint),
+    /// `DROP COLUMN`.
+    DropColumn(DropPart),
+    /// `DROP CONSTRAINT`.
+    DropConstraint(DropPart),
+    /// `ALTER column DROP NOT NULL`.
+    DropNotNull(String),
+    /// `ALTER column` with SET DEFAULT, DROP DEFAULT, or ADD GENERATED.
+    SetSource(String, Option<ValueSource>),
+    /// `OWNER TO`.
+    SetOwner(RoleName),
+    /// The options of ALTER SEQUENCE.
+    SetOptions(Box<SequenceOptions>),
+    /// `RENAME TO`.
+    Rename(String),
+    /// `RENAME COLUMN`.
+    RenameColumn(Renaming),
+    /// `RENAME CONSTRAINT`.
+    RenameConstraint(Renaming),
+    /// `SET SCHEMA`.
+    SetSchema(String),
+    /// `ALTER column TYPE`.
+    SetType(Box<NewType>),
+    /// `ALTER column` with SET GENERATED, RESTART, or SET and an option of its sequence.
+    SetIdentity(Box<IdentityChange>),
+    /// `ALTER column DROP IDENTITY`.
+    DropIdentity(DropPart),
+    /// `ALTER column SET EXPRESSION`.
+    SetExpression(String, Box<Sourced<Expr>>),
+    /// `ALTER column DROP EXPRESSION`.
+    DropExpression(DropPart),
+    /// `ALTER CONSTRAINT`.
+    SetDeferral(String, Option<Deferral>),
+    /// `VALIDATE CONSTRAINT`.
+    Validate(String),
+    /// `SET (parameters)`.
+    SetParameters(Vec<Parameter>),
+    /// `RESET (names)`.
+    ResetParameters(Vec<String>),
+    /// SET LOGGED or SET UNLOGGED.
+    SetPersistence(Persistence),
+    /// `REPLICA IDENTITY`.
+    SetReplicaIdentity {
+        /// FULL, or else DEFAULT.
+        is_full: bool,
+    },
+}
+
+/// `old TO new`.
+#[derive(Clone, Debug)]
+pub struct Renaming {
+    /// The present name.
+    pub old: String,
+    /// The future one.
+    pub new: String,
+}
+
+/// `ALTER column TYPE`.
+#[derive(Clone, Debug)]
+pub struct NewType {
+    /// The column.
+    pub column: String,
+    /// Its new type.
+    pub ty: TypeName,
+    /// COLLATE.
+    pub collation: Option<String>,
+    /// USING.
+    pub using: Option<Sourced<Expr>>,
+}
+
+/// The changes of an identity column.
+#[derive(Clone, Debug)]
+pub struct IdentityChange {
+    /// The column.
+    pub column: String,
+    /// SET GENERATED with ALWAYS, or with BY DEFAULT.
+    pub is_always: Option<bool>,
+    /// For its sequence.
+    pub options: SequenceOptions,
+}
+
+/// `ADD COLUMN`.
+#[derive(Clone, Debug)]
+pub struct AddColumn {
+    /// The column.
+    pub column: ColumnDefinition,
+    /// Its constraints.
+    pub constraints: Vec<Constraint>,
+    /// Whether a taken name is only a notice.
+    pub if_not_exists: bool,
+}
+
+/// A column, a constraint, or the source of a column to drop.
+#[derive(Clone, Debug)]
+pub struct DropPart {
+    /// Its name.
+    pub name: String,
+    /// Whether its absence is only a notice.
+    pub if_exists: bool,
+    /// What happens to its dependents.
+    pub behavior: Behavior,
+}

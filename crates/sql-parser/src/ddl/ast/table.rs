@@ -1,0 +1,260 @@
+//! The definitions of tables, constraints and indexes.
+
+use quorate_sql_types::key::Order;
+
+use super::{NewName, Parameter, SequenceOptions};
+use crate::{Expr, QualifiedName, Query, Sourced, TypeName};
+
+/// `CREATE TABLE`.
+#[derive(Clone, Debug)]
+pub struct CreateTable {
+    /// The table.
+    pub name: NewName,
+    /// Its columns.
+    pub elements: Vec<TableElement>,
+    /// ON COMMIT.
+    pub on_commit: Option<OnCommit>,
+    /// The constraints of its columns and of itself, in the order of the text.
+    pub constraints: Vec<Constraint>,
+    /// WITH.
+    pub parameters: Vec<Parameter>,
+}
+
+/// A source of columns.
+#[derive(Clone, Debug)]
+pub enum TableElement {
+    /// One column.
+    Column(ColumnDefinition),
+    /// `LIKE source`, with what it includes.
+    Like(QualifiedName, Vec<Inclusion>),
+}
+
+/// What LIKE can copy beside names, types and NOT NULL.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[expect(missing_docs, reason = "each has the name of its keyword")]
+pub enum Inclusion {
+    Comments,
+    Constraints,
+    Defaults,
+    Generated,
+    Identity,
+    Indexes,
+}
+
+/// What a commit does to a temporary table.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[expect(missing_docs, reason = "each has the name of its keywords")]
+pub enum OnCommit {
+    PreserveRows,
+    DeleteRows,
+    Drop,
+}
+
+/// `CREATE TABLE … AS`.
+#[derive(Clone, Debug)]
+pub struct CreateTableAs {
+    /// The table.
+    pub name: NewName,
+    /// The names of its first columns.
+    pub columns: Vec<String>,
+    /// WITH.
+    pub parameters: Vec<Parameter>,
+    /// The source of its columns and rows.
+    pub query: Query,
+    /// False for WITH NO DATA.
+    pub with_data: bool,
+    /// ON COMMIT.
+    pub on_commit: Option<OnCommit>,
+}
+
+/// A new column, without its constraints.
+#[derive(Clone, Debug)]
+pub struct ColumnDefinition {
+    /// Its name.
+    pub name: String,
+    /// Its type. For `serial` and its kinds, the integer type.
+    pub ty: TypeName,
+    /// COLLATE.
+    pub collation: Option<String>,
+    /// Where its values come from if INSERT gives none.
+    pub source: Option<ValueSource>,
+}
+
+/// The source of a column's values.
+#[derive(Clone, Debug)]
+pub enum ValueSource {
+    /// `DEFAULT expression`.
+    Default(Box<Sourced<Expr>>),
+    /// The type is `serial` or one of its kinds.
+    Serial,
+    /// `GENERATED … AS IDENTITY`.
+    Identity(Box<Identity>),
+    /// `GENERATED ALWAYS AS (expression)`.
+    Generated {
+        /// Its value.
+        expression: Box<Sourced<Expr>>,
+        /// False for STORED.
+        is_virtual: bool,
+    },
+}
+
+/// `GENERATED … AS IDENTITY`.
+#[derive(Clone, Debug)]
+pub struct Identity {
+    /// ALWAYS, or else BY DEFAULT.
+    pub is_always: bool,
+    /// For its sequence.
+    pub options: SequenceOptions,
+}
+
+/// A new constraint.
+#[derive(Clone, Debug)]
+pub struct Constraint {
+    /// `None` for a generated name.
+    pub name: Option<String>,
+    /// What it demands.
+    pub rule: Rule,
+    /// Where it starts.
+    pub position: u32,
+    /// When it is checked.
+    pub deferral: Deferral,
+    /// False for NOT VALID.
+    pub is_valid: bool,
+    /// NO INHERIT.
+    pub no_inherit: bool,
+}
+
+impl Constraint {
+    /// One without attributes.
+    pub fn new(name: Option<String>, rule: Rule, position: u32) -> Self {
+        Self {
+            name,
+            rule,
+            position,
+            deferral: Deferral::NotDeferrable,
+            is_valid: true,
+            no_inherit: false,
+        }
+    }
+}
+
+/// When a constraint is checked.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[expect(missing_docs, reason = "each has the name of its keywords")]
+pub enum Deferral {
+    NotDeferrable,
+    InitiallyImmediate,
+    InitiallyDeferred,
+}
+
+/// What a constraint demands.
+#[derive(Clone, Debug)]
+pub enum Rule {
+    /// `NOT NULL column`.
+    NotNull(String),
+    /// `CHECK (condition)`.
+    Check(Box<Sourced<Expr>>),
+    /// PRIMARY KEY or UNIQUE.
+    Key(IndexDefinition),
+    /// PRIMARY KEY or UNIQUE with `USING INDEX name`.
+    ExistingIndex(Uniqueness, String),
+    /// FOREIGN KEY or REFERENCES.
+    Reference(Box<Reference>),
+}
+
+/// A foreign key.
+#[derive(Clone, Debug)]
+pub struct Reference {
+    /// The columns of its own table.
+    pub columns: Vec<String>,
+    /// The referenced table.
+    pub parent: QualifiedName,
+    /// Empty for the primary key.
+    pub parent_columns: Vec<String>,
+    /// MATCH FULL.
+    pub is_match_full: bool,
+    /// ON UPDATE.
+    pub on_update: KeyAction,
+    /// ON DELETE.
+    pub on_delete: KeyAction,
+    /// The columns after ON DELETE SET NULL or SET DEFAULT.
+    pub cleared: Vec<String>,
+}
+
+/// What follows ON DELETE or ON UPDATE.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[expect(missing_docs, reason = "each has the name of its keywords")]
+pub enum KeyAction {
+    NoAction,
+    Restrict,
+    Cascade,
+    SetNull,
+    SetDefault,
+}
+
+/// The index of a constraint, or of CREATE INDEX.
+#[derive(Clone, Debug)]
+pub struct IndexDefinition {
+    /// What it enforces.
+    pub uniqueness: Uniqueness,
+    /// Its key.
+    pub columns: Vec<KeyColumn>,
+    /// INCLUDE.
+    pub included: Vec<String>,
+    /// USING.
+    pub method: Option<String>,
+    /// WHERE.
+    pub predicate: Option<Box<Sourced<Expr>>>,
+    /// WITH.
+    pub parameters: Vec<Parameter>,
+}
+
+/// What an index enforces.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Uniqueness {
+    /// Nothing.
+    None,
+    /// UNIQUE.
+    NullsDistinct,
+    /// UNIQUE NULLS NOT DISTINCT.
+    NullsNotDistinct,
+    /// PRIMARY KEY.
+    Primary,
+}
+
+/// A part of an index's key.
+#[derive(Clone, Debug, PartialEq)]
+pub struct KeyColumn {
+    /// Its values.
+    pub part: KeyPart,
+    /// COLLATE.
+    pub collation: Option<String>,
+    /// The operator class.
+    pub class: Option<String>,
+    /// Its direction and the place of NULL, if it states either.
+    pub order: Option<Order>,
+}
+
+/// The values of a [`KeyColumn`].
+#[derive(Clone, Debug, PartialEq)]
+pub enum KeyPart {
+    /// The column with this name.
+    Column(String),
+    /// A call, or any expression in parentheses.
+    Expression(Box<Sourced<Expr>>),
+}
+
+/// `CREATE INDEX`.
+#[derive(Clone, Debug)]
+pub struct CreateIndex {
+    /// `None` for a generated name.
+    pub name: Option<String>,
+    /// Whether a taken name is only a notice.
+    pub if_not_exists: bool,
+    /// Its table.
+    pub table: QualifiedName,
+    /// CONCURRENTLY.
+    pub is_concurrent: bool,
+    /// The rest.
+    pub definition: IndexDefinition,
+}

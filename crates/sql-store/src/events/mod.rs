@@ -1,0 +1,49 @@
+//! The work that changed rows leave to constraints: for the end of the statement, or for the commit.
+
+mod queue;
+mod recorder;
+mod spool;
+
+pub use queue::Timing;
+pub(crate) use queue::{Agenda, EventQueue};
+use quorate_sql_schema::Row;
+use quorate_sql_types::Oid;
+pub(crate) use recorder::Recorder;
+use serde::{Deserialize, Serialize};
+
+/// The rows of one write that matter to one constraint.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Event {
+    /// What has happened to them.
+    pub cause: Cause,
+    /// Values in the order of the constraint's columns, as the kind describes.
+    pub rows: Vec<Row>,
+}
+
+/// What the rows of an [`Event`] have in common.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Cause {
+    /// The kind of change.
+    pub kind: EventKind,
+    /// The constraint. It may have been dropped since.
+    pub constraint: Oid,
+    /// The table that has the constraint.
+    pub owner: Oid,
+    /// The table whose rows have changed.
+    changed: Oid,
+    /// When it is due without SET CONSTRAINTS. `None` if it cannot be deferred.
+    initially: Option<Timing>,
+}
+
+/// The changes that matter to constraints, in the order in which PostgreSQL handles them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum EventKind {
+    /// Parents were deleted. Each row has the old key.
+    Deleted,
+    /// The keys of parents have changed. Each row has the old key, and then the new one.
+    Updated,
+    /// Children need parents. Each row has the key, and then the child's address as a `Bytea`.
+    Referenced,
+    /// Rows have taken these keys in a deferrable index.
+    Taken,
+}

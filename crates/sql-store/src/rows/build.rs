@@ -1,0 +1,110 @@
+//! Fills a new index, with or without writers beside it.
+
+use std::slice;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use quorate_range_txn::{Error, LockMode, Purpose};
+use quorate_sql_schema::{Index, Row, Scan, Table, TableLock};
+use quorate_sql_types::Result;
+
+use super::edits::Edits;
+use super::indexer::Indexer;
+use super::reader::Work;
+use crate::SqlTransaction;
+use crate::errors::{Attempt, Fault};
+use crate::format::row::{Handle, Projection};
+
+/// The rows that one transaction of a concurrent build locks.
+const BATCH_ROWS_MAX: usize = 512;
+/// Milliseconds that such a transaction waits while it holds locks. Writers search for deadlocks only
+/// later, so they do not become its victims.
+const BATCH_WAIT_MS: u64 = 20;
+/// Milliseconds that it waits for a single row, while it holds nothing.
+const ROW_WAIT_MS: u64 = 1000;
+/// How often in a row a batch may fail because of the cluster.
+const FAILURES_MAX: usize = 8;
+
+impl SqlTransaction {
+    /// Fills a new index of a table in the transaction's catalog. The caller must have excluded
+    /// writers.
+    ///
+    /// # Errors
+    /// 23505, 54000 for a key that is too large, and the errors of its expressions.
+    pub async fn build_index(&mut self, table: &Arc<Table>, index: &Index) -> Result<()> {
+        self.write_entries(table, index).await.map_err(|fault| self.explain(fault))?;
+        self.check_keys().await
+    }
+
+    async fn write_entries(&mut self, table: &Arc<Table>, index: &Index) -> Attempt {
+        let indexer = self.shared.indexer(self.catalog(), table, index)?;
+        let columns = Vec::from_iter(indexer.inputs());
+        let all = Scan { with_handles: true, ..Scan::all(table, &columns) };
+        let mut scan = self.open_scan(&all, Work::Project)?;
+        while let Some(page) = self.next_rows(&mut scan).await? {
+            let mut rows = &page[..];
+            while !rows.is_empty() {
+                let mut edits = Edits::new(table, slice::from_ref(&indexer));
+                while let Some(row) = edits.admit(&mut rows) {
+                    let handle = Handle::of_row(table, row)?;
+                    edits.index(handle.header.id, row, &handle.key)?;
+                }
+                self.write_in_bulk(edits).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds the entries of the present rows in small [steps](Self::step). All writers must already
+    /// maintain the index. Fails like [`build_index`](Self::build_index).
+    pub async fn backfill_index(&mut self, table: &Arc<Table>, index: &Index) -> Result<()> {
+        self.backfill(table, index).await.map_err(|fault| self.explain(fault))
+    }
+
+    async fn backfill(&mut self, table: &Arc<Table>, index: &Index) -> Attempt {
+        let indexer = self.shared.indexer(self.catalog(), table, index)?;
+        let all = Scan { with_handles: true, ..Scan::all(table, &[]) };
+        let mut scan = self.open_scan(&all, Work::Project)?;
+        let (mut batch_rows, mut failures) = (BATCH_ROWS_MAX, 0);
+        while let Some(page) = self.next_rows(&mut scan).await? {
+            let keys = page.iter().map(|row| Ok(Handle::of_row(table, row)?.key));
+            let mut keys = &keys.collect::<Result<Vec<_>>>()?[..];
+            while !keys.is_empty() {
+                let (batch, rest) = keys.split_at(batch_rows.min(keys.len()));
+                match Box::pin(self.step().fill_batch(&indexer, batch)).await {
+                    Ok(()) => {
+                        (keys, batch_rows, failures) = (rest, BATCH_ROWS_MAX.min(2 * batch_rows), 0)
+                    }
+                    Err(Fault::Range(Error::LockNotAvailable(_) | Error::Deadlock(_))) => {
+                        // The holder may be waiting for this transaction's table lock. Only a wait
+                        // of this transaction itself reveals that.
+                        if batch.len() == 1 {
+                            self.outwait_holders(table.oid, TableLock::Exclusive).await?;
+                        }
+                        batch_rows = batch.len().div_ceil(2);
+                    }
+                    // Writing a batch twice does no harm.
+                    Err(Fault::Range(_)) if failures < FAILURES_MAX => failures += 1,
+                    Err(fault) => return Err(fault),
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// The locks keep each row as it is until its entries have committed.
+    async fn fill_batch(mut self, indexer: &Indexer<'_>, keys: &[Bytes]) -> Attempt {
+        self.set_lock_timeout_ms(Some(if keys.len() == 1 { ROW_WAIT_MS } else { BATCH_WAIT_MS }));
+        let grants = self.inner.lock_all(keys, LockMode::Share, Purpose::Modify).await?;
+        self.set_lock_timeout_ms(Some(BATCH_WAIT_MS));
+        let projection = Projection::of_rows(indexer.table, indexer.inputs());
+        let (mut edits, mut row) =
+            (Edits::new(indexer.table, slice::from_ref(indexer)), Row::new());
+        for stored in grants.into_iter().filter_map(|granted| granted.row) {
+            let header = projection.read(&stored.value, &mut row)?;
+            edits.index(header.id, &row, &stored.key)?;
+        }
+        self.write_checked(edits).await?;
+        self.inner.commit().await.map(drop).map_err(Fault::of_side_commit)
+    }
+}

@@ -1,0 +1,117 @@
+//! Derives the entries of an index from a row.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use quorate_sql_schema::{Catalog, Index, IndexMethod, Row, StorageId, Table};
+use quorate_sql_types::{Result, Value};
+
+use crate::IndexProgram;
+use crate::format::keys;
+use crate::store::Shared;
+
+/// The node forgets all compiled indexes when it has this many.
+const PROGRAMS_MAX: usize = 4096;
+
+/// Compiled indexes, each with the descriptor for which it holds.
+pub(crate) type Programs = BTreeMap<StorageId, (Arc<Table>, Arc<dyn IndexProgram>)>;
+
+pub(crate) struct Indexer<'a> {
+    pub(crate) table: &'a Table,
+    pub(crate) index: &'a Index,
+    program: Option<Arc<dyn IndexProgram>>,
+}
+
+/// The entries of one row in one index.
+#[derive(Default)]
+pub(crate) struct Entries {
+    /// Ascending. Only an inverted index has several.
+    pub(crate) keys: Vec<Bytes>,
+    /// The values of the key, if no other row may have them.
+    pub(crate) unique: Option<Row>,
+}
+
+impl Shared {
+    pub(crate) fn indexer<'a>(
+        &self,
+        catalog: &Catalog,
+        table: &'a Arc<Table>,
+        index: &'a Index,
+    ) -> Result<Indexer<'a>> {
+        let program =
+            index.is_computed().then(|| self.program(catalog, table, index)).transpose()?;
+        Ok(Indexer { table, index, program })
+    }
+
+    /// One for each index that has entries.
+    pub(crate) fn indexers<'a>(
+        &self,
+        catalog: &Catalog,
+        table: &'a Arc<Table>,
+    ) -> Result<Vec<Indexer<'a>>> {
+        table.secondary_indexes().iter().map(|index| self.indexer(catalog, table, index)).collect()
+    }
+
+    pub(crate) fn program(
+        &self,
+        catalog: &Catalog,
+        table: &Arc<Table>,
+        index: &Index,
+    ) -> Result<Arc<dyn IndexProgram>> {
+        if let Some((known, program)) = self.state().programs.get(&index.storage)
+            && Arc::ptr_eq(known, table)
+        {
+            return Ok(program.clone());
+        }
+        let program = (self.services.compiler)(catalog, table, index)?;
+        let programs = &mut self.state().programs;
+        if programs.len() >= PROGRAMS_MAX {
+            programs.clear();
+        }
+        programs.insert(index.storage, (table.clone(), program.clone()));
+        Ok(program)
+    }
+}
+
+impl Indexer<'_> {
+    /// The positions of the columns on which an entry depends.
+    pub(crate) fn inputs(&self) -> impl Iterator<Item = usize> {
+        let Self { table, index, .. } = *self;
+        (0..table.columns.len())
+            .filter(move |it| index.uses(table, *it) || table.covers(index, *it))
+    }
+
+    /// `None` if the predicate excludes the row.
+    fn values(&self, row: &[Value]) -> Result<Option<Row>> {
+        match &self.program {
+            Some(program) => program.key(row),
+            None => Ok(Some(keys::values(self.index, row).cloned().collect())),
+        }
+    }
+
+    /// The row's key, if no other row may have it.
+    pub(crate) fn unique_key(&self, row: &[Value]) -> Result<Option<Bytes>> {
+        let values = self.values(row)?.filter(|values| keys::is_unique(self.index, values));
+        Ok(values.map(|values| keys::of_values(self.index, &values).into()))
+    }
+
+    pub(crate) fn entries(&self, row: &[Value], row_key: &[u8]) -> Result<Entries> {
+        let (index, Some(values)) = (self.index, self.values(row)?) else {
+            return Ok(Entries::default());
+        };
+        let keys = match index.method {
+            IndexMethod::Hash if values[0].is_null() => Vec::new(),
+            IndexMethod::Btree | IndexMethod::Hash => vec![keys::entry(index, &values, row_key)],
+            IndexMethod::Gin => {
+                let parts = index.columns.iter().zip(&values).zip(0..);
+                let terms = parts.flat_map(|((column, value), part)| {
+                    let terms = column.term_class(self.table).terms(value).into_iter();
+                    terms.map(move |term| keys::of_term(index, part, term))
+                });
+                terms.map(|term| keys::with_row(term, row_key)).collect()
+            }
+        };
+        Ok(Entries { keys, unique: keys::is_unique(index, &values).then_some(values) })
+    }
+}

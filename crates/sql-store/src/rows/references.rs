@@ -1,0 +1,170 @@
+//! The reads and locks behind foreign keys and deferrable keys.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use quorate_range_txn::{Conflict, Error, Isolation, KEY_BYTES_MAX, LockMode, Purpose};
+use quorate_sql_schema::{Index, KeySpan, Row, Scan, Storage, Table};
+use quorate_sql_types::{Result, Value};
+
+use super::lock::{ATTEMPTS_MAX, ascending, place_of, row_key};
+use crate::SqlTransaction;
+use crate::errors::{Attempt, Fault};
+use crate::format::keys;
+use crate::format::row::{Handle, Projection};
+
+/// A parent that is not locked yet.
+struct Sought {
+    /// Its place among the results.
+    place: usize,
+    /// Its key in the referenced index.
+    entry: Bytes,
+    /// Where its row was last seen.
+    row: Bytes,
+}
+
+impl SqlTransaction {
+    /// Takes KEY SHARE on the rows that have these keys in a unique index. Returns whether each exists.
+    /// The commit fails if such a row has lost its key, even if a failover has dropped the lock.
+    ///
+    /// # Errors
+    /// Above READ COMMITTED, 40001 for a key that was removed after the snapshot.
+    pub async fn hold_parents(
+        &mut self,
+        table: &Table,
+        index: &Index,
+        wanted: &[Row],
+    ) -> Result<Vec<bool>> {
+        let mut found = vec![false; wanted.len()];
+        let sought = wanted.iter().enumerate().filter_map(|(place, values)| {
+            let entry = Bytes::from(keys::of_values(index, values));
+            found[place] = index.is_primary() && self.inner.holds_row(&entry);
+            (!found[place] && entry.len() <= KEY_BYTES_MAX).then(|| Sought {
+                place,
+                row: entry.clone(),
+                entry,
+            })
+        });
+        let sought = sought.collect();
+        self.pursue(table, index, sought, &mut found).await.map_err(|fault| self.explain(fault))?;
+        Ok(found)
+    }
+
+    async fn pursue(
+        &mut self,
+        table: &Table,
+        index: &Index,
+        mut sought: Vec<Sought>,
+        found: &mut [bool],
+    ) -> Attempt {
+        // The parent usually exists, so a primary key needs no read before its lock.
+        if index.is_primary() {
+            match self.share(table, index, &sought, found).await {
+                // The row may be too new for the snapshot, and then counts as missing.
+                Err(Fault::Range(Error::Serialization(Conflict::Write(_)))) => {}
+                result => result?,
+            }
+        }
+        for _ in 0..ATTEMPTS_MAX {
+            sought.retain(|it| !found[it.place]);
+            let entries = Vec::from_iter(sought.iter().map(|it| it.entry.clone()));
+            let entries = self.inner.get_many_latest(&entries).await?;
+            for (parent, entry) in std::mem::take(&mut sought).into_iter().zip(entries) {
+                if let Some(entry) = entry {
+                    sought.push(Sought { row: row_key(table, index, &entry)?, ..parent });
+                }
+            }
+            if sought.is_empty() {
+                return Ok(());
+            }
+            self.share(table, index, &sought, found).await?;
+        }
+        Err(Conflict::Write(sought.swap_remove(0).row).into())
+    }
+
+    /// Locks the rows that still have their keys.
+    async fn share(
+        &mut self,
+        table: &Table,
+        index: &Index,
+        sought: &[Sought],
+        found: &mut [bool],
+    ) -> Attempt {
+        let wanted = ascending(sought.iter().map(|it| it.row.clone()));
+        let mut grants =
+            self.inner.lock_all(&wanted, LockMode::KeyShare, Purpose::Reference).await?;
+        let (projection, mut row) = (Projection::of_rows(table, index.positions()), Row::new());
+        for parent in sought {
+            let granted = &mut grants[place_of(&parent.row, &wanted)];
+            let Some(stored) = &granted.row else { continue };
+            projection.read(&stored.value, &mut row)?;
+            if keys::of_values(index, keys::values(index, &row)) == parent.entry {
+                (found[parent.place], granted.is_new) = (true, false);
+            }
+        }
+        let needless = wanted.into_iter().zip(grants).filter(|(_, granted)| granted.is_new);
+        self.inner.unlock(needless.map(|(key, _)| key).collect());
+        Ok(())
+    }
+
+    /// The present row at an address from [`EventKind::Referenced`](crate::EventKind::Referenced).
+    pub async fn row_at(&mut self, table: &Table, address: &[u8]) -> Result<Option<Row>> {
+        let stored = self.inner.get_latest(Bytes::copy_from_slice(address)).await;
+        let Some(stored) = stored.map_err(|error| self.explain(error))? else { return Ok(None) };
+        let mut row = Row::new();
+        Projection::whole(table).read(&stored.value, &mut row)?;
+        Ok(Some(row))
+    }
+
+    /// Whether the version of a scanned row is later than the snapshot of the whole transaction.
+    pub fn is_after_snapshot(&self, handle: &Value) -> Result<bool> {
+        Ok(self.inner.isolation() != Isolation::ReadCommitted
+            && Some(Handle::of_value(handle)?.read_at) > self.inner.current_snapshot())
+    }
+
+    /// Checks that each key has at most one row in the deferrable index at this place.
+    ///
+    /// The entries of duplicates differ, so their writers meet at a lock on the bare key. The later
+    /// one then reads the entry of the earlier one.
+    ///
+    /// # Errors
+    /// 23505.
+    pub async fn check_distinct(
+        &mut self,
+        table: &Arc<Table>,
+        place: usize,
+        wanted: Vec<Row>,
+    ) -> Result<()> {
+        let bare =
+            ascending(wanted.iter().map(|key| keys::of_values(&table.indexes[place], key).into()));
+        let locked = self.inner.lock_all(&bare, LockMode::Update, Purpose::Newest).await;
+        locked.map_err(|error| self.explain(error))?;
+        let spans =
+            Vec::from_iter(wanted.into_iter().map(|prefix| KeySpan { prefix, range: None }));
+        self.refuse_duplicates(table, place, &spans).await
+    }
+
+    /// The same for spans of keys, whose writers the caller has excluded.
+    pub async fn refuse_duplicates(
+        &mut self,
+        table: &Arc<Table>,
+        place: usize,
+        spans: &[KeySpan],
+    ) -> Result<()> {
+        let index = &table.indexes[place];
+        let columns = Vec::from_iter(index.positions());
+        let mut cursor =
+            self.scan(Scan { index: Some(place), spans, ..Scan::all(table, &columns) })?;
+        let mut last = Row::new();
+        while let Some(rows) = self.next(&mut cursor).await? {
+            for row in rows {
+                let values = Row::from_iter(keys::values(index, &row).cloned());
+                if values == last && keys::is_unique(index, &values) {
+                    return Err(self.explain(Fault::Duplicate { index: index.oid, values }));
+                }
+                last = values;
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,94 @@
+//! Changes of the schema that commit in several steps, while other transactions keep writing.
+//!
+//! One transaction holds SHARE UPDATE EXCLUSIVE on the table throughout, and its steps share that lock.
+//! So an unfinished index of a table without that lock has no builder, and any node may remove it.
+
+use std::sync::Arc;
+
+use quorate_sql_schema::{Index, IndexState, Object, Relation, Table, TableLock, Wait, oids};
+use quorate_sql_types::{Oid, Result};
+
+use crate::locks::HeldLocks;
+use crate::store::Shared;
+use crate::{Isolation, SqlTransaction};
+
+/// Milliseconds between two searches for abandoned indexes, and the longest wait of each.
+const SEARCH_MS: u64 = 1000;
+
+impl SqlTransaction {
+    /// Begins another transaction under the table locks that this one had at its first step. They last
+    /// until all steps are decided. This transaction must have no savepoint.
+    pub fn step(&mut self) -> Self {
+        let mut step = Self::new(self.shared.clone(), Isolation::ReadCommitted, self.user());
+        let own =
+            || Arc::new(std::mem::replace(&mut self.locks, HeldLocks::new(self.shared.clone())));
+        step.shared_locks = Some(self.shared_locks.get_or_insert_with(own).clone());
+        step.inner.set_epoch(self.epoch());
+        step.set_lock_timeout_ms(self.inner.lock_timeout_ms());
+        step
+    }
+
+    /// Removes the indexes of a table that are not ready. The caller must have excluded all other changes
+    /// of its descriptor.
+    pub async fn remove_unfinished_indexes(&mut self, table: Oid) -> Result<()> {
+        self.outwait_readers(table).await?;
+        self.forget_unfinished_indexes(table);
+        Ok(())
+    }
+
+    /// The first half of that. Older plans may still read an index that is being dropped, and need
+    /// writers to maintain it.
+    pub async fn outwait_readers(&mut self, table: Oid) -> Result<()> {
+        let indexes = self.catalog().table(table).map_or(&[][..], |table| &table.indexes);
+        if indexes.iter().any(|index| index.state == IndexState::Dropping) {
+            self.outwait_holders(table, TableLock::AccessExclusive).await?;
+        }
+        Ok(())
+    }
+
+    /// The second half.
+    pub fn forget_unfinished_indexes(&mut self, table: Oid) {
+        if let Some(table) = self.catalog().table(table).filter(|it| has_unfinished_index(it)) {
+            let mut table = Table::clone(table);
+            table.indexes.retain(Index::is_ready);
+            self.put(Object::Table(table.into()));
+        }
+    }
+}
+
+fn has_unfinished_index(table: &Table) -> bool {
+    !table.indexes.iter().all(Index::is_ready)
+}
+
+impl Shared {
+    /// Cleans up after a cancelled statement, or after its node has failed.
+    pub(crate) async fn remove_abandoned_indexes(self: Arc<Self>) {
+        let (mut searched, mut tables) = (None, Vec::new());
+        loop {
+            self.sleep(SEARCH_MS).await;
+            let catalog = self.catalog();
+            if searched.replace(catalog.version()) != searched {
+                let is_unfinished =
+                    |it: &&Relation| matches!(it, Relation::Table(it) if has_unfinished_index(it));
+                tables = Vec::from_iter(
+                    catalog.all_relations().filter(is_unfinished).map(Relation::oid),
+                );
+            }
+            for table in &tables {
+                if !self.state().locks.has_queue(*table) {
+                    // Another node may be quicker. After any other failure, the next round tries again.
+                    let _ = Box::pin(self.clean_table(*table)).await;
+                }
+            }
+        }
+    }
+
+    async fn clean_table(self: &Arc<Self>, table: Oid) -> Result<()> {
+        let mut transaction =
+            SqlTransaction::new(self.clone(), Isolation::ReadCommitted, oids::FIRST_ROLE);
+        transaction.set_lock_timeout_ms(Some(SEARCH_MS));
+        transaction.lock_object(table, TableLock::ShareUpdateExclusive, Wait::NoWait).await?;
+        transaction.remove_unfinished_indexes(table).await?;
+        transaction.commit().await
+    }
+}

@@ -1,0 +1,61 @@
+//! What the store needs from the layers above it.
+
+use std::sync::Arc;
+
+use quorate_sql_schema::{Catalog, Evaluator, Index, Row, Table, TemporaryFile};
+use quorate_sql_types::{
+    EnumLabel, FormatContext, FormatSettings, Oid, Result, Type, Value, quote_identifier,
+};
+
+/// The store itself knows neither SQL text nor files.
+pub struct Services {
+    /// Loads the programs of scans.
+    pub evaluator: Evaluator,
+    /// Compiles the expressions and the predicate of an index.
+    pub compiler: Compiler,
+    /// Creates a file for the pending checks of a large transaction.
+    pub files: Box<FileSource>,
+}
+
+type Compiler = fn(&Catalog, &Table, &Index) -> Result<Arc<dyn IndexProgram>>;
+pub(crate) type FileSource = dyn Fn() -> Result<Box<dyn TemporaryFile>> + Send + Sync;
+
+/// Computes the keys of an index. The result depends only on the row.
+pub trait IndexProgram: Send + Sync {
+    /// One value for each part of the key, or `None` if the predicate excludes the row.
+    fn key(&self, row: &[Value]) -> Result<Option<Row>>;
+
+    /// The parts of the key, for messages.
+    fn label(&self) -> &str;
+}
+
+/// Reads and prints values without a session.
+pub struct PlainFormat<'a> {
+    catalog: &'a Catalog,
+    settings: FormatSettings,
+}
+
+impl<'a> PlainFormat<'a> {
+    /// With the default settings.
+    pub fn new(catalog: &'a Catalog) -> Self {
+        Self { catalog, settings: FormatSettings::default() }
+    }
+}
+
+impl FormatContext for PlainFormat<'_> {
+    fn settings(&self) -> &FormatSettings {
+        &self.settings
+    }
+
+    fn object_name(&self, _: Type, oid: Oid) -> Option<String> {
+        self.catalog.owned(oid).map(|object| quote_identifier(object.name).into_owned())
+    }
+
+    fn object_oid(&self, ty: Type, name: &str) -> Result<Oid> {
+        self.settings.object_oid(ty, name)
+    }
+
+    fn enum_labels(&self, ty: Type) -> Option<&[EnumLabel]> {
+        Some(&self.catalog.enum_type(ty.enum_oid()?)?.labels)
+    }
+}

@@ -1,0 +1,60 @@
+//! Runs the checks and actions of constraints when they are due.
+
+use quorate_sql_constraints::{Enforcer, find_constraints};
+use quorate_sql_parser::utility::SetConstraints;
+use quorate_sql_store::{SqlTransaction, Timing};
+use quorate_sql_types::{Notice, Result, Severity};
+
+use super::Session;
+use super::statement::Place;
+use super::transaction::needs_block;
+use crate::Client;
+
+impl Session {
+    pub(super) async fn enforce_constraints(&mut self) -> Result<()> {
+        let Some(transaction) = self.transaction.as_mut().filter(|it| it.has_due_events()) else {
+            return Ok(());
+        };
+        Box::pin(Enforcer { transaction, host: &mut self.environment }.handle_events()).await
+    }
+
+    /// Comes first in a commit, while a cancel can still end its waits.
+    pub(super) async fn check_deferred_constraints(&mut self) -> Result<()> {
+        if !self.transaction.as_ref().is_some_and(SqlTransaction::has_deferred_events) {
+            return Ok(());
+        }
+        self.storage().set_timing(None, Timing::Immediate);
+        Box::pin(self.end_statement()).await
+    }
+
+    pub(super) async fn set_constraints(
+        &mut self,
+        set: &SetConstraints,
+        place: Place,
+        client: &mut dyn Client,
+    ) -> Result<()> {
+        if !self.is_in_block(place) {
+            self.notify(
+                &Notice { severity: Severity::Warning, report: needs_block("SET CONSTRAINTS") },
+                client,
+            );
+        }
+        let timing = if set.defers { Timing::Deferred } else { Timing::Immediate };
+        let mut named = None;
+        if !set.names.is_empty() {
+            self.storage().confirm_catalog().await?;
+            self.refresh();
+            let (catalog, path) = (&self.environment.catalog, &self.environment.path);
+            for name in &set.names {
+                let parts = Vec::from_iter(
+                    name.database.iter().chain(&name.schema).chain([&name.name]).cloned(),
+                );
+                named
+                    .get_or_insert_with(Vec::new)
+                    .extend(find_constraints(catalog, path, &parts, timing)?);
+            }
+        }
+        self.storage().set_timing(named.as_deref(), timing);
+        self.end_statement().await
+    }
+}
