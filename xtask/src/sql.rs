@@ -17,6 +17,11 @@ pub(crate) fn drivers() -> Result<()> {
     ignored_tests(Profile::Debug, "drivers::", &[])
 }
 
+/// Moves a database from PostgreSQL and back.
+pub(crate) fn dumps() -> Result<()> {
+    ignored_tests(Profile::Debug, "dumps::", &[])
+}
+
 /// Builds the node and a program of `tests/sql` with this profile, and runs the program.
 pub(crate) fn program(name: &str, profile: &str, options: &[&str]) -> Result<()> {
     let build = format!(

@@ -3,7 +3,7 @@
 use quorate_sql_bind::{Style, resolve_type};
 use quorate_sql_functions::declarations;
 use quorate_sql_parser::parse_type_name;
-use quorate_sql_schema::{ColumnRef, Privileges, Relation, StorageId, Table, oids};
+use quorate_sql_schema::{ColumnRef, Extension, Privileges, Relation, StorageId, Table, oids};
 use quorate_sql_types::{Oid, Result, SqlError, SqlState, Type, Typmod, Value};
 
 use crate::fixed::{self, Fixed};
@@ -68,6 +68,7 @@ impl Viewer<'_> {
             }
             ("aclexplode", [Value::Array(items)]) => self.explode(items.elements())?,
             ("pg_options_to_table", [Value::Array(options)]) => split_options(options.elements()),
+            ("pg_available_extensions", _) => available_extensions(),
             ("pg_has_role", _) => self.has_privilege("role", values)?.into(),
             ("pg_my_temp_schema", _) => Value::Oid(self.path.temporary.unwrap_or(0)),
             ("pg_is_other_temp_schema", _) => self.is_foreign_temporary(oid).into(),
@@ -214,4 +215,14 @@ fn split_options(options: &[Value]) -> Value {
         Value::record([Type::TEXT; 2], vec![parts.next().into(), parts.next().into()])
     });
     Value::array(rows.collect())
+}
+
+fn available_extensions() -> Value {
+    let rows = Extension::AVAILABLE.map(|(name, version)| {
+        Value::record(
+            [Type::NAME, Type::TEXT, Type::TEXT],
+            vec![name.into(), version.into(), Value::Null],
+        )
+    });
+    Value::array(rows.into())
 }

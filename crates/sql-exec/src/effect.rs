@@ -24,6 +24,22 @@ fn not_yet_defined(what: &str) -> SqlError {
 }
 
 impl Run<'_> {
+    fn current_value(&mut self, sequence: Oid) -> Result<Value> {
+        let name =
+            self.host.object_name(Type::REGCLASS, sequence).unwrap_or_else(|| sequence.to_string());
+        let question = [Value::Oid(sequence), "USAGE, SELECT".into()];
+        if self.host.catalog_function("has_sequence_privilege", &question)? == false.into() {
+            return Err(SqlError::new(
+                SqlState::INSUFFICIENT_PRIVILEGE,
+                format!("permission denied for sequence {name}"),
+            ));
+        }
+        let value = self.host.sequences().current.get(&sequence).copied();
+        value
+            .map(Value::Int)
+            .ok_or_else(|| not_yet_defined(&format!("currval of sequence \"{name}\"")))
+    }
+
     pub(crate) async fn effect(&mut self, effect: Effect, arguments: Vec<Value>) -> Result<Value> {
         self.pace().await;
         match (effect, &arguments[..]) {
@@ -44,23 +60,11 @@ impl Run<'_> {
                 self.host.sequences().current.extend(is_called.then_some((sequence, value)));
                 Ok(value.into())
             }
-            (Effect::CurrVal, &[Value::Oid(sequence)]) => {
-                self.host.sequences().current.get(&sequence).copied().map(Value::Int).ok_or_else(
-                    || {
-                        let name = self
-                            .host
-                            .object_name(Type::REGCLASS, sequence)
-                            .unwrap_or_else(|| sequence.to_string());
-                        not_yet_defined(&format!("currval of sequence \"{name}\""))
-                    },
-                )
-            }
-            (Effect::LastVal, []) => {
-                let SequenceValues { current, last_used } = self.host.sequences();
-                last_used
-                    .map(|sequence| current[&sequence].into())
-                    .ok_or_else(|| not_yet_defined("lastval"))
-            }
+            (Effect::CurrVal, &[Value::Oid(sequence)]) => self.current_value(sequence),
+            (Effect::LastVal, []) => match self.host.sequences().last_used {
+                Some(sequence) => self.current_value(sequence),
+                None => Err(not_yet_defined("lastval")),
+            },
             (Effect::Sleep, &[Value::Float8(seconds)]) => {
                 let duration = Duration::try_from_secs_f64(seconds.clamp(0.0, SLEEP_SECONDS_MAX));
                 self.host.sleep(duration.unwrap_or_default()).await.map(|()| Value::void())

@@ -250,7 +250,7 @@ impl Function {
     }
 
     /// As in PostgreSQL, except where it declares a function immutable that reads the session's
-    /// time zone, if only for its abbreviations. Immutable functions run without a session here.
+    /// time zone, or the names of roles. Immutable functions run without a session here.
     pub fn volatility(&self) -> Volatility {
         let reads_zone = match self.name() {
             "age" | "date_add" | "date_subtract" | "date_trunc" | "generate_series" => {
@@ -259,7 +259,11 @@ impl Function {
             "timezone" => self.types[0] != Type::INTERVAL,
             _ => false,
         };
-        if reads_zone { Volatility::Stable } else { self.signature.volatility }
+        if reads_zone || self.reads_catalog() {
+            Volatility::Stable
+        } else {
+            self.signature.volatility
+        }
     }
 
     /// Whether some arguments may cause an error.

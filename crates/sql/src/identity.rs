@@ -5,12 +5,14 @@ use std::sync::Arc;
 use quorate_sql_functions::SettingScope;
 use quorate_sql_parser::access::Access;
 use quorate_sql_parser::ddl::Ddl;
-use quorate_sql_schema::{Role, SessionDefault};
+use quorate_sql_schema::{Privileges, Role, SessionDefault};
 use quorate_sql_types::{Oid, Result, SqlError, SqlState};
 
 use crate::environment::Environment;
 use crate::settings::{Definition, Settings, Values};
 
+/// The SQLSTATEs of constraints and of WITH CHECK OPTION.
+const ROW_ERROR_CLASSES: [&str; 2] = ["23", "44"];
 const ROLE: &str = "role";
 pub(crate) const AUTHORIZATION: &str = "session_authorization";
 
@@ -110,6 +112,25 @@ impl Environment {
             }
         }
         Ok(Some(Ddl::Access(Access::SetDefault(default).into())))
+    }
+
+    /// The detail of a violated constraint quotes a row. Only a reader of its table may see that.
+    pub(crate) fn redact(&self, mut error: SqlError) -> SqlError {
+        let table = || {
+            let schema = self.catalog.schema_named(self.path.database, error.schema.as_ref()?)?;
+            self.catalog.relation_named(schema.oid, error.table.as_ref()?)
+        };
+        let quotes_row =
+            ROW_ERROR_CLASSES.iter().any(|class| error.code.to_string().starts_with(class));
+        let rights = self.rights();
+        if quotes_row
+            && !table().map_or(rights.is_superuser(), |it| {
+                rights.on(it.oid()).contains(Privileges::SELECT)
+            })
+        {
+            error.detail = None;
+        }
+        error
     }
 
     fn role_named(&self, name: &str) -> Result<&Role> {

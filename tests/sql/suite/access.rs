@@ -9,14 +9,15 @@ use testkit::process::{self, until};
 
 use crate::{code, start, waiting};
 
-/// Has `ca.pem`, `n.pem` and `n.key`.
-fn certificates() -> TempDir {
+/// Has `ca.pem`, and certificates with keys for the node `n` and the user `app`.
+pub(crate) fn certificates() -> TempDir {
     let (path, lifetime) = (tempfile::tempdir().unwrap(), Duration::from_hours(1));
     let directory = quorate_certificates::Directory::new(path.path().to_owned());
     directory.create_authorities(lifetime).unwrap();
     directory
         .create_member(&"n".parse().unwrap(), &["127.0.0.1".parse().unwrap()], lifetime)
         .unwrap();
+    directory.create_client(&"app".parse().unwrap(), lifetime).unwrap();
     path
 }
 
@@ -24,8 +25,9 @@ fn certificates() -> TempDir {
 pub(crate) async fn secured(count: usize) -> (Cluster, TempDir) {
     let files = certificates();
     std::fs::write(files.path().join("password"), "\u{feff}first\r\n").unwrap();
-    let flags = [("cert", "n.pem"), ("key", "n.key"), ("password", "password")]
-        .map(|(flag, name)| format!("--{flag}-file={}", files.path().join(name).display()));
+    let flags =
+        [("cert", "n.pem"), ("key", "n.key"), ("trusted-ca", "ca.pem"), ("password", "password")]
+            .map(|(flag, name)| format!("--{flag}-file={}", files.path().join(name).display()));
     let cluster = waiting(count, &flags.each_ref().map(String::as_str));
     cluster.found().await;
     // `/readyz` needs TLS too.
@@ -51,7 +53,10 @@ async fn a_password_counts_on_every_node_from_its_commit() {
     let (cluster, _files) = secured(3).await;
     assert!(matches!(open(&cluster, 0, "postgres", "").await, Err(ClientError::NoPassword)));
     let users = "ALTER USER postgres PASSWORD 'second'; CREATE USER app PASSWORD 'gr\u{fc}n'; \
-        CREATE USER keyless; CREATE ROLE team PASSWORD 'x'";
+        CREATE USER keyless; CREATE ROLE team PASSWORD 'x'; \
+        CREATE USER former PASSWORD 'x' VALID UNTIL '2001-01-01'; \
+        CREATE USER limited PASSWORD 'x' CONNECTION LIMIT 0; CREATE USER barred PASSWORD 'x'; \
+        REVOKE CONNECT ON DATABASE postgres FROM PUBLIC; GRANT CONNECT ON DATABASE postgres TO app";
     rows(&mut open(&cluster, 0, "postgres:first", "").await.unwrap(), users).await;
     for (login, query, expected) in [
         ("postgres:first", "", "28P01"),
@@ -61,6 +66,11 @@ async fn a_password_counts_on_every_node_from_its_commit() {
         ("keyless:first", "", "28P01"),
         ("stranger:first", "dbname=none", "28P01"),
         ("team:x", "", "28000"),
+        ("former:x", "", "28P01"),
+        ("limited:x", "", "53300"),
+        ("barred:x", "", "42501"),
+        ("app:gr\u{fc}n", "options=-crole=postgres", "42501"),
+        ("app:gr\u{fc}n", "options=-csession_authorization=postgres", "42501"),
         ("postgres:second", "dbname=none", "3D000"),
         ("postgres:second", "options=-cis_superuser=on", "55P02"),
         ("postgres:second", "options=-cstatment_timeout=1", "42704"),
@@ -106,7 +116,7 @@ async fn a_shared_plan_gives_no_rights() {
         }
         assert_eq!(code(app.query(sql).await), "42501", "{sql}");
     }
-    assert_eq!(code(app.query("SET SESSION AUTHORIZATION postgres").await), "0A000");
+    assert_eq!(code(app.query("SET SESSION AUTHORIZATION postgres").await), "42501");
 }
 
 #[tokio::test]

@@ -1,6 +1,7 @@
 //! Cancelling, timeouts, and clients and nodes that go away.
 
 use sql_tests::cluster::{Cluster, rows};
+use testkit::process::until;
 
 use crate::{begin, code, start};
 
@@ -91,4 +92,28 @@ async fn schema_and_rows_outlast_all_nodes() {
     let session = &mut cluster.connect(2).await;
     assert_eq!(code(session.query("INSERT INTO t VALUES (2, 0)").await), "23505");
     assert_eq!(rows(session, "TABLE v").await, ["7"]);
+}
+
+#[tokio::test]
+async fn another_node_finds_the_blocker_and_ends_it() {
+    let cluster = start(3, &[]).await;
+    let (mut waiter, mut holder) = (cluster.connect(0).await, cluster.connect(1).await);
+    let operator = &mut cluster.connect(2).await;
+    rows(
+        &mut holder,
+        "CREATE TABLE t AS SELECT 1; CREATE TEMP TABLE own AS SELECT 1 FROM pg_advisory_lock(1)",
+    )
+    .await;
+    rows(&mut holder, "BEGIN; DELETE FROM t").await;
+    for (action, outcome) in [
+        ("pg_cancel_backend(pid)", "57014"),
+        ("pg_terminate_backend((pg_blocking_pids(pid))[1])", "ok"),
+    ] {
+        let sql = format!("SELECT {action} FROM pg_stat_activity WHERE wait_event = 'tuple'");
+        let signalled = until("the signal", async || rows(operator, &sql).await == ["t"]);
+        assert_eq!(code(tokio::join!(waiter.query("DELETE FROM t"), signalled).0), outcome);
+    }
+    assert_ne!(code(holder.query("SELECT").await), "ok");
+    let cleaned = "SELECT pg_try_advisory_lock(1), count(*) FROM pg_class WHERE relname = 'own'";
+    until("the cleanup", async || rows(operator, cleaned).await == ["t|0"]).await;
 }

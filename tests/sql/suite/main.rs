@@ -1,9 +1,10 @@
-//! Tests of real nodes. The ignored ones need other projects' programs: `cargo xtask sql-tools` and
-//! `cargo xtask sql-drivers` run them.
+//! Tests of real nodes. The ignored ones need other projects' programs: `cargo xtask sql-tools`,
+//! `sql-drivers` and `sql-dumps` run them.
 
 mod access;
 mod commands;
 mod drivers;
+mod dumps;
 mod interruptions;
 mod logic;
 mod resources;

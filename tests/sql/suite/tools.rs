@@ -32,6 +32,24 @@ async fn psql_logs_in_with_channel_binding_and_lists_tables() {
     assert_eq!(output(psql).await, "CREATE TABLE\nCOPY 1\n1|a,b\npublic|t|table|postgres\n");
 }
 
+#[tokio::test]
+#[ignore = "needs psql"]
+async fn a_certificate_admits_only_the_user_that_it_names() {
+    let ((cluster, ours), foreign) =
+        (crate::access::secured(1).await, crate::access::certificates());
+    let psql = format!("psql -XAtw {}?sslmode=require", url(cluster.nodes[0].port));
+    let mut create = command(&format!("{psql}&password=first -c"));
+    create.arg("CREATE USER app");
+    output(create).await;
+    for (files, user, expected) in
+        [(&ours, "app", "app\n"), (&ours, "postgres", ""), (&foreign, "app", "")]
+    {
+        let mut login = command(&format!("{psql}&user={user}&sslcert=app.pem&sslkey=app.key -c"));
+        login.arg("SELECT current_user").current_dir(files);
+        assert_eq!(testkit::process::run(login).await.stdout, expected);
+    }
+}
+
 /// Returns the number of transactions. None may fail.
 async fn pgbench(port: u16, options: &str) -> f64 {
     let report = output(command(&format!("pgbench -c 4 {options} {}", url(port)))).await;

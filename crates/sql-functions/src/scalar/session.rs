@@ -29,6 +29,7 @@ const CATALOG_FUNCTIONS: &[&str] = &[
     "has_table_privilege",
     "has_type_privilege",
     "obj_description",
+    "pg_available_extensions",
     "pg_collation_is_visible",
     "pg_function_is_visible",
     "pg_get_constraintdef",
@@ -53,6 +54,7 @@ const CATALOG_FUNCTIONS: &[&str] = &[
     "pg_my_temp_schema",
     "pg_opclass_is_visible",
     "pg_operator_is_visible",
+    "pg_opfamily_is_visible",
     "pg_options_to_table",
     "pg_relation_is_publishable",
     "pg_statistics_obj_is_visible",
@@ -122,6 +124,10 @@ pub(super) fn find(name: &str, first: Type) -> Option<Scalar> {
         "pg_encoding_to_char" => |c| match c.int(0)? {
             UTF8 => Ok("UTF8".into()),
             ..0 => Ok("".into()),
+            other => Err(SqlError::unsupported(format_args!("encoding {other}"))),
+        },
+        "pg_char_to_encoding" => |c| match c.text(0)? {
+            name if name.replace('-', "").eq_ignore_ascii_case("utf8") => Ok(UTF8.into()),
             other => Err(SqlError::unsupported(format_args!("encoding {other}"))),
         },
         "current_setting" => |c| match c.context.setting(c.text(0)?) {

@@ -47,7 +47,7 @@ impl Session {
             request => self.guarded(Step::Request(request), client).await,
         };
         if let Err(error) = result {
-            self.fail(&error.name_types(&self.environment), client)?;
+            self.fail(&self.environment.redact(error).name_types(&self.environment), client)?;
         }
         if ends_series {
             self.send_ready(client);

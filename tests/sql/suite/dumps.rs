@@ -1,0 +1,117 @@
+//! Moves a database from PostgreSQL 18 to Quorate and back, with PostgreSQL's own programs.
+
+use std::fs;
+
+use sql_tests::cluster::rows;
+use sql_tests::postgres::Postgres;
+use sql_tests::programs::{command, output};
+use tempfile::TempDir;
+
+use crate::start;
+
+const ROLES: &str = include_str!("../dumps/roles.sql");
+const SHOP: &str = include_str!("../dumps/shop.sql");
+/// Without a fixed key, each dump has a random line.
+const PLAIN: &str = "pg_dump --restrict-key=k";
+const ONLY_ROLES: &str = "pg_dumpall --restrict-key=k --roles-only";
+const DESCRIPTIONS: [&str; 17] = [
+    "\\l",
+    "\\dn+",
+    "\\dt",
+    "\\dt stock.*",
+    "\\di",
+    "\\dv",
+    "\\ds",
+    "\\du+",
+    "\\drg",
+    "\\drds",
+    "\\dp",
+    "\\ddp",
+    "\\dT+",
+    "\\df",
+    "\\d public.*",
+    "\\d+ stock.*",
+    "\\d+ totals|best_customers|category_paths",
+];
+
+/// Runs PostgreSQL's clients against one server.
+#[derive(Clone, Copy)]
+struct Clients<'a> {
+    port: u16,
+    directory: &'a TempDir,
+}
+
+impl Clients<'_> {
+    async fn run(self, line: &str) -> String {
+        let mut command = command(line);
+        command.args(["-h", "127.0.0.1", "-U", "postgres", "-p", &self.port.to_string()]);
+        command.current_dir(self.directory);
+        let text = output(command).await;
+        text.split_inclusive('\n').filter(|it| !it.starts_with("-- Dumped from")).collect()
+    }
+
+    async fn psql(self, database: &str, script: &str) -> String {
+        fs::write(self.directory.path().join("script"), script).unwrap();
+        self.run(&format!("psql -Xq -v ON_ERROR_STOP=1 -f script {database}")).await
+    }
+
+    /// Runs a script in a new database, and returns the plain dump of that.
+    async fn load(self, database: &str, script: &str) -> String {
+        self.run(&format!("createdb {database}")).await;
+        self.psql(database, script).await;
+        self.run(&format!("{PLAIN} {database}")).await
+    }
+}
+
+#[track_caller]
+fn assert_same(expected: &str, found: &str) {
+    expected.lines().zip(found.lines()).for_each(|(expected, found)| assert_eq!(expected, found));
+    assert_eq!(expected.len(), found.len());
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL 18"]
+async fn a_database_returns_to_postgresql_unchanged() {
+    let (postgres, cluster) = (Postgres::start(0, "--fsync=off").await, start(3, &[]).await);
+    let directory = &tempfile::tempdir().unwrap();
+    let [theirs, ours] =
+        [postgres.port, cluster.nodes[1].port].map(|port| Clients { port, directory });
+    theirs.psql("postgres", ROLES).await;
+    let roles = theirs.run(ONLY_ROLES).await;
+    ours.psql("postgres", &roles.replace("CREATE ROLE postgres;", "")).await;
+    assert_same(&roles, &ours.run(ONLY_ROLES).await);
+
+    let original = theirs.load("shop", SHOP).await;
+    let moved = ours.load("shop", &original).await;
+    for description in DESCRIPTIONS {
+        assert_same(&theirs.psql("shop", description).await, &ours.psql("shop", description).await);
+    }
+    assert_same(&original, &theirs.load("plain", &moved).await);
+
+    theirs.run("pg_dump -Fc -f archive shop").await;
+    for server in [ours, theirs] {
+        server.run("createdb custom").await;
+        server.run("pg_restore --jobs=2 -d custom archive").await;
+        server.run("pg_restore --clean --single-transaction -d custom archive").await;
+        server.run("pg_dump -Fc -f archive custom").await;
+    }
+    assert_same(&original, &theirs.run(&format!("{PLAIN} custom")).await);
+}
+
+/// The indexes of the catalog only narrow a search, so they must lose no row.
+#[tokio::test]
+async fn the_catalog_finds_the_same_rows_with_and_without_its_indexes() {
+    let cluster = start(1, &[]).await;
+    let session = &mut cluster.connect(0).await;
+    rows(session, &format!("{ROLES}{SHOP}SET search_path = information_schema")).await;
+    for table in quorate_sql_catalog::virtual_tables() {
+        for position in &table.indexed {
+            let (name, key) = (&table.name, &table.columns[*position].name);
+            let sql = format!(
+                "SELECT bool_and(scanned = (SELECT count(*) FROM {name} WHERE {key} = sought)) \
+                 FROM (SELECT {key} sought, count(*) scanned FROM {name} GROUP BY 1) each_value"
+            );
+            assert_eq!(rows(session, &sql).await, ["t"], "{name}.{key}");
+        }
+    }
+}
