@@ -4,7 +4,7 @@ use quorate_sql_parser::ast::{self, Assignment, ExprKind, Subscript};
 use quorate_sql_plan::expr::{Expr, Op};
 use quorate_sql_plan::tree::Definition;
 use quorate_sql_schema::{Column, Generated, Privileges, Table};
-use quorate_sql_types::{Result, SqlError};
+use quorate_sql_types::{Result, SqlError, Type};
 
 use crate::change::Target;
 use crate::composite::subscripted;
@@ -21,13 +21,17 @@ pub(crate) fn column_position(table: &Table, name: &str, position: u32) -> Resul
 }
 
 pub(crate) fn is_always_generated(column: &Column) -> bool {
-    column.identity.is_some_and(|identity| identity.generated == Generated::Always)
+    column.generation.is_some()
+        || column.identity.is_some_and(|identity| identity.generated == Generated::Always)
 }
 
-pub(crate) fn always_generated(name: &str, message: &str) -> SqlError {
-    error!(GENERATED_ALWAYS, 0, "{message}").with_detail(format!(
-        "Column \"{name}\" is an identity column defined as GENERATED ALWAYS."
-    ))
+pub(crate) fn always_generated(column: &Column, message: &str) -> SqlError {
+    let kind = match column.identity {
+        Some(_) => "an identity column defined as GENERATED ALWAYS",
+        None => "a generated column",
+    };
+    error!(GENERATED_ALWAYS, 0, "{message}")
+        .with_detail(format!("Column \"{}\" is {kind}.", column.name))
 }
 
 impl<'a> Binder<'a> {
@@ -59,7 +63,8 @@ impl<'a> Binder<'a> {
         crate::select::check_column_count(values.len())?;
         for (column, value) in values {
             let new = self.assignment(target, column, value)?;
-            let is_partial = |definition: &Definition| definition.expr.op == Op::WithElement;
+            let is_partial =
+                |definition: &Definition| definition.expr.reads(&|var| var == definition.var);
             if definitions
                 .iter()
                 .any(|old| old.var == new.var && !(is_partial(old) && is_partial(&new)))
@@ -132,11 +137,17 @@ impl<'a> Binder<'a> {
             None => return Err(unsupported("setting an array element to DEFAULT", *position)),
             Some(_) if is_always_generated(column) => {
                 return Err(always_generated(
-                    name,
+                    column,
                     &format!("column \"{name}\" can only be updated to DEFAULT"),
                 ));
             }
             Some(value) if subscripts.is_empty() => self.assign(value, column, column.ty)?,
+            Some(value) if column.ty == Type::JSONB => {
+                let mut args =
+                    vec![Expr::var(var, column.ty), self.assign(value, column, column.ty)?];
+                args.extend(self.document_path(subscripts)?);
+                self.function("[]=", args)?
+            }
             Some(value) => {
                 let element = subscripted(column.ty, subscripts).map_err(at(*position))?;
                 let mut args =

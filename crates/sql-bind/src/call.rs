@@ -1,49 +1,84 @@
-//! Calls of functions and aggregates.
+//! Calls of functions.
 
-use quorate_sql_functions::{FunctionKind, Resolved, resolve_function};
+use std::borrow::Cow;
+
+use quorate_sql_functions::{Argument, FunctionKind, Resolved, arrange_arguments, extension_of};
+use quorate_sql_functions::{resolve_function, resolve_variadic};
 use quorate_sql_parser::ast;
-use quorate_sql_plan::expr::{AggregateSpec, Expr, Op};
-use quorate_sql_types::{CastContext, Result, SqlError, Type, Typmod, Value};
+use quorate_sql_plan::expr::{Expr, Op};
+use quorate_sql_schema::Extension;
+use quorate_sql_types::{CastContext, Category, Result, SqlError, Type, Typmod, Value};
 
-use crate::coerce::{check_ordered, fit, is_built_in};
+use crate::coerce::{fit, is_built_in};
 use crate::names::Clause;
-use crate::order::order_of;
-use crate::{Binder, error, unsupported};
+use crate::record::Field;
+use crate::stored::add_once;
+use crate::{Binder, Scope, error};
 
 pub(crate) fn misplaced_set(construct: &str) -> SqlError {
     error!(FEATURE_NOT_SUPPORTED, 0, "set-returning functions are not allowed in {construct}")
 }
 
-pub(crate) fn misplaced_aggregate(clause: Clause, position: u32) -> SqlError {
-    error!(GROUPING_ERROR, position, "aggregate functions are not allowed in {}", clause.name())
+/// The name of the function that a call means. See the parser for the constructors of SQL/JSON.
+fn function_name<'t>(call: &'t ast::Call, args: &[Expr]) -> Cow<'t, str> {
+    let name = &call.name.name;
+    if !call.has_keywords || !name.starts_with('_') {
+        return name.into();
+    }
+    let prefix = if args.iter().any(|arg| arg.ty == Type::JSONB) { "jsonb" } else { "json" };
+    let prefix = if name.contains("agg") { prefix.into() } else { prefix.to_uppercase() };
+    (prefix + name).into()
 }
 
-/// Puts named arguments into their places. Only `make_interval` is commonly called with names.
-fn place_named(function: &str, mut args: Vec<Expr>, names: &[String]) -> Result<Vec<Expr>> {
-    const PARAMETERS: [&str; 7] = ["years", "months", "weeks", "days", "hours", "mins", "secs"];
-    if function != "make_interval" {
-        return Err(unsupported(format_args!("calling {function} with named arguments"), 0));
-    }
-    let mut named = Vec::from_iter(names.iter().zip(args.split_off(args.len() - names.len())));
-    for parameter in PARAMETERS.iter().skip(args.len()) {
-        let given = named.iter().position(|(name, _)| name == parameter);
-        args.push(
-            given.map_or(Expr::constant(Value::Int(0), Type::INT4), |place| named.remove(place).1),
-        );
-    }
-    match named.first() {
-        None => Ok(args),
-        Some((name, _)) => Err(error!(
-            UNDEFINED_FUNCTION,
-            0, "function {function} has no free parameter \"{name}\""
-        )),
-    }
+/// The name of a call's column. A constructor of SQL/JSON has that of its keyword.
+pub(crate) fn result_name(call: &ast::Call) -> &str {
+    let keywords = [
+        ("_OBJECT", "json_object"),
+        ("_ARRAY", "json_array"),
+        ("_object_agg", "json_objectagg"),
+        ("_agg", "json_arrayagg"),
+        ("IS JSON", "?column?"),
+    ];
+    let name = &call.name.name;
+    keywords
+        .iter()
+        .find(|(part, _)| call.has_keywords && name.contains(part))
+        .map_or(name, |(_, word)| word)
+}
+
+/// The extension of this database to which a function belongs.
+pub(crate) fn installed_extension<'a>(
+    name: &ast::QualifiedName,
+    scope: &Scope<'a>,
+) -> Option<&'a Extension> {
+    let is_copy =
+        name.name == "gen_random_uuid" && name.schema.as_ref().is_some_and(|it| it != "pg_catalog");
+    let wanted = if is_copy { "pgcrypto" } else { extension_of(&name.name)? };
+    scope.catalog.database(scope.path.database)?.extensions.iter().find(|it| it.name == wanted)
+}
+
+fn types_of(args: &[Expr]) -> Vec<Type> {
+    args.iter().map(|arg| arg.ty).collect()
+}
+
+fn check_no_aggregate_clause(call: &ast::Call) -> Result<()> {
+    let ast::Call { name, star, distinct, order_by, filter, within_group, over, .. } = call;
+    let clauses = [
+        ("*", *star),
+        ("DISTINCT", *distinct),
+        ("WITHIN GROUP", *within_group),
+        ("ORDER BY", !order_by.is_empty()),
+        ("FILTER", filter.is_some()),
+        ("OVER", over.is_some()),
+    ];
+    let Some((clause, _)) = clauses.iter().find(|(_, present)| *present) else { return Ok(()) };
+    Err(error!(WRONG_OBJECT_TYPE, 0, "{clause} specified, but {name} is not an aggregate function"))
 }
 
 impl Binder<'_> {
     /// Calls a built-in function, without checking that the clause allows it.
     pub(crate) fn function(&mut self, name: &str, args: Vec<Expr>) -> Result<Expr> {
-        self.apply(&resolve_function(name, &Vec::from_iter(args.iter().map(|arg| arg.ty)))?, args)
+        self.apply(&resolve_function(name, &types_of(&args))?, args)
     }
 
     pub(crate) fn apply(&mut self, resolved: &Resolved, mut args: Vec<Expr>) -> Result<Expr> {
@@ -71,45 +106,34 @@ impl Binder<'_> {
         Ok(fit(value, typmod, CastContext::Explicit))
     }
 
-    pub(crate) fn call(&mut self, call: &ast::Call) -> Result<Expr> {
-        let ast::Call { name, arguments, argument_names, star, distinct, order_by, filter } = call;
-        let mut args = self.exprs(arguments)?;
-        if !is_built_in(name, &self.scope)? {
+    /// `fields` is the call's column definition list, which may be empty.
+    pub(crate) fn call(&mut self, call: &ast::Call, fields: Vec<Field>) -> Result<Expr> {
+        let name = &call.name;
+        let mut args = self.exprs(&call.arguments)?;
+        for item in call.order_by.iter().filter(|_| call.within_group) {
+            args.push(self.expr(&item.expr)?);
+        }
+        if !self.is_callable(name)? {
             let types = Vec::from_iter(args.iter().map(|arg| arg.ty.to_string())).join(", ");
             return Err(error!(UNDEFINED_FUNCTION, 0, "function {name}({types}) does not exist"));
         }
-        if !argument_names.is_empty() {
-            args = place_named(&name.name, args, argument_names)?;
-        }
-        let bound = match &args[..] {
-            // The argument stays, because it may be an aggregate or return a set.
-            [only] if name.name == "pg_typeof" => {
-                args.push(Expr::constant(Value::Oid(only.ty.oid()), Type::REGTYPE));
-                Expr::new(Op::Let, args, Type::REGTYPE)
-            }
-            _ => self.function(&name.name, args)?,
+        let bound = self.resolve(call, args)?;
+        let bound = self.define_result(bound, fields)?;
+        let Op::Call(function) = bound.op else {
+            return check_no_aggregate_clause(call).map(|()| bound);
         };
-        if let Op::Call(function) = bound.op
-            && function.kind() == FunctionKind::Aggregate
-        {
-            let order = order_by.iter().map(order_of).collect();
-            return self.aggregate(
-                call,
-                AggregateSpec { function, distinct: *distinct, order },
-                bound,
-            );
-        }
-        let modifiers = [
-            ("*", *star),
-            ("DISTINCT", *distinct),
-            ("ORDER BY", !order_by.is_empty()),
-            ("FILTER", filter.is_some()),
-        ];
-        if let Some((modifier, _)) = modifiers.iter().find(|(_, present)| *present) {
-            return Err(error!(
-                WRONG_OBJECT_TYPE,
-                0, "{modifier} specified, but {name} is not an aggregate function"
-            ));
+        match (function.kind(), &call.over) {
+            (FunctionKind::Aggregate, None) => return self.aggregate(call, function, bound),
+            (FunctionKind::Aggregate | FunctionKind::Window(_), Some(over)) => {
+                return self.window_call(call, over, function, bound);
+            }
+            (FunctionKind::Window(_), None) => {
+                return Err(error!(
+                    WRONG_OBJECT_TYPE,
+                    0, "window function {name} requires an OVER clause"
+                ));
+            }
+            _ => check_no_aggregate_clause(call)?,
         }
         if bound.returns_set() {
             let level = self.level();
@@ -124,70 +148,71 @@ impl Binder<'_> {
         Ok(bound)
     }
 
-    fn aggregate(&mut self, call: &ast::Call, spec: AggregateSpec, bound: Expr) -> Result<Expr> {
-        let Expr { mut args, ty, .. } = bound;
-        if args.is_empty() && !call.star {
-            let rule = "must be used to call a parameterless aggregate function";
-            return Err(error!(WRONG_OBJECT_TYPE, 0, "{}(*) {rule}", call.name));
+    /// The functions of extensions are built in, and also appear in the extension's schema.
+    fn is_callable(&mut self, name: &ast::QualifiedName) -> Result<bool> {
+        if self.text.stored.is_some() {
+            return Ok(true);
         }
-        if call.distinct {
-            args.iter_mut()
-                .try_for_each(|arg| self.settle(arg).and_then(|()| check_ordered(arg)))?;
+        let is_built_in = is_built_in(name, &self.scope)?;
+        let Some(extension) = installed_extension(name, &self.scope) else {
+            return Ok(is_built_in);
+        };
+        if let Some(sql) = self.recorded() {
+            add_once(&mut sql.extensions, extension.name.clone());
         }
-        for item in &call.order_by {
-            let mut key = self.expr(&item.expr)?;
-            self.settle(&mut key)?;
-            check_ordered(&key)?;
-            let is_key =
-                |arg: &Expr| *arg == key || matches!(arg.op, Op::Cast(_)) && arg.args[0] == key;
-            if call.distinct && !args.iter().any(is_key) {
-                let rule = "ORDER BY expressions must appear in argument list";
-                return Err(error!(
-                    INVALID_COLUMN_REFERENCE,
-                    key.position, "in an aggregate with DISTINCT, {rule}"
-                ));
-            }
-            args.push(key);
-        }
-        args.push(Expr::connect(Op::And, self.filter(call.filter.as_ref(), Clause::Filter)?));
-        if args.iter().any(|arg| arg.any(&Expr::returns_set)) {
-            return Err(misplaced_set("aggregate function calls"));
-        }
-        let level = self.aggregated_level(&args)?;
-        let query = &mut self.text.levels[level];
-        if !matches!(query.clause, Clause::Select | Clause::Having) {
-            return Err(misplaced_aggregate(query.clause, 0));
-        }
-        if query.reads_working_table {
-            let place = "a recursive query's recursive term";
-            return Err(error!(
-                INVALID_RECURSION,
-                0, "aggregate functions are not allowed in {place}"
-            ));
-        }
-        query.has_aggregates = true;
-        Ok(Expr::new(Op::Aggregate { spec: spec.into(), level }, args, ty))
+        Ok(is_built_in || name.schema.as_deref() == Some(self.schema_name(extension.schema)))
     }
 
-    /// An aggregate belongs to the innermost query whose columns it reads.
-    fn aggregated_level(&self, args: &[Expr]) -> Result<usize> {
-        let levels = &self.text.levels;
-        let (mut innermost, mut nested) = (None, None);
-        for arg in args {
-            arg.walk(&mut |part| match part.op {
-                Op::Var(var) if !self.generations.contains(&var) => {
-                    innermost =
-                        innermost.max(levels.iter().rposition(|level| level.first_var <= var));
-                }
-                Op::Aggregate { level, .. } => nested = nested.max(Some((level, part.position))),
-                _ => {}
-            });
+    fn resolve(&mut self, call: &ast::Call, mut args: Vec<Expr>) -> Result<Expr> {
+        let name = &*function_name(call, &args);
+        if !call.argument_names.is_empty() {
+            let places = arrange_arguments(name, &types_of(&args), &call.argument_names)?;
+            args = Vec::from_iter(places.into_iter().map(|argument| match argument {
+                Argument::Given(place) => std::mem::take(&mut args[place]),
+                Argument::Default(value, ty) => Expr::constant(value, ty),
+            }));
         }
-        match nested {
-            Some((level, position)) if Some(level) >= innermost => {
-                Err(error!(GROUPING_ERROR, position, "aggregate function calls cannot be nested"))
+        match (name, &mut args[..]) {
+            // The argument stays, because it may be an aggregate or return a set.
+            ("pg_typeof", [only]) => {
+                let ty = Expr::constant(Value::Oid(only.ty.oid()), Type::REGTYPE);
+                return Ok(Expr::new(Op::Let, vec![args.remove(0), ty], Type::REGTYPE));
             }
-            _ => Ok(innermost.unwrap_or(levels.len() - 1)),
+            ("IS JSON", [operand, ..]) => {
+                let ty = operand.ty;
+                if ty.category() != Category::String
+                    && !matches!(ty, Type::JSON | Type::JSONB | Type::UNKNOWN)
+                {
+                    return Err(error!(
+                        DATATYPE_MISMATCH,
+                        0, "cannot use type {ty} in IS JSON predicate"
+                    ));
+                }
+                *operand = self.cast(std::mem::take(operand), Type::TEXT)?;
+            }
+            _ => {}
         }
+        let resolve = if call.variadic { resolve_variadic } else { resolve_function };
+        self.apply(&resolve(name, &types_of(&args))?, args)
+    }
+
+    /// Tells a function such as `json_to_record` which fields to return.
+    fn define_result(&mut self, mut call: Expr, defined: Vec<Field>) -> Result<Expr> {
+        let takes_columns = matches!(call.op, Op::Call(function) if function.takes_columns());
+        let problem = |what| Err(error!(SYNTAX_ERROR, 0, "a column definition list is {what}"));
+        let fields = match (takes_columns, defined.is_empty()) {
+            (false, true) => return Ok(call),
+            (false, false) => return problem("not allowed for this function"),
+            (true, false) => defined,
+            (true, true) => match self.fields_of(&call.args[0]) {
+                Some(fields) => fields,
+                None => return problem("required for functions returning \"record\""),
+            },
+        };
+        let (names, types): (Vec<_>, Vec<_>) =
+            fields.iter().map(|it| (it.name.clone(), it.ty)).unzip();
+        let nulls = Value::named_record(names, types, vec![Value::Null; fields.len()]);
+        call.args.push(Expr::constant(nulls, Type::RECORD));
+        Ok(self.with_fields(call, fields))
     }
 }

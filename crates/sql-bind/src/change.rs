@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use quorate_sql_parser::ast;
 use quorate_sql_plan::expr::Vars;
-use quorate_sql_plan::tree::{Action, Change, Kind, Lock, LockTarget, Node, Scan};
+use quorate_sql_plan::tree::{Action, Change, Definition, Kind, Lock, LockTarget, Node};
 use quorate_sql_schema::{ColumnUse, Locking, Privileges, Relation, RowLock, Table, TableLock};
 use quorate_sql_types::Result;
 
@@ -123,12 +123,22 @@ impl<'a> Binder<'a> {
             locking: Locking::Write(mode),
         });
         let lock = Lock { targets: Vec::from_iter(locked), recheck: Vec::new() };
-        let schema = self
-            .scope
-            .catalog
-            .schema(table.schema)
-            .map(|schema| schema.name.clone())
-            .unwrap_or_default();
+        let mut generated = Vec::new();
+        for (column, var) in table.columns.iter().zip(new.iter()) {
+            if let Some(generation) = &column.generation
+                && !matches!(action, Action::Delete)
+            {
+                let expr = self.stored_expression(
+                    &generation.expression,
+                    table,
+                    new,
+                    Purpose::Generated(column),
+                )?;
+                generated.push(Definition { var, expr });
+            }
+        }
+        let (schema, shown) =
+            (self.schema_name(table.schema).into(), self.shown_columns(table, target.mention));
         Ok(Change {
             table: Arc::clone(table),
             schema,
@@ -136,6 +146,8 @@ impl<'a> Binder<'a> {
             new,
             lock,
             action,
+            generated,
+            shown,
             checks,
             returning: None,
         }
@@ -147,10 +159,11 @@ impl<'a> Binder<'a> {
         target: Target<'a, '_>,
         ast::Search { from, filter }: &ast::Search,
     ) -> Result<Node> {
-        let scan = Scan::new(target.table, target.alias.unwrap_or(&target.table.name), target.old);
+        let scan =
+            self.scan(target.table, target.alias.unwrap_or(&target.table.name), target.old)?;
         let entry = Entry { is_forbidden: true, ..self.target_entry(target, target.old) };
         self.level().entries.push(entry);
-        let node = self.tables(Some(Node::leaf(Kind::Scan(scan.into()))), from)?;
+        let node = self.tables(Some(scan), from)?;
         self.level().entries[0].is_forbidden = false;
         Ok(node.then(Kind::Filter(self.filter(filter.as_ref(), Clause::Where)?)))
     }

@@ -5,9 +5,10 @@ use std::mem::take;
 use quorate_sql_functions::{common_type, find_cast};
 use quorate_sql_parser::ast::{QualifiedName, TypeName};
 use quorate_sql_plan::expr::{Expr, Op};
-use quorate_sql_schema::{Column, oids};
+use quorate_sql_schema::{Column, TypeBinding, oids};
 use quorate_sql_types::{CastContext, Result, SqlError, Type, Typmod, Value};
 
+use crate::stored::{add_once, parts_of};
 use crate::{Binder, Scope, at, error, unsupported};
 
 /// Finds a type and checks its modifiers.
@@ -15,22 +16,25 @@ use crate::{Binder, Scope, at, error, unsupported};
 /// # Errors
 /// 42704 if there is no such type, 0A000 if only PostgreSQL has it, and 22023 for a bad modifier.
 pub fn resolve_type(type_name: &TypeName, scope: &Scope<'_>) -> Result<(Type, Typmod)> {
-    let TypeName { name, modifiers, is_array } = type_name;
+    let name = &type_name.name;
+    check_database(name, scope)?;
+    let ty = scope.catalog.resolve_type(scope.path, name.schema.as_deref(), &name.name).map_err(
+        |error| match scope.catalog.resolve(scope.path, &parts_of(name)) {
+            Ok(_) => unsupported("the row type of a table", name.position),
+            Err(_) => at(name.position)(error),
+        },
+    )?;
+    modified(ty, type_name)
+}
+
+/// Applies the modifiers and brackets that follow the name of a type.
+fn modified(ty: Type, TypeName { name, modifiers, is_array }: &TypeName) -> Result<(Type, Typmod)> {
     let undefined = || error!(UNDEFINED_OBJECT, name.position, "type \"{name}\" does not exist");
-    if !is_built_in(name, scope)? {
-        return Err(undefined());
-    }
-    let ty = Type::from_name(&name.name).map_err(|error| {
-        match scope.catalog.search(scope.path, &name.name) {
-            Some(_) => unsupported("the row type of a table", name.position),
-            None => at(name.position)(error),
-        }
-    })?;
     let typmod = Typmod::new(ty, modifiers).map_err(at(name.position))?;
     Ok((if *is_array { ty.array().ok_or_else(undefined)? } else { ty }, typmod))
 }
 
-/// Whether the name can stand for a built-in type, function or collation.
+/// Whether the name can stand for a built-in function or collation.
 pub(crate) fn is_built_in(name: &QualifiedName, scope: &Scope<'_>) -> Result<bool> {
     check_database(name, scope)?;
     let Some(schema) = name.schema.as_ref().filter(|schema| *schema != "pg_catalog") else {
@@ -75,10 +79,30 @@ pub(crate) fn fit(expr: Expr, typmod: Typmod, context: CastContext) -> Expr {
         return expr.with_typmod(typmod);
     }
     let Expr { ty, position, .. } = expr;
-    Expr { op: Op::Fit(typmod, context), args: vec![expr], ty, typmod, position }
+    Expr { typmod, position, ..Expr::new(Op::Fit(typmod, context), vec![expr], ty) }
 }
 
 impl Binder<'_> {
+    pub(crate) fn type_named(&mut self, type_name: &TypeName) -> Result<(Type, Typmod)> {
+        let name = || parts_of(&type_name.name);
+        if let Some(sql) = self.text.stored {
+            // A type that the text did not record is built in, whatever the search path has today.
+            let known = sql.types.iter().find(|it| it.name == name()).map(|it| Ok(it.ty));
+            return modified(
+                known.unwrap_or_else(|| Type::from_name(&type_name.name.name))?,
+                type_name,
+            );
+        }
+        let (ty, typmod) = resolve_type(type_name, &self.scope)?;
+        self.plan.reads_catalog |= ty.enum_oid().is_some();
+        if let (Some(sql), Some(oid)) = (self.recorded(), ty.enum_oid()) {
+            let ty = if type_name.is_array { Type::of_enum(oid) } else { ty };
+            add_once(&mut sql.types, TypeBinding { name: name(), ty });
+            add_once(&mut sql.enums, oid);
+        }
+        Ok((ty, typmod))
+    }
+
     /// Converts to `ty`. `refusal` builds the error for a type that has no such cast.
     pub(crate) fn convert(
         &mut self,

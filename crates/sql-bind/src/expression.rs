@@ -6,7 +6,7 @@ use quorate_sql_types::{Numeric, Result, Type, Value};
 
 use crate::coerce::{check_ordered, is_built_in};
 use crate::names::Clause;
-use crate::{Binder, at, error, resolve_type, unsupported};
+use crate::{Binder, at, error, unsupported};
 
 /// The protocol counts parameters in 16 bits.
 const PARAMETERS_MAX: u32 = 65_535;
@@ -97,7 +97,8 @@ impl Binder<'_> {
             ExprKind::Least(list) => self.choice(Op::Least, list, "LEAST"),
             ExprKind::NullIf(left, right) => self.null_if(left, right),
             ExprKind::SessionValue(keyword, precision) => self.session_value(keyword, *precision),
-            ExprKind::Call(call) => self.call(call),
+            ExprKind::Call(call) => self.call(call, Vec::new()),
+            ExprKind::Grouping(keys) => self.grouping(keys),
         }
     }
 
@@ -136,7 +137,10 @@ impl Binder<'_> {
         ty: &ast::TypeName,
         position: u32,
     ) -> Result<Expr> {
-        let (ty, typmod) = resolve_type(ty, &self.scope)?;
+        let (ty, typmod) = match self.type_named(ty) {
+            Err(error) if operand.kind == ExprKind::Null => return self.null_row(ty).ok_or(error),
+            found => found?,
+        };
         let operand = match (&operand.kind, ty.element()) {
             (ExprKind::Array(elements), element @ Some(_)) => self.array(elements, element)?,
             _ => self.expr(operand)?,

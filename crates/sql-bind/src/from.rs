@@ -2,15 +2,15 @@
 
 use std::sync::Arc;
 
-use quorate_sql_parser::ast::{self, ExprKind, Source};
+use quorate_sql_parser::ast::{self, Source};
 use quorate_sql_plan::expr::{Expr, Var, Vars};
-use quorate_sql_plan::tree::{Expand, JoinKind, Kind, Node, Scan, VirtualScan};
+use quorate_sql_plan::tree::{JoinKind, Kind, Node, VirtualScan};
 use quorate_sql_schema::{Privileges, Relation, TableLock};
 use quorate_sql_types::{Result, Type};
 
-use crate::names::{Clause, Entry, EntryKind, open_columns, relation_columns, rename_columns};
+use crate::names::{Entry, EntryKind, open_columns, relation_columns, rename_columns};
 use crate::stored::Found;
-use crate::{Binder, Column, Rows, at, error};
+use crate::{Binder, Column, Rows, error};
 
 const SEQUENCE_COLUMNS: [(&str, Type); 3] =
     [("last_value", Type::INT8), ("log_cnt", Type::INT8), ("is_called", Type::BOOL)];
@@ -50,13 +50,12 @@ impl<'a> Binder<'a> {
                 self.level().hidden = 0;
                 (node, Entry { columns, kind: EntryKind::Query, ..Entry::default() })
             }
-            Source::Functions { calls, ordinality } => {
+            Source::Functions { calls, ordinality, lateral: _ } => {
                 let (node, mut entry) = self.functions(calls, alias_name)?;
-                if !ordinality {
+                if *ordinality {
+                    entry.kind = EntryKind::Other;
+                } else {
                     entry.columns.pop();
-                }
-                if entry.columns.len() == 1 {
-                    entry.kind = EntryKind::Scalar;
                 }
                 (node, entry)
             }
@@ -97,7 +96,7 @@ impl<'a> Binder<'a> {
                 let vars = self.row_vars(table);
                 entry.kind = EntryKind::Table(table);
                 entry.columns = columns(&mut vars.iter());
-                Node::leaf(Kind::Scan(Scan::new(table, alias, vars).into()))
+                self.scan(table, alias, vars)?
             }
             Relation::View(view) => {
                 let rows = self.view(view)?;
@@ -115,6 +114,7 @@ impl<'a> Binder<'a> {
                     alias: alias.into(),
                     vars,
                     equal: Vec::new(),
+                    listed: None,
                     columns: Vec::new(),
                 }))
             }
@@ -134,56 +134,5 @@ impl<'a> Binder<'a> {
         };
         self.mentions[mention].vars = Vars { first, count: self.plan.var_count - first };
         Ok((node, if let Some(binding) = binding { entry.bound_by(binding) } else { entry }))
-    }
-
-    /// The last column of the entry is the ordinality.
-    fn functions(&mut self, calls: &[ast::Expr], alias: Option<&str>) -> Result<(Node, Entry<'a>)> {
-        let first_var = self.next_var();
-        self.level().clause = Clause::FromFunction;
-        let mut results = Vec::new();
-        for call in calls {
-            let exprs = self.table_function(call).map_err(at(call.position))?;
-            results.extend(exprs.into_iter().map(|expr| Column::new(self.column_name(call), expr)));
-        }
-        self.level().clause = Clause::From;
-        self.level().set_calls = 0;
-        let name = Some(results[0].name.clone());
-        if let ([only], Some(alias)) = (&mut results[..], alias) {
-            only.name = alias.to_owned().into();
-        }
-        let (mut sets, mut columns) = (Vec::new(), Vec::new());
-        for mut result in results {
-            if result.expr.args.iter().any(|arg| arg.any(&Expr::returns_set)) {
-                let message = "set-returning functions must appear at top level of FROM";
-                return Err(error!(FEATURE_NOT_SUPPORTED, result.expr.position, "{message}"));
-            }
-            sets.push(self.extract(&mut result.expr));
-            match result.expr.ty {
-                Type::RECORD => columns.extend(self.field_columns(&result.expr)?),
-                _ => columns.push(result),
-            }
-        }
-        let ordinality = self.plan.new_var();
-        columns.push(Column::new("ordinality", Expr::var(ordinality, Type::INT8)));
-        let node = Node::default().then(Kind::Expand(Expand { sets, ordinality }));
-        let Rows { node, columns, .. } = self.compute_all(Rows { node, columns, first_var })?;
-        Ok((node, Entry { name, columns, ..Entry::default() }))
-    }
-
-    /// `unnest(a, b)` is short for one call on each array.
-    fn table_function(&mut self, expr: &ast::Expr) -> Result<Vec<Expr>> {
-        let call = match &expr.kind {
-            ExprKind::Call(call) if call.name.name == "unnest" && call.arguments.len() > 1 => call,
-            _ => return Ok(vec![self.expr(expr)?]),
-        };
-        let mut single = ast::Call::clone(call);
-        if !single.argument_names.is_empty() {
-            return Err(crate::unsupported("calling unnest with named arguments", 0));
-        }
-        let calls = std::mem::take(&mut single.arguments).into_iter().map(|array| {
-            single.arguments = vec![array];
-            self.call(&single)
-        });
-        calls.collect()
     }
 }

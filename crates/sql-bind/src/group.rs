@@ -5,19 +5,15 @@ use quorate_sql_plan::expr::{Expr, Op, Var};
 use quorate_sql_plan::tree::{Aggregate, AggregateCall, Definition, Kind};
 use quorate_sql_types::Result;
 
-use crate::call::misplaced_aggregate;
+use crate::aggregate::misplaced_aggregate;
 use crate::coerce::check_ordered;
+use crate::grouping_sets::Grouping;
 use crate::names::{Clause, Entry, EntryKind};
 use crate::order::{Written, referenced_column};
 use crate::select::check_column_count;
 use crate::stored::add_once;
-use crate::{Binder, Column, Rows, error};
-
-#[derive(Default)]
-struct Grouping {
-    keys: Vec<Definition>,
-    aggregates: Vec<Definition>,
-}
+use crate::window::{is_window_call, misplaced_window};
+use crate::{Binder, Column, Rows, error, unsupported};
 
 impl<'a> Binder<'a> {
     pub(crate) fn group_keys(
@@ -61,38 +57,46 @@ impl<'a> Binder<'a> {
         if expr.any(&|part| self.is_own_aggregate(part)) {
             return Err(misplaced_aggregate(Clause::GroupBy, expr.position));
         }
+        if expr.any(&is_window_call) {
+            return Err(misplaced_window(Clause::GroupBy));
+        }
         self.copy(expr)
     }
 
     fn is_own_aggregate(&self, expr: &Expr) -> bool {
-        matches!(expr.op, Op::Aggregate { level, .. } if level + 1 == self.text.levels.len())
+        expr.op.grouped_level() == Some(self.text.levels.len() - 1)
     }
 
     /// Adds the aggregation, and rewrites the columns and HAVING to read its results.
     pub(crate) fn group(
         &mut self,
         rows: &mut Rows<'a>,
-        keys: &[Expr],
+        mut grouping: Grouping,
         mut having: Vec<Expr>,
     ) -> Result<()> {
-        let mut grouping = Grouping::default();
-        for key in keys {
-            self.define_once(&mut grouping.keys, key);
-        }
-        for expr in rows.columns.iter_mut().map(|column| &mut column.expr).chain(&mut having) {
+        let mut windows = std::mem::take(&mut self.level().windows);
+        let columns = rows.columns.iter_mut().map(|column| &mut column.expr);
+        for expr in columns.chain(&mut having).chain(windows.iter_mut().flat_map(|it| it.keys())) {
             self.regroup(expr, &mut grouping)?;
         }
-        let Grouping { mut keys, aggregates } = grouping;
-        for step in self.expand_sets(keys.iter_mut().map(|key| &mut key.expr).collect()) {
+        self.level().windows = windows;
+        for step in self.expand_sets(grouping.keys.iter_mut().map(|key| &mut key.expr).collect()) {
             rows.push(step);
         }
+        let totals = self.repeat_for_sets(rows, &mut grouping)?;
+        let Grouping { keys, aggregates, .. } = grouping;
         let calls = aggregates.into_iter().map(|Definition { var, mut expr }| {
             let (Op::Aggregate { spec, .. }, Some(filter)) = (expr.op, expr.args.pop()) else {
                 unreachable!("only aggregates were collected");
             };
             AggregateCall { var, spec: *spec, args: expr.args, filter: filter.into_conjuncts() }
         });
-        rows.push(Kind::Aggregate(Aggregate { keys, calls: calls.collect(), merges: false }));
+        rows.push(Kind::Aggregate(Aggregate {
+            keys,
+            calls: calls.collect(),
+            merges: false,
+            totals,
+        }));
         rows.push(Kind::Filter(having));
         Ok(())
     }
@@ -100,9 +104,24 @@ impl<'a> Binder<'a> {
     fn regroup(&mut self, expr: &mut Expr, grouping: &mut Grouping) -> Result<()> {
         let is_key = || grouping.keys.iter().any(|key| key.expr == *expr);
         match expr.op {
-            Op::Constant(_) | Op::Parameter(_) => {}
+            Op::Constant(_) | Op::Parameter(_) if grouping.set_number.is_none() => {}
             _ if is_key() => *expr = self.define_once(&mut grouping.keys, expr),
-            Op::Aggregate { .. } if self.is_own_aggregate(expr) => {
+            Op::Grouping(_) if self.is_own_aggregate(expr) => {
+                self.spend(grouping.sets.len())?;
+                *expr = grouping.absent_keys(&expr.args)?;
+            }
+            Op::Aggregate { ref spec, .. } if self.is_own_aggregate(expr) => {
+                // A direct argument must have one value for the whole group.
+                for direct in &expr.args[..spec.function.direct_arguments().unwrap_or(0)] {
+                    let first_var = self.level().first_var;
+                    if grouping.set_number.is_some() && direct.reads(&|var| var >= first_var) {
+                        return Err(unsupported(
+                            "a column in a direct argument with grouping sets",
+                            0,
+                        ));
+                    }
+                    self.regroup(&mut direct.clone(), grouping)?;
+                }
                 if expr.is_volatile() {
                     grouping.aggregates.push(self.extract(expr));
                 } else {
@@ -111,7 +130,7 @@ impl<'a> Binder<'a> {
                 check_column_count(grouping.aggregates.len())?;
             }
             Op::Var(var) if var >= self.level().first_var => {
-                self.check_determined(var, expr.position, &grouping.keys)?;
+                self.check_determined(var, expr.position, grouping)?;
                 *expr = self.define_once(&mut grouping.keys, expr);
             }
             _ => expr.args.iter_mut().try_for_each(|arg| self.regroup(arg, grouping))?,
@@ -120,8 +139,12 @@ impl<'a> Binder<'a> {
     }
 
     /// A column needs no place in GROUP BY if its table's primary key is there.
-    fn check_determined(&mut self, var: Var, position: u32, keys: &[Definition]) -> Result<()> {
-        let is_key = |var| keys.iter().any(|key| key.expr.as_var() == Some(var));
+    fn check_determined(&mut self, var: Var, position: u32, grouping: &Grouping) -> Result<()> {
+        let is_key = |var| {
+            grouping.keys.iter().enumerate().any(|(place, key)| {
+                key.expr.as_var() == Some(var) && grouping.is_in_all_sets(place)
+            })
+        };
         let grouped_key = |entry: &Entry<'a>| match entry.kind {
             EntryKind::Table(table) => table
                 .primary_key()

@@ -1,11 +1,9 @@
 //! INSERT, ON CONFLICT and COPY FROM.
 
-use std::collections::BTreeSet;
-
-use quorate_sql_parser::ast::{self, Arbiter, Body, ExprKind, Overriding};
+use quorate_sql_parser::ast::{self, Body, ExprKind, Overriding};
 use quorate_sql_plan::expr::{Expr, Var};
 use quorate_sql_plan::tree::{Action, ConflictUpdate, Definition, Kind, Node, OnConflict};
-use quorate_sql_schema::{Index, Privileges, RowLock, Table};
+use quorate_sql_schema::{Privileges, RowLock, Table};
 use quorate_sql_types::Result;
 
 use crate::assign::{always_generated, column_position, is_always_generated};
@@ -153,13 +151,14 @@ impl<'a> Binder<'a> {
     ) -> Result<Vec<Expr>> {
         let complete =
             table.columns.iter().zip(values).map(|(column, value)| match (value, overriding) {
-                (Some(_), None) if is_always_generated(column) => {
-                    let message = format!(
-                        "cannot insert a non-DEFAULT value into column \"{}\"",
-                        column.name
-                    );
-                    Err(always_generated(&column.name, &message)
-                        .with_hint("Use OVERRIDING SYSTEM VALUE to override."))
+                (Some(_), _)
+                    if column.generation.is_some()
+                        || overriding.is_none() && is_always_generated(column) =>
+                {
+                    let problem = "cannot insert a non-DEFAULT value into column";
+                    let error = always_generated(column, &format!("{problem} \"{}\"", column.name));
+                    let hint = "Use OVERRIDING SYSTEM VALUE to override.";
+                    Err(if column.identity.is_some() { error.with_hint(hint) } else { error })
                 }
                 (Some(_), Some(Overriding::User)) if column.identity.is_some() => {
                     self.default_of(column)
@@ -178,7 +177,16 @@ impl<'a> Binder<'a> {
     ) -> Result<Rows<'a>> {
         let target = self.target(name, None)?;
         let table: &'a Table = target.table;
-        let places = positions(table, names.iter().map(|name| (name.as_str(), 0)))?;
+        let mut places = positions(table, names.iter().map(|name| (name.as_str(), 0)))?;
+        let generated = places.extract_if(.., |place| table.columns[*place].generation.is_some());
+        if let Some(place) = generated.last().filter(|_| !names.is_empty()) {
+            let name = &table.columns[place].name;
+            return Err(error!(
+                INVALID_COLUMN_REFERENCE,
+                0, "column \"{name}\" is a generated column"
+            )
+            .with_detail("Generated columns cannot be used in COPY."));
+        }
         let vars = self.plan.new_vars(places.len());
         let (mut columns, mut values) = (Vec::new(), vec![None; table.columns.len()]);
         for (place, var) in places.into_iter().zip(vars.iter()) {
@@ -219,7 +227,7 @@ impl<'a> Binder<'a> {
         let filter = self.filter(filter.as_ref(), Clause::Where)?;
         self.level().entries.pop();
         let sets_key = |assignment: &Definition| {
-            let mut unique = target.table.indexes.iter().filter(|index| index.is_unique());
+            let mut unique = target.table.indexes.iter().filter(|index| index.is_key());
             target
                 .new
                 .position(assignment.var)
@@ -231,50 +239,5 @@ impl<'a> Binder<'a> {
             arbiters,
             update: Some(ConflictUpdate { excluded, mode, filter, assignments }),
         })
-    }
-
-    fn arbiters(&mut self, target: Target<'a, '_>, arbiter: &Arbiter) -> Result<Vec<usize>> {
-        let Table { name: table, indexes, checks, .. } = &**target.table;
-        let unique_where = |test: &dyn Fn(&Index) -> bool| {
-            let places = (0..indexes.len())
-                .filter(|&place| indexes[place].is_unique() && test(&indexes[place]));
-            Some(Vec::from_iter(places)).filter(|places| !places.is_empty())
-        };
-        match arbiter {
-            Arbiter::Any => Ok(unique_where(&|_| true).unwrap_or_default()),
-            Arbiter::Constraint(name) if checks.iter().any(|check| check.name == *name) => {
-                Err(error!(
-                    WRONG_OBJECT_TYPE,
-                    0, "constraint in ON CONFLICT clause has no associated index"
-                ))
-            }
-            Arbiter::Constraint(name) => {
-                unique_where(&|index| index.constraint.is_some() && index.name == *name).ok_or_else(
-                    || {
-                        error!(
-                            UNDEFINED_OBJECT,
-                            0, "constraint \"{name}\" for table \"{table}\" does not exist"
-                        )
-                    },
-                )
-            }
-            Arbiter::Keys(keys, predicate) => {
-                let keys = self.exprs(keys)?;
-                // An index on the whole table satisfies any predicate.
-                self.filter(predicate.as_ref(), Clause::Where)?;
-                let keys: BTreeSet<_> =
-                    keys.iter().map(|key| target.old.position(key.as_var()?)).collect();
-                let has_keys = |index: &Index| {
-                    keys == index.columns.iter().map(|column| column.position()).collect()
-                };
-                unique_where(&has_keys).ok_or_else(|| {
-                    let missing = "there is no unique or exclusion constraint";
-                    error!(
-                        INVALID_COLUMN_REFERENCE,
-                        0, "{missing} matching the ON CONFLICT specification"
-                    )
-                })
-            }
-        }
     }
 }

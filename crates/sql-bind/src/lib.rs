@@ -1,6 +1,7 @@
 #![doc = include_str!("../README.md")]
 #![forbid(unsafe_code)]
 
+mod aggregate;
 mod assign;
 mod call;
 mod change;
@@ -10,12 +11,15 @@ mod composite;
 mod expression;
 mod from;
 mod group;
+mod grouping_sets;
+mod index;
 mod insert;
 mod join;
 mod locking;
 mod names;
 mod order;
 mod print;
+mod record;
 mod rights;
 mod row_expression;
 mod select;
@@ -23,7 +27,9 @@ mod set_operation;
 mod statement;
 mod stored;
 mod subquery;
+mod table_function;
 mod view;
+mod window;
 mod with;
 
 use std::borrow::Cow;
@@ -100,8 +106,8 @@ struct Binder<'a> {
     takes_parameters: bool,
     text: Text<'a>,
     mentions: Vec<rights::Mention>,
-    /// The fields of the variables that hold records, where they are known.
-    record_fields: BTreeMap<Var, Vec<composite::Field>>,
+    /// The lists of fields to which the notes of expressions refer.
+    record_fields: Vec<Vec<record::Field>>,
     /// The variables that count the generations of common tables.
     generations: Vec<Var>,
     size: usize,
@@ -182,7 +188,7 @@ impl<'a> Binder<'a> {
             takes_parameters: matches!(parameters, Parameters::Inferred(_)),
             text: Text::default(),
             mentions: Vec::new(),
-            record_fields: BTreeMap::new(),
+            record_fields: Vec::new(),
             generations: Vec::new(),
             size: 0,
             relation_count: 0,
@@ -230,9 +236,7 @@ impl<'a> Binder<'a> {
     /// Replaces an expression with a new variable, and returns the variable's definition.
     fn extract(&mut self, expr: &mut Expr) -> Definition {
         let var = self.plan.new_var();
-        if let Some(fields) = self.fields_of(expr) {
-            self.record_fields.insert(var, fields);
-        }
+        self.keep_fields(expr);
         let stand_in = expr.stand_in(var);
         Definition { var, expr: std::mem::replace(expr, stand_in) }
     }

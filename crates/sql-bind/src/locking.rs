@@ -106,6 +106,7 @@ fn collect_targets(node: &Node, demands: &[Demand], targets: &mut Vec<LockTarget
         _ if targets.len() == earlier => return Ok(()),
         Kind::Aggregate(_) => "GROUP BY, HAVING or aggregate functions",
         Kind::Distinct(_) | Kind::Unique(_) => "DISTINCT",
+        Kind::Window(_) => "window functions",
         Kind::Append => "UNION/INTERSECT/EXCEPT",
         Kind::Expand(_) => "set-returning functions in the target list",
         Kind::Limit(_) => "a subquery that has LIMIT or OFFSET",

@@ -7,7 +7,9 @@ use quorate_sql_plan::expr::{Expr, Op, Var, Vars};
 use quorate_sql_schema::{self as schema, Binding, ColumnRef, Privileges, Table};
 use quorate_sql_types::{Oid, Result, SqlError, Type, Value};
 
+use crate::record::Field;
 use crate::stored::as_stored;
+use crate::window::BoundWindow;
 use crate::{Binder, Column, error, unsupported};
 
 const SYSTEM_COLUMNS: [&str; 5] = ["ctid", "xmin", "xmax", "cmin", "cmax"];
@@ -24,6 +26,7 @@ pub(crate) struct Level<'a> {
     pub(crate) reads_working_table: bool,
     /// The number of calls of set-returning functions so far.
     pub(crate) set_calls: usize,
+    pub(crate) windows: Vec<BoundWindow>,
 }
 
 /// The part of a query that is being bound. It decides which expressions are allowed.
@@ -37,6 +40,8 @@ pub(crate) enum Clause {
     Where,
     GroupBy,
     Having,
+    Window,
+    FrameOffset,
     Filter,
     Limit,
     Offset,
@@ -61,6 +66,8 @@ impl Clause {
             Self::Where => "WHERE",
             Self::GroupBy => "GROUP BY",
             Self::Having => "HAVING",
+            Self::Window => "window definitions",
+            Self::FrameOffset => "window frames",
             Self::Filter => "FILTER",
             Self::Limit => "LIMIT",
             Self::Offset => "OFFSET",
@@ -240,6 +247,7 @@ impl<'a> Binder<'a> {
             has_aggregates: false,
             reads_working_table: false,
             set_calls: 0,
+            windows: Vec::new(),
         });
     }
 
@@ -368,12 +376,17 @@ impl<'a> Binder<'a> {
         if matches!(entry.kind, EntryKind::Scalar) {
             return Ok(columns.remove(0).expr);
         }
-        let columns = entry.present.clone().unwrap_or(columns);
-        let (names, values) =
-            columns.into_iter().map(|column| (column.name.into_owned(), column.expr)).unzip();
+        // A stored text selects fields by the names that it knows, but the value has today's columns.
+        let present = entry.present.as_ref().unwrap_or(&columns);
+        let names = present.iter().map(|column| column.name.to_string()).collect();
+        let values = present.iter().map(|column| column.expr.clone()).collect();
         // Even without a variable for presence, CASE tells this from a row constructor, which
         // compares by other rules.
-        Ok(entry.if_present(Expr::new(Op::Row(names), values, Type::RECORD)))
+        let row = entry.if_present(Expr::new(Op::Row(names), values, Type::RECORD));
+        for column in entry.present.clone().iter().flatten() {
+            self.need_on(column, Privileges::SELECT);
+        }
+        Ok(self.with_fields(row, columns.iter().map(|it| Field::of(&it.name, &it.expr)).collect()))
     }
 
     fn entry(&self, table: &QualifiedName) -> Result<&Entry<'a>> {

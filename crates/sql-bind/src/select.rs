@@ -63,21 +63,31 @@ impl<'a> Binder<'a> {
     }
 
     fn select(&mut self, select: &ast::Select, query: &ast::Query) -> Result<Rows<'a>> {
-        let ast::Select { distinct, items, from, filter, group_by, having } = select;
+        let ast::Select { distinct, items, from, filter, group_by, distinct_sets, having, windows } =
+            select;
         // The clauses are bound in PostgreSQL's order, which decides the types of parameters.
         let node = self.tables(None, from)?;
+        self.named_windows(windows)?;
         self.level().clause = Clause::Select;
         let (columns, written) = self.items(items)?;
         let mut rows = Rows { node, columns, first_var: self.level().first_var };
         rows.push(Kind::Filter(self.filter(filter.as_ref(), Clause::Where)?));
         let group_filter = self.filter(having.as_ref(), Clause::Having)?;
         let mut order = self.order_by(&mut rows, &written, &query.order_by)?;
-        let keys = self.group_keys(group_by, &mut rows.columns[..order.width], &written)?;
+        let groups = self.group_items(group_by, &mut rows.columns[..order.width], &written)?;
         let distinct_on =
             self.distinct_on(&mut rows, &mut order, distinct.as_deref().unwrap_or(&[]))?;
 
         if self.level().has_aggregates || !group_by.is_empty() || having.is_some() {
-            self.group(&mut rows, &keys, group_filter)?;
+            let mut grouping = self.grouping_sets(&groups)?;
+            if *distinct_sets {
+                grouping.sets.sort();
+                grouping.sets.dedup();
+            }
+            self.group(&mut rows, grouping, group_filter)?;
+        }
+        if !self.level().windows.is_empty() {
+            self.apply_windows(&mut rows)?;
         }
         if self.level().set_calls > 0 {
             let steps =
@@ -205,7 +215,8 @@ impl<'a> Binder<'a> {
             | ExprKind::Field(_, Some(name))
             | ExprKind::SessionValue(name, _) => name,
             ExprKind::Star(Some(table)) => &table.name,
-            ExprKind::Call(call) => &call.name.name,
+            ExprKind::Call(call) => crate::call::result_name(call),
+            ExprKind::Grouping(_) => "grouping",
             ExprKind::Subquery(_) => &self.text.subquery_names[&expr.position],
             ExprKind::Exists(_) => "exists",
             ExprKind::Array(_) | ExprKind::ArrayQuery(_) => "array",

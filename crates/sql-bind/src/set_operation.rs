@@ -73,7 +73,12 @@ impl<'a> Binder<'a> {
             filter: vec![side],
         });
         let counts = calls.each_ref().map(|call| Expr::var(call.var, Type::INT8));
-        rows.push(Kind::Aggregate(Aggregate { keys, calls: calls.into(), merges: false }));
+        rows.push(Kind::Aggregate(Aggregate {
+            keys,
+            calls: calls.into(),
+            merges: false,
+            totals: Vec::new(),
+        }));
         Ok(counts)
     }
 
@@ -99,6 +104,10 @@ impl<'a> Binder<'a> {
         let mut columns = Vec::new();
         for ((a, b), var) in left.columns.iter_mut().zip(&mut right.columns).zip(vars.iter()) {
             let (_, typmod) = self.unify(vec![&mut a.expr, &mut b.expr], construct)?;
+            self.keep_fields(&mut a.expr);
+            if self.fields_of(&a.expr) != self.fields_of(&b.expr) {
+                a.expr.notes.fields = None;
+            }
             columns.push(Column::new(a.name.clone(), a.expr.stand_in(var).with_typmod(typmod)));
         }
         let inputs = [left, right].map(|side| {

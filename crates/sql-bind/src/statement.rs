@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use quorate_sql_parser::ast::{self, Action, Body};
 use quorate_sql_plan::expr::{Expr, Op, Var};
-use quorate_sql_plan::tree::{Kind, Limit, Node, Scan};
+use quorate_sql_plan::tree::{Kind, Limit, Node};
 use quorate_sql_plan::{Command, Plan, ResultColumn, optimize};
 use quorate_sql_schema::{self as schema, Privileges, StoredSql, Table, TableLock};
 use quorate_sql_types::{CastContext, Result, Type};
@@ -73,7 +73,8 @@ pub fn plan_validation(table: &Arc<Table>, check: &StoredSql, scope: &Scope<'_>)
     binder.use_relation(table.oid, TableLock::AccessShare, Privileges::NONE);
     let vars = binder.row_vars(table);
     let violated = binder.stored_expression(check, table, vars, Purpose::Check)?.test(Op::Not);
-    let node = Node::leaf(Kind::Scan(Scan::new(table, &table.name, vars).into()))
+    let node = binder
+        .scan(table, &table.name, vars)?
         .then(Kind::Filter(vec![violated]))
         .then(Kind::Limit(Limit::first_row()));
     binder.finish(Rows { node, columns: Vec::new(), first_var: Var(0) })

@@ -134,8 +134,12 @@ impl<'a> Binder<'a> {
         let value = text::input(literal, ty, typmod, self.scope.format)?;
         if !text::input_is_immutable(ty) {
             self.note_text_form(ty);
-            self.plan.is_cacheable &= ty.element().unwrap_or(ty).is_oid_alias();
+            self.plan.is_cacheable &=
+                ty.element().unwrap_or(ty).is_oid_alias() || ty.enum_oid().is_some();
             if let Some(sql) = self.recorded() {
+                if let Some(oid) = ty.enum_oid() {
+                    add_once(&mut sql.enums, oid);
+                }
                 sql.literals.push(Literal {
                     text: literal.into(),
                     ty,

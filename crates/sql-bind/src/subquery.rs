@@ -1,7 +1,7 @@
 //! Queries inside expressions.
 
 use quorate_sql_parser::ast::{self, Quantifier};
-use quorate_sql_plan::expr::{Expr, Op, SubqueryRef, Var};
+use quorate_sql_plan::expr::{Expr, Notes, Op, SubqueryRef, Var};
 use quorate_sql_plan::tree::Definition;
 use quorate_sql_plan::{Subquery, SubqueryKind, Tree};
 use quorate_sql_types::{Result, Type};
@@ -41,7 +41,7 @@ impl<'a> Binder<'a> {
     /// The only row of a query as a record, with the types of its fields.
     pub(crate) fn record_subquery(&mut self, query: &ast::Query) -> Result<(Expr, Vec<Type>)> {
         let rows = self.subquery(query)?;
-        let record = Expr::new(Op::Row(Vec::new()), rows.exprs(), Type::RECORD);
+        let record = Expr::new(Op::Row([].into()), rows.exprs(), Type::RECORD);
         let types = record.args.iter().map(|field| field.ty).collect();
         Ok((self.enclose(SubqueryKind::Scalar, rows, Vec::new(), record), types))
     }
@@ -125,9 +125,10 @@ impl<'a> Binder<'a> {
         kind: SubqueryKind,
         rows: Rows<'a>,
         operands: Vec<Definition>,
-        output: Expr,
+        mut output: Expr,
     ) -> Expr {
-        let Expr { ty, typmod, .. } = output;
+        self.keep_fields(&mut output);
+        let Expr { ty, typmod, notes: Notes { fields, .. }, .. } = output;
         let mut tree = Tree { root: rows.node, outputs: vec![output] };
         let captured = self.capture(&mut tree, rows.first_var);
         // A subquery that ignores the outer row runs once, even if it calls `random()`.
@@ -139,7 +140,8 @@ impl<'a> Binder<'a> {
             .unzip();
         let id = self.plan.subqueries.len();
         self.plan.subqueries.push(Subquery { kind, parameters, tree: Some(tree) });
-        Expr::new(Op::Subquery(SubqueryRef { id, is_volatile }), args, ty).with_typmod(typmod)
+        let call = Expr::new(Op::Subquery(SubqueryRef { id, is_volatile }), args, ty);
+        Expr { typmod, notes: Notes { fields, term: None }, ..call }
     }
 
     /// Replaces all that a tree takes from outer queries with parameters: their columns, and
@@ -149,7 +151,7 @@ impl<'a> Binder<'a> {
         tree.rewrite(&mut |expr| {
             expr.replace(&mut |part| {
                 let is_outer = part.as_var().is_some_and(|var| var < first_var)
-                    || matches!(part.op, Op::Aggregate { .. });
+                    || part.op.grouped_level().is_some();
                 is_outer.then(|| self.define_once(&mut captured, part))
             });
         });

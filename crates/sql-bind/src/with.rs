@@ -167,7 +167,6 @@ impl<'a> Binder<'a> {
         self.level().reads_working_table |= is_working_table;
         let vars = self.plan.new_vars(columns.len());
         for (column, var) in columns.iter_mut().zip(vars.iter()) {
-            self.record_fields.extend(self.fields_of(&column.expr).map(|fields| (var, fields)));
             column.expr = column.expr.stand_in(var);
         }
         let generation = generation.map(|var| Expr::var(var, Type::INT8).into());

@@ -84,6 +84,9 @@ impl Groups {
         if aggregate.keys.is_empty() {
             groups.insert(Vec::new(), Group::new(aggregate)?);
         }
+        for key in &aggregate.totals {
+            groups.insert(key.clone(), Group::new(aggregate)?);
+        }
         // Once a row is sorted, its group must never enter the table.
         let mut is_closed = aggregate.calls.iter().any(collects);
         let mut cursor = Cursor::default();
@@ -188,7 +191,7 @@ fn sorter_for(call: &AggregateCall) -> Sorter {
 }
 
 /// Changes a state, and accounts for its growth.
-fn tracked(
+pub(super) fn tracked(
     state: &mut AggregateState,
     memory: &mut Reservation,
     host: &dyn Host,

@@ -129,9 +129,16 @@ impl Writer<'_> {
         let change = self.change;
         match &change.action {
             Action::Insert(values, on_conflict) => {
-                let row = run.values(values).await?;
-                if change.returning.is_some() || !change.checks.is_empty() {
+                let mut row = run.values(values).await?;
+                if change.returning.is_some()
+                    || !change.checks.is_empty()
+                    || !change.generated.is_empty()
+                {
                     run.state.row.load(change.new, row.iter().cloned().chain([true.into()]));
+                }
+                if !change.generated.is_empty() {
+                    run.define(&change.generated).await?;
+                    row.clone_from_slice(&run.state.row.slice(change.new)[..values.len()]);
                 }
                 constraint::check(change, &row, run).await?;
                 match on_conflict {
@@ -157,6 +164,7 @@ impl Writer<'_> {
         let old = run.state.row.slice(self.change.old).to_vec();
         run.state.row.slice(self.change.new).clone_from_slice(&old);
         run.define(assignments).await?;
+        run.define(&self.change.generated).await?;
         let new = run.state.row.slice(self.change.new).to_vec();
         constraint::check(self.change, &new, run).await?;
         self.bytes += row_size(&new);

@@ -13,6 +13,8 @@ mod lock;
 mod order;
 mod scan;
 mod simple;
+mod system_scan;
+mod window;
 
 use std::any::Any;
 
@@ -136,7 +138,7 @@ impl Run<'_> {
                 Access::Get | Access::LockOne(_) => ready(false),
                 _ => scan::Scanning::next(cursor.state(), scan, pull, self),
             },
-            Kind::Virtual(scan) => Box::pin(scan::virtual_table(cursor.state(), scan, self)),
+            Kind::Virtual(scan) => Box::pin(system_scan::Lookups::next(cursor.state(), scan, self)),
             Kind::Sequence(vars, it) if cursor.start() => Box::pin(scan::sequence(*vars, it, self)),
             Kind::Sequence(..) => ready(false),
             Kind::Common(scan) => Box::pin(common::scan(cursor.state(), scan, demand, self)),
@@ -149,6 +151,8 @@ impl Run<'_> {
             Kind::Aggregate(it) => {
                 Box::pin(aggregate::Groups::next(cursor.state(), it, pull, self))
             }
+            Kind::Window(it) => Box::pin(window::Windowing::next(cursor.state(), it, pull, self)),
+            Kind::Barrier => self.pull(pull.input(), cursor, demand),
             Kind::Distinct(keys) => {
                 Box::pin(distinct::Seen::next(cursor.state(), keys, pull, self))
             }

@@ -4,8 +4,9 @@ use std::cmp::Ordering;
 use std::ops::Bound;
 
 use quorate_sql_plan::expr::Vars;
-use quorate_sql_plan::tree::{Access, KeyBound, KeyMatch, KeyRange, Scan, VirtualScan};
+use quorate_sql_plan::tree::{Access, KeyBound, KeyMatch, KeyRange, Scan, TermSearch};
 use quorate_sql_schema::{self as schema, KeySpan, Pending, Reads, Row, Sequence};
+use quorate_sql_types::inverted::Search;
 use quorate_sql_types::{Result, Value};
 
 use super::{Pull, ready};
@@ -16,12 +17,12 @@ use crate::run::Run;
 /// Rows that have arrived together.
 #[derive(Default)]
 pub(super) struct Page {
-    rows: std::vec::IntoIter<Row>,
+    pub(super) rows: std::vec::IntoIter<Row>,
     _memory: Reservation,
 }
 
 impl Page {
-    fn new(rows: Vec<Row>, run: &Run<'_>) -> Result<Self> {
+    pub(super) fn new(rows: Vec<Row>, run: &Run<'_>) -> Result<Self> {
         let mut memory = Reservation::default();
         memory.grow(rows.iter().map(|row| row_size(row)).sum(), run.host)?;
         Ok(Self { rows: rows.into_iter(), _memory: memory })
@@ -96,8 +97,12 @@ pub(super) async fn add_spans(
     run: &mut Run<'_>,
 ) -> Result<()> {
     let mut memory = Reservation::default();
-    for KeyRange { prefix, bounds } in &scan.ranges {
+    for KeyRange { prefix, bounds, searches } in &scan.ranges {
         run.pace().await;
+        if !searches.is_empty() {
+            spans.extend(Box::pin(term_spans(searches, run)).await?);
+            continue;
+        }
         let Some(span) = bounded_span(bounds, run).await? else { continue };
         let first = spans.len();
         spans.push(span);
@@ -125,6 +130,27 @@ pub(super) async fn add_spans(
         }
     }
     Ok(())
+}
+
+/// Spans of an inverted index that have at least the rows that pass all searches.
+async fn term_spans(searches: &[TermSearch], run: &mut Run<'_>) -> Result<Vec<KeySpan>> {
+    let (mut required, mut alternatives) = (Vec::new(), None);
+    for TermSearch { class, operator, operand, .. } in searches {
+        let operand = run.value(operand).await?;
+        if operand.is_null() {
+            return Ok(Vec::new());
+        }
+        match class.search(operator, &operand) {
+            Search::All(terms) => required.extend(terms),
+            Search::Any(terms) => alternatives = Some(terms),
+            Search::Everything => {}
+        }
+    }
+    let span = |terms: &[u64]| KeySpan::of_terms(searches[0].part, terms);
+    Ok(match alternatives {
+        Some(terms) if required.is_empty() => terms.chunks(1).map(span).collect(),
+        _ => vec![span(&required)],
+    })
 }
 
 /// A span with the tightest of the bounds, or `None` if one of them is NULL.
@@ -168,30 +194,6 @@ pub(super) async fn point(scan: &Scan, run: &mut Run<'_>) -> Result<bool> {
         _ => run.storage.get(&scan.table, &key, &scan.columns).await?,
     };
     Ok(row.map(|row| run.state.row.load(scan.vars, row)).is_some())
-}
-
-pub(super) async fn virtual_table(
-    page: &mut Option<Page>,
-    scan: &VirtualScan,
-    run: &mut Run<'_>,
-) -> Result<bool> {
-    let page = match page {
-        Some(page) => page,
-        None => {
-            let mut equal = Vec::new();
-            for wanted in &scan.equal {
-                let value = run.value(&wanted.expr).await?;
-                equal.extend(scan.vars.position(wanted.var).map(|position| (position, value)));
-            }
-            let wanted = quorate_sql_schema::VirtualScan {
-                table: &scan.table,
-                equal: &equal,
-                columns: &Vec::from_iter(0..scan.table.columns.len()),
-            };
-            page.insert(Page::new(run.host.virtual_rows(wanted, run.storage).await?, run)?)
-        }
-    };
-    Ok(page.rows.next().map(|row| run.state.row.load(scan.vars, row)).is_some())
 }
 
 pub(super) async fn sequence(vars: Vars, sequence: &Sequence, run: &mut Run<'_>) -> Result<bool> {

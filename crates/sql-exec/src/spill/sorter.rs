@@ -53,17 +53,15 @@ struct Head {
     stretch: usize,
 }
 
+#[inline]
+pub(crate) fn compare_values(order: Order, a: &Value, b: &Value) -> Ordering {
+    let is_reversed = if a.is_null() || b.is_null() { order.nulls_first } else { order.descending };
+    if is_reversed { b.cmp(a) } else { a.cmp(b) }
+}
+
 fn compare(columns: &[SortColumn], a: &[Value], b: &[Value]) -> Ordering {
-    for &SortColumn { place, order } in columns {
-        let (a, b) = (&a[place], &b[place]);
-        let ascending = a.cmp(b);
-        if ascending.is_ne() {
-            let is_reversed =
-                if a.is_null() || b.is_null() { order.nulls_first } else { order.descending };
-            return if is_reversed { ascending.reverse() } else { ascending };
-        }
-    }
-    Ordering::Equal
+    let mut each = columns.iter().map(|it| compare_values(it.order, &a[it.place], &b[it.place]));
+    each.find(|order| order.is_ne()).unwrap_or(Ordering::Equal)
 }
 
 impl Sorter {

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use super::{OrderItem, QualifiedName, Query, TypeName};
+use super::{OrderItem, Over, QualifiedName, Query, TypeName};
 
 /// An expression.
 #[derive(Clone, Debug)]
@@ -55,7 +55,8 @@ pub enum ExprKind {
     And(Vec<Expr>),
     /// Two or more operands of OR.
     Or(Vec<Expr>),
-    /// `NOT`, also from forms such as `NOT IN` and `IS NOT TRUE`.
+    /// `NOT`, also from forms such as `NOT IN` and `IS NOT TRUE`. In those, it has the position of its
+    /// operand.
     Not(Box<Expr>),
     /// `operand IS …`.
     Is(Box<Expr>, Test),
@@ -99,6 +100,8 @@ pub enum ExprKind {
     SessionValue(String, Option<i32>),
     /// A function or an aggregate.
     Call(Box<Call>),
+    /// `GROUPING(…)`.
+    Grouping(Vec<Expr>),
 }
 
 /// What follows IS.
@@ -162,6 +165,14 @@ pub struct Call {
     pub order_by: Vec<OrderItem>,
     /// `FILTER (WHERE …)`, for an aggregate.
     pub filter: Option<Expr>,
+    /// Whether `order_by` stands in `WITHIN GROUP`.
+    pub within_group: bool,
+    /// `OVER`.
+    pub over: Option<Over>,
+    /// Whether the last argument follows `VARIADIC`.
+    pub variadic: bool,
+    /// Whether the text has a syntax of its own for the call, such as `AT TIME ZONE`.
+    pub has_keywords: bool,
 }
 
 impl Call {
@@ -175,6 +186,10 @@ impl Call {
             distinct: false,
             order_by: Vec::new(),
             filter: None,
+            within_group: false,
+            over: None,
+            variadic: false,
+            has_keywords: false,
         }
     }
 }

@@ -5,12 +5,14 @@
 mod change;
 mod expr;
 mod query;
+mod window;
 
 use std::fmt;
 
 pub use change::*;
 pub use expr::*;
 pub use query::*;
+pub use window::*;
 
 /// A name, folded to lower case unless it had quotes.
 #[derive(Clone, Debug)]
@@ -69,6 +71,17 @@ pub struct TypeName {
     pub modifiers: Vec<i32>,
     /// Whether brackets or ARRAY follow. Their number and sizes have no meaning.
     pub is_array: bool,
+}
+
+impl TypeName {
+    /// A built-in type without modifiers.
+    pub fn built_in(name: &str, position: u32) -> Self {
+        Self {
+            name: QualifiedName::built_in(name, position),
+            modifiers: Vec::new(),
+            is_array: false,
+        }
+    }
 }
 
 /// A tree with the text that it was parsed from.

@@ -1,6 +1,6 @@
 //! Queries and their clauses.
 
-use super::{Change, Expr, Identifier, QualifiedName};
+use super::{Change, Expr, Identifier, NamedWindow, QualifiedName, TypeName};
 
 /// A statement that reads or changes rows.
 #[derive(Clone, Debug, PartialEq)]
@@ -80,7 +80,7 @@ pub struct CommonTable {
     pub query: Query,
 }
 
-/// `SELECT` up to `HAVING`.
+/// `SELECT` up to `WINDOW`.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Select {
     /// `DISTINCT`, with the expressions of `ON` if it has any.
@@ -91,10 +91,27 @@ pub struct Select {
     pub from: Vec<FromItem>,
     /// `WHERE`.
     pub filter: Option<Expr>,
-    /// `GROUP BY`. The empty set `()` is an empty row.
-    pub group_by: Vec<Expr>,
+    /// `GROUP BY`.
+    pub group_by: Vec<GroupItem>,
+    /// `GROUP BY DISTINCT`: equal grouping sets count once.
+    pub distinct_sets: bool,
     /// `HAVING`.
     pub having: Option<Expr>,
+    /// `WINDOW`.
+    pub windows: Vec<NamedWindow>,
+}
+
+/// An element of `GROUP BY`. In each, a row stands for a list of keys, which may be empty.
+#[derive(Clone, Debug, PartialEq)]
+pub enum GroupItem {
+    /// An expression, or the name or number of a result column.
+    Key(Expr),
+    /// `ROLLUP (…)`.
+    Rollup(Vec<Expr>),
+    /// `CUBE (…)`.
+    Cube(Vec<Expr>),
+    /// `GROUPING SETS (…)`.
+    Sets(Vec<GroupItem>),
 }
 
 /// `expression [[AS] alias]`.
@@ -162,12 +179,32 @@ pub enum Source {
     /// A function, or `ROWS FROM (…)`. Functions are always lateral.
     Functions {
         /// Their results stand side by side.
-        calls: Vec<Expr>,
+        calls: Vec<TableFunction>,
+        /// Whether the text says `LATERAL`.
+        lateral: bool,
         /// `WITH ORDINALITY`.
         ordinality: bool,
     },
     /// `JOIN`.
     Join(Box<Join>),
+}
+
+/// A call in `FROM`.
+#[derive(Clone, Debug, PartialEq)]
+pub struct TableFunction {
+    /// The call.
+    pub call: Expr,
+    /// The fields of its records, if the text defines them.
+    pub fields: Vec<FieldDefinition>,
+}
+
+/// `name type`.
+#[derive(Clone, Debug, PartialEq)]
+pub struct FieldDefinition {
+    /// The name.
+    pub name: String,
+    /// The type.
+    pub ty: TypeName,
 }
 
 /// `name [(columns)]`.

@@ -9,6 +9,12 @@ pub(super) fn built_in(name: &str, arguments: Vec<Expr>, position: u32) -> ExprK
     ExprKind::Call(Call::plain(QualifiedName::built_in(name, position), arguments).into())
 }
 
+/// A call that has a syntax of its own.
+pub(super) fn with_keywords(name: &str, arguments: Vec<Expr>, position: u32) -> ExprKind {
+    let call = Call::plain(QualifiedName::built_in(name, position), arguments);
+    ExprKind::Call(Call { has_keywords: true, ..call }.into())
+}
+
 impl Tokens<'_> {
     /// Everything after the name of a function.
     pub(super) fn call(&mut self, name: QualifiedName) -> Result<ExprKind> {
@@ -17,27 +23,42 @@ impl Tokens<'_> {
         call.star = self.eat("*");
         if !call.star && !self.peek(")") {
             call.distinct = self.eat_any(&["all", "distinct"]) == Some("distinct");
-            call.arguments = self.list(|tokens| tokens.argument(&mut call.argument_names))?;
+            call.arguments = self.list(|tokens| tokens.argument(&mut call))?;
             call.order_by = self.order_by()?;
         }
         self.expect(")")?;
-        if self.peek_all(&["within", "group"]) {
-            return Err(self.unsupported("WITHIN GROUP"));
+        call.within_group = self.eat_all(&["within", "group"]);
+        if call.within_group {
+            if call.distinct || call.variadic || !call.order_by.is_empty() {
+                return Err(
+                    self.error("cannot use DISTINCT, VARIADIC or ORDER BY with WITHIN GROUP")
+                );
+            }
+            call.order_by = self.parenthesized(Self::order_by)?;
+            if call.order_by.is_empty() {
+                return Err(self.error("WITHIN GROUP requires ORDER BY"));
+            }
         }
-        if self.eat("filter") {
-            self.expect_all(&["(", "where"])?;
-            call.filter = Some(self.expression()?);
-            self.expect(")")?;
-        }
-        if self.peek("over") {
-            return Err(self.unsupported("a window function"));
-        }
+        self.aggregate_clauses(&mut call)?;
         Ok(ExprKind::Call(call.into()))
     }
 
-    fn argument(&mut self, names: &mut Vec<String>) -> Result<Expr> {
-        if self.peek("variadic") {
-            return Err(self.unsupported("VARIADIC"));
+    /// `[FILTER (…)] [OVER …]`.
+    pub(super) fn aggregate_clauses(&mut self, call: &mut Call) -> Result<()> {
+        if self.eat("filter") {
+            self.expect_all(&["(", "where"])?;
+            call.filter = Some(self.expression_before(")")?);
+        }
+        call.over = self.after("over", Self::over)?;
+        Ok(())
+    }
+
+    fn argument(
+        &mut self,
+        Call { argument_names: names, variadic, .. }: &mut Call,
+    ) -> Result<Expr> {
+        if std::mem::replace(variadic, self.eat("variadic")) {
+            return Err(self.syntax_error());
         }
         if matches!(self.symbol(1), "=>" | ":=") {
             names.push(self.label()?);
@@ -67,13 +88,16 @@ impl Tokens<'_> {
                 self.advance();
                 Ok(Some(ExprKind::SessionValue(word.into(), None)))
             }
-            ("cast" | "coalesce" | "greatest" | "least" | "nullif", "(")
+            ("cast" | "coalesce" | "greatest" | "grouping" | "least" | "nullif", "(")
             | ("extract" | "overlay" | "position" | "substring" | "trim", "(") => {
                 self.advance();
                 self.parenthesized(|tokens| tokens.keyword_arguments(word, position)).map(Some)
             }
             ("collation", "for") => Err(self.unsupported("COLLATION FOR")),
-            ("grouping" | "merge_action" | "normalize" | "treat", "(") => {
+            ("json_object" | "json_array" | "json_objectagg" | "json_arrayagg", "(") => {
+                self.json_constructor().map(Some)
+            }
+            ("merge_action" | "normalize" | "treat", "(") => {
                 Err(self.unsupported(word.to_uppercase()))
             }
             (_, "(")
@@ -90,6 +114,7 @@ impl Tokens<'_> {
         Ok(match word {
             "coalesce" => ExprKind::Coalesce(self.list(Self::expression)?),
             "greatest" => ExprKind::Greatest(self.list(Self::expression)?),
+            "grouping" => ExprKind::Grouping(self.list(Self::expression)?),
             "least" => ExprKind::Least(self.list(Self::expression)?),
             "cast" => {
                 ExprKind::Cast(self.expression_before("as")?.into(), self.type_name()?.into())
@@ -100,7 +125,7 @@ impl Tokens<'_> {
             "extract" => {
                 let field = self.eat_string().map_or_else(|| self.identifier(), Ok)?;
                 self.expect("from")?;
-                built_in(
+                with_keywords(
                     word,
                     vec![ExprKind::String(field).at(position), self.expression()?],
                     position,
@@ -109,17 +134,22 @@ impl Tokens<'_> {
             "position" => {
                 let needle = self.restricted_expression()?;
                 self.expect("in")?;
-                built_in(word, vec![self.restricted_expression()?, needle], position)
+                with_keywords(word, vec![self.restricted_expression()?, needle], position)
             }
-            "overlay" => {
+            "overlay" | "substring" => {
                 let mut arguments = self.arguments()?;
-                if arguments.len() == 1 && self.eat("placing") {
+                if arguments.len() != 1 || self.peek(")") {
+                    return Ok(built_in(word, arguments, position));
+                }
+                if word == "overlay" {
+                    self.expect("placing")?;
                     arguments.extend([self.expression_before("from")?, self.expression()?]);
                     arguments.extend(self.after("for", Self::expression)?);
+                } else {
+                    self.substring_arguments(&mut arguments)?;
                 }
-                built_in(word, arguments, position)
+                with_keywords(word, arguments, position)
             }
-            "substring" => built_in(word, self.substring_arguments()?, position),
             _ => self.trim(position)?,
         })
     }
@@ -130,12 +160,8 @@ impl Tokens<'_> {
         Ok(expr)
     }
 
-    fn substring_arguments(&mut self) -> Result<Vec<Expr>> {
-        let mut arguments = self.arguments()?;
+    fn substring_arguments(&mut self, arguments: &mut Vec<Expr>) -> Result<()> {
         let position = self.position();
-        if arguments.len() != 1 {
-            return Ok(arguments);
-        }
         if self.eat("similar") {
             arguments.extend([self.expression_before("escape")?, self.expression()?]);
         } else if self.eat("from") {
@@ -145,13 +171,12 @@ impl Tokens<'_> {
             if let Some(start) = self.after("from", Self::expression)? {
                 arguments.extend([start, length]);
             } else {
-                let name = QualifiedName::built_in("int4", position);
-                let integer = TypeName { name, modifiers: Vec::new(), is_array: false };
+                let integer = TypeName::built_in("int4", position);
                 let length = ExprKind::Cast(length.into(), integer.into());
                 arguments.extend([ExprKind::Integer(1).at(position), length.at(position)]);
             }
         }
-        Ok(arguments)
+        Ok(())
     }
 
     fn trim(&mut self, position: u32) -> Result<ExprKind> {
@@ -165,6 +190,6 @@ impl Tokens<'_> {
         if arguments.len() <= 1 && self.eat("from") {
             arguments.splice(..0, self.list(Self::expression)?);
         }
-        Ok(built_in(name, arguments, position))
+        Ok(with_keywords(name, arguments, position))
     }
 }

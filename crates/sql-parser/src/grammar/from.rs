@@ -3,7 +3,8 @@
 use quorate_sql_types::Result;
 
 use crate::Tokens;
-use crate::ast::{Alias, Expr, FromItem, Join, JoinCondition, JoinKind, QualifiedName, Source};
+use crate::ast::{Alias, Expr, FieldDefinition, FromItem, Join, JoinCondition, JoinKind};
+use crate::ast::{QualifiedName, Source, TableFunction};
 
 impl Tokens<'_> {
     /// `[keyword item, …]`.
@@ -80,11 +81,11 @@ impl Tokens<'_> {
 
     fn table(&mut self) -> Result<FromItem> {
         let lateral = self.eat("lateral");
-        let source = if self.peek_subquery() {
+        let mut source = if self.peek_subquery() {
             let query = self.subquery()?;
             if lateral { Source::Lateral(query) } else { Source::Query(query) }
         } else if let Some(calls) = self.table_functions()? {
-            Source::Functions { calls, ordinality: self.eat_all(&["with", "ordinality"]) }
+            Source::Functions { calls, lateral, ordinality: self.eat_all(&["with", "ordinality"]) }
         } else if lateral {
             return Err(self.syntax_error());
         } else if self.peek("(") {
@@ -97,24 +98,48 @@ impl Tokens<'_> {
         };
         let named = self.eat("as") || self.peek_identifier();
         let typed = self.peek("(") || self.symbol(1) == "(" && !matches!(self.symbol(3), "," | ")");
-        if named && typed && matches!(source, Source::Functions { .. }) {
-            return Err(self.unsupported("a column definition list"));
-        }
-        let alias = if named { Some(self.alias()?) } else { None };
+        let alias = match &mut source {
+            Source::Functions { calls, ordinality, .. } if named && typed => {
+                let table =
+                    self.peek_identifier().then(|| self.located_identifier()).transpose()?;
+                match &mut calls[..] {
+                    [only] if only.fields.is_empty() && !*ordinality => {
+                        only.fields = self.field_definitions()?
+                    }
+                    _ => {
+                        return Err(self.error("put the column definition list inside ROWS FROM()"));
+                    }
+                }
+                table.map(|table| Alias { table, columns: Vec::new() })
+            }
+            _ => named.then(|| self.alias()).transpose()?,
+        };
         if self.peek("tablesample") {
             return Err(self.unsupported("TABLESAMPLE"));
         }
         Ok(FromItem { source, alias })
     }
 
-    fn table_functions(&mut self) -> Result<Option<Vec<Expr>>> {
+    fn table_functions(&mut self) -> Result<Option<Vec<TableFunction>>> {
         if !self.eat_all(&["rows", "from"]) {
-            return Ok(self.table_function()?.map(|call| vec![call]));
+            return Ok(self
+                .table_function()?
+                .map(|call| vec![TableFunction { call, fields: Vec::new() }]));
         }
         self.parenthesized_list(|tokens| {
-            tokens.table_function()?.ok_or_else(|| tokens.syntax_error())
+            let call = tokens.table_function()?.ok_or_else(|| tokens.syntax_error())?;
+            Ok(TableFunction {
+                call,
+                fields: tokens.after("as", Self::field_definitions)?.unwrap_or_default(),
+            })
         })
         .map(Some)
+    }
+
+    fn field_definitions(&mut self) -> Result<Vec<FieldDefinition>> {
+        self.parenthesized_list(|it| {
+            Ok(FieldDefinition { name: it.identifier()?, ty: it.type_name()? })
+        })
     }
 
     fn table_function(&mut self) -> Result<Option<Expr>> {

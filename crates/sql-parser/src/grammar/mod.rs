@@ -3,9 +3,11 @@
 mod call;
 mod change;
 mod from;
+mod json;
 mod operand;
 mod operator;
 mod query;
 #[cfg(test)]
 mod tests;
 mod type_name;
+mod window;

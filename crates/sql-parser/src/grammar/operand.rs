@@ -2,7 +2,7 @@
 
 use quorate_sql_types::{Keyword, Result};
 
-use super::call::built_in;
+use super::call::with_keywords;
 use crate::Tokens;
 use crate::ast::{Case, Expr, ExprKind, QualifiedName, Subscript, TypeName};
 use crate::lexer::Kind;
@@ -158,7 +158,7 @@ impl Tokens<'_> {
             return Err(self.error("wrong number of parameters in OVERLAPS expression"));
         }
         fields.extend(right);
-        Ok(built_in("overlaps", fields, position))
+        Ok(with_keywords("overlaps", fields, position))
     }
 
     fn array(&mut self) -> Result<Expr> {

@@ -2,7 +2,7 @@
 
 use quorate_sql_types::Result;
 
-use super::call::built_in;
+use super::call::{built_in, with_keywords};
 use crate::Tokens;
 use crate::ast::{Expr, ExprKind, Operator, Quantifier, Test};
 use crate::lexer::Kind;
@@ -157,11 +157,11 @@ impl Tokens<'_> {
             Level::Is => self.test(left, syntax)?,
             Level::Membership => self.membership(left)?,
             Level::TimeZone if self.eat_all(&["at", "local"]) => {
-                built_in("timezone", vec![left], position)
+                with_keywords("timezone", vec![left], position)
             }
             Level::TimeZone => {
                 self.expect_all(&["at", "time", "zone"])?;
-                built_in("timezone", vec![self.above(level, syntax)?, left], position)
+                with_keywords("timezone", vec![self.above(level, syntax)?, left], position)
             }
             Level::Collate => {
                 self.advance();
@@ -219,13 +219,15 @@ impl Tokens<'_> {
         let kind = if self.eat("distinct") {
             self.expect("from")?;
             ExprKind::IsDistinct(left, self.above(Level::Is, syntax)?.into())
+        } else if syntax == Syntax::Full && self.eat("json") {
+            self.json_test(*left, position)
         } else {
             let test = match self.symbol(0) {
                 _ if syntax == Syntax::Restricted => return Err(self.syntax_error()),
                 "true" => Test::True,
                 "false" => Test::False,
                 "unknown" => Test::Unknown,
-                word @ ("document" | "json" | "normalized" | "nfc" | "nfd" | "nfkc" | "nfkd") => {
+                word @ ("document" | "normalized" | "nfc" | "nfd" | "nfkc" | "nfkd") => {
                     return Err(self.unsupported(format_args!("IS {}", word.to_uppercase())));
                 }
                 _ => return Err(self.syntax_error()),

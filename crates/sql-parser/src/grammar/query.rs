@@ -3,8 +3,9 @@
 use quorate_sql_types::Result;
 
 use crate::Tokens;
-use crate::ast::{Body, CommonTable, Expr, ExprKind, FromItem, LockStrength, LockWait, Locking};
-use crate::ast::{OrderItem, Query, Select, SelectItem, SetOperation, SetOperator, Source, With};
+use crate::ast::{Body, CommonTable, ExprKind, FromItem, GroupItem, LockStrength, LockWait};
+use crate::ast::{Locking, OrderItem, Query, Select, SelectItem, SetOperation, SetOperator};
+use crate::ast::{Source, With};
 
 /// The symbols that can follow the items of SELECT.
 const AFTER_ITEMS: &[&str] = &[
@@ -190,12 +191,14 @@ impl Tokens<'_> {
         select.filter = self.after("where", Self::expression)?;
         if self.eat("group") {
             self.expect("by")?;
-            // The quantifier applies to grouping sets, of which there is only one.
-            self.eat_any(&["all", "distinct"]);
-            select.group_by = self.list(Self::group_key)?;
+            select.distinct_sets = self.eat_any(&["all", "distinct"]) == Some("distinct");
+            select.group_by = self.list(Self::group_item)?;
         }
         select.having = self.after("having", Self::expression)?;
-        if self.peek("window") { Err(self.unsupported("WINDOW")) } else { Ok(select) }
+        if self.eat("window") {
+            select.windows = self.list(Self::named_window)?;
+        }
+        Ok(select)
     }
 
     pub(super) fn select_item(&mut self) -> Result<SelectItem> {
@@ -210,14 +213,18 @@ impl Tokens<'_> {
         Ok(SelectItem { expr, alias: if named { Some(self.label()?) } else { None } })
     }
 
-    fn group_key(&mut self) -> Result<Expr> {
+    fn group_item(&mut self) -> Result<GroupItem> {
         let position = self.position();
-        match (self.symbol(0), self.symbol(1)) {
-            ("rollup" | "cube", "(") | ("grouping", "sets") => {
-                Err(self.unsupported("GROUP BY with ROLLUP, CUBE or GROUPING SETS"))
-            }
-            _ if self.eat_all(&["(", ")"]) => Ok(ExprKind::Row(Vec::new()).at(position)),
-            _ => self.expression(),
+        if self.eat_all(&["grouping", "sets"]) {
+            self.nested(|tokens| tokens.parenthesized_list(Self::group_item)).map(GroupItem::Sets)
+        } else if self.symbol(1) == "(" && self.eat("rollup") {
+            self.parenthesized_list(Self::expression).map(GroupItem::Rollup)
+        } else if self.symbol(1) == "(" && self.eat("cube") {
+            self.parenthesized_list(Self::expression).map(GroupItem::Cube)
+        } else if self.eat_all(&["(", ")"]) {
+            Ok(GroupItem::Key(ExprKind::Row(Vec::new()).at(position)))
+        } else {
+            self.expression().map(GroupItem::Key)
         }
     }
 

@@ -2,12 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use quorate_sql_functions::Comparison;
 use quorate_sql_schema::Column;
 use quorate_sql_types::{FormatSettings, Value, quote_literal, text};
 
 use crate::Plan;
-use crate::expr::{Expr, Op, Var, Vars};
+use crate::expr::{Expr, Op, Var, Vars, symbol};
 use crate::tree::{Aggregate, AggregateCall, Definition, Kind, Node};
 
 /// Longer constants and computed columns are cut.
@@ -44,6 +43,10 @@ impl<'a> Names<'a> {
         match &node.kind {
             Kind::Scan(scan) => {
                 self.learn_columns(&scan.alias, &scan.table.columns, scan.vars);
+                scan.computed
+                    .iter()
+                    .flat_map(|all| all.iter())
+                    .for_each(|index| self.learn_definitions(&index.keys));
                 scan.aggregate.iter().for_each(|aggregate| self.learn_aggregate(aggregate));
             }
             Kind::Virtual(scan) => self.learn_columns(&scan.alias, &scan.table.columns, scan.vars),
@@ -55,6 +58,11 @@ impl<'a> Names<'a> {
             Kind::Compute(definitions) => self.learn_definitions(definitions),
             Kind::With(with) => self.learn_definitions(&with.parameters),
             Kind::Aggregate(aggregate) => self.learn_aggregate(aggregate),
+            Kind::Window(window) => {
+                for call in &window.calls {
+                    self.name(call.var, self.call(call));
+                }
+            }
             Kind::Expand(expand) => {
                 self.learn_definitions(&expand.sets);
                 self.name(expand.ordinality, "ordinality".into());
@@ -111,7 +119,11 @@ impl<'a> Names<'a> {
 
     fn call(&self, AggregateCall { spec, args, filter, .. }: &AggregateCall) -> String {
         let args = &args[..args.len() - spec.order.len()];
-        let args = if args.is_empty() { "*".into() } else { self.list(args) };
+        let args = if args.is_empty() && spec.function.name() == "count" {
+            "*".into()
+        } else {
+            self.list(args)
+        };
         let call = format!(
             "{}({}{args})",
             spec.function.name(),
@@ -177,7 +189,9 @@ impl<'a> Names<'a> {
             Op::Row(_) => call("ROW"),
             Op::Field(place) => format!("({}).f{}", args[0], place + 1),
             Op::Subquery(subquery) => format!("(SubPlan {})", subquery.id + 1),
-            Op::Fail(_) | Op::Aggregate { .. } => unreachable!("no finished plan has these"),
+            Op::Fail(_) | Op::Aggregate { .. } | Op::Grouping(_) | Op::Window(..) => {
+                unreachable!("no finished plan has these")
+            }
         }
     }
 }
@@ -194,16 +208,5 @@ fn constant(value: &Value, expr: &Expr) -> String {
         Value::Bool(truth) => truth.to_string(),
         Value::Int(_) | Value::Numeric(_) => text(),
         _ => quote_literal(&text()),
-    }
-}
-
-fn symbol(comparison: Comparison) -> &'static str {
-    match comparison {
-        Comparison::Eq => "=",
-        Comparison::Ne => "<>",
-        Comparison::Lt => "<",
-        Comparison::Le => "<=",
-        Comparison::Gt => ">",
-        Comparison::Ge => ">=",
     }
 }

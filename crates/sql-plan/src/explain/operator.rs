@@ -1,12 +1,12 @@
 //! The titles and details of operators.
 
-use quorate_sql_schema::Direction;
+use quorate_sql_schema::{Direction, IndexMethod};
 use quorate_sql_types::Value;
 
 use super::expression::Names;
 use crate::expr::Expr;
 use crate::tree::{Access, Action, HashKeys, Join, JoinKind, JoinMethod, KeyBound, KeyMatch};
-use crate::tree::{KeyRange, Kind, Scan, SortKey};
+use crate::tree::{KeyRange, Kind, Scan, SortKey, VirtualScan};
 
 /// Further ranges of a scan are only counted.
 const RANGES_SHOWN_MAX: usize = 8;
@@ -34,6 +34,8 @@ impl Names<'_> {
             Kind::Cache(_) => "Materialize".into(),
             Kind::Aggregate(aggregate) if aggregate.merges => "Finalize Aggregate".into(),
             Kind::Aggregate(_) => "Aggregate".into(),
+            Kind::Window(_) => "WindowAgg".into(),
+            Kind::Barrier => "Security Barrier".into(),
             Kind::Distinct(_) => "Distinct".into(),
             Kind::Unique(_) => "Unique".into(),
             Kind::Sort(_) => "Sort".into(),
@@ -73,6 +75,14 @@ impl Names<'_> {
             Kind::Join(join) => {
                 vec![("Match", self.keys(&join.keys)), ("Join Filter", self.all(&join.conditions))]
             }
+            Kind::Virtual(scan) => vec![("Keys", self.system_keys(scan))],
+            Kind::Window(window) => {
+                let calls = Vec::from_iter(window.calls.iter().map(|call| self.var(call.var)));
+                vec![
+                    ("Functions", calls.join(", ")),
+                    ("Partition Key", self.list(&window.partition)),
+                ]
+            }
             Kind::Cache(cache) => vec![("Match", self.keys(&cache.keys))],
             Kind::Aggregate(aggregate) => {
                 vec![("Group Key", self.list(aggregate.keys.iter().map(|key| &key.expr)))]
@@ -106,6 +116,24 @@ impl Names<'_> {
             .join(" AND ")
     }
 
+    fn system_keys(&self, scan: &VirtualScan) -> String {
+        let keys = scan
+            .equal
+            .iter()
+            .map(|key| (key, "="))
+            .chain(scan.listed.as_deref().map(|key| (key, "= ANY")));
+        let indexed = keys.filter_map(|(key, operator)| {
+            let position =
+                scan.vars.position(key.var).filter(|it| scan.table.indexed.contains(it))?;
+            Some(format!(
+                "{} {operator} {}",
+                scan.table.columns[position].name,
+                self.expr(&key.expr)
+            ))
+        });
+        Vec::from_iter(indexed).join(" AND ")
+    }
+
     fn sort_key(&self, SortKey { var, order }: SortKey) -> String {
         let suffix = match (order.descending, order.nulls_first) {
             (false, false) => "",
@@ -117,10 +145,10 @@ impl Names<'_> {
     }
 
     fn ranges(&self, scan: &Scan) -> String {
-        let Some(index) = scan.index.map(|place| &scan.table.indexes[place]) else {
-            return String::new();
-        };
-        let columns = Vec::from_iter(index.columns.iter().map(|key| key.name(&scan.table)));
+        let Some(index) = scan.index else { return String::new() };
+        let columns = Vec::from_iter(scan.keys(index).map(|(var, key)| {
+            if key.position().is_some() { key.name(&scan.table) } else { self.var(var) }
+        }));
         let mut shown = Vec::from_iter(
             scan.ranges.iter().take(RANGES_SHOWN_MAX).map(|range| self.range(range, &columns)),
         );
@@ -130,7 +158,7 @@ impl Names<'_> {
         shown.join("; ")
     }
 
-    fn range(&self, KeyRange { prefix, bounds }: &KeyRange, columns: &[&str]) -> String {
+    fn range(&self, KeyRange { prefix, bounds, searches }: &KeyRange, columns: &[&str]) -> String {
         let test = |operator: &str, value: &Expr| format!("{operator} {}", self.expr(value));
         let matches = prefix.iter().map(|part| match part {
             KeyMatch::Equal(value) => test("=", value),
@@ -144,9 +172,11 @@ impl Names<'_> {
             KeyBound::AtMost(end) => test("<=", end),
             KeyBound::NotNull => "IS NOT NULL".into(),
         });
-        let tests = matches.chain(bounds).enumerate();
+        let tests =
+            matches.chain(bounds).enumerate().map(|(place, test)| (place.min(prefix.len()), test));
+        let searches = searches.iter().map(|it| (it.part, test(it.operator, &it.operand)));
         Vec::from_iter(
-            tests.map(|(place, test)| format!("{} {test}", columns[place.min(prefix.len())])),
+            tests.chain(searches).map(|(part, test)| format!("{} {test}", columns[part])),
         )
         .join(" AND ")
     }
@@ -164,6 +194,9 @@ fn scan_title(scan: &Scan) -> String {
         (Access::LockOne(_), _) => return format!("Get and Lock Row on {table}"),
         (_, Some(place)) => &scan.table.indexes[place],
     };
+    if index.method == IndexMethod::Gin {
+        return format!("Inverted Index Scan using {} on {table}", index.name);
+    }
     let is_covering = !index.is_primary() && scan.is_covered_by(index);
     let only = if is_covering { " Only" } else { "" };
     let backward = if scan.direction == Direction::Backward { " Backward" } else { "" };

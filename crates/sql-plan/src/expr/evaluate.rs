@@ -1,6 +1,7 @@
 //! Computes the value of an expression.
 
 use std::cmp::Ordering;
+use std::sync::Arc;
 
 use quorate_sql_functions::{Effect, Function, FunctionContext, FunctionKind, Volatility};
 use quorate_sql_types::{Array, Result, SqlError, SqlState, VALUE_BYTES_MAX, Value};
@@ -228,8 +229,13 @@ impl<'a> Evaluator<'a> {
             }
             (Op::Slice, [Value::Array(array), bounds @ ..]) => slice(array, bounds).into(),
             (Op::WithElement, [array, value, at @ ..]) => with_element(array, value, at)?.into(),
-            (Op::Row(_), _) => {
-                Value::record(Vec::from_iter(expr.args.iter().map(|arg| arg.ty)), arguments)
+            (Op::Row(names), _) => {
+                let types = Vec::from_iter(expr.args.iter().map(|arg| arg.ty));
+                if names.is_empty() {
+                    Value::record(types, arguments)
+                } else {
+                    Value::named_record(Arc::clone(names), types, arguments)
+                }
             }
             (Op::Field(place), [Value::Record(record)]) => {
                 record.values.get(*place).cloned().into()

@@ -75,6 +75,18 @@ impl Folder {
             op if op.is_strict() && expr.args.iter().any(is_null) => Expr::default(),
             op if op.volatility() != Volatility::Immutable || expr.returns_set() => expr,
             _ if expr.args.iter().all(is_constant) => self.evaluate(expr),
+            // A dump spells NOT IN this way, and both forms must match the same partial index.
+            Op::All(function)
+                if function.comparison() == Some(Comparison::Ne)
+                    && expr.args[1].as_constant().is_some_and(|list| !list.is_null()) =>
+            {
+                negate(sort_list(expr))
+            }
+            Op::Compare(Comparison::Eq) => match expr.args[1].as_constant() {
+                Some(Value::Bool(true)) => expr.args.remove(0),
+                Some(Value::Bool(false)) => negate(expr.args.remove(0)),
+                _ => expr,
+            },
             Op::Any(function) if function.comparison() == Some(Comparison::Eq) => sort_list(expr),
             _ => expr,
         }

@@ -2,8 +2,11 @@
 
 mod evaluate;
 mod fold;
+mod imply;
 
+use std::num::NonZeroU32;
 use std::ops::Range;
+use std::sync::Arc;
 
 use quorate_sql_functions::{Cast, CastContext, Comparison, Function, FunctionKind, Volatility};
 use quorate_sql_types::key::Order;
@@ -12,6 +15,7 @@ use serde::{Deserialize, Serialize};
 
 pub use evaluate::{Evaluator, Request, Stop, Wanted, check_row_size};
 pub(crate) use fold::Folder;
+pub(crate) use imply::mirrored;
 
 /// The place of one value of the current row. Each is unique within its statement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -72,6 +76,17 @@ pub struct Expr {
     pub typmod: Typmod,
     /// Where it starts in the text, or 0 if the text does not have it.
     pub position: u32,
+    /// What else the binder knows about it.
+    pub notes: Notes,
+}
+
+/// Places in the binder's lists, counted from 1. They never affect a value.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Notes {
+    /// The fields of a record, or of the records in an array.
+    pub fields: Option<NonZeroU32>,
+    /// Its printed form.
+    pub term: Option<NonZeroU32>,
 }
 
 /// The operations. Programs for other nodes contain them, so add new variants at the end.
@@ -136,7 +151,7 @@ pub enum Op {
     /// `[array, value, subscript, …]`: the array with one element replaced.
     WithElement,
     /// A record of the arguments, with the names of its fields if it has any.
-    Row(Vec<String>),
+    Row(Arc<[String]>),
     /// `[record]`.
     Field(usize),
     /// A subquery, with one argument for each of its parameters.
@@ -148,6 +163,10 @@ pub enum Op {
         /// The depth of the query whose rows it combines.
         level: usize,
     },
+    /// `[key, …]`: GROUPING, with the depth of its query. The binder replaces it.
+    Grouping(usize),
+    /// `[argument, …, filter]`, over the query's window at this place. The binder replaces it.
+    Window(Function, usize),
 }
 
 /// Names a subquery.
@@ -189,7 +208,7 @@ impl Default for Expr {
 impl Expr {
     /// An expression without a type modifier.
     pub fn new(op: Op, args: Vec<Self>, ty: Type) -> Self {
-        Self { op, args, ty, typmod: Typmod::NONE, position: 0 }
+        Self { op, args, ty, typmod: Typmod::NONE, position: 0, notes: Notes::default() }
     }
 
     /// A value.
@@ -262,6 +281,11 @@ impl Expr {
     /// The value, if this is a constant.
     pub fn as_constant(&self) -> Option<&Value> {
         if let Op::Constant(value) = &self.op { Some(value) } else { None }
+    }
+
+    /// Equality, apart from a cast on top that changes nothing.
+    pub fn has_value_of(&self, other: &Self) -> bool {
+        self.op == other.op && self.args == other.args
     }
 
     /// The variable, if this is one.
@@ -347,6 +371,15 @@ impl Expr {
 }
 
 impl Op {
+    /// The depth of the query whose groups give this operation its value.
+    pub fn grouped_level(&self) -> Option<usize> {
+        if let Self::Aggregate { level, .. } | Self::Grouping(level) = self {
+            Some(*level)
+        } else {
+            None
+        }
+    }
+
     /// That of the operation alone, without its arguments.
     pub fn volatility(&self) -> Volatility {
         match self {
@@ -378,5 +411,17 @@ impl Op {
             Self::Fail(_) | Self::Fit(..) | Self::NestedArray | Self::Subquery(_) => true,
             _ => false,
         }
+    }
+}
+
+/// The operator that stands for a comparison.
+pub fn symbol(comparison: Comparison) -> &'static str {
+    match comparison {
+        Comparison::Eq => "=",
+        Comparison::Ne => "<>",
+        Comparison::Lt => "<",
+        Comparison::Le => "<=",
+        Comparison::Gt => ">",
+        Comparison::Ge => ">=",
     }
 }

@@ -1,12 +1,13 @@
 //! Chooses the index and the key ranges for a scan.
 
-use quorate_sql_schema::{Direction, Index, Table};
+use quorate_sql_schema::{Direction, Index, IndexMethod, Table};
+use quorate_sql_types::inverted::TermClass;
 
 use super::choose::{Chosen, Goal};
 use super::key_test::{Branch, EXPANDED_SIZE_MAX, KeyPart, KeyTest, branches, list_length};
 use super::{Planner, cost, pushed};
-use crate::expr::Expr;
-use crate::tree::{Access, KeyBound, KeyMatch, KeyRange, Kind, Scan, SortKey};
+use crate::expr::{Expr, Var};
+use crate::tree::{Access, KeyBound, KeyMatch, KeyRange, Kind, Scan, SortKey, TermSearch};
 
 /// The most conditions with OR that are tried as the source of ranges.
 const UNIONS_MAX: usize = 4;
@@ -73,13 +74,20 @@ impl Planner<'_> {
 
         let mut enforced =
             conditions.iter().enumerate().map(|(place, all)| path.enforces(place, all));
-        filters.retain(|_| enforced.next() == Some(false));
+        // Only a B-tree returns exactly the rows of its ranges and its predicate.
+        let exact =
+            path.index.filter(|&place| scan.table.indexes[place].method == IndexMethod::Btree);
+        let predicate =
+            exact.and_then(|place| scan.predicate(place)).map_or(&[][..], Expr::conjuncts);
+        filters.retain(|test| {
+            !(enforced.next() == Some(true) && exact.is_some() || predicate.contains(test))
+        });
         let access = if enforced.any(|is_key| is_key) { Access::Lookup } else { Access::Snapshot };
         let is_single = path.ranges.len() == 1
             && path
                 .index
                 .is_some_and(|place| is_one_key(&scan.table.indexes[place], &path.ranges[0]));
-        let ranges = path.ranges.iter().map(|tests| key_range(tests)).collect();
+        let ranges = path.ranges.iter().map(|tests| key_range(&scan, path.index, tests)).collect();
         let Path { index, rows, cost, direction, .. } = path;
         (scan.index, scan.ranges, scan.access) = (index, ranges, access);
         scan.direction = direction.unwrap_or_default();
@@ -112,10 +120,19 @@ impl<'t> Paths<'t> {
             let count = self.conditions[place].len();
             count > 1 && count * common_size <= EXPANDED_SIZE_MAX
         });
-        for (place, index) in
-            self.scan.table.indexes.iter().enumerate().filter(|(_, index)| index.is_readable)
-        {
-            let plain = self.path(place, None, self.direction(index, goal.order));
+        for (place, index) in self.scan.table.indexes.iter().enumerate() {
+            let is_complete = self.scan.predicate(place).is_none_or(|predicate| {
+                predicate.follows_from(filters) || predicate.follows_from(goal.lookup)
+            });
+            if !index.is_readable || !is_complete {
+                continue;
+            }
+            let is_sorted = index.method == IndexMethod::Btree;
+            let plain = self.path(
+                place,
+                None,
+                if is_sorted { self.direction(place, goal.order) } else { direction },
+            );
             // No guess beats the certainty of one row.
             if is_one_key(index, &plain.ranges[0]) {
                 return plain;
@@ -127,6 +144,11 @@ impl<'t> Paths<'t> {
                     .map(|union| self.path(place, Some(union), plain.direction)),
             );
             paths.push(plain);
+            if !is_sorted {
+                paths.retain(|path| {
+                    path.index != Some(place) || !path.ranges.iter().any(Vec::is_empty)
+                });
+            }
         }
         // All paths find the same rows, and the narrowest knows their number best.
         let found = paths
@@ -146,7 +168,7 @@ impl<'t> Paths<'t> {
 
     fn path(&self, place: usize, union: Option<usize>, direction: Option<Direction>) -> Path<'t> {
         let index = &self.scan.table.indexes[place];
-        let mut ranges = vec![usable_tests(index, &self.common)];
+        let mut ranges = vec![usable_tests(self.scan, place, &self.common)];
         let mut rows = self.range_rows(index, &ranges[0]);
         if let Some(union) = union {
             let with_common = |branch: &'t Branch| {
@@ -154,7 +176,7 @@ impl<'t> Paths<'t> {
             };
             ranges = self.conditions[union]
                 .iter()
-                .map(|branch| usable_tests(index, &with_common(branch)))
+                .map(|branch| usable_tests(self.scan, place, &with_common(branch)))
                 .collect();
             let sizes = ranges.iter().map(|tests| self.range_rows(index, tests));
             // A long list of keys suggests that the table is larger than its statistics say.
@@ -172,8 +194,12 @@ impl<'t> Paths<'t> {
     fn range_rows(&self, index: &Index, tests: &[&KeyTest]) -> f64 {
         let (mut rows, mut keys, mut matched) = (self.table_rows, 1.0, 0);
         let (mut has_lower, mut has_upper, mut is_unique) = (false, false, index.is_unique());
+        if index.predicate.is_some() {
+            rows *= cost::EQUAL;
+        }
         for test in tests {
             match &test.part {
+                KeyPart::Search(..) => rows *= cost::CLOSED_RANGE,
                 KeyPart::Match(KeyMatch::AnyOf(array)) => {
                     let length = list_length(array).map_or(cost::FEW_ROWS, |length| length as f64);
                     (rows, keys) =
@@ -200,43 +226,39 @@ impl<'t> Paths<'t> {
         }
     }
 
-    /// The direction in which the index yields this order, if there is one.
-    fn direction(&self, index: &Index, order: &[SortKey]) -> Option<Direction> {
-        let table = &self.scan.table;
-        let tests_of = |position| self.common.iter().filter(move |test| test.position == position);
-        let is_fixed = |position| {
-            tests_of(position).any(|test| {
+    /// The direction in which the B-tree at this place yields this order, if there is one.
+    fn direction(&self, place: usize, order: &[SortKey]) -> Option<Direction> {
+        let Scan { table, vars, .. } = self.scan;
+        let tests_of = |var: Var| {
+            self.common
+                .iter()
+                .filter(move |test| test.key == var && !matches!(test.part, KeyPart::Search(..)))
+        };
+        let is_fixed = |var| {
+            tests_of(var).any(|test| {
                 matches!(test.part, KeyPart::Match(KeyMatch::Equal(_) | KeyMatch::Null))
             })
         };
-        let row_key = table.primary_key().into_iter().flat_map(|key| &key.columns);
-        let columns =
-            index
-                .columns
-                .iter()
-                .chain(row_key.filter(|column| {
-                    !column.position().is_some_and(|it| index.has_key_column(it))
-                }));
-        let mut columns = columns.filter(|column| !column.position().is_some_and(is_fixed));
+        let own = self.scan.keys(place);
+        let row_key = table.primary_key().into_iter().flat_map(|_| self.scan.keys(0));
+        let columns = own
+            .clone()
+            .chain(row_key.filter(|(var, _)| own.clone().all(|(other, _)| other != *var)));
+        let mut columns = columns.filter(|(var, _)| !is_fixed(*var));
         let mut reversal = None;
-        for key in order {
-            let position = self.scan.vars.position(key.var)?;
-            if is_fixed(position) {
-                continue;
-            }
-            let Some(column) = columns.next() else {
+        for key in order.iter().filter(|key| !is_fixed(key.var)) {
+            let position = vars.position(key.var);
+            let Some((var, column)) = columns.next() else {
                 // Behind the whole primary key, there are no ties to break.
-                table.primary_key()?;
+                table.primary_key().and(position)?;
                 continue;
             };
             let is_reversed = column.order.descending != key.order.descending;
-            let has_no_nulls =
-                table.columns[position].not_null.is_some() || tests_of(position).next().is_some();
+            let has_no_nulls = position.is_some_and(|it| table.columns[it].not_null.is_some())
+                || tests_of(var).next().is_some();
             let nulls_agree =
                 has_no_nulls || (column.order.nulls_first != key.order.nulls_first) == is_reversed;
-            if column.position() != Some(position)
-                || *reversal.get_or_insert(is_reversed) != is_reversed
-                || !nulls_agree
+            if var != key.var || *reversal.get_or_insert(is_reversed) != is_reversed || !nulls_agree
             {
                 return None;
             }
@@ -265,18 +287,48 @@ fn is_one_key(index: &Index, tests: &[&KeyTest]) -> bool {
         && tests.iter().all(|test| matches!(test.part, KeyPart::Match(KeyMatch::Equal(_))))
 }
 
+/// The tests that one range of the index at this place can use.
+fn usable_tests<'t>(scan: &Scan, place: usize, tests: &[&'t KeyTest]) -> Vec<&'t KeyTest> {
+    match scan.table.indexes[place].method {
+        IndexMethod::Btree => leading_tests(scan, place, tests),
+        IndexMethod::Hash => {
+            let mut usable = leading_tests(scan, place, tests);
+            usable.retain(|test| {
+                matches!(test.part, KeyPart::Match(KeyMatch::Equal(_) | KeyMatch::AnyOf(_)))
+            });
+            usable
+        }
+        IndexMethod::Gin => {
+            let served =
+                tests.iter().copied().filter(|test| term_search(scan, place, test).is_some());
+            let key = served.clone().next().map(|first| first.key);
+            served.filter(|test| Some(test.key) == key).take(BOUNDS_MAX).collect()
+        }
+    }
+}
+
+fn term_search(scan: &Scan, place: usize, test: &KeyTest) -> Option<TermSearch> {
+    let KeyPart::Search(operator, operand) = &test.part else { return None };
+    let (part, (_, key)) = scan.keys(place).enumerate().find(|(_, (var, _))| *var == test.key)?;
+    let class = match key.class.as_deref() {
+        Some("jsonb_path_ops") => TermClass::JsonbPath,
+        _ if key.ty(&scan.table).is_array() => TermClass::Array,
+        _ => TermClass::Jsonb,
+    };
+    class.serves(operator).then(|| TermSearch { part, class, operator, operand: operand.clone() })
+}
+
 /// One match for each of the index's first columns, then the bounds on the next.
-fn usable_tests<'t>(index: &Index, tests: &[&'t KeyTest]) -> Vec<&'t KeyTest> {
+fn leading_tests<'t>(scan: &Scan, place: usize, tests: &[&'t KeyTest]) -> Vec<&'t KeyTest> {
     let (mut usable, mut combinations) = (Vec::new(), 1);
-    for column in &index.columns {
-        let on_column =
-            tests.iter().copied().filter(|test| Some(test.position) == column.position());
+    for (key, _) in scan.keys(place) {
+        let on_column = tests.iter().copied().filter(|test| test.key == key);
         let matches = on_column.clone().filter_map(|test| match &test.part {
             KeyPart::Match(KeyMatch::AnyOf(array)) => {
                 Some((list_length(array).unwrap_or(COMBINATIONS_MAX), test))
             }
             KeyPart::Match(_) => Some((1, test)),
-            KeyPart::Bound(_) => None,
+            KeyPart::Bound(_) | KeyPart::Search(..) => None,
         });
         match matches.min_by_key(|(count, _)| *count) {
             Some((count, test))
@@ -298,12 +350,15 @@ fn usable_tests<'t>(index: &Index, tests: &[&'t KeyTest]) -> Vec<&'t KeyTest> {
     usable
 }
 
-fn key_range(tests: &[&KeyTest]) -> KeyRange {
+fn key_range(scan: &Scan, index: Option<usize>, tests: &[&KeyTest]) -> KeyRange {
     let mut range = KeyRange::default();
     for test in tests {
         match test.part.clone() {
             KeyPart::Match(part) => range.prefix.push(part),
             KeyPart::Bound(bound) => range.bounds.push(bound),
+            KeyPart::Search(..) => {
+                range.searches.extend(index.and_then(|place| term_search(scan, place, test)))
+            }
         }
     }
     range

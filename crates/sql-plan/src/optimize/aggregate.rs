@@ -21,7 +21,7 @@ impl Planner<'_> {
         goal: Goal<'_>,
     ) -> Result<Chosen> {
         let mut below = Vec::new();
-        if !aggregate.keys.is_empty() {
+        if !aggregate.keys.is_empty() && aggregate.totals.is_empty() {
             let mut on_keys =
                 passing(filters, &|var| aggregate.calls.iter().any(|call| call.var == var));
             below = self.substitute(&mut on_keys, &aggregate.keys);

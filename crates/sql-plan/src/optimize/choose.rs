@@ -4,8 +4,8 @@ use quorate_sql_types::{Result, Value};
 
 use super::{Planner, cost};
 use crate::expr::{Expr, Var};
-use crate::tree::{Definition, HashKeys, Join, JoinKind, JoinMethod, Kind, Limit, Node};
-use crate::tree::{Recheck, SortKey};
+use crate::tree::SortKey;
+use crate::tree::{Definition, HashKeys, Join, JoinKind, JoinMethod, Kind, Limit, Node, Recheck};
 
 /// A condition with computed columns in it stays above them if it would become larger than this.
 const SUBSTITUTED_SIZE_MAX: usize = 1_000;
@@ -92,6 +92,14 @@ pub(super) fn passing(conditions: &mut Vec<Expr>, blocked: &dyn Fn(Var) -> bool)
     conditions.extract_if(.., |test| !test.reads(blocked) && !test.is_volatile()).collect()
 }
 
+/// Takes out the conditions that read nothing of the input but these keys.
+fn on_keys(conditions: &mut Vec<Expr>, keys: &[Expr], input: &Node) -> Vec<Expr> {
+    let inner = if conditions.is_empty() { Default::default() } else { input.defined() };
+    passing(conditions, &|var| {
+        inner.contains(&var) && keys.iter().all(|key| key.as_var() != Some(var))
+    })
+}
+
 impl Planner<'_> {
     /// Plans the rows of `node` for which all `filters` hold.
     pub(super) fn choose(
@@ -150,14 +158,22 @@ impl Planner<'_> {
                 input.unordered()
             }
             Kind::Distinct(ref keys) | Kind::Unique(ref keys) => {
-                let inner = if filters.is_empty() { Default::default() } else { input.defined() };
-                let varies =
-                    |var| inner.contains(&var) && keys.iter().all(|key| key.as_var() != Some(var));
-                let below = passing(filters, &varies);
+                let below = on_keys(filters, keys, &input);
                 self.choose(input, below, goal.all())?
                     .then(kind)
                     .reduced(cost::OPEN_RANGE)
                     .unordered()
+            }
+            Kind::Window(ref window) => {
+                let mut movable =
+                    passing(filters, &|var| window.calls.iter().any(|call| call.var == var));
+                let below = on_keys(&mut movable, &window.partition, &input);
+                filters.splice(..0, movable);
+                self.choose(input, below, goal.all())?.then(kind).unordered()
+            }
+            Kind::Barrier => {
+                let harmless = filters.extract_if(.., |test| !test.any(&|part| part.op.can_fail()));
+                self.choose(input, harmless.collect(), goal)?.then(kind)
             }
             Kind::Expand(ref expand) => {
                 let is_new =
@@ -187,8 +203,10 @@ impl Planner<'_> {
         let is_volatile = definitions.iter().any(|definition| definition.expr.is_volatile());
         let below = self.substitute(filters, &definitions);
         let lookup = self.substitute(&mut goal.lookup.to_vec(), &definitions);
-        let source =
-            |var| definitions.iter().find(|definition| definition.var == var)?.expr.as_var();
+        let source = |var| {
+            let value = &definitions.iter().find(|definition| definition.var == var)?.expr;
+            value.as_var().or_else(|| input.base_scan()?.key_for(value))
+        };
         let order = Vec::from_iter(
             goal.order
                 .iter()

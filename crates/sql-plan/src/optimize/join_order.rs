@@ -22,6 +22,8 @@ struct Search {
     alone: Vec<Chosen>,
     /// For each member, its rows before any condition.
     base_rows: Vec<f64>,
+    /// About how often the join runs.
+    repeats: f64,
 }
 
 struct Step {
@@ -98,7 +100,11 @@ impl Planner<'_> {
                 goal.repeats * outer.fold(1.0, |most, (_, outer)| outer.node.rows.max(most));
             // Only a scan is planned again, as a lookup or in an order. Doing so for nested joins
             // would take exponential time.
-            let table_rows = member.node.base_scan().map(|scan| self.table_rows(&scan.table));
+            let table_rows = match member.node.base() {
+                Kind::Scan(scan) => Some(self.table_rows(&scan.table)),
+                Kind::Virtual(_) => Some(cost::UNKNOWN_ROWS),
+                _ => None,
+            };
             let is_kept = table_rows.is_some()
                 && !member.node.is_volatile()
                 && !member.filters.iter().any(Expr::is_volatile);
@@ -108,7 +114,7 @@ impl Planner<'_> {
             base_rows.push(table_rows.unwrap_or(chosen.node.rows));
             alone.push(chosen);
         }
-        Ok(Search { graph, alone, base_rows })
+        Ok(Search { graph, alone, base_rows, repeats: goal.repeats })
     }
 
     /// Starts with a member whose index has the goal's order, so that LIMIT can end the join early.
@@ -197,6 +203,9 @@ impl Planner<'_> {
         if added.lateral != 0 {
             (step.method, step.cost) =
                 (JoinMethod::Lateral, outer * (alone.cost + cost::ROUND_TRIP));
+        } else if matches!(added.node.base(), Kind::Virtual(_)) {
+            self.try_probing(search, &mut step, outer, &[&keys[..], &others].concat())?;
+            matches = step.input.as_ref().map_or(matches, |input| matches.min(input.node.rows));
         } else if !keys.is_empty()
             && added.node.base_scan().is_some_and(|scan| !scan.table.indexes.is_empty())
         {
@@ -227,6 +236,27 @@ impl Planner<'_> {
             JoinKind::Anti => cost::OPEN_RANGE,
         };
         Ok(Step { rows: cost::part(outer, factor).min(cost::ROWS_MAX), ..step })
+    }
+
+    /// A built-in table needs no round trip, so it can be searched for each outer row.
+    fn try_probing(
+        &mut self,
+        search: &Search,
+        step: &mut Step,
+        outer: f64,
+        edges: &[&Edge],
+    ) -> Result<()> {
+        let added = &search.graph.members[step.member];
+        let keys = edges.iter().map(|edge| &edge.condition).filter(|test| test.is_repeatable());
+        let filters = added.filters.iter().chain(keys).cloned().collect();
+        let goal = Goal { repeats: search.repeats * outer.max(2.0), ..Goal::ONCE };
+        let input = self.choose(added.node.clone(), filters, goal)?;
+        let cost = outer * (cost::SEEK + input.cost);
+        // A hash join that repeats would store the whole table each time.
+        if cost < step.cost || search.repeats > 1.0 {
+            (step.method, step.input, step.cost) = (JoinMethod::Lateral, Some(input), cost);
+        }
+        Ok(())
     }
 }
 

@@ -3,16 +3,16 @@
 use quorate_sql_functions::Comparison;
 use quorate_sql_types::{Type, Value};
 
-use crate::expr::{Expr, Op};
+use crate::expr::{Expr, Op, Var, mirrored};
 use crate::tree::{KeyBound, KeyMatch, Scan};
 
 /// Bounds the work of multiplying AND over OR, in operations and list elements.
 pub(super) const EXPANDED_SIZE_MAX: usize = 200_000;
 
-/// A test of an indexed column against values that do not depend on the row.
+/// A test of an indexed column or expression against values that do not depend on the row.
 #[derive(Clone)]
 pub(super) struct KeyTest {
-    pub(super) position: usize,
+    pub(super) key: Var,
     pub(super) part: KeyPart,
 }
 
@@ -20,6 +20,8 @@ pub(super) struct KeyTest {
 pub(super) enum KeyPart {
     Match(KeyMatch),
     Bound(KeyBound),
+    /// An operator and its right side, for an inverted index.
+    Search(&'static str, Expr),
 }
 
 /// One way in which a condition can hold: all these tests pass.
@@ -83,13 +85,10 @@ fn multiply(mut left: Vec<Branch>, mut right: Vec<Branch>) -> Vec<Branch> {
 }
 
 fn single(condition: &Expr, scan: &Scan) -> Option<Branch> {
-    let indexed = |expr: &Expr| {
-        let position = scan.vars.position(expr.as_var()?)?;
-        scan.table.indexes.iter().any(|index| index.has_key_column(position)).then_some(position)
-    };
+    let indexed = |expr| scan.key_for(expr);
     let fixed = |value: &Expr| value.is_fixed_for(scan.vars).then(|| value.clone());
-    let (position, part) = match (&condition.op, &condition.args[..]) {
-        (Op::Var(_), _) => {
+    let (key, part) = match (&condition.op, &condition.args[..]) {
+        _ if indexed(condition).is_some() => {
             (indexed(condition)?, KeyPart::Match(KeyMatch::Equal(Expr::truth(true))))
         }
         (Op::Not, [column]) => {
@@ -98,7 +97,7 @@ fn single(condition: &Expr, scan: &Scan) -> Option<Branch> {
         (Op::IsNull, [column]) => (indexed(column)?, KeyPart::Match(KeyMatch::Null)),
         (Op::IsNotNull, [column]) => (indexed(column)?, KeyPart::Bound(KeyBound::NotNull)),
         (Op::Compare(comparison), [left, right]) => match indexed(left) {
-            Some(position) => (position, compared(*comparison, fixed(right)?)?),
+            Some(key) => (key, compared(*comparison, fixed(right)?)?),
             None => (indexed(right)?, compared(mirrored(*comparison), fixed(left)?)?),
         },
         (Op::Any(operator), _) if operator.comparison() != Some(Comparison::Eq) => return None,
@@ -108,10 +107,18 @@ fn single(condition: &Expr, scan: &Scan) -> Option<Branch> {
         (Op::Call(like), [column, pattern]) if like.name() == "~~" && column.ty == Type::TEXT => {
             return like_prefix(indexed(column)?, pattern.as_constant()?.as_str()?);
         }
+        (Op::Call(operator), [left, right]) if operator.is_operator() => {
+            match (indexed(left), operator.name()) {
+                (Some(key), name) => (key, KeyPart::Search(name, fixed(right)?)),
+                (None, "<@") => (indexed(right)?, KeyPart::Search("@>", fixed(left)?)),
+                (None, "&&") => (indexed(right)?, KeyPart::Search("&&", fixed(left)?)),
+                _ => return None,
+            }
+        }
         _ => return None,
     };
     let size = condition.size() + condition.args.last().and_then(list_length).unwrap_or(0);
-    Some(Branch { tests: vec![KeyTest { position, part }], is_exact: true, size })
+    Some(Branch { tests: vec![KeyTest { key, part }], is_exact: true, size })
 }
 
 fn compared(comparison: Comparison, value: Expr) -> Option<KeyPart> {
@@ -125,24 +132,14 @@ fn compared(comparison: Comparison, value: Expr) -> Option<KeyPart> {
     })
 }
 
-fn mirrored(comparison: Comparison) -> Comparison {
-    match comparison {
-        Comparison::Lt => Comparison::Gt,
-        Comparison::Le => Comparison::Ge,
-        Comparison::Gt => Comparison::Lt,
-        Comparison::Ge => Comparison::Le,
-        symmetric => symmetric,
-    }
-}
-
 /// `LIKE 'ab%'` lies between `ab` and `ac`.
-fn like_prefix(position: usize, pattern: &str) -> Option<Branch> {
+fn like_prefix(key: Var, pattern: &str) -> Option<Branch> {
     let prefix = pattern.split(['%', '_', '\\']).next()?;
     let mut end = prefix.to_owned();
     let successor = (end.pop()?..=char::MAX).nth(1)?;
     end.push(successor);
     let text = |text: &str| Expr::constant(Value::text(text), Type::TEXT);
     let bounds = [KeyBound::AtLeast(text(prefix)), KeyBound::Below(text(&end))];
-    let tests = bounds.map(|bound| KeyTest { position, part: KeyPart::Bound(bound) });
+    let tests = bounds.map(|bound| KeyTest { key, part: KeyPart::Bound(bound) });
     Some(Branch { size: tests.len(), tests: tests.into(), is_exact: false })
 }

@@ -20,6 +20,7 @@ mod pushed;
 mod recheck;
 mod semi_join;
 mod source;
+mod system_scan;
 
 use std::mem::take;
 

@@ -5,7 +5,7 @@
 
 use crate::Tree;
 use crate::expr::{Expr, Var};
-use crate::tree::{Kind, Lock, Node, Recheck};
+use crate::tree::{AggregateCall, Kind, Lock, Node, Recheck};
 
 #[derive(Default)]
 pub(super) struct Pruner {
@@ -28,6 +28,10 @@ impl Pruner {
 
     fn is_read(&self, var: Var) -> bool {
         self.first_reader[var.0] >= self.start
+    }
+
+    fn is_needed(&self, call: &AggregateCall) -> bool {
+        self.is_read(call.var) || call.args.iter().any(Expr::is_volatile)
     }
 
     fn read_var(&mut self, var: Var) {
@@ -82,11 +86,8 @@ impl Pruner {
                     self.is_read(definition.var) || definition.expr.is_volatile()
                 });
             }
-            Kind::Aggregate(aggregate) => {
-                aggregate.calls.retain(|call| {
-                    self.is_read(call.var) || call.args.iter().any(Expr::is_volatile)
-                });
-            }
+            Kind::Aggregate(aggregate) => aggregate.calls.retain(|call| self.is_needed(call)),
+            Kind::Window(window) => window.calls.retain(|call| self.is_needed(call)),
             Kind::Sort(keys) => keys.iter().for_each(|key| self.read_var(key.var)),
             Kind::Recursive(recursive) => recursive.vars.iter().for_each(|var| self.read_var(var)),
             Kind::Lock(lock) => self.trim_recheck(lock),

@@ -30,6 +30,18 @@ const CHEAP_FUNCTIONS: &[&str] = &[
     "mod",
     "starts_with",
     "upper",
+    "->",
+    "->>",
+    "#>",
+    "#>>",
+    "?",
+    "?|",
+    "?&",
+    "@>",
+    "<@",
+    "&&",
+    "[]",
+    "jsonb_typeof",
 ];
 
 pub(super) fn can_push(expr: &Expr, row: Vars) -> bool {

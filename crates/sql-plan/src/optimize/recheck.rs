@@ -26,7 +26,7 @@ struct Deriver<'a> {
 impl Deriver<'_> {
     fn visit(&mut self, node: &Node) -> Result<()> {
         match (&node.kind, &node.inputs[..]) {
-            (Kind::Sort(_) | Kind::Lock(_), [input]) => self.visit(input)?,
+            (Kind::Sort(_) | Kind::Lock(_) | Kind::Barrier, [input]) => self.visit(input)?,
             (Kind::Filter(conditions), [input]) => {
                 self.visit(input)?;
                 self.require(conditions);

@@ -3,9 +3,10 @@
 use quorate_sql_types::Result;
 
 use super::choose::{Chosen, Goal, passing};
+use super::system_scan::system_scan;
 use super::{Planner, cost};
 use crate::expr::{Expr, Vars};
-use crate::tree::{Cache, CommonScan, Definition, HashKeys, Kind, VirtualScan};
+use crate::tree::{Cache, CommonScan, HashKeys, Kind};
 
 impl Planner<'_> {
     pub(super) fn source(
@@ -14,11 +15,13 @@ impl Planner<'_> {
         filters: Vec<Expr>,
         goal: Goal<'_>,
     ) -> Result<Chosen> {
+        if let Kind::Virtual(scan) = kind {
+            return Ok(system_scan(scan, filters, goal));
+        }
         let vars = match &kind {
             _ if goal.repeats <= 1.0 || !goal.lookup.is_empty() => None,
             Kind::Scan(scan) => Some(scan.vars),
-            Kind::Virtual(VirtualScan { vars, .. })
-            | Kind::Common(CommonScan { vars, generation: None, .. }) => Some(*vars),
+            Kind::Common(CommonScan { vars, generation: None, .. }) => Some(*vars),
             _ => None,
         };
         match vars {
@@ -60,12 +63,7 @@ impl Planner<'_> {
         Ok(Chosen { cost: direct.cost, ..cached.filtered(filters) })
     }
 
-    fn direct_source(
-        &mut self,
-        mut kind: Kind,
-        filters: Vec<Expr>,
-        goal: Goal<'_>,
-    ) -> Result<Chosen> {
+    fn direct_source(&mut self, kind: Kind, filters: Vec<Expr>, goal: Goal<'_>) -> Result<Chosen> {
         let rows = match kind {
             Kind::Scan(scan) => return Ok(self.scan(scan, filters, goal)),
             Kind::Values(_, ref rows) => rows.len() as f64,
@@ -73,17 +71,7 @@ impl Planner<'_> {
                 scan.table,
                 if scan.generation.is_some() { goal.repeats } else { 1.0 },
             )?,
-            Kind::Virtual(VirtualScan { vars, ref mut equal, .. }) => {
-                equal.extend(filters.iter().flat_map(Expr::equated).filter_map(
-                    |(column, value)| {
-                        let var = column
-                            .as_var()
-                            .filter(|var| vars.contains(*var) && value.is_fixed_for(vars))?;
-                        Some(Definition { var, expr: value.clone() })
-                    },
-                ));
-                if equal.is_empty() { cost::UNKNOWN_ROWS } else { cost::FEW_ROWS }
-            }
+
             _ => 1.0,
         };
         Ok(Chosen::new(kind, Vec::new(), rows).filtered(filters))

@@ -54,6 +54,10 @@ pub struct Change {
     pub lock: Lock,
     /// What happens to each row.
     pub action: Action,
+    /// The generated columns of the new row.
+    pub generated: Vec<Definition>,
+    /// The positions of the columns that an error may show, unless the user may see all.
+    pub shown: Option<Vec<usize>>,
     /// One condition on the new row for each CHECK of the table.
     pub checks: Vec<Expr>,
     /// `None` yields no rows.

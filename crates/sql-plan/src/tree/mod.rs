@@ -3,14 +3,17 @@
 mod change;
 mod scan;
 mod visit;
+mod window;
 
 use std::sync::Arc;
 
-use quorate_sql_schema::{Sequence, VirtualTable};
+use quorate_sql_schema::{Row, Sequence, VirtualTable};
 use quorate_sql_types::key::Order;
 
 pub use change::{Action, Change, ConflictUpdate, Lock, LockTarget, OnConflict, Recheck};
 pub use scan::{Access, KeyBound, KeyMatch, KeyRange, PUSHED_DEPTH_MAX, Scan};
+pub use scan::{ComputedIndex, TermSearch};
+pub use window::{Frame, FrameEdge, Measure, Window};
 
 use crate::expr::{AggregateSpec, Expr, Var, Vars};
 
@@ -62,6 +65,10 @@ pub enum Kind {
     Cache(Cache),
     /// One row for each group.
     Aggregate(Aggregate),
+    /// Adds the results of window functions to each row.
+    Window(Box<Window>),
+    /// Its input. A condition that can fail stays above it, so no error shows a hidden row.
+    Barrier,
     /// The first row for each value of these keys, in any order.
     Distinct(Vec<Expr>),
     /// The first row of each run of equal keys.
@@ -102,6 +109,8 @@ pub struct VirtualScan {
     pub vars: Vars,
     /// Values that a later filter demands of columns. The table may leave other rows out.
     pub equal: Vec<Definition>,
+    /// An array that has the value of a column. The scan looks up each element.
+    pub listed: Option<Box<Definition>>,
     /// The positions of the columns that the statement reads.
     pub columns: Vec<usize>,
 }
@@ -195,6 +204,8 @@ pub struct Aggregate {
     pub calls: Vec<AggregateCall>,
     /// Whether each call's argument is a partial result from a range.
     pub merges: bool,
+    /// The keys of further groups that exist even without a row: the empty grouping sets.
+    pub totals: Vec<Row>,
 }
 
 /// One aggregate function of an [`Aggregate`].
@@ -218,7 +229,7 @@ impl AggregateCall {
 }
 
 /// A key of [`Kind::Sort`].
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq)]
 pub struct SortKey {
     /// A variable of the input.
     pub var: Var,
@@ -292,13 +303,17 @@ impl Node {
         Self::new(Kind::Join(join), vec![self, right])
     }
 
+    /// The operator below any filters and computations.
+    pub(crate) fn base(&self) -> &Kind {
+        match &self.kind {
+            Kind::Filter(_) | Kind::Gate(_) | Kind::Compute(_) => self.inputs[0].base(),
+            kind => kind,
+        }
+    }
+
     /// The scan below this node, if only filters and computations lie between them.
     pub fn base_scan(&self) -> Option<&Scan> {
-        match &self.kind {
-            Kind::Scan(scan) => Some(scan),
-            Kind::Filter(_) | Kind::Gate(_) | Kind::Compute(_) => self.inputs[0].base_scan(),
-            _ => None,
-        }
+        if let Kind::Scan(scan) = self.base() { Some(scan) } else { None }
     }
 }
 
@@ -308,6 +323,7 @@ impl Kind {
             Self::Filter(conditions) | Self::Gate(conditions) => conditions.is_empty(),
             Self::Compute(definitions) => definitions.is_empty(),
             Self::Sort(keys) => keys.is_empty(),
+            Self::Window(window) => window.calls.is_empty(),
             Self::Lock(lock) => lock.targets.is_empty(),
             _ => false,
         }

@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
-use quorate_sql_schema::{Direction, Index, Locking, Table};
+use quorate_sql_schema::{Direction, Index, IndexColumn, Locking, Table};
+use quorate_sql_types::inverted::TermClass;
 
-use super::Aggregate;
-use crate::expr::{Expr, Vars};
+use super::{Aggregate, Definition};
+use crate::expr::{Expr, Var, Vars};
 
 /// The greatest height of an expression that runs at a range, whose threads have small stacks.
 pub const PUSHED_DEPTH_MAX: usize = 24;
@@ -33,6 +34,17 @@ pub struct Scan {
     pub aggregate: Option<Aggregate>,
     /// Which call of the storage it uses.
     pub access: Access,
+    /// One for each index of the table, if any of them has an expression or a predicate.
+    pub computed: Option<Arc<[ComputedIndex]>>,
+}
+
+/// The key and the predicate of an index, folded, on the variables of a row.
+#[derive(Clone, Debug)]
+pub struct ComputedIndex {
+    /// The variable of an expression only names it: no operator sets it. Equal ones share it.
+    pub keys: Vec<Definition>,
+    /// TRUE for an index on all rows.
+    pub predicate: Expr,
 }
 
 /// How a [`Scan`] reaches its rows.
@@ -57,6 +69,21 @@ pub struct KeyRange {
     pub prefix: Vec<KeyMatch>,
     /// Bounds on the next column, which must all hold.
     pub bounds: Vec<KeyBound>,
+    /// In an inverted index, these replace the other two. They concern one part of its key.
+    pub searches: Vec<TermSearch>,
+}
+
+/// A condition that an inverted index serves. Its terms are known only when the scan starts.
+#[derive(Clone, Debug)]
+pub struct TermSearch {
+    /// The place of the left side in the index's key.
+    pub part: usize,
+    /// How that part divides values into terms.
+    pub class: TermClass,
+    /// Such as `@>`.
+    pub operator: &'static str,
+    /// The right side.
+    pub operand: Expr,
 }
 
 /// The values of one column of a key.
@@ -99,7 +126,39 @@ impl Scan {
             filter: Vec::new(),
             aggregate: None,
             access: Access::Snapshot,
+            computed: None,
         }
+    }
+
+    /// The parts of an index's key, each with the variable that names it.
+    pub(crate) fn keys(&self, index: usize) -> impl Iterator<Item = (Var, &IndexColumn)> + Clone {
+        self.table.indexes[index].columns.iter().enumerate().map(move |(part, key)| {
+            match &self.computed {
+                Some(computed) => (computed[index].keys[part].var, key),
+                None => {
+                    (self.vars.at(key.position().expect("the binder supplies expressions")), key)
+                }
+            }
+        })
+    }
+
+    /// The name of an expression that is a part of some index's key.
+    pub(crate) fn key_for(&self, expr: &Expr) -> Option<Var> {
+        if let Some(var) = expr.as_var() {
+            let position = self.vars.position(var)?;
+            if self.table.indexes.iter().any(|index| index.has_key_column(position)) {
+                return Some(var);
+            }
+        }
+        let mut keys = self.computed.as_ref()?.iter().flat_map(|index| &index.keys);
+        keys.find(|key| key.expr.has_value_of(expr) && !expr.is_fixed_for(self.vars))
+            .map(|key| key.var)
+    }
+
+    /// The condition of a partial index.
+    pub(crate) fn predicate(&self, index: usize) -> Option<&Expr> {
+        self.table.indexes[index].predicate.as_ref()?;
+        Some(&self.computed.as_ref().expect("the binder supplies predicates")[index].predicate)
     }
 
     /// Whether the index has all needed columns.

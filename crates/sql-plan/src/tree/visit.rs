@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use super::With;
 use super::{Action, Aggregate, AggregateCall, Cache, Change, CommonScan, ConflictUpdate};
-use super::{Definition, Expand, HashKeys, Join, KeyBound, KeyMatch, KeyRange, Kind, Limit, Lock};
-use super::{Node, OnConflict, Recheck, Scan, VirtualScan, With};
+use super::{Definition, Expand, Frame, FrameEdge, HashKeys, Join, KeyBound, KeyMatch, KeyRange};
+use super::{Kind, Limit, Lock, Node, OnConflict, Recheck, Scan, TermSearch, VirtualScan, Window};
 use crate::expr::{Expr, Var};
 
 /// A part of a plan that holds expressions.
@@ -65,7 +66,10 @@ holders! {
         Self::Common(CommonScan { generation: Some(generation), .. }) => [generation],
         Self::Values(_, rows) => [rows],
         Self::Scan(scan) => [scan],
-        Self::Virtual(VirtualScan { equal, .. }) => [equal],
+        Self::Virtual(VirtualScan { equal, listed: None, .. }) => [equal],
+        Self::Virtual(VirtualScan { equal, listed: Some(listed), .. }) => [equal, listed],
+        Self::Window(window) => [window],
+        Self::Barrier => [],
         Self::Filter(list) | Self::Gate(list) | Self::Distinct(list) | Self::Unique(list) => [list],
         Self::Compute(definitions) => [definitions],
         Self::Expand(Expand { sets, .. }) => [sets],
@@ -83,7 +87,11 @@ holders! {
     AggregateCall { Self { args, filter, .. } => [args, filter] }
     Limit { Self { offset, count, ties } => [offset, count, ties] }
     Scan { Self { ranges, filter, aggregate, .. } => [ranges, filter, aggregate] }
-    KeyRange { Self { prefix, bounds } => [prefix, bounds] }
+    Window { Self { partition, order, frame, calls } => [partition, order, frame, calls] }
+    Frame { Self { start, end, key, .. } => [start, end, key] }
+    FrameEdge { Self { distance, .. } => [distance] }
+    KeyRange { Self { prefix, bounds, searches } => [prefix, bounds, searches] }
+    TermSearch { Self { operand, .. } => [operand] }
     KeyMatch { Self::Equal(value) | Self::AnyOf(value) => [value], Self::Null => [] }
     KeyBound {
         Self::Above(end) | Self::AtLeast(end) | Self::Below(end) | Self::AtMost(end) => [end],
@@ -94,7 +102,10 @@ holders! {
         Self::Require(condition) | Self::NullUnless(condition, _) => [condition],
         Self::Define(definition) => [definition],
     }
-    Change { Self { lock, action, checks, returning, .. } => [lock, action, checks, returning] }
+    Change {
+        Self { lock, action, generated, checks, returning, .. } =>
+            [lock, action, generated, checks, returning]
+    }
     Action {
         Self::Insert(values, on_conflict) => [values, on_conflict],
         Self::Update(assignments) => [assignments],
@@ -143,6 +154,7 @@ impl Kind {
                 expand.sets.iter().map(var).chain([expand.ordinality]).for_each(visit);
             }
             Self::Aggregate(aggregate) => aggregate.vars().for_each(visit),
+            Self::Window(window) => window.calls.iter().map(|call| call.var).for_each(visit),
             Self::With(with) => visit(with.generation),
             Self::Recursive(recursive) => visit(recursive.generation),
             Self::Lock(lock) => {
@@ -150,8 +162,8 @@ impl Kind {
             }
             Self::Change(change) => change.returning.iter().flatten().map(var).for_each(visit),
             Self::Unit | Self::Filter(_) | Self::Gate(_) | Self::Join(_) | Self::Cache(_) => {}
-            Self::Distinct(_) | Self::Unique(_) | Self::Sort(_) | Self::Limit(_) | Self::Append => {
-            }
+            Self::Distinct(_) | Self::Unique(_) | Self::Sort(_) | Self::Limit(_) => {}
+            Self::Append | Self::Barrier => {}
         }
     }
 }

@@ -1,0 +1,142 @@
+//! Calls of aggregates, and GROUPING.
+
+use quorate_sql_functions::{Function, FunctionKind};
+use quorate_sql_parser::ast;
+use quorate_sql_plan::expr::{AggregateSpec, Expr, Op};
+use quorate_sql_types::{Result, SqlError, Type};
+
+use crate::call::misplaced_set;
+use crate::coerce::check_ordered;
+use crate::names::Clause;
+use crate::order::order_of;
+use crate::window::is_window_call;
+use crate::{Binder, error, unsupported};
+
+pub(crate) fn misplaced_aggregate(clause: Clause, position: u32) -> SqlError {
+    error!(GROUPING_ERROR, position, "aggregate functions are not allowed in {}", clause.name())
+}
+
+/// Checks that a call has the star and the WITHIN GROUP that its function needs.
+pub(crate) fn check_form(call: &ast::Call, function: Function) -> Result<()> {
+    let name = &call.name;
+    let problem = match (function.direct_arguments(), call.within_group) {
+        (Some(count), true) if count == call.arguments.len() => return Ok(()),
+        (Some(count), true) => {
+            return Err(error!(
+                UNDEFINED_FUNCTION,
+                0, "aggregate {name} takes {count} direct arguments"
+            ));
+        }
+        (Some(_), false) => " is an ordered-set aggregate, so it requires WITHIN GROUP",
+        (None, true) => " is not an ordered-set aggregate, so it cannot have WITHIN GROUP",
+        _ if call.star
+            || !call.arguments.is_empty()
+            || function.kind() != FunctionKind::Aggregate =>
+        {
+            return Ok(());
+        }
+        _ => "(*) must be used to call a parameterless aggregate function",
+    };
+    Err(error!(WRONG_OBJECT_TYPE, 0, "{name}{problem}"))
+}
+
+impl Binder<'_> {
+    pub(crate) fn aggregate(
+        &mut self,
+        call: &ast::Call,
+        function: Function,
+        bound: Expr,
+    ) -> Result<Expr> {
+        let Expr { mut args, ty, .. } = bound;
+        check_form(call, function)?;
+        if call.distinct {
+            args.iter_mut()
+                .try_for_each(|arg| self.settle(arg).and_then(|()| check_ordered(arg)))?;
+        }
+        for item in &call.order_by {
+            let mut key = match args.last().filter(|_| call.within_group) {
+                Some(sorted) if sorted.is_volatile() => {
+                    return Err(unsupported("a volatile function in WITHIN GROUP", 0));
+                }
+                Some(sorted) => self.copy(sorted)?,
+                None => self.expr(&item.expr)?,
+            };
+            self.settle(&mut key)?;
+            check_ordered(&key)?;
+            let is_key =
+                |arg: &Expr| *arg == key || matches!(arg.op, Op::Cast(_)) && arg.args[0] == key;
+            if call.distinct && !args.iter().any(is_key) {
+                let rule = "ORDER BY expressions must appear in argument list";
+                return Err(error!(
+                    INVALID_COLUMN_REFERENCE,
+                    key.position, "in an aggregate with DISTINCT, {rule}"
+                ));
+            }
+            args.push(key);
+        }
+        args.push(Expr::connect(Op::And, self.filter(call.filter.as_ref(), Clause::Filter)?));
+        if args.iter().any(|arg| arg.any(&Expr::returns_set)) {
+            return Err(misplaced_set("aggregate function calls"));
+        }
+        if args.iter().any(|arg| arg.any(&is_window_call)) {
+            let message = "aggregate function calls cannot contain window function calls";
+            return Err(error!(GROUPING_ERROR, 0, "{message}"));
+        }
+        let order = call.order_by.iter().map(order_of).collect();
+        let spec = AggregateSpec { function, distinct: call.distinct, order }.into();
+        Ok(Expr::new(Op::Aggregate { spec, level: self.grouped_query(&args)? }, args, ty))
+    }
+
+    pub(crate) fn grouping(&mut self, keys: &[ast::Expr]) -> Result<Expr> {
+        if keys.len() >= i32::BITS as usize {
+            return Err(error!(
+                TOO_MANY_ARGUMENTS,
+                0, "GROUPING must have fewer than 32 arguments"
+            ));
+        }
+        let args = self.exprs(keys)?;
+        Ok(Expr::new(Op::Grouping(self.grouped_query(&args)?), args, Type::INT4))
+    }
+
+    /// Marks the query whose rows these arguments combine, and returns its depth.
+    fn grouped_query(&mut self, args: &[Expr]) -> Result<usize> {
+        let level = self.aggregated_level(args)?;
+        let query = &mut self.text.levels[level];
+        if !matches!(query.clause, Clause::Select | Clause::Having | Clause::Window) {
+            return Err(misplaced_aggregate(query.clause, 0));
+        }
+        if query.reads_working_table {
+            let place = "a recursive query's recursive term";
+            return Err(error!(
+                INVALID_RECURSION,
+                0, "aggregate functions are not allowed in {place}"
+            ));
+        }
+        query.has_aggregates = true;
+        Ok(level)
+    }
+
+    /// An aggregate belongs to the innermost query whose columns it reads.
+    fn aggregated_level(&self, args: &[Expr]) -> Result<usize> {
+        let levels = &self.text.levels;
+        let (mut innermost, mut nested) = (None, None);
+        for arg in args {
+            arg.walk(&mut |part| match part.op {
+                Op::Var(var) if !self.generations.contains(&var) => {
+                    innermost =
+                        innermost.max(levels.iter().rposition(|level| level.first_var <= var));
+                }
+                Op::Aggregate { level, .. } | Op::Grouping(level) => {
+                    nested = nested.max(Some((level, part.position)))
+                }
+                _ => {}
+            });
+        }
+        match nested {
+            Some((level, position)) if Some(level) >= innermost => {
+                Err(error!(GROUPING_ERROR, position, "aggregate function calls cannot be nested"))
+            }
+            _ => Ok(innermost.unwrap_or(levels.len() - 1)),
+        }
+    }
+}

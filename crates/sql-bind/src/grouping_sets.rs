@@ -1,0 +1,196 @@
+//! ROLLUP, CUBE and GROUPING SETS.
+//!
+//! One aggregation serves all sets. Each input row repeats once for each set, with the set's number
+//! as a further key, and with NULL for the keys that the set lacks.
+
+use std::collections::BTreeSet;
+use std::slice;
+
+use quorate_sql_parser::ast::{self, GroupItem};
+use quorate_sql_plan::expr::{Expr, Op, Var};
+use quorate_sql_plan::too_complex;
+use quorate_sql_plan::tree::{Definition, Kind};
+use quorate_sql_schema::Row;
+use quorate_sql_types::{Result, Type, Value};
+
+use crate::order::Written;
+use crate::select::check_column_count;
+use crate::{Binder, Column, Rows, error};
+
+/// As in PostgreSQL.
+const SETS_MAX: usize = 4_096;
+
+/// An element of GROUP BY whose keys are bound.
+pub(crate) enum Group {
+    Keys(Vec<Expr>),
+    Rollup(Vec<Vec<Expr>>),
+    Cube(Vec<Vec<Expr>>),
+    Sets(Vec<Group>),
+}
+
+/// Places among the keys.
+type Set = BTreeSet<usize>;
+
+/// The aggregation of a query, while its columns are rewritten.
+pub(crate) struct Grouping {
+    pub(crate) keys: Vec<Definition>,
+    /// So many keys are in GROUP BY. The others follow from a primary key that all sets have.
+    written_keys: usize,
+    pub(crate) sets: Vec<Set>,
+    /// If there are several sets: the number of a group's set, from 1.
+    pub(crate) set_number: Option<Var>,
+    pub(crate) aggregates: Vec<Definition>,
+}
+
+impl Grouping {
+    pub(crate) fn is_in_all_sets(&self, key: usize) -> bool {
+        key >= self.written_keys || self.sets.iter().all(|set| set.contains(&key))
+    }
+
+    /// The value of GROUPING.
+    pub(crate) fn absent_keys(&self, args: &[Expr]) -> Result<Expr> {
+        let place = |arg: &Expr| {
+            let rule = "must be grouping expressions of the associated query level";
+            let place = self.keys[..self.written_keys].iter().position(|key| key.expr == *arg);
+            place
+                .ok_or_else(|| error!(GROUPING_ERROR, arg.position, "arguments to GROUPING {rule}"))
+        };
+        let places: Vec<_> = args.iter().map(place).collect::<Result<_>>()?;
+        let bits = |set: &Set| {
+            places.iter().fold(0, |bits, key| bits << 1 | i64::from(!set.contains(key))).into()
+        };
+        let number = self.set_number.map_or(Expr::bigint(1), |var| Expr::var(var, Type::INT8));
+        Ok(self.by_set(number, Type::INT4, &bits))
+    }
+
+    /// Looks up the value for the set with this number.
+    fn by_set(&self, number: Expr, ty: Type, value: &dyn Fn(&Set) -> Value) -> Expr {
+        let values = Value::array(self.sets.iter().map(value).collect());
+        Expr::new(
+            Op::Element,
+            vec![Expr::constant(values, ty.array().expect("it is a scalar")), number],
+            ty,
+        )
+    }
+}
+
+impl<'a> Binder<'a> {
+    pub(crate) fn group_items(
+        &mut self,
+        items: &[GroupItem],
+        columns: &mut [Column<'a>],
+        written: Written<'_>,
+    ) -> Result<Vec<Group>> {
+        let bind = |item: &GroupItem| {
+            let mut keys =
+                |key: &ast::Expr| self.group_keys(slice::from_ref(key), columns, written);
+            match item {
+                GroupItem::Key(key) => keys(key).map(Group::Keys),
+                GroupItem::Rollup(lists) => {
+                    lists.iter().map(keys).collect::<Result<_>>().map(Group::Rollup)
+                }
+                GroupItem::Cube(lists) => {
+                    lists.iter().map(keys).collect::<Result<_>>().map(Group::Cube)
+                }
+                GroupItem::Sets(items) => {
+                    self.group_items(items, columns, written).map(Group::Sets)
+                }
+            }
+        };
+        items.iter().map(bind).collect()
+    }
+
+    pub(crate) fn grouping_sets(&mut self, groups: &[Group]) -> Result<Grouping> {
+        let (mut keys, mut sets) = (Vec::new(), vec![Set::new()]);
+        for group in groups {
+            let factors = self.sets_of(group, &mut keys)?;
+            sets = self.product(sets, &factors)?;
+        }
+        let set_number = (sets.len() > 1).then(|| self.plan.new_var());
+        Ok(Grouping { written_keys: keys.len(), keys, sets, set_number, aggregates: Vec::new() })
+    }
+
+    fn sets_of(&mut self, group: &Group, keys: &mut Vec<Definition>) -> Result<Vec<Set>> {
+        let mut sets = vec![Set::new()];
+        match group {
+            Group::Keys(list) => sets[0] = self.set_of(list, keys)?,
+            Group::Rollup(lists) => {
+                for list in lists.iter().rev() {
+                    let set = self.set_of(list, keys)?;
+                    sets = self.product(sets, &[set])?;
+                    sets.push(Set::new());
+                }
+            }
+            Group::Cube(lists) => {
+                for list in lists {
+                    let set = self.set_of(list, keys)?;
+                    sets = self.product(sets, &[set, Set::new()])?;
+                }
+            }
+            Group::Sets(groups) => {
+                sets.clear();
+                for group in groups {
+                    sets.extend(self.sets_of(group, keys)?);
+                }
+            }
+        }
+        Ok(sets)
+    }
+
+    fn set_of(&mut self, list: &[Expr], keys: &mut Vec<Definition>) -> Result<Set> {
+        let places = list.iter().filter_map(|key| {
+            let var = self.define_once(keys, key).as_var();
+            keys.iter().position(|known| Some(known.var) == var)
+        });
+        let set = places.collect();
+        check_column_count(keys.len()).map(|()| set)
+    }
+
+    /// The union of each pair.
+    fn product(&mut self, sets: Vec<Set>, factors: &[Set]) -> Result<Vec<Set>> {
+        if sets.len() * factors.len() > SETS_MAX {
+            return Err(too_complex(SETS_MAX, "grouping sets"));
+        }
+        let mut unions = Vec::new();
+        for set in sets {
+            self.spend(set.len() * (factors.len() - 1))?;
+            for (mut union, factor) in std::iter::repeat_n(set, factors.len()).zip(factors) {
+                self.spend(1 + factor.len())?;
+                union.extend(factor);
+                unions.push(union);
+            }
+        }
+        Ok(unions)
+    }
+
+    /// Prepares the input for several sets, and returns the keys of the empty ones.
+    pub(crate) fn repeat_for_sets(
+        &mut self,
+        rows: &mut Rows<'a>,
+        grouping: &mut Grouping,
+    ) -> Result<Vec<Row>> {
+        let Some(var) = grouping.set_number else { return Ok(Vec::new()) };
+        self.spend(grouping.sets.len() * grouping.keys.len())?;
+        // All sets must see the same values.
+        let arguments = grouping
+            .aggregates
+            .iter_mut()
+            .flat_map(|call| &mut call.expr.args)
+            .filter(|arg| arg.is_volatile());
+        let shared = grouping.keys.iter_mut().map(|key| &mut key.expr).chain(arguments);
+        rows.push(Kind::Compute(shared.map(|expr| self.extract(expr)).collect()));
+        let bounds = vec![Expr::bigint(1), Expr::bigint(grouping.sets.len() as i64)];
+        let mut number = self.function("generate_series", bounds)?;
+        self.expand_sets(vec![&mut number]).into_iter().for_each(|step| rows.push(step));
+        for place in 0..grouping.written_keys {
+            let is_present =
+                grouping.by_set(number.clone(), Type::BOOL, &|set| set.contains(&place).into());
+            let key = &mut grouping.keys[place].expr;
+            *key = Expr::new(Op::Case, vec![is_present, key.clone(), Expr::null(key.ty)], key.ty);
+        }
+        let nulls = vec![Value::Null; grouping.keys.len()];
+        grouping.keys.push(Definition { var, expr: number });
+        let empty = (1..).zip(&grouping.sets).filter(|(_, set)| set.is_empty());
+        Ok(empty.map(|(number, _)| [&nulls[..], &[Value::Int(number)]].concat()).collect())
+    }
+}

@@ -1,0 +1,123 @@
+//! The expressions of indexes, for scans and for ON CONFLICT.
+
+use std::sync::Arc;
+
+use quorate_sql_parser::ast::{self, Arbiter};
+use quorate_sql_plan::expr::{Expr, Op, Vars};
+use quorate_sql_plan::tree::{ComputedIndex, Definition, Kind, Node, Scan};
+use quorate_sql_schema::{Index, IndexKind, KeySource, Privileges, Table};
+use quorate_sql_types::Result;
+
+use crate::change::Target;
+use crate::names::Clause;
+use crate::{Binder, Purpose, error};
+
+impl<'a> Binder<'a> {
+    pub(crate) fn scan(&mut self, table: &'a Arc<Table>, alias: &str, row: Vars) -> Result<Node> {
+        let mut scan = Scan::new(table, alias, row);
+        if table.indexes.iter().any(Index::is_computed) {
+            scan.computed = Some(self.computed_indexes(table, row)?.into());
+        }
+        Ok(Node::leaf(Kind::Scan(scan.into())))
+    }
+
+    fn computed_indexes(&mut self, table: &'a Table, row: Vars) -> Result<Vec<ComputedIndex>> {
+        let (mut indexes, mut distinct) = (Vec::new(), Vec::new());
+        for index in &table.indexes {
+            let mut keys = Vec::new();
+            for key in &index.columns {
+                let expr = match &key.source {
+                    KeySource::Column(position) => Expr::var(row.at(*position), key.ty(table)),
+                    KeySource::Expression(it) => {
+                        self.stored_expression(&it.sql, table, row, Purpose::IndexKey)?.folded()
+                    }
+                };
+                let var = expr.as_var().or_else(|| self.define_once(&mut distinct, &expr).as_var());
+                keys.extend(var.map(|var| Definition { var, expr }));
+            }
+            let predicate = match &index.predicate {
+                Some(sql) => {
+                    self.stored_expression(sql, table, row, Purpose::IndexPredicate)?.folded()
+                }
+                None => Expr::truth(true),
+            };
+            indexes.push(ComputedIndex { keys, predicate });
+        }
+        Ok(indexes)
+    }
+
+    /// The places of the indexes whose conflicts ON CONFLICT handles.
+    pub(crate) fn arbiters(
+        &mut self,
+        target: Target<'a, '_>,
+        arbiter: &Arbiter,
+    ) -> Result<Vec<usize>> {
+        let Table { name: table, indexes, .. } = &**target.table;
+        let is_candidate = |index: &Index| index.kind != IndexKind::Plain && index.is_ready();
+        let mut places =
+            Vec::from_iter((0..indexes.len()).filter(|&place| is_candidate(&indexes[place])));
+        match arbiter {
+            Arbiter::Any => {}
+            Arbiter::Constraint(name) => {
+                places.retain(|&place| {
+                    indexes[place].constraint.is_some() && indexes[place].name == *name
+                });
+                match places.first() {
+                    Some(&place) => indexes[place]
+                        .positions()
+                        .for_each(|it| self.need_at(target, it, Privileges::SELECT)),
+                    None if target.table.has_constraint(name) => {
+                        return Err(error!(
+                            WRONG_OBJECT_TYPE,
+                            0, "constraint in ON CONFLICT clause has no associated index"
+                        ));
+                    }
+                    None => {
+                        return Err(error!(
+                            UNDEFINED_OBJECT,
+                            0, "constraint \"{name}\" for table \"{table}\" does not exist"
+                        ));
+                    }
+                }
+            }
+            Arbiter::Keys(keys, predicate) => {
+                self.infer(target, keys, predicate.as_ref(), &mut places)?
+            }
+        }
+        if places.iter().any(|&place| !indexes[place].is_unique()) {
+            let message = "ON CONFLICT does not support deferrable unique constraints as arbiters";
+            return Err(error!(OBJECT_NOT_IN_PREREQUISITE_STATE, 0, "{message}"));
+        }
+        Ok(places)
+    }
+
+    /// Keeps the indexes that have these keys in any order, and all rows that meet the predicate.
+    fn infer(
+        &mut self,
+        target: Target<'a, '_>,
+        keys: &[ast::Expr],
+        predicate: Option<&ast::Expr>,
+        places: &mut Vec<usize>,
+    ) -> Result<()> {
+        self.level().clause = Clause::OfRow("index expressions");
+        let wanted = Vec::from_iter(self.exprs(keys)?.into_iter().map(Expr::folded));
+        let facts = Expr::connect(Op::And, self.filter(predicate, Clause::Where)?)
+            .folded()
+            .into_conjuncts();
+        let indexes = self.computed_indexes(target.table, target.old)?;
+        places.retain(|&place| {
+            let ComputedIndex { keys, predicate } = &indexes[place];
+            keys.iter().all(|key| wanted.iter().any(|it| it.has_value_of(&key.expr)))
+                && wanted.iter().all(|it| keys.iter().any(|key| it.has_value_of(&key.expr)))
+                && predicate.follows_from(&facts)
+        });
+        if places.is_empty() {
+            let missing = "there is no unique or exclusion constraint";
+            return Err(error!(
+                INVALID_COLUMN_REFERENCE,
+                0, "{missing} matching the ON CONFLICT specification"
+            ));
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,98 @@
+//! Functions in FROM.
+
+use quorate_sql_parser::ast::{self, ExprKind, FieldDefinition, TableFunction};
+use quorate_sql_plan::expr::{Expr, Op};
+use quorate_sql_plan::tree::{Expand, Kind, Node};
+use quorate_sql_types::{Result, Type};
+
+use crate::names::{Clause, Entry, EntryKind};
+use crate::record::Field;
+use crate::select::check_column_count;
+use crate::{Binder, Column, Rows, at, error};
+
+impl<'a> Binder<'a> {
+    /// The last column of the entry is the ordinality.
+    pub(crate) fn functions(
+        &mut self,
+        calls: &[TableFunction],
+        alias: Option<&str>,
+    ) -> Result<(Node, Entry<'a>)> {
+        let first_var = self.next_var();
+        self.level().clause = Clause::FromFunction;
+        let mut results = Vec::new();
+        for TableFunction { call, fields } in calls {
+            let fields = self.defined_fields(fields)?;
+            for expr in self.table_function(call, &fields).map_err(at(call.position))? {
+                results.push(Column::new(self.column_name(call), expr));
+            }
+        }
+        self.level().clause = Clause::From;
+        self.level().set_calls = 0;
+        let (name, mut kind) = (Some(results[0].name.clone()), EntryKind::Other);
+        if let [only] = &mut results[..]
+            && only.expr.ty != Type::RECORD
+        {
+            kind = EntryKind::Scalar;
+            only.name = alias.unwrap_or(&only.name).to_owned().into();
+        }
+        let (mut sets, mut columns) = (Vec::new(), Vec::new());
+        for mut result in results {
+            if result.expr.args.iter().any(|arg| arg.any(&Expr::returns_set)) {
+                let message = "set-returning functions must appear at top level of FROM";
+                return Err(error!(FEATURE_NOT_SUPPORTED, result.expr.position, "{message}"));
+            }
+            if let Op::Call(function) = &result.expr.op
+                && let Some(name) = function.column_name()
+            {
+                result.name = name.into();
+            }
+            sets.push(self.extract(&mut result.expr));
+            match result.expr.ty {
+                Type::RECORD => columns.extend(self.field_columns(&result.expr)?),
+                _ => columns.push(result),
+            }
+        }
+        let ordinality = self.plan.new_var();
+        columns.push(Column::new("ordinality", Expr::var(ordinality, Type::INT8)));
+        let node = Node::default().then(Kind::Expand(Expand { sets, ordinality }));
+        let Rows { node, columns, .. } = self.compute_all(Rows { node, columns, first_var })?;
+        Ok((node, Entry { name, columns, kind, ..Entry::default() }))
+    }
+
+    fn defined_fields(&mut self, definitions: &[FieldDefinition]) -> Result<Vec<Field>> {
+        check_column_count(definitions.len())?;
+        let mut fields = Vec::<Field>::new();
+        for FieldDefinition { name, ty } in definitions {
+            if fields.iter().any(|earlier| earlier.name == *name) {
+                return Err(error!(
+                    DUPLICATE_COLUMN,
+                    0, "column name \"{name}\" specified more than once"
+                ));
+            }
+            let (ty, typmod) = self.type_named(ty)?;
+            fields.push(Field { name: name.clone(), ty, typmod });
+        }
+        Ok(fields)
+    }
+
+    /// `unnest(a, b)` is short for one call on each array.
+    fn table_function(&mut self, expr: &ast::Expr, fields: &[Field]) -> Result<Vec<Expr>> {
+        match &expr.kind {
+            ExprKind::Call(call)
+                if call.name.name == "unnest"
+                    && call.arguments.len() > 1
+                    && call.argument_names.is_empty() =>
+            {
+                let mut single = ast::Call::clone(call);
+                let calls = std::mem::take(&mut single.arguments).into_iter().map(|array| {
+                    single.arguments = vec![array];
+                    self.call(&single, fields.to_vec())
+                });
+                calls.collect()
+            }
+            _ if fields.is_empty() => Ok(vec![self.expr(expr)?]),
+            ExprKind::Call(call) => Ok(vec![self.call(call, fields.to_vec())?]),
+            _ => Err(error!(SYNTAX_ERROR, 0, "a column definition list requires a function")),
+        }
+    }
+}

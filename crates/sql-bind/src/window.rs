@@ -1,0 +1,321 @@
+//! Window functions, and the operators that compute them.
+
+use quorate_sql_functions::{Function, FunctionKind, resolve_operator};
+use quorate_sql_parser::ast::{self, Exclusion, FrameBound, FrameUnit, Over};
+use quorate_sql_plan::expr::{AggregateSpec, Expr, Op};
+use quorate_sql_plan::too_complex;
+use quorate_sql_plan::tree::{AggregateCall, Frame, FrameEdge, Kind, Measure, SortKey, Window};
+use quorate_sql_types::key::Order;
+use quorate_sql_types::{CastContext, Result, SqlError, Type};
+
+use crate::aggregate::check_form;
+use crate::call::misplaced_set;
+use crate::coerce::check_ordered;
+use crate::names::Clause;
+use crate::order::order_of;
+use crate::select::check_column_count;
+use crate::{Binder, Rows, error, unsupported};
+
+/// The most windows in one query. Each adds operators to its plan.
+const WINDOWS_MAX: usize = 256;
+
+/// A window of the open query.
+pub(crate) struct BoundWindow {
+    pub(crate) name: Option<String>,
+    pub(crate) written: ast::Window,
+    pub(crate) partition: Vec<Expr>,
+    pub(crate) order: Vec<(Expr, Order)>,
+    pub(crate) frame: Frame,
+}
+
+impl BoundWindow {
+    pub(crate) fn keys(&mut self) -> impl Iterator<Item = &mut Expr> {
+        self.partition.iter_mut().chain(self.order.iter_mut().map(|(key, _)| key))
+    }
+}
+
+pub(crate) fn is_window_call(expr: &Expr) -> bool {
+    matches!(expr.op, Op::Window(..))
+}
+
+pub(crate) fn misplaced_window(clause: Clause) -> SqlError {
+    error!(WINDOWING_ERROR, 0, "window functions are not allowed in {}", clause.name())
+}
+
+impl<'a> Binder<'a> {
+    pub(crate) fn named_windows(&mut self, windows: &[ast::NamedWindow]) -> Result<()> {
+        for ast::NamedWindow { name, window } in windows {
+            if self.window_named(name).is_ok() {
+                return Err(error!(
+                    WINDOWING_ERROR,
+                    name.position, "window \"{}\" is already defined", name.name
+                ));
+            }
+            self.add_window(Some(name.name.clone()), window)?;
+        }
+        Ok(())
+    }
+
+    fn window_named(
+        &mut self,
+        ast::Identifier { name, position }: &ast::Identifier,
+    ) -> Result<usize> {
+        let place = self.level().windows.iter().position(|it| it.name.as_ref() == Some(name));
+        place.ok_or_else(|| error!(UNDEFINED_OBJECT, *position, "window \"{name}\" does not exist"))
+    }
+
+    pub(crate) fn window_call(
+        &mut self,
+        call: &ast::Call,
+        over: &Over,
+        function: Function,
+        bound: Expr,
+    ) -> Result<Expr> {
+        let Expr { mut args, ty, .. } = bound;
+        check_form(call, function)?;
+        if call.distinct || !call.order_by.is_empty() {
+            return Err(unsupported("DISTINCT, ORDER BY or WITHIN GROUP in a window function", 0));
+        }
+        if call.filter.is_some() && function.kind() != FunctionKind::Aggregate {
+            return Err(unsupported("FILTER on a window function that is not an aggregate", 0));
+        }
+        if args.iter().any(|arg| arg.any(&is_window_call)) {
+            return Err(error!(WINDOWING_ERROR, 0, "window function calls cannot be nested"));
+        }
+        if args.iter().any(|arg| arg.any(&Expr::returns_set)) {
+            return Err(misplaced_set("window function calls"));
+        }
+        if self.level().clause != Clause::Select {
+            return Err(misplaced_window(self.level().clause));
+        }
+        args.push(Expr::connect(Op::And, self.filter(call.filter.as_ref(), Clause::Filter)?));
+        let place = match over {
+            Over::Name(name) => self.window_named(name)?,
+            Over::Window(window) => {
+                match self.level().windows.iter().position(|it| it.written == **window) {
+                    Some(place) => place,
+                    None => self.add_window(None, window)?,
+                }
+            }
+        };
+        Ok(Expr::new(Op::Window(function, place), args, ty))
+    }
+
+    fn add_window(&mut self, name: Option<String>, window: &ast::Window) -> Result<usize> {
+        let ast::Window { base, partition_by, order_by, frame } = window;
+        if self.level().windows.len() == WINDOWS_MAX {
+            return Err(too_complex(WINDOWS_MAX, "windows in one query"));
+        }
+        self.count_relation()?;
+        check_column_count(partition_by.len() + order_by.len())?;
+        let (mut partition, mut order) = (Vec::new(), Vec::new());
+        if let Some(base) = base {
+            let place = self.window_named(base)?;
+            let copied = &self.level().windows[place];
+            let problems = [
+                (!partition_by.is_empty(), "override PARTITION BY clause"),
+                (!order_by.is_empty() && !copied.order.is_empty(), "override ORDER BY clause"),
+                (copied.written.frame.is_some(), "copy the frame clause"),
+            ];
+            if let Some((_, what)) = problems.iter().find(|(applies, _)| *applies) {
+                return Err(error!(
+                    WINDOWING_ERROR,
+                    base.position, "cannot {what} of window \"{}\"", base.name
+                ));
+            }
+            (partition, order) = (copied.partition.clone(), copied.order.clone());
+            self.spend(
+                partition.iter().chain(order.iter().map(|(key, _)| key)).map(Expr::size).sum(),
+            )?;
+        }
+        let outer = std::mem::replace(&mut self.level().clause, Clause::Window);
+        for item in order_by {
+            order.push((self.window_key(&item.expr)?, order_of(item)));
+        }
+        for key in partition_by {
+            partition.push(self.window_key(key)?);
+        }
+        self.level().clause = Clause::FrameOffset;
+        let frame = self.frame(frame.as_ref(), &order)?;
+        let level = self.level();
+        level.clause = outer;
+        level.windows.push(BoundWindow { name, written: window.clone(), partition, order, frame });
+        Ok(level.windows.len() - 1)
+    }
+
+    fn window_key(&mut self, key: &ast::Expr) -> Result<Expr> {
+        let mut key = self.expr(key)?;
+        self.settle(&mut key)?;
+        check_ordered(&key).map(|()| key)
+    }
+
+    fn frame(&mut self, frame: Option<&ast::Frame>, order: &[(Expr, Order)]) -> Result<Frame> {
+        let usual = ast::Frame {
+            unit: FrameUnit::Range,
+            start: FrameBound::Preceding(None),
+            end: None,
+            exclusion: Exclusion::NoOthers,
+        };
+        let ast::Frame { unit, start, end, exclusion } = frame.unwrap_or(&usual);
+        if *unit == FrameUnit::Groups && order.is_empty() {
+            return Err(error!(WINDOWING_ERROR, 0, "GROUPS mode requires an ORDER BY clause"));
+        }
+        Ok(Frame {
+            start: self.edge(*unit, start, order)?,
+            end: self.edge(*unit, end.as_ref().unwrap_or(&FrameBound::Current), order)?,
+            key: Expr::default(),
+            excludes_current: matches!(exclusion, Exclusion::CurrentRow | Exclusion::Group),
+            excludes_ties: matches!(exclusion, Exclusion::Ties | Exclusion::Group),
+        })
+    }
+
+    fn edge(
+        &mut self,
+        unit: FrameUnit,
+        bound: &FrameBound,
+        order: &[(Expr, Order)],
+    ) -> Result<Option<FrameEdge>> {
+        let precedes = matches!(bound, FrameBound::Preceding(_));
+        let mut measure = if unit == FrameUnit::Rows { Measure::Rows } else { Measure::Groups };
+        let distance = match bound {
+            FrameBound::Current => {
+                return Ok(Some(FrameEdge { measure, distance: Expr::bigint(0), precedes }));
+            }
+            FrameBound::Preceding(None) | FrameBound::Following(None) => return Ok(None),
+            FrameBound::Preceding(Some(offset)) | FrameBound::Following(Some(offset)) => {
+                self.expr(offset)?
+            }
+        };
+        let first_var = self.level().first_var;
+        if distance.reads(&|var| var >= first_var) {
+            return Err(error!(
+                INVALID_COLUMN_REFERENCE,
+                distance.position, "a frame offset must not contain variables"
+            ));
+        }
+        let distance = match (unit, order) {
+            (FrameUnit::Range, [(key, order)]) => {
+                let [wide, step] = range_types(key.ty)?;
+                let operator = if precedes == order.descending { "+" } else { "-" };
+                measure = Measure::Key {
+                    shift: resolve_operator(operator, Some(wide), step)?.function,
+                    order: *order,
+                };
+                let accepted = match distance.ty {
+                    _ if !key.ty.is_integer() => step,
+                    Type::UNKNOWN => key.ty,
+                    _ => Type::INT8,
+                };
+                let distance =
+                    self.convert(distance, accepted, CastContext::Implicit, &|from| {
+                        unsupported(
+                            format_args!("RANGE on type {} with an offset of type {from}", key.ty),
+                            0,
+                        )
+                    })?;
+                self.cast(distance, step)?
+            }
+            (FrameUnit::Range, _) => {
+                let rule = "requires exactly one ORDER BY column";
+                return Err(error!(
+                    WINDOWING_ERROR,
+                    0, "RANGE with offset PRECEDING/FOLLOWING {rule}"
+                ));
+            }
+            _ => self.require(distance, Type::INT8, "ROWS or GROUPS")?,
+        };
+        Ok(Some(FrameEdge { measure, distance, precedes }))
+    }
+
+    /// Adds a sort and an operator for each window, and has the columns read their results.
+    pub(crate) fn apply_windows(&mut self, rows: &mut Rows<'a>) -> Result<()> {
+        let mut steps = Vec::new();
+        let mut computed = Vec::new();
+        for (place, mut window) in std::mem::take(&mut self.level().windows).into_iter().enumerate()
+        {
+            let calls = self.take_calls(rows, place);
+            if calls.is_empty() {
+                continue;
+            }
+            for key in
+                window.keys().filter(|key| key.as_var().is_none_or(|var| var < rows.first_var))
+            {
+                *key = self.define_once(&mut computed, key);
+            }
+            check_column_count(computed.len())?;
+            let BoundWindow { partition, order, mut frame, .. } = window;
+            if frame
+                .start
+                .iter()
+                .chain(&frame.end)
+                .any(|edge| matches!(edge.measure, Measure::Key { .. }))
+            {
+                let (key, _) = &order[0];
+                frame.key = self.cast(key.clone(), range_types(key.ty)?[0])?;
+            }
+            let keys = partition
+                .iter()
+                .map(|key| (key, Order::ASC))
+                .chain(order.iter().map(|(key, order)| (key, *order)));
+            let sort = Vec::from_iter(keys.map(|(key, order)| SortKey {
+                var: key.as_var().expect("the keys are computed"),
+                order,
+            }));
+            steps.push((
+                sort,
+                Window {
+                    partition,
+                    order: order.into_iter().map(|(key, _)| key).collect(),
+                    frame,
+                    calls,
+                },
+            ));
+        }
+        rows.push(Kind::Compute(computed));
+        // As in PostgreSQL, the first window usually sorts last. One sort serves all its prefixes.
+        while let Some((last, _)) = steps.last() {
+            let sorts = steps.iter().map(|(sort, _)| sort).filter(|sort| sort.starts_with(last));
+            let longest = sorts.max_by_key(|sort| sort.len()).unwrap_or(last).clone();
+            let served =
+                Vec::from_iter(steps.extract_if(.., |(sort, _)| longest.starts_with(sort)));
+            rows.push(Kind::Sort(longest));
+            served.into_iter().for_each(|(_, window)| rows.push(Kind::Window(window.into())));
+        }
+        Ok(())
+    }
+
+    /// Replaces the calls over one window with variables.
+    fn take_calls(&mut self, rows: &mut Rows<'a>, window: usize) -> Vec<AggregateCall> {
+        let mut calls = Vec::new();
+        for column in &mut rows.columns {
+            column.expr.replace(&mut |part| match (&part.op, &part.args[..]) {
+                (&Op::Window(function, place), [args @ .., filter]) if place == window => {
+                    let (var, spec) = (
+                        self.plan.new_var(),
+                        AggregateSpec { function, distinct: false, order: Vec::new() },
+                    );
+                    calls.push(AggregateCall {
+                        var,
+                        spec,
+                        args: args.to_vec(),
+                        filter: filter.clone().into_conjuncts(),
+                    });
+                    Some(part.stand_in(var))
+                }
+                _ => None,
+            });
+        }
+        calls
+    }
+}
+
+/// The types of a key and a distance, such that their sum cannot overflow an integer.
+fn range_types(key: Type) -> Result<[Type; 2]> {
+    Ok(match key {
+        Type::INT2 | Type::INT4 | Type::INT8 | Type::NUMERIC => [Type::NUMERIC; 2],
+        Type::FLOAT4 | Type::FLOAT8 => [Type::FLOAT8; 2],
+        Type::DATE => [Type::TIMESTAMP, Type::INTERVAL],
+        Type::TIME | Type::TIMESTAMP | Type::TIMESTAMPTZ | Type::INTERVAL => [key, Type::INTERVAL],
+        _ => return Err(unsupported(format_args!("RANGE with an offset on type {key}"), 0)),
+    })
+}

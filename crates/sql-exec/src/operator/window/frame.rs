@@ -1,0 +1,157 @@
+//! Finds the peers and the frame of each row. No edge ever moves back, so the work is linear.
+
+use std::cmp::Ordering;
+use std::ops::Range;
+
+use quorate_sql_plan::tree::{Frame, FrameEdge, Measure};
+use quorate_sql_types::key::Order;
+use quorate_sql_types::{Numeric, Result, SqlError, SqlState, Time, Value};
+
+use super::{GROUP, KEY};
+use crate::run::Run;
+use crate::spill::{Finger, RowArray, compare_values};
+
+/// The numbers of the rows around the current one.
+pub(super) struct Place {
+    pub(super) current: usize,
+    pub(super) peers: Range<usize>,
+    /// EXCLUDE cuts a frame into parts: before the gap, the current row, and after the gap.
+    pub(super) frame: [Range<usize>; 3],
+}
+
+#[derive(Default)]
+pub(super) struct Framing {
+    first_peer: usize,
+    after_peers: Seeker,
+    edges: [Seeker; 2],
+}
+
+#[derive(Default)]
+struct Seeker {
+    number: usize,
+    finger: Finger,
+}
+
+/// A value in a stored column by which the rows are sorted.
+struct Mark {
+    column: usize,
+    order: Order,
+    value: Value,
+}
+
+impl Seeker {
+    /// Moves to the first row that compares with the mark at least as `stop`.
+    async fn seek(
+        &mut self,
+        mark: &Mark,
+        stop: Ordering,
+        rows: &mut RowArray,
+        run: &mut Run<'_>,
+    ) -> Result<usize> {
+        while self.number < rows.count() {
+            let row = rows.get(self.number, &mut self.finger)?;
+            if compare_values(mark.order, &row[mark.column], &mark.value) >= stop {
+                break;
+            }
+            self.number += 1;
+            run.pace().await;
+        }
+        Ok(self.number)
+    }
+}
+
+impl Framing {
+    pub(super) async fn advance(
+        &mut self,
+        current: usize,
+        row: &[Value],
+        frame: &Frame,
+        distances: &[Value; 2],
+        rows: &mut RowArray,
+        run: &mut Run<'_>,
+    ) -> Result<Place> {
+        let group = |steps: i64| {
+            let value = row[GROUP].as_int().map(|own| own.saturating_add(steps)).into();
+            Mark { column: GROUP, order: Order::ASC, value }
+        };
+        if current == self.after_peers.number {
+            self.first_peer = current;
+            self.after_peers.seek(&group(0), Ordering::Greater, rows, run).await?;
+        }
+        let mut ends = [0, rows.count()];
+        for (side, edge, stop) in
+            [(0, &frame.start, Ordering::Equal), (1, &frame.end, Ordering::Greater)]
+        {
+            let Some(FrameEdge { measure, precedes, .. }) = edge else { continue };
+            let steps =
+                distances[side].as_int().map_or(0, |steps| if *precedes { -steps } else { steps });
+            let mark = match *measure {
+                Measure::Rows => {
+                    ends[side] = steps
+                        .saturating_add((current + side) as i64)
+                        .clamp(0, rows.count() as i64) as usize;
+                    continue;
+                }
+                Measure::Groups => group(steps),
+                Measure::Key { shift, order } => {
+                    let value = match [row[KEY].clone(), distances[side].clone()] {
+                        // The operator would wrap around at midnight.
+                        [Value::Time(time), Value::Interval(distance)] => {
+                            let sign = if *precedes == order.descending { 1 } else { -1 };
+                            Time(time.0.saturating_add(distance.micros.saturating_mul(sign))).into()
+                        }
+                        operands => shift.call(&operands, run.host)?,
+                    };
+                    Mark { column: KEY, order, value }
+                }
+            };
+            ends[side] = self.edges[side].seek(&mark, stop, rows, run).await?;
+        }
+        let peers = self.first_peer..self.after_peers.number;
+        Ok(Place { current, frame: parts(frame, ends[0]..ends[1], current, &peers), peers })
+    }
+}
+
+fn parts(
+    frame: &Frame,
+    whole: Range<usize>,
+    current: usize,
+    peers: &Range<usize>,
+) -> [Range<usize>; 3] {
+    let own = current..current + 1;
+    let (gap, kept) = match (frame.excludes_current, frame.excludes_ties) {
+        (false, false) => return [whole, 0..0, 0..0],
+        (true, false) => (own, 0..0),
+        (true, true) => (peers.clone(), 0..0),
+        (false, true) => (peers.clone(), own),
+    };
+    [0..gap.start, kept, gap.end..usize::MAX]
+        .map(|part| part.start.max(whole.start)..part.end.min(whole.end))
+}
+
+/// Evaluates and checks the distances of both edges.
+pub(super) async fn distances(frame: &Frame, run: &mut Run<'_>) -> Result<[Value; 2]> {
+    let mut distances = [Value::Null, Value::Null];
+    for (side, edge, name) in [(0, &frame.start, "starting"), (1, &frame.end, "ending")] {
+        let Some(edge) = edge else { continue };
+        let error =
+            |code, what| SqlError::new(code, format!("frame {name} offset must not be {what}"));
+        distances[side] = run.value(&edge.distance).await?;
+        let (is_valid, is_finite) = match &distances[side] {
+            Value::Int(number) => (*number >= 0, true),
+            Value::Float8(number) => (*number >= 0.0, number.is_finite()),
+            Value::Numeric(number) => {
+                (*number >= Numeric::ZERO && !number.is_nan(), number.is_finite())
+            }
+            Value::Interval(interval) => (interval.span() >= 0, interval.is_finite()),
+            _ => return Err(error(SqlState::NULL_VALUE_NOT_ALLOWED, "null")),
+        };
+        if !is_valid {
+            return Err(error(SqlState::INVALID_PRECEDING_OR_FOLLOWING_SIZE, "negative"));
+        }
+        if !is_finite {
+            return Err(SqlError::unsupported("an infinite frame offset"));
+        }
+    }
+    Ok(distances)
+}

@@ -1,0 +1,118 @@
+//! The functions that rank a row, or fetch another.
+
+use std::ops::Range;
+
+use quorate_sql_functions::{Function, FunctionKind, WindowFunction};
+use quorate_sql_types::{Result, SqlError, SqlState, Value};
+
+use super::GROUP;
+use super::aggregate::Aggregating;
+use super::frame::Place;
+use crate::run::Run;
+use crate::spill::{Finger, RowArray};
+
+/// One call within one partition.
+pub(super) enum Calling {
+    Aggregate(Box<Aggregating>),
+    Builtin(Builtin),
+}
+
+pub(super) struct Builtin {
+    function: WindowFunction,
+    arguments: Range<usize>,
+    finger: Finger,
+    /// `ntile` keeps its first argument that is not NULL.
+    tiles: Option<Tiles>,
+}
+
+struct Tiles {
+    count: usize,
+    first_row: usize,
+}
+
+impl Calling {
+    /// `columns` are those of its filter and its arguments in a stored row.
+    pub(super) fn new(function: Function, columns: Range<usize>) -> Result<Self> {
+        let FunctionKind::Window(function) = function.kind() else {
+            return Ok(Self::Aggregate(Aggregating::new(function, columns)?.into()));
+        };
+        let arguments = columns.start + 1..columns.end;
+        Ok(Self::Builtin(Builtin { function, arguments, finger: Finger::default(), tiles: None }))
+    }
+
+    pub(super) async fn value(
+        &mut self,
+        row: &[Value],
+        place: &Place,
+        rows: &mut RowArray,
+        run: &mut Run<'_>,
+    ) -> Result<Value> {
+        match self {
+            Self::Aggregate(aggregate) => aggregate.value(&place.frame, rows, run).await,
+            Self::Builtin(builtin) => builtin.value(row, place, rows),
+        }
+    }
+}
+
+impl Builtin {
+    fn value(
+        &mut self,
+        row: &[Value],
+        Place { current, peers, frame }: &Place,
+        rows: &mut RowArray,
+    ) -> Result<Value> {
+        use WindowFunction::*;
+        let (arguments, count) = (&row[self.arguments.clone()], rows.count());
+        let [before, own, after] = frame.clone();
+        let mut frame = before.chain(own).chain(after);
+        let Some(steps) = arguments.get(1).map_or(Some(1), Value::as_int) else {
+            return Ok(Value::Null);
+        };
+        let source = match self.function {
+            RowNumber => return Ok(ordinal(*current)),
+            Rank => return Ok(ordinal(peers.start)),
+            DenseRank => return Ok(row[GROUP].clone()),
+            PercentRank => return Ok((peers.start as f64 / (count - 1).max(1) as f64).into()),
+            CumeDist => return Ok((peers.end as f64 / count as f64).into()),
+            Ntile => return self.tile(&arguments[0], *current, count),
+            Lag => usize::try_from(*current as i64 - steps).ok(),
+            Lead => usize::try_from(*current as i64 + steps).ok(),
+            FirstValue => frame.next(),
+            LastValue => frame.next_back(),
+            NthValue => frame.nth(
+                positive(steps, "nth_value", SqlState::INVALID_ARGUMENT_FOR_NTH_VALUE_FUNCTION)?
+                    - 1,
+            ),
+        };
+        Ok(match source.filter(|number| *number < count) {
+            Some(number) => rows.get(number, &mut self.finger)?[self.arguments.start].clone(),
+            None => arguments.get(2).cloned().into(),
+        })
+    }
+
+    fn tile(&mut self, argument: &Value, current: usize, rows: usize) -> Result<Value> {
+        if let (None, Some(count)) = (&self.tiles, argument.as_int()) {
+            let count = positive(count, "ntile", SqlState::INVALID_ARGUMENT_FOR_NTILE_FUNCTION)?;
+            self.tiles = Some(Tiles { count, first_row: current });
+        }
+        let Some(Tiles { count, first_row }) = self.tiles else { return Ok(Value::Null) };
+        // The first tiles take one of the remaining rows each.
+        let (number, size, larger) = (current - first_row, rows / count, rows % count);
+        Ok(ordinal(if number < larger * (size + 1) {
+            number / (size + 1)
+        } else {
+            (number - larger) / size
+        }))
+    }
+}
+
+fn ordinal(number: usize) -> Value {
+    Value::Int(number as i64 + 1)
+}
+
+fn positive(argument: i64, function: &str, code: SqlState) -> Result<usize> {
+    let number = usize::try_from(argument).ok().filter(|number| *number > 0);
+    number.ok_or_else(|| {
+        SqlError::new(code, format!("argument of {function} must be greater than zero"))
+    })
+}

@@ -1,0 +1,88 @@
+//! Reads the built-in tables, whose rows the node computes.
+//!
+//! Their sizes are unknown, so no choice here may turn quadratic if a guess is wrong. A scan that
+//! repeats either looks up a few rows by an indexed column, or computes its rows only once.
+
+use quorate_sql_functions::Comparison;
+use quorate_sql_types::{Type, Value};
+
+use super::choose::{Chosen, Goal, passing};
+use super::cost;
+use super::key_test::list_length;
+use crate::expr::{Expr, Op, Var};
+use crate::tree::{Cache, Definition, HashKeys, Kind, VirtualScan};
+
+/// The rows for one value of a selective column.
+const ROWS_PER_KEY: f64 = 2.0;
+
+pub(super) fn system_scan(scan: VirtualScan, mut filters: Vec<Expr>, goal: Goal<'_>) -> Chosen {
+    let vars = scan.vars;
+    let follows_outer_row =
+        |key: &Definition| is_selective(&scan, key.var) && key.expr.reads(&|_| true);
+    let mut keys =
+        filters.iter().flat_map(|test| equality(test, &scan).or_else(|| list(test, &scan)));
+    if goal.repeats <= 1.0 || keys.any(|key| follows_outer_row(&key)) {
+        return direct(scan, filters);
+    }
+    let whole = direct(scan, passing(&mut filters, &|var| !vars.contains(var)));
+    let mut keys = HashKeys::default();
+    filters.retain(|test| !keys.add(test, &|var| vars.contains(var)));
+    let rows = if keys.probe.is_empty() { whole.node.rows } else { ROWS_PER_KEY };
+    let cost = whole.cost / goal.repeats + rows;
+    let cache = Kind::Cache(Cache { keys, yields_unknown: false });
+    Chosen { cost, ..Chosen::new(cache, vec![whole], rows) }.filtered(filters)
+}
+
+fn direct(mut scan: VirtualScan, filters: Vec<Expr>) -> Chosen {
+    scan.equal = filters.iter().filter_map(|test| equality(test, &scan)).collect();
+    let mut lists = filters.iter().filter_map(|test| list(test, &scan));
+    let mut rows = cost::UNKNOWN_ROWS;
+    if scan.equal.iter().any(|key| is_selective(&scan, key.var)) {
+        rows = ROWS_PER_KEY;
+    } else if let Some(list) = lists.find(|list| is_selective(&scan, list.var)) {
+        rows = ROWS_PER_KEY
+            * list_length(&list.expr).map_or(cost::FEW_ROWS, |count| count.max(1) as f64);
+        scan.listed = Some(list.into());
+    }
+    Chosen::new(Kind::Virtual(scan), Vec::new(), rows).filtered(filters)
+}
+
+/// Whether a value of the column finds a few rows quickly.
+fn is_selective(scan: &VirtualScan, column: Var) -> bool {
+    scan.vars.position(column).is_some_and(|position| scan.table.indexed.contains(&position))
+}
+
+fn demand(column: &Expr, value: &Expr, scan: &VirtualScan) -> Option<Definition> {
+    let var =
+        column.as_var().filter(|var| scan.vars.contains(*var) && value.is_fixed_for(scan.vars))?;
+    Some(Definition { var, expr: value.clone() })
+}
+
+fn equality(test: &Expr, scan: &VirtualScan) -> Option<Definition> {
+    // psql looks for a name with a pattern, even if that has no wildcard.
+    if let (Op::Call(operator), [column, pattern]) = (&test.op, &test.args[..])
+        && operator.name() == "~"
+        && column.ty == Type::NAME
+    {
+        let name = pattern.as_constant()?.as_str()?.strip_prefix("^(")?.strip_suffix(")$")?;
+        let is_literal = name.chars().all(|letter| letter.is_alphanumeric() || letter == '_');
+        return demand(column, &Expr::constant(Value::text(name), Type::NAME), scan)
+            .filter(|_| is_literal);
+    }
+    test.equated().find_map(|(column, value)| demand(column, value, scan))
+}
+
+fn list(test: &Expr, scan: &VirtualScan) -> Option<Definition> {
+    match &test.op {
+        Op::Any(operator) if operator.comparison() != Some(Comparison::Eq) => None,
+        Op::Any(_) | Op::InSorted => demand(&test.args[0], &test.args[1], scan),
+        Op::Or => {
+            let keys: Vec<_> =
+                test.args.iter().map(|branch| equality(branch, scan)).collect::<Option<_>>()?;
+            let (var, ty) = (keys[0].var, keys[0].expr.ty.array()?);
+            let values = keys.into_iter().map(|key| (key.var == var).then_some(key.expr));
+            Some(Definition { var, expr: Expr::new(Op::Array, values.collect::<Option<_>>()?, ty) })
+        }
+        _ => None,
+    }
+}
