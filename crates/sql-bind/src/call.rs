@@ -117,8 +117,17 @@ impl Binder<'_> {
             let types = Vec::from_iter(args.iter().map(|arg| arg.ty.to_string())).join(", ");
             return Err(error!(UNDEFINED_FUNCTION, 0, "function {name}({types}) does not exist"));
         }
+        let given = self.printer.as_ref().map(|out| out.given(&args)).unwrap_or_default();
         let bound = self.resolve(call, args)?;
         let bound = self.define_result(bound, fields)?;
+        let mut bound = self.apply_clauses(call, bound)?;
+        self.print_level(|out, level| out.call(call, &given, &level.windows, &mut bound));
+        Ok(bound)
+    }
+
+    /// Adds what follows the arguments, and checks that the call may stand here.
+    fn apply_clauses(&mut self, call: &ast::Call, bound: Expr) -> Result<Expr> {
+        let name = &call.name;
         let Op::Call(function) = bound.op else {
             return check_no_aggregate_clause(call).map(|()| bound);
         };

@@ -68,6 +68,7 @@ impl Binder<'_> {
             let test = self.operator(left, operator, right)?;
             tests.push(self.require(test, Type::BOOL, "a row comparison")?);
         }
+        let term = self.printer.as_mut().map(|out| out.rows(operator, &tests));
         let strict = match tests.first().map(|test| &test.op) {
             None => {
                 return Err(error!(FEATURE_NOT_SUPPORTED, 0, "cannot compare rows of zero length"));
@@ -82,14 +83,18 @@ impl Binder<'_> {
             return Err(too_complex(ORDERED_FIELDS_MAX, "fields in an ordered comparison of rows"));
         }
         let last = tests.remove(tests.len() - 1);
-        tests.into_iter().try_rfold(last, |rest, test| {
+        let mut ordered = tests.into_iter().try_rfold(last, |rest, test| {
             if test.is_volatile() {
                 return Err(unsupported("a volatile function in an ordered comparison of rows", 0));
             }
             let decides = Expr { op: Op::Compare(strict), ..self.copy(&test)? };
             let ties = Expr { op: Op::Compare(Comparison::Eq), ..test };
             Ok(Expr::connect(Op::Or, vec![decides, Expr::connect(Op::And, vec![ties, rest])]))
-        })
+        })?;
+        if let Some(term) = term {
+            self.print(|out| out.attach(&mut ordered, term));
+        }
+        Ok(ordered)
     }
 
     pub(crate) fn between(&mut self, [operand, low, high]: [&ast::Expr; 3]) -> Result<Expr> {

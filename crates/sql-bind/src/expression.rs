@@ -20,6 +20,7 @@ impl Binder<'_> {
         let mut bound = self.nested(|binder| binder.dispatch(expr)).map_err(at(expr.position))?;
         let inner = [bound.position, bound.args.first().map_or(0, |first| first.position)];
         bound.position = inner.into_iter().filter(|inner| *inner > 0).fold(expr.position, u32::min);
+        self.print(|out| out.expression(expr, &mut bound));
         Ok(bound)
     }
 
@@ -32,14 +33,14 @@ impl Binder<'_> {
         self.require(bound, Type::BOOL, construct)
     }
 
-    /// The conditions of an optional clause, such as WHERE.
+    /// The conditions of an optional clause, such as WHERE. For the printer, they stay one.
     pub(crate) fn filter(&mut self, expr: Option<&ast::Expr>, clause: Clause) -> Result<Vec<Expr>> {
         let Some(expr) = expr else { return Ok(Vec::new()) };
         let outer = std::mem::replace(&mut self.level().clause, clause);
         let condition =
             self.condition(expr, if clause == Clause::On { "JOIN/ON" } else { clause.name() })?;
         self.level().clause = outer;
-        Ok(condition.into_conjuncts())
+        Ok(if self.printer.is_some() { vec![condition] } else { condition.into_conjuncts() })
     }
 
     fn dispatch(&mut self, expr: &ast::Expr) -> Result<Expr> {

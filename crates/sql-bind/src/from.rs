@@ -32,10 +32,8 @@ impl<'a> Binder<'a> {
     }
 
     /// Binds one item, and adds its entries to the open query.
-    pub(crate) fn table(
-        &mut self,
-        ast::FromItem { source, alias }: &ast::FromItem,
-    ) -> Result<Node> {
+    pub(crate) fn table(&mut self, item: &ast::FromItem) -> Result<Node> {
+        let ast::FromItem { source, alias } = item;
         self.count_relation()?;
         let (first, earlier) = (self.plan.var_count, self.level().entries.len());
         let alias_name = alias.as_ref().map(|alias| alias.table.name.as_str());
@@ -74,6 +72,7 @@ impl<'a> Binder<'a> {
             entry = entry.renamed(&alias.table.name);
         }
         self.spend(entry.columns.len())?;
+        self.print(|out| out.table(item, &mut entry));
         self.level().entries.push(entry);
         Ok(node)
     }
@@ -88,6 +87,7 @@ impl<'a> Binder<'a> {
         let mut entry = Entry {
             name: Some(relation.name().into()),
             schema: Some(self.schema_name(relation.schema())),
+            relation: Some(relation),
             table_oid: Some(oid).filter(|_| relation.noun() != "view"),
             ..Entry::default()
         };
@@ -97,6 +97,11 @@ impl<'a> Binder<'a> {
                 entry.kind = EntryKind::Table(table);
                 entry.columns = columns(&mut vars.iter());
                 self.scan(table, alias, vars)?
+            }
+            Relation::View(view) if self.printer.is_some() => {
+                entry.kind = EntryKind::Query;
+                entry.columns = columns(&mut self.plan.new_vars(view.columns.len()).iter());
+                Node::default()
             }
             Relation::View(view) => {
                 let rows = self.view(view)?;

@@ -15,7 +15,7 @@ use crate::{Binder, Purpose, error};
 impl<'a> Binder<'a> {
     pub(crate) fn scan(&mut self, table: &'a Arc<Table>, alias: &str, row: Vars) -> Result<Node> {
         let mut scan = Scan::new(table, alias, row);
-        if table.indexes.iter().any(Index::is_computed) {
+        if table.indexes.iter().any(Index::is_computed) && self.printer.is_none() {
             scan.computed = Some(self.computed_indexes(table, row)?.into());
         }
         Ok(Node::leaf(Kind::Scan(scan.into())))

@@ -36,6 +36,7 @@ impl<'a> Binder<'a> {
             }
             JoinCondition::Using(..) | JoinCondition::Natural => self.using(join, start..middle)?,
         };
+        self.print(|out| out.join(join, &conditions));
         if left_is_optional {
             left = self.optional_side(left, start..middle)?;
         }
@@ -86,18 +87,20 @@ impl<'a> Binder<'a> {
                 self.take_column(&mut left, name, "left")?,
                 self.take_column(&mut right, name, "right")?,
             );
-            columns.push(self.merged(join.kind, a.clone(), b.clone())?);
+            let merged = columns.push_mut(self.merged(join.kind, a.clone(), b.clone())?);
+            self.print(|out| out.merge([&a, &b], merged));
             conditions.push(self.operator(a.expr, "=", b.expr)?);
         }
-        let level = self.level();
         if let Some(alias) = alias {
-            let merged =
+            let mut merged =
                 Entry { columns: columns.clone(), needs_qualifier: true, ..Entry::default() };
+            self.print(|out| _ = out.add_range(alias, 0, &mut merged));
+            let level = self.level();
             level.entries.push(merged.renamed(alias));
             level.check_unique_names(start, level.entries.len() - 1)?;
         }
         columns.extend(left.into_iter().chain(right));
-        level.entries.push(Entry { columns, ..Entry::default() });
+        self.level().entries.push(Entry { columns, ..Entry::default() });
         Ok(conditions)
     }
 

@@ -42,7 +42,8 @@ use quorate_sql_schema::{Catalog, ColumnRef, SearchPath, StoredSql};
 use quorate_sql_types::{FormatContext, Oid, Result, SqlError, Type};
 
 pub use coerce::resolve_type;
-pub use print::{Style, print_expression, print_index_key, print_view};
+pub use print::{print_expression, print_index_key, print_view};
+pub use quorate_sql_print::Style;
 pub use row_expression::{
     Described, Purpose, compile_expression, describe_check, describe_default, describe_expression,
 };
@@ -106,6 +107,8 @@ struct Binder<'a> {
     takes_parameters: bool,
     text: Text<'a>,
     mentions: Vec<rights::Mention>,
+    /// Present if the binder runs only to print one stored text.
+    printer: Option<Box<print::Printer<'a>>>,
     /// The lists of fields to which the notes of expressions refer.
     record_fields: Vec<Vec<record::Field>>,
     /// The variables that count the generations of common tables.
@@ -188,6 +191,7 @@ impl<'a> Binder<'a> {
             takes_parameters: matches!(parameters, Parameters::Inferred(_)),
             text: Text::default(),
             mentions: Vec::new(),
+            printer: None,
             record_fields: Vec::new(),
             generations: Vec::new(),
             size: 0,

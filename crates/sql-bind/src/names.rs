@@ -4,6 +4,7 @@ use std::borrow::Cow;
 
 use quorate_sql_parser::ast::{Alias, QualifiedName};
 use quorate_sql_plan::expr::{Expr, Op, Var, Vars};
+use quorate_sql_print::Term;
 use quorate_sql_schema::{self as schema, Binding, ColumnRef, Privileges, Table};
 use quorate_sql_types::{Oid, Result, SqlError, Type, Value};
 
@@ -87,6 +88,9 @@ pub(crate) struct Entry<'a> {
     pub(crate) name: Option<Cow<'a, str>>,
     /// The schema of a relation that has no alias.
     pub(crate) schema: Option<&'a str>,
+    pub(crate) relation: Option<&'a schema::Relation>,
+    /// Its place among the printer's ranges.
+    pub(crate) range: usize,
     /// The value of `tableoid`.
     pub(crate) table_oid: Option<Oid>,
     /// In a stored text, the columns that the relation has today.
@@ -305,8 +309,11 @@ impl<'a> Binder<'a> {
             return Ok(column);
         }
         if name == "tableoid"
-            && let Some(oid) = self.table_oid(table, position)?
+            && let Some(entry @ &Entry { table_oid: Some(oid), range, .. }) =
+                self.only_table(table, position)?
         {
+            let mut oid = entry.if_present(Expr::constant(Value::Oid(oid), Type::OID));
+            self.print(|out| out.attach(&mut oid, Term::Name(Some(range), name.into())));
             return Ok(Column::new("tableoid", oid));
         }
         let as_table = QualifiedName { database: None, schema: None, name: name.into(), position };
@@ -324,15 +331,18 @@ impl<'a> Binder<'a> {
         })
     }
 
-    fn table_oid(&self, table: Option<&QualifiedName>, position: u32) -> Result<Option<Expr>> {
-        let of = |entry: &Entry<'_>| {
-            Some(entry.if_present(Expr::constant(Value::Oid(entry.table_oid?), Type::OID)))
-        };
+    /// The entry whose `tableoid` a reference means.
+    fn only_table(
+        &self,
+        table: Option<&QualifiedName>,
+        position: u32,
+    ) -> Result<Option<&Entry<'a>>> {
         if let Some(table) = table {
-            return self.entry(table).map(of);
+            return self.entry(table).map(Some);
         }
         for level in self.text.levels.iter().rev() {
-            let mut found = level.visible().filter(|entry| !entry.needs_qualifier).filter_map(of);
+            let mut found =
+                level.visible().filter(|entry| !entry.needs_qualifier && entry.table_oid.is_some());
             match (found.next(), found.next()) {
                 (None, _) => {}
                 (only, None) => return Ok(only),
@@ -382,10 +392,12 @@ impl<'a> Binder<'a> {
         let values = present.iter().map(|column| column.expr.clone()).collect();
         // Even without a variable for presence, CASE tells this from a row constructor, which
         // compares by other rules.
-        let row = entry.if_present(Expr::new(Op::Row(names), values, Type::RECORD));
+        let range = entry.range;
+        let mut row = entry.if_present(Expr::new(Op::Row(names), values, Type::RECORD));
         for column in entry.present.clone().iter().flatten() {
             self.need_on(column, Privileges::SELECT);
         }
+        self.print(|out| out.attach(&mut row, Term::Row(range)));
         Ok(self.with_fields(row, columns.iter().map(|it| Field::of(&it.name, &it.expr)).collect()))
     }
 

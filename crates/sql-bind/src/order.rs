@@ -20,9 +20,9 @@ pub(crate) struct Ordering<'t> {
     /// The number of columns in the result. Further columns exist only for sorting.
     pub(crate) width: usize,
     /// The places of the keys among the columns.
-    places: Vec<usize>,
+    pub(crate) places: Vec<usize>,
     /// One for each key of ORDER BY. DISTINCT ON can add keys, which ascend.
-    orders: Vec<Order>,
+    pub(crate) orders: Vec<Order>,
 }
 
 pub(crate) fn order_of(item: &ast::OrderItem) -> Order {
@@ -78,6 +78,7 @@ impl<'a> Binder<'a> {
                 ordering.orders.push(order_of(item));
             }
         }
+        self.print(|out| out.order_by(&rows.columns, &ordering));
         Ok(ordering)
     }
 
@@ -149,6 +150,7 @@ impl<'a> Binder<'a> {
         if query.limit.is_some() || query.offset.is_some() {
             let offset = self.row_count(query.offset.as_deref(), Clause::Offset)?;
             let count = self.row_count(query.limit.as_deref(), Clause::Limit)?;
+            self.print(|out| out.limit(query, &offset, &count));
             // Rows that OFFSET skips still have their effects, such as `nextval`.
             let volatile = Vec::from_iter(
                 (0..ordering.width).filter(|&place| rows.columns[place].expr.is_volatile()),

@@ -76,7 +76,9 @@ impl<'a> Binder<'a> {
 
     fn select_field(&mut self, record: &Expr, place: usize, field: &Field) -> Result<Expr> {
         let value = Expr::new(Op::Field(place), vec![self.copy(record)?], field.ty);
-        Ok(fit(value, field.typmod, CastContext::Assignment))
+        let mut value = fit(value, field.typmod, CastContext::Assignment);
+        self.print(|out| out.field(record, place, &field.name, &mut value));
+        Ok(value)
     }
 
     /// `NULL::table`, which names the fields for `json_populate_record` and its relatives.

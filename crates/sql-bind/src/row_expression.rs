@@ -190,8 +190,12 @@ impl<'a> Binder<'a> {
     ) -> Result<Expr> {
         let mut entry = self.table_entry(table, row, None);
         if let Some(sql) = self.text.stored {
-            entry.columns = as_stored(&entry.columns, &sql.row);
+            let known = as_stored(&entry.columns, &sql.row);
+            entry.present = Some(std::mem::replace(&mut entry.columns, known));
         }
+        self.print(|out| _ = out.add_range(&table.name, 0, &mut entry));
+        // A whole row keeps its columns, since stored keys and values depend on it.
+        entry.present = None;
         self.open_level(purpose.clause());
         self.level().first_var = row.at(0);
         self.level().entries.push(entry);

@@ -38,6 +38,7 @@ impl<'a> Binder<'a> {
         self.count_relation()?;
         let (first_var, outer_names) = (self.next_var(), self.text.common_names.len());
         self.nested(|binder| {
+            binder.print(|out| out.open_query(query, first_var));
             let resets = query.with.as_ref().map_or(Ok(Vec::new()), |with| binder.with(with))?;
             binder.open_level(Clause::From);
             let mut rows = match &query.body {
@@ -51,6 +52,7 @@ impl<'a> Binder<'a> {
                     binder.arrange(rows, query)
                 }
             }?;
+            binder.print_level(|out, level| out.close_query(query, &level.entries));
             binder.close_level();
             binder.text.common_names.truncate(outer_names);
             if !resets.is_empty() {
@@ -71,13 +73,21 @@ impl<'a> Binder<'a> {
         self.level().clause = Clause::Select;
         let (columns, written) = self.items(items)?;
         let mut rows = Rows { node, columns, first_var: self.level().first_var };
-        rows.push(Kind::Filter(self.filter(filter.as_ref(), Clause::Where)?));
+        let filter = self.filter(filter.as_ref(), Clause::Where)?;
         let group_filter = self.filter(having.as_ref(), Clause::Having)?;
         let mut order = self.order_by(&mut rows, &written, &query.order_by)?;
         let groups = self.group_items(group_by, &mut rows.columns[..order.width], &written)?;
         let distinct_on =
             self.distinct_on(&mut rows, &mut order, distinct.as_deref().unwrap_or(&[]))?;
 
+        self.print_level(|out, level| {
+            out.select(select, &rows.columns, order.width, &distinct_on);
+            out.condition("  WHERE ", &filter);
+            out.group_by(select, &groups);
+            out.condition(" HAVING ", &group_filter);
+            out.windows(&level.windows);
+        });
+        rows.push(Kind::Filter(filter));
         if self.level().has_aggregates || !group_by.is_empty() || having.is_some() {
             let mut grouping = self.grouping_sets(&groups)?;
             if *distinct_sets {
@@ -164,6 +174,7 @@ impl<'a> Binder<'a> {
                 Expr::var(var, ty).with_typmod(typmod),
             ));
         }
+        self.print(|out| out.values(&rows, &mut columns));
         Ok(Rows {
             node: Node::leaf(Kind::Values(vars, rows)),
             columns,

@@ -24,6 +24,7 @@ impl<'a> Binder<'a> {
         let recursive = recursive.filter(|_| *operator == SetOperator::Union);
         recursive.map_or(Ok(()), |name| self.open_working_table(name, &left))?;
         let mut right = self.query(right)?;
+        self.print(|out| out.set_operation(operation));
         if let Some(working) = recursive.and_then(|name| self.close_working_table(name)) {
             return self.recursive_union(operation, [left, right], &working);
         }
@@ -110,6 +111,7 @@ impl<'a> Binder<'a> {
             }
             columns.push(Column::new(a.name.clone(), a.expr.stand_in(var).with_typmod(typmod)));
         }
+        self.print(|out| out.unified([&left, &right]));
         let inputs = [left, right].map(|side| {
             let definitions = vars
                 .iter()

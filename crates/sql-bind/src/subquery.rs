@@ -60,7 +60,9 @@ impl<'a> Binder<'a> {
         let field = |(place, ty)| Expr::new(Op::Field(place), vec![operand.clone()], ty);
         let test =
             self.compare_rows(left, operator, types.into_iter().enumerate().map(field).collect())?;
-        Ok(Expr::new(Op::Let, vec![record, test], Type::BOOL))
+        let mut bound = Expr::new(Op::Let, vec![record, test], Type::BOOL);
+        self.print(|out| out.row_subquery(operator, &mut bound));
+        Ok(bound)
     }
 
     pub(crate) fn quantified_query(
@@ -93,7 +95,12 @@ impl<'a> Binder<'a> {
         check_width(rows.columns.len(), fields.len())?;
         // A literal stays in the test, where the operator decides its type.
         let typed = fields.iter_mut().filter(|field| field.ty != Type::UNKNOWN);
-        let operands = typed.map(|field| self.extract(field)).collect();
+        let operands = typed
+            .map(|field| {
+                self.print(|out| out.attach(field, out.term(field)));
+                self.extract(field)
+            })
+            .collect();
         Ok(Compared { test: self.compare_rows(fields, operator, rows.exprs())?, rows, operands })
     }
 

@@ -23,6 +23,7 @@ impl<'a> Binder<'a> {
         for TableFunction { call, fields } in calls {
             let fields = self.defined_fields(fields)?;
             for expr in self.table_function(call, &fields).map_err(at(call.position))? {
+                self.print(|out| out.function(&expr, &fields));
                 results.push(Column::new(self.column_name(call), expr));
             }
         }

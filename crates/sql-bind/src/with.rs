@@ -94,6 +94,7 @@ impl<'a> Binder<'a> {
             return Err(error!(FEATURE_NOT_SUPPORTED, alias.table.position, "{message}"));
         }
         let rows = self.query_defining(query, recursive)?;
+        self.print(|out| out.common_table(definition));
         let mut rows = self.compute_all(rows)?;
         rename_columns(&mut rows.columns, alias)?;
         let (columns, first_var) = (rows.columns.clone(), rows.first_var);

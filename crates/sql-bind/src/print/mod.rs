@@ -1,36 +1,135 @@
-//! Prints stored SQL.
+//! Prints stored SQL in PostgreSQL's normal form.
+//!
+//! That form shows every cast, and today's names. So the text is bound again, while a [`Printer`]
+//! watches. It attaches a term to each expression of the source. A cast that has no term was added
+//! by the binder, and so is implicit. A constant has none either, since its type is settled later.
 
+mod call;
+mod expression;
+mod from;
+mod query;
+
+use std::num::NonZeroU32;
+
+use quorate_sql_plan::expr::Expr;
+use quorate_sql_print::{Query, Range, Style, Term, Writer};
 use quorate_sql_schema::{StoredSql, Table, View};
-use quorate_sql_types::Result;
+use quorate_sql_types::{Result, Type, Typmod};
 
-use crate::{Purpose, Scope};
+use crate::names::Level;
+use crate::{Binder, Parameters, Purpose, Scope};
 
-/// How many parentheses a text has.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Style {
-    /// Around each operation.
-    Plain,
-    /// Fewer.
-    Pretty,
-}
-
-/// The source of an expression.
+/// What `pg_get_expr` returns. Fails like [`plan`](crate::plan()).
 pub fn print_expression(
     sql: &StoredSql,
-    _: &Table,
-    _: Purpose<'_>,
-    _: Style,
-    _: &Scope<'_>,
+    table: &Table,
+    purpose: Purpose<'_>,
+    style: Style,
+    scope: &Scope<'_>,
 ) -> Result<String> {
-    Ok(sql.text.clone())
+    let (printer, expr) = watch_expression(sql, table, purpose, scope)?;
+    let term = printer.term(&expr);
+    Writer::new(style, printer.ranges).expression(&term)
 }
 
-/// The source of an index's key.
-pub fn print_index_key(sql: &StoredSql, _: &Table, _: Style, _: &Scope<'_>) -> Result<String> {
-    Ok(format!("({})", sql.text))
+/// An expression as it stands in `pg_get_indexdef`. Fails like [`plan`](crate::plan()).
+pub fn print_index_key(
+    sql: &StoredSql,
+    table: &Table,
+    style: Style,
+    scope: &Scope<'_>,
+) -> Result<String> {
+    let (printer, expr) = watch_expression(sql, table, Purpose::IndexKey, scope)?;
+    let term = printer.term(&expr);
+    Writer::new(style, printer.ranges).index_key(&term)
 }
 
-/// The source of a view.
-pub fn print_view(view: &View, _: Style, _: &Scope<'_>) -> Result<String> {
-    Ok(format!(" {};", view.query.text))
+/// What `pg_get_viewdef` returns. Fails like [`plan`](crate::plan()).
+pub fn print_view(view: &View, style: Style, scope: &Scope<'_>) -> Result<String> {
+    let (mut printer, _) = watch(scope, |binder| binder.within_view(view, Binder::query))?;
+    let query = printer.take_query();
+    let names = Vec::from_iter(view.columns.iter().map(|it| it.name.as_str()));
+    Writer::new(style, printer.ranges).view(&query, &names)
+}
+
+fn watch_expression<'a>(
+    sql: &'a StoredSql,
+    table: &'a Table,
+    purpose: Purpose<'_>,
+    scope: &Scope<'a>,
+) -> Result<(Printer<'a>, Expr)> {
+    watch(scope, |binder| {
+        let row = binder.row_vars(table);
+        binder.stored_expression(sql, table, row, purpose)
+    })
+}
+
+fn watch<'a, T>(
+    scope: &Scope<'a>,
+    bind: impl FnOnce(&mut Binder<'a>) -> Result<T>,
+) -> Result<(Printer<'a>, T)> {
+    let mut binder = Binder::new(scope, Parameters::None);
+    let (notes, ranges, open, finished, compared) = Default::default();
+    binder.printer =
+        Some(Printer { scope: *scope, notes, ranges, open, finished, compared }.into());
+    let bound = bind(&mut binder)?;
+    Ok((*binder.printer.expect("the printer stays"), bound))
+}
+
+pub(crate) struct Printer<'a> {
+    scope: Scope<'a>,
+    notes: Vec<Note>,
+    ranges: Vec<Range>,
+    /// The open queries, from the outermost.
+    open: Vec<query::Open>,
+    /// The closed queries that have no place in another yet.
+    finished: Vec<Query>,
+    /// The left fields of the last comparison of rows, with their casts.
+    compared: Vec<Term>,
+}
+
+enum Note {
+    /// With the modifier that the expression had. A cast may drop that, and change nothing else.
+    Term(Term, Typmod),
+    /// The collation of a constant.
+    Collation(String),
+}
+
+impl Printer<'_> {
+    fn note(&self, expr: &Expr) -> Option<&Note> {
+        Some(&self.notes[expr.notes.term?.get() as usize - 1])
+    }
+
+    fn add_note(&mut self, expr: &mut Expr, note: Note) {
+        self.notes.push(note);
+        expr.notes.term = NonZeroU32::new(self.notes.len() as u32);
+    }
+
+    pub(crate) fn attach(&mut self, expr: &mut Expr, term: Term) {
+        self.add_note(expr, Note::Term(term, expr.typmod));
+    }
+
+    fn type_name(&self, ty: Type, typmod: Typmod) -> String {
+        self.scope.catalog.format_type(self.scope.path, ty, typmod)
+    }
+
+    fn take_query(&mut self) -> Query {
+        self.finished.pop().expect("a query has just been bound")
+    }
+}
+
+impl<'a> Binder<'a> {
+    /// Shows a step to the printer, if there is one.
+    pub(crate) fn print(&mut self, show: impl FnOnce(&mut Printer<'a>)) {
+        if let Some(printer) = &mut self.printer {
+            show(printer);
+        }
+    }
+
+    /// The same, with the open query.
+    pub(crate) fn print_level(&mut self, show: impl FnOnce(&mut Printer<'a>, &Level<'a>)) {
+        if let (Some(printer), Some(level)) = (&mut self.printer, self.text.levels.last()) {
+            show(printer, level);
+        }
+    }
 }

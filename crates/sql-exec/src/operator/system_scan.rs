@@ -29,7 +29,12 @@ impl Lookups {
                 return Ok(false);
             };
             let equal = [element.as_slice(), &self.equal].concat();
-            let mut rows = run.host.virtual_rows(&scan.table, &equal).await?;
+            let wanted = quorate_sql_schema::VirtualScan {
+                table: &scan.table,
+                equal: &equal,
+                columns: &scan.columns,
+            };
+            let mut rows = run.host.virtual_rows(wanted, run.storage).await?;
             // The host may return more, and the next call would then repeat a row.
             rows.retain(|row| equal.iter().all(|(position, value)| row[*position] == *value));
             self.page = Page::new(rows, run)?;

@@ -1,7 +1,6 @@
 //! Chooses the index and the key ranges for a scan.
 
 use quorate_sql_schema::{Direction, Index, IndexMethod, Table};
-use quorate_sql_types::inverted::TermClass;
 
 use super::choose::{Chosen, Goal};
 use super::key_test::{Branch, EXPANDED_SIZE_MAX, KeyPart, KeyTest, branches, list_length};
@@ -310,11 +309,7 @@ fn usable_tests<'t>(scan: &Scan, place: usize, tests: &[&'t KeyTest]) -> Vec<&'t
 fn term_search(scan: &Scan, place: usize, test: &KeyTest) -> Option<TermSearch> {
     let KeyPart::Search(operator, operand) = &test.part else { return None };
     let (part, (_, key)) = scan.keys(place).enumerate().find(|(_, (var, _))| *var == test.key)?;
-    let class = match key.class.as_deref() {
-        Some("jsonb_path_ops") => TermClass::JsonbPath,
-        _ if key.ty(&scan.table).is_array() => TermClass::Array,
-        _ => TermClass::Jsonb,
-    };
+    let class = key.term_class(&scan.table);
     class.serves(operator).then(|| TermSearch { part, class, operator, operand: operand.clone() })
 }
 

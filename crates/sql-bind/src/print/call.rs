@@ -1,0 +1,298 @@
+//! The terms of calls and windows.
+
+use quorate_sql_functions::{Argument, Function, arrange_arguments};
+use quorate_sql_parser::ast::{self, Exclusion, ExprKind, FrameBound, FrameUnit};
+use quorate_sql_plan::expr::{Expr, Op};
+use quorate_sql_plan::tree::FrameEdge;
+use quorate_sql_print::Piece::{self, Bare, Operand, SortKey};
+use quorate_sql_print::{Kind, Term, list, pieces};
+use quorate_sql_types::key::Order;
+use quorate_sql_types::{CastContext, Type};
+
+use super::Printer;
+use crate::call::{installed_extension, result_name};
+use crate::window::BoundWindow;
+
+/// An argument before its function was chosen.
+pub(crate) struct Given {
+    term: Term,
+    ty: Type,
+}
+
+impl Printer<'_> {
+    pub(crate) fn given(&self, args: &[Expr]) -> Vec<Given> {
+        args.iter().map(|arg| Given { term: self.term(arg), ty: arg.ty }).collect()
+    }
+
+    pub(crate) fn call(
+        &mut self,
+        call: &ast::Call,
+        given: &[Given],
+        windows: &[BoundWindow],
+        bound: &mut Expr,
+    ) {
+        let term = match (&bound.op, &bound.args[..]) {
+            // A cast that is written as a call.
+            (Op::Call(function), [only])
+                if function.name() == only.ty.name() && only.ty == bound.ty =>
+            {
+                match (&only.op, self.note(only)) {
+                    (Op::Cast(_), None) => self.cast(only, CastContext::Explicit),
+                    _ => self.term(only),
+                }
+            }
+            (Op::Call(function), _) => self.plain_call(call, *function, given, bound, None),
+            (Op::Aggregate { spec, .. }, [rest @ .., filter]) => {
+                let keys =
+                    rest[rest.len() - spec.order.len()..].iter().zip(spec.order.iter().copied());
+                let order =
+                    (!spec.order.is_empty()).then(|| pieces!["ORDER BY ", self.order(keys)]);
+                let (inner, outer) = if call.within_group { (None, order) } else { (order, None) };
+                let head = self.plain_call(call, spec.function, given, bound, inner);
+                Kind::Call.of(pieces![
+                    head,
+                    outer.map(|it| pieces![" WITHIN GROUP (", it, ")"]),
+                    self.filter(call, filter)
+                ])
+            }
+            (Op::Window(function, place), [.., filter]) => {
+                let window = &windows[*place];
+                let over = window.name.as_deref().map_or_else(|| self.window(window), Piece::name);
+                Kind::Call.of(pieces![
+                    self.plain_call(call, *function, given, bound, None),
+                    self.filter(call, filter),
+                    " OVER ",
+                    over
+                ])
+            }
+            _ => Kind::Call.of(pieces![
+                Piece::name(&call.name.name),
+                "(",
+                given[0].term.clone(),
+                ")"
+            ]),
+        };
+        self.attach(bound, term);
+    }
+
+    fn filter(&self, call: &ast::Call, filter: &Expr) -> Option<Piece> {
+        call.filter.as_ref().map(|_| pieces![" FILTER (WHERE ", Bare(self.term(filter)), ")"])
+    }
+
+    /// Up to the closing parenthesis.
+    fn plain_call(
+        &self,
+        call: &ast::Call,
+        function: Function,
+        given: &[Given],
+        bound: &Expr,
+        order: Option<Piece>,
+    ) -> Term {
+        let (count, names) = (call.arguments.len(), &call.argument_names);
+        let types = Vec::from_iter(given.iter().map(|it| it.ty));
+        let arranged = (!names.is_empty())
+            .then(|| arrange_arguments(function.name(), &types, names).ok())
+            .flatten();
+        let terms = Vec::from_iter((0..count).map(|written| {
+            let place = arranged
+                .iter()
+                .flatten()
+                .position(|it| matches!(it, Argument::Given(from) if *from == written))
+                .unwrap_or(written);
+            let is_unchanged =
+                takes_any(function, place) || matches!(given[written].ty, Type::JSON | Type::JSONB);
+            if is_unchanged { given[written].term.clone() } else { self.term(&bound.args[place]) }
+        }));
+        let order = order.map(|order| pieces![" ", order]);
+        if call.has_keywords {
+            return with_keywords(call, &terms, bound)
+                .unwrap_or_else(|| json_constructor(call, &terms, order, bound.ty));
+        }
+        let mut arguments = Vec::from_iter(terms.into_iter().enumerate().map(|(place, term)| {
+            let name = place
+                .checked_sub(count - names.len())
+                .map(|it| pieces![Piece::name(&names[it]), " => "]);
+            pieces![
+                (function.spreads_array() && place + 1 == count).then_some("VARIADIC "),
+                name,
+                term
+            ]
+        }));
+        if let Some(first) =
+            function.variadic_from().filter(|first| *first < count && !call.variadic)
+        {
+            let elements = arguments.split_off(first);
+            arguments.push(pieces!["VARIADIC ARRAY[", list(elements, ", "), "]"]);
+        }
+        let (distinct, star) = (call.distinct.then_some("DISTINCT "), call.star.then_some("*"));
+        Kind::Call.of(pieces![
+            self.function_name(&call.name),
+            "(",
+            distinct,
+            star,
+            list(arguments, ", "),
+            order,
+            ")"
+        ])
+    }
+
+    fn function_name(&self, name: &ast::QualifiedName) -> Piece {
+        let schema = match installed_extension(name, &self.scope) {
+            None if name.name.starts_with("_pg_") => {
+                Some(quorate_sql_schema::oids::INFORMATION_SCHEMA)
+            }
+            extension => extension.map(|it| it.schema),
+        };
+        // `pg_catalog` has a function of that name too.
+        let is_hidden = |schema: &_| {
+            name.name == "gen_random_uuid" || !self.scope.path.schemas.contains(schema)
+        };
+        self.qualified(schema.filter(is_hidden), &name.name)
+    }
+
+    pub(super) fn order<'e>(&self, keys: impl Iterator<Item = (&'e Expr, Order)>) -> Piece {
+        list(keys.map(|(key, order)| pieces![SortKey(self.term(key)), direction(order)]), ", ")
+    }
+
+    pub(super) fn window(
+        &self,
+        BoundWindow { written, partition, order, frame, .. }: &BoundWindow,
+    ) -> Piece {
+        let mut parts = Vec::from_iter(written.base.iter().map(|base| Piece::name(&base.name)));
+        if !written.partition_by.is_empty() {
+            parts.push(pieces!["PARTITION BY ", list(self.terms(partition).map(SortKey), ", ")]);
+        }
+        if !written.order_by.is_empty() {
+            parts.push(pieces![
+                "ORDER BY ",
+                self.order(order.iter().map(|(key, order)| (key, *order)))
+            ]);
+        }
+        if let Some(ast::Frame { unit, start, end, exclusion }) = &written.frame {
+            let unit = match unit {
+                FrameUnit::Rows => "ROWS ",
+                FrameUnit::Range => "RANGE ",
+                FrameUnit::Groups => "GROUPS ",
+            };
+            let exclusion = match exclusion {
+                Exclusion::NoOthers => "",
+                Exclusion::CurrentRow => " EXCLUDE CURRENT ROW",
+                Exclusion::Group => " EXCLUDE GROUP",
+                Exclusion::Ties => " EXCLUDE TIES",
+            };
+            let end = end.as_ref().map(|end| pieces![" AND ", self.edge(end, frame.end.as_ref())]);
+            parts.push(pieces![
+                unit,
+                end.is_some().then_some("BETWEEN "),
+                self.edge(start, frame.start.as_ref()),
+                end,
+                exclusion
+            ]);
+        }
+        pieces!["(", list(parts, " "), ")"]
+    }
+
+    fn edge(&self, written: &FrameBound, edge: Option<&FrameEdge>) -> Piece {
+        let distance = edge.map_or("UNBOUNDED".into(), |edge| Bare(self.term(&edge.distance)));
+        match written {
+            FrameBound::Preceding(_) => pieces![distance, " PRECEDING"],
+            FrameBound::Current => "CURRENT ROW".into(),
+            FrameBound::Following(_) => pieces![distance, " FOLLOWING"],
+        }
+    }
+}
+
+pub(super) fn direction(order: Order) -> &'static str {
+    match (order.descending, order.nulls_first) {
+        (false, false) => "",
+        (false, true) => " NULLS FIRST",
+        (true, true) => " DESC",
+        (true, false) => " DESC NULLS LAST",
+    }
+}
+
+/// Whether PostgreSQL passes the argument as it is, where we make a literal `text`.
+fn takes_any(function: Function, place: usize) -> bool {
+    match function.name() {
+        "concat" | "count" | "num_nulls" | "num_nonnulls" | "pg_column_size" => true,
+        "concat_ws" | "format" => place > 0,
+        name => {
+            name.starts_with("JSON") || name.contains("_build_") || name.contains("_object_agg")
+        }
+    }
+}
+
+fn is_set(call: &ast::Call, option: usize) -> bool {
+    call.arguments[option].kind == ExprKind::Bool(true)
+}
+
+fn with_keywords(call: &ast::Call, terms: &[Term], bound: &Expr) -> Option<Term> {
+    let at = |place: usize| terms.get(place).cloned().map(Bare);
+    let after = |word: &'static str, place| at(place).map(|it| pieces![word, it]);
+    let operand = |place: usize| match &terms[place] {
+        Term::Cast { is_implicit: true, .. } => Bare(terms[place].clone()),
+        term => Operand(term.clone()),
+    };
+    let word = |place: usize| {
+        if let ExprKind::String(word) = &call.arguments[place].kind { word.as_str() } else { "" }
+    };
+    let trim = |side: &'static str| pieces!["TRIM(", side, after(" ", 1), " FROM ", at(0), ")"];
+    Some(Kind::Call.of(match call.name.name.as_str() {
+        "extract" if word(0).chars().all(char::is_alphabetic) => {
+            pieces![format!("EXTRACT({} FROM ", word(0)), at(1), ")"]
+        }
+        "extract" => pieces!["EXTRACT(", Piece::name(word(0)), " FROM ", at(1), ")"],
+        "timezone" if terms.len() == 1 => pieces!["(", operand(0), " AT LOCAL)"],
+        "timezone" => pieces!["(", operand(1), " AT TIME ZONE ", operand(0), ")"],
+        "overlaps" => pieces!["((", at(0), ", ", at(1), ") OVERLAPS (", at(2), ", ", at(3), "))"],
+        "position" => pieces!["POSITION((", at(1), ") IN (", at(0), "))"],
+        "overlay" => {
+            pieces!["OVERLAY(", at(0), " PLACING ", at(1), " FROM ", at(2), after(" FOR ", 3), ")"]
+        }
+        "substring" => match (bound.args[1].ty, terms.len()) {
+            (Type::TEXT, 2) => pieces!["\"substring\"(", list(terms.to_vec(), ", "), ")"],
+            (Type::TEXT, _) => {
+                pieces!["SUBSTRING(", at(0), " SIMILAR ", at(1), " ESCAPE ", at(2), ")"]
+            }
+            _ => pieces!["SUBSTRING(", at(0), " FROM ", at(1), after(" FOR ", 2), ")"],
+        },
+        "btrim" => trim("BOTH"),
+        "ltrim" => trim("LEADING"),
+        "rtrim" => trim("TRAILING"),
+        "IS JSON" => {
+            let kind = (word(1) != "value").then(|| format!(" {}", word(1).to_uppercase()));
+            let unique = is_set(call, 2).then_some(" WITH UNIQUE KEYS");
+            return Some(Kind::Test.of(pieces![
+                Operand(terms[0].clone()),
+                " IS JSON",
+                kind,
+                unique
+            ]));
+        }
+        _ => return None,
+    }))
+}
+
+fn json_constructor(call: &ast::Call, terms: &[Term], order: Option<Piece>, ty: Type) -> Term {
+    let (keyword, name) = (result_name(call), &call.name.name);
+    let (values, skips_nulls, is_unique) = match keyword {
+        "json_object" => (&terms[2..], is_set(call, 0), is_set(call, 1)),
+        "json_array" => (&terms[1..], is_set(call, 0), false),
+        _ => (terms, name.contains("strict"), name.contains("unique")),
+    };
+    let (width, nulls) = match keyword.contains("object") {
+        true => (2, skips_nulls.then_some(" ABSENT ON NULL")),
+        false => (1, (!skips_nulls).then_some(" NULL ON NULL")),
+    };
+    let values = list(values.chunks(width).map(|member| list(member.to_vec(), " : ")), ", ");
+    let unique = is_unique.then_some(" WITH UNIQUE KEYS");
+    Kind::Call.of(pieces![
+        keyword.to_uppercase(),
+        "(",
+        values,
+        order,
+        nulls,
+        unique,
+        format!(" RETURNING {ty})")
+    ])
+}

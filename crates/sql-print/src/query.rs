@@ -1,0 +1,117 @@
+//! Queries.
+
+use crate::{Piece, Term};
+
+/// A named element of FROM. Terms refer to it by its place in one list for the whole text.
+#[derive(Debug)]
+pub struct Range {
+    /// It gets a suffix if another range has the same.
+    pub name: String,
+    /// Whether FROM must state the name.
+    pub shows_name: bool,
+    /// The names of its columns.
+    pub columns: Vec<String>,
+    /// Whether FROM must state those.
+    pub shows_columns: bool,
+    /// For a column definition list, the type of each column.
+    pub types: Vec<String>,
+}
+
+/// A query.
+#[derive(Debug, Default, PartialEq)]
+pub struct Query {
+    /// `WITH RECURSIVE`.
+    pub is_recursive: bool,
+    /// The parts of WITH.
+    pub with: Vec<CommonTable>,
+    /// The ranges that its FROM introduces.
+    pub ranges: Vec<usize>,
+    /// Its main part.
+    pub body: Body,
+    /// The columns of a SELECT.
+    pub items: Vec<Item>,
+    /// The elements of FROM.
+    pub from: Vec<Source>,
+    /// From WHERE to WINDOW.
+    pub clauses: Vec<Clause>,
+    /// From ORDER BY on. With these, an operand of a set operation needs parentheses.
+    pub tail: Vec<Clause>,
+}
+
+/// The kinds of [`Query`].
+#[derive(Debug, Default, PartialEq)]
+pub enum Body {
+    /// `SELECT`.
+    #[default]
+    Select,
+    /// `SELECT DISTINCT`, with its ON.
+    Distinct(Piece),
+    /// `VALUES`.
+    Values(Vec<Vec<Term>>),
+    /// `UNION`, `INTERSECT` or `EXCEPT`.
+    SetOperation(Box<SetOperation>),
+}
+
+/// See [`Body::SetOperation`].
+#[derive(Debug, PartialEq)]
+pub struct SetOperation {
+    /// Such as `UNION ALL`.
+    pub operator: String,
+    /// The left and the right query.
+    pub sides: [Query; 2],
+}
+
+/// A part of WITH.
+#[derive(Debug, PartialEq)]
+pub struct CommonTable {
+    /// All that precedes the query's parenthesis.
+    pub head: Piece,
+    /// Its rows.
+    pub query: Query,
+}
+
+/// A column of a SELECT.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Item {
+    /// Its value.
+    pub term: Term,
+    /// Its name.
+    pub name: String,
+}
+
+/// A clause on a line of its own.
+#[derive(Debug, PartialEq)]
+pub struct Clause {
+    /// With the spaces that align it.
+    pub keyword: &'static str,
+    /// What follows.
+    pub content: Piece,
+}
+
+/// An element of FROM.
+#[derive(Debug, PartialEq)]
+pub enum Source {
+    /// A relation, a part of WITH, or functions.
+    Written(Piece),
+    /// `(query)`.
+    Query(Box<Query>),
+    /// `LATERAL source`.
+    Lateral(Box<Source>),
+    /// A join.
+    Join(Box<Join>),
+    /// A source as the range at this place.
+    Named(Box<Source>, usize),
+}
+
+/// See [`Source::Join`].
+#[derive(Debug, PartialEq)]
+pub struct Join {
+    /// Such as `LEFT JOIN`.
+    pub keyword: &'static str,
+    /// The left and the right source.
+    pub sides: [Source; 2],
+    /// The condition after ON.
+    pub on: Option<Term>,
+    /// What stands in its place otherwise.
+    pub using: Piece,
+}
