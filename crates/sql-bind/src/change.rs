@@ -137,8 +137,7 @@ impl<'a> Binder<'a> {
                 generated.push(Definition { var, expr });
             }
         }
-        let (schema, shown) =
-            (self.schema_name(table.schema).into(), self.shown_columns(table, target.mention));
+        let schema = self.schema_name(table.schema).into();
         Ok(Change {
             table: Arc::clone(table),
             schema,
@@ -147,7 +146,6 @@ impl<'a> Binder<'a> {
             lock,
             action,
             generated,
-            shown,
             checks,
             returning: None,
         }

@@ -55,6 +55,9 @@ impl Binder<'_> {
         subscripts: &[Subscript],
     ) -> Result<Expr> {
         let array = self.expr(array)?;
+        if let (Type::NAME, [Subscript::Index(index)]) = (array.ty, subscripts) {
+            return Ok(Expr::new(Op::Element, vec![array, self.index(index)?], Type::CHAR));
+        }
         if array.ty == Type::JSONB {
             let mut args = vec![array];
             for key in self.document_path(subscripts)? {

@@ -1,7 +1,7 @@
 //! Records the locks and privileges that a statement needs. The session checks them at each run.
 
 use quorate_sql_plan::expr::Vars;
-use quorate_sql_schema::{ColumnUse, Privileges, RelationUse, Table, TableLock};
+use quorate_sql_schema::{ColumnUse, Privileges, RelationUse, TableLock};
 use quorate_sql_types::Oid;
 
 use crate::stored::add_once;
@@ -43,18 +43,5 @@ impl Binder<'_> {
                 ColumnUse { id: origin.column, privilege },
             );
         }
-    }
-
-    /// An error about a row shows only the columns that the user may read, or has supplied.
-    pub(crate) fn shown_columns(&self, table: &Table, mention: usize) -> Option<Vec<usize>> {
-        let rights = self.scope.catalog.rights(self.scope.path.user?, self.scope.path.database);
-        let used = &self.mentions[mention].needs.columns;
-        let is_shown = |position: &usize| {
-            let id = table.columns[*position].id;
-            used.iter().any(|it| it.id == id && it.privilege != Privileges::SELECT)
-                || rights.on_column(table.oid, id).contains(Privileges::SELECT)
-        };
-        let sees_all = rights.on(table.oid).contains(Privileges::SELECT);
-        (!sees_all).then(|| (0..table.columns.len()).filter(is_shown).collect())
     }
 }

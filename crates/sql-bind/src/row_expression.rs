@@ -4,7 +4,7 @@ use quorate_sql_functions::Volatility;
 use quorate_sql_parser::{Sourced, ast, parse_expression};
 use quorate_sql_plan::expr::{Expr, Op, Vars};
 use quorate_sql_schema::{Column, ColumnId, StoredSql, Table};
-use quorate_sql_types::{Result, Type, Typmod, Value};
+use quorate_sql_types::{Result, Type, Typmod};
 
 use crate::names::Clause;
 use crate::stored::{as_stored, names_of, record};
@@ -158,9 +158,10 @@ impl<'a> Binder<'a> {
     /// The value of a column for which a statement gives none.
     pub(crate) fn default_of(&mut self, column: &'a Column) -> Result<Expr> {
         if let Some(identity) = column.identity {
-            let sequence = Expr::constant(Value::Oid(identity.sequence), Type::REGCLASS);
-            let next = self.function("nextval", vec![sequence])?;
-            return self.cast(next, column.ty);
+            return self.cast(
+                Expr::new(Op::Identity(identity.sequence), Vec::new(), Type::INT8),
+                column.ty,
+            );
         }
         let Some(sql) = &column.default else { return Ok(Expr::null(column.ty)) };
         self.within(sql, |binder| {

@@ -65,8 +65,23 @@ impl<'a> Binder<'a> {
     }
 
     fn select(&mut self, select: &ast::Select, query: &ast::Query) -> Result<Rows<'a>> {
-        let ast::Select { distinct, items, from, filter, group_by, distinct_sets, having, windows } =
-            select;
+        let ast::Select {
+            distinct,
+            items,
+            from,
+            filter,
+            group_by,
+            distinct_sets,
+            having,
+            windows,
+            into,
+        } = select;
+        if let Some(into) = into {
+            return Err(error!(
+                SYNTAX_ERROR,
+                into.name.position, "SELECT ... INTO is not allowed here"
+            ));
+        }
         // The clauses are bound in PostgreSQL's order, which decides the types of parameters.
         let node = self.tables(None, from)?;
         self.named_windows(windows)?;

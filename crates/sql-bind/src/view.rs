@@ -1,9 +1,10 @@
 //! Defining and reading views.
 
 use quorate_sql_parser::{Sourced, ast, parse_query};
+use quorate_sql_plan::tree::Kind;
 use quorate_sql_plan::{ResultColumn, Timing};
 use quorate_sql_schema::{StoredSql, View};
-use quorate_sql_types::Result;
+use quorate_sql_types::{FormatSettings, Result, Type, Typmod, text};
 
 use crate::stored::record;
 use crate::{Binder, Rows, Scope, error};
@@ -26,9 +27,23 @@ pub fn describe_view(
     Ok((recording.store(&query.text), columns))
 }
 
+pub(crate) fn option<'v>(view: &'v View, name: &str) -> Option<&'v str> {
+    view.options.iter().find_map(|it| it.strip_prefix(name)?.strip_prefix('='))
+}
+
+pub(crate) fn is_on(view: &View, name: &str) -> bool {
+    option(view, name).is_some_and(|it| {
+        text::input(it, Type::BOOL, Typmod::NONE, &FormatSettings::default()) == Ok(true.into())
+    })
+}
+
 impl<'a> Binder<'a> {
     pub(crate) fn view(&mut self, view: &'a View) -> Result<Rows<'a>> {
-        self.within_view(view, Self::table_query)
+        let mut rows = self.within_view(view, Self::table_query)?;
+        if is_on(view, "security_barrier") {
+            rows.push(Kind::Barrier);
+        }
+        Ok(rows)
     }
 
     pub(crate) fn within_view<T>(
@@ -43,7 +58,7 @@ impl<'a> Binder<'a> {
         }
         open_views.push(view.oid);
         self.within(&view.query, |binder| {
-            binder.text.view_owner = Some(view.owner);
+            binder.text.view_owner = (!is_on(view, "security_invoker")).then_some(view.owner);
             binder.text.open_views = open_views;
             bind(binder, &parse_query(&view.query.text)?)
         })

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::vec;
 
+use quorate_sql_functions::Effect;
 use quorate_sql_plan::expr::{Evaluator, Expr, Request, Stop, Var, Vars, Wanted, check_row_size};
 use quorate_sql_plan::tree::Definition;
 use quorate_sql_plan::{Measured, Plan};
@@ -160,8 +161,18 @@ impl Run<'_> {
     fn answer(&mut self, Request { wanted, arguments }: Request) -> Pending<'_, Value> {
         match wanted {
             Wanted::Subquery(subquery) => Box::pin(self.subquery(subquery, arguments)),
+            Wanted::Identity(sequence) => Box::pin(self.identity(sequence)),
             Wanted::Effect(effect) => Box::pin(self.effect(effect, arguments)),
         }
+    }
+
+    async fn identity(&mut self, sequence: Oid) -> Result<Value> {
+        if self.state.drawn.get(&sequence).is_none_or(|values| values.len() == 0) {
+            self.state
+                .drawn
+                .insert(sequence, self.storage.identity_values(sequence, 1).await?.into_iter());
+        }
+        self.effect(Effect::NextVal, vec![Value::Oid(sequence)]).await
     }
 
     pub(crate) async fn values(&mut self, exprs: &[Expr]) -> Result<Row> {

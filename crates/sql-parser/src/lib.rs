@@ -103,7 +103,7 @@ impl Tokens<'_> {
     pub fn statement(&mut self) -> Result<Statement> {
         self.nested(|tokens| {
             if tokens.peek_query() {
-                return tokens.query().map(Statement::Query);
+                return tokens.query_statement();
             }
             let start = tokens.mark();
             if let Some(utility) = utility::parse(tokens)? {

@@ -65,6 +65,7 @@ pub(super) async fn returned(
 fn draws_per_row(action: &Action) -> BTreeMap<Oid, usize> {
     fn sequence(value: &Expr) -> Option<Oid> {
         match &value.op {
+            Op::Identity(sequence) => Some(*sequence),
             Op::Cast(_) | Op::Fit(..) => sequence(&value.args[0]),
             Op::Call(function) if function.kind() == FunctionKind::Effect(Effect::NextVal) => {
                 value.args[0].as_constant()?.as_oid()
@@ -113,7 +114,13 @@ impl Writer<'_> {
         let mut batch = Batch::default();
         while batch.fill(input, &input.output, Demand::All, run).await? {
             for (&sequence, per_row) in draws {
-                let values = run.storage.next_values(sequence, per_row * batch.rows.len()).await?;
+                let count = per_row * batch.rows.len();
+                let mut identities = self.change.table.columns.iter().filter_map(|it| it.identity);
+                let values = if identities.any(|it| it.sequence == sequence) {
+                    run.storage.identity_values(sequence, count).await?
+                } else {
+                    run.storage.next_values(sequence, count).await?
+                };
                 run.state.drawn.insert(sequence, values.into_iter());
             }
             while batch.advance(input, run) {

@@ -33,18 +33,7 @@ pub(super) async fn check(change: &Change, row: &[Value], run: &mut Run<'_>) -> 
 }
 
 fn with_row(error: SqlError, change: &Change, row: &[Value], run: &Run<'_>) -> SqlError {
-    let error = error.with_schema(&change.schema).with_table(&change.table.name);
-    let columns = &change.table.columns;
-    let (shown, names) = match &change.shown {
-        None => (Vec::from_iter(0..columns.len()), String::new()),
-        Some(shown) if shown.is_empty() => return error,
-        Some(shown) => {
-            let names = Vec::from_iter(shown.iter().map(|it| columns[*it].name.as_str()));
-            (shown.clone(), format!("({}) = ", names.join(", ")))
-        }
-    };
-    let values = shown.into_iter().map(|position| {
-        let (column, value) = (&columns[position], &row[position]);
+    let values = change.table.columns.iter().zip(row).map(|(column, value)| {
         if value.is_null() {
             return "null".into();
         }
@@ -54,6 +43,6 @@ fn with_row(error: SqlError, change: &Change, row: &[Value], run: &Run<'_>) -> S
         }
         text
     });
-    let detail = format!("Failing row contains {names}({}).", Vec::from_iter(values).join(", "));
-    error.with_detail(detail)
+    let detail = format!("Failing row contains ({}).", Vec::from_iter(values).join(", "));
+    error.with_detail(detail).with_schema(&change.schema).with_table(&change.table.name)
 }

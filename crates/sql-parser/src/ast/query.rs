@@ -1,6 +1,7 @@
 //! Queries and their clauses.
 
 use super::{Change, Expr, Identifier, NamedWindow, QualifiedName, TypeName};
+use crate::ddl::Persistence;
 
 /// A statement that reads or changes rows.
 #[derive(Clone, Debug, PartialEq)]
@@ -87,6 +88,8 @@ pub struct Select {
     pub distinct: Option<Vec<Expr>>,
     /// The result's columns. There may be none.
     pub items: Vec<SelectItem>,
+    /// `INTO`. In the first SELECT of a statement, the parser turns it into CREATE TABLE AS.
+    pub into: Option<Box<IntoTable>>,
     /// `FROM`.
     pub from: Vec<FromItem>,
     /// `WHERE`.
@@ -99,6 +102,15 @@ pub struct Select {
     pub having: Option<Expr>,
     /// `WINDOW`.
     pub windows: Vec<NamedWindow>,
+}
+
+/// `INTO [TEMPORARY] [TABLE] name`.
+#[derive(Clone, Debug, PartialEq)]
+pub struct IntoTable {
+    /// How long the new table lasts.
+    pub persistence: Persistence,
+    /// Its name.
+    pub name: QualifiedName,
 }
 
 /// An element of `GROUP BY`. In each, a row stands for a list of keys, which may be empty.

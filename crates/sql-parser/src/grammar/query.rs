@@ -2,10 +2,11 @@
 
 use quorate_sql_types::Result;
 
-use crate::Tokens;
-use crate::ast::{Body, CommonTable, ExprKind, FromItem, GroupItem, LockStrength, LockWait};
-use crate::ast::{Locking, OrderItem, Query, Select, SelectItem, SetOperation, SetOperator};
-use crate::ast::{Source, With};
+use crate::ast::{Body, CommonTable, ExprKind, FromItem, GroupItem, IntoTable, LockStrength};
+use crate::ast::{LockWait, Locking, OrderItem, Query, Select, SelectItem, SetOperation};
+use crate::ast::{SetOperator, Source, With};
+use crate::ddl::{CreateTableAs, Ddl, NewName, Persistence, persistence};
+use crate::{Statement, Tokens};
 
 /// The symbols that can follow the items of SELECT.
 const AFTER_ITEMS: &[&str] = &[
@@ -56,6 +57,22 @@ impl Tokens<'_> {
     /// Whether [`Self::query`] applies.
     pub fn peek_query(&self) -> bool {
         matches!(self.symbol(0), "select" | "values" | "table" | "with" | "(") || self.peek_change()
+    }
+
+    /// A query as a whole statement, where SELECT may have INTO.
+    pub(crate) fn query_statement(&mut self) -> Result<Statement> {
+        let mut query = self.query()?;
+        let mut first = &mut query.body;
+        while let Body::SetOperation(operation) = first {
+            first = &mut operation.left.body;
+        }
+        let into = if let Body::Select(select) = first { select.into.take() } else { None };
+        let Some(into) = into else { return Ok(Statement::Query(query)) };
+        let name = NewName { name: into.name, if_not_exists: false, persistence: into.persistence };
+        let (columns, parameters) = Default::default();
+        let create =
+            CreateTableAs { name, columns, parameters, query, with_data: true, on_commit: None };
+        Ok(Statement::Ddl(Ddl::CreateTableAs(create.into())))
     }
 
     /// A query, which may also be an INSERT, an UPDATE or a DELETE.
@@ -184,8 +201,11 @@ impl Tokens<'_> {
         if select.distinct.is_some() || !(self.at_end() || AFTER_ITEMS.contains(&self.symbol(0))) {
             select.items = self.list(Self::select_item)?;
         }
-        if self.peek("into") {
-            return Err(self.unsupported("SELECT INTO"));
+        if self.eat("into") {
+            let is_name = AFTER_ITEMS.contains(&self.symbol(1));
+            let persistence = if is_name { Persistence::Permanent } else { persistence(self) };
+            self.eat("table");
+            select.into = Some(IntoTable { persistence, name: self.qualified_name()? }.into());
         }
         select.from = self.tables_after("from")?;
         select.filter = self.after("where", Self::expression)?;

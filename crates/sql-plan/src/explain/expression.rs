@@ -184,6 +184,7 @@ impl<'a> Names<'a> {
             Op::InSorted => infix("= ANY"),
             Op::Array | Op::NestedArray => format!("ARRAY[{}]", args.join(", ")),
             Op::Element => format!("{}[{}]", args[0], args[1..].join("][")),
+            Op::Identity(_) => call("identity"),
             Op::Slice => call("slice"),
             Op::WithElement => call("with_element"),
             Op::Row(_) => call("ROW"),

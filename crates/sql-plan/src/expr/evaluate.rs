@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 use std::sync::Arc;
 
 use quorate_sql_functions::{Effect, Function, FunctionContext, FunctionKind, Volatility};
-use quorate_sql_types::{Array, Result, SqlError, SqlState, VALUE_BYTES_MAX, Value};
+use quorate_sql_types::{Array, Oid, Result, SqlError, SqlState, Type, VALUE_BYTES_MAX, Value};
 
 use super::{Expr, Op, SubqueryRef};
 
@@ -68,6 +68,8 @@ pub enum Wanted {
     Subquery(SubqueryRef),
     /// The result of a function that waits.
     Effect(Effect),
+    /// The next value of an identity column's sequence.
+    Identity(Oid),
 }
 
 impl From<SqlError> for Stop {
@@ -204,6 +206,9 @@ impl<'a> Evaluator<'a> {
         let value = match (&expr.op, &arguments[..]) {
             (Op::Fail(error), _) => return Err(error.clone().into()),
             (Op::Call(function), _) => return self.call(function, &arguments),
+            (Op::Identity(sequence), _) => {
+                return self.request(Wanted::Identity(*sequence), arguments);
+            }
             (Op::Subquery(subquery), _) => {
                 return self.request(Wanted::Subquery(*subquery), arguments);
             }
@@ -226,6 +231,11 @@ impl<'a> Evaluator<'a> {
             }
             (Op::Element, [Value::Array(array), at @ ..]) => {
                 subscripts(at).map(|at| array.get(&at)).into()
+            }
+            // A name counts its bytes from 0, and zeros fill it.
+            (Op::Element, [Value::Text(name), at]) => {
+                let at = at.as_int().filter(|at| (0..Type::NAME.length().into()).contains(at));
+                at.map(|at| Value::Char(name.bytes().nth(at as usize).unwrap_or(0))).into()
             }
             (Op::Slice, [Value::Array(array), bounds @ ..]) => slice(array, bounds).into(),
             (Op::WithElement, [array, value, at @ ..]) => with_element(array, value, at)?.into(),

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use quorate_sql_functions::{Cast, CastContext, Comparison, Function, FunctionKind, Volatility};
 use quorate_sql_types::key::Order;
-use quorate_sql_types::{SqlError, Type, Typmod, Value};
+use quorate_sql_types::{Oid, SqlError, Type, Typmod, Value};
 use serde::{Deserialize, Serialize};
 
 pub use evaluate::{Evaluator, Request, Stop, Wanted, check_row_size};
@@ -167,6 +167,8 @@ pub enum Op {
     Grouping(usize),
     /// `[argument, …, filter]`, over the query's window at this place. The binder replaces it.
     Window(Function, usize),
+    /// The next value of an identity column. Unlike `nextval`, it needs no right on the sequence.
+    Identity(Oid),
 }
 
 /// Names a subquery.
@@ -387,6 +389,7 @@ impl Op {
                 function.volatility()
             }
             Self::Cast(cast) => cast.volatility(),
+            Self::Identity(_) => Volatility::Volatile,
             Self::Subquery(subquery) if subquery.is_volatile => Volatility::Volatile,
             Self::Subquery(_) | Self::Parameter(_) => Volatility::Stable,
             _ => Volatility::Immutable,

@@ -56,8 +56,6 @@ pub struct Change {
     pub action: Action,
     /// The generated columns of the new row.
     pub generated: Vec<Definition>,
-    /// The positions of the columns that an error may show, unless the user may see all.
-    pub shown: Option<Vec<usize>>,
     /// One condition on the new row for each CHECK of the table.
     pub checks: Vec<Expr>,
     /// `None` yields no rows.
