@@ -61,7 +61,7 @@ impl Source {
             Statement::Utility(Utility::Declare(declare)) => Some(&declare.query),
             Statement::Utility(Utility::Copy(copy)) => match &copy.flow {
                 CopyFlow::Out(query) => Some(query),
-                CopyFlow::In { .. } => None,
+                CopyFlow::In { .. } | CopyFlow::OutOfTable { .. } => None,
             },
             _ => None,
         }

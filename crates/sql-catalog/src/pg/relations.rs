@@ -15,7 +15,7 @@ pub(crate) fn class(viewer: Viewer<'_>, relation: &Relation, out: &mut Sink<'_>)
             (b'i', table.indexes[*place].method.name(), &table.indexes[*place].options)
         }
         Relation::Sequence(_) => (b'S', "", &[]),
-        Relation::View(_) => (b'v', "", &[]),
+        Relation::View(view) => (b'v', "", &view.options),
         Relation::Virtual(table) if table.is_view => (b'v', "", &[]),
         Relation::Virtual(_) => (b'r', "heap", &[]),
     };
@@ -49,13 +49,12 @@ pub(crate) fn class(viewer: Viewer<'_>, relation: &Relation, out: &mut Sink<'_>)
 }
 
 fn persistence(viewer: Viewer<'_>, relation: &Relation) -> u8 {
-    let table = match relation {
-        _ if viewer.catalog.is_temporary(relation.schema()) => return b't',
-        Relation::Table(table) | Relation::Index(table, _) => Some(table),
-        Relation::Sequence(it) => it.owned_by.and_then(|column| viewer.catalog.table(column.table)),
-        _ => None,
-    };
-    if table.is_some_and(|it| it.is_unlogged) { b'u' } else { b'p' }
+    match relation {
+        _ if viewer.catalog.is_temporary(relation.schema()) => b't',
+        Relation::Table(table) | Relation::Index(table, _) if table.is_unlogged => b'u',
+        Relation::Sequence(sequence) if sequence.is_unlogged => b'u',
+        _ => b'p',
+    }
 }
 
 /// PostgreSQL enforces foreign keys with triggers, so its tools look for them only in such tables.

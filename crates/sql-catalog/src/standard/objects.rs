@@ -56,7 +56,7 @@ pub(crate) fn view(viewer: Viewer<'_>, relation: &Relation, out: &mut Sink<'_>) 
     if relation.noun() != "view" || !viewer.shows_table(relation) {
         return Ok(());
     }
-    let options: &[String] = &[];
+    let options = if let Relation::View(view) = relation { &view.options[..] } else { &[] };
     if viewer.rights().acts_as(relation.owner()) {
         fill!(out, view_definition = viewer.view_definition(relation.oid(), Style::Plain)?);
     }

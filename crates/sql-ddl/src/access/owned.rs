@@ -45,7 +45,7 @@ impl Context<'_> {
             targets.push(match self.owned(oid)?.kind {
                 Some(Securable::Database) => continue,
                 Some(Securable::Schema) => Target::Schema(oid),
-                Some(Securable::Type) => continue,
+                Some(Securable::Type) => Target::Type(oid),
                 _ => Target::Relation(oid),
             });
             self.transaction.claim(&[Claim::Existence(oid)]).await?;

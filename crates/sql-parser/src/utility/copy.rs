@@ -1,6 +1,6 @@
 //! COPY, with its present and its older syntax for options.
 
-use quorate_sql_types::{Result, quote_identifier};
+use quorate_sql_types::Result;
 
 use super::{Argument, CommandOption, option, optional_list};
 use crate::{Identifier, QualifiedName, Query, Tokens};
@@ -24,7 +24,14 @@ pub enum CopyFlow {
         /// Empty for all columns.
         columns: Vec<Identifier>,
     },
-    /// TO STDOUT. A table becomes a query of its columns.
+    /// A table TO STDOUT.
+    OutOfTable {
+        /// The table.
+        table: QualifiedName,
+        /// Empty for all columns that are not generated.
+        columns: Vec<Identifier>,
+    },
+    /// A query TO STDOUT.
     Out(Box<Query>),
 }
 
@@ -34,11 +41,11 @@ pub(super) fn parse(tokens: &mut Tokens<'_>) -> Result<Copy> {
         tokens.expect("to")?;
         CopyFlow::Out(Box::new(query))
     } else {
-        let table = tokens.sourced(Tokens::qualified_name)?;
+        let table = tokens.qualified_name()?;
         let columns = optional_list(tokens, Tokens::located_identifier)?;
         match tokens.expect_any(&["from", "to"])? {
-            "from" => CopyFlow::In { table: table.tree, columns },
-            _ => CopyFlow::Out(Box::new(select(&table.text, &columns)?)),
+            "from" => CopyFlow::In { table, columns },
+            _ => CopyFlow::OutOfTable { table, columns },
         }
     };
     if tokens.eat_any(&["stdin", "stdout"]).is_none() {
@@ -58,12 +65,6 @@ pub(super) fn parse(tokens: &mut Tokens<'_>) -> Result<Copy> {
         return Err(tokens.unsupported("COPY with WHERE"));
     }
     Ok(Copy { flow, options })
-}
-
-fn select(table: &str, columns: &[Identifier]) -> Result<Query> {
-    let names = Vec::from_iter(columns.iter().map(|column| quote_identifier(&column.name)));
-    let list = if names.is_empty() { "*".into() } else { names.join(", ") };
-    crate::parse_query(&format!("SELECT {list} FROM {table}"))
 }
 
 fn older_option(tokens: &mut Tokens<'_>) -> Result<CommandOption> {

@@ -2,6 +2,7 @@
 
 mod dialect;
 mod reader;
+mod table;
 mod writer;
 
 use std::sync::Arc;
@@ -47,6 +48,9 @@ impl Session {
     ) -> Result<u64> {
         let planner = |environment: &Environment| match &copy.flow {
             CopyFlow::Out(_) => environment.plan_for(invocation),
+            CopyFlow::OutOfTable { table, columns } => {
+                table::plan(table, columns, &environment.scope()).map(Arc::new)
+            }
             CopyFlow::In { table, columns } => {
                 let columns = Vec::from_iter(columns.iter().map(|column| column.name.clone()));
                 plan_copy_from(table, &columns, &environment.scope()).map(Arc::new)
@@ -65,7 +69,7 @@ impl Session {
                     "COPY with parameters, or of a change without RETURNING,",
                 ));
             }
-            CopyFlow::Out(_) => {
+            CopyFlow::Out(_) | CopyFlow::OutOfTable { .. } => {
                 let dialect = Dialect::new(&copy.options, Direction::Out, &names)?;
                 self.copy_out(&plan, &dialect, client).await?
             }
