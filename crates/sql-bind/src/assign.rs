@@ -3,22 +3,13 @@
 use quorate_sql_parser::ast::{self, Assignment, ExprKind, Subscript};
 use quorate_sql_plan::expr::{Expr, Op};
 use quorate_sql_plan::tree::Definition;
-use quorate_sql_schema::{Column, Generated, Privileges, Table};
+use quorate_sql_schema::{Column, Generated, Privileges};
 use quorate_sql_types::{Result, SqlError, Type};
 
-use crate::change::Target;
 use crate::composite::subscripted;
 use crate::names::Clause;
+use crate::target::Target;
 use crate::{Binder, at, error, unsupported};
-
-pub(crate) fn column_position(table: &Table, name: &str, position: u32) -> Result<usize> {
-    table.position(name).ok_or_else(|| {
-        error!(
-            UNDEFINED_COLUMN,
-            position, "column \"{name}\" of relation \"{}\" does not exist", table.name
-        )
-    })
-}
 
 pub(crate) fn is_always_generated(column: &Column) -> bool {
     column.generation.is_some()
@@ -37,7 +28,7 @@ pub(crate) fn always_generated(column: &Column, message: &str) -> SqlError {
 impl<'a> Binder<'a> {
     pub(crate) fn assignments(
         &mut self,
-        target: Target<'a, '_>,
+        target: &Target<'a>,
         set: &[Assignment],
     ) -> Result<Vec<Definition>> {
         self.level().clause = Clause::Set;
@@ -124,13 +115,12 @@ impl<'a> Binder<'a> {
 
     fn assignment(
         &mut self,
-        target: Target<'a, '_>,
+        target: &Target<'a>,
         assigned: &ast::Target,
         value: Option<Expr>,
     ) -> Result<Definition> {
         let ast::Target { column: ast::Identifier { name, position }, subscripts } = assigned;
-        let place = column_position(target.table, name, *position)?;
-        self.need_at(target, place, Privileges::UPDATE);
+        let place = self.assigned(target, target.place_of(name, *position)?, Privileges::UPDATE)?;
         let (column, var) = (&target.table.columns[place], target.new.at(place));
         let expr = match value {
             None if subscripts.is_empty() => self.default_of(column)?,

@@ -3,56 +3,40 @@
 use std::sync::Arc;
 
 use quorate_sql_parser::ast;
-use quorate_sql_plan::expr::Vars;
 use quorate_sql_plan::tree::{Action, Change, Definition, Kind, Lock, LockTarget, Node};
-use quorate_sql_schema::{ColumnUse, Locking, Privileges, Relation, RowLock, Table, TableLock};
+use quorate_sql_schema::{Locking, Privileges, RowLock};
 use quorate_sql_types::Result;
 
 use crate::names::{Clause, Entry};
-use crate::{Binder, Column, Purpose, Rows, error, unsupported};
+use crate::target::Target;
+use crate::{Binder, Column, Purpose, Rows};
 
-/// The table that a statement changes.
-#[derive(Clone, Copy)]
-pub(crate) struct Target<'a, 't> {
-    pub(crate) table: &'a Arc<Table>,
-    alias: Option<&'t str>,
-    mention: usize,
-    pub(crate) old: Vars,
-    pub(crate) new: Vars,
+/// For MERGE, each arm needs its own.
+pub(crate) fn privilege_for(action: &Action) -> Privileges {
+    match action {
+        Action::Insert(..) => Privileges::INSERT,
+        Action::Update(_) => Privileges::UPDATE,
+        Action::Delete => Privileges::DELETE,
+        Action::Merge(_) => Privileges::NONE,
+    }
 }
 
 impl<'a> Binder<'a> {
-    pub(crate) fn target_entry(&self, target: Target<'a, '_>, row: Vars) -> Entry<'a> {
-        let entry = self.table_entry(target.table, row, Some(target.mention));
-        if let Some(alias) = target.alias { entry.renamed(alias) } else { entry }
-    }
-
-    pub(crate) fn need_at(
-        &mut self,
-        target: Target<'a, '_>,
-        position: usize,
-        privilege: Privileges,
-    ) {
-        let id = target.table.columns[position].id;
-        self.need(target.mention, privilege).columns.push(ColumnUse { id, privilege });
-    }
-
     pub(crate) fn change(&mut self, change: &ast::Change) -> Result<Rows<'a>> {
         let ast::Change { table, alias, action, returning } = change;
-        let target = self.target(table, alias.as_deref())?;
+        let target = &self.target(table, alias.as_deref())?;
         let (input, action) = match action {
             ast::Action::Insert(insert) => self.insert(target, insert)?,
             ast::Action::Update(set, search) => {
                 (self.search(target, search)?, Action::Update(self.assignments(target, set)?))
             }
             ast::Action::Delete(search) => (self.search(target, search)?, Action::Delete),
+            ast::Action::Merge(merge) => self.merge(target, merge)?,
         };
         let mut change = self.checked_change(target, action)?;
         let mut columns = Vec::new();
         if let Some(returning) = returning {
-            let shown =
-                if matches!(change.action, Action::Delete) { target.old } else { target.new };
-            columns = self.returning(target, shown, returning)?;
+            columns = self.returning(target, &change.action, returning)?;
             columns.iter_mut().try_for_each(|column| self.settle(&mut column.expr))?;
             change.returning =
                 Some(columns.iter_mut().map(|column| self.extract(&mut column.expr)).collect());
@@ -64,52 +48,16 @@ impl<'a> Binder<'a> {
         })
     }
 
-    pub(crate) fn target<'t>(
-        &mut self,
-        name: &ast::QualifiedName,
-        alias: Option<&'t str>,
-    ) -> Result<Target<'a, 't>> {
-        let table = match self.find_relation(name)?.relation {
-            Relation::Table(table) => table,
-            Relation::View(_) => {
-                return Err(unsupported("changing rows through a view", name.position));
-            }
-            Relation::Virtual(_) => {
-                return Err(unsupported("changing a system table", name.position));
-            }
-            other => {
-                return Err(error!(
-                    WRONG_OBJECT_TYPE,
-                    0,
-                    "cannot change {} \"{}\"",
-                    other.noun(),
-                    name.name
-                ));
-            }
-        };
-        let mention = self.use_relation(table.oid, TableLock::RowExclusive, Privileges::NONE);
-        self.plan.writes = true;
-        self.spend(table.columns.len())?;
-        Ok(Target { table, alias, mention, old: self.row_vars(table), new: self.row_vars(table) })
-    }
-
     /// Adds the lock and the constraints that an action needs.
     pub(crate) fn checked_change(
         &mut self,
-        target: Target<'a, '_>,
+        target: &Target<'a>,
         action: Action,
     ) -> Result<Box<Change>> {
-        let Target { table, old, new, .. } = target;
-        self.need(
-            target.mention,
-            match action {
-                Action::Insert(..) => Privileges::INSERT,
-                Action::Update(_) => Privileges::UPDATE,
-                Action::Delete => Privileges::DELETE,
-            },
-        );
+        let Target { table, old, new, .. } = *target;
+        self.need_all(target, privilege_for(&action));
         let (mode, checks) = match action {
-            Action::Insert(..) => (None, &table.checks[..]),
+            Action::Insert(..) | Action::Merge(_) => (None, &table.checks[..]),
             Action::Update(_) => (Some(RowLock::NoKeyUpdate), &table.checks[..]),
             Action::Delete => (Some(RowLock::Update), &[][..]),
         };
@@ -147,6 +95,7 @@ impl<'a> Binder<'a> {
             action,
             generated,
             checks,
+            view_checks: target.view_checks(),
             returning: None,
         }
         .into())
@@ -154,11 +103,10 @@ impl<'a> Binder<'a> {
 
     fn search(
         &mut self,
-        target: Target<'a, '_>,
+        target: &Target<'a>,
         ast::Search { from, filter }: &ast::Search,
     ) -> Result<Node> {
-        let scan =
-            self.scan(target.table, target.alias.unwrap_or(&target.table.name), target.old)?;
+        let scan = self.target_rows(target)?;
         let entry = Entry { is_forbidden: true, ..self.target_entry(target, target.old) };
         self.level().entries.push(entry);
         let node = self.tables(Some(scan), from)?;
@@ -166,24 +114,35 @@ impl<'a> Binder<'a> {
         Ok(node.then(Kind::Filter(self.filter(filter.as_ref(), Clause::Where)?)))
     }
 
-    /// `shown` is the row that the table's own name stands for.
     fn returning(
         &mut self,
-        target: Target<'a, '_>,
-        shown: Vars,
+        target: &Target<'a>,
+        action: &Action,
         returning: &ast::Returning,
     ) -> Result<Vec<Column<'a>>> {
         let ast::Returning { old, new, items } = returning;
+        // The table's own name now stands for this row.
+        let count = self.level().entries.len();
+        let (shown, replaced) = match action {
+            Action::Merge(merge) => (merge.outcome, count - 1..count),
+            Action::Delete => (target.old, 0..1),
+            _ => (target.new, 0..count.min(1)),
+        };
         let [shown, before, after] =
             [shown, target.old, target.new].map(|row| self.target_entry(target, row));
         let level = self.level();
         level.clause = Clause::Returning;
-        level.entries.splice(..level.entries.len().min(1), [shown]);
+        level.entries.splice(replaced, [shown]);
         for (alias, usual, row) in [(old, "old", before), (new, "new", after)] {
             let is_taken = level.entries.iter().any(|entry| entry.is_named(usual))
                 || new.as_deref() == Some(usual);
             if alias.is_some() || !is_taken {
-                let entry = Entry { needs_qualifier: true, presence: Some(row.vars.last()), ..row };
+                let mut entry =
+                    Entry { needs_qualifier: true, presence: Some(row.vars.last()), ..row };
+                // The computed columns of a missing row are NULL too.
+                for place in 0..if target.is_view() { entry.columns.len() } else { 0 } {
+                    entry.columns[place].expr = entry.if_present(entry.columns[place].expr.clone());
+                }
                 level.entries.push(entry.renamed(alias.as_deref().unwrap_or(usual)));
                 level.check_unique_names(0, level.entries.len() - 1)?;
             }

@@ -99,6 +99,7 @@ impl Binder<'_> {
             ExprKind::NullIf(left, right) => self.null_if(left, right),
             ExprKind::SessionValue(keyword, precision) => self.session_value(keyword, *precision),
             ExprKind::Call(call) => self.call(call, Vec::new()),
+            ExprKind::MergeAction => self.merge_action(),
             ExprKind::Grouping(keys) => self.grouping(keys),
         }
     }

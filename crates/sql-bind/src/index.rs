@@ -8,8 +8,8 @@ use quorate_sql_plan::tree::{ComputedIndex, Definition, Kind, Node, Scan};
 use quorate_sql_schema::{Index, IndexKind, KeySource, Privileges, Table};
 use quorate_sql_types::Result;
 
-use crate::change::Target;
 use crate::names::Clause;
+use crate::target::Target;
 use crate::{Binder, Purpose, error};
 
 impl<'a> Binder<'a> {
@@ -49,7 +49,7 @@ impl<'a> Binder<'a> {
     /// The places of the indexes whose conflicts ON CONFLICT handles.
     pub(crate) fn arbiters(
         &mut self,
-        target: Target<'a, '_>,
+        target: &Target<'a>,
         arbiter: &Arbiter,
     ) -> Result<Vec<usize>> {
         let Table { name: table, indexes, .. } = &**target.table;
@@ -94,7 +94,7 @@ impl<'a> Binder<'a> {
     /// Keeps the indexes that have these keys in any order, and all rows that meet the predicate.
     fn infer(
         &mut self,
-        target: Target<'a, '_>,
+        target: &Target<'a>,
         keys: &[ast::Expr],
         predicate: Option<&ast::Expr>,
         places: &mut Vec<usize>,

@@ -6,10 +6,10 @@ use quorate_sql_plan::tree::{Action, ConflictUpdate, Definition, Kind, Node, OnC
 use quorate_sql_schema::{Privileges, RowLock, Table};
 use quorate_sql_types::Result;
 
-use crate::assign::{always_generated, column_position, is_always_generated};
-use crate::change::Target;
+use crate::assign::{always_generated, is_always_generated};
 use crate::names::{Clause, relation_columns};
 use crate::select::check_same_length;
+use crate::target::Target;
 use crate::{Binder, Rows, error, unsupported};
 
 /// The rows to insert.
@@ -20,10 +20,13 @@ struct Supplied {
 }
 
 /// The positions of the named columns, or of all columns if there are no names.
-fn positions<'n>(table: &Table, names: impl Iterator<Item = (&'n str, u32)>) -> Result<Vec<usize>> {
-    let mut places = Vec::with_capacity(table.columns.len());
+fn positions<'n>(
+    target: &Target<'_>,
+    names: impl Iterator<Item = (&'n str, u32)>,
+) -> Result<Vec<usize>> {
+    let mut places = Vec::with_capacity(target.columns().len());
     for (name, position) in names {
-        let place = column_position(table, name, position)?;
+        let place = target.place_of(name, position)?;
         if places.contains(&place) {
             return Err(error!(
                 DUPLICATE_COLUMN,
@@ -33,7 +36,7 @@ fn positions<'n>(table: &Table, names: impl Iterator<Item = (&'n str, u32)>) -> 
         places.push(place);
     }
     if places.is_empty() {
-        places.extend(0..table.columns.len());
+        places.extend(0..target.columns().len());
     }
     Ok(places)
 }
@@ -51,7 +54,7 @@ fn check_width(width: usize, surplus: Option<u32>, named: &[ast::Target]) -> Res
 impl<'a> Binder<'a> {
     pub(crate) fn insert(
         &mut self,
-        target: Target<'a, '_>,
+        target: &Target<'a>,
         insert: &ast::Insert,
     ) -> Result<(Node, Action)> {
         let ast::Insert { columns: named, overriding, rows, on_conflict } = insert;
@@ -59,8 +62,8 @@ impl<'a> Binder<'a> {
         if let Some(partial) = named.iter().find(|named| !named.subscripts.is_empty()) {
             return Err(unsupported("INSERT into an element of an array", partial.column.position));
         }
-        let places = positions(
-            table,
+        let mut places = positions(
+            target,
             named.iter().map(|named| (&*named.column.name, named.column.position)),
         )?;
         let mut supplied =
@@ -74,9 +77,7 @@ impl<'a> Binder<'a> {
                     lists[0].get(places.len()).map(ast::Expr::start),
                     named,
                 )?;
-                places[..lists[0].len()]
-                    .iter()
-                    .for_each(|place| self.need_at(target, *place, Privileges::INSERT));
+                self.inserted_columns(target, &mut places[..lists[0].len()])?;
                 self.inserted_values(table, &places[..lists[0].len()], lists, &mut supplied)?;
             }
             Some(query) => {
@@ -87,8 +88,8 @@ impl<'a> Binder<'a> {
                     named,
                 )?;
                 supplied.node = node;
+                self.inserted_columns(target, &mut places[..columns.len()])?;
                 for (given, place) in columns.into_iter().zip(places) {
-                    self.need_at(target, place, Privileges::INSERT);
                     let column = &table.columns[place];
                     supplied.values[place] = Some(self.assign(given.expr, column, column.ty)?);
                 }
@@ -98,6 +99,21 @@ impl<'a> Binder<'a> {
         let on_conflict =
             on_conflict.as_ref().map(|clause| self.on_conflict(target, clause)).transpose()?;
         Ok((supplied.node, Action::Insert(values, on_conflict)))
+    }
+
+    /// Turns places among the target's columns into positions in its table.
+    fn inserted_columns(&mut self, target: &Target<'a>, places: &mut [usize]) -> Result<()> {
+        for field in 0..places.len() {
+            places[field] = self.assigned(target, places[field], Privileges::INSERT)?;
+            if target.is_view() && places[..field].contains(&places[field]) {
+                let name = &target.table.columns[places[field]].name;
+                return Err(error!(
+                    SYNTAX_ERROR,
+                    0, "multiple assignments to same column \"{name}\""
+                ));
+            }
+        }
+        Ok(())
     }
 
     /// Unlike in a query, each value goes directly to its column's type, and may be DEFAULT.
@@ -175,9 +191,12 @@ impl<'a> Binder<'a> {
         name: &ast::QualifiedName,
         names: &[String],
     ) -> Result<Rows<'a>> {
-        let target = self.target(name, None)?;
+        let target = &self.target(name, None)?;
+        if target.is_view() {
+            return Err(error!(WRONG_OBJECT_TYPE, 0, "cannot copy to view \"{}\"", name.name));
+        }
         let table: &'a Table = target.table;
-        let mut places = positions(table, names.iter().map(|name| (name.as_str(), 0)))?;
+        let mut places = positions(target, names.iter().map(|name| (name.as_str(), 0)))?;
         let generated = places.extract_if(.., |place| table.columns[*place].generation.is_some());
         if let Some(place) = generated.last().filter(|_| !names.is_empty()) {
             let name = &table.columns[place].name;
@@ -208,11 +227,7 @@ impl<'a> Binder<'a> {
         })
     }
 
-    fn on_conflict(
-        &mut self,
-        target: Target<'a, '_>,
-        clause: &ast::OnConflict,
-    ) -> Result<OnConflict> {
+    fn on_conflict(&mut self, target: &Target<'a>, clause: &ast::OnConflict) -> Result<OnConflict> {
         let ast::OnConflict { arbiter, assignments, filter } = clause;
         let entry = self.target_entry(target, target.old);
         self.level().entries.push(entry);

@@ -52,7 +52,7 @@ impl<'a> Binder<'a> {
     }
 
     /// Adds a variable that tells a missing row from a row of NULLs.
-    fn optional_side(&mut self, node: Node, entries: Range<usize>) -> Result<Node> {
+    pub(crate) fn optional_side(&mut self, node: Node, entries: Range<usize>) -> Result<Node> {
         self.refuse_working_table(&node, "an outer join")?;
         let var = self.plan.new_var();
         for entry in &mut self.level().entries[entries] {

@@ -16,6 +16,7 @@ mod index;
 mod insert;
 mod join;
 mod locking;
+mod merge;
 mod names;
 mod order;
 mod print;
@@ -28,6 +29,7 @@ mod statement;
 mod stored;
 mod subquery;
 mod table_function;
+mod target;
 mod view;
 mod window;
 mod with;
@@ -48,6 +50,7 @@ pub use row_expression::{
     Described, Purpose, compile_expression, describe_check, describe_default, describe_expression,
 };
 pub use statement::{plan, plan_arguments, plan_copy_from, plan_default, plan_validation};
+pub use target::updatable_columns;
 pub use view::describe_view;
 
 /// The most operations and columns in a statement, after views and shorthands are expanded.

@@ -28,6 +28,8 @@ pub(crate) struct Level<'a> {
     /// The number of calls of set-returning functions so far.
     pub(crate) set_calls: usize,
     pub(crate) windows: Vec<BoundWindow>,
+    /// In the RETURNING of MERGE, the name of the row's action.
+    pub(crate) merge_action: Option<Var>,
 }
 
 /// The part of a query that is being bound. It decides which expressions are allowed.
@@ -252,6 +254,7 @@ impl<'a> Binder<'a> {
             reads_working_table: false,
             set_calls: 0,
             windows: Vec::new(),
+            merge_action: None,
         });
     }
 

@@ -242,6 +242,7 @@ impl<'a> Binder<'a> {
             | ExprKind::SessionValue(name, _) => name,
             ExprKind::Star(Some(table)) => &table.name,
             ExprKind::Call(call) => crate::call::result_name(call),
+            ExprKind::MergeAction => "merge_action",
             ExprKind::Grouping(_) => "grouping",
             ExprKind::Subquery(_) => &self.text.subquery_names[&expr.position],
             ExprKind::Exists(_) => "exists",

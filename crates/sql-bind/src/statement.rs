@@ -24,6 +24,7 @@ pub fn plan(query: &ast::Query, scope: &Scope<'_>, parameters: Parameters<'_>) -
             Action::Insert(_) => Command::Insert,
             Action::Update(..) => Command::Update,
             Action::Delete(_) => Command::Delete,
+            Action::Merge(_) => Command::Merge,
         };
     }
     let rows = binder.query(query)?;

@@ -146,7 +146,12 @@ impl<'a> Binder<'a> {
             .map(|Definition { var, expr }| (var, expr))
             .unzip();
         let id = self.plan.subqueries.len();
-        self.plan.subqueries.push(Subquery { kind, parameters, tree: Some(tree) });
+        self.plan.subqueries.push(Subquery {
+            kind,
+            parameters,
+            is_shared: false,
+            tree: Some(tree),
+        });
         let call = Expr::new(Op::Subquery(SubqueryRef { id, is_volatile }), args, ty);
         Expr { typmod, notes: Notes { fields, term: None }, ..call }
     }

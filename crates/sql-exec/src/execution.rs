@@ -1,10 +1,11 @@
 //! One run of a plan.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use quorate_sql_plan::{Command, ExplainOptions, Measured, Plan, Timing};
 use quorate_sql_schema::Row;
-use quorate_sql_types::{Result, Value};
+use quorate_sql_types::{FormatContext, Result, Value};
 
 use crate::memory::row_size;
 use crate::operator::{Cursor, Demand, common};
@@ -100,7 +101,17 @@ impl Execution {
     }
 
     /// The lines of EXPLAIN, with the measurements so far if there are any.
-    pub fn explain(&self, options: ExplainOptions) -> Vec<String> {
-        self.plan.explain(options, &self.state.measured)
+    pub fn explain(&self, options: ExplainOptions, format: &dyn FormatContext) -> Vec<String> {
+        self.plan.explain(options, format, &self.state.measured)
+    }
+
+    /// The same as one JSON document, in which the named times follow the plan.
+    pub fn explain_json(
+        &self,
+        options: ExplainOptions,
+        format: &dyn FormatContext,
+        times: &[(&str, Duration)],
+    ) -> String {
+        self.plan.explain_json(options, format, &self.state.measured, times)
     }
 }

@@ -70,6 +70,8 @@ pub enum Command {
     Update,
     /// DELETE.
     Delete,
+    /// MERGE.
+    Merge,
 }
 
 /// A column of a result.
@@ -114,6 +116,8 @@ pub struct Subquery {
     pub kind: SubqueryKind,
     /// They receive the arguments of the expression.
     pub parameters: Vec<Var>,
+    /// Whether several expressions may run it, so that it cannot become a join.
+    pub is_shared: bool,
     /// `None` if no expression of the plan needs it any more.
     pub tree: Option<Tree>,
 }

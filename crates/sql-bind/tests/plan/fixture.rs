@@ -1,8 +1,8 @@
-use quorate_sql_bind::{Parameters, Scope, plan};
-use quorate_sql_parser::parse_query;
+use quorate_sql_bind::{Parameters, Scope, Style, describe_view, plan, print_view};
+use quorate_sql_parser::{Sourced, parse_query};
 use quorate_sql_plan::{ExplainOptions, Plan};
 use quorate_sql_schema::{Catalog, Column, Index, IndexColumn, IndexKind, Object, SearchPath};
-use quorate_sql_schema::{StorageId, Table, ValidFrom, oids};
+use quorate_sql_schema::{StorageId, Table, ValidFrom, View, oids};
 use quorate_sql_types::key::Order;
 use quorate_sql_types::{FormatSettings, Result, Type};
 
@@ -68,18 +68,42 @@ impl Fixture {
         StorageId(oid)
     }
 
-    pub(crate) fn plan(&self, sql: &str) -> Result<Plan> {
+    fn in_scope<T>(&self, work: impl FnOnce(&Scope<'_>) -> T) -> T {
         let path = SearchPath {
             database: oids::FIRST_DATABASE,
             schemas: vec![oids::FIRST_PUBLIC],
             ..SearchPath::default()
         };
-        let scope =
-            Scope { catalog: &self.catalog, path: &path, format: &FormatSettings::default() };
-        plan(&parse_query(sql)?, &scope, Parameters::Inferred(&[]))
+        work(&Scope { catalog: &self.catalog, path: &path, format: &FormatSettings::default() })
+    }
+
+    pub(crate) fn plan(&self, sql: &str) -> Result<Plan> {
+        self.in_scope(|scope| plan(&parse_query(sql)?, scope, Parameters::Inferred(&[])))
+    }
+
+    /// The query as a view prints it, and the types of its columns.
+    pub(crate) fn normal_form(&self, sql: &str) -> Result<(String, Vec<Type>)> {
+        let source = Sourced { tree: parse_query(sql)?, text: sql.into(), position: 1 };
+        let (query, results) = self.in_scope(|scope| describe_view(&source, scope))?;
+        let columns =
+            (1..).zip(&results).map(|(id, it)| Column::new(id, format!("c{id}"), it.ty)).collect();
+        let view = View {
+            oid: 0,
+            schema: 0,
+            name: "v".into(),
+            owner: 0,
+            columns,
+            query,
+            options: Vec::new(),
+        };
+        let text = self.in_scope(|scope| print_view(&view, Style::Plain, scope)).expect(sql);
+        Ok((text.trim_end_matches(';').into(), results.iter().map(|it| it.ty).collect()))
     }
 
     pub(crate) fn explain(&self, sql: &str) -> Result<String> {
-        Ok(self.plan(sql)?.explain(ExplainOptions::default(), &[]).join("\n"))
+        Ok(self
+            .plan(sql)?
+            .explain(ExplainOptions::default(), &FormatSettings::default(), &[])
+            .join("\n"))
     }
 }

@@ -16,6 +16,10 @@ const SAMPLES: &[&str] = &[
     "SELECT CASE a WHEN 1 THEN v[1] ELSE NULL END , ARRAY[ random() ] , unnest(t.v) FROM t",
     "INSERT INTO t VALUES ( 1 , DEFAULT ) ON CONFLICT ( s ) DO UPDATE SET c = 1 RETURNING *",
     "WITH r AS ( DELETE FROM t RETURNING * ) UPDATE t SET (a,b) = (1,2) FROM r u WHERE u.c = t.a",
+    "SELECT rank() OVER w , sum( b ) OVER ( w RANGE 1 PRECEDING ) FROM t WINDOW w AS (ORDER BY a )",
+    "SELECT grouping( a ) , mode() WITHIN GROUP (ORDER BY c ) FROM t GROUP BY CUBE ( a , b ) , ()",
+    "SELECT JSON_OBJECT( s : a ) IS JSON , ( t ) .* FROM t , json_to_record( NULL ) AS (x int)",
+    "MERGE INTO t USING t u ON u.c = t.a WHEN MATCHED THEN DELETE RETURNING merge_action() , *",
 ];
 
 /// Each byte stands for a word, so that many mutations get past the parser.
@@ -34,6 +38,14 @@ fn fuzz_statements() {
         .join(" ");
         let result = fixture.explain(&sql).map_err(|error| error.code);
         assert_ne!(result, Err(SqlState::INTERNAL_ERROR), "{sql}");
+        // The normal form is valid, and has the same columns.
+        if let Ok((text, types)) = fixture.normal_form(&sql) {
+            assert_eq!(
+                fixture.normal_form(&text).map(|(_, types)| types),
+                Ok(types),
+                "{sql}\n{text}"
+            );
+        }
         result.is_ok()
     });
 }

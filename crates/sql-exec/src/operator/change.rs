@@ -29,11 +29,20 @@ pub(super) async fn apply(
     pull: Pull<'_>,
     run: &mut Run<'_>,
 ) -> Result<bool> {
-    let mut writer =
-        Writer { change, cursor, rows: Vec::new(), updates: Vec::new(), bytes: 0, count: 0 };
+    let mut writer = Writer {
+        change,
+        action: &change.action,
+        cursor,
+        rows: Vec::new(),
+        updates: Vec::new(),
+        bytes: 0,
+        count: 0,
+    };
     let (input, draws) = (pull.input(), draws_per_row(&change.action));
     if !change.lock.targets.is_empty() {
         Box::pin(writer.write_locking(input, run)).await?;
+    } else if let Action::Merge(merge) = &change.action {
+        Box::pin(writer.merge(merge, input, run)).await?;
     } else if !draws.is_empty() {
         Box::pin(writer.write_drawing(input, &draws, run)).await?;
     } else {
@@ -80,8 +89,10 @@ fn draws_per_row(action: &Action) -> BTreeMap<Oid, usize> {
     draws
 }
 
-struct Writer<'a> {
-    change: &'a Change,
+pub(super) struct Writer<'a> {
+    pub(super) change: &'a Change,
+    /// That of the change, or of the current arm of its MERGE.
+    pub(super) action: &'a Action,
     cursor: &'a mut Cursor,
     /// Rows to insert, or to delete.
     rows: Vec<Row>,
@@ -132,14 +143,15 @@ impl Writer<'_> {
     }
 
     /// Applies the action to the current row.
-    async fn write(&mut self, run: &mut Run<'_>) -> Result<()> {
+    pub(super) async fn write(&mut self, run: &mut Run<'_>) -> Result<()> {
         let change = self.change;
-        match &change.action {
+        match self.action {
             Action::Insert(values, on_conflict) => {
                 let mut row = run.values(values).await?;
                 if change.returning.is_some()
                     || !change.checks.is_empty()
                     || !change.generated.is_empty()
+                    || !change.view_checks.is_empty()
                 {
                     run.state.row.load(change.new, row.iter().cloned().chain([true.into()]));
                 }
@@ -154,6 +166,7 @@ impl Writer<'_> {
                 }
             }
             Action::Update(assignments) => self.update(assignments, run).await?,
+            Action::Merge(_) => unreachable!("each row takes the action of an arm"),
             Action::Delete => self.queue(run.state.row.slice(change.old).to_vec()),
         }
         if self.rows.len() >= BATCH_ROWS_MAX || self.bytes >= BATCH_BYTES_MAX {
@@ -212,16 +225,22 @@ impl Writer<'_> {
 
     /// Counts the current row, and computes its RETURNING.
     async fn report(&mut self, run: &mut Run<'_>) -> Result<()> {
+        if !self.change.view_checks.is_empty() && !matches!(self.action, Action::Delete) {
+            Box::pin(constraint::check_views(self.change, run)).await?;
+        }
         self.count += 1;
         let Some(columns) = &self.change.returning else { return Ok(()) };
+        if let Action::Merge(merge) = &self.change.action {
+            self.set_outcome(merge, run);
+        }
         run.define(columns).await?;
         let row = columns.iter().map(|column| run.state.row.0[column.var.0].clone()).collect();
         self.cursor.state::<Returned>().rows.add(row, run)
     }
 
-    async fn flush(&mut self, run: &mut Run<'_>) -> Result<()> {
+    pub(super) async fn flush(&mut self, run: &mut Run<'_>) -> Result<()> {
         let table = &self.change.table;
-        match self.change.action {
+        match self.action {
             _ if !self.updates.is_empty() => run.storage.update(table, &self.updates).await?,
             _ if self.rows.is_empty() => {}
             Action::Delete => run.storage.delete(table, &self.rows).await?,

@@ -1,6 +1,6 @@
-//! NOT NULL and CHECK.
+//! NOT NULL, CHECK, and the check options of views.
 
-use quorate_sql_plan::tree::Change;
+use quorate_sql_plan::tree::{Change, ViewCheck};
 use quorate_sql_types::{Result, SqlError, SqlState, Value, text};
 
 use crate::run::Run;
@@ -27,6 +27,18 @@ pub(super) async fn check(change: &Change, row: &[Value], run: &mut Run<'_>) -> 
                 format!("new row for relation \"{table}\" violates check constraint \"{name}\"");
             let error = SqlError::new(SqlState::CHECK_VIOLATION, message).with_constraint(name);
             return Err(with_row(error, change, row, run));
+        }
+    }
+    Ok(())
+}
+
+/// The change's new variables must hold the row.
+pub(super) async fn check_views(change: &Change, run: &mut Run<'_>) -> Result<()> {
+    for ViewCheck { view, conditions } in &change.view_checks {
+        if !run.holds(conditions).await? {
+            let message = format!("new row violates check option for view \"{view}\"");
+            let error = SqlError::new(SqlState::WITH_CHECK_OPTION_VIOLATION, message);
+            return Err(with_row(error, change, &run.state.row.0[change.new.range()], run));
         }
     }
     Ok(())

@@ -10,6 +10,7 @@ mod distinct;
 mod expand;
 mod join;
 mod lock;
+mod merge;
 mod order;
 mod scan;
 mod simple;

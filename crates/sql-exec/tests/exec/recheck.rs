@@ -62,3 +62,16 @@ fn a_paused_join_continues_with_the_row_that_it_had() {
         ["(1)", "(1)", "(3)"]
     );
 }
+
+#[test]
+fn merge_chooses_its_arms_again() {
+    let merge = |on| {
+        format!(
+            "MERGE INTO t USING t u ON t.{on} = u.{on} WHEN MATCHED AND t.n = 25 THEN DELETE \
+             WHEN MATCHED THEN UPDATE SET n = 0 WHEN NOT MATCHED THEN INSERT VALUES (-u.id) \
+             WHEN NOT MATCHED BY SOURCE THEN UPDATE SET n = -n RETURNING merge_action(), t.*"
+        )
+    };
+    check(&merge("id"), "(DELETE,1,25) (INSERT,-2,) (UPDATE,3,0)");
+    check(&merge("n"), "(UPDATE,1,-25) (INSERT,-1,) (INSERT,-2,) (UPDATE,3,0)");
+}

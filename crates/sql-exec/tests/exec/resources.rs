@@ -21,6 +21,7 @@ fn spilling_changes_no_result_and_stays_within_the_pool() {
         "SELECT id, g FROM t LEFT JOIN WIDE w ON id = g / 2000 + 1 AND s > id::text",
         "SELECT g, (k, s) IN (SELECT k, s FROM WIDE w) FROM WIDE v",
         "SELECT count(*) FROM (SELECT s FROM WIDE w EXCEPT ALL SELECT '') e",
+        "SELECT g, right(max(s) OVER (ROWS 700 PRECEDING), 4), lag(g, k) OVER () FROM WIDE w",
         "WITH w AS WIDE SELECT g FROM w UNION ALL SELECT length(s) FROM w",
     ] {
         let sql = sql.replace("WIDE", WIDE);
@@ -89,4 +90,19 @@ fn an_expression_that_waits_repeats_no_effect() {
     let mut fixture = Fixture::new();
     fixture.rows("SELECT random() + (SELECT n) + random() + (SELECT random()) FROM t");
     assert_eq!(fixture.session.randoms_drawn, 3 * 2 + 1);
+}
+
+/// A statement yields after a fixed amount of work, so the yields measure it.
+#[test]
+fn running_and_sliding_sums_take_linear_time() {
+    for frame in [
+        "",
+        "ROWS 1000 PRECEDING",
+        "RANGE BETWEEN 1000 PRECEDING AND UNBOUNDED FOLLOWING EXCLUDE TIES",
+    ] {
+        let sql =
+            format!("SELECT sum(g) OVER (ORDER BY g {frame}) FROM generate_series(1, 2000) g");
+        let mut fixture = Fixture { yields_max: 30, ..Fixture::new() };
+        assert!(matches!(fixture.poll(&sql), Poll::Ready(Ok(_))), "{frame}");
+    }
 }

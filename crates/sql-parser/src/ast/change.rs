@@ -1,4 +1,4 @@
-//! INSERT, UPDATE and DELETE.
+//! INSERT, UPDATE, DELETE and MERGE.
 
 use super::{Expr, FromItem, Identifier, QualifiedName, Query, SelectItem, Subscript};
 
@@ -24,10 +24,45 @@ pub enum Action {
     Update(Vec<Assignment>, Search),
     /// `DELETE`.
     Delete(Search),
+    /// `MERGE`.
+    Merge(Box<Merge>),
+}
+
+/// `USING source ON condition WHEN …`.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Merge {
+    /// The other rows.
+    pub source: FromItem,
+    /// Which rows match.
+    pub condition: Expr,
+    /// Each row takes the first that applies.
+    pub arms: Vec<MergeArm>,
+}
+
+/// `WHEN … [AND condition] THEN action`.
+#[derive(Clone, Debug, PartialEq)]
+pub struct MergeArm {
+    /// The rows that it is for.
+    pub rows: MergeRows,
+    /// What follows `AND`.
+    pub condition: Option<Expr>,
+    /// Without a search of its own. `None` for `DO NOTHING`.
+    pub action: Option<Action>,
+}
+
+/// What follows `WHEN` in a [`MergeArm`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MergeRows {
+    /// `MATCHED`.
+    Matched,
+    /// `NOT MATCHED [BY TARGET]`.
+    OnlySource,
+    /// `NOT MATCHED BY SOURCE`.
+    OnlyTarget,
 }
 
 /// The rows that UPDATE or DELETE affects.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct Search {
     /// The other tables, after `FROM` or `USING`.
     pub from: Vec<FromItem>,

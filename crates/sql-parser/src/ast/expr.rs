@@ -102,6 +102,8 @@ pub enum ExprKind {
     Call(Box<Call>),
     /// `GROUPING(…)`.
     Grouping(Vec<Expr>),
+    /// `MERGE_ACTION()`.
+    MergeAction,
 }
 
 /// What follows IS.

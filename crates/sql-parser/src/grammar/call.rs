@@ -97,9 +97,10 @@ impl Tokens<'_> {
             ("json_object" | "json_array" | "json_objectagg" | "json_arrayagg", "(") => {
                 self.json_constructor().map(Some)
             }
-            ("merge_action" | "normalize" | "treat", "(") => {
-                Err(self.unsupported(word.to_uppercase()))
+            ("merge_action", "(") => {
+                self.expect_all(&[word, "(", ")"]).map(|()| Some(ExprKind::MergeAction))
             }
+            ("normalize" | "treat", "(") => Err(self.unsupported(word.to_uppercase())),
             (_, "(")
                 if (word.starts_with("xml") || word.starts_with("json"))
                     && Keyword::find(word).is_some() =>

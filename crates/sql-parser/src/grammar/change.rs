@@ -1,10 +1,10 @@
-//! INSERT, UPDATE and DELETE.
+//! INSERT, UPDATE, DELETE and MERGE.
 
 use quorate_sql_types::Result;
 
 use crate::Tokens;
-use crate::ast::{Action, Arbiter, Assignment, Change, Insert, OnConflict, Overriding};
-use crate::ast::{Returning, Search, Target};
+use crate::ast::{Action, Arbiter, Assignment, Body, Change, Insert, Merge, MergeArm, MergeRows};
+use crate::ast::{OnConflict, Overriding, Query, Returning, Search, Target};
 
 impl Tokens<'_> {
     pub(super) fn peek_change(&self) -> bool {
@@ -17,7 +17,10 @@ impl Tokens<'_> {
             Some("insert") => {
                 self.expect("into")?;
                 (table, alias) = (self.qualified_name()?, self.after("as", Self::identifier)?);
-                Action::Insert(self.insert()?.into())
+                let insert = self.insert(Self::select)?;
+                Action::Insert(
+                    Insert { on_conflict: self.after("on", Self::on_conflict)?, ..insert }.into(),
+                )
             }
             Some("update") => {
                 (table, alias) = (self.relation()?, self.target_alias()?);
@@ -28,9 +31,62 @@ impl Tokens<'_> {
                 (table, alias) = (self.relation()?, self.target_alias()?);
                 Action::Delete(self.search("using")?)
             }
-            None => return Err(self.unsupported("MERGE")),
+            None => {
+                self.expect_all(&["merge", "into"])?;
+                (table, alias) = (self.relation()?, self.target_alias()?);
+                Action::Merge(self.merge()?.into())
+            }
         };
         Ok(Change { table, alias, action, returning: self.after("returning", Self::returning)? })
+    }
+
+    fn merge(&mut self) -> Result<Merge> {
+        self.expect("using")?;
+        let source = self.joined()?;
+        self.expect("on")?;
+        let mut merge = Merge { source, condition: self.expression()?, arms: Vec::new() };
+        let mut exhausted = Vec::new();
+        while merge.arms.is_empty() || self.peek("when") {
+            let arm = merge.arms.push_mut(self.merge_arm()?);
+            if exhausted.contains(&arm.rows) {
+                return Err(
+                    self.error("unreachable WHEN clause specified after unconditional WHEN clause")
+                );
+            }
+            exhausted.extend(arm.condition.is_none().then_some(arm.rows));
+        }
+        Ok(merge)
+    }
+
+    fn merge_arm(&mut self) -> Result<MergeArm> {
+        self.expect("when")?;
+        let rows = if self.eat("matched") {
+            MergeRows::Matched
+        } else {
+            self.expect_all(&["not", "matched"])?;
+            match self.after("by", |tokens| tokens.expect_any(&["source", "target"]))? {
+                Some("source") => MergeRows::OnlyTarget,
+                _ => MergeRows::OnlySource,
+            }
+        };
+        let condition = self.after("and", Self::expression)?;
+        self.expect("then")?;
+        let verbs: &[_] = if rows == MergeRows::OnlySource {
+            &["do", "insert"]
+        } else {
+            &["do", "update", "delete"]
+        };
+        let one_row = |tokens: &mut Self| {
+            tokens.expect("values")?;
+            Ok(Body::Values(vec![tokens.parenthesized_list(Self::expression)?]).into())
+        };
+        let action = match self.expect_any(verbs)? {
+            "insert" => Some(Action::Insert(self.insert(one_row)?.into())),
+            "update" => Some(Action::Update(self.assignments()?, Search::default())),
+            "delete" => Some(Action::Delete(Search::default())),
+            _ => self.expect("nothing").map(|()| None)?,
+        };
+        Ok(MergeArm { rows, condition, action })
     }
 
     fn target_alias(&mut self) -> Result<Option<String>> {
@@ -46,7 +102,7 @@ impl Tokens<'_> {
         Ok(Search { from, filter: self.after("where", Self::expression)? })
     }
 
-    fn insert(&mut self) -> Result<Insert> {
+    fn insert(&mut self, rows: fn(&mut Self) -> Result<Query>) -> Result<Insert> {
         let mut insert =
             Insert { columns: Vec::new(), overriding: None, rows: None, on_conflict: None };
         if !self.eat_all(&["default", "values"]) {
@@ -58,9 +114,9 @@ impl Tokens<'_> {
                 insert.overriding = Some(if user { Overriding::User } else { Overriding::System });
                 self.expect("value")?;
             }
-            insert.rows = Some(self.select()?);
+            insert.rows = Some(rows(self)?);
         }
-        insert.on_conflict = self.after("on", Self::on_conflict)?;
+
         Ok(insert)
     }
 

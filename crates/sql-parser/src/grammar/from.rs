@@ -25,7 +25,7 @@ impl Tokens<'_> {
         }
     }
 
-    fn joined(&mut self) -> Result<FromItem> {
+    pub(super) fn joined(&mut self) -> Result<FromItem> {
         self.nested(|tokens| {
             let mut left = tokens.table()?;
             while let "join" | "cross" | "natural" | "inner" | "left" | "right" | "full" =

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use quorate_sql_schema::Column;
-use quorate_sql_types::{FormatSettings, Value, quote_literal, text};
+use quorate_sql_types::{FormatContext, Value, name_types, quote_literal, text};
 
 use crate::Plan;
 use crate::expr::{Expr, Op, Var, Vars, symbol};
@@ -15,6 +15,7 @@ const NAME_BYTES_MAX: usize = 100;
 /// A name for each variable: its column, or the expression that computes it.
 pub(super) struct Names<'a> {
     pub(super) plan: &'a Plan,
+    format: &'a dyn FormatContext,
     vars: BTreeMap<Var, String>,
 }
 
@@ -26,8 +27,8 @@ fn shortened(mut text: String) -> String {
 }
 
 impl<'a> Names<'a> {
-    pub(super) fn new(plan: &'a Plan) -> Self {
-        let mut names = Self { plan, vars: BTreeMap::new() };
+    pub(super) fn new(plan: &'a Plan, format: &'a dyn FormatContext) -> Self {
+        let mut names = Self { plan, format, vars: BTreeMap::new() };
         // An outer query comes before its subqueries, whose parameters take their names from it.
         let common = plan.common_tables.iter().flat_map(|table| &table.tree);
         let subqueries = plan.subqueries.iter().rev().flat_map(|subquery| &subquery.tree);
@@ -150,7 +151,7 @@ impl<'a> Names<'a> {
         let infix = |operator: &str| format!("({})", args.join(&format!(" {operator} ")));
         let postfix = |test: &str| format!("({} {test})", args[0]);
         match &expr.op {
-            Op::Constant(value) => constant(value, expr),
+            Op::Constant(value) => constant(value, expr, self.format),
             Op::Parameter(index) => format!("${}", index + 1),
             Op::Var(var) => self.var(*var).into(),
             Op::Call(function) if function.is_operator() && args.len() == 2 => {
@@ -158,7 +159,9 @@ impl<'a> Names<'a> {
             }
             Op::Call(function) => call(function.name()),
             Op::Compare(comparison) => infix(symbol(*comparison)),
-            Op::Cast(_) => format!("{}::{}", args[0], expr.ty),
+            Op::Cast(_) => {
+                format!("{}::{}", args[0], name_types(&expr.ty.to_string(), self.format))
+            }
             Op::Fit(..) => call("fit"),
             Op::And => infix("AND"),
             Op::Or => infix("OR"),
@@ -197,13 +200,9 @@ impl<'a> Names<'a> {
     }
 }
 
-fn constant(value: &Value, expr: &Expr) -> String {
-    let text = || {
-        shortened(
-            text::to_string(value, expr.ty, &FormatSettings::default())
-                .unwrap_or_else(|_| "...".into()),
-        )
-    };
+fn constant(value: &Value, expr: &Expr, format: &dyn FormatContext) -> String {
+    let text =
+        || shortened(text::to_string(value, expr.ty, format).unwrap_or_else(|_| "...".into()));
     match value {
         Value::Null => "NULL".into(),
         Value::Bool(truth) => truth.to_string(),

@@ -1,9 +1,12 @@
 //! Prints a plan in the layout of PostgreSQL's EXPLAIN.
 
 mod expression;
+mod json;
 mod operator;
 
 use std::time::Duration;
+
+use quorate_sql_types::FormatContext;
 
 use self::expression::Names;
 use crate::Plan;
@@ -47,31 +50,39 @@ struct Printer<'a> {
 
 impl Plan {
     /// The lines of EXPLAIN. `measured` is empty, or has an entry for each node's ID.
-    pub fn explain(&self, options: ExplainOptions, measured: &[Measured]) -> Vec<String> {
-        let mut printer = Printer { names: Names::new(self), options, measured, lines: Vec::new() };
+    pub fn explain(
+        &self,
+        options: ExplainOptions,
+        format: &dyn FormatContext,
+        measured: &[Measured],
+    ) -> Vec<String> {
+        let mut printer =
+            Printer { names: Names::new(self, format), options, measured, lines: Vec::new() };
         printer.node(&self.main.root, 0);
+        for (title, root) in self.subplans() {
+            printer.lines.push(title);
+            printer.node(root, 6);
+        }
+        printer.lines
+    }
+
+    fn subplans(&self) -> impl Iterator<Item = (String, &Node)> {
         let common =
             self.common_tables.iter().map(|table| (format!("CTE {}", table.name), &table.tree));
         let subqueries = (1..)
             .zip(&self.subqueries)
             .map(|(number, query)| (format!("SubPlan {number}"), &query.tree));
-        for (title, tree) in common.chain(subqueries) {
-            if let Some(tree) = tree {
-                printer.lines.push(title);
-                printer.node(&tree.root, 6);
-            }
-        }
-        printer.lines
+        common.chain(subqueries).filter_map(|(title, tree)| Some((title, &tree.as_ref()?.root)))
     }
 }
 
 impl Printer<'_> {
     fn node(&mut self, node: &Node, indent: usize) {
-        if matches!(node.kind, Kind::Compute(_)) && !self.options.verbose {
-            return self.node(&node.inputs[0], indent);
-        }
+        let node = self.shown(node);
         let arrow = if indent == 0 { "" } else { "->  " };
-        let mut line = format!("{arrow:>indent$}{}", self.names.title(&node.kind));
+        let (name, rest) = self.names.title(&node.kind);
+        let space = if rest.is_empty() { "" } else { " " };
+        let mut line = format!("{arrow:>indent$}{name}{space}{rest}");
         if self.options.costs {
             line += &format!("  (rows={:.0})", node.rows);
         }
@@ -79,6 +90,20 @@ impl Printer<'_> {
             line += &format!(" ({})", self.measurement(measured));
         }
         self.lines.push(line);
+        for (label, text) in self.details(node) {
+            self.lines.push(format!("{:indent$}  {label}: {text}", ""));
+        }
+        node.inputs.iter().for_each(|input| self.node(input, INDENT_MAX.min(indent + 6)));
+    }
+
+    fn shown<'n>(&self, node: &'n Node) -> &'n Node {
+        match node.kind {
+            Kind::Compute(_) if !self.options.verbose => self.shown(&node.inputs[0]),
+            _ => node,
+        }
+    }
+
+    fn details(&self, node: &Node) -> Vec<(&'static str, String)> {
         let mut details = self.names.details(&node.kind);
         if self.options.verbose {
             details.push((
@@ -86,10 +111,8 @@ impl Printer<'_> {
                 Vec::from_iter(node.output.iter().map(|var| self.names.var(*var))).join(", "),
             ));
         }
-        for (label, text) in details.into_iter().filter(|(_, text)| !text.is_empty()) {
-            self.lines.push(format!("{:indent$}  {label}: {text}", ""));
-        }
-        node.inputs.iter().for_each(|input| self.node(input, INDENT_MAX.min(indent + 6)));
+        details.retain(|(_, text)| !text.is_empty());
+        details
     }
 
     fn measurement(

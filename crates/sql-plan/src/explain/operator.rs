@@ -12,49 +12,36 @@ use crate::tree::{KeyRange, Kind, Scan, SortKey, VirtualScan};
 const RANGES_SHOWN_MAX: usize = 8;
 
 impl Names<'_> {
-    pub(super) fn title(&self, kind: &Kind) -> String {
+    /// The name of an operator, and the rest of its first line.
+    pub(super) fn title(&self, kind: &Kind) -> (String, String) {
         let common = |table: usize| &self.plan.common_tables[table].name;
-        match kind {
-            Kind::Unit => "Result".into(),
-            Kind::Values(..) => "Values Scan".into(),
-            Kind::Fed(_) => "Copy Input".into(),
-            Kind::Scan(scan) => scan_title(scan),
-            Kind::Virtual(scan) => {
-                format!("System Scan on {}", aliased(&scan.table.name, &scan.alias))
+        let rest = match kind {
+            Kind::Scan(scan) => {
+                let index =
+                    scan.index.filter(|_| !matches!(scan.access, Access::Get | Access::LockOne(_)));
+                let using = index.map(|place| format!("using {} ", scan.table.indexes[place].name));
+                format!(
+                    "{}on {}",
+                    using.unwrap_or_default(),
+                    aliased(&scan.table.name, &scan.alias)
+                )
             }
-            Kind::Sequence(_, sequence) => format!("Sequence Scan on {}", sequence.name),
-            Kind::Common(scan) => format!("CTE Scan on {}", common(scan.table)),
-            Kind::Filter(conditions) => format!("Filter {}", self.all(conditions)),
-            Kind::Gate(conditions) => format!("One-Time Filter {}", self.all(conditions)),
-            Kind::Compute(_) => "Compute".into(),
-            Kind::Expand(expand) => {
-                format!("Expand {}", self.list(expand.sets.iter().map(|set| &set.expr)))
-            }
-            Kind::Join(join) => join_title(join),
-            Kind::Cache(_) => "Materialize".into(),
-            Kind::Aggregate(aggregate) if aggregate.merges => "Finalize Aggregate".into(),
-            Kind::Aggregate(_) => "Aggregate".into(),
-            Kind::Window(_) => "WindowAgg".into(),
-            Kind::Barrier => "Security Barrier".into(),
-            Kind::Distinct(_) => "Distinct".into(),
-            Kind::Unique(_) => "Unique".into(),
-            Kind::Sort(_) => "Sort".into(),
+            Kind::Virtual(scan) => format!("on {}", aliased(&scan.table.name, &scan.alias)),
+            Kind::Sequence(_, sequence) => format!("on {}", sequence.name),
+            Kind::Common(scan) => format!("on {}", common(scan.table)),
+            Kind::Change(change) => format!("on {}", change.table.name),
+            Kind::Filter(conditions) | Kind::Gate(conditions) => self.all(conditions),
+            Kind::Expand(expand) => self.list(expand.sets.iter().map(|set| &set.expr)),
             Kind::Limit(limit) if limit.offset.as_constant().is_some_and(Value::is_null) => {
-                format!("Limit {}", self.expr(&limit.count))
+                self.expr(&limit.count)
             }
             Kind::Limit(limit) => {
-                format!("Limit {} Offset {}", self.expr(&limit.count), self.expr(&limit.offset))
+                format!("{} Offset {}", self.expr(&limit.count), self.expr(&limit.offset))
             }
-            Kind::Append => "Append".into(),
-            Kind::With(with) => format!("Reset CTE {}", common(with.table)),
-            Kind::Recursive(_) => "Recursive Union".into(),
-            Kind::Lock(_) => "Lock Rows".into(),
-            Kind::Change(change) => match change.action {
-                Action::Insert(..) => format!("Insert on {}", change.table.name),
-                Action::Update(_) => format!("Update on {}", change.table.name),
-                Action::Delete => format!("Delete on {}", change.table.name),
-            },
-        }
+            Kind::With(with) => common(with.table).clone(),
+            _ => String::new(),
+        };
+        (name(kind), rest)
     }
 
     /// Labels with their texts. An empty text is not shown.
@@ -186,24 +173,53 @@ fn aliased(name: &str, alias: &str) -> String {
     if name == alias { name.into() } else { format!("{name} {alias}") }
 }
 
-fn scan_title(scan: &Scan) -> String {
-    let table = aliased(&scan.table.name, &scan.alias);
-    let index = match (scan.access, scan.index) {
-        (_, None) => return format!("Seq Scan on {table}"),
-        (Access::Get, _) => return format!("Get Row on {table}"),
-        (Access::LockOne(_), _) => return format!("Get and Lock Row on {table}"),
-        (_, Some(place)) => &scan.table.indexes[place],
-    };
-    if index.method == IndexMethod::Gin {
-        return format!("Inverted Index Scan using {} on {table}", index.name);
-    }
-    let is_covering = !index.is_primary() && scan.is_covered_by(index);
-    let only = if is_covering { " Only" } else { "" };
-    let backward = if scan.direction == Direction::Backward { " Backward" } else { "" };
-    format!("Index{only} Scan{backward} using {} on {table}", index.name)
+fn name(kind: &Kind) -> String {
+    String::from(match kind {
+        Kind::Scan(scan) => return scan_name(scan),
+        Kind::Join(join) => return join_name(join),
+        Kind::Unit => "Result",
+        Kind::Values(..) => "Values Scan",
+        Kind::Fed(_) => "Copy Input",
+        Kind::Virtual(_) => "System Scan",
+        Kind::Sequence(..) => "Sequence Scan",
+        Kind::Common(_) => "CTE Scan",
+        Kind::Filter(_) => "Filter",
+        Kind::Gate(_) => "One-Time Filter",
+        Kind::Compute(_) => "Compute",
+        Kind::Expand(_) => "Expand",
+        Kind::Cache(_) => "Materialize",
+        Kind::Aggregate(aggregate) if aggregate.merges => "Finalize Aggregate",
+        Kind::Aggregate(_) => "Aggregate",
+        Kind::Window(_) => "WindowAgg",
+        Kind::Barrier => "Security Barrier",
+        Kind::Distinct(_) => "Distinct",
+        Kind::Unique(_) => "Unique",
+        Kind::Sort(_) => "Sort",
+        Kind::Limit(_) => "Limit",
+        Kind::Append => "Append",
+        Kind::With(_) => "Reset CTE",
+        Kind::Recursive(_) => "Recursive Union",
+        Kind::Lock(_) => "Lock Rows",
+        Kind::Change(change) => change.action.name(),
+    })
 }
 
-fn join_title(join: &Join) -> String {
+fn scan_name(scan: &Scan) -> String {
+    let index = match (scan.access, scan.index.map(|place| &scan.table.indexes[place])) {
+        (_, None) => return "Seq Scan".into(),
+        (Access::Get, _) => return "Get Row".into(),
+        (Access::LockOne(_), _) => return "Get and Lock Row".into(),
+        (_, Some(index)) if index.method == IndexMethod::Gin => {
+            return "Inverted Index Scan".into();
+        }
+        (_, Some(index)) => index,
+    };
+    let only = if !index.is_primary() && scan.is_covered_by(index) { " Only" } else { "" };
+    let backward = if scan.direction == Direction::Backward { " Backward" } else { "" };
+    format!("Index{only} Scan{backward}")
+}
+
+fn join_name(join: &Join) -> String {
     let method = match join.method {
         JoinMethod::Lateral => "Lateral",
         JoinMethod::Lookup => "Lookup",

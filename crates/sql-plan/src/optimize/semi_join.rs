@@ -29,8 +29,9 @@ impl Planner<'_> {
             _ => (condition, JoinKind::Semi),
         };
         let Op::Subquery(reference) = call.op else { return None };
-        let Subquery { kind, parameters, .. } = &self.plan.subqueries[reference.id];
-        let tree = self.subqueries[reference.id].as_mut().filter(|_| !call.is_volatile())?;
+        let Subquery { kind, parameters, is_shared, .. } = &self.plan.subqueries[reference.id];
+        let tree =
+            self.subqueries[reference.id].as_mut().filter(|_| !is_shared && !call.is_volatile())?;
         match (kind, join) {
             (SubqueryKind::Exists, _) => skip_to_rows(&mut tree.root),
             (SubqueryKind::Any { .. }, JoinKind::Semi) => {}

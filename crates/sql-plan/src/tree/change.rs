@@ -39,7 +39,7 @@ pub enum Recheck {
     NullUnless(Expr, Vec<Var>),
 }
 
-/// INSERT, UPDATE or DELETE.
+/// INSERT, UPDATE, DELETE or MERGE.
 #[derive(Clone, Debug)]
 pub struct Change {
     /// The table.
@@ -50,7 +50,7 @@ pub struct Change {
     pub old: Vars,
     /// The row after the change, then a value that is not NULL. All NULL for a deleted row.
     pub new: Vars,
-    /// Has no target for an INSERT, or if the scan has already locked its row.
+    /// Has no target for INSERT and MERGE, or if the scan has already locked its row.
     pub lock: Lock,
     /// What happens to each row.
     pub action: Action,
@@ -58,6 +58,8 @@ pub struct Change {
     pub generated: Vec<Definition>,
     /// One condition on the new row for each CHECK of the table.
     pub checks: Vec<Expr>,
+    /// The views in which the new row must appear.
+    pub view_checks: Vec<ViewCheck>,
     /// `None` yields no rows.
     pub returning: Option<Vec<Definition>>,
 }
@@ -71,6 +73,59 @@ pub enum Action {
     Update(Vec<Definition>),
     /// Removes the old row.
     Delete,
+    /// Chooses one of the others for each row.
+    Merge(Box<Merge>),
+}
+
+impl Action {
+    /// Such as `Insert`.
+    pub fn name(&self) -> &'static str {
+        match self {
+            Self::Insert(..) => "Insert",
+            Self::Update(_) => "Update",
+            Self::Delete => "Delete",
+            Self::Merge(_) => "Merge",
+        }
+    }
+}
+
+/// WITH CHECK OPTION.
+#[derive(Clone, Debug)]
+pub struct ViewCheck {
+    /// The name of the view.
+    pub view: String,
+    /// Its WHERE, on the new row.
+    pub conditions: Vec<Expr>,
+}
+
+/// MERGE. Its input joins the source with the old rows.
+#[derive(Clone, Debug)]
+pub struct Merge {
+    /// That of the old row, or NULL without one.
+    pub handle: Expr,
+    /// NULL without a row of the source.
+    pub source: Expr,
+    /// The conditions of the join, for a row that has changed during the wait for its lock.
+    pub conditions: Vec<Expr>,
+    /// Those of the views, for the same purpose.
+    pub visible: Vec<Expr>,
+    /// The arms for a pair of rows.
+    pub matched: Vec<MergeArm>,
+    /// The arms for a row of the source without a match.
+    pub only_source: Vec<MergeArm>,
+    /// The arms for an old row without a match.
+    pub only_target: Vec<MergeArm>,
+    /// For RETURNING: the new row or the deleted one, and then the name of the action.
+    pub outcome: Vars,
+}
+
+/// One WHEN of a [`Merge`].
+#[derive(Clone, Debug)]
+pub struct MergeArm {
+    /// A row takes the first arm whose conditions hold.
+    pub conditions: Vec<Expr>,
+    /// `None` does nothing.
+    pub action: Option<Action>,
 }
 
 /// ON CONFLICT.

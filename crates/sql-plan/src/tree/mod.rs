@@ -11,6 +11,7 @@ use quorate_sql_schema::{Row, Sequence, VirtualTable};
 use quorate_sql_types::key::Order;
 
 pub use change::{Action, Change, ConflictUpdate, Lock, LockTarget, OnConflict, Recheck};
+pub use change::{Merge, MergeArm, ViewCheck};
 pub use scan::{Access, KeyBound, KeyMatch, KeyRange, PUSHED_DEPTH_MAX, Scan};
 pub use scan::{ComputedIndex, TermSearch};
 pub use window::{Frame, FrameEdge, Measure, Window};

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use super::With;
 use super::{Action, Aggregate, AggregateCall, Cache, Change, CommonScan, ConflictUpdate};
 use super::{Definition, Expand, Frame, FrameEdge, HashKeys, Join, KeyBound, KeyMatch, KeyRange};
-use super::{Kind, Limit, Lock, Node, OnConflict, Recheck, Scan, TermSearch, VirtualScan, Window};
+use super::{Kind, Limit, Lock, Merge, MergeArm, Node, OnConflict, Recheck, Scan, TermSearch};
+use super::{ViewCheck, VirtualScan, Window, With};
 use crate::expr::{Expr, Var};
 
 /// A part of a plan that holds expressions.
@@ -103,14 +103,21 @@ holders! {
         Self::Define(definition) => [definition],
     }
     Change {
-        Self { lock, action, generated, checks, returning, .. } =>
-            [lock, action, generated, checks, returning]
+        Self { lock, action, generated, checks, view_checks, returning, .. } =>
+            [lock, action, generated, checks, view_checks, returning]
     }
     Action {
         Self::Insert(values, on_conflict) => [values, on_conflict],
         Self::Update(assignments) => [assignments],
         Self::Delete => [],
+        Self::Merge(merge) => [merge],
     }
+    Merge {
+        Self { handle, source, conditions, visible, matched, only_source, only_target, .. } =>
+            [handle, source, conditions, visible, matched, only_source, only_target]
+    }
+    MergeArm { Self { conditions, action } => [conditions, action] }
+    ViewCheck { Self { conditions, .. } => [conditions] }
     OnConflict { Self { update, .. } => [update] }
     ConflictUpdate { Self { filter, assignments, .. } => [filter, assignments] }
 }

@@ -1,13 +1,11 @@
 //! EXPLAIN and its options. The executor prints the plan itself.
 
-use std::time::Duration;
-
 use quorate_sql_exec::{Execution, ExplainOptions, Host as _};
 use quorate_sql_parser::Statement;
 use quorate_sql_parser::utility::{CommandOption, Utility};
 use quorate_sql_plan::ResultColumn;
 use quorate_sql_store::Extent;
-use quorate_sql_types::{Result, Value};
+use quorate_sql_types::{Result, Type, Value};
 
 use super::Session;
 use super::rows::{Rows, text_columns};
@@ -16,6 +14,7 @@ use crate::options::{flag, mistake, text, unsupported};
 
 struct Options {
     analyze: bool,
+    is_json: bool,
     /// The default is that of `analyze`.
     summary: Option<bool>,
     shown: ExplainOptions,
@@ -24,7 +23,7 @@ struct Options {
 impl Options {
     fn new(given: &[CommandOption]) -> Result<Self> {
         let shown = ExplainOptions { costs: true, timing: true, verbose: false };
-        let mut options = Self { analyze: false, summary: None, shown };
+        let mut options = Self { analyze: false, is_json: false, summary: None, shown };
         for option in given {
             match option.name.as_str() {
                 "analyze" | "analyse" => options.analyze = flag(option)?,
@@ -32,7 +31,9 @@ impl Options {
                 "costs" => options.shown.costs = flag(option)?,
                 "timing" => options.shown.timing = flag(option)?,
                 "verbose" => options.shown.verbose = flag(option)?,
-                "format" if text(option)? == "text" => {}
+                "format" if matches!(text(option)?, "text" | "json") => {
+                    options.is_json = text(option)? == "json"
+                }
                 "format" | "buffers" | "wal" | "settings" | "memory" | "serialize"
                 | "generic_plan" => {
                     if flag(option) != Ok(false) {
@@ -46,8 +47,12 @@ impl Options {
     }
 }
 
-pub(super) fn columns() -> Vec<ResultColumn> {
-    text_columns(&["QUERY PLAN"])
+pub(super) fn columns(given: &[CommandOption]) -> Vec<ResultColumn> {
+    let mut columns = text_columns(&["QUERY PLAN"]);
+    if Options::new(given).is_ok_and(|options| options.is_json) {
+        columns[0].ty = Type::JSON;
+    }
+    columns
 }
 
 impl Session {
@@ -57,7 +62,7 @@ impl Session {
         statement: &Statement,
         invocation: Invocation<'_>,
     ) -> Result<Outcome> {
-        let options = Options::new(options)?;
+        let (columns, options) = (columns(options), Options::new(options)?);
         let call = match statement {
             Statement::Utility(Utility::Execute { name, arguments }) => {
                 Some(self.call(name, arguments).await?)
@@ -79,14 +84,27 @@ impl Session {
         self.end_statement().await?;
         let executed = self.environment.clock();
 
-        let mut lines = execution.explain(options.shown);
+        let mut times = Vec::new();
         if options.summary.unwrap_or(options.analyze) {
-            let line =
-                |step, time: Duration| format!("{step} Time: {:.3} ms", time.as_secs_f64() * 1e3);
-            lines.push(line("Planning", planned - began));
-            lines.extend(options.analyze.then(|| line("Execution", executed - planned)));
+            times.push(("Planning Time", planned - began));
+            times.extend(options.analyze.then(|| ("Execution Time", executed - planned)));
         }
-        let rows = lines.into_iter().map(|line| vec![Value::text(line)]).collect();
-        Ok(Outcome::Rows(Rows::listed(columns(), rows, "EXPLAIN".into())))
+
+        let rows = if options.is_json {
+            vec![vec![Value::Json(
+                execution.explain_json(options.shown, &self.environment, &times).into(),
+            )]]
+        } else {
+            let times = times
+                .iter()
+                .map(|(step, time)| format!("{step}: {:.3} ms", time.as_secs_f64() * 1e3));
+            execution
+                .explain(options.shown, &self.environment)
+                .into_iter()
+                .chain(times)
+                .map(|line| vec![Value::text(line)])
+                .collect()
+        };
+        Ok(Outcome::Rows(Rows::listed(columns, rows, "EXPLAIN".into())))
     }
 }

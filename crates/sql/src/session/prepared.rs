@@ -161,7 +161,7 @@ impl Session {
     fn columns_of(&self, utility: &Utility) -> Option<Vec<ResultColumn>> {
         match utility {
             Utility::Show(name) => Some(show_columns(name.as_deref())),
-            Utility::Explain { .. } => Some(explain::columns()),
+            Utility::Explain { options, .. } => Some(explain::columns(options)),
             Utility::Execute { name, .. } => self.statements.get(name).ok()?.columns.clone(),
             Utility::Fetch(fetch) if fetch.returns_rows => {
                 self.portals.get(&fetch.name)?.columns().map(Into::into)

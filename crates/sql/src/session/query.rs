@@ -131,6 +131,7 @@ impl Session {
             Command::Insert => "INSERT",
             Command::Update => "UPDATE",
             Command::Delete => "DELETE",
+            Command::Merge => "MERGE",
         })
     }
 

@@ -88,6 +88,7 @@ impl Rows {
                 Command::Insert => format!("INSERT 0 {affected}"),
                 Command::Update => format!("UPDATE {affected}"),
                 Command::Delete => format!("DELETE {affected}"),
+                Command::Merge => format!("MERGE {affected}"),
             }),
         }
     }

@@ -1,0 +1,149 @@
+//! MERGE. Each batch chooses its actions, locks the rows that they change, and then applies them.
+
+use std::collections::BTreeSet;
+use std::mem::discriminant;
+
+use quorate_sql_plan::tree::{Action, Merge, MergeArm, Node};
+use quorate_sql_schema::{Locked, Locking, RowLock};
+use quorate_sql_types::{Result, SqlError, SqlState, Value};
+
+use super::Demand;
+use super::batch::Batch;
+use super::change::Writer;
+use crate::memory::row_size;
+use crate::run::Run;
+
+async fn choose<'a>(arms: &'a [MergeArm], run: &mut Run<'_>) -> Result<Option<&'a Action>> {
+    for arm in arms {
+        run.pace().await;
+        if run.holds(&arm.conditions).await? {
+            return Ok(arm.action.as_ref());
+        }
+    }
+    Ok(None)
+}
+
+fn needs_lock(action: Option<&Action>) -> bool {
+    matches!(action, Some(Action::Update(_) | Action::Delete))
+}
+
+impl<'a> Writer<'a> {
+    pub(super) async fn merge(
+        &mut self,
+        merge: &'a Merge,
+        input: &Node,
+        run: &mut Run<'_>,
+    ) -> Result<()> {
+        let overwritten =
+            Vec::from_iter(input.output.iter().copied().chain(self.change.old.iter()));
+        let mut batch = Batch::default();
+        while batch.fill(input, &overwritten, Demand::All, run).await? {
+            let (mut actions, mut handles) = (Vec::new(), Vec::new());
+            for row in &batch.rows {
+                run.state.row.restore(&input.output, row.iter().cloned());
+                let handle = run.value(&merge.handle).await?;
+                let arms = match (&handle, run.value(&merge.source).await?) {
+                    (Value::Null, _) => &merge.only_source,
+                    (_, Value::Null) => &merge.only_target,
+                    _ => &merge.matched,
+                };
+                let action = choose(arms, run).await?;
+                handles.extend(needs_lock(action).then_some(handle));
+                actions.push(action);
+            }
+            let locks = run
+                .storage
+                .lock(&self.change.table, &handles, Locking::Write(lock_mode(merge)))
+                .await?;
+            let sizes = locks
+                .iter()
+                .map(|it| if let Locked::Row { row, .. } = it { row_size(row) } else { 0 });
+            batch.memory.grow(sizes.sum(), run.host)?;
+            let (mut locks, mut changed) = (locks.into_iter(), BTreeSet::new());
+            for action in actions {
+                batch.advance(input, run);
+                match needs_lock(action).then(|| locks.next()).flatten() {
+                    Some(locked) => {
+                        self.merge_locked(merge, action, locked, &mut changed, run).await?
+                    }
+                    None => self.perform(action, run).await?,
+                }
+            }
+            // The storage must know these rows as changed, in case the next batch has them again.
+            self.flush(run).await?;
+        }
+        Ok(())
+    }
+
+    /// If another transaction has changed the row, both sides choose their arms again.
+    async fn merge_locked(
+        &mut self,
+        merge: &'a Merge,
+        mut action: Option<&'a Action>,
+        locked: Locked,
+        changed: &mut BTreeSet<Value>,
+        run: &mut Run<'_>,
+    ) -> Result<()> {
+        let has_source = !run.value(&merge.source).await?.is_null();
+        let mut is_matched = has_source;
+        match locked {
+            Locked::Gone | Locked::Skipped => is_matched = false,
+            Locked::ChangedByStatement => return Err(second_time()),
+            Locked::Row { row, has_changed } => {
+                run.state.row.load(self.change.old, row);
+                if has_changed && !run.holds(&merge.visible).await? {
+                    (is_matched, action) = (false, None);
+                } else if has_changed {
+                    is_matched = has_source && run.holds(&merge.conditions).await?;
+                    action =
+                        choose(if is_matched { &merge.matched } else { &merge.only_target }, run)
+                            .await?;
+                }
+                if action.is_some() && !changed.insert(run.value(&merge.handle).await?) {
+                    return Err(second_time());
+                }
+                self.perform(action, run).await?;
+            }
+        }
+        if has_source && !is_matched {
+            self.perform(choose(&merge.only_source, run).await?, run).await?;
+        }
+        Ok(())
+    }
+
+    async fn perform(&mut self, action: Option<&'a Action>, run: &mut Run<'_>) -> Result<()> {
+        run.pace().await;
+        let Some(action) = action else { return Ok(()) };
+        // The order of the changes decides whether a unique key is free.
+        if discriminant(action) != discriminant(self.action) {
+            self.flush(run).await?;
+        }
+        self.action = action;
+        let absent = if needs_lock(Some(action)) { self.change.new } else { self.change.old };
+        run.state.row.slice(absent).fill(Value::Null);
+        self.write(run).await
+    }
+
+    pub(super) fn set_outcome(&self, merge: &Merge, run: &mut Run<'_>) {
+        let shown =
+            if matches!(self.action, Action::Delete) { self.change.old } else { self.change.new };
+        let row = run.state.row.slice(shown).to_vec();
+        run.state.row.load(merge.outcome, row);
+        run.state.row.set(merge.outcome.last(), self.action.name().to_uppercase().into());
+    }
+}
+
+/// A row may choose another arm once it is locked, so the lock must suffice for all.
+fn lock_mode(merge: &Merge) -> RowLock {
+    let mut arms = merge.matched.iter().chain(&merge.only_target);
+    if arms.any(|arm| matches!(arm.action, Some(Action::Delete))) {
+        RowLock::Update
+    } else {
+        RowLock::NoKeyUpdate
+    }
+}
+
+fn second_time() -> SqlError {
+    SqlError::new(SqlState::CARDINALITY_VIOLATION, "MERGE command cannot affect row a second time")
+        .with_hint("Ensure that not more than one source row matches any one target row.")
+}
