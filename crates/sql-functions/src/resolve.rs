@@ -159,6 +159,13 @@ fn best(name: &str, arguments: &[Type]) -> Vec<Candidate> {
         .filter_map(|signature| expand(signature, arguments.len()))
         .filter(|candidate| Binding::new(&candidate.parameters, arguments).is_some())
         .collect();
+    // A variadic overload yields to a plain one with the same parameters.
+    candidates.retain(|it| {
+        !it.signature.variadic
+            || !overloads(name)
+                .iter()
+                .any(|plain| !plain.variadic && plain.parameters == it.parameters)
+    });
     keep_most(&mut candidates, arguments, |parameter, argument| parameter == argument.oid());
     keep_most(&mut candidates, arguments, |parameter, argument| {
         let facts = type_facts(parameter);

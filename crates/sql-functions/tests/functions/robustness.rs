@@ -1,12 +1,16 @@
 use std::collections::BTreeMap;
 
 use quorate_fuzz::{Random, fuzz};
-use quorate_sql_functions::{CastContext, Function, FunctionKind, find_cast, resolve_function};
+use quorate_sql_functions::{
+    CastContext, Function, FunctionKind, find_cast, resolve_function, resolve_operator,
+};
+use quorate_sql_types::inverted::{Search, TermClass};
 use quorate_sql_types::{
-    FormatSettings, Result, SqlState, TimeZone, Timestamp, Type, Value, binary, text,
+    FormatSettings, Result, SqlState, TimeZone, Timestamp, Type, Typmod, Value, binary, text,
 };
 
 const TIMESTAMPS: &str = "4714-11-24 BC|294276-12-31 23:59:59.999999|epoch|infinity|-infinity";
+const DOCUMENTS: &str = r#"null|1e60|""|[]|{}|[{"é":[null]}]"#;
 const EXTREMES: &[(Type, &str)] = &[
     (Type::BOOL, "t|f"),
     (Type::INT2, "-32768|-1|0|32767"),
@@ -24,6 +28,12 @@ const EXTREMES: &[(Type, &str)] = &[
     (Type::TIMESTAMP, TIMESTAMPS),
     (Type::TIMESTAMPTZ, TIMESTAMPS),
     (Type::INTERVAL, "0|-2147483648 mons -2147483648 days|9223372036854775807 us|-infinity"),
+    (Type::JSON, DOCUMENTS),
+    (Type::JSONB, DOCUMENTS),
+    (Type::JSONPATH, "$.**.size()|strict -$[-2147483648 to last]|$ / 0"),
+    (Type::INET, "0.0.0.0/0|255.255.255.255|::|ffff:ffff:ffff:ffff:ffff:ffff:ffff:ffff/0"),
+    (Type::CIDR, "0/0|::/0|::ffff:0:0/97|::1"),
+    (Type::TEXT_ARRAY, "{}|{NULL}|{-2147483648}|{0,é}|{{2147483647,a}}"),
     (Type::UUID, "ffffffff-ffff-1fff-bfff-ffffffffffff"),
     (
         Type::INT4_ARRAY,
@@ -117,11 +127,61 @@ fn every_cast_handles_extreme_values() {
     }
 }
 
+/// A path must not panic, and an inverted index must find each document that it accepts.
+#[test]
+fn fuzz_paths_and_their_terms() {
+    let samples = [
+        r#"@?;{"a":[{"b":1.0,"c":"x"}]};$.a[*] ? (@.b == 1 && exists (@.c ? ("x" == @))).b"#,
+        r#"@@;{"a":[1,{"b":null}]};$.a[0 to last].b == null && ($.a == 2 || !($.a[0] == 3))"#,
+        r#"@@;{"a":{"b":-2}};$.*.b == -2 && $.a.b.abs() == 2 && $.**{2} == -2 && $.a.b != 1"#,
+        r#"@?;["2024-01-02T03:04:05.6+07"];strict $[0].timestamp_tz(1).string() like_regex "^2""#,
+        r#"@>;{"a":[1.50,{"b":[]},"c"],"b":10};{"a":[{},1.5],"b":1e1}"#,
+        r#"@>;["a",1];"a""#,
+        r#"?;["a",{"b":1}];a"#,
+        r#"?|;{"a":1};{b,a}"#,
+        r#"?&;"a";{a,NULL}"#,
+    ];
+    fuzz(1, &samples, |bytes| {
+        let parts = Vec::from_iter(text::from_utf8(bytes).unwrap_or("").split(';'));
+        let [operator, document, operand] = parts[..] else { return false };
+        let Ok(call) = resolve_operator(operator, Some(Type::JSONB), Type::UNKNOWN) else {
+            return false;
+        };
+        let read = |text, ty| {
+            text::input(text, ty, Typmod::NONE, &FormatSettings::default())
+                .ok()
+                .filter(|it| it.memory_size() < 10_000)
+        };
+        let Some(both) =
+            read(document, Type::JSONB).zip(read(operand, call.arguments[1])).map(<[_; 2]>::from)
+        else {
+            return false;
+        };
+        let holds = run(call.function, &both) == Ok(true.into());
+        for class in [TermClass::Jsonb, TermClass::JsonbPath] {
+            let stored = class.terms(&both[0]);
+            assert!(
+                !holds
+                    || match class.search(operator, &both[1]) {
+                        Search::All(terms) => terms.iter().all(|it| stored.contains(it)),
+                        Search::Any(terms) => terms.iter().any(|it| stored.contains(it)),
+                        Search::Everything => true,
+                    },
+                "{class:?} misses {parts:?}"
+            );
+        }
+        holds
+    });
+}
+
 #[test]
 fn fuzz_patterns_and_templates() {
     for (name, sample) in [
         ("regexp_replace", r"ab é1;(?ix)^(a|b)*?\s(?=.)([^[:digit:]x-z]{1,2})(?<!\x41)\y;\2\&"),
         ("regexp_match", r"aaéb;((a*)+|é)*(b?)$"),
+        ("regexp_match", r"aéaébb;(a|.*)\1+((.)\3){1,2}"),
+        ("parse_ident", r#" a$ . "é""b""#),
+        ("pg_size_bytes", "-1.5e1 kB"),
         ("regexp_split_to_array", r"a, é;\W*"),
         ("substring", r##"foobar;%#"[]o]_(b|c)#"%;#"##),
         ("like", r"aé%c;%_\%c"),
@@ -139,7 +199,12 @@ fn fuzz_patterns_and_templates() {
             // A width may rightly request megabytes.
             let is_wide =
                 name == "format" && bytes.windows(6).any(|it| it.iter().all(u8::is_ascii_digit));
-            !is_wide && arguments.len() == count && run(call.function, &arguments).is_ok()
+            // Back references may rightly use up all steps.
+            let is_slow = sample.contains(r"\1") && bytes.len() > 40;
+            !is_slow
+                && !is_wide
+                && arguments.len() == count
+                && run(call.function, &arguments).is_ok()
         });
     }
     for (ty, value, sample) in [

@@ -1,4 +1,5 @@
 use quorate_fuzz::fuzz;
+use quorate_sql_types::json::path::JsonPath;
 use quorate_sql_types::{FormatSettings, IntervalStyle, SqlState, TimeZone, Timestamp};
 use quorate_sql_types::{Type, Typmod, Value, binary, text};
 
@@ -51,6 +52,21 @@ fn fuzz_binary_forms() {
                 .is_ok_and(|value| survives(value, &mut previous, ty))
         });
     }
+}
+
+/// A path is stored as its normal form, which must therefore read back as itself.
+#[test]
+fn fuzz_paths() {
+    let samples = [
+        r#"strict $.a\u{62}."c\x41"[1, $x to last - 0x1].**{1 to last}.*[*].decimal(+5, -1) /* c */"#,
+        r#"$ ? (!(@ <> -.5) && (@ starts with $"y") is unknown || @ like_regex "a" flag "iq")"#,
+        r#"-(1_0 + $ * 2).abs() % (exists ($.datetime("\ud83d\ude00"))).type() == null"#,
+    ];
+    fuzz(1, &samples, |bytes| {
+        let Ok(path) = text::from_utf8(bytes).and_then(JsonPath::parse) else { return false };
+        assert_eq!(JsonPath::parse(&path.text).expect(&path.text).text, path.text);
+        true
+    });
 }
 
 #[test]

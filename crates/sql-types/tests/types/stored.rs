@@ -1,8 +1,9 @@
 use std::hash::{BuildHasher, RandomState};
 
-use quorate_fuzz::fuzz;
+use quorate_fuzz::{Random, fuzz};
+use quorate_sql_types::inverted::TermClass;
 use quorate_sql_types::key::{self, Order};
-use quorate_sql_types::{Type, Value, codec};
+use quorate_sql_types::{EnumLabel, Type, Value, codec};
 
 use crate::samples::{SAMPLES, read, texts, values, written};
 
@@ -67,6 +68,22 @@ fn values_keys_and_hashes_follow_the_order_of_sql() {
     }
 }
 
+#[test]
+fn a_label_fits_between_any_two() {
+    let random = &mut Random::new(1);
+    // New labels go to the start, behind the first, to the end, or anywhere.
+    for habit in 0..4 {
+        let mut keys = Vec::<Vec<u8>>::new();
+        for count in 0..600 {
+            let place = [0, count.min(1), count, random.below(count + 1)][habit];
+            let [before, after] = [keys[..place].last(), keys.get(place)].map(|it| Some(&it?[..]));
+            keys.insert(place, EnumLabel::key_between(before, after));
+        }
+        assert!(keys.is_sorted_by(|a, b| a < b), "{habit}");
+        assert!(keys.iter().all(|key| key.len() <= [121, 121, 3, 9][habit]), "{habit}");
+    }
+}
+
 /// These bytes are on users' disks. A change needs a new version.
 #[test]
 fn version_1_keeps_its_bytes() {
@@ -80,6 +97,24 @@ fn version_1_keeps_its_bytes() {
         found.extend(
             texts(samples).into_iter().map(|text| line(format!("{ty:?} {text:?}"), read(text, ty))),
         );
+    }
+    let label = Value::Enum { ty: Type::of_enum(16_384), key: [16, 1].into() };
+    check(&label, &Value::Null, Type::of_enum(16_384));
+    found += &line("enum".into(), label);
+    found += &line(
+        "named record".into(),
+        Value::named_record(["a".into()], [Type::INT4], vec![1.into()]),
+    );
+    found += &line("json".into(), read("[ 1]", Type::JSON));
+    found += &line("jsonpath".into(), read("$.a", Type::JSONPATH));
+    let (document, array) =
+        (read(r#"{"a": [1.0, {"b": "c"}]}"#, Type::JSONB), read("{1,NULL}", Type::INT4_ARRAY));
+    for (class, value) in [
+        (TermClass::Jsonb, &document),
+        (TermClass::JsonbPath, &document),
+        (TermClass::Array, &array),
+    ] {
+        found += &format!("terms {class:?} {:x?}\n", class.terms(value));
     }
     assert!(found == include_str!("version-1.txt"), "the bytes are now:\n{found}");
 }

@@ -85,6 +85,8 @@ struct Scope<'a> {
     last: i64,
     /// A step that does not fit its item yields nothing, instead of an error.
     is_tolerant: bool,
+    /// A predicate or a silent call will suppress errors.
+    is_quiet: bool,
 }
 
 impl<'a> Run<'a> {
@@ -106,7 +108,12 @@ impl<'a> Run<'a> {
     }
 
     fn scope(&self) -> Scope<'a> {
-        Scope { current: Item::Json(self.root), last: 0, is_tolerant: !self.path.is_strict }
+        Scope {
+            current: Item::Json(self.root),
+            last: 0,
+            is_tolerant: !self.path.is_strict,
+            is_quiet: self.is_silent,
+        }
     }
 
     fn spend(&self, item: Item<'_>) -> Result<()> {

@@ -13,7 +13,7 @@ type Truth = Option<bool>;
 
 impl Run<'_> {
     pub(super) fn test(&self, predicate: &Expr, scope: Scope<'_>) -> Result<Truth> {
-        self.test_or_fail(predicate, scope)
+        self.test_or_fail(predicate, Scope { is_quiet: true, ..scope })
             .or_else(|error| if is_about_data(&error) { Ok(None) } else { Err(error) })
     }
 

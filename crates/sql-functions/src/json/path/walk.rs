@@ -6,7 +6,7 @@ use quorate_sql_types::json::path::{Expr, Step};
 use quorate_sql_types::json::{Draft, Kind, Node};
 use quorate_sql_types::{Numeric, Result, SqlError, SqlState, check_size};
 
-use super::{Flow, Item, Kept, Receiver, Run, Scope, ended};
+use super::{Flow, Halt, Item, Kept, Receiver, Run, Scope, ended, is_about_data};
 
 #[derive(Default)]
 pub(super) struct Sequence {
@@ -175,7 +175,7 @@ impl Run<'_> {
                 let all = array.map_or(vec![item], |it| it.elements().map(Item::Json).collect());
                 self.elements(&all, ranges, scope, next)
             }
-            (Step::Descendants(levels), ..) => self.descend(item, 0, levels, next),
+            (Step::Descendants(levels), ..) => self.descend(item, 0, levels, scope, next),
             (Step::Filter(predicate), ..) => {
                 match self.test(predicate, Scope { current: item, ..scope })? {
                     Some(true) => next(item),
@@ -219,16 +219,23 @@ impl Run<'_> {
         item: Item<'_>,
         level: u32,
         levels: &RangeInclusive<u32>,
+        scope: Scope<'_>,
         next: Receiver<'_>,
     ) -> Flow {
         self.spend(item)?;
         let container = item.node().filter(|node| !node.kind().is_scalar());
         let wants_leaves = *levels == (u32::MAX..=u32::MAX);
         if levels.contains(&level) || (wants_leaves && level > 0 && container.is_none()) {
-            next(item)?;
+            // PostgreSQL goes on to the children if the whole item fails quietly.
+            let goes_on = scope.is_quiet && level == 0 && container.is_some();
+            match next(item) {
+                Err(Halt::Error(error)) if goes_on && is_about_data(&error) => {}
+                flow => flow?,
+            }
         }
         let Some(node) = container.filter(|_| level < *levels.end()) else { return Ok(()) };
         let mut children = node.elements().chain(node.members().map(|(_, value)| value));
-        children.try_for_each(|child| self.descend(Item::Json(child), level + 1, levels, next))
+        children
+            .try_for_each(|child| self.descend(Item::Json(child), level + 1, levels, scope, next))
     }
 }
