@@ -2,6 +2,8 @@
 
 use quorate_sql_types::{FormatContext, FormatSettings, Result, SqlError, Value};
 
+use crate::SeededRandom;
+
 /// The session, as functions see it. [`FormatSettings`] is a context without a session, which
 /// suffices for immutable functions.
 pub trait FunctionContext: FormatContext {
@@ -10,6 +12,11 @@ pub trait FunctionContext: FormatContext {
 
     /// 64 unpredictable bits. UUIDs are made of these.
     fn random(&mut self) -> Result<u64>;
+
+    /// Where the session keeps the generator of `setseed`.
+    fn seeded_random(&mut self) -> Result<&mut Option<SeededRandom>> {
+        Err(no_session())
+    }
 
     /// What SHOW prints; 42704 if there is no such setting.
     fn setting(&mut self, name: &str) -> Result<String>;

@@ -25,5 +25,6 @@ pub use function::{Comparison, Effect, Function, FunctionKind, Volatility, Windo
 pub use named::{Argument, arrange_arguments};
 pub use quorate_sql_types::CastContext;
 pub use resolve::{Resolved, resolve_function, resolve_operator, resolve_variadic};
+pub use scalar::random::SeededRandom;
 pub use sets::Rows;
 pub use signatures::{Declaration, declarations, extension_of, function_name, function_oids};

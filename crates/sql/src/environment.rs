@@ -7,7 +7,7 @@ use std::time::Duration;
 use quorate_sql_bind::Scope;
 use quorate_sql_catalog::Viewer;
 use quorate_sql_exec::{Host, MemoryPool, SequenceValues, TemporaryFile};
-use quorate_sql_functions::{Fact, FunctionContext, SettingScope};
+use quorate_sql_functions::{Fact, FunctionContext, SeededRandom, SettingScope};
 use quorate_sql_plan::ResultColumn;
 use quorate_sql_schema::{
     Catalog, Pending, Rights, Role, Row, SearchPath, Storage, StorageId, VirtualScan,
@@ -31,6 +31,7 @@ pub(crate) struct Environment {
     pub(crate) step: StepState,
     pub(crate) settings: Settings,
     pub(crate) sequences: SequenceValues,
+    seeded_random: Option<SeededRandom>,
     pub(crate) statement_time: Timestamp,
     pub(crate) catalog: Arc<Catalog>,
     /// The settings from which `path` and `format` were derived.
@@ -66,6 +67,7 @@ impl Environment {
             authenticated: role.oid,
             step: StepState::default(),
             sequences: SequenceValues::default(),
+            seeded_random: None,
             statement_time: service.now(),
             catalog: Arc::default(),
             followed: Arc::clone(&settings.current),
@@ -179,6 +181,10 @@ impl FunctionContext for Environment {
 
     fn random(&mut self) -> Result<u64> {
         Ok(self.service.platform.random())
+    }
+
+    fn seeded_random(&mut self) -> Result<&mut Option<SeededRandom>> {
+        Ok(&mut self.seeded_random)
     }
 
     fn setting(&mut self, name: &str) -> Result<String> {

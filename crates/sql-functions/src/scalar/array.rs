@@ -228,10 +228,15 @@ fn fill(call: &mut Call<'_>) -> Result<Value> {
     Ok(Array::new(dimensions, vec![call.value(0)?.clone(); count])?.into())
 }
 
+/// The elements for each subscript of the first dimension.
+pub(super) fn rows(array: &Array) -> Vec<&[Value]> {
+    let width = array.dimensions().iter().skip(1).map(|d| d.length as usize).product();
+    array.elements().chunks(width).collect()
+}
+
 /// Changes the order within the first dimension.
 fn rearrange(array: &Array, change: &dyn Fn(&mut [&[Value]])) -> Result<Value> {
-    let width = array.dimensions().iter().skip(1).map(|d| d.length as usize).product();
-    let mut rows: Vec<_> = array.elements().chunks(width).collect();
+    let mut rows = rows(array);
     change(&mut rows);
     Ok(Array::new(array.dimensions().to_vec(), rows.concat())?.into())
 }

@@ -18,6 +18,7 @@ pub(crate) mod interval;
 mod make;
 pub(crate) mod numeric;
 pub(crate) mod pattern;
+pub(crate) mod random;
 pub(crate) mod session;
 mod string;
 mod syntax;
@@ -55,6 +56,7 @@ pub(crate) fn find(name: &str, types: [Type; 3], result: Type) -> Option<Scalar>
         .or_else(|| enums::find(name))
         .or_else(|| extensions::find(name))
         .or_else(|| hash::find(name))
+        .or_else(|| random::find(name, first))
         .or_else(|| array::find(name, types, result))
         .or_else(|| make::find(name, first))
         .or_else(|| template::find(name, first))

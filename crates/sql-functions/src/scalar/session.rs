@@ -1,4 +1,4 @@
-//! Functions of the session: its time, randomness, settings and catalog.
+//! Functions of the session: its time, UUIDs, settings and catalog.
 
 use quorate_sql_types::{Result, SqlError, SqlState, Timestamp, Type, Value};
 
@@ -135,10 +135,6 @@ pub(super) fn find(name: &str, first: Type) -> Option<Scalar> {
             setting => Ok(setting?.into()),
         },
         "set_config" => set_config,
-        "random" if first == Type::VOID => {
-            |c| Ok(((c.context.random()? >> 12) as f64 * f64::EPSILON).into())
-        }
-        "random" if first.is_integer() => random_between,
         "gen_random_uuid" | "uuidv4" => |c| c.context.random().and_then(|bits| uuid(c, 4, bits)),
         "uuidv7" if first == Type::VOID => uuid_with_time,
         _ if reads_catalog(name) => ask_catalog,
@@ -156,18 +152,6 @@ fn set_config(call: &mut Call<'_>) -> Result<Value> {
     let scope = if call.flag(2) { SettingScope::Transaction } else { SettingScope::Session };
     call.context.set_setting(name, value, scope)?;
     Ok(call.context.setting(name)?.into())
-}
-
-fn random_between(call: &mut Call<'_>) -> Result<Value> {
-    let (low, high) = (call.int(0)?, call.int(1)?);
-    if low > high {
-        return Err(SqlError::invalid_parameter(
-            "lower bound must be less than or equal to upper bound",
-        ));
-    }
-    // With 128 bits, the bias of the remainder is below 2^-64.
-    let bits = u128::from(call.context.random()?) << 64 | u128::from(call.context.random()?);
-    Ok(low.wrapping_add((bits % (u128::from(high.abs_diff(low)) + 1)) as i64).into())
 }
 
 fn uuid(call: &mut Call<'_>, version: u64, first_half: u64) -> Result<Value> {

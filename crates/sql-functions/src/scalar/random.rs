@@ -1,0 +1,110 @@
+//! Random numbers and samples.
+
+use std::f64::consts::TAU;
+
+use quorate_sql_types::{Array, Result, SqlError, Type, Value};
+
+use crate::call::{Call, Scalar};
+
+/// The generator of a session that has called `setseed`: Blackman and Vigna's xoroshiro128**, seeded
+/// by SplitMix64. It gives the same numbers as PostgreSQL's. UUIDs never use it.
+#[derive(Debug)]
+pub struct SeededRandom([u64; 2]);
+
+impl SeededRandom {
+    fn new(seed: u64) -> Self {
+        Self([1, 2].map(|round| {
+            let bits = seed.wrapping_add(0x9E37_79B9_7F4A_7C15_u64.wrapping_mul(round));
+            let bits = (bits ^ bits >> 30).wrapping_mul(0xBF58_476D_1CE4_E5B9);
+            let bits = (bits ^ bits >> 27).wrapping_mul(0x94D0_49BB_1331_11EB);
+            bits ^ bits >> 31
+        }))
+    }
+
+    fn next(&mut self) -> u64 {
+        let (first, mixed) = (self.0[0], self.0[0] ^ self.0[1]);
+        self.0 = [first.rotate_left(24) ^ mixed ^ mixed << 16, mixed.rotate_left(37)];
+        first.wrapping_mul(5).rotate_left(7).wrapping_mul(9)
+    }
+}
+
+pub(super) fn find(name: &str, first: Type) -> Option<Scalar> {
+    Some(match name {
+        "setseed" => set_seed,
+        "random" if first == Type::VOID => |c| fraction(c).map(Value::from),
+        "random" if first.is_integer() => between,
+        // Box and Muller's transform.
+        "random_normal" => |c| {
+            let standard =
+                (-2.0 * (1.0 - fraction(c)?).ln()).sqrt() * (TAU * (1.0 - fraction(c)?)).sin();
+            Ok((c.float(1).unwrap_or(1.0) * standard + c.float(0).unwrap_or(0.0)).into())
+        },
+        "array_shuffle" | "array_sample" => sample,
+        _ => return None,
+    })
+}
+
+fn set_seed(call: &mut Call<'_>) -> Result<Value> {
+    let seed = call.float(0)?;
+    if !(-1.0..=1.0).contains(&seed) {
+        return Err(SqlError::invalid_parameter(format!(
+            "setseed parameter {seed} is out of allowed range [-1,1]"
+        )));
+    }
+    let bits = (((1_u64 << 52) - 1) as f64 * seed) as i64;
+    *call.context.seeded_random()? = Some(SeededRandom::new(bits as u64));
+    Ok(Value::void())
+}
+
+fn bits(call: &mut Call<'_>) -> Result<u64> {
+    match call.context.seeded_random() {
+        Ok(Some(seeded)) => Ok(seeded.next()),
+        _ => call.context.random(),
+    }
+}
+
+fn fraction(call: &mut Call<'_>) -> Result<f64> {
+    Ok((bits(call)? >> 12) as f64 * f64::EPSILON)
+}
+
+/// From zero to `most`, without bias. At least half of all draws succeed.
+fn up_to(most: u64, draw: &mut dyn FnMut() -> Result<u64>) -> Result<u64> {
+    loop {
+        let number = if most == 0 { 0 } else { draw()? >> most.leading_zeros() };
+        if number <= most {
+            return Ok(number);
+        }
+    }
+}
+
+fn between(call: &mut Call<'_>) -> Result<Value> {
+    let (low, high) = (call.int(0)?, call.int(1)?);
+    if low > high {
+        return Err(SqlError::invalid_parameter(
+            "lower bound must be less than or equal to upper bound",
+        ));
+    }
+    Ok(low.wrapping_add_unsigned(up_to(high.abs_diff(low), &mut || bits(call))?).into())
+}
+
+/// Draws from the first dimension. As in PostgreSQL, `setseed` does not apply.
+fn sample(call: &mut Call<'_>) -> Result<Value> {
+    let (mut dimensions, mut rows) =
+        (call.array(0)?.dimensions().to_vec(), super::array::rows(call.array(0)?));
+    let count = call.optional_int(1).map_or(rows.len(), |count| count as usize);
+    if count > rows.len() {
+        return Err(SqlError::invalid_parameter(format!(
+            "sample size must be between 0 and {}",
+            rows.len()
+        )));
+    }
+    let mut generator = SeededRandom::new(call.context.random()?);
+    for place in 0..count {
+        let ahead = up_to((rows.len() - 1 - place) as u64, &mut || Ok(generator.next()))?;
+        rows.swap(place, place + ahead as usize);
+    }
+    if let Some(first) = dimensions.first_mut().filter(|_| call.arguments.len() > 1) {
+        (first.lower, first.length) = (1, count as i32);
+    }
+    Ok(Array::new(dimensions, rows[..count].concat())?.into())
+}
