@@ -12,9 +12,10 @@ const SIGNATURES: &str = "
     FROM (
         SELECT quote_ident(proname), prokind, prorettype, proargtypes::oid[] FROM pg_proc
         WHERE provolatile <> 'v' AND pronargs > 0 AND prokind IN ('a', 'f') AND NOT proretset
-            AND proname !~ '^(_?pg_|current_|to_reg|convert_|regexp_)|_description$'
+            AND proname !~ '^(_?pg_|current_|to_reg|convert_|regexp_|has_|acl|makeacl|row_security)'
+            AND proname !~ '_(description|record)$'
             AND proname NOT IN ('array_fill', 'factorial', 'format_type', 'lpad', 'repeat', 'rpad',
-                'to_char', 'to_date', 'to_number')
+                'to_char', 'to_date', 'to_number', 'digest', 'hmac')
             AND oid NOT IN (SELECT aggfnoid FROM pg_aggregate WHERE aggkind <> 'n')
             AND (proname, pronargs) NOT IN (('length', 2), ('to_timestamp', 2))
         UNION ALL
@@ -107,7 +108,8 @@ impl Calls {
     pub(crate) fn statement(&self, generator: &mut Generator) -> Statement {
         let element = generator.expand("<type>");
         let (output, rows) = match generator.random.below(20) {
-            0 => (generator.rule("binary", &element), Rows::Binary),
+            // Arrays and records hold the OID of an enum, which differs between servers.
+            0 if element != "mood" => (generator.rule("binary", &element), Rows::Binary),
             1..10 => (generator.rule("call", &element), Rows::Ordered),
             _ => (self.call(generator, &element), Rows::Ordered),
         };

@@ -16,6 +16,8 @@ static RULES: LazyLock<BTreeMap<&str, Vec<&str>>> = LazyLock::new(|| {
     let files = [
         include_str!("values.grammar"),
         include_str!("calls.grammar"),
+        include_str!("documents.grammar"),
+        include_str!("migrations.grammar"),
         include_str!("queries.grammar"),
     ];
     let (mut rules, mut name) = (BTreeMap::<_, Vec<_>>::new(), "");
@@ -26,6 +28,7 @@ static RULES: LazyLock<BTreeMap<&str, Vec<&str>>> = LazyLock::new(|| {
     {
         if !line.starts_with(' ') {
             (name, line) = line.split_once(" = ").expect(line);
+            assert!(!rules.contains_key(name), "two rules are named {name}");
         }
         rules.entry(name).or_default().extend(line.split(";;").map(str::trim));
     }

@@ -9,8 +9,9 @@ const ROWS_SHOWN: usize = 4;
 
 /// The messages of the gaps and limits that the manual lists and that the generator can reach.
 const DOCUMENTED: &[&str] = &[
-    "a back reference in a regular expression is not supported",
+    "this numbered escape in a regular expression is not supported",
     "the offset of a time must be below 16 hours",
+    "could not identify a comparison function for type json",
     "the byte is not a character",
     "the calculation needs more than 5000 digits",
 ];
@@ -72,9 +73,11 @@ impl Judge {
 
 /// Names the agreement or the permitted difference.
 fn verdict(sql: &str, expected: &Outcome, found: &Outcome) -> Option<&'static str> {
-    let is_violation = |code: &str| matches!(code, "21000" | "23502" | "23505" | "23514");
-    let has_many_rows =
-        sql.starts_with("UPDATE") || (sql.starts_with("INSERT") && sql.contains("),\n("));
+    let is_violation =
+        |code: &str| matches!(code, "21000" | "23001" | "23502" | "23503" | "23505" | "23514");
+    let has_many_rows = sql.starts_with("UPDATE")
+        || (sql.starts_with("SAVEPOINT") && !sql.contains("WHERE id =") && !sql.contains("VALUES"))
+        || (sql.starts_with("INSERT") && sql.contains("),\n("));
     let is_cube_root = sql.starts_with("SELECT cbrt(") || sql.starts_with("SELECT (||/");
     let has = |parts: [&str; 2]| parts.iter().all(|part| sql.contains(part));
     Some(match (expected, found) {
@@ -88,6 +91,9 @@ fn verdict(sql: &str, expected: &Outcome, found: &Outcome) -> Option<&'static st
         {
             "a count overflows 32 bits within PostgreSQL"
         }
+        (Ok(a), Ok(_)) if sql.contains("abbrev(") && a.rows.concat().contains(':') => {
+            "the zero groups of an abbreviated IPv6 network"
+        }
         (Err(a), Err(b)) if a.code == b.code => "equal SQLSTATE",
         (Err(a), Err(b)) if has_many_rows && is_violation(&a.code) && is_violation(&b.code) => {
             "both fail, on different constraints of a change of several rows"
@@ -95,13 +101,25 @@ fn verdict(sql: &str, expected: &Outcome, found: &Outcome) -> Option<&'static st
         (Err(a), Ok(_)) if a.message.starts_with("FULL JOIN is only supported") => {
             "PostgreSQL cannot plan the FULL JOIN"
         }
+        (Err(a), Ok(_))
+            if a.message.starts_with("arguments to GROUPING")
+                && sql.contains("e.c1 = GROUPING(") =>
+        {
+            "PostgreSQL refuses GROUPING of an expression within a subquery"
+        }
+        (Ok(a), Err(b))
+            if a.tag == "INSERT 0 0"
+                && b.message.starts_with("ON CONFLICT does not support deferrable") =>
+        {
+            "PostgreSQL refuses a deferrable arbiter only when a row reaches it"
+        }
         (_, Err(b)) if is_malformed_zone(&b.message) => {
             "PostgreSQL reads any text around a digit as a time zone"
         }
         (_, Err(b)) if b.code == "0A000" && b.message.starts_with("function time") => {
             "refused: timestamptz(value, precision) and its kin"
         }
-        (_, Err(b)) => DOCUMENTED.iter().find(|message| **message == b.message)?,
+        (_, Err(b)) => DOCUMENTED.iter().find(|message| b.message.starts_with(**message))?,
         _ => return None,
     })
 }

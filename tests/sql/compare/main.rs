@@ -3,7 +3,8 @@
 //!
 //! Rounds alternate. Even seeds test single calls on extreme values, which often fail. Odd seeds
 //! test queries and changes on new tables, with expressions that cannot fail, because SQL leaves
-//! open which rows an expression sees. To repeat a round, start with the seed that it reports.
+//! open which rows an expression sees. One in four of them tests foreign keys and ALTER TABLE
+//! instead. To repeat a round, start with the seed that it reports.
 
 mod calls;
 mod changes;
@@ -70,6 +71,8 @@ async fn run(
         let generator = &mut Generator::new(seed);
         if seed.is_multiple_of(2) {
             call_round(&mut judge, generator, &calls).await;
+        } else if seed % 8 == 7 {
+            migration_round(&mut judge, generator).await;
         } else {
             table_round(&mut judge, generator).await;
         }
@@ -82,6 +85,31 @@ async fn call_round(judge: &mut Judge, generator: &mut Generator, calls: &Calls)
     for _ in 0..STATEMENTS_PER_ROUND {
         judge.compare("calls", &calls.statement(generator)).await;
     }
+}
+
+async fn migration_round(judge: &mut Judge, generator: &mut Generator) {
+    /// Random changes wear a schema down, so it is replaced after so many.
+    const STATEMENTS_PER_SCHEMA: u64 = 50;
+    for number in 0..STATEMENTS_PER_ROUND {
+        if number % STATEMENTS_PER_SCHEMA == 0 {
+            judge.prepare(generator.expand("COMMIT; <family>; COMMIT; BEGIN")).await;
+        }
+        let sql = generator.expand("SAVEPOINT s; <migration>");
+        let changes_definitions = sql.contains("ALTER") || sql.contains("INDEX");
+        let agree = judge.compare("migrations", &Statement::unordered(sql)).await
+            && judge.prepare(generator.expand("<family_rows>")).await
+            && (!changes_definitions
+                || judge.prepare(generator.expand("<family_definitions>")).await);
+        if !agree {
+            judge.prepare("ROLLBACK TO s".into()).await;
+        }
+        if generator.one_in(3) || (number + 1) % STATEMENTS_PER_SCHEMA == 0 {
+            // Deferred constraints can fail here.
+            judge.prepare("COMMIT".into()).await;
+            judge.prepare("BEGIN".into()).await;
+        }
+    }
+    judge.prepare("COMMIT".into()).await;
 }
 
 async fn table_round(judge: &mut Judge, generator: &mut Generator) {

@@ -62,6 +62,12 @@ impl Generator {
             this.list(&Vec::from_iter(index.iter().map(|it| it.kind)), Self::constant)
         };
         let condition = match self.random.below(8) {
+            3 if !table.conditions.is_empty() => self.random.choose(&table.conditions).clone(),
+            4 if !table.conditions.is_empty() => format!(
+                "{} AND {}",
+                self.key_condition(index),
+                self.random.choose(&table.conditions)
+            ),
             0 => {
                 format!("({}) {} ({})", names(index), self.expand("<comparison>"), constants(self))
             }
@@ -143,14 +149,35 @@ impl Generator {
             visible = self.with_scope(columns, |this| {
                 kinds.iter().map(|kind| aggregate(this, *kind)).collect()
             });
-            if !keys.is_empty() {
+            if !keys.is_empty() && self.one_in(3) {
+                tail += &format!(" GROUP BY {}{})", self.expand("<grouping_sets>"), names(&keys));
+                visible.push(Column { sql: format!("GROUPING({})", names(&keys)), kind: "int" });
+            } else if !keys.is_empty() {
                 tail += &format!(" GROUP BY {}", names(&keys));
             }
             visible.extend(keys);
             tail += &self.with_scope(visible.clone(), |this| this.expand(" <having>"));
+        } else if self.one_in(5) {
+            let keys = Vec::from_iter(
+                self.shuffled(columns.clone()).iter().map(|it| format!("{} <direction>", it.sql)),
+            );
+            visible = self.with_scope(columns, |this| {
+                tail += &this
+                    .expand(&format!(" WINDOW w AS (<partition> ORDER BY {})", keys.join(", ")));
+                kinds.iter().map(|kind| this.window_call(kind)).collect()
+            });
         }
         let output = self.with_scope(visible, |this| this.list(kinds, Self::expression));
         format!("SELECT {} {output} FROM {from} {tail}", self.expand("<distinct>"))
+    }
+
+    fn window_call(&mut self, kind: Kind) -> Column {
+        let call = if kind == "int" && !self.one_in(4) {
+            self.expand("<counted> % 200")
+        } else {
+            self.rule("windowed", kind)
+        };
+        Column { sql: format!("({call})"), kind }
     }
 
     fn group_keys(&mut self) -> Vec<Column> {

@@ -8,7 +8,8 @@ pub(crate) type Kind = &'static str;
 /// The common kinds occur several times.
 pub(crate) const KINDS: &[Kind] = &[
     "int", "int", "int", "int", "string", "string", "truth", "decimal", "float", "padded", "day",
-    "moment", "instant", "clock", "span", "bytes", "id", "list",
+    "moment", "instant", "clock", "span", "bytes", "id", "list", "document", "document", "choice",
+    "address",
 ];
 
 #[derive(Clone)]
@@ -23,6 +24,8 @@ pub(crate) struct Table {
     pub name: String,
     pub columns: Vec<Column>,
     pub indexes: Vec<Vec<Column>>,
+    /// The conditions of its partial and inverted indexes, which queries repeat.
+    pub conditions: Vec<String>,
     /// The columns of the primary key, if there is one.
     pub key: Vec<Column>,
 }
@@ -68,6 +71,7 @@ impl Generator {
             table.columns.insert(0, Column { sql: "id".into(), kind: "int" });
             script.push(self.create_table(&mut table));
             let mut steps = self.several(3, |this| this.create_index(&mut table));
+            steps.extend(self.inverted_indexes(&mut table));
             let rows =
                 Vec::from_iter((0..3 + self.random.below(18)).map(|id| self.row(&table, id)));
             steps.push(format!("INSERT INTO {} VALUES {}", table.name, rows.join(", ")));
@@ -110,18 +114,48 @@ impl Generator {
             parts.push(format!("PRIMARY KEY ({})", names(&table.key)));
             table.indexes.push(table.key.clone());
         }
-        format!("CREATE TABLE {} ({})", table.name, parts.join(", "))
+        format!("CREATE TABLE {} ({}{})", table.name, parts.join(", "), self.expand("<generated>"))
     }
 
     fn create_index(&mut self, table: &mut Table) -> String {
         let mut columns = self.shuffled(table.columns.clone());
         columns.truncate(1 + self.random.below(3));
         let unique = if columns.iter().any(|column| column.sql == "id") { "UNIQUE " } else { "" };
+        let (kind, mut predicate) = (columns[0].kind, String::new());
+        if unique.is_empty() && self.one_in(3) {
+            let depth = std::mem::replace(&mut self.depth, 0);
+            columns[0].sql = format!(
+                "({})",
+                self.with_scope(table.columns.clone(), |this| this.rule(kind, kind))
+            );
+            self.depth = depth;
+        }
+        if self.one_in(4) {
+            let condition = self
+                .with_scope(table.columns.clone(), |this| this.rule("predicate_of_index", kind));
+            predicate = format!(" WHERE {}", table.conditions.push_mut(condition));
+        }
         let keys = Vec::from_iter(
             columns.iter().map(|column| self.expand(&format!("{} <direction>", column.sql))),
         );
         table.indexes.push(columns);
-        format!("CREATE {unique}INDEX ON {} ({})", table.name, keys.join(", "))
+        format!("CREATE {unique}INDEX ON {} ({}){predicate}", table.name, keys.join(", "))
+    }
+
+    fn inverted_indexes(&mut self, table: &mut Table) -> Vec<String> {
+        let mut script = Vec::new();
+        for column @ Column { sql, kind } in &table.columns {
+            if matches!(*kind, "document" | "list") {
+                script.push(self.expand(&format!(
+                    "CREATE INDEX ON {} USING gin ({sql} <{kind}.class>)",
+                    table.name
+                )));
+                table.conditions.extend(self.with_scope(vec![column.clone()], |this| {
+                    this.several(9, |this| this.expand(&format!("<{kind}.search>")))
+                }));
+            }
+        }
+        script
     }
 
     pub(crate) fn row(&mut self, table: &Table, id: usize) -> String {

@@ -4,6 +4,16 @@ use quorate_sql_client::messages::extendedquery::{Bind, Describe, Execute, Parse
 use quorate_sql_client::messages::simplequery::Query;
 use quorate_sql_client::{Backend, Connection, Frontend, Report, Target, fields_of};
 
+/// What the grammars expect in the database.
+const COMMON: &str = r#"
+    CREATE EXTENSION pgcrypto; CREATE EXTENSION "uuid-ossp";
+    CREATE TYPE mood AS ENUM ('ok', 'happy');
+    ALTER TYPE mood ADD VALUE 'sad' BEFORE 'ok';
+    ALTER TYPE mood ADD VALUE '"so, so"' AFTER 'ok';
+    ALTER TYPE mood ADD VALUE 'fine' AFTER 'ok'"#;
+/// From here on, the OIDs of the servers differ.
+const FIRST_USER_OID: u32 = 16_384;
+
 pub(crate) struct Statement {
     pub sql: String,
     pub rows: Rows,
@@ -50,7 +60,9 @@ impl Server {
             administrator.query(sql).await.expect(sql);
         }
         target.parameters.insert("database".into(), "compare".into());
-        Self(Connection::open(&target).await.expect("the server runs"))
+        let mut connection = Connection::open(&target).await.expect("the server runs");
+        connection.query(COMMON).await.expect(COMMON);
+        Self(connection)
     }
 
     pub(crate) async fn run(&mut self, Statement { sql, rows }: &Statement) -> Outcome {
@@ -76,7 +88,14 @@ impl Server {
                 Backend::RowDescription(description) => {
                     let fields = description.fields.iter();
                     success.columns = fields
-                        .map(|it| format!("{} {}({})", it.name, it.type_id, it.type_modifier))
+                        .map(|it| {
+                            format!(
+                                "{} {}({})",
+                                it.name,
+                                it.type_id.min(FIRST_USER_OID),
+                                it.type_modifier
+                            )
+                        })
                         .collect();
                 }
                 Backend::DataRow(row) if *rows == Rows::Binary => {
