@@ -140,8 +140,8 @@ impl Binder<'_> {
         position: u32,
     ) -> Result<Expr> {
         let (ty, typmod) = match self.type_named(ty) {
-            Err(error) if operand.kind == ExprKind::Null => return self.null_row(ty).ok_or(error),
-            found => found?,
+            Ok(found) => found,
+            Err(error) => return self.cast_to_row(operand, ty).ok_or(error),
         };
         let operand = match (&operand.kind, ty.element()) {
             (ExprKind::Array(elements), element @ Some(_)) => self.array(elements, element)?,

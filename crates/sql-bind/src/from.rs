@@ -68,6 +68,9 @@ impl<'a> Binder<'a> {
         };
         entry.vars = Vars { first, count: self.plan.var_count - first };
         if let Some(alias) = alias {
+            if entry.relation.is_some() && !alias.columns.is_empty() {
+                entry.present.get_or_insert_with(|| entry.columns.clone());
+            }
             rename_columns(&mut entry.columns, alias)?;
             entry = entry.renamed(&alias.table.name);
         }

@@ -37,7 +37,7 @@ mod with;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use quorate_sql_plan::expr::{Expr, Var};
+use quorate_sql_plan::expr::{Expr, Op, Var};
 use quorate_sql_plan::tree::{Definition, Kind, Node};
 use quorate_sql_plan::{Plan, Tree, too_complex};
 use quorate_sql_schema::{Catalog, ColumnRef, SearchPath, StoredSql};
@@ -218,6 +218,11 @@ impl<'a> Binder<'a> {
     }
 
     fn copy(&mut self, expr: &Expr) -> Result<Expr> {
+        expr.walk(&mut |part| {
+            if let Op::Subquery(subquery) = part.op {
+                self.plan.subqueries[subquery.id].is_shared = true;
+            }
+        });
         self.spend(expr.size()).map(|()| expr.clone())
     }
 

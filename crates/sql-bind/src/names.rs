@@ -95,7 +95,7 @@ pub(crate) struct Entry<'a> {
     pub(crate) range: usize,
     /// The value of `tableoid`.
     pub(crate) table_oid: Option<Oid>,
-    /// In a stored text, the columns that the relation has today.
+    /// The relation's own columns, if aliases or a stored text give them other names.
     pub(crate) present: Option<Vec<Column<'a>>>,
     pub(crate) columns: Vec<Column<'a>>,
     pub(crate) kind: EntryKind<'a>,
@@ -404,7 +404,7 @@ impl<'a> Binder<'a> {
         Ok(self.with_fields(row, columns.iter().map(|it| Field::of(&it.name, &it.expr)).collect()))
     }
 
-    fn entry(&self, table: &QualifiedName) -> Result<&Entry<'a>> {
+    pub(crate) fn entry(&self, table: &QualifiedName) -> Result<&Entry<'a>> {
         self.find_entry(table)?.ok_or_else(|| self.missing_entry(table))
     }
 

@@ -81,9 +81,25 @@ impl<'a> Binder<'a> {
         Ok(value)
     }
 
+    /// The casts to the row type of a relation that convert nothing.
+    pub(crate) fn cast_to_row(&mut self, operand: &ast::Expr, ty: &ast::TypeName) -> Option<Expr> {
+        match &operand.kind {
+            _ if ty.is_array || !ty.modifiers.is_empty() => None,
+            ExprKind::Null => self.null_row(ty),
+            // A dump writes a whole row like this.
+            ExprKind::Star(Some(table)) => {
+                let named = self.find_relation(&ty.name).ok()?.relation.oid();
+                let entry = self.entry(table).ok()?;
+                let own = entry.table_oid.or(entry.relation.map(|it| it.oid()));
+                self.whole_row(table).ok().filter(|_| own == Some(named))
+            }
+            _ => None,
+        }
+    }
+
     /// `NULL::table`, which names the fields for `json_populate_record` and its relatives.
-    pub(crate) fn null_row(&mut self, ty: &ast::TypeName) -> Option<Expr> {
-        if ty.is_array || self.text.recording.is_some() {
+    fn null_row(&mut self, ty: &ast::TypeName) -> Option<Expr> {
+        if self.text.recording.is_some() {
             return None;
         }
         let columns =

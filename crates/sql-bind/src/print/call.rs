@@ -256,6 +256,10 @@ fn with_keywords(call: &ast::Call, terms: &[Term], bound: &Expr) -> Option<Term>
             }
             _ => pieces!["SUBSTRING(", at(0), " FROM ", at(1), after(" FOR ", 2), ")"],
         },
+        "normalize" => pieces!["NORMALIZE(", at(0), at(1).map(|_| format!(", {}", word(1))), ")"],
+        "is_normalized" => {
+            pieces!["(", operand(0), " IS ", at(1).map(|_| format!("{} ", word(1))), "NORMALIZED)"]
+        }
         "btrim" => trim("BOTH"),
         "ltrim" => trim("LEADING"),
         "rtrim" => trim("TRAILING"),

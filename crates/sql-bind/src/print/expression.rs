@@ -39,7 +39,11 @@ impl Printer<'_> {
             (_, Op::Greatest) => Kind::CallLike.of(pieces!["GREATEST(", all(), ")"]),
             (_, Op::Least) => Kind::CallLike.of(pieces!["LEAST(", all(), ")"]),
             (_, Op::Grouping(_)) => Kind::Closed.of(pieces!["GROUPING(", all(), ")"]),
-            (_, Op::Row(_)) => Kind::Closed.of(pieces!["ROW(", all(), ")"]),
+            (_, Op::Row(_)) => Kind::Closed.of(pieces![
+                "ROW(",
+                list(self.terms(args).map(|it| self.listed(it)), ", "),
+                ")"
+            ]),
             (_, Op::Array | Op::NestedArray) => {
                 let ty =
                     args.is_empty().then(|| pieces!["::", self.type_name(expr.ty, Typmod::NONE)]);
@@ -51,6 +55,12 @@ impl Printer<'_> {
 
     pub(crate) fn terms<'e>(&'e self, exprs: &'e [Expr]) -> impl Iterator<Item = Term> + 'e {
         exprs.iter().map(|expr| self.term(expr))
+    }
+
+    /// In a list of columns or fields, a whole row needs a cast, or its star would expand.
+    pub(super) fn listed(&self, term: Term) -> Term {
+        let Term::Row(range) = term else { return term };
+        Kind::Closed.of(pieces![term, "::", self.row_types[range].clone()])
     }
 
     /// Attaches the term of an expression that has just been bound from `source`.
@@ -288,7 +298,12 @@ impl Printer<'_> {
     /// Sees the comparison of each pair of fields. Returns the term for an ordered comparison.
     pub(crate) fn rows(&mut self, operator: &str, tests: &[Expr]) -> Term {
         let [left, right] = [0, 1].map(|side| {
-            Vec::from_iter(tests.iter().filter_map(|test| self.operands(test).nth(side)))
+            Vec::from_iter(
+                tests
+                    .iter()
+                    .filter_map(|test| self.operands(test).nth(side))
+                    .map(|it| self.listed(it)),
+            )
         });
         self.compared.clone_from(&left);
         Kind::RowComparison.of(pieces![

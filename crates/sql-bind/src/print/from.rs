@@ -20,7 +20,8 @@ impl Printer<'_> {
     /// Makes the entry a range, under the names that its columns have today.
     pub(crate) fn add_range(&mut self, name: &str, aliases: usize, entry: &mut Entry<'_>) -> usize {
         let range = self.ranges.len();
-        let present = entry.present.as_ref();
+        // The columns of a sequence have no origin.
+        let present = entry.present.as_ref().filter(|all| all.iter().all(|it| it.origin.is_some()));
         let mut columns =
             Vec::from_iter(present.unwrap_or(&entry.columns).iter().map(|it| it.name.to_string()));
         let mut shows_columns = false;
@@ -43,6 +44,7 @@ impl Printer<'_> {
             types: Vec::new(),
         });
         entry.range = range;
+        self.row_types.push(entry.relation.map_or("record".into(), |it| self.relation_name(it)));
         range
     }
 

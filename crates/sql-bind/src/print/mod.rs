@@ -12,7 +12,7 @@ mod query;
 use std::num::NonZeroU32;
 
 use quorate_sql_plan::expr::Expr;
-use quorate_sql_print::{Query, Range, Style, Term, Writer};
+use quorate_sql_print::{Piece, Query, Range, Style, Term, Writer};
 use quorate_sql_schema::{StoredSql, Table, View};
 use quorate_sql_types::{Result, Type, Typmod};
 
@@ -69,9 +69,9 @@ fn watch<'a, T>(
     bind: impl FnOnce(&mut Binder<'a>) -> Result<T>,
 ) -> Result<(Printer<'a>, T)> {
     let mut binder = Binder::new(scope, Parameters::None);
-    let (notes, ranges, open, finished, compared) = Default::default();
+    let (notes, ranges, row_types, open, finished, compared) = Default::default();
     binder.printer =
-        Some(Printer { scope: *scope, notes, ranges, open, finished, compared }.into());
+        Some(Printer { scope: *scope, notes, ranges, row_types, open, finished, compared }.into());
     let bound = bind(&mut binder)?;
     Ok((*binder.printer.expect("the printer stays"), bound))
 }
@@ -80,6 +80,8 @@ pub(crate) struct Printer<'a> {
     scope: Scope<'a>,
     notes: Vec<Note>,
     ranges: Vec<Range>,
+    /// For each range, the type of its whole row.
+    row_types: Vec<Piece>,
     /// The open queries, from the outermost.
     open: Vec<query::Open>,
     /// The closed queries that have no place in another yet.

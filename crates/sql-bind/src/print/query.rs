@@ -112,7 +112,7 @@ impl Printer<'_> {
         let item = |Column { name, expr, .. }: &Column<'_>| {
             let term = match expr.ty {
                 Type::UNKNOWN => self.term(&Expr { ty: Type::TEXT, ..expr.clone() }),
-                _ => self.term(expr),
+                _ => self.listed(self.term(expr)),
             };
             Item { term, name: name.to_string() }
         };
@@ -171,8 +171,9 @@ impl Printer<'_> {
     }
 
     pub(crate) fn values(&mut self, rows: &[Vec<Expr>], columns: &mut [Column<'_>]) {
-        self.current().query.body =
-            Body::Values(rows.iter().map(|row| self.terms(row).collect()).collect());
+        self.current().query.body = Body::Values(
+            rows.iter().map(|row| self.terms(row).map(|it| self.listed(it)).collect()).collect(),
+        );
         columns
             .iter_mut()
             .for_each(|it| self.attach(&mut it.expr, Term::Name(None, it.name.to_string())));

@@ -89,7 +89,7 @@ impl Tokens<'_> {
                 Ok(Some(ExprKind::SessionValue(word.into(), None)))
             }
             ("cast" | "coalesce" | "greatest" | "grouping" | "least" | "nullif", "(")
-            | ("extract" | "overlay" | "position" | "substring" | "trim", "(") => {
+            | ("extract" | "normalize" | "overlay" | "position" | "substring" | "trim", "(") => {
                 self.advance();
                 self.parenthesized(|tokens| tokens.keyword_arguments(word, position)).map(Some)
             }
@@ -100,7 +100,7 @@ impl Tokens<'_> {
             ("merge_action", "(") => {
                 self.expect_all(&[word, "(", ")"]).map(|()| Some(ExprKind::MergeAction))
             }
-            ("normalize" | "treat", "(") => Err(self.unsupported(word.to_uppercase())),
+            ("treat", "(") => Err(self.unsupported("TREAT")),
             (_, "(")
                 if (word.starts_with("xml") || word.starts_with("json"))
                     && Keyword::find(word).is_some() =>
@@ -132,6 +132,13 @@ impl Tokens<'_> {
                     position,
                 )
             }
+            "normalize" => {
+                let mut arguments = vec![self.expression()?];
+                arguments.extend(
+                    self.after(",", |it| it.unicode_form().ok_or_else(|| it.syntax_error()))?,
+                );
+                with_keywords(word, arguments, position)
+            }
             "position" => {
                 let needle = self.restricted_expression()?;
                 self.expect("in")?;
@@ -153,6 +160,14 @@ impl Tokens<'_> {
             }
             _ => self.trim(position)?,
         })
+    }
+
+    pub(super) fn unicode_form(&mut self) -> Option<Expr> {
+        let position = self.position();
+        Some(
+            ExprKind::String(self.eat_any(&["nfc", "nfd", "nfkc", "nfkd"])?.to_uppercase())
+                .at(position),
+        )
     }
 
     fn expression_before(&mut self, symbol: &str) -> Result<Expr> {

@@ -221,15 +221,19 @@ impl Tokens<'_> {
             ExprKind::IsDistinct(left, self.above(Level::Is, syntax)?.into())
         } else if syntax == Syntax::Full && self.eat("json") {
             self.json_test(*left, position)
+        } else if syntax == Syntax::Full
+            && (self.peek("normalized") || self.symbol(0).starts_with("nf"))
+        {
+            let arguments = [*left].into_iter().chain(self.unicode_form()).collect();
+            self.expect("normalized")?;
+            with_keywords("is_normalized", arguments, position)
         } else {
             let test = match self.symbol(0) {
                 _ if syntax == Syntax::Restricted => return Err(self.syntax_error()),
                 "true" => Test::True,
                 "false" => Test::False,
                 "unknown" => Test::Unknown,
-                word @ ("document" | "normalized" | "nfc" | "nfd" | "nfkc" | "nfkd") => {
-                    return Err(self.unsupported(format_args!("IS {}", word.to_uppercase())));
-                }
+                "document" => return Err(self.unsupported("IS DOCUMENT")),
                 _ => return Err(self.syntax_error()),
             };
             self.advance();
