@@ -268,8 +268,10 @@ impl<'a> Evaluator<'a> {
         if is_volatile && let Some(value) = self.replay() {
             return Ok(value);
         }
-        self.steps +=
-            arguments.first().and_then(Value::as_str).map_or(0, str::len) / BYTES_PER_STEP;
+        self.steps += match arguments.first() {
+            Some(document @ (Value::Json(_) | Value::Jsonb(_))) => document.memory_size(),
+            first => first.and_then(Value::as_str).map_or(0, str::len),
+        } / BYTES_PER_STEP;
         let value = function.call(arguments, self.context)?;
         if is_volatile {
             self.journal.push(value.clone());

@@ -74,6 +74,7 @@ struct Run<'a> {
     session: Option<&'a dyn FormatContext>,
     is_silent: bool,
     work: RefCell<Work>,
+    kept_bytes: Cell<usize>,
     /// Counts the objects outside the document that `keyvalue()` has numbered.
     foreign_objects: Cell<i64>,
 }
@@ -103,6 +104,7 @@ impl<'a> Run<'a> {
             session: call.function.name().ends_with("_tz").then_some(&*call.context),
             is_silent: call.function.is_operator() || call.flag(3),
             work: RefCell::default(),
+            kept_bytes: Cell::new(0),
             foreign_objects: Cell::new(0),
         })
     }
@@ -167,13 +169,14 @@ pub(super) fn exists(call: &mut Call<'_>) -> Result<Value> {
 
 /// A silent call returns the items before an error.
 pub(super) fn query(call: &Call<'_>) -> Result<Vec<Jsonb>> {
-    let (run, mut items) = (Run::new(call)?, walk::Sequence::default());
+    let run = Run::new(call)?;
+    let mut items = run.sequence();
     match ended(run.each(&run.path.expr, run.scope(), &mut |item| items.push(item))) {
         Err(error) if run.is_silent && is_about_data(&error) => {}
         outcome => outcome?,
     }
-    let documents = items.items.into_iter().map(|item| match item {
-        Kept::Json(document) => Ok(document),
+    let documents = items.iter().map(|item| match item {
+        Kept::Json(document) => Ok(document.clone()),
         Kept::Moment(moment) => Draft::String(moment.text()?.into()).finish(),
     });
     documents.collect()

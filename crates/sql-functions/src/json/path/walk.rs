@@ -1,6 +1,7 @@
 //! The expressions and steps that yield items.
 
-use std::ops::RangeInclusive;
+use std::cell::Cell;
+use std::ops::{Deref, RangeInclusive};
 
 use quorate_sql_types::json::path::{Expr, Step};
 use quorate_sql_types::json::{Draft, Kind, Node};
@@ -8,21 +9,38 @@ use quorate_sql_types::{Numeric, Result, SqlError, SqlState, check_size};
 
 use super::{Flow, Halt, Item, Kept, Receiver, Run, Scope, ended, is_about_data};
 
-#[derive(Default)]
-pub(super) struct Sequence {
-    pub(super) items: Vec<Kept>,
+/// Collected items. All sequences of a run share the limit on the size of a value.
+pub(super) struct Sequence<'r> {
+    items: Vec<Kept>,
     bytes: usize,
+    bytes_of_all: &'r Cell<usize>,
 }
 
-impl Sequence {
+impl Sequence<'_> {
     pub(super) fn push(&mut self, item: Item<'_>) -> Flow {
-        self.bytes += 2 * size_of::<Kept>() + item.node().map_or(0, Node::size);
-        check_size(self.bytes)?;
+        let bytes = 2 * size_of::<Kept>() + item.node().map_or(0, Node::size);
+        self.bytes += bytes;
+        self.bytes_of_all.update(|all| all + bytes);
+        check_size(self.bytes_of_all.get())?;
         self.items.push(match item {
             Item::Json(node) => Kept::Json(node.into()),
             Item::Moment(moment) => Kept::Moment(moment.clone().into()),
         });
         Ok(())
+    }
+}
+
+impl Deref for Sequence<'_> {
+    type Target = [Kept];
+
+    fn deref(&self) -> &[Kept] {
+        &self.items
+    }
+}
+
+impl Drop for Sequence<'_> {
+    fn drop(&mut self) {
+        self.bytes_of_all.update(|all| all - self.bytes);
     }
 }
 
@@ -80,16 +98,20 @@ impl Run<'_> {
         }
     }
 
-    pub(super) fn items(&self, expr: &Expr, scope: Scope<'_>) -> Result<Vec<Kept>> {
-        let mut all = Sequence::default();
-        ended(self.each(expr, scope, &mut |item| all.push(item))).map(|()| all.items)
+    pub(super) fn sequence(&self) -> Sequence<'_> {
+        Sequence { items: Vec::new(), bytes: 0, bytes_of_all: &self.kept_bytes }
+    }
+
+    pub(super) fn items(&self, expr: &Expr, scope: Scope<'_>) -> Result<Sequence<'_>> {
+        let mut all = self.sequence();
+        ended(self.each(expr, scope, &mut |item| all.push(item))).map(|()| all)
     }
 
     /// The items, with the elements of arrays in their place if the path is lax.
-    pub(super) fn operands(&self, expr: &Expr, scope: Scope<'_>) -> Result<Vec<Kept>> {
-        let mut all = Sequence::default();
+    pub(super) fn operands(&self, expr: &Expr, scope: Scope<'_>) -> Result<Sequence<'_>> {
+        let mut all = self.sequence();
         let flow = self.each(expr, scope, &mut |item| self.unwrap(item, &mut |it| all.push(it)));
-        ended(flow).map(|()| all.items)
+        ended(flow).map(|()| all)
     }
 
     fn unwrap(&self, item: Item<'_>, next: Receiver<'_>) -> Flow {
@@ -171,11 +193,8 @@ impl Run<'_> {
                 array.elements().map(Item::Json).try_for_each(next)
             }
             (Step::AnyElement, ..) => next(item),
-            (Step::Elements(ranges), _, array) => {
-                let all = array.map_or(vec![item], |it| it.elements().map(Item::Json).collect());
-                self.elements(&all, ranges, scope, next)
-            }
-            (Step::Descendants(levels), ..) => self.descend(item, 0, levels, scope, next),
+            (Step::Elements(ranges), ..) => self.elements(item, ranges, scope, next),
+            (Step::Descendants(levels), ..) => self.descend(item, levels, scope, next),
             (Step::Filter(predicate), ..) => {
                 match self.test(predicate, Scope { current: item, ..scope })? {
                     Some(true) => next(item),
@@ -188,13 +207,15 @@ impl Run<'_> {
 
     fn elements(
         &self,
-        all: &[Item<'_>],
+        item: Item<'_>,
         ranges: &[(Expr, Option<Expr>)],
         scope: Scope<'_>,
         next: Receiver<'_>,
     ) -> Flow {
         const CODE: SqlState = SqlState::INVALID_SQL_JSON_SUBSCRIPT;
-        let last = all.len() as i64 - 1;
+        // In a lax path, anything else counts as an array of itself.
+        let array = item.of_kind(Kind::Array);
+        let last = array.map_or(1, Node::count) as i64 - 1;
         let index = |expr| {
             only_number(&self.items(expr, Scope { last, ..scope })?)
                 .and_then(|number| number.truncate(0).ok()?.to_i64())
@@ -209,33 +230,53 @@ impl Run<'_> {
             if from < 0 || from > to || to > last {
                 scope.misfit(CODE, "jsonpath array subscript is out of bounds")?;
             }
-            (from.max(0)..=to.min(last)).try_for_each(|at| next(all[at as usize]))?;
+            self.spend(item)?;
+            let all = array
+                .into_iter()
+                .flat_map(Node::elements)
+                .map(Item::Json)
+                .chain(array.is_none().then_some(item));
+            all.take((to + 1).max(0) as usize)
+                .skip(from.max(0) as usize)
+                .try_for_each(&mut *next)?;
         }
         Ok(())
     }
 
+    /// Walks without recursion, because filters can start hundreds of walks within each other.
     fn descend(
         &self,
         item: Item<'_>,
-        level: u32,
         levels: &RangeInclusive<u32>,
         scope: Scope<'_>,
         next: Receiver<'_>,
     ) -> Flow {
-        self.spend(item)?;
         let container = item.node().filter(|node| !node.kind().is_scalar());
-        let wants_leaves = *levels == (u32::MAX..=u32::MAX);
-        if levels.contains(&level) || (wants_leaves && level > 0 && container.is_none()) {
+        match if *levels.start() == 0 { next(item) } else { Ok(()) } {
             // PostgreSQL goes on to the children if the whole item fails quietly.
-            let goes_on = scope.is_quiet && level == 0 && container.is_some();
-            match next(item) {
-                Err(Halt::Error(error)) if goes_on && is_about_data(&error) => {}
-                flow => flow?,
-            }
+            Err(Halt::Error(error))
+                if scope.is_quiet && container.is_some() && is_about_data(&error) => {}
+            flow => flow?,
         }
-        let Some(node) = container.filter(|_| level < *levels.end()) else { return Ok(()) };
-        let mut children = node.elements().chain(node.members().map(|(_, value)| value));
-        children
-            .try_for_each(|child| self.descend(Item::Json(child), level + 1, levels, scope, next))
+        let wants_leaves = *levels == (u32::MAX..=u32::MAX);
+        let mut open = Vec::from_iter(container.map(children));
+        while let level @ 1.. = open.len() as u32 {
+            let Some(node) =
+                open.last_mut().filter(|_| level <= *levels.end()).and_then(Iterator::next)
+            else {
+                open.pop();
+                continue;
+            };
+            self.spend(Item::Json(node))?;
+            if levels.contains(&level) || (wants_leaves && node.kind().is_scalar()) {
+                next(Item::Json(node))?;
+            }
+            open.push(children(node));
+        }
+        Ok(())
     }
+}
+
+fn children(node: Node<'_>) -> impl Iterator<Item = Node<'_>> {
+    node.elements().chain(node.members().map(|(_, value)| value))
 }
