@@ -8,17 +8,15 @@ use quorate_sql_types::{Notice, Oid, Result, SqlError};
 use crate::Context;
 use crate::context::vanished;
 
-/// Every database of PostgreSQL has it, so migrations often request it without using it.
-const ALWAYS_PRESENT: &str = "plpgsql";
-
 impl Context<'_> {
     pub(crate) async fn create_extension(&mut self, create: &CreateExtension) -> Result<()> {
         let name = &create.name.name;
         let Some(version) = Extension::version_of(name) else {
             return Err(SqlError::unsupported(format_args!("extension \"{name}\"")));
         };
-        let is_present =
-            |context: &Self| name == ALWAYS_PRESENT || context.find_extension(name).is_ok();
+        let is_present = |context: &Self| {
+            *name == Extension::always_present().name || context.find_extension(name).is_ok()
+        };
         if !is_present(self) {
             self.rights().require(self.database, Privileges::CREATE)?;
             self.claim_extensions().await?;
@@ -48,7 +46,7 @@ impl Context<'_> {
 
     /// Finds an extension in order to drop it. It belongs to the owner of the database.
     pub(crate) async fn open_extension(&mut self, name: &str) -> Result<Oid> {
-        if name == ALWAYS_PRESENT {
+        if name == Extension::always_present().name {
             return Err(SqlError::unsupported(format_args!("dropping extension \"{name}\"")));
         }
         self.find_extension(name)?;

@@ -36,6 +36,12 @@ impl Enum {
 }
 
 impl Extension {
+    /// Every database of PostgreSQL has `plpgsql`, so migrations request it without using it.
+    /// `pg_dump` skips it because of its low OID.
+    pub fn always_present() -> Self {
+        Self { oid: 13_678, name: "plpgsql".into(), schema: oids::PG_CATALOG }
+    }
+
     /// The names that CREATE EXTENSION accepts, with their versions in PostgreSQL 18.
     pub const AVAILABLE: [(&str, &str); 4] = [
         ("pg_stat_statements", "1.12"),

@@ -48,7 +48,7 @@ pub(crate) fn schemas(viewer: Viewer<'_>, out: &mut Sink<'_>) {
 }
 
 pub(crate) fn extensions(viewer: Viewer<'_>, out: &mut Sink<'_>) {
-    for it in viewer.extensions() {
+    for it in [&Extension::always_present()].into_iter().chain(viewer.extensions()) {
         emit!(
             out,
             oid = it.oid,
@@ -62,7 +62,8 @@ pub(crate) fn extensions(viewer: Viewer<'_>, out: &mut Sink<'_>) {
 
 pub(crate) fn available_extensions(viewer: Viewer<'_>, out: &mut Sink<'_>) {
     for (name, version) in Extension::AVAILABLE {
-        let is_installed = viewer.extensions().iter().any(|it| it.name == name);
+        let is_installed = name == Extension::always_present().name
+            || viewer.extensions().iter().any(|it| it.name == name);
         emit!(
             out,
             name = name,
