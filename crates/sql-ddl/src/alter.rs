@@ -68,7 +68,7 @@ impl Context<'_> {
         let mut actions = Vec::from_iter(&alter.actions);
         actions.sort_by_key(|action| pass(action));
         if pass(actions[0]) != Pass::Names {
-            self.check_no_events(oid, "ALTER TABLE")?;
+            self.check_no_events(oid, "ALTER TABLE").await?;
         }
         // Changes of types go together, since each USING reads the old row.
         let are_types = |one: &&Action, next: &&Action| [pass(one), pass(next)] == [Pass::Types; 2];

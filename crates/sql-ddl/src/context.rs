@@ -13,7 +13,7 @@ use quorate_sql_schema::{
     Catalog, ObjectId, Pending, Privileges, Relation, Rights, Row, Schema, SearchPath, StoredSql,
     Table, TableLock, Wait,
 };
-use quorate_sql_store::SqlTransaction;
+use quorate_sql_store::{EventKind, SqlTransaction, Timing};
 use quorate_sql_types::{Notice, Oid, Result, SqlError, SqlState, Type, Value, quote_identifier};
 
 /// The session of a statement.
@@ -155,7 +155,8 @@ impl Context<'_> {
                 other => other.oid(),
             };
             // This comes first, or any user could block the relation.
-            match any {
+            // No grant permits any of this on a sequence.
+            match any.filter(|_| !matches!(relation, Relation::Sequence(_))) {
                 Some(any) => self.rights().require(object, any)?,
                 None => self.check_owner(relation.owner(), relation.noun(), relation.name())?,
             }
@@ -178,14 +179,28 @@ impl Context<'_> {
     }
 
     /// Deferred checks rely on the rows, columns and types that their table had.
-    pub(crate) fn check_no_events(&self, table: Oid, command: &str) -> Result<()> {
-        match self.catalog().table(table).filter(|_| self.transaction.has_events_on(table)) {
-            Some(table) => Err(error!(
-                OBJECT_IN_USE,
-                "cannot {command} \"{}\" because it has pending trigger events", table.name
-            )),
-            None => Ok(()),
+    pub(crate) async fn check_no_events(&mut self, table: Oid, command: &str) -> Result<()> {
+        let causes = self.transaction.deferred_for(table);
+        if causes.is_empty() {
+            return Ok(());
         }
+        // In PostgreSQL, a unique key leaves an event only for a duplicate.
+        if causes.iter().all(|cause| cause.kind == EventKind::Taken) {
+            let keys = Vec::from_iter(causes.iter().map(|cause| cause.constraint));
+            self.transaction.set_timing(Some(&keys), Timing::Immediate);
+            match Box::pin(self.enforcer().handle_events()).await {
+                Err(error) if error.code == SqlState::UNIQUE_VIOLATION => {}
+                result => {
+                    return result
+                        .map(|()| self.transaction.set_timing(Some(&keys), Timing::Deferred));
+                }
+            }
+        }
+        let name = self.table(table)?.name;
+        Err(error!(
+            OBJECT_IN_USE,
+            "cannot {command} \"{name}\" because it has pending trigger events"
+        ))
     }
 
     pub(crate) fn enforcer(&mut self) -> Enforcer<'_> {

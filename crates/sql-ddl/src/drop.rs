@@ -116,7 +116,7 @@ impl Context<'_> {
         for target in &doomed {
             let Some(table) = target.holder(self.catalog()) else { continue };
             if *target == Target::Relation(table) {
-                self.check_no_events(table, "DROP TABLE")?;
+                self.check_no_events(table, "DROP TABLE").await?;
             } else if !doomed.contains(&Target::Relation(table))
                 && self
                     .catalog()
@@ -125,7 +125,7 @@ impl Context<'_> {
                     .is_some_and(|key| *target == Target::Relation(key.oid))
             {
                 // This copies the rows, so it comes while all that their indexes need still exists.
-                self.check_no_events(table, "ALTER TABLE")?;
+                self.check_no_events(table, "ALTER TABLE").await?;
                 Box::pin(self.edit(table)?.drop_primary_key()).await?;
             }
         }

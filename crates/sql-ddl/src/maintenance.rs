@@ -16,7 +16,7 @@ use crate::table::position_of;
 impl Context<'_> {
     pub(crate) async fn truncate(&mut self, truncate: &Truncate) -> Result<()> {
         for table in self.tables_to_truncate(truncate).await? {
-            self.check_no_events(table, "TRUNCATE")?;
+            self.check_no_events(table, "TRUNCATE").await?;
             if truncate.restarts_identity {
                 let restart = SequenceOptions { restart: Some(None), ..SequenceOptions::default() };
                 for sequence in self.seize_sequences_of(table).await? {

@@ -1,7 +1,7 @@
 //! Turns the errors of transactions, which name keys, into errors that name tables.
 
 use quorate_range_txn::{Conflict, Error};
-use quorate_sql_schema::{Catalog, Index, Privileges, Relation, Row, Table};
+use quorate_sql_schema::{Catalog, Index, Relation, Row, Table};
 use quorate_sql_types::{CastContext, FormatContext, Oid, SqlError, SqlState, Typmod, Value, text};
 
 use crate::PlainFormat;
@@ -140,15 +140,8 @@ fn stray_duplicate() -> SqlError {
     SqlError::internal("a duplicate key belongs to no index")
 }
 
-/// Shows the key only to a user who may read its columns.
-pub(crate) fn duplicate(
-    shared: &Shared,
-    catalog: &Catalog,
-    user: Oid,
-    index: Oid,
-    key: &[Value],
-) -> SqlError {
-    let Some(relation @ Relation::Index(table, place)) = catalog.relation(index) else {
+pub(crate) fn duplicate(shared: &Shared, catalog: &Catalog, index: Oid, key: &[Value]) -> SqlError {
+    let Some(Relation::Index(table, place)) = catalog.relation(index) else {
         return stray_duplicate();
     };
     let index = &table.indexes[*place];
@@ -157,14 +150,7 @@ pub(crate) fn duplicate(
         .with_schema(catalog.schema(table.schema).map_or("", |schema| &schema.name))
         .with_table(&table.name)
         .with_constraint(&index.name);
-    let shown = Vec::from_iter(
-        index.positions().map(|it| table.columns[it].id).chain(index.reads.iter().copied()),
-    );
-    let may_read =
-        catalog.rights_near(user, relation).require_columns(table.oid, Privileges::SELECT, &shown);
-    let Ok(program) = may_read.and_then(|()| shared.program(catalog, table, index)) else {
-        return error;
-    };
+    let Ok(program) = shared.program(catalog, table, index) else { return error };
     let values = key_text(table, index, key, &PlainFormat::new(catalog));
     error.with_detail(format!("Key ({})=({values}) already exists.", program.label()))
 }

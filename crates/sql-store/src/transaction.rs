@@ -342,12 +342,12 @@ impl SqlTransaction {
             return Ok(());
         }
         let (epoch, holds) = (self.epoch(), self.holds_for_commit());
-        let Self { shared, mut inner, locks, shared_locks, user, draft, growth, .. } = self;
+        let Self { shared, mut inner, locks, shared_locks, draft, growth, .. } = self;
         // If the locks ended while the commit was in doubt, DDL could overlook its rows.
         let locks = Arc::new(locks);
         inner.keep_until_decided(Box::new((locks.clone(), shared_locks, holds)));
         let committed = Box::pin(inner.commit()).await;
-        committed.map_err(|error| explain(&shared, epoch, user, &draft.catalog, error.into()))?;
+        committed.map_err(|error| explain(&shared, epoch, &draft.catalog, error.into()))?;
         if let Some(locks) = Arc::into_inner(locks) {
             locks.release().await;
         }
@@ -397,18 +397,16 @@ impl SqlTransaction {
     }
 
     pub(crate) fn explain(&self, fault: impl Into<Fault>) -> SqlError {
-        explain(&self.shared, self.epoch(), self.user, self.catalog(), fault.into())
+        explain(&self.shared, self.epoch(), self.catalog(), fault.into())
     }
 }
 
-fn explain(shared: &Shared, epoch: Epoch, user: Oid, catalog: &Catalog, fault: Fault) -> SqlError {
+fn explain(shared: &Shared, epoch: Epoch, catalog: &Catalog, fault: Fault) -> SqlError {
     if fault.is_ban() {
         shared.lose(epoch);
     }
     match fault.with_values(catalog) {
-        Fault::Duplicate { index, values } => {
-            errors::duplicate(shared, catalog, user, index, &values)
-        }
+        Fault::Duplicate { index, values } => errors::duplicate(shared, catalog, index, &values),
         fault => fault.explain(catalog),
     }
 }

@@ -141,8 +141,9 @@ impl Editor<'_, '_> {
             return self.drop_not_null(&column);
         }
         self.table.checks.retain(|check| check.name != *name);
-        for key in self.table.foreign_keys.extract_if(.., |key| key.name == *name) {
-            self.context.check_no_events(key.parent, "ALTER TABLE")?;
+        if let Some(place) = self.table.foreign_keys.iter().position(|key| key.name == *name) {
+            let key = self.table.foreign_keys.remove(place);
+            self.context.check_no_events(key.parent, "ALTER TABLE").await?;
         }
         match self.table.indexes.iter().find(|it| it.constraint.is_some() && it.name == *name) {
             Some(index) => self.drop_part(Target::Relation(index.oid), part.behavior).await,

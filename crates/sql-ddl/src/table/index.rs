@@ -22,7 +22,7 @@ pub(super) const KEY_COLUMNS_MAX: usize = 32;
 impl Context<'_> {
     pub(crate) async fn create_index(&mut self, create: &CreateIndex) -> Result<()> {
         let oid = self.open_table(&create.table, TableLock::Share).await?.oid;
-        self.check_no_events(oid, "CREATE INDEX")?;
+        self.check_no_events(oid, "CREATE INDEX").await?;
         // That lock admits another CREATE INDEX, which changes the same descriptor.
         self.transaction.claim(&[Claim::Definition(oid)]).await?;
         self.transaction.remove_unfinished_indexes(oid).await?;

@@ -81,9 +81,9 @@ impl SqlTransaction {
         !self.events.agenda.deferred.is_empty()
     }
 
-    /// Whether changes of this table's rows still await their checks.
-    pub fn has_events_on(&self, table: Oid) -> bool {
-        self.events.agenda.causes.iter().any(|cause| cause.changed == table)
+    /// The checks that changes of this table's rows still await.
+    pub fn deferred_for(&self, table: Oid) -> Vec<Cause> {
+        self.events.agenda.causes.iter().filter(|cause| cause.changed == table).copied().collect()
     }
 
     /// SET CONSTRAINTS, for some constraints or for all. If that makes a deferred event due, all of

@@ -5,10 +5,11 @@ use std::ops::{Bound, RangeBounds};
 use quorate_range_placement::{NodeNumber, Process};
 use quorate_sql_schema::*;
 use quorate_sql_types::key::Order;
-use quorate_sql_types::{Type, Value};
+use quorate_sql_types::{EnumLabel, Type, Typmod, Value};
 
 use super::row::{Header, Projection, RowId, encode_entry, encode_row};
 use super::{keys, record};
+use crate::advisory::Place;
 use crate::schema::Head;
 use crate::sequences::counter::Counter;
 use crate::{Claim, Position};
@@ -127,14 +128,69 @@ fn objects() -> Vec<Object> {
         owned_by: Some(ColumnRef { table: 20, column: 1 }),
         storage,
     };
+    let expression = KeyExpression {
+        sql: stored_sql(),
+        ty: Type::JSONB,
+        typmod: Typmod::NONE,
+        name: "e".into(),
+    };
+    let mut computed = Table { oid: 33, on_commit: OnCommit::Drop, ..table() };
+    computed.columns[1].generation =
+        Some(Generation { expression: stored_sql(), columns: vec![1], is_virtual: true });
+    computed.indexes[1] = Index {
+        method: IndexMethod::Gin,
+        columns: vec![IndexColumn {
+            source: KeySource::Expression(expression),
+            order: Order::ASC,
+            class: Some("o".into()),
+            collation: Some("C".into()),
+        }],
+        predicate: Some(stored_sql()),
+        reads: vec![1],
+        state: IndexState::Filling,
+        ..Index::default()
+    };
     let others = [
+        Object::Table(computed.into()),
         Object::Table(table().into()),
         Object::View(view.into()),
         Object::Sequence(sequence.into()),
         Object::Statistics(Statistics { storage, rows: 100, analyses: 2 }),
         Object::Settings(Settings { range_max_bytes: Some(1024) }),
     ];
-    Catalog::first_objects().into_iter().chain(others).collect()
+    Catalog::first_objects().into_iter().chain(others).chain(objects_without_data()).collect()
+}
+
+fn objects_without_data() -> [Object; 3] {
+    let membership = Membership {
+        oid: 28,
+        group: 29,
+        grantor: 10,
+        is_admin: true,
+        inherits: false,
+        can_set: true,
+    };
+    let role = Role {
+        oid: 27,
+        name: "r".into(),
+        connection_limit: Some(3),
+        verifier: Some("v".into()),
+        valid_until: Some(4),
+        memberships: vec![membership],
+        ..Role::default()
+    };
+    let acl = Acl::initial(Securable::Table, 10);
+    let properties = Properties {
+        object: 20,
+        acl: Some(acl.clone()),
+        column_acls: [(1, acl.clone())].into(),
+        comments: [(Part::Index(21), "c".into())].into(),
+        default_acls: vec![DefaultAcl { oid: 30, creator: 10, kind: Securable::Table, acl }],
+        settings: vec![SessionDefault { database: Some(5), name: "n".into(), value: "v".into() }],
+    };
+    let labels = vec![EnumLabel { oid: 32, name: "l".into(), key: [128].into() }];
+    let mood = Enum { oid: 31, schema: 2200, name: "e".into(), owner: 10, labels };
+    [Object::Role(role.into()), Object::Properties(properties.into()), Object::Enum(mood.into())]
 }
 
 #[test]
@@ -147,7 +203,10 @@ fn every_kind_of_row_keeps_its_bytes() {
     head.admit(process);
     head.admit(process);
     let counter = Counter { limit: Position { value: 33, is_called: true }, owner: Some(process) };
+    let lock = AdvisoryLock { database: 5, key: AdvisoryKey::Two(1, 2), mode: TableLock::Share };
+    let queue = vec![Place { member: head.members[0], number: 6, mode: lock.mode }];
     let mut rows = vec![
+        (keys::advisory(lock), record::encode(&queue)),
         (keys::head(), record::encode(&head)),
         (keys::claim(&Claim::NameIn(2200, "t")), record::encode(&())),
         (keys::dropped(table.storage), record::encode(&table.storage)),

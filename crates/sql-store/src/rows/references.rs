@@ -9,7 +9,7 @@ use quorate_sql_types::{Result, Value};
 
 use super::lock::{ATTEMPTS_MAX, ascending, place_of, row_key};
 use crate::SqlTransaction;
-use crate::errors::{Attempt, Fault};
+use crate::errors::{Attempt, Fault, not_serializable};
 use crate::format::keys;
 use crate::format::row::{Handle, Projection};
 
@@ -57,6 +57,11 @@ impl SqlTransaction {
         mut sought: Vec<Sought>,
         found: &mut [bool],
     ) -> Attempt {
+        // The snapshot has no entries in an index that was built after it.
+        if !index.is_readable && !self.draft.created.contains(&index.storage) {
+            let detail = format!("Index \"{}\" was built after the snapshot.", index.name);
+            return Err(not_serializable("concurrent DDL", detail).into());
+        }
         // The parent usually exists, so a primary key needs no read before its lock.
         if index.is_primary() {
             match self.share(table, index, &sought, found).await {
