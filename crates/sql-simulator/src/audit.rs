@@ -1,13 +1,17 @@
 //! Compares indexes with their tables. It reads the storage directly, so no plan can avoid an index.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use quorate_sql_constraints::compile_index;
 use quorate_sql_schema::{
-    Privileges, Relation, RelationUse, Row, Scan, Storage, Table, TableLock, oids,
+    Index, IndexKind, IndexMethod, KeySpan, Privileges, Relation, RelationUse, Row, Scan, Storage,
+    Table, TableLock, oids,
 };
 use quorate_sql_store::{Begun, Extent, Isolation, SqlTransaction, Store};
 use quorate_sql_types::{Result, Value};
+
+use crate::league::NUMBERS;
 
 /// Panics at a difference, or at a duplicate in a unique index.
 pub(crate) async fn check_indexes(store: &Store) -> Result<()> {
@@ -29,26 +33,75 @@ pub(crate) async fn check_indexes(store: &Store) -> Result<()> {
 }
 
 async fn check_table(transaction: &mut SqlTransaction, table: &Arc<Table>) -> Result<()> {
+    let columns = Vec::from_iter(0..table.columns.len());
+    let rows = sorted(transaction, Scan::all(table, &columns)).await?;
     for (place, index) in table.indexes.iter().enumerate().filter(|(_, index)| index.is_readable) {
-        let covered =
-            Vec::from_iter((0..table.columns.len()).filter(|it| table.covers(index, *it)));
-        let all = Scan::all(table, &covered);
-        let rows = sorted(transaction, all).await?;
-        if !index.is_primary() {
-            let entries = sorted(transaction, Scan { index: Some(place), ..all }).await?;
-            assert_eq!(entries, rows, "{} differs from its table", index.name);
+        let program = compile_index(transaction.catalog(), table, index)?;
+        let covered = Vec::from_iter(columns.iter().copied().filter(|it| table.covers(index, *it)));
+        let mut expected = BTreeMap::<Row, Vec<Row>>::new();
+        for row in &rows {
+            let Some(key) = program.key(row)? else { continue };
+            let mut entry = vec![Value::Null; row.len()];
+            covered.iter().for_each(|it| entry[*it] = row[*it].clone());
+            for prefix in prefixes(table, index, key) {
+                expected.entry(prefix).or_default().push(entry.clone());
+            }
         }
-        let mut seen = BTreeSet::new();
-        for row in rows.iter().filter(|_| index.is_unique()) {
-            let key = Vec::from_iter(index.positions().map(|it| row[it].clone()));
+        for (key, rows) in expected.iter().filter(|_| index.kind != IndexKind::Plain) {
             assert!(
-                key.contains(&Value::Null) || seen.insert(key),
-                "{} repeats {row:?}",
+                rows.len() == 1 || key.contains(&Value::Null),
+                "{} repeats {rows:?}",
+                index.name
+            );
+        }
+        for (prefix, mut rows) in probes(table, index, expected) {
+            let spans = &[KeySpan { prefix, range: None }];
+            let scan = Scan { index: Some(place), spans, ..Scan::all(table, &covered) };
+            rows.sort();
+            assert_eq!(
+                sorted(transaction, scan).await?,
+                rows,
+                "{} differs from its table",
                 index.name
             );
         }
     }
     Ok(())
+}
+
+/// Where a scan must find the row that has this key.
+fn prefixes(table: &Table, index: &Index, key: Row) -> Vec<Row> {
+    match index.method {
+        IndexMethod::Hash if key[0].is_null() => Vec::new(),
+        IndexMethod::Btree | IndexMethod::Hash => vec![key],
+        IndexMethod::Gin => {
+            let terms = index.columns[0].term_class(table).terms(&key[0]).into_iter();
+            terms.map(|term| KeySpan::of_terms(0, &[term]).prefix).collect()
+        }
+    }
+}
+
+/// Adds the scans that would find stray entries. Only a B-tree can be read as a whole.
+fn probes(
+    table: &Table,
+    index: &Index,
+    mut expected: BTreeMap<Row, Vec<Row>>,
+) -> BTreeMap<Row, Vec<Row>> {
+    if index.method == IndexMethod::Btree {
+        let all = expected.values().flatten().cloned().collect();
+        // Other entries repeat their keys in their values.
+        expected.retain(|_, _| index.is_computed());
+        expected.insert(Row::new(), all);
+        return expected;
+    }
+    for number in (0..NUMBERS.cast_signed()).map(Value::Int) {
+        let value =
+            if index.method == IndexMethod::Gin { Value::array(vec![number]) } else { number };
+        for prefix in prefixes(table, index, vec![value]) {
+            expected.entry(prefix).or_default();
+        }
+    }
+    expected
 }
 
 async fn sorted(transaction: &mut SqlTransaction, scan: Scan<'_>) -> Result<Vec<Row>> {

@@ -5,6 +5,7 @@
 //! - `events` gets two rows from each transaction that also counts one hit in `tally`.
 //! - `generation` has one row, whose number rises. A new generation replaces the whole table, so a
 //!   node with an outdated catalog would read an old number.
+//! - `counter` has one row, which only an advisory lock protects between a read and a write.
 
 use std::cell::RefCell;
 use std::fmt::Display;
@@ -16,6 +17,7 @@ use quorate_sql::{Answer, Login, Service, Session};
 use quorate_sql_types::{Result, SqlError};
 
 use crate::audit::check_indexes;
+use crate::league;
 use crate::ledger::{Fate, Ledger};
 
 const OWNERS: u64 = 6;
@@ -45,21 +47,37 @@ pub(crate) enum Job {
     ChangeKey,
     AddEvents,
     Draw,
+    Count,
     Sum,
     ReadGeneration,
     RaiseGeneration,
     Alter,
     CheckIndexes,
     CheckEvents,
+    Play,
+    Migrate,
+    BuildConcurrently,
+    CheckLeague,
+    AwaitCleanup,
 }
 
+/// Jobs with their weights.
+pub(crate) type Mix = &'static [(Job, usize)];
+
 impl Job {
-    /// With their weights.
-    const MIX: [(Self, usize); 10] = [
+    pub(crate) const LEAGUE: Mix = &[
+        (Self::Play, 20),
+        (Self::Migrate, 1),
+        (Self::BuildConcurrently, 3),
+        (Self::CheckLeague, 4),
+        (Self::CheckIndexes, 2),
+    ];
+    pub(crate) const BANK: Mix = &[
         (Self::Transfer, 6),
         (Self::ChangeKey, 3),
         (Self::AddEvents, 4),
         (Self::Draw, 2),
+        (Self::Count, 4),
         (Self::Sum, 2),
         (Self::ReadGeneration, 4),
         (Self::RaiseGeneration, 2),
@@ -81,8 +99,8 @@ pub(crate) struct Client {
 }
 
 impl Client {
-    pub(crate) async fn work(mut self) {
-        let jobs = Vec::from_iter(Job::MIX.into_iter().flat_map(|(job, weight)| vec![job; weight]));
+    pub(crate) async fn work(mut self, mix: Mix) {
+        let jobs = Vec::from_iter(mix.iter().copied().flat_map(|(job, weight)| vec![job; weight]));
         while !self.ledger.borrow().is_closing {
             let job = self.rng.pick(&jobs);
             self.attempt(job).await;
@@ -121,25 +139,33 @@ impl Client {
             Job::ChangeKey => self.change_key().await,
             Job::AddEvents => self.add_events().await,
             Job::Draw => self.draw().await,
+            Job::Count => self.count().await,
             Job::Sum => self.sum().await,
             Job::ReadGeneration => self.read_generation().await.map(drop),
             Job::RaiseGeneration => self.raise_generation().await,
             Job::Alter => self.alter().await,
             Job::CheckIndexes => check_indexes(self.service.store()).await,
             Job::CheckEvents => self.check_events().await,
+            Job::Play => self.play().await,
+            Job::Migrate => self.migrate().await,
+            Job::BuildConcurrently => self.build_concurrently().await,
+            Job::CheckLeague => self.check_league().await,
+            Job::AwaitCleanup => self.await_cleanup().await,
         }
     }
 
     async fn set_up(&mut self) -> Result<()> {
         let statements = format!(
-            "DROP TABLE IF EXISTS accounts, events, tally, generation; \
+            "DROP TABLE IF EXISTS accounts, events, tally, generation, counter; \
              CREATE TABLE accounts (id int PRIMARY KEY, owner int, code int UNIQUE, balance int); \
              INSERT INTO accounts SELECT n, n, n, 0 FROM generate_series(0, {OWNERS} - 1) n; \
              CREATE TABLE events (id serial UNIQUE, token int); \
              CREATE TABLE tally (name int UNIQUE, hits int); \
+             CREATE TABLE counter AS SELECT 0 AS number; \
              CREATE TABLE generation AS SELECT 0 AS number"
         );
-        self.query(&statements).await.map(drop)
+        self.query(&statements).await?;
+        self.query(league::TABLES).await.map(drop)
     }
 
     async fn transfer(&mut self) -> Result<()> {
@@ -223,6 +249,28 @@ impl Client {
         Ok(())
     }
 
+    /// It has a session of its own, since losing an advisory lock ends the session.
+    async fn count(&mut self) -> Result<()> {
+        let lock = self
+            .rng
+            .pick(&["SELECT pg_advisory_lock(1)", "BEGIN; SELECT pg_advisory_xact_lock(1)"]);
+        let usual = self.session.take();
+        let increment = async {
+            self.query(lock).await?;
+            let next = self.numbers("SELECT number + 1 FROM counter").await?[0];
+            self.pause().await;
+            self.query(&format!("UPDATE counter SET number = {next}; COMMIT")).await?;
+            assert!(
+                self.ledger.borrow_mut().counted.insert(next),
+                "two holders have counted {next}"
+            );
+            Ok(())
+        };
+        let result = increment.await;
+        self.session = usual;
+        result
+    }
+
     async fn read_generation(&mut self) -> Result<i64> {
         let before = self.ledger.borrow().generation;
         match self.numbers("SELECT number FROM generation").await?[..] {
@@ -264,7 +312,7 @@ impl Client {
         }
     }
 
-    async fn begin(&mut self) -> Result<()> {
+    pub(crate) async fn begin(&mut self) -> Result<()> {
         let level = self.rng.pick(&LEVELS);
         self.query(&format!("BEGIN ISOLATION LEVEL {level}")).await?;
         if self.rng.chance(150) {
@@ -275,23 +323,23 @@ impl Client {
     }
 
     /// The pause lets other transactions and faults meet this one's locks.
-    async fn commit(&mut self) -> Result<()> {
+    pub(crate) async fn commit(&mut self) -> Result<()> {
         if self.rng.chance(300) {
             self.pause().await;
         }
         self.query("COMMIT").await.map(drop)
     }
 
-    async fn pause(&mut self) {
+    pub(crate) async fn pause(&mut self) {
         self.service.store().node().runtime().sleep(self.rng.pick(&[1, 20, 100, 400])).await;
     }
 
-    async fn numbers(&mut self, statement: &str) -> Result<Vec<i64>> {
+    pub(crate) async fn numbers(&mut self, statement: &str) -> Result<Vec<i64>> {
         let fields = self.query(statement).await?.rows.into_iter().flatten().flatten();
         Ok(fields.map(|field| field.parse().expect("a number")).collect())
     }
 
-    async fn query(&mut self, statement: &str) -> Result<Answer> {
+    pub(crate) async fn query(&mut self, statement: &str) -> Result<Answer> {
         let session = match &mut self.session {
             Some(session) => session,
             none => none.insert(Session::open(&self.service, Login::new("postgres")).await?),
@@ -308,7 +356,10 @@ impl Client {
 
 fn is_expected(job: Job, error: &SqlError) -> bool {
     match (job, error.code.as_str()) {
-        (Job::ChangeKey, "23505") | (Job::Alter, "42P07") => true,
+        (Job::ChangeKey | Job::Play | Job::BuildConcurrently, "23505")
+        | (Job::Play, "23503")
+        | (Job::Count, "57P01")
+        | (Job::Alter, "42P07") => true,
         // IDs can repeat while they are not the primary key.
         (Job::Alter, "23505") => error.detail.as_ref().is_some_and(|it| it.starts_with("Key (id)")),
         (_, code) => EXPECTED.contains(&code),

@@ -13,6 +13,8 @@ pub(crate) struct Ledger {
     pub(crate) drawn: BTreeSet<i64>,
     /// The highest generation that a client has committed or read.
     pub(crate) generation: i64,
+    /// The values that clients have committed to the counter.
+    pub(crate) counted: BTreeSet<i64>,
     pub(crate) counts: BTreeMap<String, u64>,
 }
 

@@ -3,6 +3,7 @@
 
 mod audit;
 mod client;
+mod league;
 mod ledger;
 #[cfg(test)]
 mod scenarios;

@@ -7,7 +7,7 @@ use quorate_range_cluster::Config;
 use quorate_range_placement::NodeNumber;
 use quorate_range_simulator::{Cluster, Conditions, Detail, MS, Micros, Pending, Report, Rng};
 
-use crate::client::{Client, Job};
+use crate::client::{Client, Job, Mix};
 use crate::ledger::Ledger;
 use crate::services::{Checked, Services};
 
@@ -25,7 +25,8 @@ pub fn run_seed(seed: u64, length: Micros, detail: Detail) -> Report {
         |config| configure(config, &mut for_config),
         |mut cluster| {
             let services = Services::start(&mut cluster)?;
-            Run { cluster, services, ledger: Rc::default(), rng, last_client: 0 }.run(length)
+            let mix = if seed.is_multiple_of(2) { Job::LEAGUE } else { Job::BANK };
+            Run { cluster, services, ledger: Rc::default(), rng, mix, last_client: 0 }.run(length)
         },
     )
 }
@@ -43,6 +44,7 @@ struct Run<'a> {
     services: Services,
     ledger: Rc<RefCell<Ledger>>,
     rng: Rng,
+    mix: Mix,
     last_client: u64,
 }
 
@@ -56,6 +58,7 @@ impl Run<'_> {
         for node in self.cluster.nodes() {
             self.insist(node, &[Job::Sum, Job::ReadGeneration, Job::Draw])?;
         }
+        self.insist(NodeNumber(1), &[Job::AwaitCleanup, Job::CheckLeague])?;
         self.insist(NodeNumber(1), &[Job::CheckIndexes, Job::CheckEvents, Job::RaiseGeneration])?;
         self.ledger
             .borrow()
@@ -74,7 +77,7 @@ impl Run<'_> {
             for _ in clients.len()..CLIENTS {
                 let node = self.rng.pick(&nodes);
                 let client = self.client(node);
-                clients.push(self.cluster.spawn(node, client.work()));
+                clients.push(self.cluster.spawn(node, client.work(self.mix)));
             }
             self.cluster.run_for(gap.min(end - self.cluster.now()))?;
             if self.cluster.now() >= end {

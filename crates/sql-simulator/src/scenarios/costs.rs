@@ -145,3 +145,92 @@ fn dropped_data_is_erased_after_the_kept_history() {
         assert_eq!(scene.query('c', "TABLE kept").rows.len(), 1);
     });
 }
+
+#[test]
+fn foreign_keys_and_skipped_rows_cost_no_exchange_for_each_row() {
+    play(
+        |_| {},
+        |scene| {
+            scene.query(
+                'a',
+                "CREATE TABLE p (id int PRIMARY KEY); INSERT INTO p SELECT generate_series(1, 90)",
+            );
+            scene.query('a', "CREATE TABLE c (p int REFERENCES p ON DELETE CASCADE DEFERRABLE)");
+            scene.query('a', "BEGIN; SELECT FROM p WHERE id <= 10 FOR UPDATE");
+            let expected = [
+                ("BEGIN; INSERT INTO c SELECT generate_series(20, 60)", 1),
+                ("INSERT INTO c VALUES (20)", 0),
+                (
+                    "SET CONSTRAINTS ALL DEFERRED; INSERT INTO c VALUES (70); INSERT INTO c VALUES (71)",
+                    0,
+                ),
+                ("SET CONSTRAINTS ALL IMMEDIATE", 1),
+                // A snapshot, a scan and the locks, for each of the two tables.
+                ("DELETE FROM p WHERE id > 30", 6),
+                // A snapshot, a scan, the busy rows, and the first free one.
+                ("SELECT FROM p ORDER BY id LIMIT 1 FOR UPDATE SKIP LOCKED", 4),
+            ];
+            for (statement, exchanges) in expected {
+                assert_eq!(scene.exchanges('b', statement), exchanges, "{statement}");
+            }
+        },
+    );
+}
+
+#[test]
+fn widening_a_column_rewrites_nothing() {
+    play(
+        |_| {},
+        |scene| {
+            scene.query(
+                'a',
+                "CREATE TABLE t (a int PRIMARY KEY, b varchar(5), c numeric(5, 2), d time(1))",
+            );
+            for (change, rewrites) in [
+                ("a TYPE bigint USING a::bigint", false),
+                ("b TYPE varchar(9) USING b::varchar(9)", false),
+                ("b TYPE text", false),
+                ("c TYPE numeric(9, 2)", false),
+                ("d TYPE time", false),
+                ("a TYPE int", true),
+                ("b TYPE varchar(20)", true),
+                ("c TYPE numeric(10, 3)", true),
+                ("d TYPE time(5)", true),
+            ] {
+                let before = scene.start_of("t");
+                scene.query('a', &format!("ALTER TABLE t ALTER {change}"));
+                assert_eq!(scene.start_of("t") != before, rewrites, "{change}");
+            }
+        },
+    );
+}
+
+#[test]
+fn a_queue_does_not_pass_its_finished_jobs_again() {
+    play(
+        |_| {},
+        |scene| {
+            scene
+                .query('a', "CREATE TABLE jobs (id serial PRIMARY KEY, status text DEFAULT 'new')");
+            scene.query('a', "CREATE INDEX ON jobs (id) WHERE status = 'new'");
+            let next = "SELECT id FROM jobs WHERE status = 'new' ORDER BY id LIMIT 40 FOR UPDATE SKIP LOCKED";
+            for finish in ["DELETE FROM jobs", "UPDATE jobs SET status = 'done'"] {
+                let rounds = [(); 12].map(|()| {
+                    scene.query(
+                        'b',
+                        "INSERT INTO jobs SELECT FROM generate_series(1, 40); ANALYZE jobs",
+                    );
+                    let before = scene.first_node().transactions().stats().scanned_keys;
+                    assert!(
+                        scene
+                            .query('b', &format!("{finish} WHERE id IN ({next})"))
+                            .tag
+                            .ends_with(" 40")
+                    );
+                    scene.first_node().transactions().stats().scanned_keys - before
+                });
+                assert!(rounds[11] <= 5 * 40, "{finish}: {rounds:?}");
+            }
+        },
+    );
+}

@@ -6,7 +6,7 @@ use quorate_range_cluster::Config;
 use quorate_range_placement::NodeNumber;
 use quorate_range_simulator::{Cluster, Conditions, Detail, MS, Micros, Pending};
 use quorate_sql::{Answer, Login, Session};
-use quorate_sql_types::Result;
+use quorate_sql_types::{Result, SqlError, SqlState};
 
 use super::script::{Server, outcome};
 use crate::audit::check_indexes;
@@ -82,7 +82,9 @@ impl Scene<'_> {
             }
             self.cluster.run_for(ONE_WAY / 4).unwrap();
         }
-        let reply = self.cluster.join(&self.busy.remove(&name)?).unwrap().expect("the node runs");
+        let Some(reply) = self.cluster.join(&self.busy.remove(&name)?).unwrap() else {
+            return Some(Err(SqlError::new(SqlState::CONNECTION_FAILURE, "the node has stopped")));
+        };
         self.idle.insert(name, reply.session);
         Some(reply.result)
     }

@@ -32,3 +32,12 @@ fn a_short_seed_passes_twice_in_the_same_way() {
         assert!(first.counters.get(name) > 0, "{name}");
     }
 }
+
+#[test]
+fn a_short_seed_builds_indexes_beside_foreign_keys() {
+    let report = run_seed(2, 2500 * MS, Detail::Off);
+    assert_eq!(report.violation, None);
+    for name in ["sql: Play", "sql: BuildConcurrently"] {
+        assert!(report.counters.get(name) > 0, "{name}");
+    }
+}
