@@ -1,5 +1,6 @@
 //! Three nodes beside PostgreSQL with two standbys. Both commit on two of three disks.
 
+mod queue;
 mod workload;
 
 use std::collections::BTreeSet;
@@ -46,6 +47,9 @@ struct Options {
     /// Rows in a block of COPY.
     #[arg(long, default_value_t = 500_000)]
     copy_rows: u32,
+    /// Measure job queues instead, after this many jobs.
+    #[arg(long, conflicts_with = "rows")]
+    queue_jobs: Option<u32>,
     /// The node [default: quorate-sql-tested of this build].
     #[arg(long)]
     program: Option<PathBuf>,
@@ -80,6 +84,9 @@ async fn main() {
             processes: postgres.servers.iter().map(Process::id).collect(),
         },
     ];
+    if let Some(jobs) = options.queue_jobs {
+        return queue::compare(&sides, &options, jobs).await;
+    }
     println!("Each cell has Quorate, then PostgreSQL.\n");
     println!(
         "| workload | a second | ratio, with its 95% interval | mean latency, ms | processor time, µs |"
