@@ -127,7 +127,7 @@ impl Binder<'_> {
                         innermost.max(levels.iter().rposition(|level| level.first_var <= var));
                 }
                 Op::Aggregate { level, .. } | Op::Grouping(level) => {
-                    nested = nested.max(Some((level, part.position)))
+                    nested = nested.max(Some((level, part.position)));
                 }
                 _ => {}
             });

@@ -81,7 +81,7 @@ impl<'a> Binder<'a> {
                 }
             }
             Arbiter::Keys(keys, predicate) => {
-                self.infer(target, keys, predicate.as_ref(), &mut places)?
+                self.infer(target, keys, predicate.as_ref(), &mut places)?;
             }
         }
         if places.iter().any(|&place| !indexes[place].is_unique()) {

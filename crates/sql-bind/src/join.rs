@@ -92,9 +92,9 @@ impl<'a> Binder<'a> {
             conditions.push(self.operator(a.expr, "=", b.expr)?);
         }
         if let Some(alias) = alias {
-            let mut merged =
+            let merged =
                 Entry { columns: columns.clone(), needs_qualifier: true, ..Entry::default() };
-            self.print(|out| _ = out.add_range(alias, 0, &mut merged));
+
             let level = self.level();
             level.entries.push(merged.renamed(alias));
             level.check_unique_names(start, level.entries.len() - 1)?;

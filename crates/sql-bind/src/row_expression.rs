@@ -194,7 +194,7 @@ impl<'a> Binder<'a> {
             let known = as_stored(&entry.columns, &sql.row);
             entry.present = Some(std::mem::replace(&mut entry.columns, known));
         }
-        self.print(|out| _ = out.add_range(&table.name, 0, &mut entry));
+        self.print(|out| out.add_range(&table.name, 0, None, &mut entry));
         // A whole row keeps its columns, since stored keys and values depend on it.
         entry.present = None;
         self.open_level(purpose.clause());

@@ -112,6 +112,8 @@ pub struct Join {
     pub sides: [Source; 2],
     /// The condition after ON.
     pub on: Option<Term>,
-    /// What stands in its place otherwise.
-    pub using: Piece,
+    /// The columns that USING merges.
+    pub using: Vec<Item>,
+    /// The alias of USING.
+    pub alias: Option<String>,
 }

@@ -195,7 +195,7 @@ impl Writer {
 
     fn side(&mut self, query: &Query, labels: Labels<'_>) {
         self.enclosed_if(!query.with.is_empty() || !query.tail.is_empty(), |out| {
-            out.query(query, labels)
+            out.query(query, labels);
         });
     }
 
@@ -218,17 +218,28 @@ impl Writer {
     /// A join has parentheses here in both styles.
     fn closed_source(&mut self, source: &Source) {
         self.enclosed_if(matches!(source, Source::Join(_)) && !self.is_plain(), |out| {
-            out.source(source)
+            out.source(source);
         });
     }
 
-    fn join(&mut self, Join { keyword, sides: [left, right], on, using }: &Join) {
+    fn join(&mut self, Join { keyword, sides: [left, right], on, using, alias }: &Join) {
         self.source(left);
         self.clause(&format!("     {keyword} "));
         self.closed_source(right);
-        let Some(condition) = on else { return self.piece(using) };
-        self.push(" ON ");
-        self.enclosed_if(self.is_plain(), |out| out.term(condition, Casts::Explicit));
+        if let Some(condition) = on {
+            self.push(" ON ");
+            self.enclosed_if(self.is_plain(), |out| out.term(condition, Casts::Explicit));
+        } else if !using.is_empty() {
+            let names = list(using.iter().map(|it| Piece::name(&it.name)), ", ");
+            self.piece(&pieces![
+                " USING (",
+                names,
+                ")",
+                alias.as_ref().map(|it| pieces![" AS ", Piece::name(it)])
+            ]);
+        } else if *keyword != "CROSS JOIN" {
+            self.push(" ON TRUE");
+        }
     }
 
     fn alias(&mut self, place: usize) {

@@ -61,7 +61,7 @@ impl Writer {
         let is_plain = self.is_plain();
         match term {
             Term::Column { range, .. } | Term::Name(Some(range), _) if self.qualifies => {
-                self.column(Some(*range), term)
+                self.column(Some(*range), term);
             }
             Term::Column { .. } | Term::Name(..) => self.column(None, term),
             Term::Row(range) => {
@@ -71,13 +71,13 @@ impl Writer {
             Term::Constant { text, ty, needs_type: true } => self.push(&format!("{text}::{ty}")),
             Term::Constant { text, .. } => self.push(text),
             Term::Cast { operand, is_implicit: true, .. } if casts == Casts::Explicit => {
-                self.operand(operand, casts, Parent::Other)
+                self.operand(operand, casts, Parent::Other);
             }
             Term::Cast { operand, ty, conversion, .. } => {
                 match (&**operand, conversion) {
                     (Term::Constant { text, .. }, Conversion::Modifier) => self.push(text),
                     _ => self.enclosed_if(is_plain, |out| {
-                        out.operand(operand, Casts::Explicit, Parent::Other)
+                        out.operand(operand, Casts::Explicit, Parent::Other);
                     }),
                 }
                 self.push(&format!("::{ty}"));
@@ -88,18 +88,18 @@ impl Writer {
                 out.name(name);
             }),
             Term::Operator(name, operands) => {
-                self.enclosed_if(is_plain, |out| out.operator(name, operands))
+                self.enclosed_if(is_plain, |out| out.operator(name, operands));
             }
             Term::Logical(connective, operands) => {
-                self.enclosed_if(is_plain, |out| out.logical(*connective, operands))
+                self.enclosed_if(is_plain, |out| out.logical(*connective, operands));
             }
             Term::Case(case) => self.case(case),
             Term::Form(Kind::Test | Kind::Quantified, piece) => {
-                self.enclosed_if(is_plain, |out| out.piece(piece))
+                self.enclosed_if(is_plain, |out| out.piece(piece));
             }
             Term::Form(_, piece) => self.piece(piece),
             Term::Internal => {
-                self.failure = Some(SqlError::internal("an expression has no printed form"))
+                self.failure = Some(SqlError::internal("an expression has no printed form"));
             }
         }
     }
@@ -111,7 +111,7 @@ impl Writer {
             Piece::Bare(term) => self.term(term, Casts::Explicit),
             Piece::Operand(term) => self.operand(term, Casts::All, Parent::Other),
             Piece::SortKey(term @ Term::Column { range, .. }) if self.is_shadowed(term) => {
-                self.column(Some(*range), term)
+                self.column(Some(*range), term);
             }
             Piece::SortKey(term) | Piece::GroupKey(term) => self.key(term),
             Piece::Query(query) => self.query(query, Labels { names: &[], are_visible: false }),
@@ -157,7 +157,7 @@ impl Writer {
 
     fn operand(&mut self, term: &Term, casts: Casts, parent: Parent) {
         self.enclosed_if(!self.is_plain() && !stands_alone(term, parent), |out| {
-            out.term(term, casts)
+            out.term(term, casts);
         });
     }
 

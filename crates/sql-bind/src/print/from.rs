@@ -1,13 +1,12 @@
-//! The elements of FROM, and the names of their columns.
+//! The elements of FROM.
 
 use quorate_sql_parser::ast::{self, JoinCondition, JoinKind};
 use quorate_sql_plan::expr::{Expr, Op};
-use quorate_sql_print::{Join, Piece, Range, Source, Term, list, pieces, unique_name};
+use quorate_sql_print::{Join, Piece, Source, Term, list, pieces};
 use quorate_sql_schema::Relation;
 use quorate_sql_types::Oid;
 
 use super::Printer;
-use crate::Column;
 use crate::names::Entry;
 use crate::record::Field;
 
@@ -15,37 +14,6 @@ impl Printer<'_> {
     pub(super) fn qualified(&self, schema: Option<Oid>, name: &str) -> Piece {
         let schema = schema.and_then(|oid| self.scope.catalog.schema(oid));
         pieces![schema.map(|it| pieces![Piece::name(&it.name), "."]), Piece::name(name)]
-    }
-
-    /// Makes the entry a range, under the names that its columns have today.
-    pub(crate) fn add_range(&mut self, name: &str, aliases: usize, entry: &mut Entry<'_>) -> usize {
-        let range = self.ranges.len();
-        // The columns of a sequence have no origin.
-        let present = entry.present.as_ref().filter(|all| all.iter().all(|it| it.origin.is_some()));
-        let mut columns =
-            Vec::from_iter(present.unwrap_or(&entry.columns).iter().map(|it| it.name.to_string()));
-        let mut shows_columns = false;
-        for (written, column) in entry.columns.iter_mut().enumerate() {
-            let place = present.map_or(Ok(written), |all| {
-                all.binary_search_by_key(&column.origin, |it| it.origin)
-            });
-            let Ok(place) = place else { continue };
-            if written < aliases {
-                shows_columns |= present.is_none() || columns[place] != column.name;
-                rename(&mut columns, place, &column.name);
-            }
-            self.attach(&mut column.expr, Term::Column { range, place });
-        }
-        self.ranges.push(Range {
-            name: name.into(),
-            shows_name: true,
-            columns,
-            shows_columns,
-            types: Vec::new(),
-        });
-        entry.range = range;
-        self.row_types.push(entry.relation.map_or("record".into(), |it| self.relation_name(it)));
-        range
     }
 
     /// Completes an element. The printer has seen its query, its calls or its join.
@@ -58,15 +26,10 @@ impl Printer<'_> {
         let own_name =
             relation.map(Relation::name).or(entry.name.as_deref()).unwrap_or("unnamed_subquery");
         let name = alias.as_ref().map_or(own_name, |it| &it.table.name).to_owned();
-        // The columns of a join follow the renames of the columns inside it.
-        let joined = entry.columns.iter().filter(|_| matches!(source, ast::Source::Join(_)));
-        let inner_names = Vec::from_iter(joined.map(|it| self.shown_name(it).to_owned()));
-        let aliases = alias.as_ref().map_or(0, |it| it.columns.len());
-        let place = self.add_range(&name, aliases, entry);
+        let joined = matches!(source, ast::Source::Join(_)).then(|| self.shown_columns(1));
+        self.add_range(&name, alias.as_ref().map_or(0, |it| it.columns.len()), joined, entry);
+        let place = entry.range;
         let range = &mut self.ranges[place];
-        for (name, inner) in range.columns.iter_mut().zip(inner_names).skip(aliases) {
-            *name = inner;
-        }
         let source = match source {
             ast::Source::Table(written) => {
                 range.shows_name = alias.is_some();
@@ -101,12 +64,7 @@ impl Printer<'_> {
         open.query.from.push(Source::Named(source.into(), place));
     }
 
-    fn shown_name<'c>(&'c self, column: &'c Column<'_>) -> &'c str {
-        let Term::Column { range, place } = self.term(&column.expr) else { return &column.name };
-        &self.ranges[range].columns[place]
-    }
-
-    fn relation_name(&self, relation: &Relation) -> Piece {
+    pub(super) fn relation_name(&self, relation: &Relation) -> Piece {
         let found = self.scope.catalog.search(self.scope.path, relation.name());
         let mut common_names = self.open.iter().flat_map(|open| &open.common_names);
         let is_hidden = found.map(Relation::oid) != Some(relation.oid())
@@ -154,29 +112,11 @@ impl Printer<'_> {
         pieces!["ROWS FROM(", list(each, ", "), ")"]
     }
 
-    /// USING needs one name on both sides, so a renamed column gets its old name as an alias.
-    pub(crate) fn merge(&mut self, sides: [&Column<'_>; 2], merged: &mut Column<'_>) {
-        for side in sides {
-            if let Term::Column { range, place } = self.term(&side.expr)
-                && self.ranges[range].columns[place] != merged.name
-            {
-                rename(&mut self.ranges[range].columns, place, &merged.name);
-                self.ranges[range].shows_columns = true;
-            }
-        }
-        if merged.expr.notes.term.is_none() {
-            self.attach(&mut merged.expr, Term::Name(None, merged.name.to_string()));
-        }
-        self.current().merged.push(Piece::name(&merged.name));
-    }
-
     pub(crate) fn join(&mut self, join: &ast::Join, conditions: &[Expr]) {
         let merged = std::mem::take(&mut self.current().merged);
         let (on, alias) = match &join.condition {
             JoinCondition::On(_) => (Some(self.term(&conditions[0])), None),
-            JoinCondition::Using(_, Some(alias)) => {
-                (None, Some(pieces![" AS ", Piece::name(alias)]))
-            }
+            JoinCondition::Using(_, alias) => (None, alias.clone()),
             _ => (None, None),
         };
         let keyword = match join.kind {
@@ -186,16 +126,11 @@ impl Printer<'_> {
             JoinKind::Right => "RIGHT JOIN",
             JoinKind::Full => "FULL JOIN",
         };
-        let using = if merged.is_empty() {
-            (join.kind != JoinKind::Inner).then_some(" ON TRUE").into()
-        } else {
-            pieces![" USING (", list(merged, ", "), ")", alias]
-        };
+
         let (right, left) = (self.take_source(), self.take_source());
-        self.current()
-            .query
-            .from
-            .push(Source::Join(Join { keyword, sides: [left, right], on, using }.into()));
+        self.current().query.from.push(Source::Join(
+            Join { keyword, sides: [left, right], on, using: merged, alias }.into(),
+        ));
     }
 }
 
@@ -205,13 +140,4 @@ pub(super) struct TableFunction {
     /// The argument of `unnest`.
     unnested: Option<Term>,
     fields: Vec<Piece>,
-}
-
-/// Another column with that name gets a suffix.
-fn rename(columns: &mut [String], place: usize, name: &str) {
-    columns[place] = name.into();
-    if let Some(other) = (0..columns.len()).find(|other| *other != place && columns[*other] == name)
-    {
-        columns[other] = unique_name(name, &|name| columns.iter().any(|it| it == name));
-    }
 }

@@ -24,8 +24,8 @@ pub(super) struct Open {
     /// The calls of the element of FROM that is being bound, and whether they read another.
     pub(super) functions: Vec<TableFunction>,
     pub(super) is_lateral: bool,
-    /// The names in the USING that is being bound.
-    pub(super) merged: Vec<Piece>,
+    /// The columns of the USING that is being bound.
+    pub(super) merged: Vec<Item>,
 }
 
 impl Printer<'_> {
@@ -71,6 +71,7 @@ impl Printer<'_> {
             };
             self.tail(keyword, pieces![Piece::Range(entry.range), wait]);
         }
+        self.reserve_merged_names();
         self.finished.extend(self.open.pop().map(|open| open.query));
     }
 
@@ -130,15 +131,19 @@ impl Printer<'_> {
 
     pub(crate) fn group_by(&mut self, select: &ast::Select, groups: &[Group]) {
         let mut parts = Vec::new();
+        let is_plain = groups.iter().all(|group| matches!(group, Group::Keys(_)));
         for group in groups {
             match group {
-                Group::Keys(keys) if !keys.is_empty() => self
+                Group::Keys(keys) if is_plain || !keys.is_empty() => self
                     .terms(keys)
                     .for_each(|key| crate::stored::add_once(&mut parts, GroupKey(key))),
                 _ => parts.push(self.group(group)),
             }
         }
-        if !parts.is_empty() {
+        if parts.is_empty() {
+            parts.push("()".into());
+        }
+        if !groups.is_empty() {
             self.clause(
                 "  GROUP BY ",
                 pieces![select.distinct_sets.then_some("DISTINCT "), list(parts, ", ")],
@@ -226,7 +231,7 @@ impl Printer<'_> {
         match &source.limit {
             None => {}
             Some(_) if source.with_ties => {
-                self.tail(" FETCH FIRST ", pieces!["(", count, ") ROWS WITH TIES"])
+                self.tail(" FETCH FIRST ", pieces!["(", count, ") ROWS WITH TIES"]);
             }
             Some(limit) if limit.kind == ast::ExprKind::Null => self.tail(" LIMIT ", "ALL".into()),
             Some(_) => self.tail(" LIMIT ", count),

@@ -145,7 +145,7 @@ impl Group {
                     tracked(state, memory, run.host, |state| state.merge(&arguments[0]))?;
                 }
                 None => {
-                    tracked(state, memory, run.host, |state| state.update(arguments, run.host))?
+                    tracked(state, memory, run.host, |state| state.update(arguments, run.host))?;
                 }
             }
         }

@@ -64,7 +64,7 @@ impl<'a> Writer<'a> {
                 batch.advance(input, run);
                 match needs_lock(action).then(|| locks.next()).flatten() {
                     Some(locked) => {
-                        self.merge_locked(merge, action, locked, &mut changed, run).await?
+                        self.merge_locked(merge, action, locked, &mut changed, run).await?;
                     }
                     None => self.perform(action, run).await?,
                 }

@@ -104,7 +104,7 @@ impl Tokens<'_> {
                     self.peek_identifier().then(|| self.located_identifier()).transpose()?;
                 match &mut calls[..] {
                     [only] if only.fields.is_empty() && !*ordinality => {
-                        only.fields = self.field_definitions()?
+                        only.fields = self.field_definitions()?;
                     }
                     _ => {
                         return Err(self.error("put the column definition list inside ROWS FROM()"));

@@ -352,7 +352,7 @@ fn key_range(scan: &Scan, index: Option<usize>, tests: &[&KeyTest]) -> KeyRange 
             KeyPart::Match(part) => range.prefix.push(part),
             KeyPart::Bound(bound) => range.bounds.push(bound),
             KeyPart::Search(..) => {
-                range.searches.extend(index.and_then(|place| term_search(scan, place, test)))
+                range.searches.extend(index.and_then(|place| term_search(scan, place, test)));
             }
         }
     }

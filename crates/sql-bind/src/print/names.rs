@@ -1,0 +1,132 @@
+//! The names of columns in FROM.
+//!
+//! Columns may have been renamed or added since the text was stored. Where that makes a name wrong
+//! or ambiguous, the range gets a list of aliases.
+
+use std::collections::BTreeSet;
+
+use quorate_sql_print::{Item, Range, Source, Term, unique_name};
+
+use super::Printer;
+use crate::Column;
+use crate::names::Entry;
+
+impl Printer<'_> {
+    /// Makes the entry a range. So many of its first columns have `aliases`. For a join, `joined`
+    /// has today's columns.
+    pub(crate) fn add_range(
+        &mut self,
+        name: &str,
+        aliases: usize,
+        joined: Option<Vec<Item>>,
+        entry: &mut Entry<'_>,
+    ) {
+        let range = self.ranges.len();
+        // The columns of a sequence have no origin.
+        let present = entry.present.as_ref().filter(|all| all.iter().all(|it| it.origin.is_some()));
+        let own: Vec<_> = match &joined {
+            Some(joined) => joined.iter().map(|it| it.name.clone()).collect(),
+            None => {
+                present.unwrap_or(&entry.columns).iter().map(|it| it.name.to_string()).collect()
+            }
+        };
+        let mut columns = own.clone();
+        for (written, column) in entry.columns.iter_mut().enumerate() {
+            let place = match (&joined, present) {
+                (Some(joined), _) => {
+                    joined.iter().position(|it| it.term == self.term(&column.expr))
+                }
+                (None, Some(present)) => {
+                    present.binary_search_by_key(&column.origin, |it| it.origin).ok()
+                }
+                (None, None) => Some(written),
+            };
+            let Some(place) = place else { continue };
+            if written < aliases {
+                columns[place] = column.name.to_string();
+            }
+            self.attach(&mut column.expr, Term::Column { range, place });
+        }
+        let mut taken = BTreeSet::new();
+        for name in &mut columns {
+            *name = unique_name(name, &|name| taken.contains(name));
+            taken.insert(name.clone());
+        }
+        let shows_columns = columns != own || aliases > 0 && present.is_none();
+        self.ranges.push(Range {
+            name: name.into(),
+            shows_name: true,
+            columns,
+            shows_columns,
+            types: Vec::new(),
+        });
+        self.row_types.push(entry.relation.map_or("record".into(), |it| self.relation_name(it)));
+        entry.range = range;
+    }
+
+    /// What `*` would stand for in so many of the last elements of FROM.
+    pub(super) fn shown_columns(&self, count: usize) -> Vec<Item> {
+        let sources =
+            self.open.last().into_iter().flat_map(|open| open.query.from.iter().rev().take(count));
+        sources.flat_map(|source| self.columns_of(source)).collect()
+    }
+
+    fn columns_of(&self, source: &Source) -> Vec<Item> {
+        match source {
+            &Source::Named(_, range) => {
+                let names = self.ranges[range].columns.iter().cloned().enumerate();
+                names
+                    .map(|(place, name)| Item { term: Term::Column { range, place }, name })
+                    .collect()
+            }
+            Source::Join(join) => {
+                let sides = join.sides.iter().flat_map(|side| self.columns_of(side));
+                join.using
+                    .iter()
+                    .cloned()
+                    .chain(
+                        sides.filter(|it| join.using.iter().all(|merged| merged.name != it.name)),
+                    )
+                    .collect()
+            }
+            Source::Written(_) | Source::Query(_) | Source::Lateral(_) => {
+                unreachable!("these have a range")
+            }
+        }
+    }
+
+    /// USING needs exactly one column with its name on each side.
+    pub(crate) fn merge(&mut self, sides: [&Column<'_>; 2], merged: &mut Column<'_>) {
+        let name = merged.name.to_string();
+        self.reserve(&name, &sides.map(|side| self.term(&side.expr)), 2);
+        if merged.expr.notes.term.is_none() {
+            self.attach(&mut merged.expr, Term::Name(None, name.clone()));
+        }
+        let term = self.term(&merged.expr);
+        self.current().merged.push(Item { term, name });
+    }
+
+    /// A computed column of USING has no qualifier, so no other column may have its name.
+    pub(super) fn reserve_merged_names(&mut self) {
+        for Item { term, name } in self.shown_columns(usize::MAX) {
+            if matches!(term, Term::Name(..)) {
+                self.reserve(&name, &[], usize::MAX);
+            }
+        }
+    }
+
+    /// Gives the name to its owners, and to no other column in so many of the last elements.
+    fn reserve(&mut self, name: &str, owners: &[Term], count: usize) {
+        let shown = self.shown_columns(count);
+        for item in &shown {
+            let Term::Column { range, place } = item.term else { continue };
+            let Range { columns, shows_columns, .. } = &mut self.ranges[range];
+            columns[place] = match (owners.contains(&item.term), item.name == name) {
+                (true, false) => name.into(),
+                (false, true) => unique_name(name, &|new| shown.iter().any(|it| it.name == new)),
+                _ => continue,
+            };
+            *shows_columns = true;
+        }
+    }
+}
