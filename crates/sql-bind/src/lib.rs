@@ -46,9 +46,7 @@ use quorate_sql_types::{FormatContext, Oid, Result, SqlError, Type};
 pub use coerce::resolve_type;
 pub use print::{print_expression, print_index_key, print_view};
 pub use quorate_sql_print::Style;
-pub use row_expression::{
-    Described, Purpose, compile_expression, describe_check, describe_default, describe_expression,
-};
+pub use row_expression::{Described, Purpose, compile_expression, describe_expression};
 pub use statement::{plan, plan_arguments, plan_copy_from, plan_default, plan_validation};
 pub use target::updatable_columns;
 pub use view::describe_view;

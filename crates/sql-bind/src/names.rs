@@ -92,7 +92,7 @@ pub(crate) struct Entry<'a> {
     pub(crate) schema: Option<&'a str>,
     pub(crate) relation: Option<&'a schema::Relation>,
     /// Its place among the printer's ranges.
-    pub(crate) range: usize,
+    pub(crate) range: Option<usize>,
     /// The value of `tableoid`.
     pub(crate) table_oid: Option<Oid>,
     /// The relation's own columns, if aliases or a stored text give them other names.
@@ -316,7 +316,7 @@ impl<'a> Binder<'a> {
                 self.only_table(table, position)?
         {
             let mut oid = entry.if_present(Expr::constant(Value::Oid(oid), Type::OID));
-            self.print(|out| out.attach(&mut oid, Term::Name(Some(range), name.into())));
+            self.print(|out| out.attach(&mut oid, Term::Name(range, name.into())));
             return Ok(Column::new("tableoid", oid));
         }
         let as_table = QualifiedName { database: None, schema: None, name: name.into(), position };
@@ -400,7 +400,10 @@ impl<'a> Binder<'a> {
         for column in entry.present.clone().iter().flatten() {
             self.need_on(column, Privileges::SELECT);
         }
-        self.print(|out| out.attach(&mut row, Term::Row(range)));
+        self.print(|out| {
+            let term = range.map_or_else(|| out.term(&row.args[1]), Term::Row);
+            out.attach(&mut row, term);
+        });
         Ok(self.with_fields(row, columns.iter().map(|it| Field::of(&it.name, &it.expr)).collect()))
     }
 

@@ -32,7 +32,7 @@ impl Binder<'_> {
 
     pub(crate) fn need(&mut self, mention: usize, privilege: Privileges) -> &mut RelationUse {
         let needs = &mut self.mentions[mention].needs;
-        needs.privileges = needs.privileges | privilege;
+        needs.privileges |= privilege;
         needs
     }
 

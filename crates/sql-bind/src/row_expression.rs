@@ -122,25 +122,6 @@ pub fn describe_expression(
     })
 }
 
-/// [`describe_expression`] for a default.
-pub fn describe_default(
-    default: &Sourced<ast::Expr>,
-    column: &Column,
-    scope: &Scope<'_>,
-) -> Result<StoredSql> {
-    describe_expression(default, &Table::default(), Purpose::Default(column), scope)
-        .map(|it| it.sql)
-}
-
-/// [`describe_expression`] for a CHECK.
-pub fn describe_check(
-    check: &Sourced<ast::Expr>,
-    table: &Table,
-    scope: &Scope<'_>,
-) -> Result<(StoredSql, Vec<ColumnId>)> {
-    describe_expression(check, table, Purpose::Check, scope).map(|it| (it.sql, it.columns))
-}
-
 /// Binds a stored expression, so that each variable is the position of a column. Of the scope, only
 /// the catalog matters. Fails like [`plan`](crate::plan()).
 pub fn compile_expression(
@@ -194,7 +175,7 @@ impl<'a> Binder<'a> {
             let known = as_stored(&entry.columns, &sql.row);
             entry.present = Some(std::mem::replace(&mut entry.columns, known));
         }
-        self.print(|out| out.add_range(&table.name, 0, None, &mut entry));
+        self.print(|out| _ = out.add_range(&table.name, 0, None, &mut entry));
         // A whole row keeps its columns, since stored keys and values depend on it.
         entry.present = None;
         self.open_level(purpose.clause());

@@ -229,9 +229,9 @@ impl<'a> Tokens<'a> {
 
     /// The result of `rule`, with the text that it consumed.
     pub fn sourced<T>(&mut self, rule: impl FnOnce(&mut Self) -> Result<T>) -> Result<Sourced<T>> {
-        let (start, position) = (self.mark(), self.position());
+        let start = self.mark();
         let tree = rule(self)?;
-        Ok(Sourced { tree, text: self.source[self.span_since(start)].to_owned(), position })
+        Ok(Sourced { tree, text: self.source[self.span_since(start)].to_owned() })
     }
 
     /// The current place.

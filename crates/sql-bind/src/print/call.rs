@@ -216,9 +216,8 @@ fn takes_any(function: Function, place: usize) -> bool {
     match function.name() {
         "concat" | "count" | "num_nulls" | "num_nonnulls" | "pg_column_size" => true,
         "concat_ws" | "format" => place > 0,
-        name => {
-            name.starts_with("JSON") || name.contains("_build_") || name.contains("_object_agg")
-        }
+        "JSON_OBJECT" | "JSONB_OBJECT" => place.is_multiple_of(2),
+        name => name.contains("_build_") || name.contains("_object_agg"),
     }
 }
 

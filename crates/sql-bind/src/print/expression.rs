@@ -289,7 +289,13 @@ impl Printer<'_> {
 
     pub(crate) fn field(&mut self, record: &Expr, place: usize, name: &str, bound: &mut Expr) {
         let term = match self.term(record) {
-            Term::Row(range) => Term::Column { range, place },
+            // In a join, an added column moves the later ones, so the field's own term comes first.
+            Term::Row(range) => {
+                match record.args.get(1).and_then(|row| self.note(&row.args[place])) {
+                    Some(Note::Term(column, _)) => column.clone(),
+                    _ => Term::Column { range, place },
+                }
+            }
             record => Kind::Field.of(pieces!["(", record, ").", Piece::name(name)]),
         };
         self.attach(bound, term);

@@ -27,8 +27,12 @@ impl Printer<'_> {
             relation.map(Relation::name).or(entry.name.as_deref()).unwrap_or("unnamed_subquery");
         let name = alias.as_ref().map_or(own_name, |it| &it.table.name).to_owned();
         let joined = matches!(source, ast::Source::Join(_)).then(|| self.shown_columns(1));
-        self.add_range(&name, alias.as_ref().map_or(0, |it| it.columns.len()), joined, entry);
-        let place = entry.range;
+        let place = self.add_range(
+            &name,
+            alias.as_ref().map_or(0, |it| it.columns.len()),
+            joined.as_deref(),
+            entry,
+        );
         let range = &mut self.ranges[place];
         let source = match source {
             ast::Source::Table(written) => {

@@ -12,19 +12,19 @@ use crate::Column;
 use crate::names::Entry;
 
 impl Printer<'_> {
-    /// Makes the entry a range. So many of its first columns have `aliases`. For a join, `joined`
-    /// has today's columns.
+    /// Makes the entry a range, and returns its place. So many of its first columns have `aliases`.
+    /// For a join, `joined` has today's columns.
     pub(crate) fn add_range(
         &mut self,
         name: &str,
         aliases: usize,
-        joined: Option<Vec<Item>>,
+        joined: Option<&[Item]>,
         entry: &mut Entry<'_>,
-    ) {
+    ) -> usize {
         let range = self.ranges.len();
         // The columns of a sequence have no origin.
         let present = entry.present.as_ref().filter(|all| all.iter().all(|it| it.origin.is_some()));
-        let own: Vec<_> = match &joined {
+        let own: Vec<_> = match joined {
             Some(joined) => joined.iter().map(|it| it.name.clone()).collect(),
             None => {
                 present.unwrap_or(&entry.columns).iter().map(|it| it.name.to_string()).collect()
@@ -32,7 +32,7 @@ impl Printer<'_> {
         };
         let mut columns = own.clone();
         for (written, column) in entry.columns.iter_mut().enumerate() {
-            let place = match (&joined, present) {
+            let place = match (joined, present) {
                 (Some(joined), _) => {
                     joined.iter().position(|it| it.term == self.term(&column.expr))
                 }
@@ -61,7 +61,8 @@ impl Printer<'_> {
             types: Vec::new(),
         });
         self.row_types.push(entry.relation.map_or("record".into(), |it| self.relation_name(it)));
-        entry.range = range;
+        entry.range = Some(range);
+        range
     }
 
     /// What `*` would stand for in so many of the last elements of FROM.

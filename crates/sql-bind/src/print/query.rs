@@ -69,7 +69,7 @@ impl Printer<'_> {
                 Some(LockWait::Fail) => " NOWAIT",
                 _ => "",
             };
-            self.tail(keyword, pieces![Piece::Range(entry.range), wait]);
+            self.tail(keyword, pieces![entry.range.map(Piece::Range), wait]);
         }
         self.reserve_merged_names();
         self.finished.extend(self.open.pop().map(|open| open.query));

@@ -83,7 +83,7 @@ impl Fixture {
 
     /// The query as a view prints it, and the types of its columns.
     pub(crate) fn normal_form(&self, sql: &str) -> Result<(String, Vec<Type>)> {
-        let source = Sourced { tree: parse_query(sql)?, text: sql.into(), position: 1 };
+        let source = Sourced { tree: parse_query(sql)?, text: sql.into() };
         let (query, results) = self.in_scope(|scope| describe_view(&source, scope))?;
         let columns =
             (1..).zip(&results).map(|(id, it)| Column::new(id, format!("c{id}"), it.ty)).collect();

@@ -71,7 +71,7 @@ impl<'b> Context<'b> {
 }
 
 fn parsed(text: String) -> Result<Box<Sourced<Expr>>> {
-    Ok(Sourced { tree: parse_expression(&text)?, text, position: 1 }.into())
+    Ok(Sourced { tree: parse_expression(&text)?, text }.into())
 }
 
 impl Editor<'_, '_> {

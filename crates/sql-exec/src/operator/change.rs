@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use quorate_sql_functions::{Effect, FunctionKind};
-use quorate_sql_plan::expr::{Expr, Op};
+use quorate_sql_plan::expr::Op;
 use quorate_sql_plan::tree::{Action, Change, Definition, Node, OnConflict};
 use quorate_sql_schema::{Conflict, Row, RowChange};
 use quorate_sql_types::{Oid, Result, SqlError, SqlState, Value};
@@ -70,21 +70,32 @@ pub(super) async fn returned(
     Ok(true)
 }
 
-/// How many values each inserted row is certain to draw from each sequence.
-fn draws_per_row(action: &Action) -> BTreeMap<Oid, usize> {
-    fn sequence(value: &Expr) -> Option<Oid> {
-        match &value.op {
+/// What each inserted row is certain to draw from one sequence.
+#[derive(Default)]
+struct Draw {
+    count: usize,
+    /// Only identity columns need no right on the sequence.
+    calls_nextval: bool,
+}
+
+fn draws_per_row(action: &Action) -> BTreeMap<Oid, Draw> {
+    let mut draws = BTreeMap::<Oid, Draw>::new();
+    let Action::Insert(values, _) = action else { return draws };
+    for mut value in values {
+        while let Op::Cast(_) | Op::Fit(..) = value.op {
+            value = &value.args[0];
+        }
+        let sequence = match &value.op {
             Op::Identity(sequence) => Some(*sequence),
-            Op::Cast(_) | Op::Fit(..) => sequence(&value.args[0]),
             Op::Call(function) if function.kind() == FunctionKind::Effect(Effect::NextVal) => {
-                value.args[0].as_constant()?.as_oid()
+                value.args[0].as_constant().and_then(Value::as_oid)
             }
             _ => None,
+        };
+        if let Some(draw) = sequence.map(|oid| draws.entry(oid).or_default()) {
+            draw.count += 1;
+            draw.calls_nextval |= matches!(value.op, Op::Call(_));
         }
-    }
-    let mut draws = BTreeMap::new();
-    if let Action::Insert(values, _) = action {
-        values.iter().filter_map(sequence).for_each(|oid| *draws.entry(oid).or_default() += 1);
     }
     draws
 }
@@ -119,18 +130,17 @@ impl Writer<'_> {
     async fn write_drawing(
         &mut self,
         input: &Node,
-        draws: &BTreeMap<Oid, usize>,
+        draws: &BTreeMap<Oid, Draw>,
         run: &mut Run<'_>,
     ) -> Result<()> {
         let mut batch = Batch::default();
         while batch.fill(input, &input.output, Demand::All, run).await? {
             for (&sequence, per_row) in draws {
-                let count = per_row * batch.rows.len();
-                let mut identities = self.change.table.columns.iter().filter_map(|it| it.identity);
-                let values = if identities.any(|it| it.sequence == sequence) {
-                    run.storage.identity_values(sequence, count).await?
-                } else {
+                let count = per_row.count * batch.rows.len();
+                let values = if per_row.calls_nextval {
                     run.storage.next_values(sequence, count).await?
+                } else {
+                    run.storage.identity_values(sequence, count).await?
                 };
                 run.state.drawn.insert(sequence, values.into_iter());
             }

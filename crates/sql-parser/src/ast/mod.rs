@@ -91,6 +91,4 @@ pub struct Sourced<T> {
     pub tree: T,
     /// From the first token to the last.
     pub text: String,
-    /// Where the text starts in the statement.
-    pub position: u32,
 }
