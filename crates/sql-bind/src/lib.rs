@@ -47,7 +47,9 @@ pub use coerce::resolve_type;
 pub use print::{print_expression, print_index_key, print_view};
 pub use quorate_sql_print::Style;
 pub use row_expression::{Described, Purpose, compile_expression, describe_expression};
-pub use statement::{plan, plan_arguments, plan_copy_from, plan_default, plan_validation};
+pub use statement::{
+    plan, plan_arguments, plan_copy_from, plan_default, plan_validation, plan_view,
+};
 pub use target::updatable_columns;
 pub use view::describe_view;
 

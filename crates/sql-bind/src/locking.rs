@@ -91,6 +91,13 @@ fn collect_targets(node: &Node, demands: &[Demand], targets: &mut Vec<LockTarget
     node.inputs.iter().try_for_each(|input| collect_targets(input, demands, targets))?;
     let on = |vars: Vars| demands.iter().filter(move |demand| demand.vars.contains(vars.last()));
     let obstacle = match &node.kind {
+        Kind::Scan(scan) if scan.table.materialized.is_some() && on(scan.vars).next().is_some() => {
+            let name = &scan.table.name;
+            return Err(error!(
+                WRONG_OBJECT_TYPE,
+                0, "cannot lock rows in materialized view \"{name}\""
+            ));
+        }
         Kind::Scan(scan) => {
             let mode = on(scan.vars).map(|demand| demand.mode).max();
             let wait = on(scan.vars).map(|demand| demand.wait).max();

@@ -6,7 +6,7 @@ use quorate_sql_parser::ast::{self, Action, Body};
 use quorate_sql_plan::expr::{Expr, Op, Var};
 use quorate_sql_plan::tree::{Kind, Limit, Node};
 use quorate_sql_plan::{Command, Plan, ResultColumn, optimize};
-use quorate_sql_schema::{self as schema, Privileges, StoredSql, Table, TableLock};
+use quorate_sql_schema::{self as schema, Privileges, StoredSql, Table, TableLock, View};
 use quorate_sql_types::{CastContext, Result, Type};
 
 use crate::names::Clause;
@@ -81,6 +81,13 @@ pub fn plan_validation(table: &Arc<Table>, check: &StoredSql, scope: &Scope<'_>)
     binder.finish(Rows { node, columns: Vec::new(), first_var: Var(0) })
 }
 
+/// Plans the query of a view. Fails like [`plan`].
+pub fn plan_view(view: &View, scope: &Scope<'_>) -> Result<Plan> {
+    let mut binder = Binder::new(scope, Parameters::None);
+    let rows = binder.view(view)?;
+    binder.finish(rows)
+}
+
 impl<'a> Binder<'a> {
     pub(crate) fn result_columns(&mut self, rows: &mut Rows<'a>) -> Result<Vec<ResultColumn>> {
         let describe = |Column { name, expr, origin, .. }: &mut Column<'a>| {
@@ -106,6 +113,14 @@ impl<'a> Binder<'a> {
         plan.relations.extend(self.mentions.into_iter().map(|mention| mention.needs));
         plan.relations.sort_unstable();
         plan.relations.dedup();
+        let mut tables = plan.relations.iter().filter_map(|it| self.scope.catalog.table(it.oid));
+        if let Some(Table { name, .. }) = tables.find(|it| !it.is_populated()).map(Arc::as_ref) {
+            return Err(error!(
+                OBJECT_NOT_IN_PREREQUISITE_STATE,
+                0, "materialized view \"{name}\" has not been populated"
+            )
+            .with_hint("Use the REFRESH MATERIALIZED VIEW command."));
+        }
         plan.main = rows.into_tree();
         optimize(&mut plan, self.scope.catalog)?;
         plan.size +=

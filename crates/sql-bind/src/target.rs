@@ -119,7 +119,7 @@ impl<'a> Binder<'a> {
         self.spend(relation.columns().len())?;
         let mention = self.use_relation(relation.oid(), TableLock::RowExclusive, Privileges::NONE);
         match relation {
-            Relation::Table(table) => {
+            Relation::Table(table) if table.materialized.is_none() => {
                 let (old, new) = (self.row_vars(table), self.row_vars(table));
                 Ok(Target { table, old, new, mention, layers: Vec::new(), alias: None })
             }

@@ -5,7 +5,7 @@ use std::fmt::Display;
 use quorate_sql_bind::{Purpose, Scope, Style, print_expression, print_index_key, print_view};
 use quorate_sql_schema::{
     Check, Column, ColumnId, Deferral, ForeignKey, Index, IndexColumn, IndexKind, KeyAction,
-    Relation, Rule, Table,
+    Relation, Rule, Table, View,
 };
 use quorate_sql_types::{Oid, Result, quote_identifier, quote_literal};
 
@@ -76,8 +76,12 @@ impl<'a> Viewer<'a> {
     }
 
     pub(crate) fn view_definition(self, oid: Oid, style: Style) -> Result<Option<String>> {
-        let Some(Relation::View(view)) = self.relation(oid) else { return Ok(None) };
-        print_view(view, style, &self.scope()).map(Some)
+        let print = |view: &View| print_view(view, style, &self.scope());
+        match self.relation(oid) {
+            Some(Relation::View(view)) => print(view).map(Some),
+            Some(Relation::Table(table)) => table.as_view().as_ref().map(print).transpose(),
+            _ => Ok(None),
+        }
     }
 
     /// The whole statement if `column` is 0, and otherwise the name or expression of that column.

@@ -32,7 +32,7 @@ pub(crate) enum Key {
 /// Quorate lacks the objects that these list, or does not describe its built-in ones.
 const EMPTY: &str = "pg_aggregate pg_amop pg_amproc pg_cast pg_conversion pg_event_trigger \
     pg_foreign_data_wrapper pg_foreign_server pg_foreign_table pg_inherits pg_largeobject \
-    pg_largeobject_metadata pg_matviews pg_operator pg_opfamily pg_parameter_acl \
+    pg_largeobject_metadata pg_operator pg_opfamily pg_parameter_acl \
     pg_partitioned_table pg_policies pg_policy pg_prepared_xacts pg_publication \
     pg_publication_namespace pg_publication_rel pg_publication_tables pg_range \
     pg_replication_origin pg_replication_origin_status pg_replication_slots pg_rules pg_seclabel \
@@ -49,7 +49,7 @@ fn source(table: &str) -> Option<Source> {
     use Source::{Relations, Tables, Whole};
     Some(match table {
         "pg_class" => Relations(relations::class),
-        "pg_tables" | "pg_views" | "pg_indexes" => Relations(relations::summary),
+        "pg_tables" | "pg_views" | "pg_matviews" | "pg_indexes" => Relations(relations::summary),
         "pg_sequence" | "pg_sequences" => Relations(relations::sequence),
         "pg_rewrite" => Relations(relations::rule),
         "pg_stat_all_tables"

@@ -120,7 +120,7 @@ impl Context<'_> {
             (Relation::Sequence(it), Action::SetOptions(options)) => {
                 self.alter_sequence(&it, options).await
             }
-            (Relation::Table(table), _) => {
+            (Relation::Table(table), _) if table.materialized.is_none() => {
                 let mut editor = self.edit(table.oid)?;
                 editor.apply(group).await?;
                 editor.save();
@@ -166,7 +166,9 @@ impl Context<'_> {
             ));
         }
         match &mut relation {
-            Relation::Table(table) => Arc::make_mut(table).is_unlogged = is_unlogged,
+            Relation::Table(table) if table.materialized.is_none() => {
+                Arc::make_mut(table).is_unlogged = is_unlogged;
+            }
             Relation::Sequence(sequence) => Arc::make_mut(sequence).is_unlogged = is_unlogged,
             other => return Err(wrong_kind(other, "table")),
         }

@@ -98,12 +98,7 @@ impl Target {
         for user in users {
             let whole = Self::Relation(user.oid());
             match user {
-                Relation::View(view)
-                    if self.is_in(&view.query, catalog)
-                        || view.columns.iter().any(|it| self.is_type_of(it)) =>
-                {
-                    found.push(whole)
-                }
+                _ if self.is_in_view(user, catalog) => found.push(whole),
                 Relation::Sequence(_) if whole.wholes(catalog).contains(&self) => found.push(whole),
                 Relation::Table(table) => {
                     self.find_parts(table, catalog, &mut found);
@@ -151,6 +146,12 @@ impl Target {
         found.extend(
             constraints.map(|constraint| Self::Constraint { table: table.oid, constraint }),
         );
+    }
+
+    fn is_in_view(self, view: &Relation, catalog: &Catalog) -> bool {
+        view.query().is_some_and(|sql| {
+            self.is_in(sql, catalog) || view.columns().iter().any(|it| self.is_type_of(it))
+        })
     }
 
     fn is_type_of(self, column: &Column) -> bool {

@@ -84,6 +84,8 @@ fn start<'a>(ddl: &'a Ddl, context: &'a mut Context<'_>, tag: &'a mut String) ->
         }
         Ddl::CreateIndex(create) => Box::pin(context.create_index(create)),
         Ddl::CreateView(create) => Box::pin(context.create_view(create)),
+        Ddl::CreateMaterialized(create) => Box::pin(context.create_materialized(create, tag)),
+        Ddl::Refresh(name, form) => Box::pin(context.refresh(name, *form)),
         Ddl::CreateSequence(name, options) => Box::pin(context.create_sequence(name, options)),
         Ddl::CreateEnum(name, labels) => Box::pin(context.create_enum(name, labels)),
         Ddl::CreateExtension(create) => Box::pin(context.create_extension(create)),

@@ -44,7 +44,7 @@ impl Context<'_> {
                 )
                 .await?
             {
-                Relation::Table(table) => tables.push(table.oid),
+                Relation::Table(table) if table.materialized.is_none() => tables.push(table.oid),
                 other => return Err(wrong_kind(&other, "table")),
             }
         }
@@ -259,7 +259,10 @@ fn lock_privileges(mode: TableLock) -> Privileges {
 }
 
 fn is_lockable(relation: &Relation) -> bool {
-    matches!(relation, Relation::Table(_) | Relation::View(_))
+    match relation {
+        Relation::Table(table) => table.materialized.is_none(),
+        other => matches!(other, Relation::View(_)),
+    }
 }
 
 fn table_lock(mode: LockMode) -> TableLock {

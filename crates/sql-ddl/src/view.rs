@@ -3,7 +3,7 @@
 use quorate_sql_bind::describe_view;
 use quorate_sql_parser::QualifiedName;
 use quorate_sql_parser::ddl::{CreateView, Persistence};
-use quorate_sql_schema::{Column, Object, Relation, TableLock, View, Wait};
+use quorate_sql_schema::{Column, Object, Relation, StoredSql, TableLock, View, Wait};
 use quorate_sql_types::Result;
 
 use crate::Context;
@@ -24,16 +24,13 @@ impl Context<'_> {
         let columns = columns_of_query(&results, &create.columns)?;
         let options = storage_options(Holder::View, &create.parameters)?;
         let mut persistence = create.persistence;
-        let catalog = self.catalog();
-        let reads_temporary = (query.bindings.iter().filter_map(|it| catalog.relation(it.oid)))
-            .any(|it| catalog.is_temporary(it.schema()));
         if persistence == Persistence::Unlogged {
             return Err(error!(
                 SYNTAX_ERROR,
                 "views cannot be unlogged because they do not have storage"
             ));
         }
-        if persistence == Persistence::Permanent && reads_temporary {
+        if persistence == Persistence::Permanent && self.reads_temporary(&query) {
             persistence = Persistence::Temporary;
             self.notify(format!("view \"{}\" will be a temporary view", create.name.name));
         }
@@ -53,6 +50,11 @@ impl Context<'_> {
         self.transaction
             .put(Object::View(View { oid, schema, name, owner, columns, query, options }.into()));
         Ok(())
+    }
+
+    pub(crate) fn reads_temporary(&self, query: &StoredSql) -> bool {
+        let mut relations = query.bindings.iter().filter_map(|it| self.catalog().relation(it.oid));
+        relations.any(|it| self.catalog().is_temporary(it.schema()))
     }
 }
 

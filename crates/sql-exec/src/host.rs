@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use quorate_sql_functions::FunctionContext;
 use quorate_sql_schema::{Pending, Row, Storage, TemporaryFile, VirtualScan};
-use quorate_sql_types::{Result, Value};
+use quorate_sql_types::{Oid, Result, Value};
 
 use crate::{MemoryPool, SequenceValues};
 
@@ -39,6 +39,9 @@ pub trait Host: FunctionContext + Send {
 
     /// The time since any fixed moment. It never goes back.
     fn clock(&self) -> Duration;
+
+    /// Gives functions and virtual tables the rights of this role, or again those of the session.
+    fn act_as(&mut self, role: Option<Oid>);
 
     /// What `currval` and `lastval` return in this session.
     fn sequences(&mut self) -> &mut SequenceValues;

@@ -33,6 +33,7 @@ pub use storage::{
 };
 pub use stored::{Binding, ColumnName, Literal, StoredSql, TypeBinding};
 pub use table::{
-    Column, ColumnId, Generated, Generation, Identity, OnCommit, StorageId, Table, ValidFrom,
+    Column, ColumnId, Generated, Generation, Identity, Materialized, OnCommit, StorageId, Table,
+    ValidFrom,
 };
 pub use user_type::Enum;

@@ -75,6 +75,15 @@ impl Relation {
         }
     }
 
+    /// The definition of a view, plain or materialized.
+    pub fn query(&self) -> Option<&StoredSql> {
+        match self {
+            Self::View(view) => Some(&view.query),
+            Self::Table(table) => table.materialized.as_ref().map(|it| &it.query),
+            _ => None,
+        }
+    }
+
     /// The objects that its definition names.
     pub fn needs(&self) -> Vec<Oid> {
         let of_sql = |sql: &StoredSql| {
@@ -83,7 +92,7 @@ impl Relation {
         let mut needs = match self {
             Self::Table(table) => {
                 let parents = table.foreign_keys.iter().map(|key| key.parent);
-                table.stored_sql().flat_map(of_sql).chain(parents).collect()
+                table.stored_sql().chain(self.query()).flat_map(of_sql).chain(parents).collect()
             }
             Self::View(view) => of_sql(&view.query),
             Self::Sequence(sequence) => Vec::from_iter(sequence.owned_by.map(|it| it.table)),
@@ -97,6 +106,7 @@ impl Relation {
     pub fn noun(&self) -> &'static str {
         match self {
             Self::Virtual(table) if table.is_view => "view",
+            Self::Table(table) if table.materialized.is_some() => "materialized view",
             Self::Table(_) | Self::Virtual(_) => "table",
             Self::Index(..) => "index",
             Self::View(_) => "view",

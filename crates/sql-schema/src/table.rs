@@ -3,7 +3,7 @@
 use quorate_sql_types::{Oid, Type, Typmod, Value};
 use serde::{Deserialize, Serialize};
 
-use crate::{Check, Constraint, ForeignKey, Index, IndexMethod, StoredSql};
+use crate::{Check, Constraint, ForeignKey, Index, IndexMethod, StoredSql, View};
 
 /// PostgreSQL's `attnum`. It counts from 1, and a table never uses one twice.
 pub type ColumnId = i16;
@@ -58,9 +58,32 @@ pub struct Table {
     pub storage: StorageId,
     /// TRUNCATE and rewrites raise it.
     pub valid_from: ValidFrom,
+    /// Present if it is a materialized view.
+    pub materialized: Option<Materialized>,
+}
+
+/// What a materialized view has beyond a table.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Materialized {
+    /// Its definition.
+    pub query: StoredSql,
+    /// False after WITH NO DATA.
+    pub is_populated: bool,
 }
 
 impl Table {
+    /// False for a materialized view that needs a refresh before it can be read.
+    pub fn is_populated(&self) -> bool {
+        self.materialized.as_ref().is_none_or(|it| it.is_populated)
+    }
+
+    /// The plain view with the same definition, if this is a materialized view.
+    pub fn as_view(&self) -> Option<View> {
+        let query = self.materialized.as_ref()?.query.clone();
+        let Self { oid, schema, name, owner, columns, .. } = self.clone();
+        Some(View { oid, schema, name, owner, columns, query, options: Vec::new() })
+    }
+
     /// The position of a column.
     pub fn position(&self, name: &str) -> Option<usize> {
         self.columns.iter().position(|column| column.name == name)

@@ -14,8 +14,8 @@ use quorate_sql_schema::{
 };
 use quorate_sql_store::{Connection, SessionReport};
 use quorate_sql_types::{
-    EnumLabel, FormatContext, FormatSettings, Notice, Oid, Result, Timestamp, Type, Value, binary,
-    check_size, text,
+    EnumLabel, FormatContext, FormatSettings, Notice, Oid, Result, SqlError, Timestamp, Type,
+    Value, binary, check_size, text,
 };
 
 use crate::service::{Service, count};
@@ -29,6 +29,8 @@ pub(crate) struct Environment {
     /// The role that has logged in.
     pub(crate) authenticated: Oid,
     pub(crate) step: StepState,
+    /// The owner of the materialized view whose query is running.
+    pub(crate) acting_as: Option<Oid>,
     pub(crate) settings: Settings,
     pub(crate) sequences: SequenceValues,
     seeded_random: Option<SeededRandom>,
@@ -68,6 +70,7 @@ impl Environment {
             step: StepState::default(),
             sequences: SequenceValues::default(),
             seeded_random: None,
+            acting_as: None,
             statement_time: service.now(),
             catalog: Arc::default(),
             followed: Arc::clone(&settings.current),
@@ -192,6 +195,9 @@ impl FunctionContext for Environment {
     }
 
     fn set_setting(&mut self, name: &str, value: Option<&str>, scope: SettingScope) -> Result<()> {
+        if self.acting_as.is_some() {
+            return Err(SqlError::unsupported("set_config in a materialized view"));
+        }
         self.set(name, value, scope)?;
         self.follow(Arc::clone(&self.catalog));
         Ok(())
@@ -226,6 +232,10 @@ impl Host for Environment {
             elapsed.await;
             Ok(())
         })
+    }
+
+    fn act_as(&mut self, role: Option<Oid>) {
+        self.acting_as = role;
     }
 
     fn clock(&self) -> Duration {

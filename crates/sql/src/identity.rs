@@ -24,7 +24,7 @@ pub(crate) fn names_a_role(setting: &str) -> bool {
 impl Environment {
     /// The role whose rights apply.
     pub(crate) fn user(&self) -> Oid {
-        self.settings.current.identity.user
+        self.acting_as.unwrap_or(self.settings.current.identity.user)
     }
 
     /// Applies the stored defaults, least specific first, and then the client's settings.

@@ -50,11 +50,7 @@ impl Edges<'_, '_> {
         match relation {
             Relation::Index(..) | Relation::Virtual(_) => return,
             Relation::Table(table) => self.of_table(table),
-            Relation::View(view) => {
-                let rule = Address::of(class::RULE, part_oid(view.oid, 0));
-                self.add(rule, own, Kind::Internal);
-                self.on_sql(rule, &view.query);
-            }
+            Relation::View(_) => {}
             Relation::Sequence(sequence) => {
                 if let Some(column) = sequence.owned_by {
                     let kind = if self.viewer.is_identity(sequence) {
@@ -65,6 +61,11 @@ impl Edges<'_, '_> {
                     self.add(own, Address::column(column.table, column.column), kind);
                 }
             }
+        }
+        if let Some(query) = relation.query() {
+            let rule = Address::of(class::RULE, part_oid(relation.oid(), 0));
+            self.add(rule, own, Kind::Internal);
+            self.on_sql(rule, query);
         }
         self.add(own, Address::of(class::SCHEMA, relation.schema()), Kind::Normal);
         for column in relation.columns() {

@@ -10,7 +10,8 @@ use crate::{Sink, Viewer, emit, fill};
 
 pub(crate) fn class(viewer: Viewer<'_>, relation: &Relation, out: &mut Sink<'_>) -> Result<()> {
     let (kind, method, options): (_, _, &[String]) = match relation {
-        Relation::Table(table) => (b'r', "heap", &table.options),
+        Relation::Table(table) if table.materialized.is_none() => (b'r', "heap", &table.options),
+        Relation::Table(table) => (b'm', "heap", &table.options),
         Relation::Index(table, place) => {
             (b'i', table.indexes[*place].method.name(), &table.indexes[*place].options)
         }
@@ -40,8 +41,8 @@ pub(crate) fn class(viewer: Viewer<'_>, relation: &Relation, out: &mut Sink<'_>)
         relpersistence = persistence(viewer, relation),
         relkind = kind,
         relnatts = columns::count(relation),
-        relhasrules = kind == b'v',
-        relispopulated = true,
+        relhasrules = matches!(kind, b'v' | b'm'),
+        relispopulated = viewer.catalog.table(relation.oid()).is_none_or(|it| it.is_populated()),
         relacl = viewer.stored_acl(relation.oid()),
         reloptions = options.to_vec(),
     );
@@ -84,6 +85,15 @@ pub(crate) fn summary(viewer: Viewer<'_>, relation: &Relation, out: &mut Sink<'_
             viewname = name,
             viewowner = viewer.role_name(relation.owner()),
             definition = viewer.view_definition(relation.oid(), Style::Plain)?,
+        ),
+        ("pg_matviews", "materialized view", Some(table)) => emit!(
+            out,
+            schemaname = schema,
+            matviewname = name,
+            matviewowner = viewer.role_name(table.owner),
+            hasindexes = !table.indexes.is_empty(),
+            ispopulated = table.is_populated(),
+            definition = viewer.view_definition(table.oid, Style::Plain)?,
         ),
         ("pg_indexes", _, Some(table)) => {
             for index in &table.indexes {
@@ -129,8 +139,13 @@ pub(crate) fn sequence(viewer: Viewer<'_>, relation: &Relation, out: &mut Sink<'
 
 /// The dependencies of a view belong to its rule.
 pub(crate) fn rule(_: Viewer<'_>, relation: &Relation, out: &mut Sink<'_>) -> Result<()> {
-    if let Relation::View(view) = relation {
-        fill!(out, oid = part_oid(view.oid, 0), rulename = "_RETURN", ev_class = view.oid);
+    if relation.query().is_some() {
+        fill!(
+            out,
+            oid = part_oid(relation.oid(), 0),
+            rulename = "_RETURN",
+            ev_class = relation.oid()
+        );
         emit!(
             out,
             ev_type = b'1',

@@ -20,7 +20,8 @@ impl Viewer<'_> {
         let is_granted = || {
             (rights.on(oid) | rights.on_column(oid, column.id)).intersects(Securable::Column.all())
         };
-        !self.is_foreign_temporary(relation.schema())
+        matches!(relation.noun(), "table" | "view")
+            && !self.is_foreign_temporary(relation.schema())
             && (rights.acts_as(relation.owner()) || is_granted())
     }
 }

@@ -51,7 +51,8 @@ pub(crate) fn column_privileges(
     relation: &Relation,
     out: &mut Sink<'_>,
 ) -> Result<()> {
-    for column in relation.columns() {
+    for column in relation.columns().iter().filter(|_| matches!(relation.noun(), "table" | "view"))
+    {
         let mut acl = viewer.catalog.acl(relation.oid());
         let own = viewer.catalog.properties(relation.oid()).column_acls.get(&column.id);
         own.iter().flat_map(|it| &it.0).for_each(|item| acl.grant(*item));

@@ -1,5 +1,7 @@
 //! CREATE TABLE, and CREATE TABLE AS.
 
+use std::sync::Arc;
+
 use quorate_sql_bind::{Parameters, plan};
 use quorate_sql_exec::Execution;
 use quorate_sql_parser::Query;
@@ -73,14 +75,24 @@ impl<'b> Context<'b> {
         let table = editor.save();
         if create.with_data {
             let values = self.parameters.iter().map(|(_, value)| value.clone()).collect();
-            let (mut execution, mut count) = (Execution::new(plan.into(), values), 0);
-            while let Some(rows) = self.next_rows(&mut execution).await? {
-                self.transaction.insert(&table, &rows).await?;
-                count += rows.len();
-            }
+            let count = self.insert_all(&table, Execution::new(plan.into(), values)).await?;
             *tag = format!("SELECT {count}");
         }
         Ok(())
+    }
+
+    /// Returns the number of rows.
+    pub(super) async fn insert_all(
+        &mut self,
+        table: &Arc<Table>,
+        mut source: Execution,
+    ) -> Result<usize> {
+        let mut count = 0;
+        while let Some(rows) = self.next_rows(&mut source).await? {
+            self.transaction.insert(table, &rows).await?;
+            count += rows.len();
+        }
+        Ok(count)
     }
 
     /// Turns the statement into an ordinary one, which reads at the transaction's isolation level.
@@ -105,7 +117,7 @@ impl<'b> Context<'b> {
     }
 
     /// `None` if the statement has nothing to do.
-    async fn new_table(
+    pub(super) async fn new_table(
         &mut self,
         new: &NewName,
         parameters: &[Parameter],

@@ -100,7 +100,9 @@ impl Context<'_> {
     async fn open_parent(&mut self, name: &QualifiedName) -> Result<Arc<Table>> {
         let mut locked = None;
         loop {
-            let Relation::Table(parent) = self.find(name)? else {
+            let Some(Relation::Table(parent)) =
+                Some(self.find(name)?).filter(|it| it.query().is_none())
+            else {
                 return Err(error!(
                     WRONG_OBJECT_TYPE,
                     "referenced relation \"{}\" is not a table", name.name

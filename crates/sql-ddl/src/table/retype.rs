@@ -120,7 +120,7 @@ impl Editor<'_, '_> {
             let kind = match user {
                 Target::Column(_) => "a generated column",
                 Target::Relation(oid)
-                    if matches!(catalog.relation(oid), Some(Relation::View(_))) =>
+                    if catalog.relation(oid).and_then(Relation::query).is_some() =>
                 {
                     "a view or rule"
                 }

@@ -216,6 +216,8 @@ impl TemporaryFile for MemoryFile {
 }
 
 impl Host for Session {
+    fn act_as(&mut self, _: Option<Oid>) {}
+
     fn session_function(
         &mut self,
         _: &str,

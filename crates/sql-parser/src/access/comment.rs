@@ -13,7 +13,10 @@ pub(super) fn statement(tokens: &mut Tokens<'_>) -> Result<Access> {
 }
 
 fn subject(tokens: &mut Tokens<'_>) -> Result<Subject> {
-    if let Some(noun) = tokens.eat_any(&["table", "view", "index", "sequence"]) {
+    let materialized = tokens.eat_all(&["materialized", "view"]).then_some("materialized view");
+    if let Some(noun) =
+        materialized.or_else(|| tokens.eat_any(&["table", "view", "index", "sequence"]))
+    {
         return Ok(Subject::Relation(noun, tokens.qualified_name()?));
     }
     let class = match &*tokens.label()? {

@@ -6,7 +6,7 @@ mod table;
 pub use alter::*;
 pub use table::*;
 
-use super::{CreateExtension, TypeChange};
+use super::{CreateExtension, CreateMaterialized, Refresh, TypeChange};
 use crate::{QualifiedName, Query, Sourced, TypeName};
 
 /// A statement of this grammar.
@@ -26,6 +26,10 @@ pub enum Ddl {
     CreateIndex(Box<CreateIndex>),
     /// `CREATE VIEW`.
     CreateView(Box<CreateView>),
+    /// `CREATE MATERIALIZED VIEW`.
+    CreateMaterialized(Box<CreateMaterialized>),
+    /// `REFRESH MATERIALIZED VIEW`.
+    Refresh(QualifiedName, Refresh),
     /// `CREATE SEQUENCE`.
     CreateSequence(NewName, Box<SequenceOptions>),
     /// `CREATE TYPE name AS ENUM (labels)`.
@@ -70,6 +74,8 @@ impl Ddl {
             Self::CreateTableAs(_) => "CREATE TABLE AS",
             Self::CreateIndex(_) => "CREATE INDEX",
             Self::CreateView(_) => "CREATE VIEW",
+            Self::CreateMaterialized(_) => "CREATE MATERIALIZED VIEW",
+            Self::Refresh(..) => "REFRESH MATERIALIZED VIEW",
             Self::CreateSequence(..) => "CREATE SEQUENCE",
             Self::CreateEnum(..) => "CREATE TYPE",
             Self::CreateExtension(_) => "CREATE EXTENSION",
@@ -124,6 +130,7 @@ object_kinds! {
     Table: "table" "TABLE",
     Index: "index" "INDEX",
     View: "view" "VIEW",
+    MaterializedView: "materialized view" "MATERIALIZED VIEW",
     Sequence: "sequence" "SEQUENCE",
     Type: "type" "TYPE",
     Extension: "extension" "EXTENSION",

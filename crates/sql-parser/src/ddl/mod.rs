@@ -5,12 +5,14 @@ mod ast;
 mod constraint;
 mod index;
 mod maintenance;
+mod materialized;
 mod object;
 mod sequence;
 mod table;
 mod user_type;
 
 pub use ast::*;
+pub use materialized::{CreateMaterialized, Refresh};
 use quorate_sql_types::{Result, SqlError, SqlState};
 pub use user_type::{CreateExtension, LabelPlace, TypeChange};
 
@@ -19,12 +21,11 @@ use crate::{QualifiedName, Tokens};
 /// PostgreSQL's other objects. A longer name comes before its prefix.
 const UNSUPPORTED_OBJECTS: &str = "access method,aggregate,cast,collation,constraint trigger,\
     conversion,default conversion,domain,event trigger,foreign data wrapper,\
-    foreign table,function,language,large object,materialized view,operator,policy,\
+    foreign table,function,language,large object,operator,policy,\
     procedural language,procedure,publication,recursive view,routine,rule,server,statistics,\
     subscription,tablespace,text search,transform,trigger,trusted,\
     user mapping";
-const UNSUPPORTED_COMMANDS: &str =
-    "cluster,import foreign schema,refresh materialized view,security label";
+const UNSUPPORTED_COMMANDS: &str = "cluster,import foreign schema,security label";
 
 /// Returns `None` if the statement belongs to another grammar.
 pub(crate) fn parse(tokens: &mut Tokens<'_>) -> Result<Option<Ddl>> {
@@ -34,6 +35,7 @@ pub(crate) fn parse(tokens: &mut Tokens<'_>) -> Result<Option<Ddl>> {
         "drop" => drop,
         "truncate" => maintenance::truncate,
         "reindex" => maintenance::reindex,
+        "refresh" => materialized::refresh,
         "lock" => maintenance::lock,
         "vacuum" => maintenance::vacuum,
         "analyze" | "analyse" => maintenance::analyze,
@@ -61,6 +63,7 @@ fn create(tokens: &mut Tokens<'_>) -> Result<Ddl> {
         ObjectKind::Schema => object::create_schema(tokens),
         ObjectKind::Table => table::create(tokens, persistence),
         ObjectKind::Sequence => sequence::create(tokens, persistence),
+        ObjectKind::MaterializedView => materialized::create(tokens),
         ObjectKind::Type => user_type::create(tokens),
         ObjectKind::Extension => user_type::create_extension(tokens),
         ObjectKind::Index | ObjectKind::View => unreachable!("handled above"),
@@ -122,6 +125,9 @@ fn drop(tokens: &mut Tokens<'_>) -> Result<Ddl> {
 }
 
 fn object_kind(tokens: &mut Tokens<'_>, verb: &str) -> Result<ObjectKind> {
+    if tokens.eat_all(&["materialized", "view"]) {
+        return Ok(ObjectKind::MaterializedView);
+    }
     let kind = match tokens.symbol(0) {
         "database" => ObjectKind::Database,
         "schema" => ObjectKind::Schema,
@@ -252,6 +258,7 @@ mod tests {
             "CREATE USER u PASSWORD 'p' CREATEDB; CREATE DATABASE d OWNER = u; CREATE SCHEMA s",
             "TRUNCATE t RESTART IDENTITY; LOCK t IN SHARE MODE NOWAIT; VACUUM (ANALYZE on) t (a)",
             "CREATE TYPE e AS ENUM ('a'); ALTER TYPE e ADD VALUE 'b' AFTER 'a'; CREATE EXTENSION x",
+            "CREATE MATERIALIZED VIEW m (a) AS TABLE t WITH NO DATA; REFRESH MATERIALIZED VIEW m",
             "ALTER SYSTEM SET a.b TO 1; ALTER SCHEMA s OWNER TO CURRENT_USER",
         ];
         quorate_fuzz::fuzz(1, &samples, |bytes| {

@@ -66,13 +66,18 @@ fn create_as(tokens: &mut Tokens<'_>, name: NewName) -> Result<Ddl> {
     tokens.expect("as")?;
     refuse(tokens, "CREATE TABLE AS ", "execute")?;
     let query = tokens.select()?;
-    let with_data = tokens.eat_all(&["with", "data"]) || !tokens.eat_all(&["with", "no", "data"]);
+    let with_data = with_data(tokens);
     Ok(Ddl::CreateTableAs(
         CreateTableAs { name, columns, parameters, query, with_data, on_commit }.into(),
     ))
 }
 
-fn storage(tokens: &mut Tokens<'_>) -> Result<Vec<Parameter>> {
+/// `[WITH [NO] DATA]`.
+pub(super) fn with_data(tokens: &mut Tokens<'_>) -> bool {
+    tokens.eat_all(&["with", "data"]) || !tokens.eat_all(&["with", "no", "data"])
+}
+
+pub(super) fn storage(tokens: &mut Tokens<'_>) -> Result<Vec<Parameter>> {
     refuse(tokens, "CREATE TABLE ... ", "inherits,partition by")?;
     default_only(tokens, "using", "heap")?;
     tokens.eat_all(&["without", "oids"]);

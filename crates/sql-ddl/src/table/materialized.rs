@@ -1,0 +1,147 @@
+//! Materialized views: tables that only their stored query fills.
+
+use std::sync::Arc;
+
+use quorate_sql_bind::{describe_view, plan_view};
+use quorate_sql_exec::Execution;
+use quorate_sql_parser::QualifiedName;
+use quorate_sql_parser::ddl::{CreateMaterialized, Refresh};
+use quorate_sql_schema::{Index, Locked, Locking, Materialized, Privileges, Relation, RowLock};
+use quorate_sql_schema::{Scan, Storage, Table, TableLock, Wait};
+use quorate_sql_store::{Begun, Extent};
+use quorate_sql_types::{Oid, Result, SqlError};
+
+use super::columns_of_query;
+use crate::Context;
+
+impl Context<'_> {
+    pub(crate) async fn create_materialized(
+        &mut self,
+        create: &CreateMaterialized,
+        tag: &mut String,
+    ) -> Result<()> {
+        let (query, results) =
+            self.bind_stored(|scope| describe_view(&create.query, scope)).await?;
+        if self.reads_temporary(&query) {
+            return Err(SqlError::unsupported("a materialized view of a temporary relation"));
+        }
+        if create.columns.len() > results.len() {
+            return Err(error!(SYNTAX_ERROR, "too many column names were specified"));
+        }
+        let Some(mut editor) = self.new_table(&create.name, &create.parameters, None).await? else {
+            return Ok(());
+        };
+        editor.table.materialized = Some(Materialized { query, is_populated: create.with_data });
+        for column in columns_of_query(&results, &create.columns)? {
+            editor.push_column(column).await?;
+        }
+        let table = editor.save();
+        if create.with_data {
+            *tag = format!("SELECT {}", self.populate(&table).await?);
+        }
+        Ok(())
+    }
+
+    pub(crate) async fn refresh(&mut self, name: &QualifiedName, form: Refresh) -> Result<()> {
+        let mode = if form == Refresh::Concurrent {
+            TableLock::Exclusive
+        } else {
+            TableLock::AccessExclusive
+        };
+        let mut table =
+            match self.open_with(name, mode, Wait::Block, Some(Privileges::MAINTAIN)).await? {
+                Relation::Table(table) if table.materialized.is_some() => table,
+                other => {
+                    return Err(error!(
+                        FEATURE_NOT_SUPPORTED,
+                        "\"{}\" is not a materialized view",
+                        other.name()
+                    ));
+                }
+            };
+        if form == Refresh::Concurrent {
+            check_concurrent(&table)?;
+            self.delete_rows(&table).await?;
+        } else {
+            let mut editor = self.edit(table.oid)?;
+            editor.renew_storage().await?;
+            editor
+                .table
+                .materialized
+                .iter_mut()
+                .for_each(|it| it.is_populated = form != Refresh::Discard);
+            table = editor.save();
+        }
+        if form == Refresh::Discard { Ok(()) } else { self.populate(&table).await.map(drop) }
+    }
+
+    /// Unlike new storage, this leaves the old rows to readers with an earlier snapshot.
+    async fn delete_rows(&mut self, table: &Arc<Table>) -> Result<()> {
+        let transaction = &mut *self.transaction;
+        let mut cursor = transaction.scan(Scan { with_handles: true, ..Scan::all(table, &[]) })?;
+        while let Some(rows) = transaction.next(&mut cursor).await? {
+            let handles = Vec::from_iter(rows.into_iter().filter_map(|mut row| row.pop()));
+            let locked = transaction.lock(table, &handles, Locking::Write(RowLock::Update)).await?;
+            let rows = locked
+                .into_iter()
+                .filter_map(|it| if let Locked::Row { row, .. } = it { Some(row) } else { None });
+            transaction.delete(table, &Vec::from_iter(rows)).await?;
+        }
+        transaction.end_statement().await
+    }
+
+    /// Inserts the rows of the query, and counts them.
+    async fn populate(&mut self, table: &Arc<Table>) -> Result<usize> {
+        let view = table.as_view().expect("the table is a materialized view");
+        let deputy = Deputy::new(self, table.owner);
+        let context = &mut *deputy.context;
+        let plan = loop {
+            let (version, plan) =
+                (context.catalog().version(), context.bind(|scope| plan_view(&view, scope))?);
+            if context.transaction.begin_statement(&plan.relations, version, Extent::Part).await?
+                == Begun::Ready
+            {
+                break plan;
+            }
+        };
+        context.insert_all(table, Execution::new(plan.into(), Vec::new())).await
+    }
+}
+
+/// We could do without the key, but the schema should also work in PostgreSQL.
+fn check_concurrent(table: &Table) -> Result<()> {
+    if !table.is_populated() {
+        return Err(SqlError::unsupported("CONCURRENTLY for a materialized view without data"));
+    }
+    if table.indexes.iter().any(Index::is_key) {
+        return Ok(());
+    }
+    Err(error!(
+        OBJECT_NOT_IN_PREREQUISITE_STATE,
+        "cannot refresh materialized view \"{}\" concurrently", table.name
+    )
+    .with_hint("Create a unique index with no WHERE clause on one or more of its columns."))
+}
+
+/// Acts as the owner until it is dropped. The owner wrote the query, and must not gain the rights
+/// of the user who refreshes it.
+struct Deputy<'a, 'b> {
+    context: &'a mut Context<'b>,
+    user: Oid,
+}
+
+impl<'a, 'b> Deputy<'a, 'b> {
+    fn new(context: &'a mut Context<'b>, owner: Oid) -> Self {
+        let user = context.user();
+        context.transaction.set_user(owner);
+        context.host.act_as(Some(owner));
+        Self { context, user }
+    }
+}
+
+impl Drop for Deputy<'_, '_> {
+    fn drop(&mut self) {
+        self.context.transaction.set_user(self.user);
+        self.context.host.act_as(None);
+    }
+}
