@@ -28,6 +28,8 @@ const VISITORS_MAX: usize = 512;
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// Scripts connect right after `init`, while the node still opens its data.
 const START_PATIENCE: Duration = Duration::from_secs(2);
+/// A node without a quorum must still stop.
+const WITHDRAWAL_TIMEOUT: Duration = Duration::from_secs(2);
 const PASSWORD_CHECK_PAUSE: Duration = Duration::from_secs(1);
 
 pub(crate) struct SqlPort {
@@ -201,7 +203,14 @@ impl Guest for SqlPort {
     }
 
     fn drain(self: Arc<Self>) -> Task<()> {
-        Box::pin(async move { self.opened().server.drain().await })
+        Box::pin(async move {
+            self.opened().server.drain().await;
+            if let Some(service) = self.service() {
+                let _ =
+                    tokio::time::timeout(WITHDRAWAL_TIMEOUT, service.store().withdraw_tickets())
+                        .await;
+            }
+        })
     }
 
     fn metrics(&self, page: &mut MetricsPage) {

@@ -14,25 +14,10 @@ const SHOP: &str = include_str!("../dumps/shop.sql");
 /// Without a fixed key, each dump has a random line.
 const PLAIN: &str = "pg_dump --restrict-key=k";
 const ONLY_ROLES: &str = "pg_dumpall --restrict-key=k --roles-only";
-const DESCRIPTIONS: [&str; 17] = [
-    "\\l",
-    "\\dn+",
-    "\\dt",
-    "\\dt stock.*",
-    "\\di",
-    "\\dv",
-    "\\ds",
-    "\\du+",
-    "\\drg",
-    "\\drds",
-    "\\dp",
-    "\\ddp",
-    "\\dT+",
-    "\\df",
-    "\\d public.*",
-    "\\d+ stock.*",
-    "\\d+ totals|best_customers|category_paths",
-];
+const LISTS: &str = r"\l \dn+ \dt \dt stock.* \di \dv \ds \du+ \drg \drds \dp \ddp \dT+ \d stock.*";
+/// Returns a command for each table, view and sequence.
+const DESCRIBE_EACH: &str = r"\t \a \\ SELECT '\d+ ' || oid::regclass FROM pg_class
+    WHERE relkind IN ('r', 'v', 'S') AND oid >= 16384";
 
 /// Runs PostgreSQL's clients against one server.
 #[derive(Clone, Copy)]
@@ -83,7 +68,9 @@ async fn a_database_returns_to_postgresql_unchanged() {
 
     let original = theirs.load("shop", SHOP).await;
     let moved = ours.load("shop", &original).await;
-    for description in DESCRIPTIONS {
+    let each = theirs.psql("shop", DESCRIBE_EACH).await;
+    assert!(each.lines().count() > 30);
+    for description in [LISTS, &each, &each.replace('+', "")] {
         assert_same(&theirs.psql("shop", description).await, &ours.psql("shop", description).await);
     }
     assert_same(&original, &theirs.load("plain", &moved).await);

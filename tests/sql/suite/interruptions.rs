@@ -68,13 +68,15 @@ async fn a_stopping_node_lets_a_transaction_commit() {
     let (idle, busy) = (&mut cluster.connect(0).await, &mut cluster.connect(0).await);
     let endless = &mut cluster.connect(0).await;
     rows(busy, &format!("BEGIN; {UPDATE}")).await;
+    rows(endless, "SELECT pg_advisory_lock(1)").await;
     begin(&cluster, endless, "SELECT pg_sleep(1000)").await;
     cluster.nodes[0].running().terminate();
     assert_eq!(code(idle.answer().await), "57P01");
     rows(busy, "COMMIT").await;
     assert_eq!([code(busy.answer().await), code(endless.answer().await)], ["57P01"; 2]);
     assert_eq!(cluster.nodes[0].running().ended().await, Some(0));
-    assert_eq!(rows(&mut cluster.connect(1).await, "TABLE t").await, ["1|1"]);
+    let after = "SELECT n, pg_try_advisory_lock(1) FROM t";
+    assert_eq!(rows(&mut cluster.connect(1).await, after).await, ["1|t"]);
 }
 
 #[tokio::test]

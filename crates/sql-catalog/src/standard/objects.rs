@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use quorate_sql_bind::Style;
+use quorate_sql_bind::{Style, updatable_columns};
 use quorate_sql_schema::{Privileges, Relation, Sequence};
 use quorate_sql_types::{Result, Typmod};
 
@@ -130,7 +130,8 @@ impl Viewer<'_> {
     }
 
     /// Whether statements can change the relation, or the column at this position.
-    pub(super) fn is_updatable(self, relation: &Relation, _position: Option<usize>) -> bool {
-        matches!(relation, Relation::Table(_))
+    pub(super) fn is_updatable(self, relation: &Relation, position: Option<usize>) -> bool {
+        updatable_columns(relation, &self.scope())
+            .is_some_and(|all| position.map_or(all.contains(&true), |it| all[it]))
     }
 }

@@ -12,7 +12,7 @@ use crate::errors::Attempt;
 use crate::format::{keys, record};
 use crate::schema::{Head, Member};
 use crate::sessions::lock;
-use crate::store::Shared;
+use crate::store::{Shared, Store};
 
 /// Milliseconds without contact after which a waiter takes a member's locks.
 const SILENCE_MS: u64 = 10_000;
@@ -46,6 +46,14 @@ pub(super) async fn open(
 
 pub(super) async fn write(transaction: &mut Transaction, key: Bytes, queue: &[Place]) -> Attempt {
     Ok(transaction.write_covered(key, (!queue.is_empty()).then(|| record::encode(&queue))).await?)
+}
+
+impl Store {
+    /// Tries to remove the tickets of freed advisory locks before a stop. Afterwards, other nodes cannot
+    /// ask about them, and would wait as for a dead holder.
+    pub async fn withdraw_tickets(&self) {
+        let _ = self.shared.sweep_all().await;
+    }
 }
 
 impl Shared {

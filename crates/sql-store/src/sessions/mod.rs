@@ -126,7 +126,7 @@ pub(crate) struct Sessions {
 }
 
 impl Store {
-    /// Opens a database for a session. Waits for a DROP DATABASE in progress.
+    /// Opens a database of the cached catalog. Waits for a DROP DATABASE in progress.
     ///
     /// # Errors
     /// 3D000, 53300 beyond the role's limit, and those of
@@ -134,7 +134,6 @@ impl Store {
     pub async fn connect(&self, visitor: Visitor<'_>) -> Result<Connection> {
         let name = visitor.database;
         let mut transaction = self.begin(Isolation::ReadCommitted, oids::FIRST_ROLE);
-        transaction.confirm_catalog().await?;
         if let Some(database) = transaction.catalog().database_named(name).map(|it| it.oid) {
             transaction.lock_object(database, TableLock::AccessShare, Wait::Block).await?;
             if transaction.catalog().database(database).is_some_and(|it| it.name == name) {
