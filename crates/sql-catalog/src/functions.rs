@@ -105,9 +105,7 @@ impl Viewer<'_> {
             (arguments.oid(0), arguments.text(0).unwrap_or_default(), arguments.number());
         let style = if arguments.flag() { Style::Pretty } else { Style::Plain };
         let function = || declarations().find(|it| it.oid == oid);
-        let types = |oids: &[Oid]| {
-            Vec::from_iter(oids.iter().filter_map(|it| self.type_name(*it, None))).join(", ")
-        };
+        let types = |oids: &[Oid]| self.type_names(oids).join(", ");
         Ok(Value::from(match subject {
             "keywords" => return Ok(fixed::keywords()),
             "userbyid" => Some(self.role_name(oid)),

@@ -1,6 +1,6 @@
 //! The names of objects, and the text forms of `regclass` and its kin.
 
-use quorate_sql_functions::{function_name, function_oids};
+use quorate_sql_functions::{declarations, function_name, function_oids};
 use quorate_sql_schema::{ColumnId, Relation};
 use quorate_sql_types::{
     Oid, Result, SqlError, SqlState, Type, Typmod, Value, quote_identifier, split_identifiers,
@@ -25,6 +25,9 @@ impl<'a> Viewer<'a> {
                 1 => quoted(name),
                 _ => format!("pg_catalog.{}", quoted(name)),
             }),
+            Type::REGPROCEDURE => declarations().find(|it| it.oid == oid).map(|it| {
+                format!("{}({})", quoted(it.name), self.type_names(it.parameters).join(","))
+            }),
             Type::REGNAMESPACE => {
                 let schema = self.catalog.schema(oid)?;
                 schema
@@ -48,6 +51,7 @@ impl<'a> Viewer<'a> {
         let parts = split_identifiers(text, '.').unwrap_or_default();
         match (ty, &parts[..]) {
             (Type::REGTYPE, _) => self.type_oid(text),
+            (Type::REGPROCEDURE, _) => self.overload_oid(text),
             (Type::REGCLASS, [_, ..]) => Ok(self.catalog.resolve(self.path, &parts)?.oid()),
             (Type::REGPROC, [.., name]) => match (
                 self.catalog.split_name(self.path.database, &parts)?.0,
@@ -67,6 +71,34 @@ impl<'a> Viewer<'a> {
             }
             _ => Err(SqlError::unsupported(format_args!("a name as {ty}"))),
         }
+    }
+
+    /// Reads `name(type, …)`.
+    fn overload_oid(self, text: &str) -> Result<Oid> {
+        let Some((name, types)) =
+            text.trim_end().strip_suffix(')').and_then(|it| it.split_once('('))
+        else {
+            return Err(SqlError::new(
+                SqlState::INVALID_TEXT_REPRESENTATION,
+                "expected a name, and types in parentheses",
+            ));
+        };
+        let types = types
+            .trim()
+            .split_terminator(',')
+            .map(|it| self.type_oid(it))
+            .collect::<Result<Vec<_>>>()?;
+        let parts = split_identifiers(name, '.').unwrap_or_default();
+        let (schema, name) = self.catalog.split_name(self.path.database, &parts)?;
+        let found = declarations().find(|it| it.name == name && it.parameters == types);
+        let found = found.filter(|_| schema.is_none_or(|it| it == "pg_catalog"));
+        found
+            .map(|it| it.oid)
+            .ok_or_else(|| missing(SqlState::UNDEFINED_FUNCTION, "function", text))
+    }
+
+    pub(crate) fn type_names(self, oids: &[Oid]) -> Vec<String> {
+        oids.iter().filter_map(|it| self.type_name(*it, None)).collect()
     }
 
     /// Also finds the types that only `pg_type` has.

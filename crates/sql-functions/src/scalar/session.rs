@@ -65,6 +65,7 @@ const CATALOG_FUNCTIONS: &[&str] = &[
     "to_regclass",
     "to_regnamespace",
     "to_regproc",
+    "to_regprocedure",
     "to_regrole",
     "to_regtype",
     "to_regtypemod",

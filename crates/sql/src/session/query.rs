@@ -6,7 +6,7 @@ use quorate_sql_bind::Parameters;
 use quorate_sql_exec::Execution;
 use quorate_sql_parser::Statement;
 use quorate_sql_plan::{Command, Plan, ResultColumn};
-use quorate_sql_schema::TableLock;
+use quorate_sql_schema::{Relation, RelationUse, TableLock};
 use quorate_sql_store::{Begun, Extent, Isolation};
 use quorate_sql_types::{Result, SqlError, SqlState};
 
@@ -80,7 +80,14 @@ impl Session {
     pub(super) async fn plan_with(&mut self, planner: Planner<'_>) -> Result<Arc<Plan>> {
         self.refresh();
         let (first, version) = (planner(&self.environment), self.environment.catalog.version());
-        if first.as_ref().is_ok_and(|plan| !plan.reads_catalog) {
+        // The storage confirms the catalog by itself before it reads a virtual table.
+        let is_virtual = |it: &RelationUse| {
+            matches!(self.environment.catalog.relation(it.oid), Some(Relation::Virtual(_)))
+        };
+        if first
+            .as_ref()
+            .is_ok_and(|plan| !plan.reads_catalog || plan.relations.iter().any(is_virtual))
+        {
             return first;
         }
         Box::pin(self.confirm_catalog()).await?;
