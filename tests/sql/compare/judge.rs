@@ -107,8 +107,8 @@ fn verdict(sql: &str, expected: &Outcome, found: &Outcome) -> Option<&'static st
         {
             "PostgreSQL refuses GROUPING of an expression within a subquery"
         }
-        (Ok(a), Err(b))
-            if a.tag == "INSERT 0 0"
+        (a, Err(b))
+            if a.as_ref().map_or_else(|it| is_violation(&it.code), |it| it.tag == "INSERT 0 0")
                 && b.message.starts_with("ON CONFLICT does not support deferrable") =>
         {
             "PostgreSQL refuses a deferrable arbiter only when a row reaches it"

@@ -225,7 +225,7 @@ impl Writer<'_> {
             Value::Int(_) | Value::Float4(_) | Value::Float8(_) | Value::Numeric(_) => {
                 match shown()? {
                     digits if digits.ends_with(|c: char| c.is_ascii_digit()) => {
-                        self.out.push_str(&digits)
+                        self.out.push_str(&digits);
                     }
                     word => quote(&word, self.out),
                 }

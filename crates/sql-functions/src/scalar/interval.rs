@@ -73,7 +73,7 @@ pub(crate) fn multiply(span: Interval, factor: f64) -> Result<Interval> {
     if factor.is_infinite() {
         return infinity(span.span() as f64 * factor);
     }
-    Ok(scale(span, &|amount| amount * factor)?.into())
+    scale(span, &|amount| amount * factor)
 }
 
 pub(crate) fn divide(span: Interval, divisor: f64) -> Result<Interval> {

@@ -63,10 +63,11 @@ fn interval(call: &mut Call<'_>) -> Result<Value> {
     if !seconds.is_finite() {
         return Err(overflow("interval"));
     }
+    let [months, days, _] = Interval::new([years * 12 + months, weeks * 7 + days, 0])?.parts();
     super::float::sum(seconds * 1e6, Type::FLOAT8, &[seconds])?;
     let micros = ((hours * 60 + minutes) * i128::from(MINUTE))
         .saturating_add((seconds * 1e6).round_ties_even() as i128);
-    Ok(Interval::new([years * 12 + months, weeks * 7 + days, micros])?.into())
+    Ok(Interval::new([months, days, micros])?.into())
 }
 
 fn from_epoch(seconds: f64) -> Result<Timestamp> {

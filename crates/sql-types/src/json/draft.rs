@@ -79,7 +79,7 @@ impl<'a> Draft<'a> {
                 Kind::String => put_scalar(Kind::String, &part.unquoted(), out),
                 Kind::Number => put_scalar(Kind::Number, &number::to_plain(part.text)?, out),
                 Kind::Array => {
-                    Self::Array(part.elements().iter().map(Self::Text).collect()).write(out)?
+                    Self::Array(part.elements().iter().map(Self::Text).collect()).write(out)?;
                 }
                 Kind::Object => {
                     let members = part.members().map(|(key, value)| (key, Self::Text(value)));
