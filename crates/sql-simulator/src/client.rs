@@ -40,7 +40,7 @@ const ALTERATIONS: [&str; 11] = [
     "ALTER SEQUENCE events_id_seq INCREMENT 1; ANALYZE accounts",
 ];
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Job {
     SetUp,
     Transfer,
@@ -66,11 +66,10 @@ pub(crate) type Mix = &'static [(Job, usize)];
 
 impl Job {
     pub(crate) const LEAGUE: Mix = &[
-        (Self::Play, 20),
+        (Self::Play, 30),
         (Self::Migrate, 1),
         (Self::BuildConcurrently, 3),
-        (Self::CheckLeague, 4),
-        (Self::CheckIndexes, 2),
+        (Self::CheckIndexes, 1),
     ];
     pub(crate) const BANK: Mix = &[
         (Self::Transfer, 6),
@@ -95,6 +94,8 @@ pub(crate) struct Client {
     pub(crate) session: Option<Session>,
     pub(crate) ledger: Rc<RefCell<Ledger>>,
     pub(crate) rng: Rng,
+    /// The lengths from which it picks each pause.
+    pub(crate) pauses_ms: &'static [u64],
     pub(crate) trace: Tracer,
 }
 
@@ -331,7 +332,7 @@ impl Client {
     }
 
     pub(crate) async fn pause(&mut self) {
-        self.service.store().node().runtime().sleep(self.rng.pick(&[1, 20, 100, 400])).await;
+        self.service.store().node().runtime().sleep(self.rng.pick(self.pauses_ms)).await;
     }
 
     pub(crate) async fn numbers(&mut self, statement: &str) -> Result<Vec<i64>> {

@@ -1,14 +1,16 @@
 //! Random changes of teams and players, beside DDL and concurrent index builds.
 //!
-//! All keys come from a few numbers, so parents and children meet all the time. Nothing but the
-//! constraints keeps these tables consistent.
+//! Most changes concern the first team, so new children keep meeting a parent that disappears. No key
+//! returns, so an orphan would stay one.
 
 use quorate_sql_types::Result;
 
+use crate::audit::check_indexes;
 use crate::client::Client;
 
-/// Each `?` in a statement becomes a number below this.
-pub(crate) const NUMBERS: u64 = 8;
+/// Each `?` in a statement becomes a number below this. `#` becomes a new key, and `@` the ID of
+/// the first team.
+pub(crate) const NUMBERS: u64 = 5;
 
 pub(crate) const TABLES: &str = "DROP TABLE IF EXISTS teams, players; \
     CREATE TABLE teams (id int PRIMARY KEY, code int UNIQUE, wins int); \
@@ -17,23 +19,24 @@ pub(crate) const TABLES: &str = "DROP TABLE IF EXISTS teams, players; \
         rival int REFERENCES teams (code) INITIALLY DEFERRED, \
         mentor int REFERENCES players ON DELETE SET NULL ON UPDATE CASCADE, \
         seat int UNIQUE INITIALLY DEFERRED, shirt int, tags int[]); \
-    INSERT INTO teams SELECT n, n FROM generate_series(0, 5) n; \
+    INSERT INTO teams SELECT n, n FROM generate_series(0, 3) n; \
     INSERT INTO players (id, team) SELECT id, id FROM teams";
-const MOVES: [&str; 14] = [
-    "INSERT INTO teams VALUES (?, ?), (?, ?) ON CONFLICT DO NOTHING",
-    "INSERT INTO players (id, team, shirt, tags) VALUES (?, ?, ?, '{?, ?}')",
-    "INSERT INTO players (id, team) VALUES (?, ?) ON CONFLICT (id) DO UPDATE SET team = ?",
-    "INSERT INTO players (id, seat, tags) VALUES (?, ?, '{?}') ON CONFLICT (id) DO NOTHING",
-    "DELETE FROM teams WHERE id = ?",
-    "DELETE FROM players WHERE id = ?",
-    "UPDATE teams SET id = ? WHERE code = ?",
-    "UPDATE teams SET code = ? WHERE id = ?",
-    "UPDATE teams SET wins = ? WHERE id >= ?",
-    "UPDATE players SET id = ?, seat = ? WHERE id = ?",
-    "UPDATE players SET rival = ? WHERE id IN (?, ?)",
-    "UPDATE players SET mentor = ?, rival = NULL WHERE id = ?",
-    "UPDATE players SET shirt = ?, tags = '{?, ?}' WHERE id = ?",
-    "SAVEPOINT s; DELETE FROM players WHERE id > ?; SET CONSTRAINTS ALL IMMEDIATE; ROLLBACK TO s",
+/// With their weights.
+const MOVES: [(&str, usize); 11] = [
+    ("INSERT INTO players (id, team, shirt, tags) VALUES (#, @, # % 50, '{?, ?}')", 6),
+    ("INSERT INTO players (id, rival, seat) SELECT #, min(code), ? FROM teams", 1),
+    ("INSERT INTO players (id, team, mentor) SELECT #, @, max(id) FROM players", 1),
+    ("DELETE FROM teams WHERE id = @; INSERT INTO teams VALUES (#, #)", 3),
+    ("UPDATE teams SET id = # WHERE id = @", 2),
+    ("UPDATE teams SET code = # WHERE code = (SELECT min(code) FROM teams)", 1),
+    ("UPDATE teams SET wins = # WHERE id = @", 1),
+    ("DELETE FROM players WHERE seat >= 0 OR id % 9 = ?", 2),
+    ("UPDATE players SET id = # WHERE id = (SELECT min(id) FROM players)", 1),
+    ("UPDATE players SET shirt = (id + #) % 50, tags = '{?, ?}' WHERE id % 5 = ?", 4),
+    (
+        "SAVEPOINT s; DELETE FROM teams WHERE id = @; SET CONSTRAINTS ALL IMMEDIATE; ROLLBACK TO s",
+        1,
+    ),
 ];
 const MIGRATIONS: [&str; 7] = [
     "ALTER TABLE players DROP CONSTRAINT member, ADD CONSTRAINT member FOREIGN KEY (team) \
@@ -50,7 +53,7 @@ const MIGRATIONS: [&str; 7] = [
 const INDEXES: [[&str; 3]; 6] = [
     ["", "by_team", "(team, shirt)"],
     ["", "by_rival", "(rival) WHERE rival IS NOT NULL"],
-    ["", "by_mentor", "USING hash (mentor)"],
+    ["", "by_digit", "USING hash ((shirt % 5))"],
     ["", "by_tags", "USING gin (tags)"],
     ["UNIQUE", "by_shirt", "(shirt) INCLUDE (team)"],
     ["UNIQUE", "by_sum", "((shirt + id)) WHERE id > 1"],
@@ -65,9 +68,14 @@ impl Client {
             return self.query(&statement).await.map(drop);
         }
         self.begin().await?;
-        self.query(&statement).await?;
-        while self.rng.chance(400) {
+        if self.rng.chance(500) {
+            // This takes a snapshot, which the pause makes old.
+            self.check_league().await?;
             self.pause().await;
+        }
+        self.query(&statement).await?;
+        self.pause().await;
+        while self.rng.chance(300) {
             let statement = self.next_move();
             self.query(&statement).await?;
         }
@@ -75,7 +83,12 @@ impl Client {
     }
 
     fn next_move(&mut self) -> String {
-        let letters = self.rng.pick(&MOVES).chars();
+        self.ledger.borrow_mut().moves += 1;
+        let key = (NUMBERS + self.ledger.borrow().moves).to_string();
+        let statement =
+            self.rng.pick(&MOVES.map(|(statement, weight)| vec![statement; weight]).concat());
+        let statement = statement.replace('#', &key).replace('@', "(SELECT min(id) FROM teams)");
+        let letters = statement.chars();
         letters
             .map(|it| if it == '?' { char::from(b'0' + self.rng.below(NUMBERS) as u8) } else { it })
             .collect()
@@ -98,7 +111,8 @@ impl Client {
             "CREATE {unique} INDEX CONCURRENTLY IF NOT EXISTS {name} ON players {definition}"
         );
         let built = self.query(&create).await;
-        self.query("RESET statement_timeout").await.and(built).map(drop)
+        self.query("RESET statement_timeout").await.and(built)?;
+        check_indexes(self.service.store()).await
     }
 
     pub(crate) async fn check_league(&mut self) -> Result<()> {

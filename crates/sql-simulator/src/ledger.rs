@@ -15,6 +15,8 @@ pub(crate) struct Ledger {
     pub(crate) generation: i64,
     /// The values that clients have committed to the counter.
     pub(crate) counted: BTreeSet<i64>,
+    /// The changes of teams and players so far.
+    pub(crate) moves: u64,
     pub(crate) counts: BTreeMap<String, u64>,
 }
 

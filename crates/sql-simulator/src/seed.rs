@@ -111,6 +111,7 @@ impl Run<'_> {
             service: self.services.on(node),
             session: None,
             ledger: Rc::clone(&self.ledger),
+            pauses_ms: if self.mix == Job::LEAGUE { &[1, 5, 20, 60] } else { &[1, 20, 100, 400] },
             rng: self.rng.split(),
             trace: Box::new(move |event| trace(&format_args!("n{node} c{number} {event}"))),
         }
