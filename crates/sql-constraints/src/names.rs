@@ -1,6 +1,6 @@
 //! Resolves the names in SET CONSTRAINTS.
 
-use quorate_sql_schema::{Catalog, Relation, SearchPath, Table};
+use quorate_sql_schema::{Catalog, SearchPath, Table};
 use quorate_sql_store::Timing;
 use quorate_sql_types::{Oid, Result, SqlError, SqlState};
 
@@ -28,10 +28,9 @@ pub fn find_constraints(
         }
     };
     for schema in schemas {
-        let found = Vec::from_iter(catalog.relations_in(schema).filter_map(|it| match it {
-            Relation::Table(table) if table.has_constraint(name) => Some(deferrable(table, name)),
-            _ => None,
-        }));
+        let found = Vec::from_iter(
+            catalog.tables_with_constraint(schema, name).map(|table| deferrable(table, name)),
+        );
         if timing == Timing::Deferred && found.contains(&None) {
             return Err(SqlError::new(
                 SqlState::WRONG_OBJECT_TYPE,

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use quorate_sql_parser::QualifiedName;
 use quorate_sql_parser::ddl::{NewName, Persistence};
-use quorate_sql_schema::{Privileges, Relation, Table};
+use quorate_sql_schema::{Privileges, Table};
 use quorate_sql_store::Claim;
 use quorate_sql_types::{NAME_BYTES_MAX, Oid, Result};
 
@@ -117,18 +117,15 @@ impl Context<'_> {
         column: &str,
         label: &str,
     ) -> String {
-        let neighbours =
-            self.catalog().relations_in(table.schema).filter_map(|relation| match relation {
-                Relation::Table(other) if other.oid != table.oid => Some(&**other),
-                _ => None,
-            });
-        // No candidate shortens the table's name further than this.
-        let stem = &table.name[..table.name.floor_char_boundary(NAME_BYTES_MAX / 4)];
-        let names = neighbours.chain([table]).flat_map(Table::constraint_names);
-        let taken = BTreeSet::from_iter(names.filter(|name| name.starts_with(stem)));
-        candidates(&table.name, column, label)
-            .find(|it| !taken.contains(it))
-            .expect("they never end")
+        let own = BTreeSet::from_iter(table.constraint_names());
+        let is_free = |name: &String| {
+            !own.contains(name)
+                && self
+                    .catalog()
+                    .tables_with_constraint(table.schema, name)
+                    .all(|it| it.oid == table.oid)
+        };
+        candidates(&table.name, column, label).find(is_free).expect("they never end")
     }
 }
 

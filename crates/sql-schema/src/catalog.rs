@@ -1,8 +1,10 @@
 //! All descriptors at one moment, in memory.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
+use immutable_chunkmap::map::MapS;
+use immutable_chunkmap::set::SetS;
 use quorate_sql_types::{Oid, Result, SqlError, SqlState};
 
 use crate::rules::Directory;
@@ -21,20 +23,24 @@ pub struct CatalogVersion {
 }
 
 /// The objects of all databases. Lists ascend by OID.
+///
+/// Each change works on a copy, so the copies share the maps that grow with the number of tables.
 #[derive(Clone, Debug, Default)]
 pub struct Catalog {
     version: CatalogVersion,
     databases: BTreeMap<Oid, Arc<Database>>,
     roles: BTreeMap<Oid, Arc<Role>>,
     schemas: BTreeMap<Oid, Arc<Schema>>,
-    relations: BTreeMap<Oid, Relation>,
+    relations: MapS<Oid, Relation>,
     /// The relations of each schema.
-    names: BTreeMap<Oid, BTreeMap<Arc<str>, Oid>>,
+    names: BTreeMap<Oid, MapS<Arc<str>, Oid>>,
     enums: BTreeMap<Oid, Arc<Enum>>,
-    properties: BTreeMap<Oid, Arc<Properties>>,
+    properties: MapS<Oid, Arc<Properties>>,
     /// Pairs of an object, and a relation that needs it.
-    users: BTreeSet<(Oid, Oid)>,
-    statistics: BTreeMap<StorageId, Statistics>,
+    users: SetS<(Oid, Oid)>,
+    /// Pairs of the name of a constraint, and its table.
+    constraints: SetS<(Arc<str>, Oid)>,
+    statistics: MapS<StorageId, Statistics>,
     settings: Settings,
     pub(crate) directory: OnceLock<Arc<Directory>>,
 }
@@ -151,11 +157,7 @@ impl Catalog {
 
     /// The relations of a schema, ascending by name.
     pub fn relations_in(&self, schema: Oid) -> impl Iterator<Item = &Relation> {
-        self.names
-            .get(&schema)
-            .into_iter()
-            .flat_map(|it| it.values())
-            .filter_map(|oid| self.relation(*oid))
+        self.names.get(&schema).into_iter().flatten().filter_map(|(_, oid)| self.relation(*oid))
     }
 
     /// A schema of any database.
@@ -175,7 +177,7 @@ impl Catalog {
 
     /// The relations of all databases.
     pub fn all_relations(&self) -> impl Iterator<Item = &Relation> {
-        self.relations.values()
+        self.relations.into_iter().map(|(_, relation)| relation)
     }
 
     /// Whether the sessions of a database see the relation.
@@ -222,7 +224,7 @@ impl Catalog {
 
     /// The properties of all objects that have some.
     pub fn all_properties(&self) -> impl Iterator<Item = &Arc<Properties>> {
-        self.properties.values()
+        self.properties.into_iter().map(|(_, properties)| properties)
     }
 
     /// Whether the schema exists, and belongs to a session.
@@ -334,6 +336,18 @@ impl Catalog {
         pairs.filter_map(|(_, user)| self.relation(*user))
     }
 
+    /// The tables of a schema that have a constraint with this name.
+    pub fn tables_with_constraint(
+        &self,
+        schema: Oid,
+        name: &str,
+    ) -> impl Iterator<Item = &Arc<Table>> {
+        let pairs = self.constraints.range((Arc::from(name), 0)..=(Arc::from(name), Oid::MAX));
+        pairs
+            .filter_map(|(_, table)| self.table(*table))
+            .filter(move |table| table.schema == schema)
+    }
+
     /// The foreign keys that reference a table, each with its child.
     pub fn references_to(&self, parent: Oid) -> impl Iterator<Item = (&Arc<Table>, &ForeignKey)> {
         let children = self.users_of(parent).filter_map(|user| self.table(user.oid()));
@@ -394,7 +408,7 @@ impl Catalog {
             Object::Role(role) => drop(self.roles.insert(role.oid, role)),
             Object::Schema(schema) => drop(self.schemas.insert(schema.oid, schema)),
             Object::Enum(it) => drop(self.enums.insert(it.oid, it)),
-            Object::Properties(it) => drop(self.properties.insert(it.object, it)),
+            Object::Properties(it) => drop(self.properties.insert_cow(it.object, it)),
             Object::Table(table) => {
                 for place in 0..table.indexes.len() {
                     self.add_relation(Relation::Index(table.clone(), place));
@@ -404,7 +418,7 @@ impl Catalog {
             Object::View(view) => self.add_relation(Relation::View(view)),
             Object::Sequence(sequence) => self.add_relation(Relation::Sequence(sequence)),
             Object::Statistics(statistics) => {
-                self.statistics.insert(statistics.storage, statistics);
+                self.statistics.insert_cow(statistics.storage, statistics);
             }
             Object::Settings(settings) => self.settings = settings,
         }
@@ -421,34 +435,44 @@ impl Catalog {
                 self.enums.remove(&oid);
                 self.remove_relation(oid);
             }
-            ObjectId::Statistics(storage) => drop(self.statistics.remove(&storage)),
-            ObjectId::Properties(oid) => drop(self.properties.remove(&oid)),
+            ObjectId::Statistics(storage) => drop(self.statistics.remove_cow(&storage)),
+            ObjectId::Properties(oid) => drop(self.properties.remove_cow(&oid)),
             ObjectId::Settings => self.settings = Settings::default(),
         }
     }
 
     fn add_relation(&mut self, relation: Relation) {
         let names = self.names.entry(relation.schema()).or_default();
-        names.insert(relation.name().into(), relation.oid());
-        self.users.extend(relation.needs().into_iter().map(|needed| (needed, relation.oid())));
-        self.relations.insert(relation.oid(), relation);
+        names.insert_cow(relation.name().into(), relation.oid());
+        for needed in relation.needs() {
+            self.users.insert_cow((needed, relation.oid()));
+        }
+        if let Relation::Table(table) = &relation {
+            for name in table.constraint_names() {
+                self.constraints.insert_cow((name.as_str().into(), table.oid));
+            }
+        }
+        self.relations.insert_cow(relation.oid(), relation);
     }
 
     fn remove_relation(&mut self, oid: Oid) {
-        let Some(relation) = self.relations.remove(&oid) else { return };
+        let Some(relation) = self.relations.remove_cow(&oid) else { return };
         for needed in relation.needs() {
-            self.users.remove(&(needed, oid));
+            self.users.remove_cow(&(needed, oid));
         }
         // Its successor may already have taken the name.
         if let Some(names) = self.names.get_mut(&relation.schema())
             && names.get(relation.name()) == Some(&oid)
         {
-            names.remove(relation.name());
-            if names.is_empty() {
+            names.remove_cow(&Arc::<str>::from(relation.name()));
+            if names.len() == 0 {
                 self.names.remove(&relation.schema());
             }
         }
         if let Relation::Table(table) = relation {
+            for name in table.constraint_names() {
+                self.constraints.remove_cow(&(name.as_str().into(), oid));
+            }
             table.indexes.iter().for_each(|index| self.remove_relation(index.oid));
         }
     }
