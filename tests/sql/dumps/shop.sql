@@ -105,6 +105,8 @@ CREATE VIEW totals AS SELECT o.id, o.customer, sum(l.quantity * p.price) FILTER 
 CREATE VIEW best_customers WITH (security_barrier) AS SELECT DISTINCT ON (customer) customer,
     rank() OVER (ORDER BY total DESC), CASE WHEN total > 100 THEN 'large' ELSE 'small' END AS size
     FROM totals t WHERE EXISTS (SELECT FROM addresses a WHERE a.customer = t.customer) ORDER BY customer LIMIT 10;
+CREATE MATERIALIZED VIEW revenue AS SELECT customer, sum(total) AS total FROM totals GROUP BY customer;
+CREATE UNIQUE INDEX ON revenue (customer);
 CREATE VIEW category_paths AS WITH RECURSIVE tree (id, path) AS (SELECT id, ARRAY[name] FROM categories WHERE parent IS NULL
     UNION ALL SELECT c.id, path || name FROM tree JOIN categories c ON parent = tree.id) SELECT * FROM tree;
 
