@@ -38,6 +38,8 @@ pub async fn execute(ddl: &Ddl, mut context: Context<'_>) -> Result<String> {
     context.transaction.begin_ddl().await?;
     let mut tag = ddl.command().to_owned();
     start(ddl, &mut context, &mut tag).await?;
+    // The query of CREATE TABLE AS can change rows.
+    Box::pin(context.enforcer().handle_events()).await?;
     context.transaction.end_statement().await?;
     Ok(tag)
 }
