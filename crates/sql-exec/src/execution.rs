@@ -59,6 +59,9 @@ impl Execution {
         let run =
             &mut Run { plan, state: &mut self.state, storage: context.storage, host: context.host };
         let is_first = std::mem::replace(&mut self.progress, Progress::Running) == Progress::New;
+        if is_first && !plan.lists.is_empty() {
+            Box::pin(run.sort_lists()).await?;
+        }
         let runs_changes = is_first && !plan.common_tables.is_empty();
         if runs_changes {
             Box::pin(common::complete_all(Timing::Before, run)).await?;

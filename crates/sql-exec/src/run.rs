@@ -12,7 +12,7 @@ use quorate_sql_types::{Oid, Result, Value};
 
 use crate::memory::Reservation;
 use crate::operator::common::CommonRows;
-use crate::spill::RowTable;
+use crate::spill::{RowTable, Sorter};
 use crate::subquery::Remembered;
 use crate::{Host, yield_now};
 
@@ -28,6 +28,7 @@ const LARGE_VALUE_BYTES: usize = 4 << 10;
 pub(crate) struct State {
     pub(crate) row: Variables,
     pub(crate) parameters: Vec<Value>,
+    lists_memory: Reservation,
     /// The work since the last yield.
     pub(crate) steps: usize,
     pub(crate) rows_affected: u64,
@@ -132,6 +133,32 @@ impl Run<'_> {
             self.state.steps = 0;
             yield_now().await;
         }
+    }
+
+    /// Appends the plan's lists to the parameters.
+    pub(crate) async fn sort_lists(&mut self) -> Result<()> {
+        self.state.parameters.truncate(self.plan.parameters.len());
+        for list in &self.plan.lists {
+            let mut value = self.value(list).await?;
+            self.state.lists_memory.grow(value.memory_size(), self.host)?;
+            if let Some(array) = value.as_array() {
+                // Unlike a plain sort, the sorter yields.
+                let mut sorter = Sorter::by_first(1);
+                for element in array.elements() {
+                    sorter.push(vec![element.clone()], self).await?;
+                    self.pace().await;
+                }
+                sorter.finish(self).await?;
+                let mut sorted = Vec::with_capacity(array.elements().len());
+                while let Some(row) = sorter.next()? {
+                    sorted.extend(row);
+                    self.pace().await;
+                }
+                value = Value::array(sorted);
+            }
+            self.state.parameters.push(value);
+        }
+        Ok(())
     }
 
     fn attempt(&mut self, expr: &Expr, journal: &mut Vec<Value>) -> Result<Value, Stop> {

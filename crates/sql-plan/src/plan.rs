@@ -18,6 +18,8 @@ pub struct Plan {
     pub returns_rows: bool,
     /// The types of `$1` and the following.
     pub parameters: Vec<Type>,
+    /// Arrays that depend only on those. Once sorted, they are the next parameters.
+    pub lists: Vec<Expr>,
     /// The relations to lock and to check rights for.
     pub relations: Vec<RelationUse>,
     /// Whether it changes or locks rows. Functions on sequences do not count.

@@ -152,7 +152,10 @@ impl<'a> Names<'a> {
         let postfix = |test: &str| format!("({} {test})", args[0]);
         match &expr.op {
             Op::Constant(value) => constant(value, expr, self.format),
-            Op::Parameter(index) => format!("${}", index + 1),
+            Op::Parameter(index) => match index.checked_sub(self.plan.parameters.len()) {
+                Some(list) => self.expr(&self.plan.lists[list]),
+                None => format!("${}", index + 1),
+            },
             Op::Var(var) => self.var(*var).into(),
             Op::Call(function) if function.is_operator() && args.len() == 2 => {
                 infix(function.name())

@@ -338,7 +338,10 @@ fn fields(value: &Value) -> &[Value] {
 }
 
 fn in_sorted(left: &Value, array: &Value) -> Value {
-    let Some(array) = array.as_array().filter(|_| !left.is_null()) else { return Value::Null };
+    let Some(array) = array.as_array().filter(|it| !left.is_null() || it.elements().is_empty())
+    else {
+        return Value::Null;
+    };
     match array.elements().binary_search(left) {
         Err(_) if array.elements().last().is_some_and(Value::is_null) => Value::Null,
         found => found.is_ok().into(),

@@ -14,6 +14,7 @@ mod cost;
 mod join_graph;
 mod join_order;
 mod key_test;
+mod lists;
 mod normalize;
 mod prune;
 mod pushed;
@@ -95,6 +96,7 @@ impl Planner<'_> {
     /// The last step. Then plans the subqueries that the tree still has.
     fn complete(&mut self, mut tree: Tree, repeats: f64) -> Result<Tree> {
         self.pruner.prune(&mut tree, self.plan.var_count);
+        lists::extract(&mut tree, self.plan);
         self.complete_node(&mut tree.root, repeats)?;
         tree.outputs
             .iter()
