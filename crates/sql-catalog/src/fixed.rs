@@ -89,12 +89,14 @@ static FIXED: LazyLock<BTreeMap<&str, Fixed>> = LazyLock::new(|| {
 });
 
 fn add_row(line: &'static str, tables: &mut BTreeMap<&str, Fixed>) -> Option<()> {
-    let (name, fields) = line.split_once('|')?;
+    let (name, fields) = line.split_once(';')?;
     let table = TABLES.iter().find(|table| table.name == name)?;
-    let values = table.columns.iter().zip(fields.split('|')).map(|(column, field)| {
+    let values = table.columns.iter().zip(fields.split(';')).map(|(column, field)| {
         match (column.ty, field) {
             (_, "") => Some(Value::Null),
-            (Type::REGPROC, _) => Some(Value::Oid(function_oids(field).pop().unwrap_or(0))),
+            (Type::REGPROC, _) => {
+                Some(Value::Oid(function_oids(field).pop().or(field.parse().ok()).unwrap_or(0)))
+            }
             (ty, _) => text::input(field, ty, Typmod::NONE, &FormatSettings::default()).ok(),
         }
     });

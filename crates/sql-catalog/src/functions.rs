@@ -139,6 +139,8 @@ impl Viewer<'_> {
             "pg_function_is_visible" => declarations().find(|it| it.oid == oid).map(|_| true),
             "pg_collation_is_visible" => is_fixed("pg_collation"),
             "pg_opclass_is_visible" => is_fixed("pg_opclass"),
+            "pg_operator_is_visible" => is_fixed("pg_operator"),
+            "pg_opfamily_is_visible" => is_fixed("pg_opfamily"),
             "pg_type_is_visible" => is_fixed("pg_type").or_else(|| {
                 let it = self
                     .catalog

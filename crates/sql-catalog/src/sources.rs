@@ -30,9 +30,9 @@ pub(crate) enum Key {
 }
 
 /// Quorate lacks the objects that these list, or does not describe its built-in ones.
-const EMPTY: &str = "pg_aggregate pg_amop pg_amproc pg_cast pg_conversion pg_event_trigger \
+const EMPTY: &str = "pg_amop pg_amproc pg_conversion pg_event_trigger \
     pg_foreign_data_wrapper pg_foreign_server pg_foreign_table pg_inherits pg_largeobject \
-    pg_largeobject_metadata pg_operator pg_opfamily pg_parameter_acl \
+    pg_largeobject_metadata pg_parameter_acl \
     pg_partitioned_table pg_policies pg_policy pg_prepared_xacts pg_publication \
     pg_publication_namespace pg_publication_rel pg_publication_tables pg_range \
     pg_replication_origin pg_replication_origin_status pg_replication_slots pg_rules pg_seclabel \
@@ -76,9 +76,8 @@ fn source(table: &str) -> Option<Source> {
         "pg_auth_members" => Whole(roles::memberships),
         "pg_default_acl" => Whole(roles::default_privileges),
         "pg_init_privs" => Whole(roles::initial_privileges),
-        "pg_am" | "pg_collation" | "pg_language" | "pg_opclass" | "pg_tablespace" => {
-            Whole(|_, out| fixed::emit_rows(out))
-        }
+        "pg_am" | "pg_cast" | "pg_collation" | "pg_language" | "pg_opclass" | "pg_operator"
+        | "pg_opfamily" | "pg_tablespace" => Whole(|_, out| fixed::emit_rows(out)),
         "schemata" => Whole(standard::schemata),
         "character_sets" | "information_schema_catalog_name" => Whole(standard::database),
         "enabled_roles" => Whole(standard::enabled_roles),

@@ -237,6 +237,8 @@ impl Context<'_> {
                 named.columns.iter().try_for_each(|column| position_of(table, column).map(drop))?;
                 return Ok(Some(table.oid));
             }
+            // vacuumdb names every table of the catalog.
+            Relation::Virtual(table) if !table.is_view => return Ok(None),
             Relation::Table(_) => format!("permission denied to {verb} \"{name}\", skipping it"),
             _ => {
                 format!("skipping \"{name}\" --- cannot {verb} non-tables or special system tables")

@@ -1,7 +1,9 @@
 //! Casts, and the common type of several expressions.
 
 use quorate_sql_types::datetime::DAY;
-use quorate_sql_types::{CastContext, Category, FormatContext, Interval, Numeric, Oid, Result};
+use quorate_sql_types::{
+    Array, CastContext, Category, FormatContext, Interval, Numeric, Oid, Result,
+};
 use quorate_sql_types::{SqlError, SqlState, Time, TimeTz, Type, Typmod, Value, text};
 use serde::{Deserialize, Serialize};
 
@@ -31,12 +33,27 @@ pub(crate) fn exists(source: Type, target: Oid, context: CastContext) -> bool {
     }
     let facts = type_facts(target);
     if let (Some(from), Some(to)) = (source.element(), facts.element) {
-        let is_vector = target == Type::INT2VECTOR.oid() || target == Type::OIDVECTOR.oid();
-        return !is_vector && exists(from, to, context);
+        // PostgreSQL makes a vector only of `ARRAY[…]`. We also take other arrays.
+        return (!is_vector(target) || context == CastContext::Explicit)
+            && exists(from, to, context);
     }
     // All other casts go through the text form.
     (facts.category == Category::String as u8 && context >= CastContext::Assignment)
         || (source.category() == Category::String && context == CastContext::Explicit)
+}
+
+fn is_vector(ty: Oid) -> bool {
+    ty == Type::INT2VECTOR.oid() || ty == Type::OIDVECTOR.oid()
+}
+
+fn to_vector(array: &Array, ty: Type) -> Result<Value> {
+    if array.dimensions().len() > 1 || array.elements().iter().any(Value::is_null) {
+        return Err(SqlError::new(
+            SqlState::DATATYPE_MISMATCH,
+            format!("array is not a valid {ty}"),
+        ));
+    }
+    Ok(Array::vector(array.elements().to_vec()).into())
 }
 
 /// The type of the branches of UNION, CASE and the like, which `construct` names in errors.
@@ -85,7 +102,9 @@ impl Cast {
             (source, target) if source == target || (source.holds_oid() && target.holds_oid()) => {
                 true
             }
-            _ => self.of_elements().is_some_and(|cast| cast.is_noop()),
+            (_, target) => {
+                !is_vector(target.oid()) && self.of_elements().is_some_and(|cast| cast.is_noop())
+            }
         }
     }
 
@@ -128,7 +147,8 @@ impl Cast {
         let to_string = target.category() == Category::String;
         match (&value, self.of_elements()) {
             (Value::Array(array), Some(cast)) => {
-                Ok(array.map(&|element| cast.apply(element.clone(), context))?.into())
+                let array = array.map(&|element| cast.apply(element.clone(), context))?;
+                if is_vector(target.oid()) { to_vector(&array, target) } else { Ok(array.into()) }
             }
             (Value::Bpchar(text), _) if to_string => read(text.trim_end_matches(' ')),
             // Unlike the text form, this cast takes no number.

@@ -82,6 +82,7 @@ pub(crate) static DEFINITIONS: &[Definition] = {
         setting("client_encoding", "UTF8", Text, "The client's character set."),
         setting("client_min_messages", "notice", SEVERITIES, "The least notice that is sent."),
         setting("DateStyle", "ISO, MDY", Text, "The text form of dates."),
+        setting("default_statistics_target", "100", Integer { min: 1, max: 10_000, units: &[] }, NO_EFFECT),
         setting("default_table_access_method", "heap", OnlyDefault, NO_EFFECT),
         setting("default_tablespace", "", OnlyDefault, NO_EFFECT),
         setting("default_toast_compression", "pglz", Choice(&["pglz", "lz4"]), NO_EFFECT),
@@ -131,6 +132,7 @@ pub(crate) static DEFINITIONS: &[Definition] = {
         setting("transaction_isolation", "", LEVELS, "The level of this transaction."),
         setting("transaction_read_only", "", Bool, "Whether this transaction refuses writes."),
         setting("transaction_timeout", "0", TIMEOUT, "Ends a session whose transaction takes longer."),
+        setting("vacuum_cost_delay", "0", Integer { min: 0, max: 100, units: TIME }, NO_EFFECT),
         setting("work_mem", "4MB", Integer { min: 64, max: i32::MAX as i64, units: MEMORY }, "The memory of a sort, join or aggregate before it uses the disk."),
         setting("xmloption", "content", OnlyDefault, NO_EFFECT),
     ]
