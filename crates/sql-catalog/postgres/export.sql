@@ -14,7 +14,7 @@ GROUP BY c.oid ORDER BY 2, 3 \g tables.txt
 SELECT word, catcode, barelabel FROM pg_get_keywords() \g keywords.txt
 
 -- The names of operators can contain `|`.
-\pset fieldsep ';'
+\pset fieldsep ':'
 \o rows.txt
 SELECT 'pg_am', * FROM pg_am WHERE amname IN ('heap', 'btree', 'hash', 'gin') ORDER BY oid;
 SELECT 'pg_cast', * FROM pg_cast ORDER BY oid;

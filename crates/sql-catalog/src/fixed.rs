@@ -89,9 +89,9 @@ static FIXED: LazyLock<BTreeMap<&str, Fixed>> = LazyLock::new(|| {
 });
 
 fn add_row(line: &'static str, tables: &mut BTreeMap<&str, Fixed>) -> Option<()> {
-    let (name, fields) = line.split_once(';')?;
+    let (name, fields) = line.split_once(':')?;
     let table = TABLES.iter().find(|table| table.name == name)?;
-    let values = table.columns.iter().zip(fields.split(';')).map(|(column, field)| {
+    let values = table.columns.iter().zip(fields.split(':')).map(|(column, field)| {
         match (column.ty, field) {
             (_, "") => Some(Value::Null),
             (Type::REGPROC, _) => {
