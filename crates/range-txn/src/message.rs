@@ -84,6 +84,7 @@ pub(crate) enum Operation {
     LockFree {
         request: LockAllRequest,
         around: Span,
+        quota: Option<Quota>,
     },
 }
 
@@ -142,6 +143,13 @@ pub(crate) struct LockRequest {
 pub(crate) struct LockAllRequest {
     pub(crate) wants: Vec<Want>,
     pub(crate) terms: Terms,
+}
+
+/// Limits `LockFree` to the first keys that are free and unchanged. Changed ones count as busy.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct Quota {
+    pub(crate) keys: usize,
+    pub(crate) snapshot: Timestamp,
 }
 
 /// What a leader must know about a transaction to grant its locks.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use quorate_range_placement::Timestamp;
-use quorate_range_txn::{self as txn, BusyKeys, Conflict, Epoch, Isolation};
+use quorate_range_txn::{self as txn, Conflict, Epoch, Isolation};
 use quorate_sql_schema::{
     Catalog, CatalogVersion, Relation, RelationUse, StorageId, Table, ValidFrom, Wait,
 };
@@ -16,7 +16,7 @@ use crate::advisory::Hold;
 use crate::errors::{self, Attempt, Fault};
 use crate::events::{Agenda, EventQueue};
 use crate::locks::{CATALOG, HeldLocks};
-use crate::rows::LockedRows;
+use crate::rows::{Contest, LockedRows};
 use crate::schema::Draft;
 use crate::sessions::Session;
 use crate::store::{Shared, State};
@@ -37,8 +37,7 @@ pub struct SqlTransaction {
     pub(crate) draft: Draft,
     pub(crate) statement: StatementState,
     pub(crate) locked_rows: LockedRows,
-    /// The rows that the running statement has found locked.
-    pub(crate) busy_rows: Option<BusyKeys>,
+    pub(crate) contest: Contest,
     pub(crate) events: EventQueue,
     /// Inserted minus deleted rows.
     pub(crate) growth: BTreeMap<StorageId, i64>,
@@ -115,7 +114,7 @@ impl SqlTransaction {
             draft: Draft::new(shared.catalog()),
             statement: StatementState::default(),
             locked_rows: LockedRows::default(),
-            busy_rows: None,
+            contest: Contest::default(),
             events: EventQueue::default(),
             shared_locks: None,
             growth: BTreeMap::new(),
@@ -210,7 +209,7 @@ impl SqlTransaction {
 
     fn open_statement(&mut self, state: StatementState) -> Result<()> {
         self.statement = state;
-        self.busy_rows = None;
+        self.end_contest();
         self.inner.begin_statement().map_err(|error| self.explain(error))
     }
 
@@ -268,6 +267,7 @@ impl SqlTransaction {
     /// # Errors
     /// 23505 if it has inserted many rows, and one of them is a duplicate.
     pub async fn end_statement(&mut self) -> Result<()> {
+        self.end_contest();
         if self.statement.extent == Extent::Part {
             self.check_keys().await?;
         }
@@ -286,6 +286,7 @@ impl SqlTransaction {
 
     /// Sets the open statement aside.
     pub fn suspend_statement(&mut self) -> Suspended {
+        self.end_contest();
         Suspended {
             inner: self.inner.suspend_statement(),
             state: std::mem::take(&mut self.statement),
@@ -296,7 +297,8 @@ impl SqlTransaction {
     pub fn resume_statement(&mut self, statement: Suspended) {
         self.inner.resume_statement(statement.inner);
         self.statement = statement.state;
-        self.busy_rows = None;
+        self.end_contest();
+        self.contest.is_resumed = true;
     }
 
     /// Marks the present state. While the result lives, each row lock needs a barrier.
@@ -316,6 +318,7 @@ impl SqlTransaction {
 
     /// Ends the open statement, and undoes all writes, DDL and locks since the savepoint.
     pub fn rollback_to(&mut self, savepoint: &Savepoint) {
+        self.end_contest();
         self.inner.rollback_to(&savepoint.inner);
         self.inner.end_statement();
         self.statement = StatementState::default();

@@ -8,7 +8,7 @@ use super::cleanup::Leftovers;
 use super::transaction::check_key;
 use super::{Isolation, Purpose, Transaction};
 use crate::call::Call;
-use crate::message::{Grant, LockAllRequest, Operation, Reply, Want};
+use crate::message::{Grant, LockAllRequest, Operation, Quota, Reply, Want};
 use crate::{Error, Ticket};
 
 /// A locked key.
@@ -39,7 +39,8 @@ impl BusyKeys {
         Self { span, mode, keys: Vec::new() }
     }
 
-    fn contains(&self, key: &Bytes) -> bool {
+    /// Whether a request for this key can be saved.
+    pub fn contains(&self, key: &Bytes) -> bool {
         self.keys.binary_search(key).is_ok()
     }
 }
@@ -56,7 +57,7 @@ impl Transaction {
         mode: LockMode,
         purpose: Purpose,
     ) -> Result<Vec<Granted>, Error> {
-        Ok(self.lock_each(keys, mode, purpose, None).await?.into_iter().flatten().collect())
+        Ok(self.lock_each(keys, mode, purpose, None, None).await?.into_iter().flatten().collect())
     }
 
     /// Like `lock_all` for [`Purpose::Read`], but returns `None` for a key instead of waiting. A key
@@ -66,7 +67,25 @@ impl Transaction {
         keys: &[Bytes],
         busy: &mut BusyKeys,
     ) -> Result<Vec<Option<Granted>>, Error> {
-        self.lock_each(keys, busy.mode, Purpose::Read, Some(busy)).await
+        self.lock_each(keys, busy.mode, Purpose::Read, Some(busy), None).await
+    }
+
+    /// Lets the first key's leader choose and lock up to `count` of the keys, and returns those. It passes
+    /// busy keys, and keys that have changed since the snapshot, which were busy at some time since then.
+    pub async fn reserve_free(
+        &mut self,
+        keys: &[Bytes],
+        count: usize,
+        busy: &mut BusyKeys,
+    ) -> Result<Vec<Bytes>, Error> {
+        let quota = Some(Quota { keys: count, snapshot: self.snapshot().await? });
+        busy.keys.clear();
+        let grants = self.lock_each(keys, busy.mode, Purpose::Read, Some(busy), quota).await?;
+        Ok(keys
+            .iter()
+            .zip(grants)
+            .filter_map(|(key, it)| it?.is_new.then(|| key.clone()))
+            .collect())
     }
 
     async fn lock_each(
@@ -75,6 +94,7 @@ impl Transaction {
         mode: LockMode,
         purpose: Purpose,
         busy: Option<&mut BusyKeys>,
+        quota: Option<Quota>,
     ) -> Result<Vec<Option<Granted>>, Error> {
         assert!(keys.is_sorted_by(|left, right| left < right), "the order prevents deadlocks");
         let Some(first_key) = keys.first() else { return Ok(Vec::new()) };
@@ -92,7 +112,7 @@ impl Transaction {
         );
         let wants = Vec::from_iter(unknown.iter().map(|place| self.want(&keys[*place], mode)));
         let mut pending = PendingLocks { transaction: self, first, wants: &wants };
-        let mut grants = pending.transaction.request_all(&wants, purpose, busy).await?;
+        let mut grants = pending.transaction.request_all(&wants, purpose, busy, quota).await?;
         if mode == LockMode::KeyShare && purpose != Purpose::Reference {
             Box::pin(pending.transaction.read_again(&wants, &mut grants)).await?;
         }
@@ -190,6 +210,7 @@ impl Transaction {
         wants: &[Want],
         purpose: Purpose,
         mut known: Option<&mut BusyKeys>,
+        quota: Option<Quota>,
     ) -> Result<Vec<Option<Grant>>, Error> {
         let mut terms = self.terms(wants, purpose).await?;
         let mut may_renew = !self.depends_on_start();
@@ -202,7 +223,7 @@ impl Transaction {
             let slice = &rest[..node.slice_len(rest, &route)];
             let request = LockAllRequest { wants: slice.to_vec(), terms: terms.clone() };
             let operation = match &known {
-                Some(known) => Operation::LockFree { request, around: known.span.clone() },
+                Some(known) => Operation::LockFree { request, around: known.span.clone(), quota },
                 None => Operation::LockAll(request),
             };
             match call.attempt(&route, operation).await {
@@ -218,6 +239,9 @@ impl Transaction {
                     ));
                     if let Some(known) = known.as_mut().filter(|_| !busy.is_empty()) {
                         known.keys = busy;
+                    }
+                    if quota.is_some() {
+                        grants.resize(wants.len(), None);
                     }
                     self.round_trips += 1;
                 }

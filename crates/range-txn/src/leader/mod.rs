@@ -49,8 +49,8 @@ impl<'a> Leader<'a> {
                 let grants = leader.lock_all(&request.wants, &request.terms).await?;
                 Ok(Reply::Grants { grants, busy: Vec::new() })
             }
-            Operation::LockFree { request, around } => {
-                Box::pin(leader.lock_free(&request, &around)).await
+            Operation::LockFree { request, around, quota } => {
+                Box::pin(leader.lock_free(&request, &around, quota)).await
             }
             Operation::Reduce { query, program } => leader.reduce(&query, &program).await,
             Operation::Reserve(wants) => leader.acquire(&wants).await.map(|_| Reply::DONE),

@@ -7,7 +7,7 @@ use quorate_range_mvcc::TransactionId;
 use quorate_range_placement::Span;
 
 use super::{Leader, Ticket};
-use crate::message::{Failure, LockAllRequest, Reply, Want};
+use crate::message::{Failure, LockAllRequest, Quota, Reply, Want};
 
 impl Leader<'_> {
     /// The workers of a queue want the same first rows. So after a conflict, the reply names all busy
@@ -16,6 +16,7 @@ impl Leader<'_> {
         &self,
         request: &LockAllRequest,
         around: &Span,
+        quota: Option<Quota>,
     ) -> Result<Reply, Failure> {
         let is_taken = |want: &&Want| !self.held(&Span::of_key(&want.key), want.ticket).is_empty();
         let mut busy = Vec::new();
@@ -27,6 +28,9 @@ impl Leader<'_> {
 
         let mut wants = request.wants.clone();
         wants.retain(|want| busy.binary_search(&want.key).is_err());
+        if let Some(quota) = quota {
+            wants = self.first_unchanged(wants, quota, &mut busy)?;
+        }
         // The other keys may have intents, or a new holder.
         let mut acquired = 0;
         while let Err(failure) = self.acquire(&wants[acquired..]).await.map(drop) {
@@ -39,6 +43,34 @@ impl Leader<'_> {
             Err(Failure::Queued(_)) => Err(Failure::Retry),
             grants => Ok(Reply::Grants { grants: grants?, busy }),
         }
+    }
+
+    /// Adds the changed keys before them to `busy`.
+    fn first_unchanged(
+        &self,
+        wants: Vec<Want>,
+        quota: Quota,
+        busy: &mut Vec<Bytes>,
+    ) -> Result<Vec<Want>, Failure> {
+        let view = self.view()?;
+        let (mut store, mut chosen) = (view.store(), Vec::new());
+        for want in wants {
+            let mut state = self.stored(store.key_state(&want.key))?;
+            for id in Vec::from_iter(state.intents.iter().map(|intent| intent.owner.id)) {
+                if let Some(decision) = self.node.tables().decision(id) {
+                    state.assume(id, decision);
+                }
+            }
+            if state.changed(want.ticket.mode) > quota.snapshot {
+                busy.push(want.key);
+            } else {
+                chosen.push(want);
+            }
+            if chosen.len() >= quota.keys {
+                break;
+            }
+        }
+        Ok(chosen)
     }
 
     /// Asks each holder once, since the message that frees its locks may still be on its way.

@@ -7,6 +7,7 @@ use quorate_range_simulator::MS;
 use quorate_range_txn::ScanOptions;
 
 use super::scene::{ONE_WAY, Scene, play};
+use super::script::Server;
 
 const PGBENCH: &str = "
     CREATE TABLE accounts (aid int, bid int, abalance int);
@@ -231,6 +232,36 @@ fn a_queue_does_not_pass_its_finished_jobs_again() {
                 });
                 assert!(rounds[11] <= 5 * 40, "{finish}: {rounds:?}");
             }
+        },
+    );
+}
+
+#[test]
+fn a_late_worker_passes_the_finished_jobs_in_a_few_exchanges() {
+    play(
+        |_| {},
+        |scene| {
+            scene.query(
+                'a',
+                "CREATE TABLE jobs (id serial PRIMARY KEY, is_done bool DEFAULT false)",
+            );
+            scene.query('a', "INSERT INTO jobs SELECT FROM generate_series(1, 70)");
+            let next = "SELECT id FROM jobs WHERE NOT is_done";
+            let lock = "ORDER BY id LIMIT 1 FOR UPDATE SKIP LOCKED";
+            let began = scene.cluster.now();
+            scene.send(
+                'b',
+                &format!("BEGIN; {next} AND (id > 1 OR pg_sleep(0.1)::text = '') {lock}"),
+            );
+            scene.cluster.run_for(20 * MS).unwrap();
+            scene.query(
+                'a',
+                "DELETE FROM jobs WHERE id <= 30; UPDATE jobs SET is_done = true WHERE id <= 60",
+            );
+            assert_eq!(scene.receive('b').unwrap(), "61");
+            let exchanges = (scene.cluster.now() - began - 100 * MS) / (2 * ONE_WAY);
+            assert!(exchanges <= 15, "{exchanges}");
+            assert_eq!(scene.query('c', &format!("{next} {lock}")).rows, [[Some("62".into())]]);
         },
     );
 }

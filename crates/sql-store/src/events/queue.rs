@@ -134,6 +134,7 @@ impl SqlTransaction {
         table: Oid,
         mode: TableLock,
     ) -> Result<Option<Arc<Table>>> {
+        self.end_contest();
         self.lock_object(table, mode, Wait::Block).await?;
         if self.inner.isolation() != Isolation::ReadCommitted {
             let snapshot = self.inner.snapshot().await.map_err(|error| self.explain(error))?;

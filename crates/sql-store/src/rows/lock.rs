@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::future::{Either, select};
-use quorate_range_txn::{self as txn, BusyKeys, Filter, Granted, Isolation, LockMode, Purpose};
+use quorate_range_txn::{self as txn, Filter, Granted, Isolation, LockMode, Purpose};
 use quorate_sql_schema::{Conflict, Index, Locked, Locking, Row, RowLock, Table, Wait};
 use quorate_sql_types::{Result, Value};
 
@@ -13,7 +13,7 @@ use super::edits::check_key;
 use super::indexer::Indexer;
 use super::scan::primary_key;
 use crate::SqlTransaction;
-use crate::errors::{self, Attempt};
+use crate::errors::Attempt;
 use crate::format::row::{Handle, Header, Projection};
 use crate::format::{keys, record};
 
@@ -258,20 +258,12 @@ impl SqlTransaction {
         wanted: &[Bytes],
         terms: Terms,
     ) -> Attempt<Vec<Option<Granted>>> {
+        self.contest.keep(wanted);
         if terms.wait == Wait::Block {
             let grants = self.inner.lock_all(wanted, terms.mode, terms.purpose).await?;
             return Ok(grants.into_iter().map(Some).collect());
         }
-        let span = keys::all_rows(table);
-        self.busy_rows.take_if(|known| known.span != span || known.mode != terms.mode);
-        let busy = self.busy_rows.get_or_insert_with(|| BusyKeys::new(span, terms.mode));
-        let grants = Box::pin(self.inner.lock_free(wanted, busy)).await?;
-        if terms.wait == Wait::NoWait && grants.contains(&None) {
-            return Err(
-                errors::not_available(&format!("row in relation \"{}\"", table.name)).into()
-            );
-        }
-        Ok(grants)
+        Box::pin(self.lock_without_wait(table, wanted, terms.mode, terms.wait)).await
     }
 
     pub(super) async fn arbitrate(
@@ -291,6 +283,7 @@ impl SqlTransaction {
             }
         }
         let wanted = ascending(candidates.iter().map(|(_, key)| key.clone()));
+        self.end_contest();
         for _ in 0..ATTEMPTS_MAX {
             let grants =
                 self.inner.lock_all(&wanted, LockMode::NoKeyUpdate, Purpose::Insert).await?;

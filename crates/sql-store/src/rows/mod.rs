@@ -8,6 +8,7 @@ mod lock;
 mod reader;
 mod references;
 mod scan;
+mod skip;
 mod write;
 
 use std::sync::Arc;
@@ -20,6 +21,7 @@ use quorate_sql_schema::{
 };
 use quorate_sql_types::{Oid, Result, SqlError, Value};
 pub(crate) use reader::run_pushed;
+pub(crate) use skip::Contest;
 
 use crate::{Position, SqlTransaction};
 

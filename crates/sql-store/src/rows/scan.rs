@@ -201,6 +201,7 @@ impl SqlTransaction {
             rows.truncate(scan.rows_left);
             scan.rows_left -= rows.len();
             if !rows.is_empty() {
+                self.contest.note_page(&scan.table, &rows);
                 return Ok(Some(rows));
             }
         }

@@ -85,6 +85,7 @@ impl SqlTransaction {
 
     /// Locks all unique keys with one request for each range, and decides on their newest versions.
     pub(super) async fn write_checked(&mut self, edits: Edits<'_>) -> Attempt {
+        self.end_contest();
         let mut owners = self.lock_edits(&edits).await?;
         for Edit { key, value, need, .. } in edits.list {
             if let Some(owner) = owners.get_mut(&key) {

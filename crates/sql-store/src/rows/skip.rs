@@ -1,0 +1,103 @@
+//! SKIP LOCKED and NOWAIT.
+//!
+//! A worker of a queue asks for the rows of its snapshot one after the other. If other workers are
+//! quicker, each is gone when the request arrives, and it would trail them forever. So a statement that
+//! keeps missing lets the leader reserve the first free rows of the scanned page.
+
+use bytes::Bytes;
+use quorate_range_txn::{self as txn, BusyKeys, Granted, Isolation, LockMode};
+use quorate_sql_schema::{Row, Table, Wait};
+use quorate_sql_types::Value;
+
+use crate::SqlTransaction;
+use crate::errors::{self, Attempt};
+use crate::format::keys;
+use crate::format::row::Handle;
+
+/// The requests that miss a row before a statement reserves any.
+const MISSES_MAX: usize = 2;
+
+/// What the running statement has learned about its competitors.
+#[derive(Default)]
+pub(crate) struct Contest {
+    busy: Option<BusyKeys>,
+    /// The handles of the last scanned page.
+    page: Vec<Value>,
+    misses: usize,
+    /// Locked rows that the executor has not asked for yet.
+    reserved: Vec<Bytes>,
+    /// The snapshot of a cursor can be old, so a later change of a row is no sign of a recent lock.
+    pub(crate) is_resumed: bool,
+}
+
+impl Contest {
+    pub(super) fn note_page(&mut self, table: &Table, rows: &[Row]) {
+        self.page = rows.iter().map_while(|row| row.get(table.columns.len())).cloned().collect();
+    }
+
+    /// The statement now relies on the locks of these ascending keys.
+    pub(super) fn keep(&mut self, wanted: &[Bytes]) {
+        self.reserved.retain(|key| wanted.binary_search(key).is_err());
+    }
+
+    /// The keys of the page from this one on, as long as they ascend.
+    fn candidates(&self, first: &Bytes) -> Vec<Bytes> {
+        let keys = self.page.iter().flat_map(Handle::of_value).map(|handle| handle.key);
+        let rest = Vec::from_iter(keys.skip_while(|key| key != first));
+        rest.chunk_by(|one, next| one < next).next().unwrap_or_default().to_vec()
+    }
+}
+
+impl SqlTransaction {
+    /// Frees the reserved rows that the statement has not asked for.
+    pub(crate) fn end_contest(&mut self) {
+        self.inner.unlock(std::mem::take(&mut self.contest).reserved);
+    }
+
+    /// `None` stands for a skipped key.
+    pub(super) async fn lock_without_wait(
+        &mut self,
+        table: &Table,
+        wanted: &[Bytes],
+        mode: LockMode,
+        wait: Wait,
+    ) -> Attempt<Vec<Option<Granted>>> {
+        let (span, contest) = (keys::all_rows(table), &mut self.contest);
+        let known = contest
+            .busy
+            .take()
+            .filter(|it| wait == Wait::SkipLocked && it.span == span && it.mode == mode);
+        let may_reserve = known.is_some()
+            && !contest.is_resumed
+            && self.inner.isolation() == Isolation::ReadCommitted;
+        let mut busy = known.unwrap_or_else(|| BusyKeys::new(span, mode));
+        let open = Vec::from_iter(
+            wanted.iter().filter(|key| !busy.contains(key) && !self.inner.holds(key, mode)),
+        );
+        if may_reserve
+            && contest.misses >= MISSES_MAX
+            && contest.reserved.is_empty()
+            && !open.is_empty()
+        {
+            let candidates = contest.candidates(open[0]);
+            if candidates.len() > wanted.len() {
+                contest.reserved =
+                    self.inner.reserve_free(&candidates, open.len(), &mut busy).await?;
+                contest.keep(wanted);
+            }
+        }
+        let grants = self.inner.lock_free(wanted, &mut busy).await?;
+        if wait == Wait::NoWait && grants.contains(&None) {
+            return Err(
+                errors::not_available(&format!("row in relation \"{}\"", table.name)).into()
+            );
+        }
+        let is_unchanged = |row: &txn::Row| row.version <= self.inner.current_snapshot();
+        let has_all = grants
+            .iter()
+            .all(|it| it.as_ref().and_then(|it| it.row.as_ref()).is_some_and(is_unchanged));
+        contest.misses += usize::from(!open.is_empty() && !has_all);
+        contest.busy = Some(busy);
+        Ok(grants)
+    }
+}
