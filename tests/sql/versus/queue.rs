@@ -41,8 +41,8 @@ pub(crate) async fn compare(sides: &[Side; 2], options: &Options, old_jobs: u32)
             let mut rates = [Vec::new(), Vec::new()];
             for pair in 0..options.pairs {
                 let young = Queue::aged(side, design, &pair.to_string(), YOUNG_JOBS).await;
+                // No block waits for rest: collection keeps working for as long as the ageing took.
                 for index in [pair % 2, 1 - pair % 2] {
-                    side.rest().await;
                     rates[index].push([&young, &old][index].jobs_per_second().await);
                 }
             }
