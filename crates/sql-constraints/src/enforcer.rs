@@ -32,7 +32,7 @@ struct Batch {
 }
 
 impl Enforcer<'_> {
-    /// Handles all due events, and those that their actions cause. The caller then ends the statement.
+    /// Handles all due events, and the events of their actions. The caller then ends the statement.
     ///
     /// # Errors
     /// 23503, 23001 or 23505; the errors of changed children; those of locks.

@@ -17,7 +17,7 @@ pub enum Term {
         /// The place among its columns.
         place: usize,
     },
-    /// A column that no list has: a system column of a range, or one that USING has merged.
+    /// A column that no list has: a system column of a range, or a merged column of USING.
     Name(Option<usize>, String),
     /// The whole row of a range.
     Row(usize),

@@ -208,7 +208,7 @@ pub enum KeySource {
     /// The column at this position.
     Column(usize),
     /// A computed value.
-    Expression(KeyExpression),
+    Expression(Box<KeyExpression>),
 }
 
 /// An immutable expression on the columns of a row.

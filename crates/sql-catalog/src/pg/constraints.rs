@@ -74,7 +74,7 @@ pub(crate) fn constraints(_: Viewer<'_>, table: &Table, out: &mut Sink<'_>) -> R
         match it.rule {
             Rule::NotNull(_) => {}
             Rule::Check(check) => {
-                fill!(out, connoinherit = check.no_inherit, conbin = Tree::Check.of(table, it.oid))
+                fill!(out, connoinherit = check.no_inherit, conbin = Tree::Check.of(table, it.oid));
             }
             Rule::Key(index) => fill!(out, connoinherit = true, conindid = index.oid),
             Rule::Foreign(key) => fill!(

@@ -105,7 +105,7 @@ fn name_type(viewer: Viewer<'_>, ty: Type, out: &mut Sink<'_>) {
     fill!(out, udt_catalog = viewer.database_name());
     match ty.enum_oid().and_then(|oid| viewer.catalog.enum_type(oid)) {
         None => {
-            fill!(out, data_type = ty.to_string(), udt_schema = "pg_catalog", udt_name = ty.name())
+            fill!(out, data_type = ty.to_string(), udt_schema = "pg_catalog", udt_name = ty.name());
         }
         Some(it) => fill!(
             out,

@@ -68,10 +68,10 @@ pub(crate) fn checks(viewer: Viewer<'_>, table: &Table, out: &mut Sink<'_>) -> R
     for it in table.constraints().take_while(|_| viewer.own(table.oid).is_some()) {
         match it.rule {
             Rule::NotNull(column) => {
-                fill!(out, check_clause = format!("{} IS NOT NULL", column.name))
+                fill!(out, check_clause = format!("{} IS NOT NULL", column.name));
             }
             Rule::Check(check) => {
-                fill!(out, check_clause = viewer.condition(table, check, Style::Plain)?)
+                fill!(out, check_clause = viewer.condition(table, check, Style::Plain)?);
             }
             Rule::Key(_) | Rule::Foreign(_) => continue,
         }

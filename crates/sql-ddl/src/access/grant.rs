@@ -23,7 +23,7 @@ impl Change<'_> {
             match self.grant.verb {
                 Verb::Grant => acl.grant(item),
                 Verb::Revoke(_) => {
-                    acl.revoke(AclItem { privileges: privileges - grantable, ..item })
+                    acl.revoke(AclItem { privileges: privileges - grantable, ..item });
                 }
             }
         }

@@ -51,10 +51,10 @@ impl Editor<'_, '_> {
         for constraint in constraints {
             match &constraint.rule {
                 Rule::ExistingIndex(uniqueness, index) => {
-                    Box::pin(self.adopt_index(constraint, *uniqueness, index)).await?
+                    Box::pin(self.adopt_index(constraint, *uniqueness, index)).await?;
                 }
                 Rule::Reference(reference) => {
-                    Box::pin(self.add_foreign_key(constraint, reference)).await?
+                    Box::pin(self.add_foreign_key(constraint, reference)).await?;
                 }
                 Rule::NotNull(_) | Rule::Check(_) | Rule::Key(_) => {}
             }

@@ -32,7 +32,7 @@ impl<'b> Context<'b> {
                     sources.push(column.source.clone());
                 }
                 TableElement::Like(name, included) => {
-                    models.push(editor.copy_columns(name, included, &mut sources).await?)
+                    models.push(editor.copy_columns(name, included, &mut sources).await?);
                 }
             }
         }

@@ -175,12 +175,12 @@ impl Editor<'_, '_> {
                 }
                 match it.position.filter(|position| table.columns[*position].ty == it.ty) {
                     Some(position) => KeySource::Column(position),
-                    None => KeySource::Expression(KeyExpression {
+                    None => KeySource::Expression(Box::new(KeyExpression {
                         sql: it.sql,
                         ty: it.ty,
                         typmod: it.typmod,
                         name: it.name,
-                    }),
+                    })),
                 }
             }
         };

@@ -48,7 +48,7 @@ impl SqlTransaction {
                 let Some(hold) = self.hold(&session, wanted, wait).await? else { return Ok(false) };
                 match tenure {
                     Tenure::Session => {
-                        lock(&session.advisory)
+                        lock(&session.advisory);
                             .entry(wanted)
                             .or_insert(Counted { hold, count: 0 })
                             .count += 1

@@ -93,7 +93,7 @@ impl SqlTransaction {
         assert!(due.is_empty(), "the last statement has handled its events");
         match constraints {
             Some(constraints) => {
-                agenda.of_each.extend(constraints.iter().map(|oid| (*oid, timing)))
+                agenda.of_each.extend(constraints.iter().map(|oid| (*oid, timing)));
             }
             None => (agenda.of_all, agenda.of_each) = (Some(timing), BTreeMap::new()),
         }

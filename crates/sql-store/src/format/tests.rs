@@ -140,7 +140,7 @@ fn objects() -> Vec<Object> {
     computed.indexes[1] = Index {
         method: IndexMethod::Gin,
         columns: vec![IndexColumn {
-            source: KeySource::Expression(expression),
+            source: KeySource::Expression(expression.into()),
             order: Order::ASC,
             class: Some("o".into()),
             collation: Some("C".into()),

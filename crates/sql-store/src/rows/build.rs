@@ -73,7 +73,8 @@ impl SqlTransaction {
                 let (batch, rest) = keys.split_at(batch_rows.min(keys.len()));
                 match Box::pin(self.step().fill_batch(&indexer, batch)).await {
                     Ok(()) => {
-                        (keys, batch_rows, failures) = (rest, BATCH_ROWS_MAX.min(2 * batch_rows), 0)
+                        (keys, batch_rows, failures) =
+                            (rest, BATCH_ROWS_MAX.min(2 * batch_rows), 0);
                     }
                     Err(Fault::Range(Error::LockNotAvailable(_) | Error::Deadlock(_))) => {
                         // The holder may be waiting for this transaction's table lock. Only a wait

@@ -225,21 +225,14 @@ impl Connection {
     /// Begins the session's next transaction. That sends no message.
     pub fn begin(&self, isolation: Isolation, user: Oid) -> SqlTransaction {
         let mut transaction = self.store.begin(isolation, user);
-        transaction.join(self.session.clone());
+        *lock(&self.session.transaction) = Some(transaction.inner.id());
+        transaction.session = Some(self.session.clone());
         transaction
     }
 
     /// Frees the advisory locks that outlast transactions.
     pub fn unlock_all(&self) {
         lock(&self.session.advisory).clear();
-    }
-}
-
-impl SqlTransaction {
-    /// Makes it the session's transaction.
-    pub(crate) fn join(&mut self, session: Arc<Session>) {
-        *lock(&session.transaction) = Some(self.inner.id());
-        self.session = Some(session);
     }
 }
 
