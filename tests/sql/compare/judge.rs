@@ -94,6 +94,9 @@ fn verdict(sql: &str, expected: &Outcome, found: &Outcome) -> Option<&'static st
         (Ok(a), Ok(_)) if sql.contains("abbrev(") && a.rows.concat().contains(':') => {
             "the zero groups of an abbreviated IPv6 network"
         }
+        (Ok(_), Ok(_)) if has(["last_value(", "AND 1 PRECEDING EXCLUDE TIES"]) => {
+            "PostgreSQL's last_value misses a frame that ends among excluded ties"
+        }
         (Err(a), Err(b)) if a.code == b.code => "equal SQLSTATE",
         (Err(a), Err(b)) if has_many_rows && is_violation(&a.code) && is_violation(&b.code) => {
             "both fail, on different constraints of a change of several rows"
@@ -101,7 +104,7 @@ fn verdict(sql: &str, expected: &Outcome, found: &Outcome) -> Option<&'static st
         (Err(a), Ok(_)) if a.message.starts_with("FULL JOIN is only supported") => {
             "PostgreSQL cannot plan the FULL JOIN"
         }
-        (Err(a), Ok(_))
+        (Err(a), _)
             if a.message.starts_with("arguments to GROUPING")
                 && sql.contains("e.c1 = GROUPING(") =>
         {

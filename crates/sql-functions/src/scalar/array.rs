@@ -81,7 +81,7 @@ pub(super) fn find(name: &str, [first, second, _]: [Type; 3], result: Type) -> O
 
 pub(crate) fn compares_elements(name: &str) -> bool {
     crate::Comparison::from_symbol(name).is_some()
-        || matches!(name, "@>" | "<@" | "&&" | "min" | "max")
+        || matches!(name, "@>" | "<@" | "&&" | "min" | "max" | "width_bucket")
         || matches!(
             name.strip_prefix("array_"),
             Some("position" | "positions" | "remove" | "replace" | "sort")
