@@ -48,10 +48,10 @@ impl SqlTransaction {
                 let Some(hold) = self.hold(&session, wanted, wait).await? else { return Ok(false) };
                 match tenure {
                     Tenure::Session => {
-                        lock(&session.advisory);
+                        lock(&session.advisory)
                             .entry(wanted)
                             .or_insert(Counted { hold, count: 0 })
-                            .count += 1
+                            .count += 1;
                     }
                     Tenure::Transaction if self.holds.iter().any(|it| it.lock == wanted) => {}
                     Tenure::Transaction => self.holds.push(hold),
