@@ -265,3 +265,27 @@ fn a_late_worker_passes_the_finished_jobs_in_a_few_exchanges() {
         },
     );
 }
+
+#[test]
+fn empty_ranges_do_not_enlarge_the_first_page() {
+    play(
+        |_| {},
+        |scene| {
+            scene.query('a', "CREATE TABLE jobs (id serial PRIMARY KEY, payload text)");
+            scene.query('a', "INSERT INTO jobs SELECT FROM generate_series(1, 150)");
+            for byte in [0, 1] {
+                let (node, key) =
+                    (scene.first_node(), [scene.start_of("jobs"), vec![byte, 1]].concat());
+                scene.call(async move { node.split(key.into()).await }).unwrap();
+            }
+            for session in ['a', 'b'] {
+                let before = scene.first_node().transactions().stats().scanned_keys;
+                scene.query(
+                    session,
+                    "SELECT id FROM jobs ORDER BY id LIMIT 1 FOR UPDATE SKIP LOCKED",
+                );
+                assert!(scene.first_node().transactions().stats().scanned_keys - before < 40);
+            }
+        },
+    );
+}

@@ -88,9 +88,11 @@ impl Reader {
     }
 }
 
-/// Follows an encoded [`Recipe`]. Each result becomes the number of its values, and the values.
+/// Follows an encoded [`Recipe`]. The output has the number of stored rows. Each result then becomes the
+/// number of its values, and the values.
 pub(crate) fn run_pushed(evaluator: Evaluator, recipe: &[u8], page: &[txn::Row]) -> Result<Bytes> {
     let mut output = Vec::new();
+    codec::put_varint(page.len() as u64, &mut output);
     for row in Reader::new(record::decode(recipe)?, evaluator).read(page, usize::MAX)? {
         codec::put_varint(row.len() as u64, &mut output);
         row.iter().for_each(|value| codec::encode(value, &mut output));
@@ -98,7 +100,16 @@ pub(crate) fn run_pushed(evaluator: Evaluator, recipe: &[u8], page: &[txn::Row])
     Ok(output.into())
 }
 
+/// The stored rows behind a batch.
+pub(super) fn page_length(batch: &txn::Batch) -> Result<usize> {
+    match batch {
+        txn::Batch::Rows(page) => Ok(page.len()),
+        txn::Batch::Reduced(output) => Ok(codec::take_varint(&mut &output[..])? as usize),
+    }
+}
+
 pub(super) fn decode_results(mut output: &[u8]) -> Result<Vec<Row>> {
+    codec::take_varint(&mut output)?;
     let mut rows = Vec::new();
     while !output.is_empty() {
         let width = codec::take_varint(&mut output)?;

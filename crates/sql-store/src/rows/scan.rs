@@ -13,7 +13,7 @@ use quorate_sql_types::{Result, SqlError, SqlState, Value};
 
 use super::inverted::TermSearch;
 use super::lock::ascending;
-use super::reader::{Reader, Recipe, Work, decode_results};
+use super::reader::{Reader, Recipe, Work, decode_results, page_length};
 use crate::SqlTransaction;
 use crate::errors::Attempt;
 use crate::format::row::Projection;
@@ -21,7 +21,7 @@ use crate::format::{keys, record};
 
 /// The first page of a scan that may stop early has at least this many rows.
 const FIRST_PAGE_ROWS_MIN: usize = 16;
-/// Each further page is this many times as large.
+/// A further page can have this many times the rows of the last one.
 const PAGE_GROWTH: usize = 4;
 /// The rows that one batch fetches for the entries of an index.
 const FETCHED_ROWS_MAX: usize = 2048;
@@ -223,14 +223,14 @@ impl SqlTransaction {
             keys.extend(found);
             return Ok(Some(Vec::new()));
         }
-        let rows_max = scan.page_rows;
-        scan.page_rows = rows_max.saturating_mul(PAGE_GROWTH);
-        let page =
-            match self.inner.next_batch(&mut scan.cursor, rows_max, scan.program.as_ref()).await? {
-                None => return Ok(None),
-                Some(Batch::Reduced(output)) => return Ok(Some(decode_results(&output)?)),
-                Some(Batch::Rows(page)) => page,
-            };
+        let next = self.inner.next_batch(&mut scan.cursor, scan.page_rows, scan.program.as_ref());
+        let Some(batch) = next.await? else { return Ok(None) };
+        // An old queue begins with empty ranges, which say nothing about how many rows it needs.
+        scan.page_rows = scan.page_rows.max(page_length(&batch)? * PAGE_GROWTH);
+        let page = match batch {
+            Batch::Reduced(output) => return Ok(Some(decode_results(&output)?)),
+            Batch::Rows(page) => page,
+        };
         let Access::Fetch(Fetch { source: Source::Entries(entries), keys, .. }) = &mut scan.access
         else {
             return Ok(Some(scan.reader.read(&page, scan.rows_left)?));
