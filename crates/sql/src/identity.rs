@@ -63,7 +63,7 @@ impl Environment {
         let is_role = name.eq_ignore_ascii_case(ROLE);
         match value {
             None if !is_role || identity.session_user == initial.session_user => {
-                identity.clone_from(initial)
+                identity.clone_from(initial);
             }
             None | Some("none") if is_role => identity.clear_role(&self.catalog),
             _ => {

@@ -32,7 +32,7 @@ impl Options {
                 "timing" => options.shown.timing = flag(option)?,
                 "verbose" => options.shown.verbose = flag(option)?,
                 "format" if matches!(text(option)?, "text" | "json") => {
-                    options.is_json = text(option)? == "json"
+                    options.is_json = text(option)? == "json";
                 }
                 "format" | "buffers" | "wal" | "settings" | "memory" | "serialize"
                 | "generic_plan" => {

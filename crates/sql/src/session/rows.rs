@@ -28,6 +28,7 @@ enum Origin {
 }
 
 /// The rows after the batch.
+#[expect(clippy::large_enum_variant, reason = "`Rows` is boxed, and usually running")]
 enum Supply {
     /// Without `paused`, this is the transaction's running statement.
     Running {

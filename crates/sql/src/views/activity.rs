@@ -40,10 +40,10 @@ impl Environment {
     ) {
         match locks.iter().find(|it| !it.is_granted) {
             _ if activity.state != SessionState::Active => {
-                fill!(out, wait_event_type = "Client", wait_event = "ClientRead")
+                fill!(out, wait_event_type = "Client", wait_event = "ClientRead");
             }
             Some(awaited) => {
-                fill!(out, wait_event_type = "Lock", wait_event = self.lock_type(awaited.target))
+                fill!(out, wait_event_type = "Lock", wait_event = self.lock_type(awaited.target));
             }
             None => {}
         }
@@ -87,10 +87,10 @@ impl Environment {
                     LockTarget::Object(oid) => fill!(out, objid = oid),
                     LockTarget::Row(table) => fill!(out, relation = table),
                     LockTarget::Advisory(AdvisoryKey::One(key)) => {
-                        fill!(out, classid = (key >> 32) as Oid, objid = key as Oid, objsubid = 1)
+                        fill!(out, classid = (key >> 32) as Oid, objid = key as Oid, objsubid = 1);
                     }
                     LockTarget::Advisory(AdvisoryKey::Two(high, low)) => {
-                        fill!(out, classid = high as Oid, objid = low as Oid, objsubid = 2)
+                        fill!(out, classid = high as Oid, objid = low as Oid, objsubid = 2);
                     }
                 }
                 emit!(
