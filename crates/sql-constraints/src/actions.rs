@@ -131,10 +131,10 @@ impl Enforcer<'_> {
             for child in
                 self.lock_children(&children, &found, Locking::Write(RowLock::NoKeyUpdate)).await?
             {
-                changes.push(RowChange {
-                    new: self.updated(link, &update, &child).await?,
-                    old: child.row,
-                });
+                // The child's owner wrote its defaults and checks, and must not gain the caller's rights.
+                let new =
+                    self.as_role(link.child.owner).enforcer.updated(link, &update, &child).await?;
+                changes.push(RowChange { new, old: child.row });
             }
             self.transaction.update(&link.child, &changes).await?;
         }

@@ -6,7 +6,7 @@
 use quorate_sql_exec::{Host, yield_now};
 use quorate_sql_schema::{ForeignKey, KeyAction, TableLock};
 use quorate_sql_store::{Cause, Event, EventKind, SqlTransaction};
-use quorate_sql_types::{Result, SqlState, Value};
+use quorate_sql_types::{Oid, Result, SqlState, Value};
 
 use crate::link::Link;
 
@@ -21,6 +21,19 @@ pub struct Enforcer<'a> {
     pub transaction: &'a mut SqlTransaction,
     /// For defaults, checks and messages.
     pub host: &'a mut dyn Host,
+}
+
+/// Has another role's rights until it is dropped.
+pub(crate) struct Acting<'a> {
+    pub(crate) enforcer: Enforcer<'a>,
+    user: Oid,
+}
+
+impl Drop for Acting<'_> {
+    fn drop(&mut self) {
+        self.enforcer.transaction.set_user(self.user);
+        self.enforcer.host.act_as(None);
+    }
 }
 
 /// Checks that can run in any order, with one event for each cause.
@@ -43,6 +56,13 @@ impl Enforcer<'_> {
             self.transaction.check_keys().await?;
         }
         result
+    }
+
+    pub(crate) fn as_role(&mut self, role: Oid) -> Acting<'_> {
+        let user = self.transaction.user();
+        self.transaction.set_user(role);
+        self.host.act_as(Some(role));
+        Acting { enforcer: Enforcer { transaction: self.transaction, host: self.host }, user }
     }
 
     async fn drain(&mut self) -> Result<()> {

@@ -29,7 +29,7 @@ pub(crate) struct Environment {
     /// The role that has logged in.
     pub(crate) authenticated: Oid,
     pub(crate) step: StepState,
-    /// The owner of the materialized view whose query is running.
+    /// The owner of the materialized view or child table whose SQL is running.
     pub(crate) acting_as: Option<Oid>,
     pub(crate) settings: Settings,
     pub(crate) sequences: SequenceValues,
@@ -196,7 +196,7 @@ impl FunctionContext for Environment {
 
     fn set_setting(&mut self, name: &str, value: Option<&str>, scope: SettingScope) -> Result<()> {
         if self.acting_as.is_some() {
-            return Err(SqlError::unsupported("set_config in a materialized view"));
+            return Err(SqlError::unsupported("set_config in a materialized view or a cascade"));
         }
         self.set(name, value, scope)?;
         self.follow(Arc::clone(&self.catalog));
