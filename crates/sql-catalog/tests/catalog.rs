@@ -59,9 +59,12 @@ fn a_table_shows_only_in_its_own_database() {
         .map(|database| SearchPath { database, ..SearchPath::default() });
     let viewer =
         Viewer { catalog: &catalog(), path: &own, user: USER, format: &FormatSettings::default() };
-    let showing = tables_that_show("salary", viewer);
-    assert_eq!(showing[..2], ["pg_attribute", "pg_class"]);
-    assert!(showing.iter().all(|it| it.starts_with("pg_")), "the standard's views need a right");
+    // The views of `information_schema` would need a right on the table.
+    assert_eq!(
+        tables_that_show("salary", viewer).join(" "),
+        "pg_attribute pg_class pg_stat_all_tables pg_stat_user_tables pg_statio_all_tables \
+         pg_statio_user_tables pg_tables"
+    );
     assert_eq!(viewer.object_name(Type::REGCLASS, TABLE).unwrap(), "public.salary");
 
     let viewer = Viewer { path: &other, user: oids::FIRST_ROLE, ..viewer };
