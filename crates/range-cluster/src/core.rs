@@ -105,8 +105,8 @@ pub fn start(
 ) -> Result<Started, HostError> {
     let quorate_range_host::Started { host, workers, states } =
         quorate_range_host::start(setup, || runtime.now_ms())?;
-    let Setup { process, founding, .. } = setup;
-    let shared = Arc::new(Shared::new(*process, founding, config, runtime, states));
+    let Setup { process, roster, .. } = setup;
+    let shared = Arc::new(Shared::new(*process, roster, config, runtime, states));
     let environment = Arc::new(NodeEnvironment(Arc::clone(&shared)));
     let transactions = Transactions::start(environment, shared.config.transactions.clone());
     shared.learn().transactions = Some(transactions.clone());
@@ -114,7 +114,7 @@ pub fn start(
     shared.spawn(Shared::publish_descriptors);
     shared.spawn(Shared::split_large_ranges);
     shared.spawn(Shared::collect_old_versions);
-    let others = founding.nodes.iter().filter(|node| node.number != process.node);
+    let others = roster.nodes.iter().filter(|node| node.number != process.node);
     let mut core = Core {
         host,
         peers: others.map(|node| (node.number, Peer::new(process.boot))).collect(),

@@ -9,7 +9,7 @@ use quorate_range_host::{
     Command, HostError, Outcome, Proposal, RangeStatus, Refusal, Reply, Request, States, Stats,
 };
 use quorate_range_placement::{
-    Descriptor, Founding, NodeNumber, Process, RangeId, Timestamp, Unavailable, Witness,
+    Descriptor, NodeNumber, Process, RangeId, Roster, Timestamp, Unavailable, Witness,
 };
 use quorate_range_txn::{Leadership, Transactions};
 
@@ -89,7 +89,7 @@ pub(crate) struct Shared {
 impl Shared {
     pub(crate) fn new(
         process: Process,
-        founding: &Founding,
+        roster: &Roster,
         config: Config,
         runtime: Arc<dyn Runtime>,
         states: States,
@@ -97,8 +97,8 @@ impl Shared {
         let knowledge = Knowledge {
             replicas: BTreeMap::new(),
             unled_since: BTreeMap::new(),
-            nodes: founding.nodes.iter().map(|node| (node.number, PeerStatus::default())).collect(),
-            directory: Directory::new(founding.system_range()),
+            nodes: roster.nodes.iter().map(|node| (node.number, PeerStatus::default())).collect(),
+            directory: Directory::new((*roster.system).clone()),
             range_bytes_max: None,
             collected: Timestamp::ZERO,
             transactions: None,

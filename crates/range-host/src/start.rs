@@ -8,7 +8,7 @@ use quorate_disk::Disk;
 use quorate_engine::{Engine, Flusher};
 use quorate_raft::GroupId;
 use quorate_range_mvcc::RangeState;
-use quorate_range_placement::{Founding, Process, RangeId, system};
+use quorate_range_placement::{Process, RangeId, Roster, system};
 use quorate_wal::shared::{GroupLog, SharedWal};
 use quorate_wal::{Identity, WalError};
 
@@ -30,7 +30,7 @@ pub struct Setup {
     /// The directory on it.
     pub directory: PathBuf,
     /// The cluster. It must name the node.
-    pub founding: Founding,
+    pub roster: Roster,
     /// This run of the node.
     pub process: Process,
     /// Its limits.
@@ -49,8 +49,8 @@ pub struct Started {
 
 impl Setup {
     fn identity(&self) -> Identity {
-        let node = self.founding.node(self.process.node).expect("the cluster names this node");
-        let (cluster, member) = (self.founding.cluster, node.number.0.into());
+        let node = self.roster.node(self.process.node).expect("the cluster names this node");
+        let (cluster, member) = (self.roster.cluster, node.number.0.into());
         Identity { cluster, member, incarnation: node.incarnation }
     }
 }
@@ -61,7 +61,7 @@ impl Setup {
 /// # Errors
 /// If the disk fails.
 pub fn found(setup: &Setup) -> Result<(), HostError> {
-    let Setup { disk, directory, founding, process, config } = setup;
+    let Setup { disk, directory, roster, process, config } = setup;
     let (log, data) = (directory.join("log"), directory.join("data"));
     for directory in [&log, &data] {
         disk.create_directory(directory)?;
@@ -70,12 +70,12 @@ pub fn found(setup: &Setup) -> Result<(), HostError> {
     let mut log = SharedWal::create(Arc::clone(disk), &log, setup.identity(), config.log)?;
     log.append(&[FlushCount::create_in_log()])?;
     let mut engine = Engine::create(Arc::clone(disk), &data, config.engine)?;
-    for descriptor in [founding.system_range(), founding.first_range()] {
+    for descriptor in [(*roster.system).clone(), roster.first_range()] {
         if descriptor.replica_on(process.node).is_none() {
             continue;
         }
         if descriptor.id == RangeId::SYSTEM {
-            system::found(&mut engine.writer, founding);
+            system::found(&mut engine.writer, roster);
         }
         let record = Record::new(descriptor, RangeState::default());
         record.store(&mut engine.writer);

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use quorate_disk::{Disk, MemoryDisk, OpenOptions};
 use quorate_range_mvcc::RangeState;
 use quorate_range_placement::{
-    Descriptor, Founding, NodeNumber, NodeRecord, Process, RangeId, Span,
+    Descriptor, NodeNumber, NodeRecord, NodeState, Process, RangeId, Roster, Span,
 };
 use quorate_wal::WalConfig;
 
@@ -25,7 +25,7 @@ const PATH: &str = "node/snapshots/7-1";
 fn record() -> Record {
     let (id, span, replicas) = (RangeId(7), Span::new("a", "z"), vec![3.into()]);
     Record::new(
-        Descriptor { id, span, generation: 4, configuration: 0, replicas },
+        Descriptor { id, span, generation: 4, configuration: 0, replicas, learners: Vec::new() },
         RangeState::default(),
     )
 }
@@ -90,12 +90,17 @@ fn entries_keep_their_bytes_and_name_a_newer_format() {
 #[test]
 fn a_log_that_has_lost_its_end_is_refused_at_every_start() {
     let (disk, node) = (Arc::new(MemoryDisk::new(0)), NodeNumber(1));
-    let record =
-        NodeRecord { number: node, incarnation: 1, address: String::new(), zone: String::new() };
+    let record = NodeRecord {
+        number: node,
+        incarnation: 1,
+        address: String::new(),
+        zone: String::new(),
+        state: NodeState::Active,
+    };
     let setup = Setup {
         disk: disk.clone(),
         directory: "node".into(),
-        founding: Founding { cluster: 1, nodes: vec![record] },
+        roster: Roster::of_founders(1, vec![record]),
         process: Process { node, boot: 1 },
         config: Config {
             log: WalConfig { segment_bytes: 1 << 18, ..WalConfig::default() },

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use quorate_disk::{Disk, DiskError, Lock, OpenOptions};
 use quorate_range_cluster::{HostError, Setup};
-use quorate_range_placement::Founding;
+use quorate_range_placement::Roster;
 use serde::{Deserialize, Serialize};
 
 use crate::address::Address;
@@ -35,9 +35,9 @@ pub(crate) enum Stage {
     /// Other nodes may have seen the incarnation.
     Waiting,
     /// The node belongs to this cluster. Its first replicas may be incomplete, and have not served.
-    Entered(Founding),
+    Entered(Roster),
     /// The replicas may hold votes and data.
-    Serving(Founding),
+    Serving(Roster),
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -66,10 +66,10 @@ pub(crate) struct Directory {
 }
 
 impl Stage {
-    pub(crate) fn founding(&self) -> Option<&Founding> {
+    pub(crate) fn roster(&self) -> Option<&Roster> {
         match self {
             Self::Waiting => None,
-            Self::Entered(founding) | Self::Serving(founding) => Some(founding),
+            Self::Entered(roster) | Self::Serving(roster) => Some(roster),
         }
     }
 }
@@ -77,7 +77,7 @@ impl Stage {
 impl NodeFile {
     /// The addresses of its cluster, if it has one.
     pub(crate) fn addresses(&self) -> Vec<Address> {
-        let nodes = self.stage.founding().into_iter().flat_map(|founding| &founding.nodes);
+        let nodes = self.stage.roster().into_iter().flat_map(|roster| &roster.nodes);
         nodes.filter_map(|node| node.address.parse().ok()).collect()
     }
 
@@ -149,9 +149,9 @@ impl Directory {
 
     /// Writes the first replicas, unless `file` says that they may have served.
     pub(crate) fn furnish(&self, file: NodeFile, setup: &Setup) -> Result<(), HostError> {
-        if let Stage::Entered(founding) = file.stage {
+        if let Stage::Entered(roster) = file.stage {
             quorate_range_cluster::found(setup)?;
-            self.write(&NodeFile { stage: Stage::Serving(founding), ..file })?;
+            self.write(&NodeFile { stage: Stage::Serving(roster), ..file })?;
         }
         Ok(())
     }
@@ -177,7 +177,7 @@ mod tests {
         Setup {
             disk: Arc::new(disk.clone()),
             directory: Path::new("d").join(RANGES),
-            founding: cluster(),
+            roster: cluster(),
             process: Process { node: NodeNumber(1), boot: 1 },
             config: quorate_range_host::Config::tiny(),
         }

@@ -28,7 +28,7 @@ pub(crate) enum NodeError {
     Wildcard(Address),
     #[error("--join names {0} twice: remove one")]
     RepeatedFounder(Address),
-    #[error("--join: a cluster has at most {FOUNDERS_MAX} founding nodes")]
+    #[error("--join: a cluster has at most {FOUNDERS_MAX} roster nodes")]
     TooManyFounders,
     #[error(transparent)]
     Tls(#[from] TlsError),

@@ -11,7 +11,7 @@
 
 use std::collections::BTreeSet;
 
-use quorate_range_placement::{Founding, NodeNumber, NodeRecord};
+use quorate_range_placement::{NodeNumber, NodeRecord, NodeState, Roster};
 use serde::{Deserialize, Serialize};
 
 use crate::address::Address;
@@ -32,7 +32,7 @@ pub(crate) struct Profile {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Standing {
     Waiting { founders: Vec<Address>, has_init: bool, obstacles: Vec<Obstacle> },
-    Founded(Founding),
+    Founded(Roster),
 }
 
 /// Why `init` cannot complete.
@@ -74,13 +74,13 @@ pub(crate) enum Verdict {
     /// Survey again.
     Wait(Vec<Obstacle>),
     /// Store this cluster, then show it.
-    Enter(Founding),
+    Enter(Roster),
 }
 
 impl Profile {
     /// Its number in this cluster.
-    pub(crate) fn number_in(&self, founding: &Founding) -> Result<NodeNumber, Exclusion> {
-        let (nodes, own) = (&founding.nodes, self.address.to_string());
+    pub(crate) fn number_in(&self, roster: &Roster) -> Result<NodeNumber, Exclusion> {
+        let (nodes, own) = (&roster.nodes, self.address.to_string());
         let by_address = nodes.iter().find(|node| node.address == own).cloned();
         let by_directory = nodes.iter().find(|node| node.incarnation == self.incarnation).cloned();
         match (by_address, by_directory) {
@@ -97,17 +97,15 @@ impl Profile {
 }
 
 /// A new cluster of these nodes, numbered from 1.
-pub(crate) fn cluster_of<'a>(
-    cluster: u64,
-    nodes: impl IntoIterator<Item = &'a Profile>,
-) -> Founding {
+pub(crate) fn cluster_of<'a>(cluster: u64, nodes: impl IntoIterator<Item = &'a Profile>) -> Roster {
     let nodes = nodes.into_iter().zip(1..).map(|(node, number)| NodeRecord {
         number: NodeNumber(number),
         incarnation: node.incarnation,
         address: node.address.to_string(),
         zone: node.zone.clone(),
+        state: NodeState::Active,
     });
-    Founding { cluster, nodes: nodes.collect() }
+    Roster::of_founders(cluster, nodes.collect())
 }
 
 /// Judges the survey of a waiting node. It has one answer for each of the `founders`, which include
@@ -123,8 +121,8 @@ pub(crate) fn judge(
     for (listed, answer) in founders.iter().cloned().zip(survey) {
         match answer.as_ref().map(|other| (&other.address, &other.standing)) {
             Err(obstacle) => obstacles.push(obstacle.clone()),
-            Ok((_, Standing::Founded(founding))) => match own.number_in(founding) {
-                Ok(_) => return Ok(Verdict::Enter(founding.clone())),
+            Ok((_, Standing::Founded(roster))) => match own.number_in(roster) {
+                Ok(_) => return Ok(Verdict::Enter(roster.clone())),
                 Err(error) => exclusion = Some(error),
             },
             Ok((advertised, _)) if *advertised != listed => {

@@ -71,11 +71,11 @@ fn page(code: StatusCode, kind: &'static str, body: String) -> Response<String> 
 
 /// Asks no other node, so it works without a quorum.
 fn status(state: &State) -> Value {
-    let Standing::Founded(founding) = &state.profile.standing else {
+    let Standing::Founded(roster) = &state.profile.standing else {
         return json!({ "cluster": null, "node": null, "nodes": [], "ranges": [] });
     };
     let open = state.node().map(|node| (node, node.status()));
-    let nodes = founding.nodes.iter().map(|record| {
+    let nodes = roster.nodes.iter().map(|record| {
         let peer = open.as_ref().and_then(|(_, status)| status.nodes.get(&record.number));
         json!({
             "id": record.number,
@@ -86,8 +86,8 @@ fn status(state: &State) -> Value {
         })
     });
     json!({
-        "cluster": format!("{:016x}", founding.cluster),
-        "node": state.profile.number_in(founding).ok(),
+        "cluster": format!("{:016x}", roster.cluster),
+        "node": state.profile.number_in(roster).ok(),
         "nodes": Vec::from_iter(nodes),
         "ranges": open.map(|(node, status)| ranges(node, &status)).unwrap_or_default(),
     })

@@ -4,7 +4,7 @@ use std::io::{self, Write as _};
 use std::time::Duration;
 
 use quorate_net::tls::TlsClient;
-use quorate_range_placement::Founding;
+use quorate_range_placement::Roster;
 use tokio::time::{Instant, sleep};
 
 use crate::error::NodeError;
@@ -23,8 +23,8 @@ pub(crate) async fn run(flags: &InitFlags) -> Result<(), NodeError> {
         let answer = hello::call(address, tls.as_ref(), &Request::Init).await;
         let is_late = Instant::now() >= deadline;
         match answer.map(|(profile, _)| profile.standing) {
-            Ok(Standing::Founded(founding)) => {
-                let _ = print(&founding, outcome);
+            Ok(Standing::Founded(roster)) => {
+                let _ = print(&roster, outcome);
                 return Ok(());
             }
             Ok(Standing::Waiting { founders, mut obstacles, .. }) if is_late => {
@@ -41,11 +41,8 @@ pub(crate) async fn run(flags: &InitFlags) -> Result<(), NodeError> {
     }
 }
 
-fn print(founding: &Founding, outcome: &str) -> io::Result<()> {
+fn print(roster: &Roster, outcome: &str) -> io::Result<()> {
     let mut out = io::stdout().lock();
-    writeln!(out, "cluster {:016x} {outcome}", founding.cluster)?;
-    founding
-        .nodes
-        .iter()
-        .try_for_each(|node| writeln!(out, "node {}  {}", node.number, node.address))
+    writeln!(out, "cluster {:016x} {outcome}", roster.cluster)?;
+    roster.nodes.iter().try_for_each(|node| writeln!(out, "node {}  {}", node.number, node.address))
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use quorate_disk::RealDisk;
 use quorate_net::random_u64;
 use quorate_range_cluster::{Node, Setup, Started};
-use quorate_range_placement::{Founding, Process};
+use quorate_range_placement::{Process, Roster};
 use tokio::runtime::Runtime;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -43,7 +43,7 @@ impl Drop for TaskThreads {
 }
 
 struct Opened {
-    founding: Founding,
+    roster: Roster,
     node: Node,
     driver: Driver,
     lanes: Lanes,
@@ -80,15 +80,15 @@ pub(crate) async fn keep_serving(shared: &Arc<Shared>) -> Result<Infallible, Nod
 
 async fn serve(shared: &Arc<Shared>) -> Result<Infallible, NodeError> {
     let opener = Arc::clone(shared);
-    let Opened { founding, node, driver, lanes, tasks, mut threads } =
+    let Opened { roster, node, driver, lanes, tasks, mut threads } =
         in_pool(move || open(&opener)).await?;
     let own = node.process().node;
-    tracing::info!("serving as node {own} of cluster {:016x}", founding.cluster);
+    tracing::info!("serving as node {own} of cluster {:016x}", roster.cluster);
     shared.state().data = Data::Open { node: node.clone(), events: tasks.events.clone() };
 
     let mut helpers = JoinSet::new();
     helpers.spawn(space::watch(Arc::clone(shared), tasks.events.clone()));
-    for peer in founding.nodes.into_iter().filter(|peer| peer.number < own) {
+    for peer in roster.nodes.into_iter().filter(|peer| peer.number < own) {
         helpers.spawn(peers::keep_dialing(Arc::clone(shared), peer));
     }
     tasks.handle.spawn(health::log_quorums(node.clone()));
@@ -112,12 +112,12 @@ fn open(shared: &Shared) -> Result<Opened, NodeError> {
     let Shared { flags, directory, .. } = shared;
     let vanished = || DirectoryError::Vanished(flags.data_dir.clone());
     let file = directory.read()?.ok_or_else(vanished)?;
-    let founding = file.stage.founding().ok_or_else(vanished)?.clone();
+    let roster = file.stage.roster().ok_or_else(vanished)?.clone();
     let setup = Setup {
         disk: Arc::new(RealDisk),
         directory: flags.data_dir.join(RANGES),
-        process: Process { node: shared.profile().number_in(&founding)?, boot: random_u64() },
-        founding,
+        process: Process { node: shared.profile().number_in(&roster)?, boot: random_u64() },
+        roster,
         config: quorate_range_host::Config::new(flags.memory),
     };
     directory.furnish(file, &setup)?;
@@ -129,7 +129,7 @@ fn open(shared: &Shared) -> Result<Opened, NodeError> {
     let Started { core, workers, node } =
         quorate_range_cluster::start(&setup, flags.cluster_config(), Arc::<Tasks>::clone(&tasks))?;
     Ok(Opened {
-        founding: setup.founding,
+        roster: setup.roster,
         node,
         driver: Driver::new(core, receiver, flags.memory / UNSENT_SHARE),
         lanes: Lanes::start(workers, &tasks.events).map_err(NodeError::Threads)?,

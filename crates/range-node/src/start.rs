@@ -11,7 +11,7 @@ use quorate_net::random_u64;
 use quorate_net::rate_limit::RateLimit;
 use quorate_net::tls::TlsClient;
 use quorate_process::signals::stop_requested;
-use quorate_range_placement::Founding;
+use quorate_range_placement::Roster;
 use tokio::time::{sleep, timeout};
 
 use crate::address::Address;
@@ -96,11 +96,11 @@ fn identify(
     };
     // The node dials the stored addresses, whatever --join says.
     flags.security.peer_tls(&file.addresses())?;
-    match file.stage.founding() {
+    match file.stage.roster() {
         None if flags.join.is_empty() => return Err(NodeError::JoinMissing),
         None => {}
-        Some(founding) => {
-            let record = founding.node(profile.number_in(founding)?).expect("just found");
+        Some(roster) => {
+            let record = roster.node(profile.number_in(roster)?).expect("just found");
             if flags.zone.as_ref().is_some_and(|zone| *zone != record.zone) {
                 tracing::warn!("--zone cannot change: the node stays in zone {:?}", record.zone);
             }
@@ -110,7 +110,7 @@ fn identify(
                     "ignoring --join: this directory belongs to a cluster without {stranger}"
                 );
             }
-            profile.standing = Standing::Founded(founding.clone());
+            profile.standing = Standing::Founded(roster.clone());
         }
     }
     Ok(profile)
@@ -128,22 +128,21 @@ async fn live(shared: &Arc<Shared>) -> Result<Infallible, NodeError> {
     }
     if let Standing::Waiting { founders, .. } = &own.standing {
         tracing::info!("waiting for `quorate sql init`");
-        let founding = await_cluster(shared, founders).await?;
-        let file =
-            NodeFile { incarnation: own.incarnation, stage: Stage::Entered(founding.clone()) };
+        let roster = await_cluster(shared, founders).await?;
+        let file = NodeFile { incarnation: own.incarnation, stage: Stage::Entered(roster.clone()) };
         let writer = Arc::clone(shared);
         in_pool(move || writer.directory.write(&file)).await.map_err(DirectoryError::from)?;
-        shared.state().profile.standing = Standing::Founded(founding);
+        shared.state().profile.standing = Standing::Founded(roster);
     }
     service::keep_serving(shared).await
 }
 
-async fn await_cluster(shared: &Shared, founders: &[Address]) -> Result<Founding, NodeError> {
+async fn await_cluster(shared: &Shared, founders: &[Address]) -> Result<Roster, NodeError> {
     let reports = RateLimit::default();
     loop {
         let survey = join_all(founders.iter().map(|address| survey(shared, address))).await;
         let found = match founding::judge(&shared.profile(), founders, &survey, random_u64())? {
-            Verdict::Enter(founding) => return Ok(founding),
+            Verdict::Enter(roster) => return Ok(roster),
             Verdict::Wait(obstacles) => obstacles,
         };
         if !found.is_empty() && reports.report().is_some() {

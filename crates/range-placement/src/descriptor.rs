@@ -15,19 +15,34 @@ pub struct Descriptor {
     pub id: RangeId,
     /// Its keys; empty for the system range.
     pub span: Span,
-    /// Rises with each split, on both sides. So of two descriptors that share a key, the one with
-    /// the higher generation is later.
+    /// Rises with each split, on both sides, and with a merge beyond both. So of two descriptors that
+    /// share a key, the one with the higher generation is later.
     pub generation: u64,
     /// Rises with each change of `replicas`.
     pub configuration: u64,
     /// Its replicas, at most one on each node.
     pub replicas: Vec<ReplicaId>,
+    /// The nodes among them that are still catching up, and do not vote.
+    pub learners: Vec<NodeNumber>,
 }
 
 impl Descriptor {
     /// Whether it is later than `other`, which must have the same ID or share a key with it.
     pub fn supersedes(&self, other: &Self) -> bool {
         (self.generation, self.configuration) > (other.generation, other.configuration)
+    }
+
+    /// Whether it proves that `other` no longer exists. A range keeps its first key for life.
+    pub fn has_absorbed(&self, other: &Self) -> bool {
+        other.id != self.id
+            && other.id != RangeId::SYSTEM
+            && self.span.contains(&other.span.start)
+            && self.generation > other.generation
+    }
+
+    /// The nodes whose replicas vote. During a swap, both the old and the new one do.
+    pub fn voters(&self) -> impl Iterator<Item = NodeNumber> + Clone {
+        self.nodes().filter(|node| !self.learners.contains(node))
     }
 
     /// The nodes that hold the range.
@@ -87,7 +102,7 @@ pub struct Witness {
 pub struct Unavailable {
     /// The range.
     pub range: RangeId,
-    /// The nodes that hold it.
+    /// The nodes of its voters.
     pub nodes: Vec<NodeNumber>,
     /// The nodes among them that do not answer.
     pub missing: Vec<NodeNumber>,

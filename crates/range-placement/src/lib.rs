@@ -2,14 +2,20 @@
 #![forbid(unsafe_code)]
 
 mod descriptor;
-mod founding;
 mod ids;
+mod policy;
+mod roster;
 mod span;
+mod survey;
 pub mod system;
 mod timestamp;
 
 pub use descriptor::{Descriptor, Redirect, Route, Unavailable, Witness};
-pub use founding::{Founding, NodeRecord};
 pub use ids::{NodeNumber, Process, RangeId, ReplicaId};
+pub use policy::{Policy, REPLICAS_MAX, RULED_SPANS_MAX, Rule, RuledSpan, Settings};
+pub use roster::{
+    Applicant, NODES_MAX, NodeRecord, NodeState, Roster, RosterVersion, SYSTEM_REPLICAS,
+};
 pub use span::{KEY_END, Span};
+pub use survey::{Action, NodeReport, Presence, RangeReport, Step, Survey};
 pub use timestamp::Timestamp;

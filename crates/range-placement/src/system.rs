@@ -14,7 +14,7 @@ use quorate_engine::{EngineError, Read, Writer};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::{Descriptor, Founding, NodeRecord, RangeId, Span, Timestamp};
+use crate::{Descriptor, NodeRecord, RangeId, Roster, Span, Timestamp};
 
 /// Timestamps that a reservation has at least, however far the clock is behind.
 pub const RESERVED_MIN: u64 = 1 << 26;
@@ -105,12 +105,12 @@ pub fn stored_span() -> Span {
 }
 
 /// Writes the state of a new cluster.
-pub fn found(writer: &mut Writer, founding: &Founding) {
-    let first = founding.first_range();
+pub fn found(writer: &mut Writer, roster: &Roster) {
+    let first = roster.first_range();
     let counters = Counters { limit: Timestamp(1), horizon: Timestamp::ZERO, last_range: first.id };
     Table::Counters.put(writer, &[], &counters);
     Table::Directory.put(writer, &first.span.start, &first);
-    for node in &founding.nodes {
+    for node in &roster.nodes {
         Table::Nodes.put(writer, &node.number.0.to_be_bytes(), node);
     }
 }

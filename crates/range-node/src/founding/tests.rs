@@ -14,7 +14,7 @@ pub(crate) fn waiting(node: usize, list: &[usize]) -> Profile {
     Profile { address: address(node), zone: "z".into(), incarnation: node as u64, run: 9, standing }
 }
 
-pub(crate) fn cluster() -> Founding {
+pub(crate) fn cluster() -> Roster {
     cluster_of(7, [&waiting(1, &[1])])
 }
 
@@ -27,8 +27,8 @@ struct Node {
     shown: Profile,
     is_up: bool,
     survey: Vec<Result<Profile, Obstacle>>,
-    decided: Option<Founding>,
-    stored: Option<Founding>,
+    decided: Option<Roster>,
+    stored: Option<Roster>,
 }
 
 struct World {
@@ -37,7 +37,7 @@ struct World {
 }
 
 impl Node {
-    fn start(number: usize, list: &[usize], stored: Option<Founding>) -> Self {
+    fn start(number: usize, list: &[usize], stored: Option<Roster>) -> Self {
         let mut shown = waiting(number, list);
         shown.standing = stored.clone().map_or(shown.standing, Standing::Founded);
         Self { list: list.to_vec(), shown, is_up: true, survey: Vec::new(), decided: None, stored }
@@ -73,8 +73,8 @@ impl World {
         let (Standing::Waiting { founders, .. }, true) = (&node.shown.standing, node.is_up) else {
             return;
         };
-        if let Some(founding) = &node.stored {
-            node.shown.standing = Standing::Founded(founding.clone());
+        if let Some(roster) = &node.stored {
+            node.shown.standing = Standing::Founded(roster.clone());
         } else if node.decided.is_some() {
             node.stored = node.decided.take();
         } else if let Some(answer) = answer {
@@ -86,7 +86,7 @@ impl World {
                 &std::mem::take(&mut node.survey),
                 self.random.number(),
             ) {
-                Ok(Verdict::Enter(founding)) => node.decided = Some(founding),
+                Ok(Verdict::Enter(roster)) => node.decided = Some(roster),
                 Ok(Verdict::Wait(_)) => {}
                 Err(_) => node.is_up = false,
             }
@@ -107,7 +107,7 @@ impl World {
     }
 
     /// Returns the cluster of each node.
-    fn settle(&mut self) -> Vec<Option<Founding>> {
+    fn settle(&mut self) -> Vec<Option<Roster>> {
         (0..20 * self.nodes.len()).for_each(|turn| self.step(turn % self.nodes.len()));
         self.nodes.iter().map(|node| node.stored.clone()).collect()
     }

@@ -9,17 +9,18 @@ use quorate_disk::MemoryDisk;
 use quorate_engine::{Config, Engine, Read, Writer};
 use quorate_range_placement::system::{self, Command, Hold};
 use quorate_range_placement::{
-    Descriptor, Founding, NodeNumber, NodeRecord, RangeId, Span, Timestamp, Unavailable,
+    Descriptor, NodeNumber, NodeRecord, NodeState, RangeId, Roster, Span, Timestamp, Unavailable,
 };
 
-fn founding(zones: &[&str]) -> Founding {
+fn roster(zones: &[&str]) -> Roster {
     let record = |(zone, number): (&&str, u32)| NodeRecord {
         number: NodeNumber(number),
         incarnation: 7,
         address: format!("n{number}:1"),
         zone: (*zone).to_owned(),
+        state: NodeState::Active,
     };
-    Founding { cluster: 1, nodes: zones.iter().zip(1..).map(record).collect() }
+    Roster::of_founders(1, zones.iter().zip(1..).map(record).collect())
 }
 
 struct Script(Writer);
@@ -47,7 +48,7 @@ impl goldenscript::Runner for Script {
                 id: RangeId(number(0)),
                 span: Span::new(text(1), text(2)),
                 generation: number(3),
-                ..founding(&[""]).first_range()
+                ..roster(&[""]).first_range()
             })]),
             "look_up" => {
                 let found = system::look_up(&self.0, text(0).as_bytes(), 2)?;
@@ -69,23 +70,23 @@ impl goldenscript::Runner for Script {
 fn the_system_range_follows_its_script() {
     let mut engine =
         Engine::create(Arc::new(MemoryDisk::new(0)), Path::new("data"), Config::tiny()).unwrap();
-    system::found(&mut engine.writer, &founding(&["east"]));
+    system::found(&mut engine.writer, &roster(&["east"]));
     goldenscript::run(&mut Script(engine.writer), "tests/placement/scripts/system").unwrap();
 }
 
 #[test]
 fn the_first_ranges_spread_over_zones() {
     let nodes = |range: Descriptor| Vec::from_iter(range.nodes().map(|node| node.0));
-    let six = founding(&["a", "a", "a", "b", "b", "c"]);
+    let six = roster(&["a", "a", "a", "b", "b", "c"]);
     assert_eq!(nodes(six.first_range()), [1, 4, 6]);
-    assert_eq!(nodes(six.system_range()), [1, 2, 4, 5, 6]);
-    assert_eq!(nodes(founding(&[""; 4]).system_range()), [1, 2, 3]);
-    assert_eq!(nodes(founding(&[""]).first_range()), [1]);
+    assert_eq!(nodes((*six.system).clone()), [1, 2, 4, 5, 6]);
+    assert_eq!(nodes((*roster(&[""; 4]).system).clone()), [1, 2, 3]);
+    assert_eq!(nodes(roster(&[""]).first_range()), [1]);
 }
 
 #[test]
 fn a_split_leaves_keys_on_both_sides() {
-    let mut left = founding(&[""]).first_range();
+    let mut left = roster(&[""]).first_range();
     let right = left.split_off("m".into(), RangeId(3)).unwrap();
     assert_eq!(format!("{:?} {:?}", left.span, right.span), r"[, m) [m, \xff)");
     for key in ["", "m", "x"] {

@@ -8,7 +8,7 @@ use quorate_disk::MemoryDisk;
 use quorate_range_host::{
     Command, Config, Pressure, Proposal, Refusal, Reply, Request, Setup, Started, found, start,
 };
-use quorate_range_placement::{Descriptor, Founding, NodeRecord, Process};
+use quorate_range_placement::{Descriptor, NodeRecord, NodeState, Process, Roster};
 
 use super::*;
 
@@ -16,12 +16,17 @@ struct Alone(Started);
 
 impl Alone {
     fn setup() -> Setup {
-        let node =
-            NodeRecord { number: N1, incarnation: 1, address: "a:1".into(), zone: "".into() };
+        let node = NodeRecord {
+            number: N1,
+            incarnation: 1,
+            address: "a:1".into(),
+            zone: "".into(),
+            state: NodeState::Active,
+        };
         let setup = Setup {
             disk: Arc::new(MemoryDisk::new(0)),
             directory: "node".into(),
-            founding: Founding { cluster: 1, nodes: vec![node] },
+            roster: Roster::of_founders(1, vec![node]),
             process: Process { node: N1, boot: 1 },
             config: Config::tiny(),
         };
@@ -80,14 +85,14 @@ fn a_request_of_an_earlier_term_is_refused() {
     for (term, result) in [(earlier, Err(Refusal::Moved)), (alone.term(), Ok(()))] {
         let barrier = |reply| Request::Barrier { range: FIRST, term, witness: None, reply };
         assert_eq!(alone.request(barrier), result);
-        assert_eq!(alone.split(&setup.founding.first_range(), term, b'm'), result);
+        assert_eq!(alone.split(&setup.roster.first_range(), term, b'm'), result);
     }
 }
 
 #[test]
 fn an_entry_of_an_earlier_generation_is_refused() {
     let setup = Alone::setup();
-    let (mut alone, whole) = (Alone::start(&setup), setup.founding.first_range());
+    let (mut alone, whole) = (Alone::start(&setup), setup.roster.first_range());
     assert_eq!(alone.split(&whole, alone.term(), b'm'), Ok(()));
     assert_eq!(alone.split(&whole, alone.term(), b'c'), Err(Refusal::Moved));
 }

@@ -63,7 +63,7 @@ impl World {
         Setup {
             disk: Arc::new(self.storage(node).disk.clone()),
             directory: DIRECTORY.into(),
-            founding: self.founding.clone(),
+            roster: self.roster.clone(),
             process: placement::Process { node, boot: self.rng.number() },
             config: self.settings.host.clone(),
         }

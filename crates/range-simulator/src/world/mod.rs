@@ -11,7 +11,7 @@ use std::cell::RefCell;
 use std::rc::Rc;
 
 use quorate_range_cluster::{Input, News, Node, Outputs, Report, describe_frame};
-use quorate_range_placement::{Founding, NodeNumber, NodeRecord, RangeId};
+use quorate_range_placement::{NodeNumber, NodeRecord, NodeState, RangeId, Roster};
 
 pub(crate) use self::executor::{Clock, Handle};
 pub use self::executor::{MS, Micros};
@@ -70,7 +70,7 @@ pub(crate) struct World {
     /// Starts the layer above on each new process.
     pub(crate) on_start: Box<dyn FnMut(&Node)>,
     clock: Clock,
-    founding: Founding,
+    roster: Roster,
     machines: Vec<Machine>,
     rng: Rng,
     steps_this_second: u64,
@@ -84,6 +84,7 @@ impl World {
             incarnation: number.into(),
             address: format!("node-{number}:1"),
             zone: String::new(),
+            state: NodeState::Active,
         };
         let nodes = Vec::from_iter((1..=settings.paces.len() as u32).map(record));
         let clock = Clock::default();
@@ -93,7 +94,7 @@ impl World {
             replicas: Replicas::new(Rc::clone(&journal)),
             history: Rc::default(),
             machines: nodes.iter().map(|node| Machine::new(node.number, rng.number())).collect(),
-            founding: Founding { cluster: 1, nodes },
+            roster: Roster::of_founders(1, nodes),
             on_start: Box::new(|_| {}),
             steps_this_second: 0,
             settings,

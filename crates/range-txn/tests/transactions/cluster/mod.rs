@@ -39,8 +39,14 @@ pub(crate) fn run_with(config: &Config, test: impl AsyncFnOnce(&Cluster)) {
     let world =
         Arc::new(World { executor: Executor::default(), state, engine: Mutex::new(engine) });
     let id = RangeId::FIRST;
-    let all =
-        Descriptor { id, span: Span::all(), generation: 1, configuration: 1, replicas: Vec::new() };
+    let all = Descriptor {
+        id,
+        span: Span::all(),
+        generation: 1,
+        configuration: 1,
+        replicas: Vec::new(),
+        learners: Vec::new(),
+    };
     world.state().ranges.insert(id, Range { leader: 2, ..Range::new(all, RangeState::default()) });
     let cluster = Cluster(world.clone());
     cluster.split("m", 3);
