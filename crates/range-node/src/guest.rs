@@ -14,7 +14,7 @@ use quorate_range_cluster::Node;
 use quorate_range_txn::Task;
 
 use crate::error::NodeError;
-use crate::{Address, MetricsPage, StartFlags, space};
+use crate::{Address, HttpRequest, HttpResponse, MetricsPage, StartFlags, space};
 
 /// Why a guest refuses its settings. The node prints it, and exits.
 #[derive(Debug, thiserror::Error)]
@@ -52,6 +52,13 @@ pub trait Guest: Send + Sync {
     /// Ends its clients' work before a planned stop, within a few seconds.
     fn drain(self: Arc<Self>) -> Task<()> {
         Box::pin(async {})
+    }
+
+    /// Answers a request for a path that the node itself does not have; `None` becomes a 404. The main
+    /// thread polls the task and the body, also while the data is closed. So they must pass all real
+    /// work to the threads for tasks. Both are dropped when the client leaves.
+    fn http(self: Arc<Self>, _request: HttpRequest) -> Task<Option<HttpResponse>> {
+        Box::pin(async { None })
     }
 
     /// Adds its figures.

@@ -1,15 +1,23 @@
-//! The HTTP port: health, status and metrics. It has no users, so it shows no keys or values.
+//! The HTTP port: health, status and metrics. These need no login, so they show no keys or values.
+//! The guest gets all other requests.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
+use futures_util::FutureExt as _;
+use http_body_util::BodyExt as _;
+use http_body_util::combinators::UnsyncBoxBody;
+use hyper::body::Incoming;
 use hyper::header::{ALLOW, CONTENT_TYPE};
 use hyper::service::service_fn;
 use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use hyper_util::server::conn::auto;
+use quorate_net::socket;
+use quorate_net::tls::Stream;
 use quorate_range_cluster::{Node, Status};
 use serde_json::{Value, json};
 use tokio::time::timeout;
@@ -22,16 +30,32 @@ use crate::tasks::in_pool;
 
 const TLS_TIMEOUT: Duration = Duration::from_secs(10);
 const HEAD_BYTES_MAX: usize = 16 << 10;
-const STREAMS_MAX: u32 = 4;
+const STREAMS_MAX: u32 = 16;
 const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
+
+/// A request for the guest.
+pub struct HttpRequest {
+    /// Its body is unread. The guest must limit its size.
+    pub request: Request<Incoming>,
+    /// The client, or its proxy.
+    pub from: socket::Address,
+    /// Whether the connection has TLS.
+    pub is_encrypted: bool,
+}
+
+/// A body that may be streamed.
+pub type HttpBody = UnsyncBoxBody<Bytes, std::io::Error>;
+/// The guest's answer.
+pub type HttpResponse = Response<HttpBody>;
 
 /// Handles a connection.
 pub(crate) async fn serve(shared: Arc<Shared>, visitor: Visitor) {
+    let from = visitor.from.clone();
     let Ok(Ok(stream)) = timeout(TLS_TIMEOUT, visitor.into_stream()).await else { return };
-    let service = service_fn(|request: Request<_>| {
-        let (shared, request) = (Arc::clone(&shared), request.map(drop));
-        // A page about many ranges would delay the core.
-        async move { Ok::<_, Infallible>(in_pool(move || respond(&shared, &request)).await) }
+    let is_encrypted = !matches!(stream, Stream::Plain(_));
+    let service = service_fn(|request| {
+        let request = HttpRequest { request, from: from.clone(), is_encrypted };
+        respond(Arc::clone(&shared), request).map(Ok::<_, Infallible>)
     });
     let mut server = auto::Builder::new(TokioExecutor::new());
     server.http1().max_buf_size(HEAD_BYTES_MAX).http2().max_concurrent_streams(STREAMS_MAX);
@@ -39,33 +63,42 @@ pub(crate) async fn serve(shared: Arc<Shared>, visitor: Visitor) {
     let _ = server.serve_connection(TokioIo::new(stream), service).await;
 }
 
-fn respond(shared: &Shared, request: &Request<()>) -> Response<String> {
-    let state = shared.state().clone();
-    let (code, body) = match request.uri().path() {
-        _ if !matches!(*request.method(), Method::GET | Method::HEAD) => {
-            (StatusCode::METHOD_NOT_ALLOWED, json!({ "error": "use GET" }))
-        }
-        "/livez" => (StatusCode::OK, json!({ "live": true })),
-        "/readyz" | "/health" => {
-            let reasons = health::reasons(&state, &*shared.guest);
-            let code =
-                if reasons.is_empty() { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
-            (code, json!({ "ready": reasons.is_empty(), "reasons": reasons }))
-        }
-        "/status" => (StatusCode::OK, status(&state)),
+async fn respond(shared: Arc<Shared>, asked: HttpRequest) -> HttpResponse {
+    let render: fn(&Shared, &State) -> HttpResponse = match asked.request.uri().path() {
+        "/livez" => |_, _| json_page(StatusCode::OK, &json!({ "live": true })),
+        "/readyz" | "/health" => readiness,
+        "/status" => |_, state| json_page(StatusCode::OK, &status(state)),
         "/metrics" => {
-            return page(StatusCode::OK, OPEN_METRICS, shared.metrics.render(shared, &state));
+            |shared, state| page(StatusCode::OK, OPEN_METRICS, shared.metrics.render(shared, state))
         }
         _ => {
-            let error = "use /livez, /readyz, /health, /status or /metrics";
-            (StatusCode::NOT_FOUND, json!({ "error": error }))
+            return Arc::clone(&shared.guest).http(asked).await.unwrap_or_else(|| {
+                let error = "use /livez, /readyz, /health, /status or /metrics";
+                json_page(StatusCode::NOT_FOUND, &json!({ "error": error }))
+            });
         }
     };
+    if !matches!(*asked.request.method(), Method::GET | Method::HEAD) {
+        return json_page(StatusCode::METHOD_NOT_ALLOWED, &json!({ "error": "use GET" }));
+    }
+    let state = shared.state().clone();
+    // A page about many ranges would delay the core.
+    in_pool(move || render(&shared, &state)).await
+}
+
+fn readiness(shared: &Shared, state: &State) -> HttpResponse {
+    let reasons = health::reasons(state, &*shared.guest);
+    let code = if reasons.is_empty() { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
+    json_page(code, &json!({ "ready": reasons.is_empty(), "reasons": reasons }))
+}
+
+fn json_page(code: StatusCode, body: &Value) -> HttpResponse {
     page(code, "application/json", format!("{body}\n"))
 }
 
-fn page(code: StatusCode, kind: &'static str, body: String) -> Response<String> {
+fn page(code: StatusCode, kind: &'static str, body: String) -> HttpResponse {
     let head = Response::builder().status(code).header(CONTENT_TYPE, kind);
+    let body = body.map_err(|never| match never {}).boxed_unsync();
     head.header(ALLOW, "GET, HEAD").body(body).expect("the headers are valid")
 }
 

@@ -44,6 +44,7 @@ pub use crate::address::{Address, AddressError};
 use crate::error::{EXIT_FAULT, NodeError};
 pub use crate::flags::{InitFlags, StartFlags, local_address};
 pub use crate::guest::{Guest, GuestError, Premises, contain_panic};
+pub use crate::http::{HttpBody, HttpRequest, HttpResponse};
 pub use crate::metrics::MetricsPage;
 
 /// Threads that do blocking work for the main thread.
