@@ -3,6 +3,7 @@
 
 mod descriptor;
 mod ids;
+pub mod planner;
 mod policy;
 mod roster;
 mod span;

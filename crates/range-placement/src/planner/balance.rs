@@ -1,0 +1,134 @@
+//! Evens out the shares of the nodes, one measure after the other.
+//!
+//! A step compares two nodes, and never a node with the average: zones and rules can make the average
+//! unreachable. Each step lowers the sum of the squared shares, so the steps come to an end.
+
+use std::collections::BinaryHeap;
+
+use super::draft::{Draft, Range, Urgency};
+use super::nodes::{Measure, Slot};
+use crate::Action;
+
+/// Two nodes are level within this fraction of the larger share.
+const TOLERANCE_DIVISOR: u64 = 10;
+/// Two nodes are also level within this many tiny replicas, or leaders.
+const COUNT_TOLERANCE: u64 = 2;
+/// A move must still be a gain if sizes drift by this fraction of the moved range.
+const DRIFT_DIVISOR: u64 = 4;
+/// A difference below this fraction of a hot range's load is not worth a transfer.
+const LOAD_TOLERANCE_DIVISOR: u64 = 20;
+/// Up to this many ranges, only load moves leaders. A transaction is faster if one node leads all of
+/// its ranges.
+const FEW_RANGES: usize = 8;
+
+pub(super) fn balance_replicas(draft: &mut Draft<'_>) {
+    draft.begin_stage();
+    level(draft, Measure::Bytes);
+    level(draft, Measure::TinyReplicas);
+}
+
+pub(super) fn balance_leaders(draft: &mut Draft<'_>) {
+    draft.begin_stage();
+    level(draft, Measure::Load);
+    if draft.ranges.len() > FEW_RANGES {
+        level(draft, Measure::Leaders);
+    }
+}
+
+/// Whether it is worth a step to pass the range's weight from one node to another.
+pub(super) fn is_gain(
+    draft: &Draft<'_>,
+    range: &Range<'_>,
+    measure: Measure,
+    from: Slot,
+    to: Slot,
+) -> bool {
+    let (from, to) = (&draft.nodes[from], &draft.nodes[to]);
+    // What the giver has besides this range. The opposite step compares the same two figures, so they
+    // must change by twice the margin before the range returns.
+    let rest = |measure| from.share(measure).saturating_sub(range.weight(measure));
+    let margin = match measure {
+        Measure::Bytes => range.weight(measure) / DRIFT_DIVISOR,
+        Measure::TinyReplicas | Measure::Leaders => COUNT_TOLERANCE - 1,
+        // Loads come from samples, and swing widely.
+        Measure::Load => {
+            let hot = draft.survey.policy.settings.hot_requests_per_second;
+            to.share(measure) / 2 + hot / LOAD_TOLERANCE_DIVISOR
+        }
+    };
+    let upsets_load = measure == Measure::Leaders
+        && range.weight(Measure::Load) > 0
+        && rest(Measure::Load) < to.share(Measure::Load);
+    !upsets_load
+        && !is_level(from.share(measure), to.share(measure))
+        && rest(measure) > to.share(measure).saturating_add(margin)
+}
+
+fn is_level(giver: u64, taker: u64) -> bool {
+    giver.saturating_sub(taker) <= giver / TOLERANCE_DIVISOR
+}
+
+/// Lets the fullest node give away one range, again and again. Each node offers each range once.
+fn level(draft: &mut Draft<'_>, measure: Measure) {
+    let mut offers = offers(draft, measure);
+    let entry = |draft: &Draft<'_>, node: Slot| (draft.nodes[node].share(measure), node);
+    let mut givers = BinaryHeap::from_iter(draft.nodes.slots().map(|node| entry(draft, node)));
+    let mut has_deferred = vec![false; offers.len()];
+    while let Some((_, from)) = givers.pop().filter(|_| !draft.is_stage_full()) {
+        let step = std::iter::from_fn(|| offers[from.0].pop()).find_map(|at| {
+            let range = &draft.ranges[at];
+            let action = give(draft, range, measure, from)?;
+            has_deferred[from.0] |= range.is_busy;
+            (!range.is_busy).then_some((at, action))
+        });
+        match step {
+            Some((at, action)) => {
+                draft.push(at, action);
+                givers.push(entry(draft, from));
+            }
+            // It has more to give once its ranges are free. If emptier nodes gave in its place, it
+            // would have to refill them later.
+            None if has_deferred[from.0] => return,
+            None => {}
+        }
+    }
+}
+
+/// For each node, the positions of the ranges that it could give away.
+fn offers(draft: &Draft<'_>, measure: Measure) -> Vec<Vec<usize>> {
+    let serving = draft.nodes.slots().filter(|&node| draft.nodes[node].is_serving());
+    let least = serving.map(|node| draft.nodes[node].share(measure)).min().unwrap_or(u64::MAX);
+    let mut offers = vec![Vec::new(); draft.nodes.slots().len()];
+    for (at, range) in draft.ranges.iter().enumerate() {
+        if range.is_pinned || range.leader.is_none() || !draft.has_quorum(range) {
+            continue;
+        }
+        let holders = match measure {
+            Measure::Load | Measure::Leaders if range.weight(measure) > 0 => {
+                range.leader.as_slice()
+            }
+            _ if measure == range.size_class && draft.is_whole(range) => &range.voters,
+            _ => &[],
+        };
+        for node in holders.iter().filter(|&&it| !is_level(draft.nodes[it].share(measure), least)) {
+            offers[node.0].push(at);
+        }
+    }
+    // Neighbours tend to be busy at the same time. This order scatters them.
+    offers.iter_mut().for_each(|ranges| ranges.sort_unstable_by_key(|at| at.reverse_bits()));
+    offers
+}
+
+/// The step that passes the range to the emptiest suitable node, if that is a gain.
+fn give(draft: &Draft<'_>, range: &Range<'_>, measure: Measure, from: Slot) -> Option<Action> {
+    let is_gain = |to: &Slot| is_gain(draft, range, measure, from, *to);
+    if matches!(measure, Measure::Bytes | Measure::TinyReplicas) {
+        let to = draft.target(range, Some(from), Urgency::Optional).filter(is_gain)?;
+        return draft.keeps_spread(range, from, to).then(|| draft.movement(Some(to), Some(from)));
+    }
+    let keeps_zone = |to| draft.is_leader_zone(range, to) || !draft.is_leader_zone(range, from);
+    let able =
+        range.voters.iter().copied().filter(|&to| draft.nodes[to].can_lead() && keeps_zone(to));
+    let to = able.filter(is_gain).min_by_key(|&to| draft.nodes[to].share(measure))?;
+    Some(Action::Lead(draft.nodes[to].number))
+}
