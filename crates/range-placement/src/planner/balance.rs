@@ -13,10 +13,13 @@ use crate::Action;
 const TOLERANCE_DIVISOR: u64 = 10;
 /// Two nodes are also level within this many tiny replicas, or leaders.
 const COUNT_TOLERANCE: u64 = 2;
-/// A move must still be a gain if sizes drift by this fraction of the moved range.
+/// A move must still be a gain after a drift by this fraction.
 const DRIFT_DIVISOR: u64 = 4;
 /// A difference below this fraction of a hot range's load is not worth a transfer.
 const LOAD_TOLERANCE_DIVISOR: u64 = 20;
+/// Below this fraction, a range does not move for its load. Idle ranges move regardless of load, so
+/// noise must not carry a range from one class into the other.
+const LOAD_MIN_DIVISOR: u64 = 100;
 /// Up to this many ranges, only load moves leaders. A transaction is faster if one node leads all of
 /// its ranges.
 const FEW_RANGES: usize = 8;
@@ -58,7 +61,8 @@ pub(super) fn is_gain(
     };
     let upsets_load = measure == Measure::Leaders
         && range.weight(Measure::Load) > 0
-        && rest(Measure::Load) < to.share(Measure::Load);
+        && rest(Measure::Load)
+            < to.share(Measure::Load).saturating_add(to.share(Measure::Load) / DRIFT_DIVISOR);
     !upsets_load
         && !is_level(from.share(measure), to.share(measure))
         && rest(measure) > to.share(measure).saturating_add(margin)
@@ -98,15 +102,15 @@ fn level(draft: &mut Draft<'_>, measure: Measure) {
 fn offers(draft: &Draft<'_>, measure: Measure) -> Vec<Vec<usize>> {
     let serving = draft.nodes.slots().filter(|&node| draft.nodes[node].is_serving());
     let least = serving.map(|node| draft.nodes[node].share(measure)).min().unwrap_or(u64::MAX);
+    let load_min = draft.survey.policy.settings.hot_requests_per_second / LOAD_MIN_DIVISOR;
     let mut offers = vec![Vec::new(); draft.nodes.slots().len()];
     for (at, range) in draft.ranges.iter().enumerate() {
         if range.is_pinned || range.leader.is_none() || !draft.has_quorum(range) {
             continue;
         }
         let holders = match measure {
-            Measure::Load | Measure::Leaders if range.weight(measure) > 0 => {
-                range.leader.as_slice()
-            }
+            Measure::Load if range.weight(measure) <= load_min => &[],
+            Measure::Load | Measure::Leaders => range.leader.as_slice(),
             _ if measure == range.size_class && draft.is_whole(range) => &range.voters,
             _ => &[],
         };

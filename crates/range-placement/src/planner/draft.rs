@@ -13,7 +13,7 @@ use crate::{Action, RangeId, RangeReport, Rule, Step, Survey};
 /// A range is tiny below this fraction of the size at which it splits.
 const TINY_DIVISOR: u64 = 16;
 /// A range is idle below this fraction of the load at which it splits.
-const IDLE_DIVISOR: u64 = 100;
+const IDLE_DIVISOR: u64 = 500;
 /// Full ranges that must still fit on a node after an optional move. Without this margin, balance
 /// would refill a disk that has just been relieved.
 const HEADROOM_RANGES: u64 = 4;

@@ -8,7 +8,7 @@ use std::ops;
 use std::sync::Arc;
 
 use super::draft::{Draft, Range, Urgency};
-use super::nodes::Slot;
+use super::nodes::{Measure, Slot};
 use super::rules::border_in;
 use crate::Action;
 
@@ -31,6 +31,13 @@ pub(super) fn reserve_runs(draft: &mut Draft<'_>) -> Vec<ops::Range<usize>> {
         }
         start = end;
     }
+    // Other ranges must not make way for replicas that are about to vanish.
+    for range in runs.iter().flat_map(|run| &draft.ranges[run.start + 1..run.end]) {
+        for &voter in &range.voters {
+            draft.nodes[voter].lose(Measure::TinyReplicas, range.weight(Measure::TinyReplicas));
+        }
+    }
+    draft.nodes.rank();
     runs
 }
 

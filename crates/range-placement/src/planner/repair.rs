@@ -44,7 +44,10 @@ pub(super) fn repair(draft: &mut Draft<'_>) -> Progress {
     for (defect, _, _, at) in queue {
         let range = &draft.ranges[at];
         if draft.has_quorum(range) && !draft.is_ready(range) {
-            if range.is_busy && defect <= Defect::LeavingVoter {
+            // Any move under way shows the other defects for a while.
+            if range.is_busy
+                && !matches!(defect, Defect::Count | Defect::CrowdedZone | Defect::Learner)
+            {
                 progress = Progress::Copying;
             }
             continue;

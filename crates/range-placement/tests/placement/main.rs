@@ -1,5 +1,7 @@
 //! The system range's state machine, by golden scripts, and the placement of the first ranges.
 
+mod planner;
+
 use std::error::Error;
 use std::path::Path;
 use std::sync::Arc;

@@ -1,0 +1,5 @@
+//! The planner, on a model of a cluster.
+
+mod model;
+mod properties;
+mod script;
