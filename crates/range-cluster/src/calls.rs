@@ -2,14 +2,16 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use futures_channel::oneshot;
+use futures_util::FutureExt;
 use futures_util::future::{Either, select};
 use quorate_range_placement::{NodeNumber, RangeId, Redirect, Route, Unavailable, Witness};
 use quorate_range_txn as txn;
 use serde::{Deserialize, Serialize};
 
+use crate::questions::{Question, Reply};
 use crate::shared::{Order, Shared};
+use crate::steps::{Progress, RangeCall, StepError, Target};
 use crate::system::{SystemAnswer, SystemCall};
 
 /// Milliseconds between two attempts, at most.
@@ -19,15 +21,16 @@ const PAUSE_MS_MAX: u64 = 25;
 pub(crate) enum Call {
     Transaction(txn::Request),
     System(SystemCall, Option<Witness>),
-    Split { range: RangeId, key: Bytes },
+    Range(RangeId, Target, RangeCall),
+    Node(Question),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Answer {
     Transaction(txn::Response),
     System(SystemAnswer),
-    /// A range begins at the key.
-    Split,
+    Range(Result<Progress, StepError>),
+    Node(Option<Reply>),
     /// Try again, perhaps on another node.
     Redirect(Redirect),
 }
@@ -114,6 +117,9 @@ impl Shared {
             let answer = match call {
                 Call::Transaction(request) => {
                     let Some(transactions) = shared.transactions() else { return };
+                    if let Some((range, key)) = request.target() {
+                        shared.loads.count(range, key);
+                    }
                     Answer::Transaction(transactions.serve(request).await)
                 }
                 Call::System(call, witness) => {
@@ -122,12 +128,11 @@ impl Shared {
                         None => moved(RangeId::SYSTEM),
                     }
                 }
-                Call::Split { range, key } => {
-                    match Box::pin(shared.serve_split(range, key)).await {
-                        Some(()) => Answer::Split,
-                        None => moved(range),
-                    }
+                Call::Range(range, target, call) => {
+                    let result = shared.serve_range(range, target, call).boxed().await;
+                    result.map_or_else(|| moved(range), Answer::Range)
                 }
+                Call::Node(question) => Answer::Node(shared.answer(question).boxed().await),
             };
             deliver(&shared, answer);
         });

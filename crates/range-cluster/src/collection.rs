@@ -6,10 +6,18 @@ use quorate_range_placement::{RangeId, Timestamp, system};
 
 use crate::shared::Shared;
 
+/// A round wakes every range. So each this many ranges lengthen the pause by one interval.
+const RANGES_PER_INTERVAL: usize = 1000;
+const INTERVALS_MAX: usize = 10;
+
 impl Shared {
     pub(crate) async fn collect_old_versions(self: Arc<Self>) {
         loop {
             self.runtime.sleep(self.config.collection_interval_ms).await;
+            let ranges = self.known().planned.as_ref().map_or(0, |it| it.survey.ranges.len());
+            for _ in 1..(ranges / RANGES_PER_INTERVAL).min(INTERVALS_MAX) {
+                self.runtime.sleep(self.config.collection_interval_ms).await;
+            }
             // After a failure, the next round does the same work.
             self.collect().await;
         }

@@ -31,6 +31,10 @@ pub struct Config {
     /// Milliseconds of silence on a link after which frames also pass through a third node. The
     /// default is short enough that the peer does not count as failed meanwhile.
     pub detour_after_ms: u64,
+    /// Milliseconds between two rounds of the planner, at least.
+    pub plan_interval_ms: u64,
+    /// Milliseconds over which a leader measures the load of a range.
+    pub load_window_ms: u64,
 }
 
 impl Default for Config {
@@ -41,6 +45,8 @@ impl Default for Config {
             history_ms: 600_000,
             collection_interval_ms: 60_000,
             detour_after_ms: 250,
+            plan_interval_ms: 1000,
+            load_window_ms: 5000,
         }
     }
 }

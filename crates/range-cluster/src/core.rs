@@ -1,20 +1,24 @@
 //! The part of a node that runs on one thread: its replicas, and its frames to and from peers.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::mem;
 use std::sync::Arc;
-use std::{fmt, mem};
 
 use bytes::Bytes;
-use quorate_range_host::{Done, Host, HostError, Job, News, Notice, Pressure, Setup, Worker};
-use quorate_range_placement::{NodeNumber, Process};
+use quorate_range_host::{Done, Host, HostError, Job, Notice, Pressure, Setup, Worker};
+use quorate_range_placement::{NodeNumber, Process, Roster};
 use quorate_range_txn::Transactions;
 
+use crate::calls::{Answer, Call};
 use crate::config::{Config, Runtime};
 use crate::environment::NodeEnvironment;
-use crate::frame::{Condition, Frame, FrameError, Item};
+use crate::frame::{Condition, Frame, Item};
 use crate::node::Node;
 use crate::peer::{HEARTBEAT_MS, Peer, PeerStatus, SILENCE_MS};
+use crate::questions::Question;
+use crate::report::Report;
 use crate::shared::{Order, Shared, Traffic, lock};
+use crate::system::{SystemAnswer, SystemCall};
 
 /// Something that happened to a node.
 pub enum Input {
@@ -28,6 +32,10 @@ pub enum Input {
     Done(Done),
     /// The room on the disk was measured.
     Space(Space),
+    /// The disk can take this many bytes before its reserve begins.
+    Room(u64),
+    /// Another node has this roster.
+    Roster(Arc<Roster>),
 }
 
 /// The room on a node's disk.
@@ -48,25 +56,10 @@ pub struct Outputs {
     pub jobs: Vec<Job>,
     /// Log these.
     pub reports: Vec<Report>,
+    /// The roster, if it has changed.
+    pub roster: Option<Arc<Roster>>,
     /// When the next step is due at the latest, on the runtime's monotonic clock.
     pub deadline_ms: u64,
-}
-
-/// An event for the operator's log.
-#[derive(Debug)]
-pub enum Report {
-    /// Something happened to a replica.
-    Host(News),
-    /// This node answers.
-    Reachable(NodeNumber),
-    /// This node has stopped answering.
-    Unreachable(NodeNumber),
-    /// The link from this node is broken, and its frames pass through a third node.
-    Relayed(NodeNumber),
-    /// That link works again.
-    Direct(NodeNumber),
-    /// This node sent a frame that cannot be read. Close its connection.
-    BadFrame(NodeNumber, FrameError),
 }
 
 /// The parts of a node that has opened its data.
@@ -83,6 +76,9 @@ pub struct Started {
 pub struct Core {
     host: Host,
     peers: BTreeMap<NodeNumber, Peer>,
+    /// The roster that `peers` follows.
+    roster: Arc<Roster>,
+    is_roster_new: bool,
     shared: Arc<Shared>,
     transactions: Transactions,
     condition: Condition,
@@ -114,10 +110,18 @@ pub fn start(
     shared.spawn(Shared::publish_descriptors);
     shared.spawn(Shared::split_large_ranges);
     shared.spawn(Shared::collect_old_versions);
-    let others = roster.nodes.iter().filter(|node| node.number != process.node);
+    shared.spawn(Shared::read_roster);
+    shared.spawn(Shared::refresh_doubted_routes);
+    shared.spawn(Shared::split_hot_ranges);
+    shared.spawn(Shared::place_ranges);
+    shared.spawn(Shared::cancel_abandoned_merges);
+    shared.spawn(Shared::remove_outdated_replicas);
+    shared.spawn(Shared::check_ranges);
     let mut core = Core {
         host,
-        peers: others.map(|node| (node.number, Peer::new(process.boot))).collect(),
+        peers: BTreeMap::new(),
+        roster: shared.roster(),
+        is_roster_new: false,
         shared: Arc::clone(&shared),
         transactions: transactions.clone(),
         condition: Condition::default(),
@@ -127,6 +131,7 @@ pub fn start(
         traffic: Traffic::default(),
         reports: Vec::new(),
     };
+    core.follow_roster();
     core.update_condition();
     Ok(Started { core, workers, node: Node { shared, transactions } })
 }
@@ -167,6 +172,7 @@ impl Core {
             frames,
             jobs: outputs.jobs,
             reports: mem::take(&mut self.reports),
+            roster: mem::take(&mut self.is_roster_new).then(|| Arc::clone(&self.roster)),
             deadline_ms,
         })
     }
@@ -180,6 +186,8 @@ impl Core {
                 self.with_peer(node, |peer| peer.arriving(now));
             }
             Input::Done(done) => self.host.done(done),
+            Input::Room(bytes) => self.shared.learn().room_bytes = Some(bytes),
+            Input::Roster(roster) => self.learn_roster(&roster),
             Input::Space(space) => {
                 self.condition.is_disk_full = space == Space::Low;
                 self.condition_due = self.now;
@@ -188,6 +196,9 @@ impl Core {
     }
 
     fn receive(&mut self, node: NodeNumber, via: Option<NodeNumber>, bytes: &[u8]) {
+        if !self.peers.contains_key(&node) {
+            return;
+        }
         let frame = match Frame::decode(bytes) {
             Ok(frame) => frame,
             Err(error) => return self.reports.push(Report::BadFrame(node, error)),
@@ -213,6 +224,11 @@ impl Core {
                     }
                 }
                 Item::RelayedFrom(origin, frame) => self.receive(origin, Some(node), &frame),
+                Item::AskRoster => {
+                    let roster = Item::Roster(Arc::clone(&self.roster));
+                    self.with_peer(node, |peer| peer.send(&roster));
+                }
+                Item::Roster(roster) => self.learn_roster(&roster),
             }
         }
     }
@@ -222,11 +238,16 @@ impl Core {
             Order::Host(request) => self.host.request(request),
             Order::Call { node, call, reply } => {
                 self.traffic.calls += 1;
+                self.traffic.timestamp_calls +=
+                    u64::from(matches!(call, Call::System(SystemCall::Timestamps(_), _)));
                 self.with_peer(node, |peer| peer.call(call, reply));
             }
             Order::Answer { to, id, answer } => {
+                self.traffic.timestamp_answers +=
+                    u64::from(matches!(answer, Answer::System(SystemAnswer::Timestamps(_))));
                 self.with_peer(to.node, |peer| peer.answer(to.boot, id, answer));
             }
+            Order::Report(report) => self.reports.push(report),
             Order::Fail(error) => return Err(error),
         }
         Ok(())
@@ -242,10 +263,12 @@ impl Core {
             self.shared.learn().nodes.insert(node, status);
         }
         if status.boot != before.boot && before.boot.is_some() {
+            self.shared.learn().silent_since.insert(node, self.now);
             self.host.peer_unreachable(node);
             self.reports.push(Report::Unreachable(node));
         }
         if status.boot != before.boot && status.boot.is_some() {
+            self.shared.learn().silent_since.remove(&node);
             self.host.peer_reachable(node);
             self.reports.push(Report::Reachable(node));
         }
@@ -259,17 +282,70 @@ impl Core {
         Some(result)
     }
 
+    fn learn_roster(&mut self, other: &Roster) {
+        self.shared.learn_roster(other);
+        self.update_roster();
+    }
+
+    fn update_roster(&mut self) {
+        let mut known = self.shared.learn();
+        let system = Arc::clone(&known.directory.system.descriptor);
+        if system.supersedes(&known.roster.system) {
+            known.roster = Roster { system, ..Roster::clone(&known.roster) }.into();
+        }
+        if !Arc::ptr_eq(&known.roster, &self.roster) {
+            (self.roster, self.is_roster_new) = (Arc::clone(&known.roster), true);
+            drop(known);
+            self.follow_roster();
+        }
+    }
+
+    fn follow_roster(&mut self) {
+        let (roster, Process { node: own, boot }) = (Arc::clone(&self.roster), self.shared.process);
+        self.host.set_move_rate(roster.settings.move_bytes_per_second);
+        (self.condition.roster, self.condition.system) =
+            (roster.version, roster.system.configuration);
+        let members = BTreeSet::from_iter(roster.members().map(|node| node.number));
+        for node in Vec::from_iter(self.peers.keys().copied().filter(|it| !members.contains(it))) {
+            self.with_peer(node, Peer::lose);
+            self.peers.remove(&node);
+            self.shared.learn().nodes.remove(&node);
+        }
+        let (now, mut known) = (self.shared.runtime.now_ms(), self.shared.learn());
+        known.silent_since.retain(|&node, _| roster.node(node).is_some());
+        for node in members.into_iter().filter(|&node| node != own) {
+            self.peers.entry(node).or_insert_with(|| {
+                known.nodes.insert(node, PeerStatus::default());
+                known.silent_since.insert(node, now);
+                Peer::new(boot)
+            });
+        }
+    }
+
     /// Renews what this node says about itself, and looks for silent peers.
     fn update_condition(&mut self) {
         let (now, listening_since) = (self.now, self.listening_since);
         self.condition_due = now + HEARTBEAT_MS;
         self.condition.oldest_start = self.transactions.oldest_start();
         self.condition.timestamp = self.shared.timestamps.recent(now).unwrap_or_default();
-        let Condition { is_disk_full, oldest_start, .. } = self.condition;
+        self.condition.is_draining = self.shared.known().is_draining;
+        self.update_roster();
+        // Asking one peer spares this node a copy from each.
+        if let Some(peer) = self.peers.values_mut().find(|it| it.has_later_roster(&self.condition))
+        {
+            peer.send(&Item::AskRoster);
+        }
+        let Condition { is_disk_full, is_draining, oldest_start, .. } = self.condition;
         let Process { node, boot } = self.shared.process;
         self.shared.learn().nodes.insert(
             node,
-            PeerStatus { boot: Some(boot), is_relayed: false, is_disk_full, oldest_start },
+            PeerStatus {
+                boot: Some(boot),
+                is_relayed: false,
+                is_disk_full,
+                is_draining,
+                oldest_start,
+            },
         );
         let detour_after_ms = self.shared.config.detour_after_ms;
         for node in Vec::from_iter(self.peers.keys().copied()) {
@@ -283,24 +359,14 @@ impl Core {
     fn notice(&mut self, notice: Notice) {
         let own = self.shared.process.node;
         match notice {
-            Notice::Changed(status) => {
-                let mut known = self.shared.learn();
-                let route = known.directory.enter(&status.descriptor, own);
-                route.leader = status.leader.unwrap_or(route.leader);
-                if status.serves {
-                    known.directory.publish_soon(&status.descriptor);
-                }
-                if status.serves || status.leader.is_some_and(|leader| leader != own) {
-                    known.unled_since.remove(&status.descriptor.id);
-                } else {
-                    known.unled_since.entry(status.descriptor.id).or_insert(self.now);
-                }
-                known.replicas.insert(status.descriptor.id, status);
-            }
+            Notice::Changed(status) => self.shared.learn().replica_changed(status, own, self.now),
+            Notice::Removed(range) => self.shared.learn().replica_removed(range),
+            Notice::Checked(checkpoint) => self.shared.keep_checkpoint(checkpoint),
             Notice::Split { left, right } => {
                 self.transactions.split(&left, &right);
+                self.shared.loads.split(left.id, right.id);
                 let directory = &mut self.shared.learn().directory;
-                let leader = directory.enter(&left, own).leader;
+                let leader = directory.enter(&left, own).map_or(own, |route| route.leader);
                 directory.enter(&right, leader);
                 if leader == own {
                     directory.publish_soon(&right);
@@ -308,6 +374,10 @@ impl Core {
             }
             Notice::Deposed { range, term, successor } => {
                 self.transactions.deposed(range, term, successor);
+                if let Some(node) = successor {
+                    let load = Question::InheritLoad(range, self.shared.loads.of(range));
+                    drop(self.shared.call(node, Call::Node(load)));
+                }
             }
             Notice::TakingOver(range) => self.transactions.taking_over(range),
             Notice::News(news) => self.reports.push(Report::Host(news)),
@@ -336,6 +406,7 @@ impl Core {
     }
 
     fn take_frames(&mut self) -> Vec<(NodeNumber, Vec<u8>)> {
+        self.peers.values_mut().for_each(|peer| peer.count_unsent(self.now, &mut self.traffic));
         let mut frames = self.take_detoured_frames();
         for (&node, peer) in &mut self.peers {
             frames.extend(peer.take_frames(self.now, self.condition).map(|frame| (node, frame)));
@@ -355,32 +426,5 @@ impl Drop for Core {
         drop(known);
         let orders = lock(&self.shared.orders).take();
         drop(orders);
-    }
-}
-
-impl Report {
-    /// Whether it points at a failure.
-    pub fn is_warning(&self) -> bool {
-        match self {
-            Self::Host(news) => news.is_warning(),
-            Self::Reachable(_) | Self::Direct(_) => false,
-            Self::Unreachable(_) | Self::Relayed(_) | Self::BadFrame(..) => true,
-        }
-    }
-}
-
-impl fmt::Display for Report {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Host(news) => news.fmt(f),
-            Self::Reachable(node) => write!(f, "node {node} answers"),
-            Self::Unreachable(node) => write!(f, "node {node} does not answer"),
-            Self::Relayed(node) => write!(
-                f,
-                "node {node} answers only through another node: check the network and the certificates"
-            ),
-            Self::Direct(node) => write!(f, "node {node} answers directly again"),
-            Self::BadFrame(node, error) => write!(f, "cannot talk to node {node}: {error}"),
-        }
     }
 }

@@ -23,7 +23,7 @@ pub(crate) struct NodeEnvironment(pub(crate) Arc<Shared>);
 impl NodeEnvironment {
     fn full_disk(&self, range: &Descriptor) -> Option<NodeNumber> {
         let known = self.0.known();
-        range.nodes().find(|node| known.nodes.get(node).is_some_and(|status| status.is_disk_full))
+        range.voters().find(|node| known.nodes.get(node).is_some_and(|status| status.is_disk_full))
     }
 }
 

@@ -1,8 +1,10 @@
 //! The frames between nodes: a version byte, a [`Header`], and any number of [`Item`]s, in postcard.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use quorate_range_host::PeerMessage;
-use quorate_range_placement::{NodeNumber, Timestamp};
+use quorate_range_placement::{NodeNumber, Roster, RosterVersion, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use crate::calls::{Answer, Call};
@@ -16,6 +18,10 @@ pub const FRAME_BYTES_MAX: usize = 32 << 20;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Condition {
     pub(crate) is_disk_full: bool,
+    pub(crate) is_draining: bool,
+    pub(crate) roster: RosterVersion,
+    /// The configuration of the system range in its roster.
+    pub(crate) system: u64,
     /// The start of its oldest transaction.
     pub(crate) oldest_start: Option<Timestamp>,
     /// The latest timestamp that it has seen.
@@ -51,6 +57,9 @@ pub(crate) enum Item {
     RelayTo(NodeNumber, Bytes),
     /// A frame of this node, which the sender passes on.
     RelayedFrom(NodeNumber, Bytes),
+    /// The sender has seen that the receiver has a later roster.
+    AskRoster,
+    Roster(Arc<Roster>),
 }
 
 /// A frame cannot be read.

@@ -14,11 +14,15 @@
 //!   the deadline that the last step returned.
 //! - Send each frame to its node. Frames may be lost, late or repeated, but not altered, and the
 //!   receiver must know their true sender. Every loss fails the calls that are under way.
+//! - Store each new [roster](Outputs::roster), and connect to its members. Exchange rosters when a
+//!   connection opens, because the core ignores the frames of nodes that it does not know.
+//! - Stop for good if the roster excludes this node. Open the node again if it shows a new recovery.
 //! - Run the workers as `quorate_range_host` describes.
 //! - To stop the node, drop its core, its workers and its tasks.
 #![forbid(unsafe_code)]
 
 mod calls;
+mod checks;
 mod collection;
 mod config;
 mod core;
@@ -26,21 +30,34 @@ mod detour;
 mod directory;
 mod environment;
 mod frame;
+mod load;
+mod merges;
 mod node;
 mod peer;
+mod placement;
+mod questions;
+mod recovery;
+mod removals;
+mod report;
+mod roster;
 mod shared;
 mod splits;
+mod steps;
+mod survey;
 mod system;
 mod timestamps;
 
 pub use quorate_range_host::{Done, HostError, Idle, Job, Lane, News, Setup, Worker, found};
 
 pub use self::config::{Config, Runtime};
-pub use self::core::{Core, Input, Outputs, Report, Space, Started, start};
+pub use self::core::{Core, Input, Outputs, Space, Started, start};
 pub use self::frame::{FRAME_BYTES_MAX, FrameError, PROTOCOL_VERSION, describe_frame};
 pub use self::node::{AdminError, Node, Status};
 pub use self::peer::PeerStatus;
+pub use self::placement::Planned;
+pub use self::report::Report;
 pub use self::shared::Traffic;
+pub use self::steps::{PlacementCounts, StepError};
 
 #[cfg(test)]
 #[global_allocator]

@@ -7,20 +7,25 @@ use bytes::Bytes;
 use futures_util::future::select;
 use quorate_range_host::{RangeStatus, Request, States, Stats};
 use quorate_range_mvcc::KEY_BYTES_MAX;
-use quorate_range_placement::system::{self, HOLDS_MAX, Hold};
+use quorate_range_placement::recovery::Loss;
+use quorate_range_placement::system::{self, HOLDS_MAX, Hold, NodeChange, NodeRefusal};
 use quorate_range_placement::{
-    NodeNumber, NodeRecord, Process, RangeId, Route, Span, Timestamp, Unavailable,
+    Applicant, NodeNumber, Policy, Process, RangeId, Roster, Route, Span, Step, Survey, Timestamp,
+    Unavailable,
 };
 use quorate_range_txn::Transactions;
 
 use crate::calls::Attempts;
 use crate::config::Runtime;
 use crate::peer::PeerStatus;
+use crate::placement::Planned;
 use crate::shared::{Order, Shared, Traffic, lock};
-use crate::system::{SystemAnswer, SystemCall};
+use crate::steps::{PlacementCounts, RangeCall, StepError, Target};
 
-/// Milliseconds that a node tries to hand over its ranges.
+/// Milliseconds without progress after which a node stops handing over its ranges.
 const HAND_OVER_MS: u64 = 2500;
+/// Ranges that it hands over at a time.
+const TRANSFERS_MAX: usize = 64;
 /// Milliseconds without a leader that point at a fault.
 const ELECTION_MS_MAX: u64 = 4000;
 
@@ -46,6 +51,8 @@ pub struct Status {
     pub host: Stats,
     /// What it has sent.
     pub traffic: Traffic,
+    /// What it has done for the placement.
+    pub placement: PlacementCounts,
 }
 
 /// A request about ranges failed.
@@ -63,6 +70,26 @@ pub enum AdminError {
     /// There are too many holds.
     #[error("the cluster already has {HOLDS_MAX} holds on old versions")]
     TooManyHolds,
+    /// The table of nodes cannot change in this way.
+    #[error(transparent)]
+    Refused(#[from] NodeRefusal),
+    /// A node cannot be given up.
+    #[error("node {node} may have the only copy of some writes: {}", .ranges[0])]
+    Needed {
+        /// The node.
+        node: NodeNumber,
+        /// The ranges that do not work without it; at least one.
+        ranges: Vec<Unavailable>,
+    },
+    /// A recovery names a node that runs.
+    #[error("node {0} still answers, so it is not lost")]
+    NotLost(NodeNumber),
+    /// A recovery needs this node's answer.
+    #[error("node {0} does not answer: start it, or name it as lost too")]
+    Silent(NodeNumber),
+    /// A recovery has stopped with this many ranges left.
+    #[error("{0} ranges have not recovered: check the logs of the nodes, and repeat the recovery")]
+    Unrecovered(usize),
 }
 
 impl Node {
@@ -127,6 +154,7 @@ impl Node {
             without_leader,
             host,
             traffic,
+            placement: known.placement,
         }
     }
 
@@ -138,16 +166,93 @@ impl Node {
         self.shared.timestamp().await
     }
 
-    /// The table of nodes.
+    /// The nodes, as far as this one knows.
+    pub fn roster(&self) -> Arc<Roster> {
+        self.shared.roster()
+    }
+
+    /// Asks every node about all its replicas. Needs no quorum, and waits 2 s for a node that hangs.
+    pub async fn survey(&self) -> Survey {
+        self.shared.survey().await
+    }
+
+    /// The planner's last round, while this node leads the system range.
+    pub fn last_plan(&self) -> Option<Arc<Planned>> {
+        self.shared.known().planned.clone()
+    }
+
+    /// Adds a node, or changes its address and zone. A silent node at the same address is then lost.
     ///
     /// # Errors
-    /// If the system range does not answer in time.
-    pub async fn nodes(&self) -> Result<Vec<NodeRecord>, Unavailable> {
-        let expected = |answer| match answer {
-            SystemAnswer::Nodes(nodes) => Some(nodes),
-            _ => None,
-        };
-        self.shared.call_system(SystemCall::Nodes, expected).await
+    /// If that node answers or is still needed, or if the system range does not answer.
+    pub async fn admit(&self, applicant: Applicant) -> Result<Arc<Roster>, AdminError> {
+        self.shared.admit(applicant).await.map(|()| self.roster())
+    }
+
+    /// Begins to move all replicas off a node. The roster drops the node once it has none.
+    ///
+    /// # Errors
+    /// If the node is unknown or the last one, or if the system range does not answer.
+    pub async fn decommission(&self, node: NodeNumber) -> Result<(), AdminError> {
+        self.shared.change_nodes(NodeChange::Decommission(node)).await
+    }
+
+    /// Cancels that.
+    ///
+    /// # Errors
+    /// If the node is unknown or has left, or if the system range does not answer.
+    pub async fn recommission(&self, node: NodeNumber) -> Result<(), AdminError> {
+        self.shared.change_nodes(NodeChange::Recommission(node)).await
+    }
+
+    /// Replaces the policy, unless the stored one has at least this version.
+    ///
+    /// # Errors
+    /// If the system range does not answer.
+    pub async fn set_policy(&self, policy: Policy) -> Result<(), AdminError> {
+        self.shared.change_system(system::Command::SetPolicy(policy.into())).await?;
+        Ok(())
+    }
+
+    /// The stored policy, while this node leads the system range.
+    pub fn led_policy(&self) -> Option<Arc<Policy>> {
+        self.shared.leadership(RangeId::SYSTEM)?;
+        self.shared.read_system(system::policy).map(Arc::new)
+    }
+
+    /// Carries out a step as the planner would.
+    ///
+    /// # Errors
+    /// If the step is given up. The planner cleans up after it.
+    pub async fn execute(&self, step: Step) -> Result<(), StepError> {
+        self.shared.execute(step).await
+    }
+
+    /// Compares the replicas of this key's range now, and removes a minority that differs.
+    ///
+    /// # Errors
+    /// If they differ, or if one does not answer.
+    pub async fn check(&self, key: Bytes) -> Result<(), StepError> {
+        self.shared
+            .complete(&Target::Key(key), &RangeCall::Check, self.shared.copy_patience_ms())
+            .await
+    }
+
+    /// What [`recover`](Self::recover) may lose. Changes nothing.
+    ///
+    /// # Errors
+    /// Unless exactly these nodes are silent.
+    pub async fn plan_recovery(&self, lost: &[NodeNumber]) -> Result<Vec<Loss>, AdminError> {
+        self.shared.plan_recovery(lost).await
+    }
+
+    /// Excludes these nodes for good, and lets all ranges work without them. **Acknowledged writes
+    /// may be lost, and transactions torn.** Needs no quorum.
+    ///
+    /// # Errors
+    /// Unless exactly these nodes are silent, or after 30 s without progress. Repeat it then.
+    pub async fn recover(&self, lost: &[NodeNumber]) -> Result<Vec<Loss>, AdminError> {
+        self.shared.recover(lost).await
     }
 
     /// The range of a key, as far as this node knows.
@@ -185,17 +290,22 @@ impl Node {
     }
 
     /// Prepares a planned stop: passes all leadership to other nodes, and flushes. Gives up each
-    /// step after 2.5 s.
+    /// step after 2.5 s without progress.
     pub async fn hand_over(&self) {
+        self.shared.learn().is_draining = true;
         self.transfer_all().await;
         select(self.shared.request(Request::Flush), self.shared.runtime.sleep(HAND_OVER_MS)).await;
     }
 
     async fn transfer_all(&self) {
         let mut attempts = Attempts::within(&self.shared, HAND_OVER_MS);
+        let mut fewest = usize::MAX;
         loop {
             let ranges = self.ranges_to_hand_over();
-            for &range in &ranges {
+            if ranges.len() < fewest {
+                (fewest, attempts) = (ranges.len(), Attempts::within(&self.shared, HAND_OVER_MS));
+            }
+            for &range in ranges.iter().take(TRANSFERS_MAX) {
                 self.shared.order(Order::Host(Request::Transfer { range, to: None }));
             }
             if ranges.is_empty() || !attempts.pause(&self.shared).await {
@@ -209,7 +319,7 @@ impl Node {
         let (known, own) = (self.shared.known(), self.process().node);
         let remaining = known.replicas.values().filter(|status| {
             let has_successor =
-                status.descriptor.nodes().any(|node| node != own && known.reaches(node));
+                status.descriptor.voters().any(|node| node != own && known.can_lead(node));
             has_successor && status.leader.is_none_or(|leader| leader == own)
         });
         remaining.map(|status| status.descriptor.id).collect()

@@ -12,6 +12,7 @@ use quorate_range_placement::{NodeNumber, Timestamp};
 use crate::calls::{Answer, Call};
 use crate::detour::Detour;
 use crate::frame::{self, Condition, Frame, Header, Item};
+use crate::shared::Traffic;
 
 /// Milliseconds between two frames, at most.
 pub(crate) const HEARTBEAT_MS: u64 = 100;
@@ -36,6 +37,8 @@ pub struct PeerStatus {
     pub is_relayed: bool,
     /// Whether it answers, and its disk is nearly full.
     pub is_disk_full: bool,
+    /// Whether it answers, and is about to stop.
+    pub is_draining: bool,
     /// The start of its oldest transaction, while it answers.
     pub oldest_start: Option<Timestamp>,
 }
@@ -62,6 +65,7 @@ pub(crate) struct Peer {
     frame_due: u64,
     /// The items of the next frames.
     unsent: Vec<Vec<u8>>,
+    unsent_items: u64,
     call_last: u64,
     calls: BTreeMap<u64, oneshot::Sender<Answer>>,
 }
@@ -82,8 +86,21 @@ impl Peer {
             boot: Some(header.boot),
             is_relayed: self.detour.is_in_use,
             is_disk_full: header.condition.is_disk_full,
+            is_draining: header.condition.is_draining,
             oldest_start: header.condition.oldest_start,
         })
+    }
+
+    pub(crate) fn has_later_roster(&self, own: &Condition) -> bool {
+        let location = |it: &Condition| (it.roster.recoveries, it.system);
+        let theirs = self.mutual().map(|header| &header.condition);
+        theirs.is_some_and(|theirs| theirs.roster > own.roster || location(theirs) > location(own))
+    }
+
+    /// Counts what the next frames carry.
+    pub(crate) fn count_unsent(&mut self, now: u64, traffic: &mut Traffic) {
+        traffic.messages += std::mem::take(&mut self.unsent_items);
+        traffic.heartbeats += u64::from(self.unsent.is_empty() && now >= self.frame_due);
     }
 
     pub(crate) fn is_congested(&self) -> bool {
@@ -171,7 +188,7 @@ impl Peer {
     }
 
     /// The peer counts as failed until its next frame.
-    fn lose(&mut self) {
+    pub(crate) fn lose(&mut self) {
         self.heard = None;
         self.calls.clear();
     }
@@ -199,6 +216,7 @@ impl Peer {
     }
 
     pub(crate) fn send(&mut self, item: &Item) {
+        self.unsent_items += 1;
         if self.unsent.last().is_none_or(|items| items.len() >= FRAME_BYTES) {
             self.unsent.push(Vec::with_capacity(1024));
         }

@@ -1,6 +1,6 @@
 //! What the tasks of a node share with its core. No lock here is held across a call into other code.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use futures_channel::oneshot;
@@ -9,14 +9,19 @@ use quorate_range_host::{
     Command, HostError, Outcome, Proposal, RangeStatus, Refusal, Reply, Request, States, Stats,
 };
 use quorate_range_placement::{
-    Descriptor, NodeNumber, Process, RangeId, Roster, Timestamp, Unavailable, Witness,
+    Descriptor, NodeNumber, Process, RangeId, Roster, Step, Timestamp, Unavailable, Witness,
 };
 use quorate_range_txn::{Leadership, Transactions};
 
 use crate::calls::{Answer, Call};
+use crate::checks::Checkpoints;
 use crate::config::{Config, Runtime};
 use crate::directory::Directory;
+use crate::load::Loads;
 use crate::peer::PeerStatus;
+use crate::placement::Planned;
+use crate::report::Report;
+use crate::steps::PlacementCounts;
 use crate::timestamps::Timestamps;
 
 /// Work for the core. Each order has a task that waits for it, which limits their number.
@@ -32,6 +37,7 @@ pub(crate) enum Order {
         id: u64,
         answer: Answer,
     },
+    Report(Report),
     /// A read met damaged data.
     Fail(HostError),
 }
@@ -41,7 +47,15 @@ pub(crate) enum Order {
 pub struct Traffic {
     /// Calls, each of which has one answer.
     pub calls: u64,
-    /// Frames.
+    /// The calls among them that ask for timestamps.
+    pub timestamp_calls: u64,
+    /// Answers with timestamps.
+    pub timestamp_answers: u64,
+    /// All calls, answers and messages of replicas.
+    pub messages: u64,
+    /// Frames that carry none of them.
+    pub heartbeats: u64,
+    /// All frames.
     pub frames: u64,
     /// Their bytes.
     pub bytes: u64,
@@ -52,6 +66,20 @@ pub(crate) struct Knowledge {
     pub(crate) replicas: BTreeMap<RangeId, RangeStatus>,
     /// Since when a replica has had no leader, or has led without serving.
     pub(crate) unled_since: BTreeMap<RangeId, u64>,
+    /// The replicas that take part in a merge, or are suspended.
+    pub(crate) unsettled: BTreeSet<RangeId>,
+    /// The left ranges whose merges a task of this node is committing or cancelling.
+    pub(crate) attended_merges: BTreeSet<RangeId>,
+    /// The ranges whose replicas differed at this node's last comparison.
+    pub(crate) divergent: BTreeSet<RangeId>,
+    pub(crate) roster: Arc<Roster>,
+    pub(crate) silent_since: BTreeMap<NodeNumber, u64>,
+    pub(crate) room_bytes: Option<u64>,
+    pub(crate) is_draining: bool,
+    /// The steps that this node is carrying out.
+    pub(crate) steps: Vec<Step>,
+    pub(crate) placement: PlacementCounts,
+    pub(crate) planned: Option<Arc<Planned>>,
     /// Includes this node.
     pub(crate) nodes: BTreeMap<NodeNumber, PeerStatus>,
     pub(crate) directory: Directory,
@@ -68,9 +96,41 @@ impl Knowledge {
         self.nodes.get(&node).is_some_and(|status| status.boot.is_some())
     }
 
+    pub(crate) fn can_lead(&self, node: NodeNumber) -> bool {
+        self.nodes.get(&node).is_some_and(|status| status.boot.is_some() && !status.is_draining)
+    }
+
+    pub(crate) fn replica_changed(&mut self, status: RangeStatus, own: NodeNumber, now: u64) {
+        let range = status.descriptor.id;
+        if let Some(route) = self.directory.enter(&status.descriptor, own) {
+            route.leader = status.leader.unwrap_or(route.leader);
+        }
+        if status.serves {
+            self.directory.publish_soon(&status.descriptor);
+        }
+        if status.serves || status.leader.is_some_and(|leader| leader != own) {
+            self.unled_since.remove(&range);
+        } else {
+            self.unled_since.entry(range).or_insert(now);
+        }
+        if status.merge.is_some() || status.is_suspended {
+            self.unsettled.insert(range);
+        } else {
+            self.unsettled.remove(&range);
+        }
+        self.replicas.insert(range, status);
+    }
+
+    pub(crate) fn replica_removed(&mut self, range: RangeId) {
+        self.replicas.remove(&range);
+        self.unled_since.remove(&range);
+        self.unsettled.remove(&range);
+        self.divergent.remove(&range);
+    }
+
     pub(crate) fn unavailable(&self, range: &Descriptor) -> Unavailable {
-        let missing = range.nodes().filter(|&node| !self.reaches(node)).collect();
-        Unavailable { range: range.id, nodes: range.nodes().collect(), missing }
+        let missing = range.voters().filter(|&node| !self.reaches(node)).collect();
+        Unavailable { range: range.id, nodes: range.voters().collect(), missing }
     }
 }
 
@@ -80,6 +140,9 @@ pub(crate) struct Shared {
     pub(crate) runtime: Arc<dyn Runtime>,
     pub(crate) states: States,
     pub(crate) timestamps: Timestamps,
+    pub(crate) loads: Loads,
+    pub(crate) checkpoints: Mutex<Checkpoints>,
+    pub(crate) started_ms: u64,
     pub(crate) figures: Mutex<(Stats, Traffic)>,
     /// `None` once the core has stopped.
     pub(crate) orders: Mutex<Option<Vec<Order>>>,
@@ -97,8 +160,18 @@ impl Shared {
         let knowledge = Knowledge {
             replicas: BTreeMap::new(),
             unled_since: BTreeMap::new(),
-            nodes: roster.nodes.iter().map(|node| (node.number, PeerStatus::default())).collect(),
-            directory: Directory::new((*roster.system).clone()),
+            unsettled: BTreeSet::new(),
+            attended_merges: BTreeSet::new(),
+            divergent: BTreeSet::new(),
+            roster: roster.clone().into(),
+            silent_since: BTreeMap::new(),
+            room_bytes: None,
+            is_draining: false,
+            steps: Vec::new(),
+            placement: PlacementCounts::default(),
+            planned: None,
+            nodes: BTreeMap::new(),
+            directory: Directory::new(Arc::clone(&roster.system)),
             range_bytes_max: None,
             collected: Timestamp::ZERO,
             transactions: None,
@@ -106,8 +179,11 @@ impl Shared {
         Self {
             process,
             config,
+            started_ms: runtime.now_ms(),
             runtime,
             states,
+            loads: Loads::default(),
+            checkpoints: Mutex::default(),
             timestamps: Timestamps::default(),
             figures: Mutex::default(),
             orders: Mutex::new(Some(Vec::new())),
@@ -173,6 +249,11 @@ impl Shared {
     }
 
     pub(crate) fn leadership(&self, range: RangeId) -> Option<Leadership> {
+        self.known().replicas.get(&range).filter(|it| !it.is_closed()).and_then(leadership_of)
+    }
+
+    /// Also of a range that is closed to transactions.
+    pub(crate) fn raft_leadership(&self, range: RangeId) -> Option<Leadership> {
         self.known().replicas.get(&range).and_then(leadership_of)
     }
 
@@ -181,7 +262,7 @@ impl Shared {
         self.known()
             .replicas
             .range(RangeId::FIRST..)
-            .filter_map(|(_, status)| leadership_of(status))
+            .filter_map(|(_, status)| leadership_of(status).filter(|_| !status.is_closed()))
             .collect()
     }
 

@@ -9,48 +9,49 @@ use quorate_range_mvcc::SplitPoint;
 use quorate_range_placement::{RangeId, Unavailable, system};
 use quorate_range_txn::Leadership;
 
-use crate::calls::{Answer, Attempts, Call};
 use crate::shared::Shared;
+use crate::steps::{PATIENCE_MS, Progress, RangeCall, StepError, Target};
 
 /// Milliseconds between two searches for large ranges.
 const SEARCH_MS: u64 = 250;
-/// Milliseconds for which a requested split is tried. It outlasts a call to the system range.
-const PATIENCE_MS: u64 = 4000;
 
 impl Shared {
     /// Makes `key` the first key of a range.
     pub(crate) async fn split_at(self: &Arc<Self>, key: Bytes) -> Result<(), Unavailable> {
-        let mut attempts = Attempts::within(self, PATIENCE_MS);
-        loop {
-            let route = self.locate(key.clone()).await?;
-            let call = Call::Split { range: route.descriptor.id, key: key.clone() };
-            if let Some(Answer::Split) = attempts.call(self, &route, call).await {
-                return Ok(());
-            }
-            if !attempts.pause(self).await {
-                let (own, system) =
-                    (self.known().unavailable(&route.descriptor), self.system_unavailable());
-                return Err(if own.has_quorum() && !system.has_quorum() { system } else { own });
-            }
-        }
+        let result = self.complete(&Target::Key(key), &RangeCall::Split, PATIENCE_MS).await;
+        let system = self.system_unavailable();
+        result.map_err(|error| match error {
+            StepError::Unavailable(own) if !own.has_quorum() || system.has_quorum() => own,
+            _ => system,
+        })
     }
 
-    pub(crate) async fn serve_split(self: &Arc<Self>, range: RangeId, key: Bytes) -> Option<()> {
+    pub(crate) async fn serve_split(
+        self: &Arc<Self>,
+        range: RangeId,
+        key: Bytes,
+    ) -> Option<Progress> {
         let leadership = self.leadership(range)?;
-        if leadership.descriptor.span.start == key {
-            return Some(());
+        if leadership.descriptor.span.start != key {
+            let at = SplitAt::Key(key);
+            let point =
+                self.request(|reply| Request::Measure { range, at, reply }).await.ok()??;
+            self.split(&leadership, point).await?;
         }
-        let at = SplitAt::Key(key);
-        let point = self.request(|reply| Request::Measure { range, at, reply }).await.ok()??;
-        self.split(&leadership, point).await
+        Some(Progress::Done)
     }
 
     async fn split(self: &Arc<Self>, leadership: &Leadership, point: SplitPoint) -> Option<()> {
         // Each attempt draws its own ID, because an earlier one may still take effect.
-        let named = self.change_system(system::Command::NameRange).await;
-        let Ok(system::Outcome::Named(right)) = named else { return None };
-        let SplitPoint { key, left_bytes } = point;
+        let (right, SplitPoint { key, left_bytes }) = (self.name_range().await?, point);
         self.propose(leadership, Command::Split { key, right, left_bytes }).await.map(drop)
+    }
+
+    pub(crate) async fn name_range(self: &Arc<Self>) -> Option<RangeId> {
+        match self.change_system(system::Command::NameRange).await {
+            Ok(system::Outcome::Named(range)) => Some(range),
+            _ => None,
+        }
     }
 
     pub(crate) fn range_bytes_max(&self) -> u64 {
@@ -63,11 +64,13 @@ impl Shared {
         loop {
             self.runtime.sleep(SEARCH_MS).await;
             let bytes_max = self.range_bytes_max();
-            for applied in self.states.all() {
+            let large = self.states.larger_than(bytes_max);
+            postponed.retain(|range, _| {
+                large.binary_search_by_key(range, |it| it.descriptor.id).is_ok()
+            });
+            for applied in large {
                 let (range, bytes) = (applied.descriptor.id, applied.state.bytes());
-                if bytes <= bytes_max {
-                    postponed.remove(&range);
-                } else if postponed.get(&range) < Some(&bytes)
+                if postponed.get(&range) < Some(&bytes)
                     && let Some(leadership) = self.leadership(range)
                 {
                     let at = SplitAt::Size((bytes / 2).min(bytes_max));

@@ -3,10 +3,9 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use quorate_engine::View;
 use quorate_range_host::{Command, Outcome};
-use quorate_range_placement::{
-    Descriptor, NodeRecord, RangeId, Timestamp, Unavailable, Witness, system,
-};
+use quorate_range_placement::{Descriptor, RangeId, Timestamp, Unavailable, Witness, system};
 use quorate_range_txn::Leadership;
 use serde::{Deserialize, Serialize};
 
@@ -24,7 +23,6 @@ pub(crate) enum SystemCall {
     /// Requests this many consecutive timestamps.
     Timestamps(u16),
     LookUp(Bytes),
-    Nodes,
     Change(system::Command),
 }
 
@@ -33,7 +31,6 @@ pub(crate) enum SystemAnswer {
     /// The first of them.
     Timestamps(Timestamp),
     Ranges(Vec<Arc<Descriptor>>),
-    Nodes(Vec<NodeRecord>),
     Changed(system::Outcome),
 }
 
@@ -77,7 +74,11 @@ impl Shared {
             SystemAnswer::Changed(outcome) => Some(outcome),
             _ => None,
         };
-        self.call_system(SystemCall::Change(command), expected).await
+        let outcome = self.call_system(SystemCall::Change(command), expected).await?;
+        if let system::Outcome::Roster(stored) = &outcome {
+            self.learn_stored_roster(stored);
+        }
+        Ok(outcome)
     }
 
     pub(crate) fn system_unavailable(&self) -> Unavailable {
@@ -92,28 +93,27 @@ impl Shared {
         witness: Option<Witness>,
     ) -> Option<SystemAnswer> {
         let leadership = self.leadership(RangeId::SYSTEM)?;
-        let read = match call {
+        match call {
             SystemCall::Timestamps(count) => {
-                return self
-                    .hand_out(&leadership, witness, count)
-                    .await
-                    .map(SystemAnswer::Timestamps);
+                self.hand_out(&leadership, witness, count).await.map(SystemAnswer::Timestamps)
             }
             SystemCall::Change(command) => {
-                return self.propose_system(&leadership, command).await.map(SystemAnswer::Changed);
+                self.propose_system(&leadership, command).await.map(SystemAnswer::Changed)
             }
             // A route is only a hint, so it needs no barrier.
-            SystemCall::LookUp(key) => {
-                let (_, rows) = self.states.view(RangeId::SYSTEM)?;
-                system::look_up(&rows, &key, LOOKED_UP_MAX).map(SystemAnswer::Ranges)
-            }
-            SystemCall::Nodes => {
-                self.barrier(&leadership, witness).await.ok()?;
-                let (_, rows) = self.states.view(RangeId::SYSTEM)?;
-                system::nodes(&rows).map(SystemAnswer::Nodes)
-            }
-        };
-        read.map_err(|error| self.order(Order::Fail(error.into()))).ok()
+            SystemCall::LookUp(key) => self
+                .read_system(|rows| system::look_up(rows, &key, LOOKED_UP_MAX))
+                .map(SystemAnswer::Ranges),
+        }
+    }
+
+    /// Reads this node's replica of the system range, if it has one.
+    pub(crate) fn read_system<T>(
+        &self,
+        read: impl FnOnce(&View) -> Result<T, system::SystemError>,
+    ) -> Option<T> {
+        let (_, rows) = self.states.view(RangeId::SYSTEM)?;
+        read(&rows).map_err(|error| self.order(Order::Fail(error.into()))).ok()
     }
 
     pub(crate) async fn propose_system(

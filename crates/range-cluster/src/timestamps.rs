@@ -74,6 +74,10 @@ impl Timestamps {
         }
     }
 
+    pub(crate) fn latest(&self) -> Option<Timestamp> {
+        lock(&self.latest).map(|(timestamp, _)| timestamp)
+    }
+
     pub(crate) fn recent(&self, now: u64) -> Option<Timestamp> {
         lock(&self.latest).filter(|&(_, at)| now < at + RECENT_MS).map(|(timestamp, _)| timestamp)
     }

@@ -27,15 +27,51 @@ pub enum Command {
         /// About how many bytes stay. The leader measures them, so that applying scans nothing.
         left_bytes: u64,
     },
+    /// Takes a step in a merge.
+    Merge(MergeStep),
+    /// Lets each replica keep a [`Checkpoint`](crate::Checkpoint).
+    Check,
+    /// Stops a forced range, whose keys may belong to another by now. Counts in any generation.
+    Suspend,
+    /// Lets it serve again.
+    Resume {
+        /// It loses the keys from here on.
+        end: Bytes,
+        /// An unused ID, under which their rows are deleted.
+        spare: RangeId,
+        /// Above every generation that the lost nodes may have reached.
+        generation: u64,
+    },
 }
 
-/// The result of the [`Command`] of the same name.
+/// An entry of a merge. `configuration` is the version that the range must have.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "the variants describe their fields")]
+pub enum MergeStep {
+    /// The left range announces that it will absorb this neighbour.
+    Begin { right: Arc<Descriptor>, configuration: u64 },
+    /// The right range stops serving.
+    Freeze { configuration: u64 },
+    /// The left range absorbs it. **Every replica of both must have flushed the earlier steps.**
+    Commit { right: Arc<Descriptor>, configuration: u64 },
+    /// The left range gives up, unless it has committed.
+    Cancel,
+    /// The right range serves again. Its new generation voids a late `Freeze`.
+    Thaw,
+    /// The left range notes that this neighbour has thawed.
+    End(Arc<Descriptor>),
+}
+
+/// The result of a [`Command`].
 #[derive(Debug)]
 #[expect(missing_docs, reason = "the commands describe them")]
 pub enum Outcome {
     Data(mvcc::Outcome),
     System(system::Outcome),
-    Split,
+    /// The index of the entry.
+    Check(u64),
+    /// Any other command, or a change of the replicas, took effect.
+    Reshaped,
 }
 
 /// A command with what its proposer assumed. It has no effect in another term or generation,
@@ -58,7 +94,7 @@ impl Guarded {
 pub struct Proposal {
     pub(crate) range: RangeId,
     pub(crate) term: Term,
-    pub(crate) splits: bool,
+    pub(crate) reshapes: bool,
     pub(crate) is_lazy: bool,
     pub(crate) data: Arc<[u8]>,
 }
@@ -66,9 +102,10 @@ pub struct Proposal {
 impl Proposal {
     /// A command of the leader of this term, for the range in this generation.
     pub fn new(descriptor: &Descriptor, term: u64, command: Command) -> Self {
-        let (term, splits) = (Term(term), matches!(command, Command::Split { .. }));
+        let (term, reshapes) =
+            (Term(term), matches!(command, Command::Split { .. } | Command::Merge(_)));
         let data = encode_versioned(&Guarded { term, generation: descriptor.generation, command });
-        Self { range: descriptor.id, term, splits, is_lazy: false, data: data.into() }
+        Self { range: descriptor.id, term, reshapes, is_lazy: false, data: data.into() }
     }
 
     /// Lets it wait a moment for another write, to share that write's sync.

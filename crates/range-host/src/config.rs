@@ -23,6 +23,8 @@ pub struct Config {
     pub election_timeout_ms: u64,
     /// Milliseconds within which it campaigns after its leader's node has failed.
     pub fast_failover_ms: u64,
+    /// Milliseconds without a request after which a group stops its heartbeats.
+    pub rest_after_ms: u64,
     /// Bytes in the write buffer at which it is flushed. Applying waits while two buffers are full.
     pub flush_bytes: usize,
     /// Milliseconds after which applied entries are flushed.
@@ -51,6 +53,7 @@ impl Config {
             heartbeat_ms: 100,
             election_timeout_ms: 1000,
             fast_failover_ms: 100,
+            rest_after_ms: 500,
             flush_bytes: (memory_bytes / 16).min(32 << 20),
             flush_interval_ms: 2000,
             backlog_bytes_max: (memory_bytes / 16).min(64 << 20),

@@ -52,6 +52,24 @@ impl HostError {
         }
     }
 
+    /// Whether the stored data is wrong, so that only other replicas can restore it.
+    pub fn is_damage(&self) -> bool {
+        match self {
+            Self::Engine(error) | Self::System(SystemError::Engine(error)) => error.is_damage(),
+            Self::Data(error) => error.is_damage(),
+            Self::Log(error) => {
+                matches!(error, WalError::Corrupt { .. } | WalError::EndUnknown { .. })
+            }
+            Self::Fault { fault, .. } => matches!(fault, Fault::AcknowledgedEntryLost { .. }),
+            Self::System(SystemError::Malformed)
+            | Self::Malformed { .. }
+            | Self::SnapshotDamaged { .. }
+            | Self::Mismatch(_)
+            | Self::LogLost(_) => true,
+            Self::Disk(_) | Self::NewerFormat { .. } | Self::EntryLost { .. } => false,
+        }
+    }
+
     /// Whether a new start repairs it.
     pub fn needs_restart(&self) -> bool {
         matches!(self, Self::EntryLost { .. })

@@ -19,6 +19,7 @@
 //! - After any [`HostError`], stop the node.
 #![forbid(unsafe_code)]
 
+mod checkpoint;
 mod command;
 mod config;
 mod error;
@@ -32,16 +33,19 @@ mod start;
 mod states;
 #[cfg(test)]
 mod tests;
+mod tombstone;
 mod workers;
 
-pub use command::{Command, Outcome, Proposal};
+pub use checkpoint::Checkpoint;
+pub use command::{Command, MergeStep, Outcome, Proposal};
 pub use config::Config;
 pub use error::HostError;
 pub use host::{Host, Outputs, Pressure, Stats};
 pub use message::PeerMessage;
-pub use request::{News, Notice, RangeStatus, Refusal, Reply, Request, SplitAt};
+pub use request::{Change, News, Notice, RangeStatus, Refusal, Reply, Request, SplitAt};
 pub use start::{Setup, Started, found, start};
 pub use states::{Applied, States};
+pub use tombstone::Proof;
 pub use workers::{Done, Idle, Job, Lane, Worker};
 
 #[cfg(test)]

@@ -35,6 +35,11 @@ pub(crate) enum Message {
         round: u64,
         log: Box<LogDescription>,
     },
+    /// The leader has committed its log up to its end, and sends no more heartbeats.
+    Rest {
+        range: RangeId,
+        last: EntryId,
+    },
 }
 
 #[derive(Debug, Serialize, Deserialize)]

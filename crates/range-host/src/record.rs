@@ -6,12 +6,15 @@ use bytes::Bytes;
 use quorate_engine::{Read, Writer};
 use quorate_raft::{Configuration, EntryId, HardState, NodeId, SnapshotMeta};
 use quorate_range_mvcc::RangeState;
-use quorate_range_placement::{Descriptor, RangeId, ReplicaId, Span, system};
+use quorate_range_placement::{
+    Descriptor, MergeRole, NodeNumber, RangeId, ReplicaId, Span, system,
+};
 use quorate_wal::shared::GroupWrite;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::error::HostError;
+use crate::states::Applied;
 
 /// The format of entries, records and snapshots, and of the rows that they describe.
 const FORMAT_VERSION: u8 = 1;
@@ -29,7 +32,9 @@ pub(crate) struct Record {
     pub(crate) state: RangeState,
     /// The last split of each term, in rising order. The receiver of a snapshot learns from them
     /// whether it would skip a split that it has acknowledged.
-    pub(crate) splits: Vec<EntryId>,
+    pub(crate) splits: Arc<[EntryId]>,
+    pub(crate) merge: Option<MergeRole>,
+    pub(crate) is_suspended: bool,
     /// Set while a snapshot's rows replace the rows in this span. Only this field is local.
     pub(crate) replacing: Option<Span>,
 }
@@ -42,11 +47,66 @@ impl Record {
         let configuration =
             Configuration { version: descriptor.configuration, ..Configuration::of_voters(voters) };
         let applied = SnapshotMeta { last: EntryId::new(1, 1), configuration };
-        Self { descriptor: descriptor.into(), applied, state, splits: Vec::new(), replacing: None }
+        Self {
+            descriptor: descriptor.into(),
+            applied,
+            state,
+            splits: Arc::default(),
+            merge: None,
+            is_suspended: false,
+            replacing: None,
+        }
     }
 
     pub(crate) fn id(&self) -> RangeId {
         self.descriptor.id
+    }
+
+    pub(crate) fn replica_on(&self, own: NodeNumber) -> ReplicaId {
+        self.descriptor.replica_on(own).expect("a replica names its node")
+    }
+
+    pub(crate) fn summary(&self) -> Applied {
+        Applied {
+            descriptor: Arc::clone(&self.descriptor),
+            state: self.state.clone(),
+            last: self.applied.last,
+            merge: self.merge.clone(),
+            is_suspended: self.is_suspended,
+            splits: Arc::clone(&self.splits),
+        }
+    }
+
+    /// Whether no move or recovery is under way.
+    pub(crate) fn is_settled(&self) -> bool {
+        let configuration = &self.applied.configuration;
+        !configuration.is_joint() && configuration.learners.is_empty() && !self.is_suspended
+    }
+
+    /// Whether it has exactly the rows with which the range froze in this generation.
+    pub(crate) fn is_frozen_in(&self, generation: u64) -> bool {
+        self.merge == Some(MergeRole::Frozen)
+            && self.descriptor.generation == generation
+            && self.replacing.is_none()
+    }
+
+    /// The neighbour whose rows a later entry may need.
+    pub(crate) fn absorbs(&self) -> Option<RangeId> {
+        match &self.merge {
+            Some(MergeRole::Absorbing(right)) => Some(right.id),
+            _ => None,
+        }
+    }
+
+    /// Raises the generation, also above `other`.
+    pub(crate) fn raise_generation(&mut self, other: u64) {
+        let descriptor = Arc::make_mut(&mut self.descriptor);
+        descriptor.generation = descriptor.generation.max(other) + 1;
+    }
+
+    pub(crate) fn thaw(&mut self, generation_above: u64) {
+        self.merge.take_if(|role| *role == MergeRole::Frozen);
+        self.raise_generation(generation_above);
     }
 
     /// Creates a log that begins after this state, unless the range has one.
@@ -73,11 +133,9 @@ impl Record {
         let state = quorate_range_mvcc::split(writer, whole, &mut self.state, key, left_bytes)?;
         self.descriptor = left.into();
         let entry = self.applied.last;
-        self.splits.pop_if(|last| last.term == entry.term);
-        self.splits.push(entry);
-        if self.splits.len() > SPLIT_TERMS_MAX {
-            self.splits.remove(0);
-        }
+        let kept = &self.splits[self.splits.len().saturating_sub(SPLIT_TERMS_MAX - 1)..];
+        self.splits =
+            kept.iter().copied().filter(|it| it.term != entry.term).chain([entry]).collect();
         let mut right = Self::new(right, state);
         right.applied.configuration = self.applied.configuration.clone();
         Ok(Some(right))
@@ -88,12 +146,21 @@ impl Record {
         descriptor.configuration = configuration.version;
         descriptor.replicas = configuration.replicas().iter().map(|id| id.0.into()).collect();
         descriptor.replicas.sort_by_key(|replica: &ReplicaId| replica.node);
+        descriptor.learners =
+            configuration.learners.iter().map(|id| ReplicaId::from(id.0).node).collect();
         self.applied.configuration = configuration.clone();
     }
 
     pub(crate) fn store(&self, writer: &mut Writer) {
-        let key = [&[PREFIX][..], &self.id().0.to_be_bytes()].concat();
-        writer.put(key.into(), encode_versioned(self).into());
+        writer.put(self.key(), encode_versioned(self).into());
+    }
+
+    pub(crate) fn delete(&self, writer: &mut Writer) {
+        writer.delete(self.key());
+    }
+
+    fn key(&self) -> Bytes {
+        [&[PREFIX][..], &self.id().0.to_be_bytes()].concat().into()
     }
 
     pub(crate) fn load_all(rows: &impl Read) -> Result<Vec<Self>, HostError> {

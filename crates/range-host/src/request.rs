@@ -8,15 +8,19 @@ use bytes::Bytes;
 use futures_channel::oneshot;
 use quorate_raft::EntryId;
 use quorate_range_mvcc::SplitPoint;
-use quorate_range_placement::{Descriptor, NodeNumber, RangeId, ReplicaId, Witness};
+use quorate_range_placement::recovery::Inventory;
+use quorate_range_placement::system::Recovery;
+use quorate_range_placement::{Descriptor, MergeRole, NodeNumber, RangeId, ReplicaId, Witness};
 use quorate_replica::repair::Report;
 
+use crate::checkpoint::Checkpoint;
 use crate::command::{Outcome, Proposal};
+use crate::tombstone::Proof;
 
 /// Takes the result of a request. It is dropped without one if the node stops.
 pub type Reply<T> = oneshot::Sender<Result<T, Refusal>>;
 
-/// Work for the host. A request that names a range needs its leadership.
+/// Work for the host. A request without a reply may have no effect, so its sender must look.
 #[derive(Debug)]
 #[expect(missing_docs, reason = "the variants describe their fields")]
 pub enum Request {
@@ -31,6 +35,30 @@ pub enum Request {
     Flush(Reply<()>),
     /// Starts to transfer the leadership to this node, or else to the most advanced reachable node.
     Transfer { range: RangeId, to: Option<NodeNumber> },
+    /// Changes the replicas, if their configuration has this version. Refused as busy while a learner
+    /// lags, or while the new voters would lack a quorum. A leader that is to go hands over instead.
+    Change { range: RangeId, configuration: u64, change: Change, reply: Reply<Outcome> },
+    /// Starts the clock of a resting replica, because a request waits for its range.
+    Wake(RangeId),
+    /// Removes a replica, if the proof dismisses it.
+    Retire { range: RangeId, proof: Proof },
+    /// Lists all replicas for a recovery.
+    Inventory(Reply<Inventory>),
+    /// Makes the replica the only voter, and suspends it. `version` must be above every term and
+    /// configuration of the range. **Acknowledged writes may be lost.**
+    Force { range: RangeId, version: u64, recovery: Recovery },
+    /// Creates an empty range. **It replaces any other range with these keys.**
+    Create { descriptor: Descriptor, recovery: Recovery },
+}
+
+/// A change of the replicas of a range.
+#[derive(Clone, Copy, Debug)]
+#[expect(missing_docs, reason = "the variants describe their fields")]
+pub enum Change {
+    /// Adds a replica without a vote.
+    AddLearner(NodeNumber),
+    /// Gives a learner a vote, removes a replica, or does both at once.
+    Swap { promote: Option<NodeNumber>, remove: Option<NodeNumber> },
 }
 
 /// Where to split a range.
@@ -64,6 +92,17 @@ pub struct RangeStatus {
     pub leader: Option<NodeNumber>,
     /// Whether it leads, and has applied an entry of its term.
     pub serves: bool,
+    /// Its part in a merge.
+    pub merge: Option<MergeRole>,
+    /// Whether a recovery has forced it, and has not resumed it.
+    pub is_suspended: bool,
+}
+
+impl RangeStatus {
+    /// Whether it must refuse transactions, because another range may have its keys.
+    pub fn is_closed(&self) -> bool {
+        self.is_suspended || self.merge == Some(MergeRole::Frozen)
+    }
 }
 
 /// Something that happened to a replica.
@@ -78,6 +117,10 @@ pub enum Notice {
     TakingOver(RangeId),
     /// It applied a split. Comes before the first status of the right half.
     Split { left: Arc<Descriptor>, right: Arc<Descriptor> },
+    /// It has moved away, or has merged into its left neighbour.
+    Removed(RangeId),
+    /// It applied a check.
+    Checked(Checkpoint),
     /// Something for the operator.
     News(News),
 }

@@ -8,8 +8,8 @@ use quorate_disk::Disk;
 use quorate_engine::{Engine, Flusher};
 use quorate_raft::GroupId;
 use quorate_range_mvcc::RangeState;
-use quorate_range_placement::{Process, RangeId, Roster, system};
-use quorate_wal::shared::{GroupLog, SharedWal};
+use quorate_range_placement::{Process, RangeId, ReplicaId, Roster, system};
+use quorate_wal::shared::{GroupLog, GroupWrite, SharedWal};
 use quorate_wal::{Identity, WalError};
 
 use crate::config::Config;
@@ -29,7 +29,7 @@ pub struct Setup {
     pub disk: Arc<dyn Disk>,
     /// The directory on it.
     pub directory: PathBuf,
-    /// The cluster. It must name the node.
+    /// The latest roster that the node has stored. It must name the node.
     pub roster: Roster,
     /// This run of the node.
     pub process: Process,
@@ -55,8 +55,10 @@ impl Setup {
     }
 }
 
-/// Writes a founder's first replicas. This **replaces any earlier data**, so that it can be repeated
-/// after a crash. The caller must record durably that it has returned, before the first [`start`].
+/// Writes the first replicas of a founder, or none for a node that joins later.
+///
+/// This **replaces any earlier data**, so that it can be repeated after a crash.
+/// The caller must record durably that it has returned, before the first [`start`].
 ///
 /// # Errors
 /// If the disk fails.
@@ -71,7 +73,7 @@ pub fn found(setup: &Setup) -> Result<(), HostError> {
     log.append(&[FlushCount::create_in_log()])?;
     let mut engine = Engine::create(Arc::clone(disk), &data, config.engine)?;
     for descriptor in [(*roster.system).clone(), roster.first_range()] {
-        if descriptor.replica_on(process.node).is_none() {
+        if !roster.is_first() || descriptor.replica_on(process.node).is_none() {
             continue;
         }
         if descriptor.id == RangeId::SYSTEM {
@@ -94,7 +96,8 @@ pub fn start(setup: &Setup, now_ms: impl FnOnce() -> u64) -> Result<Started, Hos
         Engine::open(Arc::clone(disk), &directory.join("data"), config.engine)?;
     let states = States::new(reader);
     let snapshots = SnapshotFiles::open(Arc::clone(disk), directory)?;
-    let mut applier = Applier::open(writer, states.clone(), snapshots.clone(), config.slice_bytes)?;
+    let mut applier =
+        Applier::open(process.node, writer, states.clone(), snapshots.clone(), config.slice_bytes)?;
 
     let flushed = applier.records().map(|record| (GroupId(record.id().0), record.applied.clone()));
     let (log, flushed) = (directory.join("log"), flushed.collect());
@@ -106,23 +109,41 @@ pub fn start(setup: &Setup, now_ms: impl FnOnce() -> u64) -> Result<Started, Hos
     let count = opened.groups.remove(&flush_count::GROUP).as_ref().map(FlushCount::of_log);
     applier.flush_count =
         count.filter(|count| *count >= applier.flush_count).ok_or(HostError::LogLost(log))?;
-    let logs = BTreeMap::from_iter(opened.groups.into_iter().map(|(id, log)| (RangeId(id.0), log)));
+    let mut logs =
+        BTreeMap::from_iter(opened.groups.into_iter().map(|(id, log)| (RangeId(id.0), log)));
     // A flush waits for the log, so the log knows every flushed range.
     if let Some(record) = applier.records().find(|record| !logs.contains_key(&record.id())) {
         return Err(HostError::Mismatch(record.id()));
     }
     for (&range, log) in &logs {
-        if let Some(name) = interrupted_snapshot(range, applier.record(range), log, &snapshots)? {
+        if !is_removed(range, log, &applier)
+            && let Some(name) = interrupted_snapshot(range, applier.record(range), log, &snapshots)?
+        {
             install(name, &mut applier, &mut flusher, config)?;
         }
     }
     snapshots.clear()?;
+    let removed = logs.extract_if(.., |&range, log| is_removed(range, log, &applier));
+    let drops =
+        Vec::from_iter(removed.map(|(range, _)| GroupWrite::Drop { group: GroupId(range.0) }));
+    if !drops.is_empty() {
+        opened.log.append(&drops)?;
+    }
 
     let mut host = Host::new(config.clone(), *process, logs, opened.log.bytes(), now_ms());
     applier.records().for_each(|record| host.start_flushed(record));
+    applier.tombstones().for_each(|tombstone| host.note_tombstone(tombstone));
     opened.problem.into_iter().for_each(|problem| host.report(News::LogDamaged(problem)));
     let files = FileWorker::new(opened.log.reader(), states.clone(), snapshots);
     Ok(Started { host, workers: Worker::all(opened.log, applier, flusher, files), states })
+}
+
+/// Whether a tombstone was flushed, and the log had not dropped that replica yet.
+fn is_removed(range: RangeId, log: &GroupLog, applier: &Applier) -> bool {
+    let replicas =
+        log.recovered.snapshot.configuration.members.keys().map(|id| ReplicaId::from(id.0));
+    applier.record(range).is_none()
+        && replicas.filter(|it| it.node == applier.node).all(|own| applier.has_removed(range, own))
 }
 
 /// The snapshot that the log or the engine already relies on, but whose rows are not all flushed.
@@ -149,10 +170,14 @@ fn install(
     flusher: &mut Flusher,
     config: &Config,
 ) -> Result<(), HostError> {
-    while applier.copy_slice(name)? == Copying::More {
+    let mut copying = applier.begin_installation(name)?;
+    while copying == Copying::More {
+        copying = applier.copy_slice()?;
         if applier.buffered_bytes() >= config.flush_bytes {
             flusher.flush(applier.seal().buffer)?;
         }
     }
+    // The host starts from the records and tombstones, and needs no reports.
+    applier.done.clear();
     Ok(flusher.flush(applier.seal().buffer)?)
 }

@@ -1,14 +1,15 @@
 //! The applied state of all replicas, for readers on any thread.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, RwLock};
 
 use quorate_engine::{Reader, View, Writer};
 use quorate_raft::EntryId;
 use quorate_range_mvcc::RangeState;
-use quorate_range_placement::{Descriptor, RangeId};
+use quorate_range_placement::{Descriptor, MergeRole, RangeId};
 
 use crate::record::Record;
+use crate::tombstone::Proof;
 
 /// A replica at one moment of the apply order.
 #[derive(Clone, Debug)]
@@ -19,6 +20,18 @@ pub struct Applied {
     pub state: RangeState,
     /// The last entry that it has applied.
     pub last: EntryId,
+    /// Its part in a merge.
+    pub merge: Option<MergeRole>,
+    /// Whether a recovery has forced it, and has not resumed it.
+    pub is_suspended: bool,
+    pub(crate) splits: Arc<[EntryId]>,
+}
+
+impl Applied {
+    /// For a node whose replica may be outdated.
+    pub fn into_proof(self) -> Proof {
+        Proof { descriptor: self.descriptor, splits: self.splits }
+    }
 }
 
 /// Gives readers the rows of a replica together with its descriptor. A replica is missing here
@@ -46,26 +59,36 @@ impl States {
         self.replicas.read().expect("no holder panics").values().cloned().collect()
     }
 
+    /// One replica.
+    pub fn get(&self, range: RangeId) -> Option<Applied> {
+        self.replicas.read().expect("no holder panics").get(&range).cloned()
+    }
+
+    /// The replicas with more than this many bytes.
+    pub fn larger_than(&self, bytes: u64) -> Vec<Applied> {
+        let replicas = self.replicas.read().expect("no holder panics");
+        replicas.values().filter(|it| it.state.bytes() > bytes).cloned().collect()
+    }
+
     /// The size of the engine's files.
     pub fn disk_bytes(&self) -> u64 {
         self.reader.disk_bytes()
     }
 
     /// Shows readers all writes so far, and the records that those have changed.
-    pub(crate) fn publish<'a>(
+    pub(crate) fn publish(
         &self,
         writer: &mut Writer,
-        changed: impl Iterator<Item = &'a Record>,
+        records: &BTreeMap<RangeId, Record>,
+        changed: &BTreeSet<RangeId>,
     ) {
         let mut replicas = self.replicas.write().expect("no holder panics");
         writer.publish();
-        for record in changed {
-            if record.replacing.is_some() {
-                replicas.remove(&record.id());
-                continue;
-            }
-            let (descriptor, state) = (Arc::clone(&record.descriptor), record.state.clone());
-            replicas.insert(record.id(), Applied { descriptor, state, last: record.applied.last });
+        for range in changed {
+            match records.get(range).filter(|record| record.replacing.is_none()) {
+                Some(record) => replicas.insert(*range, record.summary()),
+                None => replicas.remove(range),
+            };
         }
     }
 }

@@ -39,6 +39,22 @@ impl RangeState {
         })
     }
 
+    /// Takes over a neighbour's keys. The merged range refuses all that either side refused.
+    pub fn absorb(&mut self, other: &Self) {
+        let Self { horizon, collected, last_commit_one, bytes, has_batches, bans } = other;
+        self.horizon = self.horizon.max(*horizon);
+        self.collected = self.collected.max(*collected);
+        self.last_commit_one = self.last_commit_one.max(*last_commit_one);
+        self.bytes += bytes;
+        self.has_batches |= has_batches;
+        bans.iter().for_each(|&pass| self.ban(pass));
+    }
+
+    /// A timestamp that was handed out, and that is not far behind the range's newest version.
+    pub fn recent_timestamp(&self) -> Timestamp {
+        self.horizon.max(self.last_commit_one)
+    }
+
     pub(crate) fn ban(&mut self, pass: Pass) {
         if !self.is_banned(Some(pass)) {
             let others = self.bans.iter().copied().filter(|ban| ban.node != pass.node);

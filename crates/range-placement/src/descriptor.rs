@@ -40,6 +40,17 @@ impl Descriptor {
             && self.generation > other.generation
     }
 
+    /// Whether it proves that the replica of `local` on this node no longer exists.
+    pub fn dismisses(&self, local: &Self, node: NodeNumber) -> bool {
+        let is_later = self.id == local.id && self.configuration > local.configuration;
+        self.has_absorbed(local) || is_later && self.replica_on(node) != local.replica_on(node)
+    }
+
+    /// Whether `right` is its neighbour, on the same nodes.
+    pub fn can_absorb(&self, right: &Self) -> bool {
+        !self.span.is_empty() && self.span.end == right.span.start && self.nodes().eq(right.nodes())
+    }
+
     /// The nodes whose replicas vote. During a swap, both the old and the new one do.
     pub fn voters(&self) -> impl Iterator<Item = NodeNumber> + Clone {
         self.nodes().filter(|node| !self.learners.contains(node))
@@ -64,6 +75,28 @@ impl Descriptor {
         self.generation += 1;
         let end = std::mem::replace(&mut self.span.end, key.clone());
         Some(Self { id: right, span: Span::new(key, end), ..self.clone() })
+    }
+}
+
+/// The part of a range in a merge. The left range decides the merge, and names the right one as it
+/// was before it froze.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum MergeRole {
+    /// The left range. It serves, but neither splits nor moves.
+    Absorbing(Arc<Descriptor>),
+    /// The left range has given up, and must still thaw the right one.
+    Cancelled(Arc<Descriptor>),
+    /// The right range. It serves nothing.
+    Frozen,
+}
+
+impl MergeRole {
+    /// The right range, for the left one.
+    pub fn right(&self) -> Option<&Arc<Descriptor>> {
+        match self {
+            Self::Absorbing(right) | Self::Cancelled(right) => Some(right),
+            Self::Frozen => None,
+        }
     }
 }
 

@@ -5,13 +5,14 @@ mod descriptor;
 mod ids;
 pub mod planner;
 mod policy;
+pub mod recovery;
 mod roster;
 mod span;
 mod survey;
 pub mod system;
 mod timestamp;
 
-pub use descriptor::{Descriptor, Redirect, Route, Unavailable, Witness};
+pub use descriptor::{Descriptor, MergeRole, Redirect, Route, Unavailable, Witness};
 pub use ids::{NodeNumber, Process, RangeId, ReplicaId};
 pub use policy::{Policy, REPLICAS_MAX, RULED_SPANS_MAX, Rule, RuledSpan, Settings};
 pub use roster::{

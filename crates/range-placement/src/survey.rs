@@ -3,6 +3,7 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
+use std::fmt;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -165,4 +166,20 @@ pub(crate) fn gaps<'a>(spans: impl Iterator<Item = &'a Span>) -> Vec<Span> {
     }
     gaps.extend((**covered < *KEY_END).then(|| Span::new(covered.clone(), KEY_END)));
     gaps
+}
+
+impl fmt::Display for Action {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Move { add: Some(to), remove: Some(from) } => {
+                write!(f, "move a replica from node {from} to node {to}")
+            }
+            Self::Move { add: Some(to), .. } => write!(f, "add a replica on node {to}"),
+            Self::Move { remove: Some(from), .. } => write!(f, "remove the replica on node {from}"),
+            Self::Move { .. } => write!(f, "keep its replicas"),
+            Self::Lead(node) => write!(f, "let node {node} lead"),
+            Self::Split(_) => write!(f, "split"),
+            Self::Merge(right) => write!(f, "absorb range {}", right.id),
+        }
+    }
 }

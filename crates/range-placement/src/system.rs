@@ -5,7 +5,10 @@
 //! | `1 c` | the counters |
 //! | `1 d` start key | the descriptor of a range |
 //! | `1 h` ID | a hold |
-//! | `1 n` number | the record of a node |
+//! | `1 p` | the policy |
+//! | `1 r` | the roster |
+
+mod nodes;
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -14,7 +17,8 @@ use quorate_engine::{EngineError, Read, Writer};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::{Descriptor, NodeRecord, RangeId, Roster, Span, Timestamp};
+pub use self::nodes::{NodeChange, NodeRefusal, Recovery};
+use crate::{Descriptor, Policy, RangeId, Roster, Span, Timestamp};
 
 /// Timestamps that a reservation has at least, however far the clock is behind.
 pub const RESERVED_MIN: u64 = 1 << 26;
@@ -29,7 +33,8 @@ enum Table {
     Counters = b'c',
     Directory = b'd',
     Holds = b'h',
-    Nodes = b'n',
+    Policy = b'p',
+    Roster = b'r',
 }
 
 /// A change of the system range. Each may be applied more than once.
@@ -50,6 +55,14 @@ pub enum Command {
     },
     /// Adds a hold, or replaces the hold with its ID.
     Hold(Hold),
+    /// Changes the table of nodes.
+    Nodes(NodeChange),
+    /// Replaces the policy, if this one is later.
+    SetPolicy(Arc<Policy>),
+    /// Excludes lost nodes, and raises the counters above all that they may have handed out.
+    BeginRecovery(Recovery),
+    /// Lets all nodes forget their caches. The policy's author may have lost its count, too.
+    EndRecovery,
 }
 
 /// Keeps the versions that a read at a timestamp needs.
@@ -78,6 +91,10 @@ pub enum Outcome {
     TooOld(Timestamp),
     /// The hold is refused, because there are [`HOLDS_MAX`] others.
     TooManyHolds,
+    /// The roster after the command.
+    Roster(Arc<Roster>),
+    /// The roster stays as it is.
+    Refused(NodeRefusal),
 }
 
 /// A row of the system range cannot be read.
@@ -110,9 +127,8 @@ pub fn found(writer: &mut Writer, roster: &Roster) {
     let counters = Counters { limit: Timestamp(1), horizon: Timestamp::ZERO, last_range: first.id };
     Table::Counters.put(writer, &[], &counters);
     Table::Directory.put(writer, &first.span.start, &first);
-    for node in &roster.nodes {
-        Table::Nodes.put(writer, &node.number.0.to_be_bytes(), node);
-    }
+    Table::Policy.put(writer, &[], &Policy { settings: roster.settings, ..Policy::default() });
+    Table::Roster.put(writer, &[], roster);
 }
 
 /// Applies a committed command.
@@ -120,7 +136,7 @@ pub fn found(writer: &mut Writer, roster: &Roster) {
 /// # Errors
 /// If a row cannot be read. The node must stop.
 pub fn apply(writer: &mut Writer, command: &Command) -> Result<Outcome, SystemError> {
-    let mut counters: Counters = Table::Counters.get(writer, &[])?.ok_or(SystemError::Malformed)?;
+    let mut counters: Counters = Table::Counters.only_row(writer)?;
     let outcome = match command {
         Command::Reserve(until) => {
             let from = counters.limit;
@@ -148,17 +164,53 @@ pub fn apply(writer: &mut Writer, command: &Command) -> Result<Outcome, SystemEr
             Table::Holds.put(writer, &hold.id.to_be_bytes(), hold);
             Outcome::Done
         }
+        Command::Nodes(change) => {
+            let mut roster = roster(writer)?;
+            roster.change(change).map_or_else(Outcome::Refused, |()| replace_roster(writer, roster))
+        }
+        Command::SetPolicy(new) if new.version <= policy(writer)?.version => Outcome::Done,
+        Command::SetPolicy(new) => {
+            Table::Policy.put(writer, &[], new);
+            let roster = Roster { settings: new.settings, ..roster(writer)? };
+            replace_roster(writer, roster)
+        }
+        Command::BeginRecovery(recovery) => {
+            counters.limit = counters.limit.max(recovery.limit);
+            counters.last_range = counters.last_range.max(recovery.last_range);
+            let mut roster = roster(writer)?;
+            roster.begin_recovery(recovery);
+            replace_roster(writer, roster)
+        }
+        Command::EndRecovery => {
+            let (policy, roster) = (policy(writer)?, roster(writer)?);
+            Table::Policy.put(writer, &[], &Policy { version: 0, ..policy });
+            replace_roster(writer, Roster { recovered: roster.version.recoveries, ..roster })
+        }
     };
     Table::Counters.put(writer, &[], &counters);
     Ok(outcome)
 }
 
-/// A range keeps its first key for life, so its earlier descriptor is in the same row.
-fn publish(writer: &mut Writer, descriptor: &Descriptor) -> Result<(), SystemError> {
-    let known = Table::Directory.get(writer, &descriptor.span.start)?;
-    if known.is_none_or(|known| descriptor.supersedes(&known)) {
-        Table::Directory.put(writer, &descriptor.span.start, descriptor);
+fn replace_roster(writer: &mut Writer, mut roster: Roster) -> Outcome {
+    roster.version.changes += 1;
+    Table::Roster.put(writer, &[], &roster);
+    Outcome::Roster(roster.into())
+}
+
+/// Replaces the range's earlier descriptor, and those of the ranges that it has absorbed.
+fn publish(writer: &mut Writer, new: &Descriptor) -> Result<(), SystemError> {
+    let (table, Span { start, end }) = (Table::Directory, &new.span);
+    let owner = look_up(writer, start, 1)?.pop().filter(|known| known.span.contains(start));
+    if owner.is_some_and(|known| !new.supersedes(&known)) {
+        return Ok(());
     }
+    for row in Vec::from_iter(writer.scan(&table.key(start), &table.key(end))) {
+        let known = decode(&row?.1)?;
+        if new.has_absorbed(&known) {
+            writer.delete(table.key(&known.span.start).into());
+        }
+    }
+    table.put(writer, start, new);
     Ok(())
 }
 
@@ -191,12 +243,20 @@ pub fn look_up(
     first.chain(rows.scan(&after, &table.end())).take(count).map(|row| decode(&row?.1)).collect()
 }
 
-/// The table of nodes, ordered by their numbers.
+/// The roster. Its descriptor of the system range is outdated.
 ///
 /// # Errors
 /// If a row cannot be read.
-pub fn nodes(rows: &impl Read) -> Result<Vec<NodeRecord>, SystemError> {
-    Table::Nodes.all(rows)
+pub fn roster(rows: &impl Read) -> Result<Roster, SystemError> {
+    Table::Roster.only_row(rows)
+}
+
+/// The rules of the placement.
+///
+/// # Errors
+/// If a row cannot be read.
+pub fn policy(rows: &impl Read) -> Result<Policy, SystemError> {
+    Table::Policy.only_row(rows)
 }
 
 impl Table {
@@ -213,12 +273,8 @@ impl Table {
         writer.put(self.key(key).into(), value.into());
     }
 
-    fn get<T: DeserializeOwned>(
-        self,
-        rows: &impl Read,
-        key: &[u8],
-    ) -> Result<Option<T>, SystemError> {
-        rows.get(&self.key(key))?.map(|value| decode(&value)).transpose()
+    fn only_row<T: DeserializeOwned>(self, rows: &impl Read) -> Result<T, SystemError> {
+        decode(&rows.get(&self.key(&[]))?.ok_or(SystemError::Malformed)?)
     }
 
     fn all<T: DeserializeOwned>(self, rows: &impl Read) -> Result<Vec<T>, SystemError> {

@@ -16,6 +16,24 @@ use crate::{Edges, Error, MovedLock, Ticket};
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Request(pub(crate) Question);
 
+impl Request {
+    /// The range and the first key, if it is a client's read or write.
+    pub fn target(&self) -> Option<(RangeId, &Bytes)> {
+        let Question::Range { header, operation } = &self.0 else { return None };
+        let key = match operation {
+            Operation::Read(query) | Operation::Reduce { query, .. } => &query.spans.first()?.start,
+            Operation::Lock(request) => &request.want.key,
+            Operation::LockAll(request) | Operation::LockFree { request, .. } => {
+                &request.wants.first()?.key
+            }
+            Operation::CommitOne(CommitOne { claims, .. })
+            | Operation::Prepare { prepare: Prepare { claims, .. }, .. } => &claims.first()?.key,
+            _ => return None,
+        };
+        Some((header.range, key))
+    }
+}
+
 /// The answer to a [`Request`].
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Response(pub(crate) Result<Reply, Failure>);

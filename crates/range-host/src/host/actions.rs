@@ -28,18 +28,21 @@ impl Host {
             let status = group.node().status();
             group.barriers.applied(status.applied);
             group.watch_applying(status.commit, status.applied, self.now);
-            group.is_splitting &= status.applied < status.last.index;
+            let reshaping = group.reshaping_until.map(|index| index.min(status.last.index));
+            group.reshaping_until = reshaping.filter(|index| status.applied < *index);
             // Followers learn a new commit index with the next entry or heartbeat. With many ranges,
-            // a message for it would double the messages of a write. Only a split is urgent: its
-            // new range cannot elect a leader before the followers have applied it.
+            // a message for it would double the messages of a write. Only a change of the range is
+            // urgent. For example, a new half cannot elect a leader before the followers have split.
             if mem::replace(&mut group.commit_seen, status.commit) < status.commit
-                && !group.is_splitting
+                && group.reshaping_until.is_none()
+                && group.node().configuration().version == group.descriptor.configuration
             {
                 actions.retain(|action| !group.only_announces_commit(action));
             }
             self.groups.set_timer(range);
             actions.into_iter().try_for_each(|action| self.carry_out(range, action))?;
             repairs.into_iter().try_for_each(|action| self.carry_out_repair(range, action))?;
+            self.rest_if_idle(range);
         }
         Ok(())
     }
@@ -73,7 +76,7 @@ impl Host {
             }
             Action::Install { state, .. } => {
                 self.groups.running(range).after_installation = Some(Vec::new());
-                self.queue_apply(ApplyJob::CopySlice(state));
+                self.begin_installation(state);
             }
             Action::Discard { .. } => self.end_intake(),
             Action::SendSnapshot(to) => {
@@ -93,9 +96,9 @@ impl Host {
             }
             Action::ChangeRole { .. } | Action::Configure(_) => {}
             Action::Stop(StopCause::Fault(fault)) => return Err(HostError::Fault { range, fault }),
-            Action::Flush(_) | Action::Leave | Action::Stop(_) => {
-                unreachable!("the node plans the flushes, and removes no replica")
-            }
+            // The applier removes the replica when it reaches that configuration.
+            Action::Leave | Action::Stop(_) => {}
+            Action::Flush(_) => unreachable!("the node plans the flushes"),
         }
         Ok(())
     }
@@ -126,7 +129,9 @@ const LAG_ENTRIES_MAX: u64 = 16;
 
 fn refusal(outcome: ProposalOutcome) -> Refusal {
     match outcome {
-        ProposalOutcome::Dropped(DropReason::Overload | DropReason::Transfer) => Refusal::Busy,
+        ProposalOutcome::Dropped(
+            DropReason::Overload | DropReason::Transfer | DropReason::Change(_),
+        ) => Refusal::Busy,
         ProposalOutcome::Dropped(_) | ProposalOutcome::Superseded => Refusal::Moved,
         ProposalOutcome::Unknown | ProposalOutcome::Committed(_) => Refusal::Unknown,
     }

@@ -46,6 +46,10 @@ impl Barriers {
         }
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.reading.is_empty() && self.witnessed.is_empty()
+    }
+
     pub(super) fn fail_all(&mut self) {
         self.end_reads(&[self.last], Err(Refusal::Moved));
         for (_, reply) in self.witnessed.drain(..) {

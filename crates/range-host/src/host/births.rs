@@ -27,6 +27,8 @@ impl Host {
         let log = self.dormant.remove(&record.id()).expect("a flushed range has a log");
         let group = Group::new(&self.config, self.process, record, log, self.now);
         self.groups.insert(group).flushed = record.applied.last.index;
+        self.groups.rest(record.id());
+        self.wakes.queue.insert(record.id());
     }
 
     /// Starts the right half of the split that `left` has applied at `index`.
@@ -71,7 +73,7 @@ impl Host {
         }
         let range = RangeId(envelope.group.0);
         let since = self.early.remove(&range).map_or(self.now, |(since, _)| since);
-        if self.early.len() < EARLY_MAX {
+        if self.early.len() < EARLY_MAX && !self.removals.contains(range, envelope.to.0.into()) {
             self.early.insert(range, (since, envelope));
         }
     }
@@ -81,13 +83,14 @@ impl Host {
     pub(super) fn find_absent(&mut self) {
         let overdue = self.early.extract_if(.., |_, (since, _)| self.now.since(*since) >= EARLY_MS);
         for (range, (_, envelope)) in overdue {
+            self.intake.is_hurried |= matches!(envelope.message, Message::PreVoteRequest { .. });
             self.intake.want(range, node_of(envelope.from), LogIndex(0));
         }
     }
 }
 
 /// What [`Record::create_log`] writes.
-fn empty_log(record: &Record) -> GroupLog {
+pub(super) fn empty_log(record: &Record) -> GroupLog {
     let last = record.applied.last;
     let recovered = Recovered {
         hard_state: HardState { term: last.term, vote: None },

@@ -6,13 +6,12 @@
 
 use std::collections::VecDeque;
 
-use quorate_raft::{LogIndex, Millis};
+use quorate_raft::Millis;
 use quorate_range_placement::RangeId;
-use quorate_replica::Event;
 
 use super::Host;
-use crate::request::Reply;
-use crate::workers::{ApplyDone, ApplyJob, Copying, Job, LogJob, Work};
+use crate::request::{Notice, Reply};
+use crate::workers::{ApplyDone, ApplyJob, Copying, Job, Lifecycle, LogJob, Stored, Work};
 
 /// Jobs that the applier has at a time. A small entry can write a whole slice, for example when it
 /// resolves intents, so their bytes alone would not limit the buffer.
@@ -41,6 +40,10 @@ impl Host {
             ApplyJob::Entries { range: RangeId::SYSTEM, .. } => self.begin_apply(job),
             _ => self.pipeline.queue.push_back(job),
         }
+    }
+
+    fn flush_later(&mut self) {
+        self.pipeline.flush_due.get_or_insert(self.now.after(self.config.flush_interval_ms));
     }
 
     /// Flushes what was applied so far, without waiting for more.
@@ -76,24 +79,27 @@ impl Host {
         self.pipeline.buffered_bytes = buffered_bytes;
         for done in done {
             match done {
-                ApplyDone::Split { left, index, right } => {
-                    self.start_right_half(left, index, &right);
+                ApplyDone::Lifecycle(event) => {
+                    self.follow_lifecycle(event);
                     continue;
                 }
-                ApplyDone::Applied { descriptor, index, bytes } => {
+                ApplyDone::Applied { replica, bytes } => {
                     self.stats.backlog_bytes -= bytes;
                     self.pipeline.applying_bytes -= bytes;
-                    self.pipeline
-                        .flush_due
-                        .get_or_insert(self.now.after(self.config.flush_interval_ms));
-                    let group = self.groups.touch(descriptor.id).expect("the replica runs");
-                    group.descriptor = descriptor;
-                    group.raft.event(Event::Applied(index));
+                    self.flush_later();
+                    if let Some(applied) = replica {
+                        self.groups
+                            .touch(applied.descriptor.id)
+                            .expect("the replica runs")
+                            .applied(applied);
+                    }
                 }
-                ApplyDone::Copied(name, Copying::More) => {
-                    self.queue_apply(ApplyJob::CopySlice(name));
+                ApplyDone::Copied(Copying::More) => self.queue_apply(ApplyJob::CopySlice),
+                ApplyDone::Copied(Copying::Complete) => self.pipeline.flush_due = Some(self.now),
+                ApplyDone::Erased { range, rest } => {
+                    self.flush_later();
+                    self.erased(range, rest);
                 }
-                ApplyDone::Copied(_, Copying::Complete) => self.pipeline.flush_due = Some(self.now),
                 ApplyDone::Exported { to, transfer, export } => self.exported(to, transfer, export),
                 ApplyDone::Sealed(flush) => {
                     self.pipeline.flush_due = None;
@@ -104,15 +110,37 @@ impl Host {
         }
     }
 
-    pub(super) fn flushed(&mut self, applied: Vec<(RangeId, LogIndex)>) {
+    fn follow_lifecycle(&mut self, event: Lifecycle) {
+        match event {
+            Lifecycle::Split { left, right } => {
+                self.start_right_half(left.descriptor, left.last.index, &right);
+            }
+            Lifecycle::Removed(tombstone) => self.removed(&tombstone),
+            Lifecycle::Checked(checkpoint) => {
+                self.outputs.notices.push(Notice::Checked(checkpoint));
+            }
+        }
+    }
+
+    pub(super) fn flushed(&mut self, stored: Vec<Stored>) {
         self.pipeline.is_flushing = false;
         for reply in self.pipeline.awaiting_flush.drain(..) {
             let _ = reply.send(Ok(()));
         }
         self.stats.flushes += 1;
-        for (range, index) in applied {
-            self.finish_installation(range, index);
-            self.groups.running(range).flushed = index;
+        for stored in stored {
+            match stored {
+                Stored::Removed(tombstone) => self.tombstone_flushed(&tombstone),
+                // The replica was removed during the flush.
+                Stored::Applied(range, _) if self.removals.reserved.contains_key(&range) => {}
+                Stored::Applied(range, index) => {
+                    if let Some(record) = self.creating.take_if(|record| record.id() == range) {
+                        self.start_flushed(&record);
+                    }
+                    self.finish_installation(range, index);
+                    self.groups.running(range).flushed = index;
+                }
+            }
         }
         self.begin_truncation();
     }

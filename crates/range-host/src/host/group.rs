@@ -1,10 +1,11 @@
 //! One replica.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use quorate_raft::{LogIndex, Millis, Node, NodeId, Role, Term};
-use quorate_range_placement::{Descriptor, NodeNumber, Process};
-use quorate_replica::{HostConfig, Replica};
+use quorate_range_placement::{Descriptor, MergeRole, NodeNumber, Process};
+use quorate_replica::{Event, HostConfig, Replica};
 use quorate_wal::shared::GroupLog;
 
 use super::barriers::{BarrierNumber, Barriers};
@@ -15,6 +16,7 @@ use crate::config::Config;
 use crate::record::Record;
 use crate::request::{Notice, RangeStatus, Reply};
 use crate::snapshot_file::SnapshotName;
+use crate::states::Applied;
 use crate::workers::ApplyJob;
 
 pub(super) type Action = quorate_replica::Action<Reply<Outcome>, BarrierNumber, SnapshotName>;
@@ -31,16 +33,18 @@ struct Unapplied {
 
 pub(super) struct Group {
     pub(super) raft: quorate_replica::Host<Reply<Outcome>, BarrierNumber, SnapshotName>,
-    /// As of the last entry that is known to be applied.
+    /// As of the last entry that is known to be applied, like the next two.
     pub(super) descriptor: Arc<Descriptor>,
+    pub(super) merge: Option<MergeRole>,
+    pub(super) is_suspended: bool,
     /// The last entry whose effects are durable in the engine; 0 until the range itself is.
     pub(super) flushed: LogIndex,
     /// The commit index that was last given to the log.
     pub(super) commit_written: LogIndex,
     /// The commit index when the replica's actions were last taken.
     pub(super) commit_seen: LogIndex,
-    /// Whether this leader has proposed a split, and has not applied all its entries since.
-    pub(super) is_splitting: bool,
+    /// This leader has proposed a split or a step of a merge up to here, and has not applied it.
+    pub(super) reshaping_until: Option<LogIndex>,
     /// The node that this leader has asked to take over.
     pub(super) successor: Option<NodeNumber>,
     /// While a snapshot is installed, the entries that follow it. Raft itself holds them back only if
@@ -63,7 +67,7 @@ impl Group {
     ) -> Self {
         let GroupLog { mut recovered, commit, remains } = log;
         recovered.applied = record.applied.last.index;
-        let id = record.descriptor.replica_on(process.node).expect("a replica names its node");
+        let id = record.replica_on(process.node);
         let config = config.replica(record.id(), NodeId(id.into()), process.boot);
         let mut replica = Replica::new(config, recovered, now);
         replica.resume_commit(commit);
@@ -80,10 +84,12 @@ impl Group {
         Self {
             raft,
             descriptor: Arc::clone(&record.descriptor),
+            merge: record.merge.clone(),
+            is_suspended: record.is_suspended,
             flushed: LogIndex(0),
             commit_written: commit,
             commit_seen: commit,
-            is_splitting: false,
+            reshaping_until: None,
             successor: None,
             after_installation: None,
             barriers: Barriers::default(),
@@ -99,6 +105,22 @@ impl Group {
 
     pub(super) fn replica_on(&self, node: NodeNumber) -> Option<NodeId> {
         self.descriptor.replica_on(node).map(|replica| NodeId(replica.into()))
+    }
+
+    pub(super) fn applied(&mut self, applied: Applied) {
+        (self.descriptor, self.merge) = (applied.descriptor, applied.merge);
+        self.is_suspended = applied.is_suspended;
+        self.raft.event(Event::Applied(applied.last.index));
+    }
+
+    /// The voters, and during a swap also the earlier ones. A decision needs a majority of each.
+    pub(super) fn electorates(&self) -> impl Iterator<Item = &BTreeSet<NodeId>> {
+        let configuration = self.node().configuration();
+        [&configuration.voters, &configuration.outgoing].into_iter().filter(|it| !it.is_empty())
+    }
+
+    pub(super) fn votes(&self) -> bool {
+        self.node().configuration().is_voter(self.node().id())
     }
 
     pub(super) fn leads(&self) -> bool {
@@ -129,6 +151,13 @@ impl Group {
             && !self.leads()
     }
 
+    /// Reports the end of its leadership, because the replica is removed.
+    pub(super) fn report_end(self, notices: &mut Vec<Notice>) {
+        let (range, successor) = (self.descriptor.id, self.successor);
+        let served = self.reported.filter(|status| status.serves);
+        notices.extend(served.map(|it| Notice::Deposed { range, term: it.term, successor }));
+    }
+
     /// Reports what has changed since the last call.
     pub(super) fn report_status(&mut self, notices: &mut Vec<Notice>) {
         let term = self.node().term();
@@ -137,6 +166,8 @@ impl Group {
             term: term.0,
             leader: self.node().leader().map(node_of),
             serves: self.serves(term),
+            merge: self.merge.clone(),
+            is_suspended: self.is_suspended,
         };
         if self.reported.as_ref() == Some(&status) {
             return;

@@ -20,6 +20,18 @@ struct Slot {
     is_touched: bool,
     /// Its entry in `timers`. That may be early, because most timers move later all the time.
     timer: Option<Millis>,
+    /// Since when its clock stands still.
+    resting_since: Option<Millis>,
+    /// The length of its earlier rests, by which its clock is behind.
+    rested_ms: u64,
+    /// A leader does not rest before this.
+    used_until: Millis,
+}
+
+impl Slot {
+    fn clock(&self, now: Millis) -> Millis {
+        Millis(self.resting_since.unwrap_or(now).0 - self.rested_ms)
+    }
 }
 
 pub(super) struct Groups {
@@ -27,6 +39,8 @@ pub(super) struct Groups {
     pub(super) now: Millis,
     /// Whether this batch refuses new entries.
     pub(super) is_behind: bool,
+    pub(super) resting_count: usize,
+    rest_after_ms: u64,
     slots: BTreeMap<RangeId, Box<Slot>>,
     /// Replicas that had an input, and whose actions were not taken yet.
     touched: VecDeque<RangeId>,
@@ -37,10 +51,12 @@ pub(super) struct Groups {
 }
 
 impl Groups {
-    pub(super) fn new(now: Millis) -> Self {
+    pub(super) fn new(now: Millis, rest_after_ms: u64) -> Self {
         Self {
             now,
             is_behind: false,
+            resting_count: 0,
+            rest_after_ms,
             slots: BTreeMap::new(),
             touched: VecDeque::new(),
             waiting: BTreeSet::new(),
@@ -51,10 +67,27 @@ impl Groups {
 
     pub(super) fn insert(&mut self, group: Group) -> &mut Group {
         let range = group.descriptor.id;
-        let earlier =
-            self.slots.insert(range, Box::new(Slot { group, is_touched: false, timer: None }));
+        let slot = Slot {
+            group,
+            is_touched: false,
+            timer: None,
+            resting_since: None,
+            rested_ms: 0,
+            used_until: self.now,
+        };
+        let earlier = self.slots.insert(range, Box::new(slot));
         assert!(earlier.is_none(), "a node has one replica of range {range}");
-        self.touch(range).expect("just inserted")
+        self.wake(range).expect("just inserted")
+    }
+
+    pub(super) fn remove(&mut self, range: RangeId) -> Option<Group> {
+        let slot = self.slots.remove(&range)?;
+        self.resting_count -= usize::from(slot.resting_since.is_some());
+        self.touched.retain(|touched| *touched != range);
+        if let Some(due) = slot.timer {
+            self.timers.remove(&(due, range));
+        }
+        Some(slot.group)
     }
 
     pub(super) fn get(&self, range: RangeId) -> Option<&Group> {
@@ -74,7 +107,52 @@ impl Groups {
         self.slots.keys().copied().collect()
     }
 
-    /// Prepares a replica for an input. This batch takes its actions.
+    /// The resting replicas, each with the start of its rest.
+    pub(super) fn resting(&self) -> impl Iterator<Item = (&Group, Millis)> {
+        self.slots.values().filter_map(|slot| Some((&slot.group, slot.resting_since?)))
+    }
+
+    pub(super) fn is_resting(&self, range: RangeId) -> bool {
+        self.slots.get(&range).is_some_and(|slot| slot.resting_since.is_some())
+    }
+
+    /// Whether it is awake without a need.
+    pub(super) fn is_unused(&self, range: RangeId) -> bool {
+        let slot = &self.slots[&range];
+        slot.resting_since.is_none() && slot.used_until <= self.now
+    }
+
+    /// Stops a replica's clock. It still writes and applies.
+    pub(super) fn rest(&mut self, range: RangeId) {
+        let slot = self.slots.get_mut(&range).expect("the replica runs");
+        self.resting_count += usize::from(slot.resting_since.is_none());
+        slot.resting_since.get_or_insert(self.now);
+        if let Some(due) = slot.timer.take() {
+            self.timers.remove(&(due, range));
+        }
+    }
+
+    /// Prepares a replica for an input that needs its timers.
+    pub(super) fn wake(&mut self, range: RangeId) -> Option<&mut Group> {
+        self.wake_for(range, self.rest_after_ms)
+    }
+
+    pub(super) fn wake_for(&mut self, range: RangeId, ms: u64) -> Option<&mut Group> {
+        self.start_clock(range, ms)?;
+        self.touch(range)
+    }
+
+    fn start_clock(&mut self, range: RangeId, ms: u64) -> Option<&mut Slot> {
+        let slot = self.slots.get_mut(&range)?;
+        slot.used_until = slot.used_until.max(self.now.after(ms));
+        if let Some(since) = slot.resting_since.take() {
+            slot.rested_ms += self.now.since(since);
+            self.resting_count -= 1;
+        }
+        Some(slot)
+    }
+
+    /// Prepares a replica for an input, without waking it. This batch takes its actions.
     pub(super) fn touch(&mut self, range: RangeId) -> Option<&mut Group> {
         let slot = self.slots.get_mut(&range)?;
         if !mem::replace(&mut slot.is_touched, true) {
@@ -82,17 +160,19 @@ impl Groups {
         }
         let is_behind = self.is_behind || slot.group.applies_too_slowly(self.now);
         // Work that drains the backlog needs timestamps, and the system range writes little.
-        slot.group.raft.begin(self.now, is_behind && range != RangeId::SYSTEM);
+        let clock = slot.clock(self.now);
+        slot.group.raft.begin(clock, is_behind && range != RangeId::SYSTEM);
         Some(&mut slot.group)
     }
 
     /// Prepares a replica for a lazy proposal.
     pub(super) fn touch_soon(&mut self, range: RangeId) -> Option<&mut Group> {
-        let group = &mut self.slots.get_mut(&range)?.group;
         self.waiting.insert(range);
         self.waiting_until.get_or_insert(self.now.after(LAZY_MS));
-        group.raft.begin(self.now, self.is_behind);
-        Some(group)
+        let (now, is_behind) = (self.now, self.is_behind);
+        let slot = self.start_clock(range, self.rest_after_ms)?;
+        slot.group.raft.begin(slot.clock(now), is_behind);
+        Some(&mut slot.group)
     }
 
     /// Lets the lazy proposals join this batch.
@@ -131,7 +211,8 @@ impl Groups {
     /// Call it after the replica's actions were taken.
     pub(super) fn set_timer(&mut self, range: RangeId) {
         let slot = self.slots.get_mut(&range).expect("the replica runs");
-        let Some(due) = slot.group.raft.next_deadline() else { return };
+        let due = slot.group.raft.next_deadline().filter(|_| slot.resting_since.is_none());
+        let Some(due) = due.map(|due| due.after(slot.rested_ms)) else { return };
         let due = Millis(due.max(self.now.after(1)).0.next_multiple_of(TIMER_STEP_MS));
         if slot.timer.is_none_or(|timer| due < timer) {
             if let Some(later) = slot.timer.replace(due) {

@@ -1,20 +1,19 @@
 //! Receives snapshots, one at a time.
 //!
 //! 1. Ask a peer for its record of the range, and [check](Host::accepts) it.
-//! 2. Fetch the rows in slices, into a file. A lost slice is requested again.
+//! 2. Fetch the rows in slices, into a file. A lost slice is requested again. A learner keeps to the
+//!    rate of moves.
 //! 3. Check the record again, and let the range's log begin after it. From here on, a start
 //!    completes the installation from the file.
 //! 4. Copy the rows into the engine, and flush it. Then the replica continues, and the file goes.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_raft::{
     EntryId, EntryIds, GroupId, HardState, LogIndex, Millis, Persist, Term, WriteId,
 };
-use quorate_range_placement::{NodeNumber, RangeId, Span};
-use quorate_replica::Event;
+use quorate_range_placement::{Descriptor, MergeRole, NodeNumber, RangeId, Span};
 use quorate_replica::repair::RepairEvent;
 use quorate_wal::shared::{GroupLog, GroupWrite};
 
@@ -34,6 +33,8 @@ const REPEAT_MS: u64 = 500;
 const REPEATS_MAX: u32 = 4;
 /// Milliseconds that a slice should take. It delays all other frames of its link meanwhile.
 const SLICE_MS: u64 = 200;
+/// Milliseconds between two slices, at most. The sender drops an unused view.
+const PAUSE_MS_MAX: u64 = 10_000;
 /// Bytes of a transfer's first slice, and of the smallest.
 const SLICE_BYTES_MIN: usize = 16 << 10;
 
@@ -43,6 +44,10 @@ pub(super) struct Intake {
     range_last: RangeId,
     transfer_last: u64,
     current: Option<Receiving>,
+    /// A learner requests no slice before this.
+    slice_due: Millis,
+    /// A voter waits for its turn, so the present transfer ignores the rate of moves.
+    pub(super) is_hurried: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -65,6 +70,10 @@ struct Receiving {
 }
 
 impl Receiving {
+    fn is_move_to(&self, node: NodeNumber) -> bool {
+        self.opened.as_ref().is_some_and(|(record, _)| record.descriptor.learners.contains(&node))
+    }
+
     /// Fits the next slice to the time that the last one took.
     fn pace(&mut self, now: Millis, bytes_max: usize) {
         let is_quick = self.repeats == 0 && now.since(self.asked_at) < SLICE_MS;
@@ -77,6 +86,8 @@ impl Receiving {
 enum Step {
     Opening,
     Fetching(Bytes),
+    /// Before the slice with this key.
+    Pausing(Bytes),
     /// With the key of the next slice; `None` after the last.
     Staging(Option<Bytes>),
     Installing,
@@ -85,7 +96,22 @@ enum Step {
 impl Intake {
     /// Numbers begin at `boot`, so that a peer cannot confuse the transfers of two runs.
     pub(super) fn new(boot: u64) -> Self {
-        Self { wanted: BTreeMap::new(), range_last: RangeId(0), transfer_last: boot, current: None }
+        Self {
+            wanted: BTreeMap::new(),
+            range_last: RangeId(0),
+            transfer_last: boot,
+            current: None,
+            slice_due: Millis(0),
+            is_hurried: false,
+        }
+    }
+
+    pub(super) fn has_record(&self) -> bool {
+        self.current.as_ref().is_some_and(|receiving| receiving.opened.is_some())
+    }
+
+    pub(super) fn next_deadline(&self) -> Option<Millis> {
+        matches!(self.current.as_ref()?.step, Step::Pausing(_)).then_some(self.slice_due)
     }
 
     pub(super) fn want(&mut self, range: RangeId, from: NodeNumber, at_least: LogIndex) {
@@ -97,6 +123,7 @@ impl Intake {
 
     pub(super) fn want_for_repair(&mut self, range: RangeId, from: NodeNumber, at_least: LogIndex) {
         self.wanted.insert(range, Wanted { from, at_least, is_repair: true });
+        self.is_hurried = true;
     }
 
     fn take_next(&mut self) -> Option<(RangeId, Wanted)> {
@@ -108,6 +135,11 @@ impl Intake {
 
 impl Host {
     pub(super) fn begin_intake(&mut self) {
+        if let Some(Receiving { step: Step::Pausing(next), .. }) = &self.intake.current
+            && self.intake.slice_due <= self.now
+        {
+            self.fetch_from(next.clone());
+        }
         while self.intake.current.is_none()
             && !self.pressure.disk
             && let Some((range, wanted)) = self.intake.take_next()
@@ -116,6 +148,7 @@ impl Host {
             let is_useful = commit < Some(wanted.at_least) && self.reachable.contains(&wanted.from);
             if is_useful || wanted.is_repair {
                 self.intake.transfer_last = self.intake.transfer_last.wrapping_add(1);
+                self.intake.is_hurried = false;
                 let (step, asked_at) = (Step::Opening, self.now);
                 self.intake.current = Some(Receiving {
                     range,
@@ -160,7 +193,7 @@ impl Host {
 
     pub(super) fn watch_intake(&mut self) {
         let Some(receiving) = &mut self.intake.current else { return };
-        if receiving.opened.is_some() {
+        if receiving.opened.is_some() && !receiving.is_move_to(self.process.node) {
             self.lagged_at = self.now;
         }
         let waits_for_sender = matches!(receiving.step, Step::Opening | Step::Fetching(_));
@@ -191,8 +224,17 @@ impl Host {
                 if receiving.opened.as_ref().is_none_or(|(record, _)| record.applied.last != last) {
                     return self.give_up_intake();
                 }
-                receiving.pace(self.now, self.config.slice_bytes);
+                let (is_move, asked_at) = (
+                    receiving.is_move_to(self.process.node) && !self.intake.is_hurried,
+                    receiving.asked_at,
+                );
+                let rate = if is_move { self.move_bytes_per_second as usize } else { usize::MAX };
+                receiving.pace(self.now, self.config.slice_bytes.min(rate));
                 receiving.step = Step::Staging(rows.last().map(|(key, _)| Span::of_key(key).end));
+                let bytes = rows.iter().map(|(key, value)| key.len() + value.len()).sum();
+                self.stats.snapshot_bytes += bytes as u64;
+                self.intake.slice_due =
+                    asked_at.after(if is_move { self.move_ms(bytes).min(PAUSE_MS_MAX) } else { 0 });
                 self.file_job(FileJob::StageRows(rows));
             }
             (Transfer::Refused, Step::Opening | Step::Fetching(_)) => self.give_up_intake(),
@@ -202,8 +244,8 @@ impl Host {
 
     pub(super) fn rows_staged(&mut self) {
         if let Step::Staging(Some(next)) = &self.receiving().step {
-            let next = next.clone();
-            return self.fetch_from(next);
+            self.receiving().step = Step::Pausing(next.clone());
+            return;
         }
         let (record, term) = self.receiving().opened.clone().expect("rows follow their record");
         if !self.accepts(&record) {
@@ -211,7 +253,7 @@ impl Host {
         }
         self.receiving().step = Step::Installing;
         let range = record.id();
-        if let Some(group) = self.groups.touch(range) {
+        if let Some(group) = self.groups.wake(range) {
             return group.raft.adopt(term, record.applied.clone(), SnapshotName::of(&record));
         }
         // A dormant log keeps its vote, and the entries after the snapshot.
@@ -235,14 +277,9 @@ impl Host {
     fn accepts(&mut self, record: &Record) -> bool {
         let Receiving { range, wanted, .. } = *self.receiving();
         let (descriptor, last) = (&record.descriptor, record.applied.last);
-        let names_us = descriptor.id == range && descriptor.replica_on(self.process.node).is_some();
-        // A local range that still has these keys will create the replica by its split.
-        let overlaps = self
-            .groups
-            .iter()
-            .map(|group| &group.descriptor)
-            .any(|local| local.id != range && local.span.overlaps(&descriptor.span));
-        if !names_us || overlaps || last.index < wanted.at_least {
+        let own = descriptor.replica_on(self.process.node).filter(|_| descriptor.id == range);
+        let names_us = own.is_some_and(|own| !self.removals.contains(range, own));
+        if !names_us || last.index < wanted.at_least || !self.has_room_for(descriptor) {
             return false;
         }
         let Some(group) = self.groups.touch(range) else {
@@ -269,11 +306,47 @@ impl Host {
         is_flushed
     }
 
+    /// Another local range with these keys will create the replica by its split, or is outdated. So is
+    /// another replica of the same range. An outdated one notices that only while it is awake.
+    fn has_room_for(&mut self, new: &Descriptor) -> bool {
+        let absorbed = match self.groups.get(new.id).and_then(|group| group.merge.as_ref()) {
+            Some(MergeRole::Absorbing(right)) => Some(right.id),
+            _ => None,
+        };
+        let is_in_the_way = |local: &Descriptor| match local.id == new.id {
+            true => local.replica_on(self.process.node) != new.replica_on(self.process.node),
+            false => local.span.overlaps(&new.span) && Some(local.id) != absorbed,
+        };
+        let blockers = self.groups.iter().filter(|group| is_in_the_way(&group.descriptor));
+        let blockers = Vec::from_iter(blockers.map(|group| group.descriptor.id));
+        self.wakes.queue.extend(&blockers);
+        blockers.is_empty() && self.creating.is_none() && self.is_cleared_for(new)
+    }
+
     /// Continues the installation of a range without a replica, whose log now begins after it.
     pub(super) fn install_absent(&mut self, range: RangeId, log: GroupLog) {
         let name = SnapshotName { range, index: log.recovered.snapshot.last.index };
         self.dormant.insert(range, log);
-        self.queue_apply(ApplyJob::CopySlice(name));
+        self.begin_installation(name);
+    }
+
+    pub(super) fn begin_installation(&mut self, name: SnapshotName) {
+        let own = self.process.node;
+        let (record, _) = self.receiving().opened.as_ref().expect("rows follow their record");
+        let replica = record.replica_on(own);
+        self.queue_apply(ApplyJob::Install(name, replica));
+    }
+
+    /// The tombstone of this range is flushed, so no start needs its snapshot any more.
+    pub(super) fn abandon_installation(&mut self, range: RangeId) {
+        if self
+            .intake
+            .current
+            .as_ref()
+            .is_some_and(|it| it.range == range && it.step == Step::Installing)
+        {
+            self.end_intake();
+        }
     }
 
     /// Ends the installation, if it has waited for this flush.
@@ -287,8 +360,7 @@ impl Host {
         let from = receiving.wanted.from;
         match self.groups.touch(range) {
             Some(group) => {
-                group.descriptor = Arc::clone(&record.descriptor);
-                group.raft.event(Event::Applied(index));
+                group.applied(record.summary());
                 for job in group.after_installation.take().unwrap_or_default() {
                     self.queue_apply(job);
                 }
@@ -296,7 +368,9 @@ impl Host {
             None => self.start_flushed(&record),
         }
         self.stats.snapshots += 1;
-        self.lagged_at = self.now;
+        if self.groups.running(range).votes() {
+            self.lagged_at = self.now;
+        }
         self.report(News::Installed { range, from });
         self.end_intake();
     }
@@ -319,7 +393,7 @@ impl Host {
 
 /// The last entry of `log` that is, or in the same term precedes, one of these committed entries.
 /// It is committed too, because one leader wrote both (paper, section 5.3).
-fn last_entry_before(committed: &[EntryId], log: &EntryIds) -> Option<EntryId> {
+pub(super) fn last_entry_before(committed: &[EntryId], log: &EntryIds) -> Option<EntryId> {
     committed.iter().rev().find_map(|entry| {
         let run = log.runs().iter().position(|first| first.term == entry.term)?;
         let end = log.runs().get(run + 1).map_or(log.last().index, |next| next.index.previous());

@@ -8,27 +8,35 @@ mod flushing;
 mod group;
 mod groups;
 mod intake;
+mod membership;
+mod recovery;
+mod removals;
 mod repairs;
+mod rest;
 mod truncation;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::mem;
 
-use quorate_raft::{Envelope, Load, Millis, NodeId};
-use quorate_range_placement::{NodeNumber, Process, RangeId, ReplicaId};
+use quorate_raft::{Envelope, Load, LogIndex, Millis, NodeId};
+use quorate_range_placement::{NodeNumber, Process, RangeId, ReplicaId, Settings};
 use quorate_replica::Event;
 use quorate_wal::shared::{GroupLog, GroupWrite};
 
 use self::births::EarlyMessages;
 use self::exports::Lent;
 use self::flushing::Pipeline;
+use self::group::Group;
 use self::groups::Groups;
 use self::intake::Intake;
+use self::removals::Removals;
+use self::rest::Wakes;
 use self::truncation::Truncation;
 use crate::command::{Outcome, Proposal};
 use crate::config::Config;
 use crate::error::HostError;
 use crate::message::{Message, PeerMessage, Transfer};
+use crate::record::Record;
 use crate::request::{News, Notice, Refusal, Reply, Request};
 use crate::workers::{Done, FileDone, FileJob, Job, LogDone, LogJob, Results, Work};
 
@@ -80,7 +88,15 @@ pub struct Stats {
     pub splits: u64,
     /// Snapshots that it has installed.
     pub snapshots: u64,
-    /// Whether it is fetching committed entries or snapshots, or has only just started.
+    /// Bytes of snapshots that it has received.
+    pub snapshot_bytes: u64,
+    /// Replicas that have merged into their left neighbours.
+    pub merges: u64,
+    /// Other replicas that it has removed.
+    pub removals: u64,
+    /// Replicas whose clocks stand still now.
+    pub resting: usize,
+    /// Whether its voters are fetching committed entries or snapshots, or it has only just started.
     pub is_catching_up: bool,
 }
 
@@ -104,6 +120,11 @@ pub struct Host {
     truncation: Truncation,
     intake: Intake,
     lent: BTreeMap<NodeNumber, Lent>,
+    move_bytes_per_second: u64,
+    removals: Removals,
+    wakes: Wakes,
+    /// A range that a recovery has created, until it is flushed.
+    creating: Option<Record>,
     /// The peers that answer.
     reachable: BTreeSet<NodeNumber>,
     /// When a replica last lacked committed entries. A start counts too, until leaders have probed.
@@ -127,7 +148,7 @@ impl Host {
             process,
             now,
             pressure: Pressure::default(),
-            groups: Groups::new(now),
+            groups: Groups::new(now, config.rest_after_ms),
             dormant: logs,
             early: EarlyMessages::default(),
             log_jobs: Vec::new(),
@@ -138,6 +159,10 @@ impl Host {
             truncation: Truncation::Idle,
             intake: Intake::new(process.boot),
             lent: BTreeMap::new(),
+            move_bytes_per_second: Settings::default().move_bytes_per_second,
+            removals: Removals::default(),
+            wakes: Wakes::default(),
+            creating: None,
             reachable: BTreeSet::from([process.node]),
             lagged_at: now,
             tick_due: now,
@@ -158,19 +183,34 @@ impl Host {
 
     /// When the next batch must begin, even without an input.
     pub fn next_deadline(&self) -> u64 {
-        self.groups.next_deadline().map_or(self.tick_due, |due| due.min(self.tick_due)).0
+        let others = [
+            self.groups.next_deadline(),
+            self.intake.next_deadline(),
+            self.removals.next_deadline(),
+        ];
+        others.into_iter().flatten().fold(self.tick_due, Ord::min).0
+    }
+
+    /// Sets how fast the node fetches the snapshots of learners, and deletes removed replicas.
+    pub fn set_move_rate(&mut self, bytes_per_second: u64) {
+        self.move_bytes_per_second = bytes_per_second.max(1);
+    }
+
+    fn move_ms(&self, bytes: usize) -> u64 {
+        bytes as u64 * 1000 / self.move_bytes_per_second
     }
 
     /// Figures for metrics.
     pub fn stats(&self) -> Stats {
-        Stats { is_catching_up: self.now.since(self.lagged_at) < CAUGHT_UP_MS, ..self.stats }
+        let is_catching_up = self.now.since(self.lagged_at) < CAUGHT_UP_MS;
+        Stats { is_catching_up, resting: self.groups.resting_count, ..self.stats }
     }
 
     /// Handles a request of one of the node's tasks.
     pub fn request(&mut self, request: Request) {
         match request {
             Request::Propose { proposal, reply } => self.propose(proposal, reply),
-            Request::Barrier { range, term, witness, reply } => match self.groups.touch(range) {
+            Request::Barrier { range, term, witness, reply } => match self.groups.wake(range) {
                 Some(group) => group.begin_barrier(term, witness, reply),
                 None => drop(reply.send(Err(Refusal::Moved))),
             },
@@ -179,26 +219,26 @@ impl Host {
             }
             Request::Flush(reply) => self.pipeline.awaiting_seal.push(reply),
             Request::Transfer { range, to } => self.transfer(range, to),
-        }
-    }
-
-    fn transfer(&mut self, range: RangeId, to: Option<NodeNumber>) {
-        let Some(group) = self.groups.touch(range) else { return };
-        let is_fit = |node| self.reachable.contains(&node) && to.is_none_or(|to| to == node);
-        let followers = group.node().progress().filter(|peer| is_fit(node_of(peer.id)));
-        // Among equals, each range prefers another node.
-        if let Some(best) = followers.max_by_key(|peer| (peer.matched, peer.id.0 ^ range.0)) {
-            group.raft.event(Event::TransferLeadership(best.id));
+            Request::Change { range, configuration, change, reply } => {
+                self.change(range, configuration, change, reply);
+            }
+            Request::Wake(range) => drop(self.groups.wake(range)),
+            Request::Retire { range, proof } => self.retire(range, proof),
+            Request::Inventory(reply) => drop(reply.send(Ok(self.inventory()))),
+            Request::Force { range, version, recovery } => self.force(range, version, recovery),
+            Request::Create { descriptor, recovery } => self.create(descriptor, recovery),
         }
     }
 
     fn propose(&mut self, proposal: Proposal, reply: Reply<Outcome>) {
-        let Proposal { range, term, splits, is_lazy, data } = proposal;
-        let group = if is_lazy { self.groups.touch_soon(range) } else { self.groups.touch(range) };
+        let Proposal { range, term, reshapes, is_lazy, data } = proposal;
+        let group = if is_lazy { self.groups.touch_soon(range) } else { self.groups.wake(range) };
         let Some(group) = group.filter(|group| group.serves(term)) else {
             return self.outputs.refusals.push((reply, Refusal::Moved));
         };
-        group.is_splitting |= splits;
+        if reshapes {
+            group.reshaping_until = Some(LogIndex(u64::MAX));
+        }
         self.stats.proposals += u64::from(!is_lazy);
         if let Err(reply) = group.raft.propose(data, reply) {
             self.outputs.refusals.push((reply, Refusal::Busy));
@@ -211,7 +251,10 @@ impl Host {
             Message::Raft(envelope) if node_of(envelope.from) == from => self.deliver(envelope),
             Message::Raft(_) => {}
             Message::OfferSnapshot { range, at_least } => {
-                self.lagged_at = self.now;
+                if self.groups.get(range).is_some_and(Group::votes) {
+                    self.intake.is_hurried = true;
+                    self.lagged_at = self.now;
+                }
                 self.intake.want(range, from, at_least);
             }
             Message::Transfer(transfer, step) => match step {
@@ -226,17 +269,23 @@ impl Host {
                 self.lend_entries(from, range, round, first..=to);
             }
             Message::AnswerLog { range, round, log } => self.take_copies(from, range, round, *log),
+            Message::Rest { range, last } => self.follow_to_rest(from, range, last),
         }
     }
 
     fn deliver(&mut self, envelope: Envelope) {
         let range = RangeId(envelope.group.0);
-        let Some(group) = self.groups.touch(range) else { return self.keep_early(envelope) };
+        // Otherwise a leader's own heartbeats would keep it awake.
+        let is_echo = matches!(envelope.message, quorate_raft::Message::HeartbeatResponse { .. })
+            && self.groups.get(range).is_some_and(|group| group.node().term() == envelope.term);
+        let group = if is_echo { self.groups.touch(range) } else { self.groups.wake(range) };
+        let Some(group) = group else { return self.keep_early(envelope) };
         match envelope.message {
             // No host sends it, and it would name a snapshot that is not staged.
             quorate_raft::Message::InstallSnapshot { .. } => return,
             quorate_raft::Message::AppendRequest { previous, ref entries, commit, .. }
-                if entries.last().map_or(previous, |entry| entry.id).index < commit =>
+                if entries.last().map_or(previous, |entry| entry.id).index < commit
+                    && group.votes() =>
             {
                 self.lagged_at = self.now;
             }
@@ -248,28 +297,6 @@ impl Host {
         group.raft.event(Event::Peer(envelope));
     }
 
-    /// Reports that a peer answers.
-    pub fn peer_reachable(&mut self, node: NodeNumber) {
-        self.reachable.insert(node);
-    }
-
-    /// Reports that a peer has stopped answering, or has restarted. Its ranges elect new leaders
-    /// without waiting for their election timeouts.
-    pub fn peer_unreachable(&mut self, node: NodeNumber) {
-        self.reachable.remove(&node);
-        for range in self.groups.ids() {
-            let group = self.groups.touch(range).expect("just listed");
-            let Some(peer) = group.replica_on(node) else { continue };
-            // The peer may have been the candidate for which this replica waits.
-            let has_leader = group.node().leader().is_some();
-            group.raft.event(if has_leader {
-                Event::PeerUnreachable(peer)
-            } else {
-                Event::Campaign
-            });
-        }
-    }
-
     /// Handles the results of a worker.
     pub fn done(&mut self, done: Done) {
         match done.0 {
@@ -279,7 +306,7 @@ impl Host {
                 done.into_iter().for_each(|done| self.log_done(done));
             }
             Results::Apply { done, buffered_bytes } => self.applied(done, buffered_bytes),
-            Results::Flushed(applied) => self.flushed(applied),
+            Results::Flushed(stored) => self.flushed(stored),
             Results::Files(done) => done.into_iter().for_each(|done| self.file_done(done)),
         }
     }
@@ -319,6 +346,7 @@ impl Host {
         if self.now >= self.tick_due {
             self.tick();
         }
+        self.wake_queued();
         self.groups.run_timers();
         self.step_touched()?;
         if self.is_log_due {
@@ -327,6 +355,7 @@ impl Host {
         }
         self.free_unpinned();
         self.begin_intake();
+        self.begin_erasure();
         self.feed_applier();
         self.begin_loads();
         if mem::take(&mut self.is_log_due) {
@@ -339,6 +368,11 @@ impl Host {
         self.tick_due = self.now.after(TICK_MS);
         self.is_log_due |= !self.log_jobs.is_empty();
         self.find_absent();
+        // Replicas that have yet to wake may lag too.
+        if !self.wakes.queue.is_empty() && self.stats().is_catching_up {
+            self.lagged_at = self.now;
+        }
+        self.tick_wakes();
         self.watch_intake();
         self.expire_exports();
         self.begin_truncation();

@@ -73,7 +73,6 @@ impl Host {
     }
 
     pub(super) fn repair_event(&mut self, range: RangeId, event: RepairEvent) {
-        let Some(group) = self.groups.touch(range) else { return };
         let through = match event {
             RepairEvent::EntryDamaged { entry, load } => {
                 self.loads_running -= usize::from(load.is_some());
@@ -82,6 +81,7 @@ impl Host {
             RepairEvent::EntriesUnusable { through } => Some(through),
             _ => None,
         };
+        let Some(group) = self.groups.wake(range) else { return };
         if let Some(through) = through {
             let damage = group.damage.get_or_insert(Damage { through, since: self.now });
             damage.through = damage.through.max(through);
@@ -97,7 +97,7 @@ impl Host {
         round: u64,
         asked: RangeInclusive<LogIndex>,
     ) {
-        let Some(group) = self.groups.get(range) else {
+        let Some(group) = self.groups.wake(range) else {
             // The repair may need every voter's answer, and its replica may not campaign.
             return self.intake.want(range, to, LogIndex(0));
         };

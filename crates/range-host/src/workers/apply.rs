@@ -1,22 +1,31 @@
 //! Applies the entries and snapshots of all ranges to the engine's write buffer.
 
+mod installation;
+mod lifecycle;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_engine::{Sealed, View, Writer};
-use quorate_raft::{Entry, LogIndex, Payload};
+use quorate_raft::{Entry, LogIndex, NodeId, Payload};
 use quorate_range_mvcc as mvcc;
-use quorate_range_placement::{Descriptor, NodeNumber, RangeId, Span, system};
+use quorate_range_placement::system::{self, Recovery};
+use quorate_range_placement::{Descriptor, MergeRole, NodeNumber, RangeId, ReplicaId};
 
+pub(crate) use self::installation::Copying;
+use self::installation::Installation;
+use self::lifecycle::Rows;
+use crate::checkpoint::Checkpoint;
 use crate::command::{Command, Guarded, Outcome};
 use crate::error::HostError;
 use crate::flush_count::FlushCount;
-use crate::record::{Record, read_rows};
+use crate::record::Record;
 use crate::request::{Refusal, Reply};
-use crate::snapshot_file::{SnapshotFile, SnapshotFiles, SnapshotName};
-use crate::states::States;
+use crate::snapshot_file::{SnapshotFiles, SnapshotName};
+use crate::states::{Applied, States};
+use crate::tombstone::Tombstone;
 
 pub(crate) enum ApplyJob {
     Entries {
@@ -24,8 +33,20 @@ pub(crate) enum ApplyJob {
         entries: Vec<(Entry, Option<Reply<Outcome>>)>,
         bytes: usize,
     },
-    /// Does the next step of installing a snapshot.
-    CopySlice(SnapshotName),
+    /// Begins to install a snapshot, unless this replica was removed meanwhile.
+    Install(SnapshotName, ReplicaId),
+    /// Does the next step of that.
+    CopySlice,
+    Retire {
+        range: RangeId,
+        proof: Arc<Descriptor>,
+    },
+    /// Deletes a slice of a removed replica's rows, from this key of the engine on.
+    Erase {
+        range: RangeId,
+        from: Bytes,
+    },
+    Create(Box<Record>, Recovery),
     /// Fixes a view of a range for a peer.
     Export {
         range: RangeId,
@@ -35,19 +56,19 @@ pub(crate) enum ApplyJob {
     Seal,
 }
 
+/// Each job ends with one of these, which is not `Lifecycle`.
 pub(crate) enum ApplyDone {
+    Lifecycle(Lifecycle),
+    /// Without a replica if that was removed.
     Applied {
-        descriptor: Arc<Descriptor>,
-        index: LogIndex,
+        replica: Option<Applied>,
         bytes: usize,
     },
-    /// Comes before the `Applied` that covers the split's entry at `index`.
-    Split {
-        left: Arc<Descriptor>,
-        index: LogIndex,
-        right: Box<Record>,
+    Copied(Copying),
+    Erased {
+        range: RangeId,
+        rest: Option<Bytes>,
     },
-    Copied(SnapshotName, Copying),
     Exported {
         to: NodeNumber,
         transfer: u64,
@@ -56,11 +77,24 @@ pub(crate) enum ApplyDone {
     Sealed(Flush),
 }
 
+/// Something that happened in the course of a job.
+pub(crate) enum Lifecycle {
+    Split { left: Applied, right: Box<Record> },
+    Removed(Tombstone),
+    Checked(Checkpoint),
+}
+
+/// What a flush stores about a range.
+pub(crate) enum Stored {
+    Applied(RangeId, LogIndex),
+    Removed(Tombstone),
+}
+
 /// A sealed write buffer, and how far it takes the ranges that have changed.
 pub(crate) struct Flush {
     pub(crate) buffer: Sealed,
     pub(crate) count: FlushCount,
-    pub(crate) applied: Vec<(RangeId, LogIndex)>,
+    pub(crate) stored: Vec<Stored>,
 }
 
 /// A replica at one moment, as the source of a snapshot.
@@ -69,52 +103,47 @@ pub(crate) struct Export {
     pub(crate) rows: View,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Copying {
-    More,
-    Complete,
-}
-
-/// A snapshot on its way from its file into the engine.
-struct Installation {
-    file: SnapshotFile,
-    /// The engine's key from which old rows remain; `None` once all are deleted.
-    delete_from: Option<Bytes>,
-}
-
 pub(crate) struct Applier {
+    pub(crate) node: NodeNumber,
     writer: Writer,
     pub(crate) flush_count: FlushCount,
     records: BTreeMap<RangeId, Record>,
+    tombstones: BTreeMap<RangeId, Tombstone>,
     /// Ranges that readers do not see in their latest state.
     unpublished: BTreeSet<RangeId>,
-    /// Ranges whose records the next seal must store.
+    /// Ranges whose records or tombstones the next seal must store.
     unsealed: BTreeSet<RangeId>,
     states: States,
     snapshots: SnapshotFiles,
     installation: Option<Installation>,
     slice_bytes: usize,
+    pub(crate) done: Vec<ApplyDone>,
 }
 
 impl Applier {
     pub(crate) fn open(
+        node: NodeNumber,
         mut writer: Writer,
         states: States,
         snapshots: SnapshotFiles,
         slice_bytes: usize,
     ) -> Result<Self, HostError> {
-        let records = Record::load_all(&writer)?;
-        states.publish(&mut writer, records.iter());
+        let records =
+            BTreeMap::from_iter(Record::load_all(&writer)?.into_iter().map(|it| (it.id(), it)));
+        states.publish(&mut writer, &records, &records.keys().copied().collect());
         Ok(Self {
+            node,
             flush_count: FlushCount::of_engine(&writer)?,
+            tombstones: Tombstone::load_all(&writer)?,
             writer,
-            records: records.into_iter().map(|record| (record.id(), record)).collect(),
+            records,
             unpublished: BTreeSet::new(),
             unsealed: BTreeSet::new(),
             states,
             snapshots,
             installation: None,
             slice_bytes,
+            done: Vec::new(),
         })
     }
 
@@ -126,6 +155,18 @@ impl Applier {
         self.records.get(&range)
     }
 
+    pub(crate) fn tombstones(&self) -> impl Iterator<Item = &Tombstone> {
+        self.tombstones.values()
+    }
+
+    fn running(&mut self, range: RangeId) -> &mut Record {
+        self.records.get_mut(&range).expect("a running replica has a record")
+    }
+
+    fn report(&mut self, event: Lifecycle) {
+        self.done.push(ApplyDone::Lifecycle(event));
+    }
+
     pub(crate) fn buffered_bytes(&self) -> usize {
         self.writer.buffered_bytes()
     }
@@ -134,20 +175,37 @@ impl Applier {
         &mut self,
         jobs: impl Iterator<Item = ApplyJob>,
     ) -> Result<Vec<ApplyDone>, HostError> {
-        let (mut done, mut answers) = (Vec::new(), Vec::new());
+        let mut answers = Vec::new();
         for job in jobs {
             let result = match job {
                 ApplyJob::Entries { range, entries, bytes } => {
                     for (entry, reply) in entries {
-                        let outcome = self.apply(range, &entry, &mut done)?;
+                        // Entries were already on their way when the replica was removed.
+                        if !self.records.contains_key(&range) {
+                            break;
+                        }
+                        self.unpublished.insert(range);
+                        let outcome = self.apply(range, &entry)?;
                         answers.extend(reply.map(|reply| (reply, outcome)));
                     }
-                    self.unpublished.insert(range);
-                    let Record { descriptor, applied, .. } = &self.records[&range];
-                    let (descriptor, index) = (Arc::clone(descriptor), applied.last.index);
-                    ApplyDone::Applied { descriptor, index, bytes }
+                    ApplyDone::Applied { replica: self.record(range).map(Record::summary), bytes }
                 }
-                ApplyJob::CopySlice(name) => ApplyDone::Copied(name, self.copy_slice(name)?),
+                ApplyJob::Install(name, replica) if self.has_removed(name.range, replica) => {
+                    ApplyDone::Copied(Copying::Complete)
+                }
+                ApplyJob::Install(name, _) => ApplyDone::Copied(self.begin_installation(name)?),
+                ApplyJob::CopySlice => ApplyDone::Copied(self.copy_slice()?),
+                ApplyJob::Retire { range, proof } => {
+                    self.retire(range, &proof);
+                    ApplyDone::Applied { replica: None, bytes: 0 }
+                }
+                ApplyJob::Erase { range, from } => {
+                    ApplyDone::Erased { range, rest: self.erase(range, &from)? }
+                }
+                ApplyJob::Create(record, recovery) => {
+                    self.create(*record, recovery)?;
+                    ApplyDone::Copied(Copying::Complete)
+                }
                 ApplyJob::Export { range, to, transfer } => {
                     ApplyDone::Exported { to, transfer, export: self.export(range) }
                 }
@@ -157,23 +215,18 @@ impl Applier {
                     ApplyDone::Sealed(self.seal())
                 }
             };
-            done.push(result);
+            self.done.push(result);
         }
         // A proposer removes its marks when it has the answer, so readers must see the rows first.
         self.publish();
         for (reply, outcome) in answers {
             let _ = reply.send(outcome.ok_or(Refusal::Moved));
         }
-        Ok(done)
+        Ok(mem::take(&mut self.done))
     }
 
-    /// Returns `None` if the entry has no command, or if it is refused.
-    fn apply(
-        &mut self,
-        range: RangeId,
-        entry: &Entry,
-        done: &mut Vec<ApplyDone>,
-    ) -> Result<Option<Outcome>, HostError> {
+    /// Returns `None` if the entry is empty, or if it is refused.
+    fn apply(&mut self, range: RangeId, entry: &Entry) -> Result<Option<Outcome>, HostError> {
         let record = self.records.get_mut(&range).expect("a running replica has a record");
         assert_eq!(entry.id.index, record.applied.last.index.next(), "range {range} skips entries");
         assert!(record.replacing.is_none(), "range {range} applies an entry to half a snapshot");
@@ -181,91 +234,91 @@ impl Applier {
         let Guarded { term, generation, command } = match &entry.payload {
             Payload::Command { data, .. } => Guarded::decode(data)?,
             Payload::Configuration { configuration, .. } => {
-                record.configure(configuration);
-                return Ok(None);
+                if configuration.members.contains_key(&NodeId(record.replica_on(self.node).into()))
+                {
+                    record.configure(configuration);
+                } else {
+                    self.bury(range, Rows::Erased);
+                }
+                return Ok(Some(Outcome::Reshaped));
             }
             Payload::Empty => return Ok(None),
         };
+        record.is_suspended |= matches!(command, Command::Suspend);
         if term != entry.id.term || generation != record.descriptor.generation {
             return Ok(None);
         }
+        self.run(range, command)
+    }
+
+    fn run(&mut self, range: RangeId, command: Command) -> Result<Option<Outcome>, HostError> {
+        let record = self.records.get_mut(&range).expect("a running replica has a record");
         Ok(Some(match command {
+            Command::Data(_) if record.merge == Some(MergeRole::Frozen) => return Ok(None),
             Command::Data(command) => {
                 let span = &record.descriptor.span;
                 Outcome::Data(mvcc::apply(&mut self.writer, span, &mut record.state, &command)?)
             }
             Command::System(command) => Outcome::System(system::apply(&mut self.writer, &command)?),
+            Command::Split { .. } if record.merge.is_some() => return Ok(None),
             Command::Split { key, right, left_bytes } => {
                 let Some(right) = record.split_off(&mut self.writer, key, right, left_bytes)?
                 else {
                     return Ok(None);
                 };
-                let (left, index) = (Arc::clone(&record.descriptor), entry.id.index);
-                self.unpublished.insert(right.id());
-                let earlier = self.records.insert(right.id(), right.clone());
-                assert!(earlier.is_none(), "no snapshot creates a range within a local one");
-                done.push(ApplyDone::Split { left, index, right: Box::new(right) });
-                Outcome::Split
+                self.add_right_half(range, right);
+                Outcome::Reshaped
+            }
+            Command::Merge(step) => {
+                return Ok(self.merge(range, step)?.then_some(Outcome::Reshaped));
+            }
+            Command::Check => {
+                let checkpoint = Checkpoint::new(self.export(range).expect("the replica is whole"));
+                let index = checkpoint.index();
+                self.report(Lifecycle::Checked(checkpoint));
+                Outcome::Check(index)
+            }
+            Command::Suspend => Outcome::Reshaped,
+            Command::Resume { end, spare, generation } => {
+                let lost = record.split_off(&mut self.writer, end, spare, u64::MAX)?;
+                record.is_suspended = false;
+                record.thaw(generation);
+                if let Some(lost) = lost {
+                    self.records.insert(spare, lost);
+                    self.bury(spare, Rows::Erased);
+                }
+                Outcome::Reshaped
             }
         }))
     }
 
     fn publish(&mut self) {
         let changed = mem::take(&mut self.unpublished);
-        self.states.publish(&mut self.writer, changed.iter().map(|range| &self.records[range]));
+        self.states.publish(&mut self.writer, &self.records, &changed);
         self.unsealed.extend(changed);
     }
 
     /// Adds the records to the buffer, so that a flush stores one moment of the apply order.
     pub(crate) fn seal(&mut self) -> Flush {
         self.publish();
-        let mut applied = Vec::new();
+        let mut stored = Vec::new();
         for range in mem::take(&mut self.unsealed) {
-            let record = &self.records[&range];
+            let Some(record) = self.records.get(&range) else {
+                self.tombstones[&range].store(&mut self.writer);
+                stored.push(Stored::Removed(self.tombstones[&range].clone()));
+                continue;
+            };
             record.store(&mut self.writer);
             if record.replacing.is_none() {
-                applied.push((range, record.applied.last.index));
+                stored.push(Stored::Applied(range, record.applied.last.index));
             }
         }
-        Flush { buffer: self.writer.seal(), count: self.flush_count, applied }
+        Flush { buffer: self.writer.seal(), count: self.flush_count, stored }
     }
 
     fn export(&mut self, range: RangeId) -> Option<Arc<Export>> {
         self.publish();
         let (_, rows) = self.states.view(range)?;
         Some(Arc::new(Export { record: self.records[&range].clone(), rows }))
-    }
-
-    /// Does one step of an installation. Other ranges apply entries between the steps, and a flush
-    /// may store any of them. The record then tells the next start to begin again.
-    pub(crate) fn copy_slice(&mut self, name: SnapshotName) -> Result<Copying, HostError> {
-        let range = name.range;
-        self.unpublished.insert(range);
-        // 1. Hide the replica from readers. Its old span may be wider, if it skips splits.
-        let Some(installation) = &mut self.installation else {
-            let (mut record, file) = self.snapshots.read(name)?;
-            let old = self.records.get(&range).unwrap_or(&record);
-            record.replacing = Some(old.replacing.as_ref().unwrap_or(&old.descriptor.span).clone());
-            self.records.insert(range, record);
-            self.installation = Some(Installation { file, delete_from: Some(Bytes::new()) });
-            return Ok(Copying::More);
-        };
-        let record = self.records.get_mut(&range).expect("the first step wrote it");
-        let span = record.replacing.as_ref().expect("one installation runs at a time");
-        // 2. Delete the old rows.
-        if let Some(from) = &installation.delete_from {
-            let rows = read_rows(&self.writer, range, span, from, self.slice_bytes)?;
-            installation.delete_from = rows.last().map(|(key, _)| Span::of_key(key).end);
-            rows.into_iter().for_each(|(key, _)| self.writer.delete(Bytes::copy_from_slice(&key)));
-            return Ok(Copying::More);
-        }
-        // 3. Copy the new rows.
-        let rows = installation.file.read_rows()?;
-        if rows.is_empty() {
-            (record.replacing, self.installation) = (None, None);
-            return Ok(Copying::Complete);
-        }
-        rows.into_iter().for_each(|(key, value)| self.writer.put(key, value));
-        Ok(Copying::More)
     }
 }

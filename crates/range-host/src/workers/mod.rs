@@ -6,12 +6,12 @@ mod files;
 mod log;
 
 use quorate_engine::{Flusher, Maintained};
-use quorate_raft::LogIndex;
-use quorate_range_placement::RangeId;
 use quorate_wal::Prepared;
 use quorate_wal::shared::SharedWal;
 
-pub(crate) use self::apply::{Applier, ApplyDone, ApplyJob, Copying, Export, Flush};
+pub(crate) use self::apply::{
+    Applier, ApplyDone, ApplyJob, Copying, Export, Flush, Lifecycle, Stored,
+};
 pub(crate) use self::files::{FileDone, FileJob, FileWorker};
 pub(crate) use self::log::{LogDone, LogJob};
 use crate::error::HostError;
@@ -62,7 +62,7 @@ pub struct Done(pub(crate) Results);
 pub(crate) enum Results {
     Log { done: Vec<LogDone>, log_bytes: u64 },
     Apply { done: Vec<ApplyDone>, buffered_bytes: usize },
-    Flushed(Vec<(RangeId, LogIndex)>),
+    Flushed(Vec<Stored>),
     Files(Vec<FileDone>),
 }
 
@@ -131,7 +131,7 @@ impl Worker {
                 let mut flushed = Vec::new();
                 for flush in of_lane!(jobs, Work::Flush) {
                     flusher.flush(flush.buffer)?;
-                    flushed.extend(flush.applied);
+                    flushed.extend(flush.stored);
                 }
                 Results::Flushed(flushed)
             }

@@ -32,11 +32,12 @@ pub(crate) struct DeadSpans {
     write_count: u64,
 }
 
-/// A range in one term.
+/// A range in one term and generation. Keys can split off, change elsewhere, and merge back.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) struct Tenure {
     pub(super) range: RangeId,
     pub(super) term: u64,
+    pub(super) generation: u64,
 }
 
 /// Disjoint spans, by their starts.

@@ -125,6 +125,7 @@ impl Leader<'_> {
     }
 
     fn tenure(&self) -> Tenure {
-        Tenure { range: self.header.range, term: self.leadership.term }
+        let generation = self.leadership.descriptor.generation;
+        Tenure { range: self.header.range, term: self.leadership.term, generation }
     }
 }

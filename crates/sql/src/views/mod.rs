@@ -121,9 +121,7 @@ impl Environment {
 
     async fn node_rows(&self) -> Result<Vec<Row>> {
         let store = &self.service.store;
-        let nodes = store.node().nodes().await;
-        let nodes =
-            nodes.map_err(|error| SqlError::new(SqlState::SYSTEM_ERROR, error.to_string()))?;
+        let nodes = store.node().roster().nodes.clone();
         let (ranges, status) = (store.ranges().await?, store.node().status());
         let rows = nodes.into_iter().map(|node| {
             let state = match status.nodes.get(&node.number).filter(|peer| peer.boot.is_some()) {

@@ -1,0 +1,132 @@
+//! Compares the contents of replicas. That also reads each row, and so finds damage early.
+//!
+//! The leader appends a check. Each replica keeps a view of that moment, and sums it up on request.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use futures_util::future::join_all;
+use quorate_range_host::{Checkpoint, Command, Outcome};
+use quorate_range_placement::{Action, NodeNumber, RangeId, Step};
+use quorate_range_txn::Leadership;
+
+use crate::calls::Attempts;
+use crate::questions::{Question, Reply};
+use crate::report::Report;
+use crate::shared::{Order, Shared, lock};
+use crate::steps::StepError;
+
+/// Views that wait for their requests.
+const CHECKPOINTS_MAX: usize = 16;
+/// Milliseconds for which a view and its request wait for each other.
+const MEETING_MS: u64 = 2000;
+/// Bytes that a sum reads without a pause.
+const SLICE_BYTES: usize = 128 << 10;
+/// Milliseconds between two checks of one leader. With the upper limit, a small cluster that often
+/// restarts is checked too.
+const PAUSE_MS_MIN: u64 = 1000;
+const PAUSE_MS_MAX: u64 = 3_600_000;
+
+/// Each with the time at which it expires, oldest first.
+#[derive(Default)]
+pub(crate) struct Checkpoints(VecDeque<(u64, Checkpoint)>);
+
+impl Shared {
+    pub(crate) fn keep_checkpoint(self: &Arc<Self>, checkpoint: Checkpoint) {
+        let mut kept = lock(&self.checkpoints);
+        if kept.0.len() < CHECKPOINTS_MAX {
+            let expires = self.runtime.now_ms() + MEETING_MS;
+            kept.0.push_back((expires, checkpoint));
+            drop(kept);
+            self.spawn(async move |shared| {
+                shared.runtime.sleep(MEETING_MS).await;
+                lock(&shared.checkpoints).0.retain(|(at, _)| *at > expires);
+            });
+        }
+    }
+
+    pub(crate) async fn check_ranges(self: Arc<Self>) {
+        let (mut turn, mut waited_ms) = (self.process.boot >> 1, 0);
+        loop {
+            self.runtime.sleep(PAUSE_MS_MIN).await;
+            waited_ms += PAUSE_MS_MIN;
+            let led = Vec::from_iter(
+                self.known().replicas.iter().filter(|(_, it)| it.serves).map(|(&range, _)| range),
+            );
+            let pause_ms = self.roster().settings.check_interval_ms.checked_div(led.len() as u64);
+            if pause_ms.is_some_and(|ms| waited_ms >= ms.min(PAUSE_MS_MAX)) {
+                (turn, waited_ms) = (turn + 1, 0);
+                if let Some(led) = self.leadership(led[(turn % led.len() as u64) as usize]) {
+                    // It reports a difference itself. Any other failure waits for the next turn.
+                    let _ = self.compare(&led).await;
+                }
+            }
+        }
+    }
+
+    /// Removes the replicas that differ from a majority. The planner then adds new ones.
+    pub(crate) async fn compare(self: &Arc<Self>, led: &Leadership) -> Result<(), StepError> {
+        let Some(Outcome::Check(index)) = self.propose(led, Command::Check).await else {
+            return Err(StepError::Outdated);
+        };
+        let (range, voters) = (led.descriptor.id, Vec::from_iter(led.descriptor.voters()));
+        let ask = |&node: &NodeNumber| {
+            self.ask(node, Question::Sum { range, index }, self.copy_patience_ms())
+        };
+        let replies = voters.iter().zip(join_all(voters.iter().map(ask)).await);
+        let sums = Vec::from_iter(replies.filter_map(|(&node, reply)| match reply? {
+            Reply::Sum(sum) => Some((node, sum)),
+            _ => None,
+        }));
+        if sums.windows(2).all(|pair| pair[0].1 == pair[1].1) {
+            if sums.len() < voters.len() {
+                return Err(StepError::TooSlow);
+            }
+            self.learn().placement.checks += 1;
+            self.learn().divergent.remove(&range);
+            return Ok(());
+        }
+        let is_minority = |sum| 2 * sums.iter().filter(|it| it.1 == sum).count() <= voters.len();
+        let nodes = Vec::from_iter(sums.iter().filter(|it| is_minority(it.1)).map(|it| it.0));
+        self.learn().placement.mismatches += 1;
+        self.learn().divergent.insert(range);
+        if nodes.len() == sums.len() {
+            self.order(Order::Report(Report::Divergent { range, nodes: Vec::new() }));
+            return Err(StepError::Divergent);
+        }
+        self.order(Order::Report(Report::Divergent { range, nodes: nodes.clone() }));
+        let mut expected = Arc::clone(&led.descriptor);
+        for node in nodes {
+            let action = Action::Move { add: None, remove: Some(node) };
+            self.execute(Step { range: Arc::clone(&expected), action }).await?;
+            Arc::make_mut(&mut expected).replicas.retain(|replica| replica.node != node);
+        }
+        self.learn().divergent.remove(&range);
+        Err(StepError::Divergent)
+    }
+
+    pub(crate) async fn sum(&self, range: RangeId, index: u64) -> Option<u32> {
+        let take = || {
+            let kept = &mut lock(&self.checkpoints).0;
+            kept.remove(kept.iter().position(|(_, it)| (it.range(), it.index()) == (range, index))?)
+        };
+        let mut attempts = Attempts::within(self, MEETING_MS);
+        let mut checkpoint = loop {
+            match take() {
+                Some((_, checkpoint)) => break checkpoint,
+                None => attempts.pause(self).await.then_some(())?,
+            }
+        };
+        loop {
+            let sum = checkpoint
+                .advance(SLICE_BYTES)
+                .map_err(|error| self.order(Order::Fail(error)))
+                .ok()?;
+            if sum.is_some() {
+                return sum;
+            }
+            let rate = self.roster().settings.move_bytes_per_second.max(1);
+            self.runtime.sleep((SLICE_BYTES as u64 * 1000 / rate).max(1)).await;
+        }
+    }
+}

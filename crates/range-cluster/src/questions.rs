@@ -1,0 +1,79 @@
+//! Calls to one node, which need no leadership and no quorum.
+
+use std::sync::Arc;
+
+use futures_util::FutureExt;
+use futures_util::future::{Either, select};
+use quorate_range_host::Proof;
+use quorate_range_placement::{Descriptor, NodeNumber, RangeId};
+use serde::{Deserialize, Serialize};
+
+use crate::calls::{Answer, Call};
+use crate::load::Load;
+use crate::recovery::{Holdings, Treatment};
+use crate::shared::Shared;
+use crate::survey::Page;
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum Question {
+    /// Reports on its replicas, from this one on.
+    Report(RangeId),
+    /// Describes its replica of a range.
+    Describe(RangeId),
+    FlushMerge {
+        left: RangeId,
+        right: Arc<Descriptor>,
+    },
+    /// Sums up its replica as of the check at this index.
+    Sum {
+        range: RangeId,
+        index: u64,
+    },
+    InheritLoad(RangeId, Load),
+    /// Lists what it has for a recovery, from this range on.
+    Holdings(RangeId),
+    Treat(Box<Treatment>),
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum Reply {
+    Done,
+    Report(Box<Page>),
+    Described(Proof),
+    Sum(u32),
+    Holdings(Box<Holdings>),
+}
+
+impl Shared {
+    /// Asks once, now. The result is `None` if the node has no answer within this time.
+    pub(crate) fn ask(
+        self: &Arc<Self>,
+        node: NodeNumber,
+        question: Question,
+        timeout_ms: u64,
+    ) -> impl Future<Output = Option<Reply>> + use<> {
+        select(self.call(node, Call::Node(question)), self.runtime.sleep(timeout_ms)).map(|ended| {
+            match ended {
+                Either::Left((Ok(Answer::Node(reply)), _)) => reply,
+                _ => None,
+            }
+        })
+    }
+
+    pub(crate) async fn answer(self: &Arc<Self>, question: Question) -> Option<Reply> {
+        match question {
+            Question::Report(from) => return Some(Reply::Report(self.report(from).into())),
+            Question::Describe(range) => {
+                return Some(Reply::Described(self.states.get(range)?.into_proof()));
+            }
+            Question::Sum { range, index } => return self.sum(range, index).await.map(Reply::Sum),
+            Question::Holdings(from) => {
+                return Some(Reply::Holdings(self.holdings(from).await?.into()));
+            }
+            Question::FlushMerge { left, right } => self.flush_merge(left, &right).await?,
+            Question::InheritLoad(range, load) => self.loads.inherit(range, load),
+            Question::Treat(treatment) => self.treat(*treatment).await?,
+        }
+        Some(Reply::Done)
+    }
+}

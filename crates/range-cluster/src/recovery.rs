@@ -1,0 +1,257 @@
+//! Drives a forced recovery from one node. `quorate_range_placement::recovery` has the steps.
+//!
+//! The system range comes first, and excludes the lost nodes. No other range is forced before every
+//! survivor has stopped talking to them.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures_util::future::{join_all, try_join_all};
+use quorate_range_host::{Command, Request};
+use quorate_range_placement::recovery::{Inventory, Loss, Remedy, assess};
+use quorate_range_placement::system::{self, NodeRefusal, Recovery};
+use quorate_range_placement::{
+    Descriptor, NodeNumber, RangeId, ReplicaId, Roster, Span, Timestamp,
+};
+use serde::{Deserialize, Serialize};
+
+use crate::node::AdminError;
+use crate::questions::{Question, Reply};
+use crate::shared::{Order, Shared};
+use crate::survey::{PAGE_MS_MAX, PAGE_REPLICAS_MAX};
+
+/// Milliseconds between two rounds.
+const ROUND_MS: u64 = 200;
+/// Rounds without fewer losses after which the recovery gives up.
+const ROUNDS_MAX: u32 = 150;
+/// Remedies in one round.
+const REMEDIES_MAX: usize = 512;
+/// By how much the lost nodes may have raised a term, version or ID beyond all that survivors know.
+const COUNT_MARGIN: u64 = 10_000;
+/// The same for the milliseconds of timestamps.
+const CLOCK_MARGIN_MS: u64 = 60_000;
+
+/// A page of a node's inventory, with all else that the system range may have lost.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Holdings {
+    inventory: Inventory,
+    next: Option<RangeId>,
+    roster: Arc<Roster>,
+    /// The peers that answer.
+    peers: Vec<NodeNumber>,
+    /// The latest that its clock or its data shows.
+    timestamp: Timestamp,
+}
+
+/// A remedy for one node.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum Treatment {
+    Force { range: RangeId, version: u64, recovery: Recovery },
+    Resume { range: Arc<Descriptor>, end: Bytes, generation: u64 },
+    Create { descriptor: Descriptor, recovery: Recovery },
+}
+
+/// What all survivors have.
+struct Findings {
+    inventories: BTreeMap<NodeNumber, Inventory>,
+    recovery: Recovery,
+    /// Whether all of them have excluded the lost nodes.
+    is_fenced: bool,
+    /// Above every term, generation and configuration.
+    version: u64,
+}
+
+impl Shared {
+    pub(crate) async fn plan_recovery(
+        self: &Arc<Self>,
+        lost: &[NodeNumber],
+    ) -> Result<Vec<Loss>, AdminError> {
+        Ok(assess(&self.examine(lost).await?.inventories).losses)
+    }
+
+    pub(crate) async fn recover(
+        self: &Arc<Self>,
+        lost: &[NodeNumber],
+    ) -> Result<Vec<Loss>, AdminError> {
+        let (mut losses, mut proposed) = (Vec::new(), None);
+        let (mut remaining, mut rounds) = (usize::MAX, 0);
+        loop {
+            let findings = self.examine(lost).await?;
+            let now = assess(&findings.inventories);
+            rounds = if now.losses.len() < remaining { 0 } else { rounds + 1 };
+            remaining = remaining.min(now.losses.len());
+            if rounds == ROUNDS_MAX {
+                return Err(AdminError::Unrecovered(now.losses.len()));
+            }
+            // Nodes answer at different moments, so one round can miss a range that is moving.
+            if proposed.replace(now.remedies.clone()).as_ref() == Some(&now.remedies) {
+                let is_system_lost = now.remedies.iter().any(Remedy::is_for_system);
+                if now.losses.is_empty() && findings.is_fenced {
+                    break;
+                }
+                add_losses(&mut losses, now.losses);
+                if !is_system_lost && !(self.is_recovering() && excludes_all(&self.roster(), lost))
+                {
+                    // The next round repeats it, if the system range is still electing its leader.
+                    let _ =
+                        self.change_system(system::Command::BeginRecovery(findings.recovery)).await;
+                } else if is_system_lost || findings.is_fenced {
+                    let remedies = now.remedies.into_iter().take(REMEDIES_MAX);
+                    join_all(remedies.map(|remedy| self.apply(remedy, &findings))).await;
+                    proposed = None;
+                }
+            }
+            self.runtime.sleep(ROUND_MS).await;
+        }
+        if self.is_recovering() {
+            self.change_system(system::Command::EndRecovery).await?;
+        }
+        Ok(losses)
+    }
+
+    fn is_recovering(&self) -> bool {
+        let roster = self.roster();
+        roster.recovered < roster.version.recoveries
+    }
+
+    async fn examine(self: &Arc<Self>, lost: &[NodeNumber]) -> Result<Findings, AdminError> {
+        let roster = self.roster();
+        if let Some(&node) = lost.iter().find(|node| !(1..=roster.last_node.0).contains(&node.0)) {
+            return Err(NodeRefusal::Unknown(node).into());
+        }
+        if lost.contains(&self.process.node) {
+            return Err(AdminError::NotLost(self.process.node));
+        }
+        let nodes =
+            Vec::from_iter(roster.members().map(|it| it.number).filter(|it| !lost.contains(it)));
+        let all = try_join_all(nodes.iter().map(|&node| self.all_holdings(node))).await?;
+        all.iter().for_each(|it| self.learn_roster(&it.roster));
+        if let Some(&node) = all.iter().flat_map(|it| &it.peers).find(|it| lost.contains(it)) {
+            return Err(AdminError::NotLost(node));
+        }
+        let mut roster = Roster::clone(&self.roster());
+        if let Some(new) =
+            roster.members().find(|it| !nodes.contains(&it.number) && !lost.contains(&it.number))
+        {
+            return Err(AdminError::Silent(new.number));
+        }
+        let (mut version, mut last_range) = (roster.system.configuration, 0);
+        for it in all.iter().flat_map(|it| &it.inventory.replicas) {
+            version = version.max(it.last_term).max(it.configuration).max(it.descriptor.generation);
+            last_range = last_range.max(it.descriptor.id.0);
+            roster.last_node = it.descriptor.nodes().fold(roster.last_node, Ord::max);
+        }
+        for (range, replica) in all.iter().flat_map(|it| &it.inventory.removed) {
+            (version, last_range) = (version.max(replica.added.into()), last_range.max(range.0));
+        }
+        let latest = all.iter().map(|it| it.timestamp).max().unwrap_or_default();
+        Ok(Findings {
+            recovery: Recovery {
+                roster: roster.into(),
+                lost: lost.to_vec(),
+                limit: Timestamp::of_unix_ms(latest.unix_ms() + CLOCK_MARGIN_MS),
+                last_range: RangeId(last_range + COUNT_MARGIN),
+            },
+            is_fenced: all.iter().all(|it| excludes_all(&it.roster, lost)),
+            version: version + COUNT_MARGIN,
+            inventories: nodes.into_iter().zip(all.into_iter().map(|it| it.inventory)).collect(),
+        })
+    }
+
+    async fn all_holdings(self: &Arc<Self>, node: NodeNumber) -> Result<Holdings, AdminError> {
+        let (mut inventory, mut from) = (Inventory::default(), RangeId::SYSTEM);
+        loop {
+            let Some(Reply::Holdings(mut page)) =
+                self.ask(node, Question::Holdings(from), PAGE_MS_MAX).await
+            else {
+                return Err(AdminError::Silent(node));
+            };
+            inventory.replicas.append(&mut page.inventory.replicas);
+            inventory.removed.append(&mut page.inventory.removed);
+            let Some(next) = page.next else { return Ok(Holdings { inventory, ..*page }) };
+            from = next;
+        }
+    }
+
+    pub(crate) async fn holdings(&self, from: RangeId) -> Option<Holdings> {
+        let mut inventory = self.request(Request::Inventory).await.ok()?;
+        inventory.replicas.retain(|it| it.descriptor.id >= from);
+        let next = inventory.replicas.get(PAGE_REPLICAS_MAX).map(|it| it.descriptor.id);
+        inventory.replicas.truncate(PAGE_REPLICAS_MAX);
+        inventory.removed.retain(|&range, _| range >= from && next.is_none_or(|next| range < next));
+        let stored = self.states.all().into_iter().map(|it| it.state.recent_timestamp());
+        let clock = Timestamp::of_unix_ms(self.runtime.unix_ms());
+        let timestamp = stored.chain(self.timestamps.latest()).fold(clock, Ord::max);
+        let known = self.known();
+        let peers = known.nodes.keys().copied().filter(|&node| known.reaches(node)).collect();
+        Some(Holdings { inventory, next, roster: Arc::clone(&known.roster), peers, timestamp })
+    }
+
+    /// The next round shows whether it has worked.
+    async fn apply(self: &Arc<Self>, remedy: Remedy, findings: &Findings) -> Option<()> {
+        let (version, recovery) = (findings.version, findings.recovery.clone());
+        // Always the same node, so that a repeated attempt cannot create a second range.
+        let creator = ReplicaId {
+            node: *findings.inventories.keys().next()?,
+            added: version.try_into().ok()?,
+        };
+        let empty = |id, span, generation| Descriptor {
+            id,
+            span,
+            generation,
+            configuration: version,
+            replicas: vec![creator],
+            learners: Vec::new(),
+        };
+        let (nodes, treatment) = match remedy {
+            Remedy::Force { range, node } => {
+                (vec![node], Treatment::Force { range, version, recovery })
+            }
+            Remedy::Resume { range, end } => {
+                (range.voters().collect(), Treatment::Resume { range, end, generation: version })
+            }
+            Remedy::Create(span) => {
+                let descriptor = empty(self.name_range().await?, span, version);
+                (vec![creator.node], Treatment::Create { descriptor, recovery })
+            }
+            Remedy::CreateSystem => {
+                let descriptor = empty(RangeId::SYSTEM, Span::default(), 0);
+                (vec![creator.node], Treatment::Create { descriptor, recovery })
+            }
+        };
+        for node in nodes {
+            self.ask(node, Question::Treat(treatment.clone().into()), PAGE_MS_MAX).await;
+        }
+        Some(())
+    }
+
+    pub(crate) async fn treat(self: &Arc<Self>, treatment: Treatment) -> Option<()> {
+        self.order(Order::Host(match treatment {
+            Treatment::Force { range, version, recovery } => {
+                Request::Force { range, version, recovery }
+            }
+            Treatment::Create { descriptor, recovery } => Request::Create { descriptor, recovery },
+            Treatment::Resume { range, end, generation } => {
+                let led = self.raft_leadership(range.id).filter(|led| led.descriptor == range)?;
+                let spare = self.name_range().await?;
+                return self
+                    .propose(&led, Command::Resume { end, spare, generation })
+                    .await
+                    .map(drop);
+            }
+        }));
+        Some(())
+    }
+}
+
+fn excludes_all(roster: &Roster, lost: &[NodeNumber]) -> bool {
+    lost.iter().all(|&node| roster.excludes(node))
+}
+
+/// A forced range may split, and so reveal further losses.
+fn add_losses(known: &mut Vec<Loss>, found: Vec<Loss>) {
+    known.extend(found);
+    known.sort_by(|a, b| (&a.span.start, a.range).cmp(&(&b.span.start, b.range)));
+    known.dedup_by(|a, b| (&a.span.start, a.range) == (&b.span.start, b.range));
+}

@@ -1,0 +1,60 @@
+//! Finds the replicas that were removed, or merged away, while this node did not listen.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use futures_util::future::join_all;
+use quorate_range_host::Request;
+use quorate_range_placement::RangeId;
+
+use crate::questions::{Question, Reply};
+use crate::shared::{Order, Shared};
+
+/// Milliseconds between two rounds, and for each answer.
+const ROUND_MS: u64 = 500;
+/// Milliseconds without a leader after which a replica is a suspect.
+const UNLED_MS: u64 = 1000;
+/// Suspects in one round.
+const SUSPECTS_MAX: usize = 128;
+
+impl Shared {
+    pub(crate) async fn remove_outdated_replicas(self: Arc<Self>) {
+        let mut suspects = Vec::new();
+        loop {
+            self.runtime.sleep(ROUND_MS).await;
+            if suspects.is_empty() {
+                let (known, now) = (self.known(), self.runtime.now_ms());
+                let unled = known.unled_since.iter().filter(|(_, since)| now >= *since + UNLED_MS);
+                // The leftovers of a merged range may still elect each other.
+                suspects.extend(unled.map(|(range, _)| range).chain(&known.unsettled));
+            }
+            let round = suspects.split_off(suspects.len().saturating_sub(SUSPECTS_MAX));
+            join_all(round.into_iter().map(|range| self.investigate(range))).await;
+        }
+    }
+
+    /// Only a living replica gives a proof. If all later ones are lost, a recovery needs this copy.
+    async fn investigate(self: &Arc<Self>, range: RangeId) -> Option<()> {
+        let status = self.known().replicas.get(&range).cloned();
+        let local = status.filter(|it| it.leader.is_none() || it.is_closed())?.descriptor;
+        let latest = if range == RangeId::SYSTEM {
+            Some(self.known().directory.system.clone())
+        } else {
+            self.refresh_route(local.span.start.clone()).await;
+            self.known().directory.find(&local.span.start).cloned()
+        };
+        let ranges = latest.iter().map(|route| &route.descriptor).chain([&local]);
+        let replicas =
+            BTreeSet::from_iter(ranges.flat_map(|it| it.nodes().map(|node| (it.id, node))));
+        for (id, node) in replicas {
+            if let Some(Reply::Described(proof)) =
+                self.ask(node, Question::Describe(id), ROUND_MS).await
+                && proof.descriptor.dismisses(&local, self.process.node)
+            {
+                self.order(Order::Host(Request::Retire { range, proof }));
+                break;
+            }
+        }
+        Some(())
+    }
+}

@@ -1,0 +1,82 @@
+//! What a node tells its operator.
+
+use std::fmt;
+
+use quorate_range_host::News;
+use quorate_range_placement::{NodeNumber, RangeId, Step};
+
+use crate::frame::FrameError;
+use crate::steps::StepError;
+
+/// An event for the operator's log.
+#[derive(Debug)]
+pub enum Report {
+    /// Something happened to a replica.
+    Host(News),
+    /// This node answers.
+    Reachable(NodeNumber),
+    /// This node has stopped answering.
+    Unreachable(NodeNumber),
+    /// The link from this node is broken, and its frames pass through a third node.
+    Relayed(NodeNumber),
+    /// That link works again.
+    Direct(NodeNumber),
+    /// This node sent a frame that cannot be read. Close its connection.
+    BadFrame(NodeNumber, FrameError),
+    /// A step of the placement has ended.
+    Step(Step, Result<(), StepError>),
+    /// Replicas have different contents.
+    Divergent {
+        /// Their range.
+        range: RangeId,
+        /// The nodes that differ from a majority; none if there is no majority.
+        nodes: Vec<NodeNumber>,
+    },
+}
+
+impl Report {
+    /// Whether it points at a failure.
+    pub fn is_warning(&self) -> bool {
+        match self {
+            Self::Host(news) => news.is_warning(),
+            Self::Reachable(_) | Self::Direct(_) | Self::Step(..) => false,
+            Self::Unreachable(_)
+            | Self::Relayed(_)
+            | Self::BadFrame(..)
+            | Self::Divergent { .. } => true,
+        }
+    }
+}
+
+impl fmt::Display for Report {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Host(news) => news.fmt(f),
+            Self::Reachable(node) => write!(f, "node {node} answers"),
+            Self::Unreachable(node) => write!(f, "node {node} does not answer"),
+            Self::Relayed(node) => write!(
+                f,
+                "node {node} answers only through another node: check the network and the certificates"
+            ),
+            Self::Direct(node) => write!(f, "node {node} answers directly again"),
+            Self::BadFrame(node, error) => write!(f, "cannot talk to node {node}: {error}"),
+            Self::Step(Step { range, action }, Ok(())) => {
+                write!(f, "range {}: done: {action}", range.id)
+            }
+            Self::Step(Step { range, action }, Err(error)) => {
+                write!(f, "range {}: could not {action} this time: {error}", range.id)
+            }
+            Self::Divergent { range, nodes } if nodes.is_empty() => write!(
+                f,
+                "range {range}: its replicas have different contents, and no majority agrees. Keep \
+                 copies of their data directories, and test the memory of their machines"
+            ),
+            Self::Divergent { range, nodes } => write!(
+                f,
+                "range {range}: replacing the replica on node {}, whose contents differ from the \
+                 majority's. Test the memory of that machine",
+                Vec::from_iter(nodes.iter().map(NodeNumber::to_string)).join(" and ")
+            ),
+        }
+    }
+}

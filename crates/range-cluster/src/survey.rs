@@ -1,0 +1,125 @@
+//! Asks all nodes about themselves and their replicas.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use futures_util::future::join_all;
+use quorate_range_host::RangeStatus;
+use quorate_range_placement::{
+    NodeNumber, NodeReport, Policy, Presence, RangeId, RangeReport, Step, Survey, system,
+};
+use serde::{Deserialize, Serialize};
+
+use crate::questions::{Question, Reply};
+use crate::shared::{Shared, lock};
+
+/// Replicas in one answer. With the longest keys, they fill half a frame.
+pub(crate) const PAGE_REPLICAS_MAX: usize = 1024;
+/// Milliseconds that a node has for one page.
+pub(crate) const PAGE_MS_MAX: u64 = 2000;
+
+/// A part of a node's report.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Page {
+    node: NodeReport,
+    steps: Vec<Step>,
+    /// If the page has the system range: its applied index, and its policy.
+    policy: Option<(u64, Policy)>,
+    replicas: Vec<RangeReport>,
+    /// Where the next page begins.
+    next: Option<RangeId>,
+}
+
+impl Shared {
+    pub(crate) async fn survey(self: &Arc<Self>) -> Survey {
+        let mut survey = Survey {
+            roster: self.roster(),
+            policy: Arc::default(),
+            nodes: BTreeMap::new(),
+            ranges: Vec::new(),
+            gaps: Vec::new(),
+            // Read first, so that a step which ends meanwhile shows here or in its range.
+            steps: self.known().steps.clone(),
+            range_bytes_max: self.range_bytes_max(),
+        };
+        let nodes = Vec::from_iter(survey.roster.nodes.iter().map(|node| node.number));
+        let reports = join_all(nodes.iter().map(|&node| self.whole_report(node))).await;
+        let (mut replicas, mut policy_index) = (Vec::new(), 0);
+        for (node, report) in nodes.into_iter().zip(reports) {
+            let Some(report) = report else {
+                let since = self.known().silent_since.get(&node).copied();
+                let silent_ms =
+                    since.map_or(0, |since| self.runtime.now_ms().saturating_sub(since));
+                survey.nodes.insert(node, Presence::Silent(silent_ms));
+                continue;
+            };
+            survey.nodes.insert(node, Presence::Answers(report.node));
+            survey.steps.extend(report.steps.into_iter().filter(|_| node != self.process.node));
+            replicas.extend(report.replicas);
+            if let Some((index, policy)) = report.policy.filter(|(index, _)| *index > policy_index)
+            {
+                (policy_index, survey.policy) = (index, policy.into());
+            }
+        }
+        survey.set_ranges(replicas);
+        survey
+    }
+
+    async fn whole_report(self: &Arc<Self>, node: NodeNumber) -> Option<Box<Page>> {
+        let mut whole = self.page(node, RangeId::SYSTEM).await?;
+        while let Some(from) = whole.next {
+            let page = self.page(node, from).await?;
+            whole.next = page.next;
+            whole.replicas.extend(page.replicas);
+        }
+        Some(whole)
+    }
+
+    async fn page(self: &Arc<Self>, node: NodeNumber, from: RangeId) -> Option<Box<Page>> {
+        match self.ask(node, Question::Report(from), PAGE_MS_MAX).await? {
+            Reply::Report(page) => Some(page),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn report(&self, from: RangeId) -> Page {
+        let (host, _) = *lock(&self.figures);
+        let stored_bytes = self.states.disk_bytes() + host.log_bytes;
+        let known = self.known();
+        let node = NodeReport {
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            uptime_ms: self.runtime.now_ms() - self.started_ms,
+            unix_ms: self.runtime.unix_ms(),
+            replicas: known.replicas.len(),
+            stored_bytes,
+            room_bytes: known.room_bytes,
+            is_disk_full: known.nodes.get(&self.process.node).is_some_and(|own| own.is_disk_full),
+            is_draining: known.is_draining,
+            is_catching_up: host.is_catching_up,
+        };
+        let mut rest = known.replicas.range(from..).map(|(_, status)| status);
+        let statuses = Vec::from_iter(rest.by_ref().take(PAGE_REPLICAS_MAX).cloned());
+        let (next, steps) = (rest.next().map(|status| status.descriptor.id), known.steps.clone());
+        drop(known);
+        let own_system = self.states.get(from).filter(|_| from == RangeId::SYSTEM);
+        let policy =
+            own_system.and_then(|it| Some((it.last.index.0, self.read_system(system::policy)?)));
+        let replicas = statuses.into_iter().map(|status| self.report_on(status)).collect();
+        Page { node, steps, policy, replicas, next }
+    }
+
+    fn report_on(&self, status: RangeStatus) -> RangeReport {
+        let (range, leads) = (status.descriptor.id, status.serves && !status.is_suspended);
+        let load = leads.then(|| self.loads.of(range)).unwrap_or_default();
+        RangeReport {
+            descriptor: status.descriptor,
+            term: status.term,
+            bytes: self.states.get(range).map_or(0, |applied| applied.state.bytes()),
+            is_merging: status.merge.is_some(),
+            leader: leads.then_some(self.process.node),
+            requests_per_second: load.requests_per_second,
+            calm_ms: load.calm_ms,
+            is_divergent: leads && self.known().divergent.contains(&range),
+        }
+    }
+}

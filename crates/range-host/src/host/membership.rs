@@ -1,0 +1,98 @@
+//! Changes the replicas and the leader of a range.
+
+use quorate_raft::{ConfigurationChange, Member, MemberChange, NodeId, ProgressState};
+use quorate_range_placement::{MergeRole, NodeNumber, RangeId, ReplicaId};
+use quorate_replica::Event;
+
+use super::group::Group;
+use super::{Host, node_of};
+use crate::command::Outcome;
+use crate::request::{Change, Refusal, Reply};
+
+impl Host {
+    pub(super) fn transfer(&mut self, range: RangeId, to: Option<NodeNumber>) {
+        // Raft gives a transfer up after an election timeout, so its clock must run that long.
+        let awake_ms = self.config.election_timeout_ms + self.config.heartbeat_ms;
+        let Some(group) = self.groups.wake_for(range, awake_ms) else { return };
+        let voters = &group.node().configuration().voters;
+        let is_fit = |node| self.reachable.contains(&node) && to.is_none_or(|to| to == node);
+        // The range takes no writes until the successor has caught up.
+        let followers = group.node().progress().filter(|peer| {
+            voters.contains(&peer.id)
+                && peer.state != ProgressState::Snapshot
+                && is_fit(node_of(peer.id))
+        });
+        // Among equals, each range prefers another node.
+        if let Some(best) =
+            followers.max_by_key(|peer| (peer.matched, u64::from(node_of(peer.id).0) ^ range.0))
+        {
+            group.raft.event(Event::TransferLeadership(best.id));
+        }
+    }
+
+    pub(super) fn change(
+        &mut self,
+        range: RangeId,
+        configuration: u64,
+        change: Change,
+        reply: Reply<Outcome>,
+    ) {
+        let group = self.groups.wake(range).filter(|group| {
+            group.serves(group.node().term()) && group.descriptor.configuration == configuration
+        });
+        let Some(group) = group else { return self.outputs.refusals.push((reply, Refusal::Moved)) };
+        let Some(steps) = group.steps_of(change).filter(|_| group.may_change()) else {
+            return self.outputs.refusals.push((reply, Refusal::Busy));
+        };
+        if steps.contains(&MemberChange::Remove { id: group.node().id() }) {
+            self.outputs.refusals.push((reply, Refusal::Busy));
+            return self.transfer(range, None);
+        }
+        let change =
+            ConfigurationChange { expected: Some(configuration), steps, always_joint: false };
+        group.raft.change(change, Some(reply));
+    }
+}
+
+impl Group {
+    /// Applying cannot refuse a configuration. So none may follow the start of a merge in the log,
+    /// or a node could lose its right half before it has merged it.
+    fn may_change(&self) -> bool {
+        let is_merging = matches!(self.merge, Some(MergeRole::Absorbing(_) | MergeRole::Frozen));
+        self.reshaping_until.is_none() && !is_merging && !self.is_suspended
+    }
+
+    /// `None` unless the range could commit entries right after the change.
+    fn steps_of(&self, change: Change) -> Option<Vec<MemberChange>> {
+        let (promote, remove) = match change {
+            Change::AddLearner(node) if self.replica_on(node).is_some() => return None,
+            Change::AddLearner(node) => {
+                let added = u32::try_from(self.descriptor.configuration + 1).ok()?;
+                let id = NodeId(ReplicaId { node, added }.into());
+                return Some(vec![MemberChange::AddLearner { id, member: Member::default() }]);
+            }
+            Change::Swap { promote, remove } => (promote, remove),
+        };
+        let (mut voters, mut steps) = (self.node().configuration().voters.clone(), Vec::new());
+        if let Some(node) = promote {
+            let id = self.replica_on(node).filter(|&id| self.keeps_up(id))?;
+            voters.insert(id);
+            steps.push(MemberChange::Promote { id });
+        }
+        if let Some(node) = remove {
+            let id = self.replica_on(node)?;
+            // A sole voter can only hand over after the promotion.
+            if promote.is_none() || !self.node().configuration().is_sole_voter(id) {
+                voters.remove(&id);
+                steps.push(MemberChange::Remove { id });
+            }
+        }
+        (2 * voters.iter().filter(|&&id| self.keeps_up(id)).count() > voters.len()).then_some(steps)
+    }
+
+    fn keeps_up(&self, id: NodeId) -> bool {
+        let mut peers = self.node().progress();
+        id == self.node().id()
+            || peers.any(|it| it.id == id && it.state == ProgressState::Replicate)
+    }
+}

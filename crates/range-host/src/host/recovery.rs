@@ -1,0 +1,94 @@
+//! Carries out a forced recovery, which `quorate_range_placement::recovery` plans.
+
+use quorate_raft::{
+    Configuration, Entry, EntryId, Envelope, GroupId, LogIndex, Message, NodeId, Payload,
+    RequestId, Term,
+};
+use quorate_range_mvcc::RangeState;
+use quorate_range_placement::recovery::{Inventory, Survivor};
+use quorate_range_placement::system::{self, Recovery};
+use quorate_range_placement::{Descriptor, RangeId};
+use quorate_replica::Event;
+use quorate_wal::shared::GroupWrite;
+
+use super::Host;
+use super::births::empty_log;
+use crate::command::{Command, Proposal};
+use crate::record::Record;
+use crate::workers::ApplyJob;
+
+/// No replica has this ID.
+const OPERATOR: NodeId = NodeId(0);
+
+impl Host {
+    pub(super) fn inventory(&self) -> Inventory {
+        let replicas = self.groups.iter().map(|group| {
+            let status = group.node().status();
+            let electorates =
+                group.electorates().map(|it| it.iter().map(|id| id.0.into()).collect());
+            Survivor {
+                node: self.process.node,
+                descriptor: group.descriptor.clone(),
+                merge: group.merge.clone(),
+                is_suspended: group.is_suspended,
+                applied: status.applied.0,
+                last_term: status.last.term.0,
+                last_index: status.last.index.0,
+                configuration: group.node().configuration().version,
+                electorates: electorates.collect(),
+            }
+        });
+        Inventory { replicas: replicas.collect(), removed: self.removals.replicas.clone() }
+    }
+
+    /// The operator acts as the leader of a new term, and appends two entries. The first takes effect
+    /// before the replica serves. The second makes it the only voter.
+    pub(super) fn force(&mut self, range: RangeId, version: u64, recovery: Recovery) {
+        let Some(group) = self.groups.wake(range) else { return };
+        if group.node().configuration().version >= version {
+            return;
+        }
+        let (own, previous) = (group.node().id(), group.node().status().last);
+        let term = group.node().term().next().max(Term(version));
+        let command = match range {
+            RangeId::SYSTEM => Command::System(system::Command::BeginRecovery(recovery)),
+            _ => Command::Suspend,
+        };
+        let configuration = Configuration { version, ..Configuration::of_voters([own]) };
+        let payloads = [
+            Payload::Command {
+                request: RequestId { member: OPERATOR, boot: 0, sequence: version },
+                data: Proposal::new(&group.descriptor, term.0, command).data,
+            },
+            Payload::Configuration { request: None, configuration: configuration.into() },
+        ];
+        let ids = (previous.index.0 + 1..).map(|index| EntryId { term, index: LogIndex(index) });
+        let entries = ids.zip(payloads).map(|(id, payload)| Entry { id, payload }).collect();
+        let message =
+            Message::AppendRequest { sequence: 0, previous, entries, commit: LogIndex(0) };
+        let envelope = Envelope { group: GroupId(range.0), from: OPERATOR, to: own, term, message };
+        group.raft.event(Event::Peer(envelope));
+        group.raft.event(Event::Campaign);
+    }
+
+    /// Does nothing while anything else on this node may use those keys.
+    pub(super) fn create(&mut self, descriptor: Descriptor, recovery: Recovery) {
+        let mut local = self.groups.iter().map(|group| &group.descriptor);
+        let is_taken = local.any(|it| it.id == descriptor.id || it.span.overlaps(&descriptor.span));
+        drop(local);
+        if is_taken
+            || self.creating.is_some()
+            || self.intake.has_record()
+            || !self.is_cleared_for(&descriptor)
+        {
+            return;
+        }
+        let record = Record::new(descriptor, RangeState::default());
+        // An interrupted attempt may have left a log.
+        self.write_later(GroupWrite::Drop { group: GroupId(record.id().0) });
+        self.write_later(record.create_log());
+        self.dormant.insert(record.id(), empty_log(&record));
+        self.queue_apply(ApplyJob::Create(Box::new(record.clone()), recovery));
+        self.creating = Some(record);
+    }
+}

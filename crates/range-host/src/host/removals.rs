@@ -1,0 +1,126 @@
+//! Removes replicas. That needs a proof, never a timeout.
+//!
+//! 1. The applier replaces the record by a tombstone, and the replica stops.
+//! 2. Once the tombstone is flushed, the log drops the range.
+//! 3. Meanwhile the applier deletes the rows, in slices. No snapshot may use the range or its keys
+//!    until that is flushed too, because a crash would bring the old rows back.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use bytes::Bytes;
+use quorate_raft::{GroupId, Millis};
+use quorate_range_placement::{Descriptor, RangeId, ReplicaId, Span};
+use quorate_wal::shared::GroupWrite;
+
+use super::Host;
+use super::intake::last_entry_before;
+use crate::request::Notice;
+use crate::tombstone::{Proof, Tombstone};
+use crate::workers::ApplyJob;
+
+#[derive(Default)]
+pub(super) struct Removals {
+    /// The last removed replica of each range.
+    pub(super) replicas: BTreeMap<RangeId, ReplicaId>,
+    /// The ranges and keys that are not free yet.
+    pub(super) reserved: BTreeMap<RangeId, Span>,
+    /// The ranges with rows to delete, each with the engine's key at which to continue.
+    unerased: VecDeque<(RangeId, Bytes)>,
+    /// A snapshot waits for the keys of this range.
+    urgent: Option<RangeId>,
+    is_erasing: bool,
+    slice_due: Millis,
+}
+
+impl Removals {
+    pub(super) fn contains(&self, range: RangeId, replica: ReplicaId) -> bool {
+        Some(&replica) <= self.replicas.get(&range)
+    }
+
+    pub(super) fn next_deadline(&self) -> Option<Millis> {
+        (!self.is_erasing && !self.unerased.is_empty()).then_some(self.slice_due)
+    }
+}
+
+impl Host {
+    /// Does nothing if the replica has entries to apply first. The caller repeats it.
+    pub(super) fn retire(&mut self, range: RangeId, proof: Proof) {
+        let Some(group) = self.groups.touch(range) else { return };
+        // If the log has a split, the right half counts on this node for a copy of its rows.
+        if proof.descriptor.id == range
+            && let Some(entry) = last_entry_before(&proof.splits, &group.node().entry_ids())
+        {
+            group.raft.learn_commit(entry);
+        }
+        if group.node().handed_out() >= group.node().status().commit || group.damage.is_some() {
+            self.queue_apply(ApplyJob::Retire { range, proof: proof.descriptor });
+        }
+    }
+
+    /// Continues with a tombstone from before the start.
+    pub(crate) fn note_tombstone(&mut self, tombstone: &Tombstone) {
+        self.removals.replicas.insert(tombstone.range, tombstone.replica);
+        if let Some(span) = &tombstone.remains {
+            self.removals.reserved.insert(tombstone.range, span.clone());
+            self.removals.unerased.push_back((tombstone.range, Bytes::new()));
+        }
+    }
+
+    /// Stops a replica whose record is gone. Its waiting requests end without a result.
+    pub(super) fn removed(&mut self, tombstone: &Tombstone) {
+        let range = tombstone.range;
+        self.note_tombstone(tombstone);
+        self.removals.reserved.entry(range).or_default();
+        self.dormant.remove(&range);
+        self.loads.retain(|(of, _)| *of != range);
+        let Some(group) = self.groups.remove(range) else { return };
+        if tombstone.remains.is_some() {
+            self.stats.removals += 1;
+            group.report_end(&mut self.outputs.notices);
+        } else {
+            // The locks stay, for the left neighbour's leader.
+            self.stats.merges += 1;
+        }
+        self.outputs.notices.push(Notice::Removed(range));
+    }
+
+    pub(super) fn tombstone_flushed(&mut self, tombstone: &Tombstone) {
+        self.write_later(GroupWrite::Drop { group: GroupId(tombstone.range.0) });
+        self.abandon_installation(tombstone.range);
+        if tombstone.remains.is_none() {
+            self.removals.reserved.remove(&tombstone.range);
+        }
+    }
+
+    /// Whether no removed replica is in the way of this one. Hurries the removal otherwise.
+    pub(super) fn is_cleared_for(&mut self, new: &Descriptor) -> bool {
+        let mut reserved = self.removals.reserved.iter();
+        let blocker = reserved.find(|&(&range, span)| range == new.id || span.overlaps(&new.span));
+        let Some((&range, _)) = blocker else { return true };
+        self.removals.urgent = Some(range);
+        self.flush_soon();
+        false
+    }
+
+    pub(super) fn begin_erasure(&mut self) {
+        let Removals { unerased, urgent, is_erasing, slice_due, .. } = &mut self.removals;
+        if *is_erasing {
+            return;
+        }
+        let awaited = urgent.and_then(|urgent| unerased.iter().position(|it| it.0 == urgent));
+        *urgent = awaited.and(*urgent);
+        let next = awaited.or((*slice_due <= self.now || self.pressure.disk).then_some(0));
+        if let Some((range, from)) = next.and_then(|at| unerased.remove(at)) {
+            *is_erasing = true;
+            self.queue_apply(ApplyJob::Erase { range, from });
+        }
+    }
+
+    pub(super) fn erased(&mut self, range: RangeId, rest: Option<Bytes>) {
+        self.removals.is_erasing = false;
+        if let Some(from) = rest {
+            self.removals.unerased.push_front((range, from));
+            self.removals.slice_due = self.now.after(self.move_ms(self.config.slice_bytes));
+        }
+    }
+}

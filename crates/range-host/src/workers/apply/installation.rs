@@ -1,0 +1,69 @@
+//! Copies a snapshot from its file into the engine.
+//!
+//! Other ranges apply entries between the steps, and a flush may store any of them. The record then
+//! tells the next start to begin again.
+
+use bytes::Bytes;
+use quorate_range_placement::RangeId;
+
+use super::Applier;
+use super::lifecycle::Rows;
+use crate::error::HostError;
+use crate::snapshot_file::{SnapshotFile, SnapshotName};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Copying {
+    More,
+    Complete,
+}
+
+pub(super) struct Installation {
+    range: RangeId,
+    file: SnapshotFile,
+    /// The engine's key from which old rows remain; `None` once all are deleted.
+    delete_from: Option<Bytes>,
+}
+
+impl Applier {
+    /// Hides the replica from readers, and notes which rows the snapshot replaces.
+    pub(crate) fn begin_installation(&mut self, name: SnapshotName) -> Result<Copying, HostError> {
+        let (range, (mut record, file)) = (name.range, self.snapshots.read(name)?);
+        self.unpublished.insert(range);
+        let old = self.records.get(&range);
+        // The rows are the same, and the left neighbour may take them at any moment.
+        if old.is_some_and(|old| old.is_frozen_in(record.descriptor.generation)) {
+            self.records.insert(range, record);
+            return Ok(Copying::Complete);
+        }
+        // The old span is wider if the snapshot skips splits, and narrower if it skips a merge.
+        let old = old.unwrap_or(&record);
+        let mut replaced = old.replacing.as_ref().unwrap_or(&old.descriptor.span).clone();
+        if let Some(right) = old.absorbs().filter(|_| replaced.end < record.descriptor.span.end) {
+            replaced.end = self.bury(right, Rows::Inherited).descriptor.span.end.clone();
+        }
+        record.replacing = Some(replaced);
+        self.records.insert(range, record);
+        self.installation = Some(Installation { range, file, delete_from: Some(Bytes::new()) });
+        Ok(Copying::More)
+    }
+
+    /// Deletes some of the old rows, or else copies some of the new ones.
+    pub(crate) fn copy_slice(&mut self) -> Result<Copying, HostError> {
+        let mut installation = self.installation.take().expect("an installation has begun");
+        let range = installation.range;
+        if let Some(from) = &installation.delete_from {
+            let span = self.running(range).replacing.clone().expect("the first step set it");
+            installation.delete_from = self.delete_slice(range, &span, from)?;
+        } else {
+            let rows = installation.file.read_rows()?;
+            if rows.is_empty() {
+                self.running(range).replacing = None;
+                self.unpublished.insert(range);
+                return Ok(Copying::Complete);
+            }
+            rows.into_iter().for_each(|(key, value)| self.writer.put(key, value));
+        }
+        self.installation = Some(installation);
+        Ok(Copying::More)
+    }
+}

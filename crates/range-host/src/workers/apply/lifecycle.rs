@@ -1,0 +1,157 @@
+//! Applies what creates, joins and removes replicas.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use quorate_range_placement::system::{self, Recovery};
+use quorate_range_placement::{Descriptor, MergeRole, RangeId, ReplicaId, Span};
+
+use super::{Applier, Lifecycle};
+use crate::command::MergeStep;
+use crate::error::HostError;
+use crate::record::{Record, read_rows};
+use crate::tombstone::Tombstone;
+
+/// What becomes of the rows of a removed replica.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Rows {
+    Erased,
+    /// Its left neighbour takes them.
+    Inherited,
+}
+
+impl Applier {
+    /// Whether this replica, or a later one of its range, has existed here and was removed.
+    pub(crate) fn has_removed(&self, range: RangeId, replica: ReplicaId) -> bool {
+        self.tombstones.get(&range).is_some_and(|tombstone| replica <= tombstone.replica)
+    }
+
+    /// Adds the right half of a split. If the left half came from an old snapshot, this node may have
+    /// had the right half before.
+    pub(super) fn add_right_half(&mut self, left: RangeId, right: Record) {
+        let range = right.id();
+        let earlier = self.records.insert(range, right.clone());
+        assert!(earlier.is_none(), "no snapshot creates a range within a local one");
+        if self.has_removed(range, right.replica_on(self.node)) {
+            self.bury(range, Rows::Erased);
+        } else {
+            self.unpublished.insert(range);
+            let left = self.records[&left].summary();
+            self.report(Lifecycle::Split { left, right: Box::new(right) });
+        }
+    }
+
+    /// Returns false if the step is refused.
+    pub(super) fn merge(&mut self, range: RangeId, step: MergeStep) -> Result<bool, HostError> {
+        let record = self.running(range);
+        let is_settled =
+            |version| record.descriptor.configuration == version && record.is_settled();
+        match (step, record.merge.clone()) {
+            (MergeStep::Begin { right, configuration }, None)
+                if is_settled(configuration) && record.descriptor.can_absorb(&right) =>
+            {
+                record.merge = Some(MergeRole::Absorbing(right));
+            }
+            (MergeStep::Freeze { configuration }, None) if is_settled(configuration) => {
+                record.merge = Some(MergeRole::Frozen);
+                record.raise_generation(0);
+            }
+            (MergeStep::Commit { right, configuration }, Some(MergeRole::Absorbing(begun)))
+                if begun == right && is_settled(configuration) =>
+            {
+                self.absorb(range, &right)?;
+            }
+            (MergeStep::Cancel, Some(MergeRole::Absorbing(right))) => {
+                record.merge = Some(MergeRole::Cancelled(right));
+            }
+            (MergeStep::Thaw, _) => record.thaw(0),
+            (MergeStep::End(thawed), Some(MergeRole::Cancelled(right))) if thawed == right => {
+                record.merge = None;
+            }
+            _ => return Ok(false),
+        }
+        Ok(true)
+    }
+
+    fn absorb(&mut self, range: RangeId, right: &Descriptor) -> Result<(), HostError> {
+        // This node has reported that state as flushed, or the merge would not have been proposed.
+        if !self.records.get(&right.id).is_some_and(|it| it.is_frozen_in(right.generation + 1)) {
+            return Err(HostError::Mismatch(right.id));
+        }
+        let right = self.bury(right.id, Rows::Inherited);
+        let left = self.running(range);
+        left.state.absorb(&right.state);
+        left.merge = None;
+        left.raise_generation(right.descriptor.generation);
+        Arc::make_mut(&mut left.descriptor).span.end = right.descriptor.span.end.clone();
+        Ok(())
+    }
+
+    /// Removes a replica, if the descriptor of another node proves that it is gone.
+    pub(super) fn retire(&mut self, range: RangeId, proof: &Descriptor) {
+        let Some(record) = self.records.get(&range) else { return };
+        // The left neighbour has yet to apply the merge, and needs these rows for it.
+        let is_awaited = record.merge == Some(MergeRole::Frozen)
+            && self.records.values().any(|left| left.absorbs() == Some(range));
+        if proof.dismisses(&record.descriptor, self.node)
+            && !is_awaited
+            && record.replacing.is_none()
+        {
+            self.bury(range, Rows::Erased);
+        }
+    }
+
+    /// Replaces a record by a tombstone. One flush stores both changes.
+    pub(super) fn bury(&mut self, range: RangeId, rows: Rows) -> Record {
+        let record = self.records.remove(&range).expect("the replica has a record");
+        record.delete(&mut self.writer);
+        let earlier = self.tombstones.get(&range).map(|tombstone| tombstone.replica);
+        let replica = earlier.into_iter().fold(record.replica_on(self.node), Ord::max);
+        let remains = (rows == Rows::Erased).then(|| record.descriptor.span.clone());
+        let tombstone = Tombstone { range, replica, remains };
+        self.report(Lifecycle::Removed(tombstone.clone()));
+        self.tombstones.insert(range, tombstone);
+        self.unpublished.insert(range);
+        record
+    }
+
+    /// Deletes a slice of a removed replica's rows. Returns the engine's key at which to continue.
+    pub(super) fn erase(
+        &mut self,
+        range: RangeId,
+        from: &[u8],
+    ) -> Result<Option<Bytes>, HostError> {
+        let span = self.tombstones[&range].remains.clone().expect("the host erases remains");
+        let rest = self.delete_slice(range, &span, from)?;
+        if rest.is_none() {
+            self.tombstones.entry(range).and_modify(|tombstone| tombstone.remains = None);
+            self.unpublished.insert(range);
+        }
+        Ok(rest)
+    }
+
+    pub(super) fn delete_slice(
+        &mut self,
+        range: RangeId,
+        span: &Span,
+        from: &[u8],
+    ) -> Result<Option<Bytes>, HostError> {
+        let rows = read_rows(&self.writer, range, span, from, self.slice_bytes)?;
+        let bytes: usize = rows.iter().map(|(key, value)| key.len() + value.len()).sum();
+        let last = rows.last().filter(|_| bytes >= self.slice_bytes);
+        let rest = last.map(|(key, _)| Span::of_key(key).end);
+        rows.into_iter().for_each(|(key, _)| self.writer.delete(Bytes::copy_from_slice(&key)));
+        Ok(rest)
+    }
+
+    /// Adds a range for keys that a recovery has found on no node.
+    pub(super) fn create(&mut self, record: Record, recovery: Recovery) -> Result<(), HostError> {
+        if record.id() == RangeId::SYSTEM {
+            system::found(&mut self.writer, &recovery.roster);
+            system::apply(&mut self.writer, &system::Command::BeginRecovery(recovery))?;
+        }
+        self.unpublished.insert(record.id());
+        self.records.insert(record.id(), record);
+        Ok(())
+    }
+}
