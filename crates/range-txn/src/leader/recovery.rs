@@ -79,6 +79,14 @@ impl Node {
         self.ask_home(meta, Operation::Record(meta.clone())).await
     }
 
+    pub(super) async fn is_forgotten(&self, meta: &TransactionMeta) -> bool {
+        let call = Call::with_timeout(self, self.config.home_timeout_ms);
+        matches!(
+            call.record(&meta.home, Operation::Record(meta.clone())).await,
+            Ok(Record::Forgotten)
+        )
+    }
+
     /// Returns `None` for a pending record.
     async fn ask_home(
         &self,

@@ -5,7 +5,8 @@ use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use quorate_range_mvcc::{
-    Command, Direction, Outcome, Step, StoredKey, Target, TransactionId, TransactionMeta, Verdict,
+    Command, Decision, Direction, Outcome, Step, StoredKey, Target, TransactionId, TransactionMeta,
+    Verdict,
 };
 use quorate_range_placement::{RangeId, Span, Timestamp};
 
@@ -13,6 +14,9 @@ use super::Leader;
 use crate::Urgency;
 use crate::message::{CollectionPhase, Failure, Header, Reply, Status};
 use crate::node::Node;
+
+/// Ranges that one sweep searches for intents. More take turns, so that idle ones cost little.
+const SWEPT_RANGES_MAX: usize = 256;
 
 /// Two tasks, since a sweep can wait long for a range without a quorum.
 pub(crate) fn start_sweepers(node: &Arc<Node>) {
@@ -24,10 +28,11 @@ pub(crate) fn start_sweepers(node: &Arc<Node>) {
     }));
     let (weak, interval_ms) = (Arc::downgrade(node), node.config.sweep_interval_ms);
     node.environment.spawn(Box::pin(async move {
-        let (mut owners, mut cursors) = (Vec::new(), BTreeMap::new());
+        let (mut owners, mut cursors, mut round) = (Vec::new(), BTreeMap::new(), 0);
         while let Some(node) = after(&weak, interval_ms).await {
             owners = node.sweep_locks(&owners).await;
-            cursors = node.sweep_intents(cursors).await;
+            cursors = node.sweep_intents(cursors, round).await;
+            round += 1;
         }
     }));
 }
@@ -67,10 +72,15 @@ impl Node {
     async fn sweep_intents(
         &self,
         mut cursors: BTreeMap<RangeId, Bytes>,
+        round: usize,
     ) -> BTreeMap<RangeId, Bytes> {
-        let mut stops = BTreeMap::new();
-        for leadership in self.environment.led_ranges() {
+        let (mut stops, led) = (BTreeMap::new(), self.environment.led_ranges());
+        let turns = led.len().div_ceil(SWEPT_RANGES_MAX);
+        for (place, leadership) in led.into_iter().enumerate() {
             let (range, mut span) = (leadership.descriptor.id, leadership.descriptor.span.clone());
+            if place % turns != round % turns && !cursors.contains_key(&range) {
+                continue;
+            }
             span.start = cursors.remove(&range).unwrap_or(span.start);
             let header = Header { range, witness: None, wait_ms: 0 };
             let leader = Leader { node: self, leadership, header };
@@ -137,7 +147,14 @@ impl Leader<'_> {
     }
 
     async fn settle_intents(&self, intents: OwnedIntents) -> Result<Outcome, Failure> {
-        let verdict = Verdict::Decided(self.node.settle(&intents.owner).await?);
+        let verdict = Verdict::Decided(match self.node.settle(&intents.owner).await {
+            // Collection has resolved these intents, so the entry finds none. Only a forced recovery
+            // from an old replica brings them back, and they would block their keys for ever.
+            Err(Failure::Retry) if self.node.is_forgotten(&intents.owner).await => {
+                Decision::Aborted
+            }
+            settled => settled?,
+        });
         let (id, target) = (intents.owner.id, Target::Keys(intents.keys));
         self.propose(Command::Resolve { id, verdict, target }, Urgency::Lazy).await
     }
