@@ -16,6 +16,9 @@ use crate::workers::{ApplyDone, ApplyJob, Copying, Job, Lifecycle, LogJob, Store
 /// Jobs that the applier has at a time. A small entry can write a whole slice, for example when it
 /// resolves intents, so their bytes alone would not limit the buffer.
 const APPLYING_JOBS_MAX: usize = 256;
+/// The system range reserves timestamps all the time. Its entries wait this many times longer for a
+/// flush, or an idle node would never stop compacting.
+const SYSTEM_FLUSH_INTERVALS: u64 = 30;
 
 #[derive(Default)]
 pub(super) struct Pipeline {
@@ -42,8 +45,9 @@ impl Host {
         }
     }
 
-    fn flush_later(&mut self) {
-        self.pipeline.flush_due.get_or_insert(self.now.after(self.config.flush_interval_ms));
+    fn flush_within(&mut self, intervals: u64) {
+        let due = self.now.after(self.config.flush_interval_ms.saturating_mul(intervals));
+        self.pipeline.flush_due = Some(self.pipeline.flush_due.map_or(due, |set| set.min(due)));
     }
 
     /// Flushes what was applied so far, without waiting for more.
@@ -86,7 +90,9 @@ impl Host {
                 ApplyDone::Applied { replica, bytes } => {
                     self.stats.backlog_bytes -= bytes;
                     self.pipeline.applying_bytes -= bytes;
-                    self.flush_later();
+                    let is_system =
+                        replica.as_ref().is_some_and(|it| it.descriptor.id == RangeId::SYSTEM);
+                    self.flush_within(if is_system { SYSTEM_FLUSH_INTERVALS } else { 1 });
                     if let Some(applied) = replica {
                         self.groups
                             .touch(applied.descriptor.id)
@@ -97,7 +103,7 @@ impl Host {
                 ApplyDone::Copied(Copying::More) => self.queue_apply(ApplyJob::CopySlice),
                 ApplyDone::Copied(Copying::Complete) => self.pipeline.flush_due = Some(self.now),
                 ApplyDone::Erased { range, rest } => {
-                    self.flush_later();
+                    self.flush_within(1);
                     self.erased(range, rest);
                 }
                 ApplyDone::Exported { to, transfer, export } => self.exported(to, transfer, export),
