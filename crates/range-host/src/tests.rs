@@ -12,14 +12,15 @@ use quorate_range_placement::{
 use quorate_wal::WalConfig;
 
 use crate::command::Guarded;
-use crate::record::Record;
+use crate::record::{Record, encode_versioned};
 use crate::snapshot_file::{SnapshotFiles, SnapshotName};
+use crate::tombstone::Tombstone;
 use crate::{Command, Config, HostError, Proposal, Request, Setup};
 
 const SNAPSHOT: &str = "\
-    1e0000008c92de8401070161017a040001030001010001030000010300000000000000000000\
-    0c0000009b913b9b0101036b65790576616c7565\
-    0200000087b9bc4a0100";
+    210000000301406301070161017a040001030000010100010300000103000000000000000000000000\
+    0c000000b19c03a00101036b65790576616c7565\
+    020000001e36c7310100";
 const PATH: &str = "node/snapshots/7-1";
 
 fn record() -> Record {
@@ -58,6 +59,13 @@ fn read_snapshot(bytes: &[u8]) -> Result<(), HostError> {
 #[test]
 fn snapshots_and_records_keep_their_bytes() {
     assert_eq!(format!("{:x}", Bytes::from(snapshot())), SNAPSHOT);
+}
+
+#[test]
+fn tombstones_keep_their_bytes() {
+    let tombstone =
+        Tombstone { range: RangeId(7), replica: 3.into(), remains: Some(Span::new("a", "z")) };
+    assert_eq!(encode_versioned(&tombstone), [1, 7, 3, 0, 1, 1, b'a', 1, b'z']);
 }
 
 #[test]

@@ -28,7 +28,7 @@ fn connected() -> (Peer, Peer) {
 
 fn call(from: &mut Peer) -> oneshot::Receiver<Answer> {
     let (reply, answer) = oneshot::channel();
-    from.call(Call::System(SystemCall::Nodes, None), reply);
+    from.call(Call::System(SystemCall::Timestamps(1), None), reply);
     answer
 }
 
@@ -117,7 +117,10 @@ fn an_answer_never_reaches_a_later_run() {
 fn frames_keep_their_bytes_and_name_another_version() {
     let (mut a, _) = connected();
     drop(call(&mut a));
-    assert_eq!(frames(&mut a, 1), [[1, 1, 1, 2, 1, 0, 2, 1, 1, 0, 0, 0, 1, 1, 1, 2, 0]]);
+    assert_eq!(
+        frames(&mut a, 1),
+        [[1, 1, 1, 2, 1, 0, 2, 1, 1, 0, 0, 0, 0, 0, 0, 0, 1, 1, 1, 0, 1, 0]]
+    );
     assert_eq!(Frame::decode(&[2, 0]).unwrap_err(), FrameError::Version(2));
 }
 

@@ -2,6 +2,8 @@
 
 mod planner;
 
+mod recovery;
+
 use std::error::Error;
 use std::path::Path;
 use std::sync::Arc;
@@ -9,9 +11,10 @@ use std::sync::Arc;
 use goldenscript::Argument;
 use quorate_disk::MemoryDisk;
 use quorate_engine::{Config, Engine, Read, Writer};
-use quorate_range_placement::system::{self, Command, Hold};
+use quorate_range_placement::system::{self, Command, Hold, NodeChange, Outcome, Recovery};
 use quorate_range_placement::{
-    Descriptor, NodeNumber, NodeRecord, NodeState, RangeId, Roster, Span, Timestamp, Unavailable,
+    Applicant, Descriptor, NodeNumber, NodeRecord, NodeState, Policy, RangeId, Roster, Span,
+    Timestamp, Unavailable,
 };
 
 fn roster(zones: &[&str]) -> Roster {
@@ -41,6 +44,7 @@ impl goldenscript::Runner for Script {
         };
         let number = |at| text(at).parse::<u64>().expect("a number");
         let time = |at| Timestamp(number(at));
+        let node = |at| NodeNumber(number(at) as u32);
         let command = match line.name.as_str() {
             "reserve" => Command::Reserve(time(0)),
             "name_range" => Command::NameRange,
@@ -56,7 +60,27 @@ impl goldenscript::Runner for Script {
                 let found = system::look_up(&self.0, text(0).as_bytes(), 2)?;
                 return Ok(found.iter().map(|it| format!("{} {:?}\n", it.id, it.span)).collect());
             }
-            "nodes" => return Ok(format!("{:?}", system::nodes(&self.0)?)),
+            "admit" => Command::Nodes(NodeChange::Admit {
+                applicant: Applicant {
+                    incarnation: number(0),
+                    address: text(1),
+                    zone: String::new(),
+                },
+                replaces: (line.args.len() > 2).then(|| node(2)),
+            }),
+            "decommission" => Command::Nodes(NodeChange::Decommission(node(0))),
+            "recommission" => Command::Nodes(NodeChange::Recommission(node(0))),
+            "remove" => Command::Nodes(NodeChange::Remove(node(0))),
+            "policy" => {
+                Command::SetPolicy(Policy { version: number(0), ..Policy::default() }.into())
+            }
+            "begin_recovery" => Command::BeginRecovery(Recovery {
+                roster: roster(&["east"]).into(),
+                lost: vec![node(0)],
+                limit: time(1),
+                last_range: RangeId(number(2)),
+            }),
+            "end_recovery" => Command::EndRecovery,
             "bytes" => {
                 let Span { start, end } = system::stored_span();
                 let rows = self.0.scan(&start, &end).map(Result::unwrap);
@@ -64,7 +88,27 @@ impl goldenscript::Runner for Script {
             }
             other => return Err(format!("unknown command {other}").into()),
         };
-        Ok(format!("{:?}", system::apply(&mut self.0, &command)?))
+        Ok(describe(system::apply(&mut self.0, &command)?))
+    }
+}
+
+fn describe(outcome: Outcome) -> String {
+    match outcome {
+        Outcome::Roster(roster) => {
+            let nodes = roster
+                .nodes
+                .iter()
+                .map(|it| format!("{} {} {:?}", it.number, it.address, it.state));
+            let version = roster.version;
+            format!(
+                "{}.{}: {}",
+                version.recoveries,
+                version.changes,
+                Vec::from_iter(nodes).join(", ")
+            )
+        }
+        Outcome::Refused(refusal) => refusal.to_string(),
+        other => format!("{other:?}"),
     }
 }
 
@@ -102,4 +146,14 @@ fn a_lost_quorum_names_the_range_and_its_missing_nodes() {
     let nodes = [1, 2, 3].map(NodeNumber);
     let lost = Unavailable { range: RangeId(7), nodes: nodes.into(), missing: nodes[1..].into() };
     assert_eq!(lost.to_string(), "range 7 on nodes 1, 2, 3 has no quorum: cannot reach nodes 2, 3");
+}
+
+#[test]
+fn a_recovery_outranks_all_that_the_abandoned_nodes_decide() {
+    let (mut recovered, mut abandoned) = (roster(&[""; 3]), roster(&[""; 3]));
+    recovered.version.recoveries = 1;
+    abandoned.version.changes = 9;
+    Arc::make_mut(&mut abandoned.system).configuration = 9;
+    assert_eq!(recovered.updated_by(&abandoned), None);
+    assert_eq!(abandoned.updated_by(&recovered), Some(recovered));
 }
