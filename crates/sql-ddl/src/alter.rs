@@ -6,6 +6,7 @@ use quorate_sql_parser::ddl::{
     Action, AlterRelation, ObjectKind, Parameter, Persistence, RoleName, Rule,
 };
 use quorate_sql_schema::{Object, Pending, Relation, Sequence, Table, TableLock, View, Wait};
+use quorate_sql_store::ClusterSetting;
 use quorate_sql_types::{Result, SqlError};
 
 use crate::Context;
@@ -151,6 +152,12 @@ impl Context<'_> {
         let mut all = parameters_of(options);
         all.retain(|old| !removed.contains(&old.name) && new.iter().all(|it| it.name != old.name));
         *options = storage_options(holder, &[&all, new].concat())?;
+        let mut changed = removed.iter().chain(new.iter().map(|it| &it.name));
+        if let Relation::Table(table) = &relation
+            && changed.any(|name| ClusterSetting::of_option(name).is_some())
+        {
+            self.check_table_rule(table)?;
+        }
         self.put_relation(relation);
         Ok(())
     }

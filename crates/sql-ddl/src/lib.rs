@@ -18,6 +18,7 @@ mod extension;
 mod maintenance;
 mod names;
 mod parameters;
+mod placement;
 mod rename;
 mod sequence;
 mod table;
@@ -98,7 +99,7 @@ fn start<'a>(ddl: &'a Ddl, context: &'a mut Context<'_>, tag: &'a mut String) ->
         }
         Ddl::AlterOwner(_, name, owner) => Box::pin(context.give_schema(name, owner)),
         Ddl::AlterSystem { setting, value } => {
-            Box::pin(std::future::ready(context.alter_system(setting.as_deref(), value.as_deref())))
+            Box::pin(context.alter_system(setting.as_deref(), value.as_deref()))
         }
         Ddl::Rename(ObjectKind::Database, names) => Box::pin(context.rename_database(names)),
         Ddl::Rename(_, names) => Box::pin(context.rename_schema(names)),

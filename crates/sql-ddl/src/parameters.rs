@@ -1,15 +1,12 @@
-//! Storage parameters, and the cluster's settings.
+//! Storage parameters.
 
 use std::ops::RangeInclusive;
 
 use quorate_sql_parser::ddl::Parameter;
-use quorate_sql_schema::{IndexMethod, Object, Settings};
+use quorate_sql_schema::IndexMethod;
+use quorate_sql_store::ClusterSetting;
 use quorate_sql_types::{Result, SqlError, text};
 
-use crate::Context;
-
-const RANGE_MAX_BYTES: &str = "quorate.range_max_bytes";
-const RANGE_BYTES: RangeInclusive<u64> = 1 << 10..=1 << 40;
 const INTEGER_MAX: f64 = i32::MAX as f64;
 /// The beginnings of PostgreSQL's other parameters for tables.
 const UNSUPPORTED: &str =
@@ -89,8 +86,8 @@ impl Domain {
     }
 }
 
-/// Checks parameters, and returns them as the catalog lists them. Those of tables and indexes tune how
-/// PostgreSQL treats its pages, so they have no further effect.
+/// Checks parameters, and returns them as the catalog lists them. PostgreSQL's own for tables and
+/// indexes tune how it treats its pages, so they have no further effect.
 pub(crate) fn storage_options(holder: Holder, parameters: &[Parameter]) -> Result<Vec<String>> {
     let mut options = Vec::new();
     for (place, parameter @ Parameter { name, value }) in parameters.iter().enumerate() {
@@ -100,6 +97,10 @@ pub(crate) fn storage_options(holder: Holder, parameters: &[Parameter]) -> Resul
                 "parameter \"{name}\" specified more than once"
             ));
         }
+        if let (Some(setting), Holder::Table) = (ClusterSetting::of_option(name), holder) {
+            options.push(format!("{name}={}", setting.normalize(name, value)?));
+            continue;
+        }
         match (domain(holder, name), holder) {
             (Some(domain), _) => domain.check(parameter)?,
             (_, Holder::Table) if name == "oids" && text::parse_bool(value) == Some(false) => {
@@ -108,63 +109,23 @@ pub(crate) fn storage_options(holder: Holder, parameters: &[Parameter]) -> Resul
             (_, Holder::Table) if UNSUPPORTED.split(' ').any(|known| name.starts_with(known)) => {
                 return Err(SqlError::unsupported(format_args!("storage parameter \"{name}\"")));
             }
-            _ => return Err(error!(INVALID_PARAMETER_VALUE, "unrecognized parameter \"{name}\"")),
+            _ => return Err(unrecognized(name)),
         }
         options.push(format!("{name}={value}"));
     }
     Ok(options)
 }
 
+fn unrecognized(name: &str) -> SqlError {
+    let mut error = error!(INVALID_PARAMETER_VALUE, "unrecognized parameter \"{name}\"");
+    error.hint = ["replica", "zone"].iter().any(|part| name.contains(part)).then(|| {
+        "A table has the options replicas, zones and leader_zone, and its indexes follow it.".into()
+    });
+    error
+}
+
 /// The reverse of `storage_options`.
 pub(crate) fn parameters_of(options: &[String]) -> Vec<Parameter> {
     let pairs = options.iter().filter_map(|option| option.split_once('='));
     pairs.map(|(name, value)| Parameter { name: name.into(), value: value.into() }).collect()
-}
-
-impl Context<'_> {
-    pub(crate) fn alter_system(
-        &mut self,
-        setting: Option<&str>,
-        value: Option<&str>,
-    ) -> Result<()> {
-        let name = setting.unwrap_or(RANGE_MAX_BYTES);
-        if !self.is_superuser() {
-            return Err(error!(
-                INSUFFICIENT_PRIVILEGE,
-                "permission denied to set parameter \"{name}\""
-            ));
-        }
-        if name != RANGE_MAX_BYTES {
-            return Err(match name.starts_with("quorate.") {
-                true => error!(UNDEFINED_OBJECT, "unrecognized configuration parameter \"{name}\""),
-                false => SqlError::unsupported(format_args!("ALTER SYSTEM for \"{name}\"")),
-            });
-        }
-        let parse = |value| {
-            bytes(value).filter(|bytes| RANGE_BYTES.contains(bytes)).ok_or_else(|| {
-                error!(
-                    INVALID_PARAMETER_VALUE,
-                    "invalid value for parameter \"{name}\": \"{value}\""
-                )
-                .with_hint("Give a size from 1kB to 1TB, in the unit B, kB, MB, GB or TB.")
-            })
-        };
-        let range_max_bytes = value.map(parse).transpose()?;
-        self.transaction.put(Object::Settings(Settings { range_max_bytes }));
-        Ok(())
-    }
-}
-
-/// Takes PostgreSQL's units, and those of the node's flags.
-fn bytes(text: &str) -> Option<u64> {
-    let (number, unit) = text.split_at(text.find(char::is_alphabetic).unwrap_or(text.len()));
-    let power = match unit.trim() {
-        "" | "B" => 0,
-        "kB" | "KiB" => 1,
-        "MB" | "MiB" => 2,
-        "GB" | "GiB" => 3,
-        "TB" | "TiB" => 4,
-        _ => return None,
-    };
-    Some((number.trim().parse::<f64>().ok()? * 1024_f64.powi(power)) as u64)
 }

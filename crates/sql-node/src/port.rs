@@ -197,8 +197,7 @@ impl Guest for SqlPort {
     }
 
     fn obstacle(&self) -> Option<&'static str> {
-        let has_catalog =
-            self.service().is_some_and(|it| it.store().catalog().roles().next().is_some());
+        let has_catalog = self.service().is_some_and(|it| it.store().catalog().is_loaded());
         (!has_catalog).then_some("the node is loading the schema")
     }
 

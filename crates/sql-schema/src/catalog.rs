@@ -41,7 +41,7 @@ pub struct Catalog {
     /// Pairs of the name of a constraint, and its table.
     constraints: SetS<(Arc<str>, Oid)>,
     statistics: MapS<StorageId, Statistics>,
-    settings: Settings,
+    settings: Arc<Settings>,
     pub(crate) directory: OnceLock<Arc<Directory>>,
 }
 
@@ -113,6 +113,11 @@ impl Catalog {
     /// A plan is valid for the version that it was made from.
     pub fn version(&self) -> CatalogVersion {
         self.version
+    }
+
+    /// Whether it has the stored objects, and not only the built-in ones.
+    pub fn is_loaded(&self) -> bool {
+        self.version.committed > 0
     }
 
     /// All databases.
@@ -367,8 +372,8 @@ impl Catalog {
     }
 
     /// The cluster's settings.
-    pub fn settings(&self) -> Settings {
-        self.settings
+    pub fn settings(&self) -> &Settings {
+        &self.settings
     }
 
     /// A stored object.
@@ -381,7 +386,7 @@ impl Catalog {
             ObjectId::Properties(oid) => {
                 return self.properties.get(&oid).cloned().map(Object::Properties);
             }
-            ObjectId::Settings => return Some(Object::Settings(self.settings)),
+            ObjectId::Settings => return Some(Object::Settings(self.settings.clone())),
         };
         match self.relation(oid).cloned() {
             Some(Relation::Table(table)) => Some(Object::Table(table)),
@@ -437,7 +442,7 @@ impl Catalog {
             }
             ObjectId::Statistics(storage) => drop(self.statistics.remove_cow(&storage)),
             ObjectId::Properties(oid) => drop(self.properties.remove_cow(&oid)),
-            ObjectId::Settings => self.settings = Settings::default(),
+            ObjectId::Settings => self.settings = Arc::default(),
         }
     }
 

@@ -1,5 +1,6 @@
 //! The stored objects of the catalog.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use quorate_sql_types::Oid;
@@ -63,7 +64,7 @@ pub enum Object {
     /// The size of a table.
     Statistics(Statistics),
     /// The cluster's settings.
-    Settings(Settings),
+    Settings(Arc<Settings>),
     /// An enum.
     Enum(Arc<Enum>),
     /// The grants and comments of another object.
@@ -171,9 +172,6 @@ pub struct Statistics {
     pub analyses: u64,
 }
 
-/// What ALTER SYSTEM has set.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Settings {
-    /// `quorate.range_max_bytes`. With `None`, each node uses its own default.
-    pub range_max_bytes: Option<u64>,
-}
+/// What ALTER SYSTEM has set: checked values by their names.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Settings(pub BTreeMap<String, String>);

@@ -7,7 +7,7 @@ mod events;
 mod format;
 mod locks;
 mod message;
-mod ranges;
+mod placement;
 mod rows;
 mod schema;
 mod sequences;
@@ -18,14 +18,17 @@ mod transaction;
 mod upkeep;
 
 pub use events::{Cause, Event, EventKind, Timing};
+pub use placement::{
+    ClusterSetting, KeyNames, MoveRow, NodeRow, Quantity, SpanName, Unit, cluster_rule, node_rows,
+    rule_options, table_rule,
+};
 pub use quorate_range_txn::Isolation;
-pub use ranges::RangeRow;
 pub use schema::Claim;
 pub use sequences::Position;
 pub use services::{IndexProgram, PlainFormat, Services};
 pub use sessions::{
-    Activity, Connection, LockReport, LockTarget, Permit, SessionReport, SessionState, Signal,
-    StatementKey, StatementTotals, Visitor,
+    Activity, Connection, Effect, LockReport, LockTarget, Permit, SessionReport, SessionState,
+    Signal, StatementKey, StatementTotals, Traffic, Visitor,
 };
 pub use store::Store;
 pub use transaction::{Begun, Extent, Savepoint, SqlTransaction, Suspended};

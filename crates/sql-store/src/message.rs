@@ -11,7 +11,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::format::record;
 use crate::locks::{Listed, Request, RequestId, Turn};
-use crate::ranges::Replica;
 use crate::rows::run_pushed;
 use crate::schema::Member;
 use crate::sequences::{Draw, Position};
@@ -26,7 +25,6 @@ pub(crate) enum Question {
     Release(Vec<RequestId>),
     /// To the node that has reserved values of a counter.
     Draw(Draw),
-    Replicas,
     Sessions(SessionQuestion),
 }
 
@@ -49,7 +47,6 @@ pub(crate) enum Answer {
     Released,
     /// `None` if another node has taken the counter.
     Drawn(Option<Position>),
-    Replicas(Vec<Replica>),
     Sessions(SessionAnswer),
     Tickets(Vec<u64>),
 }
@@ -65,7 +62,6 @@ impl Shared {
             Question::Member(member, question) => self.respond_as(member, question).await,
             Question::Release(ids) => self.release(&ids).await.map(|()| Answer::Released).ok()?,
             Question::Draw(draw) => Answer::Drawn(self.serve_draw(&draw).await.ok()?),
-            Question::Replicas => Answer::Replicas(self.replicas()),
             Question::Sessions(question) => {
                 Answer::Sessions(self.answer_about_sessions(question).await)
             }

@@ -14,7 +14,7 @@ use crate::locks::{Listed, LockTable, RequestId};
 use crate::rows::Programs;
 use crate::schema::Member;
 use crate::sequences::Counters;
-use crate::sessions::{Sessions, Statements};
+use crate::sessions::{History, Sessions, Statements};
 use crate::upkeep::Growth;
 use crate::{Services, SqlTransaction};
 
@@ -34,6 +34,8 @@ impl Store {
         let state = Mutex::new(State { catalog: built_in.clone(), ..State::default() });
         let (loading, last_number, sessions, statements, tickets) = Default::default();
         let shared = Arc::new(Shared {
+            recovered: node.roster().recovered,
+            traffic: Mutex::default(),
             node,
             services,
             built_in,
@@ -53,6 +55,8 @@ impl Store {
             Box::pin(shared.clone().remove_abandoned_indexes()),
             Box::pin(shared.clone().keep_current()),
             Box::pin(shared.clone().erase_dropped_data()),
+            Box::pin(shared.clone().publish_policy()),
+            Box::pin(shared.clone().retire_excluded()),
         ];
         tasks.into_iter().for_each(|task| shared.node.runtime().spawn(task));
         Self { shared }
@@ -82,15 +86,12 @@ impl Store {
     pub fn begin(&self, isolation: Isolation, user: Oid) -> SqlTransaction {
         SqlTransaction::new(self.shared.clone(), isolation, user)
     }
-
-    /// The value of `quorate.range_max_bytes` on this node.
-    pub fn range_max_bytes(&self) -> u64 {
-        self.shared.node.range_bytes_max()
-    }
 }
 
 pub(crate) struct Shared {
     pub(crate) node: Node,
+    /// The last forced recovery before the node opened its data.
+    pub(crate) recovered: u32,
     pub(crate) services: Services,
     pub(crate) built_in: Arc<Catalog>,
     /// One task at a time loads the catalog.
@@ -99,6 +100,7 @@ pub(crate) struct Shared {
     state: Mutex<State>,
     pub(crate) sessions: Mutex<Sessions>,
     pub(crate) statements: Mutex<Statements>,
+    pub(crate) traffic: Mutex<History>,
     pub(crate) tickets: Mutex<Tickets>,
 }
 

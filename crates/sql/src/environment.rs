@@ -19,7 +19,7 @@ use quorate_sql_types::{
 };
 
 use crate::service::{Service, count};
-use crate::settings::{SERVER_VERSION, Settings, Values, size_text};
+use crate::settings::{Definition, SERVER_VERSION, Settings, Values};
 use crate::{Format, Formats, Login};
 
 pub(crate) struct Environment {
@@ -109,8 +109,11 @@ impl Environment {
     }
 
     pub(crate) fn show(&self, name: &str) -> Result<String> {
-        if name.eq_ignore_ascii_case("quorate.range_max_bytes") {
-            return Ok(size_text(self.service.store.range_max_bytes()));
+        if let Some(definition) = Definition::find(name)
+            && let Some(setting) = definition.of_cluster()
+        {
+            let store = &self.service.store;
+            return Ok(definition.shown(store.setting(setting, &store.catalog())));
         }
         self.settings.get(name).map(Into::into)
     }

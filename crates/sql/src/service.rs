@@ -11,6 +11,7 @@ use quorate_range_placement::RangeId;
 use quorate_sql_constraints::compile_index;
 use quorate_sql_exec::{MemoryPool, TemporaryFile, load_program};
 use quorate_sql_parser::{Parsed, parse_within};
+use quorate_sql_schema::Role;
 use quorate_sql_store::{Permit, Services, Signal, Store};
 use quorate_sql_types::{Result, SqlError, SqlState, Timestamp};
 
@@ -50,6 +51,7 @@ pub struct Limits {
 }
 
 /// What a login is checked against.
+#[derive(Clone, PartialEq, Eq)]
 pub enum Password {
     /// There is no such user, or it has no password.
     None,
@@ -140,14 +142,19 @@ impl Service {
                 Either::Left((catalog, _)) => catalog?,
                 Either::Right((error, _)) => return Err(error),
             };
-        Ok(match catalog.role_named(user) {
+        Ok(self.password_of(catalog.role_named(user).map(|role| &**role)))
+    }
+
+    /// The password of a role at this moment.
+    pub fn password_of(&self, role: Option<&Role>) -> Password {
+        match role {
             Some(role) if role.valid_until.is_some_and(|until| until < self.now().0) => {
                 Password::Expired
             }
             role => {
                 role.and_then(|it| it.verifier.clone()).map_or(Password::None, Password::Verifier)
             }
-        })
+        }
     }
 
     async fn lost_quorum(&self) -> SqlError {

@@ -149,6 +149,7 @@ impl<'b> Context<'b> {
             is_unlogged: new.persistence == Persistence::Unlogged,
             ..Table::default()
         };
+        self.check_table_rule(&table)?;
         Ok(Some(Editor { context: self, table, contents: Contents::Empty }))
     }
 }

@@ -96,6 +96,10 @@ pub(crate) fn counter(storage: StorageId) -> Bytes {
     if storage == OID_COUNTER { Bytes::from_static(&[OIDS]) } else { prefix(storage).into() }
 }
 
+pub(crate) fn all_data() -> Span {
+    Span::new(vec![DATA], vec![DATA + 1])
+}
+
 /// Every key of a storage.
 pub(crate) fn all_of(storage: StorageId) -> Span {
     let start = prefix(storage);

@@ -156,7 +156,7 @@ fn objects() -> Vec<Object> {
         Object::View(view.into()),
         Object::Sequence(sequence.into()),
         Object::Statistics(Statistics { storage, rows: 100, analyses: 2 }),
-        Object::Settings(Settings { range_max_bytes: Some(1024) }),
+        Object::Settings(Settings([("n".into(), "v".into())].into()).into()),
     ];
     Catalog::first_objects().into_iter().chain(others).chain(objects_without_data()).collect()
 }

@@ -7,6 +7,7 @@ use quorate_sql_schema::{Catalog, CatalogVersion, Object, ValidFrom};
 use quorate_sql_types::Result;
 
 use super::Head;
+use crate::ClusterSetting;
 use crate::errors::Attempt;
 use crate::format::{keys, record};
 use crate::store::Shared;
@@ -28,7 +29,8 @@ impl Shared {
             let _loading = self.loading.lock().await;
             if is_behind() {
                 let catalog = Box::pin(self.load(&self.catalog())).await?;
-                self.node.set_range_bytes_max(catalog.settings().range_max_bytes);
+                self.node
+                    .set_range_bytes_max(ClusterSetting::RangeMaxBytes.stored_number(&catalog));
                 self.state().catalog = Arc::new(catalog);
             }
         }

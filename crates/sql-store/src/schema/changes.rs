@@ -10,6 +10,7 @@ use crate::SqlTransaction;
 use crate::errors::Attempt;
 use crate::format::{keys, record};
 use crate::locks::CATALOG;
+use crate::placement::check_rule_count;
 
 /// Something that only DDL locks. Queries never wait for it.
 #[derive(Clone, Copy, Debug, Serialize)]
@@ -26,6 +27,8 @@ pub enum Claim<'a> {
     Existence(Oid),
     /// The right to change the memberships of any role.
     Memberships,
+    /// The right to change the cluster's settings.
+    Settings,
 }
 
 impl SqlTransaction {
@@ -107,6 +110,11 @@ impl SqlTransaction {
                 .await?;
         }
         let mut head = self.lock_head(LockMode::Update).await?;
+        if self.changes_ruled_relation(&changes) {
+            self.shared.reach(head.version).await?;
+            self.catch_up()?;
+            check_rule_count(self.catalog())?;
+        }
         head.add_version(&mut self.inner, &changes).await?;
         head.write(&mut self.inner).await
     }

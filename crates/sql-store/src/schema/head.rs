@@ -26,6 +26,8 @@ pub(crate) struct Head {
     /// Former members that some range may still admit. At most one for each node.
     pub(crate) departed: Vec<Pass>,
     pub(crate) last_epoch: Epoch,
+    /// The last forced recovery after which the catalog was repaired.
+    pub(crate) recovered: u32,
 }
 
 /// A node that may run statements on its cached catalog, because DDL asks it first.

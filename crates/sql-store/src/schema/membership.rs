@@ -7,13 +7,13 @@
 use std::sync::Arc;
 
 use quorate_range_txn::{Epoch, LockMode};
-use quorate_sql_schema::Catalog;
+use quorate_sql_schema::{Catalog, oids};
 use quorate_sql_types::{Result, SqlError, SqlState};
 
 use super::{Head, Member};
 use crate::errors::Attempt;
 use crate::message::{Answer, MemberQuestion, Question};
-use crate::sequences::create_oid_counter;
+use crate::sequences::raise_oid_counter;
 use crate::sessions::lock;
 use crate::store::Shared;
 
@@ -25,6 +25,8 @@ const SILENCE_MS: u64 = 1000;
 const RETRY_MS: u64 = 20;
 /// Milliseconds between two looks at the node's own membership.
 const WATCH_MS: u64 = 100;
+/// Milliseconds between two looks for nodes that have left.
+const RETIREMENT_MS: u64 = 1000;
 
 impl Shared {
     pub(crate) async fn stay_member(self: Arc<Self>) {
@@ -67,10 +69,21 @@ impl Shared {
     async fn join(&self) -> Attempt {
         let mut transaction = self.side_transaction();
         let mut head = Head::lock(&mut transaction, LockMode::Update).await?;
-        if head.version == 0 {
+        if self.recovered < head.recovered.max(self.node.roster().recovered) {
+            let message = "the node must reopen its data after a forced recovery";
+            return Err(SqlError::new(SqlState::CANNOT_CONNECT_NOW, message).into());
+        }
+        if head.recovered < self.recovered {
+            Box::pin(self.repair_catalog(&mut transaction, &mut head)).await?;
+        } else if head.version == 0 {
+            // If a recovery has just emptied the head, these could overwrite objects that survived.
+            if self.node.roster().version.recoveries > self.recovered {
+                let message = "a forced recovery is not complete: repeat `quorate sql recover`";
+                return Err(SqlError::new(SqlState::CANNOT_CONNECT_NOW, message).into());
+            }
             let first = Catalog::first_objects().map(|object| (object.id(), Some(object)));
             head.add_version(&mut transaction, &first.into()).await?;
-            create_oid_counter(&mut transaction).await?;
+            raise_oid_counter(&mut transaction, oids::FIRST_FREE).await?;
         }
         let own = head.admit(self.node.process());
         head.commit(transaction).await?;
@@ -102,7 +115,7 @@ impl Shared {
             let seems_gone = match self.ask(member.process.node, &question).await {
                 Some(Answer::Replaced) => true,
                 Some(answer) => return Ok(Some(answer)),
-                None => self.now_ms() >= deadline_ms,
+                None => self.now_ms() >= deadline_ms || self.is_excluded(member),
             };
             if seems_gone && Box::pin(self.expel(member)).await? {
                 return Ok(None);
@@ -124,6 +137,40 @@ impl Shared {
             head.commit(transaction).await?;
         }
         Ok(true)
+    }
+
+    /// Whether the member's node has left the cluster for good.
+    pub(crate) fn is_excluded(&self, member: Member) -> bool {
+        self.node.roster().excludes(member.process.node)
+    }
+
+    /// Expels and bans the nodes that have left, which also ends their advisory tickets. The next DDL
+    /// would do that too, but some range may lack a quorum by then. Works only on the leader of the
+    /// system range.
+    pub(crate) async fn retire_excluded(self: Arc<Self>) {
+        let mut retired = 0;
+        loop {
+            self.sleep(RETIREMENT_MS).await;
+            let roster = self.node.roster();
+            let excluded = (roster.last_node.0 as usize).saturating_sub(roster.members().count());
+            let is_due = excluded != retired && self.state().serving.is_some();
+            if is_due
+                && self.node.led_policy().is_some()
+                && self.retire().await.is_ok_and(|is_done| is_done)
+            {
+                retired = excluded;
+            }
+        }
+    }
+
+    /// Returns whether the head has no such member any more.
+    async fn retire(&self) -> Attempt<bool> {
+        for member in self.refresh().await?.members {
+            if self.is_excluded(member) {
+                self.expel(member).await?;
+            }
+        }
+        Ok(!self.ban_departed().await?.into_iter().any(|member| self.is_excluded(member)))
     }
 
     /// Returns the current members. Afterwards, no earlier member can read or commit.

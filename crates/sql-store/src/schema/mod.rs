@@ -4,7 +4,9 @@ mod cache;
 mod changes;
 mod draft;
 mod head;
+mod local;
 mod membership;
+mod recovery;
 mod steps;
 
 pub use changes::Claim;

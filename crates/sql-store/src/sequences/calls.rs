@@ -10,7 +10,8 @@ use super::position::Series;
 use super::{Position, counter};
 use crate::SqlTransaction;
 use crate::errors::{Attempt, Fault};
-use crate::format::keys::OID_COUNTER;
+use crate::format::keys::{self, OID_COUNTER};
+use crate::format::record;
 
 /// Many clients read an OID as a signed number.
 const OIDS: Series =
@@ -20,8 +21,13 @@ const OID_BATCH: usize = 16;
 /// The values in one request, and in a node's cache of one sequence.
 const DRAWN_MAX: u16 = 4096;
 
-pub(crate) async fn create_oid_counter(transaction: &mut Transaction) -> Attempt {
-    counter::write(transaction, OID_COUNTER, Position { value: OIDS.min, is_called: false }).await
+/// Creates the counter if it is missing. Afterwards, it hands out no OID below `least`.
+pub(crate) async fn raise_oid_counter(transaction: &mut Transaction, least: Oid) -> Attempt {
+    let row = transaction.get(keys::counter(OID_COUNTER)).await?;
+    let stored = row.map(|row| record::decode::<counter::Counter>(&row.value)).transpose()?;
+    let value = stored.map_or(0, |it| it.limit.value + 1).max(least.into());
+    let position = Position { value: value.min(OIDS.max), is_called: value > OIDS.max };
+    counter::write(transaction, OID_COUNTER, position).await
 }
 
 impl SqlTransaction {

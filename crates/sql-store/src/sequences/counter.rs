@@ -11,8 +11,8 @@ use std::sync::Arc;
 use futures_util::lock::Mutex;
 use quorate_range_placement::{Process, Timestamp};
 use quorate_range_txn::{Conflict, Epoch, LockMode, Row, Transaction};
-use quorate_sql_schema::StorageId;
-use quorate_sql_types::{Result, SqlError};
+use quorate_sql_schema::{Relation, StorageId};
+use quorate_sql_types::{Result, SqlError, SqlState};
 use serde::{Deserialize, Serialize};
 
 use super::Position;
@@ -80,12 +80,24 @@ pub(super) async fn write(
     Ok(transaction.put_blind(keys::counter(storage), row).await?)
 }
 
-fn decode(row: Option<Row>) -> Result<(Counter, Timestamp)> {
-    let row = row.ok_or_else(|| SqlError::corrupt("counter"))?;
-    Ok((record::decode(&row.value)?, row.version.unwrap_or_default()))
-}
-
 impl Shared {
+    fn counter_in(&self, storage: StorageId, row: Option<Row>) -> Result<(Counter, Timestamp)> {
+        let row = row.ok_or_else(|| self.missing_counter(storage))?;
+        Ok((record::decode(&row.value)?, row.version.unwrap_or_default()))
+    }
+
+    /// A new start would repeat values, so the user must choose one.
+    fn missing_counter(&self, storage: StorageId) -> SqlError {
+        let catalog = self.catalog();
+        let owns = |it: &&Relation| matches!(it, Relation::Sequence(it) if it.storage == storage);
+        let Some(sequence) = catalog.all_relations().find(owns) else {
+            return SqlError::corrupt("counter");
+        };
+        let message = format!("sequence \"{}\" has lost its value", sequence.name());
+        SqlError::new(SqlState::DATA_CORRUPTED, message)
+            .with_hint("After a forced recovery, call setval() with the highest value in use.")
+    }
+
     /// Takes `count` values, and returns the position before them. A count of zero writes nothing.
     pub(super) async fn draw(
         &self,
@@ -97,7 +109,8 @@ impl Shared {
         let mut reader = self.side_transaction();
         reader.set_epoch(epoch);
         for _ in 0..ATTEMPTS_MAX {
-            let (counter, seen) = decode(reader.get(keys::counter(storage)).await?)?;
+            let (counter, seen) =
+                self.counter_in(storage, reader.get(keys::counter(storage)).await?)?;
             let draw = Draw { storage, series, count, seen };
             let answer = match counter.owner.filter(|owner| *owner != self.node.process()) {
                 Some(owner) => self.ask(owner.node, &Question::Draw(draw)).await,
@@ -122,7 +135,7 @@ impl Shared {
         if !slot.is_some_and(|block| block.version >= draw.seen && block.left >= count) {
             if count == 0 {
                 let row = self.node.transactions().get(keys::counter(draw.storage)).await?;
-                return Ok(Some(decode(row)?.0.limit));
+                return Ok(Some(self.counter_in(draw.storage, row)?.0.limit));
             }
             *slot = Box::pin(self.reserve(draw, *slot)).await?;
         }
@@ -136,8 +149,10 @@ impl Shared {
     async fn reserve(&self, draw: &Draw, last: Option<Block>) -> Attempt<Option<Block>> {
         let (key, own) = (keys::counter(draw.storage), self.node.process());
         let mut transaction = self.side_transaction();
-        let (counter, version) =
-            decode(transaction.lock_for_write(key.clone(), LockMode::Update).await?)?;
+        let (counter, version) = self.counter_in(
+            draw.storage,
+            transaction.lock_for_write(key.clone(), LockMode::Update).await?,
+        )?;
         let (position, ahead) = match last {
             Some(last) if last.version == version => (last.position, AHEAD_MAX.min(2 * last.ahead)),
             _ if version > draw.seen && counter.owner.is_some_and(|it| it != own) => {

@@ -4,6 +4,6 @@ mod calls;
 pub(crate) mod counter;
 mod position;
 
-pub(crate) use calls::create_oid_counter;
+pub(crate) use calls::raise_oid_counter;
 pub(crate) use counter::{Counters, Draw};
 pub use position::Position;

@@ -2,6 +2,7 @@
 
 mod report;
 mod statistics;
+mod traffic;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -18,6 +19,8 @@ pub use self::report::{LockReport, LockTarget, Permit, SessionReport};
 pub(crate) use self::report::{SessionAnswer, SessionQuestion};
 pub(crate) use self::statistics::Statements;
 pub use self::statistics::{StatementKey, StatementTotals};
+pub(crate) use self::traffic::History;
+pub use self::traffic::{Effect, Traffic};
 use crate::advisory::SessionLocks;
 use crate::locks::HeldLocks;
 use crate::{SqlTransaction, Store};
@@ -96,6 +99,18 @@ pub enum SessionState {
     Aborted,
 }
 
+impl SessionState {
+    /// As PostgreSQL calls it.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Idle => "idle",
+            Self::Active => "active",
+            Self::IdleInTransaction => "idle in transaction",
+            Self::Aborted => "idle in transaction (aborted)",
+        }
+    }
+}
+
 /// A session's place on its node. DROP DATABASE fails while it lives.
 pub struct Connection {
     store: Store,
@@ -168,8 +183,9 @@ impl Store {
             database,
             user: role.oid,
             temporary_schema: format!(
-                "{}{:x}_{}",
-                self.temporary_prefix(),
+                "{}{}_{:x}_{}",
+                Schema::TEMPORARY_PREFIX,
+                process.node,
                 process.boot,
                 sessions.drawn
             )
@@ -185,20 +201,25 @@ impl Store {
         Ok(session)
     }
 
-    /// The temporary schemas of this node's former sessions, also from before a restart.
+    /// The temporary schemas of this node's former sessions, also from before a restart. The leader of
+    /// the system range adds those of nodes that have left the cluster.
     pub fn abandoned_schemas(&self) -> Vec<Arc<Schema>> {
-        let (catalog, prefix) = (self.catalog(), self.temporary_prefix());
-        let own = catalog.all_schemas().filter(|it| it.name.starts_with(&prefix));
+        let (catalog, roster) = (self.catalog(), self.node().roster());
+        let (number, leads) = (self.node().process().node, self.node().led_policy().is_some());
+        let is_own = |node| node == number || (leads && roster.excludes(node));
+        let own = catalog.all_schemas().filter(|it| node_of(it).is_some_and(is_own));
         let mut own = BTreeMap::from_iter(own.map(|it| (it.name.as_str(), it)));
         for session in lock(&self.shared.sessions).open.values() {
             own.remove(&*session.temporary_schema);
         }
         own.into_values().cloned().collect()
     }
+}
 
-    fn temporary_prefix(&self) -> String {
-        format!("{}{}_", Schema::TEMPORARY_PREFIX, self.node().process().node)
-    }
+/// The node of a temporary schema.
+fn node_of(schema: &Schema) -> Option<NodeNumber> {
+    let (number, _) = schema.name.strip_prefix(Schema::TEMPORARY_PREFIX)?.split_once('_')?;
+    number.parse().ok().map(NodeNumber)
 }
 
 impl Connection {

@@ -3,6 +3,7 @@
 //! Nothing here needs a quorum. A node that does not answer is left out.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use futures_util::future::join_all;
 use quorate_range_placement::NodeNumber;
@@ -11,7 +12,9 @@ use quorate_sql_schema::{AdvisoryKey, TableLock};
 use quorate_sql_types::Oid;
 use serde::{Deserialize, Serialize};
 
-use super::{Activity, IDS_PER_NODE, Signal, StatementKey, StatementTotals, first_id, lock};
+use super::{
+    Activity, IDS_PER_NODE, Signal, StatementKey, StatementTotals, Traffic, first_id, lock,
+};
 use crate::locks::CATALOG;
 use crate::message::{Answer, Question};
 use crate::store::Shared;
@@ -72,7 +75,8 @@ pub(crate) enum SessionQuestion {
     List { from: i32 },
     Blockers(TransactionId),
     Signal { process_id: i32, signal: Signal, permit: Permit },
-    Statements,
+    Statements { slowest: usize },
+    Traffic { slots: Range<u64>, unix_ms: u64 },
     ResetStatements(StatementKey),
 }
 
@@ -81,6 +85,7 @@ pub(crate) enum SessionAnswer {
     Page { sessions: Vec<SessionReport>, next: Option<i32> },
     Blockers(Vec<TransactionId>),
     Statements(Vec<(StatementKey, StatementTotals)>),
+    Traffic(Vec<(u64, Traffic)>),
     Done,
     Refused,
 }
@@ -124,16 +129,29 @@ impl Store {
         matches!(answer, Some(SessionAnswer::Done))
     }
 
-    /// The sums over all nodes that answer.
-    pub async fn statements(&self) -> BTreeMap<StatementKey, StatementTotals> {
+    /// The sums over all nodes that answer. Each reports this many statements at most: those with
+    /// the longest mean time.
+    pub async fn statements(&self, slowest: usize) -> BTreeMap<StatementKey, StatementTotals> {
         let mut all = BTreeMap::<_, StatementTotals>::new();
         for answer in
-            join_all(self.nodes().map(|it| self.ask(it, SessionQuestion::Statements))).await
+            join_all(self.nodes().map(|it| self.ask(it, SessionQuestion::Statements { slowest })))
+                .await
         {
             let Some(SessionAnswer::Statements(listed)) = answer else { continue };
             for (key, totals) in listed {
                 all.entry(key).and_modify(|sum| sum.add(&totals)).or_insert(totals);
             }
+        }
+        all
+    }
+
+    /// The sums over all nodes that answer, for those of the slots that have statements.
+    pub async fn traffic(&self, slots: Range<u64>) -> BTreeMap<u64, Traffic> {
+        let (unix_ms, mut all) = (self.node().runtime().unix_ms(), BTreeMap::<_, Traffic>::new());
+        let ask = |node| self.ask(node, SessionQuestion::Traffic { slots: slots.clone(), unix_ms });
+        for answer in join_all(self.nodes().map(ask)).await {
+            let Some(SessionAnswer::Traffic(listed)) = answer else { continue };
+            listed.iter().for_each(|(slot, traffic)| all.entry(*slot).or_default().add(traffic));
         }
         all
     }
@@ -145,7 +163,7 @@ impl Store {
     }
 
     fn nodes(&self) -> impl Iterator<Item = NodeNumber> + use<> {
-        self.node().status().nodes.into_keys()
+        Vec::from_iter(self.node().roster().members().map(|node| node.number)).into_iter()
     }
 
     async fn ask(&self, node: NodeNumber, question: SessionQuestion) -> Option<SessionAnswer> {
@@ -175,7 +193,13 @@ impl Shared {
                 (session.on_signal)(signal);
                 SessionAnswer::Done
             }
-            SessionQuestion::Statements => SessionAnswer::Statements(lock(&self.statements).list()),
+            SessionQuestion::Statements { slowest } => {
+                SessionAnswer::Statements(lock(&self.statements).list(slowest))
+            }
+            SessionQuestion::Traffic { slots, unix_ms } => {
+                let lead_ms = self.node.runtime().unix_ms() as f64 - unix_ms as f64;
+                SessionAnswer::Traffic(lock(&self.traffic).list(slots, lead_ms))
+            }
             SessionQuestion::ResetStatements(pattern) => {
                 lock(&self.statements).reset(pattern);
                 SessionAnswer::Done

@@ -6,7 +6,7 @@ use std::time::Duration;
 use quorate_sql_types::Oid;
 use serde::{Deserialize, Serialize};
 
-use super::{lock, shortened};
+use super::{Effect, lock, shortened};
 use crate::Store;
 
 /// The entries of a node.
@@ -73,8 +73,10 @@ struct Entry {
 }
 
 impl Statements {
-    pub(super) fn list(&self) -> Vec<(StatementKey, StatementTotals)> {
-        self.0.iter().map(|(key, entry)| (*key, entry.totals.clone())).collect()
+    pub(super) fn list(&self, slowest: usize) -> Vec<(StatementKey, StatementTotals)> {
+        let mut all = Vec::from_iter(self.0.iter().map(|(key, entry)| (*key, &entry.totals)));
+        all.sort_by(|(_, one), (_, other)| other.mean_ms().total_cmp(&one.mean_ms()));
+        all.into_iter().take(slowest).map(|(key, totals)| (key, totals.clone())).collect()
     }
 
     pub(super) fn reset(&mut self, StatementKey { fingerprint, user, database }: StatementKey) {
@@ -108,14 +110,21 @@ impl Statements {
 }
 
 impl Store {
+    /// Counts a request that has failed.
+    pub fn count_error(&self) {
+        lock(&self.shared.traffic).at(self.node().runtime().unix_ms()).errors += 1;
+    }
+
     /// Counts a successful run. Only a new statement needs its text.
     pub fn count_statement(
         &self,
         key: StatementKey,
         time: Duration,
-        rows: u64,
+        effect: Effect,
         text: &dyn Fn() -> String,
     ) {
+        lock(&self.shared.traffic).at(self.node().runtime().unix_ms()).count(effect, time);
+        let (Effect::Read(rows) | Effect::Wrote(rows) | Effect::Other(rows)) = effect;
         let mut run = one_run(time, rows);
         if !lock(&self.shared.statements).count(key, &run) {
             run.text = shortened(&text()).into();

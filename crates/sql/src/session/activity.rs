@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use quorate_sql_parser::ddl::Ddl;
 use quorate_sql_parser::{Statement, without_constants};
-use quorate_sql_store::{SessionState, StatementKey};
+use quorate_sql_store::{Effect, SessionState, StatementKey};
 
 use super::Session;
 use crate::Status;
@@ -42,10 +42,15 @@ impl Session {
     pub(super) fn report_success(&self, source: &Source, measurement: Measurement, tag: &str) {
         let service = &self.environment.service;
         let rows = tag.rsplit_once(' ').and_then(|(_, count)| count.parse().ok()).unwrap_or(0);
+        let effect = match tag.split(' ').next() {
+            Some("SELECT" | "FETCH") => Effect::Read(rows),
+            Some("INSERT" | "UPDATE" | "DELETE" | "MERGE") => Effect::Wrote(rows),
+            _ => Effect::Other(rows),
+        };
         let time = service.platform.clock().saturating_sub(measurement.began);
         service
             .store
-            .count_statement(measurement.key, time, rows, &|| without_constants(&source.text));
+            .count_statement(measurement.key, time, effect, &|| without_constants(&source.text));
     }
 
     pub(super) fn report_ready(&self) {

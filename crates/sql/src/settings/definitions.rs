@@ -1,5 +1,6 @@
 //! The settings that exist, and how their values read and print.
 
+use quorate_sql_store::{ClusterSetting, Quantity, Unit};
 use quorate_sql_types::text::parse_bool;
 use quorate_sql_types::{Result, SqlError, SqlState};
 
@@ -25,6 +26,8 @@ pub(crate) enum Kind {
     /// PostgreSQL has other values, but Quorate only the default.
     OnlyDefault,
     ReadOnly,
+    /// Only ALTER SYSTEM changes it.
+    Cluster(ClusterSetting),
 }
 
 /// Each unit with its size in the base unit, largest first.
@@ -32,6 +35,7 @@ type Units = &'static [(&'static str, f64)];
 
 const TIME: Units =
     &[("d", 864e5), ("h", 36e5), ("min", 6e4), ("s", 1e3), ("ms", 1.0), ("us", 1e-3)];
+const SECONDS: Units = &[("d", 86_400.0), ("h", 3600.0), ("min", 60.0), ("s", 1.0)];
 const KIB: f64 = 1024.0;
 const MEMORY: Units =
     &[("TB", KIB * KIB * KIB), ("GB", KIB * KIB), ("MB", KIB), ("kB", 1.0), ("B", 1.0 / KIB)];
@@ -69,6 +73,10 @@ const fn setting(
     description: &'static str,
 ) -> Definition {
     Definition { name, default, kind, description }
+}
+
+const fn cluster(which: ClusterSetting, description: &'static str) -> Definition {
+    setting(which.name(), "", Kind::Cluster(which), description)
 }
 
 #[rustfmt::skip]
@@ -112,8 +120,16 @@ pub(crate) static DEFINITIONS: &[Definition] = {
         setting("max_prepared_transactions", "0", ReadOnly, "PREPARE TRANSACTION is not supported."),
         setting("password_encryption", "scram-sha-256", OnlyDefault, "How passwords are stored."),
         setting("plan_cache_mode", "auto", Choice(&["auto", "force_generic_plan", "force_custom_plan"]), NO_EFFECT),
+        cluster(ClusterSetting::CheckInterval, "The time within which the replicas of each range are compared."),
+        cluster(ClusterSetting::DeadNodeTimeout, "The silence after which the replicas of a node are replaced."),
+        cluster(ClusterSetting::HotRangeRequests, "The requests per second at which a range splits."),
+        cluster(ClusterSetting::LeaderZone, "The zone of leaders; any, if it is empty."),
+        cluster(ClusterSetting::MergeDelay, "The calm after which small ranges merge."),
+        cluster(ClusterSetting::MoveRate, "The bytes per second at which each node receives replicas."),
         setting("quorate.node_id", "", ReadOnly, "The node of this session."),
-        setting("quorate.range_max_bytes", "", ReadOnly, "The size at which a range splits. ALTER SYSTEM sets it."),
+        cluster(ClusterSetting::RangeMaxBytes, "The size at which a range splits."),
+        cluster(ClusterSetting::Replicas, "The number of replicas of each range."),
+        cluster(ClusterSetting::Zones, "The zones that may have replicas; all, if it is empty."),
         setting("quote_all_identifiers", "off", OnlyDefault, "Whether definitions quote every name."),
         setting("role", "none", Text, "The role whose rights apply, if it is not the user."),
         setting("row_security", "on", Bool, NO_EFFECT),
@@ -143,6 +159,30 @@ impl Definition {
         DEFINITIONS.iter().find(|definition| definition.name.eq_ignore_ascii_case(name))
     }
 
+    pub(crate) fn of_cluster(&self) -> Option<ClusterSetting> {
+        if let Kind::Cluster(setting) = self.kind { Some(setting) } else { None }
+    }
+
+    /// The kind of its values, also for a setting of the cluster.
+    pub(crate) fn values(&self) -> Kind {
+        let Some(setting) = self.of_cluster() else { return self.kind };
+        let Some(Quantity { unit, range, .. }) = setting.quantity() else { return Kind::Text };
+        let units = match unit {
+            Unit::Count => &[],
+            Unit::Seconds => SECONDS,
+            Unit::Bytes => BYTES,
+        };
+        Kind::Integer { min: range.start().cast_signed(), max: range.end().cast_signed(), units }
+    }
+
+    /// Adds the best unit, if the value is a number in the base unit.
+    pub(crate) fn shown(&self, value: String) -> String {
+        match (self.values(), value.parse()) {
+            (Kind::Integer { units, .. }, Ok(number)) => with_unit(number, units),
+            _ => value,
+        }
+    }
+
     /// Checks a value, and returns it as SHOW prints it.
     pub(super) fn normalize(&self, text: &str) -> Result<String> {
         let name = self.name;
@@ -168,12 +208,19 @@ impl Definition {
                 format!("parameter \"{name}\" cannot be changed"),
             )
             .with_detail(self.description)),
+            Kind::Cluster(_) => Err(SqlError::new(
+                SqlState::CANT_CHANGE_RUNTIME_PARAM,
+                format!("parameter \"{name}\" cannot be changed now"),
+            )
+            .with_hint("It applies to the whole cluster: use ALTER SYSTEM.")),
         }
     }
 
     /// The value in the base unit.
     pub(crate) fn number(&self, text: &str) -> Result<i64> {
-        let Kind::Integer { min, max, units } = self.kind else { return Err(self.invalid(text)) };
+        let Kind::Integer { min, max, units } = self.values() else {
+            return Err(self.invalid(text));
+        };
         let digits = text.trim().trim_end_matches(|c: char| c.is_ascii_alphabetic());
         let unit = &text.trim()[digits.len()..];
         let size = units.iter().chain(&[("", 1.0)]).find(|known| known.0 == unit);
@@ -196,7 +243,7 @@ impl Definition {
     }
 
     pub(crate) fn base_unit(&self) -> Option<&'static str> {
-        let Kind::Integer { units, .. } = self.kind else { return None };
+        let Kind::Integer { units, .. } = self.values() else { return None };
         units.iter().find(|unit| unit.1 == 1.0).map(|unit| unit.0)
     }
 
@@ -208,10 +255,6 @@ impl Definition {
 
 pub(crate) fn on_off(is_on: bool) -> &'static str {
     if is_on { "on" } else { "off" }
-}
-
-pub(crate) fn size_text(bytes: u64) -> String {
-    with_unit(bytes.cast_signed(), BYTES)
 }
 
 /// Uses the largest unit that leaves a whole number.

@@ -6,8 +6,7 @@ mod values;
 
 use std::sync::Arc;
 
-pub(crate) use definitions::{DEFINITIONS, Definition, Kind, REPORTED, SERVER_VERSION};
-pub(crate) use definitions::{on_off, size_text};
+pub(crate) use definitions::{DEFINITIONS, Definition, Kind, REPORTED, SERVER_VERSION, on_off};
 use identity::Identity;
 use quorate_sql_functions::SettingScope;
 use quorate_sql_types::{Result, SqlError, SqlState};

@@ -48,12 +48,6 @@ impl Environment {
             None => {}
         }
         let time = |micros| Value::TimestampTz(Timestamp(micros));
-        let state = match activity.state {
-            SessionState::Idle => "idle",
-            SessionState::Active => "active",
-            SessionState::IdleInTransaction => "idle in transaction",
-            SessionState::Aborted => "idle in transaction (aborted)",
-        };
         fill!(
             out,
             client_addr = activity.client.map(|it| Value::Inet(it.ip().into())),
@@ -62,7 +56,7 @@ impl Environment {
             xact_start = activity.transaction_started.map(time),
             query_start = activity.query_started.map(time),
             state_change = time(activity.state_changed),
-            state = state,
+            state = activity.state.name(),
             query_id = activity.fingerprint,
             query = &activity.query,
             backend_type = "client backend",
@@ -108,7 +102,7 @@ impl Environment {
     }
 
     pub(super) async fn statement_rows(&self, mut out: Sink<'_>) -> Vec<Row> {
-        for (key, totals) in self.service.store.statements().await {
+        for (key, totals) in self.service.store.statements(usize::MAX).await {
             match self.may_watch(key.user) {
                 true => fill!(out, queryid = key.fingerprint, query = &totals.text),
                 false => fill!(out, query = HIDDEN),

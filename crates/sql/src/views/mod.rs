@@ -1,21 +1,19 @@
 //! The views whose rows come from the session or the cluster, not from the catalog.
 
 mod activity;
+mod cluster;
 
 use quorate_sql_catalog::Sink;
-use quorate_sql_schema::{Column, Row, Storage, VirtualScan, VirtualTable, oids};
-use quorate_sql_store::RangeRow;
-use quorate_sql_types::{Oid, Result, SqlError, SqlState, Type, Value};
+use quorate_sql_schema::{Catalog, Column, Row, Storage, VirtualScan, VirtualTable, oids};
+use quorate_sql_types::{Oid, Result, Type, Value};
 
 use crate::environment::Environment;
 use crate::settings::{DEFINITIONS, Definition, Kind};
 
-const NODES: Oid = oids::QUORATE + 1;
-const RANGES: Oid = oids::QUORATE + 2;
 const STATEMENTS: Oid = oids::QUORATE + 3;
 
-pub(crate) fn descriptors() -> [VirtualTable; 3] {
-    let view = |oid, name: &str, columns: &[(&str, Type)]| VirtualTable {
+fn view(oid: Oid, name: &str, columns: &[(&str, Type)]) -> VirtualTable {
+    VirtualTable {
         oid,
         schema: oids::QUORATE,
         name: name.into(),
@@ -23,25 +21,10 @@ pub(crate) fn descriptors() -> [VirtualTable; 3] {
         is_view: true,
         reader: oids::MONITOR,
         indexed: Vec::new(),
-    };
-    let nodes = [
-        ("id", Type::INT4),
-        ("address", Type::TEXT),
-        ("zone", Type::TEXT),
-        ("state", Type::TEXT),
-        ("replicas", Type::INT8),
-        ("leaders", Type::INT8),
-        ("bytes", Type::INT8),
-    ];
-    let ranges = [
-        ("id", Type::INT8),
-        ("table_name", Type::TEXT),
-        ("start_key", Type::TEXT),
-        ("end_key", Type::TEXT),
-        ("replicas", Type::INT4_ARRAY),
-        ("leader", Type::INT4),
-        ("bytes", Type::INT8),
-    ];
+    }
+}
+
+pub(crate) fn descriptors() -> impl Iterator<Item = VirtualTable> {
     let statements = [
         ("userid", Type::OID),
         ("dbid", Type::OID),
@@ -57,28 +40,8 @@ pub(crate) fn descriptors() -> [VirtualTable; 3] {
         ("rows", Type::INT8),
     ];
     let statements = view(STATEMENTS, "pg_stat_statements", &statements);
-    [
-        view(NODES, "nodes", &nodes),
-        // The borders of ranges are values from all tables.
-        VirtualTable { reader: oids::READ_ALL_DATA, ..view(RANGES, "ranges", &ranges) },
-        VirtualTable { schema: oids::PG_CATALOG, reader: oids::PUBLIC, ..statements },
-    ]
-}
-
-fn number(number: impl TryInto<i64>) -> Value {
-    number.try_into().map_or(Value::Null, Value::Int)
-}
-
-fn range_row(range: RangeRow) -> Row {
-    vec![
-        number(range.id),
-        range.table_name.map(Value::text).into(),
-        Value::text(range.start_key),
-        Value::text(range.end_key),
-        Value::array(range.replicas.into_iter().map(number).collect()),
-        range.leader.map(number).into(),
-        range.bytes.map(number).into(),
-    ]
+    let statements = VirtualTable { schema: oids::PG_CATALOG, reader: oids::PUBLIC, ..statements };
+    cluster::descriptors().into_iter().chain([statements])
 }
 
 impl Environment {
@@ -88,8 +51,9 @@ impl Environment {
         storage: &mut dyn Storage,
     ) -> Result<Vec<Row>> {
         match &*scan.table.name {
-            "nodes" => self.node_rows().await,
-            "ranges" => Ok(self.service.store.ranges().await?.into_iter().map(range_row).collect()),
+            _ if scan.table.schema == oids::QUORATE => {
+                Ok(cluster::rows(scan, &self.service.store.node().survey().await, &self.catalog))
+            }
             "pg_settings" => {
                 DEFINITIONS.iter().map(|it| self.setting_row(it, scan.table)).collect()
             }
@@ -119,49 +83,34 @@ impl Environment {
         Ok(rows)
     }
 
-    async fn node_rows(&self) -> Result<Vec<Row>> {
-        let store = &self.service.store;
-        let nodes = store.node().roster().nodes.clone();
-        let (ranges, status) = (store.ranges().await?, store.node().status());
-        let rows = nodes.into_iter().map(|node| {
-            let state = match status.nodes.get(&node.number).filter(|peer| peer.boot.is_some()) {
-                None => "unreachable",
-                Some(peer) if peer.is_disk_full => "disk full",
-                Some(_) => "live",
-            };
-            let id = node.number.0;
-            let held = || ranges.iter().filter(|range| range.replicas.contains(&id));
-            vec![
-                number(id),
-                Value::text(&node.address),
-                Value::text(&node.zone),
-                Value::text(state),
-                number(held().count()),
-                number(held().filter(|range| range.leader == Some(id)).count()),
-                number(held().filter_map(|range| range.bytes).sum::<u64>()),
-            ]
-        });
-        Ok(rows.collect())
-    }
-
     fn setting_row(&self, setting: &Definition, table: &VirtualTable) -> Result<Row> {
         let current = self.show(setting.name)?;
         let initial = self.settings.initial.get(setting.name).unwrap_or_default();
+        let of_cluster = setting.of_cluster();
         let in_base_unit =
             |text: &str| Value::text(setting.number(text).map_or(text.into(), |it| it.to_string()));
-        let field = |column: &Column| match (column.name.as_str(), setting.kind) {
+        let field = |column: &Column| match (column.name.as_str(), setting.values()) {
             ("name", _) => Value::text(setting.name),
             ("setting", _) => in_base_unit(&current),
+            ("reset_val", _) if of_cluster.is_some() => in_base_unit(&current),
             ("reset_val", _) => in_base_unit(initial),
-            ("boot_val", _) => in_base_unit(setting.default),
+            ("boot_val", _) => match of_cluster {
+                Some(it) => Value::text(self.service.store.setting(it, &Catalog::default())),
+                None => in_base_unit(setting.default),
+            },
             ("unit", _) => setting.base_unit().map(Value::text).into(),
             ("short_desc", _) => Value::text(setting.description),
+            ("context", _) if of_cluster.is_some() => Value::text("sighup"),
             ("context", Kind::ReadOnly) => Value::text("internal"),
             ("context", _) => Value::text("user"),
             ("vartype", Kind::Bool) => Value::text("bool"),
             ("vartype", Kind::Choice(_)) => Value::text("enum"),
             ("vartype", Kind::Integer { .. }) => Value::text("integer"),
             ("vartype", _) => Value::text("string"),
+            ("source", _) if of_cluster.is_some() => {
+                let stored = of_cluster.and_then(|it| it.stored(&self.catalog));
+                Value::text(stored.map_or("default", |_| "configuration file"))
+            }
             ("source", kind) if matches!(kind, Kind::ReadOnly) || current == setting.default => {
                 Value::text("default")
             }

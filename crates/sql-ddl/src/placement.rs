@@ -1,0 +1,149 @@
+//! ALTER SYSTEM, and the checks of rules for replicas.
+//!
+//! A rule that contradicts itself is an error. A rule that the present nodes cannot follow only gets a
+//! warning, because nodes come and go, and a dump must load into a smaller cluster.
+
+use std::collections::BTreeSet;
+
+use quorate_range_placement::{NodeState, Rule};
+use quorate_sql_schema::{Object, Relation, Settings, Table};
+use quorate_sql_store::{Claim, ClusterSetting, cluster_rule, rule_options, table_rule};
+use quorate_sql_types::{Notice, Result, SqlError, SqlState};
+
+use crate::Context;
+
+impl Context<'_> {
+    /// Without a name, it resets all settings.
+    pub(crate) async fn alter_system(
+        &mut self,
+        name: Option<&str>,
+        value: Option<&str>,
+    ) -> Result<()> {
+        if !self.is_superuser() {
+            return Err(match name {
+                Some(name) => {
+                    error!(INSUFFICIENT_PRIVILEGE, "permission denied to set parameter \"{name}\"")
+                }
+                None => error!(
+                    INSUFFICIENT_PRIVILEGE,
+                    "permission denied to perform ALTER SYSTEM RESET ALL"
+                ),
+            });
+        }
+        let setting = name.map(find_setting).transpose()?;
+        self.transaction.claim(&[Claim::Settings]).await?;
+        let mut values = self.catalog().settings().0.clone();
+        match (setting, value) {
+            (Some(it), Some(text)) => {
+                drop(values.insert(it.name().into(), it.normalize(it.name(), text)?))
+            }
+            (Some(it), None) => drop(values.remove(it.name())),
+            (None, _) => values.clear(),
+        }
+        self.transaction.put(Object::Settings(Settings(values).into()));
+        if setting.is_some_and(ClusterSetting::is_of_rule) && value.is_some() {
+            self.check_cluster_rule()?;
+        }
+        Ok(())
+    }
+
+    fn check_cluster_rule(&mut self) -> Result<()> {
+        let (catalog, rule) = (self.catalog().clone(), cluster_rule(self.catalog()));
+        check_leader_zone(rule.leader_zone.as_deref(), &rule)?;
+        self.warn_about(&rule);
+        let is_overruled = |it: &&Relation| matches!(it, Relation::Table(it) if check_leader_zone(own_leader_zone(it), &table_rule(&rule, it)).is_err());
+        if let Some(table) = catalog.all_relations().find(is_overruled) {
+            let message =
+                format!("the leader_zone of table \"{}\" is no longer permitted", table.name());
+            self.warn(message, "It has no effect until the zones of the table include it.");
+        }
+        Ok(())
+    }
+
+    /// For a table whose options for placement are new.
+    pub(crate) fn check_table_rule(&mut self, table: &Table) -> Result<()> {
+        if rule_options(table).next().is_none() {
+            return Ok(());
+        }
+        // Any role may create those, and could use up the limit of rules.
+        if self.catalog().is_temporary(table.schema) {
+            return Err(error!(
+                INVALID_TABLE_DEFINITION,
+                "a temporary table cannot have its own placement"
+            ));
+        }
+        let rule = table_rule(&cluster_rule(self.catalog()), table);
+        check_leader_zone(own_leader_zone(table), &rule)?;
+        self.warn_about(&rule);
+        Ok(())
+    }
+
+    fn warn_about(&mut self, Rule { replicas, zones, leader_zone }: &Rule) {
+        let roster = self.transaction.roster();
+        let nodes = roster.nodes.iter().filter(|node| node.state == NodeState::Active);
+        let known =
+            BTreeSet::from_iter(nodes.clone().map(|it| &*it.zone).filter(|it| !it.is_empty()));
+        let named = BTreeSet::from_iter(zones.iter().chain(leader_zone).map(String::as_str));
+        for zone in named.difference(&known) {
+            let hint = match Vec::from_iter(known.iter().copied()).join(", ") {
+                list if list.is_empty() => "Start nodes with --zone.".to_owned(),
+                list => format!("The nodes are in these zones: {list}."),
+            };
+            self.warn(format!("no node is in zone \"{zone}\""), &hint);
+        }
+        let permitted = nodes.filter(|it| zones.is_empty() || zones.contains(&it.zone)).count();
+        if (1..*replicas).contains(&permitted) {
+            let holder =
+                if zones.is_empty() { "the cluster has" } else { "the permitted zones have" };
+            let message =
+                format!("{replicas} replicas need {replicas} nodes, but {holder} {permitted}");
+            self.warn(message, "The cluster follows the rule once enough nodes have joined.");
+        }
+        if replicas.is_multiple_of(2) {
+            let message =
+                format!("{replicas} replicas survive no more failures than {}", replicas - 1);
+            self.warn(
+                message,
+                "A range needs a majority of its replicas, so choose an odd number.",
+            );
+        }
+        if *replicas == 1 && roster.nodes.len() > 1 {
+            let hint = "While that node is down, schema changes also fail in the whole cluster.";
+            self.warn("a single replica is lost with its node".into(), hint);
+        }
+    }
+
+    fn warn(&mut self, message: String, hint: &str) {
+        let mut warning = Notice::warning(SqlState::WARNING, message);
+        warning.report.hint = Some(hint.into());
+        self.notices.push(warning);
+    }
+}
+
+fn find_setting(name: &str) -> Result<ClusterSetting> {
+    ClusterSetting::all().find(|it| it.name() == name).ok_or_else(|| {
+        let error = match name.starts_with("quorate.") {
+            true => error!(UNDEFINED_OBJECT, "unrecognized configuration parameter \"{name}\""),
+            false => SqlError::unsupported(format_args!("ALTER SYSTEM for \"{name}\"")),
+        };
+        let names = Vec::from_iter(ClusterSetting::all().map(ClusterSetting::name));
+        error.with_hint(format!("ALTER SYSTEM sets {}.", names.join(", ")))
+    })
+}
+
+fn own_leader_zone(table: &Table) -> Option<&str> {
+    let (_, zone) = rule_options(table).find(|(it, _)| *it == ClusterSetting::LeaderZone)?;
+    Some(zone).filter(|zone| !zone.is_empty())
+}
+
+fn check_leader_zone(zone: Option<&str>, Rule { zones, .. }: &Rule) -> Result<()> {
+    match zone.filter(|zone| !zones.is_empty() && zones.iter().all(|it| it != zone)) {
+        None => Ok(()),
+        Some(zone) => Err(error!(
+            INVALID_PARAMETER_VALUE,
+            "leader_zone \"{zone}\" is not among the permitted zones \"{}\"",
+            zones.join(",")
+        )
+        .with_hint("Add it to the zones, or reset leader_zone first.")),
+    }
+}

@@ -1,0 +1,190 @@
+//! Derives the rules for spans from the catalog, and gives them to the system range.
+//!
+//! DDL writes only the catalog. So rules commit and roll back with it, and follow new storages.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use quorate_range_placement::{Policy, RULED_SPANS_MAX, Roster, Rule, RuledSpan, Span};
+use quorate_sql_schema::{Catalog, Object, Relation, StorageId, Table};
+use quorate_sql_types::{Result, SqlError, SqlState};
+
+use super::ClusterSetting;
+use super::names::storage_of;
+use super::settings::pace;
+use crate::SqlTransaction;
+use crate::format::keys;
+use crate::schema::Changes;
+use crate::store::Shared;
+
+/// Milliseconds between two comparisons of versions.
+const WATCH_MS: u64 = 250;
+
+/// The rule of the catalog, and of tables without options.
+pub fn cluster_rule(catalog: &Catalog) -> Rule {
+    let mut rule = Rule::default();
+    for setting in ClusterSetting::all() {
+        setting.stored(catalog).inspect(|value| setting.apply(value, &mut rule));
+    }
+    rule
+}
+
+/// The options of a table that override the cluster's rule, with their values.
+pub fn rule_options(table: &Table) -> impl Iterator<Item = (ClusterSetting, &str)> {
+    let pairs = table.options.iter().filter_map(|option| option.split_once('='));
+    pairs.filter_map(|(name, value)| Some((ClusterSetting::of_option(name)?, value)))
+}
+
+/// The rule of a table. A leader's zone counts only if the table may be there.
+pub fn table_rule(cluster: &Rule, table: &Table) -> Rule {
+    let mut rule = cluster.clone();
+    rule_options(table).for_each(|(setting, value)| setting.apply(value, &mut rule));
+    rule.leader_zone.take_if(|zone| !rule.zones.is_empty() && !rule.zones.contains(zone));
+    rule
+}
+
+/// The table whose options cover a relation, if it has any.
+fn ruler<'a>(catalog: &'a Catalog, relation: &'a Relation) -> Option<&'a Table> {
+    let table = match relation {
+        Relation::Table(table) | Relation::Index(table, _) => table,
+        // An insert needs the sequence too.
+        Relation::Sequence(sequence) => catalog.table(sequence.owned_by?.table)?,
+        _ => return None,
+    };
+    rule_options(table).next().map(|_| &**table)
+}
+
+fn rulers(catalog: &Catalog) -> BTreeMap<StorageId, Option<&Table>> {
+    catalog.all_relations().filter_map(|it| Some((storage_of(it)?, ruler(catalog, it)))).collect()
+}
+
+/// Counts storages, although neighbours may share a span. Otherwise a TRUNCATE could exceed the limit.
+pub(crate) fn check_rule_count(catalog: &Catalog) -> Result<()> {
+    if rulers(catalog).values().flatten().count() <= RULED_SPANS_MAX {
+        return Ok(());
+    }
+    let message = format!(
+        "at most {RULED_SPANS_MAX} tables, indexes and sequences can have their own placement"
+    );
+    Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message)
+        .with_hint("Set the most common rule with ALTER SYSTEM, and RESET it on its tables."))
+}
+
+fn derive(catalog: &Catalog) -> Policy {
+    let (default, mut spans) = (cluster_rule(catalog), Vec::<RuledSpan>::new());
+    let mut is_after_span = false;
+    for (storage, table) in rulers(catalog) {
+        let rule = table.map(|table| table_rule(&default, table)).filter(|rule| *rule != default);
+        let is_adjacent = std::mem::replace(&mut is_after_span, rule.is_some());
+        let (Some(rule), Span { start, end }) = (rule, keys::all_of(storage)) else { continue };
+        match spans.last_mut().filter(|_| is_adjacent) {
+            Some(last) if last.rule == rule => last.span.end = end,
+            last => {
+                // The unused keys between two spans would need a range of their own.
+                let start = last.map_or(start, |last| last.span.end.clone());
+                spans.push(RuledSpan { span: Span { start, end }, rule });
+            }
+        }
+    }
+    Policy { version: catalog.version().committed, settings: pace(catalog), default, spans }
+}
+
+impl Shared {
+    /// Works only on the leader of the system range. Most versions of the catalog change no rule, and
+    /// cause no write.
+    pub(crate) async fn publish_policy(self: Arc<Self>) {
+        let mut compared = None;
+        loop {
+            self.sleep(WATCH_MS).await;
+            let (Some(stored), catalog) = (self.node.led_policy(), self.catalog()) else {
+                continue;
+            };
+            // A catalog that is not loaded has the version 0.
+            let version = catalog.version().committed;
+            if version <= stored.version || compared == Some((version, stored.version)) {
+                continue;
+            }
+            let policy = derive(&catalog);
+            let is_same = policy == Policy { version, ..Policy::clone(&stored) };
+            if is_same || self.node.set_policy(policy).await.is_ok() {
+                compared = Some((version, stored.version));
+            }
+        }
+    }
+}
+
+impl SqlTransaction {
+    /// The nodes of the cluster, as far as this one knows.
+    pub fn roster(&self) -> Arc<Roster> {
+        self.shared.node.roster()
+    }
+
+    pub(crate) fn changes_ruled_relation(&self, changes: &Changes) -> bool {
+        changes.values().flatten().any(|object| match object {
+            Object::Table(table) => rule_options(table).next().is_some(),
+            Object::Sequence(it) => {
+                ruler(self.catalog(), &Relation::Sequence(it.clone())).is_some()
+            }
+            _ => false,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_sql_schema::Settings;
+
+    use super::*;
+
+    /// Table `n` has the storage `10 * n`.
+    fn catalog(options: &[&str]) -> Catalog {
+        let mut catalog = Catalog::default();
+        for (oid, options) in (1..).zip(options) {
+            let (name, options) = (format!("t{oid}"), options.split(' ').map(Into::into).collect());
+            let table =
+                Table { oid, name, options, storage: StorageId(10 * oid), ..Table::default() };
+            catalog.put(Object::Table(table.into()));
+        }
+        catalog
+    }
+
+    #[test]
+    fn neighbours_share_a_span_or_a_border() {
+        let options = ["replicas=5", "replicas=5", "replicas=1", "", "replicas=1", "replicas=3"];
+        let of = |storage| keys::all_of(StorageId(storage));
+        let spans =
+            derive(&catalog(&options)).spans.into_iter().map(|it| (it.span, it.rule.replicas));
+        assert_eq!(
+            Vec::from_iter(spans),
+            [
+                (Span::new(of(10).start, of(20).end), 5),
+                (Span::new(of(20).end, of(30).end), 1),
+                (of(50), 1)
+            ]
+        );
+    }
+
+    #[test]
+    fn a_table_inherits_what_it_leaves_unset() {
+        let mut catalog = catalog(&["replicas=5", "zones=c", "zones= leader_zone="]);
+        let settings = [("quorate.zones", "a,b"), ("quorate.leader_zone", "a")];
+        let settings = Settings(settings.map(|(name, value)| (name.into(), value.into())).into());
+        catalog.put(Object::Settings(settings.into()));
+        let rules = derive(&catalog).spans.into_iter().map(|RuledSpan { rule, .. }| {
+            format!(
+                "{}/{}/{}",
+                rule.replicas,
+                rule.zones.concat(),
+                rule.leader_zone.unwrap_or_default()
+            )
+        });
+        assert_eq!(Vec::from_iter(rules), ["5/ab/a", "3/c/", "3//"]);
+    }
+
+    #[test]
+    fn only_tables_with_a_rule_count_towards_the_limit() {
+        let most = vec!["replicas=5"; RULED_SPANS_MAX];
+        let fits = |last| check_rule_count(&catalog(&[&most[..], &[last]].concat())).is_ok();
+        assert_eq!(["fillfactor=50", "zones=a"].map(fits), [true, false]);
+    }
+}

@@ -1,0 +1,80 @@
+//! Makes the catalog safe to use after a forced recovery.
+//!
+//! Any range may then be turned back or empty, while the others keep what came later: bans, rows with
+//! their IDs, and data of tables that the catalog has forgotten. So every counter leaps beyond the
+//! numbers that it may have handed out. The first node that joins afterwards does that, under the
+//! lock of the head.
+
+use std::collections::BTreeSet;
+
+use quorate_range_txn::{Direction, Epoch, Pass, ScanOptions, Transaction};
+use quorate_sql_schema::{Catalog, Object, ObjectId, StorageId, oids};
+
+use super::{Changes, Head};
+use crate::errors::Attempt;
+use crate::format::{keys, record};
+use crate::sequences::raise_oid_counter;
+use crate::store::Shared;
+
+/// More than the joins between two recoveries. Each row stores an epoch, so it should stay short.
+const EPOCH_LEAP: u64 = 1 << 24;
+/// More than the changes of the catalog between two recoveries.
+const VERSION_LEAP: u64 = 1 << 40;
+/// Added to the highest OID that a key reveals. Constraints and the labels of enums have no keys.
+const OID_LEAP: u32 = 1 << 20;
+
+impl Shared {
+    pub(super) async fn repair_catalog(
+        &self,
+        transaction: &mut Transaction,
+        head: &mut Head,
+    ) -> Attempt {
+        let reader = self.node.transactions();
+        let mut objects = Vec::<Object>::new();
+        for row in reader.scan(keys::all_objects(), ScanOptions::default()).await? {
+            objects.push(record::decode(&row.value)?);
+        }
+
+        // A dropped table may have returned. Its erasure would then take new rows too.
+        let mut storages = BTreeSet::from_iter(objects.iter().flat_map(Object::storages));
+        for row in reader.scan(keys::all_dropped(), ScanOptions::default()).await? {
+            if !storages.insert(record::decode(&row.value)?) {
+                transaction.delete_blind(row.key).await?;
+            }
+        }
+
+        let last = ScanOptions {
+            direction: Direction::Backward,
+            limit: Some(1),
+            ..ScanOptions::default()
+        };
+        let last = reader.scan(keys::all_data(), last).await?;
+        storages.extend(last.iter().filter_map(|row| Some(keys::split(&row.key)?.0)));
+        let named = objects.iter().filter_map(|object| match object.id() {
+            ObjectId::Oid(oid)
+            | ObjectId::Properties(oid)
+            | ObjectId::Statistics(StorageId(oid)) => Some(oid),
+            ObjectId::Settings => None,
+        });
+        let highest = named.chain(storages.last().map(|it| it.0)).max().unwrap_or(0);
+        raise_oid_counter(transaction, highest.saturating_add(OID_LEAP)).await?;
+
+        // The head may have forgotten members and bans, so all earlier epochs depart.
+        head.recovered = self.recovered;
+        head.last_epoch = head.last_epoch.max(Epoch(u64::from(self.recovered) * EPOCH_LEAP));
+        head.members.clear();
+        let (roster, epoch) = (self.node.roster(), head.last_epoch);
+        head.departed = roster.nodes.iter().map(|it| Pass { node: it.number, epoch }).collect();
+        head.version = head.version.max(u64::from(self.recovered) * VERSION_LEAP);
+        head.recent.clear();
+        head.add_version(transaction, &missing_first_objects(&objects)).await
+    }
+}
+
+/// An operator needs the first superuser, and some database.
+fn missing_first_objects(objects: &[Object]) -> Changes {
+    let has_database = objects.iter().any(|it| matches!(it, Object::Database(_)));
+    let is_needed = |id| id == ObjectId::Oid(oids::FIRST_ROLE) || !has_database;
+    let first = Catalog::first_objects().into_iter().map(|object| (object.id(), Some(object)));
+    first.filter(|(id, _)| is_needed(*id) && objects.iter().all(|it| it.id() != *id)).collect()
+}
