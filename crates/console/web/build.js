@@ -1,11 +1,17 @@
-// Builds the pages into ../dist, which the crate embeds. With --check, only compares them with the
-// files there. With --tests, builds the tests into .built.
+// Builds the pages into the dist of the crate that embeds them. With --check, only compares them
+// with the files there. With --tests, builds the tests into .built.
 
 import { readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { basename } from "node:path";
 import { build } from "esbuild";
 
 const DIST = "../dist";
+const SQL_DIST = "../../sql-console/dist";
+
+/** Where a built file belongs. */
+function pathOf(name) {
+  return `${name.startsWith("sql") ? SQL_DIST : DIST}/${name}`;
+}
 
 /** The licence of a bundled library, as a comment. */
 function licence(name) {
@@ -19,6 +25,8 @@ async function pages() {
       playground: "src/playground/main.tsx",
       ui: "src/ui/main.tsx",
       style: "src/style.css",
+      sql: "src/sql/main.tsx",
+      "sql-style": "src/sql/sql.css",
     },
     outdir: DIST,
     bundle: true,
@@ -33,15 +41,17 @@ async function pages() {
     "playground.js": ["preact"],
     "ui.js": ["preact"],
     "style.css": ["uplot"],
+    "sql.js": ["preact", "uplot"],
+    "sql-style.css": ["uplot"],
   };
   const files = new Map();
   for (const { path, text } of outputFiles) {
-    files.set(basename(path), libraries[basename(path)].map(licence).join("") + text);
+    files.set(pathOf(basename(path)), libraries[basename(path)].map(licence).join("") + text);
   }
   for (const name of readdirSync("public")) {
-    files.set(name, readFileSync(`public/${name}`, "utf8"));
+    files.set(pathOf(name), readFileSync(`public/${name}`, "utf8"));
   }
-  return files;
+  return files.set(`${SQL_DIST}/icon.svg`, files.get(pathOf("icon.svg")));
 }
 
 if (process.argv.includes("--tests")) {
@@ -55,19 +65,16 @@ if (process.argv.includes("--tests")) {
   });
 } else if (process.argv.includes("--check")) {
   const files = await pages();
-  const present = new Map(
-    readdirSync(DIST).map((it) => [it, readFileSync(`${DIST}/${it}`, "utf8")]),
-  );
+  const paths = [DIST, SQL_DIST].flatMap((dist) => readdirSync(dist).map((it) => `${dist}/${it}`));
+  const present = new Map(paths.map((it) => [it, readFileSync(it, "utf8")]));
   const names = new Set([...files.keys(), ...present.keys()]);
   const outdated = [...names].filter((name) => files.get(name) !== present.get(name));
   if (outdated.length > 0) {
-    console.error(
-      `${outdated.join(", ")} in dist differ from the sources: run cargo xtask web build`,
-    );
+    console.error(`${outdated.join(", ")} differ from the sources: run cargo xtask web build`);
     process.exitCode = 1;
   }
 } else {
-  for (const [name, text] of await pages()) {
-    writeFileSync(`${DIST}/${name}`, text);
+  for (const [path, text] of await pages()) {
+    writeFileSync(path, text);
   }
 }

@@ -55,6 +55,9 @@ pub(crate) struct PortFlags {
     /// Maximum number of SQL sessions on this node [default: one for each 2MiB of --memory].
     #[arg(long, value_name = "N")]
     pub(crate) max_connections: Option<NonZeroU16>,
+    /// Serve no console at --http-address, so that this port accepts no logins or queries.
+    #[arg(long)]
+    pub(crate) no_console: bool,
 }
 
 /// The flags of `quorate sql shell`.

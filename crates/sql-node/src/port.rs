@@ -11,9 +11,12 @@ use std::{fs, io};
 use quorate_net::rate_limit::RateLimit;
 use quorate_net::socket::{Listener, Socket};
 use quorate_range_cluster::Node;
-use quorate_range_node::{Guest, GuestError, MetricsPage, Premises, contain_panic};
+use quorate_range_node::{
+    Guest, GuestError, HttpRequest, HttpResponse, MetricsPage, Premises, contain_panic,
+};
 use quorate_range_txn::Task;
 use quorate_sql::{Limits, Password, Service};
+use quorate_sql_console::{Console, Exposure};
 use quorate_sql_wire::{FirstUser, PROTOCOL_NAME, Server, Settings};
 use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -40,6 +43,7 @@ pub(crate) struct SqlPort {
 
 struct Open {
     server: Server,
+    console: Arc<Console>,
     premises: Premises,
     limits: Limits,
     refuses_first_user: bool,
@@ -90,9 +94,17 @@ impl SqlPort {
             // The least value holds the largest row in hexadecimal.
             message_bytes_max: (memory / 64).clamp(5 << 20, 64 << 20),
         };
+        let exposure = match premises.is_insecure() {
+            false => Exposure::Guarded,
+            true if address.is_loopback() => Exposure::Plaintext,
+            true => Exposure::Open,
+        };
+        let refuses_first_user = matches!(settings.first_user, FirstUser::Refused);
+        let server = Server::new(settings);
         Ok(Open {
-            refuses_first_user: matches!(settings.first_user, FirstUser::Refused),
-            server: Server::new(settings),
+            refuses_first_user,
+            console: Arc::new(Console::new(server.authenticator(), exposure)),
+            server,
             limits: Limits { work_bytes: memory / 5, cache_bytes: memory / 32, connections_max },
             premises,
         })
@@ -193,6 +205,17 @@ impl Guest for SqlPort {
                 tokio::spawn(warn_if_locked_out(Arc::clone(&service)));
             }
             open.server.watch_clients().await;
+        })
+    }
+
+    fn http(self: Arc<Self>, asked: HttpRequest) -> Task<Option<HttpResponse>> {
+        Box::pin(async move {
+            let is_wanted = !self.flags.no_console && Console::has_path(asked.request.uri().path());
+            let console = Arc::clone(&self.open.get().filter(|_| is_wanted)?.console);
+            let serving = self.serving().clone().filter(|it| it.service.strong_count() > 0);
+            let Serving { service, tasks } = serving
+                .unwrap_or_else(|| Serving { service: Weak::new(), tasks: Handle::current() });
+            Some(crate::console::respond(console, asked, service, tasks).await)
         })
     }
 

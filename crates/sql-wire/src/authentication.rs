@@ -9,6 +9,7 @@ use pgwire::api::auth::sasl::scram::{
 use pgwire::messages::startup::{Authentication, SASLInitialResponse};
 use quorate_sql::Password;
 use quorate_sql_types::{Result, SqlError, SqlState};
+use ring::digest::{SHA256, digest};
 use ring::hmac;
 
 use crate::connection::Connection;
@@ -19,6 +20,8 @@ pub(crate) const FIRST_USER: &str = "postgres";
 const MECHANISM: &str = "SCRAM-SHA-256";
 const BOUND_MECHANISM: &str = "SCRAM-SHA-256-PLUS";
 const SALT_BYTES: usize = 16;
+/// A user can store any verifier. The node itself hashes a password this often at most.
+const ITERATIONS_MAX: usize = 1_000_000;
 
 /// How the user `postgres` logs in while the database has no password for it.
 pub enum FirstUser {
@@ -30,7 +33,8 @@ pub enum FirstUser {
     Refused,
 }
 
-pub(crate) struct Authenticator {
+/// Decides what each user must prove.
+pub struct Authenticator {
     trusts_first_user: bool,
     /// Salted.
     first_password: Option<Vec<u8>>,
@@ -53,22 +57,39 @@ impl Authenticator {
         authenticator
     }
 
-    /// What the client must prove. `None` if it needs no password.
-    pub(crate) fn secret(&self, user: &str, password: &Password) -> Option<ScramSecret> {
-        let is_first = user == FIRST_USER && matches!(password, Password::None);
-        if is_first && self.trusts_first_user {
-            return None;
-        }
+    /// Whether a client of the SQL port needs no password for this user.
+    pub fn trusts(&self, user: &str, password: &Password) -> bool {
+        self.trusts_first_user && user == FIRST_USER && *password == Password::None
+    }
+
+    /// Checks a password that has arrived as text. That takes milliseconds, also for an unknown user.
+    pub fn verifies(&self, user: &str, password: &Password, given: &str) -> bool {
+        let ScramSecret::Verifier {
+            salt,
+            iterations: iterations @ 1..=ITERATIONS_MAX,
+            stored_key,
+            ..
+        } = self.secret(user, password)
+        else {
+            return false;
+        };
+        let salted =
+            hmac::Key::new(hmac::HMAC_SHA256, &gen_salted_password(given, &salt, iterations));
+        let key = digest(&SHA256, hmac::sign(&salted, b"Client Key").as_ref());
+        // This compares the keys in constant time.
+        hmac::verify(&self.salt_key, &stored_key, hmac::sign(&self.salt_key, key.as_ref()).as_ref())
+            .is_ok()
+    }
+
+    /// What the client must prove.
+    pub(crate) fn secret(&self, user: &str, password: &Password) -> ScramSecret {
+        let is_first = user == FIRST_USER && *password == Password::None;
         let stored = if let Password::Verifier(it) = password { parse_verifier(it) } else { None };
-        stored.or_else(|| {
+        stored.unwrap_or_else(|| {
             let unguessable = || rand::random::<[u8; 32]>().into();
             let password =
                 self.first_password.clone().filter(|_| is_first).unwrap_or_else(unguessable);
-            Some(ScramSecret::verifier_from_salted_password(
-                self.salt(user),
-                password,
-                SCRAM_ITERATIONS,
-            ))
+            ScramSecret::verifier_from_salted_password(self.salt(user), password, SCRAM_ITERATIONS)
         })
     }
 

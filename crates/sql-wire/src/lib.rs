@@ -9,7 +9,7 @@ mod registry;
 mod server;
 mod startup;
 
-pub use authentication::FirstUser;
+pub use authentication::{Authenticator, FirstUser};
 use quorate_sql_types::{SqlError, SqlState};
 pub use server::{Server, Settings};
 

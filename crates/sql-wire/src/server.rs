@@ -55,7 +55,7 @@ pub struct Settings {
 /// Serves the connections of one port.
 pub struct Server {
     settings: Settings,
-    authenticator: Authenticator,
+    authenticator: Arc<Authenticator>,
     sessions: Registry,
     large_messages: Arc<Semaphore>,
     is_draining: AtomicBool,
@@ -72,13 +72,18 @@ impl Server {
     /// A server without sessions.
     pub fn new(settings: Settings) -> Self {
         Self {
-            authenticator: Authenticator::new(&settings.first_user),
+            authenticator: Arc::new(Authenticator::new(&settings.first_user)),
             sessions: Registry::default(),
             large_messages: Arc::new(Semaphore::new(2 * settings.message_bytes_max)),
             is_draining: AtomicBool::new(false),
             warnings: RateLimit::default(),
             settings,
         }
+    }
+
+    /// Lets another port admit the same users.
+    pub fn authenticator(&self) -> Arc<Authenticator> {
+        Arc::clone(&self.authenticator)
     }
 
     /// The clients that have logged in.
@@ -202,8 +207,9 @@ impl Server {
         })?;
         // The handshake has verified the certificate.
         if connection.stream.client_name().as_ref() != Some(&login.user)
-            && let Some(secret) = self.authenticator.secret(&login.user, &password)
+            && !self.authenticator.trusts(&login.user, &password)
         {
+            let secret = self.authenticator.secret(&login.user, &password);
             let proof = connection.demand_proof(&login.user, secret, certificate.as_deref());
             timeout(LOGIN_TIMEOUT, proof).await.map_err(lost)??;
         }

@@ -41,9 +41,12 @@ export async function visit(
   const context = await browser.newContext({ viewport: WIDE, ignoreHTTPSErrors: true });
   context.setDefaultTimeout(PATIENCE_MS);
   if (process.env.QUORATE_FRESH_PAGES) {
-    await context.route(/\.(js|css)$/, (route) =>
-      route.fulfill({ path: `../dist/${basename(route.request().url())}` }),
-    );
+    await context.route(/\.(js|css)$/, (route) => {
+      const name = basename(route.request().url());
+      return route.fulfill({
+        path: `../../${name.startsWith("sql") ? "sql-console" : "console"}/dist/${name}`,
+      });
+    });
   }
   const page = await context.newPage();
   const problems: string[] = [];

@@ -1,7 +1,7 @@
 // What `quorate doctor` would report, at the top of every page.
 
 import { counted } from "../shared/format";
-import { Badge, Notice } from "../shared/layout";
+import { Badge, Notice, WithCode } from "../shared/layout";
 import { type Frame, nameOf, outage } from "./frame";
 
 export function Findings({ frame }: { frame: Frame }) {
@@ -19,9 +19,7 @@ export function Findings({ frame }: { frame: Frame }) {
             </Badge>
             <b>{sentence(problem, frame)}</b>
             <p>
-              {sentence(remedy, frame)
-                .split("`")
-                .map((part, at) => (at % 2 ? <code key={at}>{part}</code> : part))}
+              <WithCode text={sentence(remedy, frame)} />
             </p>
           </li>
         ))}

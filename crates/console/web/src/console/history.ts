@@ -1,12 +1,9 @@
 // The last hour of every member: loaded once, and then extended from the frames.
 
 import { useEffect, useRef, useState } from "preact/hooks";
+import { GAP_MS, HOUR_MS } from "../shared/points";
 import { callConsole } from "./api";
 import type { Frame, Point } from "./frame";
-
-/** Members record a point every five seconds. A longer time between two points is a gap. */
-export const GAP_MS = 8000;
-export const HOUR_MS = 3_600_000;
 
 /** The points of each member by its ID, the oldest first. */
 export type History = Record<string, Point[]>;

@@ -4,10 +4,11 @@ import { render } from "preact";
 import { useCallback, useEffect, useMemo, useState } from "preact/hooks";
 import { messageOf } from "../shared/format";
 import { Badge, ConnectionBadge, Problem, Shell } from "../shared/layout";
+import { Login } from "../shared/login";
 import { mayLeave, useRoute } from "../shared/route";
 import { useStream } from "../shared/stream";
 import { Actions } from "./actions";
-import { callConsole, currentUser, headers, logOut, type Session } from "./api";
+import { callConsole, currentUser, headers, logIn, logOut, type Session } from "./api";
 import { ConsulKeysPage } from "./consul/keys";
 import { ServicesPage } from "./consul/services";
 import { Findings, FirstFailure } from "./findings";
@@ -15,7 +16,6 @@ import { type Frame, isRoot, outage } from "./frame";
 import { type History, useHistory } from "./history";
 import { KeysPage } from "./keys/page";
 import { LeasesPage } from "./leases";
-import { Login } from "./login";
 import { MaintenancePage } from "./maintenance";
 import { MembersPage } from "./members";
 import { Overview } from "./overview";
@@ -35,6 +35,7 @@ const PAGES: [page: string, title: string, isShown: (frame: Frame) => boolean][]
   ["consul-keys", "Consul keys", hasServices],
 ];
 const NEED_JSON_API = ["keys", "leases", "users", "maintenance"];
+const NO_LOGIN = "Logins need the JSON API, which --enable-grpc-gateway turns on.";
 
 function App() {
   const [session, setSession] = useState<Session>();
@@ -51,7 +52,14 @@ function App() {
   if (session && !session.needs_login) return <Console {...{ session, refresh, restart }} />;
   return (
     <Shell name="console" icon={ICON} pages={[]} current="">
-      {session && <Login hasJsonApi={session.has_json_api} onDone={restart} />}
+      {session && (
+        <Login
+          note="This cluster has authentication on."
+          obstacle={session.has_json_api ? undefined : NO_LOGIN}
+          logIn={logIn}
+          onDone={restart}
+        />
+      )}
       {!session && problem && (
         <Problem>Cannot open the console: {problem}. Reload the page.</Problem>
       )}

@@ -1,7 +1,7 @@
 // The first page: the state of the cluster, its last hour, and the resources of this member.
 
 import { clock, count, counted } from "../shared/format";
-import { Badge, Card, Table, termClass } from "../shared/layout";
+import { Badge, Card, Figures, Table, termClass } from "../shared/layout";
 import { Charts } from "./charts";
 import { type Frame, nameOf, outage } from "./frame";
 import type { History } from "./history";
@@ -33,14 +33,7 @@ export function Overview({ frame, history }: { frame: Frame; history: History })
           {nameOf(frame, frame.own)}
         </p>
       </div>
-      <dl class="figures">
-        {figures.map(([label, value]) => (
-          <div key={label} class="card">
-            <dt>{label}</dt>
-            <dd>{count(value)}</dd>
-          </div>
-        ))}
-      </dl>
+      <Figures figures={figures.map(([label, value]) => [label, count(value)])} />
       <div class="grid">
         <MemberSummary frame={frame} />
         <Leaders frame={frame} />

@@ -6,6 +6,10 @@ export function count(value: number | null | undefined): string {
   return value == null ? NONE : Math.round(value).toLocaleString("en-US");
 }
 
+export function rate(value: number | null | undefined): string {
+  return value != null && value < 10 ? String(Number(value.toFixed(1))) : count(value);
+}
+
 export function counted(value: number, noun: string): string {
   return `${count(value)} ${noun}${value === 1 ? "" : "s"}`;
 }

@@ -179,6 +179,24 @@ export function Notice({ children }: { children: ComponentChildren }) {
   return children ? <p class="notice">{children}</p> : null;
 }
 
+export function Figures({ figures }: { figures: [label: string, value: string][] }) {
+  return (
+    <dl class="figures">
+      {figures.map(([label, value]) => (
+        <div key={label} class="card">
+          <dt>{label}</dt>
+          <dd>{value}</dd>
+        </div>
+      ))}
+    </dl>
+  );
+}
+
+/** Sets the parts between backticks as code. */
+export function WithCode({ text }: { text: string }) {
+  return <>{text.split("`").map((part, at) => (at % 2 ? <code key={at}>{part}</code> : part))}</>;
+}
+
 export function Fact({ name, value }: { name: string; value: ComponentChildren }) {
   return (
     <div>

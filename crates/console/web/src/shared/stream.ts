@@ -8,11 +8,15 @@ const SILENCE_MS_MAX = 5000;
 
 export type Connection = "connecting" | "live" | "lost" | "full" | "refused";
 
-/** `headers` must keep its identity between renders. A hidden page closes its stream. */
+/**
+ * `headers` must keep its identity between renders. With a body, the request is a POST. A hidden
+ * page closes its stream.
+ */
 export function useStream<T>(
   url: string,
   headers: Record<string, string>,
   receive: (line: T) => void,
+  body?: string,
 ): Connection {
   const [connection, setConnection] = useState<Connection>("connecting");
   const isVisible = useIsVisible();
@@ -23,7 +27,8 @@ export function useStream<T>(
     const ended = new AbortController();
     let retry: number | undefined;
     const connect = async () => {
-      const end = await read<T>(url, headers, ended.signal, (line) => {
+      const request = { headers, body, method: body === undefined ? "GET" : "POST" };
+      const end = await read<T>(url, request, ended.signal, (line) => {
         setConnection("live");
         receiver.current(line);
       });
@@ -36,14 +41,14 @@ export function useStream<T>(
       ended.abort();
       clearTimeout(retry);
     };
-  }, [url, headers, isVisible]);
+  }, [url, headers, body, isVisible]);
   return connection;
 }
 
 /** Returns why the stream ended. */
 async function read<T>(
   url: string,
-  headers: Record<string, string>,
+  request: RequestInit,
   ended: AbortSignal,
   receive: (line: T) => void,
 ): Promise<Connection> {
@@ -51,7 +56,10 @@ async function read<T>(
   const watch = () => window.setTimeout(() => silent.abort(), SILENCE_MS_MAX);
   let watchdog = watch();
   try {
-    const response = await fetch(url, { headers, signal: AbortSignal.any([ended, silent.signal]) });
+    const response = await fetch(url, {
+      ...request,
+      signal: AbortSignal.any([ended, silent.signal]),
+    });
     if (response.status === 401) return "refused";
     if (response.status === 429) return "full";
     if (!response.ok || !response.body) return "lost";

@@ -1,11 +1,18 @@
-// Asks for a user and a password while authentication is on.
+// Asks for a user and a password.
 
 import { useState } from "preact/hooks";
-import { messageOf } from "../shared/format";
-import { Problem } from "../shared/layout";
-import { logIn } from "./api";
+import { messageOf } from "./format";
+import { Problem } from "./layout";
 
-export function Login({ hasJsonApi, onDone }: { hasJsonApi: boolean; onDone: () => void }) {
+interface LoginProps {
+  note: string;
+  /** Why no login can succeed. */
+  obstacle?: string;
+  logIn: (user: string, password: string) => Promise<void>;
+  onDone: () => void;
+}
+
+export function Login({ note, obstacle, logIn, onDone }: LoginProps) {
   const [problem, setProblem] = useState("");
   const submit = (form: HTMLFormElement) => {
     const fields = new FormData(form);
@@ -21,7 +28,7 @@ export function Login({ hasJsonApi, onDone }: { hasJsonApi: boolean; onDone: () 
       }}
     >
       <h1>Log in</h1>
-      <p class="quiet">This cluster has authentication on.</p>
+      <p class="quiet">{note}</p>
       <label>
         User
         <input name="user" autocomplete="username" required />
@@ -30,10 +37,8 @@ export function Login({ hasJsonApi, onDone }: { hasJsonApi: boolean; onDone: () 
         Password
         <input name="password" type="password" autocomplete="current-password" />
       </label>
-      <Problem>
-        {hasJsonApi ? problem : "Logins need the JSON API, which --enable-grpc-gateway turns on."}
-      </Problem>
-      <button type="submit" class="primary" disabled={!hasJsonApi}>
+      <Problem>{obstacle ?? problem}</Problem>
+      <button type="submit" class="primary" disabled={obstacle !== undefined}>
         Log in
       </button>
     </form>

@@ -1,0 +1,114 @@
+//! Running statements, lock waits and slow statements, hidden as in `pg_stat_activity`.
+
+use std::collections::BTreeMap;
+
+use futures_util::future::{join, join_all};
+use quorate_sql_schema::{Catalog, Rights, oids};
+use quorate_sql_store::{
+    LockReport, LockTarget, SessionReport, SessionState, StatementKey, StatementTotals, Store,
+};
+use quorate_sql_types::{Oid, Timestamp};
+use serde_json::{Value, json};
+
+/// The rows of each list.
+const ROWS_MAX: usize = 25;
+/// The sessions that one wait names.
+const BLOCKERS_MAX: usize = 3;
+
+/// The work of all nodes at about one moment.
+pub(crate) struct Work {
+    now: Timestamp,
+    /// The longest in their state first.
+    sessions: Vec<SessionReport>,
+    /// For the sessions that have waited longest.
+    blockers: BTreeMap<i32, Vec<i32>>,
+    slowest: Vec<(StatementKey, StatementTotals)>,
+}
+
+impl Work {
+    pub(crate) async fn of(store: &Store) -> Self {
+        let (mut sessions, statements) = join(store.sessions(), store.statements(ROWS_MAX)).await;
+        let now =
+            Timestamp::from_unix_micros(store.node().runtime().unix_ms().cast_signed() * 1000);
+        sessions.sort_by_key(|it| it.activity.state_changed);
+        let waiting =
+            Vec::from_iter(sessions.iter().filter(|it| awaited(it).is_some()).take(ROWS_MAX));
+        let asked = Vec::from_iter(waiting.iter().map(|it| store.blockers(it, &sessions)));
+        let found = join_all(asked).await;
+        let blockers = waiting.iter().map(|it| it.process_id).zip(found).collect();
+        let mut slowest = Vec::from_iter(statements);
+        slowest.sort_by(|(_, one), (_, other)| other.mean_ms().total_cmp(&one.mean_ms()));
+        slowest.truncate(ROWS_MAX);
+        Self { now, sessions, blockers, slowest }
+    }
+
+    pub(crate) fn seen_with(&self, catalog: &Catalog, rights: &Rights<'_>) -> Value {
+        let shown = |session| self.session(session, catalog, rights);
+        let waits = self.sessions.iter().filter_map(|waiter| {
+            let ids = self.blockers.get(&waiter.process_id)?;
+            let blockers = self.sessions.iter().filter(|it| ids.contains(&it.process_id));
+            Some(json!({
+                "waiter": shown(waiter),
+                "lock": lock_name(awaited(waiter)?, waiter.user, catalog, rights),
+                "blockers": Vec::from_iter(blockers.take(BLOCKERS_MAX).map(shown)),
+            }))
+        });
+        let busy = self
+            .sessions
+            .iter()
+            .filter(|it| it.activity.state != SessionState::Idle && may_watch(rights, it.user));
+        let slowest = self.slowest.iter().map(|(key, totals)| {
+            json!({
+                "text": may_watch(rights, key.user).then_some(&totals.text),
+                "user": catalog.role(key.user).map(|it| &it.name),
+                "database": catalog.database(key.database).map(|it| &it.name),
+                "calls": totals.calls,
+                "rows": totals.rows,
+                "mean_ms": totals.mean_ms(),
+                "max_ms": totals.max_ms,
+            })
+        });
+        json!({
+            "session_count": self.sessions.len(),
+            "wait_count": self.sessions.iter().filter_map(awaited).count(),
+            "waits": Vec::from_iter(waits),
+            "running": Vec::from_iter(busy.take(ROWS_MAX).map(shown)),
+            "slowest": Vec::from_iter(slowest),
+        })
+    }
+
+    fn session(&self, session: &SessionReport, catalog: &Catalog, rights: &Rights<'_>) -> Value {
+        let activity = may_watch(rights, session.user).then_some(&session.activity);
+        json!({
+            "pid": session.process_id,
+            "user": catalog.role(session.user).map(|it| &it.name),
+            "database": catalog.database(session.database).map(|it| &it.name),
+            "application": session.activity.application,
+            "text": activity.map(|it| &it.query),
+            "state": activity.map(|it| it.state.name()),
+            "for_ms": activity.map(|it| (self.now.0 - it.state_changed).max(0) / 1000),
+        })
+    }
+}
+
+fn may_watch(rights: &Rights<'_>, user: Oid) -> bool {
+    rights.acts_as(user) || rights.acts_as(oids::READ_ALL_STATS)
+}
+
+fn awaited(session: &SessionReport) -> Option<&LockReport> {
+    session.locks.iter().find(|lock| !lock.is_granted)
+}
+
+fn lock_name(lock: &LockReport, waiter: Oid, catalog: &Catalog, rights: &Rights<'_>) -> String {
+    // The object may be in a database that is closed to the viewer. `pg_locks` has only its OID.
+    let name = |oid| match catalog.owned(oid).filter(|_| may_watch(rights, waiter)) {
+        Some(object) => object.name.to_owned(),
+        None => format!("object {oid}"),
+    };
+    match lock.target {
+        LockTarget::Object(oid) => format!("{:?}Lock on {}", lock.mode, name(oid)),
+        LockTarget::Row(Some(table)) => format!("a row of {}", name(table)),
+        LockTarget::Row(None) => "a change of the schema".into(),
+        LockTarget::Advisory(_) => "an advisory lock".into(),
+    }
+}

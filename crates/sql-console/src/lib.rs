@@ -1,0 +1,156 @@
+#![doc = include_str!("../README.md")]
+#![forbid(unsafe_code)]
+
+mod activity;
+mod cluster;
+mod guard;
+mod logins;
+mod query;
+mod reply;
+mod samples;
+mod stream;
+mod throttle;
+
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::time::Duration;
+
+use http_body_util::{BodyExt as _, Limited};
+use hyper::body::Incoming;
+use hyper::{Method, Request};
+use quorate_sql::Service;
+use quorate_sql_wire::Authenticator;
+use serde::de::DeserializeOwned;
+use serde_json::json;
+use tokio::sync::Semaphore;
+use tokio::time::timeout;
+
+pub use self::guard::Exposure;
+use self::logins::Logins;
+use self::reply::Refusal;
+pub use self::reply::Reply;
+use self::samples::Samples;
+
+const STREAMS_MAX: usize = 64;
+/// Their sessions do not count towards `--max-connections`.
+const QUERIES_MAX: usize = 16;
+const QUERY_BYTES_MAX: usize = 1 << 20;
+/// For the bodies of all other requests.
+const FORM_BYTES_MAX: usize = 4 << 10;
+const BODY_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// The other end of a connection.
+#[derive(Clone, Copy, Debug)]
+pub struct Peer {
+    /// The browser, or its proxy.
+    pub address: SocketAddr,
+    /// Whether the connection has TLS.
+    pub is_encrypted: bool,
+}
+
+/// The console of one node. Its logins last while the node closes and opens its data.
+pub struct Console {
+    exposure: Exposure,
+    logins: Logins,
+    /// Only the open streams hold them.
+    samples: Mutex<Weak<Samples>>,
+    streams: Arc<Semaphore>,
+    queries: Semaphore,
+}
+
+impl Console {
+    /// A console that checks passwords as the SQL port does.
+    pub fn new(authenticator: Arc<Authenticator>, exposure: Exposure) -> Self {
+        Self {
+            exposure,
+            logins: Logins::new(authenticator),
+            samples: Mutex::default(),
+            streams: Arc::new(Semaphore::new(STREAMS_MAX)),
+            queries: Semaphore::new(QUERIES_MAX),
+        }
+    }
+
+    /// Whether the path belongs to the console.
+    pub fn has_path(path: &str) -> bool {
+        matches!(path, "/" | "/console") || path.starts_with("/console/")
+    }
+
+    /// Answers a request. Without a service, it serves only files. The future and the body must run
+    /// where sessions do. Dropping the future rolls its query back, unless that is committing.
+    pub async fn respond(
+        &self,
+        request: Request<Incoming>,
+        peer: Peer,
+        service: Option<Arc<Service>>,
+    ) -> Reply {
+        self.route(request, peer, service).await.unwrap_or_else(Refusal::into_reply)
+    }
+
+    async fn route(
+        &self,
+        request: Request<Incoming>,
+        peer: Peer,
+        service: Option<Arc<Service>>,
+    ) -> Result<Reply, Refusal> {
+        let (head, body) = request.into_parts();
+        let trust = guard::check_host(&head, peer, self.exposure)?;
+        let Some(call) = head.uri.path().strip_prefix("/console/api/") else {
+            let is_read = matches!(head.method, Method::GET | Method::HEAD);
+            return reply::file(head.uri.path()).filter(|_| is_read).ok_or(Refusal::NoRoute);
+        };
+        guard::check_own_page(&head, peer)?;
+        if head.method != Method::POST {
+            return Err(Refusal::NoRoute);
+        }
+        if call == "logout" {
+            self.logins.end(&head.headers);
+            return Ok(reply::json(&json!({})));
+        }
+        let service = service.ok_or(Refusal::Starting)?;
+        if call == "login" {
+            let token =
+                self.logins.begin(&service, read(body, FORM_BYTES_MAX).await?, peer, trust).await?;
+            return Ok(reply::json(&json!({ "token": token })));
+        }
+        let ticket = self.logins.find(&head.headers)?;
+        match call {
+            "stream" => {
+                let wish = read(body, FORM_BYTES_MAX).await?;
+                let place = Arc::clone(&self.streams)
+                    .try_acquire_owned()
+                    .map_err(|_| Refusal::TooManyPages)?;
+                stream::open(self.samples(service), ticket, wish, place).await
+            }
+            "query" => {
+                let _place = self.queries.try_acquire().map_err(|_| Refusal::TooManyQueries)?;
+                let turn = ticket.begin_query()?;
+                let query = read(body, QUERY_BYTES_MAX).await?;
+                Ok(reply::json(&query::run(&service, &ticket, query, peer, turn).await?))
+            }
+            "cancel" => {
+                ticket.cancel_query();
+                Ok(reply::json(&json!({})))
+            }
+            _ => Err(Refusal::NoRoute),
+        }
+    }
+
+    fn samples(&self, service: Arc<Service>) -> Arc<Samples> {
+        let mut shared = lock(&self.samples);
+        let current = shared.upgrade().filter(|it| Arc::ptr_eq(&it.service, &service));
+        let samples = current.unwrap_or_else(|| Arc::new(Samples::new(service)));
+        *shared = Arc::downgrade(&samples);
+        samples
+    }
+}
+
+async fn read<T: DeserializeOwned>(body: Incoming, bytes_max: usize) -> Result<T, Refusal> {
+    let Ok(Ok(body)) = timeout(BODY_TIMEOUT, Limited::new(body, bytes_max).collect()).await else {
+        return Err(Refusal::Body { bytes_max });
+    };
+    Ok(serde_json::from_slice(&body.to_bytes())?)
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().expect("nothing panics under this lock")
+}

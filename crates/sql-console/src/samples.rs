@@ -1,0 +1,99 @@
+//! What the open pages share. The first page that finds a sample outdated takes the next one.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use quorate_sql::Service;
+use quorate_sql_schema::Catalog;
+use quorate_sql_store::Traffic;
+use serde_json::{Value, json};
+use tokio::sync::Mutex;
+
+use crate::activity::Work;
+use crate::cluster::Picture;
+
+/// A sample lasts this many times as long as it took, so a large or busy cluster is asked less often.
+const REST_FACTOR: u32 = 10;
+const REST_MIN: Duration = Duration::from_millis(900);
+const REST_MAX: Duration = Duration::from_secs(5);
+
+pub(crate) struct Samples {
+    pub(crate) service: Arc<Service>,
+    picture: Sample<Picture>,
+    work: Sample<Work>,
+    /// The points of the charts, by their slots.
+    points: Mutex<BTreeMap<u64, Value>>,
+}
+
+struct Sample<T>(Mutex<Option<Taken<T>>>);
+
+struct Taken<T> {
+    value: Arc<T>,
+    until: Instant,
+}
+
+impl<T> Sample<T> {
+    async fn get(&self, take: impl Future<Output = T>) -> Arc<T> {
+        let (mut latest, began) = (self.0.lock().await, Instant::now());
+        if let Some(taken) = latest.as_ref().filter(|it| began < it.until) {
+            return Arc::clone(&taken.value);
+        }
+        let value = Arc::new(take.await);
+        let until = Instant::now() + (began.elapsed() * REST_FACTOR).clamp(REST_MIN, REST_MAX);
+        *latest = Some(Taken { value: Arc::clone(&value), until });
+        value
+    }
+}
+
+/// The latest catalog that this node has without a quorum.
+pub(crate) fn best_catalog(service: &Service) -> Option<Arc<Catalog>> {
+    Some(service.store().catalog()).filter(|it| it.is_loaded())
+}
+
+impl Samples {
+    pub(crate) fn new(service: Arc<Service>) -> Self {
+        let (picture, work, points) = Default::default();
+        Self { service, picture: Sample(picture), work: Sample(work), points }
+    }
+
+    pub(crate) async fn picture(&self, catalog: &Arc<Catalog>) -> Arc<Picture> {
+        let node = self.service.store().node();
+        self.picture.get(async { Picture::of(node.survey().await, Arc::clone(catalog)) }).await
+    }
+
+    pub(crate) async fn work(&self) -> Arc<Work> {
+        self.work.get(Work::of(self.service.store())).await
+    }
+
+    /// The points from this slot on. Moves it to the last point, which a node with a late clock may
+    /// still change.
+    pub(crate) async fn points(&self, from: &mut u64) -> Vec<Value> {
+        let (store, mut points) = (self.service.store(), self.points.lock().await);
+        let end = store.node().runtime().unix_ms() / Traffic::SLOT_MS;
+        let (kept, last) = (end.saturating_sub(Traffic::SLOTS)..end, end.saturating_sub(1));
+        points.retain(|slot, _| kept.contains(slot));
+        if !points.contains_key(&last) {
+            let missing = points.keys().next_back().map_or(kept.start, |known| *known)..end;
+            let mut sums = store.traffic(missing.clone()).await;
+            points.extend(
+                missing.map(|slot| (slot, point(slot, &sums.remove(&slot).unwrap_or_default()))),
+            );
+        }
+        points.range(std::mem::replace(from, last).min(last)..).map(|(_, it)| it.clone()).collect()
+    }
+}
+
+fn point(slot: u64, traffic: &Traffic) -> Value {
+    let per_second = |count| count as f64 * 1000.0 / Traffic::SLOT_MS as f64;
+    json!({
+        "at_ms": (slot + 1) * Traffic::SLOT_MS,
+        "reads": per_second(traffic.reads),
+        "writes": per_second(traffic.writes),
+        "others": per_second(traffic.others),
+        "errors": per_second(traffic.errors),
+        "p50": traffic.percentile_ms(0.5),
+        "p90": traffic.percentile_ms(0.9),
+        "p99": traffic.percentile_ms(0.99),
+    })
+}
