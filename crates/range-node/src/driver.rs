@@ -17,6 +17,7 @@ use tokio::time::{Instant, Sleep, sleep_until};
 
 use crate::lanes::Lanes;
 use crate::link::Link;
+use crate::shared::Shared;
 
 /// Silence is counted in ticks, so a pause of this process does not count against its peers.
 const TICK: Duration = Duration::from_millis(100);
@@ -67,6 +68,7 @@ impl Driver {
     /// `epoch` is the start of the core's clock.
     pub(crate) async fn run(
         mut self,
+        shared: &Shared,
         lanes: &Lanes,
         epoch: Instant,
     ) -> Result<Infallible, HostError> {
@@ -85,6 +87,11 @@ impl Driver {
                 if let Some(link) = self.links.get_mut(&node) {
                     link.queue(frame, self.unsent_bytes_max);
                 }
+            }
+            if let Some(roster) = outputs.roster {
+                // An excluded node learns the reason when it connects again.
+                self.links.retain(|&node, _| !roster.excludes(node));
+                shared.learn(&roster);
             }
             lanes.submit(outputs.jobs);
             outputs.reports.iter().for_each(|report| self.report(report));

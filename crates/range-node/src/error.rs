@@ -4,19 +4,25 @@ use std::fmt::Display;
 use std::io;
 use std::path::PathBuf;
 
+use quorate_disk::DiskError;
 use quorate_net::tls::TlsError;
 use quorate_range_cluster::HostError;
 
 use crate::address::Address;
+use crate::admin::Refusal;
+use crate::admin::decommission::Unfinished;
 use crate::directory::DirectoryError;
 use crate::flags::FOUNDERS_MAX;
-use crate::founding::{Exclusion, Obstacle};
+use crate::founding::Obstacle;
 use crate::hello::HelloError;
+use crate::node_file::{Exclusion, HEALING_DAYS, HEALINGS_MAX};
 
 /// Invalid settings, or a directory, port or cluster that cannot be used.
 const EXIT_REFUSED: u8 = 1;
 /// A fault of the disk, the data or the program.
 pub(crate) const EXIT_FAULT: u8 = 3;
+/// The node must not start again with this directory.
+const EXIT_FINAL: u8 = 4;
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum NodeError {
@@ -28,7 +34,7 @@ pub(crate) enum NodeError {
     Wildcard(Address),
     #[error("--join names {0} twice: remove one")]
     RepeatedFounder(Address),
-    #[error("--join: a cluster has at most {FOUNDERS_MAX} roster nodes")]
+    #[error("--join takes at most {FOUNDERS_MAX} addresses: further nodes can join later")]
     TooManyFounders,
     #[error(transparent)]
     Tls(#[from] TlsError),
@@ -60,12 +66,38 @@ pub(crate) enum NodeError {
     Unreachable { address: Address, error: HelloError },
     #[error("the cluster is not founded yet: {}. Then repeat this command", join(.0, "; "))]
     NotFounded(Vec<Obstacle>),
+    #[error(
+        "cluster {cluster:016x} expects one of its nodes at this address, but this directory holds a \
+         separate cluster of one. The node was probably started empty and without --join. To return \
+         to that cluster, start it with an empty --data-dir and --join {caller}. To use this \
+         directory, choose another --peer-address"
+    )]
+    Stray { cluster: u64, caller: Address },
+    #[error(
+        "{0}. The node has already replaced damaged data {HEALINGS_MAX} times in {HEALING_DAYS} days: \
+         replace the disk, and start the node with an empty --data-dir"
+    )]
+    BrokenDisk(HostError),
+    #[error(transparent)]
+    Refused(#[from] Refusal),
+    #[error(transparent)]
+    Unfinished(#[from] Unfinished),
+    #[error("the check has failed")]
+    CheckFailed,
 }
 
 impl NodeError {
+    pub(crate) fn is_no_space(&self) -> bool {
+        match self {
+            Self::Host(error) => error.is_no_space(),
+            _ => matches!(self, Self::Directory(DirectoryError::Disk(DiskError::NoSpace { .. }))),
+        }
+    }
+
     pub(crate) fn exit_status(&self) -> u8 {
         match self {
             Self::Host(_) | Self::Directory(DirectoryError::Damaged(_)) => EXIT_FAULT,
+            Self::Excluded(_) | Self::Stray { .. } | Self::BrokenDisk(_) => EXIT_FINAL,
             _ => EXIT_REFUSED,
         }
     }

@@ -4,13 +4,14 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use quorate_net::tls::{TlsOptions, TlsSide};
+use quorate_net::tls::{TlsClient, TlsOptions, TlsSide};
 use quorate_process::units::{parse_duration, parse_size};
 
 use crate::address::Address;
 use crate::error::NodeError;
+use crate::hello::Dialer;
 
-const PEER_ADDRESS: &str = "127.0.0.1:5480";
+pub(crate) const PEER_ADDRESS: &str = "127.0.0.1:5480";
 /// These two limits bound the size of a handshake.
 pub(crate) const FOUNDERS_MAX: usize = 64;
 const ZONE_BYTES_MAX: usize = 64;
@@ -27,10 +28,10 @@ pub struct StartFlags {
     /// Address at which other nodes reach this one [default: --peer-address].
     #[arg(long, value_name = "HOST:PORT")]
     advertise_address: Option<Address>,
-    /// Address on which to serve health, status and metrics.
+    /// Address on which to serve the console, health and metrics.
     #[arg(long, value_name = "IP:PORT", default_value = "127.0.0.1:5481", value_parser = local_address)]
     pub(crate) http_address: Address,
-    /// Advertised addresses of all founding nodes, separated by commas.
+    /// Addresses of any nodes of a running cluster, or of all founding nodes, separated by commas.
     #[arg(long, value_name = "HOST:PORT", value_delimiter = ',')]
     pub(crate) join: Vec<Address>,
     /// Name for nodes that may fail together, such as a rack. Replicas spread over zones.
@@ -48,11 +49,17 @@ pub struct StartFlags {
     /// Free space below which new data is refused [default: 1/8 of the disk, from 64MiB to 1GiB].
     #[arg(long, value_name = "SIZE", value_parser = size)]
     pub(crate) disk_reserve: Option<u64>,
+    /// Time after SIGTERM in which /readyz fails and the node still serves, for load balancers.
+    #[arg(long, value_name = "DURATION", default_value = "0s", value_parser = pause)]
+    pub(crate) drain_delay: Duration,
+    /// Time after --drain-delay in which open transactions may end.
+    #[arg(long, value_name = "DURATION", default_value = "3s", value_parser = pause)]
+    pub(crate) drain_timeout: Duration,
     #[command(flatten)]
     pub(crate) security: Security,
     /// Certificate of the SQL and HTTP ports: NAME.pem of `quorate cert member`.
     #[arg(long, value_name = "FILE", requires = "key_file")]
-    cert_file: Option<PathBuf>,
+    pub(crate) cert_file: Option<PathBuf>,
     /// Key of --cert-file.
     #[arg(long, value_name = "FILE", requires = "cert_file")]
     key_file: Option<PathBuf>,
@@ -113,6 +120,15 @@ impl Security {
             trusted_ca_file: self.peer_trusted_ca_file.clone(),
             ..TlsOptions::new(TlsSide::Peer)
         }))
+    }
+
+    /// Fails at once if it could not dial one of these addresses.
+    pub(crate) fn dialer(&self, addresses: &[Address]) -> Result<Dialer, NodeError> {
+        Ok(match self.peer_tls(addresses)? {
+            Some(options) => Dialer::Tls(TlsClient::open(&options)?),
+            None if self.insecure => Dialer::Insecure,
+            None => Dialer::Loopback,
+        })
     }
 
     fn permit_plain(&self, address: &Address, flags: &'static str) -> Result<(), NodeError> {
@@ -180,7 +196,13 @@ pub fn local_address(text: &str) -> Result<Address, &'static str> {
 }
 
 fn zone(text: &str) -> Result<String, &'static str> {
-    (text.len() <= ZONE_BYTES_MAX).then(|| text.to_owned()).ok_or("expected at most 64 bytes")
+    // Rules list their zones with commas.
+    let is_valid = text.len() <= ZONE_BYTES_MAX
+        && text.trim() == text
+        && !text.contains(|c: char| c == ',' || c.is_control());
+    is_valid
+        .then(|| text.to_owned())
+        .ok_or("expected at most 64 bytes, without commas or outer spaces")
 }
 
 fn size(text: &str) -> Result<u64, &'static str> {
@@ -200,6 +222,11 @@ fn duration(text: &str) -> Result<Duration, &'static str> {
     let permitted = Duration::from_secs(1)..=Duration::from_hours(10 * 365 * 24);
     let duration = parse_duration(text).filter(|duration| permitted.contains(duration));
     duration.ok_or("expected a duration from 1s to 10y, such as 90s or 2h")
+}
+
+fn pause(text: &str) -> Result<Duration, &'static str> {
+    let pause = parse_duration(text).filter(|pause| *pause <= Duration::from_hours(24));
+    pause.ok_or("expected a duration from 0s to 24h, such as 30s")
 }
 
 #[cfg(test)]
@@ -251,6 +278,8 @@ mod tests {
     fn mistakes_name_their_remedy() {
         for (line, expected) in [
             ("--memory 127MiB", "at least 128MiB"),
+            ("--zone a,b", "without commas"),
+            ("--drain-delay 5", "such as 30s"),
             ("--history 10", "such as 90s"),
             ("--range-max-bytes 64", "at least 1KiB"),
             ("--join db1", "a host and a port"),

@@ -6,16 +6,21 @@
 //!    that all nodes wait with the same set of addresses, and that one has the flag.
 //! 4. Every other node adopts the cluster from any node that already shows it.
 //!
+//! A node that the cluster does not name applies for admission instead.
+//!
 //! A node shows a cluster only after it has stored it. So the decider's write is the one point of
 //! commitment: a crash before it leaves nothing, and after it the surveys finish the work.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
-use quorate_range_placement::{NodeNumber, NodeRecord, NodeState, Roster};
+use quorate_range_placement::{Applicant, NodeNumber, NodeRecord, NodeState, Roster};
 use serde::{Deserialize, Serialize};
 
 use crate::address::Address;
-use crate::error::join;
+use crate::admin::Refusal;
+use crate::hello::HelloError;
+use crate::node_file::member_with;
 
 /// What a node says about itself.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,10 +37,10 @@ pub(crate) struct Profile {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Standing {
     Waiting { founders: Vec<Address>, has_init: bool, obstacles: Vec<Obstacle> },
-    Founded(Roster),
+    Founded(Arc<Roster>),
 }
 
-/// Why `init` cannot complete.
+/// Why a node cannot found or join a cluster yet.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub(crate) enum Obstacle {
     #[error("cannot reach {address} ({reason}): start that node, or correct its flags")]
@@ -46,27 +51,27 @@ pub(crate) enum Obstacle {
     OtherList(Address),
     #[error("{0} has not heard from all nodes: see its log")]
     Undecided(Address),
+    #[error("{0} and {1} belong to different clusters: correct --join")]
+    TwoClusters(Address, Address),
+    #[error("the cluster does not admit this node yet: {0}")]
+    Refused(Refusal),
+    #[error("the cluster has given this node up: start it with an empty --data-dir")]
+    GivenUp,
 }
 
-/// Why a node cannot be part of a cluster.
-#[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum Exclusion {
-    #[error(
-        "node {number} at {address} had another data directory. An empty node cannot replace it, \
-         since it has forgotten its votes and writes: start the node with its original --data-dir"
-    )]
-    Wiped { number: NodeNumber, address: String },
-    #[error(
-        "this directory belongs to node {number} at {address}, and an address cannot change: \
-         pass --advertise-address {address}"
-    )]
-    Moved { number: NodeNumber, address: String },
-    #[error(
-        "the cluster of {} was founded without this node, and nodes cannot join later yet: \
-         check --join, on those nodes too",
-        join(.0, ", ")
-    )]
-    Latecomer(Vec<String>),
+impl Obstacle {
+    pub(crate) fn unreachable(address: &Address, error: &HelloError) -> Self {
+        Self::Unreachable { address: address.clone(), reason: error.to_string() }
+    }
+}
+
+/// Why a node with these obstacles waits.
+pub(crate) fn reasons(obstacles: &[Obstacle]) -> Vec<String> {
+    let has_found_cluster =
+        matches!(obstacles, [Obstacle::TwoClusters(..) | Obstacle::Refused(_) | Obstacle::GivenUp]);
+    let waiting = "waiting for `quorate sql init`, or for a running node of --join";
+    let waiting = (!has_found_cluster).then(|| waiting.to_owned());
+    waiting.into_iter().chain(obstacles.iter().map(ToString::to_string)).collect()
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -74,30 +79,30 @@ pub(crate) enum Verdict {
     /// Survey again.
     Wait(Vec<Obstacle>),
     /// Store this cluster, then show it.
-    Enter(Roster),
+    Enter(Arc<Roster>),
+    /// Ask any of these nodes of a running cluster for admission.
+    Apply(Vec<Address>),
 }
 
 impl Profile {
-    /// Its number in this cluster.
-    pub(crate) fn number_in(&self, roster: &Roster) -> Result<NodeNumber, Exclusion> {
-        let (nodes, own) = (&roster.nodes, self.address.to_string());
-        let by_address = nodes.iter().find(|node| node.address == own).cloned();
-        let by_directory = nodes.iter().find(|node| node.incarnation == self.incarnation).cloned();
-        match (by_address, by_directory) {
-            (Some(node), _) if node.incarnation == self.incarnation => Ok(node.number),
-            (_, Some(NodeRecord { number, address, .. })) => {
-                Err(Exclusion::Moved { number, address })
-            }
-            (Some(NodeRecord { number, address, .. }), _) => {
-                Err(Exclusion::Wiped { number, address })
-            }
-            _ => Err(Exclusion::Latecomer(nodes.iter().map(|node| node.address.clone()).collect())),
+    pub(crate) fn roster(&self) -> Option<&Arc<Roster>> {
+        match &self.standing {
+            Standing::Founded(roster) => Some(roster),
+            Standing::Waiting { .. } => None,
         }
+    }
+
+    pub(crate) fn applicant(&self) -> Applicant {
+        let (address, zone) = (self.address.to_string(), self.zone.clone());
+        Applicant { incarnation: self.incarnation, address, zone }
     }
 }
 
 /// A new cluster of these nodes, numbered from 1.
-pub(crate) fn cluster_of<'a>(cluster: u64, nodes: impl IntoIterator<Item = &'a Profile>) -> Roster {
+pub(crate) fn cluster_of<'a>(
+    cluster: u64,
+    nodes: impl IntoIterator<Item = &'a Profile>,
+) -> Arc<Roster> {
     let nodes = nodes.into_iter().zip(1..).map(|(node, number)| NodeRecord {
         number: NodeNumber(number),
         incarnation: node.incarnation,
@@ -105,7 +110,7 @@ pub(crate) fn cluster_of<'a>(cluster: u64, nodes: impl IntoIterator<Item = &'a P
         zone: node.zone.clone(),
         state: NodeState::Active,
     });
-    Roster::of_founders(cluster, nodes.collect())
+    Roster::of_founders(cluster, nodes.collect()).into()
 }
 
 /// Judges the survey of a waiting node. It has one answer for each of the `founders`, which include
@@ -115,15 +120,15 @@ pub(crate) fn judge(
     founders: &[Address],
     survey: &[Result<Profile, Obstacle>],
     cluster: u64,
-) -> Result<Verdict, Exclusion> {
+) -> Verdict {
     assert_eq!(founders.len(), survey.len());
-    let (mut obstacles, mut exclusion, mut is_requested) = (Vec::new(), None, false);
+    let (mut obstacles, mut running, mut is_requested) = (Vec::new(), Vec::new(), false);
     for (listed, answer) in founders.iter().cloned().zip(survey) {
         match answer.as_ref().map(|other| (&other.address, &other.standing)) {
             Err(obstacle) => obstacles.push(obstacle.clone()),
-            Ok((_, Standing::Founded(roster))) => match own.number_in(roster) {
-                Ok(_) => return Ok(Verdict::Enter(roster.clone())),
-                Err(error) => exclusion = Some(error),
+            Ok((_, Standing::Founded(roster))) => match member_with(roster, own.incarnation) {
+                Some(_) => return Verdict::Enter(Arc::clone(roster)),
+                None => running.push((listed, roster.cluster)),
             },
             Ok((advertised, _)) if *advertised != listed => {
                 obstacles.push(Obstacle::OtherAddress { listed, advertised: advertised.clone() });
@@ -137,13 +142,16 @@ pub(crate) fn judge(
             }
         }
     }
-    if let Some(exclusion) = exclusion {
-        return Err(exclusion);
+    if let Some((first, cluster)) = running.first().cloned() {
+        return match running.iter().find(|(_, other)| *other != cluster) {
+            Some((second, _)) => Verdict::Wait(vec![Obstacle::TwoClusters(first, second.clone())]),
+            None => Verdict::Apply(running.into_iter().map(|(address, _)| address).collect()),
+        };
     }
     if is_requested && obstacles.is_empty() && decider(founders) == Some(&own.address) {
-        return Ok(Verdict::Enter(cluster_of(cluster, survey.iter().flatten())));
+        return Verdict::Enter(cluster_of(cluster, survey.iter().flatten()));
     }
-    Ok(Verdict::Wait(obstacles))
+    Verdict::Wait(obstacles)
 }
 
 pub(crate) fn decider(founders: &[Address]) -> Option<&Address> {

@@ -8,10 +8,13 @@ use std::path::Path;
 use std::pin::pin;
 use std::sync::Arc;
 use std::task::Poll;
+use std::time::Duration;
 
 use quorate_net::tls::ProtocolServer;
 use quorate_range_cluster::Node;
+use quorate_range_placement::Span;
 use quorate_range_txn::Task;
+use serde::{Deserialize, Serialize};
 
 use crate::error::NodeError;
 use crate::{Address, HttpRequest, HttpResponse, MetricsPage, StartFlags, space};
@@ -49,9 +52,14 @@ pub trait Guest: Send + Sync {
         None
     }
 
-    /// Ends its clients' work before a planned stop, within a few seconds.
-    fn drain(self: Arc<Self>) -> Task<()> {
+    /// Ends its clients' work before a planned stop. Open transactions get this much time.
+    fn drain(self: Arc<Self>, _timeout: Duration) -> Task<()> {
         Box::pin(async {})
+    }
+
+    /// Names each span for the operator. Runs on the threads for tasks, and must need no quorum.
+    fn name_spans(&self, spans: &[Span]) -> Vec<SpanName> {
+        spans.iter().map(SpanName::raw).collect()
     }
 
     /// Answers a request for a path that the node itself does not have; `None` becomes a 404. The main
@@ -63,6 +71,25 @@ pub trait Guest: Send + Sync {
 
     /// Adds its figures.
     fn metrics(&self, _page: &mut MetricsPage) {}
+}
+
+/// Keys, as the operator knows them.
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SpanName {
+    /// The tables and other objects that have keys among them.
+    pub tables: Vec<String>,
+    /// The first key.
+    pub start: String,
+    /// The first key after them.
+    pub end: String,
+}
+
+impl SpanName {
+    /// Shows only the bytes.
+    pub fn raw(span: &Span) -> Self {
+        let [start, end] = [&span.start, &span.end].map(|key| format!("/{}", key.escape_ascii()));
+        Self { tables: Vec::new(), start, end }
+    }
 }
 
 /// What a guest may know of the node's settings. Cheap to clone.

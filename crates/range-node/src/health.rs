@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use quorate_range_cluster::{Node, Status};
-use quorate_range_placement::{RangeId, Unavailable};
+use quorate_range_placement::{NodeState, RangeId, Unavailable};
 
-use crate::founding::Standing;
+use crate::founding::{self, Standing};
 use crate::guest::Guest;
 use crate::shared::{Data, State};
 
@@ -15,40 +15,60 @@ const QUORUM_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Empty if the node is ready.
 pub(crate) fn reasons(state: &State, guest: &dyn Guest) -> Vec<String> {
     let mut reasons = Vec::from_iter(state.is_stopping.then(|| "the node is stopping".to_owned()));
-    match (&state.profile.standing, &state.data) {
-        (Standing::Waiting { obstacles, .. }, _) => {
-            reasons.push("waiting for `quorate sql init`".into());
-            reasons.extend(obstacles.iter().map(ToString::to_string));
+    if state.file.record().is_some_and(|own| own.state == NodeState::Decommissioning) {
+        reasons.push("the node is being decommissioned".into());
+    }
+    reasons.extend(why_closed(state));
+    if let Some(node) = state.node() {
+        let status = node.status();
+        reasons.extend(summarize(&status.without_quorum));
+        if reasons.is_empty() && lacks_timestamps(&status) {
+            reasons.push("the system range has no leader".into());
         }
-        (_, Data::Closed) => reasons.push("the node is opening its data".into()),
-        (_, Data::NoSpace) => reasons.push("the disk is full: free some space".into()),
-        (_, Data::Open { node, .. }) => {
-            let status = node.status();
-            reasons.extend(summarize(&status.without_quorum));
-            if reasons.is_empty() && lacks_timestamps(&status) {
-                reasons.push("the system range has no leader".into());
-            }
-            if let (true, [first, ..]) = (reasons.is_empty(), &status.without_leader[..]) {
-                reasons.push(format!(
-                    "range {first} has no leader, although most of its nodes answer: check their \
+        if let (true, [first, ..]) = (reasons.is_empty(), &status.without_leader[..]) {
+            reasons.push(format!(
+                "range {first} has no leader, although most of its nodes answer: check their \
                      logs and disks (ranges without a leader: {})",
-                    status.without_leader.len()
-                ));
-            }
-            if reasons.is_empty() && status.host.is_catching_up {
-                reasons.push("the node is catching up: stop no other node yet".into());
-            }
-            if status.nodes.get(&node.process().node).is_some_and(|own| own.is_disk_full) {
-                reasons.push(
-                    "the disk is nearly full, so new data is refused: free some space".into(),
-                );
-            }
+                status.without_leader.len()
+            ));
+        }
+        if reasons.is_empty() && status.host.is_catching_up {
+            reasons.push("the node is catching up: stop no other node yet".into());
+        }
+        if status.nodes.get(&node.process().node).is_some_and(|own| own.is_disk_full) {
+            reasons.push("the disk is nearly full, so new data is refused: free some space".into());
         }
     }
     if reasons.is_empty() {
         reasons.extend(guest.obstacle().map(Into::into));
     }
     reasons
+}
+
+/// Empty if the data is open.
+pub(crate) fn why_closed(state: &State) -> Vec<String> {
+    let mut reasons = summary(state);
+    match (&state.profile.standing, &state.data) {
+        (Standing::Waiting { obstacles, .. }, _) => reasons = founding::reasons(obstacles),
+        (_, Data::Damaged { obstacle, .. }) => {
+            reasons.extend(obstacle.iter().map(ToString::to_string))
+        }
+        _ => {}
+    }
+    reasons
+}
+
+/// The same without the answers of other nodes. Two closed nodes would quote each other without end.
+pub(crate) fn summary(state: &State) -> Vec<String> {
+    match (&state.profile.standing, &state.data) {
+        (Standing::Waiting { .. }, _) => vec!["it has not founded or joined a cluster yet".into()],
+        (_, Data::Closed) => vec!["the node is opening its data".into()],
+        (_, Data::NoSpace) => vec!["the disk is full: free some space".into()],
+        (_, Data::Damaged { damage, .. }) => vec![format!(
+            "the data is damaged, and stays until the cluster can replace it: {damage}"
+        )],
+        (_, Data::Open { .. }) => Vec::new(),
+    }
 }
 
 /// Elections in other ranges do not count, since every split causes one.
@@ -70,9 +90,18 @@ fn summarize(ranges: &[Unavailable]) -> Vec<String> {
 
 /// Logs lost and regained quorums. Never returns.
 pub(crate) async fn log_quorums(node: Node) {
-    let mut logged = Vec::new();
+    let (mut logged, mut was_silent) = (Vec::new(), Vec::new());
     loop {
         tokio::time::sleep(QUORUM_CHECK_INTERVAL).await;
+        // The status walks all replicas. So the node reads it only when peers come or go, and during an outage.
+        let roster = node.roster();
+        let silent = Vec::from_iter(
+            roster.nodes.iter().map(|it| it.number).filter(|&it| node.peer(it).is_none()),
+        );
+        if silent == was_silent && logged.is_empty() {
+            continue;
+        }
+        was_silent = silent;
         let lines = summarize(&node.status().without_quorum);
         for line in lines.iter().filter(|line| !logged.contains(*line)) {
             tracing::error!("{line}");

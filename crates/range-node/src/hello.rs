@@ -4,7 +4,7 @@
 use std::io;
 use std::time::Duration;
 
-use bytes::BytesMut;
+use bytes::{Buf as _, Bytes, BytesMut};
 use quorate_net::socket::Socket;
 use quorate_net::tls::{self, Stream, TlsClient};
 use quorate_range_cluster::PROTOCOL_VERSION;
@@ -15,13 +15,15 @@ use tokio::time::error::Elapsed;
 use tokio::time::timeout;
 
 use crate::address::Address;
+use crate::admin::Order;
 use crate::founding::Profile;
 use crate::frame;
 
 const MAGIC: &[u8] = b"QSQL";
 /// Of the handshake, and of the frames after it.
 const VERSIONS: [u8; 2] = [1, PROTOCOL_VERSION];
-const MESSAGE_BYTES_MAX: usize = 128 << 10;
+/// Holds the largest roster.
+const MESSAGE_BYTES_MAX: usize = 256 << 10;
 /// The first byte of a TLS server's answer to plaintext.
 const TLS_ALERT: u8 = 21;
 /// For the connection, TLS and both messages.
@@ -33,20 +35,26 @@ pub(crate) enum Request {
     Survey,
     /// Also asks a waiting node to found its cluster.
     Init,
-    /// This node wants to exchange the frames of its core.
-    Link(Profile),
+    /// This node wants to exchange the frames of its core with the node of the incarnation `to`.
+    Link { from: Profile, to: u64 },
+    /// Shows this node's roster and address.
+    Knock(Profile),
+    /// Asks for work, and a second answer. A node of another cluster refuses it.
+    Order { cluster: Option<u64>, order: Order },
 }
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum HelloError {
     #[error("{}", tls::explain(.0))]
     Io(#[from] io::Error),
-    #[error("no answer within {TIMEOUT:?}")]
+    #[error("no answer in time")]
     Timeout(#[from] Elapsed),
     #[error("the other side does not speak the protocol of database nodes")]
     Foreign,
-    #[error("only one side uses TLS: pass --peer-cert-file to all nodes and to init, or to none")]
+    #[error("only one side uses TLS: pass --peer-cert-file to all nodes and commands, or to none")]
     OneSidedTls,
+    #[error("addresses other than loopback need --peer-cert-file, or --insecure")]
+    Unprotected,
     #[error(
         "the other side has protocol version {}.{}, and this program {}.{}: run the same release \
          on all nodes", .0[0], .0[1], VERSIONS[0], VERSIONS[1]
@@ -60,7 +68,7 @@ impl HelloError {
         match self {
             Self::Io(error) => error.kind() != io::ErrorKind::InvalidData,
             Self::Timeout(_) => true,
-            Self::Foreign | Self::OneSidedTls | Self::Version(_) => false,
+            Self::Foreign | Self::OneSidedTls | Self::Unprotected | Self::Version(_) => false,
         }
     }
 }
@@ -77,13 +85,31 @@ impl Connection {
     }
 
     pub(crate) async fn send(&mut self, message: &impl Serialize) -> io::Result<()> {
-        self.stream.write_all(&encode(message)).await?;
+        self.send_encoded(&encode(message)).await
+    }
+
+    pub(crate) async fn send_encoded(&mut self, message: &[u8]) -> io::Result<()> {
+        self.stream.write_all(message).await?;
         self.stream.flush().await
     }
 
     pub(crate) async fn receive<T: DeserializeOwned>(&mut self) -> Result<T, HelloError> {
+        self.receive_up_to(MESSAGE_BYTES_MAX).await
+    }
+
+    pub(crate) async fn receive_up_to<T: DeserializeOwned>(
+        &mut self,
+        bytes_max: usize,
+    ) -> Result<T, HelloError> {
+        postcard::from_bytes(&self.receive_body(bytes_max).await?).map_err(|_| HelloError::Foreign)
+    }
+
+    async fn receive_body(&mut self, bytes_max: usize) -> Result<Bytes, HelloError> {
         let mut preamble = [0; MAGIC.len() + VERSIONS.len()];
-        self.stream.read_exact(&mut preamble).await?;
+        while self.received.len() < preamble.len() {
+            self.read_more().await?;
+        }
+        self.received.copy_to_slice(&mut preamble);
         match preamble {
             [TLS_ALERT | tls::HANDSHAKE_RECORD, ..] => return Err(HelloError::OneSidedTls),
             _ if !preamble.starts_with(MAGIC) => return Err(HelloError::Foreign),
@@ -91,38 +117,56 @@ impl Connection {
             _ => {}
         }
         loop {
-            let body = frame::take(&mut self.received, MESSAGE_BYTES_MAX);
-            if let Some(body) = body.map_err(io::Error::from)? {
-                return postcard::from_bytes(&body).map_err(|_| HelloError::Foreign);
+            match frame::take(&mut self.received, bytes_max).map_err(io::Error::from)? {
+                Some(body) => return Ok(body),
+                None => self.read_more().await?,
             }
-            if self.stream.read_buf(&mut self.received).await? == 0 {
-                return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into());
-            }
+        }
+    }
+
+    async fn read_more(&mut self) -> io::Result<()> {
+        match self.stream.read_buf(&mut self.received).await? {
+            0 => Err(io::ErrorKind::UnexpectedEof.into()),
+            _ => Ok(()),
         }
     }
 }
 
-fn encode(message: &impl Serialize) -> Vec<u8> {
+pub(crate) fn encode(message: &impl Serialize) -> Vec<u8> {
     let body = postcard::to_allocvec(message).expect("plain data");
     [MAGIC, &VERSIONS, &frame::header(&body), &body].concat()
 }
 
-/// Connects to a node, and returns its answer.
-pub(crate) async fn call(
-    address: &Address,
-    tls: Option<&TlsClient>,
-    request: &Request,
-) -> Result<(Profile, Connection), HelloError> {
-    let exchange = async {
-        let socket = Socket::connect(address.url()).await?;
-        let mut connection = Connection::new(match tls {
-            Some(tls) => tls.connect(address.url().host(), socket).await?,
-            None => Stream::Plain(socket),
-        });
-        connection.send(request).await?;
-        Ok((connection.receive().await?, connection))
-    };
-    timeout(TIMEOUT, exchange).await?
+/// How a process connects to peer ports. Rosters bring addresses that no flag has named.
+pub(crate) enum Dialer {
+    Tls(TlsClient),
+    /// Without protection, and only within this machine.
+    Loopback,
+    /// Without protection.
+    Insecure,
+}
+
+impl Dialer {
+    /// Connects to a node, and returns its answer.
+    pub(crate) async fn call(
+        &self,
+        address: &Address,
+        request: &Request,
+    ) -> Result<(Profile, Connection), HelloError> {
+        if matches!(self, Self::Loopback) && !address.is_loopback() {
+            return Err(HelloError::Unprotected);
+        }
+        let exchange = async {
+            let socket = Socket::connect(address.url()).await?;
+            let mut connection = Connection::new(match self {
+                Self::Tls(tls) => tls.connect(address.url().host(), socket).await?,
+                Self::Loopback | Self::Insecure => Stream::Plain(socket),
+            });
+            connection.send(request).await?;
+            Ok((connection.receive().await?, connection))
+        };
+        timeout(TIMEOUT, exchange).await?
+    }
 }
 
 #[cfg(test)]
@@ -134,12 +178,13 @@ mod tests {
 
     #[test]
     fn the_bytes_of_a_handshake_stay() {
-        let bytes = |profile| encode(&Request::Link(profile))[6..].to_vec();
-        let sample = b"\x11\0\0\0\xf1[\x0c\x85\x02\x03n:1\x01z\x01\x09\0\x01\x03n:1\0\0";
-        assert_eq!(bytes(waiting(1, &[1])), sample);
-        let sample =
-            b"\x14\0\0\0\xdfW\\\xfb\x02\x03n:1\x01z\x01\x09\x01\x07\x01\x01\x01\x03n:1\x01z";
-        assert_eq!(bytes(founded()), sample);
+        let bytes = [Request::Knock(waiting(1, &[1])), Request::Link { from: founded(), to: 5 }]
+            .map(|request| encode(&request)[6..].to_vec())
+            .concat();
+        let sample = b"\x11\0\0\0\xae\x87\xe8\xda\x03\x03n:1\x01z\x01\t\0\x01\x03n:1\0\0\
+            3\0\0\0\xe8U\x0cR\x02\x03n:1\x01z\x01\t\x01\x07\0\0\0\x01\x01\x01\x03n:1\x01z\0\x01\
+            \xe0\xa7\x12\x80\x80\x80\x04\xc0\xcf$\x88'\x80\xb8\x99)\x01\0\0\0\0\x01\x01\0\0\x05";
+        assert!(bytes == sample, "{}", bytes.escape_ascii());
     }
 
     #[tokio::test]
@@ -162,7 +207,7 @@ mod tests {
 
     #[test]
     fn fuzz_requests() {
-        let sample = |profile| postcard::to_allocvec(&Request::Link(profile)).unwrap();
+        let sample = |profile| postcard::to_allocvec(&Request::Knock(profile)).unwrap();
         quorate_fuzz::fuzz(1, &[waiting(1, &[1, 2]), founded()].map(sample), |bytes| {
             postcard::from_bytes::<Request>(bytes).is_ok()
         });

@@ -19,6 +19,7 @@ use hyper_util::server::conn::auto;
 use quorate_net::socket;
 use quorate_net::tls::Stream;
 use quorate_range_cluster::{Node, Status};
+use quorate_range_placement::NodeState;
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
@@ -114,13 +115,18 @@ fn status(state: &State) -> Value {
             "id": record.number,
             "address": record.address,
             "zone": record.zone,
+            "state": match record.state {
+                NodeState::Active => "active",
+                NodeState::Decommissioning => "decommissioning",
+                NodeState::Lost => "lost",
+            },
             "reachable": peer.is_some_and(|peer| peer.boot.is_some()),
             "disk_full": peer.is_some_and(|peer| peer.is_disk_full),
         })
     });
     json!({
         "cluster": format!("{:016x}", roster.cluster),
-        "node": state.profile.number_in(roster).ok(),
+        "node": state.file.seat().map(|seat| seat.number),
         "nodes": Vec::from_iter(nodes),
         "ranges": open.map(|(node, status)| ranges(node, &status)).unwrap_or_default(),
     })
@@ -135,6 +141,7 @@ fn ranges(node: &Node, status: &Status) -> Vec<Value> {
         json!({
             "id": id,
             "replicas": Vec::from_iter(replica.descriptor.nodes()),
+            "learners": replica.descriptor.learners,
             "leader": replica.leader,
             "term": replica.term,
             "has_quorum": !lost.contains(&id),

@@ -3,24 +3,23 @@
 use std::io::{self, Write as _};
 use std::time::Duration;
 
-use quorate_net::tls::TlsClient;
 use quorate_range_placement::Roster;
 use tokio::time::{Instant, sleep};
 
 use crate::error::NodeError;
 use crate::flags::InitFlags;
 use crate::founding::{Obstacle, Standing, decider};
-use crate::hello::{self, Request};
+use crate::hello::Request;
 
 const REQUEST_INTERVAL: Duration = Duration::from_millis(100);
 
 pub(crate) async fn run(flags: &InitFlags) -> Result<(), NodeError> {
     let address = &flags.peer_address;
-    let tls = flags.security.peer_tls([address])?.as_ref().map(TlsClient::open).transpose()?;
+    let dialer = flags.security.dialer(std::slice::from_ref(address))?;
     let deadline = Instant::now() + flags.wait;
     let mut outcome = "was already founded";
     loop {
-        let answer = hello::call(address, tls.as_ref(), &Request::Init).await;
+        let answer = dialer.call(address, &Request::Init).await;
         let is_late = Instant::now() >= deadline;
         match answer.map(|(profile, _)| profile.standing) {
             Ok(Standing::Founded(roster)) => {
@@ -44,5 +43,5 @@ pub(crate) async fn run(flags: &InitFlags) -> Result<(), NodeError> {
 fn print(roster: &Roster, outcome: &str) -> io::Result<()> {
     let mut out = io::stdout().lock();
     writeln!(out, "cluster {:016x} {outcome}", roster.cluster)?;
-    roster.nodes.iter().try_for_each(|node| writeln!(out, "node {}  {}", node.number, node.address))
+    roster.members().try_for_each(|node| writeln!(out, "node {}  {}", node.number, node.address))
 }

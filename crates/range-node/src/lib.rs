@@ -13,6 +13,7 @@
 #![forbid(unsafe_code)]
 
 mod address;
+mod admin;
 mod directory;
 mod driver;
 mod error;
@@ -20,13 +21,17 @@ mod flags;
 mod founding;
 mod frame;
 mod guest;
+mod healing;
 mod health;
 mod hello;
 mod http;
 mod init;
+mod joining;
 mod lanes;
 mod link;
+mod membership;
 mod metrics;
+mod node_file;
 mod peers;
 mod port;
 mod service;
@@ -41,9 +46,10 @@ use std::process::ExitCode;
 use std::sync::Arc;
 
 pub use crate::address::{Address, AddressError};
+pub use crate::admin::flags::{AdminCommand, DecommissionFlags, DoctorFlags, RecoverFlags};
 use crate::error::{EXIT_FAULT, NodeError};
 pub use crate::flags::{InitFlags, StartFlags, local_address};
-pub use crate::guest::{Guest, GuestError, Premises, contain_panic};
+pub use crate::guest::{Guest, GuestError, Premises, SpanName, contain_panic};
 pub use crate::http::{HttpBody, HttpRequest, HttpResponse};
 pub use crate::metrics::MetricsPage;
 
@@ -60,6 +66,17 @@ pub fn start(flags: StartFlags, guest: Arc<dyn Guest>) -> ExitCode {
 /// Founds a cluster, and prints the result.
 pub fn init(flags: &InitFlags) -> ExitCode {
     finish("init", block_on(init::run(flags)))
+}
+
+/// Runs a command against a cluster, and prints the result.
+pub fn administer(command: &AdminCommand) -> ExitCode {
+    match command {
+        AdminCommand::Decommission(flags) => {
+            finish("decommission", block_on(admin::decommission::run(flags)))
+        }
+        AdminCommand::Recover(flags) => finish("recover", block_on(admin::recover::run(flags))),
+        AdminCommand::Doctor(flags) => finish("doctor", block_on(admin::doctor::run(flags))),
+    }
 }
 
 fn finish(name: &str, result: Result<(), NodeError>) -> ExitCode {

@@ -1,6 +1,8 @@
 //! Renders the node's figures for Prometheus. The layers below count in plain numbers, so each
 //! scrape builds its own registry.
 
+use std::collections::BTreeSet;
+
 use prometheus_client::encoding::text::{encode, encode_registry};
 use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
@@ -8,8 +10,11 @@ use prometheus_client::registry::Registry;
 use quorate_net::tls::certificate_expires;
 use quorate_process::metrics::ProcessMetrics;
 use quorate_range_cluster::{Node, Status};
+use quorate_range_placement::planner::{self, Health};
+use quorate_range_placement::{Action, NodeState};
 
-use crate::shared::{Shared, State};
+use crate::shared::{Data, Shared, State};
+use crate::tasks::unix_ms;
 use crate::{health, space};
 
 /// The figures of one scrape. Their names get the prefix `quorate_sql_`.
@@ -34,6 +39,8 @@ impl Metrics {
         if let Some(node) = state.node() {
             let status = node.status();
             page.cluster(&status);
+            page.placement(node, &status);
+            page.plan(node);
             page.storage(node, &status);
             page.transactions(node);
         }
@@ -62,8 +69,15 @@ impl MetricsPage {
         let (flags, reasons) = (&shared.flags, health::reasons(state, &*shared.guest));
         self.gauge("ready", "1 if /readyz succeeds, else 0", reasons.is_empty());
         self.gauge("memory_budget_bytes", "The value of --memory", flags.memory);
-        let help = "Attempts to open the data again after a full disk or a damaged log entry";
+        let help = "Attempts to open the data again after a full disk, damage or a recovery";
         self.counter("reopenings", help, state.reopenings);
+        let help = "1 while the data is damaged and the cluster cannot replace it, else 0";
+        self.gauge("damaged", help, matches!(state.data, Data::Damaged { .. }));
+        let help = "Replacements of this directory's damaged data in the last 7 days";
+        self.gauge("recent_healings", help, state.file.recent_healings(unix_ms()));
+        let help = "When --cert-file expires, in seconds since 1970; 0 without a certificate";
+        let expires = flags.cert_file.as_deref().and_then(certificate_expires);
+        self.gauge("certificate_expiry_timestamp_seconds", help, expires.unwrap_or(0));
         let help = "When --peer-cert-file expires, in seconds since 1970; 0 without a certificate";
         let expires = flags.security.peer_cert_file.as_deref().and_then(certificate_expires);
         self.gauge("peer_certificate_expiry_timestamp_seconds", help, expires.unwrap_or(0));
@@ -93,6 +107,89 @@ impl MetricsPage {
         self.counter("peer_calls", "Requests to other nodes", traffic.calls);
         self.counter("peer_sent_frames", "Frames for other nodes", traffic.frames);
         self.counter("peer_sent_bytes", "Bytes of frames for other nodes", traffic.bytes);
+        self.counter("peer_sent_messages", "Messages within those frames", traffic.messages);
+        self.counter("peer_sent_heartbeats", "Frames without a message", traffic.heartbeats);
+        self.counter(
+            "timestamp_calls",
+            "Requests for timestamps to other nodes",
+            traffic.timestamp_calls,
+        );
+    }
+
+    fn placement(&mut self, node: &Node, status: &Status) {
+        let Status { host, placement, .. } = status;
+        let roster = node.roster();
+        let leaving = roster.nodes.iter().filter(|it| it.state != NodeState::Active).count();
+        self.gauge(
+            "nodes_leaving",
+            "Decommissioning or lost nodes that ranges still name",
+            leaving,
+        );
+        self.gauge("replicas_resting", "Idle replicas whose clocks are stopped", host.resting);
+        self.counter("replicas_removed", "Replicas that this node deleted", host.removals);
+        self.counter(
+            "snapshot_bytes",
+            "Bytes of snapshots that this node received",
+            host.snapshot_bytes,
+        );
+        self.counter("moves", "Changes of a range's replicas that this node led", placement.moves);
+        self.counter("leader_transfers", "Planned transfers of leadership", placement.transfers);
+        self.counter("merges", "Merges that this node led", placement.merges);
+        self.counter("placement_failures", "Steps of the planner that failed", placement.failures);
+        self.counter("replica_checks", "Comparisons of a range's replicas", placement.checks);
+        self.counter(
+            "replica_mismatches",
+            "Comparisons that found a difference",
+            placement.mismatches,
+        );
+    }
+
+    /// Only the planner's node knows these figures. The others report 0, so `max` gives the cluster's.
+    fn plan(&mut self, node: &Node) {
+        let planned = node.last_plan();
+        let help =
+            "1 if this node plans the placement, and so reports the cluster's figures, else 0";
+        self.gauge("planner", help, planned.is_some());
+        let ranges = planned.iter().flat_map(|it| &it.survey.ranges);
+        let health = Vec::from_iter(planned.iter().flat_map(|it| {
+            it.survey.ranges.iter().map(|range| planner::health(&it.survey, range))
+        }));
+        let count = |wanted| health.iter().filter(|it| **it == wanted).count();
+        let gaps = planned.as_ref().map_or(0, |it| it.survey.gaps.len());
+        let blocked = planned.iter().flat_map(|it| &it.plan.obstacles).map(|it| it.range);
+        let steps = planned.iter().flat_map(|it| it.survey.steps.iter().chain(&it.plan.steps));
+        let moves = steps.filter(|step| matches!(step.action, Action::Move { .. })).count();
+        for (name, help, value) in [
+            ("ranges", "All ranges", health.len()),
+            ("ranges_unavailable", "Ranges that cannot serve", count(Health::Unavailable) + gaps),
+            (
+                "ranges_underreplicated",
+                "Ranges with too few copies",
+                count(Health::Underreplicated),
+            ),
+            (
+                "ranges_misplaced",
+                "Ranges on other nodes than their rule wants",
+                count(Health::Misplaced),
+            ),
+            (
+                "ranges_blocked",
+                "Ranges that cannot move as they should",
+                BTreeSet::from_iter(blocked).len(),
+            ),
+            (
+                "ranges_divergent",
+                "Ranges whose replicas differ",
+                ranges.filter(|it| it.is_divergent).count(),
+            ),
+            ("moves_pending", "Moves that are planned or under way", moves),
+        ] {
+            self.gauge(
+                &format!("cluster_{name}"),
+                &format!("{help}; 0 except on the planner"),
+                value,
+            );
+        }
     }
 
     fn storage(&mut self, node: &Node, status: &Status) {

@@ -1,23 +1,38 @@
-//! Establishes the connections between nodes. Of each pair, the node with the higher number dials.
+//! Establishes the connections between nodes.
+//!
+//! Of each pair, the node with the higher number *dials* the link. While that link is missing, the
+//! other node *knocks*: it only exchanges profiles. So every node learns of new nodes, of new
+//! addresses and of its own exclusion, whatever its number is.
 
+use std::collections::BTreeSet;
 use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 
+use futures_util::future::join_all;
 use quorate_net::rate_limit::RateLimit;
-use quorate_range_placement::NodeRecord;
+use quorate_range_cluster::Node;
+use quorate_range_placement::{NodeNumber, NodeRecord, Roster};
+use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-use crate::address::AddressError;
+use crate::address::{Address, AddressError};
+use crate::admin;
 use crate::driver::Event;
-use crate::founding::{Exclusion, Profile, Standing};
+use crate::founding::Profile;
 use crate::hello::{self, Connection, HelloError, Request};
+use crate::joining::Recall;
 use crate::link::{Closed, Link};
+use crate::node_file::member_with;
 use crate::port::Visitor;
 use crate::shared::{Data, Shared};
 
 /// The pause between attempts doubles within these limits.
 const REDIAL_MIN: Duration = Duration::from_millis(10);
 const REDIAL_MAX: Duration = Duration::from_millis(200);
+/// How long a silent node may delay the start of another.
+const GREETING_TIMEOUT: Duration = Duration::from_secs(1);
+/// How often a node that misses a peer knocks at the addresses of `--join`.
+const SEARCH_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Debug, thiserror::Error)]
 enum LinkError {
@@ -25,8 +40,8 @@ enum LinkError {
     Hello(#[from] HelloError),
     #[error(transparent)]
     Address(#[from] AddressError),
-    #[error(transparent)]
-    Excluded(#[from] Exclusion),
+    #[error("the node at {0} is no longer part of this cluster")]
+    Excluded(Address),
     #[error(
         "it belongs to another cluster ({theirs:016x}, not {ours:016x}): check the --data-dir and \
          the addresses of both nodes"
@@ -43,7 +58,8 @@ impl LinkError {
     fn is_mistake(&self) -> bool {
         match self {
             Self::Hello(error) => !error.is_absence(),
-            Self::NotOpen => false,
+            // An excluded node stops by itself.
+            Self::NotOpen | Self::Excluded(_) => false,
             _ => true,
         }
     }
@@ -54,9 +70,17 @@ pub(crate) async fn welcome(shared: Arc<Shared>, visitor: Visitor) {
     static REFUSALS: LazyLock<RateLimit> = LazyLock::new(RateLimit::default);
     let from = visitor.from.clone();
     let error = match timeout(hello::TIMEOUT, answer(&shared, visitor)).await {
-        Ok(Ok((Request::Link(other), connection))) => admit(&shared, &other, connection).err(),
+        Ok(Ok((Request::Link { from, to }, connection))) if to == shared.profile().incarnation => {
+            meet(&shared, &from).and_then(|node| link(&shared, node, &from, connection)).err()
+        }
+        Ok(Ok((Request::Link { from, .. } | Request::Knock(from), _))) => {
+            meet(&shared, &from).err()
+        }
+        Ok(Ok((Request::Order { cluster, order }, connection))) => {
+            return admin::serve(shared, cluster, order, connection).await;
+        }
         Ok(Err(error)) => Some(error.into()),
-        Ok(Ok(_)) | Err(_) => None,
+        Ok(Ok((Request::Survey | Request::Init, _))) | Err(_) => None,
     };
     if let Some(error) = error.filter(|error| error.is_mistake() && REFUSALS.report().is_some()) {
         tracing::warn!("refused a connection from {from}: {error}");
@@ -79,51 +103,172 @@ async fn answer(shared: &Shared, visitor: Visitor) -> Result<(Request, Connectio
     Ok((request?, connection))
 }
 
-/// Keeps a connection to this node. Never returns.
-pub(crate) async fn keep_dialing(shared: Arc<Shared>, node: NodeRecord) {
-    let (mut pause, failures) = (REDIAL_MIN, RateLimit::default());
+/// The addresses of the other members, and those of `--join`.
+pub(crate) fn contacts(shared: &Shared) -> Vec<Address> {
+    let roster = shared.roster();
+    let listed = roster.members().filter_map(|node| node.address.parse().ok());
+    let all = BTreeSet::from_iter(listed.chain(shared.flags.join.iter().cloned()));
+    all.into_iter().filter(|address| address != shared.flags.advertised()).collect()
+}
+
+/// Knocks everywhere, before the node opens its data. Nodes that a recovery has given up may have a
+/// quorum among themselves, and must not serve for even a moment.
+pub(crate) async fn greet(shared: &Shared) {
+    let knocks = contacts(shared).into_iter().map(async |address| {
+        if let Err(error @ LinkError::OtherCluster { .. }) = knock(shared, &address).await {
+            tracing::warn!("ignoring the node at {address}: {error}");
+        }
+    });
+    let _ = timeout(GREETING_TIMEOUT, join_all(knocks)).await;
+}
+
+/// Keeps in touch with all members of the current roster. Never returns.
+pub(crate) async fn follow_roster(shared: Arc<Shared>, node: Node) {
+    let (mut tasks, mut known) = (JoinSet::new(), BTreeSet::from([node.process().node]));
+    tasks.spawn(search(Arc::clone(&shared), node.clone()));
+    let mut roster = shared.roster();
     loop {
-        match dial(&shared, &node).await {
-            Ok(closed) => {
+        for peer in roster.members().filter(|peer| known.insert(peer.number)) {
+            tasks.spawn(keep_in_touch(Arc::clone(&shared), node.clone(), peer.number));
+        }
+        known.retain(|&number| !roster.excludes(number));
+        while tasks.try_join_next().is_some() {}
+        roster = shared.roster_after(&roster).await;
+    }
+}
+
+/// If all nodes have changed their addresses at once, only `--join` has the new ones.
+async fn search(shared: Arc<Shared>, node: Node) {
+    loop {
+        sleep(SEARCH_INTERVAL).await;
+        let roster = shared.roster();
+        if roster.members().any(|peer| node.peer(peer.number).is_none()) {
+            let others = shared.flags.join.iter().filter(|it| *it != shared.flags.advertised());
+            join_all(Vec::from_iter(others.map(|address| knock(&shared, address)))).await;
+        }
+    }
+}
+
+/// Ends when the peer leaves the cluster.
+async fn keep_in_touch(shared: Arc<Shared>, node: Node, number: NodeNumber) {
+    let (mut pause, failures) = (REDIAL_MIN, RateLimit::default());
+    let member = || {
+        let roster = shared.roster();
+        roster.node(number).filter(|_| !roster.excludes(number)).cloned()
+    };
+    while let Some(peer) = member() {
+        match contact(&shared, &node, &peer).await {
+            Ok(Some(closed)) => {
                 let opened = Instant::now();
                 let _ = closed.await;
                 if opened.elapsed() > REDIAL_MAX {
                     pause = REDIAL_MIN;
                 }
             }
+            Ok(None) => {}
             Err(error) if error.is_mistake() && failures.report().is_some() => {
-                tracing::warn!("cannot talk to node {} at {}: {error}", node.number, node.address);
+                tracing::warn!("cannot talk to node {number} at {}: {error}", peer.address);
             }
-            Err(error) => tracing::debug!("cannot connect to node {}: {error}", node.number),
+            Err(error) => tracing::debug!("cannot connect to node {number}: {error}"),
         }
         sleep(pause).await;
         pause = REDIAL_MAX.min(2 * pause);
     }
 }
 
-async fn dial(shared: &Shared, node: &NodeRecord) -> Result<Closed, LinkError> {
-    let (address, request) = (node.address.parse()?, Request::Link(shared.profile()));
-    let (other, connection) = hello::call(&address, shared.tls.as_ref(), &request).await?;
-    if other.address != address {
+/// Dials or knocks.
+async fn contact(
+    shared: &Shared,
+    node: &Node,
+    peer: &NodeRecord,
+) -> Result<Option<Closed>, LinkError> {
+    let is_dialled = peer.number > node.process().node;
+    if is_dialled && node.peer(peer.number).is_some() {
+        return Ok(None);
+    }
+    // A successful handshake renews this entry.
+    let moved = shared.state().moved.remove(&peer.number);
+    let address = moved.map_or_else(|| peer.address.parse(), Ok)?;
+    if is_dialled {
+        return knock(shared, &address).await.map(|_| None);
+    }
+    let request = Request::Link { from: shared.profile(), to: peer.incarnation };
+    let (other, connection) = shared.dialer.call(&address, &request).await?;
+    if meet(shared, &other)? != peer.number {
         return Err(LinkError::OtherNode);
     }
-    admit(shared, &other, connection)
+    link(shared, peer.number, &other, connection).map(Some)
 }
 
-/// Passes the connection to the core, if it leads to a node of this cluster. Both sides check that.
-fn admit(shared: &Shared, other: &Profile, connection: Connection) -> Result<Closed, LinkError> {
-    let state = shared.state();
-    let Standing::Founded(ours) = &state.profile.standing else { return Err(LinkError::NotOpen) };
-    if let Standing::Founded(theirs) = &other.standing
-        && theirs.cluster != ours.cluster
-    {
-        return Err(LinkError::OtherCluster { ours: ours.cluster, theirs: theirs.cluster });
+async fn knock(shared: &Shared, address: &Address) -> Result<NodeNumber, LinkError> {
+    meet(shared, &shared.dialer.call(address, &Request::Knock(shared.profile())).await?.0)
+}
+
+/// Learns what another node knows, and returns its number if it is a member. Both sides do that.
+fn meet(shared: &Shared, other: &Profile) -> Result<NodeNumber, LinkError> {
+    let (own, theirs) = (shared.profile(), other.roster().ok_or(LinkError::NotOpen)?);
+    let Some(ours) = own.roster().filter(|ours| ours.cluster == theirs.cluster) else {
+        let address = own.address.to_string();
+        if theirs.members().any(|it| it.address == address && it.incarnation != own.incarnation) {
+            let recall = Recall { cluster: theirs.cluster, caller: other.address.clone() };
+            shared.state().recall = Some(recall);
+            shared.news.notify_waiters();
+        }
+        let ours = own.roster().ok_or(LinkError::NotOpen)?.cluster;
+        return Err(LinkError::OtherCluster { ours, theirs: theirs.cluster });
+    };
+    if !is_rival(ours, theirs) {
+        shared.learn(theirs);
     }
-    let node = other.number_in(ours)?;
-    let (Data::Open { events, .. }, Standing::Founded(_)) = (&state.data, &other.standing) else {
+    let roster = shared.roster();
+    let record = member_with(&roster, other.incarnation);
+    let record = record.ok_or_else(|| LinkError::Excluded(other.address.clone()))?;
+    if record.address != other.address.to_string() {
+        shared.state().moved.insert(record.number, other.address.clone());
+    }
+    Ok(record.number)
+}
+
+/// Whether their roster brings an excluded node back, which only a further recovery may do. If both
+/// sides of a partition were recovered, neither must stop the other.
+fn is_rival(ours: &Roster, theirs: &Roster) -> bool {
+    theirs.version.recoveries <= ours.version.recoveries
+        && theirs.members().any(|node| ours.excludes(node.number))
+}
+
+/// Passes the connection to the core.
+fn link(
+    shared: &Shared,
+    node: NodeNumber,
+    other: &Profile,
+    connection: Connection,
+) -> Result<Closed, LinkError> {
+    let state = shared.state();
+    let (Data::Open { events, .. }, Ok(())) = (&state.data, state.file.check()) else {
         return Err(LinkError::NotOpen);
     };
     let (link, closed) = Link::new(connection, other.run);
     events.send(Event::Linked(node, Box::new(link)));
     Ok(closed)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::founding::cluster_of;
+    use crate::founding::tests::waiting;
+
+    #[test]
+    fn only_a_further_recovery_overrules_an_exclusion() {
+        let both = cluster_of(7, &[1, 2].map(|node| waiting(node, &[])));
+        let without = |index, recoveries| {
+            let mut roster = Roster::clone(&both);
+            roster.nodes.remove(index);
+            roster.version.recoveries = recoveries;
+            roster
+        };
+        assert!(!is_rival(&both, &without(0, 0)));
+        assert!(!is_rival(&without(1, 0), &without(0, 1)));
+        assert!(is_rival(&without(1, 1), &without(0, 1)));
+    }
 }

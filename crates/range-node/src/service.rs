@@ -1,27 +1,29 @@
 //! Opens the data of a founded node and serves it. Opens it again after a failure that can pass.
 
 use std::convert::Infallible;
+use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_disk::RealDisk;
 use quorate_net::random_u64;
-use quorate_range_cluster::{Node, Setup, Started};
+use quorate_range_cluster::{Input, Node, Setup, Started};
 use quorate_range_placement::{Process, Roster};
 use tokio::runtime::Runtime;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::directory::{DirectoryError, RANGES};
-use crate::driver::{Driver, Events};
+use crate::directory::RANGES;
+use crate::driver::{Driver, Event, Events};
 use crate::error::NodeError;
 use crate::lanes::Lanes;
+use crate::node_file::{NodeFile, Seat};
 use crate::shared::{Data, Shared};
-use crate::tasks::{self, Tasks, in_pool};
-use crate::{health, peers, space};
+use crate::tasks::{self, Tasks, in_pool, unix_ms};
+use crate::{healing, health, membership, peers, space};
 
-/// Repairs in a row after which the disk counts as broken.
+/// Repairs in a row after which the data counts as damaged.
 const REPAIRS_MAX: u32 = 3;
 /// After serving this long, the node forgets earlier failures.
 const STABLE_AFTER: Duration = Duration::from_secs(600);
@@ -43,7 +45,7 @@ impl Drop for TaskThreads {
 }
 
 struct Opened {
-    roster: Roster,
+    roster: Arc<Roster>,
     node: Node,
     driver: Driver,
     lanes: Lanes,
@@ -55,49 +57,79 @@ pub(crate) async fn keep_serving(shared: &Arc<Shared>) -> Result<Infallible, Nod
     let (mut repairs, mut pause) = (0, PAUSE_MIN);
     loop {
         let began = Instant::now();
-        let Err(error) = serve(shared).await;
+        let mut result = serve(shared).await;
         if began.elapsed() >= STABLE_AFTER {
             (repairs, pause) = (0, PAUSE_MIN);
         }
-        match error {
-            NodeError::Host(error) if error.is_no_space() => {
-                tracing::error!("{error}. The node continues when the disk has room");
+        if let Err(NodeError::Host(error)) = result {
+            result = if error.needs_restart() && repairs < REPAIRS_MAX {
+                tracing::error!("{error}. Opening the data again; check the disk");
+                repairs += 1;
+                Ok(())
+            } else if error.needs_restart() || error.is_damage() {
+                repairs = 0;
+                healing::replace_node(shared, error).await
+            } else {
+                Err(error.into())
+            };
+        }
+        match result {
+            Err(error) if error.is_no_space() => {
+                let cause: &dyn Display =
+                    if let NodeError::Host(cause) = &error { cause } else { &error };
+                tracing::error!("{cause}. The node continues when the disk has room");
                 shared.state().data = Data::NoSpace;
                 sleep(pause).await;
                 pause = PAUSE_MAX.min(2 * pause);
                 // Try without room too: opening removes the files of an unfinished compaction.
                 let _ = timeout(PAUSE_MAX, space::room_to_open(shared)).await;
             }
-            NodeError::Host(error) if error.needs_restart() && repairs < REPAIRS_MAX => {
-                tracing::error!("{error}. Opening the data again; check the disk");
-                repairs += 1;
-            }
-            error => return Err(error),
+            other => other?,
         }
         shared.state().reopenings += 1;
     }
 }
 
-async fn serve(shared: &Arc<Shared>) -> Result<Infallible, NodeError> {
+/// Serves until the roster or an error closes the data.
+async fn serve(shared: &Arc<Shared>) -> Result<(), NodeError> {
+    match shared.store(|file| file.succeed(unix_ms())).await {
+        // A later roster can wait, and opening the data may free space.
+        Err(error) if error.is_no_space() && shared.state().file.successor.is_none() => {}
+        stored => stored?,
+    }
+    membership::check(&shared.state())?;
+    let file = shared.state().file.clone();
     let opener = Arc::clone(shared);
     let Opened { roster, node, driver, lanes, tasks, mut threads } =
-        in_pool(move || open(&opener)).await?;
+        in_pool(move || open(&opener, &file)).await?;
     let own = node.process().node;
     tracing::info!("serving as node {own} of cluster {:016x}", roster.cluster);
     shared.state().data = Data::Open { node: node.clone(), events: tasks.events.clone() };
+    shared.news.notify_waiters();
+    // A handshake may have brought news while the data was opened.
+    tasks.events.send(Event::Input(Input::Roster(shared.roster())));
 
     let mut helpers = JoinSet::new();
     helpers.spawn(space::watch(Arc::clone(shared), tasks.events.clone()));
-    for peer in roster.nodes.into_iter().filter(|peer| peer.number < own) {
-        helpers.spawn(peers::keep_dialing(Arc::clone(shared), peer));
-    }
+    helpers.spawn(peers::follow_roster(Arc::clone(shared), node.clone()));
+    helpers.spawn(membership::keep_stored(Arc::clone(shared), Arc::clone(&roster)));
+    helpers.spawn(healing::delete_obsolete_data(Arc::clone(shared)));
+    tasks.handle.spawn(membership::announce(Arc::clone(shared), node.clone()));
     tasks.handle.spawn(health::log_quorums(node.clone()));
     tasks.handle.spawn(Arc::clone(&shared.guest).run(node));
-    let Err(error) = driver.run(&lanes, tasks.epoch).await;
+    let result = tokio::select! {
+        biased;
+        () = membership::ended(shared, &roster) => Ok(()),
+        Err(error) = driver.run(shared, &lanes, tasks.epoch) => Err(error),
+    };
 
     shared.state().data = Data::Closed;
     drop(helpers);
-    if error.is_no_space() || error.needs_restart() {
+    if result
+        .as_ref()
+        .err()
+        .is_none_or(|it| it.is_no_space() || it.needs_restart() || it.is_damage())
+    {
         // No thread may still use the files when they are opened again.
         in_pool(move || {
             drop(threads.0.take());
@@ -105,19 +137,17 @@ async fn serve(shared: &Arc<Shared>) -> Result<Infallible, NodeError> {
         })
         .await;
     }
-    Err(error.into())
+    Ok(result?)
 }
 
-fn open(shared: &Shared) -> Result<Opened, NodeError> {
+fn open(shared: &Shared, file: &NodeFile) -> Result<Opened, NodeError> {
     let Shared { flags, directory, .. } = shared;
-    let vanished = || DirectoryError::Vanished(flags.data_dir.clone());
-    let file = directory.read()?.ok_or_else(vanished)?;
-    let roster = file.stage.roster().ok_or_else(vanished)?.clone();
+    let Seat { number, roster } = file.seat().expect("the node has entered its cluster").clone();
     let setup = Setup {
         disk: Arc::new(RealDisk),
         directory: flags.data_dir.join(RANGES),
-        process: Process { node: shared.profile().number_in(&roster)?, boot: random_u64() },
-        roster,
+        process: Process { node: number, boot: random_u64() },
+        roster: Roster::clone(&roster),
         config: quorate_range_host::Config::new(flags.memory),
     };
     directory.furnish(file, &setup)?;
@@ -129,7 +159,7 @@ fn open(shared: &Shared) -> Result<Opened, NodeError> {
     let Started { core, workers, node } =
         quorate_range_cluster::start(&setup, flags.cluster_config(), Arc::<Tasks>::clone(&tasks))?;
     Ok(Opened {
-        roster: setup.roster,
+        roster,
         node,
         driver: Driver::new(core, receiver, flags.memory / UNSENT_SHARE),
         lanes: Lanes::start(workers, &tasks.events).map_err(NodeError::Threads)?,

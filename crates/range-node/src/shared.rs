@@ -1,17 +1,25 @@
 //! The state of the process, which its ports show.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
-use quorate_net::tls::TlsClient;
-use quorate_range_cluster::Node;
+use quorate_range_cluster::{Input, Node};
+use quorate_range_placement::{NodeNumber, Roster};
+use tokio::sync::Notify;
 
+use crate::address::Address;
 use crate::directory::Directory;
-use crate::driver::Events;
+use crate::driver::{Event, Events};
+use crate::error::NodeError;
 use crate::flags::StartFlags;
-use crate::founding::{Profile, Standing};
+use crate::founding::{Obstacle, Profile, Standing};
 use crate::guest::Guest;
+use crate::hello::Dialer;
+use crate::joining::Recall;
 use crate::metrics::Metrics;
+use crate::node_file::NodeFile;
+use crate::tasks::in_pool;
 
 /// How long a request of `init` counts. A command that has given up must not found a cluster later.
 const INIT_LIFETIME: Duration = Duration::from_secs(3);
@@ -20,15 +28,23 @@ pub(crate) struct Shared {
     pub(crate) flags: Arc<StartFlags>,
     pub(crate) guest: Arc<dyn Guest>,
     pub(crate) directory: Directory,
-    pub(crate) tls: Option<TlsClient>,
+    pub(crate) dialer: Dialer,
     pub(crate) metrics: Metrics,
     pub(crate) state: Mutex<State>,
+    /// Signals a new roster, a recall, and opened data.
+    pub(crate) news: Notify,
 }
 
 #[derive(Clone)]
 pub(crate) struct State {
     pub(crate) profile: Profile,
+    /// Its roster may be later than the stored one.
+    pub(crate) file: NodeFile,
     pub(crate) last_init: Option<Instant>,
+    pub(crate) recall: Option<Recall>,
+    /// Members that have shown another address than the roster's. The change of the roster needs a
+    /// quorum, which may need them.
+    pub(crate) moved: BTreeMap<NodeNumber, Address>,
     pub(crate) data: Data,
     pub(crate) is_stopping: bool,
     pub(crate) reopenings: u64,
@@ -39,6 +55,11 @@ pub(crate) enum Data {
     Closed,
     /// Closed, because a write found the disk full.
     NoSpace,
+    /// Closed until the cluster replaces the node.
+    Damaged {
+        damage: String,
+        obstacle: Option<Obstacle>,
+    },
     Open {
         node: Node,
         events: Events,
@@ -46,14 +67,26 @@ pub(crate) enum Data {
 }
 
 impl State {
-    pub(crate) fn new(profile: Profile) -> Self {
-        Self { profile, last_init: None, data: Data::Closed, is_stopping: false, reopenings: 0 }
+    pub(crate) fn new(profile: Profile, file: NodeFile) -> Self {
+        let (last_init, recall, moved, is_stopping, reopenings) = Default::default();
+        let data = Data::Closed;
+        let mut state =
+            Self { profile, file, last_init, recall, moved, data, is_stopping, reopenings };
+        state.update_profile();
+        state
     }
 
     pub(crate) fn node(&self) -> Option<&Node> {
         match &self.data {
             Data::Open { node, .. } => Some(node),
-            Data::Closed | Data::NoSpace => None,
+            Data::Closed | Data::NoSpace | Data::Damaged { .. } => None,
+        }
+    }
+
+    fn update_profile(&mut self) {
+        self.profile.incarnation = self.file.incarnation;
+        if let Some(seat) = self.file.seat() {
+            self.profile.standing = Standing::Founded(Arc::clone(&seat.roster));
         }
     }
 }
@@ -70,5 +103,62 @@ impl Shared {
             *has_init = state.last_init.is_some_and(|at| at.elapsed() < INIT_LIFETIME);
         }
         profile
+    }
+
+    /// The latest roster of a node that has entered its cluster.
+    pub(crate) fn roster(&self) -> Arc<Roster> {
+        Arc::clone(self.state().profile.roster().expect("the node has a cluster"))
+    }
+
+    /// Takes over the later parts of a roster, and passes them to the core.
+    pub(crate) fn learn(&self, roster: &Roster) {
+        let mut state = self.state();
+        let Some(later) = state.profile.roster().and_then(|it| it.updated_by(roster)) else {
+            return;
+        };
+        state.file.learn(&later);
+        state.update_profile();
+        if let (Data::Open { events, .. }, Ok(())) = (&state.data, state.file.check()) {
+            events.send(Event::Input(Input::Roster(Arc::new(later))));
+        }
+        self.news.notify_waiters();
+    }
+
+    /// Stores the latest roster, with this change of the node's file.
+    pub(crate) async fn store(
+        self: &Arc<Self>,
+        change: impl FnOnce(&mut NodeFile) + Send + 'static,
+    ) -> Result<(), NodeError> {
+        let (shared, roster) = (Arc::clone(self), self.profile().roster().cloned());
+        let change = move |file: &mut NodeFile| {
+            roster.inspect(|roster| file.learn(roster));
+            change(file);
+        };
+        self.adopt(in_pool(move || shared.directory.update(change)).await?);
+        Ok(())
+    }
+
+    /// Shows a file that was just stored.
+    pub(crate) fn adopt(&self, mut file: NodeFile) {
+        let mut state = self.state();
+        state.profile.roster().inspect(|roster| file.learn(roster));
+        state.file = file;
+        state.update_profile();
+    }
+
+    /// Waits for a condition that only `news` can bring about.
+    pub(crate) async fn until<T>(&self, found: impl Fn(&State) -> Option<T>) -> T {
+        loop {
+            let news = self.news.notified();
+            if let Some(found) = found(&self.state()) {
+                return found;
+            }
+            news.await;
+        }
+    }
+
+    /// Waits for a roster that differs from this one.
+    pub(crate) async fn roster_after(&self, known: &Arc<Roster>) -> Arc<Roster> {
+        self.until(|state| state.profile.roster().filter(|it| *it != known).cloned()).await
     }
 }

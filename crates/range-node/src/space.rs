@@ -11,6 +11,8 @@ use crate::shared::Shared;
 use crate::tasks::in_pool;
 
 const INTERVAL: Duration = Duration::from_millis(200);
+/// Smaller changes of the free space do not wake the core.
+const ROOM_STEP_BYTES: u64 = 1 << 20;
 /// Room for the log's spare segments and a flush.
 const RESERVE_BYTES_MIN: u64 = 64 << 20;
 /// Twice what the largest compaction needs.
@@ -41,10 +43,14 @@ async fn measure(shared: &Shared) -> Option<quorate_disk::Space> {
 
 /// Reports each change to the core. Never returns.
 pub(crate) async fn watch(shared: Arc<Shared>, events: Events) {
-    let mut reported = Space::Enough;
+    let (mut reported, mut reported_room) = (Space::Enough, None);
     loop {
         if let Some(disk) = measure(&shared).await {
             let reserve = reserve(shared.flags.disk_reserve, disk);
+            let room = disk.free.saturating_sub(reserve) / ROOM_STEP_BYTES * ROOM_STEP_BYTES;
+            if reported_room.replace(room) != Some(room) {
+                events.send(Event::Input(Input::Room(room)));
+            }
             let space = judge(disk.free, reserve, reported);
             if space != std::mem::replace(&mut reported, space) {
                 events.send(Event::Input(Input::Space(space)));

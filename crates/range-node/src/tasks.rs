@@ -37,13 +37,17 @@ pub(crate) async fn in_pool<T: Send + 'static>(work: impl FnOnce() -> T + Send +
     tokio::task::spawn_blocking(work).await.expect("a panic ends the process")
 }
 
+pub(crate) fn unix_ms() -> u64 {
+    SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64
+}
+
 impl quorate_range_cluster::Runtime for Tasks {
     fn now_ms(&self) -> u64 {
         self.epoch.elapsed().as_millis() as u64
     }
 
     fn unix_ms(&self) -> u64 {
-        SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64
+        unix_ms()
     }
 
     fn sleep(&self, ms: u64) -> Task<()> {

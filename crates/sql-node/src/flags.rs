@@ -4,7 +4,7 @@ use std::num::NonZeroU16;
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
-use quorate_range_node::{Address, InitFlags, StartFlags, local_address};
+use quorate_range_node::{Address, AdminCommand, InitFlags, StartFlags, local_address};
 
 const URL: &str = "postgres://postgres@127.0.0.1:5432/postgres";
 const URL_VARIABLE: &str = "QUORATE_SQL_URL";
@@ -14,8 +14,9 @@ const URL_VARIABLE: &str = "QUORATE_SQL_URL";
 pub enum SqlCommand {
     /// Run one node of the database
     ///
-    /// Without --join, an empty node founds a cluster of one. With --join, it waits for
-    /// `quorate sql init`. Addresses other than loopback need certificates or --insecure.
+    /// Without --join, an empty node founds a cluster of one. With --join, it joins the cluster of
+    /// those nodes, or waits for `quorate sql init` if they have none yet. Addresses other than
+    /// loopback need certificates or --insecure.
     #[command(verbatim_doc_comment)]
     Start(Box<NodeFlags>),
     /// Found a cluster from the nodes that wait with --join
@@ -33,6 +34,9 @@ pub enum SqlCommand {
     Nodes(ListFlags),
     /// List the ranges, with their table, nodes and size.
     Ranges(ListFlags),
+    #[command(flatten)]
+    #[expect(missing_docs, reason = "clap would print them as the help of the parent")]
+    Admin(AdminCommand),
 }
 
 /// The flags of `quorate sql start`.

@@ -14,6 +14,9 @@ use std::sync::Arc;
 pub use crate::flags::{ListFlags, NodeFlags, ShellFlags, SqlCommand};
 use crate::port::SqlPort;
 
+const RANGES: &str = "SELECT id, table_name, start_key, end_key, replicas, leader, bytes, health, \
+    learners FROM quorate.ranges";
+
 /// Runs a command to its end, and prints its error.
 pub fn run(command: SqlCommand) -> ExitCode {
     let list = |name, ListFlags { url, csv }, query: &str| {
@@ -26,7 +29,8 @@ pub fn run(command: SqlCommand) -> ExitCode {
         SqlCommand::Init(flags) => quorate_range_node::init(&flags),
         SqlCommand::Shell(flags) => shell::run("shell", &flags),
         SqlCommand::Nodes(flags) => list("nodes", flags, "SELECT * FROM quorate.nodes ORDER BY id"),
-        SqlCommand::Ranges(flags) => list("ranges", flags, "SELECT * FROM quorate.ranges"),
+        SqlCommand::Ranges(flags) => list("ranges", flags, RANGES),
+        SqlCommand::Admin(command) => quorate_range_node::administer(&command),
     }
 }
 

@@ -12,11 +12,13 @@ use quorate_net::rate_limit::RateLimit;
 use quorate_net::socket::{Listener, Socket};
 use quorate_range_cluster::Node;
 use quorate_range_node::{
-    Guest, GuestError, HttpRequest, HttpResponse, MetricsPage, Premises, contain_panic,
+    Guest, GuestError, HttpRequest, HttpResponse, MetricsPage, Premises, SpanName, contain_panic,
 };
+use quorate_range_placement::Span;
 use quorate_range_txn::Task;
 use quorate_sql::{Limits, Password, Service};
 use quorate_sql_console::{Console, Exposure};
+use quorate_sql_store::KeyNames;
 use quorate_sql_wire::{FirstUser, PROTOCOL_NAME, Server, Settings};
 use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -224,15 +226,27 @@ impl Guest for SqlPort {
         (!has_catalog).then_some("the node is loading the schema")
     }
 
-    fn drain(self: Arc<Self>) -> Task<()> {
+    fn drain(self: Arc<Self>, timeout: Duration) -> Task<()> {
         Box::pin(async move {
-            self.opened().server.drain().await;
+            self.opened().server.drain(timeout).await;
             if let Some(service) = self.service() {
                 let _ =
                     tokio::time::timeout(WITHDRAWAL_TIMEOUT, service.store().withdraw_tickets())
                         .await;
             }
         })
+    }
+
+    fn name_spans(&self, spans: &[Span]) -> Vec<SpanName> {
+        let Some(service) = self.service() else {
+            return spans.iter().map(SpanName::raw).collect();
+        };
+        let catalog = service.store().local_catalog();
+        let names = KeyNames::of(&catalog);
+        let named = spans.iter().map(|span| names.span(span));
+        named
+            .map(|it| SpanName { tables: it.contents, start: it.start_key, end: it.end_key })
+            .collect()
     }
 
     fn metrics(&self, page: &mut MetricsPage) {

@@ -29,8 +29,6 @@ use crate::{FirstUser, lost, violation};
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(20);
 /// For the last message, which a client may never read.
 const FAREWELL_TIMEOUT: Duration = Duration::from_secs(1);
-/// Before a stop, open transactions have this long to end.
-const DRAIN_TIMEOUT: Duration = Duration::from_secs(3);
 const DRAIN_INTERVAL: Duration = Duration::from_millis(10);
 const ABANDONED_INTERVAL: Duration = Duration::from_secs(1);
 /// Seconds between TCP's probes. They free the locks of a client whose machine has vanished.
@@ -110,12 +108,13 @@ impl Server {
         }
     }
 
-    /// Refuses logins, and ends each session after its transaction. Returns within 4 s.
-    pub async fn drain(&self) {
+    /// Refuses logins, and ends each session after its transaction, or after `patience`. Returns at most
+    /// a second later.
+    pub async fn drain(&self, patience: Duration) {
         self.is_draining.store(true, Relaxed);
         let began = Instant::now();
-        while self.session_count() > 0 && began.elapsed() < DRAIN_TIMEOUT + FAREWELL_TIMEOUT {
-            let is_late = began.elapsed() >= DRAIN_TIMEOUT;
+        while self.session_count() > 0 && began.elapsed() < patience + FAREWELL_TIMEOUT {
+            let is_late = began.elapsed() >= patience;
             self.sessions.raise_where(Cause::Shutdown, |it| is_late || !it.is_busy.load(Relaxed));
             sleep(DRAIN_INTERVAL).await;
         }

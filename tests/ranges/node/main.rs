@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use clap::Parser;
 use quorate_range_cluster::Node;
-use quorate_range_node::{Guest, InitFlags, StartFlags};
+use quorate_range_node::{AdminCommand, Guest, InitFlags, StartFlags};
 use quorate_range_txn::Task;
 use ranges::protocol::{ADDRESS_VARIABLE, write_lines};
 use tokio::io::{AsyncBufReadExt, BufReader};
@@ -23,6 +23,8 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 enum Command {
     Start(Box<StartFlags>),
     Init(Box<InitFlags>),
+    #[command(flatten)]
+    Admin(AdminCommand),
 }
 
 struct Workloads;
@@ -41,6 +43,7 @@ fn main() -> ExitCode {
     match Command::parse() {
         Command::Start(flags) => quorate_range_node::start(*flags, Arc::new(Workloads)),
         Command::Init(flags) => quorate_range_node::init(&flags),
+        Command::Admin(command) => quorate_range_node::administer(&command),
     }
 }
 

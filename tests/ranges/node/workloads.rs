@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_range_cluster::Node;
-use quorate_range_placement::{RangeId, Span};
+use quorate_range_placement::{Policy, RangeId, Rule, Span};
 use quorate_range_txn::{
     self as txn, Error, Existing, Isolation, LockMode, ScanOptions, Transaction,
 };
@@ -53,6 +53,12 @@ impl Session {
                         range.replicas[range.id.0 as usize % range.replicas.len()].node,
                     );
                 }
+            }
+            Request::Confine(zones) => {
+                let (version, default) =
+                    (self.node.runtime().unix_ms(), Rule { zones, ..Rule::default() });
+                let policy = Policy { version, default, ..Policy::default() };
+                Box::pin(self.node.set_policy(policy)).await.map_err(Failure::unknown)?;
             }
             Request::Figures => return Ok(Response::Figures(self.figures())),
         }

@@ -1,4 +1,5 @@
-//! A cluster of real nodes on loopback. The node with index `i` has the number `i + 1`.
+//! A cluster of real nodes on loopback. The node with index `i` has the number `i + 1`,
+//! which also names its zone.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -93,6 +94,7 @@ impl Cluster {
             "--http-address",
             &loopback(node.http_port),
         ]);
+        command.arg(format!("--zone={}", index + 1));
         command.args(&self.flags).env(ADDRESS_VARIABLE, loopback(node.workload_port));
         command.stderr(log.expect("the directory is writable"));
         // Within the lock, so that no proxy meets a connection of an unknown process.

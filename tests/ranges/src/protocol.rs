@@ -22,6 +22,8 @@ pub enum Request {
     Split(String),
     /// Passes this node's leaderships on, so that all nodes lead about as many ranges.
     Spread,
+    /// Keeps all keys in these zones.
+    Confine(Vec<String>),
     /// Returns the node's [`Figures`].
     Figures,
 }

@@ -1,144 +1,18 @@
 //! `quorate sql start` and `quorate sql init`, as an operator uses them.
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use ranges::client::Client;
-use ranges::protocol::{ADDRESS_VARIABLE, Request, Step};
-use serde_json::Value;
+use ranges::protocol::{ADDRESS_VARIABLE, Request};
 use tempfile::TempDir;
 use testkit::http_client::{get, try_ask};
-use testkit::process::{self, Ended, Process, free_port, until};
+use testkit::process::{self, until};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 
-struct Node {
-    process: Option<Process>,
-    peer: String,
-    http: String,
-    workload: String,
-    flags: Vec<String>,
-    directory: TempDir,
-}
-
-fn free_address() -> String {
-    format!("127.0.0.1:{}", free_port())
-}
-
-impl Node {
-    fn new() -> Self {
-        let [peer, http, workload] = [(); 3].map(|()| free_address());
-        let directory = tempfile::tempdir().unwrap();
-        Self { process: None, peer, http, workload, flags: Vec::new(), directory }
-    }
-
-    /// Nodes with the same `--join`.
-    fn group<const COUNT: usize>() -> [Self; COUNT] {
-        let mut nodes = [(); COUNT].map(|()| Self::new());
-        let join = nodes.each_ref().map(|node| node.peer.as_str()).join(",");
-        nodes.iter_mut().for_each(|node| node.flags.push(format!("--join={join}")));
-        nodes
-    }
-
-    fn data(&self) -> PathBuf {
-        self.directory.path().join("data")
-    }
-
-    fn command(&self) -> Command {
-        let mut command = process::program(crate::program());
-        command.args(["start", "--peer-address", &self.peer, "--http-address", &self.http]);
-        command.arg("--data-dir").arg(self.data()).args(&self.flags);
-        command
-    }
-
-    fn start(&mut self) {
-        self.spawn(self.command());
-    }
-
-    fn spawn(&mut self, mut command: Command) {
-        self.kill();
-        command.stderr(fs::File::create(self.directory.path().join("log")).unwrap());
-        self.process = Some(Process::start(command.env(ADDRESS_VARIABLE, &self.workload)));
-    }
-
-    fn kill(&mut self) {
-        self.process = None;
-    }
-
-    async fn refuses(&self, expected: &str) {
-        assert_ended(&process::run(self.command()).await, 1, expected);
-    }
-
-    async fn init(&self, flags: &[String]) -> Ended {
-        let mut command = process::program(crate::program());
-        command.args(["init", "--peer-address", &self.peer]).args(flags);
-        process::run(command).await
-    }
-
-    fn log(&self) -> String {
-        fs::read_to_string(self.directory.path().join("log")).unwrap_or_default()
-    }
-
-    async fn until_logged(&self, text: &str) {
-        until(text, async || self.log().contains(text)).await;
-    }
-
-    async fn until_health(&self, status: u16, text: &str) {
-        until(text, async || {
-            let answer = try_ask(&self.http, "GET", "/health", &[], "").await;
-            answer.iter().any(|answer| answer.status == status && answer.body.contains(text))
-        })
-        .await;
-    }
-
-    async fn until_ready(&self) {
-        self.until_health(200, r#""ready":true"#).await;
-    }
-
-    async fn status(&self) -> Value {
-        serde_json::from_str(&get(&self.http, "/status").await.body).unwrap()
-    }
-
-    async fn metric(&self, name: &str) -> u64 {
-        let page = get(&self.http, "/metrics").await.body;
-        page.lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok()).expect(name)
-    }
-
-    async fn client(&self) -> Client {
-        until("the workloads' port", async || Client::connect(&self.workload).await.is_some())
-            .await;
-        Client::connect(&self.workload).await.unwrap()
-    }
-
-    async fn put(&self, key: &str) {
-        self.until_ready().await;
-        self.client().await.ask(Request::Put(key.into(), "v".into())).await.unwrap();
-    }
-
-    async fn has(&self, key: &str) -> bool {
-        self.client().await.run(Step::Get(key.into())).await.unwrap() == [(key.into(), "v".into())]
-    }
-}
-
-impl Drop for Node {
-    fn drop(&mut self) {
-        if std::thread::panicking() {
-            eprintln!("--- {}\n{}", self.peer, self.log());
-        }
-    }
-}
-
-#[track_caller]
-fn assert_ended(ended: &Ended, status: i32, expected: &str) {
-    let output = format!("{}{}", ended.stdout, ended.stderr);
-    assert!(
-        ended.status == Some(status) && output.contains(expected),
-        "{:?}: {output}",
-        ended.status
-    );
-}
+use crate::operator::{Node, assert_ended, free_address};
 
 #[tokio::test]
 async fn a_single_node_keeps_its_data_and_guards_its_directory() {
@@ -154,13 +28,11 @@ async fn a_single_node_keeps_its_data_and_guards_its_directory() {
     node.refuses("another process uses").await;
     node.kill();
 
-    node.flags.push(format!("--advertise-address={}", free_address()));
-    node.refuses(&format!("pass --advertise-address {}", node.peer)).await;
-    node.flags.clear();
-    let (file, aside) = (node.data().join("node"), node.data().join("aside"));
-    fs::rename(&file, &aside).unwrap();
-    node.refuses("is missing or outdated").await;
-    fs::rename(&aside, &file).unwrap();
+    let [file, copy, aside] = ["node", "node.copy", "aside"].map(|name| node.data().join(name));
+    fs::remove_file(file).unwrap();
+    fs::rename(&copy, &aside).unwrap();
+    node.refuses("are missing or outdated").await;
+    fs::rename(&aside, &copy).unwrap();
     node.start();
     assert!(node.has("kept").await);
     node.kill();
@@ -195,17 +67,6 @@ async fn init_waits_for_all_nodes_and_founds_one_cluster() {
         assert_ended(&first, 0, status["cluster"].as_str().unwrap());
         assert_ended(&second, 0, status["cluster"].as_str().unwrap());
     }
-
-    let mut latecomer = Node::new();
-    latecomer.flags.clone_from(&a.flags);
-    latecomer.refuses("was founded without this node").await;
-    b.kill();
-    fs::remove_dir_all(b.data()).unwrap();
-    b.refuses("had another data directory").await;
-    fs::remove_dir_all(b.data()).unwrap();
-    b.flags.clear();
-    b.start();
-    b.until_logged("belongs to another cluster").await;
 }
 
 #[tokio::test]
@@ -332,6 +193,10 @@ async fn a_silent_connection_is_replaced_but_not_by_a_copy() {
 
     copy.flags.clone_from(&b.flags);
     copy.refuses("on a copy of this directory").await;
+    let mut elsewhere = process::program(crate::program());
+    elsewhere.args(["start", "--peer-address", &copy.peer, "--http-address", &copy.http]);
+    elsewhere.arg("--data-dir").arg(copy.data());
+    assert_ended(&process::run(elsewhere).await, 1, "on a copy of this directory");
     // Now the copy cannot see the original, which keeps the connection that it has dialled.
     proxies[1].abort();
     copy.start();

@@ -3,7 +3,9 @@
 #[cfg(target_os = "linux")]
 mod chaos;
 mod commands;
+mod growth;
 mod history;
+mod operator;
 mod situations;
 #[cfg(target_os = "linux")]
 mod sizes;

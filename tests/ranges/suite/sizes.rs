@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use ranges::cluster::{Cluster, Network};
-use ranges::protocol::Step;
+use ranges::protocol::{Request, Step};
 
 use crate::program;
 
@@ -28,6 +28,7 @@ async fn a_million_rows_commit_in_one_transaction() {
     for is_sorted in [true, false] {
         let mut cluster = start(4).await;
         let (client, began) = (cluster.client(3).await, Instant::now());
+        client.ask(Request::Confine(["1", "2", "3"].map(Into::into).into())).await.unwrap();
         let load =
             Step::Load { prefix: "row".into(), rows: 0..1_000_000, value_bytes: 100, is_sorted };
         client.run(load).await.unwrap();

@@ -4,7 +4,7 @@ use quorate_fuzz::Random;
 
 use super::*;
 
-fn address(node: usize) -> Address {
+pub(crate) fn address(node: usize) -> Address {
     format!("n:{node}").parse().unwrap()
 }
 
@@ -14,7 +14,7 @@ pub(crate) fn waiting(node: usize, list: &[usize]) -> Profile {
     Profile { address: address(node), zone: "z".into(), incarnation: node as u64, run: 9, standing }
 }
 
-pub(crate) fn cluster() -> Roster {
+pub(crate) fn cluster() -> Arc<Roster> {
     cluster_of(7, [&waiting(1, &[1])])
 }
 
@@ -27,8 +27,8 @@ struct Node {
     shown: Profile,
     is_up: bool,
     survey: Vec<Result<Profile, Obstacle>>,
-    decided: Option<Roster>,
-    stored: Option<Roster>,
+    decided: Option<Arc<Roster>>,
+    stored: Option<Arc<Roster>>,
 }
 
 struct World {
@@ -37,7 +37,7 @@ struct World {
 }
 
 impl Node {
-    fn start(number: usize, list: &[usize], stored: Option<Roster>) -> Self {
+    fn start(number: usize, list: &[usize], stored: Option<Arc<Roster>>) -> Self {
         let mut shown = waiting(number, list);
         shown.standing = stored.clone().map_or(shown.standing, Standing::Founded);
         Self { list: list.to_vec(), shown, is_up: true, survey: Vec::new(), decided: None, stored }
@@ -86,9 +86,9 @@ impl World {
                 &std::mem::take(&mut node.survey),
                 self.random.number(),
             ) {
-                Ok(Verdict::Enter(roster)) => node.decided = Some(roster),
-                Ok(Verdict::Wait(_)) => {}
-                Err(_) => node.is_up = false,
+                Verdict::Enter(roster) => node.decided = Some(roster),
+                Verdict::Wait(_) => {}
+                Verdict::Apply(_) => unreachable!("a cluster has all nodes of its list"),
             }
         }
     }
@@ -107,7 +107,7 @@ impl World {
     }
 
     /// Returns the cluster of each node.
-    fn settle(&mut self) -> Vec<Option<Roster>> {
+    fn settle(&mut self) -> Vec<Option<Arc<Roster>>> {
         (0..20 * self.nodes.len()).for_each(|turn| self.step(turn % self.nodes.len()));
         self.nodes.iter().map(|node| node.stored.clone()).collect()
     }
@@ -147,8 +147,15 @@ fn a_node_under_two_names_does_not_count_twice() {
     node.init();
     let survey = [Ok(node.shown.clone()), Ok(node.shown.clone())];
     let obstacle = Obstacle::OtherAddress { listed: address(2), advertised: address(1) };
-    assert_eq!(
-        judge(&node.shown, &[1, 2].map(address), &survey, 0),
-        Ok(Verdict::Wait(vec![obstacle]))
-    );
+    assert_eq!(judge(&node.shown, &[1, 2].map(address), &survey, 0), Verdict::Wait(vec![obstacle]));
+}
+
+#[test]
+fn a_latecomer_applies_to_one_cluster_only() {
+    let (own, list) = (waiting(3, &[3, 1, 2]), [3, 1, 2].map(address));
+    let verdict = |second| judge(&own, &list, &[own.clone(), founded(), second].map(Ok), 0);
+    let mut second = waiting(2, &[2, 1]);
+    assert_eq!(verdict(second.clone()), Verdict::Apply(vec![address(1)]));
+    second.standing = Standing::Founded(cluster_of(8, [&second]));
+    assert_eq!(verdict(second), Verdict::Wait(vec![Obstacle::TwoClusters(address(1), address(2))]));
 }

@@ -1,0 +1,187 @@
+//! `quorate sql doctor`: one node collects the [`Facts`], and `nodes` and `ranges` judge them without
+//! IO. The output has the form of `quorate doctor`.
+
+mod nodes;
+mod ranges;
+
+use std::collections::BTreeMap;
+
+use futures_util::future::{join, join_all};
+use quorate_net::tls::certificate_expires;
+use quorate_range_cluster::Node;
+use quorate_range_placement::{NodeNumber, NodeRecord, Survey};
+use serde::{Deserialize, Serialize};
+
+use super::client::{Client, say};
+use super::flags::{DoctorFlags, Format};
+use super::words::{counted, listed, size};
+use super::{Order, Refusal, check_numbers};
+use crate::error::NodeError;
+use crate::guest::Guest;
+use crate::health;
+use crate::shared::Shared;
+use crate::tasks::unix_ms;
+
+/// What only a node's process knows.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct SelfReport {
+    /// Why its data is closed, if it is.
+    closed: Vec<String>,
+    unix_ms: u64,
+    /// When the certificate of each flag expires, in seconds since 1970.
+    certificates: BTreeMap<String, i64>,
+    /// The nodes that it reaches only through a third one.
+    relayed: Vec<NodeNumber>,
+    recent_healings: usize,
+    /// The directories with the damaged data of its predecessors.
+    aside: Vec<String>,
+}
+
+/// The answer of a node's peer port.
+#[derive(Default)]
+struct Visit {
+    report: SelfReport,
+    /// How far its clock is at least ahead of the examining node's.
+    ahead_ms: i64,
+}
+
+struct Facts<'a> {
+    survey: Survey,
+    /// The error is the reason for the node's silence.
+    visits: BTreeMap<NodeNumber, Result<Visit, Refusal>>,
+    unix_ms: u64,
+    guest: &'a dyn Guest,
+}
+
+/// The names of its fields are those of the JSON output.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Diagnosis {
+    summary: String,
+    findings: Vec<Finding>,
+    /// Each of them alone.
+    safe_to_stop: Vec<NodeNumber>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+struct Finding {
+    /// Whether something does not work now. Otherwise it may fail later.
+    #[serde(rename = "failure")]
+    is_failure: bool,
+    problem: String,
+    remedy: String,
+}
+
+impl Finding {
+    fn failure(problem: String, remedy: impl Into<String>) -> Self {
+        Self { is_failure: true, problem, remedy: remedy.into() }
+    }
+
+    fn warning(problem: String, remedy: impl Into<String>) -> Self {
+        Self { is_failure: false, problem, remedy: remedy.into() }
+    }
+}
+
+impl SelfReport {
+    pub(super) fn of(shared: &Shared) -> Self {
+        let (state, flags) = (shared.state().clone(), &shared.flags);
+        let files = [
+            ("--peer-cert-file", &flags.security.peer_cert_file),
+            ("--cert-file", &flags.cert_file),
+        ];
+        let certificates = files
+            .into_iter()
+            .filter_map(|(flag, path)| Some((flag.into(), certificate_expires(path.as_ref()?)?)));
+        let peers = state.node().into_iter().flat_map(|node| node.status().nodes);
+        let relayed = peers.filter(|(_, peer)| peer.boot.is_some() && peer.is_relayed);
+        let aside = state.file.predecessors.iter().map(|it| shared.directory.aside(it.number));
+        Self {
+            closed: health::why_closed(&state),
+            unix_ms: unix_ms(),
+            certificates: certificates.collect(),
+            relayed: relayed.map(|(node, _)| node).collect(),
+            recent_healings: state.file.recent_healings(unix_ms()),
+            aside: aside.filter(|it| it.exists()).map(|it| it.display().to_string()).collect(),
+        }
+    }
+}
+
+pub(super) async fn serve(
+    shared: &Shared,
+    node: &Node,
+    stopping: &[NodeNumber],
+) -> Result<Diagnosis, Refusal> {
+    let roster = node.roster();
+    check_numbers(&roster, stopping)?;
+    let visits = Vec::from_iter(roster.members().map(|it| visit(shared, roster.cluster, it)));
+    let (survey, visits) = join(node.survey(), join_all(visits)).await;
+    let visits = roster.members().map(|it| it.number).zip(visits).collect();
+    Ok(examine(&Facts { survey, visits, unix_ms: unix_ms(), guest: &*shared.guest }, stopping))
+}
+
+async fn visit(shared: &Shared, cluster: u64, node: &NodeRecord) -> Result<Visit, Refusal> {
+    let address = node.address.parse().map_err(|_| Refusal::UnknownNode(node.number))?;
+    let sent = unix_ms();
+    let reply = super::ask(&shared.dialer, &address, Some(cluster), &Order::Describe).await;
+    let report: SelfReport = reply.map_err(|error| Refusal::Failed(error.to_string()))?.result?;
+    // The node has read its clock at some moment of the call.
+    let closest = report.unix_ms.max(sent).min(unix_ms());
+    Ok(Visit { ahead_ms: report.unix_ms.wrapping_sub(closest).cast_signed(), report })
+}
+
+fn examine(facts: &Facts<'_>, stopping: &[NodeNumber]) -> Diagnosis {
+    let Survey { roster, ranges, .. } = &facts.survey;
+    let mut findings = ranges::examine(facts);
+    findings.extend(nodes::examine(facts));
+    findings.extend(ranges::stop(facts, stopping));
+    findings.sort_by_key(|finding| !finding.is_failure);
+    let summary = format!(
+        "cluster {:016x}, {}, {}, {}",
+        roster.cluster,
+        counted(roster.members().count(), "node"),
+        counted(ranges.len(), "range"),
+        size(ranges.iter().map(|range| range.bytes).sum())
+    );
+    Diagnosis { summary, findings, safe_to_stop: ranges::safe_to_stop(&facts.survey) }
+}
+
+pub(crate) async fn run(flags: &DoctorFlags) -> Result<(), NodeError> {
+    let order = Order::Examine(flags.can_stop.clone());
+    let diagnosis =
+        Client::new(&flags.cluster)?.ask(&order).await.or_else(|error| match error {
+            NodeError::Unreachable { .. } | NodeError::Refused(Refusal::Closed { .. }) => {
+                let remedy = "start the nodes, or name a running one in --peer-address";
+                let findings = vec![Finding::failure(error.to_string(), remedy)];
+                Ok(Diagnosis {
+                    summary: "no node serves".into(),
+                    findings,
+                    safe_to_stop: Vec::new(),
+                })
+            }
+            error => Err(error),
+        })?;
+    match flags.output {
+        Format::Text => say(&diagnosis),
+        Format::Json => say(serde_json::to_string(&diagnosis).expect("plain data")),
+    }
+    match diagnosis.findings.iter().any(|finding| finding.is_failure) {
+        true => Err(NodeError::CheckFailed),
+        false => Ok(()),
+    }
+}
+
+impl std::fmt::Display for Diagnosis {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self.findings.len() {
+            0 => writeln!(f, "{}: no problems found", self.summary)?,
+            count => writeln!(f, "{}: {}", self.summary, counted(count, "problem"))?,
+        }
+        for Finding { is_failure, problem, remedy } in &self.findings {
+            let kind = if *is_failure { "FAILURE" } else { "WARNING" };
+            writeln!(f, "{kind}: {problem}\n    {remedy}")?;
+        }
+        write!(f, "safe to stop, one at a time: {}", listed("node", &self.safe_to_stop))
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,141 @@
+//! Findings about nodes.
+
+use std::collections::BTreeMap;
+
+use quorate_range_placement::{NodeRecord, NodeReport, NodeState};
+
+use super::{Facts, Finding, SelfReport};
+use crate::admin::has_outage;
+use crate::admin::words::{counted, listed, size};
+use crate::node_file::HEALING_DAYS;
+
+const CLOCKS_APART_MS_MAX: u64 = 3000;
+const DAY_SECONDS: i64 = 86_400;
+const CERTIFICATE_SECONDS_MIN: i64 = 30 * DAY_SECONDS;
+/// A disk needs room for this part of its data, and at least for a few ranges.
+const ROOM_PART_MIN: u64 = 5;
+const ROOM_BYTES_MIN: u64 = 256 << 20;
+
+pub(super) fn examine(facts: &Facts<'_>) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    for record in facts.survey.roster.members() {
+        let name = format!("node {} ({})", record.number, record.address);
+        match facts.survey.report(record.number) {
+            None => findings.push(silence(facts, record, &name)),
+            Some(report) => findings.extend(condition(record, report, &name)),
+        }
+        if let Some(Ok(visit)) = facts.visits.get(&record.number) {
+            findings.extend(process(&visit.report, &name));
+            findings.extend(certificates(&visit.report, &name, facts.unix_ms));
+        }
+    }
+    findings.extend(versions(facts));
+    findings.extend(clocks(facts));
+    findings
+}
+
+fn silence(facts: &Facts<'_>, record: &NodeRecord, name: &str) -> Finding {
+    let cause = match facts.visits.get(&record.number) {
+        Some(Ok(visit)) if !visit.report.closed.is_empty() => {
+            let problem = format!("{name} does not serve: {}", visit.report.closed.join("; "));
+            return Finding::failure(problem, "see its log, and docs/sql/failures.md");
+        }
+        Some(Err(reason)) => reason.to_string(),
+        _ => "its process runs, but is overloaded or cannot connect".to_owned(),
+    };
+    let command = match has_outage(&facts.survey) {
+        true => "recover".to_owned(),
+        false => format!("decommission {}", record.number),
+    };
+    let remedy = format!(
+        "start it, or repair the network. If it is gone for good, run `quorate sql {command}`"
+    );
+    Finding::failure(format!("{name} does not answer: {cause}"), remedy)
+}
+
+fn condition(record: &NodeRecord, report: &NodeReport, name: &str) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    let room_min = ROOM_BYTES_MIN.max(report.stored_bytes / ROOM_PART_MIN);
+    let remedy = "enlarge the disk, or add a node";
+    if report.is_disk_full {
+        let problem = format!("the disk of {name} is full, so its ranges refuse new data");
+        findings.push(Finding::failure(problem, remedy));
+    } else if let Some(room) = report.room_bytes.filter(|&room| room < room_min) {
+        let problem = format!("the disk of {name} is nearly full: it has room for {}", size(room));
+        findings.push(Finding::warning(problem, remedy));
+    }
+    if report.is_catching_up {
+        let remedy = "stop no other node yet. If this lasts, its disk or network is too slow";
+        findings.push(Finding::warning(format!("{name} is catching up"), remedy));
+    }
+    if record.state == NodeState::Decommissioning {
+        let remedy = format!("`quorate sql decommission {}` shows the progress", record.number);
+        findings.push(Finding::warning(format!("{name} is being decommissioned"), remedy));
+    }
+    findings
+}
+
+fn process(report: &SelfReport, name: &str) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    if !report.relayed.is_empty() {
+        let peers = listed("node", &report.relayed);
+        let problem = format!("{name} reaches {peers} only through another node");
+        findings.push(Finding::warning(problem, "check the network and the certificates"));
+    }
+    if report.recent_healings > 0 {
+        let times = counted(report.recent_healings, "time");
+        let problem = format!("{name} has replaced damaged data {times} in {HEALING_DAYS} days");
+        findings.push(Finding::warning(problem, "check its disk"));
+    }
+    findings.extend(report.aside.iter().map(|path| {
+        Finding::warning(
+            format!("{name} keeps damaged data in {path}"),
+            "the node deletes it once all ranges have their copies again. After `quorate sql \
+             recover` it may hold lost writes, and stays until you delete it",
+        )
+    }));
+    findings
+}
+
+fn certificates(report: &SelfReport, name: &str, unix_ms: u64) -> Vec<Finding> {
+    let remedy = "renew it with `quorate cert renew`; a restart is not needed";
+    let findings = report.certificates.iter().filter_map(|(flag, expires)| {
+        let which = format!("the certificate of {name} ({flag})");
+        match expires.saturating_sub((unix_ms / 1000).cast_signed()) {
+            ..0 => Some(Finding::failure(format!("{which} has expired"), remedy)),
+            seconds @ 0..CERTIFICATE_SECONDS_MIN => {
+                let days = counted((seconds / DAY_SECONDS) as usize, "day");
+                Some(Finding::warning(format!("{which} expires in {days}"), remedy))
+            }
+            _ => None,
+        }
+    });
+    findings.collect()
+}
+
+fn versions(facts: &Facts<'_>) -> Option<Finding> {
+    let mut versions = BTreeMap::<_, Vec<_>>::new();
+    for &node in facts.survey.nodes.keys() {
+        if let Some(report) = facts.survey.report(node) {
+            versions.entry(&report.version).or_default().push(node);
+        }
+    }
+    let list =
+        versions.iter().map(|(version, nodes)| format!("{version} on {}", listed("node", nodes)));
+    let problem = format!("the nodes run different releases: {}", Vec::from_iter(list).join("; "));
+    (versions.len() > 1)
+        .then(|| Finding::warning(problem, "finish the upgrade (docs/sql/upgrade.md)"))
+}
+
+fn clocks(facts: &Facts<'_>) -> Option<Finding> {
+    let clocks =
+        facts.visits.iter().filter_map(|(node, it)| Some((it.as_ref().ok()?.ahead_ms, node)));
+    let ((behind_ms, behind), (ahead_ms, ahead)) = (clocks.clone().min()?, clocks.max()?);
+    let apart_ms = ahead_ms.abs_diff(behind_ms);
+    (apart_ms > CLOCKS_APART_MS_MAX).then(|| {
+        Finding::warning(
+            format!("the clock of node {ahead} is {} s ahead of node {behind}", apart_ms / 1000),
+            "synchronise them (NTP): now(), --history and certificates depend on them",
+        )
+    })
+}

@@ -1,0 +1,175 @@
+//! Findings about ranges.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use quorate_range_placement::planner::{self, Health};
+use quorate_range_placement::{Descriptor, NodeNumber, RangeReport, Survey};
+
+use super::{Facts, Finding};
+use crate::admin::has_lost_keys;
+use crate::admin::words::{self, listed};
+
+const RESTORE_QUORUM: &str = "start the missing nodes, and delete no data directory. If their disks \
+    are lost, `quorate sql recover` shows what a recovery would cost (docs/sql/recovery.md)";
+
+pub(super) fn examine(facts: &Facts<'_>) -> Vec<Finding> {
+    let mut findings = quorums(facts);
+    let roster = &facts.survey.roster;
+    if roster.recovered < roster.version.recoveries {
+        findings.push(Finding::failure(
+            "a recovery has not finished".into(),
+            "if it was interrupted, repeat `quorate sql recover` with the same nodes",
+        ));
+    }
+    findings.extend(copies(facts));
+    findings.extend(zones(facts));
+    findings.extend(select(facts, |range| range.is_divergent).map(|ranges| {
+        Finding::failure(
+            format!("the replicas of {ranges} differ, and no majority agrees"),
+            "dump these tables, keep all data directories, and check disks and memory \
+             (docs/sql/failures.md)",
+        )
+    }));
+    findings
+}
+
+/// Names the matching ranges, if there are any.
+fn select(facts: &Facts<'_>, matches: impl Fn(&RangeReport) -> bool) -> Option<String> {
+    let ranges = facts.survey.ranges.iter().filter(|range| matches(range));
+    let ranges = Vec::from_iter(ranges.map(|range| &*range.descriptor));
+    (!ranges.is_empty()).then(|| words::ranges(facts.guest, &ranges))
+}
+
+fn has_quorum_without(survey: &Survey, range: &Descriptor, gone: &[NodeNumber]) -> bool {
+    let left = range.voters().filter(|node| !gone.contains(node) && survey.report(*node).is_some());
+    left.count() * 2 > range.voters().count()
+}
+
+/// Whether the range has a quorum only with these nodes.
+fn needs(survey: &Survey, range: &Descriptor, nodes: &[NodeNumber]) -> bool {
+    has_quorum_without(survey, range, &[]) && !has_quorum_without(survey, range, nodes)
+}
+
+fn quorums(facts: &Facts<'_>) -> Vec<Finding> {
+    let Facts { survey, guest, .. } = facts;
+    let mut groups = BTreeMap::<_, Vec<_>>::new();
+    for range in survey.ranges.iter().map(|range| &*range.descriptor) {
+        if !has_quorum_without(survey, range, &[]) {
+            groups.entry(survey.availability(range).missing).or_default().push(range);
+        }
+    }
+    let mut findings = Vec::from_iter(groups.iter().map(|(missing, ranges)| {
+        let (ranges, missing) = (words::ranges(*guest, ranges), listed("node", missing));
+        Finding::failure(format!("no quorum for {ranges}: cannot reach {missing}"), RESTORE_QUORUM)
+    }));
+    if has_lost_keys(survey) {
+        let owner = words::tables(*guest, &survey.gaps).unwrap_or_else(|| "the database".into());
+        let problem = format!("no answering node has a replica of some keys of {owner}");
+        findings.push(Finding::failure(problem, RESTORE_QUORUM));
+    }
+    let is_unled =
+        |it: &RangeReport| it.leader.is_none() && has_quorum_without(survey, &it.descriptor, &[]);
+    findings.extend(select(facts, is_unled).map(|ranges| {
+        let remedy = "an election takes a moment. If this lasts, check the nodes' logs and disks";
+        Finding::warning(format!("no leader for {ranges}"), remedy)
+    }));
+    findings
+}
+
+fn copies(facts: &Facts<'_>) -> Vec<Finding> {
+    let Facts { survey, guest, .. } = facts;
+    let lost = survey.ranges.iter().filter(|it| !has_quorum_without(survey, &it.descriptor, &[]));
+    let lost = BTreeSet::from_iter(lost.map(|range| range.descriptor.id));
+    let mut obstacles = planner::plan(survey).obstacles;
+    obstacles.retain(|obstacle| !lost.contains(&obstacle.range));
+    let blocked = BTreeSet::from_iter(obstacles.iter().map(|obstacle| obstacle.range));
+    let causes = words::by_cause(*guest, survey, obstacles.iter()).into_iter();
+    let mut findings = Vec::from_iter(causes.map(|(cause, ranges)| {
+        Finding::warning(format!("cannot place the replicas of {ranges}"), cause)
+    }));
+    let with_health = |health: Health| {
+        select(facts, |it| {
+            !blocked.contains(&it.descriptor.id) && planner::health(survey, it) == health
+        })
+    };
+    findings.extend(with_health(Health::Underreplicated).map(|ranges| {
+        let remedy = format!(
+            "start the missing nodes, or wait: the cluster adds copies by itself, and replaces a \
+             silent node after {} s (quorate.dead_node_timeout)",
+            survey.roster.settings.dead_after_ms / 1000
+        );
+        Finding::warning(format!("too few copies of {ranges}"), remedy)
+    }));
+    let is_single = |it: &RangeReport| {
+        it.descriptor.voters().count() == 1 && planner::rule_of(survey, &it.descriptor).replicas > 1
+    };
+    findings.extend(select(facts, is_single).filter(|_| survey.roster.members().count() < 3).map(
+        |ranges| {
+            Finding::warning(
+                format!("there is only one copy of {ranges}"),
+                "add nodes with --join: the cluster makes three copies once it has three nodes",
+            )
+        },
+    ));
+    findings.extend(with_health(Health::Misplaced).map(|ranges| {
+        let problem = format!("the replicas of {ranges} do not follow their rule yet");
+        Finding::warning(problem, "wait while they move: the view quorate.moves shows that")
+    }));
+    findings
+}
+
+/// Zones with at least half of a range's voters. A rule that permits only one zone wants that.
+fn zones(facts: &Facts<'_>) -> Vec<Finding> {
+    let survey = &facts.survey;
+    let mut zones = BTreeMap::<_, Vec<_>>::new();
+    survey.roster.members().for_each(|node| zones.entry(&node.zone).or_default().push(node.number));
+    let findings = zones.iter().filter(|_| zones.len() > 1).filter_map(|(zone, nodes)| {
+        if zone.is_empty() {
+            let problem =
+                format!("no zone is set for {}, unlike the others", listed("node", nodes));
+            return Some(Finding::warning(problem, "restart each with --zone"));
+        }
+        let ranges = select(facts, |RangeReport { descriptor, .. }| {
+            let within = descriptor.voters().filter(|node| nodes.contains(node)).count();
+            within * 2 >= descriptor.voters().count()
+                && planner::rule_of(survey, descriptor).zones.len() != 1
+        })?;
+        Some(Finding::warning(
+            format!("the loss of zone {zone} would stop {ranges}"),
+            "run nodes in at least three zones, and keep at least three replicas",
+        ))
+    });
+    findings.collect()
+}
+
+/// Nodes that answer, but that a quorum should not count on.
+fn unsteady(survey: &Survey) -> Vec<NodeNumber> {
+    let is_unsteady =
+        |node| survey.report(node).is_some_and(|it| it.is_catching_up || it.is_draining);
+    survey.nodes.keys().copied().filter(|&node| is_unsteady(node)).collect()
+}
+
+pub(super) fn safe_to_stop(survey: &Survey) -> Vec<NodeNumber> {
+    let unsteady = unsteady(survey);
+    let mut safe =
+        BTreeSet::from_iter(survey.nodes.keys().filter(|it| survey.report(**it).is_some()));
+    for range in survey.ranges.iter().map(|range| &range.descriptor) {
+        for node in range.voters() {
+            if !has_quorum_without(survey, range, &[&unsteady[..], &[node]].concat()) {
+                safe.remove(&node);
+            }
+        }
+    }
+    safe.into_iter().copied().collect()
+}
+
+pub(super) fn stop(facts: &Facts<'_>, nodes: &[NodeNumber]) -> Option<Finding> {
+    let gone = [&unsteady(&facts.survey), nodes].concat();
+    let ranges = select(facts, |RangeReport { descriptor, .. }| {
+        descriptor.voters().any(|it| nodes.contains(&it)) && needs(&facts.survey, descriptor, &gone)
+    })?;
+    Some(Finding::failure(
+        format!("a stop of {} would stop {ranges}", listed("node", nodes)),
+        "wait until the other nodes are ready, or give these ranges more replicas",
+    ))
+}

@@ -1,0 +1,119 @@
+use std::sync::Arc;
+
+use quorate_range_placement::{NodeReport, Presence, RangeReport, Span};
+use quorate_range_txn::Task;
+
+use super::*;
+use crate::founding::tests::waiting;
+use crate::founding::{Profile, cluster_of};
+use crate::guest::SpanName;
+
+struct OneTable;
+
+impl Guest for OneTable {
+    fn run(self: Arc<Self>, _: Node) -> Task<()> {
+        unreachable!("no node runs")
+    }
+
+    fn name_spans(&self, spans: &[Span]) -> Vec<SpanName> {
+        spans.iter().map(|it| SpanName { tables: vec!["t".into()], ..SpanName::raw(it) }).collect()
+    }
+}
+
+/// Three healthy nodes in three zones.
+fn healthy() -> Facts<'static> {
+    let nodes = [1, 2, 3].map(|node| Profile { zone: format!("z{node}"), ..waiting(node, &[]) });
+    let (roster, numbers) = (cluster_of(7, &nodes), [1, 2, 3].map(NodeNumber));
+    let ranges =
+        [Arc::clone(&roster.system), roster.first_range().into()].map(|descriptor| RangeReport {
+            descriptor,
+            term: 1,
+            bytes: 1 << 20,
+            is_merging: false,
+            leader: Some(NodeNumber(1)),
+            requests_per_second: 0,
+            calm_ms: 0,
+            is_divergent: false,
+        });
+    let nodes = numbers.map(|node| (node, Presence::Answers(NodeReport::default()))).into();
+    let (policy, gaps, steps) = Default::default();
+    let survey = Survey {
+        roster,
+        policy,
+        nodes,
+        ranges: ranges.into(),
+        gaps,
+        steps,
+        range_bytes_max: 64 << 20,
+    };
+    let visits = numbers.map(|node| (node, Ok(Visit::default()))).into();
+    Facts { survey, visits, unix_ms: 1_000_000, guest: &OneTable }
+}
+
+impl Facts<'_> {
+    fn second(&mut self) -> &mut NodeReport {
+        match self.survey.nodes.get_mut(&NodeNumber(2)) {
+            Some(Presence::Answers(report)) => report,
+            _ => unreachable!("it answers"),
+        }
+    }
+
+    fn visit(&mut self) -> &mut Visit {
+        self.visits.get_mut(&NodeNumber(2)).unwrap().as_mut().unwrap()
+    }
+
+    fn silence(&mut self, nodes: &[u32]) {
+        self.survey
+            .nodes
+            .extend(nodes.iter().map(|&node| (NodeNumber(node), Presence::Silent(900))));
+    }
+}
+
+#[track_caller]
+fn finds(expected: &str, change: fn(&mut Facts<'_>)) {
+    let mut facts = healthy();
+    change(&mut facts);
+    let text = examine(&facts, &[NodeNumber(1)]).to_string();
+    assert!(text.contains(expected), "{text}");
+}
+
+#[test]
+fn problems_of_ranges_name_their_tables() {
+    finds("2 ranges, 2 MiB: no problems found\nsafe to stop, one at a time: nodes 1, 2, 3", |_| {});
+    finds(
+        "FAILURE: no quorum for ranges 1, 2 (the system range, t): cannot reach nodes 2, 3",
+        |it| it.silence(&[2, 3]),
+    );
+    finds("WARNING: too few copies of ranges 1, 2", |it| it.silence(&[2]));
+    finds("WARNING: no leader for range 2 (t)", |it| it.survey.ranges[1].leader = None);
+    finds("range 2 (t) differ", |it| it.survey.ranges[1].is_divergent = true);
+    finds("cannot place the replicas of range", |it| {
+        Arc::make_mut(&mut it.survey.policy).default.replicas = 5
+    });
+    finds("the loss of zone z1 would stop ranges 1, 2", |it| {
+        Arc::make_mut(&mut it.survey.roster).nodes[1].zone = "z1".into()
+    });
+    finds("a replica of some keys of t", |it| {
+        it.silence(&[2]);
+        it.survey.gaps.push(Span::all());
+    });
+}
+
+#[test]
+fn a_stop_is_unsafe_while_another_node_is_away_or_behind() {
+    finds("one at a time: no node", |it| it.silence(&[2]));
+    finds("one at a time: node 2", |it| it.second().is_draining = true);
+    finds("FAILURE: a stop of node 1 would stop", |it| it.second().is_catching_up = true);
+}
+
+#[test]
+fn problems_of_nodes_name_the_node() {
+    finds("FAILURE: node 2 (n:2) does not answer", |it| it.silence(&[2]));
+    finds("FAILURE: the disk of node 2 (n:2) is full", |it| it.second().is_disk_full = true);
+    finds("it has room for 9 MiB", |it| it.second().room_bytes = Some(9 << 20));
+    finds("on nodes 1, 3; 9.0 on node 2", |it| it.second().version = "9.0".into());
+    finds("node 3 is 4 s ahead of node 2", |it| it.visit().ahead_ms = -4000);
+    finds("reaches node 3 only through", |it| it.visit().report.relayed = vec![NodeNumber(3)]);
+    finds("(f) has expired", |it| it.visit().report.certificates = [("f".into(), 999)].into());
+    finds("expires in 1 day", |it| it.visit().report.certificates = [("f".into(), 90_000)].into());
+}

@@ -1,0 +1,193 @@
+//! Administration over the peer port, which needs neither a quorum nor a SQL login.
+//!
+//! The caller sends an [`Order`] in its handshake. After its profile, the node sends one more
+//! message: a [`Refusal`], or the result that the order names.
+
+mod client;
+pub(crate) mod decommission;
+pub(crate) mod doctor;
+pub(crate) mod flags;
+pub(crate) mod recover;
+mod words;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_range_cluster::{AdminError, Node};
+use quorate_range_placement::{NodeNumber, Roster, Survey};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use tokio::sync::oneshot;
+use tokio::time::timeout;
+
+use crate::address::Address;
+use crate::error::join;
+use crate::founding::Profile;
+use crate::health;
+use crate::hello::{self, Connection, Dialer, HelloError, Request};
+use crate::shared::Shared;
+use crate::tasks::in_pool;
+
+/// A result can list every range.
+const RESULT_BYTES_MAX: usize = 256 << 20;
+const REOPENING_TIMEOUT: Duration = Duration::from_secs(30);
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum Order {
+    /// Makes the caller a node. Returns the [`Roster`].
+    Admit(Profile),
+    /// Returns a [`decommission::Progress`].
+    Decommission(decommission::Action, Vec<NodeNumber>),
+    /// Returns a [`recover::Report`].
+    Recover(recover::Action, Vec<NodeNumber>),
+    /// Returns a [`doctor::Diagnosis`], which also says whether these nodes can stop together.
+    Examine(Vec<NodeNumber>),
+    /// Returns a [`doctor::SelfReport`], also while the data is closed.
+    Describe,
+}
+
+/// Why a node has not carried out an order.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+pub(crate) enum Refusal {
+    #[error("the node at {address} does not serve: {}", join(reasons, "; "))]
+    Closed { address: Address, reasons: Vec<String> },
+    #[error("the node at {0} belongs to another cluster")]
+    OtherCluster(Address),
+    #[error("the cluster has no node {0}: `quorate sql nodes` lists their numbers")]
+    UnknownNode(NodeNumber),
+    #[error("it cannot reach this node at {address} ({reason}): check --advertise-address")]
+    NoWayBack { address: Address, reason: String },
+    #[error("`quorate sql recover` has not finished")]
+    Recovering,
+    /// The message of an [`AdminError`].
+    #[error("{0}")]
+    Failed(String),
+}
+
+pub(crate) struct Reply<T> {
+    pub(crate) from: Profile,
+    pub(crate) result: Result<T, Refusal>,
+}
+
+impl From<AdminError> for Refusal {
+    fn from(error: AdminError) -> Self {
+        Self::Failed(error.to_string())
+    }
+}
+
+impl Order {
+    fn timeout(&self) -> Duration {
+        match self {
+            Self::Describe => hello::TIMEOUT,
+            Self::Recover(recover::Action::Apply, _) => Duration::from_mins(30),
+            _ => Duration::from_mins(1),
+        }
+    }
+}
+
+/// Sends an order. Only a node of `cluster` carries it out, if that is set.
+pub(crate) async fn ask<T: DeserializeOwned>(
+    dialer: &Dialer,
+    address: &Address,
+    cluster: Option<u64>,
+    order: &Order,
+) -> Result<Reply<T>, HelloError> {
+    let request = Request::Order { cluster, order: order.clone() };
+    let (from, mut connection) = dialer.call(address, &request).await?;
+    let result = timeout(order.timeout(), connection.receive_up_to(RESULT_BYTES_MAX)).await??;
+    Ok(Reply { from, result })
+}
+
+/// Carries out an order, and sends the result.
+pub(crate) async fn serve(
+    shared: Arc<Shared>,
+    cluster: Option<u64>,
+    order: Order,
+    mut connection: Connection,
+) {
+    let (own, node) = (shared.profile(), shared.state().node().cloned());
+    let is_foreign = own.roster().zip(cluster).is_some_and(|(ours, named)| ours.cluster != named);
+    let refuse = |refusal| hello::encode(&Err::<(), Refusal>(refusal));
+    let message = match (order, node) {
+        _ if is_foreign => refuse(Refusal::OtherCluster(own.address)),
+        (Order::Describe, _) => in_pool(move || describe(&shared)).await,
+        (_, None) => {
+            let reasons = health::summary(&shared.state());
+            refuse(Refusal::Closed { address: own.address, reasons })
+        }
+        (order, Some(node)) => {
+            // A survey of many ranges would delay the core. The work also outlasts its caller.
+            let (sender, result) = oneshot::channel();
+            let (worker, reopenings) = (Arc::clone(&shared), shared.state().reopenings);
+            Arc::clone(node.runtime()).spawn(Box::pin(async move {
+                let before = node.roster().recovered;
+                let message = carry_out(&worker, &node, order).await;
+                let _ = sender.send((message, node.roster().recovered > before));
+            }));
+            let Ok((message, has_recovered)) = result.await else { return };
+            if has_recovered {
+                // The node is about to close its sessions. A script must not open one before that.
+                let reopened = shared
+                    .until(|it| (it.reopenings > reopenings && it.node().is_some()).then_some(()));
+                let _ = timeout(REOPENING_TIMEOUT, reopened).await;
+            }
+            message
+        }
+    };
+    // Every order is safe to repeat.
+    let _ = connection.send_encoded(&message).await;
+}
+
+async fn carry_out(shared: &Shared, node: &Node, order: Order) -> Vec<u8> {
+    let guest = &*shared.guest;
+    match order {
+        Order::Admit(applicant) => hello::encode(&admit(shared, node, applicant).await),
+        Order::Decommission(action, nodes) => {
+            hello::encode(&decommission::serve(node, guest, action, &nodes).await)
+        }
+        Order::Recover(action, nodes) => {
+            hello::encode(&recover::serve(node, guest, action, nodes).await)
+        }
+        Order::Examine(stopping) => hello::encode(&doctor::serve(shared, node, &stopping).await),
+        Order::Describe => describe(shared),
+    }
+}
+
+fn describe(shared: &Shared) -> Vec<u8> {
+    hello::encode(&Ok::<_, Refusal>(doctor::SelfReport::of(shared)))
+}
+
+/// Calls the applicant back first. With a wrong address it would be of no use, and could replace
+/// another node that is only down.
+async fn admit(shared: &Shared, node: &Node, other: Profile) -> Result<Arc<Roster>, Refusal> {
+    // A recovery needs an answer of every node, which a new one cannot give yet.
+    let roster = node.roster();
+    if roster.recovered < roster.version.recoveries {
+        return Err(Refusal::Recovering);
+    }
+    let reason = match shared.dialer.call(&other.address, &Request::Survey).await {
+        Ok((found, _)) if found.run == other.run => {
+            return Ok(node.admit(other.applicant()).await?);
+        }
+        Ok(_) => "another node answers there".to_owned(),
+        Err(error) => error.to_string(),
+    };
+    Err(Refusal::NoWayBack { address: other.address, reason })
+}
+
+/// While all nodes answer, a gap only shows that a range has split during the survey.
+fn has_lost_keys(survey: &Survey) -> bool {
+    !survey.gaps.is_empty() && survey.nodes.keys().any(|&node| survey.report(node).is_none())
+}
+
+/// Whether any range lacks a quorum.
+fn has_outage(survey: &Survey) -> bool {
+    has_lost_keys(survey)
+        || survey.ranges.iter().any(|it| !survey.availability(&it.descriptor).has_quorum())
+}
+
+/// Fails for a number that no node has ever had.
+fn check_numbers(roster: &Roster, nodes: &[NodeNumber]) -> Result<(), Refusal> {
+    let unknown = nodes.iter().find(|&&node| node.0 == 0 || node > roster.last_node);
+    unknown.map_or(Ok(()), |&node| Err(Refusal::UnknownNode(node)))
+}

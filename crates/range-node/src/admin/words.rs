@@ -1,0 +1,76 @@
+//! Phrases for operators.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Display;
+
+use quorate_range_placement::planner::Obstacle;
+use quorate_range_placement::{Descriptor, RangeId, Span, Survey};
+
+use crate::error::join;
+use crate::guest::Guest;
+
+/// The items of a list that a phrase spells out.
+const LISTED_MAX: usize = 8;
+
+/// `1 range`, or `2 ranges`.
+pub(super) fn counted(count: usize, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+}
+
+/// `node 1`, or `nodes 1, 2`.
+pub(super) fn listed(noun: &str, items: &[impl Display]) -> String {
+    match items {
+        [] => format!("no {noun}"),
+        [item] => format!("{noun} {item}"),
+        _ => format!("{noun}s {}", abridged(items)),
+    }
+}
+
+/// `1, 2`, and after some items `and 7 more`.
+pub(super) fn abridged(items: &[impl Display]) -> String {
+    match items.split_at(items.len().min(LISTED_MAX)) {
+        (shown, []) => join(shown, ", "),
+        (shown, rest) => format!("{} and {} more", join(shown, ", "), rest.len()),
+    }
+}
+
+pub(super) fn size(bytes: u64) -> String {
+    match bytes {
+        ..0x10_0000 => format!("{} KiB", bytes.div_ceil(1 << 10)),
+        0x10_0000..0x4000_0000 => format!("{} MiB", bytes >> 20),
+        _ => format!("{:.1} GiB", bytes as f64 / f64::from(1 << 30)),
+    }
+}
+
+/// `ranges 1, 4 (the system range, accounts)`.
+pub(super) fn ranges(guest: &dyn Guest, ranges: &[&Descriptor]) -> String {
+    let ids = Vec::from_iter(BTreeSet::from_iter(ranges.iter().map(|range| range.id)));
+    let of_keys = ranges.iter().filter(|range| range.id != RangeId::SYSTEM);
+    let tables = tables(guest, &Vec::from_iter(of_keys.map(|range| range.span.clone())));
+    let system = ids.contains(&RangeId::SYSTEM).then(|| "the system range".to_owned());
+    match &Vec::from_iter(system.into_iter().chain(tables))[..] {
+        [] => listed("range", &ids),
+        contents => format!("{} ({})", listed("range", &ids), contents.join(", ")),
+    }
+}
+
+/// The tables of these keys, if they have any.
+pub(super) fn tables(guest: &dyn Guest, spans: &[Span]) -> Option<String> {
+    let tables = BTreeSet::from_iter(guest.name_spans(spans).into_iter().flat_map(|it| it.tables));
+    (!tables.is_empty()).then(|| abridged(&Vec::from_iter(tables)))
+}
+
+/// For each cause, the phrase for its ranges.
+pub(super) fn by_cause<'a>(
+    guest: &dyn Guest,
+    survey: &Survey,
+    obstacles: impl Iterator<Item = &'a Obstacle>,
+) -> BTreeMap<String, String> {
+    let by_id =
+        BTreeMap::from_iter(survey.ranges.iter().map(|it| (it.descriptor.id, &*it.descriptor)));
+    let mut groups = BTreeMap::<_, Vec<&Descriptor>>::new();
+    for obstacle in obstacles {
+        groups.entry(obstacle.cause.to_string()).or_default().extend(by_id.get(&obstacle.range));
+    }
+    groups.into_iter().map(|(cause, group)| (cause, ranges(guest, &group))).collect()
+}

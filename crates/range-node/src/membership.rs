@@ -1,0 +1,82 @@
+//! Keeps a serving node and its roster in agreement.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_net::rate_limit::RateLimit;
+use quorate_range_cluster::Node;
+use quorate_range_placement::Roster;
+use tokio::time::sleep;
+
+use crate::error::NodeError;
+use crate::joining::{APPLICATION_INTERVAL, Recall};
+use crate::shared::{Shared, State};
+
+/// Lets the command that has finished a recovery receive its answer.
+const RECOVERY_PAUSE: Duration = Duration::from_millis(500);
+const STORE_RETRY_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Stores each roster after this one. Never returns.
+pub(crate) async fn keep_stored(shared: Arc<Shared>, mut stored: Arc<Roster>) {
+    loop {
+        let roster = shared.roster_after(&stored).await;
+        match shared.store(|_| {}).await {
+            Ok(()) => stored = roster,
+            // After a restart, the peers supply the roster.
+            Err(error) => {
+                tracing::warn!("cannot store the list of nodes: {error}");
+                sleep(STORE_RETRY_INTERVAL).await;
+            }
+        }
+    }
+}
+
+/// Fails if the node must stop for good.
+pub(crate) fn check(state: &State) -> Result<(), NodeError> {
+    state.file.check()?;
+    // A cluster that has ever had a second node was not founded by accident.
+    let is_single = state.profile.roster().is_some_and(|roster| roster.last_node.0 == 1);
+    match state.recall.clone().filter(|_| is_single) {
+        Some(Recall { cluster, caller }) => Err(NodeError::Stray { cluster, caller }),
+        None => Ok(()),
+    }
+}
+
+/// Completes when the node must close the data that it has opened with this roster.
+pub(crate) async fn ended(shared: &Shared, opened: &Roster) {
+    let recovered = async {
+        let is_recovered = |it: &State| Some(it.profile.roster()?.recovered > opened.recovered);
+        shared.until(|state| is_recovered(state)?.then_some(())).await;
+        sleep(RECOVERY_PAUSE).await;
+        tracing::warn!(
+            "the cluster was recovered: closing all sessions, and opening the data again"
+        );
+    };
+    tokio::select! {
+        _ = shared.until(|state| check(state).err()) => {}
+        () = recovered => {}
+    }
+}
+
+/// Enters the address and zone of the flags into the roster, if they are new.
+pub(crate) async fn announce(shared: Arc<Shared>, node: Node) {
+    let (own, reports) = (shared.profile().applicant(), RateLimit::default());
+    loop {
+        let roster = shared.roster();
+        let obstacle = match roster.members().find(|it| it.address == own.address) {
+            Some(it) if it.incarnation == own.incarnation && it.zone == own.zone => return,
+            // An admission would give that node up, although two disks may just have been swapped.
+            Some(it) if it.incarnation != own.incarnation => {
+                format!("node {} has this address; move or decommission it", it.number)
+            }
+            _ => match node.admit(own.clone()).await {
+                Ok(_) => return tracing::info!(own.address, own.zone, "changed address or zone"),
+                Err(error) => error.to_string(),
+            },
+        };
+        if reports.report().is_some() {
+            tracing::warn!("cannot record the new address or zone yet: {obstacle}");
+        }
+        sleep(APPLICATION_INTERVAL).await;
+    }
+}

@@ -1,0 +1,204 @@
+//! Nodes join, move, heal and leave.
+
+use std::fs;
+use std::process::Command;
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use testkit::process::until;
+
+use crate::operator::{Node, assert_ended, free_address};
+
+const REMOVED: &str = "is no longer part of its cluster";
+
+fn join(sponsor: &Node) -> Node {
+    let mut node = Node::new();
+    node.flags.push(format!("--join={}", sponsor.peer));
+    node.start();
+    node
+}
+
+/// Three nodes that all have the key `kept`, and no flags.
+async fn three() -> [Node; 3] {
+    let mut nodes = Node::group();
+    nodes.iter_mut().for_each(Node::start);
+    assert_ended(&nodes[0].init(&[]).await, 0, "is founded");
+    nodes[0].put("kept").await;
+    for node in &mut nodes {
+        node.flags.clear();
+        node.until_ready().await;
+        until("the key", async || node.status().await["ranges"][1]["bytes"].as_u64() > Some(0))
+            .await;
+    }
+    nodes
+}
+
+fn column(rows: &Value, name: &str) -> Value {
+    rows.as_array().unwrap().iter().map(|row| row[name].clone()).collect()
+}
+
+/// Waits until the cluster has exactly these nodes, and both ranges have voters on all of them.
+async fn until_held_by(witness: &Node, nodes: [u32; 3]) {
+    until(&format!("replicas on {nodes:?}"), async || {
+        tokio::time::sleep(Duration::from_millis(50)).await;
+        let status = witness.status().await;
+        let is_full = |range: &Value| range["replicas"].as_array().unwrap().len() == 3;
+        column(&status["nodes"], "id") == json!(nodes)
+            && column(&status["ranges"], "learners") == json!([[], []])
+            && status["ranges"].as_array().unwrap().iter().all(is_full)
+    })
+    .await;
+}
+
+fn wipe(node: &mut Node) {
+    node.kill();
+    fs::remove_dir_all(node.data()).unwrap();
+}
+
+fn damage(node: &mut Node) {
+    node.kill();
+    for entry in fs::read_dir(node.data().join("ranges/data")).unwrap() {
+        fs::write(entry.unwrap().path(), [7; 4096]).unwrap();
+    }
+}
+
+#[tokio::test]
+async fn one_node_grows_to_three_and_then_leaves() {
+    let mut a = Node::new();
+    a.start();
+    a.put("kept").await;
+    assert_ended(&a.run("doctor").await, 0, "only one copy");
+    let (b, c) = (join(&a), join(&a));
+    until_held_by(&a, [1, 2, 3]).await;
+    assert_ended(&a.run("decommission 9").await, 1, "has no node 9");
+    assert_ended(&a.run("decommission 1").await, 1, "cannot move:");
+    assert_eq!(a.status().await["nodes"][0]["state"], "active");
+
+    let mut d = Node::new();
+    d.flags = vec![format!("--join={}", c.peer), format!("--advertise-address={}", free_address())];
+    d.start();
+    d.until_health(503, "check --advertise-address").await;
+    assert_ended(&a.run("decommission 1 --force --no-wait").await, 0, "decommissioning node 1");
+    a.until_health(503, "being decommissioned").await;
+    assert_ended(&b.run("decommission 1 --cancel").await, 0, "cancelled");
+    a.until_ready().await;
+
+    d.flags.pop();
+    d.start();
+    d.put("later").await;
+    assert_ended(&a.run("decommission 1").await, 0, "removed node 1");
+    a.until_stopped_for_good(REMOVED).await;
+    until_held_by(&d, [2, 3, 4]).await;
+    assert!(d.has("kept").await);
+    assert_ended(&b.run("doctor --can-stop 2,3").await, 1, "a stop of nodes 2, 3 would stop");
+    assert_ended(&b.run("doctor -o json").await, 0, r#""safe_to_stop":["#);
+    drop((b, c, d));
+    a.start();
+    a.until_stopped_for_good(REMOVED).await;
+}
+
+#[tokio::test]
+async fn a_wiped_first_node_returns_and_never_stays_a_cluster_of_its_own() {
+    let [mut a, mut b, mut c] = three().await;
+    b.kill();
+    c.kill();
+    wipe(&mut a);
+    a.start();
+    a.until_ready().await;
+    b.start();
+    a.until_stopped_for_good("holds a separate cluster of one").await;
+
+    wipe(&mut a);
+    b.until_health(503, "no quorum").await;
+    a.start();
+    a.until_logged("joining it as a new node").await;
+    c.start();
+    until_held_by(&b, [2, 3, 4]).await;
+    b.kill();
+    assert!(a.has("kept").await);
+}
+
+#[tokio::test]
+async fn damaged_data_stays_until_the_other_nodes_can_replace_it() {
+    let [a, mut b, mut c] = three().await;
+    b.kill();
+    damage(&mut c);
+    c.start();
+    c.until_health(503, "the data is damaged").await;
+    assert_ended(&c.run("doctor").await, 1, "does not serve: the data is damaged");
+    c.until_logged("the damaged data stays untouched").await;
+    c.until_health(503, "does not admit this node yet").await;
+    for entry in fs::read_dir(c.data().join("ranges/data")).unwrap() {
+        assert_eq!(fs::read(entry.unwrap().path()).unwrap(), [7; 4096]);
+    }
+    c.start();
+    b.start();
+    until_held_by(&a, [1, 2, 4]).await;
+    c.until_logged("no range needs it any more").await;
+    assert!(!c.data().join("damaged-3").exists());
+    b.kill();
+    assert!(c.has("kept").await);
+}
+
+#[tokio::test]
+#[ignore = "takes half a minute"]
+async fn a_disk_that_keeps_failing_stops_its_node() {
+    let [a, _b, mut c] = three().await;
+    for number in 4..=6 {
+        damage(&mut c);
+        c.start();
+        until_held_by(&a, [1, 2, number]).await;
+    }
+    damage(&mut c);
+    c.start();
+    c.until_stopped_for_good("replace the disk").await;
+}
+
+#[tokio::test]
+async fn all_nodes_change_address_and_zone_at_once() {
+    let (mut old, mut new) = (three().await, Node::group::<3>());
+    old.iter_mut().for_each(Node::kill);
+    for ((old, new), zone) in old.iter().zip(&mut new).zip(["x", "y", "z"]) {
+        assert!(
+            Command::new("cp").arg("-R").args([old.data(), new.data()]).status().unwrap().success()
+        );
+        new.flags.push(format!("--zone={zone}"));
+        new.start();
+    }
+    new[0].put("later").await;
+    let nodes = async |name| column(&new[0].status().await["nodes"], name);
+    until("the zones", async || nodes("zone").await == json!(["x", "y", "z"])).await;
+    assert_eq!(nodes("address").await, json!(new.each_ref().map(|node| &node.peer)));
+    assert!(new[2].has("kept").await);
+    new[1].kill();
+    old[1].flags.push(format!("--join={}", new[0].peer));
+    old[1].start();
+    old[1].until_stopped_for_good("this directory is an outdated copy").await;
+}
+
+#[tokio::test]
+async fn a_survivor_recovers_and_the_lost_nodes_never_serve_again() {
+    let [mut a, mut b, c] = three().await;
+    assert_ended(&c.run("recover").await, 0, "nothing to recover");
+    assert_ended(&c.run("recover 1 2 --accept-data-loss").await, 1, "node 1");
+    a.kill();
+    b.kill();
+    c.until_health(503, "no quorum").await;
+    let early = join(&c);
+    assert_ended(&c.run("recover").await, 0, "recover 1 2 --accept-data-loss");
+    assert_ended(&c.run("recover --accept-data-loss").await, 2, "<NODE>");
+    assert_ended(&c.run("doctor").await, 1, "no quorum for ranges 1, 2");
+    assert_ended(&c.run("recover 1 2 --accept-data-loss").await, 0, "continues from node 3");
+    assert!(c.has("kept").await);
+    c.put("later").await;
+
+    a.start();
+    b.start();
+    for lost in [&mut a, &mut b] {
+        lost.until_stopped_for_good(REMOVED).await;
+        assert!(!lost.log().contains("serving as"));
+    }
+    let _late = join(&c);
+    until_held_by(&c, [3, 4, 5]).await;
+    assert!(early.has("later").await);
+}
