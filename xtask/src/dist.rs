@@ -14,7 +14,14 @@ use crate::program::{self, Program};
 use crate::run::{output, root};
 
 /// Files of the repository, which keep their paths so that the manual's commands work in both.
-const COPIED: [&str; 4] = ["LICENSE", "README.md", "deploy/quorate.env", "deploy/quorate.service"];
+const COPIED: [&str; 6] = [
+    "LICENSE",
+    "README.md",
+    "deploy/quorate.env",
+    "deploy/quorate.service",
+    "deploy/sql/quorate-sql.env",
+    "deploy/sql/quorate-sql.service",
+];
 const COMPLETIONS: [Completion; 3] = [
     Completion { shell: "bash", path: "completions/quorate.bash" },
     Completion { shell: "fish", path: "completions/quorate.fish" },

@@ -1,0 +1,226 @@
+# Tests of alerts.yaml. Run them with `promtool test rules deploy/sql/alerts-test.yaml`.
+# Each fault begins at minute 20.
+rule_files:
+  - alerts.yaml
+
+evaluation_interval: 1m
+
+tests:
+  - interval: 1m
+    input_series:
+      - { series: 'up{job="quorate-sql", cluster="main", instance="n1"}', values: "1x19 0x20" }
+    alert_rule_test:
+      - { alertname: QuorateSqlNodeDown, eval_time: 22m, exp_alerts: [] }
+      - alertname: QuorateSqlNodeDown
+        eval_time: 23m
+        exp_alerts:
+          - exp_labels: { cluster: main, job: quorate-sql, instance: n1, severity: warning }
+            exp_annotations:
+              summary: "Quorate node n1 is down"
+              description: "The last lines of its log name the cause. If it is gone for good, decommission it."
+
+  - interval: 1m
+    input_series:
+      - { series: 'quorate_sql_ready{job="quorate-sql", cluster="main", instance="n1"}', values: "1x19 0x20" }
+    alert_rule_test:
+      - { alertname: QuorateSqlNodeNotReady, eval_time: 29m, exp_alerts: [] }
+      - alertname: QuorateSqlNodeNotReady
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: { cluster: main, job: quorate-sql, instance: n1, severity: warning }
+            exp_annotations:
+              summary: "Quorate node n1 is not ready"
+              description: "Its page /readyz has the reasons."
+
+  - interval: 1m
+    input_series:
+      - { series: 'quorate_sql_ranges_without_quorum{job="quorate-sql", cluster="main", instance="n1"}', values: "0x19 2x20" }
+      - { series: 'quorate_sql_ranges_without_quorum{job="quorate-sql", cluster="main", instance="n2"}', values: "0x40" }
+    alert_rule_test:
+      - { alertname: QuorateSqlQuorumLost, eval_time: 20m, exp_alerts: [] }
+      - alertname: QuorateSqlQuorumLost
+        eval_time: 21m
+        exp_alerts:
+          - exp_labels: { cluster: main, severity: critical }
+            exp_annotations:
+              summary: "Quorate has ranges without a quorum"
+              description: "Start the missing nodes. If their disks are lost, see docs/sql/recovery.md."
+
+  - interval: 1m
+    input_series:
+      - { series: 'quorate_sql_cluster_ranges_unavailable{job="quorate-sql", cluster="main", instance="n1"}', values: "0x19 1x20" }
+      - { series: 'quorate_sql_cluster_ranges_unavailable{job="quorate-sql", cluster="main", instance="n2"}', values: "0x40" }
+    alert_rule_test:
+      - { alertname: QuorateSqlRangesUnavailable, eval_time: 21m, exp_alerts: [] }
+      - alertname: QuorateSqlRangesUnavailable
+        eval_time: 22m
+        exp_alerts:
+          - exp_labels: { cluster: main, severity: critical }
+            exp_annotations:
+              summary: "Quorate has ranges that do not serve"
+              description: "Run `quorate sql doctor`, which names their tables."
+
+  - interval: 1m
+    input_series:
+      - { series: 'quorate_sql_planner{job="quorate-sql", cluster="main", instance="n1"}', values: "1x19 0x20" }
+      - { series: 'quorate_sql_planner{job="quorate-sql", cluster="main", instance="n2"}', values: "0x40" }
+    alert_rule_test:
+      - { alertname: QuorateSqlNoPlanner, eval_time: 24m, exp_alerts: [] }
+      - alertname: QuorateSqlNoPlanner
+        eval_time: 25m
+        exp_alerts:
+          - exp_labels: { cluster: main, severity: critical }
+            exp_annotations:
+              summary: "No Quorate node reports on the whole cluster"
+              description: "The system range has no leader, or Prometheus does not scrape that node."
+
+  - interval: 1m
+    input_series:
+      - { series: 'quorate_sql_cluster_ranges_underreplicated{job="quorate-sql", cluster="main", instance="n1"}', values: "0x19 7x20" }
+      - { series: 'quorate_sql_cluster_ranges_underreplicated{job="quorate-sql", cluster="main", instance="n2"}', values: "0x40" }
+    alert_rule_test:
+      - { alertname: QuorateSqlRangesUnderreplicated, eval_time: 34m, exp_alerts: [] }
+      - alertname: QuorateSqlRangesUnderreplicated
+        eval_time: 35m
+        exp_alerts:
+          - exp_labels: { cluster: main, severity: warning }
+            exp_annotations:
+              summary: "Quorate has ranges with too few copies"
+              description: "Start the missing nodes, or add a node."
+
+  - interval: 1m
+    input_series:
+      - { series: 'quorate_sql_cluster_ranges_blocked{job="quorate-sql", cluster="main", instance="n1"}', values: "0x19 1x20" }
+      - { series: 'quorate_sql_cluster_ranges_blocked{job="quorate-sql", cluster="main", instance="n2"}', values: "0x40" }
+    alert_rule_test:
+      - { alertname: QuorateSqlRangesBlocked, eval_time: 34m, exp_alerts: [] }
+      - alertname: QuorateSqlRangesBlocked
+        eval_time: 35m
+        exp_alerts:
+          - exp_labels: { cluster: main, severity: warning }
+            exp_annotations:
+              summary: "Quorate cannot place some replicas"
+              description: "Run `quorate sql doctor`, which names the cause."
+
+  - interval: 1m
+    input_series:
+      - { series: 'quorate_sql_cluster_ranges_divergent{job="quorate-sql", cluster="main", instance="n1"}', values: "0x19 1x20" }
+      - { series: 'quorate_sql_cluster_ranges_divergent{job="quorate-sql", cluster="main", instance="n2"}', values: "0x40" }
+    alert_rule_test:
+      - { alertname: QuorateSqlReplicasDiffer, eval_time: 19m, exp_alerts: [] }
+      - alertname: QuorateSqlReplicasDiffer
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: { cluster: main, severity: critical }
+            exp_annotations:
+              summary: "Quorate has replicas that differ"
+              description: "No majority agrees. Keep all data directories, and see docs/sql/failures.md."
+
+  - interval: 1m
+    input_series:
+      - { series: 'quorate_sql_replica_mismatches_total{job="quorate-sql", cluster="main", instance="n1"}', values: "3x19 4x20" }
+    alert_rule_test:
+      - { alertname: QuorateSqlReplicaMismatch, eval_time: 19m, exp_alerts: [] }
+      - alertname: QuorateSqlReplicaMismatch
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: { cluster: main, job: quorate-sql, instance: n1, severity: warning }
+            exp_annotations:
+              summary: "Quorate node n1 has found a replica that differs"
+              description: "Its log names the range. Check the disks and the memory of its nodes."
+
+  - interval: 1m
+    input_series:
+      - { series: 'quorate_sql_damaged{job="quorate-sql", cluster="main", instance="n1"}', values: "0x19 1x20" }
+    alert_rule_test:
+      - { alertname: QuorateSqlDataDamaged, eval_time: 21m, exp_alerts: [] }
+      - alertname: QuorateSqlDataDamaged
+        eval_time: 22m
+        exp_alerts:
+          - exp_labels: { cluster: main, job: quorate-sql, instance: n1, severity: critical }
+            exp_annotations:
+              summary: "Quorate node n1 has damaged data that the cluster cannot replace"
+              description: "Start all other nodes, and keep the data directory."
+
+  - interval: 1m
+    input_series:
+      - { series: 'quorate_sql_recent_healings{job="quorate-sql", cluster="main", instance="n1"}', values: "1x19 2x20" }
+    alert_rule_test:
+      - { alertname: QuorateSqlDataReplaced, eval_time: 19m, exp_alerts: [] }
+      - alertname: QuorateSqlDataReplaced
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: { cluster: main, job: quorate-sql, instance: n1, severity: warning }
+            exp_annotations:
+              summary: "Quorate node n1 has replaced damaged data"
+              description: "Check its disk."
+
+  - interval: 1m
+    input_series:
+      - { series: 'quorate_sql_nodes_relayed{job="quorate-sql", cluster="main", instance="n1"}', values: "0x19 1x20" }
+    alert_rule_test:
+      - { alertname: QuorateSqlLinkBroken, eval_time: 24m, exp_alerts: [] }
+      - alertname: QuorateSqlLinkBroken
+        eval_time: 25m
+        exp_alerts:
+          - exp_labels: { cluster: main, job: quorate-sql, instance: n1, severity: warning }
+            exp_annotations:
+              summary: "Quorate node n1 reaches a peer only through another node"
+              description: "Check the network and the certificates."
+
+  - interval: 1m
+    input_series:
+      - { series: 'quorate_sql_disk_free_bytes{job="quorate-sql", cluster="main", instance="n1"}', values: "41x19 39x20" }
+      - { series: 'quorate_sql_disk_reserve_bytes{job="quorate-sql", cluster="main", instance="n1"}', values: "10x19 10x20" }
+      - { series: 'quorate_sql_data_bytes{job="quorate-sql", cluster="main", instance="n1"}', values: "100x19 100x20" }
+    alert_rule_test:
+      - { alertname: QuorateSqlDiskFilling, eval_time: 29m, exp_alerts: [] }
+      - alertname: QuorateSqlDiskFilling
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: { cluster: main, job: quorate-sql, instance: n1, severity: warning }
+            exp_annotations:
+              summary: "The disk of Quorate node n1 is nearly full"
+              description: "Enlarge the disk, or add a node."
+
+  - interval: 1m
+    input_series:
+      - { series: 'quorate_sql_disk_free_bytes{job="quorate-sql", cluster="main", instance="n1"}', values: "11x19 9x20" }
+      - { series: 'quorate_sql_disk_reserve_bytes{job="quorate-sql", cluster="main", instance="n1"}', values: "10x19 10x20" }
+    alert_rule_test:
+      - { alertname: QuorateSqlDiskFull, eval_time: 20m, exp_alerts: [] }
+      - alertname: QuorateSqlDiskFull
+        eval_time: 21m
+        exp_alerts:
+          - exp_labels: { cluster: main, job: quorate-sql, instance: n1, severity: critical }
+            exp_annotations:
+              summary: "The disk of Quorate node n1 is full"
+              description: "Its ranges refuse new data. Enlarge the disk, or add a node."
+
+  - interval: 1m
+    input_series:
+      - { series: 'quorate_sql_sessions{job="quorate-sql", cluster="main", instance="n1"}', values: "90x19 91x20" }
+      - { series: 'quorate_sql_sessions_max{job="quorate-sql", cluster="main", instance="n1"}', values: "100x19 100x20" }
+    alert_rule_test:
+      - { alertname: QuorateSqlSessionsRunOut, eval_time: 24m, exp_alerts: [] }
+      - alertname: QuorateSqlSessionsRunOut
+        eval_time: 25m
+        exp_alerts:
+          - exp_labels: { cluster: main, job: quorate-sql, instance: n1, severity: warning }
+            exp_annotations:
+              summary: "Quorate node n1 has few sessions left"
+              description: "Shrink the pools of its clients, or raise --max-connections."
+
+  - interval: 1m
+    input_series:
+      - { series: 'quorate_sql_peer_certificate_expiry_timestamp_seconds{job="quorate-sql", cluster="main", instance="n1"}', values: "0x19 0x20" }
+      - { series: 'quorate_sql_certificate_expiry_timestamp_seconds{job="quorate-sql", cluster="main", instance="n1"}', values: "2700000x19 2500000x20" }
+    alert_rule_test:
+      - { alertname: QuorateSqlCertificateExpires, eval_time: 19m, exp_alerts: [] }
+      - alertname: QuorateSqlCertificateExpires
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: { cluster: main, job: quorate-sql, instance: n1, severity: warning }
+            exp_annotations:
+              summary: "A certificate of Quorate node n1 expires within 30 days"
+              description: "Run `quorate cert renew`, and replace the files. A restart is not needed."

@@ -1,0 +1,128 @@
+# Alert rules for database nodes. They expect the job name `quorate-sql`, and a label `cluster` if there
+# are several clusters (see prometheus.yaml).
+groups:
+  - name: quorate-sql
+    rules:
+      - alert: QuorateSqlNodeDown
+        expr: up{job="quorate-sql"} == 0
+        for: 3m
+        labels: { severity: warning }
+        annotations:
+          summary: "Quorate node {{ $labels.instance }} is down"
+          description: "The last lines of its log name the cause. If it is gone for good, decommission it."
+
+      - alert: QuorateSqlNodeNotReady
+        expr: quorate_sql_ready == 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "Quorate node {{ $labels.instance }} is not ready"
+          description: "Its page /readyz has the reasons."
+
+      - alert: QuorateSqlQuorumLost
+        expr: max by (cluster) (quorate_sql_ranges_without_quorum) > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "Quorate has ranges without a quorum"
+          description: "Start the missing nodes. If their disks are lost, see docs/sql/recovery.md."
+
+      - alert: QuorateSqlRangesUnavailable
+        expr: max by (cluster) (quorate_sql_cluster_ranges_unavailable) > 0
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "Quorate has ranges that do not serve"
+          description: "Run `quorate sql doctor`, which names their tables."
+
+      - alert: QuorateSqlNoPlanner
+        expr: max by (cluster) (quorate_sql_planner) == 0
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "No Quorate node reports on the whole cluster"
+          description: "The system range has no leader, or Prometheus does not scrape that node."
+
+      - alert: QuorateSqlRangesUnderreplicated
+        expr: max by (cluster) (quorate_sql_cluster_ranges_underreplicated) > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "Quorate has ranges with too few copies"
+          description: "Start the missing nodes, or add a node."
+
+      - alert: QuorateSqlRangesBlocked
+        expr: max by (cluster) (quorate_sql_cluster_ranges_blocked) > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "Quorate cannot place some replicas"
+          description: "Run `quorate sql doctor`, which names the cause."
+
+      - alert: QuorateSqlReplicasDiffer
+        expr: max by (cluster) (quorate_sql_cluster_ranges_divergent) > 0
+        labels: { severity: critical }
+        annotations:
+          summary: "Quorate has replicas that differ"
+          description: "No majority agrees. Keep all data directories, and see docs/sql/failures.md."
+
+      - alert: QuorateSqlReplicaMismatch
+        expr: increase(quorate_sql_replica_mismatches_total[1h]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "Quorate node {{ $labels.instance }} has found a replica that differs"
+          description: "Its log names the range. Check the disks and the memory of its nodes."
+
+      - alert: QuorateSqlDataDamaged
+        expr: quorate_sql_damaged == 1
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "Quorate node {{ $labels.instance }} has damaged data that the cluster cannot replace"
+          description: "Start all other nodes, and keep the data directory."
+
+      - alert: QuorateSqlDataReplaced
+        expr: delta(quorate_sql_recent_healings[1h]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "Quorate node {{ $labels.instance }} has replaced damaged data"
+          description: "Check its disk."
+
+      - alert: QuorateSqlLinkBroken
+        expr: quorate_sql_nodes_relayed > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Quorate node {{ $labels.instance }} reaches a peer only through another node"
+          description: "Check the network and the certificates."
+
+      - alert: QuorateSqlDiskFilling
+        expr: quorate_sql_disk_free_bytes < 2 * quorate_sql_disk_reserve_bytes + quorate_sql_data_bytes / 5
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "The disk of Quorate node {{ $labels.instance }} is nearly full"
+          description: "Enlarge the disk, or add a node."
+
+      - alert: QuorateSqlDiskFull
+        expr: quorate_sql_disk_free_bytes < quorate_sql_disk_reserve_bytes
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "The disk of Quorate node {{ $labels.instance }} is full"
+          description: "Its ranges refuse new data. Enlarge the disk, or add a node."
+
+      - alert: QuorateSqlSessionsRunOut
+        expr: quorate_sql_sessions > 0.9 * quorate_sql_sessions_max
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Quorate node {{ $labels.instance }} has few sessions left"
+          description: "Shrink the pools of its clients, or raise --max-connections."
+
+      - alert: QuorateSqlCertificateExpires
+        expr: (quorate_sql_peer_certificate_expiry_timestamp_seconds > 0) - time() < 30 * 86400 or (quorate_sql_certificate_expiry_timestamp_seconds > 0) - time() < 30 * 86400
+        labels: { severity: warning }
+        annotations:
+          summary: "A certificate of Quorate node {{ $labels.instance }} expires within 30 days"
+          description: "Run `quorate cert renew`, and replace the files. A restart is not needed."
