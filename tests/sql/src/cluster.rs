@@ -20,8 +20,12 @@ const POLL: Duration = Duration::from_millis(50);
 pub struct Node {
     /// Its SQL port.
     pub port: u16,
-    peer: String,
-    http: String,
+    /// Its peer address.
+    pub peer: String,
+    /// Its HTTP address.
+    pub http: String,
+    /// Its own flags, from its next start on.
+    pub flags: Vec<String>,
     /// Dropping it is `kill -9`.
     pub process: Option<Process>,
 }
@@ -63,6 +67,11 @@ pub async fn eventually(what: &str, mut holds: impl AsyncFnMut() -> bool) {
 }
 
 impl Node {
+    fn new() -> Self {
+        let [peer, http] = [(); 2].map(|()| format!("127.0.0.1:{}", free_port()));
+        Self { port: free_port(), peer, http, flags: Vec::new(), process: None }
+    }
+
     /// Its database `postgres`.
     pub fn target(&self) -> Target {
         url(self.port).parse().expect("a URL")
@@ -84,10 +93,8 @@ impl Node {
 impl Cluster {
     /// Starts nodes of `quorate-sql-tested`, which wait for [`Self::init`].
     pub fn waiting(program: &Path, count: usize, flags: &[&str]) -> Self {
-        let address = || format!("127.0.0.1:{}", free_port());
-        let node = |_| Node { port: free_port(), peer: address(), http: address(), process: None };
         let mut cluster = Self {
-            nodes: (0..count).map(node).collect(),
+            nodes: (0..count).map(|_| Node::new()).collect(),
             program: program.to_owned(),
             flags: flags.iter().map(|&flag| flag.to_owned()).collect(),
             directory: tempfile::tempdir().expect("a directory"),
@@ -117,10 +124,27 @@ impl Cluster {
         command
     }
 
+    /// Starts one more node with these flags, and waits until all are ready.
+    pub async fn add_node(&mut self, flags: &[&str]) {
+        self.nodes.push(Node {
+            flags: flags.iter().map(|&flag| flag.to_owned()).collect(),
+            ..Node::new()
+        });
+        self.start_node(self.nodes.len() - 1);
+        self.until_ready().await;
+    }
+
+    /// A command for the peer port of the first node. Its arguments contain no space.
+    pub fn admin(&self, line: &str) -> Command {
+        let mut command = self.command(&Vec::from_iter(line.split(' ')));
+        command.args(["--peer-address", &self.nodes[0].peer]);
+        command
+    }
+
     /// Starts a node, without waiting for it.
     pub fn start_node(&mut self, index: usize) {
         let join = Vec::from_iter(self.nodes.iter().map(|node| node.peer.as_str())).join(",");
-        let Node { port, peer, http, .. } = &self.nodes[index];
+        let Node { port, peer, http, flags, .. } = &self.nodes[index];
         let mut command = self.command(&[
             "start",
             "--join",
@@ -130,7 +154,7 @@ impl Cluster {
             "--http-address",
             http,
         ]);
-        command.arg(format!("--sql-address=127.0.0.1:{port}")).args(&self.flags);
+        command.arg(format!("--sql-address=127.0.0.1:{port}")).args(&self.flags).args(flags);
         command
             .arg("--disk-reserve=0")
             .arg("--data-dir")
@@ -140,9 +164,9 @@ impl Cluster {
         self.nodes[index].process = Some(Process::start(&mut command));
     }
 
-    /// Waits for `/readyz` on all nodes.
+    /// Waits for `/readyz` on all nodes that were not killed.
     pub async fn until_ready(&self) {
-        for node in &self.nodes {
+        for node in self.nodes.iter().filter(|node| node.process.is_some()) {
             let ask = || try_ask(&node.http, "GET", "/readyz", &[], "");
             eventually("the node to be ready", async || {
                 ask().await.is_ok_and(|it| it.status == 200)

@@ -3,11 +3,15 @@
 
 mod access;
 mod commands;
+mod deploy;
 mod drivers;
 mod dumps;
 mod interruptions;
 mod logic;
+mod operations;
 mod resources;
+#[cfg(target_os = "linux")]
+mod scale;
 mod tools;
 
 use std::path::Path;

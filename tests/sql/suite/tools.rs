@@ -8,7 +8,7 @@ use sql_tests::programs::{command, figure, output};
 use crate::start;
 
 /// The history has the sum of each kind of balance.
-const BALANCES: &str = "SELECT count(*), sum(delta) = ALL (\
+pub(crate) const BALANCES: &str = "SELECT count(*), sum(delta) = ALL (\
     SELECT sum(abalance) FROM pgbench_accounts UNION ALL SELECT sum(tbalance) FROM pgbench_tellers \
     UNION ALL SELECT sum(bbalance) FROM pgbench_branches) FROM pgbench_history";
 

@@ -1,0 +1,77 @@
+//! Restarts and recoveries, as SQL clients see them.
+
+use std::cell::Cell;
+
+use futures_util::future::join_all;
+use sql_tests::cluster::{Cluster, rows};
+use testkit::http_client::get;
+use testkit::process::{run, until};
+
+use crate::start;
+
+#[tokio::test]
+async fn a_rolling_restart_fails_no_statement_on_the_other_nodes() {
+    let mut cluster = start(3, &["--drain-delay=500ms", "--drain-timeout=1m"]).await;
+    let create = "CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t VALUES (1, 0), (2, 0)";
+    rows(&mut cluster.connect(0).await, create).await;
+    let commits = Cell::new(0);
+    for victim in 0..3 {
+        let is_over = Cell::new(false);
+        let sessions = join_all([1, 2].map(|offset| cluster.connect((victim + offset) % 3))).await;
+        let writers = sessions.into_iter().map(async |mut session| {
+            while !is_over.get() {
+                for sql in ["BEGIN", "UPDATE t SET n = n + 1 WHERE id = 1", "COMMIT"] {
+                    rows(&mut session, sql).await;
+                }
+                commits.update(|commits| commits + 1);
+            }
+        });
+        let restarted = async {
+            restart(&mut cluster, victim).await;
+            is_over.set(true);
+        };
+        tokio::join!(join_all(writers), restarted);
+    }
+    let counts = rows(&mut cluster.connect(2).await, "SELECT n FROM t ORDER BY id").await;
+    assert_eq!(counts, [commits.get().to_string(), "3".into()]);
+}
+
+/// Readiness fails first, then idle sessions close, and an open transaction may still commit.
+async fn restart(cluster: &mut Cluster, index: usize) {
+    let (_idle, mut busy) = (cluster.connect(index).await, cluster.connect(index).await);
+    rows(&mut busy, "BEGIN; UPDATE t SET n = n + 1 WHERE id = 2").await;
+    let (node, began) = (&mut cluster.nodes[index], std::time::Instant::now());
+    node.running().terminate();
+    until("/readyz", async || get(&node.http, "/readyz").await.body.contains("stopping")).await;
+    until("the idle session to close", async || node.metric("sessions").await == 1).await;
+    assert!(began.elapsed().as_millis() >= 500);
+    rows(&mut busy, "COMMIT").await;
+    assert_eq!(node.running().ended().await, Some(0));
+    cluster.start_node(index);
+    cluster.until_ready().await;
+}
+
+#[tokio::test]
+async fn a_survivor_that_was_restarted_names_the_tables_and_recovers_them() {
+    let mut cluster = start(3, &[]).await;
+    let session = &mut cluster.connect(0).await;
+    rows(session, "CREATE TABLE orders (id serial PRIMARY KEY)").await;
+    let refusal = run(cluster.admin("decommission 3")).await.stdout;
+    assert!(refusal.contains("orders") && refusal.contains("cannot move"), "{refusal}");
+    // From here on, every commit needs the survivor.
+    cluster.nodes[2].process = None;
+    rows(session, "INSERT INTO orders DEFAULT VALUES").await;
+    cluster.nodes[0].running().terminate();
+    cluster.nodes[0].running().ended().await;
+    cluster.nodes[1].process = None;
+    cluster.start_node(0);
+    until("the table's name", async || {
+        run(cluster.admin("recover")).await.stdout.contains("orders")
+    })
+    .await;
+    let ended = run(cluster.admin("recover 2 3 --accept-data-loss")).await;
+    assert_eq!(ended.status, Some(0), "{}", ended.stderr);
+    let sql =
+        "INSERT INTO orders DEFAULT VALUES; CREATE TABLE more (); SELECT count(*) FROM orders";
+    assert_eq!(rows(&mut cluster.connect(0).await, sql).await, ["2"]);
+}
