@@ -22,7 +22,7 @@ const CHECKPOINTS_MAX: usize = 16;
 const MEETING_MS: u64 = 2000;
 /// Bytes that a sum reads without a pause.
 const SLICE_BYTES: usize = 128 << 10;
-/// Milliseconds between two checks of one leader. With the upper limit, a small cluster that often
+/// Milliseconds between the turns of two replicas. With the upper limit, a small cluster that often
 /// restarts is checked too.
 const PAUSE_MS_MIN: u64 = 1000;
 const PAUSE_MS_MAX: u64 = 3_600_000;
@@ -48,15 +48,14 @@ impl Shared {
     pub(crate) async fn check_ranges(self: Arc<Self>) {
         let (mut turn, mut waited_ms) = (self.process.boot >> 1, 0);
         loop {
-            self.runtime.sleep(PAUSE_MS_MIN).await;
+            self.tick(PAUSE_MS_MIN).await;
             waited_ms += PAUSE_MS_MIN;
-            let led = Vec::from_iter(
-                self.known().replicas.iter().filter(|(_, it)| it.serves).map(|(&range, _)| range),
-            );
-            let pause_ms = self.roster().settings.check_interval_ms.checked_div(led.len() as u64);
+            let count = self.known().replicas.len() as u64;
+            let pause_ms = self.roster().settings.check_interval_ms.checked_div(count);
             if pause_ms.is_some_and(|ms| waited_ms >= ms.min(PAUSE_MS_MAX)) {
                 (turn, waited_ms) = (turn + 1, 0);
-                if let Some(led) = self.leadership(led[(turn % led.len() as u64) as usize]) {
+                let range = self.known().replicas.keys().nth((turn % count) as usize).copied();
+                if let Some(led) = range.and_then(|range| self.leadership(range)) {
                     // It reports a difference itself. Any other failure waits for the next turn.
                     let _ = self.compare(&led).await;
                 }

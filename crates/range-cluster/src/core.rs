@@ -325,7 +325,7 @@ impl Core {
     /// Renews what this node says about itself, and looks for silent peers.
     fn update_condition(&mut self) {
         let (now, listening_since) = (self.now, self.listening_since);
-        self.condition_due = now + HEARTBEAT_MS;
+        self.condition_due = (now + 1).next_multiple_of(HEARTBEAT_MS);
         self.condition.oldest_start = self.transactions.oldest_start();
         self.condition.timestamp = self.shared.timestamps.recent(now).unwrap_or_default();
         self.condition.is_draining = self.shared.known().is_draining;

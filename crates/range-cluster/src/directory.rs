@@ -137,7 +137,7 @@ impl Shared {
 
     pub(crate) async fn refresh_doubted_routes(self: Arc<Self>) {
         loop {
-            self.runtime.sleep(PUBLISH_MS).await;
+            self.tick(PUBLISH_MS).await;
             let doubted = std::mem::take(&mut self.learn().directory.doubted);
             join_all(doubted.into_iter().map(|key| self.refresh_route(key))).await;
         }
@@ -192,7 +192,7 @@ impl Shared {
     /// have failed right after a split.
     pub(crate) async fn publish_descriptors(self: Arc<Self>) {
         loop {
-            self.runtime.sleep(PUBLISH_MS).await;
+            self.tick(PUBLISH_MS).await;
             let batch = Vec::from_iter(
                 self.known().directory.unpublished.values().take(PUBLISHED_MAX).cloned(),
             );

@@ -115,7 +115,7 @@ impl Shared {
     /// Cancels the merges that have failed on this node, or whose leader has.
     pub(crate) async fn cancel_abandoned_merges(self: Arc<Self>) {
         loop {
-            self.runtime.sleep(SEARCH_MS).await;
+            self.tick(SEARCH_MS).await;
             let unsettled = self.known().unsettled.clone();
             for led in unsettled.into_iter().filter_map(|range| self.leadership(range)) {
                 if self.learn().attended_merges.insert(led.descriptor.id) {

@@ -21,7 +21,7 @@ impl Shared {
     pub(crate) async fn remove_outdated_replicas(self: Arc<Self>) {
         let mut suspects = Vec::new();
         loop {
-            self.runtime.sleep(ROUND_MS).await;
+            self.tick(ROUND_MS).await;
             if suspects.is_empty() {
                 let (known, now) = (self.known(), self.runtime.now_ms());
                 let unled = known.unled_since.iter().filter(|(_, since)| now >= *since + UNLED_MS);

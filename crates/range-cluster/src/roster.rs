@@ -31,7 +31,7 @@ impl Shared {
             if let Some(stored) = self.read_system(system::roster) {
                 self.learn_stored_roster(&stored);
             }
-            self.runtime.sleep(READ_MS).await;
+            self.tick(READ_MS).await;
         }
     }
 

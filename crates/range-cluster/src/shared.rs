@@ -11,7 +11,7 @@ use quorate_range_host::{
 use quorate_range_placement::{
     Descriptor, NodeNumber, Process, RangeId, Roster, Step, Timestamp, Unavailable, Witness,
 };
-use quorate_range_txn::{Leadership, Transactions};
+use quorate_range_txn::{Leadership, Task, Transactions};
 
 use crate::calls::{Answer, Call};
 use crate::checks::Checkpoints;
@@ -208,6 +208,11 @@ impl Shared {
         F: Future<Output = ()> + Send + 'static,
     {
         self.runtime.spawn(Box::pin(task(Arc::clone(self))));
+    }
+
+    /// Waits for the next multiple of a period. Timers that are due together wake a thread only once.
+    pub(crate) fn tick(&self, period_ms: u64) -> Task<()> {
+        self.runtime.sleep(period_ms - self.runtime.now_ms() % period_ms)
     }
 
     pub(crate) fn order(&self, order: Order) {

@@ -13,7 +13,7 @@ use crate::shared::Shared;
 use crate::steps::{PATIENCE_MS, Progress, RangeCall, StepError, Target};
 
 /// Milliseconds between two searches for large ranges.
-const SEARCH_MS: u64 = 250;
+const SEARCH_MS: u64 = 200;
 
 impl Shared {
     /// Makes `key` the first key of a range.
@@ -62,7 +62,7 @@ impl Shared {
         // For ranges with a single key: the size at which another search is worth its scan.
         let mut postponed = BTreeMap::<RangeId, u64>::new();
         loop {
-            self.runtime.sleep(SEARCH_MS).await;
+            self.tick(SEARCH_MS).await;
             let bytes_max = self.range_bytes_max();
             let large = self.states.larger_than(bytes_max);
             postponed.retain(|range, _| {

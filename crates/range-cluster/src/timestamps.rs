@@ -164,7 +164,7 @@ impl Shared {
     /// nodes with the heartbeats, and serves them as a recent one.
     pub(crate) async fn renew_reservation(self: Arc<Self>) {
         loop {
-            self.runtime.sleep(RENEWAL_MS).await;
+            self.tick(RENEWAL_MS).await;
             if let Some(leadership) = self.leadership(RangeId::SYSTEM) {
                 self.reserve(&leadership).await;
                 let _ = self.timestamp().await;

@@ -1,6 +1,7 @@
 //! The applied state of all replicas, for readers on any thread.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, RwLock};
 
 use quorate_engine::{Reader, View, Writer};
@@ -41,11 +42,13 @@ pub struct States {
     reader: Reader,
     /// The engine publishes only under this lock, so its views match the entries.
     replicas: Arc<RwLock<BTreeMap<RangeId, Applied>>>,
+    /// No replica is larger. It spares an idle node the search for one.
+    bytes_max: Arc<AtomicU64>,
 }
 
 impl States {
     pub(crate) fn new(reader: Reader) -> Self {
-        Self { reader, replicas: Arc::default() }
+        Self { reader, replicas: Arc::default(), bytes_max: Arc::default() }
     }
 
     /// A replica and the engine's rows, at the same moment.
@@ -67,6 +70,11 @@ impl States {
     /// The replicas with more than this many bytes.
     pub fn larger_than(&self, bytes: u64) -> Vec<Applied> {
         let replicas = self.replicas.read().expect("no holder panics");
+        if self.bytes_max.load(Ordering::Relaxed) <= bytes {
+            return Vec::new();
+        }
+        let largest = replicas.values().map(|it| it.state.bytes()).max();
+        self.bytes_max.store(largest.unwrap_or(0), Ordering::Relaxed);
         replicas.values().filter(|it| it.state.bytes() > bytes).cloned().collect()
     }
 
@@ -86,7 +94,10 @@ impl States {
         writer.publish();
         for range in changed {
             match records.get(range).filter(|record| record.replacing.is_none()) {
-                Some(record) => replicas.insert(*range, record.summary()),
+                Some(record) => {
+                    self.bytes_max.fetch_max(record.state.bytes(), Ordering::Relaxed);
+                    replicas.insert(*range, record.summary())
+                }
                 None => replicas.remove(range),
             };
         }

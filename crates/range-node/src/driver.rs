@@ -77,7 +77,10 @@ impl Driver {
         loop {
             self.wait(timer.as_mut()).await?;
             if timer.is_elapsed() && Instant::now() >= tick_due {
-                tick_due = Instant::now() + TICK;
+                // Together with the timers of the core.
+                while tick_due <= Instant::now() {
+                    tick_due += TICK;
+                }
                 let arriving = self.links.iter().filter(|(_, link)| link.is_within_frame());
                 self.inputs.extend(arriving.map(|(&node, _)| Input::Arriving(node)));
                 self.close_silent_links();

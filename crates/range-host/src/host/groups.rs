@@ -26,6 +26,8 @@ struct Slot {
     rested_ms: u64,
     /// A leader does not rest before this.
     used_until: Millis,
+    /// When it last had an input that would have woken it.
+    stirred_at: Millis,
 }
 
 impl Slot {
@@ -74,6 +76,7 @@ impl Groups {
             resting_since: None,
             rested_ms: 0,
             used_until: self.now,
+            stirred_at: self.now,
         };
         let earlier = self.slots.insert(range, Box::new(slot));
         assert!(earlier.is_none(), "a node has one replica of range {range}");
@@ -116,10 +119,11 @@ impl Groups {
         self.slots.get(&range).is_some_and(|slot| slot.resting_since.is_some())
     }
 
-    /// Whether it is awake without a need.
-    pub(super) fn is_unused(&self, range: RangeId) -> bool {
-        let slot = &self.slots[&range];
-        slot.resting_since.is_none() && slot.used_until <= self.now
+    /// If it is awake without a request: the milliseconds since its last cause to be awake.
+    pub(super) fn idle_ms(&self, range: RangeId) -> Option<u64> {
+        let slot = self.slots.get(&range)?;
+        (slot.resting_since.is_none() && slot.used_until <= self.now)
+            .then(|| self.now.since(slot.stirred_at))
     }
 
     /// Stops a replica's clock. It still writes and applies.
@@ -134,6 +138,11 @@ impl Groups {
 
     /// Prepares a replica for an input that needs its timers.
     pub(super) fn wake(&mut self, range: RangeId) -> Option<&mut Group> {
+        self.wake_for(range, 0)
+    }
+
+    /// Further requests will probably follow.
+    pub(super) fn wake_for_request(&mut self, range: RangeId) -> Option<&mut Group> {
         self.wake_for(range, self.rest_after_ms)
     }
 
@@ -144,6 +153,7 @@ impl Groups {
 
     fn start_clock(&mut self, range: RangeId, ms: u64) -> Option<&mut Slot> {
         let slot = self.slots.get_mut(&range)?;
+        slot.stirred_at = self.now;
         slot.used_until = slot.used_until.max(self.now.after(ms));
         if let Some(since) = slot.resting_since.take() {
             slot.rested_ms += self.now.since(since);

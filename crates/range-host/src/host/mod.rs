@@ -210,10 +210,12 @@ impl Host {
     pub fn request(&mut self, request: Request) {
         match request {
             Request::Propose { proposal, reply } => self.propose(proposal, reply),
-            Request::Barrier { range, term, witness, reply } => match self.groups.wake(range) {
-                Some(group) => group.begin_barrier(term, witness, reply),
-                None => drop(reply.send(Err(Refusal::Moved))),
-            },
+            Request::Barrier { range, term, witness, reply } => {
+                match self.groups.wake_for_request(range) {
+                    Some(group) => group.begin_barrier(term, witness, reply),
+                    None => drop(reply.send(Err(Refusal::Moved))),
+                }
+            }
             Request::Measure { range, at, reply } => {
                 self.file_job(FileJob::Measure { range, at, reply });
             }
@@ -232,7 +234,11 @@ impl Host {
 
     fn propose(&mut self, proposal: Proposal, reply: Reply<Outcome>) {
         let Proposal { range, term, reshapes, is_lazy, data } = proposal;
-        let group = if is_lazy { self.groups.touch_soon(range) } else { self.groups.wake(range) };
+        let group = if is_lazy {
+            self.groups.touch_soon(range)
+        } else {
+            self.groups.wake_for_request(range)
+        };
         let Some(group) = group.filter(|group| group.serves(term)) else {
             return self.outputs.refusals.push((reply, Refusal::Moved));
         };
@@ -365,7 +371,8 @@ impl Host {
     }
 
     fn tick(&mut self) {
-        self.tick_due = self.now.after(TICK_MS);
+        // Timers that are due together wake an idle machine only once.
+        self.tick_due = Millis((self.now.0 + 1).next_multiple_of(TICK_MS));
         self.is_log_due |= !self.log_jobs.is_empty();
         self.find_absent();
         // Replicas that have yet to wake may lag too.

@@ -5,9 +5,10 @@
 //! the word asks for votes, which wakes its leader. Without leases, none of this can affect safety.
 //!
 //! A start, or the failure of a node, concerns thousands of groups at once. They wait in a queue, and
-//! wake at a fixed pace. A group with a request does not wait.
+//! each wakes when an earlier one rests again. At a fixed pace, a slow node would collect more and more
+//! groups whose heartbeats slow it further. A group with a request does not wait.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_raft::{EntryId, Millis, NodeId};
 use quorate_range_placement::{NodeNumber, RangeId};
@@ -18,8 +19,10 @@ use super::group::Group;
 use super::{Host, node_of};
 use crate::message::Message;
 
-/// Groups that leave the queue in each tick.
-const WAKES_PER_TICK: usize = 128;
+/// Groups from the queue that are awake at a time.
+const WOKEN_MAX: usize = 256;
+/// Milliseconds after which such a group no longer counts. It may be waiting for a snapshot.
+const WOKEN_MS_MAX: u64 = 3000;
 /// Milliseconds after which a leader wakes without a cause, and a follower after twice as many. That
 /// finds a replica which was removed without hearing of it.
 const REST_MS_MAX: u64 = 600_000;
@@ -29,7 +32,8 @@ const SWEEP_MS: u64 = 10_000;
 #[derive(Default)]
 pub(super) struct Wakes {
     pub(super) queue: BTreeSet<RangeId>,
-    in_this_tick: usize,
+    /// Each with the time at which it left the queue.
+    woken: BTreeMap<RangeId, Millis>,
     sweep_due: Millis,
 }
 
@@ -67,16 +71,18 @@ impl Host {
     }
 
     pub(super) fn wake_queued(&mut self) {
-        while self.wakes.in_this_tick < WAKES_PER_TICK
+        while self.wakes.woken.len() < WOKEN_MAX
             && let Some(range) = self.wakes.queue.pop_first()
         {
-            self.wakes.in_this_tick += usize::from(self.groups.is_resting(range));
+            self.wakes.woken.insert(range, self.now);
             self.groups.wake(range);
         }
     }
 
     pub(super) fn tick_wakes(&mut self) {
-        self.wakes.in_this_tick = 0;
+        self.wakes.woken.retain(|&range, at| {
+            self.groups.idle_ms(range).is_some() && self.now.since(*at) < WOKEN_MS_MAX
+        });
         if self.now < self.wakes.sweep_due {
             return;
         }
@@ -90,28 +96,36 @@ impl Host {
 
     /// Call it after the replica's messages are queued, so that none follows the word to rest.
     pub(super) fn rest_if_idle(&mut self, range: RangeId) {
-        let is_unused = self.groups.is_unused(range);
+        let idle_ms = self.groups.idle_ms(range);
         let group = self.groups.get(range).expect("the replica runs");
         if group.node().leader().is_none() {
             // Campaigns are useless until a node returns.
             if !group.reaches_quorum(&self.reachable) && group.may_rest() {
-                self.groups.rest(range);
+                self.rest(range);
             }
-        } else if is_unused && group.leads() && self.has_settled(group) && group.may_rest() {
+        } else if idle_ms.is_some_and(|ms| group.leads() && self.has_settled(group, ms))
+            && group.may_rest()
+        {
             let last = group.node().status().last;
             for peer in Vec::from_iter(group.node().progress()) {
                 self.send(node_of(peer.id), Message::Rest { range, last });
             }
             self.write_commit(range, last.index);
-            self.groups.rest(range);
+            self.rest(range);
         }
     }
 
-    /// Whether this leader has nothing to do for the followers that it can reach.
-    fn has_settled(&self, group: &Group) -> bool {
+    fn rest(&mut self, range: RangeId) {
+        self.groups.rest(range);
+        self.wakes.queue.remove(&range);
+        self.wakes.woken.remove(&range);
+    }
+
+    /// Whether this leader has nothing to do for the followers that it can reach. Each must have answered
+    /// since the leader woke, because it may have restarted.
+    fn has_settled(&self, group: &Group, idle_ms: u64) -> bool {
         let (node, status) = (group.node(), group.node().status());
-        let answers =
-            |id| node.silence(id).is_some_and(|(ms, _)| ms <= 2 * self.config.heartbeat_ms);
+        let answers = |id| node.silence(id).is_some_and(|(ms, _)| ms < idle_ms);
         let mut followers = node.progress().filter(|it| self.reachable.contains(&node_of(it.id)));
         status.applied.min(status.durable) == status.last.index
             && followers.all(|peer| peer.matched == status.last.index && answers(peer.id))
@@ -133,7 +147,7 @@ impl Host {
         {
             group.raft.learn_commit(last);
             self.write_commit(range, last.index);
-            self.groups.rest(range);
+            self.rest(range);
         }
     }
 }
