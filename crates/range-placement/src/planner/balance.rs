@@ -51,7 +51,9 @@ pub(super) fn is_gain(
     // must change by twice the margin before the range returns.
     let rest = |measure| from.share(measure).saturating_sub(range.weight(measure));
     let margin = match measure {
-        Measure::Bytes => range.weight(measure) / DRIFT_DIVISOR,
+        Measure::Bytes => {
+            (range.weight(measure) / DRIFT_DIVISOR).max(to.share(measure) / TOLERANCE_DIVISOR / 2)
+        }
         Measure::TinyReplicas | Measure::Leaders => COUNT_TOLERANCE - 1,
         // Loads come from samples, and swing widely.
         Measure::Load => {
