@@ -9,10 +9,10 @@ use quorate_range_placement::{NodeNumber, RangeId};
 
 use crate::checks::Violation;
 use crate::journal::Detail;
-use crate::nemesis::Nemesis;
+use crate::nemesis::{Membership, Nemesis};
 use crate::rng::Rng;
 use crate::seed::{self, Report};
-use crate::world::{Crash, Micros, Pace, Paces, Pending, Settings, World};
+use crate::world::{Crash, Micros, NEVER_MS, Pace, Paces, Pending, Settings, World};
 
 /// The nodes, and their speed.
 #[derive(Clone, Copy, Debug)]
@@ -41,14 +41,19 @@ impl Cluster<'_> {
         let (mut settings, mut rng) = match conditions {
             Conditions::Seeded(seed) => {
                 let mut rng = Rng::new(seed);
-                (seed::settings(&mut rng), rng)
+                (seed::settings(seed::few_nodes(&mut rng), &mut rng), rng)
             }
             Conditions::Steady(one_way) => (steady(one_way), Rng::new(0)),
         };
         configure(&mut settings.cluster);
         seed::report(World::new(settings, rng.split(), detail), |world| {
-            story(Cluster { nemesis: Nemesis::new(rng.split(), world), world, rng })?;
+            story(Cluster {
+                nemesis: Nemesis::new(rng.split(), world, Membership::Fixed),
+                world,
+                rng,
+            })?;
             world.heal()?;
+            world.calm_down()?;
             world.running().for_each(|node| world.count_work(node));
             world.check_replicas()
         })
@@ -99,8 +104,12 @@ impl Cluster<'_> {
         self.world.run_for(time)
     }
 
-    /// Causes one fault, or splits a range at a stored key. Returns the time until the next.
+    /// Causes one fault, or splits, moves or merges a range. Returns the time until the next.
     pub fn strike(&mut self) -> Micros {
+        if self.rng.chance(600) {
+            let key = stored_key(self.world, &mut self.rng).unwrap_or_default();
+            return self.nemesis.rearrange(self.world, key) / 2;
+        }
         self.nemesis
             .strike(self.world, |world| stored_key(world, &mut self.rng).unwrap_or_default())
     }
@@ -139,7 +148,7 @@ fn steady(one_way: Micros) -> Settings {
     settings.latency = Pace { least: one_way, ..instant };
     settings.host = quorate_range_host::Config::new(256 << 20);
     settings.host.log.segment_bytes = 512 << 10;
-    settings.cluster = Config::default();
+    settings.cluster = Config { plan_interval_ms: NEVER_MS, ..Config::default() };
     settings
 }
 

@@ -4,10 +4,12 @@ use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::rc::Rc;
 
+use quorate_range_placement::{NodeNumber, NodeState};
+
 use crate::checks::{Checked, Checker, Violation};
 use crate::clients::Workload;
 use crate::journal::{Counters, Detail};
-use crate::nemesis::Nemesis;
+use crate::nemesis::{Membership, Nemesis};
 use crate::rng::Rng;
 use crate::world::{MS, Micros, Pace, Settings, World};
 
@@ -28,14 +30,15 @@ pub struct Report {
 /// Runs a seed. The same seed always gives the same run.
 pub fn run_seed(seed: u64, detail: Detail) -> Report {
     let mut rng = Rng::new(seed);
-    let world = World::new(settings(&mut rng), rng.split(), detail);
+    let nodes = if rng.chance(80) { 6 + rng.below(15) as usize } else { few_nodes(&mut rng) };
+    let world = World::new(settings(nodes, &mut rng), rng.split(), detail);
     report(world, |world| run(world, rng))
 }
 
 /// A panic counts as a violation.
 pub(crate) fn report(mut world: World, run: impl FnOnce(&mut World) -> Checked) -> Report {
     let journal = Rc::clone(&world.journal);
-    journal.count(format_args!("seeds: with {} nodes", world.nodes().len()), 1);
+    journal.count(format_args!("seeds: with {:2} founders", world.nodes().len()), 1);
     let result = catch_unwind(AssertUnwindSafe(|| run(&mut world))).unwrap_or_else(|panic| {
         // The node's destructors would meet poisoned locks.
         std::mem::forget(world);
@@ -50,11 +53,21 @@ pub(crate) fn report(mut world: World, run: impl FnOnce(&mut World) -> Checked) 
 
 fn run(world: &mut World, mut rng: Rng) -> Checked {
     let (mut workload, mut nemesis) =
-        (Workload::new(rng.split()), Nemesis::new(rng.split(), world));
+        (Workload::new(rng.split()), Nemesis::new(rng.split(), world, Membership::Changing));
     let (mut client_due, mut fault_due) = (0, rng.below(1000 * MS));
+    let mut change_due = 100 * MS;
     while world.now() < LENGTH {
-        world.run_for(client_due.min(fault_due) - world.now())?;
-        if client_due <= fault_due {
+        world.run_for(client_due.min(fault_due).min(change_due) - world.now())?;
+        if change_due == world.now() {
+            change_due += nemesis.rearrange(world, workload.key());
+            // A move or a merge takes only some milliseconds, so faults and clients must aim at it.
+            if fault_due < change_due && rng.chance(700) {
+                fault_due = world.now() + rng.spread(64) * MS;
+            }
+            if rng.chance(400) {
+                client_due = world.now();
+            }
+        } else if client_due <= fault_due {
             client_due += workload.start_client(world);
             // A fault in an idle cluster tests little, so a fault that is due soon joins this burst.
             if fault_due < client_due && rng.chance(700) {
@@ -64,13 +77,46 @@ fn run(world: &mut World, mut rng: Rng) -> Checked {
             fault_due += nemesis.strike(world, |_| workload.key());
         }
     }
-    world.heal()?;
-    workload.join(world)?;
-    world.finish()
+    if rng.chance(150)
+        && !nemesis.rots_logs()
+        && let Some(lost) = doomed_nodes(world, &mut rng)
+    {
+        world.journal.count("recoveries", 1);
+        world.lose(&lost)?;
+        world.heal()?;
+        world.force_recovery()?;
+        for node in rng.subset(&lost, 300) {
+            world.revive(node)?;
+        }
+        world.heal()?;
+        workload.join(world)?;
+        world.calm_down()?;
+        world.restart_history()?;
+    } else {
+        world.heal()?;
+        workload.join(world)?;
+    }
+    world.finish()?;
+    world.await_rest()
 }
 
-pub(crate) fn settings(rng: &mut Rng) -> Settings {
-    let mut settings = Settings::new(rng.pick(&[1, 3, 3, 3, 3, 3, 4, 4, 5, 5]));
+/// Most of the nodes. One that is not leaving survives.
+fn doomed_nodes(world: &mut World, rng: &mut Rng) -> Option<Vec<NodeNumber>> {
+    let survivor = world.any_node();
+    world.roster().node(survivor).filter(|node| node.state == NodeState::Active)?;
+    let mut lost = rng.subset(&world.nodes(), 750);
+    lost.retain(|&node| node != survivor);
+    (!lost.is_empty()).then_some(lost)
+}
+
+/// Small clusters run faster, and a fault hits a given range more often.
+pub(crate) fn few_nodes(rng: &mut Rng) -> usize {
+    rng.pick(&[1, 3, 3, 3, 4, 4, 4, 4, 5, 5])
+}
+
+pub(crate) fn settings(nodes: usize, rng: &mut Rng) -> Settings {
+    let mut settings = Settings::new(nodes);
+    settings.zones = rng.pick(&[&[""][..], &["a", "b", "c"], &["a", "a", "b"]]);
     let late_permille = rng.pick(&[0, 3, 20]);
     let mut vary = |pace: &mut Pace| {
         pace.usual *= rng.pick(&[1, 1, 2, 8]);
@@ -91,6 +137,9 @@ pub(crate) fn settings(rng: &mut Rng) -> Settings {
     host.flush_interval_ms = rng.pick(&[100, 500, 2000]);
     host.backlog_bytes_max = rng.pick(&[1 << 10, 64 << 10, 64 << 10]);
     cluster.range_bytes_max = rng.pick(&[1 << 10, 4 << 10, 1 << 20, 1 << 20]);
+    host.rest_after_ms = rng.pick(&[20, 200, 500]);
+    cluster.plan_interval_ms = rng.pick(&[100, 400, 1500]);
+    cluster.load_window_ms = rng.pick(&[200, 1000]);
     cluster.history_ms = rng.pick(&[50, 1000, 600_000]);
     cluster.collection_interval_ms = rng.pick(&[400, 2000]);
     cluster.transactions.push_after_ms = rng.pick(&[1, 50]);

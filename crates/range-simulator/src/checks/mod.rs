@@ -3,11 +3,13 @@
 mod history;
 mod model;
 mod order;
+mod removals;
 mod replicas;
 
 use std::fmt::Display;
 
 pub(crate) use self::history::{Claim, Commit, Found, History, Interval, Moment, Outcome, Read};
+pub(crate) use self::removals::{Removals, check_no_orphans};
 pub(crate) use self::replicas::{Replicas, has_intents};
 
 /// A kind of promise.
@@ -27,6 +29,8 @@ pub enum Checker {
     Coverage,
     /// Replicas are equal at equal indexes.
     Replicas,
+    /// A removed replica never returns under its ID.
+    Removal,
     /// A term has one leader.
     Leaders,
     /// A node stops only after a fault of its disk, and never panics.

@@ -1,6 +1,6 @@
 //! Compares the replicas of all nodes, each time that one has applied something.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::rc::Rc;
 
@@ -10,7 +10,9 @@ use quorate_range_host::Applied;
 use quorate_range_mvcc::{
     Decision, Direction, Record, StorageError, Store, TransactionMeta, stored_spans,
 };
-use quorate_range_placement::{Descriptor, KEY_END, NodeNumber, RangeId, Timestamp, system};
+use quorate_range_placement::{
+    Descriptor, KEY_END, MergeRole, NodeNumber, RangeId, Span, Timestamp, system,
+};
 
 use super::{Checked, Checker, History, Outcome, ensure};
 use crate::journal::{Detail, Journal};
@@ -30,6 +32,8 @@ struct Range {
     seen: BTreeMap<NodeNumber, u64>,
     /// The index at which the records of transactions were last read.
     searched: u64,
+    /// Whether its left neighbour has its keys now.
+    is_absorbed: bool,
 }
 
 impl Range {
@@ -40,21 +44,43 @@ impl Range {
 
 pub(crate) struct Replicas {
     ranges: BTreeMap<RangeId, Range>,
+    /// Nodes whose replicas may differ from the others.
+    pub(crate) ignored: BTreeSet<NodeNumber>,
+    /// Until a forced recovery ends, keys may have no range, or two.
+    is_recovering: bool,
     journal: Rc<Journal>,
 }
 
 impl Replicas {
     pub(crate) fn new(journal: Rc<Journal>) -> Self {
-        Self { ranges: BTreeMap::new(), journal }
+        Self { ranges: BTreeMap::new(), ignored: BTreeSet::new(), is_recovering: false, journal }
+    }
+
+    pub(crate) fn begin_recovery(&mut self, lost: &[NodeNumber]) {
+        self.ranges.clear();
+        self.ignored.extend(lost);
+        self.is_recovering = true;
+    }
+
+    pub(crate) fn end_recovery(&mut self) -> Checked {
+        self.is_recovering = false;
+        self.check_cluster_coverage()
     }
 
     /// The latest descriptor of each range.
     pub(crate) fn ranges(&self) -> impl Iterator<Item = &Descriptor> {
-        self.ranges.values().filter_map(Range::latest).map(|applied| &*applied.descriptor)
+        self.living().map(|applied| &*applied.descriptor)
+    }
+
+    fn living(&self) -> impl Iterator<Item = &Applied> {
+        self.ranges.values().filter(|range| !range.is_absorbed).filter_map(Range::latest)
     }
 
     pub(crate) fn check_applied(&mut self, node: &Node, history: &mut History) -> Checked {
         let (number, all) = (node.process().node, node.states().all());
+        if self.ignored.contains(&number) {
+            return Ok(());
+        }
         let mut has_new_span = false;
         for applied in &all {
             let (id, index) = (applied.descriptor.id, applied.last.index.0);
@@ -65,14 +91,19 @@ impl Replicas {
             }
             let before = before.map(|index| &range.states[&index]);
             let has_new_term = before.is_none_or(|it| it.last.term != applied.last.term);
-            if before.is_none_or(|before| before.descriptor != applied.descriptor) {
+            let is_reshaped = before.is_none_or(|it| {
+                (&it.descriptor, &it.merge) != (&applied.descriptor, &applied.merge)
+            });
+            if is_reshaped {
                 has_new_span = true;
-                let span = &applied.descriptor.span;
-                self.journal.note(format_args!("n{number} has r{id} {span:?} at {}", applied.last));
+                self.journal.note(format_args!("n{number} has {}", describe(applied)));
             } else if self.journal.detail == Detail::Messages {
                 self.journal.note(format_args!("n{number} has r{id} at {}", applied.last));
             }
             self.check_state(node, applied, history)?;
+            if is_reshaped {
+                self.check_merges(applied)?;
+            }
             if has_new_term {
                 self.check_leaders(node)?;
             }
@@ -88,8 +119,8 @@ impl Replicas {
         }
         let first = range.states.entry(index).or_insert_with(|| applied.clone());
         ensure!(
-            (first.last, &first.descriptor, &first.state)
-                == (applied.last, &applied.descriptor, &applied.state),
+            (first.last, &first.descriptor, &first.state, &first.merge)
+                == (applied.last, &applied.descriptor, &applied.state, &applied.merge),
             Replicas,
             "n{} has {applied:?}, but another replica had {first:?}",
             node.process().node
@@ -103,6 +134,32 @@ impl Replicas {
             && let Ok(digest) = digest(&applied.descriptor, &rows)
         {
             self.check_digest(node, applied, digest)?;
+        }
+        Ok(())
+    }
+
+    /// A range gives up its keys only while it is frozen, and never thaws after that.
+    fn check_merges(&mut self, applied: &Applied) -> Checked {
+        let shown = &applied.descriptor;
+        // In a recovery, the checks may meet the merged range before its outdated right half.
+        let is_outdated = self.is_recovering && self.ranges().any(|it| it.has_absorbed(shown));
+        for (&id, range) in &mut self.ranges {
+            let Some(latest) = range.latest() else { continue };
+            let is_absorbed = match id == shown.id {
+                true => latest.last == applied.last && (range.is_absorbed || is_outdated),
+                false => !range.is_absorbed && shown.has_absorbed(&latest.descriptor),
+            };
+            if is_absorbed {
+                let is_frozen = latest.merge == Some(MergeRole::Frozen);
+                ensure!(
+                    is_frozen || !self.ignored.is_empty(),
+                    Coverage,
+                    "a merge has taken {}",
+                    describe(latest)
+                );
+                self.journal.count("ranges: merges", u64::from(!range.is_absorbed));
+                range.is_absorbed = true;
+            }
         }
         Ok(())
     }
@@ -149,6 +206,10 @@ impl Replicas {
         spans.sort();
         let is_disjoint = spans.windows(2).all(|pair| pair[0].end <= pair[1].start);
         ensure!(is_disjoint, Coverage, "n{node} has the ranges {spans:?}");
+        if self.is_recovering { Ok(()) } else { self.check_cluster_coverage() }
+    }
+
+    fn check_cluster_coverage(&self) -> Checked {
         // The system range's empty span comes first.
         let mut spans = Vec::from_iter(self.ranges().map(|range| &range.span));
         spans.sort();
@@ -160,13 +221,17 @@ impl Replicas {
 
     pub(crate) fn check_caught_up(&self, node: &Node) -> Checked {
         let number = node.process().node;
-        for Applied { descriptor, last, .. } in self.ranges.values().filter_map(Range::latest) {
+        for own in node.states().all() {
+            let is_absorbed = self.ranges.get(&own.descriptor.id).is_some_and(|it| it.is_absorbed);
+            ensure!(!is_absorbed, Liveness, "n{number} keeps the merged {}", describe(&own));
+        }
+        for Applied { descriptor, last, .. } in self.living() {
             let own = node.states().view(descriptor.id).map(|(applied, _)| applied.last);
             let wanted = descriptor.replica_on(number).map(|_| *last);
             ensure!(
                 own == wanted,
                 Liveness,
-                "n{number} has r{} at {own:?}, not {last}",
+                "n{number} has r{} at {own:?}, not {wanted:?}",
                 descriptor.id
             );
         }
@@ -198,13 +263,30 @@ fn find_outcomes(
     Ok(())
 }
 
-fn digest(range: &Descriptor, rows: &View) -> Result<u64, StorageError> {
-    let spans = match range.id {
+fn describe(applied: &Applied) -> String {
+    let Descriptor { id, span, generation, configuration, learners, .. } = &*applied.descriptor;
+    let mark = |node| format!("{node}{}", if learners.contains(&node) { "?" } else { "" });
+    let nodes = Vec::from_iter(applied.descriptor.nodes().map(mark)).join(",");
+    let role = match &applied.merge {
+        Some(MergeRole::Absorbing(right)) => format!(", absorbing r{}", right.id),
+        Some(MergeRole::Cancelled(right)) => format!(", releasing r{}", right.id),
+        Some(MergeRole::Frozen) => ", frozen".to_owned(),
+        None => String::new(),
+    };
+    format!("r{id} {span:?} v{generation}.{configuration} on {nodes} at {}{role}", applied.last)
+}
+
+/// The engine's keys of a range.
+pub(super) fn spans_of(range: &Descriptor) -> Vec<Span> {
+    match range.id {
         RangeId::SYSTEM => vec![system::stored_span()],
         _ => stored_spans(&range.span),
-    };
+    }
+}
+
+fn digest(range: &Descriptor, rows: &View) -> Result<u64, StorageError> {
     let mut hasher = DefaultHasher::new();
-    for row in spans.iter().flat_map(|span| rows.scan(&span.start, &span.end)) {
+    for row in spans_of(range).iter().flat_map(|span| rows.scan(&span.start, &span.end)) {
         row?.hash(&mut hasher);
     }
     Ok(hasher.finish())

@@ -4,17 +4,19 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
 use quorate_range_cluster::{HostError, Input, Lane, Node, Setup, Space};
-use quorate_range_placement::{self as placement, NodeNumber, RangeId};
+use quorate_range_placement::{self as placement, NodeNumber, RangeId, Roster};
 
-use super::executor::{Executor, MS, Micros};
+use super::executor::{Executor, MS, Micros, NEVER};
 use super::network::Packet;
 use super::process::Process;
 use super::storage::{DIRECTORY, Storage};
 use super::{World, position};
-use crate::checks::{Checked, Checker};
+use crate::checks::{Checked, Checker, Removals};
 
 /// Milliseconds after which a node that stopped by itself starts again, at most.
 const RESTART_MS_MAX: u64 = 400;
+/// The counter of the comparisons in which the nodes themselves found different replicas.
+pub(super) const MISMATCHES: &str = "ranges: failed comparisons";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Crash {
@@ -28,17 +30,25 @@ pub(crate) enum Crash {
 pub(super) struct Machine {
     pub(super) number: NodeNumber,
     pub(super) process: Option<Process>,
-    storage: Storage,
+    /// As stored on its disk.
+    pub(super) roster: Arc<Roster>,
+    /// It has not joined yet, or was destroyed or removed.
+    pub(super) is_gone: bool,
+    pub(super) removals: Removals,
+    pub(super) storage: Storage,
     space: Space,
     wall_clock_error_ms: Arc<AtomicI64>,
     starts_at: Micros,
 }
 
 impl Machine {
-    pub(super) fn new(number: NodeNumber, seed: u64) -> Self {
+    pub(super) fn new(number: NodeNumber, roster: Arc<Roster>, seed: u64) -> Self {
         Self {
             number,
             process: None,
+            roster,
+            is_gone: true,
+            removals: Removals::default(),
             storage: Storage::new(seed),
             space: Space::Enough,
             wall_clock_error_ms: Arc::default(),
@@ -46,9 +56,14 @@ impl Machine {
         }
     }
 
+    pub(super) fn is_unused(&self) -> bool {
+        self.storage.disk.operations() == 0
+    }
+
     pub(super) fn due(&self) -> Micros {
         match &self.process {
             Some(process) => process.due,
+            None if self.is_gone => NEVER,
             None => self.starts_at,
         }
     }
@@ -63,7 +78,7 @@ impl World {
         Setup {
             disk: Arc::new(self.storage(node).disk.clone()),
             directory: DIRECTORY.into(),
-            roster: self.roster.clone(),
+            roster: Roster::clone(&self.machines[position(node)].roster),
             process: placement::Process { node, boot: self.rng.number() },
             config: self.settings.host.clone(),
         }
@@ -75,7 +90,8 @@ impl World {
             return Ok(());
         }
         self.journal.note(format_args!("n{node} starts"));
-        let (setup, paces) = (self.setup(node), self.settings.paces[position(node)]);
+        let setup = self.setup(node);
+        let paces = self.settings.paces[position(node) % self.settings.paces.len()];
         let machine = &mut self.machines[position(node)];
         let executor = Executor::new(self.clock.clone(), Arc::clone(&machine.wall_clock_error_ms));
         match Process::start(&setup, self.settings.cluster.clone(), executor, paces) {
@@ -95,6 +111,7 @@ impl World {
         self.journal.note(format_args!("{event}"));
         let excuse = self.storage(node).excuse(error).ok_or(Checker::Stop.violation(event))?;
         self.journal.count(format_args!("stops: {excuse}"), 1);
+        self.storage(node).is_known_damaged |= error.is_damage();
         let down = (1 + self.rng.below(RESTART_MS_MAX)) * MS;
         self.crash(node, Crash::Kill, down);
         Ok(())
@@ -113,10 +130,17 @@ impl World {
         // The disk goes first, so that no destructor can tidy it.
         let machine = &mut self.machines[position(node)];
         machine.storage.end_process();
+        machine.removals.end_process();
         machine.starts_at = self.clock.now() + down;
         if let Some(process) = machine.process.take() {
             self.count_work(&process.node);
         }
+    }
+
+    /// Lets a node hand over its ranges, and then restarts it.
+    pub(crate) fn restart_gently(&mut self, node: NodeNumber) {
+        let hand_over = self.spawn(node, async |client| client.node.hand_over().await);
+        self.with_process(node, |process, _| process.hand_over = Some(hand_over));
     }
 
     pub(crate) fn count_work(&self, node: &Node) {
@@ -126,6 +150,11 @@ impl World {
             ("nodes: frames", status.traffic.frames),
             ("nodes: flushes", status.host.flushes),
             ("ranges: snapshots installed", status.host.snapshots),
+            ("ranges: replicas removed", status.host.removals),
+            ("ranges: moves", status.placement.moves),
+            ("ranges: failed steps", status.placement.failures),
+            ("ranges: comparisons", status.placement.checks),
+            (MISMATCHES, status.placement.mismatches),
             ("ranges: rows collected", transactions.collected_rows),
             ("commits: in one round", transactions.commits_one_round),
             ("commits: in two rounds", transactions.commits_two_rounds),

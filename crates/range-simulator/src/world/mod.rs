@@ -3,24 +3,29 @@
 mod ending;
 mod executor;
 mod machine;
+mod membership;
 mod network;
+mod operator;
 mod process;
 mod storage;
 
 use std::cell::RefCell;
 use std::rc::Rc;
+use std::sync::Arc;
 
 use quorate_range_cluster::{Input, News, Node, Outputs, Report, describe_frame};
-use quorate_range_placement::{NodeNumber, NodeRecord, NodeState, RangeId, Roster};
+use quorate_range_placement::{NodeNumber, NodeRecord, NodeState, Policy, RangeId, Roster};
 
 pub(crate) use self::executor::{Clock, Handle};
 pub use self::executor::{MS, Micros};
 pub(crate) use self::machine::Crash;
 use self::machine::Machine;
+use self::membership::{Joiner, UPKEEP};
 pub(crate) use self::network::Weather;
 use self::network::{Network, Packet};
 use self::process::{Effect, Process};
 pub(crate) use self::process::{Pace, Paces};
+pub(crate) use self::storage::open_engine;
 use crate::checks::{Checked, Checker, History, Replicas, ensure};
 use crate::clients::Client;
 use crate::journal::{Detail, Journal};
@@ -30,23 +35,33 @@ use crate::rng::Rng;
 const PATIENCE_MS: u64 = 60_000;
 /// Steps within one simulated second. More mean that a node spins.
 const STEPS_MAX: u64 = 2_000_000;
+/// Milliseconds that no run reaches.
+pub(crate) const NEVER_MS: u64 = 1_000_000_000;
 
 pub(crate) struct Settings {
-    /// One for each node.
+    /// One for each founder. Later nodes use them again.
     pub(crate) paces: Vec<Paces>,
+    /// The founders take them in turn.
+    pub(crate) zones: &'static [&'static str],
     pub(crate) latency: Pace,
     pub(crate) host: quorate_range_host::Config,
     pub(crate) cluster: quorate_range_cluster::Config,
 }
 
 impl Settings {
+    /// The planner stays quiet.
     pub(crate) fn new(nodes: usize) -> Self {
         let transactions = quorate_range_txn::Config::tiny();
         Self {
             paces: vec![Paces::default(); nodes],
+            zones: &[""],
             latency: Pace::steady(500),
             host: quorate_range_host::Config::tiny(),
-            cluster: quorate_range_cluster::Config { transactions, ..Default::default() },
+            cluster: quorate_range_cluster::Config {
+                transactions,
+                plan_interval_ms: NEVER_MS,
+                ..Default::default()
+            },
         }
     }
 }
@@ -70,8 +85,12 @@ pub(crate) struct World {
     /// Starts the layer above on each new process.
     pub(crate) on_start: Box<dyn FnMut(&Node)>,
     clock: Clock,
-    roster: Roster,
+    /// The latest that the operator has tried to set.
+    policy: Policy,
+    /// One for each number, also of the nodes that are gone.
     machines: Vec<Machine>,
+    joiners: Vec<Joiner>,
+    upkeep_due: Micros,
     rng: Rng,
     steps_this_second: u64,
 }
@@ -79,11 +98,11 @@ pub(crate) struct World {
 impl World {
     /// Founds a cluster. Its nodes start with the first steps.
     pub(crate) fn new(settings: Settings, mut rng: Rng, detail: Detail) -> Self {
-        let record = |number| NodeRecord {
+        let record = |number: u32| NodeRecord {
             number: NodeNumber(number),
             incarnation: number.into(),
             address: format!("node-{number}:1"),
-            zone: String::new(),
+            zone: settings.zones[(number as usize - 1) % settings.zones.len()].to_owned(),
             state: NodeState::Active,
         };
         let nodes = Vec::from_iter((1..=settings.paces.len() as u32).map(record));
@@ -93,8 +112,10 @@ impl World {
             network: Network::new(settings.latency, rng.split()),
             replicas: Replicas::new(Rc::clone(&journal)),
             history: Rc::default(),
-            machines: nodes.iter().map(|node| Machine::new(node.number, rng.number())).collect(),
-            roster: Roster::of_founders(1, nodes),
+            policy: Policy::default(),
+            machines: Vec::new(),
+            joiners: Vec::new(),
+            upkeep_due: UPKEEP,
             on_start: Box::new(|_| {}),
             steps_this_second: 0,
             settings,
@@ -102,9 +123,8 @@ impl World {
             clock,
             rng,
         };
-        for node in world.nodes() {
-            quorate_range_cluster::found(&world.setup(node)).expect("a new disk works");
-        }
+        let roster = Arc::new(Roster::of_founders(1, nodes));
+        roster.nodes.iter().for_each(|node| world.found(node.number, Arc::clone(&roster)));
         world
     }
 
@@ -112,13 +132,23 @@ impl World {
         self.clock.now()
     }
 
+    /// The nodes that run, or will start again.
     pub(crate) fn nodes(&self) -> Vec<NodeNumber> {
-        self.machines.iter().map(|machine| machine.number).collect()
+        self.machines.iter().filter(|it| !it.is_gone).map(|it| it.number).collect()
+    }
+
+    pub(crate) fn any_node(&mut self) -> NodeNumber {
+        let nodes = self.nodes();
+        self.rng.pick(&nodes)
+    }
+
+    fn process(&self, node: NodeNumber) -> Option<&Process> {
+        self.machines.get(position(node))?.process.as_ref()
     }
 
     /// `None` while the node is down.
     pub(crate) fn node(&self, node: NodeNumber) -> Option<&Node> {
-        self.machines[position(node)].process.as_ref().map(|process| &process.node)
+        self.process(node).map(|process| &process.node)
     }
 
     pub(crate) fn running(&self) -> impl Iterator<Item = &Node> {
@@ -134,7 +164,8 @@ impl World {
 
     /// Does nothing while the node is down.
     fn with_process(&mut self, node: NodeNumber, change: impl FnOnce(&mut Process, Micros)) {
-        if let Some(process) = &mut self.machines[position(node)].process {
+        if let Some(Machine { process: Some(process), .. }) = self.machines.get_mut(position(node))
+        {
             change(process, self.clock.now());
             process.plan(self.clock.now());
         }
@@ -183,7 +214,7 @@ impl World {
     pub(crate) fn run_for(&mut self, time: Micros) -> Checked {
         let end = self.now() + time;
         loop {
-            let (mut due, mut actor) = (self.network.due, None);
+            let (mut due, mut actor) = (self.network.due.min(self.upkeep_due), None);
             for machine in &self.machines {
                 if machine.due() < due {
                     (due, actor) = (machine.due(), Some(machine.number));
@@ -193,6 +224,7 @@ impl World {
             match actor {
                 _ if due > end => return Ok(()),
                 Some(node) => self.step(node)?,
+                None if due == self.upkeep_due => self.keep_up()?,
                 None => self.deliver(),
             }
         }

@@ -1,12 +1,15 @@
 //! Drives one run of a node. Its core, its lanes and its tasks advance independently, as threads do.
 
+use std::collections::BTreeSet;
 use std::mem;
 use std::sync::Arc;
 
 use quorate_range_cluster::{
     Config, Core, Done, HostError, Idle, Input, Job, Lane, Node, Outputs, Setup, Started, Worker,
 };
+use quorate_range_placement::{self as placement, Roster};
 
+use super::Pending;
 use super::executor::{Executor, MS, Micros, NEVER};
 use crate::rng::Rng;
 
@@ -74,6 +77,14 @@ pub(super) enum Effect {
 
 pub(super) struct Process {
     pub(super) node: Node,
+    /// The latest that the core has put out. It may not be stored yet.
+    pub(super) roster: Arc<Roster>,
+    /// The peers that it has connected to.
+    pub(super) connected: BTreeSet<placement::Process>,
+    /// When it ends, because a recovery is complete.
+    pub(super) reopens_at: Option<Micros>,
+    /// It also ends after this task.
+    pub(super) hand_over: Option<Pending<()>>,
     core: Core,
     inputs: Vec<Input>,
     core_due: Micros,
@@ -102,6 +113,10 @@ impl Process {
             |worker| Thread { worker, jobs: Vec::new(), done: None, due, stalled_until: 0 };
         Ok(Self {
             node,
+            roster: setup.roster.clone().into(),
+            connected: BTreeSet::new(),
+            reopens_at: None,
+            hand_over: None,
             core,
             inputs: Vec::new(),
             core_due: due,
@@ -165,6 +180,9 @@ impl Process {
     fn step_core(&mut self, now: Micros) -> Result<Effect, HostError> {
         let mut outputs = self.core.step(self.inputs.drain(..))?;
         self.core_due = self.executor.handle.origin + outputs.deadline_ms * MS;
+        if let Some(roster) = outputs.roster.take() {
+            self.roster = roster;
+        }
         for job in outputs.jobs.drain(..) {
             let lane = job.lane() as usize;
             let thread = &mut self.threads[lane];

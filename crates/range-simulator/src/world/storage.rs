@@ -2,8 +2,10 @@
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use quorate_disk::{Disk, MemoryDisk, OpenOptions};
+use quorate_engine::{Config, Engine, EngineError};
 use quorate_range_cluster::HostError;
 use quorate_range_placement::system::SystemError;
 
@@ -21,6 +23,8 @@ struct Flip {
 
 pub(crate) struct Storage {
     pub(crate) disk: MemoryDisk,
+    /// Whether the node has stopped for damage that is still there.
+    pub(crate) is_known_damaged: bool,
     is_full: bool,
     /// Whether the running process may get an error from the disk.
     may_fail: bool,
@@ -33,6 +37,7 @@ impl Storage {
     pub(super) fn new(seed: u64) -> Self {
         Self {
             disk: MemoryDisk::new(seed),
+            is_known_damaged: false,
             is_full: false,
             may_fail: false,
             rotten_segments: BTreeSet::new(),
@@ -91,8 +96,9 @@ impl Storage {
         }
     }
 
-    /// Undoes the damage, because no node can replace another yet.
+    /// Undoes the damage, for a cluster that cannot spare the disk.
     pub(crate) fn restore_engine(&mut self) {
+        self.is_known_damaged = false;
         // After a crash, another table can have the name of an unfinished one.
         if self.has_power()
             && let Some(Flip { path, offset, content }) = self.rotten_table.take()
@@ -156,4 +162,10 @@ impl Storage {
     fn flip(&self, path: &Path, offset: usize) {
         self.disk.flip_bit(path, offset as u64, 0).expect("the byte was just read");
     }
+}
+
+/// Opens the engine on a disk that no node uses.
+pub(crate) fn open_engine(disk: MemoryDisk) -> Result<Engine, EngineError> {
+    disk.kill();
+    Engine::open(Arc::new(disk), &Path::new(DIRECTORY).join("data"), Config::tiny())
 }

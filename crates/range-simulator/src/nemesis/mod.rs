@@ -1,16 +1,26 @@
 //! Chooses the faults of a seed. Each seed has its own subset, because one fault often hides another.
 
+mod changes;
+
 use bytes::Bytes;
 use quorate_range_cluster::{Lane, Space};
-use quorate_range_placement::{NodeNumber, RangeId};
+use quorate_range_placement::{NodeNumber, RangeId, Settings};
 
+use self::changes::{Change, Changes, SAFE_VOTERS};
 use crate::rng::Rng;
 use crate::world::{Crash, MS, Micros, Weather, World};
 
 /// Long enough for a failover, and some transactions after it.
 const DEPOSITION: Micros = 1500 * MS;
 
-#[derive(Clone, Copy, Debug)]
+/// Whether nodes come and go.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Membership {
+    Fixed,
+    Changing,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fault {
     Weather,
     Partition,
@@ -68,7 +78,9 @@ impl Fault {
 pub(crate) struct Nemesis {
     rng: Rng,
     faults: Vec<Fault>,
+    changes: Changes,
     gap_ms_max: u64,
+    change_gap_ms_max: u64,
     /// The only node whose disk rots.
     rotting: NodeNumber,
     /// The node of the last fault. Many bugs need two faults on one node.
@@ -78,7 +90,7 @@ pub(crate) struct Nemesis {
 }
 
 impl Nemesis {
-    pub(crate) fn new(mut rng: Rng, world: &World) -> Self {
+    pub(crate) fn new(mut rng: Rng, world: &World, membership: Membership) -> Self {
         let share = rng.pick(&[100, 250, 500]);
         let mut faults = rng.subset(&Fault::ALL, share);
         faults.extend(rng.subset(&[Fault::Deposition, Fault::Stall, Fault::Transfer], 300));
@@ -86,10 +98,59 @@ impl Nemesis {
         let nodes = world.nodes();
         // A single node has no copy to repair its log from.
         faults.retain(|fault| nodes.len() > 1 || !matches!(fault, Fault::LogRot));
-        world.journal.note(format_args!("{} nodes, with the faults {faults:?}", nodes.len()));
+        let mut kinds = rng.subset(&Change::OF_RANGES, 600);
+        kinds.push(rng.pick(&Change::OF_RANGES));
+        let mut loses_data = faults.contains(&Fault::LogRot);
+        if membership == Membership::Changing {
+            kinds.extend(rng.subset(&Change::OF_NODES, 500));
+            // A rotten log and a lost disk together could take both copies of an entry.
+            if !loses_data && nodes.len() >= SAFE_VOTERS && rng.chance(500) {
+                kinds.push(rng.pick(&Change::LOSSES));
+                loses_data = true;
+            }
+        }
+        world.journal.note(format_args!("{} nodes, with {faults:?} and {kinds:?}", nodes.len()));
+        let voters_min = if loses_data { SAFE_VOTERS } else { 1 };
+        let changes = Changes { rng: rng.split(), kinds, voters_min };
+        let change_gap_ms_max = rng.pick(&[200, 600, 600, 3000]);
         let rotting = rng.pick(&nodes[..nodes.len().min(3)]);
         let gap_ms_max = rng.pick(&[400, 1000, 2500]);
-        Self { rng, faults, gap_ms_max, rotting, victim: rotting, ailing: Vec::new() }
+        Self {
+            rng,
+            faults,
+            changes,
+            gap_ms_max,
+            change_gap_ms_max,
+            rotting,
+            victim: rotting,
+            ailing: Vec::new(),
+        }
+    }
+
+    /// Whether a log may have lost entries, so that the cluster needs all its disks.
+    pub(crate) fn rots_logs(&self) -> bool {
+        self.faults.contains(&Fault::LogRot)
+    }
+
+    /// Starts one change of the placement, or a split at the key. Returns the time until the next.
+    pub(crate) fn rearrange(&mut self, world: &mut World, key: Bytes) -> Micros {
+        if world.roster().settings == Settings::default() {
+            self.changes.hasten(world);
+        }
+        self.replace_gone_victim(world);
+        if self.rng.chance(250) {
+            self.cause(Fault::Split, 0, world, |_| key);
+        } else {
+            self.changes.begin(world, self.victim, key);
+        }
+        let gap_ms_max = if self.rng.chance(250) { 30 } else { self.change_gap_ms_max };
+        self.rng.below(gap_ms_max * MS)
+    }
+
+    fn replace_gone_victim(&mut self, world: &mut World) {
+        if !world.nodes().contains(&self.victim) {
+            self.victim = world.any_node();
+        }
     }
 
     /// Causes one fault. Returns the time until the next.
@@ -100,6 +161,13 @@ impl Nemesis {
     ) -> Micros {
         let now = world.now();
         for (node, _) in self.ailing.extract_if(.., |(_, until)| *until <= now) {
+            if world.storage(node).is_known_damaged
+                && world.nodes().contains(&node)
+                && self.changes.may_lose_a_disk(world)
+            {
+                world.journal.count("nodes: wiped after damage", 1);
+                world.wipe(node);
+            }
             world.journal.note(format_args!("n{node} has a sound disk with room"));
             world.report_space(node, Space::Enough);
             world.storage(node).make_room();
@@ -115,6 +183,7 @@ impl Nemesis {
             (_, 0) => self.victim,
             _ => self.rng.pick(&world.nodes()),
         };
+        self.replace_gone_victim(world);
         let time_max = self.rng.pick(&[20, 300, 1500, 1500, 5000]) * MS;
         let time = match fault {
             Fault::Deposition => DEPOSITION,
@@ -183,16 +252,14 @@ impl Nemesis {
             Fault::NoSpace => world.storage(node).fill(),
             Fault::DiskError => world.storage(node).fail_soon(rng),
             // Until the next start, a torn batch may have only one copy of its votes.
-            Fault::LogRot if world.node(node).is_none() => {}
+            Fault::LogRot if world.node(node).is_none() || node != self.rotting => {}
             Fault::LogRot => world.storage(node).rot_log(rng),
             Fault::EngineRot => world.storage(node).rot_engine(rng),
             Fault::ClockJump => {
                 world.set_wall_clock(node, rng.pick(&[-1, 1]) * 100 * rng.spread(1 << 20) as i64);
             }
             Fault::Transfer => world.transfer(range, other),
-            Fault::HandOver => {
-                drop(world.spawn(node, async |client| client.node.hand_over().await));
-            }
+            Fault::HandOver => world.restart_gently(node),
             Fault::Split => {
                 let key = split_key(world);
                 world.spawn(other, async |client| client.node.split(key).await);
