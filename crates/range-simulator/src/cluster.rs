@@ -12,7 +12,7 @@ use crate::journal::Detail;
 use crate::nemesis::{Membership, Nemesis};
 use crate::rng::Rng;
 use crate::seed::{self, Report};
-use crate::world::{Crash, Micros, NEVER_MS, Pace, Paces, Pending, Settings, World};
+use crate::world::{Crash, Micros, Pace, Paces, Pending, Settings, World};
 
 /// The nodes, and their speed.
 #[derive(Clone, Copy, Debug)]
@@ -143,12 +143,9 @@ impl Cluster<'_> {
 }
 
 fn steady(one_way: Micros) -> Settings {
-    let (mut settings, instant) = (Settings::new(3), Pace::steady(1));
+    let (mut settings, instant) = (Settings::full_size(3), Pace::steady(1));
     settings.paces.fill(Paces { core: instant, tasks: instant, lanes: [instant; 4] });
     settings.latency = Pace { least: one_way, ..instant };
-    settings.host = quorate_range_host::Config::new(256 << 20);
-    settings.host.log.segment_bytes = 512 << 10;
-    settings.cluster = Config { plan_interval_ms: NEVER_MS, ..Config::default() };
     settings
 }
 

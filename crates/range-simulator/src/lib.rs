@@ -7,6 +7,7 @@ mod cluster;
 mod journal;
 mod nemesis;
 mod rng;
+mod scale;
 #[cfg(test)]
 mod scenarios;
 mod seed;
@@ -16,5 +17,6 @@ pub use checks::{Checker, Violation};
 pub use cluster::{Cluster, Conditions};
 pub use journal::{Counters, Detail};
 pub use rng::Rng;
+pub use scale::{Shares, Work, measure_work};
 pub use seed::{Report, run_seed};
 pub use world::{MS, Micros, Pending};

@@ -2,7 +2,7 @@
 
 use std::fmt::Display;
 use std::io::{ErrorKind, Write, stdout};
-use std::num::{NonZeroU64, NonZeroUsize};
+use std::num::{NonZeroU8, NonZeroU64, NonZeroUsize};
 use std::ops::Range;
 use std::process::ExitCode;
 use std::sync::{Mutex, mpsc};
@@ -10,7 +10,7 @@ use std::thread;
 use std::time::Instant;
 
 use lexopt::{Arg, Parser, ValueExt};
-use quorate_range_simulator::{Counters, Detail, Report, run_seed};
+use quorate_range_simulator::{Counters, Detail, MS, Report, measure_work, run_seed};
 
 const HELP: &str = "\
 Runs real nodes of the database on a simulated network, clock and disk, seed by seed, and checks
@@ -26,6 +26,7 @@ Usage: quorate-simulate-ranges [OPTIONS]
   --from N      first seed of --count (1)
   --threads N   run this many seeds at a time (2)
   --fail-fast   stop at the first violation
+  --scale N     run no seed, but count the work of N nodes under load; may be repeated
   --help        print this help
 
 Exit status: 0 no violation; 1 otherwise; 2 invalid command line.";
@@ -36,6 +37,7 @@ struct Arguments {
     detail: Detail,
     twice: bool,
     fail_fast: bool,
+    scales: Vec<usize>,
 }
 
 fn main() -> ExitCode {
@@ -43,6 +45,7 @@ fn main() -> ExitCode {
         Ok(None) => say(HELP),
         Ok(Some(arguments)) => {
             let passed = match arguments.twice {
+                _ if !arguments.scales.is_empty() => arguments.scales.into_iter().all(show_work),
                 true => arguments.seeds.into_iter().all(repeats),
                 false => run(&arguments),
             };
@@ -62,6 +65,7 @@ fn main() -> ExitCode {
 fn parse(mut parser: Parser) -> Result<Option<Arguments>, lexopt::Error> {
     let (mut from, mut count, mut threads) = (1_u64, 20, 2);
     let (mut detail, mut twice, mut fail_fast) = (Detail::Off, false, false);
+    let mut scales = Vec::new();
     while let Some(argument) = parser.next()? {
         match argument {
             Arg::Long("seed") => (from, count) = (parser.value()?.parse()?, 1),
@@ -70,6 +74,7 @@ fn parse(mut parser: Parser) -> Result<Option<Arguments>, lexopt::Error> {
             Arg::Long("threads") => threads = parser.value()?.parse::<NonZeroUsize>()?.get(),
             Arg::Long("trace") => detail = detail.max(Detail::Events),
             Arg::Long("messages") => detail = Detail::Messages,
+            Arg::Long("scale") => scales.push(parser.value()?.parse::<NonZeroU8>()?.get().into()),
             Arg::Long("twice") => twice = true,
             Arg::Long("fail-fast") => fail_fast = true,
             Arg::Long("help") | Arg::Short('h') => return Ok(None),
@@ -80,7 +85,7 @@ fn parse(mut parser: Parser) -> Result<Option<Arguments>, lexopt::Error> {
         return Err("a trace needs --seed".into());
     }
     let seeds = from..from.checked_add(count).ok_or("the last seed is too large")?;
-    Ok(Some(Arguments { seeds, threads, detail, twice, fail_fast }))
+    Ok(Some(Arguments { seeds, threads, detail, twice, fail_fast, scales }))
 }
 
 /// Returns whether all seeds passed.
@@ -137,6 +142,22 @@ fn repeats(seed: u64) -> bool {
     }
     say(format_args!("seed {seed}: twice the same {same} lines"));
     first.violation.inspect(|violation| say(format_args!("seed {seed}: {violation}"))).is_none()
+}
+
+/// Returns whether the cluster carried its load.
+fn show_work(nodes: usize) -> bool {
+    let Ok(work) = measure_work(nodes, 2000 * MS).map_err(say) else { return false };
+    say(format_args!("{nodes} nodes, {} transactions", work.transactions));
+    say("  for each transaction     mean  system leader  busiest other");
+    for (name, it) in [("messages", work.messages), ("syncs", work.syncs), ("bytes", work.bytes)] {
+        say(format_args!(
+            "  {name:20}{:9.1}{:15.1}{:15.1}",
+            it.mean, it.system_leader, it.busiest_other
+        ));
+    }
+    say(format_args!("  heartbeats a second from each node: {:.0}", work.heartbeats_per_second));
+    say(format_args!("  calls a second for timestamps: {:.0}", work.timestamp_calls_per_second));
+    true
 }
 
 /// Prints a line. A reader may close standard output early, as `head` does.

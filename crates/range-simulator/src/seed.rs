@@ -137,11 +137,12 @@ pub(crate) fn settings(nodes: usize, rng: &mut Rng) -> Settings {
     host.flush_interval_ms = rng.pick(&[100, 500, 2000]);
     host.backlog_bytes_max = rng.pick(&[1 << 10, 64 << 10, 64 << 10]);
     cluster.range_bytes_max = rng.pick(&[1 << 10, 4 << 10, 1 << 20, 1 << 20]);
-    host.rest_after_ms = rng.pick(&[20, 200, 500]);
     cluster.plan_interval_ms = rng.pick(&[100, 400, 1500]);
     cluster.load_window_ms = rng.pick(&[200, 1000]);
     cluster.history_ms = rng.pick(&[50, 1000, 600_000]);
     cluster.collection_interval_ms = rng.pick(&[400, 2000]);
+    // Each collection wakes all groups.
+    host.rest_after_ms = cluster.collection_interval_ms / rng.pick(&[4, 4, 20]);
     cluster.transactions.push_after_ms = rng.pick(&[1, 50]);
     settings
 }

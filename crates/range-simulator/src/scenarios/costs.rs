@@ -81,3 +81,15 @@ fn transactions_take_no_needless_exchange() -> Checked {
     }
     scene.finish()
 }
+
+#[test]
+#[ignore = "takes minutes in a debug build"]
+fn the_work_of_a_node_stays_level_as_nodes_and_load_grow() -> Checked {
+    let (small, large) = (crate::measure_work(10, 500 * MS)?, crate::measure_work(20, 500 * MS)?);
+    for (small, large) in
+        [(small.messages, large.messages), (small.syncs, large.syncs), (small.bytes, large.bytes)]
+    {
+        assert!(large.mean < 1.2 * small.mean, "{small:?} grows to {large:?}");
+    }
+    Ok(())
+}

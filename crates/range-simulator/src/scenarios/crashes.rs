@@ -40,9 +40,7 @@ fn crash_in(story: Story, nodes: &[NodeNumber], stride: usize) -> Checked {
 
 /// A split, a commit across both halves, and the flush of all that.
 fn split(failing: &Failing<'_>) -> Checked<Scene> {
-    let mut settings = large_log(3);
-    settings.host.flush_interval_ms = 100;
-    let mut scene = Scene::with(settings, failing.operations)?;
+    let mut scene = Scene::with(with_quick_flushes(3), failing.operations)?;
     scene.put(N1, &["a", "x"])?;
     failing.arm(&mut scene);
     scene.spawn(N3, async |client| {
@@ -72,6 +70,75 @@ fn snapshots(failing: &Failing<'_>) -> Checked<Scene> {
     Ok(scene)
 }
 
+fn with_quick_flushes(nodes: usize) -> Settings {
+    let mut settings = large_log(nodes);
+    settings.host.flush_interval_ms = 100;
+    settings
+}
+
+impl Failing<'_> {
+    /// Arms the failure, and runs to the goal and to the flush after it.
+    fn run(&self, mut scene: Scene, goal: impl Fn(&World) -> bool) -> Checked<Scene> {
+        self.arm(&mut scene);
+        scene.run_until("the story ends", 5, |world| has_failed(world) || goal(world))?;
+        let end = scene.now() + 220 * MS;
+        scene.run_until("all is flushed", 5, |world| has_failed(world) || world.now() >= end)?;
+        Ok(scene)
+    }
+}
+
+/// The leader's own replica moves, and its rows are deleted.
+fn movement(failing: &Failing<'_>) -> Checked<Scene> {
+    let (mut scene, right) = Scene::halves(with_quick_flushes(4), failing.operations)?;
+    scene.begin(right, swap(N1, N4));
+    failing.run(scene, |world| world.replica(N1, right).is_none())
+}
+
+/// Node 3 gets a range again while it still removes it.
+fn return_of_replica(failing: &Failing<'_>) -> Checked<Scene> {
+    let (mut scene, right) = Scene::halves(small_log(), failing.operations)?;
+    scene.execute(right, removal(N3))?;
+    let step = scene.begin(right, Action::Move { add: Some(N3), remove: None });
+    failing.run(scene, |_| !step.is_running())
+}
+
+fn late_split(failing: &Failing<'_>) -> Checked<Scene> {
+    let (scene, right) = moves::readded_before_its_split(failing.operations)?;
+    failing.run(scene, |world| world.voters(right) == [N1, N2, N3])
+}
+
+/// A merge, with a commit across both halves.
+fn merge(failing: &Failing<'_>) -> Checked<Scene> {
+    let (mut scene, right) = Scene::halves(with_quick_flushes(3), failing.operations)?;
+    let step = scene.begin_merge(right);
+    scene.spawn(N3, async |client| client.run(Script::put(["b", "y"])).await);
+    failing.run(scene, |_| !step.is_running())
+}
+
+fn cancellation(failing: &Failing<'_>) -> Checked<Scene> {
+    let (mut scene, right) = Scene::halves(with_quick_flushes(3), failing.operations)?;
+    scene.freeze(right)?;
+    failing.run(scene, |world| !world.is_frozen(N3, right))
+}
+
+fn snapshot_of_merge(failing: &Failing<'_>) -> Checked<Scene> {
+    let scene = merges::snapshot_after_merge(failing.operations)?;
+    failing.run(scene, |world| world.status(N3).host.merges == 1)
+}
+
+/// Node 3 forces two ranges, and creates a third. The operator repeats the command after a crash.
+fn recovery(failing: &Failing<'_>) -> Checked<Scene> {
+    let (mut scene, right) = Scene::halves(with_quick_flushes(3), failing.operations)?;
+    scene.execute(right, removal(N3))?;
+    scene.run_for(300 * MS)?;
+    scene.lose(&[N1, N2])?;
+    failing.arm(&mut scene);
+    scene.force_recovery()?;
+    scene.heal()?;
+    assert_eq!(scene.restart_history()?, ["a"]);
+    Ok(scene)
+}
+
 #[test]
 fn a_split_survives_some_blackouts() -> Checked {
     crash_in(split, &[N1, N2, N3], 7)
@@ -92,4 +159,36 @@ fn a_split_survives_every_crash() -> Checked {
 #[ignore = "takes a minute in a debug build"]
 fn a_snapshot_survives_every_crash() -> Checked {
     crash_in(snapshots, &[N3], 1)
+}
+
+#[test]
+fn moves_merges_and_recoveries_survive_some_crashes() -> Checked {
+    crash_in(movement, &[N1, N2, N3, N4], 23)?;
+    crash_in(merge, &[N1, N2, N3], 13)?;
+    crash_in(snapshot_of_merge, &[N3], 31)?;
+    crash_in(recovery, &[N3], 23)
+}
+
+#[test]
+#[ignore = "takes minutes in a debug build"]
+fn a_move_survives_every_crash() -> Checked {
+    crash_in(late_split, &[N3], 1)?;
+    crash_in(return_of_replica, &[N3], 1)?;
+    [&[N1][..], &[N4], &[N1, N2, N3, N4]]
+        .into_iter()
+        .try_for_each(|nodes| crash_in(movement, nodes, 1))
+}
+
+#[test]
+#[ignore = "takes minutes in a debug build"]
+fn a_merge_survives_every_crash() -> Checked {
+    crash_in(snapshot_of_merge, &[N3], 1)?;
+    crash_in(cancellation, &[N1, N2, N3], 1)?;
+    [&[N1][..], &[N2], &[N1, N2, N3]].into_iter().try_for_each(|nodes| crash_in(merge, nodes, 1))
+}
+
+#[test]
+#[ignore = "takes a minute in a debug build"]
+fn a_recovery_survives_every_crash() -> Checked {
+    crash_in(recovery, &[N3], 1)
 }

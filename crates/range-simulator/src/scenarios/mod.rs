@@ -5,19 +5,26 @@ mod checkers;
 mod costs;
 mod crashes;
 mod guards;
+mod merges;
+mod moves;
 mod overload;
+mod placement;
+mod recovery;
+mod rest;
 mod seeds;
 mod snapshots;
 mod splits;
+mod steps;
 mod timestamps;
 
 use std::ops::{Deref, DerefMut};
 
 use bytes::Bytes;
 use quorate_range_cluster::Status;
-use quorate_range_placement::{NodeNumber, RangeId, Timestamp};
+use quorate_range_placement::{Action, NodeNumber, RangeId, Timestamp};
 use quorate_range_txn::Isolation;
 
+use self::steps::{removal, swap, with_planner};
 use crate::checks::Checked;
 use crate::clients::{Client, Failure, Script, Step, Write};
 use crate::journal::Detail;
@@ -27,6 +34,8 @@ use crate::world::{Crash, MS, Micros, Settings, World};
 const N1: NodeNumber = NodeNumber(1);
 const N2: NodeNumber = NodeNumber(2);
 const N3: NodeNumber = NodeNumber(3);
+const N4: NodeNumber = NodeNumber(4);
+const N5: NodeNumber = NodeNumber(5);
 const SYSTEM: RangeId = RangeId::SYSTEM;
 const FIRST: RangeId = RangeId::FIRST;
 /// The length of a fault that the test ends.
@@ -112,6 +121,10 @@ impl World {
 
     fn replica(&self, node: NodeNumber, range: RangeId) -> Option<quorate_range_host::RangeStatus> {
         self.node(node)?.status().replicas.into_iter().find(|it| it.descriptor.id == range)
+    }
+
+    fn has_logged(&self, text: &str) -> bool {
+        self.journal.lines.borrow().iter().any(|line| line.contains(text))
     }
 
     fn knows_of_split(&self, node: NodeNumber) -> bool {

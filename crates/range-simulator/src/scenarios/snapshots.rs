@@ -28,10 +28,14 @@ fn the_log_keeps_its_budget_and_the_node_gets_snapshots() -> Checked {
     scene.join(&writer)?.unwrap().unwrap();
     for _ in 0..2 {
         scene.churn()?;
+        let host = &scene.settings.host;
+        let budget = host.log_bytes_max + host.log.segment_bytes;
+        assert!(scene.status(N1).host.log_bytes <= budget);
+        // The files of freed segments go while the log is idle.
+        scene.run_for(500 * MS)?;
         let segments = scene.storage(N1).files("log", ".segment");
         let bytes: usize = segments.iter().map(|(_, content)| content.len()).sum();
-        let host = &scene.settings.host;
-        assert!(bytes as u64 <= host.log_bytes_max + host.log.segment_bytes, "{bytes} bytes");
+        assert!(bytes as u64 <= budget, "{bytes} bytes");
     }
     scene.finish()?;
     assert!(scene.status(N3).host.snapshots > 0);

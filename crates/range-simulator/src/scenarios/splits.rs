@@ -123,7 +123,7 @@ fn a_follower_never_skips_a_split_that_it_acknowledged() -> Checked {
 
     // A full disk keeps node 3 from fetching the right half.
     scene.start(N3)?;
-    scene.run_until("n3 has two snapshots", 1, |world| world.status(N3).host.snapshots == 2)?;
+    scene.run_until("n3 has the left half", 1, |world| world.knows_of_split(N3))?;
     scene.report_space(N3, Space::Low);
     scene.churn()?;
     scene.kill(N1);

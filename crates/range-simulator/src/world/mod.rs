@@ -36,7 +36,7 @@ const PATIENCE_MS: u64 = 60_000;
 /// Steps within one simulated second. More mean that a node spins.
 const STEPS_MAX: u64 = 2_000_000;
 /// Milliseconds that no run reaches.
-pub(crate) const NEVER_MS: u64 = 1_000_000_000;
+const NEVER_MS: u64 = 1_000_000_000;
 
 pub(crate) struct Settings {
     /// One for each founder. Later nodes use them again.
@@ -63,6 +63,15 @@ impl Settings {
                 ..Default::default()
             },
         }
+    }
+
+    /// With the limits of a real node.
+    pub(crate) fn full_size(nodes: usize) -> Self {
+        let mut settings = Self::new(nodes);
+        settings.host = quorate_range_host::Config::new(256 << 20);
+        settings.host.log.segment_bytes = 512 << 10;
+        settings.cluster.transactions = quorate_range_txn::Config::default();
+        settings
     }
 }
 

@@ -1,0 +1,111 @@
+//! Forced recovery, after the loss of most replicas.
+
+use quorate_range_cluster::AdminError;
+use quorate_range_placement::recovery::Loss;
+
+use super::*;
+
+impl Scene {
+    /// Recovers, and expects these losses and these remaining rows.
+    fn recover_with(&mut self, losses: &[&str], rows: &[&str]) -> Checked {
+        self.heal()?;
+        assert_eq!(describe(&self.force_recovery()?), losses);
+        assert_eq!(self.restart_history()?, rows);
+        self.finish()
+    }
+}
+
+fn describe(losses: &[Loss]) -> Vec<String> {
+    let source =
+        |loss: &Loss| loss.survivor.map_or("empty".to_owned(), |node| format!("from n{node}"));
+    let mut lines =
+        Vec::from_iter(losses.iter().map(|loss| format!("{:?} {}", loss.span, source(loss))));
+    lines.sort();
+    lines
+}
+
+#[test]
+fn the_last_node_recovers_and_a_dry_run_changes_nothing() -> Checked {
+    let mut scene = Scene::new(3)?;
+    let refusal = scene.call(N3, async |client| client.node.recover(&[N1, N2]).await)?;
+    assert_eq!(refusal, Err(AdminError::NotLost(N1)));
+    // Node 3 acknowledges this write, but does not hear of its commit.
+    scene.kill(N2);
+    scene.put(N1, &["a"])?;
+    scene.lose(&[N1, N2])?;
+    let losses = scene.command("a dry run", async |node| node.plan_recovery(&[N1, N2]).await)?;
+    let expected = ["[, ) from n3", r"[, \xff) from n3"];
+    assert_eq!(describe(&losses), expected);
+    scene.run_for(300 * MS)?;
+    assert_eq!(scene.leader(SYSTEM), None);
+    scene.recover_with(&expected, &["a"])
+}
+
+#[test]
+fn a_new_system_range_continues_above_all_timestamps_and_ids() -> Checked {
+    let (mut scene, right) = Scene::halves(large_log(4), 0)?;
+    scene.execute(right, swap(N3, N4))?;
+    scene.set_wall_clock(N4, -3_600_000);
+    let before = scene.run(N1, Script::put(["y"]))?.unwrap();
+    scene.run_for(150 * MS)?;
+    scene.lose(&[N1, N2, N3])?;
+    scene.recover_with(&["[, ) empty", "[, m) empty", r"[m, \xff) from n4"], &["x", "y"])?;
+    assert!(scene.run(N4, Script::put(["a"]))?.unwrap() > before);
+    assert!(scene.replicas.ranges().all(|range| range.id == SYSTEM || range.id >= right));
+    Ok(())
+}
+
+#[test]
+fn the_survivor_with_the_latest_log_wins() -> Checked {
+    let mut scene = Scene::new(5)?;
+    for node in [N4, N5] {
+        scene.execute(FIRST, Action::Move { add: Some(node), remove: None })?;
+    }
+    scene.kill(N4);
+    scene.put(N1, &["a"])?;
+    scene.run_for(1100 * MS)?;
+    scene.lose(&[N1, N2, N3])?;
+    scene.recover_with(&["[, ) from n5", r"[, \xff) from n5"], &["a"])
+}
+
+/// pd #6859. Node 3 has missed two splits. The middle range lives on, and the last one has no replica.
+#[test]
+fn a_stale_survivor_yields_to_a_living_range_and_leaves_no_hole() -> Checked {
+    let mut scene = Scene::new(5)?;
+    scene.put(N1, &["a", "n", "x"])?;
+    scene.run_for(150 * MS)?;
+    scene.kill(N3);
+    let middle = scene.split("m")?;
+    scene.split("t")?;
+    scene.execute(middle, swap(N3, N4))?;
+    scene.execute(middle, swap(N2, N5))?;
+    scene.put(N1, &["b", "o"])?;
+    scene.run_for(150 * MS)?;
+    scene.lose(&[N1, N2])?;
+    scene.recover_with(&["[, m) from n3", r"[t, \xff) empty"], &["a", "n", "o"])
+}
+
+#[test]
+fn a_recovery_ends_a_merge_that_has_begun() -> Checked {
+    let (mut scene, right) = Scene::halves(large_log(3), 0)?;
+    scene.merge_without_n3(right)?;
+    scene.lose(&[N1, N2])?;
+    scene.recover_with(&["[, ) from n3", "[, m) from n3", r"[m, \xff) from n3"], &["a", "x"])
+}
+
+#[test]
+fn lost_nodes_that_return_stop_and_change_nothing() -> Checked {
+    let mut scene = Scene::new(3)?;
+    scene.put(N1, &["a"])?;
+    scene.run_for(20 * MS)?;
+    scene.partition(&[N3], LONG);
+    scene.lose(&[N1, N2])?;
+    // They are only cut off, and go on as a cluster of their own.
+    scene.force_recovery()?;
+    [N1, N2].into_iter().try_for_each(|node| scene.revive(node))?;
+    scene.insist(N1, &Script::put(["b"]))?;
+    scene.heal()?;
+    scene.run_until("they have stopped", 50, |world| world.nodes() == [N3])?;
+    assert_eq!(scene.restart_history()?, ["a"]);
+    scene.finish()
+}
