@@ -25,6 +25,8 @@ pub struct Config {
     pub fast_failover_ms: u64,
     /// Milliseconds without a request after which a group stops its heartbeats.
     pub rest_after_ms: u64,
+    /// Groups that are awake at a time because a node has started or failed.
+    pub woken_max: usize,
     /// Bytes in the write buffer at which it is flushed. Applying waits while two buffers are full.
     pub flush_bytes: usize,
     /// Milliseconds after which applied entries are flushed.
@@ -54,6 +56,7 @@ impl Config {
             election_timeout_ms: 1000,
             fast_failover_ms: 100,
             rest_after_ms: 500,
+            woken_max: 256,
             flush_bytes: (memory_bytes / 16).min(32 << 20),
             flush_interval_ms: 2000,
             backlog_bytes_max: (memory_bytes / 16).min(64 << 20),

@@ -19,9 +19,7 @@ use super::group::Group;
 use super::{Host, node_of};
 use crate::message::Message;
 
-/// Groups from the queue that are awake at a time.
-const WOKEN_MAX: usize = 256;
-/// Milliseconds after which such a group no longer counts. It may be waiting for a snapshot.
+/// Milliseconds after which a woken group no longer counts. It may be waiting for a snapshot.
 const WOKEN_MS_MAX: u64 = 3000;
 /// Milliseconds after which a leader wakes without a cause, and a follower after twice as many. That
 /// finds a replica which was removed without hearing of it.
@@ -71,7 +69,7 @@ impl Host {
     }
 
     pub(super) fn wake_queued(&mut self) {
-        while self.wakes.woken.len() < WOKEN_MAX
+        while self.wakes.woken.len() < self.config.woken_max
             && let Some(range) = self.wakes.queue.pop_first()
         {
             self.wakes.woken.insert(range, self.now);
