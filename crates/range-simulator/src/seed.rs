@@ -133,6 +133,7 @@ pub(crate) fn settings(nodes: usize, rng: &mut Rng) -> Settings {
     host.log_bytes_max = host.log_bytes_min * rng.pick(&[2, 4]);
     // A deposed leader lingers for about this long.
     host.election_timeout_ms = rng.pick(&[400, 1000, 1000, 2500]);
+    host.woken_max = rng.pick(&[3, host.woken_max]);
     host.flush_bytes = rng.pick(&[2 << 10, 8 << 10, 32 << 10]);
     host.flush_interval_ms = rng.pick(&[100, 500, 2000]);
     host.backlog_bytes_max = rng.pick(&[1 << 10, 64 << 10, 64 << 10]);

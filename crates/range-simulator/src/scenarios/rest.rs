@@ -73,22 +73,25 @@ fn a_returning_node_catches_up_with_a_resting_group() -> Checked {
 }
 
 #[test]
-fn groups_wake_at_a_pace_and_requests_go_first() -> Checked {
-    const RANGES: usize = 140;
-    let mut scene = Scene::with(Settings::full_size(3), 0)?;
-    // Comparing so many replicas after each entry would take minutes.
-    scene.replicas.ignored = [N1, N2, N3].into();
-    for number in 1..RANGES {
-        scene.split(format!("{number:03}"))?;
-    }
+fn few_groups_wake_at_a_time_and_requests_go_first() -> Checked {
+    const RANGES: usize = 20;
+    let mut settings = large_log(3);
+    settings.host.woken_max = 3;
+    let mut scene = Scene::with(settings, 0)?;
+    scene.lead(SYSTEM, N2)?;
+    (1..RANGES).try_for_each(|number| scene.split(format!("{number:02}")).map(drop))?;
     scene.await_rest()?;
     scene.kill(N1);
+    let is_led = |world: &World| world.status(N3).replicas.iter().all(|it| it.leader > Some(N1));
     let client = scene.spawn(N2, async |client| client.run(get("x")).await);
-    scene.run_until("groups wake", 1, |world| world.status(N3).host.resting < RANGES)?;
-    assert!(scene.status(N3).host.resting > 0);
-    scene.run_for(195 * MS)?;
-    assert!(!client.is_running());
-    scene.run_for(1500 * MS)?;
-    assert!(scene.status(N3).replicas.iter().all(|replica| replica.leader > Some(N1)));
+    let (began, mut resting_min) = (scene.now(), RANGES);
+    scene.run_until("all ranges have leaders", 5, |world| {
+        resting_min = resting_min.min(world.status(N3).host.resting);
+        assert!(!client.is_running() || world.now() < began + 250 * MS);
+        is_led(world)
+    })?;
+    // Each of the two nodes wakes its own three, and the request wakes one.
+    assert!(RANGES - resting_min <= 7, "{resting_min} groups rested");
+    assert!((250 * MS..5000 * MS).contains(&(scene.now() - began)));
     Ok(())
 }
