@@ -9,6 +9,7 @@ mod dumps;
 mod interruptions;
 mod logic;
 mod operations;
+mod placement;
 mod resources;
 #[cfg(target_os = "linux")]
 mod scale;
