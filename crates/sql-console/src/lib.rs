@@ -2,6 +2,7 @@
 #![forbid(unsafe_code)]
 
 mod activity;
+mod catalogs;
 mod cluster;
 mod guard;
 mod logins;
@@ -25,6 +26,7 @@ use serde_json::json;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
+use self::catalogs::Catalogs;
 pub use self::guard::Exposure;
 use self::logins::Logins;
 use self::reply::Refusal;
@@ -52,6 +54,7 @@ pub struct Peer {
 pub struct Console {
     exposure: Exposure,
     logins: Logins,
+    catalogs: Arc<Catalogs>,
     /// Only the open streams hold them.
     samples: Mutex<Weak<Samples>>,
     streams: Arc<Semaphore>,
@@ -64,6 +67,7 @@ impl Console {
         Self {
             exposure,
             logins: Logins::new(authenticator),
+            catalogs: Arc::default(),
             samples: Mutex::default(),
             streams: Arc::new(Semaphore::new(STREAMS_MAX)),
             queries: Semaphore::new(QUERIES_MAX),
@@ -84,6 +88,12 @@ impl Console {
         service: Option<Arc<Service>>,
     ) -> Reply {
         self.route(request, peer, service).await.unwrap_or_else(Refusal::into_reply)
+    }
+
+    /// Refuses new queries, and waits a while for the running ones.
+    pub async fn drain(&self, patience: Duration) {
+        let _all = timeout(patience, self.queries.acquire_many(QUERIES_MAX as u32)).await;
+        self.queries.close();
     }
 
     async fn route(
@@ -108,8 +118,9 @@ impl Console {
         }
         let service = service.ok_or(Refusal::Starting)?;
         if call == "login" {
+            let credentials = read(body, FORM_BYTES_MAX).await?;
             let token =
-                self.logins.begin(&service, read(body, FORM_BYTES_MAX).await?, peer, trust).await?;
+                self.logins.begin(&service, &self.catalogs, credentials, peer, trust).await?;
             return Ok(reply::json(&json!({ "token": token })));
         }
         let ticket = self.logins.find(&head.headers)?;
@@ -138,7 +149,8 @@ impl Console {
     fn samples(&self, service: Arc<Service>) -> Arc<Samples> {
         let mut shared = lock(&self.samples);
         let current = shared.upgrade().filter(|it| Arc::ptr_eq(&it.service, &service));
-        let samples = current.unwrap_or_else(|| Arc::new(Samples::new(service)));
+        let samples =
+            current.unwrap_or_else(|| Arc::new(Samples::new(service, Arc::clone(&self.catalogs))));
         *shared = Arc::downgrade(&samples);
         samples
     }

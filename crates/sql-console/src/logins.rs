@@ -19,9 +19,9 @@ use tokio::sync::{Semaphore, watch};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
+use crate::catalogs::Catalogs;
 use crate::guard::Trust;
 use crate::reply::Refusal;
-use crate::samples::best_catalog;
 use crate::throttle::Throttle;
 use crate::{Peer, lock};
 
@@ -74,6 +74,7 @@ impl Logins {
     pub(crate) async fn begin(
         &self,
         service: &Service,
+        catalogs: &Catalogs,
         credentials: Credentials,
         peer: Peer,
         trust: Trust,
@@ -83,7 +84,7 @@ impl Logins {
             return Err(Refusal::Throttled);
         }
         let _ = timeout(QUORUM_PATIENCE, service.store().confirmed_catalog()).await;
-        let catalog = best_catalog(service).ok_or(Refusal::NoCatalog)?;
+        let catalog = catalogs.best(service)?;
         let role = catalog.role_named(user).map(|role| &**role);
         let password = service.password_of(role);
         let is_proven = (trust == Trust::AsSqlPort && self.authenticator.trusts(user, &password))
@@ -152,6 +153,7 @@ impl Ticket {
     /// Ends the login for good if its user could not log in again with the same password.
     pub(crate) fn check(&self, service: &Service, catalog: &Catalog) -> Result<(), Refusal> {
         let role = catalog.role(self.role).filter(|it| it.name == self.user && it.can_login);
+        let role = role.filter(|it| it.is_superuser || it.connection_limit != Some(0));
         let is_same = role.is_some_and(|role| service.password_of(Some(role)) == self.password);
         if self.is_open() && is_same && self.databases(catalog).next().is_some() {
             return Ok(());

@@ -44,7 +44,7 @@ pub(crate) enum Refusal {
     Throttled,
     #[error("too many consoles are open on this node")]
     TooManyPages,
-    #[error("too many queries of consoles are running on this node")]
+    #[error("this node is stopping, or runs too many queries of consoles")]
     TooManyQueries,
     #[error("another query of this login is still running")]
     StillRunning,

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use quorate_range_placement::{RangeReport, Survey};
 use quorate_sql::Service;
 use quorate_sql_schema::Catalog;
 use quorate_sql_store::Traffic;
@@ -11,15 +12,19 @@ use serde_json::{Value, json};
 use tokio::sync::Mutex;
 
 use crate::activity::Work;
+use crate::catalogs::Catalogs;
 use crate::cluster::Picture;
 
 /// A sample lasts this many times as long as it took, so a large or busy cluster is asked less often.
 const REST_FACTOR: u32 = 10;
 const REST_MIN: Duration = Duration::from_millis(900);
 const REST_MAX: Duration = Duration::from_secs(5);
+/// Longer than a transfer of leadership, or the election after a split.
+const SECOND_LOOK: Duration = Duration::from_millis(150);
 
 pub(crate) struct Samples {
     pub(crate) service: Arc<Service>,
+    pub(crate) catalogs: Arc<Catalogs>,
     picture: Sample<Picture>,
     work: Sample<Work>,
     /// The points of the charts, by their slots.
@@ -46,20 +51,35 @@ impl<T> Sample<T> {
     }
 }
 
-/// The latest catalog that this node has without a quorum.
-pub(crate) fn best_catalog(service: &Service) -> Option<Arc<Catalog>> {
-    Some(service.store().catalog()).filter(|it| it.is_loaded())
-}
-
 impl Samples {
-    pub(crate) fn new(service: Arc<Service>) -> Self {
+    pub(crate) fn new(service: Arc<Service>, catalogs: Arc<Catalogs>) -> Self {
         let (picture, work, points) = Default::default();
-        Self { service, picture: Sample(picture), work: Sample(work), points }
+        Self { service, catalogs, picture: Sample(picture), work: Sample(work), points }
     }
 
     pub(crate) async fn picture(&self, catalog: &Arc<Catalog>) -> Arc<Picture> {
+        self.picture.get(async { Picture::of(self.survey().await, Arc::clone(catalog)) }).await
+    }
+
+    /// A survey misses a leader that changes just then, which would raise a false alarm during each
+    /// move. So a range with a quorum counts as leaderless only if two surveys agree.
+    async fn survey(&self) -> Survey {
         let node = self.service.store().node();
-        self.picture.get(async { Picture::of(node.survey().await, Arc::clone(catalog)) }).await
+        let first = node.survey().await;
+        let is_electing = |it: &RangeReport| {
+            it.leader.is_none() && first.availability(&it.descriptor).has_quorum()
+        };
+        if !first.ranges.iter().any(is_electing) {
+            return first;
+        }
+        tokio::time::sleep(SECOND_LOOK).await;
+        let leaders =
+            BTreeMap::from_iter(first.ranges.iter().map(|it| (it.descriptor.id, it.leader)));
+        let mut second = node.survey().await;
+        for range in &mut second.ranges {
+            range.leader = range.leader.or_else(|| *leaders.get(&range.descriptor.id)?);
+        }
+        second
     }
 
     pub(crate) async fn work(&self) -> Arc<Work> {

@@ -15,7 +15,7 @@ use tokio::time::sleep;
 use crate::cluster::Selection;
 use crate::logins::Ticket;
 use crate::reply::{self, Refusal, Reply};
-use crate::samples::{Samples, best_catalog};
+use crate::samples::Samples;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 
@@ -59,7 +59,7 @@ impl Page {
     /// Checks the user each time, because roles and passwords change.
     async fn frame(&mut self) -> Result<Bytes, Refusal> {
         let Self { samples, ticket, .. } = &*self;
-        let catalog = best_catalog(&samples.service).ok_or(Refusal::NoCatalog)?;
+        let catalog = samples.catalogs.best(&samples.service)?;
         ticket.check(&samples.service, &catalog)?;
         let picture = samples.picture(&catalog).await;
         // Groups are the same in all databases.

@@ -228,7 +228,8 @@ impl Guest for SqlPort {
 
     fn drain(self: Arc<Self>, timeout: Duration) -> Task<()> {
         Box::pin(async move {
-            self.opened().server.drain(timeout).await;
+            let Open { server, console, .. } = self.opened();
+            tokio::join!(server.drain(timeout), console.drain(timeout));
             if let Some(service) = self.service() {
                 let _ =
                     tokio::time::timeout(WITHDRAWAL_TIMEOUT, service.store().withdraw_tickets())

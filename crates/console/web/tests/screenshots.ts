@@ -1,14 +1,17 @@
-// Takes the pictures of the README and the manual, from real clusters.
+// Takes the pictures of the README and the manual, from real clusters. The argument `members` or
+// `database` takes only that half.
 
 import { join } from "node:path";
 import { setTimeout } from "node:timers/promises";
 import type { Page } from "playwright-core";
-import { button, card, launch, leader, shows, visit } from "./browser";
+import { button, card, launch, leader, logIn, open, shows, visit } from "./browser";
+import { type SqlNode, sqlNodes } from "./database";
 import { base64, call, Sandbox } from "./programs";
 
 const IMAGES = "../../../docs/images";
 /** The load runs for as long as the charts are wide. */
 const LOAD_S = 60;
+const ZONES = ["central", "east", "west"];
 
 const [sandbox, browser] = [new Sandbox(), await launch()];
 
@@ -16,7 +19,9 @@ async function save(page: Page, name: string, colorScheme: "light" | "dark", hei
   await page.emulateMedia({ colorScheme });
   const whole = await page.evaluate(() => document.body.scrollHeight);
   const clip = { x: 0, y: 0, width: 1280, height: Math.min(height ?? whole, whole) };
-  await page.screenshot({ path: join(IMAGES, `${name}.png`), fullPage: true, clip });
+  // A replica that is still fading in would look like a follower.
+  const animations = name.startsWith("sql") ? "disabled" : "allow";
+  await page.screenshot({ path: join(IMAGES, `${name}.png`), fullPage: true, clip, animations });
 }
 
 async function load(url: string, member: number) {
@@ -96,7 +101,45 @@ async function overviewAndKeys(page: Page, url: string) {
   await save(page, "no-quorum", "light", 700);
 }
 
-try {
+/** A shop that grows from three nodes to six. */
+async function growth(page: Page, node: SqlNode) {
+  await node.sql("ALTER SYSTEM SET quorate.range_max_bytes = '512kB'");
+  for (const [name, rows] of Object.entries({
+    customers: 3000,
+    orders: 11_000,
+    payments: 4000,
+    products: 900,
+  })) {
+    await node.sql(
+      `CREATE TABLE ${name} (id int PRIMARY KEY, note text)`,
+      `INSERT INTO ${name} SELECT generate_series(1, ${rows}), repeat('x', 400); ANALYZE ${name}`,
+    );
+  }
+  await logIn(page, "postgres", "");
+  await node.sql("ALTER SYSTEM SET quorate.move_rate = '96kB'");
+  for (let second = 0; second < LOAD_S; second++) {
+    if (second === LOAD_S - 20) await sqlNodes(sandbox, ZONES, node);
+    const texts = Array.from(
+      { length: 60 + 15 * Math.sin(second / 8) },
+      (_, at) =>
+        `${at % 4 ? "SELECT * FROM orders" : "UPDATE orders SET note = 'paid'"} WHERE id = ${at * 140 + second}`,
+    );
+    await Promise.all([node.sql(...texts), setTimeout(1000)]);
+  }
+  await save(page, "sql-console", "light", 960);
+  await open(page, "Ranges");
+  await page.getByRole("link", { name: "orders" }).click();
+  await shows(page.locator("h1"), "orders");
+  await page.locator(".map .arriving").first().waitFor();
+  await save(page, "sql-ranges", "dark", 760);
+}
+
+async function database() {
+  const [node] = (await sqlNodes(sandbox, ZONES)) as [SqlNode];
+  await visit(browser, node.url, (page) => growth(page, node));
+}
+
+async function members() {
   const link = await sandbox.dev();
   let url = "";
   await visit(browser, link, async (page) => {
@@ -109,6 +152,11 @@ try {
     await leader(page);
   });
   await visit(browser, `${url}/console`, (page) => overviewAndKeys(page, url));
+}
+
+try {
+  if (process.argv[2] !== "database") await members();
+  if (process.argv[2] !== "members") await database();
 } finally {
   await Promise.all([browser.close(), sandbox.close()]);
 }

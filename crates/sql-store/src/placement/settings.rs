@@ -279,7 +279,7 @@ mod tests {
 
     #[test]
     fn fuzz_values() {
-        quorate_fuzz::fuzz(1, &[b"1.5 min", b"8MiB/s", b"a, b"], |bytes| {
+        quorate_fuzz::fuzz(1, &["1.5 min", "8MiB/s", "a, b"].map(str::as_bytes), |bytes| {
             let text = String::from_utf8_lossy(bytes);
             let valid =
                 ClusterSetting::all().filter_map(|it| Some((it, it.normalize("", &text).ok()?)));

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use futures_util::future::join_all;
+use futures_util::future::{Either, join_all, select};
 use quorate_range_placement::NodeNumber;
 use quorate_range_txn::TransactionId;
 use quorate_sql_schema::{AdvisoryKey, TableLock};
@@ -22,6 +22,8 @@ use crate::{Store, errors};
 
 /// An answer ends with the session that reaches this many sessions and locks.
 const PAGE_ITEMS: usize = 2000;
+/// Milliseconds after which a chart leaves an overloaded node out.
+const TRAFFIC_PATIENCE_MS: u64 = 1000;
 
 /// A session at about one moment.
 #[derive(Debug, Serialize, Deserialize)]
@@ -148,9 +150,12 @@ impl Store {
     /// The sums over all nodes that answer, for those of the slots that have statements.
     pub async fn traffic(&self, slots: Range<u64>) -> BTreeMap<u64, Traffic> {
         let (unix_ms, mut all) = (self.node().runtime().unix_ms(), BTreeMap::<_, Traffic>::new());
-        let ask = |node| self.ask(node, SessionQuestion::Traffic { slots: slots.clone(), unix_ms });
+        let ask = |node| {
+            let answer = self.ask(node, SessionQuestion::Traffic { slots: slots.clone(), unix_ms });
+            select(Box::pin(answer), self.shared.sleep(TRAFFIC_PATIENCE_MS))
+        };
         for answer in join_all(self.nodes().map(ask)).await {
-            let Some(SessionAnswer::Traffic(listed)) = answer else { continue };
+            let Either::Left((Some(SessionAnswer::Traffic(listed)), _)) = answer else { continue };
             listed.iter().for_each(|(slot, traffic)| all.entry(*slot).or_default().add(traffic));
         }
         all

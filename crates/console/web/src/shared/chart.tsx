@@ -108,7 +108,7 @@ function options(lineCount: number, format: Format, width: number): UPlot.Option
   return {
     width,
     height: HEIGHT,
-    padding: [8, 8, 0, 0],
+    padding: [8, 26, 0, 0],
     legend: { show: false },
     cursor: { show: false },
     scales: {

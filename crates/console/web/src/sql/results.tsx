@@ -5,6 +5,7 @@ import { Notice, Scroll } from "../shared/layout";
 
 /** The characters on each side of an error's position. */
 const CONTEXT = 60;
+const OUTCOME_UNKNOWN = "40003";
 
 export interface Output {
   items: (Rows | Report)[];
@@ -31,6 +32,9 @@ interface Report {
 }
 
 export function Results({ text, output: { items, omitted } }: { text: string; output: Output }) {
+  const hasError = items.some(
+    (it) => "severity" in it && it.severity === "ERROR" && it.code !== OUTCOME_UNKNOWN,
+  );
   return (
     <section class="stack" aria-label="Results">
       {items.map((item, at) =>
@@ -39,6 +43,12 @@ export function Results({ text, output: { items, omitted } }: { text: string; ou
         ) : (
           <Result key={at} result={item} number={at + 1} />
         ),
+      )}
+      {hasError && items.some((it) => "tag" in it && it.tag !== null) && (
+        <p class="quiet">
+          The error has also undone the earlier statements of its transaction. A text without COMMIT
+          is one transaction.
+        </p>
       )}
       <Notice>{omitted > 0 && `Not shown: ${count(omitted)} further results and notices.`}</Notice>
     </section>
