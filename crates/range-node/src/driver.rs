@@ -25,6 +25,8 @@ const TICK: Duration = Duration::from_millis(100);
 const SILENT_TICKS_MAX: u32 = 15;
 /// Up to this silence, a link proves that its process still runs.
 const LIVE_TICKS_MAX: u32 = 5;
+/// A shorter detour is normal while a node starts or joins.
+const DETOUR_PATIENCE: Duration = Duration::from_secs(1);
 
 pub(crate) enum Event {
     Input(Input),
@@ -53,6 +55,8 @@ pub(crate) struct Driver {
     unsent_bytes_max: usize,
     inputs: Vec<Input>,
     warnings: RateLimit,
+    /// The peers whose detour is not logged yet, and since when they have it.
+    detours: BTreeMap<NodeNumber, Instant>,
 }
 
 impl Driver {
@@ -61,8 +65,8 @@ impl Driver {
         events: mpsc::UnboundedReceiver<Event>,
         unsent_bytes_max: usize,
     ) -> Self {
-        let (links, inputs, warnings) = Default::default();
-        Self { core, events, links, unsent_bytes_max, inputs, warnings }
+        let (links, inputs, warnings, detours) = Default::default();
+        Self { core, events, links, unsent_bytes_max, inputs, warnings, detours }
     }
 
     /// `epoch` is the start of the core's clock.
@@ -84,6 +88,11 @@ impl Driver {
                 let arriving = self.links.iter().filter(|(_, link)| link.is_within_frame());
                 self.inputs.extend(arriving.map(|(&node, _)| Input::Arriving(node)));
                 self.close_silent_links();
+                for (node, _) in
+                    self.detours.extract_if(.., |_, it| it.elapsed() >= DETOUR_PATIENCE)
+                {
+                    tracing::warn!("{}", Report::Relayed(node));
+                }
             }
             let outputs = self.core.step(self.inputs.drain(..))?;
             for (node, frame) in outputs.frames {
@@ -177,6 +186,15 @@ impl Driver {
     }
 
     fn report(&mut self, report: &Report) {
+        match report {
+            Report::Relayed(node) => {
+                self.detours.insert(*node, Instant::now());
+                return;
+            }
+            Report::Direct(node) if self.detours.remove(node).is_some() => return,
+            Report::Unreachable(node) => drop(self.detours.remove(node)),
+            _ => {}
+        }
         if let Report::BadFrame(node, _) = report {
             self.links.remove(node);
             self.inputs.push(Input::Disconnected(*node));

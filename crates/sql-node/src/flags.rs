@@ -34,8 +34,8 @@ pub enum SqlCommand {
     Nodes(ListFlags),
     /// List the ranges, with their table, nodes and size.
     Ranges(ListFlags),
+    /// The commands for the peer port.
     #[command(flatten)]
-    #[expect(missing_docs, reason = "clap would print them as the help of the parent")]
     Admin(AdminCommand),
 }
 
