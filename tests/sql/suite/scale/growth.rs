@@ -138,7 +138,9 @@ async fn begin(cluster: &mut Cluster, phase: Phase) {
 /// The microseconds of each committed transaction, counted from its scheduled start.
 async fn pgbench(port: u16) -> Vec<u64> {
     let (rate, seconds) = (number("QUORATE_RATE", 100), number("QUORATE_SLICE_SECONDS", 10));
-    let options = format!("-n -M prepared -c 8 -R {rate} -T {seconds} --max-tries 20 --log");
+    // With a time limit, pgbench would drop the transactions that are latest.
+    let each = (rate * seconds).div_ceil(8);
+    let options = format!("-n -M prepared -c 8 -R {rate} -t {each} --max-tries 20 --log");
     let (mut pgbench, logs) =
         (command(&format!("pgbench {options} {}", url(port))), tempfile::tempdir().unwrap());
     pgbench.current_dir(&logs);

@@ -24,13 +24,22 @@ async fn idle_replicas_cost_little() {
     rows(session, "ALTER SYSTEM SET quorate.range_max_bytes = '1GB'").await;
     let ids = format!("generate_series(1, {count}) id");
     rows(session, &format!("INSERT INTO t SELECT id, repeat('x', 2100) FROM {ids}")).await;
-    rows(session, "ALTER SYSTEM RESET quorate.range_max_bytes").await;
-    let mut replicas = 0;
-    while replicas < count {
-        eventually("splits", async || cluster.nodes[0].metric("replicas").await > replicas).await;
-        pause_ms(2000).await;
-        replicas = cluster.nodes[0].metric("replicas").await;
-        println!("{replicas} replicas after {:.0?}", began.elapsed());
+    // A range sheds one piece at a time, but many ranges split at once. So the limit falls in steps.
+    for kib in (2..=count.ilog2() + 1).rev().map(|power| 1_u64 << power) {
+        // Only the flag can be below 64 kB.
+        let size = if kib < 64 { "DEFAULT".into() } else { format!("'{kib}kB'") };
+        rows(session, &format!("ALTER SYSTEM SET quorate.range_max_bytes = {size}")).await;
+        let least = count / (kib * 1024 / 2100);
+        loop {
+            let replicas = cluster.nodes[0].metric("replicas").await;
+            if replicas >= least {
+                break;
+            }
+            pause_ms(1000).await;
+            eventually("splits", async || cluster.nodes[0].metric("replicas").await > replicas)
+                .await;
+        }
+        println!("{least} replicas after {:.0?}", began.elapsed());
     }
     report_rest(&mut cluster, "after the splits", empty_kib).await;
 
