@@ -51,7 +51,7 @@ pub(crate) fn why_closed(state: &State) -> Vec<String> {
     match (&state.profile.standing, &state.data) {
         (Standing::Waiting { obstacles, .. }, _) => reasons = founding::reasons(obstacles),
         (_, Data::Damaged { obstacle, .. }) => {
-            reasons.extend(obstacle.iter().map(ToString::to_string))
+            reasons.extend(obstacle.iter().map(ToString::to_string));
         }
         _ => {}
     }

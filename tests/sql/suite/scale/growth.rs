@@ -130,7 +130,7 @@ async fn begin(cluster: &mut Cluster, phase: Phase) {
         }
         Phase::Destroy => cluster.nodes[1].process = None,
         Phase::Decommission => {
-            print!("{}", output(cluster.admin("decommission 3 --no-wait")).await)
+            print!("{}", output(cluster.admin("decommission 3 --no-wait")).await);
         }
     }
 }

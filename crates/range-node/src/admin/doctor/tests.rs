@@ -88,10 +88,10 @@ fn problems_of_ranges_name_their_tables() {
     finds("WARNING: no leader for range 2 (t)", |it| it.survey.ranges[1].leader = None);
     finds("range 2 (t) differ", |it| it.survey.ranges[1].is_divergent = true);
     finds("cannot place the replicas of range", |it| {
-        Arc::make_mut(&mut it.survey.policy).default.replicas = 5
+        Arc::make_mut(&mut it.survey.policy).default.replicas = 5;
     });
     finds("the loss of zone z1 would stop ranges 1, 2", |it| {
-        Arc::make_mut(&mut it.survey.roster).nodes[1].zone = "z1".into()
+        Arc::make_mut(&mut it.survey.roster).nodes[1].zone = "z1".into();
     });
     finds("a replica of some keys of t", |it| {
         it.silence(&[2]);
