@@ -15,6 +15,8 @@ use crate::world::{MS, Micros, Pace, Settings, World};
 
 /// The time with clients and faults.
 const LENGTH: Micros = 7000 * MS;
+/// One of this many seeds ends with the loss of most nodes.
+const RECOVERY_ONE_IN: u64 = 4;
 
 /// The result of a seed.
 #[derive(Debug, PartialEq, Eq)]
@@ -32,7 +34,7 @@ pub fn run_seed(seed: u64, detail: Detail) -> Report {
     let mut rng = Rng::new(seed);
     let nodes = if rng.chance(80) { 6 + rng.below(15) as usize } else { few_nodes(&mut rng) };
     let world = World::new(settings(nodes, &mut rng), rng.split(), detail);
-    report(world, |world| run(world, rng))
+    report(world, |world| run(world, seed, rng))
 }
 
 /// A panic counts as a violation.
@@ -51,7 +53,7 @@ pub(crate) fn report(mut world: World, run: impl FnOnce(&mut World) -> Checked) 
     }
 }
 
-fn run(world: &mut World, mut rng: Rng) -> Checked {
+fn run(world: &mut World, seed: u64, mut rng: Rng) -> Checked {
     let (mut workload, mut nemesis) =
         (Workload::new(rng.split()), Nemesis::new(rng.split(), world, Membership::Changing));
     let (mut client_due, mut fault_due) = (0, rng.below(1000 * MS));
@@ -77,7 +79,7 @@ fn run(world: &mut World, mut rng: Rng) -> Checked {
             fault_due += nemesis.strike(world, |_| workload.key());
         }
     }
-    if rng.chance(150)
+    if seed.is_multiple_of(RECOVERY_ONE_IN)
         && !nemesis.rots_logs()
         && let Some(lost) = doomed_nodes(world, &mut rng)
     {

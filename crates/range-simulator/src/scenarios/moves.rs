@@ -144,3 +144,20 @@ fn a_replica_without_a_leader_stays_until_it_has_a_proof() -> Checked {
     scene.run_until("n3 has removed it", 10, |world| world.replica(N3, FIRST).is_none())?;
     scene.finish()
 }
+
+/// The right half counts on node 3 for one of its copies.
+#[test]
+fn a_removed_replica_first_applies_the_split_that_it_acknowledged() -> Checked {
+    let mut scene = Scene::new(3)?;
+    scene.put(N1, &["a", "x"])?;
+    scene.kill(N2);
+    scene.split_unknown_to(N3)?;
+    scene.kill(N3);
+    scene.start(N2)?;
+    scene.execute(FIRST, removal(N3))?;
+    // The next leader sends nothing to a replica from an earlier configuration.
+    scene.execute(FIRST, removal(N1))?;
+    scene.finish()?;
+    assert_eq!(scene.status(N3).host.snapshots, 0);
+    Ok(())
+}

@@ -4,6 +4,22 @@ use quorate_range_cluster::{Lane, Space};
 
 use super::*;
 
+impl Scene {
+    /// Splits at `m`. The node gets the entry, and then nothing more from its leader.
+    pub(super) fn split_unknown_to(&mut self, node: NodeNumber) -> Checked {
+        // The first proposal names the new range, and the second splits.
+        let proposals = self.status(N1).host.proposals + 2;
+        let split = self.spawn(N1, async |client| client.node.split("m".into()).await);
+        while split.is_running() && self.status(N1).host.proposals < proposals {
+            self.run_for(10)?;
+        }
+        self.cut(N1, node, LONG);
+        self.join(&split)?.unwrap().unwrap();
+        assert!(!self.knows_of_split(node));
+        Ok(())
+    }
+}
+
 /// cockroach #7600, #16749.
 #[test]
 fn requests_for_votes_wait_for_the_split() -> Checked {
@@ -110,15 +126,7 @@ fn a_follower_never_skips_a_split_that_it_acknowledged() -> Checked {
     scene.put(N1, &["a", "x"])?;
     scene.kill(N3);
     scene.churn()?;
-    // The first proposal names the new range, and the second splits.
-    let proposals = scene.status(N1).host.proposals + 2;
-    let split = scene.spawn(N1, async |client| client.node.split("m".into()).await);
-    while split.is_running() && scene.status(N1).host.proposals < proposals {
-        scene.run_for(10)?;
-    }
-    scene.cut(N1, N2, LONG);
-    scene.join(&split)?.unwrap().unwrap();
-    assert!(!scene.knows_of_split(N2));
+    scene.split_unknown_to(N2)?;
     scene.kill(N2);
 
     // A full disk keeps node 3 from fetching the right half.
