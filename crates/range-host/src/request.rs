@@ -174,7 +174,8 @@ fn describe(report: &Report) -> String {
             let nodes = members.iter().map(|id| ReplicaId::from(id.0).node.to_string());
             format!(
                 "this node may have acknowledged entry {index}, which no running node has. Keep \
-                 all data directories as they are, and start these nodes: {}",
+                 all data directories as they are, and start these nodes: {}. If their data is \
+                 lost, run `quorate sql recover`",
                 Vec::from_iter(nodes).join(", ")
             )
         }

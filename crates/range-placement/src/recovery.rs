@@ -48,6 +48,20 @@ pub struct Survivor {
     pub configuration: u64,
     /// A decision needs a majority of each. There are two during a swap.
     pub electorates: Vec<Vec<ReplicaId>>,
+    /// Whether its log has lost its end.
+    pub log: LogState,
+}
+
+/// A replica that has lost entries votes only for a log that has them. After a power failure, it cannot
+/// tell whether it has acknowledged a torn write.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum LogState {
+    /// Nothing is missing.
+    Whole,
+    /// It is asking its peers for the entries.
+    Repairing,
+    /// Only a node that does not answer may have them.
+    Blocked,
 }
 
 /// Keys that may lose acknowledged writes.
@@ -86,6 +100,7 @@ pub fn assess(nodes: &BTreeMap<NodeNumber, Inventory>) -> Assessment {
     all.sort_by_key(|it| (it.last_term, it.last_index, it.applied, Reverse(it.node)));
     let mut best = BTreeMap::new();
     best.extend(all.iter().map(|&it| (it.descriptor.id, it)));
+    let logs = BTreeMap::from_iter(all.iter().map(|it| ((it.descriptor.id, it.node), it.log)));
     let mut ranges = all.clone();
     keep_latest(&mut ranges, |it| &it.descriptor, |it| it.applied);
 
@@ -105,14 +120,17 @@ pub fn assess(nodes: &BTreeMap<NodeNumber, Inventory>) -> Assessment {
         // Only its left neighbour would thaw a frozen range.
         let is_abandoned = latest.merge == Some(MergeRole::Frozen)
             && ranges[..at].last().is_none_or(|left| !left.looks_after(range));
-        if !best.has_quorum(nodes) {
+        let has_quorum =
+            |worst| best.has_quorum(nodes, |node| logs.get(&(range, node)) <= Some(&worst));
+        if !has_quorum(LogState::Repairing) {
             forced.push(Remedy::Force { range, node: best.node });
         } else if best.is_being_forced() {
             is_settled = false;
         } else if latest.is_suspended || is_abandoned {
             let range = Arc::clone(&latest.descriptor);
             resumed.push(Remedy::Resume { range, end: span.end.clone() });
-        } else {
+        } else if has_quorum(LogState::Whole) {
+            // Otherwise a later round shows how the repairs have ended.
             continue;
         }
         losses.push(Loss { range: Some(range), span, survivor: Some(best.node) });
@@ -139,11 +157,16 @@ impl Remedy {
 
 impl Survivor {
     /// A voter counts even if its node lacks the replica, as long as it may still fetch it.
-    fn has_quorum(&self, nodes: &BTreeMap<NodeNumber, Inventory>) -> bool {
+    fn has_quorum(
+        &self,
+        nodes: &BTreeMap<NodeNumber, Inventory>,
+        can_vote: impl Fn(NodeNumber) -> bool,
+    ) -> bool {
         let survives = |voter: &&ReplicaId| {
             nodes
                 .get(&voter.node)
                 .is_some_and(|it| it.removed.get(&self.descriptor.id) < Some(voter))
+                && can_vote(voter.node)
         };
         self.electorates.iter().all(|it| 2 * it.iter().filter(survives).count() > it.len())
     }

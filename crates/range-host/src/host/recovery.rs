@@ -5,7 +5,7 @@ use quorate_raft::{
     RequestId, Term,
 };
 use quorate_range_mvcc::RangeState;
-use quorate_range_placement::recovery::{Inventory, Survivor};
+use quorate_range_placement::recovery::{Inventory, LogState, Survivor};
 use quorate_range_placement::system::{self, Recovery};
 use quorate_range_placement::{Descriptor, RangeId};
 use quorate_replica::Event;
@@ -26,6 +26,12 @@ impl Host {
             let status = group.node().status();
             let electorates =
                 group.electorates().map(|it| it.iter().map(|id| id.0.into()).collect());
+            let repair = group.raft.repair_status();
+            let log = match repair.owed {
+                None => LogState::Whole,
+                Some(_) if repair.waits_for.is_empty() => LogState::Repairing,
+                Some(_) => LogState::Blocked,
+            };
             Survivor {
                 node: self.process.node,
                 descriptor: group.descriptor.clone(),
@@ -36,6 +42,7 @@ impl Host {
                 last_index: status.last.index.0,
                 configuration: group.node().configuration().version,
                 electorates: electorates.collect(),
+                log,
             }
         });
         Inventory { replicas: replicas.collect(), removed: self.removals.replicas.clone() }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use quorate_range_placement::recovery::{Inventory, Remedy, Survivor, assess};
+use quorate_range_placement::recovery::{Inventory, LogState, Remedy, Survivor, assess};
 use quorate_range_placement::{
     Descriptor, KEY_END, MergeRole, NodeNumber, RangeId, ReplicaId, Span,
 };
@@ -13,6 +13,7 @@ fn replica(id: u64, span: Span, voters: &[u64]) -> Survivor {
     Survivor {
         node: replicas[0].node,
         electorates: vec![replicas.clone()],
+        log: LogState::Whole,
         descriptor: Descriptor {
             id: RangeId(id),
             span,

@@ -1,6 +1,6 @@
 //! Forced recovery, after the loss of most replicas.
 
-use quorate_range_cluster::AdminError;
+use quorate_range_cluster::{AdminError, Lane};
 use quorate_range_placement::recovery::Loss;
 
 use super::*;
@@ -107,5 +107,24 @@ fn lost_nodes_that_return_stop_and_change_nothing() -> Checked {
     scene.heal()?;
     scene.run_until("they have stopped", 50, |world| world.nodes() == [N3])?;
     assert_eq!(scene.restart_history()?, ["a"]);
+    scene.finish()
+}
+
+/// Regression test: the recovery counted two of three voters, and left the range without a leader.
+#[test]
+fn a_recovery_frees_a_log_that_only_the_lost_node_could_repair() -> Checked {
+    let mut scene = Scene::new(3)?;
+    scene.put(N1, &["a", "b", "c"])?;
+    scene.run_for(700 * MS)?;
+    scene.kill(N3);
+    scene.stall(N1, Lane::Flush, LONG);
+    (0..4).try_for_each(|_| scene.put(N1, &["a", "b", "c"]))?;
+    scene.storage(N1).rot_log(&mut Rng::new(0));
+    scene.black_out();
+    scene.lose(&[N2])?;
+    scene.heal()?;
+    let losses = scene.force_recovery()?;
+    assert!(losses.iter().any(|loss| loss.range == Some(FIRST)));
+    assert_eq!(scene.restart_history()?, ["a", "b", "c"]);
     scene.finish()
 }
