@@ -79,24 +79,24 @@ fn run(world: &mut World, seed: u64, mut rng: Rng) -> Checked {
             fault_due += nemesis.strike(world, |_| workload.key());
         }
     }
-    if seed.is_multiple_of(RECOVERY_ONE_IN)
-        && !nemesis.rots_logs()
-        && let Some(lost) = doomed_nodes(world, &mut rng)
-    {
+    let has_disaster = seed.is_multiple_of(RECOVERY_ONE_IN) && !nemesis.rots_logs();
+    let mut lost = if has_disaster { doomed_nodes(world, &mut rng) } else { None };
+    if lost.is_none() {
+        world.heal()?;
+        lost = world.is_blocked_by_torn_write()?.then(Vec::new);
+    }
+    if let Some(lost) = &lost {
         world.journal.count("recoveries", 1);
-        world.lose(&lost)?;
+        world.lose(lost)?;
         world.heal()?;
         world.force_recovery()?;
-        for node in rng.subset(&lost, 300) {
-            world.revive(node)?;
-        }
+        rng.subset(lost, 300).into_iter().try_for_each(|node| world.revive(node))?;
         world.heal()?;
-        workload.join(world)?;
+    }
+    workload.join(world)?;
+    if lost.is_some() {
         world.calm_down()?;
         world.restart_history()?;
-    } else {
-        world.heal()?;
-        workload.join(world)?;
     }
     world.finish()?;
     world.await_rest()

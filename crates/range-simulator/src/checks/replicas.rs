@@ -56,7 +56,7 @@ impl Replicas {
         Self { ranges: BTreeMap::new(), ignored: BTreeSet::new(), is_recovering: false, journal }
     }
 
-    pub(crate) fn begin_recovery(&mut self, lost: &[NodeNumber]) {
+    pub(crate) fn begin_recovery(&mut self, lost: impl Iterator<Item = NodeNumber>) {
         self.ranges.clear();
         self.ignored.extend(lost);
         self.is_recovering = true;

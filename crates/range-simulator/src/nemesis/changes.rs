@@ -86,7 +86,7 @@ impl Changes {
                 });
             }
             Change::Merge => {
-                drop(world.spawn(agent, async move |it| it.merge_at(&range.span.start).await))
+                drop(world.spawn(agent, async move |it| it.merge_at(&range.span.start).await));
             }
             Change::Rules => {
                 let [default, rule] = [(); 2].map(|()| self.draw_rule(world));
@@ -95,7 +95,7 @@ impl Changes {
                 world.spawn(agent, async |client| client.node.set_policy(policy).await);
             }
             Change::Compare => {
-                drop(world.spawn(agent, async |client| client.node.check(key).await))
+                drop(world.spawn(agent, async |client| client.node.check(key).await));
             }
             Change::Join => (0..=self.rng.below(2)).for_each(|_| self.join(world)),
             Change::Decommission => {

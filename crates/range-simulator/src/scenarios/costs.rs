@@ -83,13 +83,8 @@ fn transactions_take_no_needless_exchange() -> Checked {
 }
 
 #[test]
-#[ignore = "takes minutes in a debug build"]
-fn the_work_of_a_node_stays_level_as_nodes_and_load_grow() -> Checked {
-    let (small, large) = (crate::measure_work(10, 500 * MS)?, crate::measure_work(20, 500 * MS)?);
-    for (small, large) in
-        [(small.messages, large.messages), (small.syncs, large.syncs), (small.bytes, large.bytes)]
-    {
-        assert!(large.mean < 1.2 * small.mean, "{small:?} grows to {large:?}");
-    }
+fn a_transfer_under_load_keeps_its_budget() -> Checked {
+    let work = crate::measure_work(3, 100 * MS)?;
+    assert!((20.0..32.0).contains(&work.messages.mean) && work.syncs.mean < 4.5, "{work:?}");
     Ok(())
 }

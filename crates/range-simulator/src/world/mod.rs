@@ -10,6 +10,7 @@ mod process;
 mod storage;
 
 use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -99,6 +100,8 @@ pub(crate) struct World {
     /// One for each number, also of the nodes that are gone.
     machines: Vec<Machine>,
     joiners: Vec<Joiner>,
+    /// The ranges whose logs have reported a repair.
+    repaired: BTreeSet<RangeId>,
     upkeep_due: Micros,
     rng: Rng,
     steps_this_second: u64,
@@ -124,6 +127,7 @@ impl World {
             policy: Policy::default(),
             machines: Vec::new(),
             joiners: Vec::new(),
+            repaired: BTreeSet::new(),
             upkeep_due: UPKEEP,
             on_start: Box::new(|_| {}),
             steps_this_second: 0,
@@ -284,7 +288,10 @@ impl World {
                 Report::BadFrame(..) => return Err(Checker::Stop.violation(report)),
                 Report::Host(News::LogDamaged(_)) => "log: starts with lost entries",
                 Report::Host(News::CopyRestored(_)) => "log: headers restored",
-                Report::Host(News::Repair { .. }) => "log: reports of repairs",
+                Report::Host(News::Repair { range, .. }) => {
+                    self.repaired.insert(range);
+                    "log: reports of repairs"
+                }
                 Report::Host(News::Dropped { .. }) => "log: torn ends dropped",
                 Report::Relayed(_) => "network: detours",
                 _ => continue,

@@ -1,15 +1,16 @@
 //! What an operator does to a cluster.
 
 use std::fmt::Debug;
+use std::rc::Rc;
 
 use bytes::Bytes;
 use quorate_range_cluster::Node;
 use quorate_range_placement::recovery::Loss;
-use quorate_range_placement::{NodeNumber, Policy, Span};
+use quorate_range_placement::{Descriptor, NodeNumber, Policy, Span};
 use quorate_range_txn::{Isolation, ScanOptions};
 
 use super::{MS, PATIENCE_MS, World};
-use crate::checks::{Checked, Found, History, ensure};
+use crate::checks::{Checked, Checker, Found, History, ensure};
 use crate::clients::{Script, Step, Write};
 
 impl World {
@@ -17,12 +18,12 @@ impl World {
     pub(crate) fn command<T: 'static, E: Debug + 'static>(
         &mut self,
         name: &str,
-        command: impl AsyncFnOnce(Node) -> Result<T, E> + Clone + 'static,
+        command: impl AsyncFn(Node) -> Result<T, E> + 'static,
     ) -> Checked<T> {
-        let deadline = self.now() + PATIENCE_MS * MS;
+        let (command, deadline) = (Rc::new(command), self.now() + PATIENCE_MS * MS);
         loop {
-            let (node, attempt) = (self.any_node(), command.clone());
-            let pending = self.spawn(node, async |client| attempt(client.node).await);
+            let (node, attempt) = (self.any_node(), Rc::clone(&command));
+            let pending = self.spawn(node, async move |client| attempt(client.node).await);
             let error = match self.join(&pending)? {
                 Some(Ok(result)) => return Ok(result),
                 other => other.and_then(Result::err),
@@ -44,7 +45,26 @@ impl World {
 
     pub(crate) fn set_policy(&mut self, change: impl FnOnce(&mut Policy)) -> Checked {
         let policy = self.draft_policy(change);
-        self.command("a new policy", async move |node| node.set_policy(policy).await)
+        self.command("a new policy", async move |node| node.set_policy(policy.clone()).await)
+    }
+
+    /// Waits for leaders. A write that a power failure has torn can prevent one, if a destroyed node
+    /// may have had the only other copy. The node then rightly asks for a recovery.
+    pub(crate) fn is_blocked_by_torn_write(&mut self) -> Checked<bool> {
+        let are_led = self.run_until("all ranges have leaders", 100, |world| {
+            world.replicas.ranges().all(|range| world.leader(range.id).is_some())
+        });
+        let Err(violation) = are_led else { return Ok(false) };
+        let nodes = self.nodes();
+        let is_explained = |range: &Descriptor| {
+            self.leader(range.id).is_some()
+                || (self.repaired.contains(&range.id)
+                    && range.nodes().any(|it| !nodes.contains(&it)))
+        };
+        let is_blocked =
+            violation.checker == Checker::Liveness && self.replicas.ranges().all(is_explained);
+        self.journal.count("recoveries: after a torn write", is_blocked.into());
+        if is_blocked { Ok(true) } else { Err(violation) }
     }
 
     /// Destroys more nodes than the ranges can bear. The checks forget what only those nodes had.
@@ -52,7 +72,8 @@ impl World {
         self.history.borrow().check(&self.journal)?;
         nodes.iter().for_each(|&node| self.destroy(node));
         self.joiners.clear();
-        self.replicas.begin_recovery(nodes);
+        self.replicas
+            .begin_recovery(self.machines.iter().filter(|it| it.is_gone).map(|it| it.number));
         let mut processes = self.machines.iter().flat_map(|machine| &machine.process);
         processes.try_for_each(|it| self.replicas.check_applied(&it.node, &mut History::default()))
     }
