@@ -113,6 +113,12 @@ pub(crate) async fn apply(
     let cluster = shared.profile().roster().map(|roster| roster.cluster);
     for address in &sponsors {
         let reply = admin::ask::<Arc<Roster>>(&shared.dialer, address, cluster, &order).await;
+        // An earlier application may have succeeded just before the cluster lost its quorum.
+        if let Some(seat) =
+            reply.as_ref().ok().and_then(|it| Seat::of(incarnation, it.from.roster()?))
+        {
+            return Ok(seat);
+        }
         match reply.map(|reply| reply.result) {
             Ok(Ok(roster)) => return Seat::of(incarnation, &roster).ok_or(Obstacle::GivenUp),
             Ok(Err(refusal @ (Refusal::Closed { .. } | Refusal::OtherCluster(_)))) => {

@@ -151,6 +151,14 @@ async fn nodes_and_init_need_certificates_of_the_cluster() {
     a.put("secret").await;
     assert!(b.has("secret").await);
     assert!(try_ask(&b.http, "GET", "/livez", &[], "").await.is_err(), "the port needs TLS");
+
+    let mut c = Node::new();
+    c.flags.clone_from(&a.flags);
+    c.start();
+    assert!(c.has("secret").await);
+    assert_ended(&a.run("decommission 3").await, 1, "only one side uses TLS");
+    let doctor = a.run(&format!("doctor {}", flags(&ours).join(" "))).await;
+    assert_ended(&doctor, 0, &format!("node 2 ({}) (--cert-file) expires in 0 days", b.peer));
 }
 
 /// Each change of `stalls` silences the connections that exist, and leaves them open.

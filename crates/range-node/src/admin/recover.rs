@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
-use quorate_range_cluster::Node;
+use quorate_range_cluster::{AdminError, Node};
+use quorate_range_placement::recovery::Loss;
 use quorate_range_placement::{NodeNumber, RangeId};
 use serde::{Deserialize, Serialize};
 
@@ -13,6 +14,10 @@ use super::words::{abridged, listed};
 use super::{Order, Refusal, check_numbers};
 use crate::error::{NodeError, join};
 use crate::guest::{Guest, SpanName};
+
+/// How often, and after which pause, a recovery continues when a node has joined in its middle.
+const ATTEMPTS_MAX: u32 = 30;
+const ATTEMPT_PAUSE_MS: u64 = 500;
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) enum Action {
@@ -53,7 +58,7 @@ pub(super) async fn serve(
         Action::Plan => node.plan_recovery(&lost).await?,
         Action::Apply => {
             tracing::warn!("`quorate sql recover` gives up {}", listed("node", &lost));
-            node.recover(&lost).await?
+            apply(node, &lost).await?
         }
     };
     let names = guest.name_spans(&Vec::from_iter(losses.iter().map(|loss| loss.span.clone())));
@@ -62,6 +67,21 @@ pub(super) async fn serve(
         losses.map(|(it, keys)| NamedLoss { range: it.range, keys, survivor: it.survivor });
     let is_interrupted = roster.recovered < roster.version.recoveries;
     Ok(Report { is_interrupted, lost, losses: losses.collect() })
+}
+
+/// An application that has waited for the quorum succeeds as soon as the system range serves again.
+/// The recovery then needs the new node's answer, while that node still opens its data.
+async fn apply(node: &Node, lost: &[NodeNumber]) -> Result<Vec<Loss>, AdminError> {
+    let last_node = node.roster().last_node;
+    for _ in 1..ATTEMPTS_MAX {
+        match node.recover(lost).await {
+            Err(AdminError::Silent(new)) if new > last_node => {
+                node.runtime().sleep(ATTEMPT_PAUSE_MS).await
+            }
+            result => return result,
+        }
+    }
+    node.recover(lost).await
 }
 
 pub(crate) async fn run(flags: &RecoverFlags) -> Result<(), NodeError> {
