@@ -130,7 +130,8 @@ async fn begin(cluster: &mut Cluster, phase: Phase) {
         }
         Phase::Destroy => cluster.nodes[1].process = None,
         Phase::Decommission => {
-            print!("{}", output(cluster.admin("decommission 3 --no-wait")).await);
+            // The dead node leaves the roster too.
+            print!("{}", output(cluster.admin("decommission 2 3 --no-wait")).await);
         }
     }
 }
