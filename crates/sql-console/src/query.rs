@@ -155,10 +155,10 @@ impl Client for Output {
                 row.split_off(..length)
             })),
             Response::CopyOut(..) => {
-                self.current.columns = vec![json!({ "name": "line", "is_number": false })]
+                self.current.columns = vec![json!({ "name": "line", "is_number": false })];
             }
             Response::CopyData(line) => {
-                self.add_row([line.strip_suffix(b"\n").or(Some(line))].into_iter())
+                self.add_row([line.strip_suffix(b"\n").or(Some(line))].into_iter());
             }
             Response::Complete(tag) => self.end_statement(Some(tag)),
             Response::Notice(notice) => self.add(report(notice.severity.as_str(), &notice.report)),

@@ -76,10 +76,10 @@ impl Page {
         }
         match &self.wish {
             Wish::Overview if is_monitor => {
-                frame["points"] = self.samples.points(&mut self.slot).await.into()
+                frame["points"] = self.samples.points(&mut self.slot).await.into();
             }
             Wish::Ranges(selection) if is_monitor => {
-                frame["ranges"] = picture.ranges(selection, &rights)
+                frame["ranges"] = picture.ranges(selection, &rights);
             }
             Wish::Activity => frame["activity"] = samples.work().await.seen_with(&catalog, &rights),
             _ => {}

@@ -35,7 +35,7 @@ impl Context<'_> {
         let mut values = self.catalog().settings().0.clone();
         match (setting, value) {
             (Some(it), Some(text)) => {
-                drop(values.insert(it.name().into(), it.normalize(it.name(), text)?))
+                drop(values.insert(it.name().into(), it.normalize(it.name(), text)?));
             }
             (Some(it), None) => drop(values.remove(it.name())),
             (None, _) => values.clear(),

@@ -70,10 +70,9 @@ async fn a_rule_covers_all_storages_and_a_lost_sequence_asks_for_its_value() {
 }
 
 #[tokio::test]
-async fn an_emptied_catalog_avoids_the_rows_and_bans_that_remain() {
+async fn an_emptied_catalog_repeats_no_storage_or_row_id() {
     let mut cluster = two_zones().await;
     let session = &mut cluster.connect(0).await;
-    // This DDL bans the first epoch of node 1, which a new head would hand out again.
     rows(session, "CREATE TABLE old WITH (zones = a) AS SELECT 'old'").await;
     let old = rows(session, "SELECT 'old'::regclass::oid").await.remove(0);
     rows(session, "ALTER SYSTEM SET quorate.replicas = 1").await;
@@ -83,8 +82,15 @@ async fn an_emptied_catalog_avoids_the_rows_and_bans_that_remain() {
 
     let session = &mut lose_second_node(&mut cluster).await;
     assert_eq!(code(session.query("TABLE old").await), "42P01");
-    assert_eq!(rows(session, "CREATE TABLE new AS SELECT 'new'; TABLE new").await, ["new"]);
+    rows(session, "BEGIN; CREATE TABLE new AS SELECT 'new'; COMMIT").await;
+    assert_eq!(rows(session, "TABLE new").await, ["new"]);
     assert_eq!(rows(session, &format!("SELECT 'new'::regclass::oid > {old}")).await, ["t"]);
+    // The border of a split shows a row ID, which begins with the epoch.
+    rows(session, "ALTER SYSTEM SET quorate.range_max_bytes = '16kB'").await;
+    rows(session, "INSERT INTO new SELECT repeat('x', 1000) FROM generate_series(1, 20)").await;
+    let epochs =
+        "SELECT min(substring(start_key FROM '^/new/([0-9]+)')::int) > 100 FROM quorate.ranges";
+    becomes(session, epochs, "t").await;
     // The rules of the new catalog replace those of the old one.
     rows(session, "ALTER TABLE new SET (zones = c)").await;
     becomes(session, "SELECT DISTINCT table_name FROM quorate.obstacles", "new").await;

@@ -116,7 +116,7 @@ mod tests {
         for (lead_ms, times) in [(0, 0..900), (61_000, 900..1000)] {
             let mut history = History::default();
             times.for_each(|ms| {
-                history.at(51_000 + lead_ms).count(Effect::Read(1), Duration::from_millis(ms))
+                history.at(51_000 + lead_ms).count(Effect::Read(1), Duration::from_millis(ms));
             });
             history.list(10..11, lead_ms as f64).iter().for_each(|(_, it)| sum.add(it));
             history.at(2 * Traffic::SLOTS * Traffic::SLOT_MS);
