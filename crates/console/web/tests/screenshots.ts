@@ -101,6 +101,18 @@ async function overviewAndKeys(page: Page, url: string) {
   await save(page, "no-quorum", "light", 700);
 }
 
+async function shop(node: SqlNode, seconds: number) {
+  const end = Date.now() + seconds * 1000;
+  while (Date.now() < end) {
+    const texts = Array.from(
+      { length: 120 + 25 * Math.sin(Date.now() / 8000) },
+      (_, at) =>
+        `${at % 4 ? "SELECT * FROM orders" : "UPDATE orders SET id = id"} WHERE id = ${at * 70}`,
+    );
+    await Promise.all([node.sql(...texts), setTimeout(500)]);
+  }
+}
+
 /** A shop that grows from three nodes to six. */
 async function growth(page: Page, node: SqlNode) {
   await node.sql("ALTER SYSTEM SET quorate.range_max_bytes = '512kB'");
@@ -110,26 +122,24 @@ async function growth(page: Page, node: SqlNode) {
     payments: 4000,
     products: 900,
   })) {
+    const inserts = Array.from(
+      { length: rows / 100 },
+      (_, at) =>
+        `INSERT INTO ${name} SELECT ${at * 100} + generate_series(1, 100), repeat('x', 400)`,
+    );
     await node.sql(
       `CREATE TABLE ${name} (id int PRIMARY KEY, note text)`,
-      `INSERT INTO ${name} SELECT generate_series(1, ${rows}), repeat('x', 400); ANALYZE ${name}`,
+      ...inserts,
+      `ANALYZE ${name}`,
     );
   }
+  await node.sql("ALTER SYSTEM SET quorate.move_rate = '64kB'");
+  await shop(node, LOAD_S);
+  await Promise.all([shop(node, 20), sqlNodes(sandbox, ZONES, node)]);
   await logIn(page, "postgres", "");
-  await node.sql("ALTER SYSTEM SET quorate.move_rate = '96kB'");
-  for (let second = 0; second < LOAD_S; second++) {
-    if (second === LOAD_S - 20) await sqlNodes(sandbox, ZONES, node);
-    const texts = Array.from(
-      { length: 60 + 15 * Math.sin(second / 8) },
-      (_, at) =>
-        `${at % 4 ? "SELECT * FROM orders" : "UPDATE orders SET note = 'paid'"} WHERE id = ${at * 140 + second}`,
-    );
-    await Promise.all([node.sql(...texts), setTimeout(1000)]);
-  }
+  await shows(card(page, "Moves"), "Moves from");
   await save(page, "sql-console", "light", 960);
   await open(page, "Ranges");
-  await page.getByRole("link", { name: "orders" }).click();
-  await shows(page.locator("h1"), "orders");
   await page.locator(".map .arriving").first().waitFor();
   await save(page, "sql-ranges", "dark", 760);
 }

@@ -63,7 +63,7 @@ function Console({ leave }: { leave: (note: string) => void }) {
   const aside = (
     <>
       <ConnectionBadge connection={connection} />
-      <span class="quiet user">{frame?.user}</span>
+      <span class="quiet user cut">{frame?.user}</span>
       <button type="button" onClick={() => leave(WELCOME)}>
         Log out
       </button>

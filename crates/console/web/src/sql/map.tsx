@@ -28,7 +28,10 @@ export function RangeMap({ ranges, cluster }: { ranges: Range[]; cluster: Cluste
   return (
     <>
       <Scroll label="Map of replicas">
-        <div class="map" style={{ "--columns": String(ranges.length) }}>
+        <div
+          class={nodes.length > ALL_NODES_MAX ? "map dense" : "map"}
+          style={{ "--columns": String(ranges.length) }}
+        >
           <div
             class={ranges.length > NAMED_COLUMNS_MAX ? "lane names turned" : "lane names"}
             aria-hidden="true"
@@ -40,11 +43,11 @@ export function RangeMap({ ranges, cluster }: { ranges: Range[]; cluster: Cluste
           </div>
           {byZone(nodes).map(([zone, nodes]) => (
             <div key={zone} class="band">
+              {zone && <small class="quiet">Zone {zone}</small>}
               {nodes.map((node) => (
                 <div key={node.id} class="lane">
-                  <span title={`${node.address} ${zone}`}>
-                    <b class={node.report ? undefined : "failing"}>Node {node.id}</b>{" "}
-                    <span class="quiet">{zone}</span>
+                  <span title={node.address} class={node.report ? undefined : "failing"}>
+                    Node {node.id}
                   </span>
                   {replicas(node).map(({ name, role, column }) => (
                     <i

@@ -32,7 +32,7 @@ export function Zones({ cluster: { nodes } }: { cluster: Cluster }) {
               .slice(0, ZONE_NODES_MAX)
               .map((node) => (
                 <li key={node.id}>
-                  <span class="text">
+                  <span class="cut" title={node.address}>
                     <b>Node {node.id}</b> <span class="quiet">{node.address}</span>
                   </span>
                   <State node={node} />
