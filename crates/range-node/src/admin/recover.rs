@@ -76,7 +76,7 @@ async fn apply(node: &Node, lost: &[NodeNumber]) -> Result<Vec<Loss>, AdminError
     for _ in 1..ATTEMPTS_MAX {
         match node.recover(lost).await {
             Err(AdminError::Silent(new)) if new > last_node => {
-                node.runtime().sleep(ATTEMPT_PAUSE_MS).await
+                node.runtime().sleep(ATTEMPT_PAUSE_MS).await;
             }
             result => return result,
         }
