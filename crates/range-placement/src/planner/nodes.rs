@@ -165,7 +165,7 @@ impl Node<'_> {
     }
 }
 
-fn liveness(survey: &Survey, node: &NodeRecord) -> Liveness {
+pub(super) fn liveness(survey: &Survey, node: &NodeRecord) -> Liveness {
     let dead_after_ms = survey.policy.settings.dead_after_ms;
     match (node.state, survey.nodes.get(&node.number)) {
         (NodeState::Lost, _) => Liveness::Dead,

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
+use super::nodes::{Liveness, liveness};
 use crate::{
     Descriptor, NodeRecord, NodeState, Policy, RangeId, Roster, Rule, SYSTEM_REPLICAS, Span, Survey,
 };
@@ -29,18 +30,22 @@ pub(super) fn effective_rule<'a>(survey: &'a Survey, range: &Descriptor) -> Cow<
     let counts = policy.spans.iter().map(|it| it.rule.replicas);
     let highest = counts.fold(policy.default.replicas, usize::max);
     if range.id != RangeId::SYSTEM {
-        return Cow::Owned(widen(&survey.roster, own.clone(), highest));
+        return Cow::Owned(widen(survey, range, own.clone(), highest));
     }
     // It holds no rows of tables, so it may use every zone.
     let least = Rule { zones: Vec::new(), ..policy.default.clone() };
-    Cow::Owned(widen(&survey.roster, least, highest.max(SYSTEM_REPLICAS)))
+    Cow::Owned(widen(survey, range, least, highest.max(SYSTEM_REPLICAS)))
 }
 
-/// Raises the number of replicas towards `wish`, unless that gives one zone a majority. Silent nodes
-/// count, so that a failure never lowers the result.
-fn widen(roster: &Roster, rule: Rule, wish: usize) -> Rule {
+/// Raises the number of replicas towards `wish`, unless that gives one zone a majority. A dead node
+/// counts while it is a voter, so that its death costs no further copy. Once it is replaced, it must not
+/// keep the range from shrinking for a decommission.
+fn widen(survey: &Survey, range: &Descriptor, rule: Rule, wish: usize) -> Rule {
     let mut zones = BTreeMap::<&str, usize>::new();
-    for node in eligible(roster, &rule) {
+    let counts = |node: &&NodeRecord| {
+        liveness(survey, node) != Liveness::Dead || range.voters().any(|it| it == node.number)
+    };
+    for node in eligible(&survey.roster, &rule).filter(counts) {
         *zones.entry(&node.zone).or_default() += 1;
     }
     let fits = |count: usize| {
