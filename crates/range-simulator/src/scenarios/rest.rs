@@ -65,7 +65,9 @@ fn a_resting_group_serves_although_the_disk_of_its_leader_hangs() -> Checked {
 fn a_returning_node_catches_up_with_a_resting_group() -> Checked {
     let mut scene = Scene::new(3)?;
     scene.partition(&[N3], LONG);
-    scene.put(N1, &["a"])?;
+    // Node 3 does not know the right half, so it cannot wake that by itself.
+    scene.split("m")?;
+    scene.put(N1, &["a", "x"])?;
     scene.await_rest()?;
     scene.heal()?;
     scene.run_for(500 * MS)?;
