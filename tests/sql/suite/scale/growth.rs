@@ -130,8 +130,7 @@ async fn begin(cluster: &mut Cluster, phase: Phase) {
         }
         Phase::Destroy => cluster.nodes[1].process = None,
         Phase::Decommission => {
-            // The dead node leaves the roster too.
-            print!("{}", output(cluster.admin("decommission 2 3 --no-wait")).await);
+            print!("{}", output(cluster.admin("decommission 3 --no-wait")).await);
         }
     }
 }
