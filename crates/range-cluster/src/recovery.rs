@@ -91,8 +91,8 @@ impl Shared {
                     break;
                 }
                 add_losses(&mut losses, now.losses);
-                if !is_system_lost && !(self.is_recovering() && excludes_all(&self.roster(), lost))
-                {
+                let has_begun = self.is_recovering() && excludes_all(&self.roster(), lost);
+                if !is_system_lost && !has_begun {
                     // The next round repeats it, if the system range is still electing its leader.
                     let _ =
                         self.change_system(system::Command::BeginRecovery(findings.recovery)).await;

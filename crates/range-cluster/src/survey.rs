@@ -10,6 +10,7 @@ use quorate_range_placement::{
 };
 use serde::{Deserialize, Serialize};
 
+use crate::load::Load;
 use crate::questions::{Question, Reply};
 use crate::shared::{Shared, lock};
 
@@ -110,7 +111,7 @@ impl Shared {
 
     fn report_on(&self, status: RangeStatus) -> RangeReport {
         let (range, leads) = (status.descriptor.id, status.serves && !status.is_suspended);
-        let load = leads.then(|| self.loads.of(range)).unwrap_or_default();
+        let load = if leads { self.loads.of(range) } else { Load::default() };
         RangeReport {
             descriptor: status.descriptor,
             term: status.term,

@@ -102,7 +102,7 @@ fn run(world: &mut World, seed: u64, mut rng: Rng) -> Checked {
     world.await_rest()
 }
 
-/// Most of the nodes. One that is not leaving survives.
+/// Most of the nodes. An active node survives.
 fn doomed_nodes(world: &mut World, rng: &mut Rng) -> Option<Vec<NodeNumber>> {
     let survivor = world.any_node();
     world.roster().node(survivor).filter(|node| node.state == NodeState::Active)?;
