@@ -43,6 +43,7 @@ pub(super) fn repair(draft: &mut Draft<'_>) -> Progress {
     let mut progress = Progress::Done;
     for (defect, _, _, at) in queue {
         let range = &draft.ranges[at];
+        let mut repair = Repair { draft, range, obstacles: Vec::new() };
         if draft.has_quorum(range) && !draft.is_ready(range) {
             // Any move under way shows the other defects for a while.
             if range.is_busy
@@ -50,9 +51,9 @@ pub(super) fn repair(draft: &mut Draft<'_>) -> Progress {
             {
                 progress = Progress::Copying;
             }
+            draft.obstacles.extend(repair.lasting_obstacles());
             continue;
         }
-        let mut repair = Repair { draft, range, obstacles: Vec::new() };
         let (action, obstacles) = (repair.next_action(), repair.obstacles);
         draft.obstacles.extend(obstacles);
         if let Some(action) = action {
@@ -177,6 +178,14 @@ impl Repair<'_> {
             Some(Action::Move { add, .. }) if add == Some(draft.nodes[learner].number) => action,
             _ => Some(draft.movement(None, Some(learner))),
         }
+    }
+
+    /// What neither a running step nor an election will resolve.
+    fn lasting_obstacles(mut self) -> Vec<Obstacle> {
+        if self.range.voters.len() <= self.range.rule.replicas && self.outsiders().next().is_none() {
+            self.replace();
+        }
+        self.obstacles
     }
 
     /// Gives up a copy that answers only if all others answer too.
