@@ -117,9 +117,7 @@ impl Shared {
             let answer = match call {
                 Call::Transaction(request) => {
                     let Some(transactions) = shared.transactions() else { return };
-                    if let Some((range, key)) = request.target() {
-                        shared.loads.count(range, key);
-                    }
+                    shared.loads.count(&request);
                     Answer::Transaction(transactions.serve(request).await)
                 }
                 Call::System(call, witness) => {

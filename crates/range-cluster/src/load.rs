@@ -5,14 +5,16 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
-use quorate_range_placement::{Descriptor, RangeId};
+use quorate_range_mvcc::is_single_key;
+use quorate_range_placement::{Descriptor, RangeId, Span};
+use quorate_range_txn::Request;
 use serde::{Deserialize, Serialize};
 
 use crate::shared::{Shared, lock};
 
 /// One of this many requests counts, so that most take no lock.
 const SAMPLED_ONE_IN: u64 = 8;
-/// Keys that a range keeps of each window.
+/// Samples that a range keeps of each window.
 const KEYS_MAX: u64 = 64;
 /// A range is calm below this part of the load of a hot one. So a merged range is far from splitting.
 const CALM_DIVISOR: u64 = 8;
@@ -36,7 +38,7 @@ struct Meter {
     /// Whether this node has counted since the window began.
     is_window_whole: bool,
     samples: u64,
-    keys: Vec<Bytes>,
+    keys: Vec<Span>,
     /// The median key of the last window, if that was hot.
     median: Option<Bytes>,
 }
@@ -45,14 +47,15 @@ impl Meter {
     /// Returns where to split. The last window's median must divide this one too: a hot spot that
     /// moves, such as the end of a table, would gain nothing.
     fn end_window(&mut self, range: &Descriptor, window_ms: u64, hot: u64) -> Option<Bytes> {
-        let Self { load, is_window_whole, samples, mut keys, median } = std::mem::take(self);
+        let Self { load, is_window_whole, samples, keys, median } = std::mem::take(self);
         (self.load, self.is_window_whole) = (load, true);
         if !is_window_whole {
             return None;
         }
         // Scans that only pass through would be cheaper after a merge.
         let kept = keys.len().max(1) as u64;
-        keys.retain(|key| *key != range.span.start);
+        let is_aimed = |keys: &Span| keys.start != range.span.start || is_single_key(keys);
+        let mut keys = Vec::from_iter(keys.into_iter().filter(is_aimed).map(|keys| keys.start));
         let rate = samples * SAMPLED_ONE_IN * 1000 * keys.len() as u64 / kept / window_ms.max(1);
         let calm_ms = if rate > hot / CALM_DIVISOR { 0 } else { load.calm_ms + window_ms };
         self.load = Load { requests_per_second: rate, calm_ms };
@@ -69,20 +72,21 @@ impl Meter {
 }
 
 impl Loads {
-    pub(crate) fn count(&self, range: RangeId, key: &[u8]) {
+    pub(crate) fn count(&self, request: &Request) {
         // A fixed stride would keep meeting the same step of each transaction.
         let draw =
             self.requests.fetch_add(1, Ordering::Relaxed).wrapping_mul(0x9e37_79b9_7f4a_7c15);
         if draw > u64::MAX / SAMPLED_ONE_IN {
             return;
         }
+        let Some((range, keys)) = request.target() else { return };
         let mut ranges = lock(&self.ranges);
         let Some(meter) = ranges.get_mut(&range) else { return };
         meter.samples += 1;
         if meter.samples <= KEYS_MAX {
-            meter.keys.push(Bytes::copy_from_slice(key));
+            meter.keys.push(keys);
         } else if let Some(kept) = meter.keys.get_mut((draw % meter.samples) as usize) {
-            *kept = Bytes::copy_from_slice(key);
+            *kept = keys;
         }
     }
 

@@ -17,11 +17,13 @@ use crate::{Edges, Error, MovedLock, Ticket};
 pub struct Request(pub(crate) Question);
 
 impl Request {
-    /// The range and the first key, if it is a client's read or write.
-    pub fn target(&self) -> Option<(RangeId, &Bytes)> {
+    /// The range and the first key or span, if it is a client's read or write.
+    pub fn target(&self) -> Option<(RangeId, Span)> {
         let Question::Range { header, operation } = &self.0 else { return None };
         let key = match operation {
-            Operation::Read(query) | Operation::Reduce { query, .. } => &query.spans.first()?.start,
+            Operation::Read(query) | Operation::Reduce { query, .. } => {
+                return Some((header.range, query.spans.first()?.clone()));
+            }
             Operation::Lock(request) => &request.want.key,
             Operation::LockAll(request) | Operation::LockFree { request, .. } => {
                 &request.wants.first()?.key
@@ -30,7 +32,7 @@ impl Request {
             | Operation::Prepare { prepare: Prepare { claims, .. }, .. } => &claims.first()?.key,
             _ => return None,
         };
-        Some((header.range, key))
+        Some((header.range, Span::of_key(key)))
     }
 }
 

@@ -175,6 +175,15 @@ fn a_hot_spot_that_moves_on_causes_no_split() -> Checked {
 }
 
 #[test]
+fn a_hot_row_counts_as_load_even_if_it_begins_its_range() -> Checked {
+    let mut scene = planned(3, &[""])?;
+    scene.split("0007")?;
+    scene.read_hotly(|_| 7)?;
+    assert!(scene.survey(N1)?.ranges[2].requests_per_second > 700);
+    Ok(())
+}
+
+#[test]
 fn a_replica_that_differs_is_found_and_replaced_even_if_it_leads() -> Checked {
     let mut scene = planned(3, &[""])?;
     scene.run_for(700 * MS)?;
