@@ -360,7 +360,10 @@ impl Core {
         let own = self.shared.process.node;
         match notice {
             Notice::Changed(status) => self.shared.learn().replica_changed(status, own, self.now),
-            Notice::Removed(range) => self.shared.learn().replica_removed(range),
+            Notice::Removed(range) => {
+                self.shared.learn().replica_removed(range);
+                self.transactions.removed(range);
+            }
             Notice::Checked(checkpoint) => self.shared.keep_checkpoint(checkpoint),
             Notice::Split { left, right } => {
                 self.transactions.split(&left, &right);

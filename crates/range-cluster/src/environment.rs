@@ -139,7 +139,29 @@ impl Environment for NodeEnvironment {
 
     fn view(&self, range: RangeId) -> Option<RangeView> {
         let (applied, data) = self.0.states.view(range)?;
-        Some(RangeView { data, descriptor: (*applied.descriptor).clone(), state: applied.state })
+        Some(RangeView {
+            data,
+            descriptor: (*applied.descriptor).clone(),
+            state: applied.state,
+            applied: applied.last.index.0,
+        })
+    }
+
+    fn journal(&self) -> &mvcc::Journal {
+        self.0.states.journal()
+    }
+
+    fn replicas(&self) -> Vec<Arc<Descriptor>> {
+        let known = self.0.known();
+        known.replicas.range(RangeId::FIRST..).map(|(_, it)| Arc::clone(&it.descriptor)).collect()
+    }
+
+    fn nearest(&self, route: &Route) -> NodeNumber {
+        let (known, own) = (self.0.known(), self.0.process.node);
+        let zone = |node| known.roster.node(node).map(|record| &record.zone);
+        let answering = route.descriptor.voters().filter(|&node| known.reaches(node));
+        let closeness = |&node: &_| (node == own, zone(node) == zone(own), node == route.leader);
+        answering.max_by_key(closeness).unwrap_or(route.leader)
     }
 
     fn storage_failed(&self, error: mvcc::StorageError) {

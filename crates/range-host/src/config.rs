@@ -33,6 +33,8 @@ pub struct Config {
     pub flush_interval_ms: u64,
     /// Bytes of entries that may wait for the log or to be applied. Further ones are refused.
     pub backlog_bytes_max: usize,
+    /// Bytes for the keys of the latest writes. A reader of older changes must scan.
+    pub journal_bytes: usize,
     /// Bytes that one step reads, sends or applies for one range.
     pub slice_bytes: usize,
     /// Bytes of log that always stay, so that a new leader can serve a follower that lags a little.
@@ -60,6 +62,7 @@ impl Config {
             flush_bytes: (memory_bytes / 16).min(32 << 20),
             flush_interval_ms: 2000,
             backlog_bytes_max: (memory_bytes / 16).min(64 << 20),
+            journal_bytes: memory_bytes / 64,
             slice_bytes: 512 << 10,
             log_bytes_min: 64 << 20,
             // With the smallest entries, the log's index takes a tenth of the log's size.
@@ -77,6 +80,7 @@ impl Config {
             flush_bytes: 8 << 10,
             flush_interval_ms: 500,
             backlog_bytes_max: 64 << 10,
+            journal_bytes: 2 << 10,
             slice_bytes: 512,
             log_bytes_min: 2 * segment_bytes,
             log_bytes_max: 8 * segment_bytes,

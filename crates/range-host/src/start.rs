@@ -7,6 +7,7 @@ use std::sync::Arc;
 use quorate_disk::Disk;
 use quorate_engine::{Engine, Flusher};
 use quorate_raft::GroupId;
+use quorate_range_mvcc::Journal;
 use quorate_range_mvcc::RangeState;
 use quorate_range_placement::{Process, RangeId, ReplicaId, Roster, system};
 use quorate_wal::shared::{GroupLog, GroupWrite, SharedWal};
@@ -94,7 +95,7 @@ pub fn start(setup: &Setup, now_ms: impl FnOnce() -> u64) -> Result<Started, Hos
     let Setup { disk, directory, process, config, .. } = setup;
     let Engine { writer, mut flusher, reader } =
         Engine::open(Arc::clone(disk), &directory.join("data"), config.engine)?;
-    let states = States::new(reader);
+    let states = States::new(reader, Journal::new(config.journal_bytes));
     let snapshots = SnapshotFiles::open(Arc::clone(disk), directory)?;
     let mut applier =
         Applier::open(process.node, writer, states.clone(), snapshots.clone(), config.slice_bytes)?;

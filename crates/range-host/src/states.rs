@@ -6,7 +6,7 @@ use std::sync::{Arc, RwLock};
 
 use quorate_engine::{Reader, View, Writer};
 use quorate_raft::EntryId;
-use quorate_range_mvcc::RangeState;
+use quorate_range_mvcc::{Journal, RangeState};
 use quorate_range_placement::{Descriptor, MergeRole, RangeId};
 
 use crate::record::Record;
@@ -40,6 +40,7 @@ impl Applied {
 #[derive(Clone)]
 pub struct States {
     reader: Reader,
+    journal: Journal,
     /// The engine publishes only under this lock, so its views match the entries.
     replicas: Arc<RwLock<BTreeMap<RangeId, Applied>>>,
     /// No replica is larger. It spares an idle node the search for one.
@@ -47,8 +48,8 @@ pub struct States {
 }
 
 impl States {
-    pub(crate) fn new(reader: Reader) -> Self {
-        Self { reader, replicas: Arc::default(), bytes_max: Arc::default() }
+    pub(crate) fn new(reader: Reader, journal: Journal) -> Self {
+        Self { reader, journal, replicas: Arc::default(), bytes_max: Arc::default() }
     }
 
     /// A replica and the engine's rows, at the same moment.
@@ -78,6 +79,11 @@ impl States {
         replicas.values().filter(|it| it.state.bytes() > bytes).cloned().collect()
     }
 
+    /// Where the replicas have written lately.
+    pub fn journal(&self) -> &Journal {
+        &self.journal
+    }
+
     /// The size of the engine's files.
     pub fn disk_bytes(&self) -> u64 {
         self.reader.disk_bytes()
@@ -92,6 +98,7 @@ impl States {
     ) {
         let mut replicas = self.replicas.write().expect("no holder panics");
         writer.publish();
+        self.journal.publish();
         for range in changed {
             match records.get(range).filter(|record| record.replacing.is_none()) {
                 Some(record) => {

@@ -4,12 +4,13 @@ use bytes::Bytes;
 use quorate_engine::Writer;
 use quorate_range_placement::{Span, Timestamp};
 
+use crate::journal::Written;
 use crate::key_state::new_steps;
 use crate::store::{Batch, Slot};
 use crate::{
-    COMMAND_BYTES_MAX, Claim, Command, CommitOne, Decision, Direction, Expect, Intent, KeyState,
-    Outcome, Prepare, RangeState, Record, Refusal, Step, StorageError, Store, TransactionMeta,
-    Verdict, Void, prune,
+    COMMAND_BYTES_MAX, Claim, Command, CommitOne, Decision, Direction, Expect, Intent, Journal,
+    KeyState, Outcome, Prepare, RangeState, Record, Refusal, Step, StorageError, Store,
+    TransactionMeta, Verdict, Void, prune,
 };
 
 // These limits decide outcomes, so all replicas must agree on them.
@@ -31,6 +32,7 @@ pub fn apply(
     writer: &mut Writer,
     span: &Span,
     state: &mut RangeState,
+    journal: &Journal,
     command: &Command,
 ) -> Result<Outcome, StorageError> {
     if !command.is_within(span) {
@@ -42,6 +44,8 @@ pub fn apply(
         Err(Stop::Refused(refusal)) => Outcome::Refused(refusal),
         Err(Stop::Storage(error)) => return Err(error),
     };
+    journal.append(&store.notes);
+    store.state.newest_version = store.state.newest_version.max(store.notes.newest);
     *state = store.state;
     Ok(outcome)
 }
@@ -216,6 +220,9 @@ impl Store<'_, &mut Writer> {
 
         let (mut run, mut run_bytes) = (Vec::new(), 0);
         for intent in staged {
+            if intent.claim.is_write() {
+                self.notes.add_key(&intent.claim.key, Written::Intents, &self.gap);
+            }
             if !prepare.batched || !intent.is_first {
                 self.store_separately(&prepare.meta, intent);
                 continue;

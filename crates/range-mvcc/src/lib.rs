@@ -2,9 +2,11 @@
 #![forbid(unsafe_code)]
 
 mod apply;
+mod changes;
 mod command;
 mod garbage;
 mod intent;
+mod journal;
 mod key_state;
 mod layout;
 mod read;
@@ -15,14 +17,17 @@ mod state;
 mod store;
 mod survey;
 mod transaction;
+mod writers;
 
 pub use apply::apply;
+pub use changes::{ChangePage, ChangeQuery, ChangeStop, KeyChange};
 pub use command::{
     COMMAND_BYTES_MAX, Claim, Command, CommitOne, FIRST_DATA_BYTE, KEY_BYTES_MAX, Outcome, Prepare,
     Refusal, Target, VALUE_BYTES_MAX, Verdict,
 };
 pub use garbage::{GarbagePage, StoredKey};
 pub use intent::{Change, Expect, Intent, LockMode, Seen, Step, prune};
+pub use journal::{Journal, JournalPosition};
 pub use key_state::{KeyState, Version};
 pub use layout::{StorageError, stored_spans};
 pub use read::{Fate, Filter, OwnWrites, Page, Query, Row, Selection};
@@ -34,3 +39,4 @@ pub use survey::{DeadSpan, Survey};
 pub use transaction::{
     Decision, Epoch, Pass, Record, Sequence, TransactionId, TransactionMeta, Void,
 };
+pub use writers::Writers;

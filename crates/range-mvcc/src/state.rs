@@ -14,6 +14,8 @@ pub struct RangeState {
     /// Records of transactions that began before this may be gone. At most `horizon`.
     pub(crate) collected: Timestamp,
     pub(crate) last_commit_one: Timestamp,
+    /// No stored version is later.
+    pub(crate) newest_version: Timestamp,
     pub(crate) bytes: u64,
     /// While this is false, the lookup of a key needs no search for a batch.
     pub(crate) has_batches: bool,
@@ -41,10 +43,12 @@ impl RangeState {
 
     /// Takes over a neighbour's keys. The merged range refuses all that either side refused.
     pub fn absorb(&mut self, other: &Self) {
-        let Self { horizon, collected, last_commit_one, bytes, has_batches, bans } = other;
+        let Self { horizon, collected, last_commit_one, newest_version, bytes, has_batches, bans } =
+            other;
         self.horizon = self.horizon.max(*horizon);
         self.collected = self.collected.max(*collected);
         self.last_commit_one = self.last_commit_one.max(*last_commit_one);
+        self.newest_version = self.newest_version.max(*newest_version);
         self.bytes += bytes;
         self.has_batches |= has_batches;
         bans.iter().for_each(|&pass| self.ban(pass));
@@ -52,7 +56,7 @@ impl RangeState {
 
     /// A timestamp that was handed out, and that is not far behind the range's newest version.
     pub fn recent_timestamp(&self) -> Timestamp {
-        self.horizon.max(self.last_commit_one)
+        self.horizon.max(self.last_commit_one).max(self.newest_version)
     }
 
     pub(crate) fn ban(&mut self, pass: Pass) {

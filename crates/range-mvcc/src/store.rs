@@ -9,6 +9,7 @@ use quorate_range_placement::{Span, Timestamp};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use crate::journal::{Notes, Written};
 use crate::key_state::Head;
 use crate::layout::{Table, decode, encode, history_key, record_key};
 use crate::{
@@ -29,6 +30,8 @@ pub struct Store<'a, D> {
     /// Keys that are known to have no head and no separate intent. It must not outlast a loop
     /// that writes such keys.
     pub(crate) gap: Span,
+    /// Where a command has written.
+    pub(crate) notes: Notes,
 }
 
 struct BatchSearch {
@@ -91,7 +94,14 @@ impl Slot {
 impl<'a, D: Deref<Target: Read>> Store<'a, D> {
     /// The three arguments must describe the same moment.
     pub fn new(data: D, span: &'a Span, state: &RangeState) -> Self {
-        Self { data, span, state: state.clone(), search: None, gap: Span::default() }
+        Self {
+            data,
+            span,
+            state: state.clone(),
+            search: None,
+            gap: Span::default(),
+            notes: Notes::default(),
+        }
     }
 
     /// Speeds up the lookups of many ascending keys, of which this is the one at `index`. A bulk load
@@ -290,6 +300,9 @@ impl Store<'_, &mut Writer> {
     ) -> Result<(), StorageError> {
         if let Some(replaced) = head.commit(steps, at, void) {
             self.put(Slot::new(history_key(key, at), None), &replaced);
+        }
+        if head.newest.at == at {
+            self.notes.add_key(key, Written::Versions(at), &self.gap);
         }
         if head.newest.value.is_none() {
             let (vacant, _) = self.load::<()>(Table::Vacant.key(key))?;

@@ -217,6 +217,11 @@ impl MetricsPage {
         self.counter("lock_waits", "Locks granted after a wait", stats.lock_waits);
         self.counter("deadlocks", "Waits ended to break a deadlock", stats.deadlocks);
         self.counter("pushes", "Requests of readers to postpone a commit", stats.pushes);
+        self.counter(
+            "stale_reads",
+            "Pages that replicas read for stale reads",
+            stats.replica_reads,
+        );
         self.counter("recoveries", "Abandoned transactions that were settled", stats.recoveries);
         self.counter("collected_rows", "Old rows proposed for collection", stats.collected_rows);
     }

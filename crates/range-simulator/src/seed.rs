@@ -139,6 +139,7 @@ pub(crate) fn settings(nodes: usize, rng: &mut Rng) -> Settings {
     host.flush_bytes = rng.pick(&[2 << 10, 8 << 10, 32 << 10]);
     host.flush_interval_ms = rng.pick(&[100, 500, 2000]);
     host.backlog_bytes_max = rng.pick(&[1 << 10, 64 << 10, 64 << 10]);
+    host.journal_bytes = rng.pick(&[300, 2 << 10, 1 << 20]);
     cluster.range_bytes_max = rng.pick(&[1 << 10, 4 << 10, 1 << 20, 1 << 20]);
     cluster.plan_interval_ms = rng.pick(&[100, 400, 1500]);
     cluster.load_window_ms = rng.pick(&[200, 1000]);

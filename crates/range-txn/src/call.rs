@@ -6,6 +6,7 @@ use bytes::Bytes;
 use quorate_range_mvcc::{Claim, Record, TransactionId};
 use quorate_range_placement::{Descriptor, Redirect, Route, Span, Unavailable};
 
+use crate::follower::Source;
 use crate::message::{Failure, Header, Operation, Question, Reply, WaitSite, Want};
 use crate::node::Node;
 use crate::{Conflict, Error, Request, Response, Task, Unreachable};
@@ -22,6 +23,7 @@ pub(crate) struct Call<'a> {
     /// The range of the last attempt, if that failed.
     failing: Option<Arc<Descriptor>>,
     waiter: Option<Waiter>,
+    source: Source,
     /// Whether an attempt without a reply may have had an effect, or may still have one.
     pub(crate) is_in_doubt: bool,
 }
@@ -49,8 +51,15 @@ impl<'a> Call<'a> {
             backoff_ms: 1,
             failing: None,
             waiter: None,
+            source: Source::Leader,
             is_in_doubt: false,
         }
+    }
+
+    pub(crate) fn reading(node: &'a Node, source: Source) -> Self {
+        let mut call = Self::new(node);
+        call.source = source;
+        call
     }
 
     /// A call whose operations may wait for locks, in all for at most `wait_ms`.
@@ -110,6 +119,12 @@ impl<'a> Call<'a> {
         route: &Route,
         operation: Operation,
     ) -> Result<Option<Reply>, Error> {
+        if self.source == Source::Nearest
+            && let Some(reply) = Box::pin(self.node.ask_nearest(route, operation.clone())).await
+        {
+            self.note_progress();
+            return Ok(Some(reply));
+        }
         let environment = &*self.node.environment;
         let range = route.descriptor.id;
         // The witness is read now, so after the operation's snapshot was received.

@@ -49,6 +49,14 @@ pub struct Config {
     pub eviction_interval_ms: u64,
     /// How often a leader looks for abandoned locks and intents.
     pub sweep_interval_ms: u64,
+    /// A node prepares its replicas for stale reads until this long after the last one.
+    pub closing_ms: u64,
+    /// How often it closes a timestamp meanwhile.
+    pub close_interval_ms: u64,
+    /// How long one replica may take for that.
+    pub close_timeout_ms: u64,
+    /// While some replicas close no timestamp, stale reads stay at their last one for this long.
+    pub straggling_ms: u64,
 }
 
 impl Default for Config {
@@ -76,6 +84,10 @@ impl Default for Config {
             handover_timeout_ms: 500,
             eviction_interval_ms: 200,
             sweep_interval_ms: 5000,
+            closing_ms: 3_600_000,
+            close_interval_ms: 500,
+            close_timeout_ms: 1000,
+            straggling_ms: 300_000,
         }
     }
 }
@@ -92,6 +104,7 @@ impl Config {
             parallel_requests_max: 3,
             decisions_max: 8,
             sweep_interval_ms: 1000,
+            closing_ms: 1500,
             ..Self::default()
         }
     }

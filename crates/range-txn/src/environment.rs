@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use quorate_engine::View;
-use quorate_range_mvcc::{Command, Outcome, RangeState, StorageError, Store};
+use quorate_range_mvcc::{Command, Journal, Outcome, RangeState, StorageError, Store};
 use quorate_range_placement::{
     Descriptor, NodeNumber, Process, RangeId, Redirect, Route, Timestamp, Unavailable, Witness,
 };
@@ -87,6 +87,15 @@ pub trait Environment: Send + Sync + 'static {
     /// `None` if the replica is absent, or a snapshot is replacing it.
     fn view(&self, range: RangeId) -> Option<RangeView>;
 
+    /// Has each write of this node's replicas before a view shows it.
+    fn journal(&self) -> &Journal;
+
+    /// The ranges of all replicas on this node.
+    fn replicas(&self) -> Vec<Arc<Descriptor>>;
+
+    /// The node with the closest replica that answers.
+    fn nearest(&self, route: &Route) -> NodeNumber;
+
     /// Stops the node, because a read failed.
     fn storage_failed(&self, error: StorageError);
 }
@@ -101,6 +110,7 @@ pub struct Leadership {
 }
 
 /// A replica at one moment of the apply order.
+#[derive(Clone)]
 pub struct RangeView {
     /// Its rows.
     pub data: View,
@@ -108,6 +118,8 @@ pub struct RangeView {
     pub descriptor: Descriptor,
     /// The rest of its state.
     pub state: RangeState,
+    /// The index of its last applied entry.
+    pub applied: u64,
 }
 
 impl RangeView {

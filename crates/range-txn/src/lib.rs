@@ -2,17 +2,21 @@
 #![forbid(unsafe_code)]
 
 mod call;
+mod changes;
 mod collect;
 mod config;
 mod coordinator;
 mod environment;
 mod error;
 mod extension;
+mod follower;
 mod leader;
 mod message;
 mod node;
 mod transactions;
+mod writers;
 
+pub use changes::Changes;
 pub use config::Config;
 pub use coordinator::{
     Batch, BusyKeys, Cursor, Existing, ExternalWait, Granted, Isolation, Locked, Purpose,
@@ -26,7 +30,7 @@ pub use extension::{Edges, Extension};
 pub use leader::{LockTable, MovedLock, Ticket};
 pub use message::{Request, Response};
 pub use quorate_range_mvcc::{
-    Direction, Epoch, FIRST_DATA_BYTE, Filter, KEY_BYTES_MAX, LockMode, Pass, Row, TransactionId,
-    VALUE_BYTES_MAX,
+    Direction, Epoch, FIRST_DATA_BYTE, Filter, KEY_BYTES_MAX, KeyChange, LockMode, Pass, Row,
+    TransactionId, VALUE_BYTES_MAX,
 };
 pub use transactions::{Stats, Transactions};

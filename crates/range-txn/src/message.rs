@@ -2,8 +2,9 @@
 
 use bytes::Bytes;
 use quorate_range_mvcc::{
-    Command, CommitOne, Decision, Fate, Filter, Outcome, OwnWrites, Page, Pass, Prepare, Query,
-    Record, Row, Seen, Sequence, StoredKey, TransactionId, TransactionMeta, Verdict, Void,
+    ChangePage, ChangeQuery, Command, CommitOne, Decision, Fate, Filter, Outcome, OwnWrites, Page,
+    Pass, Prepare, Query, Record, Row, Seen, Sequence, StoredKey, TransactionId, TransactionMeta,
+    Verdict, Void,
 };
 use quorate_range_placement::{
     NodeNumber, RangeId, Redirect, Span, Timestamp, Unavailable, Witness,
@@ -41,7 +42,6 @@ impl Request {
 pub struct Response(pub(crate) Result<Reply, Failure>);
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
-#[expect(clippy::large_enum_variant, reason = "nearly every question is of the large kind")]
 pub(crate) enum Question {
     /// To the leader of a range.
     Range { header: Header, operation: Operation },
@@ -55,6 +55,8 @@ pub(crate) enum Question {
     Handover { locks: Vec<MovedLock>, completes: Option<RangeId> },
     /// To the node's extension.
     Extension(Bytes),
+    /// A read of the past, to any replica of a range.
+    Replica { range: RangeId, query: Query, program: Option<Bytes> },
 }
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
@@ -106,6 +108,12 @@ pub(crate) enum Operation {
         around: Span,
         quota: Option<Quota>,
     },
+    Changes(ChangeQuery),
+    /// From a replica of this range that closes a timestamp.
+    Barrier {
+        range: RangeId,
+        span: Span,
+    },
 }
 
 impl Operation {
@@ -127,7 +135,8 @@ impl Operation {
                 prepare.claims.iter().all(|claim| range.contains(&claim.key))
             }
             Self::Propose(command) => command.is_within(range),
-            Self::Collection { span, .. } => range.covers(span),
+            Self::Collection { span, .. } | Self::Barrier { span, .. } => range.covers(span),
+            Self::Changes(query) => query.spans.iter().all(|span| range.covers(span)),
         }
     }
 
@@ -140,6 +149,8 @@ impl Operation {
                 | Self::Reduce { .. }
                 | Self::LockAll(_)
                 | Self::LockFree { .. }
+                | Self::Changes(_)
+                | Self::Barrier { .. }
         )
     }
 }
@@ -229,6 +240,9 @@ pub(crate) enum Reply {
         stopped_at: Option<Bytes>,
     },
     Extension(Bytes),
+    Changes(ChangePage),
+    /// An index of the range's log.
+    Applied(u64),
 }
 
 impl Reply {
@@ -320,7 +334,7 @@ pub(crate) enum Failure {
     Queued(Bytes),
     /// The read still waits for a commit.
     Delayed,
-    /// The transaction is already decided.
+    /// The transaction is already decided, or the barrier's range has merged away.
     Ended,
     TooOld,
     /// The leader needs another range.

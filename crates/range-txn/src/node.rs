@@ -5,12 +5,14 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, Weak};
 
 use futures_util::future::{Either, select};
 use futures_util::stream::{FuturesUnordered, StreamExt};
-use quorate_range_placement::NodeNumber;
+use quorate_range_mvcc::Page;
+use quorate_range_placement::{NodeNumber, Timestamp};
 
 use crate::coordinator::Registry;
+use crate::follower::Followed;
 use crate::leader::Tables;
 use crate::message::{Question, Reply};
-use crate::{Config, Environment, Extension, Request, Stats};
+use crate::{Config, Environment, Error, Extension, Request, Stats};
 
 /// No task holds two of the mutexes together, or one of them while it awaits or reads the engine.
 pub(crate) struct Node {
@@ -19,6 +21,7 @@ pub(crate) struct Node {
     pub(crate) extension: OnceLock<Weak<dyn Extension>>,
     tables: Mutex<Tables>,
     registry: Mutex<Registry>,
+    followed: Mutex<Followed>,
     stats: Mutex<Stats>,
 }
 
@@ -31,6 +34,7 @@ impl Node {
             extension: OnceLock::new(),
             tables,
             registry: Mutex::default(),
+            followed: Mutex::default(),
             stats: Mutex::default(),
         }
     }
@@ -43,6 +47,10 @@ impl Node {
         self.registry.lock().expect("no task panics while it changes the registry")
     }
 
+    pub(crate) fn followed(&self) -> MutexGuard<'_, Followed> {
+        self.followed.lock().expect("no task panics while it notes a replica")
+    }
+
     pub(crate) fn stats(&self) -> MutexGuard<'_, Stats> {
         self.stats.lock().expect("no task panics while it counts")
     }
@@ -51,8 +59,24 @@ impl Node {
         self.extension.get()?.upgrade()
     }
 
+    /// Runs a program of the extension. With `None`, the reader gets the page itself.
+    pub(crate) fn reduce(&self, page: &Page, program: &[u8]) -> Option<Reply> {
+        let output = self.extension()?.reduce(program, &page.rows)?;
+        (output.len() <= self.config.page_bytes_max)
+            .then(|| Reply::Reduced { output, stopped_at: page.stopped_at.clone() })
+    }
+
     pub(crate) fn now_ms(&self) -> u64 {
         self.environment.now_ms()
+    }
+
+    /// Fails if a commit could still get this timestamp, or a lower one.
+    pub(crate) async fn check_past(&self, at: Timestamp) -> Result<(), Error> {
+        let environment = &self.environment;
+        if environment.recent_timestamp() < Some(at) && environment.timestamp().await? < at {
+            return Err(Error::FutureTimestamp(at));
+        }
+        Ok(())
     }
 
     /// Sends a question that concerns no range, once.

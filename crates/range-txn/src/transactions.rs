@@ -5,12 +5,13 @@ use std::sync::{Arc, Weak};
 use bytes::Bytes;
 use quorate_range_placement::{Descriptor, KEY_END, NodeNumber, RangeId, Span, Timestamp};
 
+use crate::follower::Source;
 use crate::leader::{Leader, start_sweepers};
 use crate::message::{Failure, Question, Reply};
 use crate::node::Node;
 use crate::{
-    Config, Environment, Error, Extension, Isolation, Pass, Request, Response, Row, ScanOptions,
-    Task, Transaction, TransactionId,
+    Changes, Config, Environment, Error, Extension, Isolation, Pass, Request, Response, Row,
+    ScanOptions, Task, Transaction, TransactionId,
 };
 
 /// One for each node: its coordinators, and the locks and marks of the ranges that it leads.
@@ -51,11 +52,29 @@ impl Transactions {
     /// Begins a transaction that only reads, at the given timestamp. Fails if that is in the future.
     /// Its reads fail if it is before the horizon.
     pub async fn begin_at(&self, at: Timestamp) -> Result<Transaction, Error> {
-        let environment = &self.node.environment;
-        if environment.recent_timestamp() < Some(at) && environment.timestamp().await? < at {
-            return Err(Error::FutureTimestamp(at));
-        }
+        self.node.check_past(at).await?;
         Ok(Transaction::at(self.node.clone(), at))
+    }
+
+    /// Begins a transaction that only reads, from the nearest replicas. It sees every commit that was
+    /// acknowledged at least `bound_ms` before this call.
+    ///
+    /// From the first call on, the node keeps its replicas ready, and then needs no other node while
+    /// their last timestamp is within the bound.
+    pub async fn begin_stale(&self, bound_ms: u64) -> Result<Transaction, Error> {
+        let at = self.node.stale_snapshot(bound_ms).await?;
+        let mut transaction = Transaction::at(self.node.clone(), at);
+        transaction.source = Source::Nearest;
+        Ok(transaction)
+    }
+
+    /// Opens a read of all versions above `after` and up to `until`, without a message. `until` must
+    /// not be above all timestamps that were handed out.
+    ///
+    /// # Panics
+    /// Unless the spans are disjoint and ascending.
+    pub fn changes(&self, spans: Vec<Span>, after: Timestamp, until: Timestamp) -> Changes {
+        Changes::new(self.node.clone(), spans, after, until)
     }
 
     /// Reads the current row, usually with one request and no timestamp.
@@ -101,6 +120,10 @@ impl Transactions {
                         .ok_or(Failure::Protocol),
                     None => Err(Failure::Retry),
                 },
+                Question::Replica { range, query, program } => {
+                    let read = Box::pin(node.read_replica(range, &query, program.as_ref()));
+                    read.await.ok_or(Failure::Retry)
+                }
                 Question::Status(id) => Ok(Reply::Status(node.own_status(id))),
                 Question::Advice { id, snapshot } => {
                     Ok(Reply::Advice(node.advise(id, snapshot).await))
@@ -124,6 +147,12 @@ impl Transactions {
     /// This node has applied a split. The host calls this before the node can lead the right side.
     pub fn split(&self, left: &Descriptor, right: &Descriptor) {
         self.node.split(left.id, right);
+        self.node.followed().split(left.id, right.id);
+    }
+
+    /// This node no longer has a replica of the range.
+    pub fn removed(&self, range: RangeId) {
+        self.node.followed().remove(range);
     }
 
     /// This node is about to lead by a transfer, so it waits for the former leader's locks.
@@ -206,4 +235,6 @@ pub struct Stats {
     pub collected_rows: u64,
     /// Stored keys, live or deleted, that the scans of this node's leaders have passed.
     pub scanned_keys: u64,
+    /// Stale reads that this node's replicas have served.
+    pub replica_reads: u64,
 }

@@ -130,6 +130,9 @@ impl Applier {
     ) -> Result<Self, HostError> {
         let records =
             BTreeMap::from_iter(Record::load_all(&writer)?.into_iter().map(|it| (it.id(), it)));
+        for record in records.values() {
+            states.journal().add_replica(&record.descriptor.span, &record.state);
+        }
         states.publish(&mut writer, &records, &records.keys().copied().collect());
         Ok(Self {
             node,
@@ -256,8 +259,9 @@ impl Applier {
         Ok(Some(match command {
             Command::Data(_) if record.merge == Some(MergeRole::Frozen) => return Ok(None),
             Command::Data(command) => {
-                let span = &record.descriptor.span;
-                Outcome::Data(mvcc::apply(&mut self.writer, span, &mut record.state, &command)?)
+                let (span, journal) = (&record.descriptor.span, self.states.journal());
+                let state = &mut record.state;
+                Outcome::Data(mvcc::apply(&mut self.writer, span, state, journal, &command)?)
             }
             Command::System(command) => Outcome::System(system::apply(&mut self.writer, &command)?),
             Command::Split { .. } if record.merge.is_some() => return Ok(None),

@@ -10,9 +10,9 @@ use bytes::Bytes;
 use quorate_disk::MemoryDisk;
 use quorate_engine::{Config, Engine, Read, Writer};
 use quorate_range_mvcc::{
-    Change, Claim, Command, CommitOne, Decision, Direction, Epoch, Expect, Filter, LockMode,
-    Outcome, Prepare, Query, RangeState, Record, Seen, Selection, Sequence, Step, Store, StoredKey,
-    Target, TransactionId, TransactionMeta, Verdict, Void, apply, split, stored_bytes,
+    Change, Claim, Command, CommitOne, Decision, Direction, Epoch, Expect, Filter, Journal,
+    LockMode, Outcome, Prepare, Query, RangeState, Record, Seen, Selection, Sequence, Step, Store,
+    StoredKey, Target, TransactionId, TransactionMeta, Verdict, Void, apply, split, stored_bytes,
 };
 use quorate_range_placement::{NodeNumber, Process, Span, Timestamp};
 
@@ -76,7 +76,9 @@ impl Runner {
 
     fn apply(&mut self, command: &Command) -> String {
         let before = self.stored();
-        let outcome = apply(&mut self.engine.writer, &self.span, &mut self.state, command).unwrap();
+        let outcome =
+            apply(&mut self.engine.writer, &self.span, &mut self.state, &Journal::new(0), command)
+                .unwrap();
         self.engine.writer.publish();
         if self.span == Span::all() {
             assert_eq!(

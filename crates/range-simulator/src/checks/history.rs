@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use quorate_range_mvcc::TransactionId;
 use quorate_range_placement::{Span, Timestamp};
-use quorate_range_txn::{LockMode, Row, ScanOptions};
+use quorate_range_txn::{KeyChange, LockMode, Row, ScanOptions};
 
 use super::model::Model;
 use super::{Checked, Violation, ensure, order};
@@ -48,6 +48,16 @@ pub(crate) struct Read {
     /// The transaction's writes that the read must see.
     pub(crate) own: Writes,
     pub(crate) found: Found,
+}
+
+/// A read of all changes between two timestamps.
+#[derive(Debug)]
+pub(crate) struct ChangesRead {
+    pub(crate) span: Span,
+    pub(crate) after: Timestamp,
+    pub(crate) until: Timestamp,
+    /// Ordered by key, and then by timestamp.
+    pub(crate) found: Vec<KeyChange>,
 }
 
 /// A lock, which every write needs too.
@@ -99,6 +109,7 @@ impl Commit {
 pub(crate) struct History {
     tick: u64,
     pub(crate) reads: Vec<Read>,
+    pub(crate) changes: Vec<ChangesRead>,
     pub(crate) commits: Vec<Commit>,
     /// Snapshots, and other timestamps that clients fetched.
     pub(crate) timestamps: Vec<(Interval, Timestamp)>,
@@ -139,6 +150,7 @@ impl History {
         journal.count("transactions: reads checked", self.reads.len() as u64);
         let model = Model::new(&self.commits);
         order::check(self, &model)?;
+        self.changes.iter().try_for_each(|read| model.check_changes(read))?;
         model.check_commits()
     }
 }

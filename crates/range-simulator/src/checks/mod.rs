@@ -8,7 +8,9 @@ mod replicas;
 
 use std::fmt::Display;
 
-pub(crate) use self::history::{Claim, Commit, Found, History, Interval, Moment, Outcome, Read};
+pub(crate) use self::history::{
+    ChangesRead, Claim, Commit, Found, History, Interval, Moment, Outcome, Read,
+};
 pub(crate) use self::removals::{Removals, check_no_orphans};
 pub(crate) use self::replicas::{Replicas, has_intents};
 
@@ -17,6 +19,8 @@ pub(crate) use self::replicas::{Replicas, has_intents};
 pub enum Checker {
     /// A read shows exactly the commits up to one timestamp, and its transaction's own writes.
     Reads,
+    /// A reader of changes gets each once, with the value that it has replaced.
+    Changes,
     /// Timestamps are unique, and their order agrees with real time.
     RealTime,
     /// Each isolation level prevents its anomalies.

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use quorate_range_placement::Timestamp;
-use quorate_range_txn::{Direction, Row};
+use quorate_range_txn::{Direction, KeyChange, Row};
 
-use super::{Checked, Checker, Claim, Commit, Found, Read, ensure};
+use super::{ChangesRead, Checked, Checker, Claim, Commit, Found, Read, ensure};
 
 pub(super) struct Model<'a> {
     pub(super) commits: BTreeMap<Timestamp, &'a Commit>,
@@ -68,6 +68,20 @@ impl<'a> Model<'a> {
             call.client,
             self.rows(read, at)
         )))
+    }
+
+    pub(super) fn check_changes(&self, read: &ChangesRead) -> Checked {
+        let mut changes = Vec::new();
+        for (key, versions) in self.versions.range::<Bytes, _>(&read.span.start..&read.span.end) {
+            let mut previous = None;
+            for (&at, new) in versions.range(..=read.until) {
+                let old = std::mem::replace(&mut previous, new.clone());
+                changes.push(KeyChange { key: key.clone(), at, old, new: new.clone() });
+            }
+        }
+        changes.retain(|change| change.at > read.after);
+        ensure!(read.found == changes, Changes, "{read:?}, but the changes are {changes:?}");
+        Ok(())
     }
 
     /// Checks what each transaction may assume about the moment of its commit.

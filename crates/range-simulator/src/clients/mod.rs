@@ -11,13 +11,13 @@ use std::rc::Rc;
 
 use futures_util::future::{Either, select};
 use quorate_range_cluster::Node;
-use quorate_range_placement::{Timestamp, Unavailable};
+use quorate_range_placement::{Span, Timestamp, Unavailable};
 use quorate_range_txn::Error;
 
 pub(crate) use self::script::{Script, Step, Write};
 use self::session::Session;
 pub(crate) use self::workload::Workload;
-use crate::checks::{History, Interval};
+use crate::checks::{ChangesRead, History, Interval};
 use crate::journal::Journal;
 use crate::world::{Handle, Micros};
 
@@ -50,6 +50,20 @@ impl Client {
         let at = self.node.timestamp().await?;
         self.record_timestamp(Interval { client: began, began, ended: self.tick() }, at);
         Ok(at)
+    }
+
+    /// Reads the changes up to now, and returns their number.
+    pub(crate) async fn read_changes(&self, span: Span, after: Timestamp) -> Result<usize, Error> {
+        let (until, mut found) = (self.timestamp().await?, Vec::new());
+        let mut changes = self.node.transactions().changes(vec![span.clone()], after, until);
+        while let Some(page) = changes.next_page().await? {
+            found.extend(page);
+        }
+        found.sort_by(|one, other| one.key.cmp(&other.key));
+        let count = found.len();
+        self.journal.count("transactions: changes read", count as u64);
+        self.history.borrow_mut().changes.push(ChangesRead { span, after, until, found });
+        Ok(count)
     }
 
     fn record_timestamp(&self, call: Interval, at: Timestamp) {

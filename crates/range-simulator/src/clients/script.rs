@@ -46,6 +46,8 @@ pub(crate) struct Script {
     pub(crate) isolation: Isolation,
     /// Makes it a transaction that reads the past.
     pub(crate) at: Option<Timestamp>,
+    /// Makes it a stale read with this bound.
+    pub(crate) staleness_ms: Option<u64>,
     pub(crate) steps: Vec<Step>,
     pub(crate) lock_timeout_ms: Option<u64>,
     /// The client drops every call that takes longer.

@@ -51,10 +51,13 @@ pub(super) struct Session<'a> {
 impl<'a> Session<'a> {
     pub(super) async fn begin(client: &'a Client, script: &Script) -> Result<Self, Error> {
         let transactions = client.node.transactions();
-        let (mut transaction, isolation) = match script.at {
-            Some(at) => (transactions.begin_at(at).await?, Isolation::RepeatableRead),
-            None => (transactions.begin(script.isolation), script.isolation),
+        let mut transaction = match (script.at, script.staleness_ms) {
+            (Some(at), _) => transactions.begin_at(at).await?,
+            (None, Some(bound_ms)) => transactions.begin_stale(bound_ms).await?,
+            (None, None) => transactions.begin(script.isolation),
         };
+        let isolation = transaction.isolation();
+        let snapshot = script.at.or(transaction.current_snapshot());
         transaction.set_lock_timeout_ms(script.lock_timeout_ms);
         let number = client.tick();
         client.note(number, format_args!("begins {isolation:?} as {:?}", transaction.id()));
@@ -64,7 +67,7 @@ impl<'a> Session<'a> {
             transaction,
             isolation,
             began: number,
-            snapshot: script.at,
+            snapshot,
             statement: None,
             savepoints: Vec::new(),
             cursor: None,

@@ -47,6 +47,8 @@ pub(crate) struct Workload {
     writers_max: usize,
     think_ms_max: u64,
     impatient_permille: u64,
+    changes_permille: u64,
+    stale_permille: u64,
     running: BTreeMap<NodeNumber, Running>,
 }
 
@@ -64,6 +66,8 @@ impl Workload {
             writers_max: rng.pick(&[2, 4, 6]),
             think_ms_max: rng.pick(&[4, 64, 1500]),
             impatient_permille: rng.pick(&[0, 50, 300]),
+            changes_permille: rng.pick(&[0, 100, 400]),
+            stale_permille: rng.pick(&[0, 0, 400]),
             running: BTreeMap::new(),
             rng,
         }
@@ -83,6 +87,9 @@ impl Workload {
         } else if running.readers.len() < READERS_MAX {
             running.readers.push(if self.rng.chance(150) {
                 world.spawn(node, async |client| drop(client.timestamp().await))
+            } else if self.rng.chance(self.changes_permille) {
+                let (span, after) = (self.span(), self.past(world).unwrap_or_default());
+                world.spawn(node, async move |client| drop(client.read_changes(span, after).await))
             } else {
                 let script = self.reader(world);
                 run(world, script)
@@ -99,6 +106,15 @@ impl Workload {
     }
 
     fn reader(&mut self, world: &World) -> Script {
+        if self.rng.chance(self.stale_permille) {
+            let (steps, bound_ms) =
+                ([self.read(), self.think(), self.read()], self.rng.spread(4096));
+            return Script {
+                staleness_ms: Some(bound_ms),
+                steps: steps.into(),
+                ..Script::default()
+            };
+        }
         if self.rng.chance(600) {
             return Script::new(Isolation::ReadCommitted, [self.read()]);
         }
@@ -106,12 +122,16 @@ impl Workload {
             Script::new(self.rng.pick(&self.levels), [self.read(), self.think(), self.read()]);
         if self.rng.chance(300) {
             // Mostly in the past, also beyond the horizon, and sometimes in the future.
-            let history = world.history.borrow();
-            let known = history.timestamps.iter().nth_back(self.rng.spread(256) as usize - 1);
             let ahead = Timestamp::of_unix_ms(self.rng.pick(&[0, 0, 200]));
-            script.at = known.map(|(_, at)| Timestamp(at.0 + ahead.0));
+            script.at = self.past(world).map(|at| Timestamp(at.0 + ahead.0));
         }
         script
+    }
+
+    /// A timestamp that some client has received, usually a recent one.
+    fn past(&mut self, world: &World) -> Option<Timestamp> {
+        let age = self.rng.spread(256) as usize - 1;
+        world.history.borrow().timestamps.iter().nth_back(age).map(|(_, at)| *at)
     }
 
     fn writer(&mut self) -> Script {

@@ -1,6 +1,7 @@
 //! Directed tests. Each steers the world into one situation, and ends with the checks of a seed.
 
 mod availability;
+mod changes;
 mod checkers;
 mod costs;
 mod crashes;
@@ -14,6 +15,7 @@ mod rest;
 mod seeds;
 mod snapshots;
 mod splits;
+mod stale;
 mod steps;
 mod timestamps;
 

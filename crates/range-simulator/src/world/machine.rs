@@ -162,6 +162,7 @@ impl World {
             ("transactions: lock waits", transactions.lock_waits),
             ("transactions: deadlocks", transactions.deadlocks),
             ("transactions: pushes", transactions.pushes),
+            ("transactions: stale reads from replicas", transactions.replica_reads),
             ("transactions: recoveries", transactions.recoveries),
         ];
         counts.into_iter().for_each(|(name, count)| self.journal.count(name, count));

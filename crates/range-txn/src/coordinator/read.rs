@@ -9,6 +9,7 @@ use quorate_range_placement::{Span, Timestamp};
 use super::transaction::check_key;
 use super::{Isolation, Transaction};
 use crate::call::Call;
+use crate::follower::Source;
 use crate::message::{Operation, Reply};
 use crate::node::Node;
 use crate::{Conflict, Error};
@@ -84,7 +85,7 @@ impl Transaction {
             query.at = Some(self.new_snapshot().await?);
         }
         self.round_trips += 1;
-        let rows = self.node.read_spans(spans, &query).await?;
+        let rows = self.node.read_spans(spans, &query, self.source).await?;
         self.confirm_intents(query.own.as_ref()).await.map(|()| rows)
     }
 
@@ -161,14 +162,21 @@ impl Node {
         &self,
         spans: &[Span],
         query: &Query,
+        source: Source,
     ) -> Result<Vec<Row>, Error> {
         let slices = self.slices(spans).await?;
-        let jobs = Vec::from_iter(slices.into_iter().map(|spans| self.read_in_turn(spans, query)));
+        let jobs =
+            Vec::from_iter(slices.into_iter().map(|spans| self.read_in_turn(spans, query, source)));
         Ok(self.in_parallel(jobs).await?.into_iter().flatten().collect())
     }
 
-    async fn read_in_turn(&self, mut spans: &[Span], query: &Query) -> Result<Vec<Row>, Error> {
-        let mut call = Call::new(self);
+    async fn read_in_turn(
+        &self,
+        mut spans: &[Span],
+        query: &Query,
+        source: Source,
+    ) -> Result<Vec<Row>, Error> {
+        let mut call = Call::reading(self, source);
         let (mut rows, mut from) = (Vec::new(), Bytes::new());
         while let Some(first) = spans.first().filter(|_| rows.len() < query.rows_max) {
             from = from.max(first.start.clone());

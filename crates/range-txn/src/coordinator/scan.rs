@@ -166,11 +166,11 @@ impl Transaction {
         program: Option<&Bytes>,
     ) -> Result<Option<Batch>, Error> {
         let node = self.node.clone();
-        let mut call = Call::new(&node);
+        let mut call = Call::reading(&node, self.source);
         let direction = cursor.options.direction;
         while cursor.rows_left() > 0 {
             if self.fix_snapshot(cursor).await? {
-                call = Call::new(&node);
+                call = Call::reading(&node, self.source);
             }
             let route = match direction {
                 Direction::Forward => call.route(&cursor.rest[0].start).await?,

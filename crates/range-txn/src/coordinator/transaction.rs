@@ -13,6 +13,7 @@ use super::Savepoint;
 use super::buffer::Buffer;
 use super::savepoint::Boundaries;
 use super::span_set::SpanSet;
+use crate::follower::Source;
 use crate::node::Node;
 use crate::{Error, Limit};
 
@@ -39,6 +40,7 @@ pub struct Transaction {
     pub(super) id: TransactionId,
     pub(super) isolation: Isolation,
     pub(super) is_read_only: bool,
+    pub(crate) source: Source,
     pub(super) lock_timeout_ms: Option<u64>,
     /// Set together with the entry in the registry. Fixed once a lock or intent depends on it.
     pub(super) start: Option<Timestamp>,
@@ -92,6 +94,7 @@ impl Transaction {
             id: TransactionId { number, coordinator: node.environment.process() },
             isolation,
             is_read_only: false,
+            source: Source::Leader,
             lock_timeout_ms: None,
             start: None,
             snapshot: None,
@@ -194,6 +197,18 @@ impl Transaction {
             self.snapshot = Some(snapshot);
         }
         Ok(snapshot)
+    }
+
+    /// Takes the snapshot of another transaction. Fails if that is in the future.
+    ///
+    /// # Panics
+    /// Under READ COMMITTED, or after the first read or step.
+    pub async fn import_snapshot(&mut self, snapshot: Timestamp) -> Result<(), Error> {
+        assert!(self.isolation != Isolation::ReadCommitted && !self.depends_on_start());
+        self.node.check_past(snapshot).await?;
+        self.snapshot = Some(snapshot);
+        self.set_start(snapshot);
+        Ok(())
     }
 
     /// Ends the transaction without an effect. Its locks count as free at once; the messages that

@@ -43,6 +43,8 @@ impl<'a> Leader<'a> {
         let leader = Self { node, leadership, header };
         match operation {
             Operation::Read(query) => leader.read(&query).await,
+            Operation::Changes(query) => Box::pin(leader.read_changes(&query)).await,
+            Operation::Barrier { range, span } => leader.read_index(range, span).await,
             Operation::Record(meta) => leader.read_record(&meta).await,
             Operation::Lock(request) => leader.lock(&request).await,
             Operation::LockAll(request) => {
@@ -99,12 +101,8 @@ impl<'a> Leader<'a> {
         if view.state.is_banned(pass) { Err(Failure::Banned) } else { Ok(view) }
     }
 
-    /// After a failed read, the node stops, and another replica must answer.
     fn stored<T>(&self, result: Result<T, StorageError>) -> Result<T, Failure> {
-        result.map_err(|error| {
-            self.node.environment.storage_failed(error);
-            Failure::Redirect(Redirect::default())
-        })
+        self.node.stored(result)
     }
 
     /// Appends the entry at once, even if the future is dropped.

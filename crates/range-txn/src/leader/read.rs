@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use quorate_range_mvcc::{
-    Fate, Outcome, Page, Query, Survey, TransactionId, TransactionMeta, is_single_key,
+    ChangeQuery, Fate, Outcome, Page, Query, Survey, TransactionId, TransactionMeta, is_single_key,
 };
-use quorate_range_placement::{Span, Timestamp};
+use quorate_range_placement::{RangeId, Span, Timestamp};
 
 use super::Leader;
 use super::dead_spans::{Shortcut, Tenure};
@@ -35,15 +35,33 @@ impl Leader<'_> {
     }
 
     pub(super) async fn reduce(&self, query: &Query, program: &[u8]) -> Result<Reply, Failure> {
-        let reply = self.read(query).await?;
-        if let Reply::Page(page) = &reply
-            && let Some(extension) = self.node.extension()
-            && let Some(output) = extension.reduce(program, &page.rows)
-            && output.len() <= self.node.config.page_bytes_max
-        {
-            return Ok(Reply::Reduced { output, stopped_at: page.stopped_at.clone() });
+        Ok(match self.read(query).await? {
+            Reply::Page(page) => self.node.reduce(&page, program).unwrap_or(Reply::Page(page)),
+            other => other,
+        })
+    }
+
+    pub(super) async fn read_changes(&self, query: &ChangeQuery) -> Result<Reply, Failure> {
+        self.barrier(&query.spans).await?;
+        let (view, writers) = self.node.view_with_writers(self.header.range, || self.view())?;
+        if query.after < view.state.horizon() {
+            return Err(Failure::TooOld);
         }
-        Ok(reply)
+        let fates = self.node.fates(&writers, &query.spans, query.until).await?;
+        let journal = self.node.environment.journal();
+        let page = self.stored(view.store().changes(query, journal, &writers, &fates))?;
+        self.node.stats().scanned_keys += page.visited_keys;
+        Ok(Reply::Changes(page))
+    }
+
+    /// The index from which another replica shows what a view after the barrier would.
+    pub(super) async fn read_index(&self, range: RangeId, span: Span) -> Result<Reply, Failure> {
+        // After a merge, the keys have another log.
+        if range != self.header.range {
+            return Err(Failure::Ended);
+        }
+        self.barrier(&[span]).await?;
+        Ok(Reply::Applied(self.view()?.applied))
     }
 
     pub(super) async fn read_record(&self, meta: &TransactionMeta) -> Result<Reply, Failure> {

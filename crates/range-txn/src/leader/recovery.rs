@@ -21,7 +21,11 @@ impl Node {
         }
     }
 
-    async fn ask_coordinator(&self, id: TransactionId, question: Question) -> Option<Reply> {
+    pub(crate) async fn ask_coordinator(
+        &self,
+        id: TransactionId,
+        question: Question,
+    ) -> Option<Reply> {
         if !self.environment.is_alive(id.coordinator) {
             return None;
         }
@@ -29,7 +33,7 @@ impl Node {
     }
 
     /// Whether a reader at `snapshot` sees the intents of a transaction.
-    pub(super) async fn fate(
+    pub(crate) async fn fate(
         &self,
         meta: &TransactionMeta,
         snapshot: Timestamp,

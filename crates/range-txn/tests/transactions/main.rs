@@ -1,6 +1,7 @@
 //! Transactions on a small deterministic cluster, in which a test can hold back any message or entry.
 
 mod batches;
+mod changes;
 mod cluster;
 mod collection;
 mod cost;

@@ -57,6 +57,8 @@ impl Applier {
         } else {
             let rows = installation.file.read_rows()?;
             if rows.is_empty() {
+                let record = &self.records[&range];
+                self.states.journal().add_replica(&record.descriptor.span, &record.state);
                 self.running(range).replacing = None;
                 self.unpublished.insert(range);
                 return Ok(Copying::Complete);

@@ -15,7 +15,7 @@ use futures_channel::oneshot::{self, Receiver, Sender};
 use futures_util::FutureExt;
 use quorate_disk::MemoryDisk;
 use quorate_engine::{Engine, Read};
-use quorate_range_mvcc::{RangeState, split};
+use quorate_range_mvcc::{Journal, RangeState, split};
 use quorate_range_placement::{Descriptor, NodeNumber, RangeId, Span, Timestamp};
 use quorate_range_txn::{
     Config, Error, Isolation, Row, ScanOptions, Task, Transaction, Transactions,
@@ -36,8 +36,12 @@ pub(crate) fn run_with(config: &Config, test: impl AsyncFnOnce(&Cluster)) {
     let engine =
         Engine::create(disk, Path::new("/engine"), quorate_engine::Config::tiny()).unwrap();
     let state = Mutex::new(State { last_timestamp: 1, ..State::default() });
-    let world =
-        Arc::new(World { executor: Executor::default(), state, engine: Mutex::new(engine) });
+    let world = Arc::new(World {
+        executor: Executor::default(),
+        state,
+        engine: Mutex::new(engine),
+        journal: Journal::new(64 << 10),
+    });
     let id = RangeId::FIRST;
     let all = Descriptor {
         id,

@@ -8,7 +8,9 @@ use futures_channel::oneshot::{self, Receiver, Sender};
 use futures_util::FutureExt;
 use futures_util::future::ready;
 use quorate_engine::Engine;
-use quorate_range_mvcc::{COMMAND_BYTES_MAX, Command, Outcome, RangeState, StorageError, apply};
+use quorate_range_mvcc::{
+    COMMAND_BYTES_MAX, Command, Journal, Outcome, RangeState, StorageError, apply,
+};
 use quorate_range_placement::{
     Descriptor, NodeNumber, Process, RangeId, Redirect, ReplicaId, Route, Timestamp, Unavailable,
     Witness,
@@ -25,6 +27,7 @@ pub(super) struct World {
     pub(super) executor: Executor,
     pub(super) state: Mutex<State>,
     pub(super) engine: Mutex<Engine>,
+    pub(super) journal: Journal,
 }
 
 #[derive(Default)]
@@ -103,14 +106,21 @@ impl World {
             return Err(ProposeError::Moved);
         }
         let writer = &mut self.engine.lock().unwrap().writer;
-        let outcome = apply(writer, &range.descriptor.span, &mut range.state, &entry.command);
+        let outcome =
+            apply(writer, &range.descriptor.span, &mut range.state, &self.journal, &entry.command);
         writer.publish();
+        self.journal.publish();
         Ok(outcome.unwrap())
     }
 
     pub(super) fn view(&self, range: &Range) -> RangeView {
         let data = self.engine.lock().unwrap().reader.view();
-        RangeView { data, descriptor: (*range.descriptor).clone(), state: range.state.clone() }
+        RangeView {
+            data,
+            descriptor: (*range.descriptor).clone(),
+            state: range.state.clone(),
+            applied: 0,
+        }
     }
 }
 
@@ -299,14 +309,23 @@ impl Environment for Host {
     fn view(&self, range: RangeId) -> Option<RangeView> {
         Some(match self.world.state().range(range) {
             Range { unaware: Some(UnawareLeader { node, view, .. }), .. } if *node == self.node => {
-                RangeView {
-                    data: view.data.clone(),
-                    descriptor: view.descriptor.clone(),
-                    state: view.state.clone(),
-                }
+                view.clone()
             }
             range => self.world.view(range),
         })
+    }
+
+    fn journal(&self) -> &Journal {
+        &self.world.journal
+    }
+
+    /// Only the simulator has followers.
+    fn replicas(&self) -> Vec<Arc<Descriptor>> {
+        Vec::new()
+    }
+
+    fn nearest(&self, route: &Route) -> NodeNumber {
+        route.leader
     }
 
     fn storage_failed(&self, error: StorageError) {

@@ -1,0 +1,172 @@
+//! Reads one page of the versions between two timestamps.
+
+use std::collections::BTreeMap;
+use std::ops::Deref;
+
+use bytes::Bytes;
+use quorate_engine::Read;
+use quorate_range_placement::{Span, Timestamp};
+use serde::{Deserialize, Serialize};
+
+use crate::journal::union_within;
+use crate::layout::{decode, history_key};
+use crate::{
+    Decision, Direction, Fate, Journal, KeyState, StorageError, Store, TransactionId, Version,
+    Writers,
+};
+
+/// Passing an unchanged key costs about this much less than reading a version.
+const VERSION_WORK: usize = 8;
+
+/// What one commit did to one key. At least one of its values is present.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KeyChange {
+    /// The key.
+    pub key: Bytes,
+    /// The timestamp of the commit, which no other commit has.
+    pub at: Timestamp,
+    /// The value before it.
+    pub old: Option<Bytes>,
+    /// The value after it.
+    pub new: Option<Bytes>,
+}
+
+/// A read of changes within one range.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ChangeQuery {
+    /// Disjoint and ascending.
+    pub spans: Vec<Span>,
+    /// Only later versions count. The caller checks it against the horizon.
+    pub after: Timestamp,
+    /// No later version counts.
+    pub until: Timestamp,
+    /// Where the previous page has stopped, if `spans` still has that key.
+    pub resume: Option<ChangeStop>,
+    /// The page ends after this many versions, or after as much other work.
+    pub versions_max: usize,
+    /// The page ends once its keys and values have this size.
+    pub bytes_max: usize,
+}
+
+/// A page has all changes of lower keys, and those of this key up to this timestamp.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ChangeStop {
+    /// The key at which the next page begins.
+    pub key: Bytes,
+    at: Timestamp,
+}
+
+/// The result of a [`ChangeQuery`].
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ChangePage {
+    /// Ordered by key, and then by timestamp.
+    pub changes: Vec<KeyChange>,
+    /// Present if a limit has ended the page.
+    pub stop: Option<ChangeStop>,
+    /// The stored keys that the read has passed.
+    pub visited_keys: u64,
+}
+
+impl<D: Deref<Target: Read>> Store<'_, D> {
+    /// Reads a page. `writers` are those of this view, and `fates` must have each of them that has
+    /// committed by the query's end.
+    pub fn changes(
+        &mut self,
+        query: &ChangeQuery,
+        journal: &Journal,
+        writers: &Writers,
+        fates: &BTreeMap<TransactionId, Fate>,
+    ) -> Result<ChangePage, StorageError> {
+        // A change is either a version already, or still an intent.
+        let mut resolved = Vec::new();
+        if self.state.newest_version > query.after {
+            resolved = journal.versions(&query.spans, query.after, query.until);
+        }
+        let committed = writers.open.iter().filter(|(id, _)| {
+            matches!(fates.get(id), Some(Fate::Decided(Decision::Committed { at, .. }))
+                if query.after < *at && *at <= query.until)
+        });
+        let candidates = committed.flat_map(|(_, writes)| &writes.spans).chain(&resolved);
+
+        let mut reader =
+            PageReader { query, fates, page: ChangePage::default(), work: 0, bytes: 0 };
+        for span in union_within(&query.spans, candidates.map(|it| &*it.start..&*it.end)) {
+            reader.page.stop = self.visit(&span, Direction::Forward, |store, key, state| {
+                reader.examine(store, key, state.unwrap_or_default())
+            })?;
+            if reader.page.stop.is_some() {
+                break;
+            }
+        }
+        Ok(reader.page)
+    }
+}
+
+struct PageReader<'a> {
+    query: &'a ChangeQuery,
+    fates: &'a BTreeMap<TransactionId, Fate>,
+    page: ChangePage,
+    work: usize,
+    bytes: usize,
+}
+
+impl PageReader<'_> {
+    fn is_full(&self) -> bool {
+        self.work >= self.query.versions_max * VERSION_WORK || self.bytes >= self.query.bytes_max
+    }
+
+    fn examine<D: Deref<Target: Read>>(
+        &mut self,
+        store: &Store<'_, D>,
+        key: Bytes,
+        state: KeyState,
+    ) -> Result<Option<ChangeStop>, StorageError> {
+        let resume = self.query.resume.as_ref().filter(|stop| stop.key == key);
+        let after = resume.map_or(self.query.after, |stop| stop.at);
+        if self.is_full() {
+            return Ok(Some(ChangeStop { key, at: after }));
+        }
+        self.page.visited_keys += 1;
+        self.work += 1;
+
+        // The key's versions in order, beginning with the one that a read at `after` sees.
+        let replaced = (state.newest().at > after).then(|| {
+            let start = history_key(&key, Timestamp(after.0 + 1));
+            store.data.scan(&start, &history_key(&key, Timestamp(u64::MAX)))
+        });
+        let replaced = replaced.into_iter().flatten().map(|row| {
+            let (key, value) = row?;
+            decode::<Version>(&key, &value)
+        });
+        let unresolved = state.committed_intent(self.fates);
+        let mut previous = None;
+        for version in replaced.chain([Ok(state.head.newest)]).chain(unresolved.map(Ok)) {
+            let Version { at, value: new } = version?;
+            if at > self.query.until {
+                break;
+            }
+            let old = std::mem::replace(&mut previous, new.clone());
+            if at > after && (old.is_some() || new.is_some()) {
+                self.work += VERSION_WORK;
+                self.bytes += key.len() + old.iter().chain(&new).map(Bytes::len).sum::<usize>();
+                self.page.changes.push(KeyChange { key: key.clone(), at, old, new });
+                if self.is_full() {
+                    return Ok(Some(ChangeStop { key, at }));
+                }
+            }
+        }
+        Ok(None)
+    }
+}
+
+impl KeyState {
+    /// The version that `Resolve` will store.
+    fn committed_intent(&self, fates: &BTreeMap<TransactionId, Fate>) -> Option<Version> {
+        let intent = self.intents.iter().find(|intent| intent.is_write())?;
+        let Fate::Decided(Decision::Committed { at, void }) = fates.get(&intent.owner.id)? else {
+            return None;
+        };
+        let write = intent.writes(void).next().filter(|_| !self.head.has_reached(*at))?;
+        Some(Version { at: *at, value: write.change.value().cloned() })
+    }
+}

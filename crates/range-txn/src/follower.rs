@@ -1,0 +1,214 @@
+//! Lets any replica serve reads of the past, even without a quorum.
+//!
+//! A replica *closes* a timestamp: it passes its leader's barrier, applies the log up to there, and
+//! learns the fate of each write intent that it then holds. Any intent that arrives later will
+//! commit later. So it can read at that timestamp, or an earlier one, without any other node.
+
+use std::collections::BTreeMap;
+use std::pin::pin;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures_util::future::join_all;
+use quorate_range_mvcc::{Fate, Query, Survey, Writers};
+use quorate_range_placement::{Descriptor, RangeId, Route, Span, Timestamp};
+
+use crate::Error;
+use crate::call::Call;
+use crate::message::{Failure, Operation, Question, Reply};
+use crate::node::Node;
+use crate::writers::Fates;
+
+/// The replicas that a node closes in one interval. Each barrier wakes its group.
+const CLOSED_AT_ONCE_MAX: usize = 256;
+/// Milliseconds between two looks at a replica that lags.
+const LAG_POLL_MS: u64 = 10;
+
+/// The replicas that may serve a transaction's reads.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Source {
+    Leader,
+    /// If that fails, the leader.
+    Nearest,
+}
+
+/// What a node has learned about its replicas. The maps have at most one entry for each.
+#[derive(Default)]
+pub(crate) struct Followed {
+    pub(crate) writers: BTreeMap<RangeId, Arc<Writers>>,
+    closed: BTreeMap<RangeId, Arc<Closed>>,
+    /// The last two timestamps that all replicas have closed, the older one first.
+    complete: [Option<Moment>; 2],
+    latest: Option<Moment>,
+    /// Present while a task closes all replicas again and again.
+    until_ms: Option<u64>,
+}
+
+struct Closed {
+    span: Span,
+    at: Timestamp,
+    fates: Fates,
+}
+
+/// A timestamp that is above all commits from before a time on this node's clock.
+#[derive(Clone, Copy)]
+struct Moment {
+    at: Timestamp,
+    requested_ms: u64,
+}
+
+impl Followed {
+    pub(crate) fn split(&mut self, left: RangeId, right: RangeId) {
+        self.closed.extend(self.closed.get(&left).cloned().map(|closed| (right, closed)));
+    }
+
+    pub(crate) fn remove(&mut self, range: RangeId) {
+        self.writers.remove(&range);
+        self.closed.remove(&range);
+    }
+}
+
+impl Node {
+    /// A snapshot with every commit that was acknowledged at least this long ago.
+    pub(crate) async fn stale_snapshot(
+        self: &Arc<Self>,
+        bound_ms: u64,
+    ) -> Result<Timestamp, Error> {
+        self.keep_closing();
+        // The older round comes first, because the other nodes have probably passed it too.
+        let known = {
+            let Followed { complete: [older, newer], latest, .. } = *self.followed();
+            [older, newer, latest]
+        };
+        let is_recent = |moment: &Moment| self.now_ms() - moment.requested_ms < bound_ms;
+        match known.into_iter().flatten().find(is_recent) {
+            Some(moment) => Ok(moment.at),
+            None => Ok(self.new_moment().await?.at),
+        }
+    }
+
+    async fn new_moment(&self) -> Result<Moment, Error> {
+        let requested_ms = self.now_ms();
+        let moment = Moment { at: self.environment.timestamp().await?, requested_ms };
+        self.followed().latest = Some(moment);
+        Ok(moment)
+    }
+
+    fn keep_closing(self: &Arc<Self>) {
+        let until_ms = self.now_ms() + self.config.closing_ms;
+        if self.followed().until_ms.replace(until_ms).is_none() {
+            self.environment.spawn(Box::pin(Arc::clone(self).close_regularly()));
+        }
+    }
+
+    async fn close_regularly(self: Arc<Self>) {
+        loop {
+            let began_ms = self.now_ms();
+            if let Ok(moment) = self.new_moment().await {
+                self.close_all(moment).await;
+            }
+            let next_ms = began_ms + self.config.close_interval_ms;
+            self.environment.sleep(next_ms.saturating_sub(self.now_ms())).await;
+            let mut followed = self.followed();
+            if followed.until_ms <= Some(self.now_ms()) {
+                (followed.until_ms, followed.complete, followed.latest) = Default::default();
+                return;
+            }
+        }
+    }
+
+    async fn close_all(&self, moment: Moment) {
+        let mut is_complete = true;
+        for (turn, replicas) in self.environment.replicas().chunks(CLOSED_AT_ONCE_MAX).enumerate() {
+            if turn > 0 {
+                self.environment.sleep(self.config.close_interval_ms).await;
+            }
+            let closings =
+                Vec::from_iter(replicas.iter().map(|range| self.close(range, moment.at)));
+            is_complete &= join_all(closings).await.iter().all(Option::is_some);
+        }
+        let mut followed = self.followed();
+        if is_complete {
+            followed.complete = [followed.complete[1], Some(moment)];
+        }
+        // One range without a quorum must not keep all reads ever further in the past.
+        for round in &mut followed.complete {
+            round.take_if(|it| it.requested_ms + self.config.straggling_ms < moment.requested_ms);
+        }
+    }
+
+    /// Returns `None` if that takes too long, or if the range has changed.
+    async fn close(&self, range: &Descriptor, at: Timestamp) -> Option<Arc<Closed>> {
+        let known = self.followed().closed.get(&range.id).cloned();
+        if known.as_ref().is_some_and(|it| it.at >= at && it.span.covers(&range.span)) {
+            return known;
+        }
+        if !self.environment.unavailable(range).has_quorum() {
+            return None;
+        }
+        let deadline_ms = self.now_ms() + self.config.close_timeout_ms;
+        let fates = self.until(deadline_ms, pin!(self.catch_up(range, at))).await??;
+        let closed = Arc::new(Closed { span: range.span.clone(), at, fates });
+        let mut followed = self.followed();
+        if followed.closed.get(&range.id).is_none_or(|it| it.at <= at || it.span != range.span) {
+            followed.closed.insert(range.id, Arc::clone(&closed));
+        }
+        Some(closed)
+    }
+
+    async fn catch_up(&self, range: &Descriptor, at: Timestamp) -> Option<Fates> {
+        let barrier = Operation::Barrier { range: range.id, span: range.span.clone() };
+        let Ok(Reply::Applied(index)) = Call::new(self).send(&range.span.start, &barrier).await
+        else {
+            return None;
+        };
+        while self.environment.view(range.id)?.applied < index {
+            self.environment.sleep(LAG_POLL_MS).await;
+        }
+        let view = || {
+            let view = self.environment.view(range.id);
+            view.filter(|it| it.descriptor.span.covers(&range.span)).ok_or(Failure::Retry)
+        };
+        let (_, writers) = self.view_with_writers(range.id, view).ok()?;
+        self.fates(&writers, std::slice::from_ref(&range.span), at).await.ok()
+    }
+
+    /// Sends a read to the nearest replica, once.
+    pub(crate) async fn ask_nearest(&self, route: &Route, operation: Operation) -> Option<Reply> {
+        let (query, program) = match operation {
+            Operation::Read(query) => (query, None),
+            Operation::Reduce { query, program } => (query, Some(program)),
+            _ => return None,
+        };
+        let question = Question::Replica { range: route.descriptor.id, query, program };
+        self.ask(self.environment.nearest(route), question).await
+    }
+
+    /// The replica's side. With `None`, the reader asks the leader.
+    pub(crate) async fn read_replica(
+        self: &Arc<Self>,
+        range: RangeId,
+        query: &Query,
+        program: Option<&Bytes>,
+    ) -> Option<Reply> {
+        self.keep_closing();
+        let (at, descriptor) = (query.at?, self.environment.view(range)?.descriptor);
+        let closed = self.close(&descriptor, at).await?;
+        let view = self.environment.view(range)?;
+        let is_here = |span| closed.span.covers(span) && view.descriptor.span.covers(span);
+        if !query.spans.iter().all(is_here) || at < view.state.horizon() {
+            return None;
+        }
+        let mut fates = Fates::new();
+        let page = loop {
+            match self.stored(view.store().read(query, &fates, &mut Survey::default())).ok()? {
+                Ok(page) => break page,
+                Err(unknown) => fates.extend(unknown.into_iter().map(|meta| {
+                    (meta.id, closed.fates.get(&meta.id).cloned().unwrap_or(Fate::Later))
+                })),
+            }
+        };
+        self.stats().replica_reads += 1;
+        Some(program.and_then(|program| self.reduce(&page, program)).unwrap_or(Reply::Page(page)))
+    }
+}
