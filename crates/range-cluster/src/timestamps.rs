@@ -22,6 +22,8 @@ const RESERVED_MS: u64 = 3000;
 const RENEWAL_MS: u64 = 1000;
 /// Milliseconds for which a timestamp counts as recent.
 const RECENT_MS: u64 = 3 * RENEWAL_MS;
+/// The least distance between two timestamps. Logical replication numbers the rows of a commit in it.
+const STEP: u64 = 256;
 
 #[derive(Default)]
 pub(crate) struct Timestamps {
@@ -58,7 +60,7 @@ impl Reservation {
         // Follow the clock, but leave enough to count on while a renewal is late.
         let ceiling = Timestamp(self.free.end.0.saturating_sub(system::RESERVED_MIN));
         let first = self.free.start.max(clock.min(ceiling));
-        let next = Timestamp(first.0 + u64::from(count));
+        let next = Timestamp(first.0 + STEP * u64::from(count));
         (term == self.term && next <= self.free.end).then(|| {
             self.free.start = next;
             first
@@ -119,10 +121,12 @@ impl Shared {
             let waiting = &mut lock(&self.timestamps.callers).waiting;
             match fetched {
                 Ok(first) => {
-                    self.timestamps
-                        .observe(Timestamp(first.0 + u64::from(count - 1)), self.runtime.now_ms());
-                    for (reply, timestamp) in waiting.drain(..usize::from(count)).zip(first.0..) {
-                        let _ = reply.send(Ok(Timestamp(timestamp)));
+                    self.timestamps.observe(
+                        Timestamp(first.0 + STEP * u64::from(count - 1)),
+                        self.runtime.now_ms(),
+                    );
+                    for (reply, place) in waiting.drain(..usize::from(count)).zip(0..) {
+                        let _ = reply.send(Ok(Timestamp(first.0 + STEP * place)));
                     }
                 }
                 // Later callers fail too, or they would wait twice as long.
@@ -186,10 +190,10 @@ mod tests {
         let mut reservation = Reservation::default();
         reservation.add(2, at(1000)..at(4000));
         assert_eq!(reservation.take(2, 5, at(2000)), Some(at(2000)));
-        assert_eq!(reservation.take(2, 1, at(7)), Some(Timestamp(at(2000).0 + 5)));
+        assert_eq!(reservation.take(2, 1, at(7)), Some(Timestamp(at(2000).0 + 5 * STEP)));
         let rest =
             Vec::from_iter(std::iter::from_fn(|| reservation.take(2, 1 << 15, at(u64::MAX))));
-        assert_eq!(rest.last(), Some(&Timestamp(at(4000).0 - (1 << 15))));
+        assert_eq!(rest.last(), Some(&Timestamp(at(4000).0 - (STEP << 15))));
     }
 
     /// Another leader has handed out later timestamps between the two terms.
