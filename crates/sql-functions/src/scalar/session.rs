@@ -81,6 +81,7 @@ pub(crate) fn asks_cluster(name: &str) -> bool {
             name,
             "pg_blocking_pids"
                 | "pg_cancel_backend"
+                | "pg_export_snapshot"
                 | "pg_terminate_backend"
                 | "pg_stat_statements_reset"
                 | "pg_get_sequence_data"

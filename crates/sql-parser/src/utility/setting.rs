@@ -33,6 +33,9 @@ pub struct Assignment {
 }
 
 impl Assignment {
+    /// The name that stands for SET TRANSACTION SNAPSHOT.
+    pub const SNAPSHOT: &str = "transaction snapshot";
+
     /// The values as one text. `None` for DEFAULT.
     ///
     /// # Errors
@@ -70,11 +73,12 @@ pub(super) fn set(tokens: &mut Tokens<'_>) -> Result<Utility> {
         let defers = tokens.expect_any(&["deferred", "immediate"])? == "deferred";
         return Ok(Utility::SetConstraints(SetConstraints { names, defers }));
     } else if tokens.eat("transaction") {
-        if tokens.peek("snapshot") {
-            return Err(tokens.unsupported("SET TRANSACTION SNAPSHOT"));
-        }
         local_command = Some("SET TRANSACTION");
-        transaction::modes(tokens, "transaction")?
+        if tokens.eat("snapshot") {
+            vec![Assignment { name: Assignment::SNAPSHOT.into(), values: vec![constant(tokens)?] }]
+        } else {
+            transaction::modes(tokens, "transaction")?
+        }
     } else if tokens.eat_all(&["session", "characteristics", "as", "transaction"]) {
         transaction::modes(tokens, "default_transaction")?
     } else {
