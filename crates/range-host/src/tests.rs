@@ -17,10 +17,8 @@ use crate::snapshot_file::{SnapshotFiles, SnapshotName};
 use crate::tombstone::Tombstone;
 use crate::{Command, Config, HostError, Proposal, Request, Setup};
 
-const SNAPSHOT: &str = "\
-    210000000301406301070161017a040001030000010100010300000103000000000000000000000000\
-    0c000000b19c03a00101036b65790576616c7565\
-    020000001e36c7310100";
+const SNAPSHOT: &str = "22000000a4e04e4101070161017a04000103000001010001030000010300000000000000000000000000\
+    0c0000007684c7f90101036b65790576616c75650200000000ccd1690100";
 const PATH: &str = "node/snapshots/7-1";
 
 fn record() -> Record {

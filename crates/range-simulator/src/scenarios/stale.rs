@@ -49,7 +49,7 @@ fn a_replica_that_lags_leaves_the_read_to_its_leader() -> Checked {
     scene.stall(N3, Lane::Apply, LONG);
     let new = scene.write(&["x"])?;
     assert_eq!(scene.stale(N3, "x", 1)?, new);
-    assert_eq!(scene.status(N3).transactions.replica_reads, 0);
+    assert_eq!(scene.node(N3).unwrap().transactions().stats().replica_reads, 0);
     scene.finish()
 }
 
@@ -74,6 +74,6 @@ fn a_node_without_a_replica_reads_in_its_own_zone() -> Checked {
     let version = scene.write(&["x"])?;
     scene.run_for(150 * MS)?;
     assert_eq!(scene.stale(N4, "x", 1000)?, version);
-    assert_eq!(scene.status(N3).transactions.replica_reads, 1);
+    assert_eq!(scene.node(N3).unwrap().transactions().stats().replica_reads, 1);
     scene.await_rest()
 }

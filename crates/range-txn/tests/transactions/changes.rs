@@ -57,7 +57,7 @@ fn a_commit_appears_before_its_intents_are_resolved_and_not_again() {
     run(async |cluster| {
         let position = &mut Timestamp::default();
         assert_eq!(poll(cluster, position).await.unwrap(), "");
-        let resolve = cluster.hold("1>3 Resolve");
+        let resolve = cluster.hold("4>3 Resolve");
         cluster.write("a=1 x=1").await;
         assert_eq!(poll(cluster, position).await.unwrap(), "a:>1 x:>1");
         drop(resolve);
