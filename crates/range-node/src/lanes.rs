@@ -71,9 +71,11 @@ fn work(mut worker: Worker, queue: &Receiver<Vec<Job>>, events: &Events) -> Resu
                 idle_due.get_or_insert_with(Instant::now);
             }
             Err(RecvTimeoutError::Timeout) => {
+                let began = Instant::now();
                 idle_due = match timed(|| worker.idle())? {
                     Idle::Done => None,
-                    Idle::More => Some(Instant::now()),
+                    // At full speed, compaction would delay the syncs of the log.
+                    Idle::More => Some(Instant::now() + began.elapsed().min(IDLE_PAUSE)),
                     Idle::Later => Some(Instant::now() + IDLE_PAUSE),
                 };
             }

@@ -30,6 +30,8 @@ pub(super) struct Pipeline {
     /// When to seal the buffer; `None` while it has nothing new.
     flush_due: Option<Millis>,
     is_flushing: bool,
+    /// When an installation copies its next slice; `None` unless it waits for that.
+    pub(super) copy_due: Option<Millis>,
     /// Requests for the next flush, and for the present one.
     pub(super) awaiting_seal: Vec<Reply<()>>,
     awaiting_flush: Vec<Reply<()>>,
@@ -55,7 +57,21 @@ impl Host {
         self.pipeline.flush_due = self.pipeline.flush_due.map(|_| self.now);
     }
 
+    /// An installation gets only half of the buffer. A full one would stop the writes of all ranges.
+    fn continue_installation(&mut self) {
+        if self.pipeline.copy_due.is_none_or(|due| self.now < due) {
+            return;
+        }
+        if self.pipeline.buffered_bytes < self.config.flush_bytes / 2 {
+            self.pipeline.copy_due = None;
+            self.queue_apply(ApplyJob::CopySlice);
+        } else {
+            self.pipeline.flush_due = Some(self.now);
+        }
+    }
+
     pub(super) fn feed_applier(&mut self) {
+        self.continue_installation();
         let Pipeline { buffered_bytes, flush_due, is_flushing, .. } = self.pipeline;
         let is_full = buffered_bytes >= self.config.flush_bytes;
         let is_due = flush_due.is_some_and(|due| due <= self.now);
@@ -100,7 +116,9 @@ impl Host {
                             .applied(applied);
                     }
                 }
-                ApplyDone::Copied(Copying::More) => self.queue_apply(ApplyJob::CopySlice),
+                ApplyDone::Copied(Copying::More) => {
+                    self.pipeline.copy_due = Some(self.now.after(self.copy_pause_ms()))
+                }
                 ApplyDone::Copied(Copying::Complete) => self.pipeline.flush_due = Some(self.now),
                 ApplyDone::Erased { range, rest } => {
                     self.flush_within(1);

@@ -35,6 +35,8 @@ const REPEATS_MAX: u32 = 4;
 const SLICE_MS: u64 = 200;
 /// Milliseconds between two slices, at most. The sender drops an unused view.
 const PAUSE_MS_MAX: u64 = 10_000;
+/// A move copies its file into the engine this many times faster than it has fetched it.
+const COPY_SPEEDUP: u64 = 4;
 /// Bytes of a transfer's first slice, and of the smallest.
 const SLICE_BYTES_MIN: usize = 16 << 10;
 
@@ -335,6 +337,13 @@ impl Host {
         let (record, _) = self.receiving().opened.as_ref().expect("rows follow their record");
         let replica = record.replica_on(own);
         self.queue_apply(ApplyJob::Install(name, replica));
+    }
+
+    /// The pause after each slice of an installation.
+    pub(super) fn copy_pause_ms(&self) -> u64 {
+        let Intake { current, is_hurried, .. } = &self.intake;
+        let moving = current.as_ref().filter(|it| it.is_move_to(self.process.node) && !is_hurried);
+        moving.map_or(0, |it| self.move_ms(it.slice_bytes).min(PAUSE_MS_MAX) / COPY_SPEEDUP)
     }
 
     /// The tombstone of this range is flushed, so no start needs its snapshot any more.

@@ -187,6 +187,7 @@ impl Host {
             self.groups.next_deadline(),
             self.intake.next_deadline(),
             self.removals.next_deadline(),
+            self.pipeline.copy_due.filter(|&due| due > self.now),
         ];
         others.into_iter().flatten().fold(self.tick_due, Ord::min).0
     }

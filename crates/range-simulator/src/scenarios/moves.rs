@@ -5,6 +5,21 @@ use quorate_range_cluster::{Lane, StepError};
 use super::*;
 
 #[test]
+fn an_installation_that_waits_for_the_disk_stops_no_other_range() -> Checked {
+    let (mut scene, right) = Scene::halves(large_log(4), 0)?;
+    scene.execute(FIRST, swap(N3, N4))?;
+    scene.lead(FIRST, N4)?;
+    scene.run(N1, Script::put((0..60).map(|number| format!("x{number:0300}"))))?.unwrap();
+    scene.stall(N4, Lane::Flush, LONG);
+    scene.begin(right, swap(N3, N4));
+    scene.run_for(700 * MS)?;
+    let write = scene.spawn(N4, async |client| client.run(Script::put(["a"])).await);
+    scene.run_for(50 * MS)?;
+    assert!(scene.status(N4).host.snapshot_bytes > 18_000 && !write.is_running());
+    scene.finish()
+}
+
+#[test]
 fn a_transaction_outlasts_the_move_of_its_leader() -> Checked {
     let mut scene = Scene::new(4)?;
     let steps = update("a").into_iter().chain([Step::Flush, Step::Think(1500 * MS)]);
@@ -56,7 +71,8 @@ fn a_move_keeps_to_its_rate() -> Checked {
     scene.run_for(300 * MS)?;
     let began = scene.now();
     scene.execute(FIRST, swap(N3, N4))?;
-    let ideal = scene.status(N4).host.snapshot_bytes * 1000 * MS / RATE;
+    // The installation adds a quarter.
+    let ideal = scene.status(N4).host.snapshot_bytes * 1250 * MS / RATE;
     assert!(ideal > 1000 * MS && (ideal..ideal + 800 * MS).contains(&(scene.now() - began)));
     Ok(())
 }
