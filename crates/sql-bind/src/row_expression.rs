@@ -8,7 +8,7 @@ use quorate_sql_types::{Result, Type, Typmod};
 
 use crate::names::Clause;
 use crate::stored::{as_stored, names_of, record};
-use crate::{Binder, Parameters, Scope, error};
+use crate::{Binder, Parameters, Scope, error, unsupported};
 
 /// The job of an expression. It decides what the expression may contain, and its type.
 #[derive(Clone, Copy, Debug)]
@@ -25,6 +25,8 @@ pub enum Purpose<'a> {
     IndexKey,
     /// The WHERE of a partial index.
     IndexPredicate,
+    /// The WHERE of a published table.
+    RowFilter,
 }
 
 impl Purpose<'_> {
@@ -36,6 +38,7 @@ impl Purpose<'_> {
             Self::Check => Clause::OfRow("check constraints"),
             Self::IndexKey => Clause::OfRow("index expressions"),
             Self::IndexPredicate => Clause::OfRow("index predicates"),
+            Self::RowFilter => Clause::OfRow("publication WHERE expressions"),
         }
     }
 
@@ -45,6 +48,8 @@ impl Purpose<'_> {
             Self::Generated(_) => "generation expression is not immutable",
             Self::IndexKey => "functions in index expression must be marked IMMUTABLE",
             Self::IndexPredicate => "functions in index predicate must be marked IMMUTABLE",
+            Self::RowFilter if !expr.any(&|part| !counts_as_immutable(part)) => return Ok(()),
+            Self::RowFilter => return Err(unsupported("a mutable function in a row filter", 0)),
         };
         for (position, Column { id, name, generation, .. }) in table.columns.iter().enumerate() {
             if matches!(self, Self::Generated(own) if own.id == *id || generation.is_some())
@@ -191,7 +196,9 @@ impl<'a> Binder<'a> {
                 self.assign(value, column, column.ty)
             }
             Purpose::Check => self.require(value, Type::BOOL, "CHECK"),
-            Purpose::IndexPredicate => self.require(value, Type::BOOL, "WHERE"),
+            Purpose::IndexPredicate | Purpose::RowFilter => {
+                self.require(value, Type::BOOL, "WHERE")
+            }
             Purpose::IndexKey => self.settle(&mut value).map(|()| value),
         }
     }

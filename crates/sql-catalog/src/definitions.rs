@@ -18,10 +18,11 @@ pub(crate) enum Tree {
     Check,
     Keys,
     Predicate,
+    Filter,
 }
 
 impl Tree {
-    /// `part` is the number of a column, or the OID of a constraint or index.
+    /// `part` is the number of a column, or the OID of a constraint, index or publication.
     pub(crate) fn of(self, table: &Table, part: impl Display) -> String {
         format!("{self:?} {} {part}", table.oid)
     }
@@ -45,6 +46,7 @@ impl<'a> Viewer<'a> {
             "Check" => {
                 Some(self.condition(table, table.checks.iter().find(|it| it.oid == oid)?, style))
             }
+            "Filter" => Some(print(table.listing(oid)?.filter.as_ref()?, Purpose::RowFilter)),
             "Predicate" => Some(print(index?.predicate.as_ref()?, Purpose::IndexPredicate)),
             _ => {
                 let expressions = index?.columns.iter().filter_map(IndexColumn::expression);

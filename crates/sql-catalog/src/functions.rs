@@ -59,7 +59,7 @@ impl Viewer<'_> {
             ("format_type", [Value::Oid(_), _]) => {
                 self.type_name(oid, number).unwrap_or_else(|| "???".into()).into()
             }
-            ("format_type" | "pg_partition_ancestors", _) => Value::Null,
+            ("format_type" | "pg_partition_ancestors" | "pg_partition_tree", _) => Value::Null,
             ("obj_description" | "shobj_description" | "col_description", _) => {
                 self.comment(oid, number.unwrap_or(0), arguments.text(1)).into()
             }
@@ -74,7 +74,8 @@ impl Viewer<'_> {
             ("pg_is_other_temp_schema", _) => self.is_foreign_temporary(oid).into(),
             ("pg_tablespace_location", _) => "".into(),
             ("pg_relation_is_publishable", _) => {
-                self.relation(oid).map(|it| matches!(it, Relation::Table(_))).into()
+                let table = self.catalog.table(oid).filter(|it| self.catalog.is_publishable(it));
+                self.relation(oid).map(|_| table.is_some()).into()
             }
             _ if name.ends_with("_is_visible") => self.visibility(name, oid).into(),
             _ if name.starts_with("_pg_") => type_size(name, arguments).value(),
@@ -108,6 +109,11 @@ impl Viewer<'_> {
         let types = |oids: &[Oid]| self.type_names(oids).join(", ");
         Ok(Value::from(match subject {
             "keywords" => return Ok(fixed::keywords()),
+            "publication_tables" => return self.published_tables(arguments.0),
+            "replica_identity_index" => {
+                let table = self.relation(oid).and(self.catalog.table(oid));
+                return Ok(table.and_then(|it| it.identity_index()).map(|it| it.oid).value());
+            }
             "userbyid" => Some(self.role_name(oid)),
             "expr" => self.expression(text, style).transpose()?,
             "constraintdef" => self.constraint_definition(oid, style)?,

@@ -6,7 +6,9 @@
 use quorate_sql_schema::{Relation, Row, Table, VirtualScan};
 use quorate_sql_types::{Result, SqlError, Value};
 
-use crate::pg::{cluster, columns, comments, constraints, dependencies, relations, roles, types};
+use crate::pg::{
+    cluster, columns, comments, constraints, dependencies, publications, relations, roles, types,
+};
 use crate::{Sink, Viewer, fixed, standard};
 
 enum Source {
@@ -33,8 +35,7 @@ pub(crate) enum Key {
 const EMPTY: &str = "pg_amop pg_amproc pg_conversion pg_event_trigger \
     pg_foreign_data_wrapper pg_foreign_server pg_foreign_table pg_inherits pg_largeobject \
     pg_largeobject_metadata pg_parameter_acl \
-    pg_partitioned_table pg_policies pg_policy pg_prepared_xacts pg_publication \
-    pg_publication_namespace pg_publication_rel pg_publication_tables pg_range \
+    pg_partitioned_table pg_policies pg_policy pg_prepared_xacts pg_range \
     pg_replication_origin pg_replication_origin_status pg_replication_slots pg_rules pg_seclabel \
     pg_seclabels pg_shseclabel pg_stat_replication pg_stat_subscription pg_stat_user_functions \
     pg_stat_wal_receiver pg_statistic pg_statistic_ext pg_statistic_ext_data pg_stats pg_stats_ext \
@@ -62,6 +63,10 @@ fn source(table: &str) -> Option<Source> {
         "pg_constraint" => Tables(constraints::constraints),
         "pg_depend" => Whole(dependencies::all),
         "pg_description" | "pg_shdescription" => Whole(comments::descriptions),
+        "pg_publication" => Whole(publications::publications),
+        "pg_publication_namespace" => Whole(publications::schemas),
+        "pg_publication_rel" => Tables(publications::listings),
+        "pg_publication_tables" => Tables(publications::tables),
         "pg_type" => Whole(types::types),
         "pg_enum" => Whole(types::labels),
         "pg_proc" => Whole(types::functions),

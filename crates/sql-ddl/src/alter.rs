@@ -173,6 +173,13 @@ impl Context<'_> {
             ));
         }
         match &mut relation {
+            Relation::Table(table) if is_unlogged && !table.listings.is_empty() => {
+                return Err(error!(
+                    OBJECT_NOT_IN_PREREQUISITE_STATE,
+                    "cannot change table \"{}\" to unlogged because it is part of a publication",
+                    table.name
+                ));
+            }
             Relation::Table(table) if table.materialized.is_none() => {
                 Arc::make_mut(table).is_unlogged = is_unlogged;
             }
@@ -239,10 +246,7 @@ impl Editor<'_, '_> {
             Action::DropExpression(part) => done(self.drop_expression(part)),
             Action::SetDeferral(name, deferral) => done(self.change_deferral(name, *deferral)),
             Action::Validate(name) => Box::pin(self.validate_constraint(name)),
-            Action::SetReplicaIdentity { is_full } => {
-                self.table.has_full_identity = *is_full;
-                done(Ok(()))
-            }
+            Action::SetReplicaIdentity(identity) => done(self.set_replica_identity(identity)),
             Action::SetType(_) => {
                 let changes = group
                     .iter()

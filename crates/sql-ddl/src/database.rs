@@ -96,8 +96,10 @@ impl Context<'_> {
         let enums = Vec::from_iter(
             self.catalog().enums().filter(|it| schemas.contains(&it.schema)).map(|it| it.oid),
         );
+        let publications = Vec::from_iter(self.catalog().publications(oid).map(|it| it.oid));
         enums
             .into_iter()
+            .chain(publications)
             .chain(schemas)
             .chain([oid])
             .for_each(|object| self.transaction.remove(object));

@@ -22,6 +22,10 @@ pub(crate) enum Target {
         table: Oid,
         constraint: Oid,
     },
+    Listing {
+        table: Oid,
+        publication: Oid,
+    },
     Type(Oid),
     Extension {
         database: Oid,
@@ -39,7 +43,7 @@ impl Target {
                 _ => oid,
             },
             Self::Column(column) | Self::Default(column) => column.table,
-            Self::Constraint { table, .. } => table,
+            Self::Constraint { table, .. } | Self::Listing { table, .. } => table,
         })
     }
 
@@ -52,6 +56,7 @@ impl Target {
         match self {
             Self::Schema(_) | Self::Type(_) | Self::Extension { .. } => Vec::new(),
             Self::Column(it) => of(it.table, &[]),
+            Self::Listing { table, .. } => of(table, &[]),
             Self::Default(it) => of(it.table, &[it.column]),
             Self::Constraint { table, constraint } => {
                 let Some(table) = catalog.table(table) else { return Vec::new() };
@@ -79,7 +84,7 @@ impl Target {
     pub(crate) fn dependents(self, catalog: &Catalog) -> Vec<Self> {
         let mut users = match self {
             Self::Schema(oid) => return contents(catalog, oid),
-            Self::Default(_) | Self::Constraint { .. } => return Vec::new(),
+            Self::Default(_) | Self::Constraint { .. } | Self::Listing { .. } => return Vec::new(),
             Self::Type(oid) => Vec::from_iter(catalog.users_of(oid)),
             Self::Extension { database, .. } => Vec::from_iter(catalog.relations(database)),
             Self::Relation(oid) | Self::Column(ColumnRef { table: oid, .. }) => {
@@ -116,7 +121,7 @@ impl Target {
         [found, indexes].concat()
     }
 
-    /// Adds the columns, defaults and constraints of a table that need it.
+    /// Adds the columns, defaults, listings and constraints of a table that need it.
     fn find_parts(self, table: &Table, catalog: &Catalog, found: &mut Vec<Self>) {
         let is_among = |table, ids: &[ColumnId]| matches!(self, Self::Column(it) if it.table == table && ids.contains(&it.column));
         for it in &table.columns {
@@ -131,6 +136,14 @@ impl Target {
                 found.push(Self::Column(column));
             } else if is_in_sql {
                 found.push(Self::Default(column));
+            }
+        }
+        for it in &table.listings {
+            let is_in_filter = |sql: &StoredSql| {
+                self.is_in(sql, catalog) || sql.row.iter().any(|it| is_among(table.oid, &[it.id]))
+            };
+            if is_among(table.oid, &it.columns) || it.filter.as_ref().is_some_and(is_in_filter) {
+                found.push(Self::Listing { table: table.oid, publication: it.publication });
             }
         }
         let checks = table
@@ -172,7 +185,9 @@ impl Target {
             Self::Type(oid) => sql.enums.contains(&oid),
             Self::Extension { database, extension } => extension_name(catalog, database, extension)
                 .is_some_and(|it| sql.extensions.contains(it)),
-            Self::Schema(_) | Self::Default(_) | Self::Constraint { .. } => false,
+            Self::Schema(_) | Self::Default(_) | Self::Constraint { .. } | Self::Listing { .. } => {
+                false
+            }
         }
     }
 }
@@ -224,6 +239,11 @@ impl Context<'_> {
                     catalog.table(table)?.constraints().find(|it| it.oid == constraint)?.name;
                 format!("constraint {name} on {}", self.describe(Target::Relation(table)))
             }
+            Target::Listing { table, publication } => format!(
+                "publication of {} in publication {}",
+                self.describe(Target::Relation(table)),
+                catalog.publication(publication)?.name
+            ),
             Target::Type(oid) => format!(
                 "type {}",
                 catalog.format_type(&self.path(), Type::of_enum(oid), Typmod::NONE)

@@ -25,6 +25,7 @@ impl Context<'_> {
         for name in &drop.names {
             let opened = match drop.kind {
                 ObjectKind::Database => self.drop_database(&name.name, drop).await.map(|()| None),
+                ObjectKind::Publication => self.drop_publication(&name.name).await.map(|()| None),
                 ObjectKind::Schema => self.schema_to_drop(&name.name).await.map(Some),
                 ObjectKind::Type => self.open_enum(name).await.map(|it| Some(Target::Type(it.oid))),
                 ObjectKind::Extension => self.open_extension(&name.name).await.map(|extension| {
@@ -240,6 +241,9 @@ fn remove_part(table: &mut Table, part: Target) {
             if let Some(column) = table.columns.iter_mut().find(|column| column.id == it.column) {
                 column.default = None;
             }
+        }
+        Target::Listing { publication, .. } => {
+            table.listings.retain(|it| it.publication != publication)
         }
         Target::Constraint { constraint, .. } => {
             table.checks.retain(|it| it.oid != constraint);

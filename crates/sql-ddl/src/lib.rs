@@ -19,6 +19,7 @@ mod maintenance;
 mod names;
 mod parameters;
 mod placement;
+mod publication;
 mod rename;
 mod sequence;
 mod table;
@@ -92,6 +93,8 @@ fn start<'a>(ddl: &'a Ddl, context: &'a mut Context<'_>, tag: &'a mut String) ->
         Ddl::CreateSequence(name, options) => Box::pin(context.create_sequence(name, options)),
         Ddl::CreateEnum(name, labels) => Box::pin(context.create_enum(name, labels)),
         Ddl::CreateExtension(create) => Box::pin(context.create_extension(create)),
+        Ddl::CreatePublication(create) => Box::pin(context.create_publication(create)),
+        Ddl::AlterPublication(name, change) => Box::pin(context.alter_publication(name, change)),
         Ddl::AlterType(name, change) => Box::pin(context.alter_type(name, change)),
         Ddl::AlterRelation(alter) => Box::pin(context.alter_relation(alter)),
         Ddl::AlterOwner(ObjectKind::Database, name, owner) => {

@@ -38,7 +38,7 @@ pub(crate) fn find(name: &str, first: Type) -> Option<Start> {
         ("string_to_table", _) => |c| array::split(c).map(elements),
         ("regexp_split_to_table", _) => |c| pattern::split(c).map(elements),
         ("regexp_matches", _) => |c| pattern::all_matches(c).map(elements),
-        ("pg_get_keywords" | "pg_partition_ancestors", _) => {
+        ("pg_get_keywords" | "pg_partition_ancestors" | "pg_partition_tree", _) => {
             |c| session::ask_catalog(c).map(elements)
         }
         _ if session::reads_catalog(name) => |c| session::ask_catalog(c).map(elements),

@@ -11,7 +11,9 @@ use crate::rules::Directory;
 use crate::{
     Database, ForeignKey, Object, ObjectId, Relation, Role, Schema, Sequence, Settings, Statistics,
 };
-use crate::{Enum, Privileges, Properties, Securable, StorageId, Table, VirtualTable, oids};
+use crate::{
+    Enum, Privileges, Properties, Publication, Securable, StorageId, Table, VirtualTable, oids,
+};
 
 /// On one node, catalogs with equal versions are equal.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -35,6 +37,7 @@ pub struct Catalog {
     /// The relations of each schema.
     names: BTreeMap<Oid, MapS<Arc<str>, Oid>>,
     enums: BTreeMap<Oid, Arc<Enum>>,
+    publications: BTreeMap<Oid, Arc<Publication>>,
     properties: MapS<Oid, Arc<Properties>>,
     /// Pairs of an object, and a relation that needs it.
     users: SetS<(Oid, Oid)>,
@@ -221,6 +224,16 @@ impl Catalog {
         self.enums.get(&oid)
     }
 
+    /// The publications of all databases.
+    pub fn all_publications(&self) -> impl Iterator<Item = &Arc<Publication>> {
+        self.publications.values()
+    }
+
+    /// A publication of any database.
+    pub fn publication(&self, oid: Oid) -> Option<&Arc<Publication>> {
+        self.publications.get(&oid)
+    }
+
     /// The properties of an object. If it has none, they name no object.
     pub fn properties(&self, object: Oid) -> &Properties {
         static NONE: Properties = Properties::new(0);
@@ -395,6 +408,7 @@ impl Catalog {
             Some(Relation::Index(..) | Relation::Virtual(_)) => None,
             None => (self.schema(oid).cloned().map(Object::Schema))
                 .or_else(|| self.enum_type(oid).cloned().map(Object::Enum))
+                .or_else(|| self.publication(oid).cloned().map(Object::Publication))
                 .or_else(|| self.role(oid).cloned().map(Object::Role))
                 .or_else(|| self.database(oid).cloned().map(Object::Database)),
         }
@@ -412,6 +426,7 @@ impl Catalog {
             Object::Database(database) => drop(self.databases.insert(database.oid, database)),
             Object::Role(role) => drop(self.roles.insert(role.oid, role)),
             Object::Schema(schema) => drop(self.schemas.insert(schema.oid, schema)),
+            Object::Publication(it) => drop(self.publications.insert(it.oid, it)),
             Object::Enum(it) => drop(self.enums.insert(it.oid, it)),
             Object::Properties(it) => drop(self.properties.insert_cow(it.object, it)),
             Object::Table(table) => {
@@ -438,6 +453,7 @@ impl Catalog {
                 self.roles.remove(&oid);
                 self.schemas.remove(&oid);
                 self.enums.remove(&oid);
+                self.publications.remove(&oid);
                 self.remove_relation(oid);
             }
             ObjectId::Statistics(storage) => drop(self.statistics.remove_cow(&storage)),

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use quorate_sql_types::Oid;
 use serde::{Deserialize, Serialize};
 
-use crate::{Enum, Properties, Role, Sequence, StorageId, Table, View};
+use crate::{Enum, Properties, Publication, Role, Sequence, StorageId, Table, View};
 
 /// The OIDs that every cluster has.
 pub mod oids {
@@ -69,6 +69,8 @@ pub enum Object {
     Enum(Arc<Enum>),
     /// The grants and comments of another object.
     Properties(Arc<Properties>),
+    /// A publication.
+    Publication(Arc<Publication>),
 }
 
 /// Names an [`Object`].
@@ -95,6 +97,7 @@ impl Object {
             Self::View(view) => view.oid,
             Self::Sequence(sequence) => sequence.oid,
             Self::Enum(it) => it.oid,
+            Self::Publication(it) => it.oid,
             Self::Properties(it) => return ObjectId::Properties(it.object),
             Self::Statistics(statistics) => return ObjectId::Statistics(statistics.storage),
             Self::Settings(_) => return ObjectId::Settings,

@@ -12,7 +12,7 @@ use crate::{Acl, AclItem, Catalog, ColumnId, Privileges, Relation, Securable, oi
 /// Entries for a dropped part may remain. No ID is used twice, so they apply to nothing.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Properties {
-    /// A database, role, schema, table, view, sequence or enum.
+    /// A database, role, schema, table, view, sequence, enum or publication.
     pub object: Oid,
     /// `None` stands for [`Acl::initial`].
     pub acl: Option<Acl>,
@@ -126,7 +126,7 @@ impl Properties {
 /// What all objects with an owner have in common.
 #[derive(Clone, Copy, Debug)]
 pub struct Owned<'a> {
-    /// `None` for an index, which has no privileges.
+    /// `None` for an index or a publication, which have no privileges.
     pub kind: Option<Securable>,
     /// The word for it in messages.
     pub noun: &'static str,
@@ -134,12 +134,12 @@ pub struct Owned<'a> {
     pub name: &'a str,
     /// The role that owns it.
     pub owner: Oid,
-    /// Its schema, or the database of a stored schema.
+    /// Its schema, or the database of a stored schema or a publication.
     pub parent: Option<Oid>,
 }
 
 impl Catalog {
-    /// A relation, schema, enum or database.
+    /// A relation, schema, enum, publication or database.
     pub fn owned(&self, oid: Oid) -> Option<Owned<'_>> {
         let owned =
             |kind, noun, name, owner, parent| Some(Owned { kind, noun, name, owner, parent });
@@ -152,6 +152,8 @@ impl Catalog {
             owned(kind, it.noun(), it.name(), it.owner(), Some(it.schema()))
         } else if let Some(it) = self.schema(oid) {
             owned(Some(Securable::Schema), "schema", &it.name, it.owner, it.database)
+        } else if let Some(it) = self.publication(oid) {
+            owned(None, "publication", &it.name, it.owner, Some(it.database))
         } else if let Some(it) = self.enum_type(oid) {
             owned(Some(Securable::Type), "type", &it.name, it.owner, Some(it.schema))
         } else {

@@ -92,7 +92,8 @@ impl Relation {
         let mut needs = match self {
             Self::Table(table) => {
                 let parents = table.foreign_keys.iter().map(|key| key.parent);
-                table.stored_sql().chain(self.query()).flat_map(of_sql).chain(parents).collect()
+                let others = parents.chain(table.listings.iter().map(|it| it.publication));
+                table.stored_sql().chain(self.query()).flat_map(of_sql).chain(others).collect()
             }
             Self::View(view) => of_sql(&view.query),
             Self::Sequence(sequence) => Vec::from_iter(sequence.owned_by.map(|it| it.table)),

@@ -3,7 +3,9 @@
 use quorate_sql_types::{Oid, Type, Typmod, Value};
 use serde::{Deserialize, Serialize};
 
-use crate::{Check, Constraint, ForeignKey, Index, IndexMethod, StoredSql, View};
+use crate::{
+    Check, Constraint, ForeignKey, Index, IndexMethod, Listing, ReplicaIdentity, StoredSql, View,
+};
 
 /// PostgreSQL's `attnum`. It counts from 1, and a table never uses one twice.
 pub type ColumnId = i16;
@@ -48,8 +50,10 @@ pub struct Table {
     pub foreign_keys: Vec<ForeignKey>,
     /// Declared as UNLOGGED. Its rows are replicated like all others.
     pub is_unlogged: bool,
-    /// REPLICA IDENTITY FULL.
-    pub has_full_identity: bool,
+    /// How a subscriber finds its rows.
+    pub replica_identity: ReplicaIdentity,
+    /// Its places in the publications that name it.
+    pub listings: Vec<Listing>,
     /// For a temporary table.
     pub on_commit: OnCommit,
     /// Storage parameters, each as `name=value`.
@@ -96,11 +100,15 @@ impl Table {
             .expect("the table has the column")
     }
 
-    /// Its defaults, and the expressions of its generated columns, checks and indexes.
+    /// Its defaults, and the expressions of its generated columns, checks, indexes and listings.
     pub fn stored_sql(&self) -> impl Iterator<Item = &StoredSql> {
         let of_columns = self.columns.iter().filter_map(Column::stored_sql);
         let of_indexes = self.indexes.iter().flat_map(Index::stored_sql);
-        of_columns.chain(self.checks.iter().map(|check| &check.condition)).chain(of_indexes)
+        let filters = self.listings.iter().filter_map(|it| it.filter.as_ref());
+        of_columns
+            .chain(self.checks.iter().map(|check| &check.condition))
+            .chain(of_indexes)
+            .chain(filters)
     }
 
     /// The primary key, unless it is deferrable. It has no entries apart from the rows.

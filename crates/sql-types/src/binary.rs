@@ -156,6 +156,7 @@ fn read(bytes: &mut &[u8], ty: Type, context: &dyn FormatContext) -> Result<Valu
         Type::INT2 => i16::from_be_bytes(take(bytes)?).into(),
         Type::INT4 => int4(bytes)?.into(),
         Type::INT8 => int8(bytes)?.into(),
+        Type::XID8 => Value::integer(int8(bytes)?, ty)?,
         Type::FLOAT4 => f32::from_be_bytes(take(bytes)?).into(),
         Type::FLOAT8 => f64::from_be_bytes(take(bytes)?).into(),
         Type::NUMERIC => read_numeric(bytes)?.into(),

@@ -180,7 +180,7 @@ struct Reader<'a, 'b> {
 impl Reader<'_, '_> {
     fn body(&mut self, ty: Type) -> Option<Value> {
         Some(match ty {
-            Type::INT2 | Type::INT4 | Type::INT8 => Value::Int(self.integer()?),
+            Type::INT2 | Type::INT4 | Type::INT8 | Type::XID8 => Value::Int(self.integer()?),
             Type::BOOL => Value::Bool(self.integer::<u8>()? != 0),
             Type::CHAR => Value::Char(self.integer()?),
             Type::DATE => Date(self.integer()?).into(),

@@ -165,6 +165,7 @@ types! {
     REGNAMESPACE = 4089, "regnamespace", "regnamespace", 4, Numeric, REGNAMESPACE_ARRAY = 4090;
     REGROLE = 4096, "regrole", "regrole", 4, Numeric, REGROLE_ARRAY = 4097;
     REGCOLLATION = 4191, "regcollation", "regcollation", 4, Numeric, REGCOLLATION_ARRAY = 4192;
+    XID8 = 5069, "xid8", "xid8", 8, User, XID8_ARRAY = 271;
 }
 
 /// PostgreSQL's other types. Naming one is a missing feature, not a user's mistake.
@@ -176,7 +177,7 @@ const UNSUPPORTED: &str = "\
     macaddr macaddr8 money nummultirange numrange path pg_brin_bloom_summary \
     pg_brin_minmax_multi_summary pg_ddl_command pg_dependencies pg_mcv_list pg_ndistinct \
     pg_snapshot point polygon refcursor table_am_handler tid trigger tsm_handler tsmultirange \
-    tsquery tsrange tstzmultirange tstzrange tsvector txid_snapshot varbit xid8 xml";
+    tsquery tsrange tstzmultirange tstzrange tsvector txid_snapshot varbit xml";
 
 impl Type {
     /// The enum with this OID, which is even.

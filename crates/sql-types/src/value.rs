@@ -152,6 +152,7 @@ impl Value {
         let fits = match ty {
             Type::INT2 => i16::try_from(number).is_ok(),
             Type::INT4 => i32::try_from(number).is_ok(),
+            Type::XID8 => number >= 0,
             _ => true,
         };
         if fits { Ok(Self::Int(number)) } else { Err(SqlError::out_of_range(ty)) }

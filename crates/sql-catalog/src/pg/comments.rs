@@ -80,6 +80,9 @@ impl<'a> Viewer<'a> {
             Part::Whole if self.relation(object).is_some() => class::RELATION,
             Part::Whole if self.is_listed(object) => class::SCHEMA,
             Part::Whole if catalog.database(object).is_some() => class::DATABASE,
+            Part::Whole if catalog.publications(self.path.database).any(|it| it.oid == object) => {
+                class::PUBLICATION
+            }
             Part::Whole if catalog.role(object).is_some() => class::ROLE,
             Part::Whole => {
                 self.is_listed(catalog.enum_type(object)?.schema).then_some(class::TYPE)?

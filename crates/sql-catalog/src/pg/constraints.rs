@@ -1,6 +1,8 @@
 //! `pg_index` and `pg_constraint`.
 
-use quorate_sql_schema::{Deferral, IndexColumn, IndexKind, IndexState, KeyAction, Rule, Table};
+use quorate_sql_schema::{
+    Deferral, IndexColumn, IndexKind, IndexState, KeyAction, ReplicaIdentity, Rule, Table,
+};
 use quorate_sql_types::{Array, Result, Value};
 
 use crate::definitions::Tree;
@@ -33,6 +35,7 @@ pub(crate) fn indexes(_: Viewer<'_>, table: &Table, out: &mut Sink<'_>) -> Resul
             indisvalid = index.is_ready(),
             indisready = index.state != IndexState::DeleteOnly,
             indislive = true,
+            indisreplident = table.replica_identity == ReplicaIdentity::Index(index.oid),
             indkey = Value::from(Array::vector(ids.collect())),
             indcollation = each_key(&|key| collation(
                 key.ty(table),

@@ -5,6 +5,7 @@ pub(crate) mod columns;
 pub(crate) mod comments;
 pub(crate) mod constraints;
 pub(crate) mod dependencies;
+pub(crate) mod publications;
 pub(crate) mod relations;
 pub(crate) mod roles;
 pub(crate) mod types;
@@ -25,6 +26,7 @@ mod class {
     pub(super) const SCHEMA: Oid = 2615;
     pub(super) const RULE: Oid = 2618;
     pub(super) const EXTENSION: Oid = 3079;
+    pub(super) const PUBLICATION: Oid = 6104;
 }
 
 /// Names an object, or one of its columns.

@@ -28,7 +28,7 @@ pub(crate) fn class(viewer: Viewer<'_>, relation: &Relation, out: &mut Sink<'_>)
             relhasindex = !table.indexes.is_empty(),
             relchecks = table.checks.len(),
             relhastriggers = has_triggers(viewer, table),
-            relreplident = if table.has_full_identity { b'f' } else { b'd' },
+            relreplident = table.replica_identity.letter(),
         );
     }
     emit!(

@@ -61,6 +61,9 @@ impl Context<'_> {
                 };
                 (relation, Part::Constraint(found.oid))
             }
+            Subject::Publication(name) => {
+                (self.catalog().publication_named(self.database, name)?.oid, Part::Whole)
+            }
             Subject::Extension(name) => {
                 let mut all = self
                     .catalog()

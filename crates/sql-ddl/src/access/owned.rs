@@ -26,6 +26,7 @@ impl Context<'_> {
                 Object::Table(it) => Arc::make_mut(it).owner = heir,
                 Object::View(it) => Arc::make_mut(it).owner = heir,
                 Object::Sequence(it) => Arc::make_mut(it).owner = heir,
+                Object::Publication(it) => Arc::make_mut(it).owner = heir,
                 Object::Enum(it) => Arc::make_mut(it).owner = heir,
                 _ => unreachable!("other objects have no owner"),
             }
@@ -42,6 +43,10 @@ impl Context<'_> {
         let roles = self.own_roles(roles, "drop objects")?;
         let mut targets = Vec::new();
         for oid in self.seize_possessions(&roles).await? {
+            if self.catalog().publication(oid).is_some() {
+                self.remove_publication(oid).await?;
+                continue;
+            }
             targets.push(match self.owned(oid)?.kind {
                 Some(Securable::Database) => continue,
                 Some(Securable::Schema) => Target::Schema(oid),
@@ -134,6 +139,8 @@ impl Context<'_> {
         all.retain(|oid| {
             self.owned(*oid).is_ok_and(|it| it.kind.is_some() && roles.contains(&it.owner))
         });
+        let publications = catalog.all_publications().filter(|it| roles.contains(&it.owner));
+        all.extend(publications.map(|it| it.oid));
         all.sort_unstable();
         all
     }

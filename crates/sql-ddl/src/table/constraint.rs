@@ -224,6 +224,12 @@ impl Editor<'_, '_> {
         {
             return Err(error!(INVALID_TABLE_DEFINITION, "column \"{name}\" is in a primary key"));
         }
+        if self.table.identity_index().is_some_and(|it| it.has_key_column(position)) {
+            return Err(error!(
+                INVALID_TABLE_DEFINITION,
+                "column \"{name}\" is in index used as replica identity"
+            ));
+        }
         self.table.columns[position].not_null = None;
         Ok(())
     }

@@ -9,6 +9,7 @@ mod foreign_key;
 mod index;
 mod key;
 mod like;
+mod listing;
 mod materialized;
 mod retype;
 mod rows;

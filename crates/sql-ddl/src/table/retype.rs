@@ -119,6 +119,7 @@ impl Editor<'_, '_> {
         {
             let kind = match user {
                 Target::Column(_) => "a generated column",
+                Target::Listing { .. } => "a publication",
                 Target::Relation(oid)
                     if catalog.relation(oid).and_then(Relation::query).is_some() =>
                 {

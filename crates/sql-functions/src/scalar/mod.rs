@@ -15,6 +15,7 @@ mod hash;
 mod inet;
 pub(crate) mod integer;
 pub(crate) mod interval;
+mod lsn;
 mod make;
 pub(crate) mod numeric;
 pub(crate) mod pattern;
@@ -51,6 +52,7 @@ pub(crate) fn find(name: &str, types: [Type; 3], result: Type) -> Option<Scalar>
     }
     let has = |category| types.iter().any(|ty| ty.category() == category);
     session::find(name, first)
+        .or_else(|| lsn::find(name, first, result))
         .or_else(|| format::find(name))
         .or_else(|| json::find(name, first).filter(|_| name != "||" || result == Type::JSONB))
         .or_else(|| enums::find(name))

@@ -42,6 +42,8 @@ const CATALOG_FUNCTIONS: &[&str] = &[
     "pg_get_indexdef",
     "pg_get_partition_constraintdef",
     "pg_get_partkeydef",
+    "pg_get_publication_tables",
+    "pg_get_replica_identity_index",
     "pg_get_ruledef",
     "pg_get_serial_sequence",
     "pg_get_statisticsobjdef",
@@ -80,6 +82,14 @@ pub(crate) fn asks_cluster(name: &str) -> bool {
         || matches!(
             name,
             "pg_blocking_pids"
+                | "pg_create_logical_replication_slot"
+                | "pg_drop_replication_slot"
+                | "pg_replication_slot_advance"
+                | "pg_current_wal_lsn"
+                | "pg_current_wal_flush_lsn"
+                | "pg_current_wal_insert_lsn"
+                | "pg_current_xact_id"
+                | "txid_current"
                 | "pg_cancel_backend"
                 | "pg_export_snapshot"
                 | "pg_terminate_backend"

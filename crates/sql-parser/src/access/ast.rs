@@ -199,4 +199,6 @@ pub enum Subject {
     Role(RoleName),
     /// An extension.
     Extension(String),
+    /// A publication.
+    Publication(String),
 }

@@ -25,6 +25,7 @@ fn subject(tokens: &mut Tokens<'_>) -> Result<Subject> {
         "type" => Class::Type,
         "role" => return role_name(tokens).map(Subject::Role),
         "extension" => return tokens.identifier().map(Subject::Extension),
+        "publication" => return tokens.identifier().map(Subject::Publication),
         "column" => return column(tokens),
         "constraint" => {
             let name = tokens.identifier()?;

@@ -5,8 +5,8 @@ use quorate_sql_types::Result;
 use super::ast::*;
 use super::table::{column, identity, when_generated};
 use super::{
-    behavior, collation, constraint, dotted_name, if_exists, object, parameter_list, refuse,
-    sequence, set_once, unknown,
+    behavior, collation, constraint, dotted_name, if_exists, object, parameter_list, publication,
+    refuse, sequence, set_once, unknown,
 };
 use crate::Tokens;
 
@@ -14,7 +14,7 @@ const UNSUPPORTED_ACTIONS: &str = "attach partition,cluster on,depends on,detach
     disable row level security,disable rule,disable trigger,enable always,enable replica,\
     enable row level security,enable rule,enable trigger,force row level security,inherit,\
     no depends on,no force row level security,no inherit,not of,of,options,\
-    replica identity nothing,replica identity using index,set access method,set tablespace,\
+    set access method,set tablespace,\
     set without cluster,set without oids";
 const UNSUPPORTED_COLUMN_ACTIONS: &str =
     "options,reset,set (,set compression,set statistics,set storage";
@@ -79,9 +79,7 @@ fn action(tokens: &mut Tokens<'_>, table: &str) -> Result<Action> {
         return tokens.identifier().map(Action::Validate);
     }
     if tokens.eat_all(&["replica", "identity"]) {
-        return Ok(Action::SetReplicaIdentity {
-            is_full: tokens.expect_any(&["full", "default"])? == "full",
-        });
+        return publication::replica_identity(tokens).map(Action::SetReplicaIdentity);
     }
     if tokens.eat_all(&["alter", "constraint"]) {
         let (name, attributes) = (tokens.identifier()?, constraint::attributes(tokens)?);

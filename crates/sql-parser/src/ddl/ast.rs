@@ -6,7 +6,9 @@ mod table;
 pub use alter::*;
 pub use table::*;
 
-use super::{CreateExtension, CreateMaterialized, Refresh, TypeChange};
+use super::{
+    CreateExtension, CreateMaterialized, CreatePublication, PublicationChange, Refresh, TypeChange,
+};
 use crate::{QualifiedName, Query, Sourced, TypeName};
 
 /// A statement of this grammar.
@@ -36,6 +38,10 @@ pub enum Ddl {
     CreateEnum(QualifiedName, Vec<String>),
     /// `CREATE EXTENSION`.
     CreateExtension(CreateExtension),
+    /// `CREATE PUBLICATION`.
+    CreatePublication(CreatePublication),
+    /// `ALTER PUBLICATION`.
+    AlterPublication(String, PublicationChange),
     /// `ALTER TYPE`.
     AlterType(QualifiedName, TypeChange),
     /// `ALTER TABLE`, `ALTER INDEX`, `ALTER VIEW` and `ALTER SEQUENCE`.
@@ -79,6 +85,8 @@ impl Ddl {
             Self::CreateSequence(..) => "CREATE SEQUENCE",
             Self::CreateEnum(..) => "CREATE TYPE",
             Self::CreateExtension(_) => "CREATE EXTENSION",
+            Self::CreatePublication(_) => "CREATE PUBLICATION",
+            Self::AlterPublication(..) => "ALTER PUBLICATION",
             Self::AlterType(..) => "ALTER TYPE",
             Self::AlterRelation(AlterRelation { kind, .. })
             | Self::AlterOwner(kind, ..)
@@ -134,6 +142,7 @@ object_kinds! {
     Sequence: "sequence" "SEQUENCE",
     Type: "type" "TYPE",
     Extension: "extension" "EXTENSION",
+    Publication: "publication" "PUBLICATION",
 }
 
 /// `name = value`.

@@ -7,12 +7,16 @@ mod index;
 mod maintenance;
 mod materialized;
 mod object;
+mod publication;
 mod sequence;
 mod table;
 mod user_type;
 
 pub use ast::*;
 pub use materialized::{CreateMaterialized, Refresh};
+pub use publication::{
+    CreatePublication, PublicationChange, PublishedObjects, PublishedTable, ReplicaIdentity,
+};
 use quorate_sql_types::{Result, SqlError, SqlState};
 pub use user_type::{CreateExtension, LabelPlace, TypeChange};
 
@@ -22,7 +26,7 @@ use crate::{QualifiedName, Tokens};
 const UNSUPPORTED_OBJECTS: &str = "access method,aggregate,cast,collation,constraint trigger,\
     conversion,default conversion,domain,event trigger,foreign data wrapper,\
     foreign table,function,language,large object,operator,policy,\
-    procedural language,procedure,publication,recursive view,routine,rule,server,statistics,\
+    procedural language,procedure,recursive view,routine,rule,server,statistics,\
     subscription,tablespace,text search,transform,trigger,trusted,\
     user mapping";
 const UNSUPPORTED_COMMANDS: &str = "cluster,import foreign schema,security label";
@@ -66,6 +70,7 @@ fn create(tokens: &mut Tokens<'_>) -> Result<Ddl> {
         ObjectKind::MaterializedView => materialized::create(tokens),
         ObjectKind::Type => user_type::create(tokens),
         ObjectKind::Extension => user_type::create_extension(tokens),
+        ObjectKind::Publication => publication::create(tokens),
         ObjectKind::Index | ObjectKind::View => unreachable!("handled above"),
     }
 }
@@ -99,6 +104,7 @@ fn alter(tokens: &mut Tokens<'_>) -> Result<Ddl> {
             Ok(Ddl::AlterOwner(kind, name, object::role_name(tokens)?))
         }
         ObjectKind::Type => user_type::alter(tokens),
+        ObjectKind::Publication => publication::alter(tokens),
         ObjectKind::Extension => Err(tokens.unsupported("ALTER EXTENSION")),
         kind => alter::relation(tokens, kind),
     }
@@ -114,7 +120,9 @@ fn drop(tokens: &mut Tokens<'_>) -> Result<Ddl> {
     };
     let (names, behavior) = match kind {
         ObjectKind::Database => (vec![simple_name(tokens)?], Behavior::Restrict),
-        ObjectKind::Schema | ObjectKind::Extension => (tokens.list(simple_name)?, behavior(tokens)),
+        ObjectKind::Schema | ObjectKind::Extension | ObjectKind::Publication => {
+            (tokens.list(simple_name)?, behavior(tokens))
+        }
         _ => (tokens.list(Tokens::qualified_name)?, behavior(tokens)),
     };
     let is_forced = kind == ObjectKind::Database && (tokens.eat("with") || tokens.peek("("));
@@ -135,6 +143,7 @@ fn object_kind(tokens: &mut Tokens<'_>, verb: &str) -> Result<ObjectKind> {
         "index" => ObjectKind::Index,
         "type" => ObjectKind::Type,
         "extension" => ObjectKind::Extension,
+        "publication" => ObjectKind::Publication,
         "view" => ObjectKind::View,
         "sequence" => ObjectKind::Sequence,
         _ => return Err(unknown(tokens, verb, UNSUPPORTED_OBJECTS)),
@@ -259,6 +268,8 @@ mod tests {
             "TRUNCATE t RESTART IDENTITY; LOCK t IN SHARE MODE NOWAIT; VACUUM (ANALYZE on) t (a)",
             "CREATE TYPE e AS ENUM ('a'); ALTER TYPE e ADD VALUE 'b' AFTER 'a'; CREATE EXTENSION x",
             "CREATE MATERIALIZED VIEW m (a) AS TABLE t WITH NO DATA; REFRESH MATERIALIZED VIEW m",
+            "CREATE PUBLICATION p FOR TABLE t (a) WHERE (b), u, TABLES IN SCHEMA s WITH (c = 'd')",
+            "ALTER PUBLICATION p SET TABLE ONLY t; ALTER TABLE t REPLICA IDENTITY USING INDEX i",
             "ALTER SYSTEM SET a.b TO 1; ALTER SCHEMA s OWNER TO CURRENT_USER",
         ];
         quorate_fuzz::fuzz(1, &samples, |bytes| {

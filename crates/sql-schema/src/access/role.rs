@@ -22,7 +22,7 @@ pub struct Role {
     pub can_login: bool,
     /// INHERIT: the default of its new memberships.
     pub inherits: bool,
-    /// REPLICATION. Dumps carry it, and nothing needs it.
+    /// REPLICATION: it may use slots, and so read all published changes.
     pub can_replicate: bool,
     /// BYPASSRLS. Dumps carry it, and nothing needs it.
     pub bypasses_policies: bool,

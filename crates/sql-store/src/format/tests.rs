@@ -33,7 +33,10 @@ fn index(kind: IndexKind, position: usize, order: Order) -> Index {
 }
 
 fn stored_sql() -> StoredSql {
-    use quorate_sql_schema::{ColumnName, Literal, TypeBinding};
+    use quorate_sql_schema::{
+        ColumnName, Listing, Literal, Operation, Publication, PublishedSchema, ReplicaIdentity,
+        TypeBinding,
+    };
     let (name, row) = (vec!["s".to_owned()], vec![ColumnName { id: 1, name: "a".into() }]);
     let (ty, typmod) = (Type::REGCLASS, quorate_sql_types::Typmod::NONE);
     StoredSql {
@@ -135,6 +138,9 @@ fn objects() -> Vec<Object> {
         name: "e".into(),
     };
     let mut computed = Table { oid: 33, on_commit: OnCommit::Drop, ..table() };
+    computed.replica_identity = ReplicaIdentity::Index(21);
+    computed.listings =
+        vec![Listing { oid: 34, publication: 35, columns: vec![1], filter: Some(stored_sql()) }];
     computed.columns[1].generation =
         Some(Generation { expression: stored_sql(), columns: vec![1], is_virtual: true });
     computed.indexes[1] = Index {
@@ -161,7 +167,7 @@ fn objects() -> Vec<Object> {
     Catalog::first_objects().into_iter().chain(others).chain(objects_without_data()).collect()
 }
 
-fn objects_without_data() -> [Object; 3] {
+fn objects_without_data() -> [Object; 4] {
     let membership = Membership {
         oid: 28,
         group: 29,
@@ -190,7 +196,22 @@ fn objects_without_data() -> [Object; 3] {
     };
     let labels = vec![EnumLabel { oid: 32, name: "l".into(), key: [128].into() }];
     let mood = Enum { oid: 31, schema: 2200, name: "e".into(), owner: 10, labels };
-    [Object::Role(role.into()), Object::Properties(properties.into()), Object::Enum(mood.into())]
+    let publication = Publication {
+        oid: 35,
+        database: 5,
+        name: "p".into(),
+        owner: 10,
+        schemas: vec![PublishedSchema { oid: 36, schema: 2200 }],
+        operations: Operation::ALL.into(),
+        has_generated_columns: true,
+        ..Publication::default()
+    };
+    [
+        Object::Role(role.into()),
+        Object::Properties(properties.into()),
+        Object::Enum(mood.into()),
+        Object::Publication(publication.into()),
+    ]
 }
 
 #[test]

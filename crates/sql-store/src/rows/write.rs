@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_range_txn::{Existing, Isolation, LockMode, Purpose};
-use quorate_sql_schema::{Row, RowChange, Table};
+use quorate_sql_schema::{Operation, Row, RowChange, Table};
 
 use super::edits::{Edit, Edits, Need};
 use super::lock::ascending;
@@ -56,6 +56,7 @@ impl SqlTransaction {
         table: &Arc<Table>,
         mut changes: &[RowChange],
     ) -> Attempt {
+        self.catalog().check_replicable(table, Operation::Update)?;
         let indexers = self.shared.indexers(self.catalog(), table)?;
         let mut recorder = Recorder::of_updates(self.catalog(), table, changes);
         while !changes.is_empty() {
@@ -69,6 +70,7 @@ impl SqlTransaction {
     }
 
     pub(super) async fn delete_rows(&mut self, table: &Arc<Table>, mut rows: &[Row]) -> Attempt {
+        self.catalog().check_replicable(table, Operation::Delete)?;
         *self.growth.entry(table.storage).or_default() -= rows.len() as i64;
         let indexers = self.shared.indexers(self.catalog(), table)?;
         let mut recorder = Recorder::of_deletes(self.catalog(), table);

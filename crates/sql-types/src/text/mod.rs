@@ -23,7 +23,9 @@ pub(crate) use number::{split_radix, split_sign, without_underscores};
 pub fn input(text: &str, ty: Type, typmod: Typmod, context: &dyn FormatContext) -> Result<Value> {
     let invalid = || SqlError::invalid_text(ty, text);
     let value = match ty {
-        Type::INT2 | Type::INT4 | Type::INT8 => return number::parse_integer(text, ty),
+        Type::INT2 | Type::INT4 | Type::INT8 | Type::XID8 => {
+            return number::parse_integer(text, ty);
+        }
         Type::TEXT | Type::VARCHAR | Type::UNKNOWN => text.into(),
         Type::BPCHAR => Value::Bpchar(text.into()),
         Type::NAME => truncate_name(text).into(),

@@ -4,6 +4,7 @@ use super::{
     Behavior, ColumnDefinition, Constraint, Deferral, ObjectKind, Parameter, Persistence, RoleName,
     SequenceOptions, ValueSource,
 };
+use crate::ddl::ReplicaIdentity;
 use crate::{Expr, QualifiedName, Sourced, TypeName};
 
 /// `ALTER TABLE`, `ALTER INDEX`, `ALTER VIEW` or `ALTER SEQUENCE`.
@@ -67,10 +68,7 @@ pub enum Action {
     /// SET LOGGED or SET UNLOGGED.
     SetPersistence(Persistence),
     /// `REPLICA IDENTITY`.
-    SetReplicaIdentity {
-        /// FULL, or else DEFAULT.
-        is_full: bool,
-    },
+    SetReplicaIdentity(ReplicaIdentity),
 }
 
 /// `old TO new`.

@@ -1,0 +1,136 @@
+//! What a table stores for logical replication: its listings, and its replica identity.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use quorate_sql_bind::Purpose;
+use quorate_sql_parser::ddl::{self, PublishedTable};
+use quorate_sql_schema::{
+    ColumnId, IndexKind, Listing, Object, Publication, Relation, ReplicaIdentity, Table, TableLock,
+    Wait,
+};
+use quorate_sql_types::{Oid, Result};
+
+use super::{Editor, position_of};
+use crate::Context;
+
+/// It excludes other changes of the descriptor, and no query.
+const LOCK: TableLock = TableLock::ShareUpdateExclusive;
+
+impl Context<'_> {
+    pub(crate) async fn list_tables(
+        &mut self,
+        publication: &Publication,
+        tables: &[PublishedTable],
+    ) -> Result<()> {
+        let mut unrestricted = BTreeSet::new();
+        for PublishedTable { name, columns, filter } in tables {
+            let mut table = match self.open(name, LOCK, Wait::Block).await? {
+                Relation::Table(table) if self.catalog().is_publishable(&table) => table,
+                other => {
+                    return Err(error!(
+                        INVALID_PARAMETER_VALUE,
+                        "cannot add relation \"{}\" to publication",
+                        other.name()
+                    )
+                    .with_detail("Only permanent, logged tables can be published."));
+                }
+            };
+            // One statement may name a whole table twice.
+            if columns.is_empty() && filter.is_none() && !unrestricted.insert(table.oid) {
+                continue;
+            }
+            if table.listing(publication.oid).is_some() {
+                return Err(error!(
+                    DUPLICATE_OBJECT,
+                    "relation \"{}\" is already member of publication \"{}\"",
+                    table.name,
+                    publication.name
+                ));
+            }
+            let filter = match filter {
+                Some(it) => Some(self.describe_for(&table, it, Purpose::RowFilter).await?.sql),
+                None => None,
+            };
+            let (columns, oid) = (column_list(&table, columns)?, self.transaction.new_oid().await?);
+            let listing = Listing { oid, publication: publication.oid, columns, filter };
+            Arc::make_mut(&mut table).listings.push(listing);
+            self.transaction.put(Object::Table(table));
+        }
+        Ok(())
+    }
+
+    pub(crate) async fn unlist(&mut self, publication: Oid, table: Oid) -> Result<()> {
+        self.transaction.lock_object(table, LOCK, Wait::Block).await?;
+        // The table may have been dropped during the wait.
+        if let Ok(mut table) = self.table(table) {
+            table.listings.retain(|it| it.publication != publication);
+            self.transaction.put(Object::Table(table.into()));
+        }
+        Ok(())
+    }
+
+    pub(crate) async fn unlist_all(&mut self, publication: Oid) -> Result<()> {
+        for table in Vec::from_iter(self.catalog().users_of(publication).map(Relation::oid)) {
+            self.unlist(publication, table).await?;
+        }
+        Ok(())
+    }
+}
+
+fn column_list(table: &Table, names: &[String]) -> Result<Vec<ColumnId>> {
+    let mut ids = BTreeSet::new();
+    for name in names {
+        let column = &table.columns[position_of(table, name)?];
+        if column.generation.as_ref().is_some_and(|it| it.is_virtual) {
+            return Err(error!(
+                INVALID_COLUMN_REFERENCE,
+                "cannot use virtual generated column \"{name}\" in publication column list"
+            ));
+        }
+        if !ids.insert(column.id) {
+            return Err(error!(
+                DUPLICATE_OBJECT,
+                "duplicate column \"{name}\" in publication column list"
+            ));
+        }
+    }
+    Ok(ids.into_iter().collect())
+}
+
+impl Editor<'_, '_> {
+    pub(crate) fn set_replica_identity(&mut self, identity: &ddl::ReplicaIdentity) -> Result<()> {
+        self.table.replica_identity = match identity {
+            ddl::ReplicaIdentity::Default => ReplicaIdentity::Default,
+            ddl::ReplicaIdentity::Full => ReplicaIdentity::Full,
+            ddl::ReplicaIdentity::Nothing => ReplicaIdentity::Nothing,
+            ddl::ReplicaIdentity::Index(name) => {
+                ReplicaIdentity::Index(identifying_index(&self.table, name)?)
+            }
+        };
+        Ok(())
+    }
+}
+
+fn identifying_index(table: &Table, name: &str) -> Result<Oid> {
+    let Some(index) = table.indexes.iter().find(|it| it.name == name) else {
+        return Err(error!(
+            UNDEFINED_OBJECT,
+            "index \"{name}\" for table \"{}\" does not exist", table.name
+        ));
+    };
+    let refusal = format!("index \"{name}\" cannot be used as replica identity because");
+    if index.kind == IndexKind::Plain {
+        return Err(error!(WRONG_OBJECT_TYPE, "{refusal} it is not unique"));
+    }
+    if !index.is_key() {
+        return Err(error!(
+            FEATURE_NOT_SUPPORTED,
+            "{refusal} it is deferrable, partial, or has an expression"
+        ));
+    }
+    match index.positions().map(|it| &table.columns[it]).find(|it| it.not_null.is_none()) {
+        Some(it) => Err(error!(WRONG_OBJECT_TYPE, "{refusal} column \"{}\" is nullable", it.name)),
+        None => Ok(index.oid),
+    }
+}

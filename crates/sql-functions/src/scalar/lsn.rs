@@ -1,0 +1,34 @@
+//! Arithmetic on `pg_lsn`.
+
+use quorate_sql_types::{Numeric, Result, SqlError, Type, Value};
+
+use crate::call::{Call, Scalar};
+
+pub(super) fn find(name: &str, first: Type, result: Type) -> Option<Scalar> {
+    Some(match (name, first, result) {
+        ("-" | "pg_wal_lsn_diff", Type::PG_LSN, Type::NUMERIC) => {
+            |c| Ok(number(c, 0)?.subtract(&number(c, 1)?)?.into())
+        }
+        ("-", _, Type::PG_LSN) => |c| position(&number(c, 0)?.subtract(&number(c, 1)?)?),
+        ("+", _, Type::PG_LSN) => |c| position(&number(c, 0)?.add(&number(c, 1)?)?),
+        ("pg_lsn", ..) => |c| position(c.numeric(0)?),
+        // No node is a standby.
+        ("pg_last_wal_receive_lsn" | "pg_last_wal_replay_lsn", ..) => |_| Ok(Value::Null),
+        _ => return None,
+    })
+}
+
+fn number(call: &Call<'_>, place: usize) -> Result<Numeric> {
+    match call.value(place)? {
+        Value::Lsn(position) => Numeric::new((*position).into(), 0),
+        _ => call.numeric(place).cloned(),
+    }
+}
+
+fn position(number: &Numeric) -> Result<Value> {
+    if !number.is_finite() {
+        return Err(SqlError::unsupported(format_args!("converting {number} to pg_lsn")));
+    }
+    let position = u64::try_from(&*number.round(0)?.units());
+    position.map(Value::Lsn).map_err(|_| SqlError::invalid_parameter("pg_lsn out of range"))
+}

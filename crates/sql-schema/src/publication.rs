@@ -1,0 +1,227 @@
+//! Publications, which choose the changes for logical replication.
+
+use std::sync::Arc;
+
+use quorate_sql_types::{Oid, Result, SqlError, SqlState};
+use serde::{Deserialize, Serialize};
+
+use crate::{Catalog, ColumnId, Index, Relation, StoredSql, Table};
+
+/// A publication. Each table that it names has a [`Listing`].
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Publication {
+    /// Its OID.
+    pub oid: Oid,
+    /// Its database.
+    pub database: Oid,
+    /// Its name.
+    pub name: String,
+    /// The role that owns it.
+    pub owner: Oid,
+    /// FOR ALL TABLES.
+    pub has_all_tables: bool,
+    /// FOR TABLES IN SCHEMA. The entry of a dropped schema may remain, and applies to nothing.
+    pub schemas: Vec<PublishedSchema>,
+    /// The option `publish`.
+    pub operations: Vec<Operation>,
+    /// `publish_generated_columns = stored`.
+    pub has_generated_columns: bool,
+    /// `publish_via_partition_root`. Dumps carry it, and nothing needs it.
+    pub is_via_root: bool,
+}
+
+/// A schema whose present and future tables a publication has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PublishedSchema {
+    /// Its row in `pg_publication_namespace`.
+    pub oid: Oid,
+    /// The schema.
+    pub schema: Oid,
+}
+
+/// A table's place in a publication. It is a part of the table, so the table's lock covers it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Listing {
+    /// Its row in `pg_publication_rel`.
+    pub oid: Oid,
+    /// The publication.
+    pub publication: Oid,
+    /// Ascending. Empty without a column list.
+    pub columns: Vec<ColumnId>,
+    /// An immutable condition on the rows.
+    pub filter: Option<StoredSql>,
+}
+
+/// A kind of change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Operation {
+    /// A new row.
+    Insert,
+    /// A changed row.
+    Update,
+    /// A removed row.
+    Delete,
+    /// An emptied table.
+    Truncate,
+}
+
+/// The columns by which a subscriber finds a row.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ReplicaIdentity {
+    /// The primary key, if there is one.
+    #[default]
+    Default,
+    /// All columns.
+    Full,
+    /// None.
+    Nothing,
+    /// The key of this index, while it exists.
+    Index(Oid),
+}
+
+impl Operation {
+    /// All kinds.
+    pub const ALL: [Self; 4] = [Self::Insert, Self::Update, Self::Delete, Self::Truncate];
+
+    /// Its word in the option `publish`.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Insert => "insert",
+            Self::Update => "update",
+            Self::Delete => "delete",
+            Self::Truncate => "truncate",
+        }
+    }
+}
+
+impl ReplicaIdentity {
+    /// `pg_class.relreplident`.
+    pub fn letter(self) -> u8 {
+        match self {
+            Self::Default => b'd',
+            Self::Full => b'f',
+            Self::Nothing => b'n',
+            Self::Index(_) => b'i',
+        }
+    }
+}
+
+impl Table {
+    /// The index whose key is the replica identity.
+    pub fn identity_index(&self) -> Option<&Index> {
+        match self.replica_identity {
+            ReplicaIdentity::Default => self.primary_key(),
+            ReplicaIdentity::Index(oid) => self.indexes.iter().find(|it| it.oid == oid),
+            ReplicaIdentity::Full | ReplicaIdentity::Nothing => None,
+        }
+    }
+
+    /// Whether the column at this position belongs to the replica identity.
+    pub fn identifies_by(&self, position: usize) -> bool {
+        self.replica_identity == ReplicaIdentity::Full
+            || self.identity_index().is_some_and(|it| it.has_key_column(position))
+    }
+
+    /// Present if the publication names this table.
+    pub fn listing(&self, publication: Oid) -> Option<&Listing> {
+        self.listings.iter().find(|it| it.publication == publication)
+    }
+}
+
+impl Publication {
+    /// Whether it has all tables of this schema of its database.
+    pub fn has_schema(&self, schema: Oid) -> bool {
+        self.has_all_tables || self.schemas.iter().any(|it| it.schema == schema)
+    }
+
+    /// Whether it has this table of any database.
+    pub fn has_table(&self, catalog: &Catalog, table: &Table) -> bool {
+        (self.has_schema(table.schema) || table.listing(self.oid).is_some())
+            && catalog.schema(table.schema).is_some_and(|it| it.database == Some(self.database))
+            && catalog.is_publishable(table)
+    }
+
+    /// Its tables, ascending by OID.
+    pub fn tables<'a>(&'a self, catalog: &'a Catalog) -> impl Iterator<Item = &'a Arc<Table>> {
+        catalog.all_relations().filter_map(move |relation| match relation {
+            Relation::Table(table) if self.has_table(catalog, table) => Some(table),
+            _ => None,
+        })
+    }
+
+    /// The ascending positions of the columns that it sends of one of its tables.
+    pub fn positions(&self, table: &Table) -> Vec<usize> {
+        if let Some(listing) = table.listing(self.oid).filter(|it| !it.columns.is_empty()) {
+            return listing.columns.iter().map(|id| table.position_of(*id)).collect();
+        }
+        let is_sent = |position: &usize| {
+            let generation = table.columns[*position].generation.as_ref();
+            generation.is_none_or(|it| self.has_generated_columns && !it.is_virtual)
+        };
+        (0..table.columns.len()).filter(is_sent).collect()
+    }
+
+    /// Its condition on the rows of a table. A published schema overrides that.
+    pub fn filter<'a>(&self, table: &'a Table) -> Option<&'a StoredSql> {
+        table.listing(self.oid)?.filter.as_ref().filter(|_| !self.has_schema(table.schema))
+    }
+}
+
+impl Catalog {
+    /// The publications of a database.
+    pub fn publications(&self, database: Oid) -> impl Iterator<Item = &Arc<Publication>> {
+        self.all_publications().filter(move |it| it.database == database)
+    }
+
+    /// A publication by its name.
+    ///
+    /// # Errors
+    /// 42704.
+    pub fn publication_named(&self, database: Oid, name: &str) -> Result<&Arc<Publication>> {
+        self.publications(database).find(|it| it.name == name).ok_or_else(|| {
+            let message = format!("publication \"{name}\" does not exist");
+            SqlError::new(SqlState::UNDEFINED_OBJECT, message)
+        })
+    }
+
+    /// Whether a publication can have this table.
+    pub fn is_publishable(&self, table: &Table) -> bool {
+        table.materialized.is_none() && !table.is_unlogged && !self.is_temporary(table.schema)
+    }
+
+    /// Refuses an update or deletion whose row a subscriber could not find.
+    ///
+    /// # Errors
+    /// 55000 without a replica identity, and 42P10 if a publication leaves out a part of it.
+    pub fn check_replicable(&self, table: &Table, operation: Operation) -> Result<()> {
+        let verb = if operation == Operation::Delete { "delete from" } else { "update" };
+        for publication in self.all_publications() {
+            if !publication.operations.contains(&operation) || !publication.has_table(self, table) {
+                continue;
+            }
+            let (name, sent) = (&table.name, publication.positions(table));
+            let mut identity =
+                (0..table.columns.len()).filter(|it| table.identifies_by(*it)).peekable();
+            if identity.peek().is_none() {
+                let message = format!(
+                    "cannot {verb} table \"{name}\" because it does not have a replica identity \
+                     and publishes {}s",
+                    operation.name()
+                );
+                return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+                    .with_hint("Add a primary key, or set REPLICA IDENTITY using ALTER TABLE."));
+            }
+            if let Some(missing) = identity.find(|it| sent.binary_search(it).is_err()) {
+                let detail = format!(
+                    "Publication \"{}\" leaves out column \"{}\" of the replica identity.",
+                    publication.name, table.columns[missing].name
+                );
+                let message = format!("cannot {verb} table \"{name}\"");
+                return Err(
+                    SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, message).with_detail(detail)
+                );
+            }
+        }
+        Ok(())
+    }
+}
