@@ -243,7 +243,7 @@ fn remove_part(table: &mut Table, part: Target) {
             }
         }
         Target::Listing { publication, .. } => {
-            table.listings.retain(|it| it.publication != publication)
+            table.listings.retain(|it| it.publication != publication);
         }
         Target::Constraint { constraint, .. } => {
             table.checks.retain(|it| it.oid != constraint);

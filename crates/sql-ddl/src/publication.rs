@@ -44,7 +44,7 @@ impl Context<'_> {
         match change {
             PublicationChange::SetParameters(new) => set_parameters(&mut publication, new)?,
             PublicationChange::SetOwner(new) => {
-                self.give_publication(&mut publication, new).await?
+                self.give_publication(&mut publication, new).await?;
             }
             PublicationChange::Rename(new) => {
                 self.reserve_publication(new).await?;

@@ -13,6 +13,7 @@ mod schema;
 mod sequences;
 mod services;
 mod sessions;
+mod slots;
 mod store;
 mod transaction;
 mod upkeep;
@@ -29,6 +30,10 @@ pub use services::{IndexProgram, PlainFormat, Services};
 pub use sessions::{
     Activity, Connection, Effect, LockReport, LockTarget, Permit, SessionReport, SessionState,
     Signal, StatementKey, StatementTotals, Traffic, Visitor,
+};
+pub use slots::{
+    Lsn, SLOTS_MAX, Slot, SlotFigures, SlotLoss, SlotOptions, SlotProgress, SlotUse, Slots,
+    StreamReply, StreamReport,
 };
 pub use store::Store;
 pub use transaction::{Begun, Extent, Savepoint, SqlTransaction, Suspended};

@@ -15,6 +15,7 @@ use crate::rows::run_pushed;
 use crate::schema::Member;
 use crate::sequences::{Draw, Position};
 use crate::sessions::{self, SessionAnswer, SessionQuestion};
+use crate::slots::Owner;
 use crate::store::Shared;
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -26,6 +27,8 @@ pub(crate) enum Question {
     /// To the node that has reserved values of a counter.
     Draw(Draw),
     Sessions(SessionQuestion),
+    /// Does this owner still use its slot?
+    SlotOwner(Owner),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -49,6 +52,9 @@ pub(crate) enum Answer {
     Drawn(Option<Position>),
     Sessions(SessionAnswer),
     Tickets(Vec<u64>),
+    SlotOwner {
+        counts: bool,
+    },
 }
 
 impl Shared {
@@ -61,6 +67,9 @@ impl Shared {
         Some(match question {
             Question::Member(member, question) => self.respond_as(member, question).await,
             Question::Release(ids) => self.release(&ids).await.map(|()| Answer::Released).ok()?,
+            Question::SlotOwner(owner) => {
+                Answer::SlotOwner { counts: self.state().slots.owners.contains(&owner) }
+            }
             Question::Draw(draw) => Answer::Drawn(self.serve_draw(&draw).await.ok()?),
             Question::Sessions(question) => {
                 Answer::Sessions(self.answer_about_sessions(question).await)

@@ -38,7 +38,12 @@ pub struct PlainFormat<'a> {
 impl<'a> PlainFormat<'a> {
     /// With the default settings.
     pub fn new(catalog: &'a Catalog) -> Self {
-        Self { catalog, settings: FormatSettings::default() }
+        Self::with_settings(catalog, FormatSettings::default())
+    }
+
+    /// With the settings of a session.
+    pub fn with_settings(catalog: &'a Catalog, settings: FormatSettings) -> Self {
+        Self { catalog, settings }
     }
 }
 

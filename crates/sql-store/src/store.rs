@@ -15,6 +15,7 @@ use crate::rows::Programs;
 use crate::schema::Member;
 use crate::sequences::Counters;
 use crate::sessions::{History, Sessions, Statements};
+use crate::slots::SlotState;
 use crate::upkeep::Growth;
 use crate::{Services, SqlTransaction};
 
@@ -54,6 +55,7 @@ impl Store {
             Box::pin(shared.clone().watch_locks()),
             Box::pin(shared.clone().remove_abandoned_indexes()),
             Box::pin(shared.clone().keep_current()),
+            Box::pin(shared.clone().keep_slots()),
             Box::pin(shared.clone().erase_dropped_data()),
             Box::pin(shared.clone().publish_policy()),
             Box::pin(shared.clone().retire_excluded()),
@@ -122,6 +124,7 @@ pub(crate) struct State {
     pub(crate) own_requests: BTreeMap<RequestId, Listed>,
     pub(crate) counters: Counters,
     pub(crate) programs: Programs,
+    pub(crate) slots: SlotState,
     /// Commits of this node that the statistics do not reflect yet.
     pub(crate) growth: BTreeMap<StorageId, Growth>,
 }

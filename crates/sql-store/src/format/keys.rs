@@ -7,6 +7,7 @@
 //! 0x04 storage                 dropped data that awaits erasure
 //! 0x05                         the counter of OIDs
 //! 0x06 database key            the queue of an advisory lock
+//! 0x08 name                    a replication slot
 //! 0x10 storage                 the counter of a sequence
 //! 0x10 storage columns         a row, or an entry of a unique index
 //! 0x10 storage columns row     any other entry, which ends with the columns of its row's key
@@ -37,6 +38,7 @@ const CLAIM: u8 = 0x03;
 const DROPPED: u8 = 0x04;
 const OIDS: u8 = 0x05;
 const ADVISORY: u8 = 0x06;
+const SLOT: u8 = 0x08;
 const DATA: u8 = quorate_range_txn::FIRST_DATA_BYTE;
 const AFTER_COLUMNS: u8 = 0xff;
 const PREFIX_BYTES: usize = 5;
@@ -75,6 +77,14 @@ pub(crate) fn dropped(storage: StorageId) -> Bytes {
 
 pub(crate) fn all_dropped() -> Span {
     Span::new(vec![DROPPED], vec![DROPPED + 1])
+}
+
+pub(crate) fn slot(name: &str) -> Bytes {
+    [&[SLOT], name.as_bytes()].concat().into()
+}
+
+pub(crate) fn all_slots() -> Span {
+    Span::new(vec![SLOT], vec![SLOT + 1])
 }
 
 fn tagged(tag: u8, name: &impl Serialize) -> Bytes {

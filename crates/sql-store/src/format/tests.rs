@@ -2,7 +2,7 @@
 
 use std::ops::{Bound, RangeBounds};
 
-use quorate_range_placement::{NodeNumber, Process};
+use quorate_range_placement::{NodeNumber, Process, Timestamp};
 use quorate_sql_schema::*;
 use quorate_sql_types::key::Order;
 use quorate_sql_types::{EnumLabel, Type, Typmod, Value};
@@ -12,6 +12,7 @@ use super::{keys, record};
 use crate::advisory::Place;
 use crate::schema::Head;
 use crate::sequences::counter::Counter;
+use crate::slots::{Lsn, Owner, Slot, SlotLoss, SlotOptions, SlotProgress};
 use crate::{Claim, Position};
 
 const HEADER: Header = Header { id: RowId { epoch: 3, number: 300 }, has_moved: true };
@@ -226,8 +227,20 @@ fn every_kind_of_row_keeps_its_bytes() {
     let counter = Counter { limit: Position { value: 33, is_called: true }, owner: Some(process) };
     let lock = AdvisoryLock { database: 5, key: AdvisoryKey::Two(1, 2), mode: TableLock::Share };
     let queue = vec![Place { member: head.members[0], number: 6, mode: lock.mode }];
+    let slot = Slot {
+        name: "s".into(),
+        database: 5,
+        snapshot: Timestamp(6),
+        options: SlotOptions { failover: true, ..SlotOptions::default() },
+        progress: SlotProgress { confirmed: Lsn(7), needed: Lsn(8) },
+        used_ms: 3,
+        loss: Some(SlotLoss::Recovery),
+        owner: Some(Owner { process, number: 4, process_id: 5 }),
+        recovered: 1,
+    };
     let mut rows = vec![
         (keys::advisory(lock), record::encode(&queue)),
+        (keys::slot(&slot.name), record::encode(&slot)),
         (keys::head(), record::encode(&head)),
         (keys::claim(&Claim::NameIn(2200, "t")), record::encode(&())),
         (keys::dropped(table.storage), record::encode(&table.storage)),

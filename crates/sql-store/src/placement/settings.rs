@@ -37,6 +37,8 @@ pub enum ClusterSetting {
     HotRangeRequests,
     /// The time within which all replicas are compared.
     CheckInterval,
+    /// The history that a replication slot may hold.
+    SlotMaxLag,
     /// The size above which a range splits.
     RangeMaxBytes,
 }
@@ -64,12 +66,13 @@ pub struct Quantity {
 
 impl ClusterSetting {
     const OF_RULE: [Self; 3] = [Self::Replicas, Self::Zones, Self::LeaderZone];
-    const OTHERS: [Self; 6] = [
+    const OTHERS: [Self; 7] = [
         Self::DeadNodeTimeout,
         Self::MoveRate,
         Self::MergeDelay,
         Self::HotRangeRequests,
         Self::CheckInterval,
+        Self::SlotMaxLag,
         Self::RangeMaxBytes,
     ];
 
@@ -84,6 +87,7 @@ impl ClusterSetting {
             Self::MergeDelay => "quorate.merge_delay",
             Self::HotRangeRequests => "quorate.hot_range_requests",
             Self::CheckInterval => "quorate.check_interval",
+            Self::SlotMaxLag => "quorate.slot_max_lag",
             Self::RangeMaxBytes => "quorate.range_max_bytes",
         }
     }
@@ -111,7 +115,7 @@ impl ClusterSetting {
             Self::HotRangeRequests => {
                 (Unit::Count, 10..=1_000_000_000, "a whole number from 10 to 1000000000")
             }
-            Self::DeadNodeTimeout | Self::MergeDelay | Self::CheckInterval => (
+            Self::DeadNodeTimeout | Self::MergeDelay | Self::CheckInterval | Self::SlotMaxLag => (
                 Unit::Seconds,
                 1..=3650 * DAY_S,
                 "a time from 1s to 3650d, in the unit s, min, h or d",
@@ -244,6 +248,7 @@ impl Store {
             ClusterSetting::MergeDelay => pace.merge_after_ms / 1000,
             ClusterSetting::HotRangeRequests => pace.hot_requests_per_second,
             ClusterSetting::CheckInterval => pace.check_interval_ms / 1000,
+            ClusterSetting::SlotMaxLag => crate::slots::lag_max_s(catalog),
             ClusterSetting::RangeMaxBytes => self.node().range_bytes_max(),
         };
         number.to_string()

@@ -23,7 +23,7 @@ pub(crate) use self::traffic::History;
 pub use self::traffic::{Effect, Traffic};
 use crate::advisory::SessionLocks;
 use crate::locks::HeldLocks;
-use crate::{SqlTransaction, Store};
+use crate::{SqlTransaction, Store, StreamReport};
 
 /// The bytes of a statement that reports keep.
 const TEXT_BYTES_MAX: usize = 1024;
@@ -76,6 +76,8 @@ pub struct Activity {
     pub query: String,
     /// The [`StatementKey::fingerprint`] of that statement.
     pub fingerprint: Option<i64>,
+    /// Present while it streams from a slot.
+    pub stream: Option<StreamReport>,
 }
 
 impl Activity {

@@ -1,0 +1,132 @@
+//! The row of a slot, and its hold.
+
+use bytes::Bytes;
+use futures_util::future::join_all;
+use quorate_range_cluster::AdminError;
+use quorate_range_placement::Timestamp;
+use quorate_range_placement::system::Hold;
+use quorate_range_txn::{LockMode, Purpose, ScanOptions, Transaction};
+use quorate_sql_types::{Result, SqlError, SqlState};
+
+use super::{Owner, Slot, SlotLoss, lag_max_s};
+use crate::Store;
+use crate::errors::Attempt;
+use crate::format::{keys, record};
+use crate::message::{Answer, Question};
+use crate::store::Shared;
+
+/// The first byte of the IDs of slots' holds.
+const HOLD_KIND: u8 = 2;
+
+/// Locked until it is written or dropped.
+pub(super) struct SlotRow<'a> {
+    shared: &'a Shared,
+    transaction: Transaction,
+    key: Bytes,
+    pub(super) slot: Option<Slot>,
+}
+
+impl<'a> SlotRow<'a> {
+    pub(super) async fn lock(shared: &'a Shared, name: &str) -> Attempt<Self> {
+        let (mut transaction, keys) = (shared.side_transaction(), [keys::slot(name)]);
+        let granted = transaction.lock_all(&keys, LockMode::Update, Purpose::Newest).await?.pop();
+        let slot = granted.and_then(|it| it.row).map(|it| record::decode(&it.value)).transpose()?;
+        let [key] = keys;
+        Ok(Self { shared, transaction, key, slot })
+    }
+
+    /// `None` removes the slot.
+    pub(super) async fn write(mut self, new: Option<&Slot>) -> Attempt {
+        if new == self.slot.as_ref() {
+            return Ok(());
+        }
+        // The hold ends first. If the commit then fails, the next renewal restores it.
+        if let Some(old) = &self.slot
+            && !new.is_some_and(|it| it.snapshot == old.snapshot && it.loss.is_none())
+        {
+            let ended = Hold { id: hold_id(old), at: Timestamp::MAX, expires: Timestamp::ZERO };
+            self.shared.node.hold(ended).await.map_err(|error| hold_failed(&error))?;
+        }
+        self.transaction.write_covered(self.key, new.map(record::encode)).await?;
+        Ok(self.transaction.commit().await.map(drop)?)
+    }
+
+    /// Moves the hold to the stored position, or invalidates the slot.
+    pub(super) async fn renew(self) -> Attempt {
+        let Some(slot) = self.slot.clone().filter(|it| it.loss.is_none()) else { return Ok(()) };
+        let (shared, at) = (self.shared, slot.progress.needed.timestamp());
+        let (now_ms, lag_max_ms) =
+            (shared.timestamp().await?.unix_ms(), 1000 * lag_max_s(&shared.catalog()));
+        // The expiry only ends a hold that a lost lock has left behind.
+        let expires = Timestamp::of_unix_ms(now_ms + 2 * lag_max_ms);
+        let loss = if slot.recovered < shared.recovered {
+            SlotLoss::Recovery
+        } else if at.unix_ms() + lag_max_ms < now_ms {
+            SlotLoss::Lag
+        } else {
+            match shared.node.hold(Hold { id: hold_id(&slot), at, expires }).await {
+                Err(AdminError::TooOld(_)) => SlotLoss::Lag,
+                result => return Ok(result.map_err(|error| hold_failed(&error))?),
+            }
+        };
+        self.write(Some(&Slot { loss: Some(loss), ..slot })).await
+    }
+}
+
+/// No two slots have the same snapshot.
+fn hold_id(slot: &Slot) -> u64 {
+    let mut id = slot.snapshot.0.to_be_bytes();
+    id[0] = HOLD_KIND;
+    u64::from_be_bytes(id)
+}
+
+fn hold_failed(error: &AdminError) -> SqlError {
+    SqlError::new(SqlState::SYSTEM_ERROR, error.to_string())
+}
+
+impl Slot {
+    /// The process ID of the session that uses it, in the result of [`Store::slots`].
+    pub fn user(&self) -> Option<i32> {
+        self.owner.map(|it| it.process_id)
+    }
+}
+
+impl Store {
+    /// The slots of all databases, ascending by name.
+    ///
+    /// # Errors
+    /// 58000 if their range does not answer.
+    pub async fn slots(&self) -> Result<Vec<Slot>> {
+        let shared = &self.shared;
+        let stored = shared.stored_slots().await.map_err(|it| it.explain(&self.catalog()))?;
+        let present = join_all(stored.into_iter().map(|slot| shared.as_it_stands(slot))).await;
+        Ok(present.into_iter().flatten().collect())
+    }
+}
+
+impl Shared {
+    pub(super) async fn timestamp(&self) -> Attempt<Timestamp> {
+        Ok(self.node.timestamp().await.map_err(quorate_range_txn::Error::from)?)
+    }
+
+    pub(super) async fn stored_slots(&self) -> Attempt<Vec<Slot>> {
+        let rows = self.node.transactions().scan(keys::all_slots(), ScanOptions::default()).await?;
+        rows.iter().map(|row| Ok(record::decode(&row.value)?)).collect()
+    }
+
+    /// Removes an owner that no longer counts. A temporary slot has then ended.
+    pub(super) async fn as_it_stands(&self, slot: Slot) -> Option<Slot> {
+        match slot.owner {
+            Some(owner) if self.still_counts(owner).await => Some(slot),
+            _ if slot.options.is_temporary => None,
+            _ => Some(Slot { owner: None, ..slot }),
+        }
+    }
+
+    async fn still_counts(&self, owner: Owner) -> bool {
+        match self.ask(owner.process.node, &Question::SlotOwner(owner)).await {
+            Some(Answer::SlotOwner { counts }) => counts,
+            _ => self.node.peer(owner.process.node) == Some(owner.process),
+        }
+    }
+}
