@@ -5,8 +5,10 @@ mod advisory;
 mod errors;
 mod events;
 mod format;
+pub mod history;
 mod locks;
 mod message;
+mod notifications;
 mod placement;
 mod rows;
 mod schema;
@@ -19,6 +21,7 @@ mod transaction;
 mod upkeep;
 
 pub use events::{Cause, Event, EventKind, Timing};
+pub use notifications::Notification;
 pub use placement::{
     ClusterSetting, KeyNames, MoveRow, NodeRow, Quantity, SpanName, Unit, cluster_rule, node_rows,
     rule_options, table_rule,

@@ -27,6 +27,8 @@ pub(crate) enum Question {
     /// To the node that has reserved values of a counter.
     Draw(Draw),
     Sessions(SessionQuestion),
+    /// A transaction has committed notifications.
+    Nudge,
     /// Does this owner still use its slot?
     SlotOwner(Owner),
 }
@@ -52,6 +54,9 @@ pub(crate) enum Answer {
     Drawn(Option<Position>),
     Sessions(SessionAnswer),
     Tickets(Vec<u64>),
+    Nudged {
+        has_listeners: bool,
+    },
     SlotOwner {
         counts: bool,
     },
@@ -71,6 +76,9 @@ impl Shared {
                 Answer::SlotOwner { counts: self.state().slots.owners.contains(&owner) }
             }
             Question::Draw(draw) => Answer::Drawn(self.serve_draw(&draw).await.ok()?),
+            Question::Nudge => {
+                Answer::Nudged { has_listeners: self.on_nudge.get().is_some_and(|nudge| nudge()) }
+            }
             Question::Sessions(question) => {
                 Answer::Sessions(self.answer_about_sessions(question).await)
             }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 
 use quorate_range_cluster::Node;
 use quorate_range_txn::{Epoch, Isolation, Task, Transaction};
@@ -11,6 +11,7 @@ use quorate_sql_types::{Oid, Result, SqlError};
 
 use crate::advisory::Tickets;
 use crate::locks::{Listed, LockTable, RequestId};
+use crate::notifications::NudgeHandler;
 use crate::rows::Programs;
 use crate::schema::Member;
 use crate::sequences::Counters;
@@ -37,6 +38,7 @@ impl Store {
         let shared = Arc::new(Shared {
             recovered: node.roster().recovered,
             traffic: Mutex::default(),
+            on_nudge: OnceLock::new(),
             node,
             services,
             built_in,
@@ -95,6 +97,7 @@ pub(crate) struct Shared {
     /// The last forced recovery before the node opened its data.
     pub(crate) recovered: u32,
     pub(crate) services: Services,
+    pub(crate) on_nudge: OnceLock<NudgeHandler>,
     pub(crate) built_in: Arc<Catalog>,
     /// One task at a time loads the catalog.
     pub(crate) loading: futures_util::lock::Mutex<()>,

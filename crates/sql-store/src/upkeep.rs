@@ -114,6 +114,7 @@ impl Shared {
         loop {
             self.sleep(INTERVAL_MS).await;
             if let Some(horizon) = self.node.collected().filter(|horizon| *horizon > done)
+                && self.delete_notifications().await.is_ok()
                 && self.erase_before(horizon).await.is_ok()
             {
                 done = horizon;

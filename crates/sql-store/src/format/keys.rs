@@ -7,6 +7,7 @@
 //! 0x04 storage                 dropped data that awaits erasure
 //! 0x05                         the counter of OIDs
 //! 0x06 database key            the queue of an advisory lock
+//! 0x07 epoch number            notifications of one transaction
 //! 0x08 name                    a replication slot
 //! 0x10 storage                 the counter of a sequence
 //! 0x10 storage columns         a row, or an entry of a unique index
@@ -38,6 +39,7 @@ const CLAIM: u8 = 0x03;
 const DROPPED: u8 = 0x04;
 const OIDS: u8 = 0x05;
 const ADVISORY: u8 = 0x06;
+const NOTIFICATIONS: u8 = 0x07;
 const SLOT: u8 = 0x08;
 const DATA: u8 = quorate_range_txn::FIRST_DATA_BYTE;
 const AFTER_COLUMNS: u8 = 0xff;
@@ -53,6 +55,10 @@ pub(crate) fn head() -> Bytes {
 
 pub(crate) fn object(id: ObjectId) -> Bytes {
     tagged(OBJECT, &id)
+}
+
+pub(crate) fn object_id(key: &[u8]) -> Option<ObjectId> {
+    postcard::from_bytes(key.strip_prefix(&[OBJECT])?).ok()
 }
 
 pub(crate) fn all_objects() -> Span {
@@ -77,6 +83,14 @@ pub(crate) fn dropped(storage: StorageId) -> Bytes {
 
 pub(crate) fn all_dropped() -> Span {
     Span::new(vec![DROPPED], vec![DROPPED + 1])
+}
+
+pub(crate) fn notifications(epoch: u64, number: u64) -> Bytes {
+    [&[NOTIFICATIONS][..], &epoch.to_be_bytes(), &number.to_be_bytes()].concat().into()
+}
+
+pub(crate) fn all_notifications() -> Span {
+    Span::new(vec![NOTIFICATIONS], vec![NOTIFICATIONS + 1])
 }
 
 pub(crate) fn slot(name: &str) -> Bytes {
@@ -186,7 +200,11 @@ pub(crate) fn row_of_term(table: &Table, entry: &[u8]) -> Bytes {
 }
 
 pub(crate) fn all_rows(table: &Table) -> Span {
-    beginning_with(prefix(table.storage))
+    rows_in(table.storage)
+}
+
+pub(crate) fn rows_in(storage: StorageId) -> Span {
+    beginning_with(prefix(storage))
 }
 
 pub(crate) fn forward(table: &Table, id: RowId) -> Bytes {

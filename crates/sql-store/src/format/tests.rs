@@ -227,6 +227,12 @@ fn every_kind_of_row_keeps_its_bytes() {
     let counter = Counter { limit: Position { value: 33, is_called: true }, owner: Some(process) };
     let lock = AdvisoryLock { database: 5, key: AdvisoryKey::Two(1, 2), mode: TableLock::Share };
     let queue = vec![Place { member: head.members[0], number: 6, mode: lock.mode }];
+    let sent = crate::Notification {
+        database: 5,
+        process_id: 3,
+        channel: "c".into(),
+        payload: "p".into(),
+    };
     let slot = Slot {
         name: "s".into(),
         database: 5,
@@ -239,6 +245,7 @@ fn every_kind_of_row_keeps_its_bytes() {
         recovered: 1,
     };
     let mut rows = vec![
+        (keys::notifications(2, 9), record::encode(&vec![sent])),
         (keys::advisory(lock), record::encode(&queue)),
         (keys::slot(&slot.name), record::encode(&slot)),
         (keys::head(), record::encode(&head)),

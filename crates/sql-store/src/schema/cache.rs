@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use quorate_range_txn::{Isolation, Row, ScanOptions};
+use quorate_range_placement::Timestamp;
+use quorate_range_txn::{Isolation, ScanOptions, Transaction};
 use quorate_sql_schema::{Catalog, CatalogVersion, Object, ValidFrom};
 use quorate_sql_types::Result;
 
@@ -40,6 +41,16 @@ impl Shared {
     async fn load(&self, cached: &Catalog) -> Attempt<Catalog> {
         let mut transaction = self.node.transactions().begin(Isolation::RepeatableRead);
         let head = Head::of(transaction.get(keys::head()).await?)?;
+        self.load_version(&mut transaction, &head, cached).await
+    }
+
+    /// Loads the catalog of the snapshot in which the transaction has read this head.
+    pub(crate) async fn load_version(
+        &self,
+        transaction: &mut Transaction,
+        head: &Head,
+        cached: &Catalog,
+    ) -> Attempt<Catalog> {
         let (mut catalog, rows) = match head.changed_since(cached.version().committed) {
             Some(changed) => {
                 let mut catalog = cached.clone();
@@ -53,7 +64,7 @@ impl Shared {
             }
         };
         for row in &rows {
-            catalog.put(object(row)?);
+            catalog.put(decode_object(&row.value, row.version)?);
         }
         catalog.set_version(CatalogVersion { committed: head.version, private: 0 });
         Ok(catalog)
@@ -61,9 +72,9 @@ impl Shared {
 }
 
 /// A transaction cannot write its own commit timestamp, so the reader fills it in.
-fn object(row: &Row) -> Result<Object> {
-    let mut object = record::decode(&row.value)?;
-    if let (Object::Table(table), Some(version)) = (&mut object, row.version) {
+pub(crate) fn decode_object(value: &[u8], version: Option<Timestamp>) -> Result<Object> {
+    let mut object = record::decode(value)?;
+    if let (Object::Table(table), Some(version)) = (&mut object, version) {
         let table = Arc::make_mut(table);
         let of_indexes = table.indexes.iter_mut().map(|index| &mut index.valid_from);
         for valid_from in of_indexes.chain([&mut table.valid_from]) {

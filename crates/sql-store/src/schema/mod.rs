@@ -9,6 +9,7 @@ mod membership;
 mod recovery;
 mod steps;
 
+pub(crate) use cache::decode_object;
 pub use changes::Claim;
 pub(crate) use draft::{Changes, Draft};
 pub(crate) use head::{Head, Member};
