@@ -19,9 +19,17 @@ pub(crate) fn misplaced_set(construct: &str) -> SqlError {
     error!(FEATURE_NOT_SUPPORTED, 0, "set-returning functions are not allowed in {construct}")
 }
 
+/// Whether it names one of Quorate's own functions. They always need their schema.
+pub(crate) fn is_own(name: &ast::QualifiedName) -> bool {
+    name.schema.as_deref() == Some("quorate")
+}
+
 /// The name of the function that a call means. See the parser for the constructors of SQL/JSON.
 fn function_name<'t>(call: &'t ast::Call, args: &[Expr]) -> Cow<'t, str> {
     let name = &call.name.name;
+    if is_own(&call.name) {
+        return format!("quorate.{name}").into();
+    }
     if !call.has_keywords || !name.starts_with('_') {
         return name.into();
     }
@@ -87,6 +95,7 @@ impl Binder<'_> {
             *arg = self.cast(std::mem::take(arg), *ty)?;
         }
         let function = resolved.function;
+        self.plan.has_feed |= function.is_feed();
         self.plan.reads_catalog |= !function.is_operator() && function.reads_catalog();
         Ok(Expr::new(
             function.comparison().map_or(Op::Call(function), Op::Compare),
@@ -162,7 +171,7 @@ impl Binder<'_> {
         if self.text.stored.is_some() {
             return Ok(true);
         }
-        let is_built_in = is_built_in(name, &self.scope)?;
+        let is_built_in = is_built_in(name, &self.scope)? || is_own(name);
         let Some(extension) = installed_extension(name, &self.scope) else {
             return Ok(is_built_in);
         };

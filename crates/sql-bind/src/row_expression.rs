@@ -25,6 +25,8 @@ pub enum Purpose<'a> {
     IndexKey,
     /// The WHERE of a partial index.
     IndexPredicate,
+    /// The filter of a feed.
+    FeedFilter,
     /// The WHERE of a published table.
     RowFilter,
 }
@@ -38,6 +40,7 @@ impl Purpose<'_> {
             Self::Check => Clause::OfRow("check constraints"),
             Self::IndexKey => Clause::OfRow("index expressions"),
             Self::IndexPredicate => Clause::OfRow("index predicates"),
+            Self::FeedFilter => Clause::OfRow("feed filters"),
             Self::RowFilter => Clause::OfRow("publication WHERE expressions"),
         }
     }
@@ -48,6 +51,7 @@ impl Purpose<'_> {
             Self::Generated(_) => "generation expression is not immutable",
             Self::IndexKey => "functions in index expression must be marked IMMUTABLE",
             Self::IndexPredicate => "functions in index predicate must be marked IMMUTABLE",
+            Self::FeedFilter => "functions in a feed filter must be marked IMMUTABLE",
             Self::RowFilter if !expr.any(&|part| !counts_as_immutable(part)) => return Ok(()),
             Self::RowFilter => return Err(unsupported("a mutable function in a row filter", 0)),
         };
@@ -196,7 +200,7 @@ impl<'a> Binder<'a> {
                 self.assign(value, column, column.ty)
             }
             Purpose::Check => self.require(value, Type::BOOL, "CHECK"),
-            Purpose::IndexPredicate | Purpose::RowFilter => {
+            Purpose::IndexPredicate | Purpose::FeedFilter | Purpose::RowFilter => {
                 self.require(value, Type::BOOL, "WHERE")
             }
             Purpose::IndexKey => self.settle(&mut value).map(|()| value),

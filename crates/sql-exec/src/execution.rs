@@ -66,6 +66,10 @@ impl Execution {
         if runs_changes {
             Box::pin(common::complete_all(Timing::Before, run)).await?;
         }
+        if plan.has_feed {
+            // A row must not wait for the next one.
+            self.demand = Demand::Likely(1);
+        }
         let (mut rows, mut bytes) = (Vec::new(), 0);
         while rows.len() < self.demand.batch_rows() && bytes < BATCH_BYTES_MAX {
             if !run.pull(&plan.main.root, &mut self.root, self.demand.less(rows.len())).await? {
@@ -87,6 +91,11 @@ impl Execution {
             self.state.release();
         }
         Ok(Some(rows).filter(|rows| !rows.is_empty()))
+    }
+
+    /// Whether the next row would have to wait for a feed without an end.
+    pub fn is_feed_drained(&self) -> bool {
+        self.state.is_feed_drained
     }
 
     /// Inserts a batch of COPY FROM. The values must fit the plan's columns and their modifiers.

@@ -34,6 +34,9 @@ pub trait Host: FunctionContext + Send {
         storage: &'a mut dyn Storage,
     ) -> Pending<'a, Value>;
 
+    /// Starts `quorate.feed`. Arguments may be NULL, and the last ones missing.
+    fn open_feed<'a>(&'a mut self, arguments: &'a [Value]) -> Pending<'a, Box<dyn RowStream>>;
+
     /// Waits, for `pg_sleep`.
     fn sleep(&mut self, duration: Duration) -> Pending<'_, ()>;
 
@@ -54,6 +57,15 @@ pub trait Host: FunctionContext + Send {
 
     /// The memory that all statements of the node share.
     fn memory(&self) -> &MemoryPool;
+}
+
+/// The rows of a feed.
+pub trait RowStream: Send + Sync {
+    /// Waits for the next record. `None` at the end, and from then on.
+    fn next(&mut self) -> Pending<'_, Option<Value>>;
+
+    /// Whether it has no end, stands between two transactions, and has no further row ready.
+    fn is_drained(&self) -> bool;
 }
 
 /// Lets other tasks run, on any runtime.

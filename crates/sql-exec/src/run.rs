@@ -33,6 +33,7 @@ pub(crate) struct State {
     pub(crate) steps: usize,
     pub(crate) rows_affected: u64,
     pub(crate) spilled_bytes: u64,
+    pub(crate) is_feed_drained: bool,
     /// How often a common table has been replaced.
     pub(crate) generations: i64,
     /// By node ID. Empty unless the execution is analyzed.

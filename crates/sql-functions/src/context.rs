@@ -24,7 +24,7 @@ pub trait FunctionContext: FormatContext {
     /// SET, or RESET if there is no value.
     fn set_setting(&mut self, name: &str, value: Option<&str>, scope: SettingScope) -> Result<()>;
 
-    /// Runs a function that reads the catalog, such as `pg_get_indexdef` or `current_schema`.
+    /// Runs a function that needs the catalog or the session, such as `pg_get_indexdef` or `pg_notify`.
     fn catalog_function(&mut self, name: &str, arguments: &[Value]) -> Result<Value>;
 }
 

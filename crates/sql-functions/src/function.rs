@@ -30,6 +30,7 @@ enum Body {
     Scalar(Scalar),
     Aggregate(aggregate::Kind),
     Set(sets::Start),
+    Feed,
     Window(WindowFunction),
     Effect(Effect),
 }
@@ -41,7 +42,7 @@ pub enum FunctionKind {
     Scalar,
     /// With [`Function::aggregate`].
     Aggregate,
-    /// With [`Function::rows`].
+    /// With [`Function::rows`], unless it is a feed.
     SetReturning,
     /// By itself, over a window.
     Window(WindowFunction),
@@ -197,6 +198,7 @@ impl Function {
         let body = match (signature.class, name) {
             (Class::Window, _) => Body::Window(WindowFunction::find(name)?),
             (Class::Aggregate, _) => Body::Aggregate(aggregate::find(name, types[0])?),
+            (_, "quorate.feed") => Body::Feed,
             (Class::SetReturning, _) => Body::Set(sets::find(name, types[0])?),
             (_, "nextval") => Body::Effect(Effect::NextVal),
             (_, "setval") => Body::Effect(Effect::SetVal),
@@ -238,10 +240,15 @@ impl Function {
         match self.body {
             Body::Comparison(_) | Body::Scalar(_) => FunctionKind::Scalar,
             Body::Aggregate(_) => FunctionKind::Aggregate,
-            Body::Set(_) => FunctionKind::SetReturning,
+            Body::Set(_) | Body::Feed => FunctionKind::SetReturning,
             Body::Window(function) => FunctionKind::Window(function),
             Body::Effect(effect) => FunctionKind::Effect(effect),
         }
+    }
+
+    /// Whether the session supplies its rows, which may never end.
+    pub fn is_feed(&self) -> bool {
+        matches!(self.body, Body::Feed)
     }
 
     /// Whether a NULL argument makes the result NULL.

@@ -41,6 +41,7 @@ pub(crate) fn find(name: &str, first: Type) -> Option<Start> {
         ("pg_get_keywords" | "pg_partition_ancestors" | "pg_partition_tree", _) => {
             |c| session::ask_catalog(c).map(elements)
         }
+        ("pg_listening_channels", _) => |c| session::ask_catalog(c).map(elements),
         _ if session::reads_catalog(name) => |c| session::ask_catalog(c).map(elements),
         _ => return crate::json::find_set(name),
     })

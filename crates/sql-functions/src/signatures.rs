@@ -76,6 +76,14 @@ const SYNTAX: [&str; 12] = [
     "localtimestamp;;timestamp;fs;0;0",
 ];
 
+/// The functions of the schema `quorate`. The session runs them.
+const OWN: &[&str] = &[
+    "quorate.current_position;;int8;fv!;0;0",
+    "quorate.feed;text int8 int8 text bool interval;record;sv;6;0;\
+     tables after until filter initial progress;NULL NULL NULL NULL NULL NULL;\
+     position:20 operation:25 table_name:25 old:3802 new:3802",
+];
+
 pub(crate) static TABLES: LazyLock<Tables> = LazyLock::new(load);
 
 pub(crate) fn overloads(name: &str) -> &'static [Signature] {
@@ -183,7 +191,9 @@ fn load() -> Tables {
         let facts = CastFacts { context, volatility: volatility(letter) };
         tables.casts.insert((oids[source], oids[target]), facts);
     }
-    for line in include_str!("../postgres/signatures.txt").lines().chain(SYNTAX) {
+    for line in
+        include_str!("../postgres/signatures.txt").lines().chain(SYNTAX).chain(OWN.iter().copied())
+    {
         let [
             name,
             parameters,

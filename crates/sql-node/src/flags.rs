@@ -6,8 +6,8 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 use quorate_range_node::{Address, AdminCommand, InitFlags, StartFlags, local_address};
 
-const URL: &str = "postgres://postgres@127.0.0.1:5432/postgres";
-const URL_VARIABLE: &str = "QUORATE_SQL_URL";
+pub(crate) const URL: &str = "postgres://postgres@127.0.0.1:5432/postgres";
+pub(crate) const URL_VARIABLE: &str = "QUORATE_SQL_URL";
 
 /// The commands below `quorate sql`.
 #[derive(Debug, Subcommand)]
@@ -30,6 +30,12 @@ pub enum SqlCommand {
     /// the first error. The password comes from the URL, PGPASSWORD or a prompt.
     #[command(verbatim_doc_comment)]
     Shell(ShellFlags),
+    /// Print the changes of tables, one JSON object on each line
+    ///
+    /// Whole transactions appear in commit order. After a lost connection, the command resumes on
+    /// any node of the URL, and neither skips nor repeats a line.
+    #[command(verbatim_doc_comment)]
+    Feed(Box<crate::FeedFlags>),
     /// List the nodes, with their state and size.
     Nodes(ListFlags),
     /// List the ranges, with their table, nodes and size.

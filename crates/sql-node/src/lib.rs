@@ -3,6 +3,7 @@
 
 mod console;
 mod fairness;
+mod feed;
 mod flags;
 mod platform;
 mod port;
@@ -11,6 +12,7 @@ mod shell;
 use std::process::ExitCode;
 use std::sync::Arc;
 
+pub use crate::feed::FeedFlags;
 pub use crate::flags::{ListFlags, NodeFlags, ShellFlags, SqlCommand};
 use crate::port::SqlPort;
 
@@ -28,6 +30,7 @@ pub fn run(command: SqlCommand) -> ExitCode {
         }
         SqlCommand::Init(flags) => quorate_range_node::init(&flags),
         SqlCommand::Shell(flags) => shell::run("shell", &flags),
+        SqlCommand::Feed(flags) => feed::run(&flags),
         SqlCommand::Nodes(flags) => list("nodes", flags, "SELECT * FROM quorate.nodes ORDER BY id"),
         SqlCommand::Ranges(flags) => list("ranges", flags, RANGES),
         SqlCommand::Admin(command) => quorate_range_node::administer(&command),

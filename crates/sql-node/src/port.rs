@@ -170,6 +170,22 @@ fn read_password(path: &Path) -> Result<String, GuestError> {
     Ok(password.into())
 }
 
+fn add_feed_metrics(service: &Service, page: &mut MetricsPage) {
+    let (feeds, notifier) = (service.feeds().stats(), service.notifier().stats());
+    page.gauge("feeds", "Open change feeds and replication streams", feeds.open);
+    page.gauge("feed_lag_seconds", "Age of the slowest feed's position", feeds.lag_ms / 1000);
+    page.gauge("feed_shared_bytes", "Memory of the changes that feeds share", feeds.shared_bytes);
+    page.gauge("listeners", "Sessions that listen on a channel", notifier.listeners);
+    for (name, help, count) in [
+        ("feed_rows", "Rows that feeds have decoded", feeds.rows),
+        ("feed_own_reads", "Reads that a feed could not share with the others", feeds.own_reads),
+        ("feeds_expired", "Feeds that were behind the kept history", feeds.expired),
+        ("notifications", "Notifications that were sent to clients", notifier.delivered),
+    ] {
+        page.counter(name, help, count);
+    }
+}
+
 /// A failed login must not reveal this cause, so the log names it.
 async fn warn_if_locked_out(service: Arc<Service>) {
     loop {
@@ -261,6 +277,7 @@ impl Guest for SqlPort {
             return;
         };
         page.gauge("work_bytes", "Memory of sorts, joins and aggregates", service.work_bytes());
+        add_feed_metrics(&service, page);
         let counters = &service.counters;
         for (name, help, counter) in [
             ("statements", "Statements that were run", &counters.statements),

@@ -1,5 +1,6 @@
 //! Reads and writes one client's stream, within bounded memory.
 
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -64,14 +65,19 @@ impl Connection {
                 self.room = Some(room);
                 self.input.buffer.reserve(bytes + READ_BYTES);
             }
-            let buffer = &mut self.input.buffer;
-            if buffer.capacity() - buffer.len() < READ_BYTES_MIN {
-                buffer.reserve(READ_BYTES);
-            }
-            if self.stream.read_buf(buffer).await.map_err(lost)? == 0 {
-                return Err(lost("the client has closed it"));
-            }
+            self.read().await?;
         }
+    }
+
+    async fn read(&mut self) -> Result<()> {
+        let buffer = &mut self.input.buffer;
+        if buffer.capacity() - buffer.len() < READ_BYTES_MIN {
+            buffer.reserve(READ_BYTES);
+        }
+        if self.stream.read_buf(buffer).await.map_err(lost)? == 0 {
+            return Err(lost("the client has closed it"));
+        }
+        Ok(())
     }
 
     pub(crate) async fn write_queue(&mut self) -> Result<()> {
@@ -95,6 +101,18 @@ impl Client for Connection {
 
     fn flush(&mut self) -> Pending<'_, ()> {
         Box::pin(self.write_queue())
+    }
+
+    /// Reads ahead, because a farewell may precede the end of the stream.
+    fn closed(&mut self) -> Pin<Box<dyn Future<Output = SqlError> + Send + '_>> {
+        Box::pin(async {
+            while self.input.buffer.len() < SMALL_BYTES_MAX {
+                if let Err(error) = self.read().await {
+                    return error;
+                }
+            }
+            std::future::pending().await
+        })
     }
 
     fn copy_data(&mut self) -> Pending<'_, Option<Bytes>> {

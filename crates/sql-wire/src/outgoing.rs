@@ -60,6 +60,10 @@ impl Output {
             Response::Notice(notice) => {
                 self.push(&NoticeResponse::new(report(notice.severity.as_str(), &notice.report)));
             }
+            Response::Notification(it) => {
+                let (channel, payload) = (it.channel.as_bytes(), it.payload.as_bytes());
+                self.frame(b'A', &[&it.process_id.to_be_bytes(), channel, &[0], payload, &[0]]);
+            }
             Response::Error(error) => self.push(&ErrorResponse::new(report("ERROR", error))),
             Response::Setting { name, value } => {
                 self.frame(b'S', &[name.as_bytes(), &[0], value.as_bytes(), &[0]]);

@@ -63,6 +63,11 @@ impl Registry {
 }
 
 impl Entry {
+    /// Whether it has work that will end by itself.
+    pub(crate) fn is_finishing(&self) -> bool {
+        self.is_busy.load(Relaxed) && !self.interrupt.get().is_some_and(|it| it.is_streaming())
+    }
+
     /// Whether it works for a client that has closed the connection.
     pub(crate) fn is_abandoned(&self) -> bool {
         self.is_busy.load(Relaxed)

@@ -115,7 +115,7 @@ impl Server {
         let began = Instant::now();
         while self.session_count() > 0 && began.elapsed() < patience + FAREWELL_TIMEOUT {
             let is_late = began.elapsed() >= patience;
-            self.sessions.raise_where(Cause::Shutdown, |it| is_late || !it.is_busy.load(Relaxed));
+            self.sessions.raise_where(Cause::Shutdown, |it| is_late || !it.is_finishing());
             sleep(DRAIN_INTERVAL).await;
         }
     }
@@ -233,17 +233,18 @@ impl Server {
                 sleep(deadline?.after).await;
                 Some(deadline?.cause)
             };
+            let (interrupt, idle) = (Arc::clone(session.interrupt()), &mut session);
             let received = async {
                 // A long pipeline must neither fill the memory, nor keep the thread.
                 if must_flush || connection.is_full() {
                     connection.write_queue().await?;
                 }
                 tokio::task::coop::consume_budget().await;
-                connection.receive().await
+                next_request(idle, connection).await
             };
             let incoming = tokio::select! {
                 biased;
-                cause = session.interrupt().ended() => return Err(cause.into()),
+                cause = interrupt.ended() => return Err(cause.into()),
                 incoming = received => incoming?,
                 Some(cause) = expired => return Err(cause.into()),
             };
@@ -264,6 +265,19 @@ impl Server {
                 | Incoming::Flush => {}
             }
         }
+    }
+}
+
+/// Sends the session's notifications while it waits.
+async fn next_request(session: &mut Session, connection: &mut Connection) -> Result<Incoming> {
+    loop {
+        tokio::select! {
+            biased;
+            incoming = connection.receive() => return incoming,
+            notified = session.notified() => notified?,
+        }
+        session.send_notifications(connection);
+        connection.write_queue().await?;
     }
 }
 

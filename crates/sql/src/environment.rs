@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use quorate_sql_bind::Scope;
 use quorate_sql_catalog::Viewer;
-use quorate_sql_exec::{Host, MemoryPool, SequenceValues, TemporaryFile};
+use quorate_sql_exec::{Host, MemoryPool, RowStream, SequenceValues, TemporaryFile};
 use quorate_sql_functions::{Fact, FunctionContext, SeededRandom, SettingScope};
 use quorate_sql_plan::ResultColumn;
 use quorate_sql_schema::{
@@ -18,14 +18,17 @@ use quorate_sql_types::{
     Value, binary, check_size, text,
 };
 
+use crate::channels::Channels;
 use crate::service::{Service, count};
 use crate::settings::{Definition, SERVER_VERSION, Settings, Values};
-use crate::{Format, Formats, Login};
+use crate::{Format, Formats, Interrupt, Login};
 
 pub(crate) struct Environment {
     pub(crate) service: Arc<Service>,
     pub(crate) login: Login,
     pub(crate) connection: Connection,
+    pub(crate) interrupt: Arc<Interrupt>,
+    pub(crate) channels: Channels,
     /// The role that has logged in.
     pub(crate) authenticated: Oid,
     pub(crate) step: StepState,
@@ -58,6 +61,7 @@ impl Environment {
         connection: Connection,
         role: &Role,
         login: Login,
+        interrupt: Arc<Interrupt>,
     ) -> Self {
         let fixed = [
             ("max_connections", service.limits.connections_max.to_string()),
@@ -78,6 +82,8 @@ impl Environment {
             format: FormatSettings::default(),
             login,
             connection,
+            interrupt,
+            channels: Channels::default(),
             settings,
         };
         environment.follow(service.store.catalog());
@@ -207,7 +213,8 @@ impl FunctionContext for Environment {
     }
 
     fn catalog_function(&mut self, name: &str, arguments: &[Value]) -> Result<Value> {
-        self.view().function(name, arguments)
+        self.channel_function(name, arguments)
+            .unwrap_or_else(|| self.view().function(name, arguments))
     }
 }
 
@@ -227,6 +234,10 @@ impl Host for Environment {
         storage: &'a mut dyn Storage,
     ) -> Pending<'a, Value> {
         Box::pin(self.call(name, arguments, storage))
+    }
+
+    fn open_feed<'a>(&'a mut self, arguments: &'a [Value]) -> Pending<'a, Box<dyn RowStream>> {
+        Box::pin(self.feed_rows(arguments))
     }
 
     fn sleep(&mut self, time: Duration) -> Pending<'_, ()> {

@@ -33,6 +33,9 @@ impl Environment {
                 Value::void()
             }
             _ if name.contains("advisory") => self.advisory(name, arguments, storage).await?,
+            "quorate.current_position" => {
+                self.service.feeds().current_position().await?.0.cast_signed().into()
+            }
             "pg_cancel_backend" => self.signal(process_id, Signal::Cancel).await?.into(),
             "pg_terminate_backend" => self.terminate(process_id, number(1)).await?.into(),
             "terminate_sessions" => {

@@ -5,7 +5,7 @@
 
 use std::future::poll_fn;
 use std::pin::Pin;
-use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::{Context, Poll};
 
@@ -80,7 +80,17 @@ pub struct Interrupt {
     /// Whether there is a cause. A commit watches this.
     is_raised: Arc<AtomicBool>,
     is_committing: AtomicBool,
+    streams: AtomicUsize,
     waker: AtomicWaker,
+}
+
+/// Marks work without an end, until it is dropped.
+pub struct StreamGuard(Arc<Interrupt>);
+
+impl Drop for StreamGuard {
+    fn drop(&mut self) {
+        self.0.streams.fetch_sub(1, SeqCst);
+    }
 }
 
 pub(crate) struct Timer {
@@ -104,6 +114,17 @@ impl Interrupt {
             self.fatal_cause().map_or(Poll::Pending, Poll::Ready)
         })
         .await
+    }
+
+    /// Announces work without an end, such as a feed.
+    pub fn begin_stream(self: &Arc<Self>) -> StreamGuard {
+        self.streams.fetch_add(1, SeqCst);
+        StreamGuard(Arc::clone(self))
+    }
+
+    /// Whether the session has such work, so that a stopping node need not wait for it.
+    pub fn is_streaming(&self) -> bool {
+        self.streams.load(SeqCst) > 0
     }
 
     pub(crate) fn cause(&self) -> Option<Cause> {

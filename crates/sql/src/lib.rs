@@ -3,8 +3,10 @@
 
 mod answer;
 mod cache;
+mod channels;
 mod copy;
 mod environment;
+mod feed;
 mod functions;
 mod identity;
 mod interrupt;
@@ -16,7 +18,7 @@ mod settings;
 mod views;
 
 pub use answer::Answer;
-pub use interrupt::{Cause, Interrupt};
+pub use interrupt::{Cause, Interrupt, StreamGuard};
 pub use protocol::{Bind, Client, Format, Formats, Named, Request, Response, Status};
 pub use quorate_sql_exec::TemporaryFile;
 pub use quorate_sql_plan::ResultColumn;

@@ -1,9 +1,14 @@
 //! What a session and its client say to each other: PostgreSQL's messages, without their encoding.
 
+use std::pin::pin;
+
 use bytes::Bytes;
+use futures_util::FutureExt as _;
+use futures_util::future::{BoxFuture, Either, select};
 use quorate_sql_plan::ResultColumn;
 use quorate_sql_schema::Pending;
-use quorate_sql_types::{Notice, Oid, SqlError, Type};
+use quorate_sql_store::Notification;
+use quorate_sql_types::{Notice, Oid, Result, SqlError, Type};
 
 /// A message of the client. The empty name is the unnamed statement or portal.
 #[derive(Debug)]
@@ -124,6 +129,8 @@ pub enum Response<'a> {
     CopyDone,
     /// A notice.
     Notice(&'a Notice),
+    /// A NOTIFY on one of the session's channels.
+    Notification(&'a Notification),
     /// The request has failed.
     Error(&'a SqlError),
     /// A setting that drivers follow has changed.
@@ -159,6 +166,28 @@ pub trait Client: Send {
     /// Waits until the client has taken the queue.
     fn flush(&mut self) -> Pending<'_, ()>;
 
+    /// Waits until the client has gone, and returns the error for that.
+    fn closed(&mut self) -> BoxFuture<'_, SqlError> {
+        Box::pin(std::future::pending())
+    }
+
     /// The next bytes for COPY FROM, or `None` at their end.
     fn copy_data(&mut self) -> Pending<'_, Option<Bytes>>;
+}
+
+/// Awaits the next row of a feed. If that takes time, the client first gets the earlier rows, and the
+/// wait ends when the client leaves.
+pub(crate) async fn await_feed<T>(
+    next: impl Future<Output = Result<T>>,
+    client: &mut dyn Client,
+) -> Result<T> {
+    let mut next = pin!(next);
+    if let Some(result) = next.as_mut().now_or_never() {
+        return result;
+    }
+    client.flush().await?;
+    match select(next, client.closed()).await {
+        Either::Left((result, _)) => result,
+        Either::Right((error, _)) => Err(error),
+    }
 }

@@ -10,6 +10,7 @@ use quorate_range_cluster::Node;
 use quorate_range_placement::RangeId;
 use quorate_sql_constraints::compile_index;
 use quorate_sql_exec::{MemoryPool, TemporaryFile, load_program};
+use quorate_sql_feed::{Feeds, Files, Notifier};
 use quorate_sql_parser::{Parsed, parse_within};
 use quorate_sql_schema::Role;
 use quorate_sql_store::{Permit, Services, Signal, Store};
@@ -88,6 +89,8 @@ pub struct Service {
     pub(crate) memory: MemoryPool,
     pub(crate) cache: StatementCache,
     pub(crate) started: Timestamp,
+    feeds: Feeds,
+    notifier: Notifier,
     /// For metrics.
     pub counters: Counters,
 }
@@ -99,9 +102,13 @@ impl Service {
         tables.extend(views::descriptors());
         let source = platform.clone();
         let files = Box::new(move || source.temporary_file());
+        let feed_files: Files = Arc::new(files.clone());
         let services = Services { evaluator: load_program, compiler: compile_index, files };
+        let store = Store::start(node, tables, services);
         let service = Arc::new(Self {
-            store: Store::start(node, tables, services),
+            feeds: Feeds::new(store.clone(), Arc::clone(&feed_files)),
+            notifier: Notifier::new(store.clone(), feed_files),
+            store,
             started: Timestamp::from_unix_micros(platform.unix_micros()),
             platform,
             limits,
@@ -120,6 +127,16 @@ impl Service {
     /// Its tables.
     pub fn store(&self) -> &Store {
         &self.store
+    }
+
+    /// Its change feeds.
+    pub fn feeds(&self) -> &Feeds {
+        &self.feeds
+    }
+
+    /// Its part in LISTEN and NOTIFY.
+    pub fn notifier(&self) -> &Notifier {
+        &self.notifier
     }
 
     /// The bytes that running statements hold.

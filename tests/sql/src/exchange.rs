@@ -83,6 +83,7 @@ fn describe(answer: Backend) -> String {
         Backend::CommandComplete(done) => done.tag,
         Backend::ErrorResponse(error) => report(Report(error.fields)),
         Backend::NoticeResponse(notice) => report(Report(notice.fields)),
+        Backend::NotificationResponse(it) => format!("Notification {} {}", it.channel, it.payload),
         Backend::ParameterStatus(setting) => format!("{} = {}", setting.name, setting.value),
         Backend::ReadyForQuery(ready) => format!("Ready {:?}", ready.status),
         other => format!("{other:?}").split('(').take(1).collect(),

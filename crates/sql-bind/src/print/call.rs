@@ -10,7 +10,7 @@ use quorate_sql_types::key::Order;
 use quorate_sql_types::{CastContext, Type};
 
 use super::Printer;
-use crate::call::{installed_extension, result_name};
+use crate::call::{installed_extension, is_own, result_name};
 use crate::window::BoundWindow;
 
 /// An argument before its function was chosen.
@@ -137,6 +137,9 @@ impl Printer<'_> {
     }
 
     fn function_name(&self, name: &ast::QualifiedName) -> Piece {
+        if is_own(name) {
+            return self.qualified(Some(quorate_sql_schema::oids::QUORATE), &name.name);
+        }
         let schema = match installed_extension(name, &self.scope) {
             None if name.name.starts_with("_pg_") => {
                 Some(quorate_sql_schema::oids::INFORMATION_SCHEMA)

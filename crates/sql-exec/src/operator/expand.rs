@@ -6,16 +6,22 @@ use quorate_sql_plan::tree::{Definition, Expand};
 use quorate_sql_types::Result;
 
 use super::{Cursor, Pull};
+use crate::RowStream;
 use crate::memory::{Reservation, row_size};
 use crate::run::Run;
 
 #[derive(Default)]
 pub(super) struct Expanding {
     input: Cursor,
-    sets: Vec<std::iter::Fuse<Rows>>,
+    sets: Vec<Set>,
     /// The sets keep their arguments.
     memory: Reservation,
     ordinality: i64,
+}
+
+enum Set {
+    Computed(std::iter::Fuse<Rows>),
+    Feed(Box<dyn RowStream>),
 }
 
 impl Expanding {
@@ -28,7 +34,14 @@ impl Expanding {
         loop {
             let mut has_row = false;
             for (set, Definition { var, .. }) in self.sets.iter_mut().zip(&expand.sets) {
-                let value = set.next().transpose()?;
+                let value = match set {
+                    Set::Computed(rows) => rows.next().transpose()?,
+                    Set::Feed(feed) => {
+                        let record = feed.next().await?;
+                        run.state.is_feed_drained = feed.is_drained();
+                        record
+                    }
+                };
                 has_row |= value.is_some();
                 run.state.row.set(*var, value.into());
             }
@@ -49,6 +62,11 @@ impl Expanding {
         (self.ordinality, self.memory) = (0, Reservation::default());
         for Definition { expr, .. } in &expand.sets {
             let (set, bytes): (Rows, _) = match &expr.op {
+                Op::Call(function) if function.is_feed() => {
+                    let arguments = run.values(&expr.args).await?;
+                    self.sets.push(Set::Feed(run.host.open_feed(&arguments).await?));
+                    continue;
+                }
                 Op::Call(function) if expr.returns_set() => {
                     let arguments = run.values(&expr.args).await?;
                     (function.rows(&arguments, run.host)?, row_size(&arguments))
@@ -60,7 +78,7 @@ impl Expanding {
                 }
             };
             self.memory.grow(bytes, run.host)?;
-            self.sets.push(set.fuse());
+            self.sets.push(Set::Computed(set.fuse()));
         }
         Ok(())
     }

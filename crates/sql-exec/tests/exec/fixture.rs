@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use quorate_sql_bind::{Parameters, Scope, plan};
 use quorate_sql_exec::{
-    Context, Execution, Host, MemoryPool, SequenceValues, TemporaryFile, load_program,
+    Context, Execution, Host, MemoryPool, RowStream, SequenceValues, TemporaryFile, load_program,
 };
 use quorate_sql_functions::{Fact, FunctionContext, SettingScope};
 use quorate_sql_schema::*;
@@ -216,6 +216,10 @@ impl TemporaryFile for MemoryFile {
 }
 
 impl Host for Session {
+    fn open_feed<'a>(&'a mut self, _: &'a [Value]) -> Pending<'a, Box<dyn RowStream>> {
+        unreachable!("these tests read no feed")
+    }
+
     fn act_as(&mut self, _: Option<Oid>) {}
 
     fn session_function(

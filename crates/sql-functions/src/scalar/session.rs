@@ -79,6 +79,7 @@ pub(crate) fn reads_catalog(name: &str) -> bool {
 
 pub(crate) fn asks_cluster(name: &str) -> bool {
     name.contains("_advisory_")
+        || name.starts_with("quorate.")
         || matches!(
             name,
             "pg_blocking_pids"
@@ -146,6 +147,7 @@ pub(super) fn find(name: &str, first: Type) -> Option<Scalar> {
             Err(error) if error.code == SqlState::UNDEFINED_OBJECT && c.flag(1) => Ok(Value::Null),
             setting => Ok(setting?.into()),
         },
+        "pg_notify" | "pg_notification_queue_usage" => ask_catalog,
         "set_config" => set_config,
         "gen_random_uuid" | "uuidv4" => |c| c.context.random().and_then(|bits| uuid(c, 4, bits)),
         "uuidv7" if first == Type::VOID => uuid_with_time,

@@ -78,9 +78,20 @@ pub(crate) fn run(name: &str, flags: &ShellFlags) -> ExitCode {
     ExitCode::FAILURE
 }
 
-fn complain(message: impl std::fmt::Display) {
+pub(crate) fn complain(message: impl std::fmt::Display) {
     for line in message.to_string().lines() {
         let _ = writeln!(io::stderr(), "{}", printable(line));
+    }
+}
+
+/// At a terminal, it asks for a missing password, and keeps that in the target.
+pub(crate) async fn log_in(target: &mut Target) -> std::result::Result<Connection, ClientError> {
+    match Connection::open(target).await {
+        Err(ClientError::NoPassword) if io::stdin().is_terminal() => {
+            target.password = rpassword::prompt_password("Password: ").ok();
+            Connection::open(target).await
+        }
+        opened => opened,
     }
 }
 
@@ -88,13 +99,7 @@ async fn converse(flags: &ShellFlags) -> Result {
     let url = flags.url_flag.as_ref().unwrap_or(&flags.url);
     let mut target =
         Target::parse(url, |name| std::env::var(name).ok()).map_err(ClientError::from)?;
-    let connection = match Connection::open(&target).await {
-        Err(ClientError::NoPassword) if io::stdin().is_terminal() => {
-            target.password = Some(rpassword::prompt_password("Password: ")?);
-            Connection::open(&target).await?
-        }
-        opened => opened?,
-    };
+    let connection = log_in(&mut target).await?;
     let mut shell = Shell {
         connection,
         input: BufReader::new(tokio::io::stdin()),
@@ -206,6 +211,10 @@ impl Shell {
                         .finish(&mut self.output)?;
                 }
                 Backend::CommandComplete(done) => writeln!(self.output, "{}", done.tag)?,
+                Backend::NotificationResponse(it) => complain(format_args!(
+                    "NOTIFY {} from session {}: {}",
+                    it.channel, it.pid, it.payload
+                )),
                 Backend::NoticeResponse(notice) => complain(Report(notice.fields)),
                 Backend::ErrorResponse(error) => {
                     result = Err(ClientError::Server(Report(error.fields)).into());

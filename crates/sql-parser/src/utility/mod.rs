@@ -61,8 +61,17 @@ pub enum Utility {
     },
     /// COPY.
     Copy(Box<Copy>),
-    /// UNLISTEN, which connection pools send.
-    Unlisten,
+    /// LISTEN.
+    Listen(String),
+    /// UNLISTEN.
+    Unlisten(Option<String>),
+    /// NOTIFY.
+    Notify {
+        /// Its channel.
+        channel: String,
+        /// Empty if the statement has none.
+        payload: String,
+    },
 }
 
 /// What DISCARD forgets.
@@ -105,7 +114,7 @@ pub enum Argument {
 /// Returns `None` if the statement belongs to another grammar.
 pub(crate) fn parse(tokens: &mut Tokens<'_>) -> Result<Option<Utility>> {
     let command = tokens.symbol(0);
-    if ["listen", "notify", "do", "call", "load", "checkpoint"].contains(&command) {
+    if ["do", "call", "load", "checkpoint"].contains(&command) {
         return Err(tokens.unsupported(command.to_ascii_uppercase()));
     }
     tokens.advance();
@@ -139,12 +148,13 @@ pub(crate) fn parse(tokens: &mut Tokens<'_>) -> Result<Option<Utility>> {
         "close" => Utility::Close(all_or(tokens, Tokens::identifier)?),
         "explain" => explain(tokens)?,
         "copy" => Utility::Copy(Box::new(copy::parse(tokens)?)),
-        "unlisten" => {
-            if !tokens.eat("*") {
-                tokens.identifier()?;
-            }
-            Utility::Unlisten
-        }
+        "listen" => Utility::Listen(tokens.identifier()?),
+        "unlisten" if tokens.eat("*") => Utility::Unlisten(None),
+        "unlisten" => Utility::Unlisten(Some(tokens.identifier()?)),
+        "notify" => Utility::Notify {
+            channel: tokens.identifier()?,
+            payload: if tokens.eat(",") { tokens.string()? } else { String::new() },
+        },
         _ => return Ok(None),
     }))
 }

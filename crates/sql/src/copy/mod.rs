@@ -18,6 +18,7 @@ use quorate_sql_types::{CastContext, Result, SqlError, Value, binary, check_size
 use self::dialect::{Dialect, Direction, Forced, Header, SIGNATURE, Syntax};
 use self::reader::{Reader, malformed};
 use crate::environment::Environment;
+use crate::protocol::await_feed;
 use crate::session::Invocation;
 use crate::{Client, Format, Formats, Response, Session};
 
@@ -133,7 +134,10 @@ impl Session {
             client.send(Response::CopyData(&header(dialect, &plan.columns)));
         }
         let mut execution = Execution::new(Arc::clone(plan), Vec::new());
-        while let Some(rows) = execution.next(&mut self.context()).await? {
+        loop {
+            let next = async { execution.next(&mut self.context()).await };
+            let batch = if plan.has_feed { await_feed(next, client).await } else { next.await };
+            let Some(rows) = batch? else { break };
             for row in rows {
                 match dialect.syntax {
                     Syntax::Binary => {

@@ -14,7 +14,7 @@ use super::query::changes_rows;
 use super::rows::Rows;
 use super::statement::{Invocation, Outcome};
 use super::transaction::needs_block;
-use crate::{Format, Formats};
+use crate::{Client, Format, Formats};
 
 impl Session {
     pub(super) async fn declare(
@@ -32,7 +32,13 @@ impl Session {
                 "a cursor that changes rows, or locks them WITH HOLD,",
             ));
         }
-        self.storage().take_snapshot().await?;
+        if plan.has_feed && declare.is_held {
+            return Err(SqlError::unsupported("a cursor WITH HOLD for a feed"));
+        }
+        // A snapshot would hold collection back for as long as the feed runs.
+        if !plan.has_feed || !plan.relations.is_empty() {
+            self.storage().take_snapshot().await?;
+        }
         let execution = Execution::new(Arc::clone(&plan), invocation.parameters.to_vec());
         let mut rows = Rows::running(plan, execution);
         self.pause(&mut rows);
@@ -42,7 +48,11 @@ impl Session {
         Ok(())
     }
 
-    pub(super) async fn fetch(&mut self, fetch: &Fetch) -> Result<Outcome> {
+    pub(super) async fn fetch(
+        &mut self,
+        fetch: &Fetch,
+        client: &mut dyn Client,
+    ) -> Result<Outcome> {
         let mut portal = self.take_portal(&fetch.name)?;
         let State::Started(rows) = &mut portal.state else {
             return Err(SqlError::unsupported("FETCH from a portal that has not been executed"));
@@ -58,12 +68,17 @@ impl Session {
         };
         let (mut buffer, mut count) = (RowBuffer::default(), 0);
         while portal.position < *wanted.end()
-            && let Some(row) = self.next_row(rows, wanted.end() - portal.position).await?
+            && let Some(row) =
+                self.next_row_for(rows, wanted.end() - portal.position, client).await?
         {
             portal.position += 1;
             count += u64::from(wanted.contains(&portal.position));
             if fetch.returns_rows && count > 0 {
                 buffer.push(row, &mut self.environment)?;
+            }
+            // Only FETCH ALL may end early: drivers take fewer rows than their count for the end.
+            if *wanted.end() == u64::MAX && rows.is_feed_drained() {
+                break;
             }
         }
         self.pause(rows);

@@ -73,7 +73,7 @@ impl Session {
         };
         let connection = service.store.connect(visitor).await?;
         Ok(Self {
-            environment: Environment::new(service, connection, role, login),
+            environment: Environment::new(service, connection, role, login, Arc::clone(&interrupt)),
             interrupt,
             phase: Phase::Ready,
             status: Status::Idle,

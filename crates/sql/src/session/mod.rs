@@ -11,6 +11,7 @@ mod constraints;
 mod cursor;
 mod explain;
 mod login;
+mod notifications;
 mod portal;
 mod prepared;
 mod query;
@@ -128,6 +129,7 @@ impl Session {
         }
         self.phase = Phase::Ready;
         self.report_ready();
+        self.send_notifications(client);
         client.send(Response::Ready(self.status));
     }
 

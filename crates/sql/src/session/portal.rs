@@ -139,7 +139,7 @@ impl Session {
             Outcome::Done(tag) => Some(tag),
             Outcome::Rows(mut rows) => {
                 let sent = self.send_rows(&mut rows, &portal.formats, rows_max, client).await?;
-                let tag = (sent < rows_max).then(|| rows.tag(sent));
+                let tag = (sent < rows_max && !rows.is_feed_drained()).then(|| rows.tag(sent));
                 portal.position += sent;
                 portal.state = State::Started(rows);
                 if self.block.is_some() {

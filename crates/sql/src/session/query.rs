@@ -178,7 +178,7 @@ impl Session {
             if extent == Extent::WholeTransaction {
                 self.commit_if_implicit().await?;
             }
-        } else {
+        } else if !plan.has_feed {
             self.fill(&mut rows, invocation.rows_max).await?;
         }
         Ok(if plan.returns_rows { Outcome::Rows(rows) } else { Outcome::Done(rows.tag(0)) })

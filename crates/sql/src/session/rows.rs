@@ -11,6 +11,7 @@ use quorate_sql_store::Suspended;
 use quorate_sql_types::{Result, Type, Typmod};
 
 use super::Session;
+use crate::protocol::await_feed;
 use crate::{Client, Formats, Response};
 
 /// As the size of a batch, this leaves the choice to the executor.
@@ -80,6 +81,12 @@ impl Rows {
         }
     }
 
+    /// Whether the next row would have to wait for a feed without an end.
+    pub(super) fn is_feed_drained(&self) -> bool {
+        self.batch.len() == 0
+            && matches!(&self.supply, Supply::Running { execution, .. } if execution.is_feed_drained())
+    }
+
     /// The tag after the last row. That of SELECT counts only the rows of the last request.
     pub(super) fn tag(&self, sent: u64) -> Cow<'static, str> {
         match &self.origin {
@@ -134,6 +141,19 @@ impl Session {
         Ok(rows.batch.next())
     }
 
+    /// Like `next_row`, for a client that waits.
+    pub(super) async fn next_row_for(
+        &mut self,
+        rows: &mut Rows,
+        wanted: u64,
+        client: &mut dyn Client,
+    ) -> Result<Option<Row>> {
+        if matches!(&rows.origin, Origin::Query { plan, .. } if plan.has_feed) {
+            return Box::pin(await_feed(self.next_row(rows, wanted), client)).await;
+        }
+        self.next_row(rows, wanted).await
+    }
+
     /// Lets the transaction run other statements.
     pub(super) fn pause(&mut self, rows: &mut Rows) {
         if let Supply::Running { paused: paused @ None, .. } = &mut rows.supply {
@@ -169,7 +189,7 @@ impl Session {
     ) -> Result<u64> {
         let (mut sent, mut message) = (0, Vec::with_capacity(256));
         while sent < rows_max
-            && let Some(row) = self.next_row(rows, rows_max - sent).await?
+            && let Some(row) = self.next_row_for(rows, rows_max - sent, client).await?
         {
             message.clear();
             self.environment.write_row(&row, rows.columns(), formats, &mut message)?;
@@ -177,6 +197,10 @@ impl Session {
             sent += 1;
             if client.is_full() {
                 client.flush().await?;
+            }
+            // Many drivers show no row before the portal pauses.
+            if rows_max < u64::MAX && rows.is_feed_drained() {
+                break;
             }
         }
         self.pause(rows);

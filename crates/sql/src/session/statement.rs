@@ -141,8 +141,13 @@ impl Session {
                 .set_constraints(set, invocation.place, client)
                 .await
                 .map(|()| "SET CONSTRAINTS")?,
-            // No session listens.
-            Utility::Unlisten => "UNLISTEN",
+            Utility::Listen(channel) => self.environment.listen(channel).map(|()| "LISTEN")?,
+            Utility::Unlisten(it) => {
+                self.environment.unlisten(it.as_deref()).map(|()| "UNLISTEN")?
+            }
+            Utility::Notify { channel, payload } => {
+                self.environment.queue_notification(channel, payload).map(|()| "NOTIFY")?
+            }
             Utility::Reset(name) => {
                 match name {
                     Some(name) => {
@@ -173,7 +178,7 @@ impl Session {
             Utility::Declare(declare) => {
                 self.declare(declare, invocation).await.map(|()| "DECLARE CURSOR")?
             }
-            Utility::Fetch(fetch) => return self.fetch(fetch).await,
+            Utility::Fetch(fetch) => return self.fetch(fetch, client).await,
             Utility::Close(Some(name)) => self.take_portal(name).map(|_| "CLOSE CURSOR")?,
             Utility::Close(None) => {
                 self.portals.clear();
@@ -229,6 +234,7 @@ impl Session {
             self.environment.set(AUTHORIZATION, None, SettingScope::Session)?;
             self.environment.settings.reset_all();
             self.environment.connection.unlock_all();
+            self.environment.unlisten(None)?;
         }
         if matches!(what, Discard::All | Discard::Temporary) {
             self.discard_temporary().await?;

@@ -1,4 +1,4 @@
-//! Transaction blocks and savepoints. They cover data, settings and cursors.
+//! Transaction blocks and savepoints. They cover data, settings, cursors and channels.
 //!
 //! Outside a block, the requests up to the next `Ready` form an *implicit* transaction.
 
@@ -30,6 +30,7 @@ pub(super) struct Block {
 struct Mark {
     settings: Settings,
     portals_opened: u64,
+    channel_commands: usize,
 }
 
 struct Saved {
@@ -190,6 +191,10 @@ impl Session {
         if self.environment.path.temporary.is_some() {
             Box::pin(self.end_temporary_tables()).await?;
         }
+        let uses_channels = self.environment.channels.pending_count() > 0;
+        if uses_channels {
+            Box::pin(self.prepare_channels()).await?;
+        }
         if let Some(mut transaction) = self.transaction.take() {
             transaction.set_interrupt(self.interrupt.begin_commit());
             transaction.commit().await.map_err(|error| match self.interrupt.cause() {
@@ -199,6 +204,9 @@ impl Session {
         }
         self.block = None;
         self.environment.settings.end_transaction();
+        if uses_channels {
+            Box::pin(self.environment.settle_channels()).await;
+        }
         Ok(())
     }
 
@@ -218,6 +226,7 @@ impl Session {
         let mark = block.savepoints.last().map_or(&block.before, |saved| &saved.mark);
         self.portals.retain(|_, portal| portal.number <= mark.portals_opened);
         self.environment.settings = mark.settings.clone();
+        self.environment.channels.truncate(mark.channel_commands);
         match (block.savepoints.last(), &mut self.transaction) {
             (Some(saved), Some(transaction)) => transaction.rollback_to(&saved.data),
             _ => self.transaction = None,
@@ -236,6 +245,10 @@ impl Session {
     }
 
     fn mark(&self) -> Mark {
-        Mark { settings: self.environment.settings.clone(), portals_opened: self.portals_opened }
+        Mark {
+            settings: self.environment.settings.clone(),
+            portals_opened: self.portals_opened,
+            channel_commands: self.environment.channels.pending_count(),
+        }
     }
 }

@@ -1,0 +1,69 @@
+//! What a reader asks for, and what it receives.
+
+use std::sync::Arc;
+
+use quorate_range_placement::Timestamp;
+use quorate_sql_schema::{Catalog, Row, Table};
+use quorate_sql_types::Oid;
+
+/// Lists the followed tables under a catalog. The result must depend on nothing else. An OID that
+/// names no table there is ignored.
+pub type Selector = Box<dyn Fn(&Catalog) -> Vec<Oid> + Send + Sync>;
+
+/// Describes a feed.
+pub struct Options {
+    /// Where it begins.
+    pub start: Start,
+    /// Its last position, which may lie in the future. Without one, the feed never ends.
+    pub until: Option<Timestamp>,
+    /// Milliseconds between two reports of its progress.
+    pub progress_ms: u64,
+    /// Its tables.
+    pub tables: Selector,
+}
+
+/// The beginning of a feed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Start {
+    /// It reports this position as its progress, and continues with the later commits.
+    After(Timestamp),
+    /// It first sends all rows at this position, as one transaction of inserts that may be empty.
+    RowsAt(Timestamp),
+}
+
+/// A part of a feed. Within a transaction, the events of whole tables come first. Deletes, updates
+/// and inserts follow in this order, which violates no unique index.
+#[derive(Clone, Debug)]
+pub enum Event {
+    /// A transaction with at least one event begins.
+    Begin {
+        /// Its commit timestamp.
+        at: Timestamp,
+        /// The catalog just after its commit. Its row counts may be older.
+        catalog: Arc<Catalog>,
+    },
+    /// The name or the columns of a table have changed.
+    Alter {
+        /// The former descriptor.
+        old: Arc<Table>,
+        /// The new one.
+        new: Arc<Table>,
+    },
+    /// A table has lost all rows. After a rewrite, they return as inserts.
+    Truncate(Arc<Table>),
+    /// A table was dropped.
+    Drop(Arc<Table>),
+    /// The net change of one row.
+    Row {
+        /// The descriptor at the commit. Both rows have its columns.
+        table: Arc<Table>,
+        /// `None` for an insert.
+        old: Option<Row>,
+        /// `None` for a delete.
+        new: Option<Row>,
+    },
+    /// The transaction is complete.
+    Commit(Timestamp),
+    /// All transactions up to this position are complete.
+    Progress(Timestamp),
+}

@@ -1,0 +1,196 @@
+//! One feed: it waits for a period, reads its window, and sends that transaction by transaction.
+
+use std::collections::VecDeque;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, Mutex};
+
+use futures_util::TryStreamExt as _;
+use futures_util::stream::{BoxStream, try_unfold};
+use quorate_range_placement::Timestamp;
+use quorate_sql_exec::yield_now;
+use quorate_sql_types::Result;
+
+use crate::initial::InitialRows;
+use crate::poll::Subscription;
+use crate::recent::{Alarm, Period};
+use crate::schema::Schema;
+use crate::service::Shared;
+use crate::transaction::Transaction;
+use crate::window::Window;
+use crate::{Event, Feeds, Options, Selector, Start};
+
+/// A step handles about one row.
+const STEPS_PER_YIELD: u64 = 256;
+
+/// Whole transactions in commit order. It works only while its reader waits for an event.
+pub struct Feed {
+    /// The stream keeps an unfinished step. The mutex is never locked, and only makes it `Sync`.
+    events: Mutex<BoxStream<'static, Result<Event>>>,
+}
+
+impl Feed {
+    pub(crate) async fn open(feeds: &Feeds, options: Options) -> Result<Self> {
+        let reader = Box::new(Box::pin(Reader::open(feeds, options)).await?);
+        let events = try_unfold(reader, |mut reader| async move {
+            match reader.next().await {
+                Ok(event) => Ok(event.map(|event| (event, reader))),
+                Err(error) => Err(reader.shared.explain(error, reader.position)),
+            }
+        });
+        Ok(Self { events: Mutex::new(Box::pin(events)) })
+    }
+
+    /// The next event, or `None` after the last position or an error. It waits for as long as a range
+    /// is unavailable. Dropping the future loses nothing.
+    ///
+    /// # Errors
+    /// 72000 if the feed has fallen behind the kept history, and 53100 if one transaction does not
+    /// fit into temporary files.
+    pub async fn next(&mut self) -> Result<Option<Event>> {
+        let events = self.events.get_mut().expect("the mutex is never locked");
+        events.try_next().await
+    }
+}
+
+struct Reader {
+    shared: Arc<Shared>,
+    subscription: Subscription,
+    selector: Selector,
+    schema: Schema,
+    /// All commits up to here are queued or sent.
+    position: Timestamp,
+    end: Timestamp,
+    /// Whether the end had passed at the start, so that the feed need not wait for the poll.
+    is_past: bool,
+    progress_ms: u64,
+    progress_due_ms: u64,
+    steps: u64,
+    // Each of these is used up before the next.
+    queue: VecDeque<Event>,
+    initial: Option<InitialRows>,
+    transaction: Option<Transaction>,
+    window: Option<Window>,
+}
+
+impl Reader {
+    async fn open(feeds: &Feeds, options: Options) -> Result<Self> {
+        let Options { start, until, progress_ms, tables: selector } = options;
+        let (Start::After(at) | Start::RowsAt(at)) = start;
+        let shared = Arc::clone(&feeds.0);
+        let schema = Schema::new(feeds.catalog_at(at).await?, &selector);
+        let (first, initial) = if start == Start::RowsAt(at) {
+            let rows = InitialRows::open(&shared, &schema, at).await;
+            let rows = rows.map_err(|error| shared.store.explain_past(error))?;
+            (Event::Begin { at, catalog: Arc::clone(&schema.catalog) }, Some(rows))
+        } else {
+            (Event::Progress(at), None)
+        };
+        let end = until.unwrap_or(Timestamp::MAX).max(at);
+        let is_past = until.is_some() && end <= feeds.current_position().await?;
+        let subscription = Subscription::new(Arc::clone(&shared), at);
+        subscription.follow(schema.topics());
+        Ok(Self {
+            progress_due_ms: shared.now_ms().saturating_add(progress_ms),
+            shared,
+            subscription,
+            selector,
+            schema,
+            position: at,
+            end,
+            is_past,
+            progress_ms,
+            steps: 0,
+            queue: [first].into(),
+            initial,
+            transaction: None,
+            window: None,
+        })
+    }
+
+    async fn next(&mut self) -> Result<Option<Event>> {
+        while self.queue.is_empty() {
+            self.steps += 1;
+            if self.steps.is_multiple_of(STEPS_PER_YIELD) {
+                yield_now().await;
+            }
+            if let Some(initial) = &mut self.initial {
+                match initial.next(&self.shared, &self.schema).await? {
+                    Some(row) => self.queue.push_back(row),
+                    None => Box::pin(self.end_initial_rows()).await?,
+                }
+            } else if let Some(done) = self.transaction.take_if(|it| it.is_empty()) {
+                self.queue.push_back(Event::Commit(done.at));
+                self.advance(done.at);
+            } else if let Some(transaction) = &mut self.transaction {
+                self.queue.extend(transaction.step(&self.schema)?);
+            } else if let Some(window) = self.window.take() {
+                Box::pin(self.continue_window(window)).await?;
+            } else if self.position == self.end {
+                return Ok(None);
+            } else if self.is_past {
+                self.read_window(Period { after: self.position, until: self.end }).await?;
+            } else {
+                let alarm = Alarm { due_ms: self.progress_due_ms, position: self.end };
+                self.read_window(self.subscription.next_period(alarm).await).await?;
+            }
+        }
+        if let Some(Event::Row { .. }) = self.queue.front() {
+            self.shared.rows.fetch_add(1, Relaxed);
+        }
+        Ok(self.queue.pop_front())
+    }
+
+    /// The rows may have taken longer than the history lasts. So their snapshot must keep the later
+    /// changes until the feed has read those too.
+    async fn end_initial_rows(&mut self) -> Result<()> {
+        while self.position < self.end && self.window.is_none() {
+            match self.shared.store.node().timestamp().await {
+                Ok(until) => self.read_window(Period { after: self.position, until }).await?,
+                Err(error) => self.shared.outlast(error.into()).await?,
+            }
+        }
+        self.initial = None;
+        self.queue.push_back(Event::Commit(self.position));
+        Ok(())
+    }
+
+    async fn read_window(&mut self, Period { after, until }: Period) -> Result<()> {
+        let period = Period { after: after.min(self.end), until: until.min(self.end) };
+        let window = Window::read(&self.shared, &self.schema, &self.selector, period);
+        self.window = Some(Box::pin(window).await?);
+        Ok(())
+    }
+
+    async fn continue_window(&mut self, mut window: Window) -> Result<()> {
+        let Some(at) = window.next_commit() else {
+            self.advance(window.until);
+            return Ok(());
+        };
+        let ddl = window.take_catalog(at)?;
+        if !ddl.is_empty() {
+            let catalog = self.shared.store.catalog_after(&self.schema.catalog, &ddl)?;
+            let schema = Schema::new(catalog, &self.selector);
+            self.queue.extend(schema.events_since(&self.schema));
+            self.subscription.follow(schema.topics());
+            self.schema = schema;
+        }
+        let rows = Transaction::read(&mut window, at, &self.schema, &self.shared.files).await?;
+        if !self.queue.is_empty() || !rows.is_empty() {
+            self.queue.push_front(Event::Begin { at, catalog: Arc::clone(&self.schema.catalog) });
+            self.transaction = Some(rows);
+        }
+        self.window = Some(window);
+        Ok(())
+    }
+
+    /// A busy feed reports its progress too, because its reader may discard every transaction.
+    fn advance(&mut self, position: Timestamp) {
+        let (now_ms, has_moved) = (self.shared.now_ms(), position > self.position);
+        self.position = position;
+        self.subscription.advance(position);
+        if now_ms >= self.progress_due_ms || position == self.end {
+            self.progress_due_ms = now_ms.saturating_add(self.progress_ms.max(1));
+            self.queue.extend(has_moved.then_some(Event::Progress(position)));
+        }
+    }
+}

@@ -1,0 +1,20 @@
+#![doc = include_str!("../README.md")]
+#![forbid(unsafe_code)]
+
+mod event;
+mod feed;
+mod initial;
+mod notify;
+mod poll;
+mod recent;
+mod schema;
+mod service;
+mod sorter;
+mod transaction;
+mod window;
+
+pub use event::{Event, Options, Selector, Start};
+pub use feed::Feed;
+pub use notify::{Listener, Notifier, NotifierStats};
+pub use service::{FeedStats, Feeds};
+pub use sorter::Files;

@@ -1,0 +1,156 @@
+//! Filters rows and turns them into JSON, with the names and enum labels of their commit.
+
+use std::sync::Arc;
+
+use quorate_sql_bind::{Purpose, Scope, compile_expression, describe_expression};
+use quorate_sql_catalog::Viewer;
+use quorate_sql_functions::{Fact, Function, FunctionContext, SettingScope, resolve_function};
+use quorate_sql_parser::{Sourced, ast};
+use quorate_sql_plan::expr::{Evaluator, Expr};
+use quorate_sql_schema::{Catalog, Column, Row, SearchPath, Table};
+use quorate_sql_types::{
+    EnumLabel, FormatContext, FormatSettings, Oid, Result, Type, Value, quote_identifier,
+};
+
+use super::arguments::in_filter;
+use crate::environment::Environment;
+
+/// The session as it was at the feed's start, with the catalog of one commit.
+#[derive(Clone)]
+pub(super) struct Style {
+    pub(super) catalog: Arc<Catalog>,
+    pub(super) path: SearchPath,
+    pub(super) user: Oid,
+    format: FormatSettings,
+    filter: Option<Sourced<ast::Expr>>,
+    to_jsonb: Function,
+}
+
+/// What all rows of one descriptor share.
+pub(super) struct Shape {
+    pub(super) name: Value,
+    columns: Arc<[String]>,
+    types: Arc<[Type]>,
+    filter: Option<Expr>,
+}
+
+impl Shape {
+    pub(super) fn new(table: &Table, style: &Style) -> Result<Self> {
+        let scope = Scope { catalog: &style.catalog, path: &style.path, format: style };
+        let compile = |source| {
+            let described = describe_expression(source, table, Purpose::FeedFilter, &scope)?;
+            compile_expression(&described.sql, table, Purpose::FeedFilter, &scope)
+        };
+        Ok(Self {
+            name: qualified_name(table, &style.catalog),
+            columns: table.columns.iter().map(|column| column.name.clone()).collect(),
+            types: table.columns.iter().map(|column| column.ty).collect(),
+            filter: style.filter.as_ref().map(compile).transpose().map_err(in_filter)?,
+        })
+    }
+
+    /// NULL unless there is a row that passes the filter.
+    pub(super) fn json(&self, row: Option<Row>, style: &mut Style) -> Result<Value> {
+        let Some(row) = row else { return Ok(Value::Null) };
+        if let Some(filter) = &self.filter {
+            let passes = Evaluator::new(&row, &[], style).immediate(filter).map_err(in_filter)?;
+            if passes.as_bool() != Some(true) {
+                return Ok(Value::Null);
+            }
+        }
+        style.json(Value::named_record(Arc::clone(&self.columns), Arc::clone(&self.types), row))
+    }
+}
+
+pub(super) fn qualified_name(table: &Table, catalog: &Catalog) -> Value {
+    let schema = catalog.schema(table.schema).map(|schema| &schema.name);
+    let parts = schema.into_iter().chain([&table.name]).map(|part| quote_identifier(part));
+    Value::text(Vec::from_iter(parts).join("."))
+}
+
+impl Style {
+    pub(super) fn new(
+        environment: &Environment,
+        catalog: Arc<Catalog>,
+        filter: Option<Sourced<ast::Expr>>,
+    ) -> Result<Self> {
+        Ok(Self {
+            catalog,
+            path: environment.path.clone(),
+            user: environment.user(),
+            format: environment.format.clone(),
+            filter,
+            to_jsonb: resolve_function("to_jsonb", &[Type::RECORD])?.function,
+        })
+    }
+
+    /// The name and the columns of a table in that catalog, as JSON.
+    pub(super) fn describe(&self, table: &Table, catalog: &Arc<Catalog>) -> Result<Value> {
+        let mut style = Self { catalog: Arc::clone(catalog), ..self.clone() };
+        let describe = |Column { id, name, ty, typmod, missing, .. }: &Column| {
+            let of_type = [Value::Oid(ty.oid()), Value::Int(typmod.0.into())];
+            let type_name = style.view().function("format_type", &of_type)?;
+            Ok(Value::named_record(
+                ["id", "name", "type", "fill"].map(String::from),
+                [Type::INT2, Type::TEXT, Type::TEXT, *ty],
+                vec![Value::Int((*id).into()), Value::text(name), type_name, missing.clone()],
+            ))
+        };
+        let columns = table.columns.iter().map(describe).collect::<Result<_>>()?;
+        style.json(Value::named_record(
+            ["name", "columns"].map(String::from),
+            [Type::TEXT, Type::RECORD_ARRAY],
+            vec![qualified_name(table, catalog), Value::array(columns)],
+        ))
+    }
+
+    fn json(&mut self, record: Value) -> Result<Value> {
+        let to_jsonb = self.to_jsonb;
+        to_jsonb.call(&[record], self)
+    }
+
+    fn view(&self) -> Viewer<'_> {
+        Viewer { catalog: &self.catalog, path: &self.path, user: self.user, format: self }
+    }
+}
+
+impl FormatContext for Style {
+    fn settings(&self) -> &FormatSettings {
+        &self.format
+    }
+
+    fn object_name(&self, ty: Type, oid: Oid) -> Option<String> {
+        self.view().object_name(ty, oid)
+    }
+
+    fn object_oid(&self, ty: Type, name: &str) -> Result<Oid> {
+        self.view().object_oid(ty, name)
+    }
+
+    fn enum_labels(&self, ty: Type) -> Option<&[EnumLabel]> {
+        Some(&self.catalog.enum_type(ty.oid())?.labels)
+    }
+}
+
+/// A filter is immutable, so it needs no session.
+impl FunctionContext for Style {
+    fn fact(&mut self, fact: Fact) -> Result<Value> {
+        self.format.fact(fact)
+    }
+
+    fn random(&mut self) -> Result<u64> {
+        self.format.random()
+    }
+
+    fn setting(&mut self, name: &str) -> Result<String> {
+        self.format.setting(name)
+    }
+
+    fn set_setting(&mut self, name: &str, value: Option<&str>, scope: SettingScope) -> Result<()> {
+        self.format.set_setting(name, value, scope)
+    }
+
+    fn catalog_function(&mut self, name: &str, arguments: &[Value]) -> Result<Value> {
+        self.view().function(name, arguments)
+    }
+}

@@ -1,0 +1,44 @@
+//! Notifications leave with a commit, and reach the client between transactions.
+
+use quorate_sql_types::Result;
+
+use super::Session;
+use crate::{Client, Response};
+
+impl Session {
+    /// Waits until [`send_notifications`](Self::send_notifications) has work. Dropping the future
+    /// loses nothing.
+    ///
+    /// # Errors
+    /// The session has lost notifications, and must end with this error.
+    pub fn notified(&self) -> impl Future<Output = Result<()>> + Send {
+        let listener = self.environment.channels.listener.as_ref().filter(|_| self.is_idle());
+        async move {
+            match listener {
+                Some(listener) => listener.ready().await,
+                None => std::future::pending().await,
+            }
+        }
+    }
+
+    /// Sends waiting notifications until the client's queue is full, unless a transaction is open.
+    pub fn send_notifications(&self, client: &mut dyn Client) {
+        let listener = self.environment.channels.listener.as_ref().filter(|_| self.is_idle());
+        while let Some(notification) =
+            listener.filter(|_| !client.is_full()).and_then(|it| it.take())
+        {
+            client.send(Response::Notification(&notification));
+        }
+    }
+
+    /// Comes just before the commit.
+    pub(super) async fn prepare_channels(&mut self) -> Result<()> {
+        self.environment.join_channels().await?;
+        if self.environment.channels.notifications().is_empty() {
+            return Ok(());
+        }
+        self.storage();
+        let transaction = self.transaction.as_mut().expect("it was just prepared");
+        transaction.write_notifications(&self.environment.channels.notifications()).await
+    }
+}
