@@ -20,7 +20,7 @@ use crate::audit::check_indexes;
 use crate::league;
 use crate::ledger::{Fate, Ledger};
 
-const OWNERS: u64 = 6;
+pub(crate) const OWNERS: u64 = 6;
 /// The errors that faults, timeouts and other transactions can cause in any statement.
 const EXPECTED: [&str; 8] =
     ["40001", "40003", "40P01", "53100", "55P03", "57014", "57P03", "58000"];
@@ -59,6 +59,8 @@ pub(crate) enum Job {
     BuildConcurrently,
     CheckLeague,
     AwaitCleanup,
+    FollowFeed,
+    CheckMirror,
 }
 
 /// Jobs with their weights.
@@ -109,6 +111,16 @@ impl Client {
         }
     }
 
+    /// Ends after a few connections, so that the next reader can use another node.
+    pub(crate) async fn follow(mut self) {
+        while self.attempt(Job::FollowFeed).await
+            && !self.ledger.borrow().is_closing
+            && self.rng.chance(500)
+        {
+            self.pause().await;
+        }
+    }
+
     /// Repeats each job until it succeeds.
     pub(crate) async fn insist(mut self, jobs: &[Job]) {
         for job in jobs {
@@ -147,6 +159,8 @@ impl Client {
             Job::Alter => self.alter().await,
             Job::CheckIndexes => check_indexes(self.service.store()).await,
             Job::CheckEvents => self.check_events().await,
+            Job::FollowFeed => self.follow_feed().await,
+            Job::CheckMirror => self.check_mirror().await,
             Job::Play => self.play().await,
             Job::Migrate => self.migrate().await,
             Job::BuildConcurrently => self.build_concurrently().await,
@@ -359,6 +373,7 @@ fn is_expected(job: Job, error: &SqlError) -> bool {
     match (job, error.code.as_str()) {
         (Job::ChangeKey | Job::Play | Job::BuildConcurrently, "23505")
         | (Job::Play, "23503")
+        | (Job::FollowFeed | Job::CheckMirror, "72000")
         | (Job::Count, "57P01")
         | (Job::Alter, "42P07") => true,
         // IDs can repeat while they are not the primary key.

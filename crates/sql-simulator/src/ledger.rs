@@ -4,6 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_sql_types::{Result, SqlState};
 
+use crate::mirror::Mirror;
+
 #[derive(Default)]
 pub(crate) struct Ledger {
     pub(crate) is_closing: bool,
@@ -17,6 +19,7 @@ pub(crate) struct Ledger {
     pub(crate) counted: BTreeSet<i64>,
     /// The changes of teams and players so far.
     pub(crate) moves: u64,
+    pub(crate) mirror: Mirror,
     pub(crate) counts: BTreeMap<String, u64>,
 }
 

@@ -5,6 +5,7 @@ mod audit;
 mod client;
 mod league;
 mod ledger;
+mod mirror;
 #[cfg(test)]
 mod scenarios;
 mod seed;

@@ -12,6 +12,7 @@ use crate::ledger::Ledger;
 use crate::services::{Checked, Services};
 
 const CLIENTS: usize = 6;
+const SHORT_HISTORY_MS: u64 = 1500;
 /// Long enough for DDL to expel the node, and to commit.
 const ISOLATION: Micros = 2500 * MS;
 
@@ -19,21 +20,24 @@ const ISOLATION: Micros = 2500 * MS;
 pub fn run_seed(seed: u64, length: Micros, detail: Detail) -> Report {
     let (mut rng, conditions) = (Rng::new(!seed), Conditions::Seeded(seed));
     let mut for_config = rng.split();
+    let history_ms = rng.pick(&[SHORT_HISTORY_MS, 600_000]);
+    let ledger = Rc::<RefCell<Ledger>>::default();
+    ledger.borrow_mut().mirror.may_expire = history_ms == SHORT_HISTORY_MS;
     Cluster::run(
         conditions,
         detail,
-        |config| configure(config, &mut for_config),
+        |config| configure(config, history_ms, &mut for_config),
         |mut cluster| {
             let services = Services::start(&mut cluster)?;
             let mix = if seed.is_multiple_of(2) { Job::LEAGUE } else { Job::BANK };
-            Run { cluster, services, ledger: Rc::default(), rng, mix, last_client: 0 }.run(length)
+            Run { cluster, services, ledger, rng, mix, last_client: 0 }.run(length)
         },
     )
 }
 
-fn configure(config: &mut Config, rng: &mut Rng) {
+fn configure(config: &mut Config, history_ms: u64, rng: &mut Rng) {
     config.range_bytes_max = rng.pick(&[8 << 10, 1 << 20]);
-    config.history_ms = rng.pick(&[1500, 600_000]);
+    config.history_ms = history_ms;
     if rng.chance(600) {
         config.transactions = quorate_range_txn::Config::default();
     }
@@ -55,6 +59,7 @@ impl Run<'_> {
         self.ledger.borrow_mut().is_closing = true;
         self.cluster.heal()?;
         clients.iter().try_for_each(|client| self.cluster.join(client).map(drop))?;
+        self.insist(NodeNumber(1), &[Job::CheckMirror])?;
         for node in self.cluster.nodes() {
             self.insist(node, &[Job::Sum, Job::ReadGeneration, Job::Draw])?;
         }
@@ -72,7 +77,13 @@ impl Run<'_> {
         let (end, nodes, mut clients) =
             (self.cluster.now() + length, self.cluster.nodes(), Vec::new());
         let mut gap = self.rng.below(1000 * MS);
+        let mut reader = None;
         loop {
+            if !reader.as_ref().is_some_and(Pending::is_running) {
+                let node = self.rng.pick(&nodes);
+                let client = self.client(node);
+                reader = Some(self.cluster.spawn(node, client.follow()));
+            }
             clients.retain(Pending::is_running);
             for _ in clients.len()..CLIENTS {
                 let node = self.rng.pick(&nodes);
@@ -81,6 +92,7 @@ impl Run<'_> {
             }
             self.cluster.run_for(gap.min(end - self.cluster.now()))?;
             if self.cluster.now() >= end {
+                clients.extend(reader);
                 return Ok(clients);
             }
             gap = if self.rng.chance(120) {

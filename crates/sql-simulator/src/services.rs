@@ -10,7 +10,7 @@ use quorate_range_cluster::Runtime;
 use quorate_range_placement::NodeNumber;
 use quorate_range_simulator::{Cluster, Rng, Violation};
 use quorate_sql::{Limits, Platform, Service, TemporaryFile};
-use quorate_sql_types::{Result, SqlError};
+use quorate_sql_types::Result;
 
 const LIMITS: Limits = Limits { work_bytes: 64 << 20, cache_bytes: 1 << 20, connections_max: 100 };
 
@@ -57,6 +57,20 @@ impl Platform for Simulated {
     }
 
     fn temporary_file(&self) -> Result<Box<dyn TemporaryFile>> {
-        Err(SqlError::internal("the simulated tables fit into memory"))
+        Ok(Box::new(MemoryFile(Vec::new())))
+    }
+}
+
+struct MemoryFile(Vec<u8>);
+
+impl TemporaryFile for MemoryFile {
+    fn append(&mut self, bytes: &[u8]) -> Result<()> {
+        self.0.extend_from_slice(bytes);
+        Ok(())
+    }
+
+    fn read_at(&mut self, offset: u64, buffer: &mut [u8]) -> Result<()> {
+        buffer.copy_from_slice(&self.0[offset as usize..][..buffer.len()]);
+        Ok(())
     }
 }

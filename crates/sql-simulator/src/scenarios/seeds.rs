@@ -28,7 +28,7 @@ fn a_short_seed_passes_twice_in_the_same_way() {
     let [first, second] = [(); 2].map(|()| run_seed(1, 2500 * MS, Detail::Events));
     assert_eq!(first.violation, None);
     assert!(first == second);
-    for name in ["sql: Transfer", "sql: AddEvents", "sql: Alter"] {
+    for name in ["sql: Transfer", "sql: AddEvents", "sql: Alter", "feed: commit"] {
         assert!(first.counters.get(name) > 0, "{name}");
     }
 }

@@ -1,0 +1,87 @@
+//! What feeds and notifications cost, and what they leave behind. `scripts/own/feeds` has their rows.
+
+use quorate_range_cluster::Config;
+use quorate_range_placement::NodeNumber;
+use quorate_range_simulator::MS;
+use quorate_range_txn::ScanOptions;
+use quorate_sql::{Login, Session};
+use quorate_sql_store::Notification;
+
+use super::scene::{ONE_WAY, Scene, play};
+use super::script::Server as _;
+
+fn short_history(config: &mut Config) {
+    (config.history_ms, config.collection_interval_ms) = (1000, 400);
+}
+
+fn outcome(scene: &mut Scene<'_>, session: char, statement: &str) -> String {
+    scene.send(session, statement);
+    scene.receive(session).unwrap_or("waits".into())
+}
+
+fn declare(scene: &mut Scene<'_>, session: char, table: &str) {
+    let feed = format!("SELECT operation FROM quorate.feed('{table}', progress => '1 h')");
+    scene.query(session, &format!("BEGIN; DECLARE f CURSOR FOR {feed}; FETCH f"));
+}
+
+#[test]
+fn collection_passes_a_stalled_feed_but_not_an_idle_one() {
+    play(short_history, |scene| {
+        scene.query('a', "CREATE TABLE busy AS SELECT 0 n; CREATE TABLE quiet (n int)");
+        declare(scene, 'b', "busy");
+        declare(scene, 'c', "quiet");
+        assert_eq!(outcome(scene, 'c', "FETCH 3 f"), "waits");
+        scene.query('a', "UPDATE busy SET n = 1");
+        scene.direct("wait 7000");
+        scene.query('a', "TRUNCATE quiet; INSERT INTO quiet VALUES (1)");
+        assert_eq!(scene.receive('c').unwrap(), "truncate, insert, commit");
+        assert_eq!(outcome(scene, 'b', "FETCH f"), "error 72000");
+        assert_eq!(outcome(scene, 'a', "SELECT quorate.feed('busy', after => 1)"), "error 72000");
+    });
+}
+
+#[test]
+fn a_large_transaction_leaves_the_shared_poll_to_the_other_feeds() {
+    play(
+        |_| {},
+        |scene| {
+            scene.query('a', "CREATE TABLE large (n int, body text); CREATE TABLE small (n int)");
+            declare(scene, 'a', "small");
+            declare(scene, 'd', "large");
+            assert_eq!(outcome(scene, 'a', "FETCH ALL f"), "waits");
+            let service = scene.services.on(NodeNumber(1));
+            let before = service.feeds().stats().own_reads;
+            let rows = "SELECT generate_series(1, 25), repeat('x', 100000)";
+            scene.query('b', &format!("INSERT INTO large {rows}; INSERT INTO small VALUES (1)"));
+            assert_eq!(scene.receive('a').unwrap(), "insert, commit");
+            let stats = service.feeds().stats();
+            assert!(stats.own_reads == before && stats.shared_bytes < 1000, "{stats:?}");
+            assert_eq!(outcome(scene, 'd', "FETCH ALL f"), "insert, ".repeat(25) + "commit");
+        },
+    );
+}
+
+#[test]
+fn a_notification_needs_no_poll_and_leaves_no_row() {
+    play(short_history, |scene| {
+        for _ in 0..3 {
+            let service = scene.services.on(NodeNumber(3));
+            let listener = scene.cluster.spawn(NodeNumber(3), async move {
+                let mut session = Session::open(&service, Login::new("postgres")).await.unwrap();
+                Box::pin(session.query("LISTEN jobs")).await.unwrap();
+                session.notified().await.unwrap();
+            });
+            scene.cluster.run_for(1100 * MS).unwrap();
+            assert!(listener.is_running());
+            scene.query('b', "NOTIFY jobs");
+            scene.cluster.run_for(10 * ONE_WAY).unwrap();
+            assert!(!listener.is_running());
+        }
+        scene.direct("wait 2500");
+        let node = scene.services.on(NodeNumber(1)).store().node().clone();
+        let all = ScanOptions::default();
+        let rows =
+            scene.call(async move { node.transactions().scan(Notification::span(), all).await });
+        assert_eq!(rows.unwrap().len(), 0);
+    });
+}
