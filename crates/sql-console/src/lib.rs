@@ -4,6 +4,7 @@
 mod activity;
 mod catalogs;
 mod cluster;
+mod feed;
 mod guard;
 mod logins;
 mod query;
@@ -23,7 +24,7 @@ use quorate_sql::Service;
 use quorate_sql_wire::Authenticator;
 use serde::de::DeserializeOwned;
 use serde_json::json;
-use tokio::sync::Semaphore;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 
 use self::catalogs::Catalogs;
@@ -127,10 +128,11 @@ impl Console {
         match call {
             "stream" => {
                 let wish = read(body, FORM_BYTES_MAX).await?;
-                let place = Arc::clone(&self.streams)
-                    .try_acquire_owned()
-                    .map_err(|_| Refusal::TooManyPages)?;
-                stream::open(self.samples(service), ticket, wish, place).await
+                stream::open(self.samples(service), ticket, wish, self.stream_place()?).await
+            }
+            "feed" => {
+                let wish = read(body, FORM_BYTES_MAX).await?;
+                feed::open(service, ticket, wish, peer, self.stream_place()?).await
             }
             "query" => {
                 let _place = self.queries.try_acquire().map_err(|_| Refusal::TooManyQueries)?;
@@ -144,6 +146,10 @@ impl Console {
             }
             _ => Err(Refusal::NoRoute),
         }
+    }
+
+    fn stream_place(&self) -> Result<OwnedSemaphorePermit, Refusal> {
+        Arc::clone(&self.streams).try_acquire_owned().map_err(|_| Refusal::TooManyPages)
     }
 
     fn samples(&self, service: Arc<Service>) -> Arc<Samples> {

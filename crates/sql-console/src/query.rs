@@ -37,15 +37,15 @@ pub(crate) struct Query {
     text: String,
 }
 
-pub(crate) async fn run(
+/// The page shows the inner error like that of a statement.
+pub(crate) async fn open_session(
     service: &Arc<Service>,
     ticket: &Ticket,
-    query: Query,
+    database: String,
     peer: Peer,
-    cancel: watch::Receiver<()>,
-) -> Result<Value, Refusal> {
+) -> Result<Result<Session, SqlError>, Refusal> {
     let login = Login {
-        database: query.database,
+        database,
         settings: vec![("application_name".into(), "quorate console".into())],
         client: Some(peer.address),
         ..Login::new(&ticket.user)
@@ -56,8 +56,19 @@ pub(crate) async fn run(
     if catalog.is_loaded() {
         ticket.check(service, &catalog)?;
     }
+    Ok(opened.unwrap_or_else(|_| Err(Cause::StatementTimeout.into())))
+}
+
+pub(crate) async fn run(
+    service: &Arc<Service>,
+    ticket: &Ticket,
+    query: Query,
+    peer: Peer,
+    cancel: watch::Receiver<()>,
+) -> Result<Value, Refusal> {
+    let opened = open_session(service, ticket, query.database, peer).await?;
     let (mut output, began) = (Output::default(), Instant::now());
-    match opened.unwrap_or_else(|_| Err(Cause::StatementTimeout.into())) {
+    match opened {
         Ok(session) => Box::pin(converse(session, &query.text, &mut output, cancel)).await,
         Err(error) => output.send(Response::Error(&error)),
     }
@@ -150,10 +161,7 @@ impl Client for Output {
                 let columns = columns.iter().map(|it| json!({ "name": it.name, "is_number": it.ty.category() == Category::Numeric }));
                 self.current.columns = columns.collect();
             }
-            Response::Row(mut row) => self.add_row((0..row.get_u16()).map(|_| {
-                let length = usize::try_from(row.get_i32()).ok()?;
-                row.split_off(..length)
-            })),
+            Response::Row(row) => self.add_row(fields(row)),
             Response::CopyOut(..) => {
                 self.current.columns = vec![json!({ "name": "line", "is_number": false })];
             }
@@ -183,7 +191,14 @@ impl Client for Output {
     }
 }
 
-fn report(severity: &str, report: &SqlError) -> Value {
+pub(crate) fn fields(mut row: &[u8]) -> impl Iterator<Item = Option<&[u8]>> {
+    (0..row.get_u16()).map(move |_| {
+        let length = usize::try_from(row.get_i32()).ok()?;
+        row.split_off(..length)
+    })
+}
+
+pub(crate) fn report(severity: &str, report: &SqlError) -> Value {
     let text = |text: &String| shortened(text.as_bytes());
     json!({
         "severity": severity,
@@ -195,7 +210,7 @@ fn report(severity: &str, report: &SqlError) -> Value {
     })
 }
 
-fn shortened(bytes: &[u8]) -> String {
+pub(crate) fn shortened(bytes: &[u8]) -> String {
     if bytes.len() <= TEXT_BYTES_MAX {
         return String::from_utf8_lossy(bytes).into();
     }

@@ -28,6 +28,7 @@ pub(crate) enum Wish {
     Ranges(Selection),
     Activity,
     Query,
+    Feed,
 }
 
 struct Page {

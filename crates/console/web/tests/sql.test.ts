@@ -99,7 +99,7 @@ test("only the console's own page gets in, and only with a current login", async
     (await fetch(first.url)).headers.get("content-security-policy") ?? "",
     /frame-ancestors 'none'/,
   );
-  for (const path of ["query", "stream", "cancel"])
+  for (const path of ["query", "stream", "feed", "cancel"])
     assert.equal((await call(path, query)).status, 401);
 
   const guest = { user: "guest", password: "x" };
@@ -132,6 +132,34 @@ test("only the console's own page gets in, and only with a current login", async
   assert.equal((await call("stream", "query", ada)).status, 401);
 });
 
+test("the feed shows commits from another node live, within the role's rights", () =>
+  visitAs("ada", "pässword", async (page) => {
+    await second.sql(`CREATE TABLE news (id bigint PRIMARY KEY, title text);
+      INSERT INTO news VALUES (1, 'first'), (-1, 'hidden'); GRANT SELECT ON news TO ada`);
+    await open(page, "Feed");
+    await page.getByLabel("Tables").fill("news");
+    await page.getByLabel("Filter").fill("idd > 0");
+    await button(page, "Follow").click();
+    await shows(page.getByRole("alert"), 'column "idd" does not exist');
+    await page.getByLabel("Filter").fill("title <> 'hidden'");
+    await page.getByLabel("Current rows first").check();
+    await button(page, "Follow").click();
+    const changes = card(page, "Changes");
+    await shows(changes, /initial.*first/);
+    await second.sql(`INSERT INTO news VALUES (9007199254740993, '${MARKUP}')`);
+    await shows(changes, `{"id": 9007199254740993, "title": "${MARKUP}"}`);
+    await button(page, "Pause").click();
+    await second.sql("UPDATE news SET title = 'hidden' WHERE id = 1");
+    await button(page, "Resume").click();
+    await shows(changes, /commit.*delete/);
+    const operations = await changes.locator("td:first-child").allTextContents();
+    assert.equal(operations.join(" "), "commit delete commit insert commit initial");
+    await checkPage(page);
+    await second.sql("REVOKE SELECT ON news FROM ada");
+    await shows(page.getByRole("alert"), "permission denied for table news");
+    await second.sql("DROP TABLE news");
+  }));
+
 test("a role runs queries with its own rights, and gets text", () =>
   visitAs(
     "ada",
@@ -143,6 +171,7 @@ test("a role runs queries with its own rights, and gets text", () =>
       assert.deepEqual(await page.getByRole("navigation").getByRole("link").allTextContents(), [
         "Activity",
         "Query",
+        "Feed",
       ]);
       await run(page, "BEGIN; DELETE FROM orders", /DELETE 1.*rolled back/);
       await run(page, "COPY orders TO STDOUT; COPY orders FROM STDIN", /COPY 1.*0A000/);

@@ -2,7 +2,7 @@
 
 import { useEffect, useRef, useState } from "preact/hooks";
 
-const RETRY_MS = 1000;
+export const RETRY_MS = 1000;
 /** A frozen server keeps its connection open, so silence counts as a lost connection. */
 const SILENCE_MS_MAX = 5000;
 
@@ -46,7 +46,7 @@ export function useStream<T>(
 }
 
 /** Returns why the stream ended. */
-async function read<T>(
+export async function read<T>(
   url: string,
   request: RequestInit,
   ended: AbortSignal,

@@ -8,6 +8,7 @@ import { useRoute } from "../shared/route";
 import { useStream } from "../shared/stream";
 import { ActivityPage } from "./activity";
 import { headers, isLoggedIn, logIn, logOut } from "./api";
+import { FeedPage } from "./feed";
 import { Findings } from "./findings";
 import type { Frame, Point } from "./frame";
 import { NodesPage } from "./nodes";
@@ -24,6 +25,7 @@ const CLUSTER_PAGES: [string, string][] = [
 const OWN_PAGES: [string, string][] = [
   ["activity", "Activity"],
   ["query", "Query"],
+  ["feed", "Feed"],
 ];
 const WELCOME = "Use a role of the database, such as postgres.";
 
@@ -87,6 +89,7 @@ function Console({ leave }: { leave: (note: string) => void }) {
       )}
       {page === "activity" && frame?.activity && <ActivityPage activity={frame.activity} />}
       {frame && <QueryPage frame={frame} isShown={page === "query"} />}
+      {frame && <FeedPage frame={frame} isShown={page === "feed"} />}
     </Shell>
   );
 }

@@ -21,7 +21,7 @@ interface Rows {
   row_count: number;
 }
 
-interface Report {
+export interface Report {
   severity: string;
   code: string;
   message: string;
@@ -105,7 +105,7 @@ function Result({
   );
 }
 
-function Message({ report, text }: { report: Report; text: string }) {
+export function Message({ report, text }: { report: Report; text: string }) {
   const isError = report.severity === "ERROR";
   return (
     <div class={isError ? "problem text" : "notice text"} role={isError ? "alert" : undefined}>
