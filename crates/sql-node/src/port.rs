@@ -189,7 +189,7 @@ fn add_feed_metrics(service: &Service, page: &mut MetricsPage) {
 /// A failed login must not reveal this cause, so the log names it.
 async fn warn_if_locked_out(service: Arc<Service>) {
     loop {
-        match service.password("postgres").await {
+        match service.password(&quorate_sql::Login::new("postgres")).await {
             Ok(Password::None) => break,
             Ok(_) => return,
             Err(_) => tokio::time::sleep(PASSWORD_CHECK_PAUSE).await,

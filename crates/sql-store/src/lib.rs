@@ -9,6 +9,7 @@ pub mod history;
 mod locks;
 mod message;
 mod notifications;
+mod past;
 mod placement;
 mod rows;
 mod schema;
@@ -22,6 +23,7 @@ mod upkeep;
 
 pub use events::{Cause, Event, EventKind, Timing};
 pub use notifications::Notification;
+pub use past::ReadMode;
 pub use placement::{
     ClusterSetting, KeyNames, MoveRow, NodeRow, Quantity, SpanName, Unit, cluster_rule, node_rows,
     rule_options, table_rule,

@@ -12,6 +12,7 @@ use quorate_sql_types::{Oid, Result, SqlError};
 use crate::advisory::Tickets;
 use crate::locks::{Listed, LockTable, RequestId};
 use crate::notifications::NudgeHandler;
+use crate::past::PastCatalog;
 use crate::rows::Programs;
 use crate::schema::Member;
 use crate::sequences::Counters;
@@ -112,6 +113,7 @@ pub(crate) struct Shared {
 #[derive(Default)]
 pub(crate) struct State {
     pub(crate) catalog: Arc<Catalog>,
+    pub(crate) past: Option<PastCatalog>,
     /// The epoch of new transactions. `None` while the node joins.
     pub(crate) serving: Option<Epoch>,
     /// The last epoch that the node has received.

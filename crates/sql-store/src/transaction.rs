@@ -11,7 +11,6 @@ use quorate_sql_schema::{
 };
 use quorate_sql_types::{Oid, Result, SqlError};
 
-use crate::Position;
 use crate::advisory::Hold;
 use crate::errors::{self, Attempt, Fault};
 use crate::events::{Agenda, EventQueue};
@@ -20,6 +19,7 @@ use crate::rows::{Contest, LockedRows};
 use crate::schema::Draft;
 use crate::sessions::Session;
 use crate::store::{Shared, State};
+use crate::{Position, ReadMode};
 
 /// A running transaction. Dropping it rolls it back.
 ///
@@ -48,6 +48,7 @@ pub struct SqlTransaction {
     /// Round trips for counters.
     pub(crate) side_trips: u64,
     pub(crate) is_read_only: bool,
+    pub(crate) read_mode: ReadMode,
     user: Oid,
     /// The last call of `begin_statement` has brought the catalog up to date.
     is_planning_again: bool,
@@ -122,6 +123,7 @@ impl SqlTransaction {
             spare_oids: Vec::new(),
             side_trips: 0,
             is_read_only: false,
+            read_mode: ReadMode::Current,
             user,
             is_planning_again: false,
             shared,
@@ -157,7 +159,7 @@ impl SqlTransaction {
 
     /// Makes `nextval` and `setval` fail with 25006. The caller refuses all other writes.
     pub fn set_read_only(&mut self, is_read_only: bool) {
-        self.is_read_only = is_read_only;
+        self.is_read_only = is_read_only || self.reads_past();
     }
 
     /// Limits each later wait for a lock.
@@ -182,7 +184,12 @@ impl SqlTransaction {
         planned: CatalogVersion,
         extent: Extent,
     ) -> Result<Begun> {
-        self.lock_relations(relations).await.map_err(|fault| self.explain(fault))?;
+        if self.reads_past() {
+            // The user needs its privileges both now and then.
+            self.shared.catalog().check_rights(self.user, relations)?;
+        } else {
+            self.lock_relations(relations).await.map_err(|fault| self.explain(fault))?;
+        }
         if self.catalog().version() == planned && self.inner.isolation() != Isolation::ReadCommitted
         {
             let snapshot = self.inner.snapshot().await.map_err(|error| self.explain(error))?;
@@ -203,7 +210,9 @@ impl SqlTransaction {
     /// level, with all own writes from before the scan.
     pub async fn begin_ddl(&mut self) -> Result<()> {
         self.confirm_catalog().await?;
-        self.enter().await?;
+        if !self.reads_past() {
+            self.enter().await?;
+        }
         self.open_statement(StatementState { is_ddl: true, ..StatementState::default() })
     }
 
@@ -360,6 +369,9 @@ impl SqlTransaction {
 
     /// Binds the transaction to the node's epoch. That comes before its first lock or read.
     pub(crate) async fn enter(&mut self) -> Result<()> {
+        if self.reads_past() {
+            return Err(self.explain(txn::Error::ReadOnly));
+        }
         if self.inner.pass().is_none() {
             let epoch = self.shared.serving().await?;
             if self.session.as_ref().is_some_and(|it| it.has_lost_locks.load(Ordering::SeqCst)) {
@@ -394,13 +406,18 @@ impl SqlTransaction {
 
     /// Moves to the current catalog.
     pub(crate) async fn confirm(&mut self) -> Attempt {
+        if self.reads_past() {
+            return Ok(());
+        }
         self.shared.serving().await?;
         Box::pin(self.shared.refresh()).await?;
         self.catch_up()
     }
 
     pub(crate) fn explain(&self, fault: impl Into<Fault>) -> SqlError {
-        explain(&self.shared, self.epoch(), self.catalog(), fault.into())
+        let fault = fault.into();
+        let of_mode = self.read_mode.explain(&fault);
+        of_mode.unwrap_or_else(|| explain(&self.shared, self.epoch(), self.catalog(), fault))
     }
 }
 

@@ -200,7 +200,7 @@ impl Server {
             .with_hint("Connect with sslmode=verify-full."));
         }
         // With this code, libpq tries its next host, and pg_isready reports the trouble.
-        let password = service.password(&login.user).await.map_err(|mut error| {
+        let password = service.password(login).await.map_err(|mut error| {
             error.code = SqlState::CANNOT_CONNECT_NOW;
             error
         })?;

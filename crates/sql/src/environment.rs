@@ -38,6 +38,8 @@ pub(crate) struct Environment {
     pub(crate) sequences: SequenceValues,
     seeded_random: Option<SeededRandom>,
     pub(crate) statement_time: Timestamp,
+    /// The snapshot of the running statement, if that is the snapshot of its whole transaction.
+    pub(crate) snapshot: Option<quorate_range_placement::Timestamp>,
     pub(crate) catalog: Arc<Catalog>,
     /// The settings from which `path` and `format` were derived.
     pub(crate) followed: Arc<Values>,
@@ -75,6 +77,7 @@ impl Environment {
             sequences: SequenceValues::default(),
             seeded_random: None,
             acting_as: None,
+            snapshot: None,
             statement_time: service.now(),
             catalog: Arc::default(),
             followed: Arc::clone(&settings.current),

@@ -36,6 +36,7 @@ impl Environment {
             "quorate.current_position" => {
                 self.service.feeds().current_position().await?.0.cast_signed().into()
             }
+            "pg_export_snapshot" => self.export_snapshot().await?,
             "pg_cancel_backend" => self.signal(process_id, Signal::Cancel).await?.into(),
             "pg_terminate_backend" => self.terminate(process_id, number(1)).await?.into(),
             "terminate_sessions" => {

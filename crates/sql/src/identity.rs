@@ -5,11 +5,12 @@ use std::sync::Arc;
 use quorate_sql_functions::SettingScope;
 use quorate_sql_parser::access::Access;
 use quorate_sql_parser::ddl::Ddl;
-use quorate_sql_schema::{Privileges, Role, SessionDefault};
+use quorate_sql_schema::{Catalog, Privileges, Role, SessionDefault};
 use quorate_sql_types::{Oid, Result, SqlError, SqlState};
 
+use crate::Login;
 use crate::environment::Environment;
-use crate::settings::{Definition, Settings, Values};
+use crate::settings::{Definition, MAX_STALENESS, READ_AT, Settings, Values};
 
 /// The SQLSTATEs of constraints and of WITH CHECK OPTION.
 const ROW_ERROR_CLASSES: [&str; 2] = ["23", "44"];
@@ -21,21 +22,42 @@ pub(crate) fn names_a_role(setting: &str) -> bool {
     [ROLE, AUTHORIZATION].iter().any(|it| it.eq_ignore_ascii_case(setting))
 }
 
+/// The least specific come first.
+fn stored_defaults(
+    catalog: &Catalog,
+    user: Oid,
+    database: Oid,
+) -> impl Iterator<Item = &SessionDefault> {
+    let of = |object, database| {
+        catalog.properties(object).settings.iter().filter(move |it| it.database == database)
+    };
+    of(database, Some(database)).chain(of(user, None)).chain(of(user, Some(database)))
+}
+
+impl Login {
+    /// The bound of stale reads with which its session would begin.
+    pub(crate) fn staleness_ms(&self, catalog: &Catalog) -> Option<u64> {
+        let (user, database) =
+            (catalog.role_named(&self.user)?, catalog.database_named(&self.database)?);
+        let stored =
+            stored_defaults(catalog, user.oid, database.oid).map(|it| (&it.name, &it.value));
+        let all = stored.chain(self.settings.iter().map(|(name, value)| (name, value)));
+        let (name, value) =
+            all.filter(|(name, _)| name.eq_ignore_ascii_case(MAX_STALENESS)).last()?;
+        Definition::find(name)?.number(value).ok().map(i64::unsigned_abs).filter(|&ms| ms > 0)
+    }
+}
+
 impl Environment {
     /// The role whose rights apply.
     pub(crate) fn user(&self) -> Oid {
         self.acting_as.unwrap_or(self.settings.current.identity.user)
     }
 
-    /// Applies the stored defaults, least specific first, and then the client's settings.
+    /// Applies the stored defaults, and then the client's settings.
     pub(crate) fn apply_login(&mut self, requested: &[(String, String)]) -> Result<()> {
-        let (catalog, database) = (Arc::clone(&self.catalog), self.path.database);
-        let of = |object, database| {
-            catalog.properties(object).settings.iter().filter(move |it| it.database == database)
-        };
-        let stored = of(database, Some(database))
-            .chain(of(self.authenticated, None))
-            .chain(of(self.authenticated, Some(database)));
+        let catalog = Arc::clone(&self.catalog);
+        let stored = stored_defaults(&catalog, self.authenticated, self.path.database);
         for SessionDefault { name, value, .. } in stored {
             // A default that no longer applies must not lock its users out.
             let _ = self.set(name, Some(value), SettingScope::Session);
@@ -55,6 +77,13 @@ impl Environment {
         value: Option<&str>,
         scope: SettingScope,
     ) -> Result<()> {
+        if let Some(moment) =
+            value.filter(|it| name.eq_ignore_ascii_case(READ_AT) && !it.is_empty())
+        {
+            // An earlier setting of the same request may have changed the time zone.
+            self.follow(Arc::clone(&self.catalog));
+            return self.settings.set(name, Some(&self.position_of(moment)?.to_string()), scope);
+        }
         if !names_a_role(name) {
             return self.settings.set(name, value, scope);
         }

@@ -12,6 +12,7 @@ mod identity;
 mod interrupt;
 mod options;
 mod protocol;
+mod reads;
 mod service;
 mod session;
 mod settings;

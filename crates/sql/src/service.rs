@@ -12,13 +12,13 @@ use quorate_sql_constraints::compile_index;
 use quorate_sql_exec::{MemoryPool, TemporaryFile, load_program};
 use quorate_sql_feed::{Feeds, Files, Notifier};
 use quorate_sql_parser::{Parsed, parse_within};
-use quorate_sql_schema::Role;
+use quorate_sql_schema::{Catalog, Role};
 use quorate_sql_store::{Permit, Services, Signal, Store};
 use quorate_sql_types::{Result, SqlError, SqlState, Timestamp};
 
 use crate::cache::StatementCache;
 use crate::session::remove_abandoned_schemas;
-use crate::views;
+use crate::{Login, views};
 
 /// About the memory of a statement's tree and plan, for each token.
 const TOKEN_BYTES: usize = 200;
@@ -149,17 +149,24 @@ impl Service {
         self.store.signal(process_id, Signal::Cancel, Permit::CancelHash(hash)).await;
     }
 
-    /// The current password of a user.
+    /// What a client must prove.
     ///
     /// # Errors
     /// If the catalog's range does not answer.
-    pub async fn password(&self, user: &str) -> Result<Password> {
-        let catalog =
-            match select(pin!(self.store.confirmed_catalog()), pin!(self.lost_quorum())).await {
-                Either::Left((catalog, _)) => catalog?,
-                Either::Right((error, _)) => return Err(error),
-            };
-        Ok(self.password_of(catalog.role_named(user).map(|role| &**role)))
+    pub async fn password(&self, login: &Login) -> Result<Password> {
+        let catalog = match select(pin!(self.catalog_for(login)), pin!(self.lost_quorum())).await {
+            Either::Left((catalog, _)) => catalog?,
+            Either::Right((error, _)) => return Err(error),
+        };
+        Ok(self.password_of(catalog.role_named(&login.user).map(|role| &**role)))
+    }
+
+    /// A client that accepts stale data can log in without a quorum.
+    pub(crate) async fn catalog_for(&self, login: &Login) -> Result<Arc<Catalog>> {
+        match login.staleness_ms(&self.store.catalog()) {
+            Some(bound_ms) => Box::pin(self.store.recent_catalog(bound_ms)).await,
+            None => self.store.confirmed_catalog().await,
+        }
     }
 
     /// The password of a role at this moment.

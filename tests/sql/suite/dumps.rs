@@ -83,6 +83,10 @@ async fn a_database_returns_to_postgresql_unchanged() {
         server.run("pg_dump -Fc -f archive custom").await;
     }
     assert_same(&original, &theirs.run(&format!("{PLAIN} custom")).await);
+
+    ours.run("pg_dump --jobs=2 -Fd -f parallel custom").await;
+    theirs.run("pg_restore --clean -d custom parallel").await;
+    assert_same(&original, &theirs.run(&format!("{PLAIN} custom")).await);
 }
 
 /// The indexes of the catalog only narrow a search, so they must lose no row.

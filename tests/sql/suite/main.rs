@@ -10,6 +10,7 @@ mod interruptions;
 mod logic;
 mod operations;
 mod placement;
+mod reads;
 mod resources;
 #[cfg(target_os = "linux")]
 mod scale;

@@ -32,6 +32,9 @@ impl SqlTransaction {
     /// # Errors
     /// 55P03 and 40P01.
     pub async fn lock_object(&mut self, object: Oid, mode: TableLock, wait: Wait) -> Result<()> {
+        if self.reads_past() && mode == TableLock::AccessShare {
+            return Ok(());
+        }
         let locking = async {
             self.enter().await?;
             let is_new = self.acquire(object, mode, wait).await?;

@@ -17,6 +17,7 @@ mod prepared;
 mod query;
 mod request;
 mod rows;
+mod snapshot;
 mod statement;
 mod temporary;
 mod transaction;

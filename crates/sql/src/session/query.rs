@@ -78,6 +78,7 @@ pub(super) fn changes_rows(plan: &Plan) -> bool {
 impl Session {
     /// Plans on the cached catalog. Only the current one can prove an error, or serve as data.
     pub(super) async fn plan_with(&mut self, planner: Planner<'_>) -> Result<Arc<Plan>> {
+        self.enter_read_mode().await?;
         self.refresh();
         let (first, version) = (planner(&self.environment), self.environment.catalog.version());
         // The storage confirms the catalog by itself before it reads a virtual table.
@@ -99,6 +100,7 @@ impl Session {
     }
 
     pub(super) async fn confirm_catalog(&mut self) -> Result<()> {
+        self.enter_read_mode().await?;
         match &mut self.transaction {
             Some(transaction) => drop(transaction.confirm_catalog().await?),
             None => drop(self.environment.service.store.confirmed_catalog().await?),
@@ -113,12 +115,16 @@ impl Session {
         planner: Planner<'_>,
         extent: Extent,
     ) -> Result<Arc<Plan>> {
+        self.enter_read_mode().await?;
         self.storage();
         for _ in 0..PLANS_MAX {
             let plan = self.plan_with(planner).await?;
             let version = self.environment.catalog.version();
             match self.storage().begin_statement(&plan.relations, version, extent).await? {
-                Begun::Ready => return Ok(plan),
+                Begun::Ready => {
+                    self.environment.snapshot = self.storage().snapshot();
+                    return Ok(plan);
+                }
                 Begun::PlanAgain => {}
             }
         }

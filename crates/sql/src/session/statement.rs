@@ -6,7 +6,7 @@ use quorate_sql_exec::SequenceValues;
 use quorate_sql_functions::SettingScope;
 use quorate_sql_parser::Statement;
 use quorate_sql_parser::ddl::Ddl;
-use quorate_sql_parser::utility::{Discard, Set, Utility};
+use quorate_sql_parser::utility::{Assignment, Discard, Set, Utility};
 use quorate_sql_plan::ResultColumn;
 use quorate_sql_types::{Notice, Result, Severity, SqlError, SqlState, Value};
 
@@ -90,6 +90,7 @@ impl Session {
             self.admit_write(ddl.command())?;
         }
         let (checked, mut notices) = (self.environment.with_checked_default(ddl)?, Vec::new());
+        self.enter_read_mode().await?;
         self.storage();
         let tag =
             self.execute_ddl(checked.as_ref().unwrap_or(ddl), Some(invocation), &mut notices).await;
@@ -201,6 +202,11 @@ impl Session {
                 &Notice { severity: Severity::Warning, report: needs_block(command) },
                 client,
             );
+        }
+        if let [only] = &set.assignments[..]
+            && only.name == Assignment::SNAPSHOT
+        {
+            return self.import_snapshot(&only.text()?.unwrap_or_default()).await;
         }
         let scope = set.local_command.map_or(SettingScope::Session, |_| SettingScope::Transaction);
         if set.assignments.iter().any(|it| names_a_role(&it.name)) {

@@ -8,7 +8,7 @@ use quorate_sql_exec::Context;
 use quorate_sql_functions::SettingScope;
 use quorate_sql_parser::Statement;
 use quorate_sql_parser::utility::{Chain, Control, Utility};
-use quorate_sql_store::{Savepoint, SqlTransaction};
+use quorate_sql_store::{ReadMode, Savepoint, SqlTransaction};
 use quorate_sql_types::{Notice, Result, SqlError, SqlState};
 
 use super::Session;
@@ -94,6 +94,10 @@ impl Session {
     }
 
     pub(super) fn admit_write(&self, command: &str) -> Result<()> {
+        let mode = self.environment.settings.current.read_mode();
+        if mode != ReadMode::Current {
+            return Err(mode.refuse(&format!("execute {command}")));
+        }
         if !self.environment.settings.modes.is_read_only {
             return Ok(());
         }
@@ -130,6 +134,7 @@ impl Session {
             }
             _ if self.status == Status::Idle => Err(needs_block("a savepoint")),
             Control::Savepoint(name) => {
+                self.enter_read_mode().await?;
                 let data = self.storage().savepoint()?;
                 let saved = Saved { name: name.clone(), data, mark: self.mark() };
                 self.enter_transaction().savepoints.push(saved);

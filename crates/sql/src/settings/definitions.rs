@@ -6,6 +6,9 @@ use quorate_sql_types::{Result, SqlError, SqlState};
 
 pub(crate) const SERVER_VERSION: &str = concat!("18.0 (Quorate ", env!("CARGO_PKG_VERSION"), ")");
 
+pub(crate) const MAX_STALENESS: &str = "quorate.max_staleness";
+pub(crate) const READ_AT: &str = "quorate.read_at";
+
 pub(crate) struct Definition {
     pub(crate) name: &'static str,
     pub(crate) default: &'static str,
@@ -124,10 +127,12 @@ pub(crate) static DEFINITIONS: &[Definition] = {
         cluster(ClusterSetting::DeadNodeTimeout, "The silence after which the replicas of a node are replaced."),
         cluster(ClusterSetting::HotRangeRequests, "The requests per second at which a range splits."),
         cluster(ClusterSetting::LeaderZone, "The zone of leaders; any, if it is empty."),
+        setting(MAX_STALENESS, "0", Integer { min: 0, max: 86_400_000, units: TIME }, "Above 0, transactions only read, from the nearest replicas, at most this far behind."),
         cluster(ClusterSetting::MergeDelay, "The calm after which small ranges merge."),
         cluster(ClusterSetting::MoveRate, "The bytes per second at which each node receives replicas."),
         setting("quorate.node_id", "", ReadOnly, "The node of this session."),
         cluster(ClusterSetting::RangeMaxBytes, "The size at which a range splits."),
+        setting(READ_AT, "", Text, "Unless it is empty, transactions only read, as of this moment."),
         cluster(ClusterSetting::Replicas, "The number of replicas of each range."),
         cluster(ClusterSetting::Zones, "The zones that may have replicas; all, if it is empty."),
         setting("quote_all_identifiers", "off", OnlyDefault, "Whether definitions quote every name."),

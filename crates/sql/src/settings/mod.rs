@@ -6,7 +6,9 @@ mod values;
 
 use std::sync::Arc;
 
-pub(crate) use definitions::{DEFINITIONS, Definition, Kind, REPORTED, SERVER_VERSION, on_off};
+pub(crate) use definitions::{
+    DEFINITIONS, Definition, Kind, MAX_STALENESS, READ_AT, REPORTED, SERVER_VERSION, on_off,
+};
 use identity::Identity;
 use quorate_sql_functions::SettingScope;
 use quorate_sql_types::{Result, SqlError, SqlState};

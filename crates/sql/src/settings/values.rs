@@ -2,14 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use quorate_sql_store::Isolation;
+use quorate_range_placement::Timestamp;
+use quorate_sql_store::{Isolation, ReadMode};
 use quorate_sql_types::{
     ByteaOutput, DateStyle, FormatSettings, IntervalStyle, Result, SqlError, SqlState, TimeZone,
     split_identifiers, truncate_name,
 };
 
 use super::Identity;
-use super::definitions::{Definition, on_off};
+use super::definitions::{Definition, MAX_STALENESS, READ_AT, on_off};
 
 /// The names and values of all settings of a session, which include those of its application.
 const TEXT_BYTES_MAX: usize = 64 << 10;
@@ -24,6 +25,8 @@ pub(crate) struct Values {
     pub(crate) timeouts: Timeouts,
     pub(crate) work_bytes: usize,
     pub(crate) default_modes: Modes,
+    staleness_ms: Option<u64>,
+    read_at: Option<Timestamp>,
 }
 
 /// In milliseconds.
@@ -91,7 +94,14 @@ impl Values {
             timeouts: Timeouts::default(),
             work_bytes: 4 << 20,
             default_modes: Modes::default(),
+            staleness_ms: None,
+            read_at: None,
         }
+    }
+
+    pub(crate) fn read_mode(&self) -> ReadMode {
+        let stale = self.staleness_ms.map(|bound_ms| ReadMode::Stale { bound_ms });
+        self.read_at.map(ReadMode::At).or(stale).unwrap_or_default()
     }
 
     pub(crate) fn get(&self, name: &str) -> Option<&str> {
@@ -128,6 +138,12 @@ impl Values {
             "transaction_timeout" => self.timeouts.transaction = timeout(),
             "idle_in_transaction_session_timeout" => self.timeouts.idle_in_transaction = timeout(),
             "idle_session_timeout" => self.timeouts.idle = timeout(),
+            MAX_STALENESS => self.staleness_ms = timeout(),
+            READ_AT if text.is_empty() => self.read_at = None,
+            READ_AT => {
+                self.read_at =
+                    Some(Timestamp(text.parse().map_err(|_| definition.invalid(&text))?));
+            }
             "work_mem" => self.work_bytes = (definition.number(&text)? as usize) << 10,
             "extra_float_digits" => {
                 self.format.extra_float_digits = definition.number(&text)? as i32;

@@ -1,0 +1,172 @@
+//! Transactions that read an earlier moment, with the catalog of that moment.
+//!
+//! No DDL can change what they see. So they take no table locks, and their node need not be a member.
+
+use std::sync::Arc;
+
+use quorate_range_placement::Timestamp;
+use quorate_range_txn::{Error, Isolation, Transaction};
+use quorate_sql_schema::{Catalog, CatalogVersion, Object};
+use quorate_sql_types::{Result, SqlError, SqlState};
+
+use crate::errors::{Attempt, Fault};
+use crate::format::keys;
+use crate::schema::{Draft, Head};
+use crate::store::Shared;
+use crate::{SqlTransaction, Store};
+
+/// The moment that a transaction reads.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum ReadMode {
+    /// The present. Only this mode can write.
+    #[default]
+    Current,
+    /// A recent moment that the nearest replicas have.
+    Stale {
+        /// Its greatest age.
+        bound_ms: u64,
+    },
+    /// This moment.
+    At(Timestamp),
+}
+
+/// The last catalog that such a transaction has needed.
+#[derive(Clone)]
+pub(crate) struct PastCatalog {
+    at: Timestamp,
+    /// The version that has supplied its roles.
+    present: CatalogVersion,
+    catalog: Arc<Catalog>,
+}
+
+impl SqlTransaction {
+    /// The moment that it reads.
+    pub fn read_mode(&self) -> ReadMode {
+        self.read_mode
+    }
+
+    /// Its snapshot, once a statement has needed one.
+    pub fn snapshot(&self) -> Option<Timestamp> {
+        self.inner.current_snapshot()
+    }
+
+    /// Gives a new transaction its mode.
+    ///
+    /// # Errors
+    /// 72000 before the kept history, 22023 in the future, and 58000 if no replica is recent enough.
+    pub async fn with_read_mode(mut self, mode: ReadMode) -> Result<Self> {
+        let transactions = self.shared.node.transactions();
+        let begun = match mode {
+            ReadMode::Current => return Ok(self),
+            ReadMode::Stale { bound_ms } => transactions.begin_stale(bound_ms).await,
+            ReadMode::At(at) => transactions.begin_at(at).await,
+        };
+        self.read_mode = mode;
+        self.inner = begun.map_err(|error| self.explain(error))?;
+        let catalog = self.shared.past_catalog(&mut self.inner).await;
+        self.draft = Draft::new(catalog.map_err(|fault| self.explain(fault))?);
+        Ok(self)
+    }
+
+    /// Gives a new transaction above READ COMMITTED the snapshot of another. It can still write.
+    ///
+    /// # Errors
+    /// 72000 before the kept history, and 22023 in the future.
+    pub async fn import_snapshot(&mut self, at: Timestamp) -> Result<()> {
+        let probe = Self::new(Arc::clone(&self.shared), Isolation::RepeatableRead, self.user());
+        probe.with_read_mode(ReadMode::At(at)).await?;
+        self.inner.import_snapshot(at).await.map_err(|error| self.explain(error))
+    }
+
+    pub(crate) fn reads_past(&self) -> bool {
+        self.read_mode != ReadMode::Current
+    }
+}
+
+impl Store {
+    /// The cached catalog, after a check that it is at most this old. That may need no quorum.
+    ///
+    /// # Errors
+    /// 58000 if the node cannot show that.
+    pub async fn recent_catalog(&self, bound_ms: u64) -> Result<Arc<Catalog>> {
+        let probe = self.begin(Isolation::RepeatableRead, quorate_sql_schema::oids::FIRST_ROLE);
+        let probe = probe.with_read_mode(ReadMode::Stale { bound_ms }).await?;
+        if self.catalog().version().committed < probe.catalog().version().committed {
+            return self.confirmed_catalog().await;
+        }
+        Ok(self.catalog())
+    }
+}
+
+impl Shared {
+    async fn past_catalog(&self, transaction: &mut Transaction) -> Attempt<Arc<Catalog>> {
+        let (at, present) = (transaction.snapshot().await?, self.catalog());
+        let last = self.state().past.clone().filter(|last| last.present == present.version());
+        if let Some(last) = last.as_ref().filter(|last| last.at == at) {
+            return Ok(Arc::clone(&last.catalog));
+        }
+        let head @ Head { version, .. } = Head::of(transaction.get(keys::head()).await?)?;
+        let catalog = match last {
+            _ if version == 0 => return Err(Error::TooOld.into()),
+            _ if version == present.version().committed => Arc::clone(&present),
+            Some(last) if version == last.catalog.version().committed => last.catalog,
+            _ => {
+                let past = self.load_version(transaction, &head, &present).await?;
+                Arc::new(self.with_roles(past, &present))
+            }
+        };
+        let last = PastCatalog { at, present: present.version(), catalog: Arc::clone(&catalog) };
+        self.state().past = Some(last);
+        Ok(catalog)
+    }
+
+    /// A user must not regain a former attribute or membership by reading the past.
+    fn with_roles(&self, mut past: Catalog, present: &Catalog) -> Catalog {
+        if past.version().committed < present.version().committed {
+            let former = Vec::from_iter(past.roles().map(|role| Object::Role(Arc::clone(role)).id()));
+            former.into_iter().for_each(|role| past.remove(role));
+            present.roles().for_each(|role| past.put(Object::Role(Arc::clone(role))));
+            past.set_version(CatalogVersion { private: self.new_number(), ..past.version() });
+        }
+        past
+    }
+}
+
+impl ReadMode {
+    /// The errors that mean something else in this mode.
+    pub(crate) fn explain(self, fault: &Fault) -> Option<SqlError> {
+        let Fault::Range(error) = fault else { return None };
+        Some(match (self, error) {
+            (Self::Current, _) => return None,
+            (_, Error::TooOld) => {
+                SqlError::new(SqlState::SNAPSHOT_TOO_OLD, "this moment is before the kept history")
+                    .with_hint(
+                        "Choose a later one, or restore a backup. --history sets its length.",
+                    )
+            }
+            (_, Error::FutureTimestamp(_)) => {
+                SqlError::invalid_parameter("cannot read a moment in the future")
+                    .with_hint("A time without a zone is in the zone of the session.")
+            }
+            (_, Error::ReadOnly) => self.refuse("take locks or write"),
+            (Self::Stale { bound_ms }, Error::Unavailable(range)) => {
+                let message = format!("this node reaches no data from the last {bound_ms} ms");
+                SqlError::new(SqlState::SYSTEM_ERROR, message)
+                    .with_detail(format!("Reason: {range}."))
+                    .with_hint("Use another node, or raise quorate.max_staleness.")
+            }
+            _ => return None,
+        })
+    }
+
+    /// The error for an action that needs the present.
+    pub fn refuse(self, action: &str) -> SqlError {
+        let (setting, off) = match self {
+            Self::At(_) => ("quorate.read_at", "''"),
+            Self::Current | Self::Stale { .. } => ("quorate.max_staleness", "0"),
+        };
+        let message = format!("cannot {action} while {setting} is set");
+        SqlError::new(SqlState::READ_ONLY_SQL_TRANSACTION, message)
+            .with_hint(format!("SET {setting} = {off} returns to the present."))
+    }
+}

@@ -1,0 +1,61 @@
+//! Chooses the moment that a transaction reads.
+
+use quorate_sql_store::{Isolation, ReadMode};
+use quorate_sql_types::{Result, SqlError, SqlState};
+
+use super::Session;
+use crate::reads::snapshot_named;
+
+impl Session {
+    /// Comes before each use of the catalog or the storage. A transaction keeps its first mode.
+    pub(super) async fn enter_read_mode(&mut self) -> Result<()> {
+        match (&self.transaction, self.environment.settings.current.read_mode()) {
+            (None, ReadMode::Current) => Ok(()),
+            (None, mode) => Box::pin(self.enter_past(mode)).await,
+            (Some(transaction), mode) if transaction.read_mode() == mode => Ok(()),
+            (Some(_), _) => {
+                let message = "quorate.read_at and quorate.max_staleness cannot change after the \
+                               first query of a transaction";
+                Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, message)
+                    .with_hint("COMMIT first. Statements in one request share a transaction."))
+            }
+        }
+    }
+
+    async fn enter_past(&mut self, mode: ReadMode) -> Result<()> {
+        self.enter_transaction();
+        let (connection, user) = (&self.environment.connection, self.environment.user());
+        let past = connection.begin(Isolation::RepeatableRead, user).with_read_mode(mode).await?;
+        if past.catalog().database(connection.database()).is_none() {
+            let name = &self.environment.login.database;
+            let message = format!("database \"{name}\" did not exist at the moment of this read");
+            return Err(SqlError::new(SqlState::INVALID_CATALOG_NAME, message));
+        }
+        self.transaction = Some(past);
+        Ok(())
+    }
+
+    /// SET TRANSACTION SNAPSHOT.
+    pub(super) async fn import_snapshot(&mut self, name: &str) -> Result<()> {
+        let settings = &self.environment.settings;
+        if self.transaction.is_some() {
+            let message = "SET TRANSACTION SNAPSHOT must be called before any query";
+            return Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, message));
+        }
+        if settings.modes.isolation == Isolation::ReadCommitted {
+            let message = "a snapshot-importing transaction must have isolation level \
+                           SERIALIZABLE or REPEATABLE READ";
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+        }
+        let at = snapshot_named(name).ok_or_else(|| {
+            SqlError::invalid_parameter(format!("invalid snapshot identifier: \"{name}\""))
+        })?;
+        if settings.current.read_mode() == ReadMode::Current {
+            return self.storage().import_snapshot(at).await;
+        }
+        // A worker of pg_dump that reads the past must follow its leader's moment.
+        let scope = quorate_sql_functions::SettingScope::Transaction;
+        self.environment.settings.set(crate::settings::READ_AT, Some(&at.to_string()), scope)?;
+        self.enter_read_mode().await
+    }
+}
