@@ -20,7 +20,7 @@ use crate::window::Window;
 use crate::{Event, Feeds, Options, Selector, Start};
 
 /// A step handles about one row.
-const STEPS_PER_YIELD: u64 = 256;
+pub(crate) const STEPS_PER_YIELD: u64 = 256;
 
 /// Whole transactions in commit order. It works only while its reader waits for an event.
 pub struct Feed {

@@ -10,9 +10,11 @@ use std::sync::Arc;
 
 use quorate_range_placement::Timestamp;
 use quorate_range_txn::KeyChange;
+use quorate_sql_exec::yield_now;
 use quorate_sql_schema::{Index, IndexKind, Table};
 use quorate_sql_types::{Result, Value};
 
+use crate::feed::STEPS_PER_YIELD;
 use crate::schema::{Followed, Schema};
 use crate::sorter::{Ranked, Sorted, Sorter};
 use crate::window::{RowVersions, Window};
@@ -52,6 +54,10 @@ impl Transaction {
     ) -> Result<Self> {
         let (mut sorter, mut taken, mut number) = (Sorter::new(files), BTreeMap::new(), 0);
         while let Some(RowVersions { change, has_new_key }) = window.next_row(at)? {
+            number += 1;
+            if number % STEPS_PER_YIELD == 0 {
+                yield_now().await;
+            }
             // The same transaction may have truncated or dropped the table.
             let Some(Followed { table, decoder }) = schema.table_of(&change.key) else { continue };
             let may_move = has_new_key || table.secondary_indexes().iter().any(is_unique);
@@ -73,7 +79,6 @@ impl Transaction {
             for phase in phases {
                 sorter.push([phase, number, is_move, 0], change.clone()).await?;
             }
-            number += 1;
         }
         Ok(Self { at, rows: sorter.finish()?, taken })
     }

@@ -113,6 +113,7 @@ impl Environment {
     }
 
     pub(crate) fn queue_notification(&mut self, channel: &str, payload: &str) -> Result<()> {
+        self.require_present("execute NOTIFY")?;
         match (channel.len(), payload.len()) {
             (0, _) => Err(SqlError::invalid_parameter("channel name cannot be empty")),
             (..=CHANNEL_BYTES_MAX, ..=PAYLOAD_BYTES_MAX) => {

@@ -1,6 +1,7 @@
 //! Positions in the order of commits, as users and PostgreSQL's tools write them.
 
 use quorate_range_placement::Timestamp as Position;
+use quorate_sql_store::ReadMode;
 use quorate_sql_types::{Result, SqlError, Timestamp, Type, Typmod, Value, text};
 
 use crate::environment::Environment;
@@ -24,6 +25,14 @@ fn of_halves(text: &str, separator: char) -> Option<Position> {
 }
 
 impl Environment {
+    /// Refuses an action while the session reads stale data or a past moment.
+    pub(crate) fn require_present(&self, action: &str) -> Result<()> {
+        match self.settings.current.read_mode() {
+            ReadMode::Current => Ok(()),
+            mode => Err(mode.refuse(action)),
+        }
+    }
+
     /// Reads a position, an LSN, a snapshot's name, a time, or an interval such as `5 minutes ago`.
     pub(crate) fn position_of(&self, given: &str) -> Result<Position> {
         let given = given.trim();

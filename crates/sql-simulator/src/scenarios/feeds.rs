@@ -1,11 +1,15 @@
 //! What feeds and notifications cost, and what they leave behind. `scripts/own/feeds` has their rows.
 
+use std::sync::Arc;
+
 use quorate_range_cluster::Config;
-use quorate_range_placement::NodeNumber;
+use quorate_range_placement::{NodeNumber, Timestamp};
 use quorate_range_simulator::MS;
 use quorate_range_txn::ScanOptions;
 use quorate_sql::{Login, Session};
+use quorate_sql_feed::{Event, Feeds, Options, Start};
 use quorate_sql_store::Notification;
+use quorate_sql_types::{SqlError, SqlState};
 
 use super::scene::{ONE_WAY, Scene, play};
 use super::script::Server as _;
@@ -57,6 +61,70 @@ fn a_large_transaction_leaves_the_shared_poll_to_the_other_feeds() {
             let stats = service.feeds().stats();
             assert!(stats.own_reads == before && stats.shared_bytes < 1000, "{stats:?}");
             assert_eq!(outcome(scene, 'd', "FETCH ALL f"), "insert, ".repeat(25) + "commit");
+        },
+    );
+}
+
+#[test]
+fn an_unavailable_table_stalls_only_its_own_feed() {
+    play(
+        |config| config.plan_interval_ms = 500,
+        |scene| {
+            scene.query(
+                'a',
+                "CREATE TABLE safe (n int); CREATE TABLE frail (n int) WITH (replicas = 1)",
+            );
+            let alone = "SELECT replicas[1] FROM quorate.ranges WHERE cardinality(replicas) = 1";
+            let node = (0..30).find_map(|_| {
+                scene.direct("wait 1000");
+                scene.query('a', alone).rows.pop()?.pop()?
+            });
+            let node = node.expect("the table follows its rule");
+            let [safe, frail, writer] = if node == "1" { ['b', 'e', 'h'] } else { ['a', 'd', 'g'] };
+            for (session, table) in [(safe, "safe"), (frail, "frail")] {
+                declare(scene, session, table);
+                assert_eq!(outcome(scene, session, "FETCH ALL f"), "waits");
+            }
+            scene.direct(&format!("kill {node}"));
+            scene.direct("wait 8000");
+            scene.query(writer, "INSERT INTO safe VALUES (1)");
+            assert_eq!(scene.receive(safe).unwrap(), "insert, commit");
+            scene.direct("heal");
+            scene.query(writer, "INSERT INTO frail VALUES (1)");
+            scene.direct("wait 1000");
+            assert_eq!(scene.receive(frail).unwrap(), "insert, commit");
+        },
+    );
+}
+
+#[test]
+fn a_backlog_that_exceeds_the_temporary_files_arrives_in_parts() {
+    play(
+        |_| {},
+        |scene| {
+            scene.query('a', "CREATE TABLE t (body text)");
+            for _ in 0..5 {
+                scene.query('a', "INSERT INTO t VALUES (repeat('x', 300000))");
+            }
+            let store = scene.services.on(NodeNumber(1)).store().clone();
+            let commits = scene.call(async move {
+                let full = || Err(SqlError::new(SqlState::DISK_FULL, "no space"));
+                let feeds = Feeds::new(store, Arc::new(full));
+                let options = Options {
+                    start: Start::After(Timestamp::ZERO),
+                    until: feeds.current_position().await.ok(),
+                    progress_ms: 1000,
+                    tables: Box::new(|catalog| {
+                        catalog.all_relations().map(|it| it.oid()).collect()
+                    }),
+                };
+                let (mut feed, mut commits) = (feeds.open(options).await.unwrap(), 0);
+                while let Some(event) = feed.next().await.unwrap() {
+                    commits += usize::from(matches!(event, Event::Commit(_)));
+                }
+                commits
+            });
+            assert_eq!(commits, 5);
         },
     );
 }

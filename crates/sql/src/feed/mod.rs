@@ -50,6 +50,9 @@ impl Environment {
     pub(crate) async fn feed_rows(&self, arguments: &[Value]) -> Result<Box<dyn RowStream>> {
         let Arguments { names, after, until, filter, is_initial, progress_ms } =
             Arguments::parse(arguments)?;
+        if until.is_none() {
+            self.require_present("follow a feed without an end")?;
+        }
         if until.is_none() && self.settings.modes.isolation != Isolation::ReadCommitted {
             let message = "a feed without an end needs the isolation level READ COMMITTED";
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
