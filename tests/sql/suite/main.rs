@@ -6,6 +6,7 @@ mod commands;
 mod deploy;
 mod drivers;
 mod dumps;
+mod feeds;
 mod interruptions;
 mod logic;
 mod operations;

@@ -16,7 +16,7 @@ async fn idle_replicas_cost_little() {
     let session = &mut cluster.connect(0).await;
     rows(session, "ALTER SYSTEM SET quorate.merge_delay = '24h'").await;
     rows(session, "CREATE TABLE t (id int PRIMARY KEY, body text)").await;
-    println!("== empty: {:.2?} % of a core", processor_percent(&mut cluster).await);
+    println!("== empty: {:.2?} % of a core", processor_percent(&mut cluster, 30).await);
     let (empty_kib, began) = (resident_kib(&mut cluster), Instant::now());
 
     // Two rows exceed a range, so each gets its own.
@@ -82,7 +82,7 @@ async fn report_rest(cluster: &mut Cluster, when: &str, empty_kib: [f64; 3]) {
         transfers.replace(now) == Some(now)
     })
     .await;
-    let (percent, kib) = (processor_percent(cluster).await, resident_kib(cluster));
+    let (percent, kib) = (processor_percent(cluster, 30).await, resident_kib(cluster));
     let replicas = cluster.nodes[0].metric("replicas").await;
     let resting = cluster.nodes[0].metric("replicas_resting").await;
     let each = [0, 1, 2].map(|index| (kib[index] - empty_kib[index]) / replicas as f64);
@@ -96,18 +96,18 @@ fn process_files(cluster: &mut Cluster, name: &str) -> [String; 3] {
     ids.map(|id| fs::read_to_string(format!("/proc/{id}/{name}")).unwrap())
 }
 
-fn resident_kib(cluster: &mut Cluster) -> [f64; 3] {
+pub(super) fn resident_kib(cluster: &mut Cluster) -> [f64; 3] {
     process_files(cluster, "status").map(|status| figure(&status, "RssAnon:"))
 }
 
-async fn processor_percent(cluster: &mut Cluster) -> [f64; 3] {
+pub(super) async fn processor_percent(cluster: &mut Cluster, seconds: u64) -> [f64; 3] {
     // User and system time, in hundredths of a second.
     let ticks = |stat: String| {
         let fields = stat.rsplit_once(") ").unwrap().1.split(' ');
         fields.skip(11).take(2).map(|it| it.parse::<f64>().unwrap()).sum::<f64>()
     };
     let (before, began) = (process_files(cluster, "stat").map(ticks), Instant::now());
-    pause_ms(1000 * number("QUORATE_CALM_SECONDS", 30)).await;
+    pause_ms(1000 * number("QUORATE_CALM_SECONDS", seconds)).await;
     let after = process_files(cluster, "stat").map(ticks);
     [0, 1, 2].map(|index| (after[index] - before[index]) / began.elapsed().as_secs_f64())
 }
