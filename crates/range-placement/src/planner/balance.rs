@@ -107,7 +107,9 @@ fn offers(draft: &Draft<'_>, measure: Measure) -> Vec<Vec<usize>> {
     let load_min = draft.survey.policy.settings.hot_requests_per_second / LOAD_MIN_DIVISOR;
     let mut offers = vec![Vec::new(); draft.nodes.slots().len()];
     for (at, range) in draft.ranges.iter().enumerate() {
-        if range.is_pinned || range.leader.is_none() || !draft.has_quorum(range) {
+        // While a cluster of two waits for its third node, a move would double the risk.
+        let is_only_copy = range.voters.len() == 1 && range.rule.replicas > 1;
+        if is_only_copy || range.is_pinned || range.leader.is_none() || !draft.has_quorum(range) {
             continue;
         }
         let holders = match measure {

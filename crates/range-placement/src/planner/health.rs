@@ -36,6 +36,8 @@ pub enum Cause {
     NoQuorum(Unavailable),
     /// Too few nodes are left for the replicas of this rule.
     TooFewNodes(Rule),
+    /// No node is left for a replica that the system range or the catalog keeps beyond its rule.
+    NoSpareNode,
     /// This node could take a replica, but it is silent or about to stop.
     NodeAway(NodeNumber),
     /// No suitable node has room for a replica.
@@ -108,6 +110,10 @@ impl fmt::Display for Cause {
                 }
                 write!(f, ": add a node there, permit more `zones`, or lower `replicas`")
             }
+            Self::NoSpareNode => write!(
+                f,
+                "no node is left for an extra replica: start or decommission the dead node, or add one"
+            ),
             Self::NodeAway(node) => {
                 write!(f, "node {node} could take a replica, but is down: start it, or add a node")
             }

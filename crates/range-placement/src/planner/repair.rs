@@ -182,7 +182,8 @@ impl Repair<'_> {
 
     /// What neither a running step nor an election will resolve.
     fn lasting_obstacles(mut self) -> Vec<Obstacle> {
-        if self.range.voters.len() <= self.range.rule.replicas && self.outsiders().next().is_none() {
+        if self.range.voters.len() <= self.range.rule.replicas && self.outsiders().next().is_none()
+        {
             self.replace();
         }
         self.obstacles
@@ -277,9 +278,11 @@ impl Repair<'_> {
 
     fn why_no_target(&self) -> Cause {
         let Self { draft, range, .. } = *self;
+        let ruled = draft.survey.policy.rule(&range.report.descriptor.span.start).replicas;
         match self.outsiders().find(|&node| !draft.can_take(range, node, Urgency::Needed)) {
             Some(node) if draft.nodes[node].is_serving() => Cause::NoRoom,
             Some(node) => Cause::NodeAway(draft.nodes[node].number),
+            None if range.rule.replicas > ruled => Cause::NoSpareNode,
             None => Cause::TooFewNodes(range.rule.clone().into_owned()),
         }
     }
