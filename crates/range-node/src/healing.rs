@@ -2,21 +2,23 @@
 //!
 //! 1. The node closes its data, and stores the incarnation of its *successor*.
 //! 2. It applies for the successor's admission at its own address. The cluster refuses while any
-//!    range needs the old node for its quorum. So far the data is untouched, and a restart tries it
-//!    again.
+//!    range needs the old node for its quorum. The node then serves again, since its intact ranges may
+//!    be what the cluster needs to heal. It returns here when it meets the damage, or can be spared.
 //! 3. One write turns the node's file into the successor's. After a crash before that write, the
 //!    next start finds the successor in the roster of its peers.
 //! 4. The successor's first start renames the damaged data.
 //! 5. The node deletes that data once the old number has left the roster.
 
 use std::sync::Arc;
+use std::time::Duration;
 use std::{fs, io};
 
 use quorate_net::random_u64;
 use quorate_net::rate_limit::RateLimit;
-use quorate_range_cluster::HostError;
-use tokio::time::sleep;
+use quorate_range_cluster::{HostError, Node};
+use tokio::time::{Instant, sleep};
 
+use crate::admin::doctor::safe_to_stop;
 use crate::error::NodeError;
 use crate::joining::{self, APPLICATION_INTERVAL};
 use crate::node_file::{HEALINGS_MAX, Successor};
@@ -24,37 +26,60 @@ use crate::peers;
 use crate::shared::{Data, Shared};
 use crate::tasks::{in_pool, unix_ms};
 
-/// Returns once the cluster has admitted the successor. The data must be closed.
+/// How long the node applies before it serves again, and how often it then looks for a better moment.
+const PATIENCE: Duration = Duration::from_secs(5);
+
+/// Returns once the cluster has admitted the successor, or keeps refusing. The data must be closed.
 pub(crate) async fn replace_node(shared: &Arc<Shared>, damage: HostError) -> Result<(), NodeError> {
-    let (roster, mut sponsors) = (shared.roster(), peers::contacts(shared));
-    if roster.members().count() == 1 || sponsors.is_empty() {
+    let roster = shared.roster();
+    if roster.members().count() == 1 || peers::contacts(shared).is_empty() {
         return Err(damage.into());
     }
     if shared.state().file.recent_healings(unix_ms()) >= HEALINGS_MAX {
         return Err(NodeError::BrokenDisk(damage));
     }
     tracing::error!("{damage}. Asking the cluster to replace this node's data; check the disk");
-    let show = |obstacle| Data::Damaged { damage: damage.to_string(), obstacle };
-    shared.state().data = show(None);
     let new = Successor { incarnation: random_u64(), recoveries: roster.version.recoveries };
-    let successor = shared.state().file.successor.unwrap_or(new);
-    shared.store(move |file| file.successor = Some(successor)).await?;
-    let reports = RateLimit::default();
-    loop {
-        match joining::apply(shared, successor.incarnation, sponsors.clone()).await {
-            Ok(seat) => {
-                shared.learn(&seat.roster);
-                return Ok(());
-            }
+    shared.store(move |file| file.successor = file.successor.or(Some(new))).await?;
+    apply_for_successor(shared, &damage.to_string()).await;
+    Ok(())
+}
+
+/// The data must be closed.
+pub(crate) async fn apply_for_successor(shared: &Shared, damage: &str) {
+    let Some(successor) = shared.state().file.successor else { return };
+    let show = |obstacle| Data::Damaged { damage: damage.to_owned(), obstacle };
+    shared.state().data = show(None);
+    let (began, reports) = (Instant::now(), RateLimit::default());
+    // A recovery may have given the old node up. Then only the successor can serve.
+    while (began.elapsed() < PATIENCE || shared.state().file.check().is_err())
+        && let Some(sponsors) = Some(peers::contacts(shared)).filter(|it| !it.is_empty())
+    {
+        match joining::apply(shared, successor.incarnation, sponsors).await {
+            Ok(seat) => return shared.learn(&seat.roster),
             Err(obstacle) => {
                 if reports.report().is_some() {
-                    tracing::error!("the damaged data stays untouched: {obstacle}");
+                    tracing::error!("the damaged data stays: {obstacle}");
                 }
                 shared.state().data = show(Some(obstacle));
             }
         }
         sleep(APPLICATION_INTERVAL).await;
-        sponsors = Some(peers::contacts(shared)).filter(|it| !it.is_empty()).unwrap_or(sponsors);
+    }
+}
+
+/// Returns once the node has known damage, and all its ranges can do without it.
+pub(crate) async fn can_be_replaced(shared: &Shared, node: &Node) {
+    if shared.state().file.successor.is_none() {
+        return std::future::pending().await;
+    }
+    loop {
+        // Two damaged nodes must not keep choosing the same moment.
+        sleep(Duration::from_millis(random_u64() % 1000) + PATIENCE).await;
+        let survey = node.survey().await;
+        if survey.gaps.is_empty() && safe_to_stop(&survey, &[]).contains(&node.process().node) {
+            return node.hand_over().await;
+        }
     }
 }
 

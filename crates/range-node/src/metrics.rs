@@ -13,7 +13,7 @@ use quorate_range_cluster::{Node, Status};
 use quorate_range_placement::planner::{self, Health};
 use quorate_range_placement::{Action, NodeState};
 
-use crate::shared::{Data, Shared, State};
+use crate::shared::{Shared, State};
 use crate::tasks::unix_ms;
 use crate::{health, space};
 
@@ -72,7 +72,7 @@ impl MetricsPage {
         let help = "Attempts to open the data again after a full disk, damage or a recovery";
         self.counter("reopenings", help, state.reopenings);
         let help = "1 while the data is damaged and the cluster cannot replace it, else 0";
-        self.gauge("damaged", help, matches!(state.data, Data::Damaged { .. }));
+        self.gauge("damaged", help, state.file.successor.is_some());
         let help = "Replacements of this directory's damaged data in the last 7 days";
         self.gauge("recent_healings", help, state.file.recent_healings(unix_ms()));
         let help = "When --cert-file expires, in seconds since 1970; 0 without a certificate";

@@ -116,15 +116,20 @@ async fn serve(shared: &Arc<Shared>) -> Result<(), NodeError> {
     helpers.spawn(healing::delete_obsolete_data(Arc::clone(shared)));
     tasks.handle.spawn(membership::announce(Arc::clone(shared), node.clone()));
     tasks.handle.spawn(health::log_quorums(node.clone()));
-    tasks.handle.spawn(Arc::clone(&shared.guest).run(node));
+    tasks.handle.spawn(Arc::clone(&shared.guest).run(node.clone()));
+    let mut is_replaceable = false;
     let result = tokio::select! {
         biased;
         () = membership::ended(shared, &roster) => Ok(()),
+        () = healing::can_be_replaced(shared, &node) => {
+            is_replaceable = true;
+            Ok(())
+        }
         Err(error) = driver.run(shared, &lanes, tasks.epoch) => Err(error),
     };
 
     shared.state().data = Data::Closed;
-    drop(helpers);
+    drop((helpers, node));
     if result
         .as_ref()
         .err()
@@ -136,6 +141,9 @@ async fn serve(shared: &Arc<Shared>) -> Result<(), NodeError> {
             lanes.stop();
         })
         .await;
+    }
+    if is_replaceable {
+        healing::apply_for_successor(shared, "see the log").await;
     }
     Ok(result?)
 }

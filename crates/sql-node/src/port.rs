@@ -238,8 +238,10 @@ impl Guest for SqlPort {
     }
 
     fn obstacle(&self) -> Option<&'static str> {
-        let has_catalog = self.service().is_some_and(|it| it.store().catalog().is_loaded());
-        (!has_catalog).then_some("the node is loading the schema")
+        let Some(service) = self.service().filter(|it| it.store().catalog().is_loaded()) else {
+            return Some("the node is loading the schema");
+        };
+        service.store().is_catalog_lost().then_some("the catalog has no quorum, so logins fail")
     }
 
     fn drain(self: Arc<Self>, timeout: Duration) -> Task<()> {

@@ -77,6 +77,11 @@ impl Store {
         self.shared.catalog()
     }
 
+    /// Whether the node's last look at the catalog found no quorum. It looks each second.
+    pub fn is_catalog_lost(&self) -> bool {
+        self.shared.state().is_catalog_lost
+    }
+
     /// A catalog with every change that has committed before this call.
     ///
     /// # Errors
@@ -124,6 +129,7 @@ pub(crate) struct State {
     pub(crate) members: Vec<Member>,
     /// When that look ended, in milliseconds.
     pub(crate) head_read_ms: u64,
+    pub(crate) is_catalog_lost: bool,
     pub(crate) locks: LockTable,
     /// The strong locks that this node's transactions hold or await.
     pub(crate) own_requests: BTreeMap<RequestId, Listed>,

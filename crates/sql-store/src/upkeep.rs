@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use quorate_range_placement::{Span, Timestamp};
-use quorate_range_txn::{LockMode, ScanOptions};
+use quorate_range_txn::{Error, LockMode, ScanOptions};
 use quorate_sql_schema::{Catalog, Object, ObjectId, Relation, Statistics, StorageId};
 
-use crate::errors::Attempt;
+use crate::errors::{Attempt, Fault};
 use crate::format::{keys, record};
 use crate::schema::{Changes, Head};
 use crate::store::Shared;
@@ -64,7 +64,10 @@ impl Shared {
         let mut tidied = 0;
         loop {
             self.sleep(INTERVAL_MS).await;
-            let Ok(head) = self.refresh().await else { continue };
+            let head = self.refresh().await;
+            self.state().is_catalog_lost =
+                matches!(&head, Err(Fault::Range(Error::Unavailable(it))) if !it.has_quorum());
+            let Ok(head) = head else { continue };
             if std::mem::replace(&mut tidied, head.version) != head.version {
                 self.forget_dropped();
             }

@@ -50,6 +50,10 @@ async fn until_held_by(witness: &Node, nodes: [u32; 3]) {
     .await;
 }
 
+async fn until_diagnosed(witness: &Node, finding: &str) {
+    until(finding, async || witness.run("doctor").await.stdout.contains(finding)).await;
+}
+
 fn wipe(node: &mut Node) {
     node.kill();
     fs::remove_dir_all(node.data()).unwrap();
@@ -80,7 +84,8 @@ async fn one_node_grows_to_three_and_then_leaves() {
     d.until_health(503, "check --advertise-address").await;
     assert_ended(&a.run("decommission 1 --force --no-wait").await, 0, "decommissioning node 1");
     a.until_health(503, "being decommissioned").await;
-    assert_ended(&b.run("decommission 1 --cancel").await, 0, "cancelled");
+    assert_ended(&b.run("decommission 2 --cancel").await, 0, "found no decommission");
+    assert_ended(&a.run("decommission 1 --cancel").await, 0, "cancelled");
     a.until_ready().await;
 
     d.flags.pop();
@@ -125,8 +130,8 @@ async fn damaged_data_stays_until_the_other_nodes_can_replace_it() {
     damage(&mut c);
     c.start();
     c.until_health(503, "the data is damaged").await;
-    assert_ended(&c.run("doctor").await, 1, "does not serve: the data is damaged");
-    c.until_logged("the damaged data stays untouched").await;
+    until_diagnosed(&c, "does not serve: the data is damaged").await;
+    c.until_logged("the damaged data stays").await;
     c.until_health(503, "does not admit this node yet").await;
     for entry in fs::read_dir(c.data().join("ranges/data")).unwrap() {
         assert_eq!(fs::read(entry.unwrap().path()).unwrap(), [7; 4096]);
@@ -138,6 +143,26 @@ async fn damaged_data_stays_until_the_other_nodes_can_replace_it() {
     assert!(!c.data().join("damaged-3").exists());
     b.kill();
     assert!(c.has("kept").await);
+}
+
+#[tokio::test]
+async fn a_damaged_node_serves_while_it_is_needed_and_is_replaced_later() {
+    let [a, mut b, mut c] = three().await;
+    b.kill();
+    c.kill();
+    let path = c.data().join("ranges/data/manifest");
+    let manifest = fs::read(&path).unwrap();
+    fs::write(&path, [7; 4096]).unwrap();
+    c.start();
+    c.until_health(503, "the data is damaged").await;
+    // The damage now acts like a block that no request needs.
+    fs::write(&path, manifest).unwrap();
+    until_diagnosed(&a, "serves only because some range needs it").await;
+    a.put("later").await;
+    assert_eq!(c.metric("quorate_sql_damaged").await, 1);
+    b.start();
+    c.until_logged("serving as node 4").await;
+    until_held_by(&a, [1, 2, 4]).await;
 }
 
 #[tokio::test]

@@ -3,7 +3,7 @@
 use std::cell::Cell;
 
 use futures_util::future::join_all;
-use sql_tests::cluster::{Cluster, rows};
+use sql_tests::cluster::{Cluster, eventually, rows};
 use testkit::http_client::get;
 use testkit::process::{run, until};
 
@@ -74,4 +74,25 @@ async fn a_survivor_that_was_restarted_names_the_tables_and_recovers_them() {
     let sql =
         "INSERT INTO orders DEFAULT VALUES; CREATE TABLE more (); SELECT count(*) FROM orders";
     assert_eq!(rows(&mut cluster.connect(0).await, sql).await, ["2"]);
+}
+
+#[tokio::test]
+async fn a_node_that_cannot_reach_the_catalog_is_not_ready() {
+    let mut cluster = start(1, &[]).await;
+    cluster.add_node(&["--zone=far"]).await;
+    let session = &mut cluster.connect(0).await;
+    rows(session, "ALTER SYSTEM SET quorate.zones = 'far'").await;
+    let replicas = "SELECT replicas FROM quorate.nodes ORDER BY id";
+    eventually("the move", async || rows(session, replicas).await == ["1", "1"]).await;
+    cluster.nodes[1].process = None;
+    let ask = || get(&cluster.nodes[0].http, "/readyz");
+    eventually("the reason", async || ask().await.body.contains("logins fail")).await;
+
+    cluster.nodes[0].process = None;
+    cluster.start_node(0);
+    eventually("the dry run", async || {
+        let report = run(cluster.admin("recover")).await.stdout;
+        report.contains("only another node can name") && report.contains("ROLES ARE LOST")
+    })
+    .await;
 }

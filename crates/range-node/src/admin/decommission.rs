@@ -111,12 +111,16 @@ pub(crate) async fn run(flags: &DecommissionFlags) -> Result<(), NodeError> {
     let mut client = Client::new(&flags.cluster)?;
     let order = |action| Order::Decommission(action, flags.nodes.clone());
     let named = listed("node", &flags.nodes);
+    let progress: Progress = client.ask(&order(Action::Watch)).await?;
     if flags.cancel {
         client.ask::<Progress>(&order(Action::Cancel)).await?;
-        say(format_args!("cancelled the decommission of {named}"));
+        if progress.iter().all(|it| it.state == NodeState::Active) {
+            say(format_args!("found no decommission of {named}"));
+        } else {
+            say(format_args!("cancelled the decommission of {named}"));
+        }
         return Ok(());
     }
-    let progress: Progress = client.ask(&order(Action::Watch)).await?;
     progress.iter().for_each(say);
     let is_new = progress.iter().any(|it| it.state == NodeState::Active);
     if is_blocked(&progress) && (flags.dry_run || is_new && !flags.force) {

@@ -37,6 +37,7 @@ pub(crate) struct Report {
 struct NamedLoss {
     range: Option<RangeId>,
     keys: SpanName,
+    has_first_key: bool,
     survivor: Option<NodeNumber>,
 }
 
@@ -63,8 +64,12 @@ pub(super) async fn serve(
     };
     let names = guest.name_spans(&Vec::from_iter(losses.iter().map(|loss| loss.span.clone())));
     let losses = losses.iter().zip(names);
-    let losses =
-        losses.map(|(it, keys)| NamedLoss { range: it.range, keys, survivor: it.survivor });
+    let losses = losses.map(|(it, keys)| NamedLoss {
+        range: it.range,
+        keys,
+        has_first_key: it.span.contains(&[]),
+        survivor: it.survivor,
+    });
     let is_interrupted = roster.recovered < roster.version.recoveries;
     Ok(Report { is_interrupted, lost, losses: losses.collect() })
 }
@@ -132,6 +137,17 @@ impl fmt::Display for Report {
         if !tables.is_empty() {
             writeln!(f, "May lose writes: {}", join(&Vec::from_iter(tables), ", "))?;
         }
+        let emptied = self
+            .losses
+            .iter()
+            .filter(|it| it.survivor.is_none() && it.range != Some(RangeId::SYSTEM));
+        let tables = BTreeSet::from_iter(emptied.clone().flat_map(|loss| &loss.keys.tables));
+        if !tables.is_empty() {
+            writeln!(f, "Will lose rows of any age: {}", join(&Vec::from_iter(tables), ", "))?;
+        }
+        if emptied.into_iter().any(|loss| loss.has_first_key) {
+            writeln!(f, "Without the catalog, ALL DATABASES, TABLES AND ROLES ARE LOST.")?;
+        }
         write!(
             f,
             "A transaction that wrote to these ranges may remain in part, also in other tables."
@@ -155,5 +171,23 @@ impl fmt::Display for NamedLoss {
             None if self.range == Some(RangeId::SYSTEM) => write!(f, ": is created again"),
             None => write!(f, ": no copy is left, so ALL ROWS ARE LOST"),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_range_placement::Span;
+
+    use super::*;
+
+    #[test]
+    fn the_summary_names_what_has_no_copy_left() {
+        let summary = |survivor| {
+            let keys = SpanName { tables: vec!["t".into()], ..SpanName::raw(&Span::all()) };
+            let losses = vec![NamedLoss { range: None, keys, has_first_key: true, survivor }];
+            Report { lost: vec![NodeNumber(2)], losses, is_interrupted: false }.to_string()
+        };
+        assert!(summary(None).contains("Will lose rows of any age: t\nWithout the catalog"));
+        assert!(summary(Some(NodeNumber(1))).contains("May lose writes: t\nA transaction"));
     }
 }

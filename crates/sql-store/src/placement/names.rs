@@ -67,7 +67,9 @@ impl<'a> KeyNames<'a> {
 
     /// The empty span stands for the system range.
     pub fn span(&self, span: &Span) -> SpanName {
-        let own = Self::own_data(span).map(Into::into).into_iter();
+        let is_unknown = !self.catalog.is_loaded() && span.overlaps(&keys::all_data());
+        let unknown = is_unknown.then_some("tables that only another node can name");
+        let own = Self::own_data(span).into_iter().chain(unknown).map(Into::into);
         let contents = own.chain(self.relations(span).map(|it| self.full_name(it))).collect();
         let name = |key| if span.is_empty() { "/system".to_owned() } else { self.key(key) };
         SpanName { contents, start_key: name(&span.start), end_key: name(&span.end) }

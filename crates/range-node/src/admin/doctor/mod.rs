@@ -12,6 +12,7 @@ use quorate_range_cluster::Node;
 use quorate_range_placement::{NodeNumber, NodeRecord, Survey};
 use serde::{Deserialize, Serialize};
 
+pub(crate) use self::ranges::safe_to_stop;
 use super::client::{Client, say};
 use super::flags::{DoctorFlags, Format};
 use super::words::{counted, listed, size};
@@ -32,6 +33,8 @@ pub(crate) struct SelfReport {
     certificates: BTreeMap<String, i64>,
     /// The nodes that it reaches only through a third one.
     relayed: Vec<NodeNumber>,
+    /// It has met damage, and has not been replaced yet.
+    is_damaged: bool,
     recent_healings: usize,
     /// The directories with the damaged data of its predecessors.
     aside: Vec<String>,
@@ -71,6 +74,15 @@ struct Finding {
     remedy: String,
 }
 
+impl Facts<'_> {
+    fn damaged(&self) -> Vec<NodeNumber> {
+        let visits = self.visits.iter();
+        let damaged =
+            visits.filter(|(_, visit)| visit.as_ref().is_ok_and(|it| it.report.is_damaged));
+        damaged.map(|(&node, _)| node).collect()
+    }
+}
+
 impl Finding {
     fn failure(problem: String, remedy: impl Into<String>) -> Self {
         Self { is_failure: true, problem, remedy: remedy.into() }
@@ -99,6 +111,7 @@ impl SelfReport {
             unix_ms: unix_ms(),
             certificates: certificates.collect(),
             relayed: relayed.map(|(node, _)| node).collect(),
+            is_damaged: state.file.successor.is_some(),
             recent_healings: state.file.recent_healings(unix_ms()),
             aside: aside.filter(|it| it.exists()).map(|it| it.display().to_string()).collect(),
         }
@@ -141,7 +154,7 @@ fn examine(facts: &Facts<'_>, stopping: &[NodeNumber]) -> Diagnosis {
         counted(ranges.len(), "range"),
         size(ranges.iter().map(|range| range.bytes).sum())
     );
-    Diagnosis { summary, findings, safe_to_stop: ranges::safe_to_stop(&facts.survey) }
+    Diagnosis { summary, findings, safe_to_stop: safe_to_stop(&facts.survey, &facts.damaged()) }
 }
 
 pub(crate) async fn run(flags: &DoctorFlags) -> Result<(), NodeError> {

@@ -50,7 +50,10 @@ fn silence(facts: &Facts<'_>, record: &NodeRecord, name: &str) -> Finding {
     let remedy = format!(
         "start it, or repair the network. If it is gone for good, run `quorate sql {command}`"
     );
-    Finding::failure(format!("{name} does not answer: {cause}"), remedy)
+    // A node whose replicas were all replaced must not block a rolling restart.
+    let is_failure =
+        facts.survey.ranges.iter().any(|it| it.descriptor.replica_on(record.number).is_some());
+    Finding { is_failure, problem: format!("{name} does not answer: {cause}"), remedy }
 }
 
 fn condition(record: &NodeRecord, report: &NodeReport, name: &str) -> Vec<Finding> {
@@ -81,6 +84,12 @@ fn process(report: &SelfReport, name: &str) -> Vec<Finding> {
         let peers = listed("node", &report.relayed);
         let problem = format!("{name} reaches {peers} only through another node");
         findings.push(Finding::warning(problem, "check the network and the certificates"));
+    }
+    if report.is_damaged && report.closed.is_empty() {
+        findings.push(Finding::failure(
+            format!("{name} has damaged data, and serves only because some range needs it"),
+            "start the missing nodes, and stop none. The node then replaces its data by itself",
+        ));
     }
     if report.recent_healings > 0 {
         let times = counted(report.recent_healings, "time");

@@ -85,7 +85,7 @@ fn copies(facts: &Facts<'_>) -> Vec<Finding> {
     let blocked = BTreeSet::from_iter(obstacles.iter().map(|obstacle| obstacle.range));
     let causes = words::by_cause(*guest, survey, obstacles.iter()).into_iter();
     let mut findings = Vec::from_iter(causes.map(|(cause, ranges)| {
-        Finding::warning(format!("cannot place the replicas of {ranges}"), cause)
+        Finding::warning(format!("cannot follow the rule of {ranges}"), cause)
     }));
     let with_health = |health: Health| {
         select(facts, |it| {
@@ -136,7 +136,7 @@ fn zones(facts: &Facts<'_>) -> Vec<Finding> {
         })?;
         Some(Finding::warning(
             format!("the loss of zone {zone} would stop {ranges}"),
-            "run nodes in at least three zones, and keep at least three replicas",
+            "run nodes in at least three zones, permit them in `zones`, and keep three replicas",
         ))
     });
     findings.collect()
@@ -149,13 +149,13 @@ fn unsteady(survey: &Survey) -> Vec<NodeNumber> {
     survey.nodes.keys().copied().filter(|&node| is_unsteady(node)).collect()
 }
 
-pub(super) fn safe_to_stop(survey: &Survey) -> Vec<NodeNumber> {
+pub(crate) fn safe_to_stop(survey: &Survey, damaged: &[NodeNumber]) -> Vec<NodeNumber> {
     let unsteady = unsteady(survey);
     let mut safe =
         BTreeSet::from_iter(survey.nodes.keys().filter(|it| survey.report(**it).is_some()));
     for range in survey.ranges.iter().map(|range| &range.descriptor) {
         for node in range.voters() {
-            if !has_quorum_without(survey, range, &[&unsteady[..], &[node]].concat()) {
+            if !has_quorum_without(survey, range, &[&unsteady, damaged, &[node]].concat()) {
                 safe.remove(&node);
             }
         }
@@ -164,7 +164,7 @@ pub(super) fn safe_to_stop(survey: &Survey) -> Vec<NodeNumber> {
 }
 
 pub(super) fn stop(facts: &Facts<'_>, nodes: &[NodeNumber]) -> Option<Finding> {
-    let gone = [&unsteady(&facts.survey), nodes].concat();
+    let gone = [nodes, &unsteady(&facts.survey), &facts.damaged()].concat();
     let ranges = select(facts, |RangeReport { descriptor, .. }| {
         descriptor.voters().any(|it| nodes.contains(&it)) && needs(&facts.survey, descriptor, &gone)
     })?;

@@ -87,7 +87,7 @@ fn problems_of_ranges_name_their_tables() {
     finds("WARNING: too few copies of ranges 1, 2", |it| it.silence(&[2]));
     finds("WARNING: no leader for range 2 (t)", |it| it.survey.ranges[1].leader = None);
     finds("range 2 (t) differ", |it| it.survey.ranges[1].is_divergent = true);
-    finds("cannot place the replicas of range", |it| {
+    finds("cannot follow the rule of range", |it| {
         Arc::make_mut(&mut it.survey.policy).default.replicas = 5;
     });
     finds("the loss of zone z1 would stop ranges 1, 2", |it| {
@@ -102,6 +102,7 @@ fn problems_of_ranges_name_their_tables() {
 #[test]
 fn a_stop_is_unsafe_while_another_node_is_away_or_behind() {
     finds("one at a time: no node", |it| it.silence(&[2]));
+    finds("one at a time: node 2", |it| it.visit().report.is_damaged = true);
     finds("one at a time: node 2", |it| it.second().is_draining = true);
     finds("FAILURE: a stop of node 1 would stop", |it| it.second().is_catching_up = true);
 }
@@ -109,6 +110,10 @@ fn a_stop_is_unsafe_while_another_node_is_away_or_behind() {
 #[test]
 fn problems_of_nodes_name_the_node() {
     finds("FAILURE: node 2 (n:2) does not answer", |it| it.silence(&[2]));
+    finds("WARNING: node 2 (n:2) does not answer", |it| {
+        it.silence(&[2]);
+        it.survey.ranges.clear();
+    });
     finds("FAILURE: the disk of node 2 (n:2) is full", |it| it.second().is_disk_full = true);
     finds("it has room for 9 MiB", |it| it.second().room_bytes = Some(9 << 20));
     finds("on nodes 1, 3; 9.0 on node 2", |it| it.second().version = "9.0".into());
