@@ -9,6 +9,7 @@ use quorate_replica::{Event, HostConfig, Replica};
 use quorate_wal::shared::GroupLog;
 
 use super::barriers::{BarrierNumber, Barriers};
+use super::membership::Handover;
 use super::node_of;
 use super::repairs::Damage;
 use crate::command::Outcome;
@@ -45,6 +46,7 @@ pub(super) struct Group {
     pub(super) commit_seen: LogIndex,
     /// This leader has proposed a split or a step of a merge up to here, and has not applied it.
     pub(super) reshaping_until: Option<LogIndex>,
+    pub(super) handover: Option<Handover>,
     /// The node that this leader has asked to take over.
     pub(super) successor: Option<NodeNumber>,
     /// While a snapshot is installed, the entries that follow it. Raft itself holds them back only if
@@ -90,6 +92,7 @@ impl Group {
             commit_written: commit,
             commit_seen: commit,
             reshaping_until: None,
+            handover: None,
             successor: None,
             after_installation: None,
             barriers: Barriers::default(),

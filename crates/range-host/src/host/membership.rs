@@ -1,6 +1,8 @@
 //! Changes the replicas and the leader of a range.
 
-use quorate_raft::{ConfigurationChange, Member, MemberChange, NodeId, ProgressState};
+use quorate_raft::{
+    ConfigurationChange, Member, MemberChange, Millis, NodeId, ProgressState, Term,
+};
 use quorate_range_placement::{MergeRole, NodeNumber, RangeId, ReplicaId};
 use quorate_replica::Event;
 
@@ -8,6 +10,16 @@ use super::group::Group;
 use super::{Host, node_of};
 use crate::command::Outcome;
 use crate::request::{Change, Refusal, Reply};
+
+/// Milliseconds for which a leader that is to leave keeps a leadership that has come back to it.
+const RETURNED_MS: u64 = 2000;
+
+/// The last time that a replica gave up its leadership in order to leave.
+#[derive(Clone, Copy)]
+pub(super) struct Handover {
+    term: Term,
+    at: Millis,
+}
 
 impl Host {
     pub(super) fn transfer(&mut self, range: RangeId, to: Option<NodeNumber>) {
@@ -46,7 +58,10 @@ impl Host {
         };
         if steps.contains(&MemberChange::Remove { id: group.node().id() }) {
             self.outputs.refusals.push((reply, Refusal::Busy));
-            return self.transfer(range, None);
+            if group.begins_handover(self.now) {
+                self.transfer(range, None);
+            }
+            return;
         }
         let change =
             ConfigurationChange { expected: Some(configuration), steps, always_joint: false };
@@ -55,6 +70,18 @@ impl Host {
 }
 
 impl Group {
+    /// An old and a new planner can each try to remove the other's leader. Without a pause, the
+    /// leadership would pass back and forth, and neither move would end.
+    fn begins_handover(&mut self, now: Millis) -> bool {
+        let term = self.node().term();
+        let has_returned =
+            self.handover.is_some_and(|it| it.term < term && now.since(it.at) < RETURNED_MS);
+        if !has_returned {
+            self.handover = Some(Handover { term, at: now });
+        }
+        !has_returned
+    }
+
     /// Applying cannot refuse a configuration. So none may follow the start of a merge in the log,
     /// or a node could lose its right half before it has merged it.
     fn may_change(&self) -> bool {

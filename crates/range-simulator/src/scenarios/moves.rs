@@ -177,3 +177,23 @@ fn a_removed_replica_first_applies_the_split_that_it_acknowledged() -> Checked {
     assert_eq!(scene.status(N3).host.snapshots, 0);
     Ok(())
 }
+
+#[test]
+fn rival_moves_do_not_pass_the_leadership_back_and_forth() -> Checked {
+    [800, 910].into_iter().try_for_each(rival_moves)
+}
+
+fn rival_moves(wait_ms: u64) -> Checked {
+    let mut scene = Scene::new(4)?;
+    scene.execute(FIRST, removal(N3))?;
+    // Both moves wait for their learner, until they poll seldom and in turns.
+    scene.stall(N4, Lane::Files, LONG);
+    let first = scene.begin(FIRST, swap(N1, N4));
+    scene.run_for(110 * MS)?;
+    let second = scene.begin(FIRST, swap(N2, N4));
+    scene.run_for(wait_ms * MS)?;
+    scene.stall(N4, Lane::Files, 0);
+    scene.run_for(1500 * MS)?;
+    assert!(!first.is_running() && !second.is_running());
+    Ok(())
+}
