@@ -270,7 +270,7 @@ async fn rebuild(mut feed: Printed, transfers: &Cell<i64>) -> BTreeMap<i64, i64>
         match (line["operation"].as_str().unwrap(), number("new", "id")) {
             ("alter", _) => return balances,
             ("commit", _) => {
-                assert_eq!((balances.len() as i64, balances.values().sum()), (ACCOUNTS, 0))
+                assert_eq!((balances.len() as i64, balances.values().sum()), (ACCOUNTS, 0));
             }
             (_, Some(id)) => {
                 let former = balances.insert(id, number("new", "balance").unwrap());
