@@ -34,10 +34,7 @@ fn index(kind: IndexKind, position: usize, order: Order) -> Index {
 }
 
 fn stored_sql() -> StoredSql {
-    use quorate_sql_schema::{
-        ColumnName, Listing, Literal, Operation, Publication, PublishedSchema, ReplicaIdentity,
-        TypeBinding,
-    };
+    use quorate_sql_schema::{ColumnName, Literal, TypeBinding};
     let (name, row) = (vec!["s".to_owned()], vec![ColumnName { id: 1, name: "a".into() }]);
     let (ty, typmod) = (Type::REGCLASS, quorate_sql_types::Typmod::NONE);
     StoredSql {
