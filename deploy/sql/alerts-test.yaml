@@ -224,3 +224,30 @@ tests:
             exp_annotations:
               summary: "A certificate of Quorate node n1 expires within 30 days"
               description: "Run `quorate cert renew`, and replace the files. A restart is not needed."
+
+  - interval: 1m
+    input_series:
+      - { series: 'quorate_sql_slot_lag_seconds{job="quorate-sql", cluster="main", instance="n1"}', values: "25x19 26x20" }
+      - { series: 'quorate_sql_slot_lag_max_seconds{job="quorate-sql", cluster="main", instance="n1"}', values: "100x40" }
+    alert_rule_test:
+      - { alertname: QuorateSqlSlotBehind, eval_time: 24m, exp_alerts: [] }
+      - alertname: QuorateSqlSlotBehind
+        eval_time: 25m
+        exp_alerts:
+          - exp_labels: { cluster: main, job: quorate-sql, severity: warning }
+            exp_annotations:
+              summary: "A replication slot of Quorate is far behind"
+              description: "It keeps old versions of all tables. Find it in pg_replication_slots, and start its consumer or drop it."
+
+  - interval: 1m
+    input_series:
+      - { series: 'quorate_sql_slots_lost{job="quorate-sql", cluster="main", instance="n1"}', values: "0x19 1x20" }
+    alert_rule_test:
+      - { alertname: QuorateSqlSlotLost, eval_time: 24m, exp_alerts: [] }
+      - alertname: QuorateSqlSlotLost
+        eval_time: 25m
+        exp_alerts:
+          - exp_labels: { cluster: main, job: quorate-sql, severity: critical }
+            exp_annotations:
+              summary: "A replication slot of Quorate is invalid"
+              description: "Drop it, and start its consumer again with a new copy of the tables."

@@ -112,6 +112,22 @@ groups:
           summary: "The disk of Quorate node {{ $labels.instance }} is full"
           description: "Its ranges refuse new data. Enlarge the disk, or add a node."
 
+      - alert: QuorateSqlSlotBehind
+        expr: max by (job, cluster) (quorate_sql_slot_lag_seconds > quorate_sql_slot_lag_max_seconds / 4)
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "A replication slot of Quorate is far behind"
+          description: "It keeps old versions of all tables. Find it in pg_replication_slots, and start its consumer or drop it."
+
+      - alert: QuorateSqlSlotLost
+        expr: max by (job, cluster) (quorate_sql_slots_lost > 0)
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "A replication slot of Quorate is invalid"
+          description: "Drop it, and start its consumer again with a new copy of the tables."
+
       - alert: QuorateSqlSessionsRunOut
         expr: quorate_sql_sessions > 0.9 * quorate_sql_sessions_max
         for: 5m

@@ -70,6 +70,7 @@ Usage: cargo xtask COMMAND
   ranges [--rounds N]        check transactions on real nodes under N faults, and memory under large loads
   sql-tools                  run psql and pgbench on three nodes, also through kills and splits
   sql-drivers                run a program with each of five drivers for PostgreSQL
+  sql-replication            replicate to the PostgreSQL 18 in PATH, and to Debezium
   sql-dumps                  move a database from the PostgreSQL 18 in PATH to Quorate, and back
   sql-compare [--help]       compare generated queries with the PostgreSQL 18 in PATH
   versus-postgres [--help]   measure three nodes beside PostgreSQL with two standbys
@@ -154,6 +155,7 @@ fn execute(name: &str, options: &[&str]) -> Option<Result<()>> {
         ("sql-tools", []) => sql::tools(Profile::Release),
         ("sql-drivers", []) => sql::drivers(),
         ("sql-dumps", []) => sql::dumps(),
+        ("sql-replication", []) => sql::replication(),
         ("sql-compare", _) => sql::program("quorate-sql-compare", "release", options),
         ("versus-postgres", _) => sql::program("quorate-sql-versus", "dist", options),
         ("mutants", ["--check"]) => mutants::check(Finder::Simulator),

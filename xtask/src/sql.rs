@@ -17,6 +17,11 @@ pub(crate) fn drivers() -> Result<()> {
     ignored_tests(Profile::Debug, "drivers::", &[])
 }
 
+/// Replicates to PostgreSQL and to Debezium.
+pub(crate) fn replication() -> Result<()> {
+    ignored_tests(Profile::Debug, "replication::", &[])
+}
+
 /// Moves a database from PostgreSQL and back.
 pub(crate) fn dumps() -> Result<()> {
     ignored_tests(Profile::Debug, "dumps::", &[])

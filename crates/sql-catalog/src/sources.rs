@@ -36,8 +36,8 @@ const EMPTY: &str = "pg_amop pg_amproc pg_conversion pg_event_trigger \
     pg_foreign_data_wrapper pg_foreign_server pg_foreign_table pg_inherits pg_largeobject \
     pg_largeobject_metadata pg_parameter_acl \
     pg_partitioned_table pg_policies pg_policy pg_prepared_xacts pg_range \
-    pg_replication_origin pg_replication_origin_status pg_replication_slots pg_rules pg_seclabel \
-    pg_seclabels pg_shseclabel pg_stat_replication pg_stat_subscription pg_stat_user_functions \
+    pg_replication_origin pg_replication_origin_status pg_rules pg_seclabel \
+    pg_seclabels pg_shseclabel pg_stat_subscription pg_stat_user_functions \
     pg_stat_wal_receiver pg_statistic pg_statistic_ext pg_statistic_ext_data pg_stats pg_stats_ext \
     pg_subscription pg_subscription_rel pg_transform pg_trigger pg_ts_config pg_ts_config_map \
     pg_ts_dict pg_ts_parser pg_ts_template pg_user_mapping pg_user_mappings \

@@ -280,6 +280,15 @@ impl Guest for SqlPort {
         };
         page.gauge("work_bytes", "Memory of sorts, joins and aggregates", service.work_bytes());
         add_feed_metrics(&service, page);
+        let slots = service.store().slot_figures();
+        for (name, help, value) in [
+            ("slots", "Replication slots", slots.count as u64),
+            ("slots_lost", "Invalid replication slots", slots.lost as u64),
+            ("slot_lag_seconds", "History that the slowest valid slot holds", slots.lag_s),
+            ("slot_lag_max_seconds", "The value of quorate.slot_max_lag", slots.lag_max_s),
+        ] {
+            page.gauge(name, &format!("{help}; 0 unless the node leads the system range"), value);
+        }
         let counters = &service.counters;
         for (name, help, counter) in [
             ("statements", "Statements that were run", &counters.statements),

@@ -80,6 +80,41 @@ impl Connection {
         Ok(())
     }
 
+    /// A busy consumer still reports its positions, so reading must not wait for writing.
+    async fn exchange(&mut self) -> Result<Option<Bytes>> {
+        let (mut reader, mut writer) = tokio::io::split(&mut self.stream);
+        let (input, queue) = (&mut self.input, &mut self.output.0);
+        let received = async {
+            loop {
+                match input.next()? {
+                    Some(Incoming::CopyData(data)) => return Ok(Some(data)),
+                    Some(Incoming::CopyDone) => return Ok(None),
+                    Some(Incoming::Terminate) => break,
+                    Some(Incoming::Flush | Incoming::Request(Request::Sync)) => continue,
+                    None if input.buffer.len() < SMALL_BYTES_MAX => {
+                        input.buffer.reserve(READ_BYTES_MIN)
+                    }
+                    _ => return Err(violation("unexpected message during replication")),
+                }
+                if reader.read_buf(&mut input.buffer).await.map_err(lost)? == 0 {
+                    break;
+                }
+            }
+            Err(lost("the client has closed it"))
+        };
+        let sent = async {
+            let had_queue = !queue.is_empty();
+            writer.write_all_buf(queue).await.map_err(lost)?;
+            writer.flush().await.map_err(lost)?;
+            if had_queue { Ok(Some(Bytes::new())) } else { std::future::pending().await }
+        };
+        tokio::select! {
+            biased;
+            data = received => data,
+            nothing = sent => nothing,
+        }
+    }
+
     pub(crate) async fn write_queue(&mut self) -> Result<()> {
         let is_oversized = self.output.0.len() > 2 * OUTPUT_BYTES_MAX;
         self.stream.write_all_buf(&mut self.output.0).await.map_err(lost)?;
@@ -113,6 +148,10 @@ impl Client for Connection {
             }
             std::future::pending().await
         })
+    }
+
+    fn copy_both(&mut self) -> Pending<'_, Option<Bytes>> {
+        Box::pin(self.exchange())
     }
 
     fn copy_data(&mut self) -> Pending<'_, Option<Bytes>> {

@@ -2,7 +2,7 @@
 
 use bytes::{BufMut as _, BytesMut};
 use pgwire::messages::Message;
-use pgwire::messages::copy::{CopyDone, CopyInResponse, CopyOutResponse};
+use pgwire::messages::copy::{CopyBothResponse, CopyDone, CopyInResponse, CopyOutResponse};
 use pgwire::messages::data::{FieldDescription, NoData, ParameterDescription, RowDescription};
 use pgwire::messages::extendedquery::{
     BindComplete, CloseComplete, ParseComplete, PortalSuspended,
@@ -55,6 +55,7 @@ impl Output {
                     vec![format as i16; count],
                 ));
             }
+            Response::CopyBoth => self.push(&CopyBothResponse::new(0, 0, Vec::new())),
             Response::CopyData(data) => self.frame(b'd', &[data]),
             Response::CopyDone => self.push(&CopyDone::new()),
             Response::Notice(notice) => {

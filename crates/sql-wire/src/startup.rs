@@ -108,10 +108,15 @@ pub(crate) fn decode(packet: BytesMut, output: &mut Output) -> Result<Wish> {
             "no user name specified",
         ));
     };
-    if take("replication").is_some_and(|value| parse_bool(&value) != Some(false)) {
-        return Err(SqlError::unsupported("a replication connection"));
-    }
     let mut login = Login::new(truncate_name(&user));
+    match take("replication").as_deref() {
+        Some("database") => login.is_for_replication = true,
+        Some(other) if parse_bool(other) != Some(false) => {
+            return Err(SqlError::unsupported("physical replication")
+                .with_hint("Logical replication connects with replication=database."));
+        }
+        _ => {}
+    }
     login.database = truncate_name(&take("database").unwrap_or(user)).into();
     login.settings = settings_in(&take("options").unwrap_or_default())?;
     login.settings.extend(parameters);

@@ -12,7 +12,7 @@ use quorate_sql_plan::ResultColumn;
 use quorate_sql_schema::{
     Catalog, Pending, Rights, Role, Row, SearchPath, Storage, StorageId, VirtualScan,
 };
-use quorate_sql_store::{Connection, SessionReport};
+use quorate_sql_store::{Connection, SLOTS_MAX, SessionReport, Slots};
 use quorate_sql_types::{
     EnumLabel, FormatContext, FormatSettings, Notice, Oid, Result, SqlError, Timestamp, Type,
     Value, binary, check_size, text,
@@ -27,6 +27,9 @@ pub(crate) struct Environment {
     pub(crate) service: Arc<Service>,
     pub(crate) login: Login,
     pub(crate) connection: Connection,
+    pub(crate) slots: Slots,
+    /// The result of `pg_current_xact_id` in this transaction.
+    pub(crate) drawn_id: Option<i64>,
     pub(crate) interrupt: Arc<Interrupt>,
     pub(crate) channels: Channels,
     /// The role that has logged in.
@@ -67,12 +70,16 @@ impl Environment {
     ) -> Self {
         let fixed = [
             ("max_connections", service.limits.connections_max.to_string()),
+            ("max_replication_slots", SLOTS_MAX.to_string()),
+            ("max_wal_senders", SLOTS_MAX.to_string()),
             ("quorate.node_id", service.store.node().process().node.to_string()),
         ];
         let settings = Settings::new(Values::new(role.into(), fixed));
         let mut environment = Self {
             service: Arc::clone(service),
             authenticated: role.oid,
+            slots: Slots::new(&service.store, &connection),
+            drawn_id: None,
             step: StepState::default(),
             sequences: SequenceValues::default(),
             seeded_random: None,

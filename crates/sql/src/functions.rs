@@ -57,6 +57,11 @@ impl Environment {
                 Value::TimestampTz(self.service.now())
             }
             "pg_stat_statements_reset" => return Err(denied("to reset statistics", "SUPERUSER")),
+            _ if name.contains("replication_slot") => self.slot_function(name, arguments).await?,
+            _ if name.starts_with("pg_current_wal") => {
+                Value::Lsn(self.slots.current_position().await?.0)
+            }
+            "pg_current_xact_id" | "txid_current" => self.transaction_id().await?,
             "pg_sequence_last_value" => self.last_value(oid(0), storage).await?,
             "pg_get_sequence_data" => {
                 let row = self.sequence_row(oid(0), Privileges::SELECT, storage).await?;

@@ -16,6 +16,7 @@ mod reads;
 mod service;
 mod session;
 mod settings;
+mod slots;
 mod views;
 
 pub use answer::Answer;

@@ -123,6 +123,8 @@ pub enum Response<'a> {
     CopyIn(Format, usize),
     /// Rows with this many columns follow.
     CopyOut(Format, usize),
+    /// Both sides now send `CopyData`.
+    CopyBoth,
     /// A row of COPY.
     CopyData(&'a [u8]),
     /// The end of those rows.
@@ -173,6 +175,12 @@ pub trait Client: Send {
 
     /// The next bytes for COPY FROM, or `None` at their end.
     fn copy_data(&mut self) -> Pending<'_, Option<Bytes>>;
+
+    /// Like `copy_data`, but it also reads while the client does not take the queue. Returns no bytes
+    /// once it has sent a queue.
+    fn copy_both(&mut self) -> Pending<'_, Option<Bytes>> {
+        Box::pin(async { Err(SqlError::unsupported("replication without a connection")) })
+    }
 }
 
 /// Awaits the next row of a feed. If that takes time, the client first gets the earlier rows, and the

@@ -129,3 +129,10 @@ ALTER DEFAULT PRIVILEGES FOR ROLE shop_owner IN SCHEMA stock GRANT SELECT ON TAB
 SET ROLE shop_app;
 GRANT INSERT ON "order" TO shop_owner;
 RESET ROLE;
+
+CREATE TABLE outbox (id int NOT NULL UNIQUE, topic text, body jsonb);
+ALTER TABLE outbox REPLICA IDENTITY USING INDEX outbox_id_key;
+CREATE PUBLICATION mail FOR TABLE outbox (id, body) WHERE (topic = 'mail') WITH (publish = 'insert');
+CREATE PUBLICATION audit FOR TABLES IN SCHEMA "Audit Trail";
+CREATE PUBLICATION everything FOR ALL TABLES WITH (publish = 'truncate', publish_generated_columns = stored);
+COMMENT ON PUBLICATION mail IS 'For the mailer';

@@ -14,7 +14,8 @@ const SHOP: &str = include_str!("../dumps/shop.sql");
 /// Without a fixed key, each dump has a random line.
 const PLAIN: &str = "pg_dump --restrict-key=k";
 const ONLY_ROLES: &str = "pg_dumpall --restrict-key=k --roles-only";
-const LISTS: &str = r"\l \dn+ \dt \dt stock.* \di \dv \ds \du+ \drg \drds \dp \ddp \dT+ \d stock.*";
+const LISTS: &str =
+    r"\l \dn+ \dt \dt stock.* \di \dv \ds \du+ \drg \drds \dp \ddp \dT+ \dRp \dRp+ \d stock.*";
 /// Returns a command for each table, view and sequence.
 const DESCRIBE_EACH: &str = r"\t \a \\ SELECT '\d+ ' || oid::regclass FROM pg_class
     WHERE relkind IN ('r', 'v', 'S') AND oid >= 16384";

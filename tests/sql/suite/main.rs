@@ -1,5 +1,5 @@
 //! Tests of real nodes. The ignored ones need other projects' programs: `cargo xtask sql-tools`,
-//! `sql-drivers` and `sql-dumps` run them.
+//! `sql-drivers`, `sql-replication` and `sql-dumps` run them.
 
 mod access;
 mod commands;
@@ -12,6 +12,7 @@ mod logic;
 mod operations;
 mod placement;
 mod reads;
+mod replication;
 mod resources;
 #[cfg(target_os = "linux")]
 mod scale;

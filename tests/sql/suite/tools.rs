@@ -1,4 +1,4 @@
-//! Unmodified psql and pgbench, of version 15 or later.
+//! Unmodified psql, pgbench and pg_recvlogical, of version 15 or later.
 
 use futures_util::future::join_all;
 use quorate_fuzz::number;
@@ -48,6 +48,29 @@ async fn a_certificate_admits_only_the_user_that_it_names() {
         login.arg("SELECT current_user").current_dir(files);
         assert_eq!(testkit::process::run(login).await.stdout, expected);
     }
+}
+
+#[tokio::test]
+#[ignore = "needs pg_recvlogical"]
+async fn pg_recvlogical_continues_where_it_has_stopped() {
+    let cluster = start(1, &[]).await;
+    let session = &mut cluster.connect(0).await;
+    let program = format!("pg_recvlogical -n -S s -d {}", url(cluster.nodes[0].port));
+    rows(session, "CREATE TABLE t (note text); CREATE PUBLICATION p FOR TABLE t").await;
+    output(command(&format!("{program} --create-slot -P pgoutput"))).await;
+    let mut ends = Vec::new();
+    for note in ["first", "second"] {
+        rows(session, &format!("INSERT INTO t VALUES ('{note}')")).await;
+        ends.extend(rows(session, "SELECT pg_current_wal_lsn()").await);
+    }
+    for (end, expected) in ends.iter().zip([[1, 0], [0, 1]]) {
+        let options = "--start -f - -o proto_version=1 -o publication_names=p";
+        let received = output(command(&format!("{program} {options} -E {end}"))).await;
+        assert_eq!(["first", "second"].map(|it| received.matches(it).count()), expected);
+        let busy = "SELECT active FROM pg_replication_slots";
+        eventually("a free slot", async || rows(session, busy).await == ["f"]).await;
+    }
+    output(command(&format!("{program} --drop-slot"))).await;
 }
 
 /// Returns the number of transactions. None may fail.

@@ -28,6 +28,8 @@ pub struct Login {
     pub server: Option<SocketAddr>,
     /// With this, [`Service::cancel`] ends its statement.
     pub cancel_hash: Option<[u8; 32]>,
+    /// Whether it has asked for a replication connection.
+    pub is_for_replication: bool,
 }
 
 impl Login {
@@ -39,8 +41,8 @@ impl Login {
 
 impl Session {
     /// # Errors
-    /// 28000 if the user may not log in, 3D000 for an unknown database, 42501 without CONNECT, 53300
-    /// beyond the role's limit, and the errors of SET.
+    /// 28000 if the user may not log in, 3D000 for an unknown database, 42501 without CONNECT or
+    /// REPLICATION, 53300 beyond the role's limit, and the errors of SET.
     pub async fn open(service: &Arc<Service>, mut login: Login) -> Result<Self> {
         let catalog = service.catalog_for(&login).await?;
         let Some(role) = catalog.role_named(&login.user).filter(|role| role.can_login) else {
@@ -52,6 +54,9 @@ impl Session {
         let environment = &mut session.environment;
         environment.rights().require(environment.path.database, Privileges::CONNECT)?;
         environment.apply_login(&requested)?;
+        if environment.login.is_for_replication {
+            environment.require_replication(&catalog)?;
+        }
         Ok(session)
     }
 

@@ -4,6 +4,7 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use quorate_sql_exec::yield_now;
+use quorate_sql_replication::Command;
 use quorate_sql_types::{Result, SqlError};
 
 use super::statement::{Invocation, Outcome, Place};
@@ -75,6 +76,11 @@ impl Session {
     async fn simple_query(&mut self, text: String, client: &mut dyn Client) -> Result<()> {
         self.statements.remove("");
         self.portals.remove("");
+        if self.is_for_replication()
+            && let Some(command) = Command::parse(&text)?
+        {
+            return Box::pin(self.answer_command(&text, command, client)).await;
+        }
         let key = Key::of(&text, &None, &self.environment.path);
         if let Some(source) =
             key.and_then(|key| self.environment.service.cache.get(key, &text, &None))

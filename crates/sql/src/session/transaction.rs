@@ -49,6 +49,7 @@ impl Session {
     pub(super) fn enter_transaction(&mut self) -> &mut Block {
         if self.block.is_none() {
             self.environment.format.now = self.environment.statement_time;
+            self.environment.drawn_id = None;
             let (began, before) = (self.environment.service.platform.clock(), self.mark());
             self.block = Some(Block { began, statements: 0, before, savepoints: Vec::new() });
         }

@@ -37,6 +37,7 @@ pub(crate) struct Timeouts {
     pub(crate) transaction: Option<u64>,
     pub(crate) idle_in_transaction: Option<u64>,
     pub(crate) idle: Option<u64>,
+    pub(crate) silent_consumer: Option<u64>,
 }
 
 /// The characteristics of a transaction.
@@ -91,7 +92,7 @@ impl Values {
             identity,
             format: FormatSettings::default(),
             search_path: vec!["$user".into(), "public".into()],
-            timeouts: Timeouts::default(),
+            timeouts: Timeouts { silent_consumer: Some(60_000), ..Timeouts::default() },
             work_bytes: 4 << 20,
             default_modes: Modes::default(),
             staleness_ms: None,
@@ -144,6 +145,7 @@ impl Values {
                 self.read_at =
                     Some(Timestamp(text.parse().map_err(|_| definition.invalid(&text))?));
             }
+            "wal_sender_timeout" => self.timeouts.silent_consumer = timeout(),
             "work_mem" => self.work_bytes = (definition.number(&text)? as usize) << 10,
             "extra_float_digits" => {
                 self.format.extra_float_digits = definition.number(&text)? as i32;

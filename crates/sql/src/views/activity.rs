@@ -59,7 +59,7 @@ impl Environment {
             state = activity.state.name(),
             query_id = activity.fingerprint,
             query = &activity.query,
-            backend_type = "client backend",
+            backend_type = activity.stream.map_or("client backend", |_| "walsender"),
         );
     }
 

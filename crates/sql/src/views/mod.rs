@@ -59,6 +59,8 @@ impl Environment {
             }
             "pg_sequences" => self.sequence_rows(scan, storage).await,
             "pg_stat_activity" => Ok(self.activity_rows(Sink::new(scan)).await),
+            "pg_replication_slots" => self.slot_rows(Sink::new(scan)).await,
+            "pg_stat_replication" => self.stream_rows(Sink::new(scan)).await,
             "pg_locks" => Ok(self.lock_rows(Sink::new(scan)).await),
             "pg_stat_statements" => Ok(self.statement_rows(Sink::new(scan)).await),
             _ => self.view().rows(scan),

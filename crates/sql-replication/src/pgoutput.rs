@@ -1,0 +1,253 @@
+//! Encodes changes as `pgoutput` does.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::BufMut as _;
+use quorate_range_placement::Timestamp;
+use quorate_sql_schema::{Catalog, Operation, Table};
+use quorate_sql_store::{Lsn, PlainFormat};
+use quorate_sql_types::{
+    self as types, FormatSettings, Oid, Result, Value, binary, check_size, text,
+};
+
+use crate::position::transaction_id;
+use crate::selection::{Choice, Selection};
+use crate::spool::Spool;
+
+const NO_FLAGS: u8 = 0;
+const RELATION: u8 = b'R';
+const TYPE: u8 = b'Y';
+/// The kinds of tuples.
+const NEW_ROW: u8 = b'N';
+const OLD_ROW: u8 = b'O';
+const OLD_KEY: u8 = b'K';
+
+pub(crate) struct Encoder {
+    selection: Selection,
+    is_binary: bool,
+    format: FormatSettings,
+    catalog: Arc<Catalog>,
+    /// For that catalog.
+    choices: BTreeMap<Oid, Arc<Choice>>,
+    /// The last description that the consumer has received of each table.
+    described: BTreeMap<Oid, Description>,
+    /// One message names them all, since they may reference each other.
+    truncated: Vec<Oid>,
+    /// The messages of the transaction, without descriptions.
+    change_count: u64,
+    pub(crate) spool: Spool,
+}
+
+struct Description {
+    message: Vec<u8>,
+    is_current: bool,
+}
+
+impl Encoder {
+    pub(crate) fn new(
+        selection: Selection,
+        is_binary: bool,
+        format: FormatSettings,
+        spool: Spool,
+    ) -> Self {
+        let (catalog, choices, described, truncated) = Default::default();
+        Self {
+            selection,
+            is_binary,
+            format,
+            catalog,
+            choices,
+            described,
+            truncated,
+            change_count: 0,
+            spool,
+        }
+    }
+
+    pub(crate) fn begin(&mut self, catalog: Arc<Catalog>) {
+        if !Arc::ptr_eq(&self.catalog, &catalog) {
+            self.choices.clear();
+            self.described.retain(|oid, _| catalog.table(*oid).is_some());
+            self.described.values_mut().for_each(|it| it.is_current = false);
+            self.catalog = catalog;
+        }
+    }
+
+    /// Returns the number of changes in the spool.
+    pub(crate) fn end(&mut self) -> Result<u64> {
+        self.push_truncation().map(|()| std::mem::take(&mut self.change_count))
+    }
+
+    pub(crate) fn truncate(&mut self, table: &Table) -> Result<()> {
+        let choice = self.choice(table)?;
+        if choice.has(Operation::Truncate) {
+            self.describe(table, &choice)?;
+            self.truncated.push(table.oid);
+        }
+        Ok(())
+    }
+
+    pub(crate) fn change(
+        &mut self,
+        table: &Table,
+        old: Option<&[Value]>,
+        new: Option<&[Value]>,
+    ) -> Result<()> {
+        let Some(operation) = operation_of(old, new) else { return Ok(()) };
+        // A row that enters a filter is inserted, and a row that leaves it is deleted.
+        let choice = self.choice(table)?;
+        let (old, new) = (choice.admit(operation, old)?, choice.admit(operation, new)?);
+        let mut message = vec![match operation_of(old, new) {
+            Some(Operation::Insert) => b'I',
+            Some(Operation::Update) => b'U',
+            Some(_) => b'D',
+            None => return Ok(()),
+        }];
+        message.put_u32(table.oid);
+        match (old, new, table.identity_index()) {
+            (None, ..) => {}
+            (Some(old), Some(new), Some(key))
+                if key.positions().all(|at| old[at].is_identical(&new[at])) => {}
+            (Some(old), _, key) => {
+                self.put_tuple(
+                    key.map_or(OLD_ROW, |_| OLD_KEY),
+                    table,
+                    &choice,
+                    old,
+                    &mut message,
+                )?;
+            }
+        }
+        if let Some(new) = new {
+            self.put_tuple(NEW_ROW, table, &choice, new, &mut message)?;
+        }
+        self.push_truncation()?;
+        self.describe(table, &choice)?;
+        self.change_count += 1;
+        self.spool.push(&message)
+    }
+
+    fn choice(&mut self, table: &Table) -> Result<Arc<Choice>> {
+        if let Some(known) = self.choices.get(&table.oid) {
+            return Ok(Arc::clone(known));
+        }
+        let choice = Arc::new(self.selection.choice(&self.catalog, table)?);
+        self.choices.insert(table.oid, Arc::clone(&choice));
+        Ok(choice)
+    }
+
+    fn push_truncation(&mut self) -> Result<()> {
+        if self.truncated.is_empty() {
+            return Ok(());
+        }
+        let mut message = vec![b'T'];
+        message.put_u32(self.truncated.len() as u32);
+        message.put_u8(NO_FLAGS);
+        self.truncated.drain(..).for_each(|oid| message.put_u32(oid));
+        self.change_count += 1;
+        self.spool.push(&message)
+    }
+
+    /// Consumers query the catalog after each description, so an equal one is not repeated.
+    fn describe(&mut self, table: &Table, choice: &Choice) -> Result<()> {
+        let known = self.described.get(&table.oid);
+        if known.is_some_and(|it| it.is_current) {
+            return Ok(());
+        }
+        let mut message = self.named(RELATION, table.oid, table.schema, &table.name);
+        message.put_u8(table.replica_identity.letter());
+        message.put_u16(choice.positions.len() as u16);
+        for &position in &choice.positions {
+            let column = &table.columns[position];
+            message.put_u8(table.identifies_by(position).into());
+            put_string(&column.name, &mut message);
+            message.put_u32(column.ty.oid());
+            message.put_i32(column.typmod.0);
+        }
+        if known.is_none_or(|it| it.message != message) {
+            for ty in choice.positions.iter().map(|at| table.columns[*at].ty) {
+                let Some(it) = ty.enum_oid().and_then(|oid| self.catalog.enum_type(oid)) else {
+                    continue;
+                };
+                let name = [if ty.is_array() { "_" } else { "" }, &it.name].concat();
+                self.spool.push(&self.named(TYPE, ty.oid(), it.schema, &name))?;
+            }
+            self.spool.push(&message)?;
+        }
+        self.described.insert(table.oid, Description { message, is_current: true });
+        Ok(())
+    }
+
+    fn named(&self, kind: u8, oid: Oid, schema: Oid, name: &str) -> Vec<u8> {
+        let mut message = vec![kind];
+        message.put_u32(oid);
+        put_string(self.catalog.schema(schema).map_or("", |it| &it.name), &mut message);
+        put_string(name, &mut message);
+        message
+    }
+
+    fn put_tuple(
+        &self,
+        kind: u8,
+        table: &Table,
+        choice: &Choice,
+        row: &[Value],
+        out: &mut Vec<u8>,
+    ) -> Result<()> {
+        let format = PlainFormat::with_settings(&self.catalog, self.format.clone());
+        out.put_u8(kind);
+        out.put_u16(choice.positions.len() as u16);
+        for &position in &choice.positions {
+            if row[position].is_null() || (kind == OLD_KEY && !table.identifies_by(position)) {
+                out.put_u8(b'n');
+                continue;
+            }
+            out.put_u8(if self.is_binary { b'b' } else { b't' });
+            out.put_u32(0);
+            let start = out.len();
+            let output = if self.is_binary { binary::output } else { text::output };
+            output(&row[position], table.columns[position].ty, &format, out)?;
+            check_size(out.len())?;
+            let length = (out.len() - start) as u32;
+            out[start - 4..start].copy_from_slice(&length.to_be_bytes());
+        }
+        Ok(())
+    }
+}
+
+fn operation_of(old: Option<&[Value]>, new: Option<&[Value]>) -> Option<Operation> {
+    match (old, new) {
+        (None, None) => None,
+        (None, Some(_)) => Some(Operation::Insert),
+        (Some(_), Some(_)) => Some(Operation::Update),
+        (Some(_), None) => Some(Operation::Delete),
+    }
+}
+
+fn put_string(text: &str, out: &mut Vec<u8>) {
+    out.put_slice(text.as_bytes());
+    out.put_u8(0);
+}
+
+pub(crate) fn is_description(message: &[u8]) -> bool {
+    matches!(message[0], RELATION | TYPE)
+}
+
+pub(crate) fn put_begin(at: Timestamp, out: &mut Vec<u8>) {
+    out.put_u8(b'B');
+    out.put_u64(at.0);
+    out.put_i64(commit_time(at));
+    out.put_u32(transaction_id(at));
+}
+
+pub(crate) fn put_commit(at: Timestamp, out: &mut Vec<u8>) {
+    out.put_slice(&[b'C', NO_FLAGS]);
+    out.put_u64(at.0);
+    out.put_u64(Lsn::after(at).0);
+    out.put_i64(commit_time(at));
+}
+
+fn commit_time(at: Timestamp) -> i64 {
+    types::Timestamp::from_unix_micros(at.unix_ms().cast_signed() * 1000).0
+}

@@ -1,0 +1,90 @@
+//! What a consumer's publications choose together, under the catalog of each commit.
+
+use std::collections::BTreeSet;
+
+use quorate_sql_bind::{Purpose, Scope, compile_expression};
+use quorate_sql_plan::expr::{Evaluator, Expr};
+use quorate_sql_schema::{Catalog, Operation, Publication, SearchPath, Table};
+use quorate_sql_store::PlainFormat;
+use quorate_sql_types::{FormatSettings, Oid, Result, SqlError, SqlState, Value};
+
+/// The publications of a stream. A missing one has no tables.
+#[derive(Clone, Debug)]
+pub struct Selection {
+    /// Their database.
+    pub database: Oid,
+    /// Their names.
+    pub names: Vec<String>,
+}
+
+/// What a stream has of one table.
+pub(crate) struct Choice {
+    /// Ascending.
+    pub(crate) positions: Vec<usize>,
+    /// One for each publication. A change needs one that admits it.
+    rules: Vec<Rule>,
+}
+
+struct Rule {
+    operations: Vec<Operation>,
+    filter: Option<Expr>,
+}
+
+impl Selection {
+    /// The tables that the feed must follow.
+    pub fn tables(&self, catalog: &Catalog) -> Vec<Oid> {
+        let tables = self.publications(catalog).flat_map(|it| it.tables(catalog));
+        BTreeSet::from_iter(tables.map(|it| it.oid)).into_iter().collect()
+    }
+
+    fn publications<'a>(&self, catalog: &'a Catalog) -> impl Iterator<Item = &'a Publication> {
+        catalog
+            .publications(self.database)
+            .map(|it| &**it)
+            .filter(|it| self.names.contains(&it.name))
+    }
+
+    pub(crate) fn choice(&self, catalog: &Catalog, table: &Table) -> Result<Choice> {
+        let scope =
+            Scope { catalog, path: &SearchPath::default(), format: &PlainFormat::new(catalog) };
+        let mut choice = Choice { positions: Vec::new(), rules: Vec::new() };
+        for it in self.publications(catalog).filter(|it| it.has_table(catalog, table)) {
+            let earlier = std::mem::replace(&mut choice.positions, it.positions(table));
+            if !choice.rules.is_empty() && earlier != choice.positions {
+                let message = format!(
+                    "cannot use different column lists for table \"{}\" in different publications",
+                    table.name
+                );
+                return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+            }
+            let compile = |sql| compile_expression(sql, table, Purpose::RowFilter, &scope);
+            let filter = it.filter(table).map(compile).transpose()?;
+            choice.rules.push(Rule { operations: it.operations.clone(), filter });
+        }
+        Ok(choice)
+    }
+}
+
+impl Choice {
+    pub(crate) fn has(&self, operation: Operation) -> bool {
+        self.rules.iter().any(|it| it.operations.contains(&operation))
+    }
+
+    /// Returns the row if a publication admits it.
+    pub(crate) fn admit<'a>(
+        &self,
+        operation: Operation,
+        row: Option<&'a [Value]>,
+    ) -> Result<Option<&'a [Value]>> {
+        let Some(values) = row else { return Ok(None) };
+        for rule in self.rules.iter().filter(|it| it.operations.contains(&operation)) {
+            let Some(filter) = &rule.filter else { return Ok(row) };
+            let result =
+                Evaluator::new(values, &[], &mut FormatSettings::default()).immediate(filter)?;
+            if result.as_bool() == Some(true) {
+                return Ok(row);
+            }
+        }
+        Ok(None)
+    }
+}

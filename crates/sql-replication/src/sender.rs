@@ -1,0 +1,198 @@
+//! One stream: its messages, its keepalives, and what the consumer has confirmed.
+
+use bytes::{BufMut as _, BytesMut};
+use quorate_range_placement::Timestamp;
+use quorate_sql_feed::Event;
+use quorate_sql_store::{Lsn, SlotProgress, StreamReport};
+use quorate_sql_types::{self as types, FormatSettings, Result, SqlError, SqlState};
+
+use crate::feedback::next_status;
+use crate::pgoutput::{self, Encoder};
+use crate::spool::{Files, Spool};
+use crate::{Selection, position};
+
+/// How a stream begins.
+pub struct SenderSettings {
+    /// Its publications.
+    pub selection: Selection,
+    /// Whether values have their binary form.
+    pub is_binary: bool,
+    /// Their text form.
+    pub format: FormatSettings,
+    /// The slot's positions.
+    pub slot: SlotProgress,
+    /// The position that the consumer has asked for.
+    pub requested: Lsn,
+    /// The cluster's position.
+    pub current: Lsn,
+    /// The milliseconds for which the consumer may be silent.
+    pub timeout_ms: Option<u64>,
+    /// Creates the file for a transaction of more than 1 MiB.
+    pub files: Files,
+}
+
+/// Turns the events of a feed into the contents of `CopyData` messages. After an error, drop it.
+pub struct Sender {
+    encoder: Encoder,
+    sending: Option<Transaction>,
+    report: StreamReport,
+    /// The cluster's position at the start.
+    backlog_end: Lsn,
+    slot: SlotProgress,
+    /// The end of the last transaction that the consumer may have received.
+    last_end: Lsn,
+    owes_keepalive: bool,
+    silent_ms: u64,
+    timeout_ms: u64,
+    input: BytesMut,
+    output: Vec<u8>,
+}
+
+/// The transaction in the spool.
+struct Transaction {
+    at: Timestamp,
+    has_begun: bool,
+    remaining_changes: u64,
+}
+
+impl Sender {
+    /// Its feed must begin at the position [`StreamReport::sent`].
+    pub fn new(settings: SenderSettings) -> Self {
+        let SenderSettings { selection, is_binary, format, slot, requested, files, .. } = settings;
+        Self {
+            encoder: Encoder::new(selection, is_binary, format, Spool::new(files)),
+            sending: None,
+            report: StreamReport { sent: slot.needed.max(requested), ..StreamReport::default() },
+            backlog_end: settings.current,
+            slot,
+            last_end: requested,
+            owes_keepalive: true,
+            silent_ms: 0,
+            timeout_ms: settings.timeout_ms.unwrap_or(u64::MAX),
+            input: BytesMut::new(),
+            output: Vec::new(),
+        }
+    }
+
+    /// Whether [`next_message`](Self::next_message) has none, so that it can take an event.
+    pub fn is_drained(&self) -> bool {
+        self.sending.is_none() && !self.owes_keepalive
+    }
+
+    /// Takes the next event, while it is drained.
+    ///
+    /// # Errors
+    /// Those of row filters and of files, and 0A000 for publications with different column lists.
+    pub fn accept(&mut self, event: Event) -> Result<()> {
+        assert!(self.sending.is_none(), "the last transaction goes first");
+        match event {
+            Event::Begin { catalog, .. } => self.encoder.begin(catalog),
+            Event::Truncate(table) => self.encoder.truncate(&table)?,
+            Event::Row { table, old, new } => {
+                self.encoder.change(&table, old.as_deref(), new.as_deref())?
+            }
+            Event::Drop(_) | Event::Alter { .. } => {}
+            Event::Commit(at) => match self.encoder.end()? {
+                0 => self.report.sent = Lsn::after(at),
+                remaining_changes => {
+                    self.sending = Some(Transaction { at, has_begun: false, remaining_changes })
+                }
+            },
+            Event::Progress(at) => {
+                self.report.sent = self.report.sent.max(Lsn::after(at));
+                self.owes_keepalive = true;
+            }
+        }
+        Ok(())
+    }
+
+    /// The next message for the consumer.
+    ///
+    /// # Errors
+    /// If the file cannot be read.
+    pub fn next_message(&mut self, now: types::Timestamp) -> Result<Option<&[u8]>> {
+        let out = &mut self.output;
+        out.clear();
+        // Consumers confirm a keepalive's position, so it never covers an unfinished transaction.
+        if std::mem::take(&mut self.owes_keepalive) {
+            out.put_u8(b'k');
+            out.put_u64(self.report.sent.0);
+            out.put_i64(now.0);
+            out.put_u8((self.silent_ms >= self.timeout_ms / 2).into());
+            return Ok(Some(out));
+        }
+        let Some(transaction) = &mut self.sending else { return Ok(None) };
+        let at = transaction.at;
+        let next_change = position::of_change(at, transaction.remaining_changes);
+        if !std::mem::replace(&mut transaction.has_begun, true) {
+            put_header(next_change, now, out);
+            pgoutput::put_begin(at, out);
+        } else if let Some(message) = self.encoder.spool.pop()? {
+            let is_change = !pgoutput::is_description(&message);
+            transaction.remaining_changes -= u64::from(is_change);
+            put_header(if is_change { next_change } else { Lsn(0) }, now, out);
+            out.put_slice(&message);
+        } else {
+            (self.sending, self.report.sent, self.last_end) =
+                (None, Lsn::after(at), Lsn::after(at));
+            put_header(self.last_end, now, out);
+            pgoutput::put_commit(at, out);
+        }
+        Ok(Some(out))
+    }
+
+    /// Takes the next bytes of the consumer's messages.
+    ///
+    /// # Errors
+    /// 08P01.
+    pub fn receive(&mut self, bytes: &[u8]) -> Result<()> {
+        self.input.extend_from_slice(bytes);
+        while let Some(status) = next_status(&mut self.input)? {
+            // Some consumers add a message's length to its position. That must skip nothing unsent.
+            self.slot.confirmed =
+                self.slot.confirmed.max(status.reply.flushed.min(self.report.sent));
+            self.owes_keepalive |= status.wants_keepalive;
+            (self.report.reply, self.silent_ms) = (Some(status.reply), 0);
+        }
+        Ok(())
+    }
+
+    /// Counts milliseconds in which the caller has listened, and schedules a keepalive.
+    ///
+    /// # Errors
+    /// 08006 if the consumer has been silent for too long.
+    pub fn tick(&mut self, elapsed_ms: u64) -> Result<()> {
+        if self.silent_ms >= self.timeout_ms {
+            let message = "terminating walsender process due to replication timeout";
+            return Err(SqlError::new(SqlState::CONNECTION_FAILURE, message));
+        }
+        self.silent_ms += elapsed_ms;
+        self.owes_keepalive = true;
+        Ok(())
+    }
+
+    /// What the slot may store. A consumer that has confirmed all its transactions needs no history,
+    /// even if it ignores keepalives. Otherwise quiet tables would make its slot invalid.
+    pub fn progress(&self) -> SlotProgress {
+        let SlotProgress { confirmed, needed } = self.slot;
+        let needed =
+            if confirmed >= self.last_end { self.report.sent } else { needed.max(confirmed) };
+        SlotProgress { confirmed, needed }
+    }
+
+    /// For `pg_stat_replication`.
+    pub fn report(&self) -> StreamReport {
+        StreamReport { is_catching_up: self.report.sent < self.backlog_end, ..self.report }
+    }
+}
+
+fn put_header(position: Lsn, now: types::Timestamp, out: &mut Vec<u8>) {
+    out.put_u8(b'w');
+    // The start of the data, and the end of the log. PostgreSQL also makes them equal.
+    out.put_u64(position.0);
+    out.put_u64(position.0);
+    out.put_i64(now.0);
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,162 @@
+//! START_REPLICATION: moves events from a feed to the client, and its positions to the slot.
+
+use std::future::pending;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::FutureExt as _;
+use futures_util::future::{BoxFuture, Either, select};
+use quorate_sql_exec::yield_now;
+use quorate_sql_feed::{Event, Feed, Options, Start};
+use quorate_sql_replication::{OutputOptions, Selection, Sender, SenderSettings};
+use quorate_sql_store::{Lsn, SlotUse};
+use quorate_sql_types::{Result, SqlError, Timestamp};
+
+use super::Session;
+use crate::environment::Environment;
+use crate::{Cause, Client, Response};
+
+/// Milliseconds between two keepalives, and between two writes of the slot.
+const TICK_MS: u64 = 1000;
+/// A subscriber waits for a later position at the end of each table's copy.
+const PROGRESS_MS: u64 = 500;
+/// The events and messages after which other sessions run.
+const STEPS_MAX: usize = 1000;
+
+struct Stream {
+    slot: SlotUse,
+    feed: Feed,
+    sender: Sender,
+}
+
+enum Wake {
+    Tick,
+    /// The result of [`Client::copy_both`].
+    Client(Option<Bytes>),
+    Work,
+}
+
+impl Session {
+    pub(super) async fn stream_slot(
+        &mut self,
+        slot: &str,
+        position: Lsn,
+        options: OutputOptions,
+        client: &mut dyn Client,
+    ) -> Result<()> {
+        let (environment, service) = (&self.environment, &self.environment.service);
+        let mut stream = Stream::open(environment, slot, position, options).await?;
+        let _endless = self.interrupt.begin_stream();
+        client.send(Response::CopyBoth);
+        let mut tick = service.sleep(Duration::from_millis(TICK_MS));
+        loop {
+            stream.send(service.now(), client)?;
+            stream.slot.advance(stream.sender.progress());
+            environment.connection.activity().stream = Some(stream.sender.report());
+            yield_now().await;
+            match stream.wait(&mut tick, client).await? {
+                Wake::Tick => {
+                    environment.require_replication(&service.store.catalog())?;
+                    if let Err(silence) = stream.sender.tick(TICK_MS) {
+                        self.interrupt.raise(Cause::Disconnected);
+                        return Err(silence);
+                    }
+                    stream.slot.save().await?;
+                    tick = service.sleep(Duration::from_millis(TICK_MS));
+                }
+                Wake::Client(Some(bytes)) => stream.sender.receive(&bytes)?,
+                Wake::Client(None) => break,
+                Wake::Work => {}
+            }
+        }
+        stream.slot.save().await?;
+        client.send(Response::CopyDone);
+        // A subscriber expects this tag before that of the command.
+        client.send(Response::Complete("COPY 0"));
+        Ok(())
+    }
+}
+
+impl Stream {
+    async fn open(
+        environment: &Environment,
+        slot: &str,
+        requested: Lsn,
+        options: OutputOptions,
+    ) -> Result<Self> {
+        // A misspelt name would otherwise move the slot past all changes.
+        let selection =
+            Selection { database: environment.path.database, names: options.publications };
+        for name in &selection.names {
+            environment.catalog.publication_named(selection.database, name)?;
+        }
+        let current = environment.slots.current_position().await?;
+        if requested > current {
+            return Err(SqlError::invalid_parameter(format!(
+                "requested starting point {requested} is ahead of the cluster's position {current}"
+            )));
+        }
+        let slot = environment.slots.acquire(slot).await?;
+        let platform = Arc::clone(&environment.service.platform);
+        let sender = Sender::new(SenderSettings {
+            selection: selection.clone(),
+            is_binary: options.is_binary,
+            format: environment.format.clone(),
+            slot: slot.progress(),
+            requested,
+            current,
+            timeout_ms: environment.settings.current.timeouts.silent_consumer,
+            files: Box::new(move || platform.temporary_file()),
+        });
+        let options = Options {
+            start: Start::After(sender.report().sent.timestamp()),
+            until: None,
+            progress_ms: PROGRESS_MS,
+            tables: Box::new(move |catalog| selection.tables(catalog)),
+        };
+        Ok(Self { feed: environment.service.feeds().open(options).await?, slot, sender })
+    }
+
+    /// Queues the messages that need no wait.
+    fn send(&mut self, now: Timestamp, client: &mut dyn Client) -> Result<()> {
+        for _ in 0..STEPS_MAX {
+            if client.is_full() {
+                break;
+            } else if let Some(message) = self.sender.next_message(now)? {
+                client.send(Response::CopyData(message));
+            } else {
+                let Some(event) = self.next_event().now_or_never() else { break };
+                self.sender.accept(event?)?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn wait(
+        &mut self,
+        tick: &mut BoxFuture<'static, ()>,
+        client: &mut dyn Client,
+    ) -> Result<Wake> {
+        let is_full = client.is_full();
+        let work = async {
+            if is_full {
+                pending::<()>().await;
+            } else if self.sender.is_drained() {
+                let event = self.next_event().await?;
+                self.sender.accept(event)?;
+            }
+            Ok(Wake::Work)
+        };
+        match select(tick, select(client.copy_both(), pin!(work))).await {
+            Either::Left(_) => Ok(Wake::Tick),
+            Either::Right((Either::Left((data, _)), _)) => data.map(Wake::Client),
+            Either::Right((Either::Right((work, _)), _)) => work,
+        }
+    }
+
+    async fn next_event(&mut self) -> Result<Event> {
+        Ok(self.feed.next().await?.expect("the feed has no end"))
+    }
+}

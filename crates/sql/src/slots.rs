@@ -1,0 +1,152 @@
+//! The functions and views for replication slots.
+
+use quorate_sql_catalog::{Sink, emit, fill};
+use quorate_sql_replication::{PLUGIN, check_plugin, restart_position};
+use quorate_sql_schema::{Catalog, Row, oids};
+use quorate_sql_store::{Lsn, SlotOptions, SlotProgress};
+use quorate_sql_types::{Interval, Result, SqlError, SqlState, Timestamp, Type, Value};
+
+use crate::environment::Environment;
+
+impl Environment {
+    pub(crate) fn require_replication(&self, catalog: &Catalog) -> Result<()> {
+        if catalog.role(self.user()).is_some_and(|it| it.is_superuser || it.can_replicate) {
+            return Ok(());
+        }
+        Err(SqlError::new(
+            SqlState::INSUFFICIENT_PRIVILEGE,
+            "permission denied to use replication slots",
+        )
+        .with_detail("The current user needs REPLICATION."))
+    }
+
+    /// A timestamp that only this transaction has drawn.
+    pub(crate) async fn transaction_id(&mut self) -> Result<Value> {
+        if self.drawn_id.is_none() {
+            self.drawn_id = Some(self.slots.current_position().await?.timestamp().0.cast_signed());
+        }
+        Ok(self.drawn_id.into())
+    }
+
+    pub(crate) async fn slot_function(
+        &mut self,
+        function: &str,
+        arguments: &[Value],
+    ) -> Result<Value> {
+        let catalog = self.service.store.confirmed_catalog().await?;
+        self.require_replication(&catalog)?;
+        self.step.has_lasting_effect = true;
+        let flag = |place: usize| arguments.get(place).and_then(Value::as_bool) == Some(true);
+        let position = match (function, arguments) {
+            ("pg_drop_replication_slot", [Value::Text(name)]) => {
+                return self.slots.remove(name).await.map(|()| Value::void());
+            }
+            ("pg_replication_slot_advance", [Value::Text(name), Value::Lsn(target)]) => {
+                self.advance_slot(name, Lsn(*target)).await?
+            }
+            (
+                "pg_create_logical_replication_slot",
+                [Value::Text(name), Value::Text(plugin), ..],
+            ) => {
+                check_plugin(plugin)?;
+                let options =
+                    SlotOptions { is_temporary: flag(2), two_phase: flag(3), failover: flag(4) };
+                self.slots.create(name, options).await?.progress.confirmed
+            }
+            _ => return Err(SqlError::internal(format!("the arguments do not fit {function}"))),
+        };
+        Ok(Value::record([Type::NAME, Type::PG_LSN], vec![arguments[0].clone(), value(position)]))
+    }
+
+    async fn advance_slot(&self, name: &str, target: Lsn) -> Result<Lsn> {
+        let mut slot = self.slots.acquire(name).await?;
+        let confirmed = slot.progress().confirmed;
+        if target < confirmed {
+            let message =
+                format!("cannot advance replication slot to {target}, minimum is {confirmed}");
+            return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
+        }
+        let target = target.min(self.slots.current_position().await?);
+        slot.advance(SlotProgress::at(target));
+        slot.save().await.map(|()| target)
+    }
+
+    pub(crate) async fn slot_rows(&self, mut out: Sink<'_>) -> Result<Vec<Row>> {
+        for slot in self.service.store.slots().await? {
+            let used = Timestamp::from_unix_micros(slot.used_ms.cast_signed() * 1000);
+            let restart = value(restart_position(slot.progress.confirmed));
+            match slot.loss {
+                Some(_) => fill!(out, wal_status = "lost", invalidation_reason = "wal_removed"),
+                None => fill!(out, wal_status = "reserved", restart_lsn = restart),
+            }
+            emit!(
+                out,
+                slot_name = &slot.name,
+                plugin = PLUGIN,
+                slot_type = "logical",
+                datoid = slot.database,
+                database = self.catalog.database(slot.database).map(|it| &it.name),
+                temporary = slot.options.is_temporary,
+                active = slot.user().is_some(),
+                active_pid = slot.user(),
+                confirmed_flush_lsn = value(slot.progress.confirmed),
+                two_phase = slot.options.two_phase,
+                inactive_since = slot.user().is_none().then_some(Value::TimestampTz(used)),
+                conflicting = false,
+                failover = slot.options.failover,
+                synced = false,
+            );
+        }
+        Ok(out.finish())
+    }
+
+    pub(crate) async fn stream_rows(&mut self, mut out: Sink<'_>) -> Result<Vec<Row>> {
+        let (sessions, now) = (self.sessions().await, self.slots.current_position().await?);
+        for session in &*sessions {
+            let activity = &session.activity;
+            let Some(stream) = activity.stream else { continue };
+            if self.rights().acts_as(session.user) || self.rights().acts_as(oids::READ_ALL_STATS) {
+                let reply = stream.reply.unwrap_or_default();
+                fill!(
+                    out,
+                    client_addr = activity.client.map(|it| Value::Inet(it.ip().into())),
+                    client_port = activity.client.map(|it| i64::from(it.port())),
+                    backend_start = Value::TimestampTz(Timestamp(activity.started)),
+                    state = if stream.is_catching_up { "catchup" } else { "streaming" },
+                    sent_lsn = value(stream.sent),
+                    write_lsn = value(reply.written),
+                    flush_lsn = value(reply.flushed),
+                    replay_lsn = value(reply.applied),
+                    write_lag = lag(reply.written, now),
+                    flush_lag = lag(reply.flushed, now),
+                    replay_lag = lag(reply.applied, now),
+                    sync_priority = 0,
+                    sync_state = "async",
+                    // A consumer can send a number that is no valid time.
+                    reply_time = stream
+                        .reply
+                        .and_then(|it| Timestamp(it.time).shift(0).ok())
+                        .map(Value::TimestampTz),
+                );
+            }
+            emit!(
+                out,
+                pid = session.process_id,
+                usesysid = session.user,
+                usename = self.catalog.role(session.user).map(|it| &it.name),
+                application_name = &activity.application,
+            );
+        }
+        Ok(out.finish())
+    }
+}
+
+fn value(position: Lsn) -> Value {
+    if position.0 == 0 { Value::Null } else { Value::Lsn(position.0) }
+}
+
+fn lag(position: Lsn, now: Lsn) -> Option<Value> {
+    let ms = now.timestamp().unix_ms().saturating_sub(position.timestamp().unix_ms());
+    (position.0 != 0)
+        .then(|| Interval { micros: ms.cast_signed() * 1000, ..Interval::default() }.into())
+}

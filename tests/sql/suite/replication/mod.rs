@@ -1,0 +1,6 @@
+//! Logical replication.
+
+mod consumer;
+mod messages;
+mod peers;
+mod slots;

@@ -1,0 +1,35 @@
+import io.debezium.embedded.Connect;
+import io.debezium.engine.DebeziumEngine;
+import java.util.Properties;
+import org.apache.kafka.connect.data.Struct;
+
+/** Prints each row's ID, and halts right after it has stored the offset of the given one. */
+public class Follow {
+    public static void main(String[] arguments) {
+        var settings = new Properties();
+        settings.put("name", "follow");
+        settings.put("topic.prefix", "follow");
+        settings.put("connector.class", "io.debezium.connector.postgresql.PostgresConnector");
+        settings.put("plugin.name", "pgoutput");
+        settings.put("database.hostname", "127.0.0.1");
+        settings.put("database.port", arguments[0]);
+        settings.put("database.user", "postgres");
+        settings.put("database.dbname", "postgres");
+        settings.put("offset.storage.file.filename", "offsets");
+        settings.put("offset.flush.interval.ms", "0");
+        int last = Integer.parseInt(arguments[1]);
+        DebeziumEngine.create(Connect.class).using(settings).notifying((records, committer) -> {
+            for (var record : records) {
+                int id = ((Struct) record.value().value()).getStruct("after").getInt32("id");
+                System.out.println(id);
+                committer.markProcessed(record);
+                if (id == last) {
+                    committer.markBatchFinished();
+                    Runtime.getRuntime().halt(0);
+                }
+            }
+            committer.markBatchFinished();
+        }).build().run();
+        System.exit(1);
+    }
+}
