@@ -117,7 +117,7 @@ impl Host {
                     }
                 }
                 ApplyDone::Copied(Copying::More) => {
-                    self.pipeline.copy_due = Some(self.now.after(self.copy_pause_ms()))
+                    self.pipeline.copy_due = Some(self.now.after(self.copy_pause_ms()));
                 }
                 ApplyDone::Copied(Copying::Complete) => self.pipeline.flush_due = Some(self.now),
                 ApplyDone::Erased { range, rest } => {
