@@ -1,7 +1,5 @@
 //! `--backup-to` on real members: to a directory, to an imitation of S3, and to a real server.
 
-mod s3;
-
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::Stdio;
@@ -148,7 +146,7 @@ async fn a_cluster_that_lost_all_disks_deletes_no_earlier_backup() {
 
 #[tokio::test]
 async fn a_bad_target_raises_the_metric_and_harms_nothing() {
-    let bucket = s3::Bucket::start().await;
+    let bucket = testkit::s3::Bucket::start().await;
     let (cluster, _members) = start(1, &bucket.location()).await;
     cluster.put_all((0..9).map(|number| format!("k/{number}")), &"x".repeat(1_000_000)).await;
     let is_failing = async || metric(&cluster, 0, "quorate_backup_failing").await == 1;

@@ -8,6 +8,7 @@ pub mod http_client;
 #[cfg(feature = "members")]
 pub mod origin;
 pub mod process;
+pub mod s3;
 pub mod statistics;
 pub mod time_limit;
 
