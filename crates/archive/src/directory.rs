@@ -80,7 +80,7 @@ impl Directory {
         let path = self.0.join(name);
         let open = async {
             let cached = path.clone();
-            spawn_blocking(move || RealDisk.open(&cached, OpenOptions::ReadWrite)?.drop_cache())
+            spawn_blocking(move || RealDisk.open(&cached, OpenOptions::ReadOnly)?.drop_cache())
                 .await?
                 .map_err(io::Error::other)?;
             fs::File::open(&path).await
