@@ -19,14 +19,15 @@ mod sessions;
 mod slots;
 mod store;
 mod transaction;
+pub mod transfer;
 mod upkeep;
 
 pub use events::{Cause, Event, EventKind, Timing};
 pub use notifications::Notification;
 pub use past::ReadMode;
 pub use placement::{
-    ClusterSetting, KeyNames, MoveRow, NodeRow, Quantity, SpanName, Unit, cluster_rule, node_rows,
-    rule_options, table_rule,
+    BackupSettings, ClusterSetting, KeyNames, MoveRow, NodeRow, Quantity, Retention, SpanName,
+    Unit, check_rule_count, cluster_rule, node_rows, rule_options, table_rule,
 };
 pub use quorate_range_txn::Isolation;
 pub use schema::Claim;

@@ -154,6 +154,11 @@ impl Shared {
         self.last_number.fetch_add(1, Ordering::Relaxed) + 1
     }
 
+    /// Makes all later numbers higher than this.
+    pub(crate) fn skip_numbers(&self, last: u64) {
+        self.last_number.fetch_max(last, Ordering::Relaxed);
+    }
+
     /// A transaction of the store's own, which no ban affects.
     pub(crate) fn side_transaction(&self) -> Transaction {
         self.node.transactions().begin(Isolation::ReadCommitted)

@@ -9,6 +9,7 @@
 //! 0x06 database key            the queue of an advisory lock
 //! 0x07 epoch number            notifications of one transaction
 //! 0x08 name                    a replication slot
+//! 0x09                         the ledger of backups and restores
 //! 0x10 storage                 the counter of a sequence
 //! 0x10 storage columns         a row, or an entry of a unique index
 //! 0x10 storage columns row     any other entry, which ends with the columns of its row's key
@@ -41,6 +42,7 @@ const OIDS: u8 = 0x05;
 const ADVISORY: u8 = 0x06;
 const NOTIFICATIONS: u8 = 0x07;
 const SLOT: u8 = 0x08;
+const LEDGER: u8 = 0x09;
 const DATA: u8 = quorate_range_txn::FIRST_DATA_BYTE;
 const AFTER_COLUMNS: u8 = 0xff;
 const PREFIX_BYTES: usize = 5;
@@ -51,6 +53,10 @@ pub(crate) const OID_COUNTER: StorageId = StorageId(0);
 
 pub(crate) fn head() -> Bytes {
     Bytes::from_static(&[HEAD])
+}
+
+pub(crate) fn ledger() -> Bytes {
+    Bytes::from_static(&[LEDGER])
 }
 
 pub(crate) fn object(id: ObjectId) -> Bytes {
@@ -135,6 +141,12 @@ pub(crate) fn all_of(storage: StorageId) -> Span {
 pub(crate) fn split(key: &[u8]) -> Option<(StorageId, &[u8])> {
     let (storage, rest) = key.strip_prefix(&[DATA])?.split_first_chunk()?;
     Some((StorageId(u32::from_be_bytes(*storage)), rest))
+}
+
+/// The same key in another storage, unless it is a forward. No term has so high a part.
+pub(crate) fn moved(key: &[u8], to: StorageId) -> Option<Bytes> {
+    let (_, rest) = split(key).filter(|(_, rest)| rest.first() != Some(&AFTER_COLUMNS))?;
+    Some([&[DATA], &to.0.to_be_bytes()[..], rest].concat().into())
 }
 
 /// The key that begins with these values of the first columns of an index.

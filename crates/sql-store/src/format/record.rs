@@ -6,7 +6,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 /// It also covers rows, and the encodings of their values and keys.
-pub(super) const FORMAT: u8 = 1;
+pub(crate) const FORMAT: u8 = 1;
 const _: () = assert!(quorate_sql_types::codec::VERSION == 1, "raise FORMAT too");
 
 pub(crate) fn encode(record: &impl Serialize) -> Bytes {

@@ -69,6 +69,16 @@ pub(crate) fn encode_entry(table: &Table, index: &Index, id: RowId, row: &[Value
     bytes.into_boxed_slice().into()
 }
 
+/// Replaces each value of a row or an entry.
+pub(crate) fn convert_values(stored: &[u8], convert: &dyn Fn(&Value) -> Value) -> Result<Bytes> {
+    let mut input = body(stored)?;
+    let mut bytes = Header::take(&mut input)?.begin();
+    while !input.is_empty() {
+        codec::encode(&convert(&codec::decode(&mut input)?), &mut bytes);
+    }
+    Ok(bytes.into())
+}
+
 /// The positions of the columns in an entry.
 fn covered(table: &Table, index: &Index) -> impl Iterator<Item = usize> {
     (0..table.columns.len()).filter(|position| table.covers(index, *position))

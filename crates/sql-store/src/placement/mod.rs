@@ -1,12 +1,14 @@
 //! Between tables and ranges: rules go down as a policy for spans, and surveys come up with names.
 
+mod backups;
 mod names;
 mod policy;
 mod report;
 mod settings;
 
+pub use backups::{BackupSettings, Retention};
+pub(crate) use names::storage_of;
 pub use names::{KeyNames, SpanName};
-pub(crate) use policy::check_rule_count;
-pub use policy::{cluster_rule, rule_options, table_rule};
+pub use policy::{check_rule_count, cluster_rule, rule_options, table_rule};
 pub use report::{MoveRow, NodeRow, node_rows};
 pub use settings::{ClusterSetting, Quantity, Unit};

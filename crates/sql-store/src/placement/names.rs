@@ -38,7 +38,7 @@ struct Owner<'a> {
     index: Option<&'a Index>,
 }
 
-pub(super) fn storage_of(relation: &Relation) -> Option<StorageId> {
+pub(crate) fn storage_of(relation: &Relation) -> Option<StorageId> {
     match relation {
         Relation::Table(table) => Some(table.storage),
         Relation::Index(table, place) => Some(table.indexes[*place].storage),

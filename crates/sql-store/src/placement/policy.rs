@@ -59,7 +59,10 @@ fn rulers(catalog: &Catalog) -> BTreeMap<StorageId, Option<&Table>> {
 }
 
 /// Counts storages, although neighbours may share a span. Otherwise a TRUNCATE could exceed the limit.
-pub(crate) fn check_rule_count(catalog: &Catalog) -> Result<()> {
+///
+/// # Errors
+/// 54000 if too many have their own rule.
+pub fn check_rule_count(catalog: &Catalog) -> Result<()> {
     if rulers(catalog).values().flatten().count() <= RULED_SPANS_MAX {
         return Ok(());
     }

@@ -9,7 +9,8 @@ use quorate_range_placement::{self as placement, REPLICAS_MAX, Rule};
 use quorate_sql_schema::Catalog;
 use quorate_sql_types::{Result, SqlError};
 
-use super::cluster_rule;
+use super::backups::KEEP_DEFAULT;
+use super::{BackupSettings, Retention, cluster_rule};
 use crate::Store;
 
 /// The longest name that a node's zone can have.
@@ -27,6 +28,18 @@ pub enum ClusterSetting {
     Zones,
     /// The zone of leaders.
     LeaderZone,
+    /// The time between two scheduled full backups.
+    BackupFullInterval,
+    /// The time after a backup for which old versions stay for the next one.
+    BackupHold,
+    /// The time between two scheduled backups.
+    BackupInterval,
+    /// The scheduled backups that stay: a time, a number of full ones, or all.
+    BackupKeep,
+    /// The bytes per second at which a backup reads.
+    BackupRate,
+    /// The directory or bucket of scheduled backups; none, if it is empty.
+    BackupTo,
     /// The silence after which a node's replicas are replaced.
     DeadNodeTimeout,
     /// The bytes per second that each node receives.
@@ -66,6 +79,14 @@ pub struct Quantity {
 
 impl ClusterSetting {
     const OF_RULE: [Self; 3] = [Self::Replicas, Self::Zones, Self::LeaderZone];
+    const OF_BACKUPS: [Self; 6] = [
+        Self::BackupFullInterval,
+        Self::BackupHold,
+        Self::BackupInterval,
+        Self::BackupKeep,
+        Self::BackupRate,
+        Self::BackupTo,
+    ];
     const OTHERS: [Self; 7] = [
         Self::DeadNodeTimeout,
         Self::MoveRate,
@@ -82,6 +103,12 @@ impl ClusterSetting {
             Self::Replicas => "quorate.replicas",
             Self::Zones => "quorate.zones",
             Self::LeaderZone => "quorate.leader_zone",
+            Self::BackupFullInterval => "quorate.backup_full_interval",
+            Self::BackupHold => "quorate.backup_hold",
+            Self::BackupInterval => "quorate.backup_interval",
+            Self::BackupKeep => "quorate.backup_keep",
+            Self::BackupRate => "quorate.backup_rate",
+            Self::BackupTo => "quorate.backup_to",
             Self::DeadNodeTimeout => "quorate.dead_node_timeout",
             Self::MoveRate => "quorate.move_rate",
             Self::MergeDelay => "quorate.merge_delay",
@@ -94,7 +121,7 @@ impl ClusterSetting {
 
     /// All of them.
     pub fn all() -> impl Iterator<Item = Self> {
-        Self::OF_RULE.into_iter().chain(Self::OTHERS)
+        Self::OF_RULE.into_iter().chain(Self::OTHERS).chain(Self::OF_BACKUPS)
     }
 
     /// The setting that this option of a table overrides.
@@ -107,20 +134,28 @@ impl ClusterSetting {
         Self::OF_RULE.contains(&self)
     }
 
-    /// `None` for zones.
+    /// `None` for a text.
     pub fn quantity(self) -> Option<Quantity> {
         let (unit, range, wording) = match self {
-            Self::Zones | Self::LeaderZone => return None,
+            Self::Zones | Self::LeaderZone | Self::BackupTo | Self::BackupKeep => return None,
+            Self::BackupHold => {
+                (Unit::Seconds, 0..=3650 * DAY_S, "a time up to 3650d, in the unit s, min, h or d")
+            }
             Self::Replicas => (Unit::Count, 1..=REPLICAS_MAX as u64, "a whole number from 1 to 9"),
             Self::HotRangeRequests => {
                 (Unit::Count, 10..=1_000_000_000, "a whole number from 10 to 1000000000")
             }
-            Self::DeadNodeTimeout | Self::MergeDelay | Self::CheckInterval | Self::SlotMaxLag => (
+            Self::BackupInterval
+            | Self::BackupFullInterval
+            | Self::DeadNodeTimeout
+            | Self::MergeDelay
+            | Self::CheckInterval
+            | Self::SlotMaxLag => (
                 Unit::Seconds,
                 1..=3650 * DAY_S,
                 "a time from 1s to 3650d, in the unit s, min, h or d",
             ),
-            Self::MoveRate => (
+            Self::MoveRate | Self::BackupRate => (
                 Unit::Bytes,
                 1 << 16..=1 << 40,
                 "a size per second from 64kB to 1TB, such as '32MB'",
@@ -147,10 +182,24 @@ impl ClusterSetting {
         };
         if let Some(Quantity { unit, range, wording }) = self.quantity() {
             let text = text.trim().to_ascii_lowercase();
-            let amount =
-                text.strip_suffix("/s").filter(|_| self == Self::MoveRate).unwrap_or(&text);
+            let amount = text
+                .strip_suffix("/s")
+                .filter(|_| matches!(self, Self::MoveRate | Self::BackupRate))
+                .unwrap_or(&text);
             let number = unit.parse(amount).filter(|number| range.contains(number));
             return number.map(|it| it.to_string()).ok_or_else(|| invalid(wording));
+        }
+        match self {
+            // The session has checked it.
+            Self::BackupTo => return Ok(text.trim().into()),
+            Self::BackupKeep => {
+                let valid = Some(text.trim().to_ascii_lowercase())
+                    .filter(|it| Retention::parse(it).is_some());
+                return valid.ok_or_else(|| {
+                    invalid("a time such as '14d', a number of full backups, or 'all'")
+                });
+            }
+            _ => {}
         }
         let zones = Vec::from_iter(BTreeSet::from_iter(zones_in(text)));
         match zones.join(",") {
@@ -198,7 +247,7 @@ fn zones_in(list: &str) -> impl Iterator<Item = &str> {
 
 impl Unit {
     /// Takes PostgreSQL's units, and those of the node's flags, in lower case.
-    fn parse(self, text: &str) -> Option<u64> {
+    pub(super) fn parse(self, text: &str) -> Option<u64> {
         let (number, unit) = text.split_at(text.find(char::is_alphabetic).unwrap_or(text.len()));
         let size = match (self, unit.trim()) {
             (Self::Count, _) => return text.parse().ok(),
@@ -239,7 +288,16 @@ impl Store {
     /// The value that applies under this catalog, in normal form.
     pub fn setting(&self, setting: ClusterSetting, catalog: &Catalog) -> String {
         let (rule, pace) = (cluster_rule(catalog), pace(catalog));
+        let backups = BackupSettings::of(catalog);
         let number = match setting {
+            ClusterSetting::BackupTo => return backups.location.unwrap_or_default(),
+            ClusterSetting::BackupKeep => {
+                return setting.stored(catalog).unwrap_or(KEEP_DEFAULT).into();
+            }
+            ClusterSetting::BackupInterval => backups.interval_s,
+            ClusterSetting::BackupFullInterval => backups.full_interval_s,
+            ClusterSetting::BackupHold => backups.hold_s,
+            ClusterSetting::BackupRate => backups.bytes_per_second,
             ClusterSetting::Zones => return rule.zones.join(","),
             ClusterSetting::LeaderZone => return rule.leader_zone.unwrap_or_default(),
             ClusterSetting::Replicas => rule.replicas as u64,
@@ -275,6 +333,8 @@ mod tests {
             (Zones, Some(""), &["", " "]),
             (Zones, None, &["{a,b}", "\"a\"", &"z".repeat(65)]),
             (LeaderZone, None, &["a,b"]),
+            (ClusterSetting::BackupKeep, Some("14 days"), &[" 14 Days"]),
+            (ClusterSetting::BackupKeep, None, &["", "0", "0d", "-1d", "1.5", "ever"]),
         ] {
             for text in texts {
                 assert_eq!(setting.normalize("", text).ok().as_deref(), normal, "{text}");

@@ -51,6 +51,7 @@ impl Shared {
         head: &Head,
         cached: &Catalog,
     ) -> Attempt<Catalog> {
+        self.skip_numbers(head.restored_row_number);
         let (mut catalog, rows) = match head.changed_since(cached.version().committed) {
             Some(changed) => {
                 let mut catalog = cached.clone();

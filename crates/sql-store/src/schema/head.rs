@@ -28,6 +28,8 @@ pub(crate) struct Head {
     pub(crate) last_epoch: Epoch,
     /// The last forced recovery after which the catalog was repaired.
     pub(crate) recovered: u32,
+    /// The highest number in the ID of a restored row.
+    pub(crate) restored_row_number: u64,
 }
 
 /// A node that may run statements on its cached catalog, because DDL asks it first.

@@ -71,7 +71,7 @@ impl Counters {
 }
 
 /// Sets a counter, which voids its block.
-pub(super) async fn write(
+pub(crate) async fn write(
     transaction: &mut Transaction,
     storage: StorageId,
     limit: Position,

@@ -1,0 +1,135 @@
+//! What backups and restores must know of keys, rows and counters.
+
+use std::ops::Range;
+
+use bytes::Bytes;
+use quorate_range_placement::Span;
+use quorate_range_txn::{LockMode, Transaction};
+use quorate_sql_schema::{Catalog, Object, StorageId};
+use quorate_sql_types::{Oid, Result, SqlError, SqlState, Value};
+
+use crate::errors::{Attempt, Fault};
+use crate::format::row::{Header, convert_values};
+use crate::format::{keys, record};
+use crate::schema::Head;
+use crate::sequences::counter::{self, Counter};
+use crate::{Position, SqlTransaction, Store};
+
+/// The format of this release's rows and descriptors.
+pub const FORMAT: u8 = record::FORMAT;
+
+/// Changes a value of a restored row.
+pub type Conversion<'a> = &'a dyn Fn(&Value) -> Value;
+
+/// The key of the row that records backups and restores.
+pub fn ledger_key() -> Bytes {
+    keys::ledger()
+}
+
+/// The keys of all descriptors.
+pub fn objects_span() -> Span {
+    keys::all_objects()
+}
+
+/// The keys of all storages.
+pub fn data_span() -> Span {
+    keys::all_data()
+}
+
+/// The keys of one storage.
+pub fn storage_span(storage: StorageId) -> Span {
+    keys::all_of(storage)
+}
+
+/// Reads a descriptor. Fails if it is damaged, or has a newer format.
+pub fn decode_object(value: &[u8]) -> Result<Object> {
+    record::decode(value)
+}
+
+/// The same key in another storage. `None` for a forward, which only running statements need.
+pub fn moved_key(key: &[u8], to: StorageId) -> Option<Bytes> {
+    keys::moved(key, to)
+}
+
+/// Prepares the value of a key for another storage, and raises `row_number` to that of its row ID.
+/// Fails if the value is damaged.
+pub fn moved_value(
+    key: &[u8],
+    value: Bytes,
+    conversion: Option<Conversion<'_>>,
+    row_number: &mut u64,
+) -> Result<Bytes> {
+    if keys::split(key).is_some_and(|(_, rest)| rest.is_empty()) {
+        return Ok(record::encode(&Counter { owner: None, ..record::decode(&value)? }));
+    }
+    *row_number = Header::of(&value)?.id.number.max(*row_number);
+    match conversion {
+        Some(convert) => convert_values(&value, convert),
+        None => Ok(value),
+    }
+}
+
+/// Locks the counter of OIDs and storages, and returns the first number that no node has received.
+pub async fn next_oid(transaction: &mut Transaction) -> Result<Oid> {
+    let row = transaction.lock_for_write(keys::counter(keys::OID_COUNTER), LockMode::Update).await;
+    let row = row.map_err(explain)?.ok_or_else(|| SqlError::corrupt("counter"))?;
+    let Counter { limit, .. } = record::decode(&row.value)?;
+    Ok(limit.value as Oid + Oid::from(limit.is_called))
+}
+
+/// Raises that locked counter. Fails with 54000 beyond its end.
+pub async fn set_next_oid(transaction: &mut Transaction, next: Oid) -> Result<()> {
+    let exhausted = |_| SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "all OIDs are used");
+    let position =
+        Position { value: i32::try_from(next).map_err(exhausted)?.into(), is_called: false };
+    counter::write(transaction, keys::OID_COUNTER, position).await.map_err(explain)
+}
+
+fn explain(fault: impl Into<Fault>) -> SqlError {
+    fault.into().explain(&Catalog::default())
+}
+
+impl Store {
+    /// Marks these storages for erasure, unless the catalog uses one of them. Only a forced recovery
+    /// can cause that.
+    pub async fn abandon(&self, transaction: &mut Transaction, storages: Range<u32>) -> Result<()> {
+        let catalog = self.confirmed_catalog().await?;
+        if catalog
+            .all_relations()
+            .filter_map(crate::placement::storage_of)
+            .any(|it| storages.contains(&it.0))
+        {
+            return Ok(());
+        }
+        for storage in storages.map(StorageId) {
+            let mark = Some(record::encode(&storage));
+            transaction.write_covered(keys::dropped(storage), mark).await.map_err(explain)?;
+        }
+        Ok(())
+    }
+
+    /// A node that has loaded any later catalog gives its rows higher numbers than this. Restored rows
+    /// have the epochs of another cluster, so only the number keeps their IDs apart from new ones.
+    pub async fn raise_row_numbers(&self, highest: u64) -> Result<()> {
+        let raised: Attempt = async {
+            let mut transaction = self.shared.side_transaction();
+            let mut head = Head::lock(&mut transaction, LockMode::Update).await?;
+            head.restored_row_number = head.restored_row_number.max(highest);
+            head.commit(transaction).await
+        }
+        .await;
+        raised.map_err(explain)
+    }
+}
+
+impl SqlTransaction {
+    /// Like [`put`](Self::put), but applies no default privileges.
+    pub fn put_restored(&mut self, object: Object) {
+        self.draft.change(object.id(), Some(object), &self.shared);
+    }
+
+    /// The transaction below it, so that the ledger can change in the same commit.
+    pub fn for_ledger(&mut self) -> &mut Transaction {
+        &mut self.inner
+    }
+}
