@@ -199,6 +199,32 @@ tests:
 
   - interval: 1m
     input_series:
+      - { series: 'quorate_sql_backup_interval_seconds{job="quorate-sql", cluster="main", instance="n1"}', values: "600x40" }
+      - { series: 'quorate_sql_backup_age_seconds{job="quorate-sql", cluster="main", instance="n1"}', values: "1200x19 1201x20" }
+      - { series: 'quorate_sql_backup_failing{job="quorate-sql", cluster="main", instance="n1"}', values: "0x19 1x20" }
+      # This node has closed its data.
+      - { series: 'quorate_sql_backup_interval_seconds{job="quorate-sql", cluster="main", instance="n2"}', values: "0x40" }
+      - { series: 'quorate_sql_backup_age_seconds{job="quorate-sql", cluster="main", instance="n2"}', values: "0x40" }
+    alert_rule_test:
+      - { alertname: QuorateSqlBackupOverdue, eval_time: 24m, exp_alerts: [] }
+      - alertname: QuorateSqlBackupOverdue
+        eval_time: 25m
+        exp_alerts:
+          - exp_labels: { cluster: main, severity: critical }
+            exp_annotations:
+              summary: "The Quorate database has made no backup for two intervals"
+              description: "Run `quorate sql doctor`, and look at the view quorate.backup_progress."
+      - { alertname: QuorateSqlBackupFails, eval_time: 24m, exp_alerts: [] }
+      - alertname: QuorateSqlBackupFails
+        eval_time: 25m
+        exp_alerts:
+          - exp_labels: { cluster: main, severity: warning }
+            exp_annotations:
+              summary: "The scheduled backup of the Quorate database fails"
+              description: "`quorate sql doctor` names the cause."
+
+  - interval: 1m
+    input_series:
       - { series: 'quorate_sql_sessions{job="quorate-sql", cluster="main", instance="n1"}', values: "90x19 91x20" }
       - { series: 'quorate_sql_sessions_max{job="quorate-sql", cluster="main", instance="n1"}', values: "100x19 100x20" }
     alert_rule_test:

@@ -128,6 +128,22 @@ groups:
           summary: "A replication slot of Quorate is invalid"
           description: "Drop it, and start its consumer again with a new copy of the tables."
 
+      - alert: QuorateSqlBackupOverdue
+        expr: min by (cluster) (quorate_sql_backup_age_seconds and quorate_sql_backup_interval_seconds > 0) > 2 * max by (cluster) (quorate_sql_backup_interval_seconds)
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "The Quorate database has made no backup for two intervals"
+          description: "Run `quorate sql doctor`, and look at the view quorate.backup_progress."
+
+      - alert: QuorateSqlBackupFails
+        expr: max by (cluster) (quorate_sql_backup_failing) == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The scheduled backup of the Quorate database fails"
+          description: "`quorate sql doctor` names the cause."
+
       - alert: QuorateSqlSessionsRunOut
         expr: quorate_sql_sessions > 0.9 * quorate_sql_sessions_max
         for: 5m

@@ -71,6 +71,20 @@ pub trait Guest: Send + Sync {
 
     /// Adds its figures.
     fn metrics(&self, _page: &mut MetricsPage) {}
+
+    /// What the doctor should report. Must need no quorum.
+    fn warnings(&self) -> Vec<Warning> {
+        Vec::new()
+    }
+}
+
+/// Something that may fail later.
+#[derive(Debug)]
+pub struct Warning {
+    /// What is wrong.
+    pub problem: String,
+    /// What the operator can do.
+    pub remedy: String,
 }
 
 /// Keys, as the operator knows them.

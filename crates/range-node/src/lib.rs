@@ -49,7 +49,7 @@ pub use crate::address::{Address, AddressError};
 pub use crate::admin::flags::{AdminCommand, DecommissionFlags, DoctorFlags, RecoverFlags};
 use crate::error::{EXIT_FAULT, NodeError};
 pub use crate::flags::{InitFlags, StartFlags, local_address};
-pub use crate::guest::{Guest, GuestError, Premises, SpanName, contain_panic};
+pub use crate::guest::{Guest, GuestError, Premises, SpanName, Warning, contain_panic};
 pub use crate::http::{HttpBody, HttpRequest, HttpResponse};
 pub use crate::metrics::MetricsPage;
 

@@ -42,8 +42,10 @@ impl Run<'_> {
 
     pub(crate) async fn effect(&mut self, effect: Effect, arguments: Vec<Value>) -> Result<Value> {
         self.pace().await;
+        // For our own functions, NULL stands for a default.
+        let is_strict = !matches!(effect, Effect::Session(name) if name.starts_with("quorate."));
         match (effect, &arguments[..]) {
-            _ if arguments.iter().any(Value::is_null) => Ok(Value::Null),
+            _ if is_strict && arguments.iter().any(Value::is_null) => Ok(Value::Null),
             (Effect::NextVal, &[Value::Oid(sequence)]) => {
                 let value = match self.state.drawn.get_mut(&sequence).and_then(Iterator::next) {
                     Some(value) => value,

@@ -78,6 +78,9 @@ const SYNTAX: [&str; 12] = [
 
 /// The functions of the schema `quorate`. The session runs them.
 const OWN: &[&str] = &[
+    "quorate.backup;text bool;int8;fv;2;0;location incremental;NULL true",
+    "quorate.restore;text text text text text bool bool;int8;fv;7;0;\
+     location database new_name at series placement dry_run;NULL NULL NULL NULL NULL true false",
     "quorate.current_position;;int8;fv!;0;0",
     "quorate.feed;text int8 int8 text bool interval;record;sv;6;0;\
      tables after until filter initial progress;NULL NULL NULL NULL NULL NULL;\

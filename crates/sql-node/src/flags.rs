@@ -6,6 +6,8 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 use quorate_range_node::{Address, AdminCommand, InitFlags, StartFlags, local_address};
 
+use crate::{BackupFlags, BackupsFlags, RestoreFlags};
+
 pub(crate) const URL: &str = "postgres://postgres@127.0.0.1:5432/postgres";
 pub(crate) const URL_VARIABLE: &str = "QUORATE_SQL_URL";
 
@@ -40,6 +42,20 @@ pub enum SqlCommand {
     Nodes(ListFlags),
     /// List the ranges, with their table, nodes and size.
     Ranges(ListFlags),
+    /// Back up all databases, while the cluster serves
+    ///
+    /// The backup is incremental if the location has the previous one. For a schedule, set
+    /// quorate.backup_to with ALTER SYSTEM.
+    #[command(verbatim_doc_comment)]
+    Backup(BackupFlags),
+    /// List or verify backups. With a location, this needs no cluster.
+    Backups(BackupsFlags),
+    /// Restore a cluster or one database, as of any moment that the backups cover
+    ///
+    /// It verifies the backups first, and replaces no data. Without --database, the cluster must
+    /// be empty. If you interrupt the command, nothing is restored.
+    #[command(verbatim_doc_comment)]
+    Restore(Box<RestoreFlags>),
     /// The commands for the peer port.
     #[command(flatten)]
     Admin(AdminCommand),

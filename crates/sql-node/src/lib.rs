@@ -1,6 +1,7 @@
 #![doc = include_str!("../README.md")]
 #![forbid(unsafe_code)]
 
+mod backups;
 mod console;
 mod fairness;
 mod feed;
@@ -12,6 +13,7 @@ mod shell;
 use std::process::ExitCode;
 use std::sync::Arc;
 
+pub use crate::backups::flags::{BackupFlags, BackupsFlags, RestoreFlags};
 pub use crate::feed::FeedFlags;
 pub use crate::flags::{ListFlags, NodeFlags, ShellFlags, SqlCommand};
 use crate::port::SqlPort;
@@ -33,6 +35,9 @@ pub fn run(command: SqlCommand) -> ExitCode {
         SqlCommand::Feed(flags) => feed::run(&flags),
         SqlCommand::Nodes(flags) => list("nodes", flags, "SELECT * FROM quorate.nodes ORDER BY id"),
         SqlCommand::Ranges(flags) => list("ranges", flags, RANGES),
+        SqlCommand::Backup(flags) => backups::back_up(&flags),
+        SqlCommand::Backups(flags) => backups::list(flags),
+        SqlCommand::Restore(flags) => backups::restore(&flags),
         SqlCommand::Admin(command) => quorate_range_node::administer(&command),
     }
 }

@@ -12,17 +12,20 @@ use quorate_net::rate_limit::RateLimit;
 use quorate_net::socket::{Listener, Socket};
 use quorate_range_cluster::Node;
 use quorate_range_node::{
-    Guest, GuestError, HttpRequest, HttpResponse, MetricsPage, Premises, SpanName, contain_panic,
+    Guest, GuestError, HttpRequest, HttpResponse, MetricsPage, Premises, SpanName, Warning,
+    contain_panic,
 };
 use quorate_range_placement::Span;
 use quorate_range_txn::Task;
 use quorate_sql::{Limits, Password, Service};
+use quorate_sql_backup::{Agent, Health};
 use quorate_sql_console::{Console, Exposure};
 use quorate_sql_store::KeyNames;
 use quorate_sql_wire::{FirstUser, PROTOCOL_NAME, Server, Settings};
 use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
+use crate::backups::health;
 use crate::fairness::take_turns;
 use crate::flags::PortFlags;
 use crate::platform::System;
@@ -41,6 +44,7 @@ pub(crate) struct SqlPort {
     flags: PortFlags,
     open: OnceLock<Open>,
     serving: Mutex<Option<Serving>>,
+    backups: Mutex<Weak<Agent>>,
 }
 
 struct Open {
@@ -60,7 +64,7 @@ struct Serving {
 
 impl SqlPort {
     pub(crate) fn new(flags: PortFlags) -> Self {
-        Self { flags, open: OnceLock::new(), serving: Mutex::default() }
+        Self { flags, open: OnceLock::new(), serving: Mutex::default(), backups: Mutex::default() }
     }
 
     fn opened(&self) -> &Open {
@@ -73,6 +77,14 @@ impl SqlPort {
 
     fn service(&self) -> Option<Arc<Service>> {
         self.serving().as_ref()?.service.upgrade()
+    }
+
+    fn backups(&self) -> MutexGuard<'_, Weak<Agent>> {
+        self.backups.lock().expect("nothing panics under this lock")
+    }
+
+    fn backup_health(&self) -> Health {
+        self.backups().upgrade().map(|agent| agent.health()).unwrap_or_default()
     }
 
     fn configure(&self, premises: Premises) -> Result<Open, GuestError> {
@@ -217,6 +229,9 @@ impl Guest for SqlPort {
             let open = self.opened();
             let system = System { premises: open.premises.clone(), started: Instant::now() };
             let service = Service::start(node, Arc::new(system), open.limits);
+            let agent = Agent::start(service.store().clone());
+            *self.backups() = Arc::downgrade(&agent);
+            service.enable_backups(agent);
             *self.serving() =
                 Some(Serving { service: Arc::downgrade(&service), tasks: Handle::current() });
             if open.refuses_first_user {
@@ -268,7 +283,12 @@ impl Guest for SqlPort {
             .collect()
     }
 
+    fn warnings(&self) -> Vec<Warning> {
+        Vec::from_iter(health::warning(&self.backup_health()))
+    }
+
     fn metrics(&self, page: &mut MetricsPage) {
+        health::metrics(&self.backup_health(), page);
         page.gauge("sessions", "Open SQL sessions", self.opened().server.session_count());
         page.gauge(
             "sessions_max",

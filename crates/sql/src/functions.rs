@@ -42,6 +42,8 @@ impl Environment {
             "terminate_sessions" => {
                 self.terminate_sessions(oid(0)).await.map(|()| Value::void())?
             }
+            "quorate.backup" => self.back_up(arguments).await?,
+            "quorate.restore" => self.restore(arguments).await?,
             "pg_blocking_pids" => {
                 let all = self.sessions().await;
                 let blockers = match all.iter().find(|it| it.process_id == process_id) {
@@ -199,7 +201,7 @@ impl Environment {
     }
 }
 
-fn denied(action: &str, needed: &str) -> SqlError {
+pub(crate) fn denied(action: &str, needed: &str) -> SqlError {
     SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, format!("permission denied {action}"))
         .with_detail(format!("The current user needs {needed}."))
 }

@@ -2,6 +2,7 @@
 #![forbid(unsafe_code)]
 
 mod answer;
+mod backups;
 mod cache;
 mod channels;
 mod copy;
@@ -20,6 +21,7 @@ mod slots;
 mod views;
 
 pub use answer::Answer;
+pub use backups::{BackupKind, BackupProgress, Backups, Completion, ListedBackup, RestoreRequest};
 pub use interrupt::{Cause, Interrupt, StreamGuard};
 pub use protocol::{Bind, Client, Format, Formats, Named, Request, Response, Status};
 pub use quorate_sql_exec::TemporaryFile;

@@ -1,8 +1,8 @@
 //! What the sessions of a node share.
 
 use std::pin::pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, Either, select};
@@ -85,6 +85,7 @@ pub(crate) fn count(counter: &AtomicU64) {
 pub struct Service {
     pub(crate) store: Store,
     pub(crate) platform: Arc<dyn Platform>,
+    pub(crate) backups: OnceLock<Arc<dyn crate::Backups>>,
     pub(crate) limits: Limits,
     pub(crate) memory: MemoryPool,
     pub(crate) cache: StatementCache,
@@ -100,6 +101,7 @@ impl Service {
     pub fn start(node: Node, platform: Arc<dyn Platform>, limits: Limits) -> Arc<Self> {
         let mut tables = quorate_sql_catalog::virtual_tables();
         tables.extend(views::descriptors());
+        tables.extend(crate::backups::descriptors());
         let source = platform.clone();
         let files = Box::new(move || source.temporary_file());
         let feed_files: Files = Arc::new(files.clone());
@@ -112,6 +114,7 @@ impl Service {
             started: Timestamp::from_unix_micros(platform.unix_micros()),
             platform,
             limits,
+            backups: OnceLock::new(),
             memory: MemoryPool::new(limits.work_bytes),
             cache: StatementCache::new(limits.cache_bytes),
             counters: Counters::default(),

@@ -16,6 +16,10 @@ const LOG_LINES: usize = 20;
 const PATIENCE: Duration = Duration::from_secs(240);
 const POLL: Duration = Duration::from_millis(50);
 
+/// The only settings of S3 that its processes have.
+pub const S3_CREDENTIALS: [(&str, &str); 2] =
+    [("AWS_ACCESS_KEY_ID", "TESTKEYID"), ("AWS_SECRET_ACCESS_KEY", "test-secret")];
+
 /// One of its nodes.
 pub struct Node {
     /// Its SQL port.
@@ -120,7 +124,12 @@ impl Cluster {
     /// A command below `quorate sql`.
     pub fn command(&self, arguments: &[&str]) -> Command {
         let mut command = process::program(&self.program);
-        command.args(arguments);
+        for (name, _) in
+            std::env::vars_os().filter(|(name, _)| name.as_encoded_bytes().starts_with(b"AWS_"))
+        {
+            command.env_remove(name);
+        }
+        command.args(arguments).envs(S3_CREDENTIALS);
         command
     }
 
@@ -180,6 +189,11 @@ impl Cluster {
         connect(self.nodes[index].port).await
     }
 
+    /// What a node has logged so far.
+    pub fn log(&self, index: usize) -> String {
+        fs::read_to_string(self.log_path(index)).unwrap_or_default()
+    }
+
     fn log_path(&self, index: usize) -> PathBuf {
         self.directory.path().join(format!("n{}.log", index + 1))
     }
@@ -188,7 +202,7 @@ impl Cluster {
 impl Drop for Cluster {
     fn drop(&mut self) {
         for index in (0..self.nodes.len()).filter(|_| std::thread::panicking()) {
-            let log = fs::read_to_string(self.log_path(index)).unwrap_or_default();
+            let log = self.log(index);
             let lines = Vec::from_iter(log.lines());
             eprintln!(
                 "--- node {}\n{}",

@@ -2,6 +2,7 @@
 //! `sql-drivers`, `sql-replication` and `sql-dumps` run them.
 
 mod access;
+mod backups;
 mod commands;
 mod deploy;
 mod drivers;

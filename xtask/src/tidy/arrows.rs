@@ -13,6 +13,7 @@ const RUNNING: &[&str] = &[
     "process",
     "range-node",
     "sql-wire",
+    "sql-backup",
     "sql-console",
     "sql-client",
     "sql-node",

@@ -1,7 +1,7 @@
 //! `quorate sql shell`: sends statements, and prints their results.
 
 mod script;
-mod table;
+pub(crate) mod table;
 
 use std::io::{self, BufWriter, IsTerminal as _, Stdout, Write as _};
 use std::process::ExitCode;

@@ -10,13 +10,13 @@ const MEASURED_ROWS_MAX: usize = 1000;
 const WIDTH_MAX: usize = 120;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Style {
+pub(crate) enum Style {
     Aligned,
     Csv,
 }
 
 /// Its first row has the names of the columns.
-pub(super) struct Table {
+pub(crate) struct Table {
     style: Style,
     waiting: Vec<Vec<String>>,
     widths: Option<Vec<usize>>,
@@ -24,11 +24,11 @@ pub(super) struct Table {
 }
 
 impl Table {
-    pub(super) fn new(style: Style) -> Self {
+    pub(crate) fn new(style: Style) -> Self {
         Self { style, waiting: Vec::new(), widths: None, rows: 0 }
     }
 
-    pub(super) fn push(&mut self, row: Row, out: &mut impl Write) -> io::Result<()> {
+    pub(crate) fn push(&mut self, row: Row, out: &mut impl Write) -> io::Result<()> {
         if self.style == Style::Csv {
             let fields = row.into_iter().map(|field| field.map(quoted).unwrap_or_default());
             return writeln!(out, "{}", Vec::from_iter(fields).join(","));
@@ -39,7 +39,7 @@ impl Table {
         if self.rows > MEASURED_ROWS_MAX { self.print(out) } else { Ok(()) }
     }
 
-    pub(super) fn finish(mut self, out: &mut impl Write) -> io::Result<()> {
+    pub(crate) fn finish(mut self, out: &mut impl Write) -> io::Result<()> {
         let Some(rows) = self.rows.checked_sub(1) else { return Ok(()) };
         self.print(out)?;
         writeln!(out, "({rows} {})", if rows == 1 { "row" } else { "rows" })
@@ -74,7 +74,7 @@ fn quoted(field: String) -> String {
 }
 
 /// Stored text must not control the terminal.
-pub(super) fn printable(text: &str) -> String {
+pub(crate) fn printable(text: &str) -> String {
     let mut shown = String::with_capacity(text.len());
     for c in text.chars() {
         if c.is_control() { shown.extend(c.escape_default()) } else { shown.push(c) }

@@ -89,6 +89,7 @@ impl Session {
         if ddl.writes() {
             self.admit_write(ddl.command())?;
         }
+        self.environment.check_backup_location(ddl)?;
         let (checked, mut notices) = (self.environment.with_checked_default(ddl)?, Vec::new());
         self.enter_read_mode().await?;
         self.storage();

@@ -12,7 +12,7 @@ use crate::settings::{DEFINITIONS, Definition, Kind};
 
 const STATEMENTS: Oid = oids::QUORATE + 3;
 
-fn view(oid: Oid, name: &str, columns: &[(&str, Type)]) -> VirtualTable {
+pub(crate) fn view(oid: Oid, name: &str, columns: &[(&str, Type)]) -> VirtualTable {
     VirtualTable {
         oid,
         schema: oids::QUORATE,
@@ -51,6 +51,8 @@ impl Environment {
         storage: &mut dyn Storage,
     ) -> Result<Vec<Row>> {
         match &*scan.table.name {
+            "backups" => self.backup_rows(scan).await,
+            "backup_progress" => self.backup_progress_rows(scan).await,
             _ if scan.table.schema == oids::QUORATE => {
                 Ok(cluster::rows(scan, &self.service.store.node().survey().await, &self.catalog))
             }

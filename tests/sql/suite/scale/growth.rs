@@ -29,7 +29,7 @@ async fn three_nodes_grow_to_six_and_lose_two() {
     let range_size = format!("--range-max-bytes={}MiB", number("QUORATE_RANGE_MIB", 64));
     let memory = format!("--memory={}MiB", number("QUORATE_MEMORY_MIB", 512));
     let mut cluster = crate::start(3, &[&range_size, &memory]).await;
-    let ballast = load(&cluster).await;
+    let ballast = load(&cluster, "repeat(md5(id::text), 128)").await;
     // Fills the caches.
     let mut committed = pgbench(cluster.nodes[0].port).await.len();
     let mut before = None;
@@ -60,7 +60,8 @@ async fn three_nodes_grow_to_six_and_lose_two() {
 }
 
 /// Adds wide rows to pgbench's tables until one copy has `QUORATE_MIB`. Returns their number.
-async fn load(cluster: &Cluster) -> u64 {
+/// The expression `body` gives 4 KiB.
+pub(super) async fn load(cluster: &Cluster, body: &str) -> u64 {
     let (began, session) = (Instant::now(), &mut cluster.connect(0).await);
     let timeout = number("QUORATE_DEAD_SECONDS", 15);
     rows(session, &format!("ALTER SYSTEM SET quorate.dead_node_timeout = '{timeout}s'")).await;
@@ -77,8 +78,7 @@ async fn load(cluster: &Cluster) -> u64 {
     let count = ballast_mib * BALLAST_ROWS_PER_MIB;
     for first in (0..count).step_by(64) {
         let ids = format!("generate_series({first}, {first} + 63) id");
-        let insert =
-            format!("INSERT INTO ballast SELECT id, repeat(md5(id::text), 128) FROM {ids}");
+        let insert = format!("INSERT INTO ballast SELECT id, {body} FROM {ids}");
         rows(session, &insert).await;
     }
     println!(
@@ -136,7 +136,7 @@ async fn begin(cluster: &mut Cluster, phase: Phase) {
 }
 
 /// The microseconds of each committed transaction, counted from its scheduled start.
-async fn pgbench(port: u16) -> Vec<u64> {
+pub(super) async fn pgbench(port: u16) -> Vec<u64> {
     let (rate, seconds) = (number("QUORATE_RATE", 100), number("QUORATE_SLICE_SECONDS", 10));
     // With a time limit, pgbench would drop the transactions that are latest.
     let each = (rate * seconds).div_ceil(8);
@@ -153,7 +153,7 @@ async fn pgbench(port: u16) -> Vec<u64> {
     latencies
 }
 
-fn percentile_ms(micros: &mut [u64], percent: usize) -> f64 {
+pub(super) fn percentile_ms(micros: &mut [u64], percent: usize) -> f64 {
     micros.sort_unstable();
     micros[micros.len() * percent / 100] as f64 / 1000.0
 }

@@ -1,6 +1,7 @@
 //! Measures growth, the loss of a zone, feeds and idle ranges. The tests print times and sizes, and fail
 //! only for wrong data or without progress. `docs/sql/sizing.md` has their commands.
 
+mod backup;
 mod feeds;
 mod growth;
 mod idle;

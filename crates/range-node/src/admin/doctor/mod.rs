@@ -145,6 +145,9 @@ fn examine(facts: &Facts<'_>, stopping: &[NodeNumber]) -> Diagnosis {
     let Survey { roster, ranges, .. } = &facts.survey;
     let mut findings = ranges::examine(facts);
     findings.extend(nodes::examine(facts));
+    findings.extend(
+        facts.guest.warnings().into_iter().map(|it| Finding::warning(it.problem, it.remedy)),
+    );
     findings.extend(ranges::stop(facts, stopping));
     findings.sort_by_key(|finding| !finding.is_failure);
     let summary = format!(

@@ -1,0 +1,141 @@
+//! Why a backup or restore fails, and which failures it outwaits.
+
+use std::time::Duration;
+
+use quorate_archive::LocationError;
+use quorate_range_cluster::AdminError;
+use quorate_range_placement::Unavailable;
+use quorate_range_txn::Error as RangeError;
+use quorate_sql_types::{SqlError, SqlState};
+use tokio::time::{Instant, sleep};
+
+use crate::format::Flaw;
+
+/// How long one step may fail, as during a failover, before hours of work are given up.
+const PATIENCE: Duration = Duration::from_secs(60);
+const RETRY_PAUSE: Duration = Duration::from_millis(200);
+
+pub(crate) type Result<T = (), E = BackupError> = std::result::Result<T, E>;
+
+/// Why a backup or restore failed. No message has credentials.
+#[derive(Debug, thiserror::Error)]
+pub enum BackupError {
+    /// The location is invalid.
+    #[error(transparent)]
+    Location(#[from] LocationError),
+    /// The directory or bucket failed.
+    #[error("cannot use {location}: {cause}")]
+    Target {
+        /// Without its options.
+        location: String,
+        /// The archive's message, without the secrets that a server may repeat.
+        cause: String,
+    },
+    /// A file of a backup is unusable.
+    #[error("{name} {flaw}")]
+    File {
+        /// Its name.
+        name: String,
+        /// What is wrong.
+        flaw: Flaw,
+    },
+    /// Another node has ended the job.
+    #[error("the cluster has given this work up, because its node did not answer")]
+    Abandoned,
+    /// A transaction failed.
+    #[error(transparent)]
+    Range(#[from] RangeError),
+    /// The system range failed or refused.
+    #[error(transparent)]
+    System(#[from] AdminError),
+    /// The request is refused, or the store failed.
+    #[error("{}", .0.message)]
+    Sql(#[from] SqlError),
+}
+
+impl From<Unavailable> for BackupError {
+    fn from(error: Unavailable) -> Self {
+        Self::Range(error.into())
+    }
+}
+
+impl From<BackupError> for SqlError {
+    fn from(error: BackupError) -> Self {
+        match error {
+            BackupError::Sql(error) => error,
+            error => Self::new(error.code(), error.to_string()),
+        }
+    }
+}
+
+impl BackupError {
+    fn code(&self) -> SqlState {
+        match self {
+            Self::Sql(error) => error.code,
+            Self::Location(_) => SqlState::INVALID_PARAMETER_VALUE,
+            Self::Target { .. } => SqlState::IO_ERROR,
+            Self::File { flaw: Flaw::Newer(_), .. } => SqlState::FEATURE_NOT_SUPPORTED,
+            Self::File { .. } => SqlState::DATA_CORRUPTED,
+            Self::Range(RangeError::DiskFull(_)) => SqlState::DISK_FULL,
+            Self::Range(RangeError::Serialization(_) | RangeError::Deadlock(_)) => {
+                SqlState::SERIALIZATION_FAILURE
+            }
+            Self::Range(RangeError::UnknownOutcome(_)) => SqlState::STATEMENT_COMPLETION_UNKNOWN,
+            Self::Range(RangeError::Unavailable(_)) | Self::System(AdminError::Unavailable(_)) => {
+                SqlState::SYSTEM_ERROR
+            }
+            Self::Abandoned | Self::Range(_) | Self::System(_) => {
+                SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE
+            }
+        }
+    }
+
+    /// For a transaction that writes. Its next attempt has a new start.
+    pub(crate) fn of_writer(self) -> Self {
+        match self {
+            Self::Range(RangeError::TooOld) => {
+                Self::Range(quorate_range_txn::Conflict::Aborted.into())
+            }
+            other => other,
+        }
+    }
+
+    /// Pauses if another attempt may succeed. `since` is the first failure of this step.
+    pub(crate) async fn outwait(self, since: &mut Option<Instant>) -> Result {
+        let passing = [
+            SqlState::SERIALIZATION_FAILURE,
+            SqlState::STATEMENT_COMPLETION_UNKNOWN,
+            SqlState::DEADLOCK_DETECTED,
+            SqlState::SYSTEM_ERROR,
+            SqlState::CANNOT_CONNECT_NOW,
+        ];
+        if !passing.contains(&self.code())
+            || since.get_or_insert_with(Instant::now).elapsed() > PATIENCE
+        {
+            return Err(self);
+        }
+        sleep(RETRY_PAUSE).await;
+        Ok(())
+    }
+}
+
+pub(crate) fn refusal(code: SqlState, message: impl Into<String>, hint: &str) -> BackupError {
+    SqlError::new(code, message).with_hint(hint).into()
+}
+
+/// Awaits a step, and repeats it while the cluster may recover. The step must be idempotent.
+macro_rules! retry {
+    ($step:expr) => {{
+        let mut since = None;
+        loop {
+            let error = match $step.await {
+                Ok(value) => break Ok(value),
+                Err(error) => $crate::BackupError::from(error),
+            };
+            if let Err(error) = error.outwait(&mut since).await {
+                break Err(error);
+            }
+        }
+    }};
+}
+pub(crate) use retry;

@@ -1,0 +1,102 @@
+use super::*;
+
+/// The name and the bytes of a manifest, and of its data file.
+const SAMPLE: &str = include_str!("format_1.txt");
+
+fn name() -> Name {
+    let [chain, at] = [1_798_858_800_000, 1_798_862_645_678].map(Timestamp::of_unix_ms);
+    Name { series: Series { cluster: 0xab, number: 1 }, at, chain }
+}
+
+fn entries() -> [Entry; 2] {
+    let key = Bytes::from_static(b"\x10\0\0\0\x07key");
+    let put = Entry { key, at: Timestamp(300), value: Some("row".into()) };
+    [put.clone(), Entry { at: Timestamp(301), value: None, ..put }]
+}
+
+fn manifest() -> Manifest {
+    let file =
+        DataFile { number: 1, bytes: 200, checksum: [9; 32], storages: CATALOG..=StorageId(7) };
+    Manifest { name: name(), after: Some(name().chain), files: vec![file] }
+}
+
+fn unsealed() -> Vec<u8> {
+    manifest().encode().split_last_chunk::<32>().unwrap().0.into()
+}
+
+fn decode_sealed(content: &[u8]) -> Result<Manifest, Flaw> {
+    Manifest::decode(name(), &[content, &checksum(content)].concat())
+}
+
+/// Another release of the compressor may write other bytes, so the block is only read.
+#[test]
+fn format_1_stays_readable() {
+    let (head, block) = SAMPLE.trim_end().rsplit_once('\n').unwrap_or_default();
+    let found =
+        format!("{}\n{:x}\n{}", name().manifest(), manifest().encode(), name().data_file(1));
+    assert!(
+        found == head,
+        "the bytes are now:\n{found}\n{:x}",
+        Bytes::from(encode_block(&entries()))
+    );
+    let byte = |at| u8::from_str_radix(&block[at..at + 2], 16).unwrap();
+    let mut block = Bytes::from_iter((0..block.len()).step_by(2).map(byte));
+    assert_eq!(decode_block(&mut block).unwrap(), entries());
+    assert_eq!(decode_sealed(&unsealed()), Ok(manifest()));
+}
+
+#[test]
+fn a_newer_format_is_refused_by_its_number() {
+    assert_eq!(decode_sealed(b"QRTSQLBK\x02\0\0\0other"), Err(Flaw::Newer(2)));
+}
+
+#[test]
+fn any_change_of_a_manifest_is_noticed() {
+    let bytes = manifest().encode();
+    for place in 0..bytes.len() {
+        let mut flipped = bytes.to_vec();
+        flipped[place] ^= 2;
+        assert_eq!(Manifest::decode(name(), &flipped), Err(Flaw::Checksum));
+        assert!(Manifest::decode(name(), &bytes[..place]).is_err());
+    }
+    for after in [None, Some(name().at), Some(Timestamp(1))] {
+        let unchained = Manifest { after, ..manifest() }.encode();
+        assert_eq!(Manifest::decode(name(), &unchained), Err(Flaw::Content));
+    }
+}
+
+#[test]
+fn the_largest_block_is_read_and_a_larger_one_is_not() {
+    let entry = |key, value| Entry {
+        key: vec![1; key].into(),
+        at: Timestamp::MAX,
+        value: Some(vec![0; value].into()),
+    };
+    let mut entries = vec![entry(0, BLOCK_BYTES / BLOCK_ENTRIES_MAX); BLOCK_ENTRIES_MAX - 1];
+    entries.push(entry(quorate_range_txn::KEY_BYTES_MAX, quorate_range_txn::VALUE_BYTES_MAX));
+    assert!(decode_block(&mut encode_block(&entries).into()) == Ok(entries));
+    for larger in [vec![entry(1, BLOCK_BYTES_MAX)], vec![entry(1, 1); BLOCK_ENTRIES_MAX + 1]] {
+        assert!(decode_block(&mut encode_block(&larger).into()) == Err(Flaw::Content));
+    }
+}
+
+#[test]
+fn fuzz_manifests() {
+    quorate_fuzz::fuzz(2, &[unsealed()], |bytes| decode_sealed(bytes).is_ok());
+}
+
+#[test]
+fn fuzz_blocks() {
+    quorate_fuzz::fuzz(10, &[encode_block(&entries())], |bytes| {
+        decode_block(&mut Bytes::copy_from_slice(bytes)).is_ok()
+    });
+}
+
+#[test]
+fn fuzz_names() {
+    let full = Name { chain: name().at, ..name() };
+    assert_eq!(Name::of_file(&(full.manifest() + ".gpg")), None);
+    quorate_fuzz::fuzz(2, &[full.manifest(), name().data_file(7) + ".part"], |bytes| {
+        Name::of_file(&String::from_utf8_lossy(bytes)).is_some()
+    });
+}

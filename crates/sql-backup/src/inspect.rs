@@ -1,0 +1,156 @@
+//! Lists and verifies backups, and finds drops in them. None of this needs a cluster.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use quorate_range_placement::Timestamp;
+use quorate_sql::ListedBackup;
+use quorate_sql_schema::{Object, ObjectId, Table};
+use quorate_sql_store::transfer;
+
+use crate::error::{BackupError, Result};
+use crate::format::{Manifest, Name};
+use crate::listing::Listing;
+use crate::target::Target;
+
+/// How closely a list looks at each backup.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Depth {
+    /// Its manifest, the lengths of its files, and its predecessors.
+    Manifests,
+    /// Also every byte.
+    Data,
+}
+
+/// A commit that took all rows of a table.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Loss {
+    /// Names the cluster.
+    pub series: String,
+    /// The last position with those rows.
+    pub before: Timestamp,
+    /// Such as `shop.public.orders`.
+    pub table: String,
+    /// `dropped`, or `truncated or rewritten`.
+    pub event: &'static str,
+}
+
+/// The last known descriptors, including dropped ones.
+#[derive(Default)]
+struct Descriptors {
+    ids: BTreeMap<Bytes, ObjectId>,
+    objects: BTreeMap<ObjectId, Object>,
+}
+
+impl Target {
+    /// All backups, by series and time. Fails only if the location does.
+    pub async fn backups(&self, depth: Depth) -> Result<Vec<ListedBackup>> {
+        let (listing, mut usable, mut rows) = (self.list().await?, BTreeSet::new(), Vec::new());
+        for (&name, files) in &listing.0 {
+            let (state, problem) =
+                match self.check(&listing, name, depth).await.map(|it| it.predecessor()) {
+                    _ if !listing.is_finished(name) => ("unfinished", None),
+                    Ok(Some(earlier)) if !usable.contains(&earlier) => {
+                        ("unusable", Some(format!("it needs {earlier}")))
+                    }
+                    Ok(_) => {
+                        usable.insert(name);
+                        ("complete", None)
+                    }
+                    Err(error @ BackupError::File { .. }) => ("unusable", Some(error.to_string())),
+                    // It has expired meanwhile.
+                    Err(_) if !self.list().await?.is_finished(name) => continue,
+                    Err(error) => return Err(error),
+                };
+            let (series, bytes) = (name.series.to_string(), files.values().sum());
+            rows.push(ListedBackup {
+                series,
+                kind: name.kind(),
+                at: name.at,
+                bytes,
+                state,
+                problem,
+            });
+        }
+        Ok(rows)
+    }
+
+    async fn check(&self, listing: &Listing, name: Name, depth: Depth) -> Result<Manifest> {
+        let manifest = self.manifest(listing, name).await?;
+        if depth == Depth::Data {
+            for file in &manifest.files {
+                self.verify(name, file).await?;
+            }
+        }
+        Ok(manifest)
+    }
+
+    /// The drops and truncations in all readable backups, by series and time.
+    pub async fn losses(&self) -> Result<BTreeSet<Loss>> {
+        let (listing, mut losses) = (self.list_some().await?, BTreeSet::new());
+        let (mut chain, mut known) = (None, Descriptors::default());
+        for &name in listing.0.keys() {
+            if !listing.is_finished(name) {
+                continue;
+            }
+            if chain.replace((name.series, name.chain)) != chain {
+                known = Descriptors::default();
+            }
+            match self.losses_in(&listing, name, &mut known).await {
+                Ok(found) => losses.extend(found),
+                Err(BackupError::File { .. }) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(losses)
+    }
+
+    async fn losses_in(
+        &self,
+        listing: &Listing,
+        name: Name,
+        known: &mut Descriptors,
+    ) -> Result<Vec<Loss>> {
+        let (manifest, mut lost) = (self.manifest(listing, name).await?, Vec::new());
+        self.read_catalog(&manifest, &mut |entry| {
+            let new = entry.value.as_deref().map(transfer::decode_object).transpose()?;
+            match (known.ids.get(&entry.key).map(|id| &known.objects[id]), &new) {
+                (Some(Object::Table(old)), None) => lost.push((old.clone(), entry.at, "dropped")),
+                (Some(Object::Table(old)), Some(Object::Table(new)))
+                    if old.storage != new.storage && old.materialized.is_none() =>
+                {
+                    lost.push((old.clone(), entry.at, "truncated or rewritten"));
+                }
+                _ => {}
+            }
+            if let Some(new) = new {
+                known.ids.insert(entry.key, new.id());
+                known.objects.insert(new.id(), new);
+            }
+            Ok(())
+        })
+        .await?;
+        // A schema's key can follow those of its tables.
+        let named = lost.into_iter().filter_map(|(table, at, event)| {
+            let before = Timestamp(at.0.checked_sub(1)?);
+            Some(Loss {
+                series: name.series.to_string(),
+                before,
+                table: known.full_name(&table)?,
+                event,
+            })
+        });
+        Ok(named.collect())
+    }
+}
+
+impl Descriptors {
+    /// `None` for a temporary table.
+    fn full_name(&self, table: &Table) -> Option<String> {
+        let find = |oid| self.objects.get(&ObjectId::Oid(oid));
+        let Object::Schema(schema) = find(table.schema)? else { return None };
+        let Object::Database(database) = find(schema.database?)? else { return None };
+        (!schema.is_temporary())
+            .then(|| format!("{}.{}.{}", database.name, schema.name, table.name))
+    }
+}

@@ -1,0 +1,194 @@
+//! Decides from the names of files which backup a restore needs, and which files may go. Does no IO.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use quorate_range_placement::Timestamp;
+use quorate_sql::BackupKind;
+use quorate_sql_store::Retention;
+use quorate_sql_types::SqlState;
+
+use crate::error::{BackupError, Result, refusal};
+use crate::format::{Flaw, Name, Series};
+use crate::words::time;
+
+/// The names and sizes of each backup's files.
+#[derive(Default)]
+pub(crate) struct Listing(pub(crate) BTreeMap<Name, BTreeMap<String, u64>>);
+
+impl Listing {
+    pub(crate) fn of(entries: Vec<quorate_archive::Entry>) -> Self {
+        let mut listing = Self::default();
+        for entry in entries {
+            if let Some(name) = Name::of_file(&entry.name) {
+                listing.0.entry(name).or_default().insert(entry.name, entry.bytes);
+            }
+        }
+        listing
+    }
+
+    pub(crate) fn bytes_of(&self, backup: Name, file: &str) -> Option<u64> {
+        self.0.get(&backup)?.get(file).copied()
+    }
+
+    pub(crate) fn is_finished(&self, backup: Name) -> bool {
+        self.bytes_of(backup, &backup.manifest()).is_some()
+    }
+
+    /// Oldest first.
+    pub(crate) fn backups(&self, series: Series) -> impl DoubleEndedIterator<Item = Name> {
+        self.0.keys().copied().filter(move |name| name.series == series)
+    }
+
+    fn finished(&self, series: Series) -> impl DoubleEndedIterator<Item = Name> {
+        self.backups(series).filter(|name| self.is_finished(*name))
+    }
+
+    /// The named series, or else the preferred one, or else the only one. It never guesses.
+    pub(crate) fn series(&self, named: Option<&str>, preferred: Option<Series>) -> Result<Series> {
+        let mut newest = BTreeMap::new();
+        newest.extend(self.0.keys().map(|name| (name.series, name.at)));
+        let found = newest.keys().copied().find(|series| match named {
+            Some(named) => series.to_string() == named,
+            None => newest.len() == 1 || preferred == Some(*series),
+        });
+        found.ok_or_else(|| {
+            let all = newest.iter().map(|(series, at)| format!("{series} (until {})", time(*at)));
+            let message = match named {
+                Some(named) => format!("the location has no series \"{named}\""),
+                None => "the location has several series of backups".into(),
+            };
+            let hint = format!("Choose with --series: {}.", Vec::from_iter(all).join(", "));
+            refusal(SqlState::INVALID_PARAMETER_VALUE, message, &hint)
+        })
+    }
+
+    /// The backup that has this moment, or else the newest. The series must be listed.
+    pub(crate) fn covering(&self, series: Series, moment: Option<Timestamp>) -> Result<Name> {
+        let Some(newest) = self.finished(series).next_back() else {
+            let name = self.backups(series).next_back().expect("the series has a file").manifest();
+            return Err(BackupError::File { name, flaw: Flaw::Missing });
+        };
+        let moment = moment.unwrap_or(newest.at);
+        // Lists show times in milliseconds, so such a time also names its backup.
+        let is_named = |name: &Name| name.at.unix_ms() == moment.unix_ms();
+        let found = (self.finished(series).rfind(|name| name.at == moment))
+            .or_else(|| self.finished(series).find(|name| (name.chain..name.at).contains(&moment)))
+            .or_else(|| self.finished(series).rfind(is_named));
+        found.ok_or_else(|| {
+            let before = self.finished(series).rfind(|name| name.at < moment);
+            let after = self.finished(series).find(|name| name.at > moment);
+            let hint = match [before, after].map(|name| name.map(|it| time(it.at))) {
+                [Some(before), Some(after)] => {
+                    format!("The nearest moments are {before} and {after}.")
+                }
+                [None, Some(first)] => format!("The backups begin at {first}."),
+                [_, None] => format!(
+                    "The backups end at {}. If their cluster runs, make another backup first.",
+                    time(newest.at)
+                ),
+            };
+            refusal(
+                SqlState::INVALID_PARAMETER_VALUE,
+                format!("no backup covers {}", time(moment)),
+                &hint,
+            )
+        })
+    }
+
+    /// The files of backups without a manifest.
+    pub(crate) fn unfinished(&self, series: Series) -> Vec<String> {
+        self.files(self.backups(series).filter(|name| !self.is_finished(*name)))
+    }
+
+    /// The files of whole chains before that of `newest`, in the order of their deletion. Later backups
+    /// go first, so an interruption leaves only backups that can be restored.
+    pub(crate) fn expired(&self, newest: Name, retention: Retention) -> Vec<String> {
+        let older = || self.finished(newest.series).rev().filter(|name| name.chain < newest.chain);
+        let kept: BTreeSet<Timestamp> = match retention {
+            Retention::All => return Vec::new(),
+            Retention::Newest(count) => {
+                let full = older().filter(|name| name.kind() == BackupKind::Full);
+                full.take(count - 1).map(|name| name.chain).collect()
+            }
+            Retention::Seconds(seconds) => {
+                let from_ms = newest.at.unix_ms().saturating_sub(seconds.saturating_mul(1000));
+                older().filter(|name| name.at.unix_ms() >= from_ms).map(|name| name.chain).collect()
+            }
+        };
+        self.files(older().filter(|name| !kept.contains(&name.chain)))
+    }
+
+    /// Each manifest comes before its data.
+    pub(crate) fn files(&self, backups: impl Iterator<Item = Name>) -> Vec<String> {
+        backups
+            .filter_map(|name| self.0.get(&name))
+            .flat_map(|files| files.keys().rev().cloned())
+            .collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const OWN: Series = Series { cluster: 1, number: 2 };
+    const OTHER: Series = Series { cluster: 1, number: 1 };
+
+    fn second(number: u64) -> Timestamp {
+        Timestamp::of_unix_ms(number * 1000)
+    }
+
+    fn name(chain: u64, at: u64) -> Name {
+        Name { series: OWN, at: second(at), chain: second(chain) }
+    }
+
+    fn files(names: &[Name]) -> Vec<String> {
+        names.iter().flat_map(|name| [name.manifest(), name.data_file(1)]).collect()
+    }
+
+    /// Three chains, with a gap before the third, and an unfinished backup after it.
+    fn listing() -> Listing {
+        let other = |at| Name { series: OTHER, ..name(at, at) };
+        let mut files = files(&[
+            name(10, 10),
+            name(10, 20),
+            name(20, 20),
+            name(20, 30),
+            name(50, 50),
+            other(5),
+        ]);
+        files.extend([name(50, 60).data_file(1), other(6).data_file(1), "notes.txt".into()]);
+        Listing::of(
+            files.into_iter().map(|name| quorate_archive::Entry { name, bytes: 1 }).collect(),
+        )
+    }
+
+    #[test]
+    fn a_moment_needs_the_first_backup_after_it() {
+        let covering = |at: Option<u64>| listing().covering(OWN, at.map(second)).ok();
+        assert_eq!(covering(None), Some(name(50, 50)));
+        let found = [name(10, 10), name(10, 20), name(20, 20), name(20, 30)];
+        assert_eq!([10, 19, 20, 21].map(Some).map(covering), found.map(Some));
+        assert_eq!([9, 31, 49, 51].map(Some).map(covering), [None; 4]);
+    }
+
+    #[test]
+    fn only_whole_chains_of_the_own_series_expire() {
+        let expired = |retention| listing().expired(name(50, 50), retention);
+        let all = files(&[name(20, 30), name(20, 20), name(10, 20), name(10, 10)]);
+        for (count, seconds, gone) in [(1, 19, &all[..]), (2, 20, &all[4..]), (3, 30, &[])] {
+            assert_eq!(expired(Retention::Newest(count)), gone);
+            assert_eq!(expired(Retention::Seconds(seconds)), gone);
+        }
+        assert!(expired(Retention::All).is_empty());
+        assert_eq!(listing().unfinished(OWN), [name(50, 60).data_file(1)]);
+    }
+
+    #[test]
+    fn several_series_need_a_choice() {
+        assert!(listing().series(None, None).is_err());
+        assert!(listing().series(Some("1"), Some(OWN)).is_err());
+        assert_eq!(listing().series(None, Some(OWN)).unwrap(), OWN);
+        assert_eq!(listing().series(Some("0000000000000001-1"), Some(OWN)).unwrap(), OTHER);
+    }
+}

@@ -1,0 +1,161 @@
+//! Chooses the descriptors that a restore brings back. They still have the numbers of the source.
+
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use quorate_sql::RestoreRequest;
+use quorate_sql_schema::{
+    Catalog, Index, Object, ObjectId, Properties, Role, StorageId, Table, ValidFrom,
+};
+use quorate_sql_types::{NAME_BYTES_MAX, Oid, SqlState};
+
+use super::placement;
+use super::renumber::Renumbering;
+use crate::error::{Result, refusal};
+
+pub(super) struct Contents {
+    /// For messages.
+    pub(super) subject: String,
+    pub(super) is_cluster: bool,
+    pub(super) objects: Vec<Object>,
+    /// For one database: the settings that roles have in it.
+    pub(super) role_settings: Vec<Properties>,
+    /// All that the objects have or name.
+    pub(super) oids: BTreeSet<Oid>,
+    pub(super) storages: BTreeSet<StorageId>,
+}
+
+impl Contents {
+    pub(super) fn select(mut objects: Vec<Object>, request: &RestoreRequest) -> Result<Self> {
+        let mut source = Catalog::default();
+        objects.iter().for_each(|object| source.put(object.clone()));
+        let database = chosen_database(&source, request)?;
+        objects.retain(|object| belongs(&source, object, database));
+        objects.iter_mut().for_each(|object| adapt(object, request));
+        let storages = BTreeSet::from_iter(objects.iter().flat_map(Object::storages));
+        objects.extend(
+            storages.iter().filter_map(|it| source.statistics(*it)).map(Object::Statistics),
+        );
+
+        let oids = RefCell::new(BTreeSet::new());
+        let note = |oid| {
+            oids.borrow_mut().insert(oid);
+            oid
+        };
+        objects.iter_mut().for_each(|object| Renumbering(&note).object(object));
+        let subject = match request.new_name.as_ref().or(request.database.as_ref()) {
+            Some(name) => format!("database \"{name}\""),
+            None => "the cluster".into(),
+        };
+        let (is_cluster, oids) = (database.is_none(), oids.into_inner());
+        let mut contents =
+            Self { subject, is_cluster, objects, role_settings: Vec::new(), oids, storages };
+        if let Some(database) = database {
+            contents.add_roles(&source, database);
+        }
+        Ok(contents)
+    }
+
+    /// One database must not bring back a login or a superuser, so its roles have only their names.
+    fn add_roles(&mut self, source: &Catalog, database: Oid) {
+        for role in source.roles() {
+            let mut settings = source.properties(role.oid).settings.clone();
+            settings.retain(|setting| setting.database == Some(database));
+            if !settings.is_empty() {
+                self.oids.insert(role.oid);
+                self.role_settings.push(Properties { settings, ..Properties::new(role.oid) });
+            }
+            if self.oids.contains(&role.oid) {
+                let bare = Role {
+                    oid: role.oid,
+                    name: role.name.clone(),
+                    inherits: true,
+                    ..Role::default()
+                };
+                self.objects.push(Object::Role(bare.into()));
+            }
+        }
+    }
+
+    pub(super) fn tables(&self) -> impl Iterator<Item = &Arc<Table>> {
+        self.objects
+            .iter()
+            .filter_map(|it| if let Object::Table(table) = it { Some(table) } else { None })
+    }
+}
+
+fn chosen_database(source: &Catalog, request: &RestoreRequest) -> Result<Option<Oid>> {
+    let is_valid = |name: &str| {
+        (1..=NAME_BYTES_MAX).contains(&name.len()) && !matches!(name, "template0" | "template1")
+    };
+    match (&request.database, &request.new_name) {
+        (None, None) => Ok(None),
+        (None, Some(_)) => Err(refusal(
+            SqlState::INVALID_PARAMETER_VALUE,
+            "only a database can get a new name",
+            "Name that database too.",
+        )),
+        (_, Some(name)) if !is_valid(name) => {
+            let hint =
+                format!("A name has 1 to {NAME_BYTES_MAX} bytes, and is not that of a template.");
+            Err(refusal(
+                SqlState::INVALID_NAME,
+                format!("a database cannot have the name \"{name}\""),
+                &hint,
+            ))
+        }
+        (Some(name), _) => source.database_named(name).map(|it| Some(it.oid)).ok_or_else(|| {
+            let names = Vec::from_iter(source.databases().map(|it| it.name.as_str())).join(", ");
+            let message = format!("the backup has no database \"{name}\" at that moment");
+            refusal(
+                SqlState::INVALID_CATALOG_NAME,
+                message,
+                &format!("It has: {names}. Choose another moment with --at."),
+            )
+        }),
+    }
+}
+
+/// Whether an object is a lasting part of this database, or else of the cluster.
+fn belongs(source: &Catalog, object: &Object, database: Option<Oid>) -> bool {
+    let is_chosen = |oid| database.is_none_or(|chosen| chosen == oid);
+    let is_in = |schema| {
+        source
+            .schema(schema)
+            .is_some_and(|it| !it.is_temporary() && it.database.is_some_and(is_chosen))
+    };
+    match object {
+        Object::Database(it) => is_chosen(it.oid),
+        Object::Publication(it) => is_chosen(it.database),
+        Object::Schema(it) => is_in(it.oid),
+        Object::Table(it) => is_in(it.schema),
+        Object::View(it) => is_in(it.schema),
+        Object::Sequence(it) => is_in(it.schema),
+        Object::Enum(it) => is_in(it.schema),
+        Object::Properties(it) => match source.object(ObjectId::Oid(it.object)) {
+            Some(subject) => belongs(source, &subject, database),
+            None => database.is_none(),
+        },
+        Object::Role(_) | Object::Settings(_) => database.is_none(),
+        // They follow their storages.
+        Object::Statistics(_) => false,
+    }
+}
+
+fn adapt(object: &mut Object, request: &RestoreRequest) {
+    if !request.keeps_placement {
+        placement::remove_rules(object);
+    }
+    match (object, &request.new_name) {
+        (Object::Database(database), Some(name)) => Arc::make_mut(database).name.clone_from(name),
+        (Object::Table(table), _) => {
+            let table = Arc::make_mut(table);
+            // The source's timestamps mean nothing here, and older snapshots would see a part of the load.
+            table.valid_from = ValidFrom::Commit;
+            table.indexes.retain(Index::is_ready);
+            table.indexes.iter_mut().for_each(|index| index.valid_from = ValidFrom::Always);
+        }
+        _ => {}
+    }
+}

@@ -1,0 +1,165 @@
+//! Fills the staged storages: first from the full backup, then from each incremental one in turn.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use quorate_range_placement::Timestamp;
+use quorate_range_txn::{Existing, Isolation, Transactions};
+use quorate_sql_schema::{Object, StorageId};
+use quorate_sql_store::transfer::{self, Conversion};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep};
+
+use super::contents::Contents;
+use super::numbering::Numbering;
+use super::renumber::Renumbering;
+use crate::error::{BackupError, Result, retry};
+use crate::format::{Entry, Manifest};
+use crate::job::Job;
+use crate::ledger::{Ledger, Phase};
+use crate::target::Target;
+
+/// The commits under way at full pace. Each has one block.
+const COMMITS_MAX: usize = 2;
+const REST_MAX: Duration = Duration::from_secs(1);
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Pace {
+    /// The cluster has no other data.
+    Full,
+    /// One commit at a time, with an equal pause after it, and within the rate of backups.
+    Gentle,
+}
+
+pub(super) struct Loader<'a> {
+    job: &'a Job,
+    numbering: &'a Numbering,
+    pace: Pace,
+    /// The storages with values of enums whose OIDs change.
+    converted: BTreeSet<StorageId>,
+    /// The last version of each key so far, with its new key.
+    batch: Vec<Entry>,
+    commits: JoinSet<Result>,
+    row_number: u64,
+}
+
+impl<'a> Loader<'a> {
+    pub(super) fn new(
+        job: &'a Job,
+        contents: &Contents,
+        numbering: &'a Numbering,
+        pace: Pace,
+    ) -> Self {
+        let tables = contents.tables().filter(|table| {
+            table
+                .columns
+                .iter()
+                .filter_map(|it| it.ty.enum_oid())
+                .any(|oid| numbering.oid(oid) != oid)
+        });
+        let converted = tables.flat_map(|table| Object::Table(table.clone()).storages()).collect();
+        Self {
+            job,
+            numbering,
+            pace,
+            converted,
+            batch: Vec::new(),
+            commits: JoinSet::new(),
+            row_number: 0,
+        }
+    }
+
+    /// Returns the highest number in a row ID.
+    pub(super) async fn load(
+        mut self,
+        target: &Target,
+        chain: &[Manifest],
+        at: Timestamp,
+    ) -> Result<u64> {
+        self.job.begin_phase(Phase::Loading, Some(chain.iter().map(Manifest::bytes).sum()));
+        for manifest in chain {
+            for file in &manifest.files {
+                let mut blocks = target.open(manifest.name, file).await?;
+                let mut left = blocks.rest.len();
+                while let Some(entries) = blocks.next().await? {
+                    entries
+                        .into_iter()
+                        .filter(|entry| entry.at <= at)
+                        .try_for_each(|entry| self.add(entry))?;
+                    // The next block may have a later version of the last key.
+                    let last = self.batch.pop();
+                    self.send().await?;
+                    self.batch.extend(last);
+                    self.job.advance(std::mem::replace(&mut left, blocks.rest.len()) - left)?;
+                }
+            }
+            // The next backup may write the same keys.
+            self.send().await?;
+            self.until_running(0).await?;
+        }
+        Ok(self.row_number)
+    }
+
+    fn add(&mut self, entry: Entry) -> Result {
+        let (old, numbering) = (entry.storage(), self.numbering);
+        let Some(key) =
+            numbering.storages.get(&old).and_then(|new| transfer::moved_key(&entry.key, *new))
+        else {
+            return Ok(());
+        };
+        let convert: Conversion<'_> = &|value| Renumbering(&|oid| numbering.oid(oid)).value(value);
+        let conversion = self.converted.contains(&old).then_some(convert);
+        let value = entry
+            .value
+            .map(|value| transfer::moved_value(&key, value, conversion, &mut self.row_number));
+        self.batch.pop_if(|last| last.key == key);
+        self.batch.push(Entry { key, at: entry.at, value: value.transpose()? });
+        Ok(())
+    }
+
+    async fn send(&mut self) -> Result {
+        if self.batch.is_empty() {
+            return Ok(());
+        }
+        self.until_running(COMMITS_MAX - 1).await?;
+        let (began, batch) = (Instant::now(), std::mem::take(&mut self.batch));
+        let bytes = batch.iter().map(Entry::bytes).sum();
+        let (transactions, job) = (self.job.store.node().transactions().clone(), self.job.started);
+        self.commits.spawn(async move {
+            retry!(async {
+                commit(&transactions, job, &batch).await.map_err(BackupError::of_writer)
+            })
+        });
+        if self.pace == Pace::Gentle {
+            self.until_running(0).await?;
+            sleep(began.elapsed().min(REST_MAX)).await;
+            self.job.keep_rate(began, bytes).await;
+        }
+        Ok(())
+    }
+
+    async fn until_running(&mut self, count: usize) -> Result {
+        while self.commits.len() > count
+            && let Some(joined) = self.commits.join_next().await
+        {
+            // Only a node that stops cancels the task.
+            joined.unwrap_or(Err(BackupError::Abandoned))?;
+        }
+        Ok(())
+    }
+}
+
+/// The snapshot makes a late commit harmless. It cannot overwrite a later batch. And since it saw the
+/// job, it began before any mark for erasure, so collection settles it before that erasure.
+async fn commit(transactions: &Transactions, job: Timestamp, batch: &[Entry]) -> Result {
+    let mut transaction = transactions.begin(Isolation::RepeatableRead);
+    Ledger::of(transaction.get(transfer::ledger_key()).await?)?.job(job)?;
+    for Entry { key, value, .. } in batch.iter().cloned() {
+        match value {
+            Some(value) => transaction.write_sorted([(key, value)], Existing::Replace).await?,
+            None => transaction.delete_blind(key).await?,
+        }
+    }
+    transaction.commit().await?;
+    Ok(())
+}

@@ -1,0 +1,158 @@
+//! Restores a cluster or a database.
+//!
+//! 1. Read the descriptors as of the moment, check them against the cluster, and verify the files.
+//! 2. Reserve OIDs and storages, and note the storages in the ledger.
+//! 3. Fill those storages. No table uses them, so no session sees that.
+//! 4. Commit all descriptors, and remove the note, in one transaction.
+//!
+//! If the job ends in any other way, the note becomes marks for erasure.
+
+mod contents;
+mod load;
+mod numbering;
+mod placement;
+mod plan;
+mod renumber;
+
+use std::collections::BTreeMap;
+
+use quorate_range_placement::Timestamp;
+use quorate_sql::{Completion, RestoreRequest};
+use quorate_sql_schema::{Object, oids};
+use quorate_sql_store::{Isolation, transfer};
+use quorate_sql_types::Notice;
+
+use self::contents::Contents;
+use self::load::Loader;
+use self::numbering::Numbering;
+use self::plan::Plan;
+use crate::error::{BackupError, Result, retry};
+use crate::format::{DataFile, Manifest, Series};
+use crate::job::Job;
+use crate::ledger::{Ledger, Phase};
+use crate::target::Target;
+use crate::words::{notice, time, warning};
+
+pub(crate) async fn restore(
+    job: &Job,
+    target: &Target,
+    request: &RestoreRequest,
+) -> Result<Completion> {
+    let (store, listing) = (&job.store, target.list_some().await?);
+    // An empty cluster's own backups are not what its operator wants.
+    let catalog = retry!(store.confirmed_catalog())?;
+    let is_in_use = plan::first_used_database(&catalog).is_some();
+    let own = is_in_use.then(|| Series::of(&store.node().roster()));
+    let series = listing.series(request.series.as_deref(), own)?;
+    let last = listing.covering(series, request.at)?;
+    let at = request.at.map_or(last.at, |at| at.max(last.chain).min(last.at));
+    let mut chain = target.chain(&listing, last).await?;
+    let contents = Contents::select(read_objects(target, &chain, at).await?, request)?;
+    let trial = Numbering::trial(&contents);
+    let mut notices = Plan::new(&contents, &trial, &catalog, &store.node().roster())?.warnings;
+
+    let is_needed =
+        |file: &DataFile| contents.storages.range(file.storages.clone()).next().is_some();
+    chain.iter_mut().for_each(|manifest| manifest.files.retain(is_needed));
+    verify(job, target, &chain).await?;
+    if !request.is_dry_run {
+        let numbering =
+            retry!(async { reserve(job, &contents).await.map_err(BackupError::of_writer) })?;
+        let pace = if is_in_use { load::Pace::Gentle } else { load::Pace::Full };
+        let row_number =
+            Loader::new(job, &contents, &numbering, pace).load(target, &chain, at).await?;
+        job.begin_phase(Phase::Finishing, None);
+        retry!(store.raise_row_numbers(row_number))?;
+        retry!(async {
+            publish(job, &contents, &numbering, &mut notices).await.map_err(BackupError::of_writer)
+        })?;
+        notices.extend(numbering.warning(&contents));
+        tracing::info!(backup = %last, at = time(at), "restored {}", contents.subject);
+    }
+    if let Some(later) = listing.backups(series).rfind(|it| request.at.is_none() && it.at > at) {
+        notices.push(warning(format!(
+            "the later backup of {} is unfinished, and was not used",
+            time(later.at)
+        )));
+    }
+    let verb =
+        if request.is_dry_run { "verified the backups, and can restore" } else { "restored" };
+    notices.push(notice(format!(
+        "{verb} {} as of {} (position {at}) from series {series}",
+        contents.subject,
+        time(at)
+    )));
+    Ok(Completion { at, notices })
+}
+
+async fn read_objects(target: &Target, chain: &[Manifest], at: Timestamp) -> Result<Vec<Object>> {
+    let mut objects = BTreeMap::new();
+    for manifest in chain {
+        target
+            .read_catalog(manifest, &mut |entry| {
+                match entry.value {
+                    _ if entry.at > at => None,
+                    Some(value) => objects.insert(entry.key, transfer::decode_object(&value)?),
+                    None => objects.remove(&entry.key),
+                };
+                Ok(())
+            })
+            .await?;
+    }
+    Ok(objects.into_values().collect())
+}
+
+async fn verify(job: &Job, target: &Target, chain: &[Manifest]) -> Result {
+    job.begin_phase(Phase::Verifying, Some(chain.iter().map(Manifest::bytes).sum()));
+    for manifest in chain {
+        for file in &manifest.files {
+            target.verify(manifest.name, file).await?;
+            job.advance(file.bytes as usize)?;
+        }
+    }
+    Ok(())
+}
+
+async fn reserve(job: &Job, contents: &Contents) -> Result<Numbering> {
+    let mut transaction = job.store.node().transactions().begin(Isolation::ReadCommitted);
+    let mut ledger = Ledger::lock(&mut transaction).await?;
+    let next = transfer::next_oid(&mut transaction).await?;
+    // So the second attempt at a restore can keep the OIDs too.
+    let first_unused = if ledger.unused_oids.end == next { ledger.unused_oids.start } else { next };
+    let numbering = Numbering::new(contents, first_unused..next);
+    ledger.unused_oids = first_unused..numbering.staged.end;
+    ledger.job(job.started)?.staged = Some(numbering.staged.clone());
+    transfer::set_next_oid(&mut transaction, numbering.staged.end).await?;
+    ledger.write(&mut transaction).await?;
+    transaction.commit().await?;
+    Ok(numbering)
+}
+
+/// Plans again, since the cluster may have changed during the load.
+async fn publish(
+    job: &Job,
+    contents: &Contents,
+    numbering: &Numbering,
+    warnings: &mut Vec<Notice>,
+) -> Result {
+    let mut transaction = job.store.begin(Isolation::ReadCommitted, oids::FIRST_ROLE);
+    transaction.begin_ddl().await?;
+    // Names lead to databases and roles, and those to schemas. Each round fixes one more level.
+    for _ in 0..3 {
+        let claims = plan::claims(contents, transaction.catalog());
+        transaction.claim(&claims).await?;
+    }
+    let mut ledger = Ledger::lock(transaction.for_ledger()).await?;
+    if ledger.job(job.started)?.staged.take().is_none() {
+        // An earlier attempt has committed, but received no answer.
+        return Ok(());
+    }
+    ledger.unused_oids = 0..0;
+    ledger.write(transaction.for_ledger()).await?;
+    let plan = Plan::new(contents, numbering, transaction.catalog(), &transaction.roster())?;
+    *warnings = plan.warnings;
+    plan.removed.into_iter().for_each(|oid| transaction.remove(oid));
+    plan.objects.into_iter().for_each(|object| transaction.put_restored(object));
+    transaction.end_statement().await?;
+    Ok(transaction.commit().await?)
+}

@@ -1,0 +1,89 @@
+//! Assigns the OIDs and storages that restored objects get.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
+
+use quorate_sql_schema::{Object, StorageId, oids};
+use quorate_sql_types::{Notice, Oid};
+
+use super::contents::Contents;
+use super::renumber::names_objects;
+use crate::words::warning;
+
+/// Keeping higher OIDs would leave the cluster too few.
+const KEPT_OID_MAX: Oid = 1 << 30;
+/// No cluster hands out this number, or a higher one.
+const BEYOND_OIDS: Oid = 1 << 31;
+
+pub(super) struct Numbering {
+    /// The OIDs that change.
+    oids: BTreeMap<Oid, Oid>,
+    /// All of them change, and keep their order.
+    pub(super) storages: BTreeMap<StorageId, StorageId>,
+    /// The new storages. They follow all other numbers.
+    pub(super) staged: Range<u32>,
+}
+
+impl Numbering {
+    /// Keeps the OIDs if the cluster has never used them, because rows can contain OIDs. `unused` ends
+    /// at the cluster's counter.
+    pub(super) fn new(contents: &Contents, unused: Range<Oid>) -> Self {
+        let drawn = || contents.oids.range(oids::FIRST_FREE..).copied();
+        // Every cluster has had these two.
+        let mut changed = vec![oids::FIRST_DATABASE, oids::FIRST_PUBLIC];
+        let mut next = unused.end;
+        if drawn().all(|oid| (unused.start..KEPT_OID_MAX).contains(&oid)) {
+            next = drawn().map(|oid| oid + 2).fold(next, Ord::max);
+        } else {
+            changed.extend(drawn());
+        }
+        // An enum needs an even OID, and its array has the next.
+        let first_oid = next.next_multiple_of(2);
+        let first_storage = first_oid + 2 * changed.len() as u32;
+        let staged = first_storage..first_storage + contents.storages.len() as u32;
+        Self {
+            oids: changed.into_iter().zip((first_oid..).step_by(2)).collect(),
+            storages: contents
+                .storages
+                .iter()
+                .copied()
+                .zip(staged.clone().map(StorageId))
+                .collect(),
+            staged,
+        }
+    }
+
+    /// For a plan that is only checked.
+    pub(super) fn trial(contents: &Contents) -> Self {
+        Self::new(contents, BEYOND_OIDS..BEYOND_OIDS)
+    }
+
+    pub(super) fn oid(&self, old: Oid) -> Oid {
+        self.oids.get(&old).copied().unwrap_or(old)
+    }
+
+    /// Gives an object its new storages.
+    pub(super) fn relocate(&self, object: &mut Object) {
+        let relocate = |storage: &mut StorageId| *storage = self.storages[storage];
+        match object {
+            Object::Table(table) => {
+                let table = Arc::make_mut(table);
+                relocate(&mut table.storage);
+                table.indexes.iter_mut().for_each(|index| relocate(&mut index.storage));
+            }
+            Object::Sequence(sequence) => relocate(&mut Arc::make_mut(sequence).storage),
+            Object::Statistics(statistics) => relocate(&mut statistics.storage),
+            _ => {}
+        }
+    }
+
+    /// Such values can be in keys and in the expressions of indexes, so the load cannot change them.
+    pub(super) fn warning(&self, contents: &Contents) -> Option<Notice> {
+        let mut renumbered = contents.tables().filter(|table| self.oid(table.oid) != table.oid);
+        renumbered.find_map(|table| {
+            let column = table.columns.iter().find(|column| names_objects(column.ty))?;
+            Some(warning(format!("the objects have new OIDs, but columns such as {}.{} still contain the former ones", table.name, column.name)))
+        })
+    }
+}

@@ -1,0 +1,220 @@
+//! The work in the background. The leader of the system range makes the scheduled backups, ends
+//! abandoned jobs, and adjusts the holds. All state is in the cluster, so a new leader continues.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_range_cluster::AdminError;
+use quorate_sql::BackupKind;
+use quorate_sql_store::BackupSettings;
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::backup::back_up;
+use crate::error::Result;
+use crate::job::{Job, remove_jobs};
+use crate::ledger::{Base, Command, JobRecord, Ledger};
+use crate::{Agent, parse_location};
+
+const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+/// The longest time before a failed backup is repeated.
+const RETRY_S_MAX: u64 = 60;
+
+/// The state of backups, as a node last saw it.
+#[derive(Clone, Debug, Default)]
+pub struct Health {
+    /// Seconds between scheduled backups; 0 without a schedule.
+    pub interval_s: u64,
+    /// Seconds since the last one began, or else since this node learned of the schedule.
+    pub age_s: u64,
+    /// The size of that backup.
+    pub bytes: u64,
+    /// Why the last attempt failed.
+    pub failure: Option<String>,
+    /// Seconds of history that backups hold, for any location.
+    pub held_s: u64,
+}
+
+/// What a node remembers for [`Health`].
+pub(crate) struct Seen {
+    ledger: Ledger,
+    unscheduled: Instant,
+}
+
+impl Seen {
+    pub(crate) fn new() -> Self {
+        Self { ledger: Ledger::default(), unscheduled: Instant::now() }
+    }
+}
+
+/// Intervals begin at multiples of their length. A backup from a later interval does not count, so
+/// a clock that was once ahead stops nothing.
+fn due(base: Option<&Base>, settings: &BackupSettings, unix_ms: u64) -> Option<BackupKind> {
+    let Some(base) = base else { return Some(BackupKind::Full) };
+    let interval = |ms: u64| ms / 1000 / settings.interval_s;
+    let full_interval = |ms: u64| ms / 1000 / settings.full_interval_s;
+    let needs_full = full_interval(base.name.chain.unix_ms()) < full_interval(unix_ms);
+    let kind = if needs_full { BackupKind::Full } else { BackupKind::Incremental };
+    (interval(base.unix_ms) != interval(unix_ms)).then_some(kind)
+}
+
+fn scheduled_base<'a>(ledger: &'a Ledger, settings: &BackupSettings) -> Option<&'a Base> {
+    ledger.base(&parse_location(settings.location.as_ref()?).ok()?.to_string())
+}
+
+impl Agent {
+    /// Asks no other node.
+    pub fn health(&self) -> Health {
+        let (seen, settings, now_ms) = (self.seen(), self.settings(), self.unix_ms());
+        let age_s = |base: &Base| now_ms.abs_diff(base.unix_ms) / 1000;
+        let ages = seen.ledger.bases.iter().map(age_s);
+        let held_s = ages.filter(|age| *age < settings.hold_s).max().unwrap_or(0);
+        if settings.location.is_none() {
+            return Health { held_s, ..Health::default() };
+        }
+        let base = scheduled_base(&seen.ledger, &settings);
+        Health {
+            interval_s: settings.interval_s,
+            age_s: base.map_or(seen.unscheduled.elapsed().as_secs(), age_s),
+            bytes: base.map_or(0, |base| base.bytes),
+            failure: seen.ledger.failure.clone(),
+            held_s,
+        }
+    }
+
+    fn leads(&self) -> bool {
+        self.store.node().collected().is_some()
+    }
+
+    fn unix_ms(&self) -> u64 {
+        self.store.node().runtime().unix_ms()
+    }
+
+    /// The next round repeats what fails.
+    pub(crate) async fn watch_ledger(self: Arc<Self>) {
+        let mut held = None;
+        loop {
+            sleep(LOOK_INTERVAL).await;
+            let settings = self.settings();
+            if settings.location.is_none() {
+                self.seen().unscheduled = Instant::now();
+            }
+            let Ok(ledger) = Ledger::read(&self.store).await else { continue };
+            self.seen().ledger = ledger.clone();
+            if !self.leads() || !self.store.catalog().is_loaded() {
+                held = None;
+                continue;
+            }
+            if !ledger.jobs.is_empty() {
+                let _ = self.end_abandoned_jobs().await;
+            }
+            let wanted = Some((ledger.bases.clone(), settings.hold_s));
+            if held != wanted && self.hold(&ledger.bases, settings.hold_s).await.is_ok() {
+                held = wanted;
+            }
+        }
+    }
+
+    async fn end_abandoned_jobs(&self) -> Result {
+        let node = self.store.node();
+        let now = node.timestamp().await?;
+        remove_jobs(&self.store, &|job: &JobRecord| {
+            job.is_abandoned(node.peer(job.process.node), now)
+        })
+        .await
+    }
+
+    async fn hold(&self, bases: &[Base], seconds: u64) -> Result {
+        for base in bases {
+            match self.store.node().hold(base.hold(seconds)).await {
+                Ok(()) | Err(AdminError::TooOld(_)) => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
+        Ok(())
+    }
+
+    pub(crate) async fn follow_schedule(self: Arc<Self>) {
+        loop {
+            sleep(LOOK_INTERVAL).await;
+            let settings = self.settings();
+            if settings.location.is_none()
+                || !self.leads()
+                || self.due(&self.seen().ledger).is_none()
+            {
+                continue;
+            }
+            let outcome = tokio::select! {
+                outcome = self.back_up_if_due() => outcome,
+                () = self.until_moved(&settings) => continue,
+            };
+            let failure = outcome.err().map(|error| error.to_string());
+            let note = |ledger: &mut Ledger| {
+                ledger.failure.clone_from(&failure);
+                Ok(())
+            };
+            if let Ok(ledger) = Ledger::update(&self.store, &note).await {
+                self.seen().ledger = ledger;
+            }
+            if let Some(error) = failure {
+                tracing::error!(%error, "the scheduled backup failed; the cluster keeps serving");
+                let pause = Duration::from_secs(settings.interval_s.min(RETRY_S_MAX));
+                let _ = timeout(pause, self.until_moved(&settings)).await;
+            }
+        }
+    }
+
+    /// A failed attempt may have written its incremental backup, but it counts as not made.
+    fn due(&self, ledger: &Ledger) -> Option<BackupKind> {
+        let settings = self.settings();
+        let mut base = scheduled_base(ledger, &settings).cloned();
+        if let Some(base) = base.as_mut().filter(|_| ledger.failure.is_some()) {
+            base.unix_ms = 0;
+        }
+        due(base.as_ref(), &settings, self.unix_ms())
+    }
+
+    async fn until_moved(&self, from: &BackupSettings) {
+        while self.settings().location == from.location {
+            sleep(LOOK_INTERVAL).await;
+        }
+    }
+
+    async fn back_up_if_due(&self) -> Result {
+        let target = self.target(None)?;
+        let job = Job::begin(&self.store, Command::Backup, &target).await?;
+        // A former leader may have made it during that wait.
+        let Some(kind) = self.due(&job.confirm().await?) else { return Ok(()) };
+        back_up(&job, &target, kind).await?;
+        let (listing, ledger) = (target.list().await?, job.confirm().await?);
+        match ledger.base(&target.to_string()) {
+            // A restore may be reading the oldest chain.
+            Some(newest) if !ledger.runs(Command::Restore) => {
+                target.delete(&listing.expired(newest.name, self.settings().retention)).await
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_range_placement::Timestamp;
+    use quorate_sql_schema::Catalog;
+
+    use super::*;
+    use crate::format::{Name, Series};
+
+    #[test]
+    fn by_default_each_hour_has_a_backup_and_each_day_a_full_one() {
+        let (settings, minute) = (BackupSettings::of(&Catalog::default()), 60_000);
+        let at = Timestamp::of_unix_ms(90 * minute);
+        let name = Name { series: Series { cluster: 1, number: 1 }, at, chain: at };
+        let base = Base { location: String::new(), name, bytes: 0, unix_ms: at.unix_ms() };
+        let [full, incremental] = [BackupKind::Full, BackupKind::Incremental].map(Some);
+        assert_eq!(
+            [119, 120, 1439, 1440, 59].map(|now| due(Some(&base), &settings, now * minute)),
+            [None, incremental, incremental, full, incremental]
+        );
+        assert_eq!(due(None, &settings, 0), full);
+    }
+}

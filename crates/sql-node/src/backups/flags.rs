@@ -1,0 +1,61 @@
+//! The command line of backups and restores.
+
+use clap::Args;
+
+use crate::flags::{ListFlags, URL, URL_VARIABLE};
+
+/// The flags of `quorate sql backup`.
+#[derive(Debug, Args)]
+pub struct BackupFlags {
+    /// A directory on the node, or s3://BUCKET/PREFIX [default: the setting quorate.backup_to].
+    pub(super) location: Option<String>,
+    /// Copy all rows, even if the changes since the last backup would do.
+    #[arg(long)]
+    pub(super) full: bool,
+    /// The cluster. The URL may list several nodes, separated by commas.
+    #[arg(long, default_value = URL, env = URL_VARIABLE, hide_env_values = true)]
+    pub(super) url: String,
+}
+
+/// The flags of `quorate sql backups`.
+#[derive(Debug, Args)]
+pub struct BackupsFlags {
+    /// A directory on this machine, or s3://BUCKET/PREFIX [default: ask the cluster at --url].
+    pub(super) location: Option<String>,
+    /// Read all data, and fail if any backup is unusable.
+    #[arg(long, requires = "location")]
+    pub(super) verify: bool,
+    /// List when tables were dropped or truncated, with the last position before that.
+    #[arg(long, requires = "location", conflicts_with = "verify")]
+    pub(super) drops: bool,
+    #[command(flatten)]
+    pub(super) list: ListFlags,
+}
+
+/// The flags of `quorate sql restore`.
+#[derive(Debug, Args)]
+pub struct RestoreFlags {
+    /// A directory on the node, or s3://BUCKET/PREFIX [default: the setting quorate.backup_to].
+    pub(super) location: Option<String>,
+    /// Restore only this database. The cluster may then have other data.
+    #[arg(long, value_name = "NAME")]
+    pub(super) database: Option<String>,
+    /// Give that database another name.
+    #[arg(long = "as", value_name = "NAME", requires = "database")]
+    pub(super) new_name: Option<String>,
+    /// Such as '2027-01-02 03:04:05+01', '20 minutes ago' or a position [default: the newest backup].
+    #[arg(long, value_name = "MOMENT", allow_hyphen_values = true)]
+    pub(super) at: Option<String>,
+    /// Choose among the backups of several clusters, as `quorate sql backups` lists them.
+    #[arg(long)]
+    pub(super) series: Option<String>,
+    /// Leave out the rules for replicas and zones.
+    #[arg(long)]
+    pub(super) no_placement: bool,
+    /// Only verify the backups, and check that they fit this cluster.
+    #[arg(long)]
+    pub(super) dry_run: bool,
+    /// The cluster. The URL may list several nodes, separated by commas.
+    #[arg(long, default_value = URL, env = URL_VARIABLE, hide_env_values = true)]
+    pub(super) url: String,
+}

@@ -1,0 +1,200 @@
+//! `quorate sql backup`, `backups` and `restore`. A node does the work, except to list a location.
+
+pub(crate) mod flags;
+pub(crate) mod health;
+
+use std::io::{self, IsTerminal as _, Write as _};
+use std::process::ExitCode;
+use std::time::Duration;
+
+use quorate_sql_backup::{BackupError, Depth, Target, parse_location, size, time};
+use quorate_sql_client::{self as client, ClientError, Connection, Row};
+use quorate_sql_types::quote_literal;
+
+use self::flags::{BackupFlags, BackupsFlags, RestoreFlags};
+use crate::shell::table::{Style, Table, printable};
+use crate::shell::{self, complain};
+use crate::{ListFlags, ShellFlags};
+
+/// A role's defaults must not end hours of work, or hide its result.
+const SETTINGS: &str = "SET statement_timeout = 0; SET transaction_timeout = 0; \
+    SET client_min_messages = notice; SET default_transaction_isolation = 'read committed'";
+/// The time between two lines of progress at a terminal, and in a log.
+const PROGRESS_INTERVALS: [Duration; 2] = [Duration::from_secs(2), Duration::from_secs(10)];
+
+#[derive(Debug, thiserror::Error)]
+enum CommandError {
+    #[error(transparent)]
+    Client(#[from] ClientError),
+    #[error(
+        "{0}. The work has either ended completely, or has no effect: check, and repeat the command"
+    )]
+    Lost(ClientError),
+    #[error(transparent)]
+    Backup(#[from] BackupError),
+    #[error(transparent)]
+    Terminal(#[from] io::Error),
+    #[error("the location has no complete backup")]
+    NoBackup,
+    #[error("some backups are unusable: run `quorate sql backup --full`")]
+    Unusable,
+}
+
+type Result<T = ()> = std::result::Result<T, CommandError>;
+
+pub(crate) fn back_up(flags: &BackupFlags) -> ExitCode {
+    finish("backup", async {
+        let arguments = [location(&flags.location)?, (!flags.full).to_string()];
+        call(&flags.url, "backup", &arguments).await
+    })
+}
+
+pub(crate) fn restore(flags: &RestoreFlags) -> ExitCode {
+    finish("restore", async {
+        let mut arguments = vec![location(&flags.location)?];
+        arguments.extend([&flags.database, &flags.new_name, &flags.at, &flags.series].map(literal));
+        arguments.extend([!flags.no_placement, flags.dry_run].map(|flag| flag.to_string()));
+        call(&flags.url, "restore", &arguments).await
+    })
+}
+
+pub(crate) fn list(flags: BackupsFlags) -> ExitCode {
+    let ListFlags { url, csv } = flags.list;
+    let Some(location) = flags.location else {
+        let command = vec!["TABLE quorate.backups".into()];
+        return shell::run("backups", &ShellFlags { url, url_flag: None, command, csv });
+    };
+    finish("backups", async {
+        let target = Target::new(parse_location(&location)?)?;
+        let style = if csv { Style::Csv } else { Style::Aligned };
+        match (flags.drops, flags.verify) {
+            (true, _) => list_drops(&target, style).await,
+            (_, true) => list_backups(&target, Depth::Data, style).await,
+            (_, false) => list_backups(&target, Depth::Manifests, style).await,
+        }
+    })
+}
+
+fn finish(name: &str, work: impl Future<Output = Result>) -> ExitCode {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let result = runtime.map_err(CommandError::from).and_then(|runtime| {
+        let result = runtime.block_on(work);
+        // A file system may hang.
+        runtime.shutdown_background();
+        result
+    });
+    match result {
+        Ok(()) => return ExitCode::SUCCESS,
+        Err(CommandError::Terminal(error)) if error.kind() == io::ErrorKind::BrokenPipe => {}
+        Err(error) => complain(format_args!("quorate sql {name}: {error}")),
+    }
+    ExitCode::FAILURE
+}
+
+fn literal(text: &Option<String>) -> String {
+    text.as_deref().map_or("NULL".into(), quote_literal)
+}
+
+/// Checks it here, since `pg_stat_activity` would show a statement with credentials.
+fn location(text: &Option<String>) -> Result<String> {
+    text.as_deref().map(parse_location).transpose()?;
+    Ok(literal(text))
+}
+
+/// If this program ends, the node ends the statement.
+async fn call(url: &str, function: &str, arguments: &[String]) -> Result {
+    let mut target =
+        client::Target::parse(url, |name| std::env::var(name).ok()).map_err(ClientError::from)?;
+    let mut connection = shell::log_in(&mut target).await?;
+    connection.query(SETTINGS).await?;
+    let statement = format!("SELECT quorate.{function}({})", arguments.join(", "));
+    let answer = tokio::select! {
+        answer = connection.query(&statement) => answer,
+        never = show_progress(&target, function) => match never {},
+    };
+    let answer = answer.map_err(|error| match error {
+        ClientError::Lost(_) => CommandError::Lost(error),
+        error => error.into(),
+    })?;
+    for notice in answer.notices {
+        let message = notice.field(b'M').unwrap_or_default();
+        match notice.field(b'S') {
+            Some("WARNING") => complain(format_args!("WARNING: {message}")),
+            _ => writeln!(io::stdout(), "{}", printable(message))?,
+        }
+    }
+    Ok(())
+}
+
+/// It also shows an earlier job for which this one waits. Its own failures do not matter.
+async fn show_progress(target: &client::Target, command: &str) -> std::convert::Infallible {
+    let query = format!(
+        "SELECT format('node %s, %s: %s', node, location, phase), bytes_done, bytes_total \
+         FROM quorate.backup_progress WHERE command = '{command}'"
+    );
+    loop {
+        tokio::time::sleep(PROGRESS_INTERVALS[usize::from(!io::stderr().is_terminal())]).await;
+        let Ok(mut connection) = Connection::open(target).await else { continue };
+        connection
+            .query(&query)
+            .await
+            .unwrap_or_default()
+            .rows
+            .iter()
+            .filter_map(progress_line)
+            .for_each(complain);
+    }
+}
+
+fn progress_line(row: &Row) -> Option<String> {
+    let [Some(phase), done, total] = &row[..] else { return None };
+    Some(
+        match [done, total].map(|bytes| bytes.as_ref()?.parse().ok().filter(|it| *it > 0).map(size))
+        {
+            [Some(done), Some(total)] => format!("{phase}, {done} of about {total}"),
+            [Some(done), None] => format!("{phase}, {done}"),
+            [None, _] => phase.clone(),
+        },
+    )
+}
+
+async fn list_backups(target: &Target, depth: Depth, style: Style) -> Result {
+    let backups = target.backups(depth).await?;
+    let rows = backups.iter().map(|it| {
+        let (kind, problem) = (it.kind.name().into(), it.problem.clone().unwrap_or_default());
+        vec![
+            it.series.clone(),
+            kind,
+            time(it.at),
+            it.at.to_string(),
+            it.bytes.to_string(),
+            it.state.into(),
+            problem,
+        ]
+    });
+    print(
+        style,
+        &["series", "kind", "time", "position", "bytes", "state", "problem"],
+        rows.collect(),
+    )?;
+    if depth == Depth::Data && backups.iter().any(|it| it.problem.is_some()) {
+        return Err(CommandError::Unusable);
+    }
+    backups.iter().any(|it| it.state == "complete").then_some(()).ok_or(CommandError::NoBackup)
+}
+
+async fn list_drops(target: &Target, style: Style) -> Result {
+    let rows = target.losses().await?.into_iter().map(|it| {
+        vec![it.series, it.table, it.event.into(), time(it.before), it.before.to_string()]
+    });
+    print(style, &["series", "table", "event", "time", "position_before"], rows.collect())
+}
+
+fn print(style: Style, columns: &[&str], rows: Vec<Vec<String>>) -> Result {
+    let (mut table, out) = (Table::new(style), &mut io::stdout().lock());
+    table.push(columns.iter().map(|name| Some(name.to_string())).collect(), out)?;
+    for row in rows {
+        table.push(row.into_iter().map(Some).collect(), out)?;
+    }
+    Ok(table.finish(out)?)
+}

@@ -1,0 +1,252 @@
+//! The functions and views of backups. The work needs files and sockets, so the node supplies it.
+
+use std::sync::Arc;
+
+use quorate_range_placement::{NodeNumber, Timestamp};
+use quorate_sql_catalog::{Sink, emit};
+use quorate_sql_parser::ddl::Ddl;
+use quorate_sql_schema::{Pending, Row, VirtualScan, VirtualTable, oids};
+use quorate_sql_store::ClusterSetting;
+use quorate_sql_types::{Notice, Oid, Result, SqlError, SqlState, Type, Value};
+
+use crate::Service;
+use crate::environment::Environment;
+use crate::functions::denied;
+use crate::views::view;
+
+const BACKUPS: Oid = oids::QUORATE + 20;
+const PROGRESS: Oid = oids::QUORATE + 21;
+
+/// Makes and restores backups. Dropping a future ends its work.
+pub trait Backups: Send + Sync {
+    /// Fails unless this node has what it needs for a location. Sends no request.
+    fn check_location(&self, location: &str) -> Result<()>;
+
+    /// Writes one backup, by default to the schedule's location.
+    fn back_up(&self, location: Option<String>, kind: BackupKind) -> Pending<'_, Completion>;
+
+    /// Restores the cluster or one database.
+    fn restore(&self, request: RestoreRequest) -> Pending<'_, Completion>;
+
+    /// The backups at the schedule's location.
+    fn list(&self) -> Pending<'_, Vec<ListedBackup>>;
+
+    /// The running work of all nodes.
+    fn progress(&self) -> Pending<'_, Vec<BackupProgress>>;
+}
+
+/// What a backup contains.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum BackupKind {
+    /// All rows of one moment.
+    Full,
+    /// All versions since the previous backup.
+    Incremental,
+}
+
+impl BackupKind {
+    /// Its word in lists and messages.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Full => "full",
+            Self::Incremental => "incremental",
+        }
+    }
+}
+
+/// The arguments of `quorate.restore`.
+#[derive(Clone, Debug, Default)]
+pub struct RestoreRequest {
+    /// By default that of the schedule.
+    pub location: Option<String>,
+    /// By default the whole cluster.
+    pub database: Option<String>,
+    /// Another name for that database.
+    pub new_name: Option<String>,
+    /// By default the moment of the newest backup.
+    pub at: Option<Timestamp>,
+    /// Chooses among the backups of several clusters.
+    pub series: Option<String>,
+    /// Whether rules for replicas and zones return too.
+    pub keeps_placement: bool,
+    /// Whether it only checks and verifies.
+    pub is_dry_run: bool,
+}
+
+/// The result of a backup or restore.
+pub struct Completion {
+    /// The moment of its data.
+    pub at: Timestamp,
+    /// For the operator.
+    pub notices: Vec<Notice>,
+}
+
+/// A row of `quorate.backups`.
+pub struct ListedBackup {
+    /// Names its cluster.
+    pub series: String,
+    /// What it contains.
+    pub kind: BackupKind,
+    /// Its last moment.
+    pub at: Timestamp,
+    /// The size of its files.
+    pub bytes: u64,
+    /// `complete`, `unfinished` or `unusable`.
+    pub state: &'static str,
+    /// Why it is unusable.
+    pub problem: Option<String>,
+}
+
+/// A row of `quorate.backup_progress`.
+pub struct BackupProgress {
+    /// `backup` or `restore`.
+    pub command: &'static str,
+    /// The node that does the work.
+    pub node: NodeNumber,
+    /// Without its options.
+    pub location: String,
+    /// When it began.
+    pub started: Timestamp,
+    /// What it does now.
+    pub phase: &'static str,
+    /// Within that phase.
+    pub bytes_done: u64,
+    /// An estimate.
+    pub bytes_total: Option<u64>,
+}
+
+impl Service {
+    /// Without this call, sessions refuse backups.
+    ///
+    /// # Panics
+    /// At a second call.
+    pub fn enable_backups(&self, backups: Arc<dyn Backups>) {
+        assert!(self.backups.set(backups).is_ok(), "a node enables backups once");
+    }
+
+    fn backups(&self) -> Result<&Arc<dyn Backups>> {
+        self.backups.get().ok_or_else(|| SqlError::unsupported("a backup on this node"))
+    }
+}
+
+pub(crate) fn descriptors() -> [VirtualTable; 2] {
+    let backups = [
+        ("series", Type::TEXT),
+        ("kind", Type::TEXT),
+        ("time", Type::TIMESTAMPTZ),
+        ("position", Type::INT8),
+        ("bytes", Type::INT8),
+        ("state", Type::TEXT),
+        ("problem", Type::TEXT),
+    ];
+    let progress = [
+        ("command", Type::TEXT),
+        ("node", Type::INT4),
+        ("location", Type::TEXT),
+        ("started", Type::TIMESTAMPTZ),
+        ("phase", Type::TEXT),
+        ("bytes_done", Type::INT8),
+        ("bytes_total", Type::INT8),
+    ];
+    [view(BACKUPS, "backups", &backups), view(PROGRESS, "backup_progress", &progress)]
+}
+
+fn time(at: Timestamp) -> Value {
+    Value::TimestampTz(quorate_sql_types::Timestamp::from_unix_micros(
+        at.unix_ms().cast_signed() * 1000,
+    ))
+}
+
+impl Environment {
+    pub(crate) async fn backup_rows(&self, scan: VirtualScan<'_>) -> Result<Vec<Row>> {
+        let mut out = Sink::new(scan);
+        for it in self.service.backups()?.list().await? {
+            emit!(
+                out,
+                series = &it.series,
+                kind = it.kind.name(),
+                time = time(it.at),
+                position = it.at.0,
+                bytes = it.bytes,
+                state = it.state,
+                problem = it.problem.as_ref(),
+            );
+        }
+        Ok(out.finish())
+    }
+
+    pub(crate) async fn backup_progress_rows(&self, scan: VirtualScan<'_>) -> Result<Vec<Row>> {
+        let mut out = Sink::new(scan);
+        for it in self.service.backups()?.progress().await? {
+            emit!(
+                out,
+                command = it.command,
+                node = u64::from(it.node.0),
+                location = &it.location,
+                started = time(it.started),
+                phase = it.phase,
+                bytes_done = it.bytes_done,
+                bytes_total = it.bytes_total,
+            );
+        }
+        Ok(out.finish())
+    }
+
+    /// A wrong location must fail now, and not at night. Also, every user can read a setting, so it
+    /// must have no credentials.
+    pub(crate) fn check_backup_location(&self, ddl: &Ddl) -> Result<()> {
+        if let Ddl::AlterSystem { setting: Some(name), value: Some(location) } = ddl
+            && name == ClusterSetting::BackupTo.name()
+            && !location.trim().is_empty()
+            && self.rights().is_superuser()
+        {
+            self.service.backups()?.check_location(location)?;
+        }
+        Ok(())
+    }
+
+    pub(crate) async fn back_up(&mut self, arguments: &[Value]) -> Result<Value> {
+        let kind = match arguments.get(1) {
+            Some(Value::Bool(false)) => BackupKind::Full,
+            _ => BackupKind::Incremental,
+        };
+        let completion = self.admit_backups()?.back_up(text_at(arguments, 0), kind).await?;
+        Ok(self.report_completion(completion))
+    }
+
+    pub(crate) async fn restore(&mut self, arguments: &[Value]) -> Result<Value> {
+        let backups = self.admit_backups()?;
+        let request = RestoreRequest {
+            location: text_at(arguments, 0),
+            database: text_at(arguments, 1),
+            new_name: text_at(arguments, 2),
+            at: text_at(arguments, 3).map(|text| self.position_of(&text)).transpose()?,
+            series: text_at(arguments, 4),
+            keeps_placement: arguments.get(5) != Some(&Value::Bool(false)),
+            is_dry_run: arguments.get(6) == Some(&Value::Bool(true)),
+        };
+        if self.settings.modes.is_read_only && !request.is_dry_run {
+            let message = "cannot execute restore() in a read-only transaction";
+            return Err(SqlError::new(SqlState::READ_ONLY_SQL_TRANSACTION, message));
+        }
+        let completion = backups.restore(request).await?;
+        Ok(self.report_completion(completion))
+    }
+
+    fn admit_backups(&mut self) -> Result<Arc<dyn Backups>> {
+        if !self.rights().is_superuser() {
+            return Err(denied("to back up or restore", "SUPERUSER"));
+        }
+        self.step.has_lasting_effect = true;
+        self.service.backups().cloned()
+    }
+
+    fn report_completion(&mut self, Completion { at, notices }: Completion) -> Value {
+        self.step.warnings.extend(notices);
+        Value::Int(at.0.cast_signed())
+    }
+}
+
+fn text_at(arguments: &[Value], place: usize) -> Option<String> {
+    arguments.get(place).and_then(Value::as_str).map(Into::into)
+}

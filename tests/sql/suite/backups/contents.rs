@@ -1,0 +1,163 @@
+//! What returns, and as of which moment.
+
+use quorate_sql_client::Connection;
+use sql_tests::cluster::rows;
+
+use super::{fails, open, position, set, succeeds};
+use crate::{code, start};
+
+const ROLES: &str = include_str!("../../dumps/roles.sql");
+const SHOP: &str = include_str!("../../dumps/shop.sql");
+const MORE: &str = "ALTER ROLE shop_app IN DATABASE shop SET work_mem = '5MB';
+    ALTER TABLE tags ADD unit stock.unit DEFAULT 'kg';
+    ALTER TABLE reviews SET (replicas = 5);
+    CREATE INDEX ON \"order\" ((history[1])) INCLUDE (state);
+    CREATE VIEW named AS SELECT 'order_state[]'::regtype, '{tags}'::regclass[], 'kg'::stock.unit;
+    ALTER TABLE countries REPLICA IDENTITY USING INDEX countries_name_key;
+    CREATE PUBLICATION part FOR TABLE tags WHERE (id > 5), TABLES IN SCHEMA stock;
+    CREATE TEMP TABLE scratch AS SELECT 1";
+const CHANGES: &str = "UPDATE jobs SET id = DEFAULT; DELETE FROM order_lines WHERE line = 2;
+    TRUNCATE coupons; UPDATE \"order\" SET state = 'paid' WHERE id < 9; DROP TABLE settings";
+/// Queries whose results name objects, and have no OID.
+const DEFINITIONS: [&str; 12] = [
+    "SELECT oid::regclass, relowner::regrole, relacl, reloptions, obj_description(oid, 'pg_class'),
+        pg_get_viewdef(oid) FROM pg_class WHERE oid >= 16384 AND relpersistence <> 't'",
+    "SELECT pg_get_indexdef(indexrelid), indisreplident FROM pg_index WHERE indrelid >= 16384",
+    "SELECT conrelid::regclass, conindid::regclass, pg_get_constraintdef(oid), obj_description(oid, 'pg_constraint')
+        FROM pg_constraint WHERE conrelid >= 16384",
+    "SELECT attrelid::regclass, attname, atttypid::regtype, attacl FROM pg_attribute
+        WHERE attrelid >= 16384 AND attname <> '?column?'",
+    "SELECT adrelid::regclass, pg_get_expr(adbin, adrelid) FROM pg_attrdef",
+    "SELECT nspname, nspowner::regrole, nspacl FROM pg_namespace WHERE nspname !~ '^pg_temp'",
+    "SELECT defaclrole::regrole, defaclnamespace::regnamespace, defaclacl FROM pg_default_acl",
+    "SELECT extname, extnamespace::regnamespace FROM pg_extension",
+    "SELECT pg_get_serial_sequence('customers', 'id'), pg_get_serial_sequence('tags', 'id')",
+    "SELECT setrole::regrole, setconfig FROM pg_db_role_setting
+        JOIN pg_database d ON d.oid = setdatabase WHERE datname = current_database()",
+    "TABLE pg_publication_tables",
+    "SELECT state FROM \"order\" WHERE history[1] = 'new'",
+];
+const OF_CLUSTER: &str = "SELECT a::text FROM pg_authid a UNION ALL SELECT m::text FROM pg_auth_members m
+    UNION ALL SELECT 'tags'::regclass::oid::text UNION ALL SELECT current_setting('quorate.merge_delay')";
+
+/// The definitions and rows of a database.
+async fn describe(session: &mut Connection) -> Vec<String> {
+    let each = "SELECT 'TABLE ' || oid::regclass FROM pg_class
+        WHERE oid >= 16384 AND relkind IN ('r', 'v', 'm') AND relpersistence <> 't'";
+    let mut lines = Vec::new();
+    for query in rows(session, each).await.iter().map(String::as_str).chain(DEFINITIONS) {
+        lines.extend(rows(session, query).await.iter().map(|row| format!("{query:.30}: {row}")));
+    }
+    lines.sort();
+    lines
+}
+
+async fn assert_restored(session: &mut Connection, expected: &[String]) {
+    let found = describe(session).await;
+    found.iter().zip(expected).for_each(|(found, expected)| assert_eq!(found, expected));
+    assert_eq!(found.len(), expected.len());
+    assert!(rows(session, "SELECT FROM pg_class WHERE relname = 'scratch'").await.is_empty());
+    rows(
+        session,
+        "INSERT INTO customers (email) VALUES ('new'); INSERT INTO \"order\" DEFAULT VALUES",
+    )
+    .await;
+    rows(session, "DELETE FROM jobs; REFRESH MATERIALIZED VIEW revenue").await;
+    assert_eq!(
+        code(session.query("INSERT INTO customers (email) VALUES ('7@example.org')").await),
+        "23505"
+    );
+    assert_eq!(code(session.query("DELETE FROM customers WHERE id = 7").await), "23001");
+}
+
+#[tokio::test]
+async fn every_kind_of_object_returns_as_of_a_moment_between_two_backups() {
+    let (source, target) = tokio::join!(start(1, &[]), start(3, &[]));
+    let directory = tempfile::tempdir().unwrap();
+    let (to, admin) = (directory.path().display(), &mut source.connect(0).await);
+    rows(admin, "CREATE DATABASE shop").await;
+    set(admin, "merge_delay", "1h").await;
+    let mut shop = open(&source, 0, "shop").await;
+    for script in [ROLES, &SHOP.replace("300", "30").replace("301", "31"), MORE] {
+        rows(&mut shop, script).await;
+    }
+    succeeds(&source, &format!("backup {to}"), "the full backup").await;
+    rows(&mut shop, CHANGES).await;
+    succeeds(&source, &format!("backup {to}"), "the incremental backup").await;
+    for _ in 0..2 {
+        rows(&mut shop, "UPDATE products SET price = price + 1").await;
+    }
+    let (at, expected) = (position(admin).await, describe(&mut shop).await);
+    let of_cluster = rows(&mut shop, OF_CLUSTER).await;
+    rows(&mut shop, "UPDATE products SET price = 0").await;
+    drop(shop);
+    rows(admin, "DROP DATABASE shop WITH (FORCE)").await;
+    rows(admin, "DROP ROLE shop_owner").await;
+    succeeds(&source, &format!("backup {to} --full"), "the full backup").await;
+
+    succeeds(&target, &format!("restore {to} --at {at}"), "5 replicas need 5 nodes, but it has 3")
+        .await;
+    let restored = &mut open(&target, 2, "shop").await;
+    assert_eq!(rows(restored, OF_CLUSTER).await, of_cluster);
+    assert_restored(restored, &expected).await;
+    fails(&target, &format!("restore {to}"), "the cluster is not empty").await;
+    fails(&target, &format!("restore {to} --at {at} --database shop"), "already exists").await;
+
+    // The original is gone, so any OID that has kept its value leads nowhere.
+    fails(&source, &format!("restore {to} --database shop"), "no database \"shop\" at that moment")
+        .await;
+    succeeds(
+        &source,
+        &format!("restore {to} --at {at} --database shop --as again"),
+        "\"shop_owner\" is missing",
+    )
+    .await;
+    assert_restored(&mut open(&source, 0, "again").await, &expected).await;
+    assert_eq!(
+        rows(admin, "SELECT rolcreatedb FROM pg_roles WHERE rolname = 'shop_owner'").await,
+        ["f"]
+    );
+    rows(admin, "SET ROLE shop_app").await;
+    for function in ["backup", "restore"] {
+        assert_eq!(code(admin.query(&format!("SELECT quorate.{function}('{to}')")).await), "42501");
+    }
+}
+
+/// Both clusters have the same first epoch, and the ID is the key of such a row.
+#[tokio::test]
+async fn new_rows_get_other_ids_than_restored_ones() {
+    const INSERT: &str = "INSERT INTO heap SELECT generate_series(1, 150)";
+    let (source, target) = tokio::join!(start(1, &[]), start(1, &[]));
+    let directory = tempfile::tempdir().unwrap();
+    let to = directory.path().display();
+    rows(
+        &mut source.connect(0).await,
+        &format!("CREATE TABLE heap (n int) WITH (zones = 'moon'); {INSERT}"),
+    )
+    .await;
+    succeeds(&source, &format!("backup {to}"), "").await;
+
+    let early = &mut target.connect(0).await;
+    rows(early, "BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1").await;
+    succeeds(&target, &format!("restore {to} --dry-run"), "no node is in zone \"moon\"").await;
+    assert!(!succeeds(&target, &format!("restore {to} --no-placement"), "").await.contains("moon"));
+    assert_eq!(code(early.query("TABLE heap").await), "40001");
+    assert_eq!(
+        rows(early, &format!("ROLLBACK; {INSERT}; SELECT count(*) FROM heap")).await,
+        ["300"]
+    );
+
+    // Both clusters now write to one location, and one of them twice at once.
+    let line = format!("backup {to}");
+    tokio::join!(
+        succeeds(&target, &line, "full"),
+        succeeds(&source, &line, "incremental"),
+        succeeds(&source, &line, "incremental")
+    );
+    assert_eq!(
+        succeeds(&source, &format!("backups {to} --verify"), "").await.matches("complete").count(),
+        4
+    );
+    rows(early, "DROP TABLE heap").await;
+    fails(&target, &format!("restore {to}"), "several series").await;
+}

@@ -1,0 +1,96 @@
+//! Three nodes are backed up under pgbench at a fixed rate, and restored on another number of nodes.
+
+use std::time::Instant;
+
+use quorate_fuzz::number;
+use quorate_sql_client::Connection;
+use sql_tests::cluster::{Cluster, rows};
+use sql_tests::programs::output;
+
+use super::growth::{load, percentile_ms, pgbench};
+use crate::backups::command;
+use crate::tools::BALANCES;
+
+const LEAD_MS: u64 = 1000;
+/// A row of ballast that compresses only to about half.
+const NOISE: &str = "encode(gen_random_bytes(1024) || gen_random_bytes(1024), 'hex')";
+const TABLES: [&str; 5] =
+    ["pgbench_accounts", "pgbench_branches", "pgbench_tellers", "pgbench_history", "ballast"];
+
+#[tokio::test]
+#[ignore = "needs pgbench, and takes minutes"]
+async fn a_backup_under_load_equals_the_source_at_its_timestamp() {
+    let memory = format!("--memory={}MiB", number("QUORATE_MEMORY_MIB", 512));
+    let (source, directory) =
+        (crate::start(3, &[&memory, "--history=2h"]).await, tempfile::tempdir().unwrap());
+    let (to, port) = (directory.path().display(), source.nodes[0].port);
+    load(&source, NOISE).await;
+    // Fills the caches.
+    pgbench(port).await;
+    report("before", &source, pgbench(port).await);
+    let mut position = String::new();
+    for kind in ["full", "incremental"] {
+        let (backup, began, mut latencies) =
+            (output(command(&source, &format!("backup {to}"))), Instant::now(), Vec::new());
+        let backup = tokio::spawn(async move {
+            // The load must run at the backup's timestamp.
+            super::pause_ms(LEAD_MS).await;
+            (backup.await, began.elapsed().as_secs_f64() - LEAD_MS as f64 / 1000.0)
+        });
+        while !backup.is_finished() {
+            latencies.extend(pgbench(port).await);
+        }
+        let (text, seconds) = backup.await.unwrap();
+        println!("{text}== the {kind} backup took {seconds:.1} s");
+        assert!(text.contains(&format!("the {kind} backup")));
+        report(kind, &source, latencies);
+        position = text.split_once("(position ").unwrap().1.split(')').next().unwrap().into();
+    }
+    let session = &mut source.connect(0).await;
+    let later = rows(session, BALANCES).await;
+    rows(session, &format!("SET quorate.read_at = '{position}'")).await;
+    assert_ne!(rows(session, BALANCES).await, later, "the load has continued");
+    let expected = digests(session).await;
+    drop(source);
+
+    let nodes = number("QUORATE_NODES", 5) as usize;
+    let (target, began) = (crate::start(nodes, &[&memory]).await, Instant::now());
+    print!("{}", output(command(&target, &format!("restore {to}"))).await);
+    println!(
+        "== the restore on {nodes} nodes took {:.1?}; peak MiB {:?}",
+        began.elapsed(),
+        peaks_mib(&target)
+    );
+    let session = &mut target.connect(nodes - 1).await;
+    assert_eq!(digests(session).await, expected);
+    assert!(rows(session, BALANCES).await[0].ends_with("|t"));
+    println!("== all rows equal the source at {position}: {expected:?}");
+}
+
+/// For each table, the number of its rows, and a sum over their hashes.
+async fn digests(session: &mut Connection) -> Vec<String> {
+    let mut all = Vec::new();
+    for table in TABLES {
+        let hash = "('0x' || left(md5(t::text), 15))::int8";
+        all.extend(rows(session, &format!("SELECT count(*), sum({hash}) FROM {table} t")).await);
+    }
+    all
+}
+
+fn report(phase: &str, cluster: &Cluster, mut latencies: Vec<u64>) {
+    let [p50, p99] = [50, 99].map(|percent| percentile_ms(&mut latencies, percent));
+    println!(
+        "== {phase}: {} transactions, p50 {p50:.1} ms, p99 {p99:.1} ms; peak MiB {:?}",
+        latencies.len(),
+        peaks_mib(cluster)
+    );
+}
+
+/// The most resident memory that each node has had.
+fn peaks_mib(cluster: &Cluster) -> Vec<u64> {
+    let peak = |id: u32| {
+        let status = std::fs::read_to_string(format!("/proc/{id}/status")).unwrap();
+        sql_tests::programs::figure(&status, "VmHWM:") as u64 >> 10
+    };
+    cluster.nodes.iter().flat_map(|node| &node.process).map(|process| peak(process.id())).collect()
+}
