@@ -234,6 +234,7 @@ impl Environment {
     }
 
     fn admit_backups(&mut self) -> Result<Arc<dyn Backups>> {
+        self.require_present("back up or restore")?;
         if !self.rights().is_superuser() {
             return Err(denied("to back up or restore", "SUPERUSER"));
         }
