@@ -123,7 +123,8 @@ impl Shared {
     /// A user must not regain a former attribute or membership by reading the past.
     fn with_roles(&self, mut past: Catalog, present: &Catalog) -> Catalog {
         if past.version().committed < present.version().committed {
-            let former = Vec::from_iter(past.roles().map(|role| Object::Role(Arc::clone(role)).id()));
+            let former =
+                Vec::from_iter(past.roles().map(|role| Object::Role(Arc::clone(role)).id()));
             former.into_iter().for_each(|role| past.remove(role));
             present.roles().for_each(|role| past.put(Object::Role(Arc::clone(role))));
             past.set_version(CatalogVersion { private: self.new_number(), ..past.version() });

@@ -166,7 +166,7 @@ mod tests {
             what,
             [
                 "`wal` must not depend on `kv` (ARCHITECTURE.md)",
-                "only process, range-node, sql-wire, sql-console, sql-client, sql-node, \
+                "only process, range-node, sql-wire, sql-backup, sql-console, sql-client, sql-node, \
                  net, runtime, quorate, node, service, api, console, link, catalog, agent, \
                  consul, raft-node, client, migration, archive, member, server may depend on `tokio`"
             ]
