@@ -129,7 +129,7 @@ impl PageReader<'_> {
         self.page.visited_keys += 1;
         self.work += 1;
 
-        // The key's versions in order, beginning with the one that a read at `after` sees.
+        // The key's versions in order, beginning with its version at `after`.
         let replaced = (state.newest().at > after).then(|| {
             let start = history_key(&key, Timestamp(after.0 + 1));
             store.data.scan(&start, &history_key(&key, Timestamp(u64::MAX)))

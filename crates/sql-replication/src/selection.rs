@@ -21,7 +21,7 @@ pub struct Selection {
 pub(crate) struct Choice {
     /// Ascending.
     pub(crate) positions: Vec<usize>,
-    /// One for each publication. A change needs one that admits it.
+    /// One for each publication. At least one must admit a change.
     rules: Vec<Rule>,
 }
 

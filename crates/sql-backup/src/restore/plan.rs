@@ -1,7 +1,7 @@
 //! Fits restored descriptors into the cluster's catalog. Does no IO.
 //!
 //! A role, or an empty database, with the same name keeps its OID. So open sessions continue, among
-//! them the one that restores.
+//! them the restoring session.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -65,7 +65,7 @@ async fn the_work_outlasts_other_nodes_and_a_backup_includes_a_running_restore()
     let (to, session) = (directory.path().display(), &mut cluster.connect(0).await);
     rows(session, TABLE).await;
     succeeds(&cluster, &format!("backup {to}"), "").await;
-    // The node of the session does the work, and must not be the one that is killed.
+    // The node of the session does the work, so the test kills another.
     let leader = rows(session, "SELECT leader FROM quorate.ranges WHERE table_name ~ 'wide'").await;
     let victim = leader[0].parse::<usize>().map_or(0, |node| node - 1);
     let worker = (victim + 1) % 3;
