@@ -27,7 +27,7 @@ pub(crate) fn next_status(input: &mut BytesMut) -> Result<Option<Status>> {
                 return Ok(Some(Status { reply, wants_keepalive: input.get_u8() != 0 }));
             }
             Some(&HOT_STANDBY) if input.len() >= HOT_STANDBY_BYTES => {
-                input.advance(HOT_STANDBY_BYTES)
+                input.advance(HOT_STANDBY_BYTES);
             }
             Some(&(STATUS | HOT_STANDBY)) | None => return Ok(None),
             Some(other) => {

@@ -89,13 +89,13 @@ impl Sender {
             Event::Begin { catalog, .. } => self.encoder.begin(catalog),
             Event::Truncate(table) => self.encoder.truncate(&table)?,
             Event::Row { table, old, new } => {
-                self.encoder.change(&table, old.as_deref(), new.as_deref())?
+                self.encoder.change(&table, old.as_deref(), new.as_deref())?;
             }
             Event::Drop(_) | Event::Alter { .. } => {}
             Event::Commit(at) => match self.encoder.end()? {
                 0 => self.report.sent = Lsn::after(at),
                 remaining_changes => {
-                    self.sending = Some(Transaction { at, has_begun: false, remaining_changes })
+                    self.sending = Some(Transaction { at, has_begun: false, remaining_changes });
                 }
             },
             Event::Progress(at) => {

@@ -92,7 +92,7 @@ impl Connection {
                     Some(Incoming::Terminate) => break,
                     Some(Incoming::Flush | Incoming::Request(Request::Sync)) => continue,
                     None if input.buffer.len() < SMALL_BYTES_MAX => {
-                        input.buffer.reserve(READ_BYTES_MIN)
+                        input.buffer.reserve(READ_BYTES_MIN);
                     }
                     _ => return Err(violation("unexpected message during replication")),
                 }

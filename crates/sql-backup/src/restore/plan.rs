@@ -93,7 +93,7 @@ impl Plan {
             match object {
                 Object::Role(role) => plan.add_role(Arc::unwrap_or_clone(role), contents, catalog),
                 Object::Settings(settings) => {
-                    plan.add_settings(Arc::unwrap_or_clone(settings), catalog)
+                    plan.add_settings(Arc::unwrap_or_clone(settings), catalog);
                 }
                 other => plan.objects.push(other),
             }
