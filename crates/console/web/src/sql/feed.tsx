@@ -5,6 +5,7 @@ import { count } from "../shared/format";
 import { Scroll } from "../shared/layout";
 import { type Connection, RETRY_MS, read } from "../shared/stream";
 import { headers } from "./api";
+import { DatabasePicker, defaultDatabase } from "./databases";
 import type { Frame } from "./frame";
 import { Message, type Report } from "./results";
 
@@ -75,14 +76,8 @@ function useFollowing(feed: Feed | undefined) {
   }, [feed]);
 }
 
-export function FeedPage({
-  frame: { databases, user },
-  isShown,
-}: {
-  frame: Frame;
-  isShown: boolean;
-}) {
-  const database = (databases.includes(user) ? user : databases[0]) ?? "";
+export function FeedPage({ frame, isShown }: { frame: Frame; isShown: boolean }) {
+  const database = defaultDatabase(frame) ?? "";
   const [wish, setWish] = useState({ database, tables: "", filter: "", initial: false });
   const [feed, setFeed] = useState<Feed>();
   const [isPaused, setIsPaused] = useState(false);
@@ -111,20 +106,11 @@ export function FeedPage({
     <>
       <div class="title spread">
         <h1>Feed</h1>
-        <label class="row">
-          Database
-          <select
-            class="narrow"
-            value={wish.database}
-            onChange={(it) => setWish({ ...wish, database: it.currentTarget.value })}
-          >
-            {[...new Set([...databases, wish.database])].map((it) => (
-              <option key={it} value={it}>
-                {it}
-              </option>
-            ))}
-          </select>
-        </label>
+        <DatabasePicker
+          databases={frame.databases}
+          chosen={wish.database}
+          choose={(database) => setWish({ ...wish, database })}
+        />
       </div>
       <form class="card feed-form" onSubmit={start}>
         <div class="row">

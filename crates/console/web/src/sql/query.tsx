@@ -4,6 +4,7 @@ import { useMemo, useState } from "preact/hooks";
 import { duration, messageOf } from "../shared/format";
 import { Problem } from "../shared/layout";
 import { call, NoAnswer } from "./api";
+import { DatabasePicker, defaultDatabase } from "./databases";
 import type { Frame } from "./frame";
 import { type Output, Results } from "./results";
 
@@ -22,16 +23,9 @@ async function send(database: string | undefined, text: string): Promise<Run> {
   }
 }
 
-export function QueryPage({
-  frame: { databases, user },
-  isShown,
-}: {
-  frame: Frame;
-  isShown: boolean;
-}) {
+export function QueryPage({ frame, isShown }: { frame: Frame; isShown: boolean }) {
   const [text, setText] = useState("");
-  // The choice stays if its database goes, so that no statement runs in another one by surprise.
-  const [database, setDatabase] = useState(databases.includes(user) ? user : databases[0]);
+  const [database, setDatabase] = useState(defaultDatabase(frame));
   const [run, setRun] = useState<Run>({ state: "none" });
   const results = useMemo(() => run.state === "done" && <Results {...run} />, [run]);
   const isRunning = run.state === "running";
@@ -48,20 +42,7 @@ export function QueryPage({
     <>
       <div class="title spread">
         <h1>Query</h1>
-        <label class="row">
-          Database
-          <select
-            class="narrow"
-            value={database}
-            onChange={(it) => setDatabase(it.currentTarget.value)}
-          >
-            {[...new Set([...databases, database])].map((it) => (
-              <option key={it} value={it}>
-                {it}
-              </option>
-            ))}
-          </select>
-        </label>
+        <DatabasePicker databases={frame.databases} chosen={database} choose={setDatabase} />
       </div>
       <form class="card" onSubmit={start}>
         <textarea
