@@ -161,3 +161,28 @@ async fn new_rows_get_other_ids_than_restored_ones() {
     rows(early, "DROP TABLE heap").await;
     fails(&target, &format!("restore {to}"), "several series").await;
 }
+
+#[tokio::test]
+async fn the_versions_of_one_row_may_span_blocks_and_files() {
+    const DIGEST: &str = "SELECT id, length(body), md5(body) FROM t ORDER BY id";
+    /// Almost a block, which does not compress.
+    const NOISE: &str =
+        "SELECT string_agg(gen_random_bytes(1024), '') FROM generate_series(1, 900)";
+    let (cluster, directory) = (start(1, &[]).await, tempfile::tempdir().unwrap());
+    let (to, session) = (directory.path().display(), &mut cluster.connect(0).await);
+    rows(session, "CREATE TABLE t AS SELECT generate_series(1, 3) id, ''::bytea body").await;
+    succeeds(&cluster, &format!("backup {to}"), "the full backup").await;
+    let mut moments = Vec::new();
+    for _ in 0..11 {
+        rows(session, &format!("UPDATE t SET body = ({NOISE}) WHERE id = 2")).await;
+        moments.push((position(session).await, rows(session, DIGEST).await));
+    }
+    succeeds(&cluster, &format!("backup {to}"), "the incremental backup").await;
+    let mut files = std::fs::read_dir(&directory).unwrap().map(|it| it.unwrap().file_name());
+    assert!(files.any(|name| name.to_string_lossy().ends_with(".000002.data")));
+    for (at, expected) in [&moments[2], &moments[9]] {
+        let restore = format!("restore {to} --database postgres --as at{at} --at {at}");
+        succeeds(&cluster, &restore, "restored").await;
+        assert_eq!(&rows(&mut open(&cluster, 0, &format!("at{at}")).await, DIGEST).await, expected);
+    }
+}

@@ -58,6 +58,10 @@ async fn each_kind_of_damage_is_refused_before_anything_is_written() {
     succeeds(&cluster, &verify, "(3 rows)").await;
     fails(&cluster, &format!("{restore} --at 2001-01-01"), "The backups begin at").await;
     fails(&cluster, &format!("{restore} --at tomorrow"), "The backups end at").await;
+    // Its caller would expect a backup of that moment.
+    let past = format!("SET quorate.read_at = '{}'", position(session).await);
+    rows(session, &past).await;
+    assert_eq!(code(session.query(&format!("SELECT quorate.backup('{to}')")).await), "25006");
 
     fs::remove_file(&files[5]).unwrap();
     succeeds(&cluster, &restore, "is unfinished, and was not used").await;
