@@ -1,6 +1,7 @@
 //! What the tasks of a node share with its core. No lock here is held across a call into other code.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::future::ready;
 use std::sync::{Arc, Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use futures_channel::oneshot;
@@ -241,7 +242,18 @@ impl Shared {
         witness: Option<Witness>,
     ) -> impl Future<Output = Result<(), Refusal>> + use<> {
         let (range, term) = (leadership.descriptor.id, leadership.term);
-        self.request(move |reply| Request::Barrier { range, term, witness, reply })
+        if self.confirmed_term(range, witness) == Some(term) {
+            return ready(Ok(())).left_future();
+        }
+        self.request(move |reply| Request::Barrier { range, term, reply }).right_future()
+    }
+
+    /// The term that this node leads, if the witness proves it. The core publishes a status before it
+    /// sends a vote or an entry, so any thread can decide this.
+    pub(crate) fn confirmed_term(&self, range: RangeId, witness: Option<Witness>) -> Option<u64> {
+        let known = self.known();
+        let status = known.replicas.get(&range)?;
+        status.is_confirmed(self.process.node, witness?).then_some(status.term)
     }
 
     pub(crate) async fn propose(

@@ -28,7 +28,7 @@ pub enum Request {
     Propose { proposal: Proposal, reply: Reply<Outcome> },
     /// Answers once this node has proved that it still leads the term, and has applied all that was
     /// committed before.
-    Barrier { range: RangeId, term: u64, witness: Option<Witness>, reply: Reply<()> },
+    Barrier { range: RangeId, term: u64, reply: Reply<()> },
     /// Measures a range for a split. Answers `None` if it has only one key.
     Measure { range: RangeId, at: SplitAt, reply: Reply<Option<SplitPoint>> },
     /// Flushes all that is applied. A start then notices if the log has lost any earlier write.
@@ -92,6 +92,8 @@ pub struct RangeStatus {
     pub leader: Option<NodeNumber>,
     /// Whether it leads, and has applied an entry of its term.
     pub serves: bool,
+    /// Whether it serves, and has applied every split, merge and change of voters in its log.
+    pub is_steady: bool,
     /// Its part in a merge.
     pub merge: Option<MergeRole>,
     /// Whether a recovery has forced it, and has not resumed it.
@@ -102,6 +104,22 @@ impl RangeStatus {
     /// Whether it must refuse transactions, because another range may have its keys.
     pub fn is_closed(&self) -> bool {
         self.is_suspended || self.merge == Some(MergeRole::Frozen)
+    }
+
+    /// Whether a call needs no barrier at this leader, which is on the node `own`. If the caller's
+    /// replica was still in the leader's term, and the two are a quorum, the call itself is a round of
+    /// heartbeats.
+    ///
+    /// The leader may have committed more than it has applied, but no proposer knows those outcomes
+    /// yet. Only a split or a merge could let another range act on them first.
+    pub fn is_confirmed(&self, own: NodeNumber, witness: Witness) -> bool {
+        let range = &self.descriptor;
+        let agrees = |&node: &_| node == own || range.replica_on(node) == Some(witness.replica);
+        self.is_steady
+            && !self.is_closed()
+            && witness.range == range.id
+            && witness.term == self.term
+            && 2 * range.voters().filter(agrees).count() > range.voters().count()
     }
 }
 

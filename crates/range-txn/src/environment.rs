@@ -68,8 +68,8 @@ pub trait Environment: Send + Sync + 'static {
     /// What this node knows about a range and its leader.
     fn redirect(&self, range: RangeId) -> Redirect;
 
-    /// A Raft read in this term, ready once its index is applied here. Needs no message if the
-    /// witness completes a quorum. Fails within about 2 s without a quorum.
+    /// Proves that this term is current, and that a view has every entry whose outcome a proposer
+    /// knows. Needs no message if the witness completes a quorum. Fails within about 2 s without a quorum.
     fn barrier(
         &self,
         leadership: &Leadership,

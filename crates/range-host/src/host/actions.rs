@@ -23,13 +23,12 @@ impl Host {
             group.drop_damaged_entries(self.now);
             let mut actions = group.raft.take_actions();
             let repairs = group.raft.take_repair_actions();
-            // First, so that a deposed leader passes no barrier.
-            group.report_status(&mut self.outputs.notices);
             let status = group.node().status();
-            group.barriers.applied(status.applied);
             group.watch_applying(status.commit, status.applied, self.now);
             let reshaping = group.reshaping_until.map(|index| index.min(status.last.index));
             group.reshaping_until = reshaping.filter(|index| status.applied < *index);
+            // Before the actions, so that a deposed leader passes no barrier.
+            group.report_status(&mut self.outputs.notices);
             // Followers learn a new commit index with the next entry or heartbeat. With many ranges,
             // a message for it would double the messages of a write. Only a change of the range is
             // urgent. For example, a new half cannot elect a leader before the followers have split.

@@ -169,6 +169,7 @@ impl Group {
             term: term.0,
             leader: self.node().leader().map(node_of),
             serves: self.serves(term),
+            is_steady: self.serves(term) && self.is_steady(),
             merge: self.merge.clone(),
             is_suspended: self.is_suspended,
         };

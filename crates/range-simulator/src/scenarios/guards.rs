@@ -83,7 +83,7 @@ fn a_request_of_an_earlier_term_is_refused() {
     let earlier = Alone::start(&setup).term();
     let mut alone = Alone::start(&setup);
     for (term, result) in [(earlier, Err(Refusal::Moved)), (alone.term(), Ok(()))] {
-        let barrier = |reply| Request::Barrier { range: FIRST, term, witness: None, reply };
+        let barrier = |reply| Request::Barrier { range: FIRST, term, reply };
         assert_eq!(alone.request(barrier), result);
         assert_eq!(alone.split(&setup.roster.first_range(), term, b'm'), result);
     }

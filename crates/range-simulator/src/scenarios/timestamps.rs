@@ -50,6 +50,22 @@ fn a_witness_of_a_later_term_proves_nothing() -> Checked {
 }
 
 #[test]
+fn a_witness_counts_only_once_the_leader_has_applied_its_split() -> Checked {
+    let mut scene = Scene::new(3)?;
+    let is_steady = |scene: &Scene| scene.replica(N1, FIRST).unwrap().is_steady;
+    scene.lead(SYSTEM, N2)?;
+    assert!(is_steady(&scene));
+    scene.stall(N1, quorate_range_cluster::Lane::Apply, 200 * MS);
+    let split = scene.spawn(N1, async |client| client.node.split("m".into()).await);
+    scene.run_for(150 * MS)?;
+    assert!(scene.knows_of_split(N2) && !is_steady(&scene));
+    scene.join(&split)?.unwrap().unwrap();
+    scene.run_for(10 * MS)?;
+    assert!(is_steady(&scene));
+    scene.finish()
+}
+
+#[test]
 fn a_leader_that_is_elected_again_continues_above_its_successor() -> Checked {
     let mut scene = Scene::new(3)?;
     for leader in [N1, N2, N1] {
